@@ -7,7 +7,7 @@ use std::time::Duration;
 
 use fiber_runtime::time;
 use kv_protocol::command::{Call, Error, Program, Reply};
-use kv_protocol::wire::programs::Failure;
+use kv_protocol::wire::programs::RunError;
 
 use super::{Attempts, Clerk, ClerkError};
 
@@ -90,7 +90,7 @@ impl Clerk {
             }
             match result {
                 Ok(answers) => batch.take(answers, &mut attempts)?,
-                Err(Failure::Refused(message)) => return Err(ClerkError::Invalid { message }),
+                Err(RunError::Refused(message)) => return Err(ClerkError::Invalid { message }),
                 Err(failure) => attempts.note_silence(failure.to_string()),
             }
             if batch.rest.len() < rest.len() {

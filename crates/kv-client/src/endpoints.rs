@@ -1,7 +1,7 @@
 //! Which node to ask: the leader while it is known and answers, else one after the other.
 //!
 //! In a cluster with shards, each shard has its own leader to ask. Any node sends a request on to
-//! the right shard, so the map only saves a hop.
+//! the right shard, so the map only saves a redirect.
 
 use std::collections::BTreeMap;
 use std::net::SocketAddr;
@@ -19,7 +19,7 @@ use kv_protocol::slots::{FIRST_SHARD, Map, ShardId, Slots};
 use kv_protocol::table::Route;
 use kv_protocol::wire::programs::ProgramAnswer;
 use kv_protocol::wire::proto::{KvClient, StatusRequest};
-use kv_protocol::wire::requests::{self, Answers, Failure, Options};
+use kv_protocol::wire::requests::{self, Answers, ExecuteError, Options};
 use kv_protocol::wire::shards::{self, SHARD};
 use kv_protocol::wire::{Tagged, ask_health, programs};
 use serde::de::DeserializeOwned;
@@ -140,7 +140,7 @@ impl Endpoints {
             Err(_) => return self.pass_over(shard, &node),
         };
         let members = map.shards.iter().map(|(id, shard)| {
-            (*id, shard.nodes.iter().filter_map(|place| place.parse().ok()).collect::<Vec<Target>>())
+            (*id, shard.nodes.iter().filter_map(|address| address.parse().ok()).collect::<Vec<Target>>())
         });
         let members: Vec<_> = members.filter(|(_, nodes)| !nodes.is_empty()).collect();
         self.known.lock(|known| {
@@ -184,8 +184,8 @@ impl Endpoints {
                 });
                 return Attempt::Answered(answer);
             }
-            Err(Failure::BadReply(reason)) => Attempt::Lost(reason),
-            Err(Failure::Call(error)) => classify(error),
+            Err(ExecuteError::BadReply(reason)) => Attempt::Lost(reason),
+            Err(ExecuteError::Call(error)) => classify(error),
         };
         self.pass_over(shard, &node);
         attempt
@@ -204,7 +204,7 @@ impl Endpoints {
         batch: &[Program],
         deadline: Instant,
         read_mode: ReadMode,
-    ) -> Result<Vec<ProgramAnswer>, programs::Failure> {
+    ) -> Result<Vec<ProgramAnswer>, programs::RunError> {
         let shard = self.owner(batch.first().map_or(Route::Any, |first| Route::of(first, true)));
         let node = self.choose(shard);
         programs::run(&self.in_trace(&node), batch, deadline, FRAME_BYTES, read_mode, false)
@@ -247,8 +247,8 @@ impl Endpoints {
             let turn = turns.entry(shard).or_default();
             turn.leader.map(Target::from).unwrap_or_else(|| {
                 let members = shard.and_then(|shard| members.get(&shard)).map_or(&[][..], Vec::as_slice);
-                let place = turn.next % (self.nodes.len() + members.len());
-                self.nodes.get(place).unwrap_or_else(|| &members[place - self.nodes.len()]).clone()
+                let address = turn.next % (self.nodes.len() + members.len());
+                self.nodes.get(address).unwrap_or_else(|| &members[address - self.nodes.len()]).clone()
             })
         })
     }

@@ -6,7 +6,7 @@ use std::time::{Duration, Instant};
 
 use fiber_rpc::{CallError, Channel, Code};
 use fiber_runtime::time;
-use kv_protocol::slots::Wish;
+use kv_protocol::slots::ReshardRequest;
 use kv_protocol::wire::is_refusal;
 use kv_protocol::wire::proto::{
     ChangeMemberRequest, KvMembersClient, ListMembersRequest, MemberEntry, TransferRequest,
@@ -59,9 +59,9 @@ impl Clerk {
 
     /// Sets the goal of the shards, and does not wait until it is reached.
     #[doc(hidden)]
-    pub fn change_shards(&self, wish: &Wish, dry_run: bool) -> Result<Report, ClerkError> {
+    pub fn change_shards(&self, request: &ReshardRequest, dry_run: bool) -> Result<Report, ClerkError> {
         self.ask_cluster(|channel, end| {
-            shards::change(channel, wish, dry_run, end.max(time::now() + REPORT_TIME))
+            shards::change(channel, request, dry_run, end.max(time::now() + REPORT_TIME))
         })
     }
 

@@ -141,7 +141,7 @@ impl Stream {
                         self.request.from = part.from;
                         self.request.skip = part.skip;
                         progress.has_news = true;
-                        if self.tell(News::Changes(changes, part.from)) {
+                        if self.send(News::Changes(changes, part.from)) {
                             continue;
                         }
                         return Ok(End::Enough);
@@ -159,18 +159,18 @@ impl Stream {
             if progress.holding < Some(found.index) {
                 *progress = Progress { holding: Some(found.index), has_news: true };
                 let (answer, answered) = oneshot::channel();
-                if !self.tell(News::Holding(found, answer)) || answered.recv().is_err() {
+                if !self.send(News::Holding(found, answer)) || answered.recv().is_err() {
                     return Ok(End::Enough);
                 }
             }
-            if changes.is_some_and(|changes| !self.tell(News::Changes(changes, part.from))) {
+            if changes.is_some_and(|changes| !self.send(News::Changes(changes, part.from))) {
                 return Ok(End::Enough);
             }
         }
     }
 
     /// Returns whether the watch still listens.
-    fn tell(&self, news: News) -> bool {
+    fn send(&self, news: News) -> bool {
         self.news.send((self.shard, news)).is_ok()
     }
 }

@@ -25,7 +25,7 @@ use super::{Attempts, Clerk, ClerkConfig, ClerkError, Operation, Transaction};
 enum Fault {
     /// It is executed, and its reply is lost.
     LoseReply,
-    /// It is not executed, and the caller cannot tell.
+    /// It is not executed, and the caller cannot know.
     LoseCall,
     /// It is refused.
     Refuse(Refusal),

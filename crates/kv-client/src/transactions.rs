@@ -25,7 +25,7 @@ use kv_protocol::command::program::decode_replies;
 use kv_protocol::command::write::MAX_VALUE_BYTES;
 use kv_protocol::command::{Call, Choice, Compare, Limits, Outcome, Program, Relation, Reply, Test, Write};
 use kv_protocol::table;
-use kv_protocol::wire::programs::Failure;
+use kv_protocol::wire::programs::RunError;
 
 use super::{Clerk, ClerkError, unexpected};
 
@@ -185,7 +185,7 @@ impl Transaction {
 pub struct TransactionOutcome {
     /// Whether all conditions held.
     pub holds: bool,
-    /// The revision of the state that the replies tell: a [watch](Clerk::watch) from the next one
+    /// The revision of the state that the replies show: a [watch](Clerk::watch) from the next one
     /// on misses nothing. Keys that the transaction has set have this revision.
     pub revision: u64,
     /// The replies of the operations that were executed, in order.
@@ -309,10 +309,10 @@ impl Clerk {
                     }
                     Err(error) => attempts.note(error.to_string()),
                 },
-                Err(Failure::NotStarted(reason)) => attempts.note_silence(reason.to_string()),
-                Err(Failure::Refused(message)) => return Err(ClerkError::Invalid { message }),
+                Err(RunError::NotStarted(reason)) => attempts.note_silence(reason.to_string()),
+                Err(RunError::Refused(message)) => return Err(ClerkError::Invalid { message }),
                 Err(
-                    Failure::Unreachable(reason) | Failure::Unsupported(reason) | Failure::Unknown(reason),
+                    RunError::Unreachable(reason) | RunError::Unsupported(reason) | RunError::Unknown(reason),
                 ) => {
                     attempts.note_silence(reason);
                 }

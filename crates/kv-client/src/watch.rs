@@ -133,7 +133,7 @@ impl Clerk {
                     if see(&changes[..flush.unwrap_or(changes.len())], next).is_break() {
                         return Ok(());
                     }
-                    if let Some(from) = flush.map(|place| changes[place].revision) {
+                    if let Some(from) = flush.map(|index| changes[index].revision) {
                         return Err(WatchError::Compacted { from, oldest: from + 1 });
                     }
                     resumption = if is_whole { next } else { 0 };
@@ -215,18 +215,18 @@ impl Streams<'_> {
 
     /// Lets the streams go on that may, ends those without slots, and opens those of new owners.
     fn follow(&mut self, coverage: &mut Coverage) -> Result<(), &'static str> {
-        let mut place = 0;
-        while let Some((holding, _)) = self.waiting.get(place) {
+        let mut index = 0;
+        while let Some((holding, _)) = self.waiting.get(index) {
             if !coverage.pass(holding)? {
-                place += 1;
+                index += 1;
                 continue;
             }
-            let (holding, answer) = self.waiting.swap_remove(place);
+            let (holding, answer) = self.waiting.swap_remove(index);
             // Without an answer, the stream ends.
             if coverage.needs(holding.shard) {
                 let _ = answer.send(());
             }
-            place = 0;
+            index = 0;
         }
         while let Some((shard, after_move)) = coverage.next_stream() {
             self.open(shard, 0, Some(after_move));

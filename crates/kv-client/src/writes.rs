@@ -19,7 +19,7 @@ use super::{Attempts, Clerk, ClerkError, unexpected};
 const PARALLEL_SLOTS: usize = 32;
 
 /// So many shards are asked for one write without a pause.
-const QUICK_HOPS: usize = 3;
+const QUICK_REDIRECTS: usize = 3;
 
 /// Why a shard has given no outcome.
 enum Miss {
@@ -52,7 +52,7 @@ impl Clerk {
         let sessions = &self.shared.sessions;
         let mut shard = self.shared.endpoints.owner(route).unwrap_or(FIRST_SHARD);
         let mut attempts = self.attempts();
-        let mut hops = 0;
+        let mut redirects = 0;
         loop {
             let session =
                 sessions.take(shard).map_or_else(|| self.open_session(shard, route, &mut attempts), Ok);
@@ -78,8 +78,8 @@ impl Clerk {
                 Err(Miss::Failed(error)) => return Err(error),
                 Err(Miss::Moved(owner)) => {
                     shard = owner;
-                    hops += 1;
-                    if hops < QUICK_HOPS {
+                    redirects += 1;
+                    if redirects < QUICK_REDIRECTS {
                         continue;
                     }
                 }

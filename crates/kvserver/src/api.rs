@@ -78,7 +78,7 @@ pub(crate) trait NodeApi: Send + Sync + 'static {
     /// Scripts that `EVALSHA` finds.
     fn remembered_scripts(&self) -> usize;
 
-    /// Keys that were removed because they had ended, since the start.
+    /// Keys that were removed because they had expired, since the start.
     fn ended_keys(&self) -> u64;
 
     /// The most bytes that keys and values may take; 0 is no limit. `None` if the limit cannot be

@@ -14,12 +14,12 @@ use fiber_runtime::time;
 /// For a job whose next attempt may be far off.
 const AT_ONCE: Duration = Duration::ZERO;
 /// Longer than a failover.
-const PATIENCE: Duration = Duration::from_secs(10);
+const GRACE_PERIOD: Duration = Duration::from_secs(10);
 /// For a job that pauses while a large snapshot is loaded.
-const LONG_PATIENCE: Duration = Duration::from_secs(120);
+const LONG_GRACE_PERIOD: Duration = Duration::from_secs(120);
 
 macro_rules! jobs {
-    ($($job:ident: $name:literal, $patience:ident, $symptom:literal;)*) => {
+    ($($job:ident: $name:literal, $grace_period:ident, $symptom:literal;)*) => {
         /// Work that a node does by itself. `docs/monitoring.md` says what to do about each.
         #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
         pub(crate) enum Job { $($job),* }
@@ -33,8 +33,8 @@ macro_rules! jobs {
             }
 
             /// How long it may fail before that is shown.
-            fn patience(self) -> Duration {
-                match self { $(Job::$job => $patience),* }
+            fn grace_period(self) -> Duration {
+                match self { $(Job::$job => $grace_period),* }
             }
 
             fn symptom(self) -> &'static str {
@@ -45,45 +45,45 @@ macro_rules! jobs {
 }
 
 jobs! {
-    Log: "log", PATIENCE, "the log cannot be written";
-    LogFiles: "log_files", PATIENCE, "the files of the log are not whole";
-    Apply: "apply", LONG_PATIENCE, "committed entries are not applied";
+    Log: "log", GRACE_PERIOD, "the log cannot be written";
+    LogFiles: "log_files", GRACE_PERIOD, "the files of the log are not whole";
+    Apply: "apply", LONG_GRACE_PERIOD, "committed entries are not applied";
     SnapshotSave: "snapshot_save", AT_ONCE, "snapshots cannot be saved";
-    SnapshotFile: "snapshot_file", PATIENCE, "the snapshot that the next start needs is unusable";
-    SnapshotSend: "snapshot_send", PATIENCE, "a snapshot cannot be sent";
-    SnapshotReceive: "snapshot_receive", PATIENCE, "the leader's snapshot cannot be stored";
-    SnapshotPrune: "snapshot_prune", PATIENCE, "old snapshots cannot be removed";
-    DiskSpace: "disk_space", PATIENCE, "the free disk space cannot be measured";
+    SnapshotFile: "snapshot_file", GRACE_PERIOD, "the snapshot that the next start needs is unusable";
+    SnapshotSend: "snapshot_send", GRACE_PERIOD, "a snapshot cannot be sent";
+    SnapshotReceive: "snapshot_receive", GRACE_PERIOD, "the leader's snapshot cannot be stored";
+    SnapshotPrune: "snapshot_prune", GRACE_PERIOD, "old snapshots cannot be removed";
+    DiskSpace: "disk_space", GRACE_PERIOD, "the free disk space cannot be measured";
     Backup: "backup", AT_ONCE, "the last backup has failed";
     BackupPrune: "backup_prune", AT_ONCE, "old backups cannot be removed";
-    Expiry: "expiry", PATIENCE, "expired keys cannot be removed";
-    Clock: "clock", PATIENCE, "the clock of the cluster cannot be set";
-    Members: "members", PATIENCE, "the list of members cannot be updated";
-    ShardRepair: "shard_repair", PATIENCE, "the shards cannot be repaired";
-    StateCheck: "state_check", LONG_PATIENCE, "state hashes cannot be compared";
+    Expiry: "expiry", GRACE_PERIOD, "expired keys cannot be removed";
+    Clock: "clock", GRACE_PERIOD, "the clock of the cluster cannot be set";
+    Members: "members", GRACE_PERIOD, "the list of members cannot be updated";
+    ShardRepair: "shard_repair", GRACE_PERIOD, "the shards cannot be repaired";
+    StateCheck: "state_check", LONG_GRACE_PERIOD, "state hashes cannot be compared";
     Reload: "reload", AT_ONCE, "the last reload has failed";
-    Certificates: "certificates", PATIENCE, "the certificates cannot be reloaded";
-    Accept: "accept", PATIENCE, "connections cannot be accepted";
-    Lease: "lease", PATIENCE, "the lease for waiting clients cannot be renewed";
-    Relay: "relay", PATIENCE, "the messages of another shard do not arrive";
-    SlotMove: "slot_move", PATIENCE, "slots cannot be moved";
-    SlotThaw: "slot_thaw", PATIENCE, "slots stay frozen";
-    ShardCopy: "shard_copy", PATIENCE, "the map and the users cannot be copied";
-    ShardLineup: "shard_lineup", PATIENCE, "the members of a shard cannot be recorded in the map";
-    Traces: "traces", PATIENCE, "traces cannot be sent";
-    Logging: "logging", PATIENCE, "log lines cannot be written";
+    Certificates: "certificates", GRACE_PERIOD, "the certificates cannot be reloaded";
+    Accept: "accept", GRACE_PERIOD, "connections cannot be accepted";
+    Registration: "lease", GRACE_PERIOD, "the lease for waiting clients cannot be renewed";
+    Relay: "relay", GRACE_PERIOD, "the messages of another shard do not arrive";
+    SlotMove: "slot_move", GRACE_PERIOD, "slots cannot be moved";
+    SlotThaw: "slot_thaw", GRACE_PERIOD, "slots stay frozen";
+    ShardCopy: "shard_copy", GRACE_PERIOD, "the map and the users cannot be copied";
+    ShardLineup: "shard_lineup", GRACE_PERIOD, "the members of a shard cannot be recorded in the map";
+    Traces: "traces", GRACE_PERIOD, "traces cannot be sent";
+    Logging: "logging", GRACE_PERIOD, "log lines cannot be written";
 }
 
 /// The jobs of one node whose last attempt has failed. All clones are the same table.
 #[derive(Clone, Default)]
-pub(crate) struct Failures(Arc<Spin<BTreeMap<Key, Failure>>>);
+pub(crate) struct Failures(Arc<Spin<BTreeMap<Key, FailingJob>>>);
 
 /// A job, and which of its instances.
 type Key = (Job, u64);
 
 /// A job that has not succeeded for some time. It is displayed as a sentence for operators.
 #[derive(Clone, Debug)]
-pub(crate) struct Failure {
+pub(crate) struct FailingJob {
     pub(crate) job: Job,
     /// The error of the last attempt.
     pub(crate) reason: String,
@@ -116,14 +116,16 @@ impl Failures {
         let now = time::now();
         self.0.lock(|all| {
             let since = all.get(&key).map_or(now, |earlier| earlier.since);
-            all.insert(key, Failure { job, reason, since })
+            all.insert(key, FailingJob { job, reason, since })
         });
     }
 
-    /// Returns the failures that have outlasted the patience of their job, one for each job.
-    pub(crate) fn lasting(&self) -> Vec<Failure> {
-        let mut all: Vec<Failure> = self.0.lock(|all| all.values().cloned().collect());
-        all.retain(|failure| time::now().saturating_duration_since(failure.since) >= failure.job.patience());
+    /// Returns the failures that have outlasted the grace period of their job, one for each job.
+    pub(crate) fn lasting(&self) -> Vec<FailingJob> {
+        let mut all: Vec<FailingJob> = self.0.lock(|all| all.values().cloned().collect());
+        all.retain(|failure| {
+            time::now().saturating_duration_since(failure.since) >= failure.job.grace_period()
+        });
         all.dedup_by_key(|failure| failure.job);
         all
     }
@@ -133,7 +135,7 @@ impl Failures {
     }
 }
 
-impl Display for Failure {
+impl Display for FailingJob {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         write!(f, "{}: {}", self.job.symptom(), self.reason)
     }
@@ -150,7 +152,7 @@ mod tests {
             for reason in ["first", "second"] {
                 failures.set_for(Job::Accept, 1, Some(reason.to_owned()));
                 assert!(failures.lasting().is_empty());
-                time::sleep(PATIENCE / 2);
+                time::sleep(GRACE_PERIOD / 2);
             }
             failures.set_for(Job::Accept, 2, None);
             assert_eq!(failures.lasting()[0].to_string(), "connections cannot be accepted: second");

@@ -8,7 +8,7 @@ use crate::metrics::Text;
 
 /// What the comparisons have found.
 #[derive(Default)]
-pub(crate) struct Findings {
+pub(crate) struct CheckResult {
     found: Spin<Found>,
 }
 
@@ -24,7 +24,7 @@ struct Found {
     agreed_index: u64,
 }
 
-impl Findings {
+impl CheckResult {
     /// Whether the node serves no more, because its state differs.
     pub(crate) fn differs(&self) -> bool {
         self.found.lock(|found| found.difference.is_some())

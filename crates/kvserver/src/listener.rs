@@ -1,5 +1,5 @@
-//! `Front`: the common part of the listeners for Redis and for HTTP. It accepts connections up to a
-//! limit, lists them, and ends them.
+//! `Listener`: the common part of the listeners for Redis and for HTTP. It accepts connections up
+//! to a limit, lists them, and ends them.
 //!
 //! One fiber accepts, each connection is a fiber of its own. A connection is *idle* while it waits
 //! for a request and *busy* while it answers one. At shutdown idle connections end at once, busy
@@ -71,17 +71,17 @@ pub(crate) enum Full {
 const LINGER: (Duration, usize) = (Duration::from_secs(1), 1024 * 1024);
 
 /// How a listener treats its connections.
-pub(crate) struct Terms {
+pub(crate) struct ListenerOptions {
     /// Its name in the metrics, as the label `door`.
-    pub(crate) door: &'static str,
+    pub(crate) name: &'static str,
     /// Connections at a time.
     pub(crate) limit: usize,
     /// What happens at the limit.
     pub(crate) full: Full,
     /// Sent to a client that is refused.
     pub(crate) refusal: &'static [u8],
-    /// After so long without a byte, the kernel probes the client's machine; a machine that has
-    /// vanished loses its connection after about twice the time. `None` does not probe.
+    /// After so long without a byte, the kernel probes the client's machine; a machine that is
+    /// unresponsive loses its connection after about twice the time. `None` does not probe.
     pub(crate) keepalive: Option<Duration>,
 }
 
@@ -165,14 +165,14 @@ impl<T> Connection<T> {
 }
 
 /// The connections of one listener.
-pub(crate) struct Front<T> {
+pub(crate) struct Listener<T> {
     connections: Spin<FxHashMap<u64, Arc<Connection<T>>>>,
     stop: Stop,
-    listeners: Spin<Vec<Arc<TcpListener>>>,
+    sockets: Spin<Vec<Arc<TcpListener>>>,
     /// Set before accepting begins, if clients must speak TLS.
     tls: OnceLock<ServerTls>,
     next_id: AtomicU64,
-    terms: Terms,
+    options: ListenerOptions,
     /// The limit of the terms, or less if the process cannot open as many files.
     limit: AtomicUsize,
     open: Arc<Gauge>,
@@ -185,32 +185,32 @@ pub(crate) struct Front<T> {
 
 /// Takes a connection off the list when its fiber ends, in whatever way.
 struct Listed<T> {
-    front: Arc<Front<T>>,
+    listener: Arc<Listener<T>>,
     id: u64,
 }
 
 impl<T> Drop for Listed<T> {
     fn drop(&mut self) {
-        let connection = self.front.connections.lock(|connections| connections.remove(&self.id));
+        let connection = self.listener.connections.lock(|connections| connections.remove(&self.id));
         drop(connection);
-        self.front.open.add(-1);
+        self.listener.open.add(-1);
     }
 }
 
-impl<T: Send + Sync + 'static> Front<T> {
+impl<T: Send + Sync + 'static> Listener<T> {
     /// A listener without connections, which are counted in `metrics`.
-    pub(crate) fn new(terms: Terms, metrics: &Registry) -> Arc<Self> {
+    pub(crate) fn new(options: ListenerOptions, metrics: &Registry) -> Arc<Self> {
         // Released metrics keep the name of their label.
-        let labels = &[("door", terms.door)];
-        let listener = &[("listener", terms.door)];
-        Arc::new(Front {
+        let labels = &[("door", options.name)];
+        let listener_label = &[("listener", options.name)];
+        Arc::new(Listener {
             connections: Spin::new(FxHashMap::default()),
             stop: Stop::default(),
-            listeners: Spin::default(),
+            sockets: Spin::default(),
             tls: OnceLock::new(),
             next_id: AtomicU64::new(1),
-            limit: AtomicUsize::new(terms.limit),
-            terms,
+            limit: AtomicUsize::new(options.limit),
+            options,
             failures: metrics.failures.clone(),
             open: metrics.gauge("kv_connections", "Open client connections.", labels),
             accepted: metrics.counter(
@@ -227,9 +227,13 @@ impl<T: Send + Sync + 'static> Front<T> {
                 received: metrics.counter(
                     "kv_network_received_bytes_total",
                     "Bytes received from clients.",
-                    listener,
+                    listener_label,
                 ),
-                sent: metrics.counter("kv_network_sent_bytes_total", "Bytes sent to clients.", listener),
+                sent: metrics.counter(
+                    "kv_network_sent_bytes_total",
+                    "Bytes sent to clients.",
+                    listener_label,
+                ),
             }),
             not_encrypted: metrics.counter(
                 "kv_tls_handshakes_failed_total",
@@ -271,7 +275,7 @@ impl<T: Send + Sync + 'static> Front<T> {
         list
     }
 
-    /// Whether [`Front::stop`] was called.
+    /// Whether [`Listener::stop`] was called.
     pub(crate) fn is_stopping(&self) -> bool {
         self.stop.has_begun()
     }
@@ -284,17 +288,17 @@ impl<T: Send + Sync + 'static> Front<T> {
     /// Accepts until the server is stopped; runs `serve` on a fiber for each connection.
     pub(crate) fn accept(
         self: &Arc<Self>,
-        listener: TcpListener,
+        socket: TcpListener,
         make: impl Fn() -> T,
         serve: impl Fn(&Stream, &Connection<T>) + Send + Sync + 'static,
     ) {
-        let listener = Arc::new(listener);
-        self.listeners.lock(|listeners| listeners.push(Arc::clone(&listener)));
+        let socket = Arc::new(socket);
+        self.sockets.lock(|sockets| sockets.push(Arc::clone(&socket)));
         let serve = Arc::new(serve);
         let mut reported: Option<Instant> = None;
-        let port = listener.local_addr().map_or(0, |address| address.port().into());
+        let port = socket.local_addr().map_or(0, |address| address.port().into());
         while !self.is_stopping() {
-            match listener.accept() {
+            match socket.accept() {
                 Ok((stream, peer)) => {
                     self.failures.set_for(Job::Accept, port, None);
                     self.welcome(stream, peer, make(), &serve);
@@ -353,19 +357,19 @@ impl<T: Send + Sync + 'static> Front<T> {
         data: T,
         serve: &Arc<impl Fn(&Stream, &Connection<T>) + Send + Sync + 'static>,
     ) {
-        if self.is_full() && !(self.terms.full == Full::CloseIdlest && self.make_room()) {
+        if self.is_full() && !(self.options.full == Full::CloseIdlest && self.make_room()) {
             self.refused.increment();
             if self.tls.get().is_some() {
                 return; // a handshake only to say no costs too much
             }
             // A fresh socket takes this without waiting; the deadline is for the one that does not.
             stream.set_write_deadline(Some(time::now() + Duration::from_millis(10)));
-            let _ = io::Write::write_all(&mut &stream, self.terms.refusal);
+            let _ = io::Write::write_all(&mut &stream, self.options.refusal);
             return;
         }
         let Ok(local) = stream.local_addr() else { return };
         let _ = stream.set_nodelay(true); // without it the connection works, only slower
-        if let Some(idle) = self.terms.keepalive {
+        if let Some(idle) = self.options.keepalive {
             // The kernel counts whole seconds. A socket that refuses is at its end already.
             let idle = idle.max(Duration::from_secs(1));
             let interval = (idle / KEEPALIVE_PROBES).max(Duration::from_secs(1));
@@ -386,7 +390,7 @@ impl<T: Send + Sync + 'static> Front<T> {
         self.connections.lock(|connections| connections.insert(id, connection.clone()));
         self.open.add(1);
         self.accepted.increment();
-        let listed = Listed { front: self.clone(), id };
+        let listed = Listed { listener: self.clone(), id };
         let serve = serve.clone();
         let served =
             FiberBuilder::new().name("client").balanced_among(crate::runtime::client_workers()).spawn({
@@ -396,13 +400,17 @@ impl<T: Send + Sync + 'static> Front<T> {
                     // every connection, and below before the next connection is accepted, which may
                     // take the place of this one.
                     let _ = connection.fiber.set(fiber_runtime::current());
-                    if listed.front.is_stopping() {
+                    if listed.listener.is_stopping() {
                         return;
                     }
-                    match Stream::accept(stream, listed.front.tls.get(), Arc::clone(&listed.front.traffic)) {
+                    match Stream::accept(
+                        stream,
+                        listed.listener.tls.get(),
+                        Arc::clone(&listed.listener.traffic),
+                    ) {
                         Ok(stream) => serve(&stream, &connection),
                         Err(error) => {
-                            listed.front.not_encrypted.increment();
+                            listed.listener.not_encrypted.increment();
                             tracing::info!(peer = %connection.peer, %error, "client refused");
                         }
                     }
@@ -412,7 +420,7 @@ impl<T: Send + Sync + 'static> Front<T> {
         served.detach();
     }
 
-    /// From now on [`Front::is_stopping`].
+    /// From now on [`Listener::is_stopping`].
     pub(crate) fn begin_stop(&self) {
         self.stop.begin();
     }
@@ -421,9 +429,9 @@ impl<T: Send + Sync + 'static> Front<T> {
     /// ends them too.
     pub(crate) fn stop(&self, deadline: Instant) {
         self.stop.begin();
-        for listener in self.listeners.lock(|listeners| listeners.clone()) {
+        for socket in self.sockets.lock(|sockets| sockets.clone()) {
             // Wakes the accepting fiber; an error means that it was awake already.
-            let _ = listener.shutdown();
+            let _ = socket.shutdown();
         }
         while self.len() > 0 && time::now() < deadline {
             for connection in self.list() {

@@ -57,8 +57,9 @@ impl ExitOnPanic {
     }
 }
 
-/// Tells the node's threads from those of a program that embeds it. The name of a new thread begins
-/// with `kv-`. A panic of the thread that called [`run`](crate::daemon::run) unwinds to the caller.
+/// Distinguishes the node's threads from those of a program that embeds it. The name of a new
+/// thread begins with `kv-`. A panic of the thread that called [`run`](crate::node::run) unwinds
+/// to the caller.
 pub(crate) fn is_thread_of_node(name: &str) -> bool {
     let of_runtime = ["moon-monitor", "moon-dump", "moon-report"];
     name.starts_with("kv-") || name.starts_with("raft-") || of_runtime.contains(&name)

@@ -49,7 +49,7 @@ pub fn answer_bytes(answer: &Result<Response, Error>) -> usize {
 #[derive(Clone, Copy, Debug, Default, Eq)]
 #[non_exhaustive]
 pub struct DatabaseCounts {
-    /// Keys, with those that have ended and were not removed yet.
+    /// Keys, with those that have expired and were not removed yet.
     pub keys: u64,
     /// Keys with a deadline.
     pub ending: u64,
@@ -177,7 +177,7 @@ pub struct NodeStatus {
 }
 
 /// What a node has done since its process started, and what it uses now. Nodes of earlier releases
-/// do not tell it.
+/// do not report it.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default)]
 #[non_exhaustive]

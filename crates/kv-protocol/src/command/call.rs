@@ -47,11 +47,11 @@ impl Call {
     }
 }
 
-/// Whether the word at `place` of a command holds many elements. Only the limit on commands applies
+/// Whether the word at `index` of a command holds many elements. Only the limit on commands applies
 /// to it, and its command checks each element. `word` returns the words before it.
-pub fn is_payload<'a>(place: usize, word: impl Fn(usize) -> &'a [u8]) -> bool {
-    let is = |place, name: &str| word(place).eq_ignore_ascii_case(name.as_bytes());
-    match place {
+pub fn is_payload<'a>(index: usize, word: impl Fn(usize) -> &'a [u8]) -> bool {
+    let is = |index, name: &str| word(index).eq_ignore_ascii_case(name.as_bytes());
+    match index {
         3 => is(0, "restore"),
         4 => is(0, "records"),
         6 => is(0, "once") && is(3, "restore"),
@@ -63,8 +63,8 @@ pub fn is_payload<'a>(place: usize, word: impl Fn(usize) -> &'a [u8]) -> bool {
 pub(super) fn check_calls(calls: &[Call], payload_bytes: usize, limits: &Limits) -> Result<(), CommandError> {
     let longest = limits.value_bytes.max(limits.key_bytes);
     let has_long_value = |Call { words, .. }: &Call| {
-        let is_value = |place: usize| !is_payload(place, |before| &words[before]);
-        words.iter().enumerate().any(|(place, word)| word.len() > longest && is_value(place))
+        let is_value = |index: usize| !is_payload(index, |before| &words[before]);
+        words.iter().enumerate().any(|(index, word)| word.len() > longest && is_value(index))
     };
     if calls.iter().any(has_long_value) {
         return Err(CommandError::ValueTooLarge);

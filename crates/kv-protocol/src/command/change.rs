@@ -1,4 +1,4 @@
-//! What a watch tells about keys.
+//! What a watch reports about keys.
 
 use bytes::Bytes;
 
@@ -30,7 +30,7 @@ pub enum Event {
         /// The key.
         key: Bytes,
     },
-    /// It was removed, or has ended.
+    /// It was removed, or has expired.
     Removed {
         /// The key.
         key: Bytes,

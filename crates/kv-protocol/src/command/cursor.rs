@@ -6,7 +6,7 @@
 //!   position, high 21  |  1 | position, low 31
 //! ```
 //!
-//! Bit 31 tells them from the cursors of the last release, which counted pages in their low
+//! Bit 31 distinguishes them from the cursors of the last release, which counted pages in their low
 //! 32 bits: those are refused, as they would continue a scan in the wrong place. The cursor 0
 //! begins and ends a scan.
 
@@ -37,11 +37,11 @@ mod tests {
     #[test]
     fn cursors_hold_any_position_and_fit_a_double() {
         let most = (1 << POSITION_BITS) - 1;
-        for place in [1, 2, MARK - 1, MARK, MARK + 1, most / 3, most - 1, most] {
-            let cursor = from_position(place);
-            assert_eq!(position(cursor), Some(place), "{place:x}");
-            assert_eq!(cursor as f64 as u64, cursor, "{place:x}");
-            assert!(cursor < 1 << 53, "{place:x}");
+        for expected in [1, 2, MARK - 1, MARK, MARK + 1, most / 3, most - 1, most] {
+            let cursor = from_position(expected);
+            assert_eq!(position(cursor), Some(expected), "{expected:x}");
+            assert_eq!(cursor as f64 as u64, cursor, "{expected:x}");
+            assert!(cursor < 1 << 53, "{expected:x}");
         }
         assert_eq!(position(0), Some(0));
     }

@@ -51,8 +51,8 @@ pub enum Effect {
     /// The same for a reply that has taken something, since version 8. A
     /// [reserved key](super::reserved::reply_key) holds it until the deadline.
     Kept { ticket: u64, reply: Bytes, deadline: u64 },
-    /// Tells the node that has forwarded a batch the encoded answers since its last receipt. Only
-    /// an author follows it.
+    /// Gives the node that has forwarded a batch the encoded answers since its last receipt.
+    /// Only an author follows it.
     Receipt { ticket: u64, answers: Bytes },
     /// Names the connection that has made the entry and wants no invalidations for it. It is last.
     Author(u64),

@@ -7,7 +7,7 @@ use raft_core::core::NodeId;
 /// The number of a shard. It is never used again.
 pub type ShardId = u16;
 
-/// The error for [`Route::Refused`]. Client libraries know it, because Redis sends the same.
+/// The error for `Route::Refused`. Client libraries know it, because Redis sends the same.
 pub const CROSS_SLOT: &str = "CROSSSLOT Keys in request don't hash to the same slot";
 
 /// Why a request has no answer. Only after [`Error::OutcomeUnknown`] may it have had an effect.
@@ -51,7 +51,7 @@ pub enum Refusal {
     /// Too much is queued: slow down and try again.
     #[error("overloaded")]
     Overloaded,
-    /// The leadership is being handed over.
+    /// The leadership is being transferred.
     #[error("leadership transfer in progress")]
     Transferring,
     /// The node has not recovered its state yet.
@@ -60,7 +60,7 @@ pub enum Refusal {
     /// The node is shutting down.
     #[error("node is stopping")]
     Stopping,
-    /// The deadline passed before the command was handed over.
+    /// The deadline passed before the command was submitted.
     #[error("deadline exceeded")]
     DeadlineExceeded,
     /// An earlier request of the same batch failed, so this one was not started.

@@ -61,7 +61,7 @@ impl Events {
             let channel = [format!("__{space}@{database}__:").as_bytes(), name].concat().into();
             Message { is_sharded: false, channel, payload }
         };
-        let wants = |place| self.has(class) && self.has(place);
+        let wants = |flag| self.has(class) && self.has(flag);
         let by_key = wants(b'K').then(|| message("keyspace", key, event.into()));
         let by_event = wants(b'E').then(|| message("keyevent", event.as_bytes(), key.clone()));
         by_key.into_iter().chain(by_event).collect()
@@ -69,7 +69,7 @@ impl Events {
 }
 
 fn bit(letter: u8) -> Option<u16> {
-    LETTERS.iter().position(|own| *own == letter).map(|place| 1 << place)
+    LETTERS.iter().position(|own| *own == letter).map(|channel| 1 << channel)
 }
 
 #[cfg(test)]

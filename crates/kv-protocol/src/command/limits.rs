@@ -87,11 +87,11 @@ pub enum CommandError {
     #[error("command exceeds the maximum allowed size (max_command_bytes): split it, or use kvctl import")]
     CommandTooLarge,
     /// The session was never opened, or was evicted because too many others were used since. This
-    /// command was not applied by this attempt; whether an earlier attempt was cannot be told any
+    /// command was not applied by this attempt; whether an earlier attempt was is not known any
     /// more.
     #[error("session is unknown or was evicted")]
     UnknownSession,
-    /// The session has gone on to a later command. Whether this one was applied cannot be told any
+    /// The session has gone on to a later command. Whether this one was applied is not known any
     /// more.
     #[error("sequence is older than the session's last command")]
     StaleSequence,

@@ -1,9 +1,9 @@
-//! `Origin`: where a batch came from, and what its entries tell that node.
+//! `Origin`: where a batch came from, and what its entries report to that node.
 
 use std::fmt;
 use std::time::Instant;
 
-/// A number is 0 where nothing is to be told.
+/// A number is 0 where nothing is to be reported.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Origin {
     /// See [`Effect::Receipt`](super::effect::Effect::Receipt).

@@ -1,8 +1,8 @@
 //! The order in which `SCAN` walks over the keys.
 //!
 //! A cursor is a number, and a key does not fit into one. So the walk follows a hash of the keys,
-//! and the cursor is a place in that order. The hash is part of the protocol between nodes: it is
-//! the same on every node and in every release, so that any of them continues a scan.
+//! and the cursor is a position in that order. The hash is part of the protocol between nodes: it
+//! is the same on every node and in every release, so that any of them continues a scan.
 
 use std::hash::Hasher;
 

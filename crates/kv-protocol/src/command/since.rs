@@ -1,14 +1,14 @@
 //! Which version of the application understands which request.
 //!
 //! All members apply the same log, so a leader may write a new kind of command only when each of
-//! them understands it. The members tell their [`APPLICATION_VERSION`], and the lowest one decides
-//! (`group/versions.rs`).
+//! them understands it. The members report their [`APPLICATION_VERSION`], and the lowest one
+//! decides (`group/versions.rs`).
 //!
 //! # A new kind of request
 //!
 //! Raise [`APPLICATION_VERSION`] by one, once for all kinds that are added between two releases.
 //! Give the new kind that number: a Redis command in its row, anything else in
-//! [`Write::since`], [`Read::since`] or [`Program::since`].
+//! [`Write::since`], [`Read::since`] or `Program::since`.
 //! As long as a member runs an older release, the nodes then refuse such requests with an error
 //! that names it.
 
@@ -17,7 +17,7 @@ use super::{Read, Request, Write};
 /// The version of this program.
 pub const APPLICATION_VERSION: u16 = 8;
 
-/// The version of programs that do not tell theirs.
+/// The version of programs that do not report theirs.
 pub const FIRST_APPLICATION_VERSION: u16 = 1;
 
 /// The Redis whose commands and replies the server follows. Clients look for features by it.

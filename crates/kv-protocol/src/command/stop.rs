@@ -60,7 +60,7 @@ impl Stop {
         format!("ERR {cause}. It has changed nothing.")
     }
 
-    /// The error of a transaction. Its code tells client libraries that nothing was changed.
+    /// The error of a transaction. Its code shows client libraries that nothing was changed.
     pub fn transaction_error(self) -> String {
         let cause = match self {
             Stop::Replies => "its replies are too large".to_owned(),

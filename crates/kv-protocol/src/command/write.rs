@@ -38,7 +38,7 @@ pub enum Write {
         /// Its new value.
         value: Bytes,
     },
-    /// Sets a key under a condition, and optionally tells the previous value. Gives
+    /// Sets a key under a condition, and optionally returns the previous value. Gives
     /// [`Outcome::Stored`].
     PutIf {
         /// The key.
@@ -66,7 +66,7 @@ pub enum Write {
         /// What must hold for every key.
         condition: Condition,
     },
-    /// Removes a key and tells its value. Gives [`Outcome::Stored`], with `stored` saying whether
+    /// Removes a key and returns its value. Gives [`Outcome::Stored`], with `stored` saying whether
     /// it was there.
     Take {
         /// The key.

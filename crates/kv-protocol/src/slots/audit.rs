@@ -252,8 +252,8 @@ impl Facts {
         }
         for id in self.map.shards.keys().filter(|id| self.map.has_dropped(**id)) {
             let slots = map.shards.remove(id).expect("it is listed").slots;
-            for heir in map.shards.values_mut().filter(|it| !it.goal.within(&slots).is_empty()) {
-                heir.open_empty(&heir.goal.within(&slots));
+            for successor in map.shards.values_mut().filter(|it| !it.goal.within(&slots).is_empty()) {
+                successor.open_empty(&successor.goal.within(&slots));
             }
             map.note_loss(*id, slots);
         }
@@ -307,7 +307,8 @@ fn phases(open: &Move, chosen: &Chosen<'_>) -> [Option<Phase>; 2] {
     })
 }
 
-/// Whether the target has lost its log or a part of it, and the source may have handed over.
+/// Whether the target has lost its log or a part of it, and the source may have transferred the
+/// slots.
 fn may_have_served(open: &Move, chosen: &Chosen<'_>) -> bool {
     let is_whole = |id| chosen.get(&id).is_some_and(|it| it.own.is_active());
     let has_not_frozen =

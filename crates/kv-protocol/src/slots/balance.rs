@@ -56,14 +56,14 @@ impl Map {
     fn adopt(&mut self, mut plan: Plan) {
         plan.level();
         let ranges = plan.ranges();
-        for (place, shard) in self.staying().enumerate() {
-            let own = ranges.iter().filter(|range| plan.owners[range.start] == place);
+        for (index, shard) in self.staying().enumerate() {
+            let own = ranges.iter().filter(|range| plan.owners[range.start] == index);
             shard.goal = own.cloned().flatten().map(|slot| slot as u16).collect();
         }
     }
 }
 
-/// A shard is known by its place among those that stay. The place after them has the free slots.
+/// A shard is known by its index among those that stay. The index after them has the free slots.
 struct Plan {
     /// The shard of each slot.
     owners: Vec<usize>,
@@ -91,9 +91,9 @@ impl Plan {
     fn new(map: &mut Map, free: &Slots, weight: impl Fn(u16) -> i64) -> Plan {
         let count = map.staying().count();
         let mut owners = vec![count; usize::from(SLOTS)];
-        for (place, shard) in map.staying().enumerate() {
+        for (index, shard) in map.staying().enumerate() {
             for slot in shard.goal.without(free).ranges().into_iter().flatten() {
-                owners[usize::from(slot)] = place;
+                owners[usize::from(slot)] = index;
             }
         }
         let mut before = vec![0];
@@ -117,11 +117,11 @@ impl Plan {
 
     fn ranges(&self) -> Vec<Range<usize>> {
         let mut start = 0;
-        let place = |run: &[usize]| {
+        let index = |run: &[usize]| {
             start += run.len();
             start - run.len()..start
         };
-        self.owners.chunk_by(|one, next| one == next).map(place).collect()
+        self.owners.chunk_by(|one, next| one == next).map(index).collect()
     }
 
     fn weight(&self, slots: &Range<usize>) -> i64 {

@@ -1,4 +1,4 @@
-//! `Lineup`: the nodes of a shard, as cluster clients are told them. The map has one for each
+//! `Lineup`: the nodes of a shard, as cluster clients get them. The map has one for each
 //! shard, so `CLUSTER SLOTS` needs no other node.
 
 use serde::{Deserialize, Serialize};
@@ -26,13 +26,13 @@ impl Lineup {
 
     /// Stands in for a silent shard whose client ports are not known. Some clients refuse a layout
     /// with a gap, and these ports are as dead as the right ones.
-    pub fn of_peer_ports(places: &[String]) -> Lineup {
-        let member = |(id, place): (u64, &String)| Member {
+    pub fn of_peer_ports(addresses: &[String]) -> Lineup {
+        let member = |(id, address): (u64, &String)| Member {
             id,
-            rpc: place.clone(),
-            resp: place.clone(),
+            rpc: address.clone(),
+            resp: address.clone(),
             http: String::new(),
         };
-        Lineup { members: (0..).zip(places).map(member).collect(), ..Lineup::default() }.silent()
+        Lineup { members: (0..).zip(addresses).map(member).collect(), ..Lineup::default() }.silent()
     }
 }

@@ -68,7 +68,7 @@ pub struct Shard {
 
 /// What an operator asks for. Each may be repeated.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub enum Wish {
+pub enum ReshardRequest {
     Enable,
     /// Some peer ports of an empty cluster.
     Add(Vec<String>),
@@ -89,7 +89,7 @@ pub enum Wish {
 pub enum Task {
     /// Records a portion of the move if it is admitted, and has its source copy the keys.
     Start(Move),
-    /// Has the target decide, and tells the source.
+    /// Has the target decide, and notifies the source.
     Settle(Move),
     /// Has a shard remove the foreign keys of a move.
     Clean(ShardId, u64),
@@ -144,7 +144,7 @@ impl Map {
         Ok(())
     }
 
-    /// Cancels the removal of a shard. Its goal stays empty until the next wish.
+    /// Cancels the removal of a shard. Its goal stays empty until the next reshard request.
     pub fn keep(&mut self, id: ShardId) {
         self.shards.entry(id).and_modify(|shard| shard.is_leaving = false);
     }

@@ -42,7 +42,7 @@ pub use breach::{Breach, BreachKind, silence};
 pub use holding::Holding;
 pub use limits::Sizes;
 pub use lineup::Lineup;
-pub use map::{Loss, Map, Shard, Task, Wish};
+pub use map::{Loss, Map, ReshardRequest, Shard, Task};
 pub use ownership::{Decision, Move, Ownership, Phase, Standing, Step};
 pub use permit::{PERMIT_TIME, Permit};
 

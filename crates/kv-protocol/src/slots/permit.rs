@@ -1,6 +1,6 @@
 //! `Permit`: the slots that one node may serve, by the newest map that it has heard of.
 //!
-//! The log of a shard cannot tell that the shard was given up while it was stopped, or that the log
+//! The log of a shard cannot know that the shard was given up while it was stopped, or that the log
 //! itself has gone back. So each node asks other shards all the time, and serves for
 //! [`PERMIT_TIME`] from the beginning of such a round. A round without any answer counts, too: a
 //! shard must outlive all others.

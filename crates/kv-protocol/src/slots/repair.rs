@@ -47,7 +47,7 @@ impl Map {
         self.shards.get(&id).map_or((1..=self.last_id).contains(&id), |shard| shard.is_given_up)
     }
 
-    /// Whether `own` is of the incarnation that counts for its shard, as far as this map can tell.
+    /// Whether `own` is of the incarnation that counts for its shard, as far as this map can know.
     pub fn recognises(&self, own: &Ownership) -> bool {
         let named = self.shards.get(&own.shard).map_or(0, |shard| shard.incarnation);
         match own.standing {

@@ -48,8 +48,8 @@ impl Slots {
     }
 
     pub fn first(&self) -> Option<u16> {
-        let place = self.0.iter().position(|word| *word != 0)?;
-        Some(place as u16 * 64 + self.0[place].trailing_zeros() as u16)
+        let index = self.0.iter().position(|word| *word != 0)?;
+        Some(index as u16 * 64 + self.0[index].trailing_zeros() as u16)
     }
 
     /// The runs of neighbouring slots, in ascending order.
@@ -81,7 +81,7 @@ impl Slots {
     }
 
     fn combine(&self, other: &Slots, word: fn(u64, u64) -> u64) -> Slots {
-        Slots(Box::new(std::array::from_fn(|place| word(self.0[place], other.0[place]))))
+        Slots(Box::new(std::array::from_fn(|index| word(self.0[index], other.0[index]))))
     }
 }
 

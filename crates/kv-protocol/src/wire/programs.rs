@@ -31,7 +31,7 @@ pub const START_BY: &str = "start-by";
 
 /// Why there are no answers.
 #[derive(Debug, thiserror::Error)]
-pub enum Failure {
+pub enum RunError {
     /// Nothing was executed, and nothing will be.
     #[error("{0}")]
     NotStarted(Refusal),
@@ -49,21 +49,21 @@ pub enum Failure {
     Unknown(String),
 }
 
-impl From<CallError> for Failure {
-    fn from(error: CallError) -> Failure {
+impl From<CallError> for RunError {
+    fn from(error: CallError) -> RunError {
         match &error {
-            CallError::NotSent { .. } => Failure::Unreachable(error.to_string()),
-            CallError::Remote(status) if is_refusal(status) => Failure::Refused(status.to_string()),
+            CallError::NotSent { .. } => RunError::Unreachable(error.to_string()),
+            CallError::Remote(status) if is_refusal(status) => RunError::Refused(status.to_string()),
             CallError::Remote(status)
                 if matches!(
                     status.code(),
                     Code::UnknownService | Code::UnknownMethod | Code::InvalidArgument
                 ) =>
             {
-                Failure::Unsupported(format!("this needs a newer release on all nodes: {status}"))
+                RunError::Unsupported(format!("this needs a newer release on all nodes: {status}"))
             }
-            _ if !error.is_not_executed() => Failure::Unknown(error.to_string()),
-            _ => Failure::NotStarted(match error.status().map(Status::code) {
+            _ if !error.is_not_executed() => RunError::Unknown(error.to_string()),
+            _ => RunError::NotStarted(match error.status().map(Status::code) {
                 Some(Code::Overloaded) => Refusal::Overloaded,
                 Some(Code::DeadlineExceeded) => Refusal::DeadlineExceeded,
                 _ => Refusal::LeaderUnreachable,
@@ -81,7 +81,7 @@ pub fn run<C: Caller + Clone>(
     reply_bytes: usize,
     read_mode: ReadMode,
     must_lead: bool,
-) -> Result<Vec<ProgramAnswer>, Failure> {
+) -> Result<Vec<ProgramAnswer>, RunError> {
     // Answers come in parts, so no frame limits them.
     let options =
         Options { no_forward: must_lead, read_mode, reply_bytes, frame_bytes: usize::MAX, deadline };
@@ -111,10 +111,10 @@ pub fn send<C: Caller + Clone>(
 }
 
 /// Reads the joined parts: the answers to the first of `programs`.
-pub fn decode(answers: Vec<u8>, programs: &[Program]) -> Result<Vec<ProgramAnswer>, Failure> {
+pub fn decode(answers: Vec<u8>, programs: &[Program]) -> Result<Vec<ProgramAnswer>, RunError> {
     match decode_answers(Bytes::from(answers)) {
         Ok(answers) if (1..=programs.len()).contains(&answers.len()) => Ok(answers),
-        Ok(answers) => Err(Failure::Unknown(format!("{} answers to {}", answers.len(), programs.len()))),
-        Err(error) => Err(Failure::Unknown(format!("the answers cannot be decoded: {error}"))),
+        Ok(answers) => Err(RunError::Unknown(format!("{} answers to {}", answers.len(), programs.len()))),
+        Err(error) => Err(RunError::Unknown(format!("the answers cannot be decoded: {error}"))),
     }
 }

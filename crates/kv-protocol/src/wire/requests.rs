@@ -39,15 +39,15 @@ pub struct Answers {
 
 /// Why there are no answers.
 #[derive(Debug)]
-pub enum Failure {
+pub enum ExecuteError {
     Call(CallError),
     /// The node executed the batch and answered with something else.
     BadReply(String),
 }
 
-impl From<CallError> for Failure {
-    fn from(error: CallError) -> Failure {
-        Failure::Call(error)
+impl From<CallError> for ExecuteError {
+    fn from(error: CallError) -> ExecuteError {
+        ExecuteError::Call(error)
     }
 }
 
@@ -69,7 +69,7 @@ pub struct Options {
 pub fn one_call(batch: &[Request]) -> &[Request] {
     match batch.iter().position(returns_value) {
         None | Some(0) => batch,
-        Some(place) => &batch[..place],
+        Some(index) => &batch[..index],
     }
 }
 
@@ -78,7 +78,7 @@ pub fn execute<C: Caller + Clone>(
     caller: &C,
     batch: &[Request],
     options: Options,
-) -> Result<Answers, Failure> {
+) -> Result<Answers, ExecuteError> {
     if !returns_value(&batch[0]) {
         let answers = in_one_frame(caller, batch, options)?;
         if !answers.answers.is_empty() {
@@ -87,7 +87,7 @@ pub fn execute<C: Caller + Clone>(
         // The first answer does not fit into a frame.
     }
     let answers = match in_parts(caller, batch, options) {
-        Err(Failure::Call(CallError::Remote(status)))
+        Err(ExecuteError::Call(CallError::Remote(status)))
             if matches!(status.code(), Code::UnknownService | Code::UnknownMethod) =>
         {
             from_last_release(caller, &batch[0], options)?
@@ -95,7 +95,7 @@ pub fn execute<C: Caller + Clone>(
         result => result?,
     };
     if answers.answers.is_empty() {
-        return Err(Failure::BadReply("no answer".to_owned()));
+        return Err(ExecuteError::BadReply("no answer".to_owned()));
     }
     Ok(answers)
 }
@@ -110,7 +110,7 @@ fn in_one_frame<C: Caller + Clone>(
     caller: &C,
     batch: &[Request],
     options: Options,
-) -> Result<Answers, Failure> {
+) -> Result<Answers, ExecuteError> {
     let request = ExecuteRequest {
         batch: encode_requests(batch),
         no_forward: options.no_forward,
@@ -122,7 +122,11 @@ fn in_one_frame<C: Caller + Clone>(
     checked(reply.answers, reply.leader, batch.len())
 }
 
-fn in_parts<C: Caller + Clone>(caller: &C, batch: &[Request], options: Options) -> Result<Answers, Failure> {
+fn in_parts<C: Caller + Clone>(
+    caller: &C,
+    batch: &[Request],
+    options: Options,
+) -> Result<Answers, ExecuteError> {
     let timeout = options.deadline.saturating_duration_since(time::now());
     let request = ExecuteRequest {
         batch: encode_requests(batch),
@@ -147,7 +151,7 @@ fn from_last_release<C: Caller + Clone>(
     caller: &C,
     request: &Request,
     options: Options,
-) -> Result<Answers, Failure> {
+) -> Result<Answers, ExecuteError> {
     if let Request::Write(command) = request
         && let Some(key) = command.write.returned_key()
     {
@@ -169,11 +173,11 @@ fn from_last_release<C: Caller + Clone>(
     in_one_frame(caller, std::slice::from_ref(request), options)
 }
 
-fn checked(answers: Bytes, leader: String, requests: usize) -> Result<Answers, Failure> {
+fn checked(answers: Bytes, leader: String, requests: usize) -> Result<Answers, ExecuteError> {
     let answers = decode_answers(answers)
-        .map_err(|error| Failure::BadReply(format!("the answers cannot be decoded: {error}")))?;
+        .map_err(|error| ExecuteError::BadReply(format!("the answers cannot be decoded: {error}")))?;
     if answers.len() > requests {
-        return Err(Failure::BadReply(format!("{} answers to {requests} requests", answers.len())));
+        return Err(ExecuteError::BadReply(format!("{} answers to {requests} requests", answers.len())));
     }
     Ok(Answers { answers, leader })
 }

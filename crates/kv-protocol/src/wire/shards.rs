@@ -10,7 +10,7 @@ use super::proto::{
     KvRelayClient, KvShardsClient, NoticesRequest, RelayRequest, RelayResponse, ShardsRequest, ShardsResponse,
 };
 use crate::command::{Health, Member, NodeStatus};
-use crate::slots::{self, Breach, Lineup, Loss, Map, Ownership, ShardId, Slots, Wish};
+use crate::slots::{self, Breach, Lineup, Loss, Map, Ownership, ReshardRequest, ShardId, Slots};
 
 /// Name of the metadata with which a caller names a shard.
 ///
@@ -79,13 +79,13 @@ impl Description {
     }
 
     /// The peer port of the leader.
-    pub fn leader_place(&self) -> Option<&str> {
+    pub fn leader_address(&self) -> Option<&str> {
         self.members.iter().find(|member| Some(member.id) == self.leader).map(|member| &*member.rpc)
     }
 
     /// The peer ports of all members.
-    pub fn places(&self) -> Vec<String> {
-        self.members.iter().map(|member| member.rpc.clone()).filter(|place| !place.is_empty()).collect()
+    pub fn addresses(&self) -> Vec<String> {
+        self.members.iter().map(|member| member.rpc.clone()).filter(|address| !address.is_empty()).collect()
     }
 }
 
@@ -176,16 +176,17 @@ pub fn list(caller: impl Caller, deadline: Instant) -> Result<Report, CallError>
     read(KvShardsClient::new(caller).list(&ShardsRequest::default(), deadline)?)
 }
 
-/// A wish that cannot be granted is refused with `InvalidArgument`; `Unavailable` may pass.
+/// A reshard request that cannot be granted is refused with `InvalidArgument`; `Unavailable` may
+/// pass.
 pub fn change(
     caller: impl Caller,
-    wish: &Wish,
+    request: &ReshardRequest,
     dry_run: bool,
     deadline: Instant,
 ) -> Result<Report, CallError> {
     read(
         KvShardsClient::new(caller)
-            .change(&ShardsRequest { json: slots::encode(wish), dry_run }, deadline)?,
+            .change(&ShardsRequest { json: slots::encode(request), dry_run }, deadline)?,
     )
 }
 

@@ -49,7 +49,7 @@ const LONGEST_PAUSE: Duration = Duration::from_secs(60);
 const LONGEST_REST: Duration = Duration::from_secs(600);
 
 /// How long the leader may take to confirm that the state is the newest.
-const PATIENCE: Duration = Duration::from_secs(10);
+const TIMEOUT: Duration = Duration::from_secs(10);
 
 /// The free space is checked each time after this many bytes.
 const LOOK_BYTES: u64 = 16 << 20;
@@ -87,8 +87,8 @@ impl Backups {
         spawn_for(self, "write-backups", Self::write_backups);
     }
 
-    /// Writes backups when they are due and this node is the one to do it. Returns when the node stops,
-    /// or if no directory is set.
+    /// Writes backups when they are due and this node is the one to do it. Returns when the node
+    /// stops, or if no directory is set.
     fn write_backups(self: &Arc<Self>) {
         let settings = &self.config.settings;
         let Some(directory) = &settings.backup_dir else { return };
@@ -130,7 +130,7 @@ impl Backups {
     /// Makes a backup, notes how that went, and returns whether there is one.
     fn write_one(self: &Arc<Self>, archive: &Archive) -> bool {
         let began = time::now();
-        let result = self.dumper.dump_all(Extent::Whole, PATIENCE).and_then(|parts| {
+        let result = self.dumper.dump_all(Extent::Whole, TIMEOUT).and_then(|parts| {
             let this = Arc::clone(self);
             let archive = archive.clone();
             offload(move || this.write(&archive, parts)).map_err(|error| error.to_string())
@@ -157,8 +157,8 @@ impl Backups {
         false
     }
 
-    /// Writes a backup and removes the oldest ones. Returns the new status, and the keys and bytes of
-    /// the backup. Called on a thread that may wait for the disk.
+    /// Writes a backup and removes the oldest ones. Returns the new status, and the keys and bytes
+    /// of the backup. Called on a thread that may wait for the disk.
     ///
     /// # Errors
     /// Why there is no new backup. The earlier ones are still there.

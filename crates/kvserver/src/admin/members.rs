@@ -15,7 +15,7 @@ use raft_core::core::{NodeId, TransferRefused};
 use raft_core::replica::leader::Failed;
 use raft_core::replica::{Replica, TransferError};
 
-use crate::conf::{Config, is_place, look_up};
+use crate::conf::{Config, is_address, look_up};
 use crate::forward::decision::Retry;
 use crate::forward::forwarder::{Destination, Forwarder, LeaderCall, LeaderRequest};
 use crate::group::{Forwarding, Group, RequestOptions};
@@ -27,7 +27,7 @@ use crate::peers::view::MemberView;
 const NAMES_SINCE: u16 = 2;
 
 /// Why an attempt at a change has failed.
-type Failure = Failed<Status>;
+type AttemptError = Failed<Status>;
 
 pub(crate) struct MemberChanges {
     config: Arc<Config>,
@@ -92,7 +92,7 @@ impl MemberChanges {
         &self,
         must_lead: bool,
         deadline: Instant,
-        here: impl Fn(&Replica<KvMachine>) -> Result<(), Failure>,
+        here: impl Fn(&Replica<KvMachine>) -> Result<(), AttemptError>,
         forward: impl Fn(Counted) -> Result<(), CallError>,
     ) -> Result<(), Status> {
         let forwarding = if must_lead { Forwarding::Off } else { Forwarding::ToLeader };
@@ -119,12 +119,12 @@ impl MemberChanges {
         replica: &Replica<KvMachine>,
         request: &ChangeMemberRequest,
         deadline: Instant,
-    ) -> Result<(), Failure> {
+    ) -> Result<(), AttemptError> {
         let entry = request.member.clone().unwrap_or_default();
         let id = NodeId(entry.id);
         let change = match request.change() {
             MemberChange::Add => {
-                check_place(replica, &entry.rpc, deadline)?;
+                check_address(replica, &entry.rpc, deadline)?;
                 if self.config.nodes.len() == 1 {
                     tracing::warn!(
                         "the conf file names no other node. Add node {id} to it, so that this node finds its cluster if it loses its disk"
@@ -141,11 +141,11 @@ impl MemberChanges {
             ),
         };
         let ask =
-            |id, place: &str, end| Ok(self.members.ask_peer(id, place, &Question::default(), end)?.node);
+            |id, address: &str, end| Ok(self.members.ask_peer(id, address, &Question::default(), end)?.node);
         members::change(&self.roster, &ask, id, change, request.force, deadline).map_err(|failure| {
             match failure {
-                members::Failure::Again(reason) => again(reason),
-                members::Failure::Refused(reason) => refused(reason),
+                members::ChangeFailure::Again(reason) => again(reason),
+                members::ChangeFailure::Refused(reason) => refused(reason),
             }
         })
     }
@@ -153,8 +153,8 @@ impl MemberChanges {
 
 /// The two ways to make one change.
 struct Attempts<'a> {
-    here: &'a dyn Fn() -> Result<(), Failure>,
-    there: &'a dyn Fn(Channel) -> Result<(), Failure>,
+    here: &'a dyn Fn() -> Result<(), AttemptError>,
+    there: &'a dyn Fn(Channel) -> Result<(), AttemptError>,
 }
 
 impl LeaderRequest for Attempts<'_> {
@@ -176,7 +176,7 @@ impl LeaderRequest for Attempts<'_> {
     }
 }
 
-fn outcome(attempt: Result<(), Failure>) -> Result<Result<(), Status>, Error> {
+fn outcome(attempt: Result<(), AttemptError>) -> Result<Result<(), Status>, Error> {
     match attempt {
         Ok(()) => Ok(Ok(())),
         Err(Failed::Final(refusal)) => Ok(Err(refusal)),
@@ -185,31 +185,31 @@ fn outcome(attempt: Result<(), Failure>) -> Result<Result<(), Status>, Error> {
 }
 
 /// Refuses an address that some member could not use.
-fn check_place(replica: &Replica<KvMachine>, place: &str, deadline: Instant) -> Result<(), Failure> {
-    if !is_place(place) {
-        return Err(refused(format!("{place:?} is not an address IP:PORT or NAME:PORT")));
+fn check_address(replica: &Replica<KvMachine>, address: &str, deadline: Instant) -> Result<(), AttemptError> {
+    if !is_address(address) {
+        return Err(refused(format!("{address:?} is not an address IP:PORT or NAME:PORT")));
     }
-    if place.parse::<SocketAddr>().is_err() && lowest_version(&replica.members()) < NAMES_SINCE {
+    if address.parse::<SocketAddr>().is_err() && lowest_version(&replica.members()) < NAMES_SINCE {
         return Err(refused(format!(
-            "some members run version 0.1, which cannot look up {place:?}. Name an IP address, or upgrade them first"
+            "some members run version 0.1, which cannot look up {address:?}. Name an IP address, or upgrade them first"
         )));
     }
-    match with_deadline(deadline, || look_up(place)) {
-        Ok(Err(error)) => Err(refused(format!("cannot look up {place}: {error}"))),
+    match with_deadline(deadline, || look_up(address)) {
+        Ok(Err(error)) => Err(refused(format!("cannot look up {address}: {error}"))),
         _ => Ok(()),
     }
 }
 
-fn again(reason: impl ToString) -> Failure {
+fn again(reason: impl ToString) -> AttemptError {
     Failed::Retry(Status::new(Code::Unavailable, reason.to_string()))
 }
 
-fn refused(reason: impl ToString) -> Failure {
+fn refused(reason: impl ToString) -> AttemptError {
     Failed::Final(Status::application(reason.to_string()))
 }
 
 /// Converts the error of a forwarded change.
-fn from_leader(error: CallError) -> Failure {
+fn from_leader(error: CallError) -> AttemptError {
     match error {
         CallError::Remote(status) if matches!(status.code(), Code::Application | Code::InvalidArgument) => {
             Failed::Final(status)

@@ -126,10 +126,11 @@ impl SpaceWatch {
         let members = replica.members();
         let votes = |id| members.get(id).is_some_and(Member::votes);
         let alive = status.peers.iter().filter(|peer| peer.recent_active && votes(peer.id));
-        let heir = alive.filter(|peer| self.members.has_room(peer.id)).max_by_key(|peer| peer.match_index);
-        if let Some(heir) = heir {
-            tracing::info!(to = %heir.id, "transferring the leadership to a node whose disk has room");
-            replica.transfer_leadership(heir.id);
+        let transferee =
+            alive.filter(|peer| self.members.has_room(peer.id)).max_by_key(|peer| peer.match_index);
+        if let Some(transferee) = transferee {
+            tracing::info!(to = %transferee.id, "transferring the leadership to a node whose disk has room");
+            replica.transfer_leadership(transferee.id);
         }
     }
 }

@@ -17,7 +17,7 @@ use crate::group::{Group, RequestOptions};
 
 /// What a node knows about its listeners from its start on.
 #[derive(Debug)]
-pub(crate) struct Openings {
+pub(crate) struct Exposure {
     /// The listener for other nodes, if it needs neither a certificate nor a login.
     rpc: Option<SocketAddr>,
     /// The listener for Redis clients, if it needs at most the password of the user `default`.
@@ -27,21 +27,21 @@ pub(crate) struct Openings {
     users: Cache,
 }
 
-impl Openings {
-    /// Makes the openings of a node that listens on these addresses.
+impl Exposure {
+    /// Returns the exposure of a node that listens on these addresses.
     pub(crate) fn new(
         settings: &Settings,
         password: Password,
         secret: ClusterSecret,
         rpc: SocketAddr,
         resp: Option<SocketAddr>,
-    ) -> Openings {
+    ) -> Exposure {
         let has_tls = settings.has_tls();
         let clients = settings.tls_clients;
         let is_open = !secret.is_required() && (!has_tls || clients == TlsClients::None);
         let asks_for_certificate = has_tls && clients == TlsClients::All;
         let asks_for_password = !settings.protected_mode && !asks_for_certificate;
-        Openings {
+        Exposure {
             rpc: is_open.then_some(rpc),
             resp: resp.filter(|address| asks_for_password && is_elsewhere(address)),
             password: Spin::new(password),
@@ -59,21 +59,21 @@ fn is_elsewhere(address: &SocketAddr) -> bool {
 pub(crate) struct Auth {
     group: Arc<Group>,
     dispatcher: Arc<Dispatcher>,
-    openings: Openings,
+    exposure: Exposure,
 }
 
 impl Auth {
-    pub(crate) fn new(group: &Arc<Group>, dispatcher: &Arc<Dispatcher>, openings: Openings) -> Arc<Auth> {
-        Arc::new(Auth { group: Arc::clone(group), dispatcher: Arc::clone(dispatcher), openings })
+    pub(crate) fn new(group: &Arc<Group>, dispatcher: &Arc<Dispatcher>, exposure: Exposure) -> Arc<Auth> {
+        Arc::new(Auth { group: Arc::clone(group), dispatcher: Arc::clone(dispatcher), exposure })
     }
 
     pub(crate) fn has_conf_password(&self) -> bool {
-        self.openings.password.lock(|password| password.reveal().is_some())
+        self.exposure.password.lock(|password| password.reveal().is_some())
     }
 
     /// Equal for nodes whose configuration files have the same password.
     pub(crate) fn password_proof(&self, nonce: &[u8; 32]) -> Vec<u8> {
-        let password = self.openings.password.lock(|password| password.clone());
+        let password = self.exposure.password.lock(|password| password.clone());
         let key =
             ring::hmac::Key::new(ring::hmac::HMAC_SHA256, password.reveal().unwrap_or_default().as_bytes());
         ring::hmac::sign(&key, nonce).as_ref().to_vec()
@@ -81,18 +81,18 @@ impl Auth {
 
     /// Notes another password of the conf file.
     pub(crate) fn note_password(&self, password: &Password) {
-        let old = self.openings.password.lock(|own| std::mem::replace(own, password.clone()));
+        let old = self.exposure.password.lock(|own| std::mem::replace(own, password.clone()));
         drop(old);
     }
 
     /// The secrets that the node has started with.
     pub(crate) fn cluster_secret(&self) -> &ClusterSecret {
-        &self.openings.secret
+        &self.exposure.secret
     }
 
     /// The users as this node has applied them.
     pub(crate) fn known_users(&self) -> Arc<Directory> {
-        let Openings { password, users, .. } = &self.openings;
+        let Exposure { password, users, .. } = &self.exposure;
         users.directory(self.group.store.view().users(), &password.lock(|password| password.clone()))
     }
 
@@ -105,19 +105,19 @@ impl Auth {
         }
         let options = RequestOptions::until(deadline);
         let record = record::read(|program| self.dispatcher.execute_first(&[program], options).remove(0))?;
-        record::parse(record.as_ref(), &self.openings.password.lock(|password| password.clone()))
+        record::parse(record.as_ref(), &self.exposure.password.lock(|password| password.clone()))
             .map(Arc::new)
     }
 
     /// Returns what is unsafe about the peer port.
     pub(crate) fn peer_port_warning(&self) -> Option<&'static str> {
-        self.openings.secret.warning(!self.known_users().default_user().is_open())
+        self.exposure.secret.warning(!self.known_users().default_user().is_open())
     }
 
     /// Returns the listeners through which any client that reaches them can read and write. One on
     /// a loopback address counts only if it gets around a password.
     pub(crate) fn open_listeners(&self) -> Vec<String> {
-        let Openings { rpc, resp, .. } = &self.openings;
+        let Exposure { rpc, resp, .. } = &self.exposure;
         let has_password = !self.known_users().default_user().is_open();
         let rpc = rpc.filter(|address| has_password || is_elsewhere(address));
         let rpc = rpc.map(|address| format!("rpc {address}"));
@@ -143,13 +143,13 @@ mod tests {
 
     #[test]
     fn only_listeners_that_other_machines_reach_and_that_ask_for_nothing_are_open() {
-        let openings = |lines: &str| {
+        let exposure = |lines: &str| {
             let text = format!("node0ip=127.0.0.1\nnode0port=1\n{lines}");
             let (config, _) = Config::parse("test.conf".as_ref(), &text, [], []).unwrap();
             let own: SocketAddr = "127.0.0.1:1".parse().unwrap();
             let other: SocketAddr = "10.0.0.1:1".parse().unwrap();
             assert!(
-                Openings::new(
+                Exposure::new(
                     &config.settings,
                     Password::default(),
                     ClusterSecret::default(),
@@ -159,16 +159,16 @@ mod tests {
                 .resp
                 .is_none()
             );
-            let openings = Openings::new(
+            let exposure = Exposure::new(
                 &config.settings,
                 Password::default(),
                 ClusterSecret::default(),
                 other,
                 Some(other),
             );
-            (openings.rpc.is_some(), openings.resp.is_some())
+            (exposure.rpc.is_some(), exposure.resp.is_some())
         };
-        assert_eq!(openings(""), (true, true));
-        assert_eq!(openings("protected_mode=on"), (true, false));
+        assert_eq!(exposure(""), (true, true));
+        assert_eq!(exposure("protected_mode=on"), (true, false));
     }
 }

@@ -20,9 +20,9 @@ pub trait Backend: Send + Sync + 'static {
     /// fibers' batches run at the same time.
     fn execute(&self, batch: Vec<Request>, deadline: Instant) -> Vec<Result<Response, KvError>>;
 
-    /// A page of about `limit` keys in the order of their [positions](crate::command::position), from
-    /// position `from` on. Linearizable. A walk over all pages gives every key that exists all the
-    /// time, whichever nodes answer.
+    /// A page of about `limit` keys in the order of their [positions](crate::command::position),
+    /// from position `from` on. Linearizable. A walk over all pages gives every key that exists all
+    /// the time, whichever nodes answer.
     ///
     /// Unless it is implemented, each page costs a look at all keys.
     ///
@@ -163,7 +163,7 @@ pub trait Backend: Send + Sync + 'static {
         0
     }
 
-    /// Keys that were removed because they had ended, since the start.
+    /// Keys that were removed because they had expired, since the start.
     fn ended_keys(&self) -> u64 {
         0
     }

@@ -5,7 +5,7 @@ use std::str::FromStr;
 
 use ureq::http::Uri;
 
-use super::is_place;
+use super::is_address;
 
 /// Where collectors take traces.
 const PATH: &str = "/v1/traces";
@@ -87,12 +87,12 @@ fn parse(text: &str, http_port: u16, complete: fn(&str) -> Option<String>) -> Re
         (false, true) => ("http", http_port),
         (false, false) => ("http", PORT),
     };
-    let place = if has_port { authority.to_owned() } else { format!("{authority}:{port}") };
+    let address = if has_port { authority.to_owned() } else { format!("{authority}:{port}") };
     let path = complete(path).filter(|path| path.bytes().all(|byte| byte.is_ascii_graphic() && byte != b'#'));
     let path = path.ok_or_else(|| format!("{shown} has a path or a query that collectors do not have"))?;
     // `Uri` accepts these three only percent-encoded.
     let path = path.replace('<', "%3C").replace('>', "%3E").replace('`', "%60");
-    let url = format!("{scheme}://{place}{path}").parse().ok().filter(|_| is_place(&place));
+    let url = format!("{scheme}://{address}{path}").parse().ok().filter(|_| is_address(&address));
     url.map(Endpoint).ok_or_else(|| format!("{shown} is not a URL such as http://collector.example:4318"))
 }
 

@@ -44,7 +44,7 @@ use kv_protocol::text;
 use crate::logging;
 
 pub use modes::{LeaseUse, LogFormat, SyncMode, TlsClients};
-pub(crate) use nodes::is_place;
+pub(crate) use nodes::is_address;
 pub use nodes::{Advertised, MAX_NODE_ID, NodeAddresses, look_up};
 pub use settings::{Settings, local_cluster, node_lines, reference, reference_for};
 pub use tls::NodeTls;
@@ -299,13 +299,13 @@ impl Config {
 
         if settings.has_tls()
             && settings.tls_name.is_none()
-            && let Some((id, place)) =
-                advertised.iter().find(|(_, place)| place.host.parse::<IpAddr>().is_err())
+            && let Some((id, address)) =
+                advertised.iter().find(|(_, address)| address.host.parse::<IpAddr>().is_err())
         {
             let key = format!("node{id}ip");
             let problem = format!(
                 "{} is a name: TLS needs tls_name, which the certificates of all nodes contain",
-                place.host
+                address.host
             );
             let origin = assignments.get(&key).map(|(_, origin)| origin.clone());
             return Err(ConfigError::Value {

@@ -30,7 +30,7 @@ pub struct NodeAddresses {
     pub http: Option<SocketAddr>,
 }
 
-/// How others reach a node whose `nodeNip` is a name, or that has a `nodeNlisten`. Each place is
+/// How others reach a node whose `nodeNip` is a name, or that has a `nodeNlisten`. Each address is
 /// `host:port`.
 #[derive(Clone, Debug, PartialEq, Eq)]
 #[non_exhaustive]
@@ -67,22 +67,22 @@ impl Config {
 ///
 /// # Errors
 /// The name is not known, or the lookup failed.
-pub fn look_up(place: &str) -> io::Result<Vec<SocketAddr>> {
-    let mut found = place.to_socket_addrs()?;
+pub fn look_up(address: &str) -> io::Result<Vec<SocketAddr>> {
+    let mut found = address.to_socket_addrs()?;
     found.sort_by_key(SocketAddr::is_ipv6);
     if found.is_empty() { Err(io::Error::other("the name has no address")) } else { Ok(found) }
 }
 
 /// Whether a text is `host:port`, with an IP address or a name.
-pub(crate) fn is_place(text: &str) -> bool {
+pub(crate) fn is_address(text: &str) -> bool {
     let has_port = text.rsplit_once(':').is_some_and(|(_, number)| port(number).is_ok());
     has_port && !text.contains(|c: char| c == ',' || c.is_whitespace()) && text.parse::<Target>().is_ok()
 }
 
 /// Whether a text is a name as in DNS.
 fn is_name(text: &str) -> bool {
-    let place = format!("{text}:1");
-    is_place(&place) && place.parse::<SocketAddr>().is_err()
+    let address = format!("{text}:1");
+    is_address(&address) && address.parse::<SocketAddr>().is_err()
 }
 
 /// Whether only programs on the same machine reach such a host.
@@ -101,7 +101,7 @@ pub(super) fn first_exposed(
         let ip = node.rpc.ip();
         let (host, listens) = match advertised.get(id) {
             None => (ip.to_string(), None),
-            Some(place) => (place.host.clone(), (!place.is_listened_on).then_some(ip)),
+            Some(address) => (address.host.clone(), (!address.is_listened_on).then_some(ip)),
         };
         let listens = listens.filter(|ip| !ip.is_loopback());
         let by_host = (!is_loopback(&host)).then(|| (format!("node{id}ip"), host));
@@ -151,9 +151,9 @@ pub(super) fn assemble(file: &Path, keys: &[(&str, &str, &Origin)]) -> Result<No
     let mut zones = BTreeMap::new();
     let mut taken: BTreeMap<String, String> = BTreeMap::new();
     for (id, fields) in fields {
-        let (addresses, place) = node(id, &fields, &mut taken)?;
+        let (addresses, address) = node(id, &fields, &mut taken)?;
         nodes.insert(id, addresses);
-        advertised.extend(place.map(|place| (id, place)));
+        advertised.extend(address.map(|address| (id, address)));
         if let Some((key, text, origin)) = fields.get("zone") {
             let zone = super::values::zone(text).map_err(|problem| fail(key, origin, problem))?;
             zones.extend(zone.map(|zone| (id, zone)));
@@ -169,7 +169,7 @@ fn fail(key: &str, origin: &Origin, problem: String) -> ConfigError {
     ConfigError::Value { origin: origin.clone(), key: key.to_owned(), problem }
 }
 
-/// One node. `taken` has the places of those before it, with their keys.
+/// One node. `taken` has the addresses of those before it, with their keys.
 fn node(
     id: u64,
     fields: &Fields<'_>,
@@ -201,25 +201,27 @@ fn node(
     let port = port(text).map_err(|problem| fail(key, origin, problem))?;
     // Where the node listens unless a key says otherwise.
     let own = listen.or(host.as_ref().ok().copied()).unwrap_or(IpAddr::V4(Ipv4Addr::UNSPECIFIED));
-    let place = |port: u16| match &host {
+    let endpoint = |port: u16| match &host {
         Ok(ip) => SocketAddr::new(*ip, port).to_string(),
         Err(name) => format!("{name}:{port}"),
     };
-    let mut claim =
-        |key: &str, origin: &Origin, place: &str| match taken.insert(place.to_owned(), key.to_owned()) {
-            None => Ok(()),
-            Some(other) => Err(fail(key, origin, format!("{place} is already taken by {other}"))),
-        };
-    let rpc = place(port);
+    let mut claim = |key: &str, origin: &Origin, endpoint: &str| match taken
+        .insert(endpoint.to_owned(), key.to_owned())
+    {
+        None => Ok(()),
+        Some(other) => Err(fail(key, origin, format!("{endpoint} is already taken by {other}"))),
+    };
+    let rpc = endpoint(port);
     claim(key, origin, &rpc)?;
     let mut listener = |field: &str| -> Result<Option<(SocketAddr, String)>, ConfigError> {
         let Some((key, text, origin)) = get(field) else { return Ok(None) };
-        let (address, place) = match listener_address(text).map_err(|problem| fail(key, origin, problem))? {
-            ListenerAddress::Port(port) => (SocketAddr::new(own, port), place(port)),
-            ListenerAddress::Address(address) => (address, address.to_string()),
-        };
-        claim(key, origin, &place)?;
-        Ok(Some((address, place)))
+        let (address, endpoint) =
+            match listener_address(text).map_err(|problem| fail(key, origin, problem))? {
+                ListenerAddress::Port(port) => (SocketAddr::new(own, port), endpoint(port)),
+                ListenerAddress::Address(address) => (address, address.to_string()),
+            };
+        claim(key, origin, &endpoint)?;
+        Ok(Some((address, endpoint)))
     };
     let resp = listener("resp")?;
     let http = listener("http")?;
@@ -233,8 +235,8 @@ fn node(
         host: host.map_or_else(|name| name, |ip| ip.to_string()),
         is_listened_on: listen.is_none(),
         rpc,
-        resp: resp.map(|(_, place)| place),
-        http: http.map(|(_, place)| place),
+        resp: resp.map(|(_, endpoint)| endpoint),
+        http: http.map(|(_, endpoint)| endpoint),
     });
     Ok((addresses, advertised))
 }

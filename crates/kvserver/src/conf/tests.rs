@@ -242,10 +242,10 @@ fn nodes_may_have_names_and_listen_elsewhere_than_others_reach_them() {
          node1listen=127.0.0.2\nnode2ip=[::1]\nnode2port=27\n",
     )
     .unwrap();
-    let place = |id| config.member(id).unwrap();
-    assert_eq!((&*place(0).rpc, &*place(0).resp, &*place(0).http), ("localhost:7", "localhost:8", ""));
-    assert_eq!((&*place(1).rpc, &*place(1).http), ("127.0.0.1:17", "127.0.0.1:18"));
-    assert_eq!(place(2).rpc, "[::1]:27");
+    let address = |id| config.member(id).unwrap();
+    assert_eq!((&*address(0).rpc, &*address(0).resp, &*address(0).http), ("localhost:7", "localhost:8", ""));
+    assert_eq!((&*address(1).rpc, &*address(1).http), ("127.0.0.1:17", "127.0.0.1:18"));
+    assert_eq!(address(2).rpc, "[::1]:27");
     assert_eq!(config.nodes[&1].rpc, "127.0.0.2:17".parse().unwrap());
     assert_eq!(config.nodes[&1].http, Some("127.0.0.2:18".parse().unwrap()));
     for (lines, exposed) in [

@@ -97,7 +97,7 @@ impl Config {
         let settings = &self.settings;
         let Some(ca) = &settings.tls_ca else { return Ok(None) };
         let address = match settings.advertised.get(&id) {
-            Some(place) => place.host.clone(),
+            Some(endpoint) => endpoint.host.clone(),
             None => self.nodes[&id].rpc.ip().to_string(),
         };
         let client_auth =

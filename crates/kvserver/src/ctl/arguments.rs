@@ -8,9 +8,9 @@ use clap::error::{ContextKind, ContextValue};
 use clap::{Args, Parser, Subcommand};
 use kv_protocol::command::ReadMode;
 
-use super::Failure;
+use super::CtlError;
 use super::credentials::LoginArguments;
-use super::endpoints::{self, Place, address, place};
+use super::endpoints::{self, NodeAddress, address, node_address};
 use super::operations::{self, duration};
 use super::pages::Pages;
 use super::shards::ShardCommand;
@@ -60,8 +60,8 @@ pub(super) struct Cluster {
     /// Peer ports of nodes, separated by commas. Without this flag and -f: KVCTL_ENDPOINTS, or else
     /// the local nodes that `kvserver` starts by default, from 127.0.0.1:21920 on
     #[arg(short = 'e', long = "endpoints", value_name = "HOST:PORT,...", value_delimiter = ',',
-          value_parser = place, global = true)]
-    cluster_endpoints: Option<Vec<Place>>,
+          value_parser = node_address, global = true)]
+    cluster_endpoints: Option<Vec<NodeAddress>>,
 }
 
 #[derive(Subcommand)]
@@ -373,17 +373,17 @@ fn read_mode(text: &str) -> Result<ReadMode, String> {
 
 impl Cluster {
     /// The conf file, if there is one.
-    pub(super) fn config(&self) -> Result<Option<Config>, Failure> {
+    pub(super) fn config(&self) -> Result<Option<Config>, CtlError> {
         // The environment is for the nodes.
         let load = |file: &PathBuf| Config::load(file, [], []).map(|(config, _)| config);
-        self.cluster_file.as_ref().map(load).transpose().map_err(|error| Failure::Usage(error.to_string()))
+        self.cluster_file.as_ref().map(load).transpose().map_err(|error| CtlError::Usage(error.to_string()))
     }
 
     /// Returns the nodes that the conf file, the flag or the environment names, if any.
-    pub(super) fn endpoints(&self, config: Option<&Config>) -> Result<Option<Vec<Place>>, Failure> {
+    pub(super) fn endpoints(&self, config: Option<&Config>) -> Result<Option<Vec<NodeAddress>>, CtlError> {
         match (config, &self.cluster_endpoints) {
             // clap does not compare a flag before the subcommand with one after it.
-            (Some(_), Some(_)) => Err(Failure::Usage("--file cannot be used with --endpoints".to_owned())),
+            (Some(_), Some(_)) => Err(CtlError::Usage("--file cannot be used with --endpoints".to_owned())),
             (Some(config), None) => Ok(Some(endpoints::of_config(config))),
             (None, Some(endpoints)) => Ok(Some(endpoints.clone())),
             (None, None) => endpoints_of_environment(),
@@ -391,10 +391,10 @@ impl Cluster {
     }
 }
 
-fn endpoints_of_environment() -> Result<Option<Vec<Place>>, Failure> {
+fn endpoints_of_environment() -> Result<Option<Vec<NodeAddress>>, CtlError> {
     let text = std::env::var_os(ENDPOINTS_VARIABLE).unwrap_or_default();
     let endpoint = |part: &str| {
-        place(part).map_err(|problem| Failure::Usage(format!("{ENDPOINTS_VARIABLE}: {problem}")))
+        node_address(part).map_err(|problem| CtlError::Usage(format!("{ENDPOINTS_VARIABLE}: {problem}")))
     };
     let text = text.to_string_lossy();
     (!text.trim().is_empty()).then(|| text.split(',').map(endpoint).collect()).transpose()

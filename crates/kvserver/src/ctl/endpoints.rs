@@ -8,33 +8,33 @@ use kv_client::BlockingClerk;
 use kv_protocol::command::{Health, NodeStatus};
 use kv_protocol::wire::shards::Report;
 
-use crate::conf::{Config, is_place, look_up, node_lines};
+use crate::conf::{Config, is_address, look_up, node_lines};
 
 /// How long a port may take to show what it is for.
-const PATIENCE: Duration = Duration::from_millis(300);
+const TIMEOUT: Duration = Duration::from_millis(300);
 
 /// Returns the peer ports of the nodes that `kvserver` and `kvserver cluster` start without a conf
 /// file.
-pub(super) fn local() -> Vec<Place> {
+pub(super) fn local() -> Vec<NodeAddress> {
     let (config, _) = Config::parse("".as_ref(), &node_lines(3), [], []).expect("these lines are valid");
     of_config(&config)
 }
 
 /// Returns the peer ports of the nodes of a conf file.
-pub(super) fn of_config(config: &Config) -> Vec<Place> {
-    let place = |id: &_| Some(Place { text: config.member(*id)?.rpc, wants_tls: false });
-    config.nodes.keys().filter_map(place).collect()
+pub(super) fn of_config(config: &Config) -> Vec<NodeAddress> {
+    let address = |id: &_| Some(NodeAddress { text: config.member(*id)?.rpc, wants_tls: false });
+    config.nodes.keys().filter_map(address).collect()
 }
 
 /// A node as the user wrote it, and the addresses that this stands for.
 pub(super) struct Endpoint {
-    pub(super) place: String,
+    pub(super) address: String,
     found: Result<Vec<SocketAddr>, String>,
 }
 
 /// The address of a node, as an argument has it.
 #[derive(Clone, Debug, PartialEq)]
-pub(super) struct Place {
+pub(super) struct NodeAddress {
     /// `host:port`.
     pub(super) text: String,
     /// It was a URL that asks for TLS.
@@ -44,7 +44,7 @@ pub(super) struct Place {
 /// Reads `host:port`.
 pub(super) fn address(text: &str) -> Result<String, String> {
     let text = text.trim();
-    if is_place(text) {
+    if is_address(text) {
         Ok(text.to_owned())
     } else {
         Err(format!("{text:?} is not an address IP:PORT or NAME:PORT"))
@@ -52,7 +52,7 @@ pub(super) fn address(text: &str) -> Result<String, String> {
 }
 
 /// Reads `host:port`, also as a URL as clients of etcd have it.
-pub(super) fn place(text: &str) -> Result<Place, String> {
+pub(super) fn node_address(text: &str) -> Result<NodeAddress, String> {
     let text = text.trim();
     let (scheme, rest) = text.split_once("://").unwrap_or(("", text));
     let wants_tls = match &*scheme.to_ascii_lowercase() {
@@ -63,8 +63,8 @@ pub(super) fn place(text: &str) -> Result<Place, String> {
         }
         _ => return Err(format!("{text:?} is a URL of an unknown kind; give HOST:PORT")),
     };
-    let place = if scheme.is_empty() { rest } else { rest.trim_end_matches('/') };
-    Ok(Place { text: address(place)?, wants_tls })
+    let endpoint = if scheme.is_empty() { rest } else { rest.trim_end_matches('/') };
+    Ok(NodeAddress { text: address(endpoint)?, wants_tls })
 }
 
 /// The status of a node, and its cluster ID. Nodes without data, or before 0.4.0, name none.
@@ -77,9 +77,9 @@ pub(super) struct Identified {
 
 impl Endpoint {
     /// Looks up the name, if it is one.
-    pub(super) fn new(place: String) -> Endpoint {
-        let found = look_up(&place).map_err(|error| format!("cannot look up its name: {error}"));
-        Endpoint { place, found }
+    pub(super) fn new(address: String) -> Endpoint {
+        let found = look_up(&address).map_err(|error| format!("cannot look up its name: {error}"));
+        Endpoint { address, found }
     }
 
     /// The status of the node, or why it does not answer.
@@ -113,7 +113,7 @@ impl Endpoint {
 
     /// Returns whether something accepts connections there.
     pub(super) fn is_listening(&self) -> bool {
-        self.found.iter().flatten().any(|address| TcpStream::connect_timeout(address, PATIENCE).is_ok())
+        self.found.iter().flatten().any(|address| TcpStream::connect_timeout(address, TIMEOUT).is_ok())
     }
 
     /// Returns a message if the port is that for Redis or HTTP clients.
@@ -121,15 +121,15 @@ impl Endpoint {
         let clients = self.found.as_ref().ok()?.iter().find_map(|address| served_clients(*address))?;
         Some(format!(
             "{} is the port for {clients} clients; kvctl needs the peer port, node<N>port in the conf file",
-            self.place
+            self.address
         ))
     }
 }
 
 /// The clients that a port is for, if it answers them.
 fn served_clients(address: SocketAddr) -> Option<&'static str> {
-    let mut stream = TcpStream::connect_timeout(&address, PATIENCE).ok()?;
-    stream.set_read_timeout(Some(PATIENCE)).ok()?;
+    let mut stream = TcpStream::connect_timeout(&address, TIMEOUT).ok()?;
+    stream.set_read_timeout(Some(TIMEOUT)).ok()?;
     // A command for Redis, and a bad request for HTTP.
     stream.write_all(b"PING\r\n\r\n").ok()?;
     let mut reply = [0; 5];
@@ -152,7 +152,7 @@ pub(super) fn addresses(endpoints: &[Endpoint]) -> Result<Vec<SocketAddr>, Strin
         return Ok(found);
     }
     let problem =
-        |endpoint: &Endpoint| Some(format!("{}: {}", endpoint.place, endpoint.found.as_ref().err()?));
+        |endpoint: &Endpoint| Some(format!("{}: {}", endpoint.address, endpoint.found.as_ref().err()?));
     Err(endpoints.iter().filter_map(problem).collect::<Vec<_>>().join("; "))
 }
 
@@ -162,7 +162,7 @@ mod tests {
 
     #[test]
     fn an_address_may_be_a_url() {
-        let read = |text| place(text).map(|place| (place.text, place.wants_tls));
+        let read = |text| node_address(text).map(|endpoint| (endpoint.text, endpoint.wants_tls));
         for (text, address, wants_tls) in [
             (" 127.0.0.1:21920", "127.0.0.1:21920", false),
             ("http://127.0.0.1:21920/", "127.0.0.1:21920", false),

@@ -23,7 +23,7 @@ use redis::{Value as Reply, cmd};
 use super::files;
 use super::load::{Expiry, Loaded, Loader, Preflight, Size};
 use super::progress::Progress;
-use super::redis::{Connection, Place, STACK_BYTES, is_error, typed};
+use super::redis::{Connection, STACK_BYTES, ServerAddress, is_error, typed};
 
 /// Bytes that are read from a file at a time.
 const READ_BYTES: usize = 1 << 20;
@@ -120,29 +120,29 @@ fn read(mut file: &File, mut take: impl FnMut(Part) -> Result<(), String>) -> Re
 /// Why it stopped.
 pub(super) fn import_server(
     clerk: &BlockingClerk,
-    place: Place,
+    address: ServerAddress,
     only_source: bool,
     assumed: Limits,
     skips_others: bool,
 ) -> Result<Loaded, String> {
     clerk.run(move |clerk| {
         let clerk = clerk.clone();
-        let copy = move || copy_servers(&clerk, &place, only_source, assumed, skips_others);
+        let copy = move || copy_servers(&clerk, &address, only_source, assumed, skips_others);
         FiberBuilder::new().stack_size(STACK_BYTES).spawn(copy).join().unwrap_or_else(|error| error.resume())
     })
 }
 
 fn copy_servers(
     clerk: &Clerk,
-    place: &Place,
+    address: &ServerAddress,
     only_source: bool,
     assumed: Limits,
     skips_others: bool,
 ) -> Result<Loaded, String> {
-    let layout = if only_source { None } else { Layout::ask(place)? };
-    let places = layout.as_ref().map_or_else(|| vec![place.clone()], Layout::masters);
+    let layout = if only_source { None } else { Layout::ask(address)? };
+    let addresses = layout.as_ref().map_or_else(|| vec![address.clone()], Layout::masters);
     let in_cluster = |problem| match layout {
-        Some(_) => format!("{problem}. With --one-node, only {place} of this Redis Cluster is read"),
+        Some(_) => format!("{problem}. With --one-node, only {address} of this Redis Cluster is read"),
         None => problem,
     };
     let mut preflight = Preflight::begin(clerk, assumed)?;
@@ -151,16 +151,16 @@ fn copy_servers(
     }
     // Each pass has a connection of its own, which a server would close while the others are read.
     let mut databases = Vec::new();
-    for place in &places {
-        let mut redis = Connection::open(place).map_err(in_cluster)?;
-        databases.push(check_server(&mut redis, place, layout.is_some(), &mut preflight, skips_others)?);
+    for address in &addresses {
+        let mut redis = Connection::open(address).map_err(in_cluster)?;
+        databases.push(check_server(&mut redis, address, layout.is_some(), &mut preflight, skips_others)?);
     }
     let mut loader = preflight.admit(clerk, skips_others)?;
-    for (place, databases) in places.iter().zip(databases) {
-        copy_server(&mut Connection::open(place)?, &databases, &mut loader)?;
+    for (address, databases) in addresses.iter().zip(databases) {
+        copy_server(&mut Connection::open(address)?, &databases, &mut loader)?;
     }
     let mut loaded = loader.finish()?;
-    if layout.is_some() && Layout::ask(place).ok().flatten() != layout {
+    if layout.is_some() && Layout::ask(address).ok().flatten() != layout {
         loaded
             .warnings
             .push("the slots of the Redis Cluster have moved meanwhile: keys may be missing".to_owned());
@@ -170,12 +170,12 @@ fn copy_servers(
 
 /// The slots of a Redis Cluster: the first and the last one of each range, and their master.
 #[derive(PartialEq)]
-struct Layout(Vec<(u16, u16, Place)>);
+struct Layout(Vec<(u16, u16, ServerAddress)>);
 
 impl Layout {
     /// `None` if the server is no node of a cluster, or the user may not ask it for the slots.
-    fn ask(place: &Place) -> Result<Option<Layout>, String> {
-        let mut redis = Connection::open(place)?;
+    fn ask(address: &ServerAddress) -> Result<Option<Layout>, String> {
+        let mut redis = Connection::open(address)?;
         if !Info::ask(&mut redis)?.is_shard() {
             return Ok(None);
         }
@@ -188,15 +188,16 @@ impl Layout {
             let [host, port, ..] = &master[..] else { return None };
             let number = |reply: &Reply| typed::<u16>(reply.clone()).ok();
             let host = typed::<Option<String>>(host.clone()).ok()?;
-            Some((number(first)?, number(last)?, place.neighbour(host, number(port)?)))
+            Some((number(first)?, number(last)?, address.neighbour(host, number(port)?)))
         };
         let ranges: Option<Vec<_>> = typed::<Vec<Vec<Reply>>>(reply)?.into_iter().map(range).collect();
-        let mut ranges = ranges.ok_or_else(|| format!("{place} answers CLUSTER SLOTS in an unknown form"))?;
+        let mut ranges =
+            ranges.ok_or_else(|| format!("{address} answers CLUSTER SLOTS in an unknown form"))?;
         ranges.sort_by_key(|(first, ..)| *first);
         Ok(Some(Layout(ranges)))
     }
 
-    fn masters(&self) -> Vec<Place> {
+    fn masters(&self) -> Vec<ServerAddress> {
         let mut seen = HashSet::new();
         self.0.iter().map(|(.., master)| master.clone()).filter(|it| seen.insert(it.to_string())).collect()
     }
@@ -209,13 +210,13 @@ impl Layout {
 /// The first pass over a server. Returns its databases with the numbers of their keys.
 fn check_server(
     redis: &mut Connection,
-    place: &Place,
+    address: &ServerAddress,
     has_all_masters: bool,
     preflight: &mut Preflight,
     skips_others: bool,
 ) -> Result<Vec<(u64, u64)>, String> {
     let info = Info::ask(redis)?;
-    let warnings = info.warnings().map_err(|problem| format!("{place} {problem}"))?;
+    let warnings = info.warnings().map_err(|problem| format!("{address} {problem}"))?;
     for warning in warnings.into_iter().filter(|warning| !has_all_masters || *warning != ONE_SHARD) {
         preflight.warn(warning.to_owned());
     }
@@ -223,7 +224,7 @@ fn check_server(
         read_libraries(redis, preflight, skips_others)?;
     }
     let mut databases = info.databases();
-    databases.retain(|(database, _)| place.database.is_none_or(|only| only == *database));
+    databases.retain(|(database, _)| address.database.is_none_or(|only| only == *database));
     let mut collections = Vec::new();
     each_key(redis, &databases, ["TYPE", "STRLEN"], |database, key, kind, length| {
         let kind: String = typed(kind)?;

@@ -7,13 +7,13 @@ use kv_protocol::wire::proto::{ChangeMemberRequest, MemberChange, MemberEntry};
 
 use super::arguments::MemberCommand;
 use super::survey::Survey;
-use super::{FAILED, Failure, OK, Session};
+use super::{CtlError, FAILED, OK, Session};
 
 /// Pause between two looks at the members.
 const PAUSE: Duration = Duration::from_millis(50);
 
 /// Executes `kvctl member`, and returns its exit status.
-pub(super) fn run(session: &Session, action: &MemberCommand) -> Result<u8, Failure> {
+pub(super) fn run(session: &Session, action: &MemberCommand) -> Result<u8, CtlError> {
     let Session { clerk, output, .. } = session;
     let end = Instant::now() + session.timeout;
     let named = |id: u64| MemberEntry { id, ..MemberEntry::default() };
@@ -31,7 +31,7 @@ pub(super) fn run(session: &Session, action: &MemberCommand) -> Result<u8, Failu
             (MemberChange::Add, MemberEntry { votes: !learner, ..voter(*node, rpc, resp, http) }, false)
         }
         MemberCommand::Replace { old, node, rpc, .. } if old == node => {
-            return Err(Failure::Usage(format!(
+            return Err(CtlError::Usage(format!(
                 "node {node} cannot replace itself. To give it a new address: kvctl member add {node} {rpc}"
             )));
         }
@@ -79,8 +79,8 @@ pub(super) fn run(session: &Session, action: &MemberCommand) -> Result<u8, Failu
 }
 
 /// Executes `kvctl transfer`; without a node, `kvctl transfer --away`.
-pub(super) fn transfer(session: &Session, to: Option<u64>) -> Result<u8, Failure> {
-    let Some(to) = to.map_or_else(|| heir(session), |to| Ok(Some(to)))? else { return Ok(OK) };
+pub(super) fn transfer(session: &Session, to: Option<u64>) -> Result<u8, CtlError> {
+    let Some(to) = to.map_or_else(|| transferee(session), |to| Ok(Some(to)))? else { return Ok(OK) };
     session.clerk.run(move |clerk| clerk.transfer_leadership(to))?;
     session.output.is_done("leader", to);
     Ok(OK)
@@ -88,8 +88,8 @@ pub(super) fn transfer(session: &Session, to: Option<u64>) -> Result<u8, Failure
 
 /// Returns who should lead if the node at the first address leads now: of the voters that are up,
 /// one of the highest priority. `None` if that node does not lead, or is the only voter.
-fn heir(Session { clerk, endpoints, .. }: &Session) -> Result<Option<u64>, Failure> {
-    let leader = endpoints[0].status(clerk).map_err(Failure::Start)?.status;
+fn transferee(Session { clerk, endpoints, .. }: &Session) -> Result<Option<u64>, CtlError> {
+    let leader = endpoints[0].status(clerk).map_err(CtlError::Start)?.status;
     if leader.leader_id != Some(leader.id) {
         return Ok(None);
     }
@@ -104,9 +104,9 @@ fn heir(Session { clerk, endpoints, .. }: &Session) -> Result<Option<u64>, Failu
         let match_index = survey.health.get(voter.id).map(|health| health.match_index);
         (survey.follows(voter.id, leader.id), voter.priority, match_index)
     };
-    let heir = voters.iter().filter(|voter| !survey.health.is_down(voter.id)).max_by_key(rank);
-    let heir = heir.ok_or_else(|| Failure::Start("no other voter is up".to_owned()))?;
-    Ok(Some(heir.id))
+    let transferee = voters.iter().filter(|voter| !survey.health.is_down(voter.id)).max_by_key(rank);
+    let transferee = transferee.ok_or_else(|| CtlError::Start("no other voter is up".to_owned()))?;
+    Ok(Some(transferee.id))
 }
 
 /// Whether node `id` is a member. The list `known` may come from a node that lags.
@@ -123,7 +123,7 @@ fn change_member(
     entry: MemberEntry,
     force: bool,
     end: Instant,
-) -> Result<bool, Failure> {
+) -> Result<bool, CtlError> {
     let id = entry.id;
     let votes = change == MemberChange::Promote || (change == MemberChange::Add && entry.votes);
     let request =

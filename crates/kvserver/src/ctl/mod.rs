@@ -98,18 +98,18 @@ pub fn main(arguments: impl IntoIterator<Item = OsString>) -> ExitCode {
 }
 
 /// Shows an error, and gives the exit status.
-fn report(output: &Output, result: Result<u8, Failure>) -> u8 {
+fn report(output: &Output, result: Result<u8, CtlError>) -> u8 {
     match result {
         Ok(code) => code,
-        Err(Failure::Usage(message)) => {
+        Err(CtlError::Usage(message)) => {
             output.error("usage", &message);
             2
         }
-        Err(Failure::Clerk(error @ ClerkError::OutcomeUnknown { .. })) => {
+        Err(CtlError::Clerk(error @ ClerkError::OutcomeUnknown { .. })) => {
             output.error("outcome_unknown", &error.to_string());
             UNKNOWN
         }
-        Err(Failure::Clerk(error)) => {
+        Err(CtlError::Clerk(error)) => {
             let kind = match &error {
                 ClerkError::NotAppended { .. } => "not_appended",
                 ClerkError::Rejected(_) => "rejected",
@@ -118,22 +118,22 @@ fn report(output: &Output, result: Result<u8, Failure>) -> u8 {
             output.error(kind, &error.to_string());
             FAILED
         }
-        Err(Failure::Start(message)) => {
+        Err(CtlError::Start(message)) => {
             output.error("start", &message);
             FAILED
         }
     }
 }
 
-enum Failure {
+enum CtlError {
     Usage(String),
     Start(String),
     Clerk(ClerkError),
 }
 
-impl From<ClerkError> for Failure {
-    fn from(error: ClerkError) -> Failure {
-        Failure::Clerk(error)
+impl From<ClerkError> for CtlError {
+    fn from(error: ClerkError) -> CtlError {
+        CtlError::Clerk(error)
     }
 }
 
@@ -153,47 +153,48 @@ struct Session {
 
 impl Session {
     /// Finds the nodes. They are connected when they are needed.
-    fn open(arguments: &Arguments, output: Output) -> Result<Session, Failure> {
+    fn open(arguments: &Arguments, output: Output) -> Result<Session, CtlError> {
         let conf = arguments.cluster.config()?;
-        let tls = arguments.tls.load(conf.as_ref()).map_err(Failure::Start)?;
+        let tls = arguments.tls.load(conf.as_ref()).map_err(CtlError::Start)?;
         let named = arguments.cluster.endpoints(conf.as_ref())?;
         let is_default = named.is_none();
         let endpoints = named.unwrap_or_else(endpoints::local);
         if tls.is_none()
-            && let Some(place) = endpoints.iter().find(|place| place.wants_tls)
+            && let Some(address) = endpoints.iter().find(|address| address.wants_tls)
         {
-            let message = format!("a connection to {} with TLS needs --tls-ca", place.text);
-            return Err(Failure::Usage(message));
+            let message = format!("a connection to {} with TLS needs --tls-ca", address.text);
+            return Err(CtlError::Usage(message));
         }
-        let endpoints: Vec<Endpoint> = endpoints.into_iter().map(|place| Endpoint::new(place.text)).collect();
+        let endpoints: Vec<Endpoint> =
+            endpoints.into_iter().map(|address| Endpoint::new(address.text)).collect();
         let mut timeout = Duration::from_millis(arguments.timeout_ms);
         if matches!(arguments.command, Command::Top { .. }) {
-            timeout = timeout.min(top::PATIENCE);
+            timeout = timeout.min(top::TIMEOUT);
         }
         let config = ClerkConfig { timeout, ..ClerkConfig::default() };
-        let credentials = arguments.login.load(conf.as_ref()).map_err(Failure::Start)?;
+        let credentials = arguments.login.load(conf.as_ref()).map_err(CtlError::Start)?;
         let clerk = BlockingClerk::with_credentials(
-            addresses(&endpoints).map_err(Failure::Start)?,
+            addresses(&endpoints).map_err(CtlError::Start)?,
             config,
             tls,
             credentials,
         )
-        .map_err(|error| Failure::Start(format!("cannot start the client: {error}")))?;
+        .map_err(|error| CtlError::Start(format!("cannot start the client: {error}")))?;
         let limits = conf.as_ref().map_or(import::WIDEST, |conf| conf.settings.limits());
         let is_prompt = matches!(arguments.command, Command::Prompt);
         Ok(Session { clerk, endpoints, output, timeout, limits, is_default, is_prompt })
     }
 
     /// Names the mistake if no node answers because the ports are those for other clients.
-    fn explain(&self, failure: Failure) -> Failure {
-        if !matches!(failure, Failure::Clerk(ClerkError::NotAppended { .. })) {
+    fn explain(&self, failure: CtlError) -> CtlError {
+        if !matches!(failure, CtlError::Clerk(ClerkError::NotAppended { .. })) {
             return failure;
         }
-        self.endpoints.iter().find_map(Endpoint::foreign_port).map_or(failure, Failure::Start)
+        self.endpoints.iter().find_map(Endpoint::foreign_port).map_or(failure, CtlError::Start)
     }
 
     /// Executes a command, and gives its exit status.
-    fn run(&self, command: &Command) -> Result<u8, Failure> {
+    fn run(&self, command: &Command) -> Result<u8, CtlError> {
         let Session { clerk, endpoints, output, .. } = self;
         let bytes = |text: &String| Bytes::copy_from_slice(text.as_bytes());
         match command {
@@ -206,7 +207,7 @@ impl Session {
             }
             Command::Put { key, value, from, ttl } => {
                 let value = match from {
-                    Some(file) => read_value(file).map_err(Failure::Start)?,
+                    Some(file) => read_value(file).map_err(CtlError::Start)?,
                     None => bytes(value.as_ref().expect("clap demands the value")),
                 };
                 let revision = match ttl {
@@ -230,14 +231,14 @@ impl Session {
                 Ok(if lifetime == Lifetime::Missing { FAILED } else { OK })
             }
             Command::Batch { file } => {
-                let text = read_value(file.as_deref().unwrap_or(Path::new("-"))).map_err(Failure::Start)?;
-                let operations = operations::batch(&text).map_err(Failure::Usage)?;
+                let text = read_value(file.as_deref().unwrap_or(Path::new("-"))).map_err(CtlError::Start)?;
+                let operations = operations::batch(&text).map_err(CtlError::Usage)?;
                 output.replies(None, &clerk.batch(operations)?);
                 Ok(OK)
             }
             Command::Txn { file } => {
-                let text = read_value(file.as_deref().unwrap_or(Path::new("-"))).map_err(Failure::Start)?;
-                let transaction = operations::transaction(&text).map_err(Failure::Usage)?;
+                let text = read_value(file.as_deref().unwrap_or(Path::new("-"))).map_err(CtlError::Start)?;
+                let transaction = operations::transaction(&text).map_err(CtlError::Usage)?;
                 let outcome = clerk.transact(transaction)?;
                 output.replies(Some((outcome.holds, outcome.revision)), &outcome.replies);
                 Ok(if outcome.holds { OK } else { FAILED })
@@ -294,36 +295,38 @@ impl Session {
             Command::Shard { action } => shards::run(self, action),
             Command::Transfer { node, .. } => members::transfer(self, *node),
             Command::Backup { file, partial } => {
-                output.saved(file, backup::backup(clerk, file, extent(*partial)).map_err(Failure::Start)?);
+                output.saved(file, backup::backup(clerk, file, extent(*partial)).map_err(CtlError::Start)?);
                 Ok(OK)
             }
             Command::Restore { file, force, slots, users, skip_others } => {
                 may_fill(clerk, slots.as_ref(), *force)?;
                 let (loaded, record) =
                     backup::restore(clerk, file, self.limits, *skip_others, slots.clone(), *force)
-                        .map_err(Failure::Start)?;
+                        .map_err(CtlError::Start)?;
                 if let Some(record) = record.filter(|_| *users) {
                     let replace =
                         move |clerk: &Clerk| record::replace(|program| run_one(clerk, program), &record);
-                    clerk.run(replace).map_err(|error| Failure::Start(error.to_string()))?;
+                    clerk.run(replace).map_err(|error| CtlError::Start(error.to_string()))?;
                 }
                 output.loaded(&loaded);
                 Ok(OK)
             }
             Command::Import { source, force, skip_others, one_node, redis_tls } => {
-                let url = source.to_str().filter(|text| redis::Place::is_url(text));
-                let place = url.map(|url| redis::Place::read(url, redis_tls)).transpose();
-                let place = place.map_err(Failure::Usage)?;
+                let url = source.to_str().filter(|text| redis::ServerAddress::is_url(text));
+                let address = url.map(|url| redis::ServerAddress::read(url, redis_tls)).transpose();
+                let address = address.map_err(CtlError::Usage)?;
                 may_fill(clerk, None, *force)?;
-                let imported = match place {
-                    Some(place) => import::import_server(clerk, place, *one_node, self.limits, *skip_others),
+                let imported = match address {
+                    Some(address) => {
+                        import::import_server(clerk, address, *one_node, self.limits, *skip_others)
+                    }
                     None => import::import_file(clerk, source, self.limits, *skip_others),
                 };
-                output.loaded(&imported.map_err(Failure::Start)?);
+                output.loaded(&imported.map_err(CtlError::Start)?);
                 Ok(OK)
             }
             Command::Export { file, partial } => {
-                output.saved(file, export::export(clerk, file, extent(*partial)).map_err(Failure::Start)?);
+                output.saved(file, export::export(clerk, file, extent(*partial)).map_err(CtlError::Start)?);
                 Ok(OK)
             }
             Command::Unlock { delete_unreadable } => {
@@ -331,25 +334,25 @@ impl Session {
                 let unlock = move |clerk: &Clerk| {
                     record::unlock(|program| run_one(clerk, program), deletes_unreadable)
                 };
-                clerk.run(unlock).map_err(|error| Failure::Start(error.to_string()))?;
+                clerk.run(unlock).map_err(|error| CtlError::Start(error.to_string()))?;
                 output.is_done("user", "default");
                 Ok(OK)
             }
             Command::Top { interval, count } => top::show(self, *interval, *count),
             Command::Prompt => prompt::run(self),
-            Command::Pages(_) => Err(Failure::Usage("this command is not for the prompt".to_owned())),
+            Command::Pages(_) => Err(CtlError::Usage("this command is not for the prompt".to_owned())),
         }
     }
 }
 
 /// Refuses to write many keys into a cluster that has some, unless that is wanted.
-fn may_fill(clerk: &BlockingClerk, slots: Option<&Slots>, force: bool) -> Result<(), Failure> {
+fn may_fill(clerk: &BlockingClerk, slots: Option<&Slots>, force: bool) -> Result<(), CtlError> {
     if force || backup::is_empty(clerk, slots.cloned())? {
         return Ok(());
     }
-    let place = if slots.is_some() { " in these slots" } else { "" };
-    Err(Failure::Start(format!(
-        "the cluster has keys{place}; --force adds the others to them, and replaces keys of the same name"
+    let address = if slots.is_some() { " in these slots" } else { "" };
+    Err(CtlError::Start(format!(
+        "the cluster has keys{address}; --force adds the others to them, and replaces keys of the same name"
     )))
 }
 

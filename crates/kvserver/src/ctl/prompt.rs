@@ -9,7 +9,7 @@ use clap::{CommandFactory as _, Parser};
 use super::arguments::{Command, parse};
 use super::editor::Editor;
 use super::operations::{read_lines, words};
-use super::{FAILED, Failure, OK, Session, report, show_usage};
+use super::{CtlError, FAILED, OK, Session, report, show_usage};
 
 /// A line of the prompt.
 #[derive(Parser)]
@@ -27,7 +27,7 @@ struct Line {
 
 /// Executes commands until there are no more. From a terminal the status is 0, otherwise that of
 /// the last command that has failed.
-pub(super) fn run(session: &Session) -> Result<u8, Failure> {
+pub(super) fn run(session: &Session) -> Result<u8, CtlError> {
     if !io::stdin().is_terminal() {
         let mut status = OK;
         for line in read_lines(io::stdin().lock()) {
@@ -50,15 +50,15 @@ pub(super) fn run(session: &Session) -> Result<u8, Failure> {
     Ok(OK)
 }
 
-fn failed(error: impl std::fmt::Display) -> Failure {
-    Failure::Start(format!("cannot read commands: {error}"))
+fn failed(error: impl std::fmt::Display) -> CtlError {
+    CtlError::Start(format!("cannot read commands: {error}"))
 }
 
 /// Executes a line, and gives its exit status. `None` if it ends the prompt.
 fn execute(session: &Session, line: &[u8]) -> Option<u8> {
     let words = match words(line) {
         Ok(words) => words,
-        Err(problem) => return Some(report(&session.output, Err(Failure::Usage(problem)))),
+        Err(problem) => return Some(report(&session.output, Err(CtlError::Usage(problem)))),
     };
     match words.first().map(|word| word.to_ascii_lowercase()).as_deref() {
         None => return Some(OK),

@@ -16,7 +16,7 @@ use redis::{Cmd, FromRedisValue, Parser, Value, cmd};
 use crate::stream::Stream;
 
 /// How long the server may take to accept a connection, and for each part of a reply.
-const PATIENCE: Duration = Duration::from_secs(30);
+const TIMEOUT: Duration = Duration::from_secs(30);
 
 /// Bytes of a reply: a little more than the longest string of Redis. A longer reply is an error.
 const MAX_REPLY_BYTES: u64 = 513 << 20;
@@ -47,7 +47,7 @@ pub(super) struct TlsFiles {
 
 /// Where a server is, and how to log in there.
 #[derive(Clone, PartialEq, Eq)]
-pub(super) struct Place {
+pub(super) struct ServerAddress {
     host: String,
     port: u16,
     user: Option<String>,
@@ -58,7 +58,7 @@ pub(super) struct Place {
     tls: Option<TlsFiles>,
 }
 
-impl fmt::Display for Place {
+impl fmt::Display for ServerAddress {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let colon = self.host.contains(':');
         let (open, close) = if colon { ("[", "]") } else { ("", "") };
@@ -66,7 +66,7 @@ impl fmt::Display for Place {
     }
 }
 
-impl Place {
+impl ServerAddress {
     /// Whether a text is meant as the URL of a server.
     pub(super) fn is_url(text: &str) -> bool {
         text.contains("://")
@@ -74,16 +74,16 @@ impl Place {
 
     /// Another node of the same cluster, with the same login. A node that does not know its host
     /// names none, or `?`.
-    pub(super) fn neighbour(&self, host: Option<String>, port: u16) -> Place {
+    pub(super) fn neighbour(&self, host: Option<String>, port: u16) -> ServerAddress {
         let host = host.filter(|host| !host.is_empty() && host != "?").unwrap_or_else(|| self.host.clone());
-        Place { host, port, ..self.clone() }
+        ServerAddress { host, port, ..self.clone() }
     }
 
     /// Reads `redis://[[USER]:PASSWORD@]HOST[:PORT][/DATABASE]`, or `rediss://` for TLS.
     ///
     /// # Errors
     /// The problem with the URL, without the password.
-    pub(super) fn read(url: &str, tls: &TlsFiles) -> Result<Place, String> {
+    pub(super) fn read(url: &str, tls: &TlsFiles) -> Result<ServerAddress, String> {
         let form =
             "the URL of a server is redis://[[USER]:PASSWORD@]HOST[:PORT][/DATABASE], or rediss:// for TLS";
         let (is_encrypted, rest) = match url.split_once("://") {
@@ -91,16 +91,18 @@ impl Place {
             Some(("rediss", rest)) => (true, rest),
             _ => return Err(form.to_owned()),
         };
-        let (login, place) =
-            rest.rsplit_once('@').map_or((None, rest), |(login, place)| (Some(login), place));
-        let (place, database) = place.split_once('/').unwrap_or((place, ""));
+        let (login, address) =
+            rest.rsplit_once('@').map_or((None, rest), |(login, address)| (Some(login), address));
+        let (address, database) = address.split_once('/').unwrap_or((address, ""));
         let database = match database {
             "" => None,
             number => Some(number.parse().map_err(|_| format!("the database is not a number; {form}"))?),
         };
-        let (host, port) = match place.strip_prefix('[').and_then(|place| place.split_once(']')) {
+        let (host, port) = match address.strip_prefix('[').and_then(|address| address.split_once(']')) {
             Some((host, port)) => (host, port.strip_prefix(':').or(port.is_empty().then_some("6379"))),
-            None => place.split_once(':').map_or((place, Some("6379")), |(host, port)| (host, Some(port))),
+            None => {
+                address.split_once(':').map_or((address, Some("6379")), |(host, port)| (host, Some(port)))
+            }
         };
         let port = port.and_then(|port| port.parse().ok()).filter(|port| *port > 0);
         let port = port.filter(|_| !host.is_empty()).ok_or(form)?;
@@ -108,7 +110,7 @@ impl Place {
             None => (None, std::env::var(PASSWORD_VARIABLE).ok()),
             Some((user, password)) => (Some(decoded(user)?), Some(decoded(password)?)),
         };
-        Ok(Place {
+        Ok(ServerAddress {
             host: host.to_owned(),
             port,
             user: user.filter(|user| !user.is_empty()),
@@ -158,7 +160,7 @@ fn refusal(reply: &Value) -> Option<String> {
 pub(super) struct Connection {
     input: BufReader<Input>,
     parser: Parser,
-    place: String,
+    address: String,
     /// The likely cause if the connection breaks before the first reply.
     advice: &'static str,
     database: u64,
@@ -169,7 +171,7 @@ struct Input(Stream);
 
 impl Read for Input {
     fn read(&mut self, buffer: &mut [u8]) -> io::Result<usize> {
-        self.0.set_read_deadline(Some(time::now() + PATIENCE));
+        self.0.set_read_deadline(Some(time::now() + TIMEOUT));
         (&self.0).read(buffer)
     }
 }
@@ -179,9 +181,9 @@ impl Connection {
     ///
     /// # Errors
     /// Why that does not work.
-    pub(super) fn open(place: &Place) -> Result<Connection, String> {
-        let failed = |error: &dyn fmt::Display| format!("cannot connect to {place}: {error}");
-        let tls = place.tls.clone().map(|files| {
+    pub(super) fn open(address: &ServerAddress) -> Result<Connection, String> {
+        let failed = |error: &dyn fmt::Display| format!("cannot connect to {address}: {error}");
+        let tls = address.tls.clone().map(|files| {
             let tls = ClientTls::builder().root_file(files.redis_ca.unwrap_or_else(|| AUTHORITIES.into()));
             match files.redis_cert.zip(files.redis_key) {
                 Some((certificate, key)) => tls.identity_files(certificate, key),
@@ -189,22 +191,22 @@ impl Connection {
             }
         });
         let tls = tls
-            .map(|tls| tls.server_name(&place.host).build())
+            .map(|tls| tls.server_name(&address.host).build())
             .transpose()
             .map_err(|error| failed(&error))?;
-        let deadline = time::now() + PATIENCE;
-        let stream = Stream::connect(&place.host, place.port, tls.as_ref(), deadline);
+        let deadline = time::now() + TIMEOUT;
+        let stream = Stream::connect(&address.host, address.port, tls.as_ref(), deadline);
         let input = BufReader::with_capacity(256 << 10, Input(stream.map_err(|error| failed(&error))?));
-        let advice = match &place.tls {
+        let advice = match &address.tls {
             Some(TlsFiles { redis_cert: None, .. }) => {
                 ". If it demands a client certificate, use --redis-cert"
             }
             _ => "",
         };
         let mut connection =
-            Connection { input, parser: Parser::new(), place: place.to_string(), advice, database: 0 };
-        if let Some(password) = &place.password {
-            let reply = connection.ask(cmd("AUTH").arg(&place.user).arg(password))?;
+            Connection { input, parser: Parser::new(), address: address.to_string(), advice, database: 0 };
+        if let Some(password) = &address.password {
+            let reply = connection.ask(cmd("AUTH").arg(&address.user).arg(password))?;
             typed::<String>(reply).map_err(|error| failed(&error))?;
         }
         Ok(connection)
@@ -237,7 +239,7 @@ impl Connection {
     /// The connection is broken.
     pub(super) fn send(&mut self, commands: &[u8]) -> Result<(), String> {
         let mut stream = &self.input.get_ref().0;
-        stream.set_write_deadline(Some(time::now() + PATIENCE));
+        stream.set_write_deadline(Some(time::now() + TIMEOUT));
         stream.write_all(commands).and_then(|()| stream.flush()).map_err(|error| self.lost(&error))
     }
 
@@ -253,7 +255,7 @@ impl Connection {
     }
 
     fn lost(&self, error: &dyn fmt::Display) -> String {
-        format!("{} does not answer as Redis does: {error}{}", self.place, self.advice)
+        format!("{} does not answer as Redis does: {error}{}", self.address, self.advice)
     }
 }
 
@@ -272,22 +274,22 @@ mod tests {
 
     #[test]
     fn urls_are_those_of_redis_cli() {
-        let place = |url: &str| {
-            let place = Place::read(url, &TlsFiles::default()).unwrap();
+        let address = |url: &str| {
+            let address = ServerAddress::read(url, &TlsFiles::default()).unwrap();
             let login = format!(
                 "{}:{}",
-                place.user.clone().unwrap_or_default(),
-                place.password.clone().unwrap_or_default()
+                address.user.clone().unwrap_or_default(),
+                address.password.clone().unwrap_or_default()
             );
-            (place.to_string(), login, place.database, place.tls.is_some())
+            (address.to_string(), login, address.database, address.tls.is_some())
         };
-        assert_eq!(place("redis://localhost"), ("localhost:6379".into(), ":".into(), None, false));
+        assert_eq!(address("redis://localhost"), ("localhost:6379".into(), ":".into(), None, false));
         assert_eq!(
-            place("rediss://app:p%40ss:w@[::1]:7000/3"),
+            address("rediss://app:p%40ss:w@[::1]:7000/3"),
             ("[::1]:7000".into(), "app:p@ss:w".into(), Some(3), true)
         );
         assert_eq!(
-            place("redis://:secret@10.0.0.1/"),
+            address("redis://:secret@10.0.0.1/"),
             ("10.0.0.1:6379".into(), ":secret".into(), None, false)
         );
         for bad in [
@@ -299,8 +301,9 @@ mod tests {
             "redis://:%zz@a",
             "redis://[::1",
         ] {
-            let error =
-                Place::read(bad, &TlsFiles::default()).err().unwrap_or_else(|| panic!("{bad} is taken"));
+            let error = ServerAddress::read(bad, &TlsFiles::default())
+                .err()
+                .unwrap_or_else(|| panic!("{bad} is taken"));
             assert!(!error.contains("zz"), "{error}");
         }
     }

@@ -7,13 +7,13 @@ use std::time::{Duration, Instant};
 use clap::{Args, Subcommand};
 use kv_client::{BlockingClerk, Clerk, ClerkError};
 use kv_protocol::slots::limits::mebibytes;
-use kv_protocol::slots::{BreachKind, Loss, ShardId, Slots, Wish, silence};
+use kv_protocol::slots::{BreachKind, Loss, ReshardRequest, ShardId, Slots, silence};
 use kv_protocol::wire::shards::{Listed, Report};
 
 use super::endpoints::{Endpoint, address};
 use super::output::Output;
 use super::progress::Progress;
-use super::{Failure, OK, Session};
+use super::{CtlError, OK, Session};
 
 /// Pause between two looks at the progress.
 const PAUSE: Duration = Duration::from_millis(100);
@@ -116,35 +116,38 @@ pub(super) fn slots(text: &str) -> Result<Slots, String> {
 }
 
 /// Executes `kvctl shard`, and returns its exit status.
-pub(super) fn run(session: &Session, action: &ShardCommand) -> Result<u8, Failure> {
+pub(super) fn run(session: &Session, action: &ShardCommand) -> Result<u8, CtlError> {
     let Session { clerk, output, .. } = session;
-    let (wish, &Flags { dry_run, no_wait }) = match action {
+    let (request, &Flags { dry_run, no_wait }) = match action {
         ShardCommand::List => {
             let report = clerk.run(Clerk::shards)?;
             warn(&report);
             show(output, &report);
             return Ok(OK);
         }
-        ShardCommand::Enable { flags } => (Wish::Enable, flags),
-        ShardCommand::Add { nodes, flags } => (Wish::Add(nodes.clone()), flags),
-        ShardCommand::Remove { shard, force: false, flags } => (Wish::Remove(*shard), flags),
-        ShardCommand::Remove { shard, force: true, flags } => (Wish::GiveUp(*shard), flags),
-        ShardCommand::Replace { shard, nodes, flags } => (Wish::Replace(*shard, nodes.clone()), flags),
-        ShardCommand::Reopen { slots, flags } => (Wish::Reopen(slots.clone()), flags),
-        ShardCommand::Rebalance { by_size: true, flags } => (Wish::RebalanceBySize, flags),
-        ShardCommand::Rebalance { by_size: false, flags } => (Wish::Rebalance, flags),
-        ShardCommand::Move { slots, to, flags } => (Wish::Move(slots.clone(), *to), flags),
+        ShardCommand::Enable { flags } => (ReshardRequest::Enable, flags),
+        ShardCommand::Add { nodes, flags } => (ReshardRequest::Add(nodes.clone()), flags),
+        ShardCommand::Remove { shard, force: false, flags } => (ReshardRequest::Remove(*shard), flags),
+        ShardCommand::Remove { shard, force: true, flags } => (ReshardRequest::GiveUp(*shard), flags),
+        ShardCommand::Replace { shard, nodes, flags } => {
+            (ReshardRequest::Replace(*shard, nodes.clone()), flags)
+        }
+        ShardCommand::Reopen { slots, flags } => (ReshardRequest::Reopen(slots.clone()), flags),
+        ShardCommand::Rebalance { by_size: true, flags } => (ReshardRequest::RebalanceBySize, flags),
+        ShardCommand::Rebalance { by_size: false, flags } => (ReshardRequest::Rebalance, flags),
+        ShardCommand::Move { slots, to, flags } => (ReshardRequest::Move(slots.clone(), *to), flags),
     };
     // A new shard may be the remedy for a move that is stuck, so `add` does not wait for that.
-    let waits = !dry_run && !no_wait && !matches!(wish, Wish::Enable | Wish::Add(_));
-    let sent = wish.clone();
+    let waits = !dry_run && !no_wait && !matches!(request, ReshardRequest::Enable | ReshardRequest::Add(_));
+    let sent = request.clone();
     let mut report = clerk.run(move |clerk| clerk.change_shards(&sent, dry_run))?;
     warn(&report);
     let first = report.clone();
-    let announce = |last: &Report| losses(&wish, &first, last).iter().for_each(|line| say!("kvctl: {line}"));
+    let announce =
+        |last: &Report| losses(&request, &first, last).iter().for_each(|line| say!("kvctl: {line}"));
     if waits {
         report =
-            settle(clerk, &wish, report, session.timeout, &|| false).inspect_err(|_| announce(&first))?;
+            settle(clerk, &request, report, session.timeout, &|| false).inspect_err(|_| announce(&first))?;
     }
     show(output, &report);
     announce(&report);
@@ -159,52 +162,52 @@ pub(super) fn run(session: &Session, action: &ShardCommand) -> Result<u8, Failur
 /// `kvctl shard` does otherwise.
 ///
 /// # Errors
-/// A step is refused, no node answers for `patience`, or `is_stopping` returns true.
+/// A step is refused, no node answers for `timeout`, or `is_stopping` returns true.
 pub fn join_shards(
     clerk: &BlockingClerk,
     new: &[Vec<String>],
-    patience: Duration,
+    timeout: Duration,
     is_stopping: &dyn Fn() -> bool,
 ) -> Result<(), ClerkError> {
-    // Each wish is safe to retry.
-    let change = |wish: Wish| {
-        let end = Instant::now() + patience;
+    // Each reshard request is safe to retry.
+    let change = |request: ReshardRequest| {
+        let end = Instant::now() + timeout;
         loop {
-            let wish = wish.clone();
-            match clerk.run(move |clerk| clerk.change_shards(&wish, false)) {
+            let request = request.clone();
+            match clerk.run(move |clerk| clerk.change_shards(&request, false)) {
                 Err(ClerkError::NotAppended { .. } | ClerkError::OutcomeUnknown { .. })
                     if !is_stopping() && Instant::now() < end => {}
                 result => return result,
             }
         }
     };
-    change(Wish::Enable)?;
+    change(ReshardRequest::Enable)?;
     for nodes in new {
-        change(Wish::Add(nodes.clone()))?;
+        change(ReshardRequest::Add(nodes.clone()))?;
     }
     if !new.is_empty() {
-        settle(clerk, &Wish::Rebalance, change(Wish::Rebalance)?, patience, is_stopping)?;
+        settle(clerk, &ReshardRequest::Rebalance, change(ReshardRequest::Rebalance)?, timeout, is_stopping)?;
     }
     Ok(())
 }
 
-/// Whether the wait for a wish is over. A repair does not wait for moves.
-fn is_granted(wish: &Wish, report: &Report) -> bool {
+/// Whether the wait for a reshard request is over. A repair does not wait for moves.
+fn is_granted(request: &ReshardRequest, report: &Report) -> bool {
     let is_repaired = !report.breaches.iter().any(|breach| breach.kind.passes());
-    match wish {
-        Wish::GiveUp(_) | Wish::Reopen(_) => is_repaired,
-        Wish::Replace(id, _) => {
+    match request {
+        ReshardRequest::GiveUp(_) | ReshardRequest::Reopen(_) => is_repaired,
+        ReshardRequest::Replace(id, _) => {
             is_repaired && report.shards.iter().any(|it| it.id == *id && it.leader.is_some())
         }
         _ => report.is_settled,
     }
 }
 
-/// Returns lines about what a wish gives up, from its own report and the last one. A repeated wish
-/// must not advise a second restore.
-fn losses(wish: &Wish, first: &Report, last: &Report) -> Vec<String> {
-    let (Wish::GiveUp(id) | Wish::Replace(id, _)) = wish else { return Vec::new() };
-    let Some(shard) = first.shards.iter().find(|it| it.id == *id && !is_granted(wish, first)) else {
+/// Returns lines about what a reshard request gives up, from its own report and the last one. A
+/// repeated reshard request must not advise a second restore.
+fn losses(request: &ReshardRequest, first: &Report, last: &Report) -> Vec<String> {
+    let (ReshardRequest::GiveUp(id) | ReshardRequest::Replace(id, _)) = request else { return Vec::new() };
+    let Some(shard) = first.shards.iter().find(|it| it.id == *id && !is_granted(request, first)) else {
         return vec![format!(
             "that was done before, and nothing was changed: `losses` in `kvctl shard list --json` has what shard {id} \
              lost then"
@@ -233,12 +236,12 @@ fn added_slots(before: &[Loss], after: &[Loss]) -> Slots {
 }
 
 /// Waits until the goal is reached. Asks the nodes of all shards in turn when one does not answer,
-/// and gives up when none has answered for `patience`.
+/// and gives up when none has answered for `timeout`.
 fn settle(
     clerk: &BlockingClerk,
-    wish: &Wish,
+    request: &ReshardRequest,
     mut report: Report,
-    patience: Duration,
+    timeout: Duration,
     is_stopping: &dyn Fn() -> bool,
 ) -> Result<Report, ClerkError> {
     let mut progress = Progress::new();
@@ -247,7 +250,7 @@ fn settle(
     let mut answered = Instant::now();
     let mut shown_problems = Vec::new();
     let mut changed = Instant::now();
-    while !is_granted(wish, &report) {
+    while !is_granted(request, &report) {
         total = report.slots_to_move.max(total);
         let keys = report.moving.as_ref().map_or(0, |moving| moving.keys);
         progress.slots(total - report.slots_to_move, total, keys);
@@ -290,7 +293,7 @@ fn settle(
             }
             Err(problem) => {
                 unasked.pop_front();
-                if unasked.is_empty() && answered.elapsed() > patience {
+                if unasked.is_empty() && answered.elapsed() > timeout {
                     return Err(interrupted(&format!("no node answers ({problem})")));
                 }
             }

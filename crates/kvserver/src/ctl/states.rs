@@ -56,9 +56,9 @@ impl Output {
             }
             return self.write(all.to_string().as_bytes());
         }
-        for (place, (shard, survey)) in surveys.each().enumerate() {
+        for (index, (shard, survey)) in surveys.each().enumerate() {
             if let Some(Listed { id, cluster, slot_count, .. }) = shard {
-                let gap = if place > 0 { "\n" } else { "" };
+                let gap = if index > 0 { "\n" } else { "" };
                 self.write(format!("{gap}shard {id} ({cluster}), slots: {slot_count}").as_bytes())?;
             }
             table(survey)?;
@@ -88,7 +88,7 @@ impl Output {
         ];
         let mut silent = Vec::new();
         let mut notes = Vec::new();
-        for Look { id, place: address, status, .. } in &survey.nodes {
+        for Look { id, address: address, status, .. } in &survey.nodes {
             let node = match status {
                 Ok(node) => node,
                 Err(error) => {
@@ -154,11 +154,11 @@ impl Output {
         let newest =
             figures.iter().filter_map(|figures| Some(figures.status.as_ref().ok()?.commit_index)).max();
         let row = |figures: &Figures| {
-            let Ok(status) = &figures.status else { return silent_row(figures.id, &figures.place) };
+            let Ok(status) = &figures.status else { return silent_row(figures.id, &figures.address) };
             let down = if is_up(status, health) { "" } else { " (down)" };
             [
                 status.id.to_string(),
-                figures.place.clone(),
+                figures.address.clone(),
                 format!("{}{down}", status.role.as_str()),
                 format!("{:.0}", figures.requests),
                 format!("{:.0}", figures.request_us),
@@ -183,7 +183,7 @@ fn nodes_json(survey: &Survey) -> Value {
             Ok(status) => serde_json::to_value(status).unwrap_or_default(),
             Err(error) => json!({ "id": look.id, "error": error }),
         };
-        object["address"] = look.place.clone().into();
+        object["address"] = look.address.clone().into();
         object["cluster_id"] = json!(look.cluster);
         object["up"] = look.status.as_ref().is_ok_and(|it| is_up(it, &survey.health)).into();
         let member = look.id.and_then(|id| survey.health.get(id));
@@ -201,7 +201,7 @@ fn nodes_json(survey: &Survey) -> Value {
 fn figures_json(figures: &[Figures], health: &Health) -> Value {
     let node = |figures: &Figures| match &figures.status {
         Ok(status) => json!({
-            "address": figures.place,
+            "address": figures.address,
             "id": status.id,
             "role": status.role,
             "up": is_up(status, health),
@@ -214,7 +214,7 @@ fn figures_json(figures: &[Figures], health: &Health) -> Value {
             "keys": status.keys,
         }),
         Err(error) => {
-            json!({ "address": figures.place, "id": figures.id, "up": false, "error": error })
+            json!({ "address": figures.address, "id": figures.id, "up": false, "error": error })
         }
     };
     let nodes: Vec<Value> = figures.iter().map(node).collect();
@@ -245,10 +245,10 @@ fn is_up(status: &NodeStatus, health: &Health) -> bool {
 }
 
 /// The row of a node that does not answer, in a table that begins with node, address and role.
-fn silent_row<const COLUMNS: usize>(id: Option<u64>, place: &str) -> [String; COLUMNS] {
+fn silent_row<const COLUMNS: usize>(id: Option<u64>, address: &str) -> [String; COLUMNS] {
     std::array::from_fn(|column| match (column, id) {
         (0, Some(id)) => id.to_string(),
-        (1, _) => place.to_owned(),
+        (1, _) => address.to_owned(),
         (2, _) => "no answer".to_owned(),
         _ => "-".to_owned(),
     })

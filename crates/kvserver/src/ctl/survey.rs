@@ -15,7 +15,7 @@ use super::endpoints::Endpoint;
 pub(super) struct Look {
     /// Not known for a given address that does not answer.
     pub(super) id: Option<u64>,
-    pub(super) place: String,
+    pub(super) address: String,
     pub(super) at: Instant,
     /// Its cluster ID, if it names one.
     pub(super) cluster: Option<String>,
@@ -38,11 +38,11 @@ impl Surveys {
     pub(super) fn take(clerk: &BlockingClerk, endpoints: &[Endpoint], earlier: Option<&Report>) -> Surveys {
         let given = Survey::take(clerk, endpoints);
         let mut answering = given.nodes.iter().filter(|look| look.status.is_ok());
-        let report = answering.find_map(|look| Endpoint::new(look.place.clone()).shards(clerk).ok());
+        let report = answering.find_map(|look| Endpoint::new(look.address.clone()).shards(clerk).ok());
         let report = report.or_else(|| earlier.cloned()).filter(|report| report.enabled);
         let listed = report.as_ref().map_or(&[][..], |report| &report.shards);
         let is_given = |shard: &Listed| {
-            given.nodes.iter().any(|look| look.status.is_ok() && shard.nodes.contains(&look.place))
+            given.nodes.iter().any(|look| look.status.is_ok() && shard.nodes.contains(&look.address))
         };
         let is_one_shard = listed.iter().filter(|shard| is_given(shard)).count() == 1;
         let shards = at_once(listed, |shard: &Listed| {
@@ -87,7 +87,7 @@ impl Survey {
             let members = newest(&looks).map(|(_, status)| status.members.clone()).unwrap_or_default();
             let unasked: Vec<Endpoint> = members
                 .iter()
-                .filter(|member| !looks.iter().any(|it| it.id == Some(member.id) || it.place == member.rpc))
+                .filter(|member| !looks.iter().any(|it| it.id == Some(member.id) || it.address == member.rpc))
                 .map(|member| Endpoint::new(member.rpc.clone()))
                 .collect();
             if unasked.is_empty() {
@@ -95,10 +95,10 @@ impl Survey {
             }
             looks.extend(ask(clerk, &unasked));
         };
-        let Some((place, status)) = newest(&looks) else {
+        let Some((address, status)) = newest(&looks) else {
             return Survey { nodes: looks, members: BTreeSet::new(), health: Health::default() };
         };
-        let leader = (status.role == Role::Leader).then(|| Endpoint::new(place.to_owned()));
+        let leader = (status.role == Role::Leader).then(|| Endpoint::new(address.to_owned()));
         let health = leader.and_then(|leader| leader.health(clerk)).unwrap_or_default();
         let mut nodes: Vec<Look> =
             members.iter().map(|member| look_at(member.id, &member.rpc, &looks)).collect();
@@ -129,11 +129,12 @@ impl Survey {
         let mut clusters: BTreeMap<&str, Vec<&str>> = BTreeMap::new();
         for look in &self.nodes {
             if let Some(cluster) = &look.cluster {
-                clusters.entry(cluster).or_default().push(&look.place);
+                clusters.entry(cluster).or_default().push(&look.address);
             }
         }
-        let parts =
-            Vec::from_iter(clusters.iter().map(|(id, places)| format!("{id} at {}", places.join(", "))));
+        let parts = Vec::from_iter(
+            clusters.iter().map(|(id, addresses)| format!("{id} at {}", addresses.join(", "))),
+        );
         (parts.len() > 1).then(|| format!(
 "kvctl: these nodes belong to {} clusters: {}. Correct the addresses, or stop the nodes of the wrong cluster", parts.len(), parts.join("; ")))
     }
@@ -152,7 +153,7 @@ fn ask(clerk: &BlockingClerk, endpoints: &[Endpoint]) -> Vec<Look> {
         let cluster = answer.as_ref().ok().and_then(|answer| answer.cluster_id.clone());
         let status = answer.map(|answer| answer.status);
         let id = status.as_ref().ok().map(|status| status.id);
-        Look { id, place: endpoint.place.clone(), at: Instant::now(), cluster, status }
+        Look { id, address: endpoint.address.clone(), at: Instant::now(), cluster, status }
     };
     at_once(endpoints, ask_one)
 }
@@ -165,17 +166,17 @@ fn at_once<T: Sync, R: Send>(items: &[T], ask: impl Fn(&T) -> R + Sync) -> Vec<R
     })
 }
 
-/// Returns the place and the answer of the node that knows the members best: the newest leader.
+/// Returns the address and the answer of the node that knows the members best: the newest leader.
 fn newest(looks: &[Look]) -> Option<(&str, &NodeStatus)> {
-    let answers = looks.iter().filter_map(|look| Some((&*look.place, look.status.as_ref().ok()?)));
+    let answers = looks.iter().filter_map(|look| Some((&*look.address, look.status.as_ref().ok()?)));
     answers.max_by_key(|(_, it)| (it.leader_id.is_some(), it.term, it.role == Role::Leader, it.commit_index))
 }
 
-/// Returns the answer of member `id`, whose recorded address is `place`, or why there is none.
-fn look_at(id: u64, place: &str, looks: &[Look]) -> Look {
-    let own = looks.iter().filter(|look| look.id == Some(id)).min_by_key(|look| look.place != place);
+/// Returns the answer of member `id`, whose recorded address is `address`, or why there is none.
+fn look_at(id: u64, address: &str, looks: &[Look]) -> Look {
+    let own = looks.iter().filter(|look| look.id == Some(id)).min_by_key(|look| look.address != address);
     own.cloned().unwrap_or_else(|| {
-        let look = looks.iter().find(|look| look.place == place).expect("each member was asked");
+        let look = looks.iter().find(|look| look.address == address).expect("each member was asked");
         let status = look.status.clone().and_then(|other| Err(format!("node {} answers there", other.id)));
         Look { id: Some(id), status, ..look.clone() }
     })

@@ -7,16 +7,16 @@ use kv_protocol::command::NodeStatus;
 
 use super::survey::{Look, Surveys};
 use super::terminal::StopKeys;
-use super::{FAILED, Failure, OK, Session};
+use super::{CtlError, FAILED, OK, Session};
 
 /// How long a node may take to answer. Others are shown meanwhile.
-pub(super) const PATIENCE: Duration = Duration::from_secs(1);
+pub(super) const TIMEOUT: Duration = Duration::from_secs(1);
 
 /// Clears the screen from its first line on.
 const CLEAR: &str = "\x1b[H\x1b[J";
 
 /// Shows the nodes until there were enough tables, a key stops it, or nothing reads them any more.
-pub(super) fn show(session: &Session, interval: Duration, count: Option<u64>) -> Result<u8, Failure> {
+pub(super) fn show(session: &Session, interval: Duration, count: Option<u64>) -> Result<u8, CtlError> {
     let clears = io::stdout().is_terminal() && !session.output.is_json();
     let look = |earlier: Option<&_>| Surveys::take(&session.clerk, &session.endpoints, earlier);
     let keys = StopKeys::listen();
@@ -34,7 +34,7 @@ pub(super) fn show(session: &Session, interval: Duration, count: Option<u64>) ->
         }
         // A new member has done nothing so far.
         let figures = |now: &Look| {
-            Figures::new(before.nodes().find(|before| before.place == now.place).unwrap_or(now), now)
+            Figures::new(before.nodes().find(|before| before.address == now.address).unwrap_or(now), now)
         };
         if session.output.figures(&now, figures).is_err() {
             return Ok(OK);
@@ -55,7 +55,7 @@ pub(super) fn show(session: &Session, interval: Duration, count: Option<u64>) ->
 #[derive(Debug, PartialEq)]
 pub(super) struct Figures {
     pub(super) id: Option<u64>,
-    pub(super) place: String,
+    pub(super) address: String,
     pub(super) status: Result<NodeStatus, String>,
     /// Requests of Redis clients, a second.
     pub(super) requests: f64,
@@ -80,7 +80,7 @@ impl Figures {
         let timed = grown(|status| status.activity.timed_requests);
         Figures {
             id: now.id,
-            place: now.place.clone(),
+            address: now.address.clone(),
             status: now.status.clone(),
             requests: per_second(grown(|status| status.activity.requests)),
             request_us: if timed > 0.0 { grown(|status| status.activity.request_us) / timed } else { 0.0 },
@@ -110,7 +110,7 @@ mod tests {
             Look {
                 cluster: None,
                 id: None,
-                place: "a".to_owned(),
+                address: "a".to_owned(),
                 at: start + Duration::from_secs(seconds),
                 status: Ok(status),
             }

@@ -7,11 +7,11 @@ use std::time::Duration;
 use kv_client::{Watch, WatchError};
 
 use super::terminal::StopKeys;
-use super::{FAILED, Failure, OK, Session};
+use super::{CtlError, FAILED, OK, Session};
 
 /// Prints changes until there is an error, or nothing reads them any more. At a prompt, Ctrl-C
 /// stops the watch and not the program.
-pub(super) fn show(session: &Session, watch: Watch, from: Option<u64>) -> Result<u8, Failure> {
+pub(super) fn show(session: &Session, watch: Watch, from: Option<u64>) -> Result<u8, CtlError> {
     let output = session.output;
     let keys = session.is_prompt.then(StopKeys::listen).flatten();
     let (failed, failure) = mpsc::channel();
@@ -39,7 +39,7 @@ pub(super) fn show(session: &Session, watch: Watch, from: Option<u64>) -> Result
         _ if is_stopped => Ok(OK),
         Ok(Ok(())) => match failure.try_recv() {
             Ok(error) if error.kind() != io::ErrorKind::BrokenPipe => {
-                Err(Failure::Start(format!("the changes cannot be written: {error}")))
+                Err(CtlError::Start(format!("the changes cannot be written: {error}")))
             }
             _ => Ok(OK),
         },
@@ -47,7 +47,7 @@ pub(super) fn show(session: &Session, watch: Watch, from: Option<u64>) -> Result
             output.error("compacted", &error.to_string());
             Ok(FAILED)
         }
-        Ok(Err(error)) => Err(Failure::Start(error.to_string())),
-        Err(error) => Err(Failure::Start(error.to_string())),
+        Ok(Err(error)) => Err(CtlError::Start(error.to_string())),
+        Err(error) => Err(CtlError::Start(error.to_string())),
     }
 }

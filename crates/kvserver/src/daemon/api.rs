@@ -248,7 +248,7 @@ impl NodeApi for Api {
     }
 
     fn reaches_leader(&self) -> bool {
-        self.leader().is_some() || self.members.detour().is_some()
+        self.leader().is_some() || self.members.proxy().is_some()
     }
 
     fn has_current_log(&self) -> bool {

@@ -66,7 +66,7 @@ pub(super) fn limit_connections(settings: &Settings, peers: usize) -> Connection
     limits
 }
 
-/// Files that this process has open, as far as the kernel tells.
+/// Files that this process has open, as far as the kernel reports.
 fn open_files() -> usize {
     std::fs::read_dir("/proc/self/fd").map_or(0, Iterator::count)
 }

@@ -14,7 +14,7 @@ use super::options::Options;
 use crate::background::Failures;
 use crate::conf::{LeaseUse, Settings};
 use crate::group::{Config, Dates, Group, Host};
-use crate::peers::broadcast::{Heard, survey};
+use crate::peers::broadcast::{Heard, broadcast};
 use crate::storage::space::Space;
 
 /// What the effects of the smallest `max_command_bytes` may take beside it.
@@ -39,27 +39,27 @@ pub(super) fn group_config(settings: &Settings, id: NodeId, options: Options) ->
     }
 }
 
-pub(crate) struct Surroundings {
+pub(crate) struct Environment {
     pub(crate) id: NodeId,
     pub(crate) transport: Arc<RpcTransport>,
     pub(crate) space: Arc<Space>,
     pub(crate) failures: Failures,
 }
 
-impl Host for Surroundings {
+impl Host for Environment {
     fn date(&self) -> u64 {
         unix_time().as_millis() as u64
     }
 
     fn dates(&self, members: &Membership, clock_ms: u64, deadline: Instant) -> Dates {
         let ask = move |channel| KvClockClient::new(channel).date(&DateRequest { clock_ms }, deadline);
-        Box::new(survey(&self.transport, self.id, members, deadline, ask).filter_map(
-            |(id, heard)| match heard {
+        Box::new(broadcast(&self.transport, self.id, members, deadline, ask).filter_map(|(id, heard)| {
+            match heard {
                 Heard::Answer(DateResponse { date_ms }) => Some((id, Some(date_ms))),
                 Heard::Older => Some((id, None)),
                 Heard::Nothing => None,
-            },
-        ))
+            }
+        }))
     }
 
     fn full_disk(&self) -> Option<String> {
@@ -79,11 +79,11 @@ impl Host for Surroundings {
     }
 }
 
-/// Tells the leader the date of this node.
+/// Sends the leader the date of this node.
 pub(crate) struct ClockService(pub(crate) Arc<Group>);
 
 impl KvClock for ClockService {
     fn date(&self, _: &CallContext, request: DateRequest) -> Result<DateResponse, Status> {
-        Ok(DateResponse { date_ms: self.0.tell_date(request.clock_ms) })
+        Ok(DateResponse { date_ms: self.0.exchange_date(request.clock_ms) })
     }
 }

@@ -125,13 +125,19 @@ impl Host for NodeHost {
         Ok(replica)
     }
 
-    fn ask(&self, id: NodeId, place: &str, question: &Question, deadline: Instant) -> Result<Reply, String> {
-        self.members.ask_peer(id, place, question, deadline)
+    fn ask(
+        &self,
+        id: NodeId,
+        address: &str,
+        question: &Question,
+        deadline: Instant,
+    ) -> Result<Reply, String> {
+        self.members.ask_peer(id, address, question, deadline)
     }
 
-    fn reach(&self, id: NodeId, place: &str) {
-        if let Some(target) = target_at(place) {
-            // A further place stays when the node is not in the list, or the list is an old one.
+    fn reach(&self, id: NodeId, address: &str) {
+        if let Some(target) = target_at(address) {
+            // A further address stays when the node is not in the list, or the list is an old one.
             self.peers.transport().set_target(id, target.clone());
             self.peers.transport().set_further_places(id, Some(target));
         }

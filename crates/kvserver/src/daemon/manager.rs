@@ -1,4 +1,4 @@
-//! What a node tells the service manager that has started it: systemd's notification protocol,
+//! What a node sends the service manager that has started it: systemd's notification protocol,
 //! `sd_notify(3)`.
 //!
 //! Messages go to the socket that `NOTIFY_SOCKET` names. Without the variable there are no
@@ -22,8 +22,8 @@ pub(super) const STOPPING: &str = "STOPPING=1";
 /// The node is alive.
 const ALIVE: &str = "WATCHDOG=1";
 
-/// Tells the service manager a new state.
-pub(crate) fn tell(state: &str) {
+/// Sends the service manager a new state.
+pub(crate) fn notify(state: &str) {
     if let Some(socket) = std::env::var_os("NOTIFY_SOCKET")
         && let Err(error) = send(&socket, state)
     {
@@ -33,12 +33,12 @@ pub(crate) fn tell(state: &str) {
 
 /// Says again and again that the node is alive, if the service manager wants to know. Called in a
 /// fiber.
-pub(super) fn keep_telling() {
+pub(super) fn keep_notifying() {
     let variable = |name| std::env::var_os(name);
     let Some(interval) = interval(variable("WATCHDOG_USEC"), variable("WATCHDOG_PID")) else { return };
     let watch = move || {
         loop {
-            tell(ALIVE);
+            notify(ALIVE);
             time::sleep(interval);
         }
     };
@@ -84,8 +84,8 @@ mod tests {
         let name = format!("moon-test-{}", std::process::id());
         let by_name = SocketAddr::from_abstract_name(&name).unwrap();
         let sockets = [UnixDatagram::bind(&path).unwrap(), UnixDatagram::bind_addr(&by_name).unwrap()];
-        for (socket, place) in sockets.iter().zip([path.into_os_string(), format!("@{name}").into()]) {
-            send(&place, READY).unwrap();
+        for (socket, address) in sockets.iter().zip([path.into_os_string(), format!("@{name}").into()]) {
+            send(&address, READY).unwrap();
             let mut message = [0; 20];
             let length = socket.recv(&mut message).unwrap();
             assert_eq!(&message[..length], READY.as_bytes());

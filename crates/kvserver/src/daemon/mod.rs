@@ -2,7 +2,7 @@
 //!
 //! ```text
 //!   start:  data directory, listeners ──► HTTP (answers "starting") ──► replica recovers ──► rpc, then Redis clients
-//!   stop:   Redis and HTTP clients ──► hand over leadership ──► rpc ──► replica ──► runtime
+//!   stop:   Redis and HTTP clients ──► transfer leadership ──► rpc ──► replica ──► runtime
 //! ```
 //!
 //! The listeners are opened before anything else, so that a port that is taken is one clear line
@@ -53,8 +53,8 @@ use crate::admin::settings::StoredSettings;
 use crate::admin::space::SpaceWatch;
 use crate::api::NodeApi;
 use crate::auth::certificates::Certificates;
-use crate::auth::users::{Auth, Openings, load_password, load_secret};
-use crate::check_result::Findings;
+use crate::auth::users::{Auth, Exposure, load_password, load_secret};
+use crate::check_result::CheckResult;
 use crate::conf::{Config, NodeAddresses, NodeTls};
 use crate::error::{NodeError, no_traces};
 use crate::forward::barrier::ReadBarrier;
@@ -95,7 +95,7 @@ use crate::topology::lineups::Topology;
 use crate::topology::requests::Resharder;
 use crate::traces::Traces;
 use api::Api;
-use environment::Surroundings;
+use environment::Environment;
 use host::NodeHost;
 
 /// One node of a cluster. It builds its parts in order, each from those before it.
@@ -155,28 +155,28 @@ impl Node {
     ) -> Result<Node, NodeError> {
         let settings = &config.settings;
         let secret = load_secret(settings)?;
-        let openings =
-            Openings::new(settings, load_password(settings)?, secret.clone(), addresses.rpc, addresses.resp);
+        let exposure =
+            Exposure::new(settings, load_password(settings)?, secret.clone(), addresses.rpc, addresses.resp);
         let metrics = Arc::new(Registry::new());
         let traces = Traces::start(settings, id.0, &metrics).map_err(no_traces)?;
         let clerk_metrics = Arc::new(ClerkMetrics::new(&metrics));
         let hazards = Arc::new(Hazards::new(&metrics));
         let monitors = Arc::<Monitors>::default();
-        let findings = Arc::<Findings>::default();
+        let check_result = Arc::<CheckResult>::default();
 
         // The Raft group.
         let path = directory::path(&settings.data, id);
         let roster = Arc::new(Roster::new(host::conf(&config, id, options), path, Arc::new(volume.clone())));
         let space = Arc::new(Space::new(volume));
         let peers = Peers::new(id, &config, tls.as_ref(), secret, traces);
-        let surroundings = Surroundings {
+        let environment = Environment {
             id,
             transport: Arc::clone(peers.transport()),
             space: Arc::clone(&space),
             failures: metrics.failures.clone(),
         };
         let scripts = Scripts::new(Arc::clone(&monitors), Arc::clone(&hazards));
-        let group = Group::start(environment::group_config(settings, id, options), surroundings, scripts);
+        let group = Group::start(environment::group_config(settings, id, options), environment, scripts);
         group.confine_budget(settings.budget_range());
         group.store.changes().set_limit(settings.watch_history_bytes);
         group.permits.set(Permit::none(), time::now());
@@ -196,12 +196,20 @@ impl Node {
         let scanner = Scanner::new(&peers, &group, &forwarder, &barrier);
         let shards = Shards::new(&group, Arc::<Dispatcher>::clone(&dispatcher));
         let clerks = ClerkRouter::new(&config, &group, &shards, &forwarder, &dispatcher);
-        let auth = Auth::new(&group, &dispatcher, openings);
+        let auth = Auth::new(&group, &dispatcher, exposure);
         let certificates = Certificates::new(tls);
 
         // The owners of slots.
         let topology = Topology::new(
-            &config, &hazards, &findings, &group, &shards, &members, &detector, &leaders, &auth,
+            &config,
+            &hazards,
+            &check_result,
+            &group,
+            &shards,
+            &members,
+            &detector,
+            &leaders,
+            &auth,
         );
         let corrector = Corrector::new(&config, &peers, &group, &shards);
         let inquiries = Inquiries::new(&config, &peers, &group, &members, &auth, &corrector);
@@ -216,7 +224,7 @@ impl Node {
         let reporter = StatusReporter::new(
             &config,
             &metrics,
-            &findings,
+            &check_result,
             &space,
             &roster,
             &peers,
@@ -245,7 +253,7 @@ impl Node {
         let storage_check = StorageCheck::new(&config, &space, &group);
         let backups = Backups::new(&config, &group, &dumper, &journal, &reporter);
         let consistency =
-            ConsistencyCheck::new(&config, &findings, &space, &roster, &peers, &group, &reporter);
+            ConsistencyCheck::new(&config, &check_result, &space, &roster, &peers, &group, &reporter);
         let changes = MemberChanges::new(&config, &roster, &peers, &group, &members, &forwarder);
         let stored_settings = StoredSettings::new(&config, &group, &shards, &barrier);
 

@@ -9,7 +9,7 @@ use crate::conf::{Config, NodeAddresses, look_up};
 use crate::error::NodeError;
 
 /// How long a node tries to look up its own name before it gives up.
-const OWN_NAME_PATIENCE: Duration = Duration::from_secs(10);
+const OWN_NAME_TIMEOUT: Duration = Duration::from_secs(10);
 
 /// Pause between two such lookups.
 const PAUSE: Duration = Duration::from_millis(500);
@@ -23,7 +23,7 @@ pub(super) fn listen_addresses(config: &Config, id: u64) -> Result<NodeAddresses
     let Some(own) = config.settings.advertised.get(&id).filter(|own| own.is_listened_on) else {
         return Ok(addresses);
     };
-    let end = time::now() + OWN_NAME_PATIENCE;
+    let end = time::now() + OWN_NAME_TIMEOUT;
     let mut is_said = false;
     let ip = loop {
         match with_deadline(end, || look_up(&own.rpc)).unwrap_or_else(|elapsed| Err(elapsed.into())) {
@@ -54,11 +54,11 @@ pub(super) fn listen_addresses(config: &Config, id: u64) -> Result<NodeAddresses
         );
     }
     // A listener that has an address of its own keeps it.
-    let place = |port: u16| format!("{}:{port}", own.host);
+    let endpoint = |port: u16| format!("{}:{port}", own.host);
     addresses.rpc.set_ip(ip);
     for (address, advertised) in [(&mut addresses.resp, &own.resp), (&mut addresses.http, &own.http)] {
         if let Some(address) = address
-            && *advertised == Some(place(address.port()))
+            && *advertised == Some(endpoint(address.port()))
         {
             address.set_ip(ip);
         }

@@ -23,7 +23,7 @@ pub struct Options {
 }
 
 impl Options {
-    /// The version of the application that the node tells the others.
+    /// The version of the application that the node reports to the others.
     pub(super) fn application(&self) -> u16 {
         #[cfg(test)]
         if let Some(pretended) = self.application {

@@ -107,8 +107,8 @@ pub fn run_node(
     });
     let reload = reload.map(|reload| Arc::new(Mutex::new(reload)));
     let result = runtime.block_on(move || {
-        manager::tell(manager::READY);
-        manager::keep_telling();
+        manager::notify(manager::READY);
+        manager::keep_notifying();
         if let Some(reload) = reload.clone() {
             let follow = move || {
                 while hangups.recv().is_ok() {

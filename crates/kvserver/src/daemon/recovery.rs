@@ -144,8 +144,8 @@ impl Recovery {
 fn asker(config: Config, own: NodeId, channel: ChannelConfig, credentials: Credentials) -> impl Ask {
     let pool = Pool::new(PoolConfig { channel, ..PoolConfig::default() });
     let pool = Arc::new(pool.with_login(credentials.into_login(Some(own.0))));
-    move |id: NodeId, place: &str| {
-        let target = target_at(place).ok_or_else(|| format!("{place:?} is not an address"))?;
+    move |id: NodeId, address: &str| {
+        let target = target_at(address).ok_or_else(|| format!("{address:?} is not an address"))?;
         ask_over(
             pool.channel_to(&target),
             &config,

@@ -26,7 +26,7 @@ pub(crate) struct Running {
     /// The fiber of the member code. It ends with an error if the node has no place in its cluster.
     pub(crate) agent: Option<JoinHandle<Result<(), NodeError>>>,
     /// Counts that fiber.
-    pub(crate) under_way: WaitGroup,
+    pub(crate) in_flight: WaitGroup,
     /// Ends with a report if the state of the node differs from that of the majority.
     pub(crate) comparing: Option<JoinHandle<Option<String>>>,
     pub(crate) resp: Option<(resp::ServerHandle, JoinHandle<()>)>,
@@ -40,11 +40,11 @@ impl Running {
         &self.node
     }
 
-    /// Lets running requests finish, hands the leadership over, and ends everything. Called in a
+    /// Lets running requests finish, transfers the leadership, and ends everything. Called in a
     /// fiber.
     pub(crate) fn stop(self, grace: Duration) {
         let deadline = time::now() + grace;
-        // The rest is for the hand-over and the log.
+        // The rest is for the leadership transfer and the log.
         let grace = grace.mul_f32(0.6);
         // The clients of this node's listeners finish their requests first. The other nodes are
         // served meanwhile.
@@ -59,11 +59,11 @@ impl Running {
             // A listener that was cancelled is closed, too.
             let _ = listener.join();
         }
-        self.node.group.hand_over(None);
+        self.node.group.transfer_leadership(None);
         self.node.begin_stop();
         self.rpc.shutdown(deadline.min(time::now() + LAST_CALLS));
         let last_sync = deadline.max(time::now() + LAST_SYNC);
-        self.under_way.wait_until(last_sync);
+        self.in_flight.wait_until(last_sync);
         if let Some(replica) = self.node.group.replica.get() {
             replica.clone().stop_until(last_sync);
         }

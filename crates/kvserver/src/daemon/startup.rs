@@ -72,7 +72,7 @@ pub(super) fn start_on(
 
     if let Some(warning) = node.auth.peer_port_warning() {
         tracing::warn!("{warning}");
-    } else if let Some(rpc) = node.auth.open_listeners().iter().find(|place| place.starts_with("rpc")) {
+    } else if let Some(rpc) = node.auth.open_listeners().iter().find(|endpoint| endpoint.starts_with("rpc")) {
         tracing::warn!("any client that reaches {rpc} can read and write: set cluster_secret, or tls_cert");
     }
     if settings.sync == SyncMode::None {
@@ -95,9 +95,9 @@ pub(super) fn start_on(
     };
     let text = |address: Option<SocketAddr>| address.map_or("-".to_owned(), |address| address.to_string());
     tracing::info!(rpc = %addresses.rpc, resp = text(addresses.resp), http = text(addresses.http), "listening");
-    let under_way = WaitGroup::new();
+    let in_flight = WaitGroup::new();
     let begun = agent.begin();
-    let token = under_way.enter();
+    let token = in_flight.enter();
     let run = move || {
         let _token = token;
         agent.run().map_err(|error| start_failure(&config, id, error))
@@ -110,7 +110,7 @@ pub(super) fn start_on(
     let consistency = Arc::clone(&node.consistency);
     let comparing =
         Some(FiberBuilder::new().name("compare-states").spawn(move || consistency.compare_states()));
-    let running = Running { node, agent, comparing, under_way, resp, http, rpc };
+    let running = Running { node, agent, comparing, in_flight, resp, http, rpc };
     if let Err(error) = begun {
         let error = start_failure(&running.node.config, id, error);
         running.stop(Duration::ZERO);

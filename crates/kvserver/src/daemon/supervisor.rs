@@ -65,7 +65,7 @@ pub(super) fn supervise(
         };
         reload.iter_mut().for_each(|reload| reload.follow(&running));
     };
-    manager::tell(manager::STOPPING);
+    manager::notify(manager::STOPPING);
     match &reason {
         Stop::Signal(signal) => tracing::info!(signal, "stopping"),
         Stop::InputClosed => tracing::info!("stopping: the program that started this node has ended"),

@@ -54,7 +54,7 @@ use super::startup::{start, start_with};
 use crate::conf::{Config, NodeAddresses, Settings};
 use crate::error::NodeError;
 
-const PATIENCE: Duration = Duration::from_secs(20);
+const TIMEOUT: Duration = Duration::from_secs(20);
 
 /// A simulation that has not ended after so much virtual time fails.
 const TIME_LIMIT: Duration = Duration::from_secs(300);
@@ -174,12 +174,12 @@ pub(super) fn free_address() -> SocketAddr {
 /// Looks again and again until there is something.
 #[track_caller]
 fn wait<T>(what: &str, mut look: impl FnMut() -> Option<T>) -> T {
-    let deadline = time::now() + PATIENCE;
+    let deadline = time::now() + TIMEOUT;
     loop {
         if let Some(found) = look() {
             return found;
         }
-        assert!(time::now() < deadline, "no {what} within {PATIENCE:?}");
+        assert!(time::now() < deadline, "no {what} within {TIMEOUT:?}");
         time::sleep(Duration::from_millis(5));
     }
 }
@@ -242,7 +242,7 @@ fn value(text: &str) -> Result<Response, KvError> {
 
 #[track_caller]
 fn execute(node: &super::Node, batch: Vec<Request>) -> Vec<Result<Response, KvError>> {
-    node.execute(batch, time::now() + PATIENCE)
+    node.execute(batch, time::now() + TIMEOUT)
 }
 
 #[track_caller]
@@ -318,7 +318,7 @@ fn all_nodes_are_replaced_while_a_clerk_writes() {
         }
         let endpoints: Vec<SocketAddr> = all.nodes.values().map(|node| node.rpc).collect();
         let clerk =
-            Clerk::new(endpoints, ClerkConfig { timeout: PATIENCE, ..ClerkConfig::default() }).unwrap();
+            Clerk::new(endpoints, ClerkConfig { timeout: TIMEOUT, ..ClerkConfig::default() }).unwrap();
         let stop = Arc::new(AtomicBool::new(false));
         let writer = {
             let clerk = clerk.clone();
@@ -356,9 +356,9 @@ fn all_nodes_are_replaced_while_a_clerk_writes() {
             cluster.stop(id);
         }
         let leader = cluster.leader() as u64;
-        let heir = (3..6).find(|id| *id != leader).unwrap();
-        clerk.transfer_leadership(heir).unwrap();
-        assert_eq!(cluster.leader() as u64, heir);
+        let transferee = (3..6).find(|id| *id != leader).unwrap();
+        clerk.transfer_leadership(transferee).unwrap();
+        assert_eq!(cluster.leader() as u64, transferee);
         assert_eq!(clerk.get("counter").unwrap().as_deref(), Some(written.to_string().as_bytes()));
         let refused = clerk.change_member(&change(MemberChange::Promote, 0, &all)).unwrap_err();
         assert!(refused.to_string().contains("node 0 is no member"), "{refused}");

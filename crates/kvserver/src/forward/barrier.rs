@@ -25,7 +25,7 @@ const OWN_STATE_TIMEOUT: Duration = Duration::from_millis(500);
 const PAUSE: Duration = Duration::from_millis(2);
 
 /// How long a leader may take to apply what this node has applied.
-const PATIENCE: Duration = Duration::from_secs(2);
+const TIMEOUT: Duration = Duration::from_secs(2);
 
 /// Waits until the state of this node, or that of its leader, is recent enough.
 pub(crate) struct ReadBarrier {
@@ -61,13 +61,13 @@ impl ReadBarrier {
         let leader = self.group.replica.get().and_then(|replica| replica.standing().2);
         if let Some(leader) = leader.filter(|leader| *leader != self.group.id()) {
             // The request has succeeded either way.
-            let _ = self.catch_up_with(leader, self.patience(deadline));
+            let _ = self.catch_up_with(leader, self.wait_deadline(deadline));
         }
     }
 
     /// Waits a short time until this node knows that `leader` leads.
     pub(crate) fn await_own_leader(&self, leader: NodeId, deadline: Instant) {
-        let deadline = self.patience(deadline);
+        let deadline = self.wait_deadline(deadline);
         let is_behind =
             || self.group.replica.get().is_some_and(|replica| replica.standing().2 != Some(leader));
         while is_behind() && time::now() < deadline {
@@ -97,13 +97,13 @@ impl ReadBarrier {
     }
 
     /// Returns the end of a wait that leaves time for the reply before `deadline`.
-    pub(crate) fn patience(&self, deadline: Instant) -> Instant {
+    pub(crate) fn wait_deadline(&self, deadline: Instant) -> Instant {
         let now = time::now();
         self.group.call_deadline(OWN_STATE_TIMEOUT).min(now + deadline.saturating_duration_since(now) / 2)
     }
 
     /// Waits until the leader has applied entry `index` as well, if it may read its own state under
-    /// a lease. Otherwise a client that was told of the change could read an older value there.
+    /// a lease. Otherwise a client that was notified of the change could read an older value there.
     pub(crate) fn await_leader(&self, index: u64) -> Result<(), Error> {
         let is_known = || self.applied_at_leader.load(Ordering::Relaxed) >= index;
         if self.config.settings.read_mode == LeaseUse::Never || is_known() {
@@ -113,7 +113,7 @@ impl ReadBarrier {
         let (role, _, leader) = replica.standing();
         if role != Role::Leader {
             let leader = self.members.leader_now(leader).ok_or(Error::refused(Refusal::NoLeader))?;
-            self.await_applied_at(leader, index, self.group.call_deadline(PATIENCE))?;
+            self.await_applied_at(leader, index, self.group.call_deadline(TIMEOUT))?;
             // Later leaders have applied it before they have a lease.
             self.applied_at_leader.fetch_max(index, Ordering::Relaxed);
         }
@@ -121,7 +121,7 @@ impl ReadBarrier {
     }
 
     /// Waits until this node has applied everything that was acknowledged before the call, as its
-    /// leader of 0.1.0 tells.
+    /// leader of 0.1.0 reports.
     pub(crate) fn catch_up_with(&self, leader: NodeId, deadline: Instant) -> Result<(), Error> {
         let unreachable = || Error::NotExecuted { reason: Refusal::LeaderUnreachable, leader: Some(leader) };
         let began = time::now();

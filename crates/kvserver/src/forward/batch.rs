@@ -8,7 +8,7 @@ use kv_protocol::command::backend::MAX_BATCH_REQUESTS;
 use kv_protocol::command::program::MAX_PROGRAMS;
 use kv_protocol::command::{Choice, CommandError, Error, Limits, Origin, Program, Refusal, Request, Write};
 use kv_protocol::wire::Tagged;
-use kv_protocol::wire::programs::{Failure, ORIGIN};
+use kv_protocol::wire::programs::{ORIGIN, RunError};
 use kv_protocol::wire::requests::{self, Options};
 use kv_store::budget::Budget;
 use kv_store::redis::blocking::{GIVE_BACK, PRESENCE};
@@ -55,7 +55,7 @@ pub(crate) trait Routed: Operation {
         budget: &Arc<Budget>,
         origin: Origin,
         writing: Option<&Writing<'_>>,
-    ) -> Result<(Vec<Answer<Self>>, u64), Failure>;
+    ) -> Result<(Vec<Answer<Self>>, u64), RunError>;
 }
 
 impl Routed for Request {
@@ -94,16 +94,16 @@ impl Routed for Request {
         _: &Arc<Budget>,
         origin: Origin,
         _: Option<&Writing<'_>>,
-    ) -> Result<(Vec<Answer<Request>>, u64), Failure> {
+    ) -> Result<(Vec<Answer<Request>>, u64), RunError> {
         match requests::execute(&Tagged::on(caller.clone(), ORIGIN, Some(origin)), batch, options) {
             Ok(answers) => Ok((answers.answers, 0)),
-            Err(requests::Failure::BadReply(reason)) => Err(Failure::Unknown(reason)),
-            Err(requests::Failure::Call(CallError::Remote(status)))
+            Err(requests::ExecuteError::BadReply(reason)) => Err(RunError::Unknown(reason)),
+            Err(requests::ExecuteError::Call(CallError::Remote(status)))
                 if status.code() == Code::InvalidArgument =>
             {
                 Ok((vec![Err(Error::Rejected { message: status.to_string() }); batch.len()], 0))
             }
-            Err(requests::Failure::Call(error)) => Err(error.into()),
+            Err(requests::ExecuteError::Call(error)) => Err(error.into()),
         }
     }
 }
@@ -138,7 +138,7 @@ impl Routed for Program {
         budget: &Arc<Budget>,
         origin: Origin,
         writing: Option<&Writing<'_>>,
-    ) -> Result<(Vec<Answer<Program>>, u64), Failure> {
+    ) -> Result<(Vec<Answer<Program>>, u64), RunError> {
         forward(caller, batch, options, budget, origin, writing)
     }
 }
@@ -241,11 +241,11 @@ impl<T: Routed> LeaderRequest for Batch<'_, T> {
                 call.note_shown(index);
                 common_refusal(&answers).map_or(Ok(answers), Err)
             }
-            (Err(Failure::NotStarted(reason)), _) => Err(call.refusal(reason)),
-            (Err(Failure::Unknown(reason)), _) if needs.writes => {
+            (Err(RunError::NotStarted(reason)), _) => Err(call.refusal(reason)),
+            (Err(RunError::Unknown(reason)), _) if needs.writes => {
                 Ok(failed(batch, &Error::OutcomeUnknown { reason }, unreachable))
             }
-            (Err(Failure::Refused(reason)), Callee::Shard { shard, .. }) => {
+            (Err(RunError::Refused(reason)), Callee::Shard { shard, .. }) => {
                 Err(Error::Rejected { message: format!("shard {shard}: {reason}") })
             }
             (Err(_), _) => Err(unreachable),

@@ -22,8 +22,8 @@ use crate::conf::Config;
 use crate::group::{Answer, Group, RequestOptions};
 use crate::peers::connections::{DESCRIBE_TIME, Peers};
 
-/// Time for a chore. A node that dies meanwhile ends the call by itself.
-const CHORE_TIME: Duration = Duration::from_secs(7 * 24 * 3600);
+/// Time for a task. A node that dies meanwhile ends the call by itself.
+const TASK_TIME: Duration = Duration::from_secs(7 * 24 * 3600);
 
 pub(crate) struct Dispatcher {
     config: Arc<Config>,
@@ -146,18 +146,18 @@ impl Dispatcher {
         })
     }
 
-    /// Has the leader of another shard perform a chore, once.
+    /// Has the leader of another shard perform a task, once.
     pub(crate) fn perform_in(&self, shard: ShardId, json: Bytes) -> Result<(), String> {
         let request = ShardsRequest { json, dry_run: false };
-        // The leader that is known may have become a follower. It could do the chore, but not
-        // brake.
+        // The leader that is known may have become a follower. It could do the task, but not
+        // throttle writes.
         let leader = self
             .leaders
             .known(shard, Duration::from_millis(1))
             .leader
             .ok_or_else(|| format!("shard {shard} has no leader"))?;
         let client = KvShardsClient::new(self.peers.channel_to(&leader.0));
-        client.perform(&request, time::now() + CHORE_TIME).map(drop).map_err(|error| match error {
+        client.perform(&request, time::now() + TASK_TIME).map(drop).map_err(|error| match error {
             fiber_rpc::CallError::Remote(status) => status.message().to_owned(),
             error => format!("shard {shard}: {error}"),
         })
@@ -209,7 +209,7 @@ impl Dispatcher {
         match batch.iter().position(|operation| operation.since() > version) {
             None => Ok(batch),
             Some(0) => Err(self.group.refusal_for_version(batch[0].since())),
-            Some(place) => Ok(&batch[..place]),
+            Some(index) => Ok(&batch[..index]),
         }
     }
 }

@@ -32,7 +32,7 @@ use crate::members::Roster;
 use crate::metrics::{Counter, Registry};
 use crate::peers::connections::Peers;
 use crate::peers::ticks::Reading;
-use crate::peers::view::{Hop, MemberView};
+use crate::peers::view::{ForwardTarget, MemberView};
 
 /// Pause before another attempt.
 const PAUSE: Duration = Duration::from_millis(5);
@@ -82,7 +82,7 @@ pub(crate) enum Destination {
 /// Where the next attempt goes.
 enum Location {
     Here,
-    Member(Hop),
+    Member(ForwardTarget),
     Shard { shard: ShardId, term: Term, target: Target },
     Unknown,
 }
@@ -227,7 +227,8 @@ impl Forwarder {
         request: &R,
         options: RequestOptions,
     ) -> Result<R::Output, Error> {
-        self.prepare_call(Location::Member(Hop::to_leader(leader)), request.retry(), options)?.make(request)
+        self.prepare_call(Location::Member(ForwardTarget::to_leader(leader)), request.retry(), options)?
+            .make(request)
     }
 
     /// Asks the leader of a shard a question that may be repeated.
@@ -249,8 +250,8 @@ impl Forwarder {
     fn wait_limit(&self, to: Destination, forwarding: Forwarding) -> Duration {
         match (to, forwarding) {
             (Destination::Own, Forwarding::Off) => Duration::ZERO,
-            (Destination::Own, _) => self.group.leader_patience(),
-            (Destination::Shard(_), _) => self.group.leader_patience() * 2,
+            (Destination::Own, _) => self.group.leader_timeout(),
+            (Destination::Shard(_), _) => self.group.leader_timeout() * 2,
         }
     }
 
@@ -262,16 +263,16 @@ impl Forwarder {
             None if self.roster.is_read() => None,
             None => return Err(Error::refused(Refusal::Starting)),
         };
-        let detour = match forwarding {
+        let proxy = match forwarding {
             Forwarding::Off if leader.is_some() => {
                 return Err(Error::NotExecuted { reason: Refusal::NotLeader, leader });
             }
             Forwarding::Off => return Ok(Location::Unknown),
             Forwarding::ToLeader => None,
-            Forwarding::ThroughOthers => self.members.detour(),
+            Forwarding::ThroughOthers => self.members.proxy(),
         };
-        let hop = named.map(Hop::to_leader).or(detour).or(leader.map(Hop::to_leader));
-        Ok(hop.map_or(Location::Unknown, Location::Member))
+        let target = named.map(ForwardTarget::to_leader).or(proxy).or(leader.map(ForwardTarget::to_leader));
+        Ok(target.map_or(Location::Unknown, Location::Member))
     }
 
     fn locate(&self, shard: ShardId, timeout: Duration) -> Result<Location, Error> {
@@ -307,7 +308,7 @@ impl Forwarder {
         let mut receipts = Receipts::None;
         let (to, target, must_lead, remote) = match location {
             Location::Here | Location::Unknown => return Err(Error::refused(Refusal::NoLeader)),
-            Location::Member(Hop { to, must_lead }) => {
+            Location::Member(ForwardTarget { to, must_lead }) => {
                 let target = self
                     .members
                     .target(to)
@@ -375,7 +376,7 @@ impl LeaderCall<'_> {
 
     /// The deadline of a read. It leaves time to ask the next leader.
     pub(crate) fn read_deadline(&self) -> Instant {
-        self.options.deadline.min(self.sent + self.forwarder.group.leader_patience())
+        self.options.deadline.min(self.sent + self.forwarder.group.leader_timeout())
     }
 
     pub(super) fn writing<'a>(&'a self, logged: &'a dyn Fn() -> Option<Vec<Answer<Program>>>) -> Writing<'a> {

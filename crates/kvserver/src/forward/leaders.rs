@@ -4,12 +4,12 @@
 //! fell silent, so requests wait for an election, and fail at once after the first timeout.
 //!
 //! ```text
-//!   Up ── a call fails ──► Suspect ── a survey finds no leader ──► Down
+//!   Up ── a call fails ──► Suspect ── a poll finds no leader ────► Down
 //!    ▲                        │                                      │
-//!    └────────────────────────┴──── a leader answers a survey ───────┘
+//!    └────────────────────────┴──── a leader answers a poll ─────────┘
 //! ```
 //!
-//! A fiber surveys each shard that is not up, so no request has to.
+//! A fiber polls each shard that is not up, so no request has to.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -48,7 +48,7 @@ pub(crate) struct Remote {
 
 #[derive(Clone, Default)]
 pub(crate) struct Known {
-    /// When the last survey has ended.
+    /// When the last poll has ended.
     asked: Option<Instant>,
     /// Its result.
     description: Option<Arc<Description>>,
@@ -56,7 +56,7 @@ pub(crate) struct Known {
     pub(crate) former: Option<Arc<Description>>,
     /// The leader with its term, until it refuses or fails.
     pub(crate) leader: Option<(Target, u64)>,
-    /// When a leader has last answered a survey.
+    /// When a leader has last answered a poll.
     led: Option<Instant>,
     breaker: Breaker,
     /// The next probe includes the shard, also if it is up.
@@ -77,7 +77,7 @@ impl Remote {
         self.known.lock(|known| known.clone())
     }
 
-    /// Has the shard surveyed in the background, unless that was done less than `age` ago.
+    /// Has the shard polled in the background, unless that was done less than `age` ago.
     pub(crate) fn refresh(&self, age: Duration) {
         self.known.lock(|known| known.wants_probe |= !known.is_younger(age));
     }
@@ -100,8 +100,8 @@ impl Known {
         }
     }
 
-    /// Notes the result of a survey that has begun at `began`.
-    fn note_survey(&mut self, began: Instant, description: Option<Arc<Description>>) {
+    /// Notes the result of a poll that has begun at `began`.
+    fn note_poll(&mut self, began: Instant, description: Option<Arc<Description>>) {
         self.breaker = match self.breaker {
             _ if description.as_ref().is_some_and(|it| it.leader == Some(it.node)) => Breaker::Up,
             Breaker::Up => Breaker::Down(began),
@@ -110,7 +110,7 @@ impl Known {
         if self.breaker == Breaker::Up {
             self.led = Some(time::now());
         }
-        self.leader = description.as_ref().and_then(|it| Some((target_at(it.leader_place()?)?, it.term)));
+        self.leader = description.as_ref().and_then(|it| Some((target_at(it.leader_address()?)?, it.term)));
         if description.is_some() {
             self.former.clone_from(&description);
         }
@@ -149,25 +149,25 @@ impl LeaderCache {
     /// term.
     pub(crate) fn describe_nodes(
         &self,
-        places: &[String],
+        addresses: &[String],
         fits: impl Fn(&Description) -> bool,
     ) -> Result<Description, String> {
         let deadline = self.group.call_deadline(DESCRIBE_TIME);
-        let (tell, answers) = channel::bounded(places.len().max(1));
-        for place in places {
-            let channel = self.peers.pooled_channel(place);
-            let place = place.clone();
-            let tell = tell.clone();
+        let (sender, answers) = channel::bounded(addresses.len().max(1));
+        for address in addresses {
+            let channel = self.peers.pooled_channel(address);
+            let address = address.clone();
+            let sender = sender.clone();
             let ask = move || {
                 let channel = channel.ok_or("it is no host:port".to_owned());
                 let answer =
                     channel.and_then(|channel| describe(channel, deadline).map_err(|it| it.to_string()));
                 // The caller may have heard enough.
-                let _ = tell.try_send(answer.map_err(|problem| format!("{place}: {problem}")));
+                let _ = sender.try_send(answer.map_err(|problem| format!("{address}: {problem}")));
             };
             FiberBuilder::new().name("describe").spawn(ask).detach();
         }
-        drop(tell);
+        drop(sender);
         let mut best: Result<Description, String> = Err("no node answers".to_owned());
         while let Ok(answer) = answers.recv_until(deadline) {
             match (answer, &best) {
@@ -194,17 +194,17 @@ impl LeaderCache {
         if is_old() {
             let _turn = remote.asking.lock();
             if is_old() {
-                self.survey_shard(&routes, shard, &remote);
+                self.poll_shard(&routes, shard, &remote);
             }
         }
         remote.known()
     }
 
-    fn survey_shard(&self, routes: &Routes, shard: ShardId, remote: &Remote) {
-        let mut places = routes.map.shards.get(&shard).map(|it| it.nodes.clone()).unwrap_or_default();
-        places.extend(remote.known().former.iter().flat_map(|it| it.places()));
-        places.sort_unstable();
-        places.dedup();
+    fn poll_shard(&self, routes: &Routes, shard: ShardId, remote: &Remote) {
+        let mut addresses = routes.map.shards.get(&shard).map(|it| it.nodes.clone()).unwrap_or_default();
+        addresses.extend(remote.known().former.iter().flat_map(|it| it.addresses()));
+        addresses.sort_unstable();
+        addresses.dedup();
         let fits = |it: &Description| {
             it.ownership.as_ref().is_some_and(|it| {
                 (it.cluster, it.shard) == (routes.own.cluster, shard)
@@ -213,8 +213,8 @@ impl LeaderCache {
             })
         };
         let began = time::now();
-        let description = self.describe_nodes(&places, fits).ok().map(Arc::new);
-        remote.known.lock(|known| known.note_survey(began, description));
+        let description = self.describe_nodes(&addresses, fits).ok().map(Arc::new);
+        remote.known.lock(|known| known.note_poll(began, description));
     }
 
     /// See [`NodeApi::unreached_slots`](crate::api::NodeApi::unreached_slots).
@@ -239,7 +239,7 @@ impl LeaderCache {
     /// Notes that a call has failed which has begun at `sent`.
     pub(super) fn suspect(&self, shard: ShardId, sent: Instant) {
         self.remote(shard).known.lock(|known| {
-            // A leader may have answered a survey during the call.
+            // A leader may have answered a poll during the call.
             let since = known.led.map_or(sent, |led| led.max(sent));
             known.breaker = match known.breaker {
                 Breaker::Up => Breaker::Suspect(since),
@@ -270,7 +270,7 @@ impl LeaderCache {
         self.known(shard, age).leader.is_some_and(|(_, new)| new > term)
     }
 
-    /// Surveys the shards that are not up, until the node stops.
+    /// Polls the shards that are not up, until the node stops.
     fn probe_shards(self: &Arc<Self>) {
         while !self.group.is_stopping() {
             let Some(routes) = self.group.store.routes() else {

@@ -9,7 +9,7 @@ use fiber_runtime::sync::Spin;
 use fiber_runtime::time;
 use kv_protocol::command::stop::OVER_BUDGET;
 use kv_protocol::command::{Error, Origin, Program, Refusal};
-use kv_protocol::wire::programs::{self, Failure, ORIGIN, ProgramAnswer, START_BY, TYPED};
+use kv_protocol::wire::programs::{self, ORIGIN, ProgramAnswer, RunError, START_BY, TYPED};
 use kv_protocol::wire::requests::Options;
 use kv_store::budget::{Budget, Part, SMALL_BYTES, Scratch};
 
@@ -65,7 +65,7 @@ pub(crate) fn forward<C: Caller + Clone>(
     budget: &Arc<Budget>,
     origin: Origin,
     writing: Option<&Writing<'_>>,
-) -> Result<(Vec<ProgramAnswer>, u64), Failure> {
+) -> Result<(Vec<ProgramAnswer>, u64), RunError> {
     let send = |start_by| {
         let caller = Intercepted::new(caller.clone(), AsNode { origin, start_by });
         call(&caller, programs, options, budget, writing)
@@ -103,7 +103,7 @@ fn call<C: Caller + Clone>(
     options: Options,
     budget: &Arc<Budget>,
     writing: Option<&Writing<'_>>,
-) -> Result<Answered, Failure> {
+) -> Result<Answered, RunError> {
     let mut parts = programs::send(caller, programs, options)?;
     let mut answers = Vec::new();
     let mut scratch = Scratch::default();
@@ -120,7 +120,7 @@ fn call<C: Caller + Clone>(
                 return Ok(Answered { answers, ..Answered::default() });
             }
             if answers.is_empty() && time::now() >= writing.give_up {
-                return Err(Failure::Unknown("the deadline passed".to_owned()));
+                return Err(RunError::Unknown("the deadline passed".to_owned()));
             }
         }
         let Some(part) = parts.recv()? else { break };

@@ -74,7 +74,7 @@ impl ReplyRecovery {
             })
         };
         let asking: Vec<_> =
-            description.places().iter().filter_map(|it| self.peers.pooled_channel(it)).map(ask).collect();
+            description.addresses().iter().filter_map(|it| self.peers.pooled_channel(it)).map(ask).collect();
         drop(sender);
         let answers = found.recv_until(deadline).ok();
         asking.iter().for_each(JoinHandle::cancel);
@@ -134,7 +134,7 @@ impl ReplyRecovery {
         deadline: Instant,
     ) -> Option<A> {
         let replica = self.group.replica.get()?;
-        let patience = time::now() + self.group.leader_patience();
+        let election_end = time::now() + self.group.leader_timeout();
         loop {
             if let Some(answers) = logged() {
                 return Some(answers);
@@ -143,8 +143,8 @@ impl ReplyRecovery {
             // After a stall this node has not missed a dead leader yet, so the leader must answer.
             let has_stayed = present == term
                 && leader.is_some()
-                && time::now() >= patience
-                && replica.read_point(deadline.min(time::now() + self.group.leader_patience())).is_ok()
+                && time::now() >= election_end
+                && replica.read_point(deadline.min(time::now() + self.group.leader_timeout())).is_ok()
                 && replica.standing().1 == term;
             if has_stayed || self.group.is_stopping() || time::now() + PAUSE >= deadline {
                 return logged();

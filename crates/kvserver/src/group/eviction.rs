@@ -13,7 +13,7 @@ use kv_protocol::command::random;
 use kv_store::keyspace::Draft;
 use kv_store::keyspace::database::Database;
 
-/// The name of the policy among the settings that the store keeps. Its value is a place in
+/// The name of the policy among the settings that the store keeps. Its value is an index in
 /// [`POLICIES`].
 pub(crate) const POLICY_SETTING: &str = "maxmemory-policy";
 
@@ -186,14 +186,14 @@ impl<'a> Population<'a> {
 
     /// Draws one key, and returns it if it may be evicted.
     fn draw(&self, draft: &Draft<'_>) -> Option<Candidate> {
-        let mut place = random::below(self.len().max(1));
+        let mut index = random::below(self.len().max(1));
         for &(number, database, keys) in &self.stored {
-            if place < keys {
+            if index < keys {
                 return self.policy.rate(draft, number, database.sample(self.policy.needs_ttl)?);
             }
-            place -= keys;
+            index -= keys;
         }
-        let (number, key) = self.listed.get(place)?;
+        let (number, key) = self.listed.get(index)?;
         // The pool must not keep the request in memory that the key is a part of.
         self.policy.rate(draft, *number, Bytes::copy_from_slice(key))
     }

@@ -1,10 +1,10 @@
 //! The executor: the one fiber that executes writes, each on the changes of those before it.
 //!
-//! It takes all waiting jobs as one round, makes one entry for each operation with an effect, and
-//! queues the entries for the log. It does not wait for them: the next round builds on
-//! [`Pending`]. Rounds that build on each other are a chain. The log takes a chain's entries only
-//! at the indices that the executor has assumed. If it refuses one, it refuses the rest, and a new
-//! chain begins on the applied state.
+//! It takes all waiting jobs as one batch, makes one entry for each operation with an effect, and
+//! queues the entries for the log. It does not wait for them: the next batch builds on
+//! [`Pending`]. Batches that build on each other are a pipeline. The log takes a pipeline's entries
+//! only at the indices that the executor has assumed. If it refuses one, it refuses the rest, and a
+//! new pipeline begins on the applied state.
 //!
 //! When the pending entries have allocated their share of the budget, the executor waits for apply.
 
@@ -36,22 +36,22 @@ use raft_core::replica::Appender;
 
 use super::eviction::Policy;
 use super::operation::{Answer, Operation};
-use super::presence::Presence;
+use super::presence::BlockedClients;
 use super::scripts::Context;
 use super::{Group, MAX_WAITING, from_read};
 use crate::runtime;
-use replier::{Executed, answer_rounds};
+use replier::{Executed, answer_batches};
 use room::Room;
-use task::{Failure, Head, Task};
+use task::{Head, JobError, Task};
 
-/// Most jobs of one round.
-const ROUND_JOBS: Tunable = Tunable::new(1024, &[1024, 2]);
+/// Most jobs of one batch.
+const BATCH_JOBS: Tunable = Tunable::new(1024, &[1024, 2]);
 
-/// A round ends when its entries have so many bytes.
-const ROUND_BYTES: usize = 256 << 10;
+/// A batch ends when its entries have so many bytes.
+const BATCH_BYTES: usize = 256 << 10;
 
-/// A round also ends after this time: all its commands have the time of its beginning.
-const ROUND_TIME: Duration = Duration::from_millis(2);
+/// A batch also ends after this time: all its commands have the time of its beginning.
+const BATCH_TIME: Duration = Duration::from_millis(2);
 
 /// Pause between two looks whether entries are applied.
 const PAUSE: Duration = Duration::from_micros(500);
@@ -64,50 +64,50 @@ const SERVING_BYTES: usize = 1 << 20;
 
 type Jobs = VecDeque<Box<dyn Task>>;
 
-/// Rounds that build on each other, in one term.
-struct Chain {
+/// Batches that build on each other, in one term.
+struct Pipeline {
     number: u64,
     appender: Appender<KvMachine>,
     pending: Pending,
     /// The time of the log after the last entry.
     time: u64,
     /// An opaque operation is pending: the log may give it another outcome than the executor did.
-    is_guess: bool,
+    is_speculative: bool,
 }
 
 struct Executor<'a> {
     group: &'a Group,
-    rounds: Sender<Executed>,
-    chain: Option<Chain>,
-    chains: u64,
+    batches: Sender<Executed>,
+    pipeline: Option<Pipeline>,
+    pipelines: u64,
     room: Room,
     /// Memory for the entry that is being made.
     entry: Vec<u8>,
     /// The blocked clients and the subscribers of all nodes, and the term and the version of the
     /// application for which they hold.
-    clients: (Presence, Audience, Option<(Term, u16)>),
+    clients: (BlockedClients, Audience, Option<(Term, u16)>),
 }
 
 /// Executes jobs until the queue is closed.
 pub(super) fn run(group: &Group) {
-    let (rounds, executed) = channel::bounded(MAX_WAITING);
+    let (batches, executed) = channel::bounded(MAX_WAITING);
     let queue = &group.queue;
     let has_failed = Arc::clone(&group.has_failed);
-    runtime::beside_executor().name("replier").spawn(move || answer_rounds(&executed, &has_failed)).detach();
+    runtime::beside_executor().name("replier").spawn(move || answer_batches(&executed, &has_failed)).detach();
     let mut executor = Executor {
         group,
-        rounds,
-        chain: None,
-        chains: 0,
+        batches,
+        pipeline: None,
+        pipelines: 0,
         room: Room::default(),
         entry: Vec::new(),
         clients: Default::default(),
     };
     let mut taken = Vec::new();
     loop {
-        let received = match &executor.chain {
-            Some(_) => queue.recv_many_until(&mut taken, ROUND_JOBS.get(), time::now() + IDLE),
-            None => queue.recv_many(&mut taken, ROUND_JOBS.get()).map_err(|_| RecvTimeoutError::Closed),
+        let received = match &executor.pipeline {
+            Some(_) => queue.recv_many_until(&mut taken, BATCH_JOBS.get(), time::now() + IDLE),
+            None => queue.recv_many(&mut taken, BATCH_JOBS.get()).map_err(|_| RecvTimeoutError::Closed),
         };
         match received {
             Ok(_) => {}
@@ -117,8 +117,8 @@ pub(super) fn run(group: &Group) {
         let is_idle = taken.is_empty();
         let mut jobs = Jobs::from_iter(taken.drain(..));
         while let Some(deadline) = jobs.iter().map(|job| job.head().deadline).max() {
-            if let Err(error) = executor.round(&mut jobs, deadline) {
-                jobs.drain(..).for_each(|job| job.finish(Err(Failure::Final(error.clone()))));
+            if let Err(error) = executor.batch(&mut jobs, deadline) {
+                jobs.drain(..).for_each(|job| job.finish(Err(JobError::Final(error.clone()))));
             }
         }
         executor.continue_eviction(is_idle);
@@ -126,12 +126,12 @@ pub(super) fn run(group: &Group) {
 }
 
 impl Executor<'_> {
-    /// Ends the chain, and so frees its changes, if nothing builds on it any more.
+    /// Ends the pipeline, and so frees its changes, if nothing builds on it any more.
     fn rest(&mut self) {
         let applied = self.group.store.summary().applied_index;
         let term = self.group.leading_term().ok();
-        self.chain.take_if(|chain| {
-            chain.appender.next().index <= applied + 1 || Some(chain.appender.next().term) != term
+        self.pipeline.take_if(|pipeline| {
+            pipeline.appender.next().index <= applied + 1 || Some(pipeline.appender.next().term) != term
         });
     }
 
@@ -139,29 +139,30 @@ impl Executor<'_> {
     ///
     /// # Errors
     /// No job can be executed until `deadline`.
-    fn round(&mut self, jobs: &mut Jobs, deadline: Instant) -> Result<(), Error> {
+    fn batch(&mut self, jobs: &mut Jobs, deadline: Instant) -> Result<(), Error> {
         let group = self.group;
         let version = self.group.version();
-        if self.chain.is_none() && version >= Program::SINCE {
+        if self.pipeline.is_none() && version >= Program::SINCE {
             // A new leader asks for the dates while its first entry is committed.
             group.now(deadline)?;
         }
-        let mut chain = self.ready_chain(jobs[0].head(), version, deadline)?;
+        let mut pipeline = self.ready_pipeline(jobs[0].head(), version, deadline)?;
         // The log of 0.1.0 has no time.
         let now = if version >= Program::SINCE { group.now(deadline) } else { Ok(0) };
         let (pin, summary) = group.store.view().pin_with_summary();
-        if summary.applied_index >= chain.appender.next().index {
-            // Another entry has taken the next place.
+        if summary.applied_index >= pipeline.appender.next().index {
+            // Another entry has taken the next index.
             return Ok(());
         }
-        let epoch = Some((chain.appender.next().term, version));
+        let epoch = Some((pipeline.appender.next().term, version));
         let has_failed = group.has_failed.swap(false, Ordering::Relaxed);
         if has_failed || self.clients.2 != epoch {
-            let presence = Presence::new(group.store.receipts.base(), version >= KEPT_REPLIES_SINCE);
-            self.clients = (presence, Audience::default(), epoch);
+            let blocked_clients =
+                BlockedClients::new(group.store.receipts.base(), version >= KEPT_REPLIES_SINCE);
+            self.clients = (blocked_clients, Audience::default(), epoch);
         }
         let result = now.map(|now| {
-            let (presence, audience, _) = &mut self.clients;
+            let (blocked_clients, audience, _) = &mut self.clients;
             let events =
                 if version >= TYPES_SINCE { group.store.view().setting(EVENTS_SETTING) } else { None };
             audience.events = Events(events.unwrap_or(0) as u16);
@@ -173,7 +174,7 @@ impl Executor<'_> {
             let full_disk = group.host.full_disk();
             let entry_bytes = group.replica().config().max_command_bytes;
             let needs_lua = jobs.iter().any(|job| job.head().needs_lua);
-            let Chain { number, appender, pending, time, is_guess } = &mut chain;
+            let Pipeline { number, appender, pending, time, is_speculative } = &mut pipeline;
             let mut execute = || {
                 let draft = Draft::for_reads(&pin, &summary.databases, now, bounds).for_writes(
                     pending,
@@ -187,8 +188,8 @@ impl Executor<'_> {
                 draft.obey(|| group.permits.present());
                 let output = Output {
                     appender,
-                    rounds: &self.rounds,
-                    chain: *number,
+                    batches: &self.batches,
+                    pipeline: *number,
                     jobs: Vec::new(),
                     entries: Vec::new(),
                     shared: Vec::new(),
@@ -197,50 +198,51 @@ impl Executor<'_> {
                     allocated: 0,
                 };
                 let full_disk = full_disk.as_deref();
-                Round {
+                JobBatch {
                     draft,
                     output,
                     group,
-                    presence,
+                    blocked_clients,
                     room: &mut self.room,
                     version,
                     full_disk,
                     entry_bytes,
                     time,
-                    is_guess,
+                    is_speculative,
                 }
                 .run(jobs);
             };
             if needs_lua { offload(execute) } else { execute() }
         });
-        group.presence.lock(|counts| *counts = self.clients.0.counts());
+        group.blocked_clients.lock(|counts| *counts = self.clients.0.counts());
         self.entry.clear();
-        self.entry.shrink_to(ROUND_BYTES);
-        assert_eq!(chain.number, self.chains, "only the newest pipeline goes on");
-        self.chain = Some(chain);
+        self.entry.shrink_to(BATCH_BYTES);
+        assert_eq!(pipeline.number, self.pipelines, "only the newest pipeline goes on");
+        self.pipeline = Some(pipeline);
         result
     }
 
-    /// Returns a chain on which the job with `head` can be executed.
-    fn ready_chain(&mut self, head: &Head, version: u16, deadline: Instant) -> Result<Chain, Error> {
+    /// Returns a pipeline on which the job with `head` can be executed.
+    fn ready_pipeline(&mut self, head: &Head, version: u16, deadline: Instant) -> Result<Pipeline, Error> {
         let replica = self.group.replica();
         let store = &self.group.store;
         let most_pending = store.budget.share();
         loop {
             let term = self.group.leading_term()?;
-            self.chain.take_if(|chain| chain.appender.is_broken() || chain.appender.next().term != term);
-            match &mut self.chain {
-                Some(chain) => {
-                    chain.is_guess =
-                        chain.is_guess && store.summary().applied_index + 1 < chain.appender.next().index;
+            self.pipeline
+                .take_if(|pipeline| pipeline.appender.is_broken() || pipeline.appender.next().term != term);
+            match &mut self.pipeline {
+                Some(pipeline) => {
+                    pipeline.is_speculative = pipeline.is_speculative
+                        && store.summary().applied_index + 1 < pipeline.appender.next().index;
                     let serving_bytes = if self.clients.0.has_ready() { SERVING_BYTES } else { 0 };
-                    if chain.pending.allocated_bytes() >= most_pending {
-                        chain.pending.advance(store.view().published());
+                    if pipeline.pending.allocated_bytes() >= most_pending {
+                        pipeline.pending.advance(store.view().published());
                     }
-                    let has_room = chain.pending.allocated_bytes() < most_pending
-                        && chain.appender.has_room(head.operations, head.payload_bytes + serving_bytes);
-                    if has_room && (!chain.is_guess || builds_on_guess(head.is_opaque, version)) {
-                        return Ok(self.chain.take().expect("it is there"));
+                    let has_room = pipeline.pending.allocated_bytes() < most_pending
+                        && pipeline.appender.has_room(head.operations, head.payload_bytes + serving_bytes);
+                    if has_room && (!pipeline.is_speculative || may_speculate(head.is_opaque, version)) {
+                        return Ok(self.pipeline.take().expect("it is there"));
                     }
                 }
                 // An entry of this term is applied only after all that earlier leaders have
@@ -250,14 +252,14 @@ impl Executor<'_> {
                     let last = replica.last_entry().index;
                     let summary = store.summary();
                     if summary.applied_index >= last {
-                        self.chains += 1;
+                        self.pipelines += 1;
                         let appender = replica.append_at(EntryId { term, index: summary.applied_index + 1 });
-                        self.chain = Some(Chain {
-                            number: self.chains,
+                        self.pipeline = Some(Pipeline {
+                            number: self.pipelines,
                             appender,
                             pending: Pending::default(),
                             time: summary.time,
-                            is_guess: false,
+                            is_speculative: false,
                         });
                         continue;
                     }
@@ -276,8 +278,8 @@ impl Executor<'_> {
     }
 }
 
-/// Whether an operation may be executed on a guess, because the log decides about it, too.
-fn builds_on_guess(is_opaque: bool, version: u16) -> bool {
+/// Whether an operation may be executed speculatively, because the log decides about it, too.
+fn may_speculate(is_opaque: bool, version: u16) -> bool {
     is_opaque && version < EFFECTS_SINCE
 }
 
@@ -286,7 +288,7 @@ fn builds_on_guess(is_opaque: bool, version: u16) -> bool {
 pub(super) enum Appended {
     Nothing,
     Entry,
-    /// The entry at this place of its round. Its outcome is the answer.
+    /// The entry at this position of its batch. Its outcome is the answer.
     Opaque(usize),
 }
 
@@ -299,24 +301,24 @@ enum Postponed {
 }
 
 /// Jobs that are executed at one time of the log, on one revision of the store.
-pub(super) struct Round<'a> {
+pub(super) struct JobBatch<'a> {
     draft: Draft<'a>,
     output: Output<'a>,
     group: &'a Group,
-    presence: &'a mut Presence,
+    blocked_clients: &'a mut BlockedClients,
     room: &'a mut Room,
     version: u16,
     full_disk: Option<&'a str>,
     /// The longest entry.
     entry_bytes: usize,
     time: &'a mut u64,
-    is_guess: &'a mut bool,
+    is_speculative: &'a mut bool,
 }
 
-impl Round<'_> {
+impl JobBatch<'_> {
     /// Executes the first job, and those after it while there is room.
     fn run(mut self, jobs: &mut Jobs) {
-        let end = time::now() + ROUND_TIME;
+        let end = time::now() + BATCH_TIME;
         while let Some(mut job) = jobs.pop_front() {
             let head = job.head();
             let is_awaited = head.take();
@@ -335,7 +337,7 @@ impl Round<'_> {
                 }
             }
             let goes_on = |next: &Head| self.takes(next.is_opaque) && self.output.has_room(next);
-            if self.output.bytes >= ROUND_BYTES
+            if self.output.bytes >= BATCH_BYTES
                 || time::now() >= end
                 || !jobs.front().is_some_and(|next| goes_on(next.head()))
             {
@@ -348,13 +350,13 @@ impl Round<'_> {
     /// Whether an operation may see the pending changes, overtakes no blocked client, and need not
     /// wait for apply or for eviction.
     pub(super) fn takes(&self, is_opaque: bool) -> bool {
-        (!*self.is_guess || builds_on_guess(is_opaque, self.version))
-            && !self.presence.has_ready()
+        (!*self.is_speculative || may_speculate(is_opaque, self.version))
+            && !self.blocked_clients.has_ready()
             && self.draft.pending_bytes() < self.budget().share()
             && !self.room.is_behind
     }
 
-    /// Prefetches the keys of `operations` if the last operation has read the store: a pipeline
+    /// Prefetches the keys of `operations` if the last operation has read the store: a client
     /// mostly repeats one command.
     pub(super) fn prefetch<T: Operation>(&self, operations: &[T]) {
         if self.draft.has_looked_up() {
@@ -406,7 +408,7 @@ impl Round<'_> {
                 Err(Postponed::ForClients) => self.serve_clients(head.origin.ticket),
             }
         };
-        if self.presence.has_ready() {
+        if self.blocked_clients.has_ready() {
             self.serve_clients(head.origin.ticket);
         }
         result
@@ -414,9 +416,9 @@ impl Round<'_> {
 
     /// Serves the blocked clients whose keys have changed, as far as the log has room.
     fn serve_clients(&mut self, forwarded: u64) {
-        while self.presence.has_ready() && self.output.has_room_for(1, SERVING_BYTES) {
+        while self.blocked_clients.has_ready() && self.output.has_room_for(1, SERVING_BYTES) {
             self.draft.begin(self.output.next_index());
-            self.presence.serve_some(&mut self.draft, forwarded, &self.group.sockets, |draft| {
+            self.blocked_clients.serve_some(&mut self.draft, forwarded, &self.group.sockets, |draft| {
                 let is_too_long = draft.entry().is_some_and(|entry| entry.len() > self.entry_bytes);
                 !is_too_long && (self.full_disk.is_none() || !draft.adds_data())
             });
@@ -426,17 +428,17 @@ impl Round<'_> {
         }
     }
 
-    /// Ends the draft's entry, and queues it or `old_entry`. Returns its place.
+    /// Ends the draft's entry, and queues it or `old_entry`. Returns its position.
     fn append(&mut self, old_entry: Option<&[u8]>, only_consumes: impl FnOnce() -> bool) -> usize {
-        let place = self.output.push(old_entry.or(self.draft.entry()).expect("it has effects"));
-        if self.presence.has_waiters() {
-            self.presence.note_changes(&self.draft, only_consumes());
+        let position = self.output.push(old_entry.or(self.draft.entry()).expect("it has effects"));
+        if self.blocked_clients.has_waiters() {
+            self.blocked_clients.note_changes(&self.draft, only_consumes());
         }
         self.draft.last_slot().into_iter().for_each(|slot| self.group.load.note(slot));
         self.output.allocated += self.draft.changes().allocated;
         self.draft.seal();
         *self.time = self.draft.time();
-        place
+        position
     }
 
     /// # Errors
@@ -454,7 +456,7 @@ impl Round<'_> {
         draft.limit_time(self.group.config.write_time, Stop::Time);
         let mut context = Context {
             scripts: &self.group.scripts,
-            presence: Some(self.presence),
+            blocked_clients: Some(self.blocked_clients),
             arrived: head.arrived,
             deadline: head.deadline,
             version: self.version,
@@ -468,10 +470,10 @@ impl Round<'_> {
         }
         let texts = context.texts;
         // If clients are ready, the log has had no room to serve them.
-        if self.presence.has_waiters()
-            && !self.presence.has_ready()
+        if self.blocked_clients.has_waiters()
+            && !self.blocked_clients.has_ready()
             && draft.stopped().is_none()
-            && self.presence.claim_discarded(draft, operation.commands())
+            && self.blocked_clients.claim_discarded(draft, operation.commands())
         {
             return Err(Postponed::ForClients);
         }
@@ -524,20 +526,20 @@ impl Round<'_> {
         if draft.entry().is_none() {
             return Ok((answer, Appended::Nothing));
         }
-        let place = self.append(old_entry.as_deref(), || operation.only_consumes());
+        let position = self.append(old_entry.as_deref(), || operation.only_consumes());
         if old_entry.is_some() && is_executed && operation.is_opaque() {
-            *self.is_guess = true;
-            return Ok((answer, Appended::Opaque(place)));
+            *self.is_speculative = true;
+            return Ok((answer, Appended::Opaque(position)));
         }
         Ok((answer, Appended::Entry))
     }
 }
 
-/// The jobs and entries of a round that are not queued yet.
+/// The jobs and entries of a batch that are not queued yet.
 struct Output<'a> {
     appender: &'a mut Appender<KvMachine>,
-    rounds: &'a Sender<Executed>,
-    chain: u64,
+    batches: &'a Sender<Executed>,
+    pipeline: u64,
     jobs: Vec<Box<dyn Task>>,
     /// A long entry, or the length of a short one in `shared`.
     entries: Vec<Result<Bytes, usize>>,
@@ -561,7 +563,7 @@ impl Output<'_> {
         self.appender.has_room(self.entries.len() + entries, self.bytes + bytes)
     }
 
-    /// Adds an entry, and returns its place. Short entries share one allocation.
+    /// Adds an entry, and returns its position. Short entries share one allocation.
     fn push(&mut self, entry: &[u8]) -> usize {
         const SHORT_BYTES: usize = 512;
         self.bytes += entry.len();
@@ -595,6 +597,6 @@ impl Output<'_> {
         let term = self.appender.next().term;
         let drafts = self.budget.charge(Part::Drafts).of(std::mem::take(&mut self.allocated));
         // Without a replier the node stops, and the clients learn that.
-        let _ = self.rounds.send(Executed { jobs, appending, drafts, chain: self.chain, term });
+        let _ = self.batches.send(Executed { jobs, appending, drafts, pipeline: self.pipeline, term });
     }
 }

@@ -1,5 +1,5 @@
-//! A job is a client's batch on its way through the executor. Its answers wait for the commit of
-//! its round, errors too: they show a state that may never be committed.
+//! A job is a client's list of operations on its way through the executor. Its answers wait for the
+//! commit of its batch, errors too: they show a state that may never be committed.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -14,20 +14,20 @@ use kv_store::budget::{Charge, SMALL_BYTES};
 use raft_core::core::Term;
 use raft_core::replica::ProposeError;
 
-use super::executor::task::{End, Failure, Head, Task};
-use super::executor::{Appended, Round};
+use super::executor::task::{End, Head, JobError, Task};
+use super::executor::{Appended, JobBatch};
 use super::operation::{Answer, Operation};
 use super::{RequestOptions, from_propose};
 
-/// After so much work, or after so long, the rest of a batch waits for another turn.
+/// After so much work, or after so long, the rest of a job waits for another turn.
 const TURN_WORK: usize = 64 << 20;
 const TURN: Duration = Duration::from_millis(100);
 
-/// A batch without scripts reads the clock only after so much work.
+/// A job without scripts reads the clock only after so much work.
 const TIMED_WORK: usize = 256 << 10;
 
 /// The answers, and the term of [`End::Unconfirmed`].
-type Finished<T> = Result<(Vec<Answer<T>>, Option<Term>), Failure>;
+type Finished<T> = Result<(Vec<Answer<T>>, Option<Term>), JobError>;
 
 pub(super) struct Job<T: Operation> {
     head: Head,
@@ -37,13 +37,13 @@ pub(super) struct Job<T: Operation> {
     /// For the answers, if they are not small.
     charge: Option<Charge>,
     has_entries: bool,
-    /// Answers that the log gives: their places in `answers`, and those of their entries.
+    /// Answers that the log gives: their positions in `answers`, and those of their entries.
     from_log: Vec<(usize, usize)>,
     reply: oneshot::Sender<Finished<T>>,
 }
 
 /// The client's end of a job.
-pub(super) struct Ticket<T: Operation> {
+pub(super) struct JobHandle<T: Operation> {
     is_taken: Arc<AtomicBool>,
     reply: oneshot::Receiver<Finished<T>>,
 }
@@ -53,7 +53,7 @@ impl<T: Operation> Job<T> {
         operations: Vec<T>,
         needs_lua: bool,
         RequestOptions { deadline, reply_bytes, origin, .. }: RequestOptions,
-    ) -> (Box<Job<T>>, Ticket<T>) {
+    ) -> (Box<Job<T>>, JobHandle<T>) {
         let is_taken = Arc::<AtomicBool>::default();
         let (reply, client) = oneshot::channel();
         let head = Head {
@@ -78,7 +78,7 @@ impl<T: Operation> Job<T> {
             from_log: Vec::new(),
             reply,
         };
-        (Box::new(job), Ticket { is_taken, reply: client })
+        (Box::new(job), JobHandle { is_taken, reply: client })
     }
 }
 
@@ -87,9 +87,9 @@ impl<T: Operation> Task for Job<T> {
         &self.head
     }
 
-    fn run(&mut self, round: &mut Round<'_>) {
+    fn run(&mut self, batch: &mut JobBatch<'_>) {
         assert!(self.answers.is_empty(), "a job with {} answers runs again", self.answers.len());
-        if self.head.origin.ticket != 0 && !round.leaves_receipts(self.head.origin.term) {
+        if self.head.origin.ticket != 0 && !batch.leaves_receipts(self.head.origin.term) {
             // Its node would conclude that it was not executed.
             return self.answers.push(Err(Error::refused(Refusal::NotLeader)));
         }
@@ -101,25 +101,25 @@ impl<T: Operation> Task for Job<T> {
             tracing::debug!("a batch reaches the executor after its deadline");
             return self.answers.push(Err(Error::refused(Refusal::DeadlineExceeded)));
         }
-        let reply_bytes = round.budget().batch_bytes(self.reply_bytes);
-        for (place, operation) in self.operations.iter().enumerate() {
-            if place == 1 {
-                round.prefetch(&self.operations[1..]);
+        let reply_bytes = batch.budget().batch_bytes(self.reply_bytes);
+        for (position, operation) in self.operations.iter().enumerate() {
+            if position == 1 {
+                batch.prefetch(&self.operations[1..]);
             }
             let is_timed = self.head.needs_lua || work >= TIMED_WORK;
             let is_long = work >= TURN_WORK || (is_timed && time::now() >= began + TURN);
             if !self.answers.is_empty()
-                && (bytes >= reply_bytes || is_long || !round.takes(operation.is_opaque()))
+                && (bytes >= reply_bytes || is_long || !batch.takes(operation.is_opaque()))
             {
                 break;
             }
-            let (answer, appended) = round.execute(operation, &self.head, &self.answers[logged..]);
+            let (answer, appended) = batch.execute(operation, &self.head, &self.answers[logged..]);
             if let Appended::Opaque(entry) = appended {
                 self.from_log.push((self.answers.len(), entry));
             }
             self.has_entries |= appended != Appended::Nothing;
             bytes += T::answer_bytes(&answer);
-            work += round.work();
+            work += batch.work();
             self.answers.push(answer);
             if appended != Appended::Nothing {
                 logged = self.answers.len();
@@ -131,11 +131,11 @@ impl<T: Operation> Task for Job<T> {
         }
         assert!(!self.answers.is_empty(), "none of {} operations was executed", self.operations.len());
         if bytes >= SMALL_BYTES {
-            self.charge = Some(round.charge_answers(self.answers.iter().map(T::answer_memory).sum()));
+            self.charge = Some(batch.charge_answers(self.answers.iter().map(T::answer_memory).sum()));
         }
     }
 
-    fn finish(mut self: Box<Self>, end: Result<End<'_>, Failure>) {
+    fn finish(mut self: Box<Self>, end: Result<End<'_>, JobError>) {
         let finished = match end {
             Ok(End::Committed(outcomes)) => {
                 for (answer, entry) in self.from_log {
@@ -147,7 +147,7 @@ impl<T: Operation> Task for Job<T> {
                 assert!(!self.has_entries, "a write of term {term} is answered without a commit");
                 Ok((self.answers, Some(term)))
             }
-            Err(Failure::Final(Error::OutcomeUnknown { .. })) if !self.has_entries => Err(Failure::Again),
+            Err(JobError::Final(Error::OutcomeUnknown { .. })) if !self.has_entries => Err(JobError::Again),
             Err(failure) => Err(failure),
         };
         // The client may have given up.
@@ -155,14 +155,14 @@ impl<T: Operation> Task for Job<T> {
     }
 }
 
-impl<T: Operation> Ticket<T> {
+impl<T: Operation> JobHandle<T> {
     pub(super) fn wait(self, deadline: Instant) -> Finished<T> {
         let (refusal, reason) = match self.reply.recv_until(deadline) {
             Ok(finished) => return finished,
             Err(RecvTimeoutError::Timeout) => (Refusal::DeadlineExceeded, "the deadline passed"),
             Err(RecvTimeoutError::Closed) => (Refusal::Stopping, "the node stopped"),
         };
-        Err(Failure::Final(match self.is_taken.swap(true, Ordering::Relaxed) {
+        Err(JobError::Final(match self.is_taken.swap(true, Ordering::Relaxed) {
             true => from_propose(&ProposeError::OutcomeUnknown { reason }),
             false => Error::refused(refusal),
         }))

@@ -77,10 +77,10 @@ use crate::background::Failures;
 use crate::runtime;
 use crate::stop::Stop;
 use clock::Clock;
-use executor::task::{Failure, Task};
+use executor::task::{JobError, Task};
 use job::Job;
 use load::Load;
-use operation::Chore;
+use operation::BackgroundTask;
 
 pub(crate) use operation::{Answer, Operation};
 pub(crate) use options::{Forwarding, RequestOptions};
@@ -98,7 +98,7 @@ pub(crate) trait Host: Send + Sync + 'static {
     /// The date of the system, in milliseconds since 1970.
     fn date(&self) -> u64;
 
-    /// Tells the other `members` the leader's clock, or 0, and returns their dates as they come
+    /// Sends the other `members` the leader's clock, or 0, and returns their dates as they come
     /// until `deadline`. A member whose release does not know the question gives `None`.
     fn dates(&self, members: &Membership, clock_ms: u64, deadline: Instant) -> Dates;
 
@@ -162,10 +162,10 @@ pub(crate) struct Group {
     pub(crate) sockets: Arc<Sockets>,
     /// See [`Group::round_trip`], in microseconds.
     round_trip_us: AtomicU64,
-    /// A round has failed, so the clients that it has served are not served.
+    /// A batch has failed, so the clients that it has served are not served.
     has_failed: Arc<AtomicBool>,
-    /// As of the last round.
-    presence: Spin<presence::Counts>,
+    /// As of the last batch.
+    blocked_clients: Spin<presence::Counts>,
 }
 
 impl Group {
@@ -195,7 +195,7 @@ impl Group {
             sockets: Arc::default(),
             round_trip_us: AtomicU64::new(0),
             has_failed: Arc::default(),
-            presence: Spin::default(),
+            blocked_clients: Spin::default(),
         });
         crate::panics::fail_simulation_on_panic();
         let fibers: [(_, fn(&Group)); 6] = [
@@ -204,7 +204,7 @@ impl Group {
             (FiberBuilder::new().name("budget"), budget::keep_current),
             (FiberBuilder::new().name("expiry"), expiry::remove_keys),
             (FiberBuilder::new().name("lease-ticks"), ticks::count_ticks),
-            (FiberBuilder::new().name("tell-watches"), watches::tell_watches),
+            (FiberBuilder::new().name("tell-watches"), watches::notify_watches),
         ];
         for (builder, run) in fibers {
             let group = Arc::clone(&group);
@@ -246,8 +246,8 @@ impl Group {
     }
 
     /// The leases and the blocked clients that this node holds as the leader.
-    pub(crate) fn presence(&self) -> presence::Counts {
-        if self.leads() { self.presence.lock(|counts| *counts) } else { presence::Counts::default() }
+    pub(crate) fn blocked_clients(&self) -> presence::Counts {
+        if self.leads() { self.blocked_clients.lock(|counts| *counts) } else { presence::Counts::default() }
     }
 
     fn leading_term(&self) -> Result<Term, Error> {
@@ -259,13 +259,13 @@ impl Group {
 
     /// How long a request may wait for a leader to appear: time for two elections in a row, the
     /// second after a split vote.
-    pub(crate) fn leader_patience(&self) -> Duration {
+    pub(crate) fn leader_timeout(&self) -> Duration {
         self.config.election_timeout * 4 + self.round_trip() * 12
     }
 
     /// A log is current if it has all that the leader had so long ago.
     pub(crate) fn max_lag(&self) -> Duration {
-        ALLOWED_LAG + self.leader_patience()
+        ALLOWED_LAG + self.leader_timeout()
     }
 
     /// The longest round trip from this node to a member.
@@ -333,7 +333,7 @@ impl Group {
     /// # Errors
     /// Never [`Error::OutcomeUnknown`]: it may be repeated.
     fn log_time(&self, entries: usize, deadline: Instant) -> Result<(), Error> {
-        match self.write(&vec![Chore::Time; entries], false, RequestOptions::until(deadline)) {
+        match self.write(&vec![BackgroundTask::Time; entries], false, RequestOptions::until(deadline)) {
             Err(Error::OutcomeUnknown { .. }) => Err(Error::refused(Refusal::DeadlineExceeded)),
             result => result.map(drop),
         }
@@ -347,7 +347,7 @@ impl Group {
         options: RequestOptions,
     ) -> Result<Vec<Answer<T>>, Error> {
         loop {
-            let (job, ticket) = Job::new(batch.to_vec(), needs_lua, options);
+            let (job, handle) = Job::new(batch.to_vec(), needs_lua, options);
             match self.jobs.send_until(job, options.deadline) {
                 Ok(()) => {}
                 Err(channel::SendTimeoutError::Timeout(_)) => {
@@ -355,7 +355,7 @@ impl Group {
                 }
                 Err(channel::SendTimeoutError::Closed(_)) => return Err(Error::refused(Refusal::Stopping)),
             }
-            match ticket.wait(options.deadline) {
+            match handle.wait(options.deadline) {
                 Ok((answers, None)) => return Ok(answers),
                 // No entry shows that this node still led when it executed the batch.
                 Ok((answers, Some(term))) => {
@@ -364,8 +364,8 @@ impl Group {
                         return Ok(answers);
                     }
                 }
-                Err(Failure::Again) => {}
-                Err(Failure::Final(error)) => return Err(error),
+                Err(JobError::Again) => {}
+                Err(JobError::Final(error)) => return Err(error),
             }
             if time::now() >= options.deadline {
                 return Err(Error::refused(Refusal::Overloaded));
@@ -373,9 +373,9 @@ impl Group {
         }
     }
 
-    /// Queues a chore unless the queue is full, and does not wait for it.
-    fn try_queue(&self, chore: Chore, options: RequestOptions) {
-        let (job, _) = Job::new(vec![chore], false, options);
+    /// Queues a background task unless the queue is full, and does not wait for it.
+    fn try_queue(&self, task: BackgroundTask, options: RequestOptions) {
+        let (job, _) = Job::new(vec![task], false, options);
         let _ = self.jobs.try_send(job);
     }
 }

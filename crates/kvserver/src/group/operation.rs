@@ -1,4 +1,5 @@
-//! What the executor executes: programs, the requests of clerks (`requests.rs`), and chores.
+//! What the executor executes: programs, the requests of clerks (`requests.rs`), and background
+//! tasks.
 
 use std::time::Duration;
 
@@ -143,10 +144,10 @@ impl Operation for Program {
     fn execute(&self, draft: &mut Draft<'_>, context: &mut Context<'_>) -> Answer<Program> {
         if context.has_lua && self.needs().lua {
             context.scripts.run(draft, self, context)
-        } else if let (Program::Single(call), Some(presence)) = (self, &mut context.presence)
+        } else if let (Program::Single(call), Some(blocked_clients)) = (self, &mut context.blocked_clients)
             && presence::takes(call)
         {
-            Ok(presence.execute(draft, call).unwrap_or_else(Reply::from))
+            Ok(blocked_clients.execute(draft, call).unwrap_or_else(Reply::from))
         } else {
             Ok(redis::run(draft, self))
         }
@@ -247,18 +248,19 @@ fn begins_with(call: &Call, commands: &[&str], subcommand: &str) -> bool {
 
 /// What the leader writes for itself.
 #[derive(Clone)]
-pub(super) enum Chore {
+pub(super) enum BackgroundTask {
     /// Gives the log the time.
     Time,
     /// Does nothing itself: keys are evicted before each operation.
     Evict,
     /// Keeps the texts of scripts that have only read.
     Keep(Vec<(String, Bytes)>),
-    /// See [`tick`](presence::Presence::tick). The connections to the `lost` members are broken.
+    /// See [`tick`](presence::BlockedClients::tick). The connections to the `lost` members are
+    /// broken.
     Tick { round_trip: Duration, lost: Vec<NodeId> },
 }
 
-impl Operation for Chore {
+impl Operation for BackgroundTask {
     type Output = ();
 
     fn needs(&self) -> Needs {
@@ -269,20 +271,20 @@ impl Operation for Chore {
         0
     }
 
-    fn answer_bytes(_: &Answer<Chore>) -> usize {
+    fn answer_bytes(_: &Answer<BackgroundTask>) -> usize {
         0
     }
 
-    fn execute(&self, draft: &mut Draft<'_>, context: &mut Context<'_>) -> Answer<Chore> {
+    fn execute(&self, draft: &mut Draft<'_>, context: &mut Context<'_>) -> Answer<BackgroundTask> {
         match self {
-            Chore::Time if context.version < Program::SINCE => {
+            BackgroundTask::Time if context.version < Program::SINCE => {
                 return Err(Error::refused(Refusal::Skipped));
             }
-            Chore::Time => draft.log_time(),
-            Chore::Evict => {}
-            Chore::Keep(texts) => context.texts.clone_from(texts),
-            Chore::Tick { round_trip, lost } => {
-                context.presence.as_mut().expect("a chore writes").tick(draft, *round_trip, lost);
+            BackgroundTask::Time => draft.log_time(),
+            BackgroundTask::Evict => {}
+            BackgroundTask::Keep(texts) => context.texts.clone_from(texts),
+            BackgroundTask::Tick { round_trip, lost } => {
+                context.blocked_clients.as_mut().expect("a chore writes").tick(draft, *round_trip, lost);
             }
         }
         Ok(())

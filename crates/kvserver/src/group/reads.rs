@@ -17,7 +17,7 @@ use kv_store::contain::contain;
 use kv_store::keyspace::{Draft, View};
 use kv_store::redis::WRONG_TYPE;
 
-use super::operation::{Answer, Chore, Operation};
+use super::operation::{Answer, BackgroundTask, Operation};
 use super::requests::NOT_ROUTED;
 use super::scripts::Context;
 use super::{Group, RequestOptions};
@@ -54,7 +54,7 @@ impl Group {
         if !context.texts.is_empty() {
             // The client does not wait for a long script of another one. If the queue is full, it
             // gets NOSCRIPT later and sends the text again.
-            self.try_queue(Chore::Keep(context.texts), options);
+            self.try_queue(BackgroundTask::Keep(context.texts), options);
         }
         // The executor may know a text that is not applied yet.
         Ok(if context.has_missed { None } else { answers })
@@ -63,7 +63,7 @@ impl Group {
     pub(super) fn read_context(&self, has_lua: bool, options: RequestOptions) -> Context<'_> {
         Context {
             scripts: &self.scripts,
-            presence: None,
+            blocked_clients: None,
             arrived: time::now(),
             deadline: options.deadline,
             version: if has_lua { self.version() } else { 0 },

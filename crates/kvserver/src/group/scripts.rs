@@ -19,7 +19,7 @@ use kv_store::redis::{self, Reach, Route};
 use kv_store::script::{self, Patience};
 
 use super::Group;
-use super::presence::Presence;
+use super::presence::BlockedClients;
 use crate::conf::Password;
 use crate::hazards::Hazards;
 
@@ -81,7 +81,7 @@ impl Scripts {
             patience: Patience {
                 until,
                 killed: Arc::clone(&killed),
-                is_reader: context.presence.is_none(),
+                is_reader: context.blocked_clients.is_none(),
                 budget: draft.budget().cloned().unwrap_or_default(),
             },
             reach: Reach::Within(Route::of(program, false)).into(),
@@ -158,7 +158,7 @@ impl Scripts {
 pub(crate) struct Context<'a> {
     pub(super) scripts: &'a Scripts,
     /// Set at the executor.
-    pub(super) presence: Option<&'a mut Presence>,
+    pub(super) blocked_clients: Option<&'a mut BlockedClients>,
     /// When its batch came to the group.
     pub(super) arrived: Instant,
     pub(super) deadline: Instant,

@@ -18,7 +18,7 @@ use raft_core::snapshot::{SnapshotAck, SnapshotChunk};
 
 use super::{Config, Dates, Group, Host, Scripts};
 
-/// All nodes have the same date, and tell it at once.
+/// All nodes have the same date, and report it at once.
 struct Machine {
     id: NodeId,
     started: Instant,
@@ -46,13 +46,13 @@ impl Host for Machine {
 }
 
 /// A disk, with its node while that runs.
-type Place = (Arc<SimDisk>, Option<Arc<Group>>);
+type DiskAndNode = (Arc<SimDisk>, Option<Arc<Group>>);
 
 pub(crate) struct Network {
     application: u16,
     started: Instant,
     ahead_ms: u64,
-    machines: Mutex<Vec<Place>>,
+    machines: Mutex<Vec<DiskAndNode>>,
     pub(crate) cut_off: Mutex<Option<NodeId>>,
 }
 
@@ -156,7 +156,7 @@ pub(crate) fn millis(least: usize, most: usize) -> Duration {
     Duration::from_millis((least + below(most - least)) as u64)
 }
 
-/// What a client has done. Its number is its place in the history.
+/// What a client has done. Its number is its index in the history.
 #[derive(Debug)]
 pub(crate) struct Record {
     pub(crate) keys: Vec<usize>,

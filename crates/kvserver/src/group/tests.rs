@@ -1,4 +1,4 @@
-//! The executor in the simulator: leaders change, links break and foreign entries take places, all
+//! The executor in the simulator: leaders change, links break and foreign entries take indices, all
 //! with entries in flight. The histories of transactions and scripts must be strictly serializable.
 //!
 //! Each operation reads two or three keys, and a write appends its number to each of them.

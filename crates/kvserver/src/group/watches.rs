@@ -11,7 +11,7 @@ const PAUSE: Duration = Duration::from_millis(1);
 const PAUSE_PER_WATCH: Duration = Duration::from_micros(10);
 
 /// Returns when the node stops.
-pub(crate) fn tell_watches(group: &Group) {
+pub(crate) fn notify_watches(group: &Group) {
     while !group.is_stopping() {
         let watches = group.store.changes().relay();
         group.stop.sleep(PAUSE + PAUSE_PER_WATCH * u32::try_from(watches).unwrap_or(u32::MAX));

@@ -13,15 +13,15 @@ use super::config::Config;
 use super::connection;
 use super::routes::Pages;
 use crate::api::NodeApi;
-use crate::listener::{Front, Full, Terms};
+use crate::listener::{Full, Listener, ListenerOptions};
 use crate::metrics::Registry;
 
 /// The HTTP listener of one node.
 pub struct Server {
-    listener: TcpListener,
+    socket: TcpListener,
     config: Config,
     pages: Pages,
-    front: Arc<Front<()>>,
+    listener: Arc<Listener<()>>,
 }
 
 impl Server {
@@ -32,19 +32,19 @@ impl Server {
         node: Arc<dyn NodeApi>,
         metrics: &Registry,
     ) -> io::Result<Server> {
-        let listener = TcpListener::bind(address)?;
+        let socket = TcpListener::bind(address)?;
         let refusal =
             b"HTTP/1.1 503 Service Unavailable\r\nContent-Length: 21\r\nConnection: close\r\n\r\ntoo many connections\n";
-        let terms = Terms {
-            door: "http",
+        let options = ListenerOptions {
+            name: "http",
             limit: config.max_connections,
             full: Full::CloseIdlest,
             refusal,
             // The idle timeout ends silent connections sooner.
             keepalive: None,
         };
-        let front = Front::new(terms, metrics);
-        Ok(Server { listener, config, pages: Pages { node }, front })
+        let listener = Listener::new(options, metrics);
+        Ok(Server { socket, config, pages: Pages { node }, listener })
     }
 
     /// Where it listens.
@@ -52,25 +52,25 @@ impl Server {
     /// # Errors
     /// The error of the system call.
     pub fn local_addr(&self) -> io::Result<SocketAddr> {
-        self.listener.local_addr()
+        self.socket.local_addr()
     }
 
     /// Serves clients that speak TLS, and no others.
     pub fn tls(self, tls: ServerTls) -> Server {
-        self.front.encrypt(tls);
+        self.listener.encrypt(tls);
         self
     }
 
     /// A handle that can stop the server.
     pub fn handle(&self) -> ServerHandle {
-        ServerHandle { front: self.front.clone() }
+        ServerHandle { listener: self.listener.clone() }
     }
 
     /// Serves until [`ServerHandle::shutdown`]. Called in a fiber.
     pub fn serve(self) {
-        let Server { listener, config, pages, front } = self;
-        front.accept(
-            listener,
+        let Server { socket, config, pages, listener } = self;
+        listener.accept(
+            socket,
             || (),
             move |stream, connection| {
                 connection::serve(&pages, &config, stream, connection);
@@ -82,13 +82,13 @@ impl Server {
 /// Stops a [`Server`] from elsewhere.
 #[derive(Clone)]
 pub struct ServerHandle {
-    front: Arc<Front<()>>,
+    listener: Arc<Listener<()>>,
 }
 
 impl ServerHandle {
     /// Accepts no more connections, ends idle ones, lets busy ones finish within `grace`, then ends
     /// them too.
     pub fn shutdown(&self, grace: Duration) {
-        self.front.stop(time::now() + grace);
+        self.listener.stop(time::now() + grace);
     }
 }

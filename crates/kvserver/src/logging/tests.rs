@@ -75,7 +75,7 @@ fn events_arrive_as_whole_lines_in_order() {
 }
 
 #[test]
-fn a_stuck_destination_costs_lines_and_is_told_about() {
+fn a_stuck_destination_costs_lines_and_is_reported() {
     let to = Destination::default();
     to.hold(true);
     let (queue, guard) = LineQueue::start(Box::new(to.clone())).unwrap();

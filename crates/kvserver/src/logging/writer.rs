@@ -129,7 +129,7 @@ impl Drop for Guard {
 fn write_lines(receiver: &channel::Receiver<Message>, mut to: Box<dyn Write + Send>, dropped: &AtomicU64) {
     let mut messages = Vec::new();
     let mut bytes = Vec::new();
-    let mut told = 0;
+    let mut reported = 0;
     while receiver.recv_many(&mut messages, WRITE_LINES).is_ok() {
         let mut flushed = Vec::new();
         bytes.clear();
@@ -144,9 +144,9 @@ fn write_lines(receiver: &channel::Receiver<Message>, mut to: Box<dyn Write + Se
             }
         }
         let lost = dropped.load(Ordering::Relaxed);
-        if lost > told {
-            bytes.extend_from_slice(format!("{} log lines were dropped\n", lost - told).as_bytes());
-            told = lost;
+        if lost > reported {
+            bytes.extend_from_slice(format!("{} log lines were dropped\n", lost - reported).as_bytes());
+            reported = lost;
         }
         let result = to.write_all(&bytes).and_then(|()| to.flush());
         WRITE_ERROR

@@ -1,7 +1,7 @@
 //! The fiber that gathers the facts, lets the rules decide, and carries out their step. It decides
 //! nothing itself.
 //!
-//! In a *round* it asks for every node at every place that it knows: from its log, from its conf
+//! In a *round* it asks for every node at every address that it knows: from its log, from its conf
 //! file, from nodes that have called, and from the answers themselves. It makes rounds until the
 //! step is settled, and again when something changes.
 
@@ -18,7 +18,7 @@ use raft_core::wal::{Disk, is_damage, is_full};
 
 use super::claims::Round;
 use super::facts::{
-    Answer, DIRECTORIES_SINCE, Facts, Introduction, Place, Question, Reply, StandIn, ids, numbers,
+    Answer, DIRECTORIES_SINCE, Facts, NodeInfo, PeerAddress, Question, Reply, StandIn, ids, numbers,
 };
 use super::gate::Votes;
 use super::inquiry::inquire;
@@ -27,7 +27,7 @@ use super::premise::objection_to_start;
 use super::roster::Roster;
 use super::rules::{LISTENING, VOTE_FLAG, decide};
 use super::start::Start;
-use super::step::{Loss, PATIENCE, Service, Step};
+use super::step::{Loss, PEER_TIMEOUT, Service, Step};
 use super::upkeep::{Upkeep, process};
 
 /// How long a node may take to answer.
@@ -63,13 +63,14 @@ pub(crate) trait Host: Send + Sync + 'static {
         start: Start,
     ) -> Result<Replica<Self::Machine>, ReplicaError>;
 
-    /// Asks the process at `place`, which should be node `id`. The error is text for operators.
-    fn ask(&self, id: NodeId, place: &str, question: &Question, deadline: Instant) -> Result<Reply, String>;
+    /// Asks the process at `address`, which should be node `id`. The error is text for operators.
+    fn ask(&self, id: NodeId, address: &str, question: &Question, deadline: Instant)
+    -> Result<Reply, String>;
 
-    /// Sends everything for node `id` to `place` from now on.
-    fn reach(&self, id: NodeId, place: &str);
+    /// Sends everything for node `id` to `address` from now on.
+    fn reach(&self, id: NodeId, address: &str);
 
-    /// Asks node `id` to hand its leadership over if it leads in `term` or an earlier one.
+    /// Asks node `id` to transfer its leadership if it leads in `term` or an earlier one.
     fn end_term(&self, id: NodeId, term: Term, deadline: Instant);
 
     /// Asks the leader to record the directory of this node. A leader of version 0.2 needs that.
@@ -107,7 +108,7 @@ pub(crate) struct Agent<H: Host> {
     /// The peers whose conf files named no other node when they last answered.
     lone: BTreeSet<NodeId>,
     /// The contents of the file `peers`.
-    peers: Vec<Place>,
+    peers: Vec<PeerAddress>,
     /// The last warnings about the own place and about the conf file.
     said: [String; 2],
 }
@@ -242,11 +243,11 @@ impl<H: Host> Agent<H> {
 
     /// Whether a caller says something else about its directory than in the last round.
     fn has_new_caller(&self) -> bool {
-        let gist = |node: &Introduction| {
+        let gist = |node: &NodeInfo| {
             (node.incarnation, node.data().map(|data| (data.start, data.remembers, data.stand_ins.len())))
         };
-        let is_known = |(id, place): &(NodeId, String), caller: &Introduction| {
-            let answer = self.answers.iter().find(|answer| (answer.id, &answer.place) == (*id, place));
+        let is_known = |(id, address): &(NodeId, String), caller: &NodeInfo| {
+            let answer = self.answers.iter().find(|answer| (answer.id, &answer.address) == (*id, address));
             // One that cannot be called back is tried in the usual rounds.
             answer.is_some_and(|answer| answer.node().is_none_or(|node| gist(node) == gist(caller)))
         };
@@ -266,7 +267,7 @@ impl<H: Host> Agent<H> {
             }
         }
         let now = time::now();
-        let own = self.roster().introduction();
+        let own = self.roster().node_info();
         if own.data().is_some_and(|data| data.leader.is_some()) {
             self.led_at = now;
         }
@@ -275,7 +276,7 @@ impl<H: Host> Agent<H> {
             conf: &self.roster().conf,
             own: &own,
             answers: &self.answers,
-            is_called: called_at.is_some_and(|then| now.saturating_duration_since(then) < PATIENCE),
+            is_called: called_at.is_some_and(|then| now.saturating_duration_since(then) < PEER_TIMEOUT),
             waited: now.saturating_duration_since(self.led_at),
             uptime: now.saturating_duration_since(self.began),
             random: self.roster().next_incarnation,
@@ -299,29 +300,29 @@ impl<H: Host> Agent<H> {
         time::now() + self.timeout(near)
     }
 
-    /// Asks at all known places.
+    /// Asks at all known addresses.
     fn ask_all(&self) -> Vec<Answer> {
         let roster = self.roster();
-        let own = self.roster().introduction();
+        let own = self.roster().node_info();
         let (callers, answered) =
-            roster.state.lock(|state| (std::mem::take(&mut state.callers), state.places.clone()));
+            roster.state.lock(|state| (std::mem::take(&mut state.callers), state.addresses.clone()));
         let before = self
             .answers
             .iter()
             .filter(|answer| answer.reply.is_ok())
-            .map(|answer| (answer.id, answer.place.clone()));
-        let heard = callers.into_keys().chain(answered).chain(before).map(|place| (place, false));
+            .map(|answer| (answer.id, answer.address.clone()));
+        let heard = callers.into_keys().chain(answered).chain(before).map(|address| (address, false));
         // Without a log, the file stands in for the recorded addresses.
-        let filed = self.peers.iter().filter(|_| own.data().is_none()).map(|place| (place.clone(), true));
+        let filed = self.peers.iter().filter(|_| own.data().is_none()).map(|address| (address.clone(), true));
         let host = Arc::clone(&self.host);
         let caller = own.clone();
         let timeout = self.timeout(ANSWER_TIMEOUT);
-        let ask = move |id: NodeId, place: &str| {
+        let ask = move |id: NodeId, address: &str| {
             let question = Question {
                 start: caller.data().and_then(|data| data.start),
                 caller: Some((id, caller.clone())),
             };
-            host.ask(id, place, &question, time::now() + timeout)
+            host.ask(id, address, &question, time::now() + timeout)
         };
         inquire(&roster.conf, &own, heard.chain(filed), &ask)
     }
@@ -329,29 +330,29 @@ impl<H: Host> Agent<H> {
     /// Keeps the file `peers` up to date. After an error the next round tries again.
     fn record_peers(&mut self) {
         let roster = self.roster();
-        let mut peers: Vec<Place> = match roster.replica.get() {
+        let mut peers: Vec<PeerAddress> = match roster.replica.get() {
             Some(replica) => {
-                ids(&replica.members()).into_iter().filter_map(|id| Some((id, roster.place(id)?))).collect()
+                ids(&replica.members()).into_iter().filter_map(|id| Some((id, roster.address(id)?))).collect()
             }
             // An empty node must not forget its cluster when that falls silent.
             None => {
                 let lists_own = |answer: &&Answer| {
                     answer
                         .node()
-                        .and_then(Introduction::data)
+                        .and_then(NodeInfo::data)
                         .is_some_and(|data| data.members.get(roster.conf.id).is_some())
                 };
                 self.answers
                     .iter()
                     .filter(lists_own)
-                    .map(|answer| (answer.id, answer.place.clone()))
+                    .map(|answer| (answer.id, answer.address.clone()))
                     .collect()
             }
         };
         if peers.is_empty() {
             return;
         }
-        peers.retain(|(id, _)| roster.conf.place(*id).is_none());
+        peers.retain(|(id, _)| roster.conf.address(*id).is_none());
         if peers == self.peers {
             return;
         }
@@ -369,7 +370,7 @@ impl<H: Host> Agent<H> {
             return Ok(());
         };
         let roster = self.roster();
-        let own = roster.introduction();
+        let own = roster.node_info();
         let answers = self.ask_all();
         let ancestors = roster.ancestors();
         if let Some(reason) =
@@ -396,7 +397,7 @@ impl<H: Host> Agent<H> {
     /// Takes over from the answers where the nodes are, their starts, stand-ins and ancestors.
     fn learn(&self) -> io::Result<()> {
         let roster = self.roster();
-        let own = self.roster().introduction();
+        let own = self.roster().node_info();
         let Some(data) = own.data() else { return Ok(()) };
         let facts = Facts::timeless(&roster.conf, &own, &self.answers);
         let peers = facts.peers_of(data.cluster);
@@ -416,8 +417,8 @@ impl<H: Host> Agent<H> {
             .filter(|peer| peer.node.id != own.id)
             .filter_map(|peer| process(data, &peers, peer.node.id))
         {
-            self.host.reach(peer.node.id, &peer.answer.place);
-            roster.state.lock(|state| state.places.insert(peer.node.id, peer.answer.place.clone()));
+            self.host.reach(peer.node.id, &peer.answer.address);
+            roster.state.lock(|state| state.addresses.insert(peer.node.id, peer.answer.address.clone()));
         }
         Ok(())
     }
@@ -477,7 +478,7 @@ impl<H: Host> Agent<H> {
         for answer in self.answers.iter().filter(|answer| {
             answer.node().and_then(|node| node.data()).is_some_and(|data| data.leader == Some(answer.id))
         }) {
-            self.host.reach(answer.id, &answer.place);
+            self.host.reach(answer.id, &answer.address);
             self.host.end_term(answer.id, term, self.deadline(ANSWER_TIMEOUT));
         }
         let mut origin = Origin::new(founders);
@@ -501,7 +502,7 @@ impl<H: Host> Agent<H> {
         match upkeep {
             Upkeep::Done | Upkeep::Later => {}
             Upkeep::Request(leader) => self.host.ask_to_replace(leader, self.deadline(ANSWER_TIMEOUT)),
-            Upkeep::HandOver(heir) => replica.transfer_leadership(heir),
+            Upkeep::TransferLeadership(transferee) => replica.transfer_leadership(transferee),
             Upkeep::Record(next, text) => {
                 // The list may have changed since the round began. Then the next round decides
                 // anew.
@@ -537,7 +538,7 @@ impl<H: Host> Agent<H> {
 
     /// Publishes the state of the node, and logs a note that lasts.
     fn show(&mut self, votes: Votes, is_counted: bool, note: String) {
-        if !note.is_empty() && note != self.said[0] && self.led_at + PATIENCE <= time::now() {
+        if !note.is_empty() && note != self.said[0] && self.led_at + PEER_TIMEOUT <= time::now() {
             tracing::warn!("{note}");
             self.said[0].clone_from(&note);
         }

@@ -14,7 +14,7 @@ use kv_protocol::command::since::lowest_version;
 use raft_core::core::{ChangeRefused, Member, Membership, NodeId, Standing};
 use raft_core::replica::{ChangeError, Replica, StateMachine};
 
-use super::facts::{DIRECTORIES_SINCE, Introduction, is_majority, is_recorded, numbers, recorded_place};
+use super::facts::{DIRECTORIES_SINCE, NodeInfo, is_majority, is_recorded, numbers, recorded_address};
 use super::roster::Roster;
 
 /// Pause between two attempts to reach a node.
@@ -23,7 +23,7 @@ const PAUSE: Duration = Duration::from_millis(20);
 /// How long a node that is to be added may take to answer. It may be about to start, or far away.
 const ASK_TIMEOUT: Duration = Duration::from_secs(2);
 
-type Ask<'a> = dyn Fn(NodeId, &str, Instant) -> Result<Introduction, String> + 'a;
+type Ask<'a> = dyn Fn(NodeId, &str, Instant) -> Result<NodeInfo, String> + 'a;
 
 /// A change of one member.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -41,7 +41,7 @@ pub(crate) enum Change {
 
 /// Why an attempt at a change has failed.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(crate) enum Failure {
+pub(crate) enum ChangeFailure {
     /// It may be made again.
     Again(String),
     Refused(String),
@@ -57,12 +57,13 @@ pub(crate) fn change<S: StateMachine>(
     change: Change,
     is_forced: bool,
     deadline: Instant,
-) -> Result<(), Failure> {
-    let replica = roster.replica.get().ok_or_else(|| Failure::Again("the node is starting".to_owned()))?;
+) -> Result<(), ChangeFailure> {
+    let replica =
+        roster.replica.get().ok_or_else(|| ChangeFailure::Again("the node is starting".to_owned()))?;
     let members = replica.members();
     let newcomer = match (&change, members.get(id)) {
         (Change::Add { addresses, .. }, Some(known))
-            if recorded_place(known).or(roster.conf.place(id)) == addresses.first() =>
+            if recorded_address(known).or(roster.conf.address(id)) == addresses.first() =>
         {
             None
         }
@@ -71,12 +72,12 @@ pub(crate) fn change<S: StateMachine>(
         }
         // Also what a repeated removal finds.
         (Change::Remove, None) => return Ok(()),
-        (_, None) => return Err(Failure::Refused(format!("node {id} is no member of this cluster"))),
+        (_, None) => return Err(ChangeFailure::Refused(format!("node {id} is no member of this cluster"))),
         (_, Some(_)) => None,
     };
     let addresses_of = |member: &Member| {
         let mut addresses = roster.conf.nodes.get(&member.id).cloned().unwrap_or_default();
-        addresses.splice(..addresses.len().min(1), roster.place(member.id));
+        addresses.splice(..addresses.len().min(1), roster.address(member.id));
         (member.id, addresses)
     };
     let known: Vec<(NodeId, Vec<String>)> = members.members().iter().map(addresses_of).collect();
@@ -88,7 +89,7 @@ pub(crate) fn change<S: StateMachine>(
     }
     match replica.change_members(edit, deadline) {
         Ok(members) if is_addition && members.get(id).is_none() => {
-            Err(Failure::Again("the members have changed meanwhile".to_owned()))
+            Err(ChangeFailure::Again("the members have changed meanwhile".to_owned()))
         }
         Ok(_) => Ok(()),
         Err(
@@ -96,8 +97,8 @@ pub(crate) fn change<S: StateMachine>(
             | ChangeError::Stopped
             | ChangeError::OutcomeUnknown { .. }
             | ChangeError::Refused(ChangeRefused::NotLeader { .. })),
-        ) => Err(Failure::Again(error.to_string())),
-        Err(error) => Err(Failure::Refused(error.to_string())),
+        ) => Err(ChangeFailure::Again(error.to_string())),
+        Err(error) => Err(ChangeFailure::Refused(error.to_string())),
     }
 }
 
@@ -105,10 +106,10 @@ fn edit(
     members: &mut Membership,
     id: NodeId,
     change: &Change,
-    newcomer: Option<&Introduction>,
+    newcomer: Option<&NodeInfo>,
     known: &[(NodeId, Vec<String>)],
 ) {
-    let told = newcomer.map_or(&[][..], |node| &node.addresses);
+    let announced = newcomer.map_or(&[][..], |node| &node.addresses);
     // The others may have been upgraded since the new node was asked.
     let newcomer = newcomer.filter(|node| !is_too_old(node, members)).map(|node| {
         let mut member = Member::new(id);
@@ -133,7 +134,7 @@ fn edit(
             }
             // Of the ports that the request leaves out, a member gets those that it names itself.
             let before = members.get(id).map(|member| member.addresses.clone()).unwrap_or_default();
-            let kept = |port: usize| before.get(port).map(|before| told.get(port).unwrap_or(before));
+            let kept = |port: usize| before.get(port).map(|before| announced.get(port).unwrap_or(before));
             let address = |(port, given): (usize, &String)| {
                 kept(port).filter(|_| given.is_empty()).unwrap_or(given).clone()
             };
@@ -156,19 +157,19 @@ fn meet<S: StateMachine>(
     name: &str,
     replica: &Replica<S>,
     id: NodeId,
-    place: &str,
+    address: &str,
     deadline: Instant,
-) -> Result<Introduction, Failure> {
+) -> Result<NodeInfo, ChangeFailure> {
     let end = deadline.min(time::now() + ASK_TIMEOUT);
     let members = replica.members();
     let node = loop {
-        match ask(id, place, end) {
+        match ask(id, address, end) {
             Ok(node) => break node,
             Err(_) if time::now() + PAUSE < end => time::sleep(PAUSE),
             Err(reason) => {
                 let how = if members.get(id).is_some() { "there first" } else { "first, with --join" };
-                return Err(Failure::Refused(format!(
-                    "node {id} does not answer at {place} ({reason}). Start it {how}"
+                return Err(ChangeFailure::Refused(format!(
+                    "node {id} does not answer at {address} ({reason}). Start it {how}"
                 )));
             }
         }
@@ -183,19 +184,19 @@ fn meet<S: StateMachine>(
         let reason = format!(
             "node {id} runs an older release than the cluster. Start it with the release of the others"
         );
-        return Err(Failure::Refused(reason));
+        return Err(ChangeFailure::Refused(reason));
     } else {
         return Ok(node);
     };
-    Err(Failure::Refused(format!("{stranger} answers at {place}, not node {id}")))
+    Err(ChangeFailure::Refused(format!("{stranger} answers at {address}, not node {id}")))
 }
 
-fn is_too_old(node: &Introduction, members: &Membership) -> bool {
+fn is_too_old(node: &NodeInfo, members: &Membership) -> bool {
     node.application.max(FIRST_APPLICATION_VERSION) < lowest_version(members)
 }
 
 /// Refuses a change after which the loss of a zone would stop the cluster, if it does not now.
-fn check_zones(members: &Membership, edit: &dyn Fn(&mut Membership)) -> Result<(), Failure> {
+fn check_zones(members: &Membership, edit: &dyn Fn(&mut Membership)) -> Result<(), ChangeFailure> {
     // Learners that are to vote count as they will.
     let survives = |members: &Membership, zone: &str| {
         let voters = members.members().iter().filter(|member| member.votes() || member.promote);
@@ -211,7 +212,7 @@ fn check_zones(members: &Membership, edit: &dyn Fn(&mut Membership)) -> Result<(
         .filter(|zone| !zone.is_empty());
     match zones.find(|zone| survives(members, zone) && !survives(&target, zone)) {
         None => Ok(()),
-        Some(zone) => Err(Failure::Refused(format!(
+        Some(zone) => Err(ChangeFailure::Refused(format!(
             "the cluster survives the loss of the zone {zone} now, and would not afterwards. Use --force if that is meant"
         ))),
     }
@@ -224,21 +225,21 @@ fn check_majority<S: StateMachine>(
     ask: &Ask<'_>,
     edit: &dyn Fn(&mut Membership),
     deadline: Instant,
-) -> Result<(), Failure> {
+) -> Result<(), ChangeFailure> {
     let mut target = Membership::clone(&replica.members());
     if target.is_joint() {
-        return Err(Failure::Again("an earlier member change is still in progress".to_owned()));
+        return Err(ChangeFailure::Again("an earlier member change is still in progress".to_owned()));
     }
     edit(&mut target);
     let voters = target.conf_state().voters;
     if voters.is_empty() {
         return Ok(());
     }
-    let own = roster.introduction();
+    let own = roster.node_info();
     let Some(data) = own.data() else { return Ok(()) };
     // A node that was heard a moment ago may have ended or lost its disk since.
     let directory = |id: NodeId| {
-        let node = ask(id, &roster.place(id)?, deadline.min(time::now() + ASK_TIMEOUT)).ok()?;
+        let node = ask(id, &roster.address(id)?, deadline.min(time::now() + ASK_TIMEOUT)).ok()?;
         (node.id == id && node.data()?.is_of(data.cluster) && data.counts(&node)).then_some(node.incarnation)
     };
     // Each node counts as silent at the beginning of an election timeout, until it answers. Only
@@ -264,10 +265,11 @@ fn check_majority<S: StateMachine>(
             let silent: Vec<NodeId> =
                 voters.iter().copied().filter(|id| !answered.contains_key(id)).collect();
             return Err(match has_majority {
-                true => {
-                    Failure::Again(format!("the new directory of node {} is not recorded yet", voters[0]))
-                }
-                false => Failure::Refused(format!(
+                true => ChangeFailure::Again(format!(
+                    "the new directory of node {} is not recorded yet",
+                    voters[0]
+                )),
+                false => ChangeFailure::Refused(format!(
                     "{} of {} voters would be left without an answer (node {}), and nothing could be written",
                     silent.len(),
                     voters.len(),
@@ -316,13 +318,13 @@ mod tests {
         let id = NodeId(0);
         let list = |addresses: [&str; 3]| addresses.map(str::to_owned).to_vec();
         let mut members = Membership::of_voters(&[id]);
-        let mut add = |given, node: Option<&Introduction>| {
+        let mut add = |given, node: Option<&NodeInfo>| {
             let known = [(id, list(["a:1", "a:2", "a:3"]))];
             edit(&mut members, id, &Change::Add { addresses: list(given), votes: true }, node, &known);
             members.get(id).unwrap().addresses.clone()
         };
         assert_eq!(add(["a:1", "", ""], None), ["a:1", "a:2", "a:3"]);
-        let moved = Introduction { addresses: list(["b:1", "b:2", "b:3"]), ..Introduction::default() };
+        let moved = NodeInfo { addresses: list(["b:1", "b:2", "b:3"]), ..NodeInfo::default() };
         assert_eq!(add(["b:1", "", "c:3"], Some(&moved)), ["b:1", "b:2", "c:3"]);
     }
 }

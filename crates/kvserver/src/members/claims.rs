@@ -6,12 +6,12 @@
 
 use raft_core::core::NodeId;
 
-use super::facts::{Data, Introduction, Peer, StandIn, recency, voting_directory};
+use super::facts::{Data, NodeInfo, Peer, StandIn, recency, voting_directory};
 
 /// A node with its data, and the peers of its cluster that have answered in one round.
 #[derive(Clone, Copy)]
 pub(super) struct Round<'a> {
-    pub(super) own: &'a Introduction,
+    pub(super) own: &'a NodeInfo,
     pub(super) data: &'a Data,
     pub(super) peers: &'a [Peer<'a>],
 }
@@ -46,7 +46,7 @@ impl<'a> Round<'a> {
         data
     }
 
-    fn nodes(self) -> impl Iterator<Item = (&'a Introduction, &'a Data)> {
+    fn nodes(self) -> impl Iterator<Item = (&'a NodeInfo, &'a Data)> {
         self.peers.iter().map(|peer| (peer.node, peer.data)).chain([(self.own, self.data)])
     }
 

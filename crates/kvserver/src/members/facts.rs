@@ -14,7 +14,7 @@ use super::start::Start;
 pub(super) const DIRECTORIES_SINCE: u16 = 7;
 
 /// A node, and a peer port at which it may be.
-pub(super) type Place = (NodeId, String);
+pub(super) type PeerAddress = (NodeId, String);
 
 /// What the conf file and the command line say.
 #[derive(Clone, Debug, Default)]
@@ -38,7 +38,7 @@ pub(crate) struct Conf {
 
 /// What a node says about itself.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub(crate) struct Introduction {
+pub(crate) struct NodeInfo {
     pub(crate) id: NodeId,
     /// The name of its cluster.
     pub(crate) name: String,
@@ -85,7 +85,7 @@ pub(crate) struct Data {
     /// The last list in its log.
     pub(crate) members: Membership,
     /// Where it reaches them.
-    pub(crate) places: Vec<(NodeId, String)>,
+    pub(crate) addresses: Vec<(NodeId, String)>,
     pub(crate) term: Term,
     pub(crate) leader: Option<NodeId>,
     /// The last entry of its log. Zero before version 0.3.
@@ -123,23 +123,23 @@ pub(crate) struct Question {
     /// The caller's start, if it has data.
     pub(crate) start: Option<Start>,
     /// The node that the caller expects here, and the caller. `None` before version 0.3.
-    pub(crate) caller: Option<(NodeId, Introduction)>,
+    pub(crate) caller: Option<(NodeId, NodeInfo)>,
 }
 
 /// The reply to a [`Question`].
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Reply {
-    pub(crate) node: Introduction,
+    pub(crate) node: NodeInfo,
     /// Whether the caller's directory is an older copy of itself.
     pub(crate) is_outdated: bool,
 }
 
-/// The result of asking for a node at one place.
+/// The result of asking for a node at one address.
 #[derive(Clone, Debug)]
 pub(super) struct Answer {
     pub(super) id: NodeId,
-    pub(super) place: String,
-    /// Whether the own log or conf file names this place. Others come from peers and callers.
+    pub(super) address: String,
+    /// Whether the own log or conf file names this address. Others come from peers and callers.
     pub(super) is_expected: bool,
     /// The reply of that node of a cluster of this name, or why there is none.
     pub(super) reply: Result<Reply, String>,
@@ -149,7 +149,7 @@ pub(super) struct Answer {
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Facts<'a> {
     pub(super) conf: &'a Conf,
-    pub(super) own: &'a Introduction,
+    pub(super) own: &'a NodeInfo,
     /// The answers of one round.
     pub(super) answers: &'a [Answer],
     /// Whether Raft messages have arrived lately, while the node has no replica.
@@ -166,7 +166,7 @@ pub(super) struct Facts<'a> {
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Peer<'a> {
     pub(super) answer: &'a Answer,
-    pub(super) node: &'a Introduction,
+    pub(super) node: &'a NodeInfo,
     pub(super) data: &'a Data,
 }
 
@@ -177,12 +177,12 @@ impl Conf {
     }
 
     /// The peer port of a node.
-    pub(super) fn place(&self, id: NodeId) -> Option<&String> {
+    pub(super) fn address(&self, id: NodeId) -> Option<&String> {
         self.nodes.get(&id)?.first()
     }
 }
 
-impl Introduction {
+impl NodeInfo {
     pub(crate) fn data(&self) -> Option<&Data> {
         if let Holds::Data(data) = &self.holds { Some(data) } else { None }
     }
@@ -221,20 +221,20 @@ impl Data {
     }
 
     /// Whether the list has this node with this directory, or its stand-in is this directory.
-    pub(super) fn counts(&self, node: &Introduction) -> bool {
+    pub(super) fn counts(&self, node: &NodeInfo) -> bool {
         self.members.get(node.id).is_some() && [0, node.incarnation].contains(&self.voting_directory(node.id))
     }
 }
 
 impl Answer {
-    pub(super) fn node(&self) -> Option<&Introduction> {
+    pub(super) fn node(&self) -> Option<&NodeInfo> {
         self.reply.as_ref().ok().map(|reply| &reply.node)
     }
 }
 
 impl<'a> Facts<'a> {
     /// The facts of one inquiry, for rules that do not depend on time.
-    pub(super) fn timeless(conf: &'a Conf, own: &'a Introduction, answers: &'a [Answer]) -> Facts<'a> {
+    pub(super) fn timeless(conf: &'a Conf, own: &'a NodeInfo, answers: &'a [Answer]) -> Facts<'a> {
         Facts {
             conf,
             own,
@@ -247,7 +247,7 @@ impl<'a> Facts<'a> {
     }
 
     /// The other processes that have answered. A node may reach itself under another address.
-    pub(super) fn others(self) -> impl Iterator<Item = (&'a Answer, &'a Introduction)> {
+    pub(super) fn others(self) -> impl Iterator<Item = (&'a Answer, &'a NodeInfo)> {
         let answered = self.answers.iter().filter_map(|answer| Some((answer, answer.node()?)));
         answered.filter(move |(_, node)| (node.id, node.incarnation) != (self.own.id, self.own.incarnation))
     }
@@ -294,8 +294,8 @@ pub(super) fn is_recorded(member: &Member, incarnation: u64) -> bool {
 }
 
 /// The recorded peer port of a member.
-pub(super) fn recorded_place(member: &Member) -> Option<&String> {
-    member.addresses.first().filter(|place| !place.is_empty())
+pub(super) fn recorded_address(member: &Member) -> Option<&String> {
+    member.addresses.first().filter(|address| !address.is_empty())
 }
 
 /// The numbers of the members, in ascending order.
@@ -309,7 +309,7 @@ pub(super) fn numbers(nodes: impl IntoIterator<Item = NodeId>) -> String {
 }
 
 /// The number of the cluster that `recover` makes of the cluster `former`. Its upper half is the
-/// lower half of `former`, so every node of either cluster can tell which one is the successor.
+/// lower half of `former`, so every node of either cluster can know which one is the successor.
 pub(super) fn successor(former: u64, random: u64) -> u64 {
     former << 32 | (random & u64::from(u32::MAX)).max(1)
 }

@@ -65,8 +65,8 @@ mod sim;
 mod tests;
 
 pub(crate) use agent::{Agent, Host, StartError};
-pub(crate) use changes::{Change, Failure, change};
-pub(crate) use facts::{Conf, Data, Holds, Introduction, Question, Reply, StandIn, Zone};
+pub(crate) use changes::{Change, ChangeFailure, change};
+pub(crate) use facts::{Conf, Data, Holds, NodeInfo, Question, Reply, StandIn, Zone};
 pub(crate) use inquiry::Ask;
 pub use occasion::Occasion;
 pub use recover::{RecoverError, Survivor};

@@ -13,7 +13,7 @@
 //! ```
 //!
 //! Version 0.2 wrote the last kind of line only, without a checksum. A damaged file is replaced:
-//! the others tell their starts again. A copy that was made while the node ran, and is started
+//! the others report their starts again. A copy that was made while the node ran, and is started
 //! before the original was started again, is not noticed.
 //!
 //! `refused` holds the reason why the directory must not serve again. It stops each later start.
@@ -29,7 +29,7 @@ use std::path::Path;
 use raft_core::core::{EntryId, NodeId};
 use raft_core::wal::{Disk, DiskFile, is_damage};
 
-use super::facts::{Place, StandIn};
+use super::facts::{PeerAddress, StandIn};
 use super::random_number;
 use super::start::Start;
 
@@ -208,17 +208,17 @@ pub(super) fn read_or_skip<D: Disk>(disk: &D, path: &Path) -> io::Result<Option<
 }
 
 /// Reads `peers` in `dir`, without damaged lines. Blocks the thread.
-pub(super) fn read_peers<D: Disk>(disk: &D, dir: &Path) -> io::Result<Vec<Place>> {
+pub(super) fn read_peers<D: Disk>(disk: &D, dir: &Path) -> io::Result<Vec<PeerAddress>> {
     let text = read_or_skip(disk, &dir.join(PEERS))?.unwrap_or_default();
     let parse = |line: &str| {
-        let (id, place) = line.split_once(' ')?;
-        Some((NodeId(id.parse().ok()?), place.to_owned()))
+        let (id, address) = line.split_once(' ')?;
+        Some((NodeId(id.parse().ok()?), address.to_owned()))
     };
     Ok(text.lines().filter_map(parse).take(KEPT).collect())
 }
 
-pub(super) fn peers_to_text(peers: &[Place]) -> String {
-    Vec::from_iter(peers.iter().map(|(id, place)| format!("{id} {place}\n"))).concat()
+pub(super) fn peers_to_text(peers: &[PeerAddress]) -> String {
+    Vec::from_iter(peers.iter().map(|(id, address)| format!("{id} {address}\n"))).concat()
 }
 
 /// Replaces a file of the directory, durably. Blocks the thread.
@@ -273,11 +273,11 @@ mod tests {
         notes.add_ancestor(9);
         let text = notes.to_text();
         assert_eq!(Notes::parse(&text), Some(notes));
-        for place in 0..text.len() {
-            assert_eq!(Notes::parse(&text[..place]), None, "cut at {place}");
+        for address in 0..text.len() {
+            assert_eq!(Notes::parse(&text[..address]), None, "cut at {address}");
             let mut bytes = text.clone().into_bytes();
-            bytes[place] ^= 1 << (place % 7);
-            assert_eq!(Notes::parse(&String::from_utf8_lossy(&bytes)), None, "byte {place}");
+            bytes[address] ^= 1 << (address % 7);
+            assert_eq!(Notes::parse(&String::from_utf8_lossy(&bytes)), None, "byte {address}");
         }
     }
 

@@ -43,7 +43,7 @@ pub(super) fn objection(facts: Facts<'_>) -> Option<String> {
         {
             return Some(format!(
                 "node {} at {} runs, but cannot be asked: {reason}. Use the settings and the environment of the node",
-                answer.id, answer.place
+                answer.id, answer.address
             ));
         }
     }
@@ -77,6 +77,6 @@ pub(super) fn objection_to_start(facts: Facts<'_>, ancestors: &[u64], cluster: u
 
 fn names(peers: &[Peer<'_>]) -> String {
     let names: BTreeSet<String> =
-        peers.iter().map(|peer| format!("node {} at {}", peer.node.id, peer.answer.place)).collect();
+        peers.iter().map(|peer| format!("node {} at {}", peer.node.id, peer.answer.address)).collect();
     Vec::from_iter(names).join(", ")
 }

@@ -20,7 +20,9 @@ use raft_core::replica::{ReplicaConfig, ReplicaError, StateMachine, Stopped};
 use raft_core::snapshot::{SnapshotError, SnapshotStore};
 use raft_core::wal::{Beginning, Disk, Identity, Wal, WalConfig, WalError, Write};
 
-use super::facts::{Conf, Data, Facts, Holds, Introduction, Place, is_recorded, recorded_place, successor};
+use super::facts::{
+    Conf, Data, Facts, Holds, NodeInfo, PeerAddress, is_recorded, recorded_address, successor,
+};
 use super::inquiry::{Ask, inquire};
 use super::kept::{copy_notes, keep, kept_path};
 use super::notes::{self, Notes};
@@ -87,8 +89,8 @@ pub(crate) struct Recoverable<S, D: Disk> {
     disk: Arc<D>,
     stopped: Stopped<D>,
     notes: Notes,
-    /// Where the other members may be, beside the places in the conf file.
-    peers: Vec<Place>,
+    /// Where the other members may be, beside the addresses in the conf file.
+    peers: Vec<PeerAddress>,
     /// Whether the directory has all that its node has acknowledged, as far as it knows.
     remembers: bool,
 }
@@ -139,7 +141,7 @@ impl<S: StateMachine, D: Disk> Recoverable<S, D> {
         let members = &self.survivor.members;
         let is_listed = members.get(conf.id).is_some_and(|own| {
             is_recorded(own, self.stopped.incarnation)
-                && recorded_place(own).is_none_or(|place| Some(place) == conf.place(conf.id))
+                && recorded_address(own).is_none_or(|address| Some(address) == conf.address(conf.id))
         });
         is_listed && self.remembers && members.quorum().voters().eq([conf.id])
     }
@@ -159,17 +161,17 @@ impl<S: StateMachine, D: Disk> Recoverable<S, D> {
             stand_ins: self.notes.stand_ins.clone(),
             ..Data::default()
         };
-        let own = Introduction {
+        let own = NodeInfo {
             id: conf.id,
             addresses: conf.nodes.get(&conf.id).cloned().unwrap_or_default(),
             incarnation: self.stopped.incarnation,
             holds: Holds::Data(Box::new(data)),
-            ..Introduction::default()
+            ..NodeInfo::default()
         };
         let conf = conf.clone();
         let peers = self.peers.clone();
         move |ask: A| {
-            let answers = inquire(&conf, &own, peers.into_iter().map(|place| (place, true)), &ask);
+            let answers = inquire(&conf, &own, peers.into_iter().map(|address| (address, true)), &ask);
             objection(Facts::timeless(&conf, &own, &answers))
         }
     }

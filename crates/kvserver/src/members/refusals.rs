@@ -1,8 +1,8 @@
 //! The rules by which a node refuses its own directory: an older copy, or the data of a cluster
 //! that another one has replaced. Pure, as all rules.
 
-use super::facts::{Data, Facts, Peer, is_majority, recorded_place};
-use super::step::{PATIENCE, Step};
+use super::facts::{Data, Facts, Peer, is_majority, recorded_address};
+use super::step::{PEER_TIMEOUT, Step};
 
 /// What to do with a directory that must not be used.
 pub(super) const START_EMPTY: &str = "move this directory away, keep it, and start the node without data";
@@ -27,8 +27,13 @@ pub(super) fn refusal(facts: Facts<'_>, data: &Data) -> Option<Step> {
     };
     // A member may have moved to an address that only others know.
     let is_reached = |peer: &Peer<'_>| {
-        let place = (peer.node.id, peer.answer.place.clone());
-        facts.peers_of(cluster).iter().map(|it| it.data).chain([data]).any(|it| it.places.contains(&place))
+        let address = (peer.node.id, peer.answer.address.clone());
+        facts
+            .peers_of(cluster)
+            .iter()
+            .map(|it| it.data)
+            .chain([data])
+            .any(|it| it.addresses.contains(&address))
     };
     for stranger in &strangers {
         let id = stranger.node.id;
@@ -52,16 +57,16 @@ pub(super) fn refusal(facts: Facts<'_>, data: &Data) -> Option<Step> {
             return refuse(reason, false);
         }
         // Only a cluster that has had a `member add` records addresses.
-        let has_grown = data.members.members().iter().any(|member| recorded_place(member).is_some());
+        let has_grown = data.members.members().iter().any(|member| recorded_address(member).is_some());
         let is_claimed = stranger
             .data
             .members
             .get(own.id)
-            .and_then(recorded_place)
-            .is_some_and(|place| own.addresses.first() == Some(place) || stranger.answer.is_expected);
+            .and_then(recorded_address)
+            .is_some_and(|address| own.addresses.first() == Some(address) || stranger.answer.is_expected);
         let is_alone = data.members.members().len() == 1;
         // The one that runs already may have clients.
-        if is_alone && facts.uptime < PATIENCE && is_rival(data, stranger) {
+        if is_alone && facts.uptime < PEER_TIMEOUT && is_rival(data, stranger) {
             return refuse(rivalry(*stranger), false);
         }
         if is_claimed
@@ -72,7 +77,7 @@ pub(super) fn refusal(facts: Facts<'_>, data: &Data) -> Option<Step> {
             let reason = format!(
                 "it is a member of the cluster {other:016x} of node {id} at {}, but has begun a second cluster, {cluster:016x}, \
                  without data. Save what was written here with `kvserver backup`; then {START_EMPTY}, with --join",
-                stranger.answer.place
+                stranger.answer.address
             );
             return refuse(reason, true);
         }
@@ -89,6 +94,6 @@ pub(super) fn rivalry(rival: Peer<'_>) -> String {
     format!(
         "`kvserver recover` was run on this node and also on node {} at {}, which makes two clusters. Keep one. On each node of \
          the other, save what was written with `kvserver backup`; then {START_EMPTY}, with --join",
-        rival.node.id, rival.answer.place
+        rival.node.id, rival.answer.address
     )
 }

@@ -15,7 +15,7 @@ use raft_core::replica::{Replica, StateMachine};
 use raft_core::wal::{Disk, is_full};
 
 use super::facts::{
-    Conf, Data, Holds, Introduction, Question, Reply, StandIn, is_recorded, recency, recorded_place,
+    Conf, Data, Holds, NodeInfo, Question, Reply, StandIn, is_recorded, recency, recorded_address,
     voting_directory,
 };
 use super::gate::{self, Votes};
@@ -59,9 +59,9 @@ pub(super) struct State {
     /// Whether the last round has found that this directory counts.
     pub(super) is_counted: bool,
     /// Where each node has answered last.
-    pub(super) places: BTreeMap<NodeId, String>,
+    pub(super) addresses: BTreeMap<NodeId, String>,
     /// The nodes that have called since the last round, by their id and address.
-    pub(super) callers: BTreeMap<(NodeId, String), Introduction>,
+    pub(super) callers: BTreeMap<(NodeId, String), NodeInfo>,
     /// Whether a message was dropped since the last round.
     pub(super) has_refused: bool,
     /// When a message has arrived last while there was no replica.
@@ -86,10 +86,10 @@ impl<S: StateMachine> Roster<S> {
     }
 
     /// What this node says about itself.
-    pub(super) fn introduction(&self) -> Introduction {
+    pub(super) fn node_info(&self) -> NodeInfo {
         let Conf { id, name, nodes, application, .. } = &self.conf;
         let replica = self.replica.get();
-        Introduction {
+        NodeInfo {
             id: *id,
             name: name.clone(),
             addresses: nodes.get(id).cloned().unwrap_or_default(),
@@ -121,10 +121,10 @@ impl<S: StateMachine> Roster<S> {
             cluster: replica.cluster(),
             ancestors: notes.ancestors.clone(),
             founders: replica.identity().members.clone(),
-            places: members
+            addresses: members
                 .members()
                 .iter()
-                .filter_map(|member| Some((member.id, self.place(member.id)?)))
+                .filter_map(|member| Some((member.id, self.address(member.id)?)))
                 .collect(),
             members: (*members).clone(),
             term,
@@ -138,10 +138,10 @@ impl<S: StateMachine> Roster<S> {
     }
 
     /// Where a node is: where it has answered last, else as the log or else the conf file says.
-    pub(crate) fn place(&self, id: NodeId) -> Option<String> {
-        let recorded = || recorded_place(self.replica.get()?.members().get(id)?).cloned();
-        let answered = self.state.lock(|state| state.places.get(&id).cloned());
-        answered.or_else(recorded).or_else(|| self.conf.place(id).cloned())
+    pub(crate) fn address(&self, id: NodeId) -> Option<String> {
+        let recorded = || recorded_address(self.replica.get()?.members().get(id)?).cloned();
+        let answered = self.state.lock(|state| state.addresses.get(&id).cloned());
+        answered.or_else(recorded).or_else(|| self.conf.address(id).cloned())
     }
 
     /// Answers a peer. Its start is durable here when this returns.
@@ -158,16 +158,16 @@ impl<S: StateMachine> Roster<S> {
         if let Some((_, caller)) =
             question.caller.filter(|(to, caller)| *to == self.conf.id && caller.name == self.conf.name)
             // All nodes may name an address such as 0.0.0.0, at which none can be called back.
-            && let Some(place) = caller.addresses.first().filter(|place| self.conf.place(self.conf.id) != Some(place)).cloned()
+            && let Some(address) = caller.addresses.first().filter(|address| self.conf.address(self.conf.id) != Some(address)).cloned()
         {
             self.state.lock(|state| {
                 if state.callers.len() < MAX_CALLERS {
-                    state.callers.insert((caller.id, place), caller);
+                    state.callers.insert((caller.id, address), caller);
                 }
             });
             self.wake.notify_one();
         }
-        Ok(Reply { node: self.introduction(), is_outdated })
+        Ok(Reply { node: self.node_info(), is_outdated })
     }
 
     /// Records the start of another node. Returns false if its directory is an older copy.

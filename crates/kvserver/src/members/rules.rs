@@ -12,12 +12,12 @@ use xxhash_rust::xxh3::xxh3_64;
 
 use super::claims::Round;
 use super::facts::{
-    Answer, Data, Facts, Holds, Introduction, Peer, StandIn, ids, is_majority, is_recorded, numbers, recency,
+    Answer, Data, Facts, Holds, NodeInfo, Peer, StandIn, ids, is_majority, is_recorded, numbers, recency,
 };
 use super::gate::Votes;
 use super::occasion::Occasion;
 use super::refusals::{START_EMPTY, is_rival, refusal, rivalry};
-use super::step::{Loss, PATIENCE, Service, Step};
+use super::step::{Loss, PEER_TIMEOUT, Service, Step};
 use super::upkeep::{Upkeep, upkeep};
 
 /// The flag that lets a node without data vote at once.
@@ -61,7 +61,7 @@ fn without_data(facts: Facts<'_>) -> Step {
         clusters = clusters_of(peers.iter());
     }
     if clusters.len() > 1 {
-        let of = |peer: &Peer<'_>| format!("{} has {:016x}", peer.answer.place, peer.data.cluster);
+        let of = |peer: &Peer<'_>| format!("{} has {:016x}", peer.answer.address, peer.data.cluster);
         return Step::Wait(format!(
             "this node has no data, and nodes of several clusters with the same name answer: {}. Correct the addresses in the \
              conf file, or stop the nodes of the wrong cluster",
@@ -111,7 +111,7 @@ fn found(facts: Facts<'_>) -> Step {
         );
     }
     let is_unheard =
-        |answer: &&Answer| answer.is_expected && answer.reply.is_err() && conf.place(answer.id).is_none();
+        |answer: &&Answer| answer.is_expected && answer.reply.is_err() && conf.address(answer.id).is_none();
     let unheard: Vec<NodeId> = facts.answers.iter().filter(is_unheard).map(|answer| answer.id).collect();
     if !unheard.is_empty() {
         return Step::Wait(format!(
@@ -120,11 +120,11 @@ fn found(facts: Facts<'_>) -> Step {
             silence(facts, &unheard)
         ));
     }
-    let is_configured = |id, place| id != own.id && conf.place(id) == Some(place);
+    let is_configured = |id, address| id != own.id && conf.address(id) == Some(address);
     let empty = facts
         .others()
-        .filter(|(answer, node)| is_configured(node.id, &answer.place) && node.holds == Holds::Nothing);
-    let empty: Vec<&Introduction> = empty.map(|(_, node)| node).collect();
+        .filter(|(answer, node)| is_configured(node.id, &answer.address) && node.holds == Holds::Nothing);
+    let empty: Vec<&NodeInfo> = empty.map(|(_, node)| node).collect();
     if let Some(other) =
         empty.iter().find(|node| !node.configured.is_empty() && node.configured != own.configured)
     {
@@ -146,7 +146,7 @@ fn found(facts: Facts<'_>) -> Step {
     match missing.is_empty() {
         true if is_first && facts.uptime >= LISTENING => Step::Found(founders(facts, &empty)),
         true => Step::Wait(String::new()),
-        false if may_force && facts.uptime >= PATIENCE => Step::Found(founders(facts, &empty)),
+        false if may_force && facts.uptime >= PEER_TIMEOUT => Step::Found(founders(facts, &empty)),
         false => Step::Wait(format!(
             "this node has no data, and waits for {}. A new cluster begins when all its nodes can be reached. Only if none of \
              them has ever had data, and these are to join later: once a majority runs, restart this node with \
@@ -157,7 +157,7 @@ fn found(facts: Facts<'_>) -> Step {
 }
 
 /// The members of a new cluster, and its number.
-fn founders(facts: Facts<'_>, empty: &[&Introduction]) -> Membership {
+fn founders(facts: Facts<'_>, empty: &[&NodeInfo]) -> Membership {
     let founder = |id: &NodeId| {
         let mut member = Member::new(*id).with(Standing::Voter);
         if let Some(node) = empty.iter().chain([&facts.own]).find(|node| node.id == *id) {
@@ -179,7 +179,7 @@ fn rejoin(facts: Facts<'_>, peers: &[Peer<'_>], newest: &Data, cluster: u64) -> 
         return Step::Wait(reason);
     }
     let silent = silent_voters(facts, newest);
-    if !silent.is_empty() && facts.uptime < PATIENCE {
+    if !silent.is_empty() && facts.uptime < PEER_TIMEOUT {
         return Step::Wait(format!(
             "this node has lost its data. Before it joins again it asks the others for their terms, and waits for {}",
             silence(facts, &silent)
@@ -311,11 +311,11 @@ fn with_data(facts: Facts<'_>, data: &Data) -> Step {
     let newest = newest(peers.iter().map(|peer| peer.data).chain([data])).unwrap_or(data);
     let newest = &Round { own, data, peers: &peers }.without_void_claims(newest);
     let has_leader = data.leader.is_some() || peers.iter().any(|peer| peer.data.leader.is_some());
-    let trouble =
-        (!has_leader && facts.waited >= PATIENCE).then(|| deadlock(facts, &peers, newest)).flatten();
+    let problem =
+        (!has_leader && facts.waited >= PEER_TIMEOUT).then(|| deadlock(facts, &peers, newest)).flatten();
 
-    // A leader must hand over before its directory can be recorded. One of an upgraded cluster may
-    // have been elected while any directory counted.
+    // A leader must transfer its leadership before its directory can be recorded. One of an
+    // upgraded cluster may have been elected while any directory counted.
     if newest.members.get(own.id).is_some() && !newest.counts(own) && data.leader != Some(own.id) {
         if newest.members.get(own.id).is_some_and(|listed| listed.incarnation == own.incarnation) {
             let reason = format!(
@@ -329,8 +329,8 @@ fn with_data(facts: Facts<'_>, data: &Data) -> Step {
         {
             return Step::StandIn(claim);
         }
-        let reason = twin.unwrap_or_else(|| match trouble {
-            Some(trouble) => format!("the members know this node with other data, and {trouble}"),
+        let reason = twin.unwrap_or_else(|| match problem {
+            Some(problem) => format!("the members know this node with other data, and {problem}"),
             None => {
                 "its earlier data is lost; it gets it back from the others, and votes after that".to_owned()
             }
@@ -356,12 +356,12 @@ fn with_data(facts: Facts<'_>, data: &Data) -> Step {
         *id == own.id || peers.iter().any(|peer| peer.node.id == *id && newest.counts(peer.node))
     };
     let absent: Vec<NodeId> = ids(&newest.members).into_iter().filter(|id| !is_there(id)).collect();
-    let note = match trouble {
-        _ if newest.members.is_empty() && !has_leader && facts.waited >= PATIENCE => format!(
+    let note = match problem {
+        _ if newest.members.is_empty() && !has_leader && facts.waited >= PEER_TIMEOUT => format!(
             "it has not received the members yet, and none of them answers. Start them. If all their directories are lost \
              for good, {START_EMPTY}"
         ),
-        Some(trouble) => format!("no leader can be elected without more data: {trouble}"),
+        Some(problem) => format!("no leader can be elected without more data: {problem}"),
         None if claim.is_some() && has_leader && !absent.is_empty() => format!(
             "it votes in the place of its lost directory, and waits for node {}. Start that node, or use `kvctl member remove`",
             numbers(absent.iter().copied())
@@ -434,7 +434,7 @@ fn twin(facts: Facts<'_>, peers: &[Peer<'_>], newest: &Data) -> Option<String> {
     let twin = peers.iter().find(|peer| peer.node.id == facts.own.id && newest.counts(peer.node))?;
     Some(format!(
         "node {} of this cluster runs at {}. Stop one of the two, or give this one another id",
-        twin.node.id, twin.answer.place
+        twin.node.id, twin.answer.address
     ))
 }
 

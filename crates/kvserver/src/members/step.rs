@@ -9,7 +9,7 @@ use super::gate::Votes;
 use super::upkeep::Upkeep;
 
 /// How long silent nodes are waited for before a node goes on without them.
-pub(super) const PATIENCE: Duration = Duration::from_secs(3);
+pub(super) const PEER_TIMEOUT: Duration = Duration::from_secs(3);
 
 /// What a node does next. Texts are for operators.
 #[derive(Clone, Debug, PartialEq, Eq)]

@@ -7,33 +7,33 @@ use raft_core::core::{EntryId, FORCED_TERM_GAP, Member, Membership, NodeId, Stan
 
 use super::claims::Round;
 use super::facts::{
-    Answer, Conf, DIRECTORIES_SINCE, Data, Facts, Holds, Introduction, Reply, StandIn, successor,
+    Answer, Conf, DIRECTORIES_SINCE, Data, Facts, Holds, NodeInfo, Reply, StandIn, successor,
 };
 use super::gate::Votes;
 use super::occasion::Occasion;
 use super::premise::{objection, objection_to_start};
 use super::rules::decide;
-use super::step::{Loss, PATIENCE, Service, Step};
+use super::step::{Loss, PEER_TIMEOUT, Service, Step};
 
 const CLUSTER: u64 = 0x1234_5678_9abc_def0;
 
 /// The facts of one case.
 struct Case {
     conf: Conf,
-    own: Introduction,
+    own: NodeInfo,
     answers: Vec<Answer>,
     is_called: bool,
     uptime: Duration,
 }
 
 /// Node `id` without data. The list has the incarnation `id + 1` for it.
-fn empty(id: u64) -> Introduction {
+fn empty(id: u64) -> NodeInfo {
     let addresses = vec![format!("host{id}")];
-    Introduction { id: NodeId(id), addresses, incarnation: 100 + id, ..Introduction::default() }
+    NodeInfo { id: NodeId(id), addresses, incarnation: 100 + id, ..NodeInfo::default() }
 }
 
 /// Node `id` with the listed directory, in a cluster of `voters`.
-fn member(id: u64, voters: &[u64]) -> Introduction {
+fn member(id: u64, voters: &[u64]) -> NodeInfo {
     let listed = |id: &u64| {
         let mut member = Member::new(NodeId(*id)).with(Standing::Voter);
         member.incarnation = id + 1;
@@ -43,32 +43,32 @@ fn member(id: u64, voters: &[u64]) -> Introduction {
     let members = Membership::new(CLUSTER, voters.iter().map(listed));
     let last = EntryId { term: 2, index: 9 };
     let data = Data { cluster: CLUSTER, members, term: 2, last, remembers: true, ..Data::default() };
-    Introduction { incarnation: id + 1, holds: Holds::Data(Box::new(data)), ..empty(id) }
+    NodeInfo { incarnation: id + 1, holds: Holds::Data(Box::new(data)), ..empty(id) }
 }
 
-fn changed(mut node: Introduction, change: impl FnOnce(&mut Data)) -> Introduction {
+fn changed(mut node: NodeInfo, change: impl FnOnce(&mut Data)) -> NodeInfo {
     if let Holds::Data(data) = &mut node.holds {
         change(data);
     }
     node
 }
 
-fn led(node: Introduction) -> Introduction {
+fn led(node: NodeInfo) -> NodeInfo {
     changed(node, |data| data.leader = Some(NodeId(1)))
 }
 
 /// The conf file names the nodes 0, 1 and 2, and `others` answer.
-fn case(own: Introduction, others: impl IntoIterator<Item = Introduction>) -> Case {
+fn case(own: NodeInfo, others: impl IntoIterator<Item = NodeInfo>) -> Case {
     let nodes = (0..3).map(|id| (NodeId(id), empty(id).addresses)).collect();
-    let answer = |node: Introduction| Answer {
+    let answer = |node: NodeInfo| Answer {
         id: node.id,
-        place: node.addresses[0].clone(),
+        address: node.addresses[0].clone(),
         is_expected: true,
         reply: Ok(Reply { node, is_outdated: false }),
     };
     let conf = Conf { nodes, ..Conf::default() };
     let answers = others.into_iter().map(answer).collect();
-    Case { conf, own, answers, is_called: false, uptime: PATIENCE }
+    Case { conf, own, answers, is_called: false, uptime: PEER_TIMEOUT }
 }
 
 impl Case {
@@ -113,7 +113,7 @@ fn where_no_node_has_data_a_node_founds_a_cluster_only_with_all_others() {
     all().with(|it| it.conf.joins = true).says("Wait", "a cluster that it can join");
     all().with(|it| it.is_called = true).says("Wait", "a running cluster sends it messages");
     assert!(matches!(all().step(), Step::Found(members) if members.quorum().voters().count() == 3));
-    let other_conf = Introduction { configured: vec![NodeId(1)], ..empty(1) };
+    let other_conf = NodeInfo { configured: vec![NodeId(1)], ..empty(1) };
     case(empty(0), [other_conf, empty(2)]).says("Wait", "name the same nodes");
     case(empty(0), [empty(1)]).says("Wait", "waits for node 2");
     let flagged = |waiting| {
@@ -137,7 +137,7 @@ fn an_empty_node_that_is_no_member_needs_the_flag_to_join() {
 fn an_empty_or_damaged_member_joins_only_where_no_write_can_be_lost() {
     for holds in [Holds::Nothing, Holds::Damage] {
         let among = |ids: &[u64], voters: &[u64]| {
-            case(Introduction { holds: holds.clone(), ..empty(0) }, ids.iter().map(|id| member(*id, voters)))
+            case(NodeInfo { holds: holds.clone(), ..empty(0) }, ids.iter().map(|id| member(*id, voters)))
         };
         among(&[0, 1, 2], &[0, 1, 2]).says("Wait", "Stop one of the two");
         assert!(matches!(
@@ -180,7 +180,7 @@ fn a_directory_that_is_not_listed_gives_no_vote_once_the_list_is_true() {
             data.members.set(first);
         };
         let node = |id| changed(member(id, &[0, 1, 2]), set);
-        case(Introduction { incarnation: 50, ..node(0) }, [node(1), node(2)])
+        case(NodeInfo { incarnation: 50, ..node(0) }, [node(1), node(2)])
     };
     with_version(DIRECTORIES_SINCE).says("Replace", "votes after that");
     with_version(DIRECTORIES_SINCE - 1).says("Serve", "votes: From");
@@ -253,7 +253,7 @@ fn a_flag_with_an_occasion_forces_no_other_vote() {
 #[test]
 fn a_recovery_is_refused_while_the_cluster_can_do_better() {
     let node = |id| member(id, &[0, 1, 2, 3, 4]);
-    let beside = |others: &[Introduction]| objection(case(node(0), others.to_vec()).facts());
+    let beside = |others: &[NodeInfo]| objection(case(node(0), others.to_vec()).facts());
     assert_eq!(beside(&[node(1), empty(2)]), None);
     for (others, words) in [
         (vec![led(node(2))], "node 1 leads it"),
@@ -276,9 +276,10 @@ fn a_former_node_knows_a_cluster_that_was_recovered_twice() {
 
 #[test]
 fn a_successor_counts_at_an_address_that_only_another_member_knows() {
-    let beside = |place: &str| {
+    let beside = |address: &str| {
         let recovered = changed(member(1, &[1]), |data| data.cluster = successor(CLUSTER, 1));
-        let other = changed(member(2, &[0, 1, 2]), |data| data.places = vec![(NodeId(1), place.to_owned())]);
+        let other =
+            changed(member(2, &[0, 1, 2]), |data| data.addresses = vec![(NodeId(1), address.to_owned())]);
         case(member(0, &[0, 1, 2]), [recovered, other]).with(|it| it.answers[0].is_expected = false)
     };
     beside("host1").says("Refuse", "this directory is from before that");
@@ -296,7 +297,7 @@ fn claim_of(node: u64) -> StandIn {
     }
 }
 
-fn holding(node: Introduction, claim: StandIn) -> Introduction {
+fn with_claim(node: NodeInfo, claim: StandIn) -> NodeInfo {
     changed(node, |data| data.stand_ins.push(claim))
 }
 
@@ -304,31 +305,31 @@ fn holding(node: Introduction, claim: StandIn) -> Introduction {
 fn a_claim_ends_when_the_leader_or_its_survivor_has_dropped_it() {
     let node = |id| member(id, &[0, 1, 2]);
     for witness in [node(1), led(node(1))] {
-        let stale = || holding(node(0), claim_of(2));
+        let stale = || with_claim(node(0), claim_of(2));
         assert_eq!(case(stale(), [witness.clone()]).claims(), []);
-        assert_eq!(case(stale(), [holding(witness, claim_of(2))]).claims(), [claim_of(2)]);
+        assert_eq!(case(stale(), [with_claim(witness, claim_of(2))]).claims(), [claim_of(2)]);
     }
-    let ahead = changed(holding(node(2), claim_of(0)), |data| data.last.index += 1);
+    let ahead = changed(with_claim(node(2), claim_of(0)), |data| data.last.index += 1);
     case(node(0), [led(node(1)), ahead]).says("Serve", "");
 }
 
 #[test]
 fn a_learner_accepts_the_stand_in_of_two_voters_although_its_log_is_longer() {
     let learner = changed(member(0, &[1, 2]), |data| data.last.index += 1);
-    assert_eq!(case(learner, [holding(member(1, &[1, 2]), claim_of(2))]).claims(), [claim_of(2)]);
+    assert_eq!(case(learner, [with_claim(member(1, &[1, 2]), claim_of(2))]).claims(), [claim_of(2)]);
 }
 
 #[test]
 fn the_stand_in_of_a_stand_in_keeps_both_claims() {
     let second = StandIn { former: 50, incarnation: 51, ..claim_of(0) };
-    let own = holding(Introduction { incarnation: 51, ..member(0, &[0, 1, 2]) }, second);
-    assert_eq!(case(own, [holding(member(1, &[0, 1, 2]), claim_of(0))]).claims(), [claim_of(0), second]);
+    let own = with_claim(NodeInfo { incarnation: 51, ..member(0, &[0, 1, 2]) }, second);
+    assert_eq!(case(own, [with_claim(member(1, &[0, 1, 2]), claim_of(0))]).claims(), [claim_of(0), second]);
 }
 
 #[test]
 fn a_first_node_without_data_waits_for_the_members_that_it_has_heard_of() {
     for holds in [Holds::Nothing, Holds::Damage] {
-        let lone = case(Introduction { holds, ..empty(0) }, [empty(1)]).with(|it| {
+        let lone = case(NodeInfo { holds, ..empty(0) }, [empty(1)]).with(|it| {
             it.conf.nodes.retain(|id, _| id.0 == 0);
             it.answers[0].reply = Err("silent".to_owned());
         });

@@ -12,7 +12,7 @@ use kv_protocol::command::since::lowest_version;
 use raft_core::core::{FORCED_TERM_GAP, Member, Membership, NodeId, Standing};
 
 use super::facts::{
-    DIRECTORIES_SINCE, Data, Facts, Introduction, Peer, is_majority, is_recorded, recorded_place,
+    DIRECTORIES_SINCE, Data, Facts, NodeInfo, Peer, is_majority, is_recorded, recorded_address,
 };
 
 /// What an upgraded cluster records about itself waits so long after a start. Until then, nodes
@@ -32,7 +32,7 @@ pub(super) enum Upkeep {
     /// Change the list to this one. The text is for the log.
     Record(Membership, String),
     /// The leader is a stand-in. Another voter must lead to record its directory.
-    HandOver(NodeId),
+    TransferLeadership(NodeId),
     /// This node does not lead, and asks the leader to record its directory. One of version 0.2
     /// does not notice by itself.
     Request(NodeId),
@@ -50,7 +50,7 @@ pub(super) fn upkeep(facts: Facts<'_>, data: &Data, peers: &[Peer<'_>]) -> Upkee
         zones(facts, data, peers),
     ];
     let rank = |step: &Upkeep| match step {
-        Upkeep::Record(..) | Upkeep::HandOver(_) | Upkeep::Request(_) => 0,
+        Upkeep::Record(..) | Upkeep::TransferLeadership(_) | Upkeep::Request(_) => 0,
         Upkeep::Later => 1,
         Upkeep::Done => 2,
     };
@@ -60,9 +60,9 @@ pub(super) fn upkeep(facts: Facts<'_>, data: &Data, peers: &[Peer<'_>]) -> Upkee
 /// The process that is member `id`: one with the directory that counts before any other, and then
 /// one at the recorded address.
 pub(super) fn process<'a>(data: &Data, peers: &[Peer<'a>], id: NodeId) -> Option<Peer<'a>> {
-    let recorded = data.members.get(id).and_then(recorded_place);
+    let recorded = data.members.get(id).and_then(recorded_address);
     let rank = |peer: &Peer<'_>| {
-        (!data.counts(peer.node), Some(&peer.answer.place) != recorded, !peer.answer.is_expected)
+        (!data.counts(peer.node), Some(&peer.answer.address) != recorded, !peer.answer.is_expected)
     };
     peers.iter().copied().filter(|peer| peer.node.id == id).min_by_key(rank)
 }
@@ -77,7 +77,7 @@ fn directories(facts: Facts<'_>, data: &Data, peers: &[Peer<'_>]) -> Upkeep {
     let is_promoting =
         members.members().iter().any(|member| member.promote && !member.votes() && is_listed(member));
     // A node whose log ends before a forced election may yet have to set its files aside.
-    let may_be_overruled = |node: &Introduction| {
+    let may_be_overruled = |node: &NodeInfo| {
         node.data().is_some_and(|it| it.last.index > 0 && it.last.term + FORCED_TERM_GAP / 2 <= data.term)
     };
     let mut step = Upkeep::Done;
@@ -100,8 +100,8 @@ fn directories(facts: Facts<'_>, data: &Data, peers: &[Peer<'_>]) -> Upkeep {
         if member.id != own.id {
             return Upkeep::Record(next, format!("node {} has another data directory", member.id));
         }
-        if let Some(heir) = next.members().iter().find(|member| member.votes() && is_listed(member)) {
-            return Upkeep::HandOver(heir.id);
+        if let Some(transferee) = next.members().iter().find(|member| member.votes() && is_listed(member)) {
+            return Upkeep::TransferLeadership(transferee.id);
         }
     }
     step
@@ -112,21 +112,21 @@ fn directories(facts: Facts<'_>, data: &Data, peers: &[Peer<'_>]) -> Upkeep {
 fn addresses(facts: Facts<'_>, data: &Data, peers: &[Peer<'_>]) -> Upkeep {
     let own = facts.own;
     let moved = |member: &Member| {
-        let recorded = recorded_place(member)?;
+        let recorded = recorded_address(member)?;
         let (node, is_reached) = if member.id == own.id {
             let reaches = |peer: &Peer<'_>| {
                 peer.data
-                    .places
+                    .addresses
                     .iter()
-                    .any(|(id, place)| *id == own.id && own.addresses.first() == Some(place))
+                    .any(|(id, address)| *id == own.id && own.addresses.first() == Some(address))
             };
             // The only member has no witness, but clients and other shards use its address.
             (own, data.members.members().len() == 1 || peers.iter().any(reaches))
         } else {
             let peer = process(data, peers, member.id).filter(|peer| data.counts(peer.node))?;
-            (peer.node, peer.node.addresses.first() == Some(&peer.answer.place))
+            (peer.node, peer.node.addresses.first() == Some(&peer.answer.address))
         };
-        node.addresses.first().filter(|place| is_reached && *place != recorded)?;
+        node.addresses.first().filter(|address| is_reached && *address != recorded)?;
         let mut moved = member.clone();
         // Before version 0.3 a node names its peer port only.
         moved
@@ -138,11 +138,11 @@ fn addresses(facts: Facts<'_>, data: &Data, peers: &[Peer<'_>]) -> Upkeep {
     if moved.is_empty() {
         return Upkeep::Done;
     }
-    let places: Vec<String> =
+    let addresses: Vec<String> =
         moved.iter().map(|member| format!("node {} to {}", member.id, member.addresses[0])).collect();
     let mut next = data.members.clone();
     moved.into_iter().for_each(|member| next.set(member));
-    Upkeep::Record(next, format!("members have moved: {}", places.join(", ")))
+    Upkeep::Record(next, format!("members have moved: {}", addresses.join(", ")))
 }
 
 /// Records what an earlier release has left out: the number of the cluster, incarnations, and
@@ -152,11 +152,11 @@ fn upgrade(facts: Facts<'_>, data: &Data, peers: &[Peer<'_>]) -> Upkeep {
     let members = &data.members;
     let node = |id| if id == own.id { Some(own) } else { process(data, peers, id).map(|peer| peer.node) };
     let is_listed =
-        |node: &Introduction| members.get(node.id).is_some_and(|it| is_recorded(it, node.incarnation));
+        |node: &NodeInfo| members.get(node.id).is_some_and(|it| is_recorded(it, node.incarnation));
     let whole = |id| node(id).filter(|it| is_listed(it) && it.data().is_some_and(|data| data.remembers));
     let lowest = lowest_version(members);
     let version =
-        |member: &Member| whole(member.id).map_or(member.application, |it: &Introduction| it.application);
+        |member: &Member| whole(member.id).map_or(member.application, |it: &NodeInfo| it.application);
     let have_risen = members.members().iter().all(|member| version(member) > lowest);
     let complete = |member: &Member| {
         let mut member = member.clone();

@@ -55,13 +55,13 @@ impl Version {
     /// Reads `ID parent device top mount ... - type source options`. If that mount has `group`, it
     /// returns the mount and the path of the group below it.
     fn locate<'a>(self, line: &str, group: &'a Path) -> Option<(PathBuf, &'a Path)> {
-        let (place, kind) = line.split_once(" - ")?;
+        let (mount, kind) = line.split_once(" - ")?;
         let is_hierarchy = match self {
             Version::One => kind.starts_with("cgroup ") && kind.split(' ').nth(2).is_some_and(has_memory),
             Version::Two => kind.starts_with("cgroup2 "),
         };
         let mut paths =
-            place.split(' ').skip(3).map(|path| path.replace("\\040", " ").replace("\\134", "\\"));
+            mount.split(' ').skip(3).map(|path| path.replace("\\040", " ").replace("\\134", "\\"));
         let below = group.strip_prefix(paths.next()?).ok().filter(|_| is_hierarchy)?;
         Some((paths.next()?.trim_start_matches('/').into(), below))
     }

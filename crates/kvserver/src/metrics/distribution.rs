@@ -21,10 +21,10 @@ pub(super) const BUCKETS: usize = 8 * DECADE_NS.len() + 2;
 /// The upper bounds of the buckets, inclusive.
 pub(super) const BOUNDS_NS: [u64; BUCKETS - 1] = {
     let mut bounds = [0; BUCKETS - 1];
-    let mut place = 0;
-    while place < bounds.len() {
-        bounds[place] = DECADE_NS[place % DECADE_NS.len()] * 10_u64.pow((place / DECADE_NS.len()) as u32);
-        place += 1;
+    let mut index = 0;
+    while index < bounds.len() {
+        bounds[index] = DECADE_NS[index % DECADE_NS.len()] * 10_u64.pow((index / DECADE_NS.len()) as u32);
+        index += 1;
     }
     bounds
 };

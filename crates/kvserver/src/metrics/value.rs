@@ -105,10 +105,10 @@ impl Histogram {
 
     pub(super) fn encode(&self, text: &mut Text<'_>, name: &str, labels: &str) {
         let mut total = 0;
-        for (place, bucket) in self.buckets.iter().enumerate() {
+        for (index, bucket) in self.buckets.iter().enumerate() {
             total += bucket.load(Relaxed);
-            match BOUNDS_NS.get(place) {
-                Some(nanos) if place % 2 == 0 && EXPOSED_NS.contains(nanos) => {
+            match BOUNDS_NS.get(index) {
+                Some(nanos) if index % 2 == 0 && EXPOSED_NS.contains(nanos) => {
                     text.bucket(name, labels, *nanos as f64 / 1e9, total);
                 }
                 Some(_) => {}

@@ -19,7 +19,7 @@ pub(crate) enum Heard<T> {
 
 /// Calls `ask` for each of the other `members`, on fibers of their own. Returns the results as
 /// they come, until `deadline`. The caller may stop early.
-pub(crate) fn survey<T: Send + 'static, F>(
+pub(crate) fn broadcast<T: Send + 'static, F>(
     transport: &RpcTransport,
     own: NodeId,
     members: &Membership,
@@ -29,14 +29,14 @@ pub(crate) fn survey<T: Send + 'static, F>(
 where
     F: Fn(Channel) -> Result<T, CallError> + Clone + Send + 'static,
 {
-    let (tell, results) = channel::bounded(members.members().len().max(1));
+    let (sender, results) = channel::bounded(members.members().len().max(1));
     for id in members.members().iter().map(|member| member.id).filter(|id| *id != own) {
         let Some(channel) = transport.channel(id) else {
             continue;
         };
         let channel = channel.clone();
         let ask = ask.clone();
-        let tell = tell.clone();
+        let sender = sender.clone();
         let ask = move || {
             let heard = match ask(channel) {
                 Ok(answer) => Heard::Answer(answer),
@@ -44,7 +44,7 @@ where
                 Err(_) => Heard::Nothing,
             };
             // The caller may have heard enough.
-            let _ = tell.try_send((id, heard));
+            let _ = sender.try_send((id, heard));
         };
         FiberBuilder::new().name("survey").spawn(ask).detach();
     }

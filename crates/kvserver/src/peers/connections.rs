@@ -85,8 +85,8 @@ impl Peers {
         self.pool.channel_to(target)
     }
 
-    pub(crate) fn pooled_channel(&self, place: &str) -> Option<Channel> {
-        Some(self.pool.channel_to(&target_at(place)?))
+    pub(crate) fn pooled_channel(&self, address: &str) -> Option<Channel> {
+        Some(self.pool.channel_to(&target_at(address)?))
     }
 
     pub(crate) fn counted(&self, channel: Channel) -> Counted {
@@ -128,9 +128,9 @@ pub(crate) fn channel_config(settings: &Settings, tls: Option<&NodeTls>) -> Chan
 /// While a node is connected, its name is looked up at this interval, as by the Raft transport.
 const REFRESH: Duration = Duration::from_secs(10);
 
-/// Returns the target for `host:port`; `None` if the text is no place.
-pub(crate) fn target_at(place: &str) -> Option<Target> {
-    place.parse().ok().map(|target: Target| target.refresh_every(REFRESH))
+/// Returns the target for `host:port`; `None` if the text is no address.
+pub(crate) fn target_at(address: &str) -> Option<Target> {
+    address.parse().ok().map(|target: Target| target.refresh_every(REFRESH))
 }
 
 /// The address of a channel's peer, once its name has been looked up.

@@ -274,7 +274,8 @@ impl FailureDetector {
 
     /// Asks the leader which members are up, through another member if this node does not hear it.
     pub(crate) fn ask_for_health(&self, leader: Option<NodeId>) -> Option<Vec<MemberHealth>> {
-        let asked = self.members.leader_now(leader).or_else(|| self.members.detour().map(|hop| hop.to))?;
+        let asked =
+            self.members.leader_now(leader).or_else(|| self.members.proxy().map(|target| target.to))?;
         let channel = self.peers.counted_to(&self.members.target(asked)?);
         match ask_health(channel, self.group.call_deadline(PERIOD)) {
             Ok(health) => Some(health.members),

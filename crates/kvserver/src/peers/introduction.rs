@@ -12,10 +12,10 @@ use kv_protocol::wire::proto::{
 use raft_core::core::{EntryId, Member, Membership, NodeId, Standing};
 
 use crate::conf::Config;
-use crate::members::{Data, Holds, Introduction, Question, Reply, StandIn, Start, Zone};
+use crate::members::{Data, Holds, NodeInfo, Question, Reply, StandIn, Start, Zone};
 
 /// Encodes everything but the fields for nodes outside of the cluster.
-pub(crate) fn encode(node: &Introduction) -> Acquaintance {
+pub(crate) fn encode(node: &NodeInfo) -> Acquaintance {
     let mut message = IntroduceResponse {
         id: node.id.0,
         cluster: node.name.clone(),
@@ -57,7 +57,7 @@ fn encode_data(id: NodeId, data: &Data, message: &mut IntroduceResponse) -> LogS
     };
     LogState {
         members: data.members.encode(),
-        places: data.places.iter().map(|(id, place)| Place { id: id.0, rpc: place.clone() }).collect(),
+        places: data.addresses.iter().map(|(id, address)| Place { id: id.0, rpc: address.clone() }).collect(),
         leader: data.leader.map(|leader| leader.0),
         last_term: data.last.term,
         last_index: data.last.index,
@@ -70,11 +70,11 @@ fn encode_data(id: NodeId, data: &Data, message: &mut IntroduceResponse) -> LogS
 /// Decodes a message. The error is text for operators.
 pub(crate) fn decode(
     Acquaintance { node, addresses, configured, log, zone, is_preferred }: Acquaintance,
-) -> Result<Introduction, String> {
+) -> Result<NodeInfo, String> {
     let message = node.ok_or("it does not introduce itself")?;
     let holds =
         if message.has_data { Holds::Data(Box::new(data(&message, log.as_ref())?)) } else { Holds::Nothing };
-    Ok(Introduction {
+    Ok(NodeInfo {
         id: NodeId(message.id),
         name: message.cluster,
         addresses: if addresses.is_empty() { vec![message.address] } else { addresses },
@@ -102,7 +102,7 @@ fn data(message: &IntroduceResponse, log: Option<&LogState>) -> Result<Data, Str
         };
         return Ok(Data {
             members: Membership::new(cluster, message.nodes.iter().map(member)),
-            places: message.present.iter().map(|it| (NodeId(it.id), it.rpc.clone())).collect(),
+            addresses: message.present.iter().map(|it| (NodeId(it.id), it.rpc.clone())).collect(),
             leader: message.present.first().map(|it| NodeId(it.id)),
             ..data
         });
@@ -116,7 +116,7 @@ fn data(message: &IntroduceResponse, log: Option<&LogState>) -> Result<Data, Str
     };
     Ok(Data {
         members: list(&log.members)?,
-        places: log.places.iter().map(|it| (NodeId(it.id), it.rpc.clone())).collect(),
+        addresses: log.places.iter().map(|it| (NodeId(it.id), it.rpc.clone())).collect(),
         leader: log.leader.map(NodeId),
         last: EntryId { term: log.last_term, index: log.last_index },
         stand_ins: log.stand_ins.iter().map(stand_in).collect(),
@@ -168,7 +168,7 @@ pub(crate) fn ask_over(
 
 /// Version 0.1 does not introduce itself. It votes at once, so it counts as a node with data,
 /// and its members are the nodes of the conf file.
-fn ask_first_release(config: &Config, channel: Channel, deadline: Instant) -> Result<Introduction, String> {
+fn ask_first_release(config: &Config, channel: Channel, deadline: Instant) -> Result<NodeInfo, String> {
     let answer =
         KvClient::new(channel).status(&StatusRequest {}, deadline).map_err(|error| error.to_string())?;
     let status: NodeStatus = serde_json::from_str(&answer.json).map_err(|error| error.to_string())?;
@@ -181,5 +181,5 @@ fn ask_first_release(config: &Config, channel: Channel, deadline: Instant) -> Re
     let data = Data { founders: members.clone(), members, term, leader, remembers: true, ..Data::default() };
     let id = NodeId(status.id);
     let name = config.settings.cluster.clone();
-    Ok(Introduction { id, name, holds: Holds::Data(Box::new(data)), ..Introduction::default() })
+    Ok(NodeInfo { id, name, holds: Holds::Data(Box::new(data)), ..NodeInfo::default() })
 }

@@ -26,7 +26,8 @@ pub(crate) struct Visitor {
     pub(crate) cluster: u64,
     pub(crate) shard: ShardId,
     /// Its peer port.
-    pub(crate) place: String,
+    #[serde(rename = "place")]
+    pub(crate) address: String,
 }
 
 /// What one node knows about the owners of slots. [`Witness`] explains the fields that it shares.
@@ -78,8 +79,8 @@ fn of_older(channel: Channel, deadline: Instant) -> Result<Testimony, CallError>
     let map = if leads { shards::map(channel, deadline)? } else { None };
     Ok(Testimony {
         rank: map.as_ref().map(Map::rank).unwrap_or_default(),
-        leader: description.leader_place().filter(|_| leads).map(str::to_owned),
-        nodes: description.places(),
+        leader: description.leader_address().filter(|_| leads).map(str::to_owned),
+        nodes: description.addresses(),
         own: description.ownership,
         name: description.name,
         map,

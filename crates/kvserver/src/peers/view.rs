@@ -24,15 +24,15 @@ use outside::Report;
 
 /// Where a request is sent.
 #[derive(Clone, Copy, Debug)]
-pub(crate) struct Hop {
+pub(crate) struct ForwardTarget {
     pub(crate) to: NodeId,
     /// That node must lead, or refuse. Otherwise it sends the request on to the leader.
     pub(crate) must_lead: bool,
 }
 
-impl Hop {
-    pub(crate) fn to_leader(to: NodeId) -> Hop {
-        Hop { to, must_lead: true }
+impl ForwardTarget {
+    pub(crate) fn to_leader(to: NodeId) -> ForwardTarget {
+        ForwardTarget { to, must_lead: true }
     }
 }
 
@@ -107,7 +107,7 @@ impl MemberView {
 
     pub(crate) fn entry(&self, member: &RaftMember) -> MemberEntry {
         let id = member.id.0;
-        let address = |place: usize| member.addresses.get(place).cloned().unwrap_or_default();
+        let address = |index: usize| member.addresses.get(index).cloned().unwrap_or_default();
         let Member { id, rpc, resp, http } = match (member.addresses.is_empty(), self.config.member(id)) {
             (true, Some(configured)) => configured,
             _ => Member { id, rpc: address(0), resp: address(1), http: address(2) },
@@ -125,8 +125,8 @@ impl MemberView {
         if self.cut_off_from.lock(|cut| *cut == Some(id)) {
             return target_at("127.0.0.1:1");
         }
-        if let Some(place) = self.report().as_ref().and_then(|report| report.place(id)) {
-            return target_at(place);
+        if let Some(endpoint) = self.report().as_ref().and_then(|report| report.address(id)) {
+            return target_at(endpoint);
         }
         let Some(raft) = self.raft_channel(id) else { return target_at(&self.config.member(id.0)?.rpc) };
         // The address that Raft has found comes first: it works while the name server is down.

@@ -23,11 +23,11 @@ use super::pipeline::Pipeline;
 use crate::api::NodeApi;
 use crate::conf::Password;
 
-/// What the client of another machine is told in protected mode. Redis' error begins in the same
+/// What the client of another machine gets in protected mode. Redis' error begins in the same
 /// way.
 const DENIED: &str = "DENIED kvserver is running in protected mode because no password is set. Clients of other machines are refused. Set password or password_file in the conf file, use TLS with tls_clients=all, or set protected_mode=off if all who reach this port may read and write.";
 
-/// What it is told while the node does not know whether a password is set.
+/// What it gets while the node does not know whether a password is set.
 const NOT_READY: &str = "LOADING kvserver is starting: this node does not know the users yet, and no other node reports them. Try again later.";
 
 pub(super) const NO_AUTH: &str = "NOAUTH Authentication required.";
@@ -252,7 +252,7 @@ impl Access {
     /// Whether a client may connect from an address.
     ///
     /// # Errors
-    /// What the client is told if it may not.
+    /// What the client gets if it may not.
     pub(super) fn admit(&self, ip: IpAddr) -> Result<(), &'static str> {
         if welcomes(self.is_protected, ip, &self.users()) {
             return Ok(());

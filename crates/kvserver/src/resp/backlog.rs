@@ -235,12 +235,12 @@ impl Backlog {
         }
     }
 
-    /// Tells the client that nothing more comes, and drops what it still sends until it has closed,
-    /// too. A socket that is closed with unread input resets the connection, and the reset can
-    /// overtake the last reply.
-    pub(super) fn linger(self, stream: &Stream, patience: Duration) {
+    /// Signals to the client that nothing more comes, and drops what it still sends until it has
+    /// closed, too. A socket that is closed with unread input resets the connection, and the reset
+    /// can overtake the last reply.
+    pub(super) fn linger(self, stream: &Stream, timeout: Duration) {
         if stream.shutdown(Shutdown::Write).is_ok() {
-            let deadline = time::now() + patience;
+            let deadline = time::now() + timeout;
             let reads = || self.reader.as_ref().is_some_and(|reader| !reader.is_finished());
             while reads() && time::now() < deadline {
                 self.shared.changed.wait_until(deadline);

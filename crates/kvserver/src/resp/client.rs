@@ -36,7 +36,7 @@ pub(super) struct Shown {
     pub(super) is_monitor: bool,
     /// How many commands wait for EXEC, in a transaction.
     pub(super) queued: Option<usize>,
-    /// See [`tracking::redirection`].
+    /// See `redirection` in `local/tracking.rs`.
     pub(super) redirect: Option<i64>,
 }
 

@@ -9,21 +9,21 @@ use crate::api::NodeApi;
 /// How long a subscriber waits for another shard in the same data centre.
 pub(super) const REMOTE_TIME: Duration = Duration::from_secs(1);
 
-/// Settings of the Redis door.
+/// Settings of the Redis listener.
 #[derive(Clone, Copy, Debug)]
 pub struct Config {
     /// How large requests may be. A larger one is answered with an error; what Redis calls a
     /// protocol error ends the connection.
     pub limits: Limits,
-    /// Connections at a time; those that come then are told so and closed.
+    /// Connections at a time; those that come then get an error and are closed.
     pub max_clients: usize,
     /// Time for one batch of requests, from its last byte to its answers.
     pub request_timeout: Duration,
     /// Time that a client may stay silent between requests; `None` is for ever, as in Redis.
     pub idle_timeout: Option<Duration>,
     /// Time without a byte after which the kernel probes whether the client's machine is still
-    /// there; a connection to a machine that has vanished ends after about twice the time. `None`
-    /// does not probe.
+    /// there; a connection to a machine that is unresponsive ends after about twice the time.
+    /// `None` does not probe.
     pub keepalive: Option<Duration>,
     /// Time for a request from its first byte to its last, on top of what its bytes take at the
     /// lowest rate.

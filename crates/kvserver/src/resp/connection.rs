@@ -32,8 +32,8 @@ use super::client::Client;
 use super::decode::{Batch, Decoder};
 use super::encode::Output;
 use super::local::{Replies, Session};
-use super::push::queue::Feeding;
-use super::state::Door;
+use super::push::queue::PushHandle;
+use super::state::ServerState;
 use crate::listener::Connection;
 use crate::stream::Stream;
 
@@ -53,22 +53,22 @@ const RESERVED: usize = 1024 * 1024;
 /// A batch that took more input than this gives the buffer back instead of keeping it for the next.
 const KEPT_INPUT: usize = 64 * 1024;
 
-/// Why a connection ends before the client wants it to. The client is not told: the socket is gone
-/// or the time is over.
+/// Why a connection ends before the client wants it to. The client gets no error: the socket is
+/// gone or the time is over.
 struct Gone;
 
 /// Serves a client until it leaves, breaks the protocol or is cut off.
-pub(super) fn serve(door: &Arc<Door>, stream: &Stream, connection: &Connection<Client>) {
-    let login = Login::new(&door.access);
+pub(super) fn serve(server: &Arc<ServerState>, stream: &Stream, connection: &Connection<Client>) {
+    let login = Login::new(&server.access);
     connection.data.note_login(&login);
     let mut client = Serving {
-        door,
+        server,
         stream,
         connection,
         decoder: if login.is_stranger() {
             Decoder::new(access::STRANGER)
         } else {
-            Decoder::keeping(door.config.limits)
+            Decoder::keeping(server.config.limits)
         },
         buffer: BytesMut::new(),
         read_bytes: MIN_READ,
@@ -80,14 +80,14 @@ pub(super) fn serve(door: &Arc<Door>, stream: &Stream, connection: &Connection<C
         has_newest_users: false,
         user_changes: None,
         backlog: None,
-        feeding: None,
+        push_handle: None,
         barrier: None,
         outage: None,
         is_monitoring: false,
-        memory: memory::Memory::new(door.budget.client()),
+        memory: memory::Memory::new(server.budget.client()),
     };
-    door.node.add_client(connection.id, stream.share());
-    if let Err(refusal) = door.access.admit(connection.peer.ip()) {
+    server.node.add_client(connection.id, stream.share());
+    if let Err(refusal) = server.access.admit(connection.peer.ip()) {
         client.output.error(refusal);
         client.session.quit = true;
     }
@@ -96,7 +96,7 @@ pub(super) fn serve(door: &Arc<Door>, stream: &Stream, connection: &Connection<C
 }
 
 struct Serving<'a> {
-    door: &'a Arc<Door>,
+    server: &'a Arc<ServerState>,
     stream: &'a Stream,
     connection: &'a Connection<Client>,
     session: Session,
@@ -112,17 +112,17 @@ struct Serving<'a> {
     replies: Replies,
     /// Set for the rest of a batch when the users are known that the cluster has.
     has_newest_users: bool,
-    /// [`Door::user_changes`] when the connection has last followed the newest users.
+    /// `Access::user_changes` when the connection has last followed the newest users.
     user_changes: Option<u64>,
     /// There while the client does not take its replies. The connection counts as busy then.
     backlog: Option<Backlog>,
     /// There since the client has first asked for more than replies.
-    feeding: Option<Feeding>,
+    push_handle: Option<PushHandle>,
     /// There within a series of requests that subscribe and unsubscribe.
     barrier: Option<subscribe::Barrier>,
     /// There while the pipeline has failed for some slots only.
     outage: Option<failure::Outage>,
-    /// Whether its feed gets the commands of others.
+    /// Whether its push queue gets the commands of others.
     is_monitoring: bool,
     memory: memory::Memory,
 }
@@ -132,8 +132,8 @@ impl Drop for Serving<'_> {
         if self.memory.account.is_evicted() {
             self.report_eviction();
         }
-        self.session.end_pushes(self.door, self.connection);
-        self.door.node.remove_client(self.connection.id);
+        self.session.end_pushes(self.server, self.connection);
+        self.server.node.remove_client(self.connection.id);
     }
 }
 
@@ -156,13 +156,13 @@ impl Serving<'_> {
                 }
                 let was_stranger = self.is_stranger();
                 self.memory.owes_replies = true;
-                match &self.door.traces {
+                match &self.server.traces {
                     None => self.execute(&batch)?,
                     Some(traces) => self.execute_traced(&batch, traces)?,
                 }
                 self.memory.owes_replies = false;
                 match (was_stranger, self.is_stranger()) {
-                    (true, false) => self.decoder.keep(self.door.config.limits),
+                    (true, false) => self.decoder.keep(self.server.config.limits),
                     (false, true) => self.decoder.limit(access::STRANGER),
                     // Each of its requests is a batch of its own.
                     (true, true) => fiber_runtime::yield_now(),
@@ -174,7 +174,7 @@ impl Serving<'_> {
                 self.pause();
             }
             if let Err(error) = outcome {
-                self.door.metrics.protocol_errors.increment();
+                self.server.metrics.protocol_errors.increment();
                 tracing::debug!(peer = %self.connection.peer, %error, "client broke the protocol");
                 let mut text = format!("ERR {error}");
                 if self.is_stranger() {
@@ -201,7 +201,7 @@ impl Serving<'_> {
 
     /// Marks that requests are executed. False when the server is stopping: then they must not be.
     fn begin(&self) -> bool {
-        if self.backlog.is_some() { !self.door.front.is_stopping() } else { self.connection.begin() }
+        if self.backlog.is_some() { !self.server.listener.is_stopping() } else { self.connection.begin() }
     }
 
     /// Marks that every request has its reply, unless some of them still wait for the client.
@@ -217,7 +217,7 @@ impl Serving<'_> {
         self.session.pipeline.renew();
         let before = self.buffer.len();
         if let Some(backlog) = &self.backlog {
-            match backlog.next(&mut self.buffer, self.door.budget.batch_bytes(BATCH_BYTES)) {
+            match backlog.next(&mut self.buffer, self.server.budget.batch_bytes(BATCH_BYTES)) {
                 Ok(backlog::Next::Input) => return Ok(()),
                 Ok(backlog::Next::Drained) => {}
                 Err(end) => return self.give_up(end),
@@ -229,7 +229,7 @@ impl Serving<'_> {
         if self.buffer.len() > before {
             return Ok(());
         }
-        let config = &self.door.config;
+        let config = &self.server.config;
         let deadline = if self.buffer.is_empty() && !self.decoder.is_in_request() {
             self.partial = None;
             let only_listens = self.is_monitoring || self.session.is_subscribed;
@@ -259,7 +259,7 @@ impl Serving<'_> {
         if read == room {
             self.read_bytes = (self.read_bytes * 2).min(MAX_READ);
             if !self.is_stranger() {
-                let rest = self.door.budget.batch_bytes(BATCH_BYTES).saturating_sub(buffer.len());
+                let rest = self.server.budget.batch_bytes(BATCH_BYTES).saturating_sub(buffer.len());
                 self.stream.append_arrived(&mut buffer, rest);
             }
         } else if read < self.read_bytes / 4 {

@@ -1,6 +1,6 @@
 //! Requests from bytes: the incremental RESP parser.
 //!
-//! First step of a request at the Redis door. The connection reads into one buffer;
+//! First step of a request at the Redis listener. The connection reads into one buffer;
 //! [`Decoder::decode`] takes every complete request off its front and leaves the rest for the next
 //! read. A request is either an array of bulks
 //!
@@ -110,7 +110,7 @@ pub struct Batch {
     spans: Vec<Range<usize>>,
     /// An empty range stands for a request that was not kept.
     requests: Vec<Range<usize>>,
-    /// Why requests were not kept, by their place.
+    /// Why requests were not kept, by their index.
     refusals: Vec<(usize, CommandError)>,
 }
 
@@ -137,7 +137,7 @@ impl Batch {
 
     /// Why request `index` was not kept, if it was not.
     pub(super) fn refusal(&self, index: usize) -> Option<CommandError> {
-        self.refusals.iter().find(|(place, _)| *place == index).map(|(_, error)| *error)
+        self.refusals.iter().find(|(position, _)| *position == index).map(|(_, error)| *error)
     }
 
     /// How many bytes the requests took on the wire.
@@ -252,13 +252,13 @@ enum State {
 ///
 /// # Invariants
 /// - `cursor` and every span lie inside the buffer that is passed to the next [`Decoder::decode`].
-/// - The request under way starts at offset 0 of that buffer.
+/// - The request in progress starts at offset 0 of that buffer.
 #[derive(Debug)]
 pub struct Decoder {
     limits: Limits,
     /// Larger requests are skipped.
     kept: Limits,
-    /// Set while the request under way is skipped.
+    /// Set while the request in progress is skipped.
     refusal: Option<CommandError>,
     state: State,
     cursor: usize,
@@ -360,12 +360,12 @@ impl Decoder {
         self.refusal.is_some()
     }
 
-    /// The memory for the places of the words of a request that is not complete.
+    /// The memory for the offsets of the words of a request that is not complete.
     pub(super) fn memory_bytes(&self) -> usize {
         size_of_val(&self.spans[..])
     }
 
-    /// Bytes of the argument under way that are still to come, if `buffered` bytes have arrived.
+    /// Bytes of the argument in progress that are still to come, if `buffered` bytes have arrived.
     pub(super) fn announced(&self, buffered: usize) -> usize {
         match self.state {
             State::Bulk { length, .. } if self.refusal.is_none() => {
@@ -375,7 +375,7 @@ impl Decoder {
         }
     }
 
-    /// Gives the request under way up: its words are not kept, and those that follow are skipped.
+    /// Gives up the request in progress: its words are not kept, and those that follow are skipped.
     fn refuse(&mut self, error: CommandError) {
         self.refusal.get_or_insert(error);
         self.spans.clear();
@@ -429,7 +429,7 @@ impl Decoder {
                     if self.refusal.is_none() && request_bytes > self.limits.request_bytes {
                         return Err(ProtocolError::RequestTooBig);
                     }
-                    let word = |place: usize| &buffer[self.spans[place].clone()];
+                    let word = |index: usize| &buffer[self.spans[index].clone()];
                     if length > self.kept.bulk_bytes && !is_payload(self.spans.len(), word) {
                         self.refuse(CommandError::ValueTooLarge);
                     } else if request_bytes > self.kept.request_bytes {

@@ -1,6 +1,6 @@
 //! Replies to bytes: the RESP2 and RESP3 encoder and the output of one connection.
 //!
-//! Last step of a request at the Redis door. All replies of a batch are encoded into one reused
+//! Last step of a request at the Redis listener. All replies of a batch are encoded into one reused
 //! buffer and leave in one send. A long value is not copied: the buffer notes where it belongs, and
 //! the send gathers it from where it lies.
 

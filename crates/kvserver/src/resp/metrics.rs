@@ -7,7 +7,7 @@ use kv_store::redis;
 
 use crate::metrics::{Counter, Gauge, Histogram, Registry};
 
-/// What the door counts.
+/// What the listener counts.
 pub(super) struct Metrics {
     /// By the `id` of the command.
     pub(super) requests: Vec<Arc<Counter>>,

@@ -1,4 +1,4 @@
-//! The Redis door: RESP2 and RESP3 on fibers.
+//! The Redis listener: RESP2 and RESP3 on fibers.
 //!
 //! A connection is one fiber. It reads, decodes every complete request of the read, hands them to
 //! the node as one batch, and sends all replies at once:

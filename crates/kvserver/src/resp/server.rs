@@ -10,28 +10,28 @@ use fiber_runtime::net::TcpListener;
 use fiber_runtime::{FiberBuilder, time};
 use kv_store::redis::Spec;
 use kv_store::redis::monitor::Monitors;
-use kv_store::redis::session::Listener;
+use kv_store::redis::session;
 
 use super::client::Client;
 use super::local::information;
 use super::local::sentinel::SentinelWatch;
 use super::push::blocked::End;
-use super::state::Door;
+use super::state::ServerState;
 use super::{Statistics, connection};
 use crate::api::NodeApi;
 use crate::background::Job;
 use crate::conf::Password;
-use crate::listener::{Front, Full, Terms};
+use crate::listener::{Full, Listener, ListenerOptions};
 use crate::metrics::Registry;
 use crate::runtime::spawn_for;
 use crate::traces::Traces;
 
 pub use super::config::Config;
 
-/// The Redis door of one node.
+/// The Redis listener of one node.
 pub struct Server {
-    listener: TcpListener,
-    door: Arc<Door>,
+    socket: TcpListener,
+    state: Arc<ServerState>,
 }
 
 impl Server {
@@ -42,18 +42,18 @@ impl Server {
         node: Arc<dyn NodeApi>,
         metrics: &Registry,
     ) -> io::Result<Server> {
-        let listener = TcpListener::bind(address)?;
+        let socket = TcpListener::bind(address)?;
         let refusal = b"-ERR max number of clients reached\r\n";
-        let terms = Terms {
-            door: "resp",
+        let options = ListenerOptions {
+            name: "resp",
             limit: config.max_clients,
             full: Full::Refuse,
             refusal,
             keepalive: config.keepalive,
         };
-        let front = Front::new(terms, metrics);
-        let door = Door::new(listener.local_addr()?, config, node, front, metrics);
-        Ok(Server { listener, door: Arc::new(door) })
+        let listener = Listener::new(options, metrics);
+        let state = ServerState::new(socket.local_addr()?, config, node, listener, metrics);
+        Ok(Server { socket, state: Arc::new(state) })
     }
 
     /// Serves clients that give the password, until `ACL SETUSER` gives the user `default` another
@@ -63,28 +63,28 @@ impl Server {
     /// # Panics
     /// The server has handles.
     pub fn access(mut self, password: Password, is_protected: bool) -> Server {
-        let door = Arc::get_mut(&mut self.door).expect("nothing shares the server yet");
-        door.access.set_password(password);
-        door.access.protect(is_protected);
+        let state = Arc::get_mut(&mut self.state).expect("nothing shares the server yet");
+        state.access.set_password(password);
+        state.access.protect(is_protected);
         self
     }
 
     /// Traces commands. Called before [`Server::handle`].
     pub(crate) fn traces(mut self, traces: Option<Traces>) -> Server {
-        Arc::get_mut(&mut self.door).expect("nothing shares the server yet").traces = traces;
+        Arc::get_mut(&mut self.state).expect("nothing shares the server yet").traces = traces;
         self
     }
 
     /// Lets scripts show their commands to the same clients. Called before [`Server::handle`].
     pub(crate) fn monitors(mut self, monitors: Arc<Monitors>) -> Server {
-        Arc::get_mut(&mut self.door).expect("nothing shares the server yet").monitors = monitors;
+        Arc::get_mut(&mut self.state).expect("nothing shares the server yet").monitors = monitors;
         self
     }
 
     /// Returns what scripts reach of it. Like a handle, it shares the server.
-    pub(crate) fn for_scripts(&self) -> Box<dyn Listener> {
-        let port = self.listener.local_addr().map_or(0, |address| address.port());
-        Box::new(ForScripts { door: Arc::downgrade(&self.door), port })
+    pub(crate) fn for_scripts(&self) -> Box<dyn session::Listener> {
+        let port = self.socket.local_addr().map_or(0, |address| address.port());
+        Box::new(ForScripts { state: Arc::downgrade(&self.state), port })
     }
 
     /// Where it listens.
@@ -92,64 +92,64 @@ impl Server {
     /// # Errors
     /// That of the system call.
     pub fn local_addr(&self) -> io::Result<SocketAddr> {
-        self.listener.local_addr()
+        self.socket.local_addr()
     }
 
     /// Serves clients that speak TLS, and no others.
     pub fn tls(self, tls: ServerTls) -> Server {
-        self.door.front.encrypt(tls);
+        self.state.listener.encrypt(tls);
         self
     }
 
     /// A handle that can stop the server.
     pub fn handle(&self) -> ServerHandle {
-        ServerHandle { door: self.door.clone() }
+        ServerHandle { state: self.state.clone() }
     }
 
     /// Serves until [`ServerHandle::shutdown`]. Called in a fiber.
     pub fn serve(self) {
-        let door = &self.door;
+        let state = &self.state;
         let sentinel = SentinelWatch::new(
-            &door.node,
-            &door.timeouts,
-            &door.front,
-            &door.is_sentinel,
-            &door.subscriptions,
+            &state.node,
+            &state.timeouts,
+            &state.listener,
+            &state.is_sentinel,
+            &state.subscriptions,
         );
         spawn_for(&sentinel, "sentinel", |sentinel| sentinel.act_as_sentinel());
-        spawn_for(door, "follow-users", |door| door.follow_users());
-        spawn_for(door, "follow-shards", follow_shards);
-        door.leases.start();
-        door.delivery.start();
-        door.orphans.start();
-        accept(door, self.listener);
+        spawn_for(state, "follow-users", |state| state.follow_users());
+        spawn_for(state, "follow-shards", follow_shards);
+        state.registrar.start();
+        state.delivery.start();
+        state.orphans.start();
+        accept(state, self.socket);
     }
 }
 
 /// Stops a [`Server`] from elsewhere.
 #[derive(Clone)]
 pub struct ServerHandle {
-    door: Arc<Door>,
+    state: Arc<ServerState>,
 }
 
 impl ServerHandle {
     /// From now on, the conf file has another password. Clients that have logged in stay so.
     pub fn set_password(&self, password: Password) {
-        self.door.access.set_password(password);
+        self.state.access.set_password(password);
     }
 
     /// Accepts no more clients, ends idle connections, lets busy ones finish their batch within
     /// `grace`, then ends them too.
     pub fn shutdown(&self, grace: Duration) {
-        let door = &self.door;
-        door.front.begin_stop();
-        door.pause.end();
-        door.blocked.unblock(None, End::Stopping);
+        let state = &self.state;
+        state.listener.begin_stop();
+        state.pause.end();
+        state.blocked.unblock(None, End::Stopping);
         let deadline = time::now() + grace;
-        door.front.stop(deadline);
-        door.leases.stop_leases(deadline.min(time::now() + door.timeouts.remote()));
-        door.orphans.wake();
-        if let Some(notices) = door.node.raft_group().map(|group| &group.store.notices) {
+        state.listener.stop(deadline);
+        state.registrar.stop_all(deadline.min(time::now() + state.timeouts.remote()));
+        state.orphans.wake();
+        if let Some(notices) = state.node.raft_group().map(|group| &group.store.notices) {
             notices.wake();
             notices.shards.notify_one();
         }
@@ -158,68 +158,68 @@ impl ServerHandle {
 
 struct ForScripts {
     /// Weak: the listener holds the node, which holds this.
-    door: Weak<Door>,
+    state: Weak<ServerState>,
     port: u16,
 }
 
-impl Listener for ForScripts {
+impl session::Listener for ForScripts {
     fn info(&self, sections: &[String]) -> Option<String> {
-        Some(information::text(&*self.door.upgrade()?, self.port, sections))
+        Some(information::text(&*self.state.upgrade()?, self.port, sections))
     }
 
     fn note_call(&self, spec: &Spec, took: Duration, has_failed: bool) {
-        self.door.upgrade().inspect(|door| door.statistics.latencies.count_call(spec, took, has_failed));
+        self.state.upgrade().inspect(|state| state.statistics.latencies.count_call(spec, took, has_failed));
     }
 
     fn note_error(&self, message: &str) {
         let code = message.split(' ').next().unwrap_or_default();
-        self.door.upgrade().inspect(|door| door.statistics.errors.note(vec![code.into()]));
+        self.state.upgrade().inspect(|state| state.statistics.errors.note(vec![code.into()]));
     }
 }
 
 impl ServerHandle {
     pub(crate) fn statistics(&self) -> Arc<Statistics> {
-        Arc::clone(&self.door.statistics)
+        Arc::clone(&self.state.statistics)
     }
 }
 
-fn accept(door: &Arc<Door>, listener: TcpListener) {
-    let shared = Arc::clone(door);
-    door.front.accept(listener, Client::default, move |stream, it| connection::serve(&shared, stream, it));
+fn accept(state: &Arc<ServerState>, socket: TcpListener) {
+    let shared = Arc::clone(state);
+    state.listener.accept(socket, Client::default, move |stream, it| connection::serve(&shared, stream, it));
 }
 
 /// Once the cluster has shards: opens the cluster port, and follows the map until the server
 /// stops.
-fn follow_shards(door: &Arc<Door>) {
+fn follow_shards(state: &Arc<ServerState>) {
     /// Pause between two looks at the map, and between two attempts to listen.
     const PERIOD: Duration = Duration::from_millis(50);
     const RETRY: Duration = Duration::from_secs(5);
-    let Some(group) = door.node.raft_group() else { return };
-    while group.store.routes().is_none() && !door.front.is_stopping() {
+    let Some(group) = state.node.raft_group() else { return };
+    while group.store.routes().is_none() && !state.listener.is_stopping() {
         group.store.notices.shards.wait_until(time::now() + RETRY);
     }
-    let offset = door.node.settings().map_or(0, |it| it.cluster_port_offset);
+    let offset = state.node.settings().map_or(0, |it| it.cluster_port_offset);
     let mut listens_at = (offset > 0).then(time::now);
-    while !door.front.is_stopping() {
-        door.leases.follow_map();
+    while !state.listener.is_stopping() {
+        state.registrar.follow_map();
         group.store.notices.relay.forget_readers();
         if listens_at.is_some_and(|at| time::now() >= at) {
             listens_at = None;
-            let port = door.address.port().checked_add(offset).ok_or(io::Error::other("it is above 65535"));
-            match port.and_then(|port| TcpListener::bind(SocketAddr::new(door.address.ip(), port))) {
-                Ok(listener) => {
-                    door.front.failures.clear(Job::Accept);
-                    let door = Arc::clone(door);
-                    FiberBuilder::new().name("resp-cluster").spawn(move || accept(&door, listener)).detach();
+            let port = state.address.port().checked_add(offset).ok_or(io::Error::other("it is above 65535"));
+            match port.and_then(|port| TcpListener::bind(SocketAddr::new(state.address.ip(), port))) {
+                Ok(socket) => {
+                    state.listener.failures.clear(Job::Accept);
+                    let state = Arc::clone(state);
+                    FiberBuilder::new().name("resp-cluster").spawn(move || accept(&state, socket)).detach();
                 }
                 Err(error) => {
-                    let port = u32::from(door.address.port()) + u32::from(offset);
+                    let port = u32::from(state.address.port()) + u32::from(offset);
                     tracing::error!(%error, port, "cannot listen for cluster clients: see cluster_port_offset");
-                    door.front.failures.set(Job::Accept, Some(format!("cluster port {port}: {error}")));
+                    state.listener.failures.set(Job::Accept, Some(format!("cluster port {port}: {error}")));
                     listens_at = Some(time::now() + RETRY);
                 }
             }
         }
-        door.front.pause(PERIOD);
+        state.listener.pause(PERIOD);
     }
 }

@@ -37,7 +37,7 @@ pub(super) const ROWS: [Row; 6] = [
     Row { names: &["acllog-max-len"], default: 128, range: 0..=10_000 },
 ];
 
-/// Returns the row that has a name, and its place.
+/// Returns the row that has a name, and its index.
 pub(super) fn find(name: &str) -> Option<(usize, &'static Row)> {
     const ALL: &[Row] = &ROWS;
     ALL.iter().enumerate().find(|(_, row)| row.names.contains(&name))
@@ -58,8 +58,8 @@ impl Settings {
     }
 
     /// Returns whether the value has changed.
-    pub(super) fn set(&self, place: usize, value: i64) -> bool {
-        self.0[place].swap(value, Ordering::Relaxed) != value
+    pub(super) fn set(&self, index: usize, value: i64) -> bool {
+        self.0[index].swap(value, Ordering::Relaxed) != value
     }
 
     /// All names, each with its value.

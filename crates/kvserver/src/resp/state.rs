@@ -1,4 +1,4 @@
-//! `Door`: the parts that all connections of the listener share. It builds them in order.
+//! `ServerState`: the parts that all connections of the listener share. It builds them in order.
 
 use std::net::SocketAddr;
 use std::sync::Arc;
@@ -17,17 +17,17 @@ use super::pause::Pause;
 use super::push::blocked::Blocked;
 use super::push::delivery::Delivery;
 use super::push::orphans::Orphans;
-use super::push::queue::Feeds;
-use super::push::registrar::Leases;
-use super::push::registration::Lease;
+use super::push::queue::PushQueues;
+use super::push::registrar::Registrar;
+use super::push::registration::Registration;
 use super::push::relay::Relay;
 use super::push::subscriptions::Subscriptions;
-use super::push::tracking::Caches;
+use super::push::tracking::TrackingTable;
 use super::settings::{ROWS, Row, Setting, Settings};
 use super::{Statistics, client_ids};
 use crate::api::NodeApi;
 use crate::group::{POLICIES, POLICY_SETTING};
-use crate::listener::Front;
+use crate::listener::Listener;
 use crate::metrics::Registry;
 use crate::shards::Port;
 use crate::stop::Stop;
@@ -39,22 +39,22 @@ const PERIOD: Duration = Duration::from_millis(100);
 /// The same while there are no clients.
 const IDLE_PERIOD: Duration = Duration::from_secs(1);
 
-pub(super) struct Door {
+pub(super) struct ServerState {
     pub(super) node: Arc<dyn NodeApi>,
     pub(super) config: Arc<Config>,
     pub(super) timeouts: Arc<Timeouts>,
     pub(super) settings: Arc<Settings>,
     pub(super) budget: Arc<Budget>,
     pub(super) metrics: Arc<Metrics>,
-    pub(super) front: Arc<Front<Client>>,
+    pub(super) listener: Arc<Listener<Client>>,
     pub(super) statistics: Arc<Statistics>,
     pub(super) blocked: Arc<Blocked>,
     pub(super) subscriptions: Arc<Subscriptions>,
-    pub(super) feeds: Arc<Feeds>,
-    pub(super) caches: Arc<Caches>,
+    pub(super) push_queues: Arc<PushQueues>,
+    pub(super) tracking_table: Arc<TrackingTable>,
     pub(super) delivery: Arc<Delivery>,
     pub(super) relay: Arc<Relay>,
-    pub(super) leases: Arc<Leases>,
+    pub(super) registrar: Arc<Registrar>,
     pub(super) orphans: Arc<Orphans>,
     pub(super) access: Access,
     pub(super) pause: Pause,
@@ -72,63 +72,73 @@ pub(super) struct Door {
     first_client_id: u64,
 }
 
-impl Door {
+impl ServerState {
     pub(super) fn new(
         address: SocketAddr,
         config: Config,
         node: Arc<dyn NodeApi>,
-        front: Arc<Front<Client>>,
+        listener: Arc<Listener<Client>>,
         registry: &Registry,
-    ) -> Door {
+    ) -> ServerState {
         let group = node.raft_group();
         let first_client_id = group.map_or(1, |group| client_ids::first(group.id().0));
-        front.number_from(first_client_id);
+        listener.number_from(first_client_id);
         let budget = group.map(|group| Arc::clone(group.current_budget())).unwrap_or_default();
         let config = Arc::new(config);
         let timeouts = Timeouts::new(&node, &config);
         let settings = Arc::<Settings>::default();
         let metrics = Arc::new(Metrics::new(registry));
         let access = Access::new(&node, &timeouts);
-        let statistics = Statistics::new(&node, &settings, &metrics, &front);
+        let statistics = Statistics::new(&node, &settings, &metrics, &listener);
 
         let stop = Arc::<Stop>::default();
         let blocked =
             Arc::new(Blocked::new(group.map(|group| Arc::clone(&group.sockets)).unwrap_or_default()));
         let subscriptions = Arc::<Subscriptions>::default();
-        let own = Lease::new(None, &blocked);
-        let feeds = Feeds::new(&config, &budget, &metrics);
-        let caches = Caches::new(&node, &settings, &budget, &front, &feeds);
-        let delivery = Delivery::new(&node, &front, &stop, &blocked, &subscriptions, &own, &caches);
-        let relay = Relay::new(&node, &timeouts, &front, &stop, &blocked, &subscriptions, &caches, &delivery);
-        let leases = Leases::new(
+        let own = Registration::new(None, &blocked);
+        let push_queues = PushQueues::new(&config, &budget, &metrics);
+        let tracking_table = TrackingTable::new(&node, &settings, &budget, &listener, &push_queues);
+        let delivery =
+            Delivery::new(&node, &listener, &stop, &blocked, &subscriptions, &own, &tracking_table);
+        let relay = Relay::new(
+            &node,
+            &timeouts,
+            &listener,
+            &stop,
+            &blocked,
+            &subscriptions,
+            &tracking_table,
+            &delivery,
+        );
+        let registrar = Registrar::new(
             &node,
             &timeouts,
             &metrics,
-            &front,
+            &listener,
             &stop,
             &blocked,
             &subscriptions,
             &own,
-            &caches,
+            &tracking_table,
             &relay,
         );
-        let orphans = Orphans::new(&metrics, &front, &stop, &leases);
-        Door {
+        let orphans = Orphans::new(&metrics, &listener, &stop, &registrar);
+        ServerState {
             node,
             config,
             timeouts,
             settings,
             budget,
             metrics,
-            front,
+            listener,
             statistics,
             blocked,
             subscriptions,
-            feeds,
-            caches,
+            push_queues,
+            tracking_table,
             delivery,
             relay,
-            leases,
+            registrar,
             orphans,
             access,
             pause: Pause::default(),
@@ -144,7 +154,7 @@ impl Door {
 
     /// See [`client_ids::check`].
     pub(super) fn check_client_id(&self, id: u64) -> Result<(), String> {
-        client_ids::check(id, self.first_client_id..self.front.next_id())
+        client_ids::check(id, self.first_client_id..self.listener.next_id())
     }
 
     /// What `INFO` and `HELLO` call the mode of the listener with a port.
@@ -170,7 +180,7 @@ impl Door {
     /// Ends the connections whose user is gone, or has lost the right to what they monitor, wait
     /// for or subscribe to, but for the one with the number `except`.
     pub(super) fn end_gone(&self, users: &Directory, except: Option<u64>) {
-        for connection in self.front.list() {
+        for connection in self.listener.list() {
             let lasting = connection.data.lasting_requests();
             let is_over = |login: Login| {
                 login.is_gone(users) || lasting.iter().any(|request| login.has_lost(users, request))
@@ -184,9 +194,9 @@ impl Door {
     /// Does so whenever the users change, and follows the settings, until the server stops.
     pub(super) fn follow_users(&self) {
         let mut last = self.access.users();
-        while !self.front.is_stopping() {
+        while !self.listener.is_stopping() {
             // Without clients there is no connection to end.
-            self.front.pause(if self.front.len() == 0 { IDLE_PERIOD } else { PERIOD });
+            self.listener.pause(if self.listener.len() == 0 { IDLE_PERIOD } else { PERIOD });
             self.access.knew_users();
             self.follow_settings();
             let users = self.access.users();
@@ -199,16 +209,16 @@ impl Door {
 
     /// Takes over what `CONFIG SET` has changed at any node.
     pub(super) fn follow_settings(&self) {
-        for (place, Row { names, .. }) in ROWS.iter().enumerate() {
-            self.node.setting(names[0]).into_iter().for_each(|value| self.change_setting(place, value));
+        for (index, Row { names, .. }) in ROWS.iter().enumerate() {
+            self.node.setting(names[0]).into_iter().for_each(|value| self.change_setting(index, value));
         }
     }
 
-    pub(super) fn change_setting(&self, place: usize, value: i64) {
-        let has_changed = self.settings.set(place, value);
+    pub(super) fn change_setting(&self, index: usize, value: i64) {
+        let has_changed = self.settings.set(index, value);
         if has_changed {
             self.statistics.slow.trim(self.settings.get(Setting::SlowEntries) as usize);
-            self.caches.trim_caches();
+            self.tracking_table.trim();
         }
     }
 }

@@ -18,7 +18,7 @@ use super::settings::{Setting, Settings};
 use super::slow::SlowLog;
 use super::totals::{Errors, Totals};
 use crate::api::NodeApi;
-use crate::listener::{Connection, Front};
+use crate::listener::{Connection, Listener};
 
 /// An entry of the slow log without anything that the client has chosen.
 #[derive(Clone, Debug, Serialize, Deserialize)]
@@ -36,7 +36,7 @@ pub(crate) struct Statistics {
     node: Arc<dyn NodeApi>,
     settings: Arc<Settings>,
     metrics: Arc<Metrics>,
-    front: Arc<Front<Client>>,
+    listener: Arc<Listener<Client>>,
     pub(super) slow: SlowLog,
     pub(super) latencies: Latencies,
     pub(super) errors: Errors,
@@ -50,13 +50,13 @@ impl Statistics {
         node: &Arc<dyn NodeApi>,
         settings: &Arc<Settings>,
         metrics: &Arc<Metrics>,
-        front: &Arc<Front<Client>>,
+        listener: &Arc<Listener<Client>>,
     ) -> Arc<Statistics> {
         Arc::new(Statistics {
             node: Arc::clone(node),
             settings: Arc::clone(settings),
             metrics: Arc::clone(metrics),
-            front: Arc::clone(front),
+            listener: Arc::clone(listener),
             slow: SlowLog::default(),
             latencies: Latencies::default(),
             errors: Errors::default(),
@@ -78,7 +78,7 @@ impl Statistics {
     }
 
     pub(crate) fn clients(&self) -> u64 {
-        self.front.len() as u64
+        self.listener.len() as u64
     }
 
     /// Since the start.
@@ -153,10 +153,10 @@ impl Statistics {
         let metrics = &self.metrics;
         Totals {
             commands: metrics.commands(),
-            received_bytes: self.front.traffic.received.get(),
-            sent_bytes: self.front.traffic.sent.get(),
-            connections: self.front.accepted.get(),
-            refused: self.front.refused.get(),
+            received_bytes: self.listener.traffic.received.get(),
+            sent_bytes: self.listener.traffic.sent.get(),
+            connections: self.listener.accepted.get(),
+            refused: self.listener.refused.get(),
             protocol_errors: metrics.protocol_errors.get(),
             hits: metrics.hits.get(),
             misses: metrics.misses.get(),

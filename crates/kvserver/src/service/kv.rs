@@ -184,9 +184,9 @@ impl KvService {
         let answers = execute();
         duration.observe_many(time::now().saturating_duration_since(start), answers.len() as u64);
         // After these two, a clerk goes to the owner, or deletes slot by slot.
-        let is_detour =
+        let is_proxied =
             |error: &Error| matches!(error, Error::Moved { .. } | Error::Migrating { .. } | Error::CrossSlot);
-        let failures = answers.iter().filter_map(|it| it.as_ref().err()).filter(|error| !is_detour(error));
+        let failures = answers.iter().filter_map(|it| it.as_ref().err()).filter(|error| !is_proxied(error));
         errors.add(failures.count() as u64);
         batch.iter().take(answers.len()).for_each(|operation| operation.note_hazard(&self.hazards));
         answers

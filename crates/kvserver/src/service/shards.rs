@@ -104,16 +104,16 @@ impl KvShards for ShardsService {
     }
 
     fn change(&self, cx: &CallContext, request: ShardsRequest) -> Result<ShardsResponse, Status> {
-        let wish = slots::decode(&request.json).map_err(Status::invalid_argument)?;
+        let reshard = slots::decode(&request.json).map_err(Status::invalid_argument)?;
         if !request.dry_run {
-            audit(cx, format_args!("change of the shards: {wish:?}"));
+            audit(cx, format_args!("change of the shards: {reshard:?}"));
         }
-        answer(&self.resharder.grant(&wish, request.dry_run)?)
+        answer(&self.resharder.grant(&reshard, request.dry_run)?)
     }
 
     fn perform(&self, _: &CallContext, request: ShardsRequest) -> Result<ShardsResponse, Status> {
-        let chore = slots::decode(&request.json).map_err(Status::invalid_argument)?;
-        let result = self.shards.perform(&chore);
+        let task = slots::decode(&request.json).map_err(Status::invalid_argument)?;
+        let result = self.shards.perform(&task);
         answer(&result.map_err(|problem| Status::new(Code::Unavailable, problem))?)
     }
 

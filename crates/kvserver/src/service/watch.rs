@@ -34,7 +34,7 @@ const MAX_WATCHES: usize = 10_000;
 const PART_BYTES: usize = 64 << 10;
 
 /// A client that does not take a larger part for so long loses its watch, and may continue it.
-const LARGE_PATIENCE: Duration = Duration::from_secs(60);
+const LARGE_TIMEOUT: Duration = Duration::from_secs(60);
 
 fn unavailable(reason: impl ToString) -> Status {
     Status::new(Code::Unavailable, reason.to_string())
@@ -167,7 +167,7 @@ impl proto::KvWatch for KvService {
             let part = part(changes, place);
             if is_large {
                 let _room = self.group.store.changes().large_parts.acquire();
-                with_timeout(LARGE_PATIENCE, || parts.send(&part))
+                with_timeout(LARGE_TIMEOUT, || parts.send(&part))
                     .unwrap_or_else(|_| Err(unavailable("the client does not take a large value")))?;
             } else {
                 parts.send(&part)?;

@@ -13,7 +13,7 @@ use kv_protocol::slots::{
     self, Decision, FIRST_SHARD, Map, Move, Ownership, Phase, Routes, ShardId, Standing, Step, Task,
 };
 
-use super::{Chore, Shards, command, unexpected};
+use super::{ShardTask, Shards, command, unexpected};
 use crate::background::Job;
 use crate::runtime::at_once;
 
@@ -118,7 +118,7 @@ impl Shards {
                     return Ok(());
                 }
                 tracing::info!(number = new.number, from = new.from, to = new.to, slots = %new.slots, "moving slots");
-                let exported = self.perform_in(new.from, &Chore::Export(new.clone()));
+                let exported = self.perform_in(new.from, &ShardTask::Export(new.clone()));
                 match self.finish(new)? {
                     Decision::Owned(_) => Ok(()),
                     Decision::Aborted => exported.and(Err(format!("move {} was aborted", new.number))),
@@ -126,7 +126,7 @@ impl Shards {
             }
             Task::Settle(open) => self.finish(open).map(drop),
             Task::Clean(shard, number) => {
-                self.perform_in(*shard, &Chore::Clean(*number))?;
+                self.perform_in(*shard, &ShardTask::Clean(*number))?;
                 let clean = |map: &mut Map| {
                     map.unclean.take_if(|_| map.finished == *number);
                     if map.task().is_none() {
@@ -138,7 +138,7 @@ impl Shards {
             }
             Task::Discard(ended) => {
                 self.step(ended.to, &Step::Abort(ended.clone()))?;
-                self.perform_in(ended.to, &Chore::Clean(ended.number))?;
+                self.perform_in(ended.to, &ShardTask::Clean(ended.number))?;
                 let forget = |map: &mut Map| {
                     map.shards.get_mut(&ended.to).and_then(|it| it.withdrawn.take_if(|it| it == ended));
                     Ok(())
@@ -162,8 +162,8 @@ impl Shards {
         }
     }
 
-    pub(crate) fn perform_in(&self, shard: ShardId, chore: &Chore) -> Result<(), String> {
-        if self.is_own(shard) { self.perform(chore) } else { self.leaders.perform_there(shard, chore) }
+    pub(crate) fn perform_in(&self, shard: ShardId, task: &ShardTask) -> Result<(), String> {
+        if self.is_own(shard) { self.perform(task) } else { self.leaders.perform_there(shard, task) }
     }
 
     /// Ends a move, and records how.
@@ -195,7 +195,7 @@ impl Shards {
         self.change_map(record).ok().map(|_| Decision::Aborted)
     }
 
-    /// Aborts a move unless its target owns the slots, and tells the source which it is.
+    /// Aborts a move unless its target owns the slots, and reports the decision to the source.
     pub(super) fn settle(&self, open: &Move) -> Result<Decision, String> {
         let target = self.step(open.to, &Step::Abort(open.clone()))?;
         self.end(open, &target)

@@ -21,7 +21,7 @@ use kv_store::keyspace::{Pin, is_hidden};
 
 use super::mirror::Mirror;
 use super::outbox::{Outbox, Purpose, TOO_BUSY, step_with};
-use super::{Chore, Shards, is_unknown};
+use super::{ShardTask, Shards, is_unknown};
 
 /// A move is aborted if the changes are not few after so many rounds.
 const MAX_ROUNDS: usize = 32;
@@ -33,11 +33,11 @@ const BRAKES: [Duration; 2] = [Duration::from_millis(1), Duration::from_millis(3
 const PAUSE: Duration = Duration::from_micros(500);
 
 impl Shards {
-    /// Does a chore in this node's shard.
-    pub(crate) fn perform(&self, chore: &Chore) -> Result<(), String> {
-        match chore {
-            Chore::Clean(number) => self.clean(*number),
-            Chore::Export(open) => match self.export(open) {
+    /// Does a task in this node's shard.
+    pub(crate) fn perform(&self, task: &ShardTask) -> Result<(), String> {
+        match task {
+            ShardTask::Clean(number) => self.clean(*number),
+            ShardTask::Export(open) => match self.export(open) {
                 Ok(target) => self.end(open, &target).map(drop),
                 Err(problem) if self.settle(open)? == Decision::Aborted => Err(problem),
                 Err(_) => Ok(()),
@@ -99,7 +99,7 @@ impl Shards {
         Err(TOO_BUSY.to_owned())
     }
 
-    /// Tells the source what `target` has decided, and at which time.
+    /// Reports to the source what `target` has decided, and at which time.
     pub(super) fn end(&self, open: &Move, target: &Ownership) -> Result<Decision, String> {
         let decision = target.decision().ok_or("the target has not decided")?;
         let end = Step::End(open.clone(), decision.clone());

@@ -82,13 +82,13 @@ pub(crate) trait Leaders: Send + Sync {
         false
     }
 
-    /// Has the leader of another shard [perform](Shards::perform) a chore, once.
-    fn perform_there(&self, shard: ShardId, chore: &Chore) -> Result<(), String>;
+    /// Has the leader of another shard [perform](Shards::perform) a task, once.
+    fn perform_there(&self, shard: ShardId, task: &ShardTask) -> Result<(), String>;
 }
 
 /// Work that passes over all keys of a shard.
 #[derive(Clone, Debug, Serialize, Deserialize)]
-pub(crate) enum Chore {
+pub(crate) enum ShardTask {
     /// Copies the keys of a move to its target, and ends the move.
     Export(Move),
     /// Removes the foreign keys that the move with this number has left.
@@ -229,7 +229,7 @@ impl Leaders for Dispatcher {
         self.clients().has_left(client, since)
     }
 
-    fn perform_there(&self, shard: ShardId, chore: &Chore) -> Result<(), String> {
-        self.perform_in(shard, kv_protocol::slots::encode(chore))
+    fn perform_there(&self, shard: ShardId, task: &ShardTask) -> Result<(), String> {
+        self.perform_in(shard, kv_protocol::slots::encode(task))
     }
 }

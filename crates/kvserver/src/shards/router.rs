@@ -101,7 +101,7 @@ impl Shards {
         self.scatter(&batch[..slots.len()], slots, options, port)
     }
 
-    /// Executes programs at the owners of their slots. Returns all answers, or those up to a place
+    /// Executes programs at the owners of their slots. Returns all answers, or those up to an index
     /// after which nothing has had an effect.
     pub(super) fn scatter(
         &self,
@@ -120,25 +120,25 @@ impl Shards {
             if groups.is_empty() {
                 break;
             }
-            let run = |(shard, places): (ShardId, Vec<usize>)| {
-                let first = places[0];
-                let last = places[places.len() - 1];
-                self.bring_scripts(shard, &batch[..=last], &places, options);
-                let answers = if last - first + 1 == places.len() {
+            let run = |(shard, indices): (ShardId, Vec<usize>)| {
+                let first = indices[0];
+                let last = indices[indices.len() - 1];
+                self.bring_scripts(shard, &batch[..=last], &indices, options);
+                let answers = if last - first + 1 == indices.len() {
                     self.run_in(shard, &batch[first..=last], options)
                 } else {
                     self.run_in(
                         shard,
-                        &places.iter().map(|it| batch[*it].clone()).collect::<Vec<_>>(),
+                        &indices.iter().map(|it| batch[*it].clone()).collect::<Vec<_>>(),
                         options,
                     )
                 };
-                (shard, places, answers)
+                (shard, indices, answers)
             };
             let mut must_wait = false;
-            for (shard, places, answers) in at_once(groups, run) {
+            for (shard, indices, answers) in at_once(groups, run) {
                 self.known_scripts.note_misses(shard, &answers);
-                if let Some(Elsewhere { owner, .. }) = work.note(&routes, shard, &places, answers) {
+                if let Some(Elsewhere { owner, .. }) = work.note(&routes, shard, &indices, answers) {
                     redirections += 1;
                     must_wait |= owner.is_none()
                         || (port == Port::Plain && redirections > 2 * routes.map.shards.len());
@@ -180,16 +180,16 @@ struct Scattered<'a> {
 }
 
 impl Scattered<'_> {
-    /// The places of the programs without an answer, by the shard to ask.
+    /// The indices of the programs without an answer, by the shard to ask.
     fn open_by_shard(&self, routes: &Routes) -> BTreeMap<ShardId, Vec<usize>> {
         let mut groups: BTreeMap<ShardId, Vec<usize>> = BTreeMap::new();
-        for place in (0..self.answers.len()).filter(|place| self.answers[*place].is_none()) {
-            let slot = if self.port == Port::Plain { self.slots[place] } else { None };
+        for index in (0..self.answers.len()).filter(|index| self.answers[*index].is_none()) {
+            let slot = if self.port == Port::Plain { self.slots[index] } else { None };
             let owner = slot.and_then(|slot| {
                 let hint = self.hints.get(&slot).filter(|hint| routes.map.shards.contains_key(hint));
                 hint.copied().or_else(|| routes.owner(slot))
             });
-            groups.entry(owner.unwrap_or(routes.own.shard)).or_default().push(place);
+            groups.entry(owner.unwrap_or(routes.own.shard)).or_default().push(index);
         }
         groups
     }
@@ -199,56 +199,56 @@ impl Scattered<'_> {
         &mut self,
         routes: &Routes,
         shard: ShardId,
-        places: &[usize],
+        indices: &[usize],
         answers: Vec<Answer<Program>>,
     ) -> Option<Elsewhere> {
         let mut has_failed = false;
-        let mut places = places.iter().copied();
-        for (answer, place) in answers.into_iter().zip(places.by_ref()) {
+        let mut indices = indices.iter().copied();
+        for (answer, index) in answers.into_iter().zip(indices.by_ref()) {
             if let Some(elsewhere) = Elsewhere::of(&answer) {
-                return self.redirect(routes, shard, place, elsewhere);
+                return self.redirect(routes, shard, index, elsewhere);
             }
             has_failed |= matches!(answer, Err(Error::NotExecuted { .. } | Error::OutcomeUnknown { .. }));
             self.bytes += Program::answer_bytes(&answer);
-            self.set_answer(place, answer);
+            self.set_answer(index, answer);
         }
         if has_failed {
-            for place in places {
-                self.set_answer(place, Err(Error::refused(Refusal::Skipped)));
+            for index in indices {
+                self.set_answer(index, Err(Error::refused(Refusal::Skipped)));
             }
         }
         None
     }
 
-    fn set_answer(&mut self, place: usize, answer: Answer<Program>) {
-        let former = self.answers[place].replace(answer);
-        assert!(former.is_none(), "program {place} of {} is answered twice", self.batch.len());
+    fn set_answer(&mut self, index: usize, answer: Answer<Program>) {
+        let former = self.answers[index].replace(answer);
+        assert!(former.is_none(), "program {index} of {} is answered twice", self.batch.len());
     }
 
     fn redirect(
         &mut self,
         routes: &Routes,
         shard: ShardId,
-        place: usize,
+        index: usize,
         elsewhere: Elsewhere,
     ) -> Option<Elsewhere> {
         let Elsewhere { slot, owner: Some(owner) } = elsewhere else { return Some(elsewhere) };
-        let own_slot = *self.slots[place].get_or_insert(slot);
+        let own_slot = *self.slots[index].get_or_insert(slot);
         if own_slot != slot {
             // Its own slot is served by `shard`, or that would have been named.
-            self.set_answer(place, Ok(Reply::Error(NOT_LOCAL.into())));
+            self.set_answer(index, Ok(Reply::Error(NOT_LOCAL.into())));
             return None;
         }
         if self.port == Port::Plain {
             // Programs without keys that follow must not overtake this one.
-            if self.slots.get(place + 1) == Some(&None) {
-                self.answers.truncate(place + 1);
+            if self.slots.get(index + 1) == Some(&None) {
+                self.answers.truncate(index + 1);
             }
             self.hints.insert(slot, owner);
             return Some(elsewhere);
         }
         // The client's map is old, so many of its programs are for that owner.
-        for (answer, other) in self.answers.iter_mut().zip(&self.slots).skip(place) {
+        for (answer, other) in self.answers.iter_mut().zip(&self.slots).skip(index) {
             let is_there =
                 |other: &u16| *other == slot || (routes.owner(*other) == Some(owner) && owner != shard);
             *answer =
@@ -261,9 +261,9 @@ impl Scattered<'_> {
     /// answer.
     fn shorten(&mut self) {
         let first_open = self.answers.iter().position(Option::is_none).unwrap_or(self.answers.len());
-        let has_written = |place: &usize| self.answers[*place].is_some() && self.batch[*place].needs().writes;
+        let has_written = |index: &usize| self.answers[*index].is_some() && self.batch[*index].needs().writes;
         let last_write = (first_open..self.answers.len()).rfind(has_written);
-        self.answers.truncate(last_write.map_or(first_open, |place| place + 1).max(1));
+        self.answers.truncate(last_write.map_or(first_open, |index| index + 1).max(1));
     }
 
     fn fail(&mut self, error: &Error) {

@@ -94,17 +94,17 @@ impl Shards {
         copy_between(|it| self.call(FIRST_SHARD, it, deadline), |it| self.call(shard, it, deadline))
     }
 
-    /// Gives a shard the texts for the `EVALSHA` at some places of a batch. A client sends a text
+    /// Gives a shard the texts for the `EVALSHA` at some indices of a batch. A client sends a text
     /// once, whatever the slots of its keys are.
     pub(super) fn bring_scripts(
         &self,
         shard: ShardId,
         batch: &[Program],
-        places: &[usize],
+        indices: &[usize],
         options: RequestOptions,
     ) {
         let known = &self.known_scripts.0;
-        for call in places.iter().flat_map(|place| batch[*place].calls()) {
+        for call in indices.iter().flat_map(|index| batch[*index].calls()) {
             let digest =
                 argument(call, ["evalsha", "evalsha_ro"]).and_then(|it| <[u8; 40]>::try_from(&it[..]).ok());
             let Some(mut digest) = digest else { continue };

@@ -33,18 +33,18 @@ impl Shards {
         if !(words.len() - 1).is_multiple_of(width) {
             return Ok(redis::wrong_arguments(spec.name).into());
         }
-        // The words for each slot, and the places of its keys among all.
+        // The words for each slot, and the indices of its keys among all.
         let mut parts: BTreeMap<u16, (Vec<Bytes>, Vec<usize>)> = BTreeMap::new();
-        for (place, arguments) in words[1..].chunks(width).enumerate() {
+        for (index, arguments) in words[1..].chunks(width).enumerate() {
             let part =
                 parts.entry(slot(&arguments[0])).or_insert_with(|| (vec![words[0].clone()], Vec::new()));
             part.0.extend_from_slice(arguments);
-            part.1.push(place);
+            part.1.push(index);
         }
         let slots = parts.keys().copied().map(Some).collect();
-        let (batch, places): (Vec<_>, Vec<_>) = parts
+        let (batch, indices): (Vec<_>, Vec<_>) = parts
             .into_values()
-            .map(|(words, places)| (Program::Single(Call { database: *database, words }), places))
+            .map(|(words, indices)| (Program::Single(Call { database: *database, words }), indices))
             .unzip();
         let answers =
             self.scatter(&batch, slots, RequestOptions { reply_bytes: usize::MAX, ..options }, Port::Plain);
@@ -63,8 +63,8 @@ impl Shards {
             return Ok(replies.reduce(sum).expect("it has keys"));
         }
         let mut values = vec![Reply::Null; words.len() - 1];
-        for (reply, places) in replies.zip(places) {
-            places.into_iter().zip(items(reply)).for_each(|(place, value)| values[place] = value);
+        for (reply, indices) in replies.zip(indices) {
+            indices.into_iter().zip(items(reply)).for_each(|(index, value)| values[index] = value);
         }
         Ok(Reply::Array(values))
     }

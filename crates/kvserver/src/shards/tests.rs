@@ -15,7 +15,7 @@ use fiber_runtime::{spawn, time};
 use kv_protocol::command::{APPLICATION_VERSION, Call, Error, Program, Refusal, Reply};
 use kv_protocol::slots::{self, Map, ShardId, Slots, slot};
 
-use super::{Chore, Leaders, Port, Shards, command, word};
+use super::{Leaders, Port, ShardTask, Shards, command, word};
 use crate::group::testing::{Network, Record, below, check, millis, numbers};
 use crate::group::{Answer, Group, RequestOptions};
 
@@ -69,8 +69,8 @@ impl World {
     fn any_node(self: &Arc<Self>) -> Node {
         loop {
             let shard = below(3);
-            let place = below(3);
-            if let Some(group) = self.shards[shard].nodes().get(place) {
+            let index = below(3);
+            if let Some(group) = self.shards[shard].nodes().get(index) {
                 return self.node(shard as ShardId, Arc::clone(group));
             }
         }
@@ -193,11 +193,11 @@ impl Leaders for Node {
         answers
     }
 
-    fn perform_there(&self, shard: ShardId, chore: &Chore) -> Result<(), String> {
+    fn perform_there(&self, shard: ShardId, task: &ShardTask) -> Result<(), String> {
         let node = self.world.node(shard, self.world.leader(shard).ok_or("no leader")?);
-        let chore = chore.clone();
+        let task = task.clone();
         // It goes on if its caller dies.
-        spawn(move || node.shards().perform(&chore)).join().unwrap()
+        spawn(move || node.shards().perform(&task)).join().unwrap()
     }
 }
 

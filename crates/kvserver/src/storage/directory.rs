@@ -128,7 +128,7 @@ mod tests {
     use super::*;
 
     /// Data of node 0 in a directory of this name, below one of its own.
-    fn place(name: &str) -> (tempfile::TempDir, PathBuf) {
+    fn directory(name: &str) -> (tempfile::TempDir, PathBuf) {
         let folder = tempfile::tempdir().unwrap();
         let node = folder.path().join(name).join("node-0");
         std::fs::create_dir_all(node.join("wal")).unwrap();
@@ -139,7 +139,7 @@ mod tests {
     #[test]
     fn data_under_a_name_with_a_comment_is_found() {
         for name in ["kv # fast", "kv\t# fast", "kv\"", "kv # on /dev/sda", "kv' # it's fast"] {
-            let (folder, node) = place(name);
+            let (folder, node) = directory(name);
             let data = folder.path().join("kv");
             let error = prepare(&Volume::REAL, &data, NodeId(0))
                 .expect_err("the node must not start empty")
@@ -153,17 +153,17 @@ mod tests {
     #[test]
     fn other_directories_beside_the_data_are_of_no_account() {
         for name in ["kv2", "kv#1", "kv-old", "other # kv"] {
-            let (folder, _) = place(name);
+            let (folder, _) = directory(name);
             prepare(&Volume::REAL, &folder.path().join("kv"), NodeId(0)).expect(name);
         }
-        let (folder, node) = place("kv");
+        let (folder, node) = directory("kv");
         std::fs::create_dir_all(folder.path().join("kv # old/node-0/wal")).unwrap();
         assert_eq!(prepare(&Volume::REAL, &folder.path().join("kv"), NodeId(0)).unwrap(), node);
     }
 
     #[test]
     fn a_directory_has_data_as_soon_as_its_log_is_durable_and_until_all_of_it_is_gone() {
-        let (_folder, node) = place("kv");
+        let (_folder, node) = directory("kv");
         assert!(has_data(&Volume::REAL, &node).unwrap());
         std::fs::remove_file(node.join("wal/0000000000000001.wal")).unwrap();
         std::fs::write(node.join("wal/LOCK"), "").unwrap();
@@ -177,7 +177,7 @@ mod tests {
 
     #[test]
     fn only_the_owner_may_look_into_the_directory_of_a_node() {
-        let (folder, node) = place("kv");
+        let (folder, node) = directory("kv");
         std::fs::set_permissions(&node, PermissionsExt::from_mode(0o755)).unwrap();
         let mode = |path: PathBuf| path.metadata().unwrap().permissions().mode() & 0o777;
         assert_eq!(mode(prepare(&Volume::REAL, &folder.path().join("kv"), NodeId(0)).unwrap()), 0o700);

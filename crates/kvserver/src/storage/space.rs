@@ -6,12 +6,12 @@
 //!              ──► more than that, and a margin ──────────────────► writes are taken again
 //! ```
 //!
-//! Reads, and writes that remove data, go on. A leader with a full disk hands over to a follower
-//! that has room.
+//! Reads, and writes that remove data, go on. A leader with a full disk transfers its leadership to
+//! a follower that has room.
 //!
-//! Free bytes do not tell all: a quota does not show in them, and on a copy-on-write disk even an
-//! overwrite needs room. So a node keeps a file `ballast`. When the file system refuses a write,
-//! the node removes that file, and counts as full until it can make the file again.
+//! Free bytes do not show everything: a quota does not show in them, and on a copy-on-write disk
+//! even an overwrite needs room. So a node keeps a file `ballast`. When the file system refuses a
+//! write, the node removes that file, and counts as full until it can make the file again.
 
 use std::io;
 use std::path::Path;

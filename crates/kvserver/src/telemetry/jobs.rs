@@ -55,7 +55,7 @@ impl JobWatch {
                 let waiting = note_snapshots(failures, replica, &status.peers);
                 if failures.is_lasting(Job::SnapshotSend) {
                     // Another leader may have a snapshot that it can send.
-                    self.group.hand_over(waiting);
+                    self.group.transfer_leadership(waiting);
                 }
                 before = Some(status);
             }

@@ -14,7 +14,7 @@ use raft_core::core::Role as RaftRole;
 
 use crate::auth::certificates::Certificates;
 use crate::auth::users::Auth;
-use crate::check_result::Findings;
+use crate::check_result::CheckResult;
 use crate::conf::Config;
 use crate::group::Group;
 use crate::members::Roster;
@@ -28,7 +28,7 @@ use crate::topology::inquiries::Inquiries;
 pub(crate) struct StatusReporter {
     config: Arc<Config>,
     metrics: Arc<Registry>,
-    findings: Arc<Findings>,
+    check_result: Arc<CheckResult>,
     space: Arc<Space>,
     roster: Arc<Roster<KvMachine>>,
     peers: Arc<Peers>,
@@ -48,7 +48,7 @@ impl StatusReporter {
     pub(crate) fn new(
         config: &Arc<Config>,
         metrics: &Arc<Registry>,
-        findings: &Arc<Findings>,
+        check_result: &Arc<CheckResult>,
         space: &Arc<Space>,
         roster: &Arc<Roster<KvMachine>>,
         peers: &Arc<Peers>,
@@ -62,7 +62,7 @@ impl StatusReporter {
         Arc::new(StatusReporter {
             config: Arc::clone(config),
             metrics: Arc::clone(metrics),
-            findings: Arc::clone(findings),
+            check_result: Arc::clone(check_result),
             space: Arc::clone(space),
             roster: Arc::clone(roster),
             peers: Arc::clone(peers),
@@ -121,10 +121,10 @@ impl StatusReporter {
             status.fsyncs = raft.fsyncs;
             status.wal_bytes = raft.wal_bytes;
         }
-        let note = Some(self.findings.add_note(status.note)).filter(|note| !note.is_empty());
+        let note = Some(self.check_result.add_note(status.note)).filter(|note| !note.is_empty());
         let failures = self.group.failures.lasting().into_iter().map(|failure| failure.to_string());
         status.note = Vec::from_iter(note.into_iter().chain(failures)).join("; ");
-        if self.findings.differs() {
+        if self.check_result.differs() {
             status.role = Role::Follower;
             status.leader_id = None;
         }
@@ -147,11 +147,11 @@ impl StatusReporter {
     /// Whether clients can be served: the node has caught up once since its start, it leads or
     /// follows a live leader, and its log is current.
     pub(crate) fn readiness(&self) -> Result<(), String> {
-        self.serves().map_err(|reason| self.findings.add_note(reason))
+        self.serves().map_err(|reason| self.check_result.add_note(reason))
     }
 
     pub(crate) fn serves(&self) -> Result<(), String> {
-        if self.findings.differs() {
+        if self.check_result.differs() {
             return Err("node does not serve".to_owned());
         }
         if self.group.is_stopping() {

@@ -17,7 +17,7 @@ use crate::background::Job;
 use crate::group::Group;
 use crate::peers::owners::Inquiry;
 use crate::runtime::{at_once, spawn_for};
-use crate::shards::{Chore, Shards, command};
+use crate::shards::{ShardTask, Shards, command};
 
 /// Pause between two audits, and the same while there is something to do.
 const PERIOD: Duration = Duration::from_secs(1);
@@ -139,7 +139,7 @@ impl Auditor {
     fn gather_facts(&self, Routes { own, map }: &Routes) -> Option<Facts> {
         let inquiry = || Inquiry { is_linearizable: true, ..Inquiry::default() };
         let deadline = self.group.call_deadline(ANSWER_TIME);
-        let answers = self.inquiries.inquire_at(&self.inquiries.places(map), own, inquiry(), deadline);
+        let answers = self.inquiries.inquire_at(&self.inquiries.addresses(map), own, inquiry(), deadline);
         let auditor =
             self.inquiries.testimony(&inquiry()).into_witness().filter(|it| it.rank == map.rank())?;
         let mut facts = Facts { map: Map::clone(map), witnesses: vec![auditor], ..Facts::default() };
@@ -194,7 +194,7 @@ impl Auditor {
             &shard.own,
             &Correction::Align { number, slots: slots.clone() },
         )?;
-        own.foreign.map_or(Ok(()), |_| self.shards.perform_in(own.shard, &Chore::Clean(number)))
+        own.foreign.map_or(Ok(()), |_| self.shards.perform_in(own.shard, &ShardTask::Clean(number)))
     }
 
     /// A shard 0 with nodes of 0.3.0 repairs nothing. Then a recovered shard aligns itself with the
@@ -203,9 +203,10 @@ impl Auditor {
         let inquiry =
             Inquiry { is_linearizable: true, map_after: Some(Default::default()), ..Inquiry::default() };
         let Some(witness) = self.inquiries.testimony(&inquiry).into_witness() else { return Ok(()) };
-        let places = self.inquiries.places(map);
-        let places = places.iter().filter(|(id, _)| *id == FIRST_SHARD);
-        let answers = self.inquiries.inquire_at(places, own, inquiry, self.group.call_deadline(ANSWER_TIME));
+        let addresses = self.inquiries.addresses(map);
+        let addresses = addresses.iter().filter(|(id, _)| *id == FIRST_SHARD);
+        let answers =
+            self.inquiries.inquire_at(addresses, own, inquiry, self.group.call_deadline(ANSWER_TIME));
         let mut older = answers
             .into_iter()
             .filter(|(_, it)| !it.is_upgraded && it.own.as_ref().is_some_and(Ownership::keeps_map));

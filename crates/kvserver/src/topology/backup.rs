@@ -63,18 +63,18 @@ impl Dumper {
     }
 
     /// Returns a backup with every write that was acknowledged before the call. Each attempt may
-    /// take `patience`, and the first that begins after that time is the last.
+    /// take `timeout`, and the first that begins after that time is the last.
     ///
     /// # Errors
     /// Why it cannot begin.
-    pub(crate) fn dump_all(&self, extent: Extent, patience: Duration) -> Result<Parts, String> {
-        let end = time::now() + patience;
+    pub(crate) fn dump_all(&self, extent: Extent, timeout: Duration) -> Result<Parts, String> {
+        let end = time::now() + timeout;
         let mut gap: Option<(Slots, Instant)> = None;
         loop {
             let began = time::now();
-            let pin = self.barrier.state_now(began + patience).map_err(|error| error.to_string())?;
+            let pin = self.barrier.state_now(began + timeout).map_err(|error| error.to_string())?;
             let Some(routes) = pin.routes() else { return Ok(Dump::new(pin).into_parts()) };
-            let dumps = self.begin_dumps(pin, &routes, began + patience);
+            let dumps = self.begin_dumps(pin, &routes, began + timeout);
             let served = || dumps.iter().flatten().map(|(slots, _)| slots);
             let missing = served().fold(Slots::all(), |left, slots| left.without(slots));
             gap.take_if(|(earlier, _)| *earlier != missing);
@@ -127,7 +127,7 @@ impl Dumper {
                 description.members.iter().filter(|it| !description.down.contains(&it.id)).collect();
             members.sort_by_key(|member| Some(member.id) == description.leader);
             for member in members {
-                let deadline = deadline.min(time::now() + self.group.leader_patience());
+                let deadline = deadline.min(time::now() + self.group.leader_timeout());
                 result =
                     result.or_else(|_| self.dump_at(&member.rpc, identity(cluster, shard), shard, deadline));
             }
@@ -135,20 +135,20 @@ impl Dumper {
         result.map_err(|problem| format!("shard {shard}: {problem}"))
     }
 
-    fn dump_at(&self, place: &str, identity: u64, shard: ShardId, deadline: Instant) -> Begun {
+    fn dump_at(&self, address: &str, identity: u64, shard: ShardId, deadline: Instant) -> Begun {
         // A dump that waits for its turn fills its connection, so it shares that with nothing.
         let pool = self.peers.private_pool();
-        let channel = pool.channel_to(&target_at(place).ok_or("a member has no address")?);
+        let channel = pool.channel_to(&target_at(address).ok_or("a member has no address")?);
         let client = KvBackupClient::new(Tagged::on(channel, SHARD, Some(identity)));
         let begin = || {
             let mut stream = client.dump(&DumpRequest {}, time::now() + DUMP_TIME)?;
             stream.recv().map(|first| (first, stream))
         };
         let (first, mut stream) = with_timeout(deadline.saturating_duration_since(time::now()), begin)
-            .map_err(|_| format!("{place} does not answer"))?
+            .map_err(|_| format!("{address} does not answer"))?
             .map_err(|error| error.to_string())?;
         let slots = first.and_then(|part| str::from_utf8(&part.commands).ok()?.parse().ok());
-        let slots = slots.ok_or_else(|| format!("{place} does not name its slots"))?;
+        let slots = slots.ok_or_else(|| format!("{address} does not name its slots"))?;
         // The parts may be taken on a thread that writes a file.
         let (sender, parts) = channel::bounded(1);
         let receive = move || {

@@ -39,9 +39,9 @@ impl Corrector {
         })
     }
 
-    pub(crate) fn relocate(&self, id: ShardId, places: &[String]) -> Result<(), String> {
+    pub(crate) fn relocate(&self, id: ShardId, addresses: &[String]) -> Result<(), String> {
         self.edit_map(|map| {
-            map.shards.entry(id).and_modify(|shard| shard.nodes = places.to_vec());
+            map.shards.entry(id).and_modify(|shard| shard.nodes = addresses.to_vec());
         })
     }
 
@@ -53,20 +53,20 @@ impl Corrector {
         self.shards.change_map(change).map(drop)
     }
 
-    /// Makes the shard at `place` a new incarnation, which waits for the audit.
-    pub(super) fn suspend(&self, place: &str, own: &Ownership) -> Result<(), String> {
-        self.correct(place, own, &Correction::Suspend { incarnation: random::nonzero() }).map(drop)
+    /// Makes the shard at `address` a new incarnation, which waits for the audit.
+    pub(super) fn suspend(&self, address: &str, own: &Ownership) -> Result<(), String> {
+        self.correct(address, own, &Correction::Suspend { incarnation: random::nonzero() }).map(drop)
     }
 
     /// Has the incarnation of `own` commit a correction, and returns its ownership after that.
     pub(super) fn correct(
         &self,
-        place: &str,
+        address: &str,
         own: &Ownership,
         correction: &Correction,
     ) -> Result<Ownership, String> {
         let words = [word(own.cluster), word(own.shard), word(own.incarnation), slots::encode(correction)];
-        record(&self.call_at(place, command("shardcorrect", words))?)
+        record(&self.call_at(address, command("shardcorrect", words))?)
     }
 
     /// Copies the shared keys from the shard at one peer port to that at another.
@@ -75,16 +75,17 @@ impl Corrector {
     }
 
     /// As [`Self::run_at`], but an error reply is an error.
-    pub(super) fn call_at(&self, place: &str, program: Program) -> Result<Reply, String> {
-        match self.run_at(place, program)? {
+    pub(super) fn call_at(&self, address: &str, program: Program) -> Result<Reply, String> {
+        match self.run_at(address, program)? {
             Reply::Error(error) => Err(error.trim_start_matches("ERR ").to_owned()),
             reply => Ok(reply),
         }
     }
 
     /// Has the cluster at a peer port execute a command, once. A final refusal is an error reply.
-    pub(super) fn run_at(&self, place: &str, program: Program) -> Result<Reply, String> {
-        let channel = self.peers.pooled_channel(place).ok_or_else(|| format!("{place} is no host:port"))?;
+    pub(super) fn run_at(&self, address: &str, program: Program) -> Result<Reply, String> {
+        let channel =
+            self.peers.pooled_channel(address).ok_or_else(|| format!("{address} is no host:port"))?;
         let options = Options {
             no_forward: false,
             read_mode: ReadMode::Configured,
@@ -94,9 +95,9 @@ impl Corrector {
         };
         let answers =
             forward(&channel, &[program], options, &self.group.store.budget, Origin::default(), None);
-        match answers.map_err(|failure| format!("{place} does not answer: {failure}"))?.0.remove(0) {
+        match answers.map_err(|failure| format!("{address} does not answer: {failure}"))?.0.remove(0) {
             Err(error) if !error.is_transient() => Ok(Reply::Error(error.to_string().into())),
-            answer => answer.map_err(|error| format!("{place}: {error}")),
+            answer => answer.map_err(|error| format!("{address}: {error}")),
         }
     }
 }

@@ -95,9 +95,10 @@ impl Inquiries {
     }
 
     /// The peer ports at which shards may answer: first those of `map`, then those of visitors.
-    pub(crate) fn places(&self, map: &Map) -> Vec<(ShardId, String)> {
-        let listed = map.shards.iter().flat_map(|(id, it)| it.nodes.iter().map(|place| (*id, place.clone())));
-        listed.chain(self.recent_visitors().map(|it| (it.shard, it.place))).collect()
+    pub(crate) fn addresses(&self, map: &Map) -> Vec<(ShardId, String)> {
+        let listed =
+            map.shards.iter().flat_map(|(id, it)| it.nodes.iter().map(|address| (*id, address.clone())));
+        listed.chain(self.recent_visitors().map(|it| (it.shard, it.address))).collect()
     }
 
     fn recent_visitors(&self) -> impl Iterator<Item = Visitor> {
@@ -109,7 +110,7 @@ impl Inquiries {
     pub(crate) fn answer_inquiry(&self, inquiry: &Inquiry) -> Testimony {
         if let Some((caller, routes)) = inquiry.caller.as_ref().zip(self.group.store.routes())
             && caller.cluster == routes.own.cluster
-            && routes.map.shards.get(&caller.shard).is_none_or(|it| !it.nodes.contains(&caller.place))
+            && routes.map.shards.get(&caller.shard).is_none_or(|it| !it.nodes.contains(&caller.address))
         {
             self.note_visit(caller.clone());
         }
@@ -118,7 +119,7 @@ impl Inquiries {
 
     pub(super) fn testimony(&self, inquiry: &Inquiry) -> Testimony {
         let confirm = || self.group.confirm(self.group.call_deadline(ANSWER_TIME), ReadMode::Quorum);
-        let leader = self.place_as_leader().filter(|_| !inquiry.is_linearizable || confirm().is_ok());
+        let leader = self.address_as_leader().filter(|_| !inquiry.is_linearizable || confirm().is_ok());
         let routes = self.group.store.routes();
         // The map of a recovered shard 0 is a draft until it names that incarnation.
         let has_news = |Routes { own, map }: &&Routes| {
@@ -146,7 +147,7 @@ impl Inquiries {
     }
 
     /// This node's peer port, if it leads and has applied its log.
-    fn place_as_leader(&self) -> Option<String> {
+    fn address_as_leader(&self) -> Option<String> {
         let members =
             (self.group.leads() && self.group.replica().caught_up()).then(|| self.members.members_now())?;
         members.into_iter().find(|member| member.id == self.group.id().0).map(|member| member.rpc)
@@ -156,16 +157,19 @@ impl Inquiries {
     /// leaves out the shards of other clusters.
     pub(super) fn inquire_at<'a>(
         &self,
-        places: impl IntoIterator<Item = &'a (ShardId, String)>,
+        addresses: impl IntoIterator<Item = &'a (ShardId, String)>,
         own: &Ownership,
         inquiry: Inquiry,
         deadline: Instant,
     ) -> Vec<(ShardId, Testimony)> {
-        let caller =
-            self.place_as_leader().map(|place| Visitor { cluster: own.cluster, shard: own.shard, place });
+        let caller = self.address_as_leader().map(|address| Visitor {
+            cluster: own.cluster,
+            shard: own.shard,
+            address,
+        });
         let inquiry = Inquiry { caller, ..inquiry };
-        let answers = at_once(places, |(shard, place)| {
-            let answer = inquire(self.peers.pooled_channel(place)?, &inquiry, deadline).ok()?;
+        let answers = at_once(addresses, |(shard, address)| {
+            let answer = inquire(self.peers.pooled_channel(address)?, &inquiry, deadline).ok()?;
             answer.own.as_ref().is_none_or(|it| it.cluster == own.cluster).then_some((*shard, answer))
         });
         answers.into_iter().flatten().collect()
@@ -177,11 +181,13 @@ impl Inquiries {
         let target = newest.moving.as_ref().filter(|open| open.from == own.shard).map(|open| &open.to);
         let usual: Vec<_> = others.take(USUAL_SHARDS).chain([&FIRST_SHARD]).chain(target).collect();
         // The followers of shard 0 get the breaches from their own leader.
-        let places = self.places(map).into_iter().filter(|(id, _)| *id != own.shard || *id == FIRST_SHARD);
-        let (first, mut rest): (Vec<_>, Vec<_>) = places.partition(|(id, _)| asks_all || usual.contains(&id));
-        let ask = |places: &[(ShardId, String)]| {
+        let addresses =
+            self.addresses(map).into_iter().filter(|(id, _)| *id != own.shard || *id == FIRST_SHARD);
+        let (first, mut rest): (Vec<_>, Vec<_>) =
+            addresses.partition(|(id, _)| asks_all || usual.contains(&id));
+        let ask = |addresses: &[(ShardId, String)]| {
             let inquiry = Inquiry { map_after: Some(map.rank()), ..Inquiry::default() };
-            let found = self.inquire_at(places, own, inquiry, time::now() + ANSWER_TIME);
+            let found = self.inquire_at(addresses, own, inquiry, time::now() + ANSWER_TIME);
             Vec::from_iter(found.into_iter().map(|(_, answer)| answer))
         };
         let mut answers = ask(&first);
@@ -223,8 +229,8 @@ impl Inquiries {
         if let Some(routes) = self.group.store.routes()
             && routes.own.standing != Standing::Fenced
             && map.disowns(&routes.own)
-            && let Some(place) = self.place_as_leader()
-            && self.corrector.correct(&place, &routes.own, &Correction::Fence).is_ok()
+            && let Some(address) = self.address_as_leader()
+            && self.corrector.correct(&address, &routes.own, &Correction::Fence).is_ok()
         {
             tracing::error!("this shard was given up or superseded, and serves no slot any more");
         }
@@ -243,8 +249,8 @@ impl Inquiries {
         all
     }
 
-    /// Renews the node's permit until it stops. A node without shards has one, too, so that its clients
-    /// do not pause at `shard enable`.
+    /// Renews the node's permit until it stops. A node without shards has one, too, so that its
+    /// clients do not pause at `shard enable`.
     fn renew_permit(self: &Arc<Self>) {
         let is_caught_up = || self.group.replica.get().is_some_and(Replica::caught_up);
         let mut newest = Arc::<Map>::default();

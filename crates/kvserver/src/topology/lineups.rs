@@ -14,7 +14,7 @@ use raft_core::replica::Replica;
 
 use crate::auth::users::Auth;
 use crate::background::Job;
-use crate::check_result::Findings;
+use crate::check_result::CheckResult;
 use crate::conf::Config;
 use crate::forward::leaders::LeaderCache;
 use crate::group::Group;
@@ -27,17 +27,17 @@ use crate::shards::Shards;
 /// Pause between two looks of a leader whether the map names it.
 const REPORT_PERIOD: Duration = Duration::from_millis(50);
 
-/// Shard 0 surveys all shards at this interval, and a node with cluster clients surveys shard 0.
-const SURVEY_PERIOD: Duration = Duration::from_secs(1);
+/// Shard 0 polls all shards at this interval, and a node with cluster clients polls shard 0.
+const POLL_PERIOD: Duration = Duration::from_secs(1);
 
-/// The result of a survey is used for so long.
+/// The result of a poll is used for so long.
 const AGE: Duration = Duration::from_millis(200);
 
 /// Describes the shards: their members, leaders and sizes.
 pub(crate) struct Topology {
     config: Arc<Config>,
     hazards: Arc<Hazards>,
-    findings: Arc<Findings>,
+    check_result: Arc<CheckResult>,
     group: Arc<Group>,
     shards: Arc<Shards>,
     members: Arc<MemberView>,
@@ -51,7 +51,7 @@ impl Topology {
     pub(crate) fn new(
         config: &Arc<Config>,
         hazards: &Arc<Hazards>,
-        findings: &Arc<Findings>,
+        check_result: &Arc<CheckResult>,
         group: &Arc<Group>,
         shards: &Arc<Shards>,
         members: &Arc<MemberView>,
@@ -62,7 +62,7 @@ impl Topology {
         Arc::new(Topology {
             config: Arc::clone(config),
             hazards: Arc::clone(hazards),
-            findings: Arc::clone(findings),
+            check_result: Arc::clone(check_result),
             group: Arc::clone(group),
             shards: Arc::clone(shards),
             members: Arc::clone(members),
@@ -85,7 +85,7 @@ impl Topology {
             .map_or((0, None), |(_, term, leader)| (term, leader));
         let status = NodeStatus {
             id: self.group.id().0,
-            leader_id: if self.findings.differs() {
+            leader_id: if self.check_result.differs() {
                 None
             } else {
                 self.members.leader_now(leader).map(|id| id.0)
@@ -162,7 +162,7 @@ impl Topology {
     /// wait, so the answer may be right only at the next call.
     fn is_map_kept(&self, routes: &Routes) -> bool {
         if routes.own.shard != FIRST_SHARD {
-            self.leaders.remote(FIRST_SHARD).refresh(SURVEY_PERIOD);
+            self.leaders.remote(FIRST_SHARD).refresh(POLL_PERIOD);
         }
         self.names_leader(routes, FIRST_SHARD)
     }
@@ -174,22 +174,22 @@ impl Topology {
             return Ok(());
         }
         let description = self.description();
-        let places = description.places();
+        let addresses = description.addresses();
         // The map may mean other nodes by now.
-        match routes.map.shards.get(&own).filter(|it| it.nodes.iter().any(|node| places.contains(node))) {
+        match routes.map.shards.get(&own).filter(|it| it.nodes.iter().any(|node| addresses.contains(node))) {
             Some(listed) => self.record(&routes.map, &[(own, listed.nodes.clone(), description.lineup())]),
             None => Ok(()),
         }
     }
 
     /// As the leader of shard 0, records the members and lineups that have changed.
-    fn survey_lineups(&self, map: &Map) -> Result<(), String> {
+    fn poll_lineups(&self, map: &Map) -> Result<(), String> {
         let mut changes = Vec::new();
         for (id, description) in self.describe_all(map, AGE) {
             let listed = &map.shards[&id];
             let (nodes, lineup) = match description {
-                Some(it) if it.leader == Some(it.node) && !it.places().is_empty() => {
-                    (it.places(), it.lineup())
+                Some(it) if it.leader == Some(it.node) && !it.addresses().is_empty() => {
+                    (it.addresses(), it.lineup())
                 }
                 _ => (listed.nodes.clone(), listed.lineup.clone().silent()),
             };
@@ -223,22 +223,22 @@ impl Topology {
     /// Records members and leaders in the map while this node leads a shard, until it stops.
     /// A map that has gone back is left alone: changes would make it look newer than its copies.
     fn record_members(self: &Arc<Self>) {
-        let mut next_survey = time::now();
+        let mut next_poll = time::now();
         while !self.group.is_stopping() {
             let Some(routes) = self.group.store.routes() else {
-                self.group.stop.tick(SURVEY_PERIOD / 2);
+                self.group.stop.tick(POLL_PERIOD / 2);
                 continue;
             };
             let leads =
                 self.group.leads() && routes.own.is_active() && self.group.permits.is_newest(&routes.map);
             let reported = if leads { self.report_lineup(&routes) } else { Ok(()) };
             self.group.failures.note(Job::ShardLineup, &reported);
-            if time::now() >= next_survey {
-                let surveys = leads && routes.own.shard == FIRST_SHARD;
-                let surveyed = if surveys { self.survey_lineups(&routes.map) } else { Ok(()) };
-                // The survey is a second instance of the job.
-                self.group.failures.set_for(Job::ShardLineup, 1, surveyed.err());
-                next_survey = time::now() + if surveys { SURVEY_PERIOD } else { Duration::ZERO };
+            if time::now() >= next_poll {
+                let polls = leads && routes.own.shard == FIRST_SHARD;
+                let polled = if polls { self.poll_lineups(&routes.map) } else { Ok(()) };
+                // The poll is a second instance of the job.
+                self.group.failures.set_for(Job::ShardLineup, 1, polled.err());
+                next_poll = time::now() + if polls { POLL_PERIOD } else { Duration::ZERO };
             }
             self.group.stop.tick(REPORT_PERIOD);
         }

@@ -1,4 +1,5 @@
-//! What operators ask of the shards, and the report that they see. A wish only sets a goal.
+//! What operators ask of the shards, and the report that they see. A reshard request only sets a
+//! goal.
 
 mod forecast;
 mod joining;
@@ -13,7 +14,7 @@ use kv_protocol::command::since::SHARDS_SINCE;
 use kv_protocol::command::{Program, Reply, random};
 use kv_protocol::slots::limits::check_clocks;
 use kv_protocol::slots::{
-    self, Breach, BreachKind, FIRST_SHARD, Map, Routes, ShardId, Slots, Standing, Wish,
+    self, Breach, BreachKind, FIRST_SHARD, Map, ReshardRequest, Routes, ShardId, Slots, Standing,
 };
 use kv_protocol::wire::shards::{Description, Listed, Progress, Report};
 
@@ -29,7 +30,7 @@ use crate::runtime::at_once;
 use crate::shards::{Shards, command, word};
 use joining::Candidate;
 
-/// Time for one step of a wish.
+/// Time for one step of a reshard request.
 const STEP_TIME: Duration = Duration::from_secs(3);
 
 /// A report uses descriptions that are younger than this.
@@ -92,7 +93,7 @@ impl Resharder {
 
     fn first_map(&self) -> Map {
         let own = self.topology.description();
-        let mut map = Map::first(own.name.clone(), own.places());
+        let mut map = Map::first(own.name.clone(), own.addresses());
         map.shards.entry(FIRST_SHARD).and_modify(|first| first.lineup = own.lineup());
         map
     }
@@ -112,8 +113,8 @@ impl Resharder {
         let listed = |(id, shard): (&ShardId, &slots::Shard)| Listed {
             id: *id,
             cluster: shard.name.clone(),
-            nodes: answer(*id).map_or_else(|| shard.nodes.clone(), Description::places),
-            leader: answer(*id).and_then(Description::leader_place).map(str::to_owned),
+            nodes: answer(*id).map_or_else(|| shard.nodes.clone(), Description::addresses),
+            leader: answer(*id).and_then(Description::leader_address).map(str::to_owned),
             slots: shard.slots.clone(),
             slot_count: shard.slots.len(),
             goal: shard.goal.clone(),
@@ -151,17 +152,17 @@ impl Resharder {
     }
 
     /// Sets the goal, or with `dry_run` only reports it.
-    pub(crate) fn grant(&self, wish: &Wish, dry_run: bool) -> Result<Report, Status> {
+    pub(crate) fn grant(&self, request: &ReshardRequest, dry_run: bool) -> Result<Report, Status> {
         if self.group.store.routes().is_none() {
             // This node may be behind the entry that has enabled the shards.
             self.barrier.state_now(self.group.call_deadline(STEP_TIME)).map_err(unavailable)?;
         }
         let Some(routes) = self.group.store.routes() else {
-            return match wish {
-                Wish::Enable if !self.group.understands(SHARDS_SINCE) => {
+            return match request {
+                ReshardRequest::Enable if !self.group.understands(SHARDS_SINCE) => {
                     Err(Status::invalid_argument(self.group.refusal_for_version(SHARDS_SINCE).to_string()))
                 }
-                Wish::Enable => {
+                ReshardRequest::Enable => {
                     let warnings = self.hazards_of_members();
                     let report =
                         if dry_run { self.report_on(&self.first_map(), true) } else { self.enable()? };
@@ -173,8 +174,10 @@ impl Resharder {
             };
         };
         let began = time::now();
-        let new = match wish {
-            Wish::Add(places) | Wish::Replace(_, places) => Some(self.candidate(places, routes.own.cluster)?),
+        let new = match request {
+            ReshardRequest::Add(addresses) | ReshardRequest::Replace(_, addresses) => {
+                Some(self.candidate(addresses, routes.own.cluster)?)
+            }
             _ => None,
         };
         // Until it has joined, the report has no description of it.
@@ -182,17 +185,20 @@ impl Resharder {
             new.as_ref().map(|new| &new.description).filter(|it| dry_run && it.ownership.is_none());
         let offset = outsider.and_then(|it| self.clock_offset_of(it, time::now() - began)).unwrap_or(0);
         let unchanged = |()| Map::clone(&routes.map);
-        let map = match (wish, &new) {
-            (Wish::Replace(id, _), Some(new)) => self.replace(&routes, *id, new, dry_run).map(unchanged),
+        let map = match (request, &new) {
+            (ReshardRequest::Replace(id, _), Some(new)) => {
+                self.replace(&routes, *id, new, dry_run).map(unchanged)
+            }
             (_, Some(new)) if new.standing() == Standing::Fenced => {
                 let id = self.readmit(&routes, new, dry_run)?;
                 return Ok(with_readmitted(self.report_on(&routes.map, true), id));
             }
-            _ => self.set_goal(&routes, wish, new.as_ref(), dry_run),
+            _ => self.set_goal(&routes, request, new.as_ref(), dry_run),
         };
         let mut report = self.report_on(&map?, true);
         report.warnings.extend(check_clocks("the new shard", routes.own.shard, offset).err());
-        if let (Wish::GiveUp(id) | Wish::Replace(id, _), Some(open)) = (wish, &report.moving)
+        if let (ReshardRequest::GiveUp(id) | ReshardRequest::Replace(id, _), Some(open)) =
+            (request, &report.moving)
             && open.to == *id
         {
             report.warnings.push(format!(
@@ -204,15 +210,15 @@ impl Resharder {
         Ok(report)
     }
 
-    /// Returns the map after a wish, and records it unless `dry_run` is set.
+    /// Returns the map after a reshard request, and records it unless `dry_run` is set.
     fn set_goal(
         &self,
         routes: &Routes,
-        wish: &Wish,
+        request: &ReshardRequest,
         new: Option<&Candidate>,
         dry_run: bool,
     ) -> Result<Map, Status> {
-        if let Wish::GiveUp(shard) = wish {
+        if let ReshardRequest::GiveUp(shard) = request {
             if *shard == FIRST_SHARD {
                 // The refusal must not need an answer of shard 0.
                 Map::clone(&routes.map).give_up(FIRST_SHARD).map_err(Status::invalid_argument)?;
@@ -225,23 +231,29 @@ impl Resharder {
         let mut wanted = None;
         let change = |map: &mut Map| {
             let mut changed = map.clone();
-            let result = match (wish, new) {
-                (Wish::Add(_), Some(new)) => self.add(&mut changed, new, &routes.own, dry_run),
-                (Wish::Remove(shard), _) => changed.remove(*shard).map_err(Status::invalid_argument),
-                (Wish::Move(slots, to), _) => changed.assign(slots, *to).map_err(Status::invalid_argument),
-                (Wish::Rebalance, _) => {
+            let result = match (request, new) {
+                (ReshardRequest::Add(_), Some(new)) => self.add(&mut changed, new, &routes.own, dry_run),
+                (ReshardRequest::Remove(shard), _) => {
+                    changed.remove(*shard).map_err(Status::invalid_argument)
+                }
+                (ReshardRequest::Move(slots, to), _) => {
+                    changed.assign(slots, *to).map_err(Status::invalid_argument)
+                }
+                (ReshardRequest::Rebalance, _) => {
                     changed.rebalance();
                     Ok(())
                 }
-                (Wish::RebalanceBySize, _) => {
+                (ReshardRequest::RebalanceBySize, _) => {
                     self.all_sizes(map).map(|sizes| changed.rebalance_by_size(&sizes))
                 }
-                (Wish::GiveUp(shard), _) => changed.give_up(*shard).map_err(Status::invalid_argument),
-                (Wish::Reopen(slots), _) => {
+                (ReshardRequest::GiveUp(shard), _) => {
+                    changed.give_up(*shard).map_err(Status::invalid_argument)
+                }
+                (ReshardRequest::Reopen(slots), _) => {
                     changed.reopen(slots);
                     Ok(())
                 }
-                (Wish::Enable | Wish::Add(_) | Wish::Replace(..), _) => Ok(()),
+                (ReshardRequest::Enable | ReshardRequest::Add(_) | ReshardRequest::Replace(..), _) => Ok(()),
             };
             result.map_err(|status| refusal.insert(status).to_string())?;
             if changed != *map {
@@ -257,13 +269,13 @@ impl Resharder {
         let map = self.shards.change_map(change);
         let map = map.map_err(|problem| refusal.unwrap_or_else(|| unavailable(problem)))?;
         if !dry_run && routes.own.is_active() {
-            // The report needs the places of a new shard, and that needs the users before its
+            // The report needs the addresses of a new shard, and that needs the users before its
             // clients come.
             let deadline = self.group.call_deadline(STEP_TIME);
             self.shards.copy_shared(routes.own.shard, deadline).map_err(unavailable)?;
             self.barrier.await_own_state(deadline);
             let added = new.filter(|new| new.standing() == Standing::Active).and_then(|new| {
-                map.shards.iter().find(|(_, it)| it.nodes == new.description.places()).map(|it| *it.0)
+                map.shards.iter().find(|(_, it)| it.nodes == new.description.addresses()).map(|it| *it.0)
             });
             if let Some(added) = added {
                 self.shards.copy_shared(added, deadline).map_err(unavailable)?;
@@ -274,17 +286,18 @@ impl Resharder {
 
     /// What the members have [counted](crate::hazards::Hazards) since their starts, as warnings.
     fn hazards_of_members(&self) -> Vec<String> {
-        let places = self.topology.description().places();
-        let ask = |place| self.leaders.describe_nodes(std::slice::from_ref(place), |_| true).ok()?.hazards;
+        let addresses = self.topology.description().addresses();
+        let ask =
+            |address| self.leaders.describe_nodes(std::slice::from_ref(address), |_| true).ok()?.hazards;
         let mut totals = BTreeMap::<String, u64>::new();
         let mut missing = Vec::new();
-        for (place, counts) in places.iter().zip(at_once(&places, ask)) {
+        for (address, counts) in addresses.iter().zip(at_once(&addresses, ask)) {
             match counts {
                 Some(counts) => {
                     counts.into_iter().for_each(|(what, count)| *totals.entry(what).or_default() += count)
                 }
                 None => missing.push(format!(
-                    "the requests at {place} are not checked: it does not answer, or runs 0.3.0"
+                    "the requests at {address} are not checked: it does not answer, or runs 0.3.0"
                 )),
             }
         }

@@ -48,7 +48,7 @@ const REQUEST: Duration = Duration::from_secs(10);
 const LONGEST_PAUSE: Duration = Duration::from_secs(3600);
 
 /// How long the same spans are sent again and again.
-const PATIENCE: Duration = Duration::from_secs(60);
+const TIMEOUT: Duration = Duration::from_secs(60);
 
 /// The pauses between the attempts, unless the collector names a longer one.
 const PAUSES: BackoffConfig = BackoffConfig { initial: Duration::from_secs(1), max: Duration::from_secs(20) };
@@ -237,7 +237,7 @@ impl Work {
         }
     }
 
-    /// Waits for more spans, which come while a command is under way, so that they are sent
+    /// Waits for more spans, which come while a command is in flight, so that they are sent
     /// together.
     fn gather(&mut self, spans: &mut Vec<Option<EndedSpan>>) {
         let enough = time::now() + self.gather;
@@ -293,10 +293,10 @@ impl Work {
     /// # Errors
     /// They are given up.
     fn deliver(&mut self, body: &[u8]) -> Result<u64, ()> {
-        let give_up = time::now() + PATIENCE;
+        let give_up = time::now() + TIMEOUT;
         let mut pauses = Backoff::new(PAUSES, TraceContext::root(false).span_id().get());
         loop {
-            let deadline = self.until.unwrap_or(give_up).min(time::now() + self.target.timeout.min(PATIENCE));
+            let deadline = self.until.unwrap_or(give_up).min(time::now() + self.target.timeout.min(TIMEOUT));
             let Target { endpoint, tls, headers, .. } = &self.target;
             let (reason, pause) = match post(endpoint, tls.as_ref(), headers, body, deadline) {
                 Ok(Answer { status: 200..300, body, .. }) => return Ok(self.rejected(&body)),

@@ -157,7 +157,7 @@ mod tests {
     use std::net::TcpListener;
 
     use super::*;
-    use crate::traces::tests::{PATIENCE, in_runtime};
+    use crate::traces::tests::{TIMEOUT, in_runtime};
 
     /// Posts to a server that reads the head of the request, sends `answer` and closes. Also
     /// returns that head.
@@ -174,7 +174,7 @@ mod tests {
             head
         });
         let headers = [("Api-Key".to_owned(), "a\tb".to_owned())];
-        let answer = post(&endpoint, None, &headers, body, fiber_runtime::time::now() + PATIENCE);
+        let answer = post(&endpoint, None, &headers, body, fiber_runtime::time::now() + TIMEOUT);
         (answer, server.join().unwrap())
     }
 

@@ -170,7 +170,7 @@ impl Bench {
     }
 
     fn wait_for_counts(&self, expected: (u64, u64)) {
-        let deadline = time::now() + PATIENCE;
+        let deadline = time::now() + TIMEOUT;
         while self.counts() != expected {
             assert!(time::now() < deadline, "{:?} are not {expected:?}", self.counts());
             time::sleep(Duration::from_millis(1));
@@ -178,7 +178,7 @@ impl Bench {
     }
 }
 
-pub(super) const PATIENCE: Duration = Duration::from_secs(20);
+pub(super) const TIMEOUT: Duration = Duration::from_secs(20);
 
 pub(super) fn in_runtime(test: impl FnOnce() + Send + 'static) {
     let runtime = crate::runtime::start(Runtime::builder().workers(1)).unwrap();
@@ -218,7 +218,7 @@ fn a_long_retry_after_holds_for_later_spans() {
             bench.span("throttled");
             bench.wait_for_counts((0, 1));
             bench.span("later");
-            bench.exporter.finish(time::now() + PATIENCE);
+            bench.exporter.finish(time::now() + TIMEOUT);
             assert_eq!((bench.counts(), collector.spans().len()), ((0, 2), 0));
         }
     });
@@ -287,7 +287,7 @@ fn an_encrypted_collector_must_have_a_certificate_of_a_known_authority() {
         std::fs::write(&path, other.pem()).unwrap();
         let bench = Bench::with(&url, &settings);
         bench.span("secret");
-        bench.exporter.finish(time::now() + PATIENCE);
+        bench.exporter.finish(time::now() + TIMEOUT);
         assert_eq!((bench.counts(), collector.spans().len()), ((0, 1), 1));
 
         std::fs::remove_file(&path).unwrap();
@@ -301,10 +301,10 @@ fn the_last_spans_are_sent_when_the_node_stops() {
     in_runtime(|| {
         let collector = Collector::start();
         let bench = Bench::new(&collector.url());
-        bench.exporter.finish(time::now() + PATIENCE);
+        bench.exporter.finish(time::now() + TIMEOUT);
         let bench = Bench::new(&collector.url());
         (0..5000).for_each(|_| bench.span("span"));
-        bench.exporter.finish(time::now() + PATIENCE);
+        bench.exporter.finish(time::now() + TIMEOUT);
         assert_eq!((collector.spans().len(), bench.counts()), (5000, (5000, 0)));
     });
 }

@@ -55,12 +55,12 @@ fn check_and_start_refuse_a_certificate_with_which_no_cluster_forms() {
         (|_| (), "tls_name=kv.test\n", "not valid for name kv.test: its subjectAltName has 127.0.0.1"),
     ] {
         files.issue(change);
-        let place = Place::new(3, &(files.keys() + more));
+        let fixture = Fixture::new(3, &(files.keys() + more));
         for arguments in [&["check"][..], &["--id", "1", "--stop-with-stdin"]] {
-            let output = place.kvserver(arguments).output().unwrap();
+            let output = fixture.kvserver(arguments).output().unwrap();
             assert!(!output.status.success() && text(&output).contains(reason), "{}", text(&output));
         }
-        assert!(!place.data().exists(), "a refused start writes nothing");
+        assert!(!fixture.data().exists(), "a refused start writes nothing");
     }
 }
 
@@ -69,7 +69,7 @@ fn check_asks_of_a_certificate_only_what_the_peers_do() {
     let files = Files::new();
     files.issue(for_servers_only);
     let more = "tls_clients=none\nnode2ip=127.0.0.2\nnode2port=1000\n";
-    let output = Place::new(2, &(files.keys() + more)).kvserver(&["check"]).output().unwrap();
+    let output = Fixture::new(2, &(files.keys() + more)).kvserver(&["check"]).output().unwrap();
     let said = text(&output);
     assert!(output.status.success(), "{said}");
     assert!(
@@ -80,7 +80,7 @@ fn check_asks_of_a_certificate_only_what_the_peers_do() {
 
 /// Waits until the log has this text.
 fn wait_for_line(log: &Path, line: &str) {
-    let deadline = Instant::now() + PATIENCE;
+    let deadline = Instant::now() + TIMEOUT;
     while !std::fs::read_to_string(log).unwrap_or_default().contains(line) {
         assert!(Instant::now() < deadline, "no {line:?} in {:?}", std::fs::read_to_string(log));
         std::thread::sleep(Duration::from_millis(5));
@@ -92,8 +92,8 @@ fn a_single_node_starts_with_a_certificate_that_only_redis_clients_accept() {
     let files = Files::new();
     files.issue(for_servers_only);
     let log = files.folder.path().join("log");
-    let place = Place::new(1, &format!("{}log_file={}\n", files.keys(), log.display()));
-    let _node = Guard::start(&mut place.kvserver(&["--id", "0"]));
+    let fixture = Fixture::new(1, &format!("{}log_file={}\n", files.keys(), log.display()));
+    let _node = Guard::start(&mut fixture.kvserver(&["--id", "0"]));
     wait_for_line(&log, "lacks clientAuth");
     wait_for_line(&log, "listening");
 }
@@ -103,18 +103,18 @@ fn sighup_keeps_a_good_certificate_and_says_why() {
     let files = Files::new();
     files.issue(|_| ());
     let log = files.folder.path().join("log");
-    let place = Place::new(1, &format!("{}log_file={}\n", files.keys(), log.display()));
+    let fixture = Fixture::new(1, &format!("{}log_file={}\n", files.keys(), log.display()));
     let mut command = Command::new("env");
     command.args(["--default-signal=HUP", env!("CARGO_BIN_EXE_kvserver")]);
-    let node = Guard::start(&mut place.run_with(command, &["--id", "0"]));
-    place.wait_until_served();
+    let node = Guard::start(&mut fixture.run_with(command, &["--id", "0"]));
+    fixture.wait_until_served();
     files.issue(expired);
     node.signal("HUP");
     wait_for_line(&log, "the certificate expired");
     wait_for_line(&log, "reloaded the log level");
     // For kvctl, which shares the files.
     files.issue(|_| ());
-    place.wait_until_served();
+    fixture.wait_until_served();
 }
 
 #[test]
@@ -137,6 +137,6 @@ fn pem_files_are_read_as_editors_save_them() {
         for (name, text) in &texts {
             std::fs::write(files.folder.path().join(name), encode(text)).unwrap();
         }
-        assert_fails(&Place::new(2, &files.keys()).kvserver(&["check"]).output().unwrap(), 0, "tls_cert=");
+        assert_fails(&Fixture::new(2, &files.keys()).kvserver(&["check"]).output().unwrap(), 0, "tls_cert=");
     }
 }

@@ -15,9 +15,9 @@ fn a_cluster_needs_no_conf_file_and_its_hints_work() {
     };
     // The default ports may be taken on this machine: other ones, in the file that the first start
     // would write.
-    let place = Place::new(2, "");
+    let fixture = Fixture::new(2, "");
     std::fs::create_dir(folder.path().join("my data")).unwrap();
-    std::fs::copy(place.conf(), folder.path().join("my data/cluster.conf")).unwrap();
+    std::fs::copy(fixture.conf(), folder.path().join("my data/cluster.conf")).unwrap();
     let mut cluster = Guard::start(&mut kvserver(&["cluster", "--data", "my data"]));
     let mut table = Lines::of(cluster.0.stdout.take().unwrap());
     let hint = table.wait_for(" ctl -f ");
@@ -33,14 +33,14 @@ fn a_cluster_needs_no_conf_file_and_its_hints_work() {
 
 #[test]
 fn a_cluster_names_nodes_that_died_and_stops_in_order() {
-    let place = Place::new(3, "");
-    let mut cluster = Guard::start(&mut place.kvserver(&["cluster", "-n", "3"]));
+    let fixture = Fixture::new(3, "");
+    let mut cluster = Guard::start(&mut fixture.kvserver(&["cluster", "-n", "3"]));
     let mut table = Lines::of(cluster.0.stdout.take().unwrap());
     let mut log = Lines::of(cluster.0.stderr.take().unwrap());
     table.wait_for("node  role");
     let rows: Vec<String> = (0..3).map(|_| table.wait_for("127.0.0.1:")).collect();
     assert_eq!(rows.iter().filter(|row| row.contains("leader")).count(), 1, "{rows:?}");
-    assert!(place.kvctl(&["put", "k", "v"]).status.success());
+    assert!(fixture.kvctl(&["put", "k", "v"]).status.success());
 
     let pid: u32 = rows[0].split_whitespace().last().unwrap().parse().unwrap();
     signal(pid, "KILL");
@@ -49,34 +49,34 @@ fn a_cluster_names_nodes_that_died_and_stops_in_order() {
     let share = std::thread::available_parallelism().unwrap().get().div_ceil(3);
     let hint = log.wait_for("--id 0 -f ");
     assert!(hint.contains(&format!("workers={share}")), "the nodes share the cores: {hint}");
-    assert!(place.kvctl(&["put", "k", "w", "--timeout-ms", "20000"]).status.success());
+    assert!(fixture.kvctl(&["put", "k", "w", "--timeout-ms", "20000"]).status.success());
 
     // Started by hand it takes part again.
-    let again = place.kvserver(&["--id", "0"]).stdout(Stdio::null()).stderr(Stdio::null()).spawn().unwrap();
+    let again = fixture.kvserver(&["--id", "0"]).stdout(Stdio::null()).stderr(Stdio::null()).spawn().unwrap();
     let mut again = Guard(again);
-    let deadline = Instant::now() + PATIENCE;
-    while !place.kvctl(&["status"]).status.success() {
-        assert!(Instant::now() < deadline, "node 0 does not restart: {}", text(&place.kvctl(&["status"])));
+    let deadline = Instant::now() + TIMEOUT;
+    while !fixture.kvctl(&["status"]).status.success() {
+        assert!(Instant::now() < deadline, "node 0 does not restart: {}", text(&fixture.kvctl(&["status"])));
     }
     again.signal("INT");
     assert!(again.wait_for_end().success());
 
     cluster.signal("TERM");
     assert!(cluster.wait_for_end().success());
-    let left = place.kvctl(&["status", "--timeout-ms", "200"]);
+    let left = fixture.kvctl(&["status", "--timeout-ms", "200"]);
     assert!(text(&left).contains("does not answer"), "{}", text(&left));
 }
 
 #[test]
 fn nodes_end_when_the_cluster_command_is_killed() {
-    let place = Place::new(3, "");
-    let mut cluster = Guard::start(place.kvserver(&["cluster"]).stderr(Stdio::null()));
+    let fixture = Fixture::new(3, "");
+    let mut cluster = Guard::start(fixture.kvserver(&["cluster"]).stderr(Stdio::null()));
     let mut table = Lines::of(cluster.0.stdout.take().unwrap());
     let pids: Vec<String> =
         (0..3).map(|_| table.wait_for("127.0.0.1:").split_whitespace().last().unwrap().to_owned()).collect();
     cluster.signal("KILL");
     cluster.wait_for_end();
-    let deadline = Instant::now() + PATIENCE;
+    let deadline = Instant::now() + TIMEOUT;
     for pid in pids {
         while std::path::Path::new("/proc").join(&pid).join("exe").exists() {
             assert!(Instant::now() < deadline, "node with pid {pid} outlives the cluster command");
@@ -87,11 +87,11 @@ fn nodes_end_when_the_cluster_command_is_killed() {
 
 #[test]
 fn a_node_with_the_flag_ends_with_its_standard_input() {
-    let place = Place::new(1, "");
-    let mut command = place.kvserver(&["--id", "0", "--stop-with-stdin"]);
+    let fixture = Fixture::new(1, "");
+    let mut command = fixture.kvserver(&["--id", "0", "--stop-with-stdin"]);
     let mut node = Guard::start(command.stdin(Stdio::piped()).stdout(Stdio::null()).stderr(Stdio::null()));
     let input: Option<ChildStdin> = node.0.stdin.take();
-    place.wait_until_served();
+    fixture.wait_until_served();
     drop(input);
     assert!(node.wait_for_end().success());
 }

@@ -31,13 +31,13 @@ fn a_node_that_differs_repairs_itself_in_its_process() {
     let http = ports[4];
     let nodes: String =
         (0..3).map(|id| format!("node{id}ip=127.0.0.1\nnode{id}port={}\n", ports[id])).collect();
-    let place =
-        Place::new(0, &format!("{nodes}node2resp={resp}\nnode2http={http}\nsnapshot_log_bytes=64KiB\n"));
-    let log = place.folder.path().join("node.log");
+    let fixture =
+        Fixture::new(0, &format!("{nodes}node2resp={resp}\nnode2http={http}\nsnapshot_log_bytes=64KiB\n"));
+    let log = fixture.folder.path().join("node.log");
     let start = |id: &str| {
         // As under nohup, which must not keep a node from reloading.
         let log_file = format!("log_file={}", log.display());
-        let mut command = place.kvserver_after("trap '' HUP", &["--id", id, "--set", &log_file]);
+        let mut command = fixture.kvserver_after("trap '' HUP", &["--id", id, "--set", &log_file]);
         Guard::start(command.stdout(Stdio::null()).stderr(Stdio::null()))
     };
     let is_logged = |text: &str| std::fs::read_to_string(&log).unwrap().contains(text);
@@ -46,14 +46,14 @@ fn a_node_that_differs_repairs_itself_in_its_process() {
         operator::exchange(http, &format!("GET {path} HTTP/1.1\r\nHost: test\r\nConnection: close\r\n\r\n"))
     };
     let [_first, _second, third] = ["0", "1", "2"].map(start);
-    place.wait_until_served();
+    fixture.wait_until_served();
     wait_until("a snapshot", || {
-        place.kvctl(&["put", "filler", &"x".repeat(30_000)]);
+        fixture.kvctl(&["put", "filler", &"x".repeat(30_000)]);
         let metrics = page("/metrics");
         metrics.contains("kv_raft_snapshot_index ") && !metrics.contains("kv_raft_snapshot_index 0\n")
     });
     drop(third);
-    let directory = place.data().join("node-2");
+    let directory = fixture.data().join("node-2");
     falsify(&directory);
 
     let mut third = start("2");
@@ -66,12 +66,12 @@ fn a_node_that_differs_repairs_itself_in_its_process() {
         metrics.contains("\nkv_keys 2\n") && metrics.contains("\nkv_state_kept_directories 1\n"),
         "{metrics}"
     );
-    let status = text(&place.kvctl(&["status"]));
+    let status = text(&fixture.kvctl(&["status"]));
     assert!(status.contains("node 2: a state that differed from the majority was set aside"), "{status}");
 
     // Signals reach the node that has started again.
-    let conf = std::fs::read_to_string(place.conf()).unwrap();
-    std::fs::write(place.conf(), conf + "password=secret\n").unwrap();
+    let conf = std::fs::read_to_string(fixture.conf()).unwrap();
+    std::fs::write(fixture.conf(), conf + "password=secret\n").unwrap();
     third.signal("HUP");
     wait_until("the password", || redis(resp, "PING").starts_with("-NOAUTH"));
     third.signal("TERM");

@@ -4,12 +4,12 @@ use super::*;
 
 #[test]
 fn kvctl_reads_commands_shows_what_nodes_do_and_names_a_wrong_port() {
-    let (place, ports) = Place::with_listeners("");
-    let _node = Guard::start(place.kvserver(&["--id", "0"]).stdout(Stdio::null()).stderr(Stdio::null()));
-    place.wait_until_served();
+    let (fixture, ports) = Fixture::with_listeners("");
+    let _node = Guard::start(fixture.kvserver(&["--id", "0"]).stdout(Stdio::null()).stderr(Stdio::null()));
+    fixture.wait_until_served();
 
     let mut prompt = Command::new(env!("CARGO_BIN_EXE_kvctl"));
-    prompt.arg("-f").arg(place.conf()).arg("prompt");
+    prompt.arg("-f").arg(fixture.conf()).arg("prompt");
     prompt.stdin(Stdio::piped()).stdout(Stdio::piped()).stderr(Stdio::piped());
     let mut prompt = prompt.spawn().unwrap();
     let lines =
@@ -24,7 +24,7 @@ fn kvctl_reads_commands_shows_what_nodes_do_and_names_a_wrong_port() {
     assert_eq!(output.status.code(), Some(1));
 
     redis(ports.resp, "SET a b");
-    let top = text(&place.kvctl(&["--json", "top", "--interval", "1ms", "--count", "1"]));
+    let top = text(&fixture.kvctl(&["--json", "top", "--interval", "1ms", "--count", "1"]));
     assert!(top.contains("\"role\":\"leader\"") && top.contains("\"requests_per_second\":"), "{top}");
     let metrics = http_get(ports.http, "/metrics");
     assert!(metrics.contains("\nkv_requests_total{command=\"set\"} 1\n"), "{metrics}");

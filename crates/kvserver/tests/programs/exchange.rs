@@ -33,7 +33,7 @@ fn redis_server(file: &Path, settings: &str) -> Option<(Guard, u16)> {
         return None;
     };
     let mut server = Guard(server);
-    let deadline = Instant::now() + PATIENCE;
+    let deadline = Instant::now() + TIMEOUT;
     let has_loaded = || {
         let mut client = BufReader::new(connect(port));
         write!(client.get_mut(), "AUTH secret\r\nPING\r\n").unwrap();
@@ -49,45 +49,45 @@ fn redis_server(file: &Path, settings: &str) -> Option<(Guard, u16)> {
 
 #[test]
 fn keys_come_from_redis_and_go_back() {
-    let (place, ports) = Place::with_listeners("");
-    let _node = Guard::start(place.kvserver(&["--id", "0"]).stdout(Stdio::null()).stderr(Stdio::null()));
-    place.wait_until_served();
-    assert_fails(&place.kvctl(&["import", OF_REDIS]), 1, "the cluster has keys");
-    succeed(&place.kvctl(&["delete", "ready"]));
+    let (fixture, ports) = Fixture::with_listeners("");
+    let _node = Guard::start(fixture.kvserver(&["--id", "0"]).stdout(Stdio::null()).stderr(Stdio::null()));
+    fixture.wait_until_served();
+    assert_fails(&fixture.kvctl(&["import", OF_REDIS]), 1, "the cluster has keys");
+    succeed(&fixture.kvctl(&["delete", "ready"]));
 
-    assert_fails(&place.kvctl(&["import", OF_REDIS]), 1, "1 key in databases from 16 on; --skip-others");
+    assert_fails(&fixture.kvctl(&["import", OF_REDIS]), 1, "1 key in databases from 16 on; --skip-others");
     assert_eq!(redis(ports.resp, "DBSIZE"), ":0");
-    let report = succeed(&place.kvctl(&["--json", "import", "--skip-others", OF_REDIS]));
+    let report = succeed(&fixture.kvctl(&["--json", "import", "--skip-others", OF_REDIS]));
     assert!(report.contains("\"keys\":16") && report.contains("from 16 on\":1"), "{report}");
-    assert_eq!(succeed(&place.kvctl(&["get", "int16"])), "-300\n");
+    assert_eq!(succeed(&fixture.kvctl(&["get", "int16"])), "-300\n");
     assert_eq!(redis(ports.resp, "STRLEN long"), ":2000");
     assert_eq!(redis(ports.resp, "PEXPIRETIME ends"), ":32503680000000");
     assert_eq!(redis(ports.resp, "FCALL f 0"), ":1");
 
-    let file = place.folder.path().join("out.rdb");
+    let file = fixture.folder.path().join("out.rdb");
     let name = file.to_str().unwrap();
-    assert_eq!(succeed(&place.kvctl(&["export", name])), "16\n");
-    assert_fails(&place.kvctl(&["export", name]), 1, "exists");
+    assert_eq!(succeed(&fixture.kvctl(&["export", name])), "16\n");
+    assert_fails(&fixture.kvctl(&["export", name]), 1, "exists");
     let bytes = std::fs::read(&file).unwrap();
-    let cut = place.folder.path().join("cut.rdb");
+    let cut = fixture.folder.path().join("cut.rdb");
     std::fs::write(&cut, &bytes[..bytes.len() / 2]).unwrap();
-    assert_fails(&place.kvctl(&["import", "--force", cut.to_str().unwrap()]), 1, "cut.rdb: it is cut");
+    assert_fails(&fixture.kvctl(&["import", "--force", cut.to_str().unwrap()]), 1, "cut.rdb: it is cut");
 
     let Some((_redis, port)) = redis_server(&file, "") else { return };
     let url = format!("redis://:secret@127.0.0.1:{port}");
     let wrong = url.replace("secret", "guess");
-    assert_fails(&place.kvctl(&["import", "--force", &wrong]), 1, "WRONGPASS");
+    assert_fails(&fixture.kvctl(&["import", "--force", &wrong]), 1, "WRONGPASS");
     redis(ports.resp, "FLUSHALL");
     redis(ports.resp, "FUNCTION FLUSH");
-    assert_eq!(succeed(&place.kvctl(&["import", &url])), "16\n");
+    assert_eq!(succeed(&fixture.kvctl(&["import", &url])), "16\n");
     assert_eq!(redis(ports.resp, "FCALL f 0"), ":1");
-    let again = place.folder.path().join("again.rdb");
-    assert_eq!(succeed(&place.kvctl(&["export", again.to_str().unwrap()])), "16\n");
+    let again = fixture.folder.path().join("again.rdb");
+    assert_eq!(succeed(&fixture.kvctl(&["export", again.to_str().unwrap()])), "16\n");
     // The deadline has gone through a duration, and may differ by the time that took. Redis gives
     // the members of a set in any order.
     let without_deadline = |bytes: &[u8]| {
-        let place = bytes.windows(4).position(|bytes| bytes == b"ends").unwrap();
-        let mut rest = [&bytes[..place - 10], &bytes[place..bytes.len() - 8]].concat();
+        let fixture = bytes.windows(4).position(|bytes| bytes == b"ends").unwrap();
+        let mut rest = [&bytes[..fixture - 10], &bytes[fixture..bytes.len() - 8]].concat();
         rest.sort_unstable();
         rest
     };
@@ -98,16 +98,16 @@ fn keys_come_from_redis_and_go_back() {
     write!(client.get_mut(), "AUTH secret\r\nRPUSH queue a\r\n").unwrap();
     let mut lines = (&mut client).lines();
     assert!(lines.next().unwrap().unwrap() == "+OK" && lines.next().unwrap().unwrap() == ":1");
-    assert_eq!(succeed(&place.kvctl(&["import", "--force", &url])), "17\n");
+    assert_eq!(succeed(&fixture.kvctl(&["import", "--force", &url])), "17\n");
     assert_eq!(redis(ports.resp, "LLEN queue"), ":1");
 
     // A backup has all types, too.
-    let path = |name: &str| place.folder.path().join(name).to_str().unwrap().to_owned();
-    succeed(&place.kvctl(&["export", &path("before.rdb")]));
-    succeed(&place.kvctl(&["backup", &path("all.backup")]));
+    let path = |name: &str| fixture.folder.path().join(name).to_str().unwrap().to_owned();
+    succeed(&fixture.kvctl(&["export", &path("before.rdb")]));
+    succeed(&fixture.kvctl(&["backup", &path("all.backup")]));
     redis(ports.resp, "FLUSHALL");
-    succeed(&place.kvctl(&["restore", &path("all.backup")]));
-    assert_eq!(succeed(&place.kvctl(&["export", &path("after.rdb")])), "17\n");
+    succeed(&fixture.kvctl(&["restore", &path("all.backup")]));
+    assert_eq!(succeed(&fixture.kvctl(&["export", &path("after.rdb")])), "17\n");
     assert_eq!(std::fs::read(path("after.rdb")).unwrap(), std::fs::read(path("before.rdb")).unwrap());
 }
 
@@ -137,10 +137,10 @@ fn piped(port: u16, arguments: &[&str], input: &[u8]) -> Output {
 
 #[test]
 fn an_import_does_not_take_a_part_of_the_data_for_all_of_it() {
-    let (place, ports) = Place::with_listeners("max_value_bytes=1KiB\nmax_memory=20KiB\n");
-    let _node = Guard::start(place.kvserver(&["--id", "0"]).stdout(Stdio::null()).stderr(Stdio::null()));
-    place.wait_until_served();
-    succeed(&place.kvctl(&["delete", "ready"]));
+    let (fixture, ports) = Fixture::with_listeners("max_value_bytes=1KiB\nmax_memory=20KiB\n");
+    let _node = Guard::start(fixture.kvserver(&["--id", "0"]).stdout(Stdio::null()).stderr(Stdio::null()));
+    fixture.wait_until_served();
+    succeed(&fixture.kvctl(&["delete", "ready"]));
     let import = |file: &[u8]| piped(ports.rpc, &["import", "-"], file);
     let first = key("first", "1");
     let many: Vec<u8> = (0..30).flat_map(|number| key(&number.to_string(), &"v".repeat(1000))).collect();
@@ -164,9 +164,9 @@ fn an_import_does_not_take_a_part_of_the_data_for_all_of_it() {
 
 #[test]
 fn an_import_from_a_server_that_is_not_redis_fails_with_one_line() {
-    let place = Place::new(1, "");
-    let _node = Guard::start(place.kvserver(&["--id", "0"]).stdout(Stdio::null()).stderr(Stdio::null()));
-    place.wait_until_served();
+    let fixture = Fixture::new(1, "");
+    let _node = Guard::start(fixture.kvserver(&["--id", "0"]).stdout(Stdio::null()).stderr(Stdio::null()));
+    fixture.wait_until_served();
     for (answer, expected) in [
         ("HTTP/1.1 400 Bad Request\r\n\r\n".to_owned(), "does not answer as Redis does"),
         ("$5\r\nab".to_owned(), "does not answer as Redis does"),
@@ -181,7 +181,7 @@ fn an_import_from_a_server_that_is_not_redis_fails_with_one_line() {
             stream.read_exact(&mut [0; b"*1\r\n$4\r\nINFO\r\n".len()]).unwrap();
             stream.write_all(answer.as_bytes()).unwrap();
         });
-        let output = place.kvctl(&["import", "--force", &url]);
+        let output = fixture.kvctl(&["import", "--force", &url]);
         assert_fails(&output, 1, expected);
         assert_eq!(text(&output).lines().count(), 1, "{}", text(&output));
     }
@@ -189,9 +189,9 @@ fn an_import_from_a_server_that_is_not_redis_fails_with_one_line() {
 
 #[test]
 fn backups_go_through_pipes_and_functions_are_no_keys() {
-    let (place, ports) = Place::with_listeners("");
-    let _node = Guard::start(place.kvserver(&["--id", "0"]).stdout(Stdio::null()).stderr(Stdio::null()));
-    place.wait_until_served();
+    let (fixture, ports) = Fixture::with_listeners("");
+    let _node = Guard::start(fixture.kvserver(&["--id", "0"]).stdout(Stdio::null()).stderr(Stdio::null()));
+    fixture.wait_until_served();
     let load = |function: &str| {
         let code = format!(
             "#!lua name=l\\nserver.register_function('{function}', function() return server.call('dbsize') end)"
@@ -214,9 +214,9 @@ fn backups_go_through_pipes_and_functions_are_no_keys() {
 
 #[test]
 fn a_server_that_demands_a_client_certificate_is_imported_by_a_user_that_only_reads() {
-    let (place, _) = Place::with_listeners("");
-    let _node = Guard::start(place.kvserver(&["--id", "0"]).stdout(Stdio::null()).stderr(Stdio::null()));
-    let path = |name: &str| place.folder.path().join(name).to_str().unwrap().to_owned();
+    let (fixture, _) = Fixture::with_listeners("");
+    let _node = Guard::start(fixture.kvserver(&["--id", "0"]).stdout(Stdio::null()).stderr(Stdio::null()));
+    let path = |name: &str| fixture.folder.path().join(name).to_str().unwrap().to_owned();
     let certificate = path("cert.pem");
     let private = path("key.pem");
     let file = path("dump.rdb");
@@ -233,15 +233,15 @@ fn a_server_that_demands_a_client_certificate_is_imported_by_a_user_that_only_re
          --user reader on >secret ~* +@read +@connection +info"
     );
     let Some(_redis) = redis_server(Path::new(&file), &settings) else { return };
-    place.wait_until_served();
+    fixture.wait_until_served();
 
     let url = format!("rediss://reader:secret@127.0.0.1:{port}");
     let mut arguments = vec!["import", "--force", &url, "--redis-ca", &certificate];
-    assert_fails(&place.kvctl(&arguments), 1, "--redis-cert");
+    assert_fails(&fixture.kvctl(&arguments), 1, "--redis-cert");
     arguments.extend(["--redis-cert", &certificate, "--redis-key", &private]);
-    assert_fails(&place.kvctl(&arguments), 1, "it needs +function|list");
+    assert_fails(&fixture.kvctl(&arguments), 1, "it needs +function|list");
     arguments.push("--skip-others");
-    assert!(succeed(&place.kvctl(&arguments)).starts_with("1\nkvctl: warning: functions are left out"));
+    assert!(succeed(&fixture.kvctl(&arguments)).starts_with("1\nkvctl: warning: functions are left out"));
 }
 
 #[test]
@@ -276,11 +276,11 @@ fn one_node_of_a_redis_cluster_stands_for_all_its_masters() {
     ask(first, "SET {b}text 1\r\nHSET {b}hash field 2");
     ask(second, "SET {a}text 3 EX 1000\r\nRPUSH {a}list 4");
 
-    let (place, ports) = Place::with_listeners("");
-    let _node = Guard::start(place.kvserver(&["--id", "0"]).stdout(Stdio::null()).stderr(Stdio::null()));
-    place.wait_until_served();
+    let (fixture, ports) = Fixture::with_listeners("");
+    let _node = Guard::start(fixture.kvserver(&["--id", "0"]).stdout(Stdio::null()).stderr(Stdio::null()));
+    fixture.wait_until_served();
     let url = format!("redis://:secret@127.0.0.1:{first}");
-    let import = |more: &[&str]| place.kvctl(&[&["import", "--force", &url], more].concat());
+    let import = |more: &[&str]| fixture.kvctl(&[&["import", "--force", &url], more].concat());
     let report = succeed(&import(&["--one-node"]));
     assert!(report.starts_with("2\n") && report.contains("a part of the keys"), "{report}");
     let report = succeed(&import(&[]));

@@ -38,14 +38,14 @@ fn without_arguments_kvserver_starts_a_node_and_kvctl_finds_it() {
 
 #[test]
 fn flags_work_before_and_after_the_subcommand() {
-    let place = Place::new(1, "");
-    let conf = place.conf();
-    let data = place.data();
+    let fixture = Fixture::new(1, "");
+    let conf = fixture.conf();
+    let data = fixture.data();
     let conf = conf.to_str().unwrap();
     let data = data.to_str().unwrap();
     let mut node = Command::new(env!("CARGO_BIN_EXE_kvserver"));
     let _node = Guard::start(node.args([conf, "--data", data]).stderr(Stdio::null()));
-    place.wait_until_served();
+    fixture.wait_until_served();
     for arguments in [
         &["ctl", "get", "ready", "-f", conf][..],
         &["-f", conf, "ctl", "GET", "ready"],
@@ -54,16 +54,16 @@ fn flags_work_before_and_after_the_subcommand() {
         assert_eq!(text(&kvserver(arguments)), "yes\n", "{arguments:?}");
     }
     assert_fails(&kvserver(&["ctl", "member", "list", "-f", conf]), 0, "voter");
-    assert_fails(&place.kvctl(&["status", "-e", "127.0.0.1:1"]), 2, "cannot be used with");
+    assert_fails(&fixture.kvctl(&["status", "-e", "127.0.0.1:1"]), 2, "cannot be used with");
     let checked = kvserver(&["--set", "cluster=check", "-f", conf, "check", "--data", "cluster"]);
     assert_fails(&checked, 0, "\ndata=cluster\ncluster=check\n");
-    assert_fails(&Place::new(2, "").kvserver(&[]).output().unwrap(), 2, "--id <ID>");
+    assert_fails(&Fixture::new(2, "").kvserver(&[]).output().unwrap(), 2, "--id <ID>");
 }
 
 #[test]
 fn flags_of_redis_get_their_keys_and_no_error_shows_a_password() {
-    let place = Place::new(1, "");
-    let conf = place.conf();
+    let fixture = Fixture::new(1, "");
+    let conf = fixture.conf();
     for (arguments, code, advice) in [
         (&["check", "--port", "7000", "--requirepass", "hunter2"][..], 2, "node0resp=PORT"),
         (&["check", "--requirepass=hunter2"], 2, "password_file=FILE"),
@@ -82,7 +82,7 @@ fn flags_of_redis_get_their_keys_and_no_error_shows_a_password() {
     }
     let wrapped = std::fs::read_to_string(&conf).unwrap() + "cluster_secret=\nQx9hunter2Zk=\n";
     std::fs::write(&conf, wrapped).unwrap();
-    let output = place.kvserver(&["check"]).output().unwrap();
+    let output = fixture.kvserver(&["check"]).output().unwrap();
     assert_fails(&output, 1, "key=value");
     assert!(!text(&output).contains("hunter2"), "{}", text(&output));
 }

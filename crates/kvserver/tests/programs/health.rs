@@ -23,21 +23,23 @@ fn a_dead_member_is_down_everywhere() {
         let http = http[id];
         format!("node{id}ip=127.0.0.1\nnode{id}port={rpc}\nnode{id}resp={resp}\nnode{id}http={http}\n")
     };
-    let place = Place::new(0, &format!("election_ms=1000\n{}", (0..3).map(keys).collect::<String>()));
+    let fixture = Fixture::new(0, &format!("election_ms=1000\n{}", (0..3).map(keys).collect::<String>()));
     let start = |id: usize| {
-        let mut node = Guard::start(&mut place.kvserver(&["--id", &id.to_string()]));
+        let mut node = Guard::start(&mut fixture.kvserver(&["--id", &id.to_string()]));
         let log = Lines::of(node.0.stderr.take().unwrap());
         (node, log)
     };
     let [(_leader, mut log), follower, doomed] = [0, 1, 2].map(start);
-    place.wait_until_served();
+    fixture.wait_until_served();
     // Node 0 leads, and `transfer --away` would choose node 2.
     for (id, priority) in [("0", "2"), ("2", "1")] {
-        assert!(place.kvctl(&["member", "priority", id, priority, "--timeout-ms", "30000"]).status.success());
+        assert!(
+            fixture.kvctl(&["member", "priority", id, priority, "--timeout-ms", "30000"]).status.success()
+        );
     }
     let leads = || reply(resp[0], "INFO raft").contains("raft_role:leader");
-    wait_until("node 0 leads all", || leads() && place.kvctl(&["status"]).status.success());
-    let elsewhere = place.kvctl(&["member", "replace", "1", "2", "127.0.0.1:1"]);
+    wait_until("node 0 leads all", || leads() && fixture.kvctl(&["status"]).status.success());
+    let elsewhere = fixture.kvctl(&["member", "replace", "1", "2", "127.0.0.1:1"]);
     assert_fails(&elsewhere, 1, "node 2 is a member already");
 
     drop(doomed);
@@ -52,7 +54,7 @@ fn a_dead_member_is_down_everywhere() {
         assert!(!reply(*port, "ROLE").contains(&format!("\r\n{dead}\r\n")));
         assert_eq!(reply(*port, "WAIT 2 1"), ":1\r\n");
     }
-    place.wait_until_served();
+    fixture.wait_until_served();
     let metrics = http_get(http[0], "/metrics");
     assert!(metrics.contains("kv_raft_peer_up{peer=\"2\"} 0\n"), "{metrics}");
     let lag = metrics.lines().find_map(|line| line.strip_prefix("kv_raft_peer_lag_entries{peer=\"2\"} "));

@@ -13,10 +13,10 @@ use super::*;
 
 #[test]
 fn kvctl_replaces_a_node_by_another() {
-    let both = Place::new(2, "");
+    let both = Fixture::new(2, "");
     let conf = std::fs::read_to_string(both.conf()).unwrap();
     let lines: Vec<&str> = conf.lines().collect();
-    let one = Place::new(0, &(lines[..2].join("\n") + "\n"));
+    let one = Fixture::new(0, &(lines[..2].join("\n") + "\n"));
     let old = Guard::start(&mut one.kvserver(&["--id", "0"]));
     one.wait_until_served();
     let _new = Guard::start(&mut both.kvserver(&["--id", "1", "--join"]));
@@ -45,16 +45,16 @@ fn kvctl_replaces_a_node_by_another() {
 
 #[test]
 fn the_exit_status_of_kvctl_shows_the_outcome() {
-    let place = Place::new(1, "");
-    let mut node = Guard::start(place.kvserver(&["--id", "0"]).stdout(Stdio::null()).stderr(Stdio::null()));
-    place.wait_until_served();
+    let fixture = Fixture::new(1, "");
+    let mut node = Guard::start(fixture.kvserver(&["--id", "0"]).stdout(Stdio::null()).stderr(Stdio::null()));
+    fixture.wait_until_served();
     let run = |arguments: &[&str]| {
-        let output = place.kvctl(arguments);
+        let output = fixture.kvctl(arguments);
         (output.status.code().unwrap(), String::from_utf8(output.stdout).unwrap())
     };
     let ok = |line: &str| (0, format!("{line}\n"));
     assert_eq!(run(&["put", "k", "a b"]), ok("OK"));
-    let file = place.folder.path().join("value");
+    let file = fixture.folder.path().join("value");
     std::fs::write(&file, "from a file").unwrap();
     assert_eq!(run(&["set", "f", "--from", file.to_str().unwrap()]), ok("OK"));
     assert_eq!(run(&["get", "f"]), ok("from a file"));
@@ -79,28 +79,28 @@ fn the_exit_status_of_kvctl_shows_the_outcome() {
     assert_eq!(run(&["incr", "k"]).0, 1);
     let (code, status) = run(&["--json", "status"]);
     assert!(code == 0 && status.contains(r#""role":"leader""#), "{status}");
-    assert_fails(&place.kvctl(&["put", "k"]), 2, "Usage:");
+    assert_fails(&fixture.kvctl(&["put", "k"]), 2, "Usage:");
 
     node.signal("TERM");
     assert!(node.wait_for_end().success());
-    let output = place.kvctl(&["put", "k", "v", "--timeout-ms", "300"]);
+    let output = fixture.kvctl(&["put", "k", "v", "--timeout-ms", "300"]);
     assert_fails(&output, 1, "kvctl: not executed, safe to retry: ");
-    assert_eq!(place.kvctl(&["status", "--timeout-ms", "300"]).status.code(), Some(1));
+    assert_eq!(fixture.kvctl(&["status", "--timeout-ms", "300"]).status.code(), Some(1));
 }
 
 #[test]
 fn kvctl_has_deadlines_batches_transactions_and_watches() {
-    let place = Place::new(1, "");
-    let _node = Guard::start(place.kvserver(&["--id", "0"]).stdout(Stdio::null()).stderr(Stdio::null()));
-    place.wait_until_served();
+    let fixture = Fixture::new(1, "");
+    let _node = Guard::start(fixture.kvserver(&["--id", "0"]).stdout(Stdio::null()).stderr(Stdio::null()));
+    fixture.wait_until_served();
     let mut watch = Command::new(env!("CARGO_BIN_EXE_kvctl"));
-    watch.arg("-f").arg(place.conf()).args(["watch", "--prefix", "k"]);
+    watch.arg("-f").arg(fixture.conf()).args(["watch", "--prefix", "k"]);
     let mut watch = Guard::start(watch.stdout(Stdio::piped()).stderr(Stdio::piped()));
     Lines::of(watch.0.stderr.take().unwrap()).wait_for("watching from revision ");
     let mut changes = Lines::of(watch.0.stdout.take().unwrap());
 
     let run = |arguments: &[&str]| {
-        let output = place.kvctl(arguments);
+        let output = fixture.kvctl(arguments);
         (output.status.code().unwrap(), String::from_utf8(output.stdout).unwrap())
     };
     let ok = |line: &str| (0, format!("{line}\n"));
@@ -116,12 +116,12 @@ fn kvctl_has_deadlines_batches_transactions_and_watches() {
     assert_eq!(run(&["expire", "k", "1ms"]), ok("OK"));
     let revision = changes.wait_for("\tremoved\tk").split('\t').next().unwrap().to_owned();
     assert!(changes.seen.contains("\tset\tk\tv\n"), "{}", changes.seen);
-    assert_fails(&place.kvctl(&["set", "k", "v", "--ttl", "10"]), 2, "is not a time such as");
+    assert_fails(&fixture.kvctl(&["set", "k", "v", "--ttl", "10"]), 2, "is not a time such as");
 
-    let file = place.folder.path().join("operations");
+    let file = fixture.folder.path().join("operations");
     let run_file = |command: &str, text: &str| {
         std::fs::write(&file, text).unwrap();
-        place.kvctl(&[command, file.to_str().unwrap()])
+        fixture.kvctl(&[command, file.to_str().unwrap()])
     };
     let output = run_file("batch", "set n 5\nincr n\n\nget n\nget none\n");
     assert_eq!(text(&output), "OK\n6\n6\n(no such key)\n");
@@ -133,7 +133,7 @@ fn kvctl_has_deadlines_batches_transactions_and_watches() {
 
     let all = Command::new(env!("CARGO_BIN_EXE_kvctl"))
         .arg("-f")
-        .arg(place.conf())
+        .arg(fixture.conf())
         .args(["--json", "watch", "k", "--from", &revision])
         .stdout(Stdio::piped())
         .stderr(Stdio::null())
@@ -201,11 +201,11 @@ fn a_link_with_the_name_kvctl_is_kvctl() {
 
 #[test]
 fn flags_of_kvctl_win_over_the_environment() {
-    let place = Place::new(1, "");
-    let mut command = place.kvserver(&["--id", "0"]);
+    let fixture = Fixture::new(1, "");
+    let mut command = fixture.kvserver(&["--id", "0"]);
     let _node = Guard::start(command.stdout(Stdio::null()).stderr(Stdio::null()));
-    place.wait_until_served();
-    let config = std::fs::read_to_string(place.conf()).unwrap();
+    fixture.wait_until_served();
+    let config = std::fs::read_to_string(fixture.conf()).unwrap();
     let port = config.lines().find_map(|line| line.strip_prefix("node0port=")).unwrap();
     let address = format!("127.0.0.1:{port}");
     let kvctl = |arguments: &[&str], endpoints: &str| {
@@ -219,8 +219,8 @@ fn flags_of_kvctl_win_over_the_environment() {
         (output.status.code(), text(&output))
     };
     let found = (Some(0), "yes\n".to_owned());
-    assert_eq!(kvctl(&["-f", place.conf().to_str().unwrap()], "127.0.0.1:1"), found);
-    assert_eq!(kvctl(&["-f", place.conf().to_str().unwrap()], "nonsense"), found);
+    assert_eq!(kvctl(&["-f", fixture.conf().to_str().unwrap()], "127.0.0.1:1"), found);
+    assert_eq!(kvctl(&["-f", fixture.conf().to_str().unwrap()], "nonsense"), found);
     assert_eq!(kvctl(&["-e", &address], "127.0.0.1:1"), found);
     assert_eq!(kvctl(&[], &address), found);
     assert_eq!(kvctl(&[], "nonsense").0, Some(2));

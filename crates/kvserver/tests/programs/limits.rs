@@ -6,10 +6,10 @@ use super::*;
 /// silence its monitoring.
 #[test]
 fn idle_clients_leave_a_node_the_files_it_needs() {
-    let (place, ports) = Place::with_listeners("");
-    let mut node = Guard::start(&mut place.kvserver_after("ulimit -n 100", &["--id", "0"]));
+    let (fixture, ports) = Fixture::with_listeners("");
+    let mut node = Guard::start(&mut fixture.kvserver_after("ulimit -n 100", &["--id", "0"]));
     let mut log = node.0.stderr.take().unwrap();
-    place.wait_until_served();
+    fixture.wait_until_served();
     let mut writer = connect(ports.resp);
     let idle: Vec<TcpStream> = [ports.resp, ports.http, ports.rpc]
         .iter()
@@ -44,14 +44,14 @@ fn idle_clients_leave_a_node_the_files_it_needs() {
     assert!(!text.contains("cannot accept"), "{text}");
 }
 
-/// Otherwise clients whose machines have vanished keep their connections for ever.
+/// Otherwise clients whose machines are unresponsive keep their connections for ever.
 #[test]
 fn silent_clients_are_probed_by_the_kernel() {
     // `/proc/net/tcp` has the running timer of a socket: kind 02 is keep-alive, then what is left
     // in 1/100 s.
     let timer = |server: u16, client: u16| {
         let socket = format!(" 0100007F:{server:04X} 0100007F:{client:04X} ");
-        let deadline = Instant::now() + PATIENCE;
+        let deadline = Instant::now() + TIMEOUT;
         loop {
             let sockets = std::fs::read_to_string("/proc/net/tcp").unwrap();
             // The file is no snapshot: it can skip a socket while others close.
@@ -69,10 +69,10 @@ fn silent_clients_are_probed_by_the_kernel() {
     };
     for (more, expected) in [("", Some(300)), ("keepalive_ms=60000\n", Some(60)), ("keepalive_ms=0\n", None)]
     {
-        let (place, ports) = Place::with_listeners(more);
-        let mut command = place.kvserver(&["--id", "0"]);
+        let (fixture, ports) = Fixture::with_listeners(more);
+        let mut command = fixture.kvserver(&["--id", "0"]);
         let _node = Guard::start(command.stdout(Stdio::null()).stderr(Stdio::null()));
-        place.wait_until_served();
+        fixture.wait_until_served();
         let mut client = connect(ports.resp);
         client.write_all(b"PING\r\n").unwrap();
         client.read_exact(&mut [0; 7]).unwrap();
@@ -94,10 +94,10 @@ fn a_node_raises_the_limit_of_open_files_as_far_as_it_may() {
         let numbers: Vec<u64> = line.split_whitespace().filter_map(|word| word.parse().ok()).collect();
         (numbers[0], numbers[1])
     };
-    let place = Place::new(1, "max_connections=500\n");
-    let mut command = place.kvserver_after("ulimit -S -n 200", &["--id", "0"]);
+    let fixture = Fixture::new(1, "max_connections=500\n");
+    let mut command = fixture.kvserver_after("ulimit -S -n 200", &["--id", "0"]);
     let node = Guard::start(command.stdout(Stdio::null()).stderr(Stdio::null()));
-    place.wait_until_served();
+    fixture.wait_until_served();
     let (soft, hard) = limits(&node.0.id().to_string());
     assert_eq!(hard, limits("self").1);
     assert!(soft >= hard.min(1_000), "soft {soft}, hard {hard}");
@@ -106,11 +106,12 @@ fn a_node_raises_the_limit_of_open_files_as_far_as_it_may() {
 /// The script runs for 4.5 s, and a lease lasts 3 s. A simulated script takes no time.
 #[test]
 fn a_busy_executor_ends_no_lease() {
-    let (place, ports) = Place::with_listeners("log_level=info,kvserver::group=debug\n");
-    let log = place.folder.path().join("log");
-    let mut node = Guard::start(place.kvserver(&["--id", "0"]).stderr(std::fs::File::create(&log).unwrap()));
+    let (fixture, ports) = Fixture::with_listeners("log_level=info,kvserver::group=debug\n");
+    let log = fixture.folder.path().join("log");
+    let mut node =
+        Guard::start(fixture.kvserver(&["--id", "0"]).stderr(std::fs::File::create(&log).unwrap()));
     let is_logged = |text| std::fs::read_to_string(&log).unwrap().contains(text);
-    place.wait_until_served();
+    fixture.wait_until_served();
     let worker = std::thread::spawn(move || redis(ports.resp, "BLPOP jobs 0"));
     wait_until("the worker waits", || is_logged("a blocking command finds nothing"));
     assert!(redis(ports.resp, "EVAL \"while true do end\" 0").starts_with('-'));

@@ -19,11 +19,11 @@ fn kvctl_at(port: u16, line: &str) -> Command {
 
 #[test]
 fn a_secret_locks_the_peer_port_and_users_have_their_rights() {
-    let (place, ports) = Place::with_listeners(&format!("cluster_secret={SECRET}\n"));
-    let mut node = Guard::start(&mut place.kvserver(&["--id", "0"]));
+    let (fixture, ports) = Fixture::with_listeners(&format!("cluster_secret={SECRET}\n"));
+    let mut node = Guard::start(&mut fixture.kvserver(&["--id", "0"]));
     let mut log = Lines::of(node.0.stderr.take().unwrap());
-    place.wait_until_served();
-    let run = |line: &str| kvctl_at(ports.rpc, line).current_dir(place.folder.path()).output().unwrap();
+    fixture.wait_until_served();
+    let run = |line: &str| kvctl_at(ports.rpc, line).current_dir(fixture.folder.path()).output().unwrap();
     for user in ["shop on >pw ~shop:* +@all -@dangerous", "admin on >pw ~* +@all", "other on >no ~* +@all"] {
         assert_eq!(redis(ports.resp, &format!("ACL SETUSER {user}")), "+OK");
     }
@@ -36,7 +36,7 @@ fn a_secret_locks_the_peer_port_and_users_have_their_rights() {
     }
     assert_fails(&run("status"), 1, "this node has a cluster secret");
     assert_fails(&run("--user default get ready"), 1, "a user without a password");
-    std::fs::write(place.folder.path().join("wrong"), "another-secret\n").unwrap();
+    std::fs::write(fixture.folder.path().join("wrong"), "another-secret\n").unwrap();
     assert_fails(&run("--secret-file wrong get ready --timeout-ms 2000"), 1, "the cluster secrets differ");
     for line in ["put shop:1 v --ttl 1h", "get shop:1", "scan shop:", "status", "member list"] {
         let output = run(&format!("--user shop {line}"));
@@ -49,7 +49,7 @@ fn a_secret_locks_the_peer_port_and_users_have_their_rights() {
         assert!(output.status.success(), "{line}: {}", text(&output));
         assert!(log.wait_for("caller=user admin at 127.0.0.1:").contains(logged));
     }
-    assert!(place.kvctl(&["unlock"]).status.success());
+    assert!(fixture.kvctl(&["unlock"]).status.success());
     log.wait_for("caller=administrator at ");
 
     let mut watch = kvctl_at(ports.rpc, "--user shop watch --prefix shop:");
@@ -65,57 +65,57 @@ fn a_secret_locks_the_peer_port_and_users_have_their_rights() {
     runtime.block_on(move || {
         let channel = Channel::new(([127, 0, 0, 1], ports.rpc).into(), ChannelConfig::default());
         for service in ["moon.Raft", "moon.kv.KvPeer", "moon.rpc.Reflection"] {
-            let error = channel.call(service, "Any", Bytes::new(), Instant::now() + PATIENCE).unwrap_err();
+            let error = channel.call(service, "Any", Bytes::new(), Instant::now() + TIMEOUT).unwrap_err();
             assert_eq!(error.status().unwrap().code(), Code::Unauthenticated, "{service}");
         }
     });
-    assert!(!(log.seen + &text(&place.kvserver(&["check"]).output().unwrap())).contains(SECRET));
+    assert!(!(log.seen + &text(&fixture.kvserver(&["check"]).output().unwrap())).contains(SECRET));
 }
 
 #[test]
 fn the_secret_is_turned_on_and_rotated_node_by_node() {
-    let place = Place::new(3, "");
-    let plain = std::fs::read_to_string(place.conf()).unwrap();
+    let fixture = Fixture::new(3, "");
+    let plain = std::fs::read_to_string(fixture.conf()).unwrap();
     let start = |id: usize| {
-        Guard::start(place.kvserver(&["--id", &id.to_string()]).stdout(Stdio::null()).stderr(Stdio::null()))
+        Guard::start(fixture.kvserver(&["--id", &id.to_string()]).stdout(Stdio::null()).stderr(Stdio::null()))
     };
     let set =
-        |secret: &str| std::fs::write(place.conf(), format!("{plain}cluster_secret={secret}\n")).unwrap();
+        |secret: &str| std::fs::write(fixture.conf(), format!("{plain}cluster_secret={secret}\n")).unwrap();
     // Each node follows the leader, and the leader hears each: all pairs of settings fit.
     let wait_until_healthy = || {
-        let deadline = Instant::now() + PATIENCE;
-        while !place.kvctl(&["status"]).status.success() {
-            assert!(Instant::now() < deadline, "{}", text(&place.kvctl(&["status"])));
+        let deadline = Instant::now() + TIMEOUT;
+        while !fixture.kvctl(&["status"]).status.success() {
+            assert!(Instant::now() < deadline, "{}", text(&fixture.kvctl(&["status"])));
             std::thread::sleep(Duration::from_millis(20));
         }
     };
     let mut nodes = [0, 1, 2].map(start);
     wait_until_healthy();
     set("old");
-    assert_fails(&place.kvctl(&["status"]), 1, "does not prove the cluster secret");
+    assert_fails(&fixture.kvctl(&["status"]), 1, "does not prove the cluster secret");
     for secret in ["old,none", "old", "old,new", "new"] {
         set(secret);
         for (id, node) in nodes.iter_mut().enumerate() {
             node.signal("TERM");
             assert!(node.wait_for_end().success());
-            place.wait_until_served();
+            fixture.wait_until_served();
             *node = start(id);
             wait_until_healthy();
         }
     }
     set("old");
-    assert_fails(&place.kvctl(&["status"]), 1, "the cluster secrets differ");
+    assert_fails(&fixture.kvctl(&["status"]), 1, "the cluster secrets differ");
 }
 
 #[test]
 fn a_password_without_a_secret_gets_a_warning() {
     const WARNING: &str = "the password does not protect the peer port";
-    let (place, ports) = Place::with_listeners("password=sesame\n");
-    assert_fails(&place.kvserver(&["check"]).output().unwrap(), 0, WARNING);
-    let mut node = Guard::start(&mut place.kvserver(&["--id", "0"]));
+    let (fixture, ports) = Fixture::with_listeners("password=sesame\n");
+    assert_fails(&fixture.kvserver(&["check"]).output().unwrap(), 0, WARNING);
+    let mut node = Guard::start(&mut fixture.kvserver(&["--id", "0"]));
     let mut log = Lines::of(node.0.stderr.take().unwrap());
     log.wait_for(WARNING);
-    place.wait_until_served();
+    fixture.wait_until_served();
     let status = http_get(ports.http, "/status");
     assert!(status.contains(WARNING) && status.contains("rpc 127.0.0.1:"), "{status}");
 }

@@ -34,10 +34,10 @@ use std::time::{Duration, Instant};
 
 use tempfile::TempDir;
 
-const PATIENCE: Duration = Duration::from_secs(30);
+const TIMEOUT: Duration = Duration::from_secs(30);
 
 /// A conf file with free ports in a directory of its own.
-struct Place {
+struct Fixture {
     folder: TempDir,
 }
 
@@ -52,15 +52,15 @@ fn free_ports(count: usize) -> Vec<u16> {
     all.filter(|port| ports::is_free(*port)).take(count).collect()
 }
 
-impl Place {
-    fn new(nodes: usize, more: &str) -> Place {
+impl Fixture {
+    fn new(nodes: usize, more: &str) -> Fixture {
         let folder = tempfile::tempdir().unwrap();
         let mut text = String::new();
         for (id, port) in free_ports(nodes).into_iter().enumerate() {
             text += &format!("node{id}ip=127.0.0.1\nnode{id}port={port}\n");
         }
         std::fs::write(folder.path().join("test.conf"), text + more).unwrap();
-        Place { folder }
+        Fixture { folder }
     }
 
     fn conf(&self) -> PathBuf {
@@ -72,14 +72,14 @@ impl Place {
     }
 
     /// One node that Redis clients and HTTP clients can talk to, with its three ports.
-    fn with_listeners(more: &str) -> (Place, Ports) {
+    fn with_listeners(more: &str) -> (Fixture, Ports) {
         let free = free_ports(3);
         let [rpc, resp, http] = [0, 1, 2].map(|at| free[at]);
-        let place = Place::new(1, &format!("node0resp={resp}\nnode0http={http}\n{more}"));
-        let conf = std::fs::read_to_string(place.conf()).unwrap();
+        let fixture = Fixture::new(1, &format!("node0resp={resp}\nnode0http={http}\n{more}"));
+        let conf = std::fs::read_to_string(fixture.conf()).unwrap();
         let conf: Vec<&str> = conf.lines().filter(|line| !line.starts_with("node0port=")).collect();
-        std::fs::write(place.conf(), format!("{}\nnode0port={rpc}\n", conf.join("\n"))).unwrap();
-        (place, Ports { rpc, resp, http })
+        std::fs::write(fixture.conf(), format!("{}\nnode0port={rpc}\n", conf.join("\n"))).unwrap();
+        (fixture, Ports { rpc, resp, http })
     }
 
     fn kvserver(&self, arguments: &[&str]) -> Command {
@@ -119,7 +119,7 @@ struct Ports {
 
 #[track_caller]
 fn wait_until(what: &str, is_so: impl Fn() -> bool) {
-    let deadline = Instant::now() + PATIENCE;
+    let deadline = Instant::now() + TIMEOUT;
     while !is_so() {
         assert!(Instant::now() < deadline, "timed out: {what}");
         std::thread::sleep(Duration::from_millis(20));
@@ -128,7 +128,7 @@ fn wait_until(what: &str, is_so: impl Fn() -> bool) {
 
 fn connect(port: u16) -> TcpStream {
     let stream = TcpStream::connect(("127.0.0.1", port)).unwrap();
-    stream.set_read_timeout(Some(PATIENCE)).unwrap();
+    stream.set_read_timeout(Some(TIMEOUT)).unwrap();
     stream
 }
 
@@ -170,7 +170,7 @@ impl Guard {
     }
 
     fn wait_for_end(&mut self) -> std::process::ExitStatus {
-        let deadline = Instant::now() + PATIENCE;
+        let deadline = Instant::now() + TIMEOUT;
         loop {
             if let Some(status) = self.0.try_wait().unwrap() {
                 return status;
@@ -202,7 +202,7 @@ impl Lines {
 
     #[track_caller]
     fn wait_for(&mut self, what: &str) -> String {
-        let deadline = Instant::now() + PATIENCE;
+        let deadline = Instant::now() + TIMEOUT;
         loop {
             let left = deadline.saturating_duration_since(Instant::now());
             match self.lines.recv_timeout(left) {
@@ -231,12 +231,12 @@ fn assert_fails(output: &Output, code: i32, expected: &str) {
 
 /// As systemd starts it.
 #[test]
-fn a_service_manager_is_told_when_the_node_serves_lives_and_stops() {
-    let (place, _) = Place::with_listeners("");
-    let path = place.folder.path().join("notify");
+fn a_service_manager_is_notified_when_the_node_serves_lives_and_stops() {
+    let (fixture, _) = Fixture::with_listeners("");
+    let path = fixture.folder.path().join("notify");
     let socket = std::os::unix::net::UnixDatagram::bind(&path).unwrap();
-    socket.set_read_timeout(Some(PATIENCE)).unwrap();
-    let mut command = place.kvserver(&["--id", "0"]);
+    socket.set_read_timeout(Some(TIMEOUT)).unwrap();
+    let mut command = fixture.kvserver(&["--id", "0"]);
     command.env("NOTIFY_SOCKET", &path).env("WATCHDOG_USEC", "30000");
     let mut node = Guard::start(&mut command);
     let message = || {
@@ -256,12 +256,12 @@ fn a_service_manager_is_told_when_the_node_serves_lives_and_stops() {
 
 #[test]
 fn the_password_comes_from_a_file_and_is_never_shown() {
-    let (place, ports) = Place::with_listeners("");
-    let file = place.folder.path().join("password");
+    let (fixture, ports) = Fixture::with_listeners("");
+    let file = fixture.folder.path().join("password");
     std::fs::write(&file, "\u{feff}open sesame\r\nsecond line\r\n").unwrap();
-    let conf = std::fs::read_to_string(place.conf()).unwrap();
-    std::fs::write(place.conf(), format!("{conf}password_file={}\n", file.display())).unwrap();
-    let mut node = Guard::start(&mut place.kvserver(&["--id", "0"]));
+    let conf = std::fs::read_to_string(fixture.conf()).unwrap();
+    std::fs::write(fixture.conf(), format!("{conf}password_file={}\n", file.display())).unwrap();
+    let mut node = Guard::start(&mut fixture.kvserver(&["--id", "0"]));
     let ask = |request: &str| {
         let mut stream = loop {
             match TcpStream::connect(("127.0.0.1", ports.resp)) {
@@ -269,7 +269,7 @@ fn the_password_comes_from_a_file_and_is_never_shown() {
                 Err(_) => std::thread::sleep(Duration::from_millis(5)),
             }
         };
-        stream.set_read_timeout(Some(PATIENCE)).unwrap();
+        stream.set_read_timeout(Some(TIMEOUT)).unwrap();
         write!(stream, "{request}\r\nQUIT\r\n").unwrap();
         let mut text = String::new();
         stream.read_to_string(&mut text).unwrap();
@@ -280,10 +280,10 @@ fn the_password_comes_from_a_file_and_is_never_shown() {
     node.signal("TERM");
     node.wait_for_end();
 
-    std::fs::write(place.conf(), conf).unwrap();
+    std::fs::write(fixture.conf(), conf).unwrap();
     for (value, is_good) in [("sesame", true), ("Pa$word", false)] {
         let set = format!("password={value}");
-        let output = place.kvserver(&["check", "--set", &set]).output().unwrap();
+        let output = fixture.kvserver(&["check", "--set", &set]).output().unwrap();
         assert_eq!(output.status.success(), is_good, "{}", text(&output));
         assert!(!text(&output).contains(value), "{}", text(&output));
     }
@@ -291,28 +291,30 @@ fn the_password_comes_from_a_file_and_is_never_shown() {
 
 #[test]
 fn mistakes_end_with_one_clear_line() {
-    let place = Place::new(3, "# a comment\nelection=5\n");
-    let output = place.kvserver(&["--id", "0"]).output().unwrap();
-    let line =
-        format!("kvserver: {}:8: unknown key election; did you mean election_ms?\n", place.conf().display());
+    let fixture = Fixture::new(3, "# a comment\nelection=5\n");
+    let output = fixture.kvserver(&["--id", "0"]).output().unwrap();
+    let line = format!(
+        "kvserver: {}:8: unknown key election; did you mean election_ms?\n",
+        fixture.conf().display()
+    );
     assert_eq!((output.status.code(), text(&output)), (Some(1), line));
 
-    let place = Place::new(3, "");
-    let output = place.kvserver(&["--id", "7"]).output().unwrap();
+    let fixture = Fixture::new(3, "");
+    let output = fixture.kvserver(&["--id", "7"]).output().unwrap();
     assert_fails(&output, 1, "kvserver: node 7 is not in the conf file, whose last node is 2\n");
-    let output = place.kvserver(&["cluster", "-n", "5"]).output().unwrap();
+    let output = fixture.kvserver(&["cluster", "-n", "5"]).output().unwrap();
     assert_fails(&output, 1, "has 3 nodes; give as many or leave -n out\n");
-    let output = place.kvserver(&["--id", "0", "--set", "tick_ms=x"]).output().unwrap();
+    let output = fixture.kvserver(&["--id", "0", "--set", "tick_ms=x"]).output().unwrap();
     assert_fails(&output, 1, "kvserver: --set tick_ms=x: tick_ms: \"x\" is not a whole number\n");
     let output = Command::new(env!("CARGO_BIN_EXE_kvserver")).arg("--id").arg("0").output().unwrap();
     assert_fails(&output, 2, "--file <CONF>");
-    assert!(!place.data().exists(), "a node that does not start leaves nothing behind");
+    assert!(!fixture.data().exists(), "a node that does not start leaves nothing behind");
 }
 
 #[test]
 fn check_and_reference_print_the_settings() {
-    let place = Place::new(2, "tick_ms=20\n");
-    let output = place.kvserver(&["check"]).env("KVSERVER_ELECTION_MS", "700").output().unwrap();
+    let fixture = Fixture::new(2, "tick_ms=20\n");
+    let output = fixture.kvserver(&["check"]).env("KVSERVER_ELECTION_MS", "700").output().unwrap();
     assert!(output.status.success(), "{}", text(&output));
     for expected in ["node 1: rpc 127.0.0.1:", "\ntick_ms=20\n", "\nelection_ms=700\n"] {
         assert!(text(&output).contains(expected), "{}", text(&output));
@@ -323,8 +325,8 @@ fn check_and_reference_print_the_settings() {
 
 #[test]
 fn a_reader_that_has_enough_is_no_error() {
-    let place = Place::new(3, "");
-    let mut check = place.kvserver(&["check"]).spawn().unwrap();
+    let fixture = Fixture::new(3, "");
+    let mut check = fixture.kvserver(&["check"]).spawn().unwrap();
     drop(check.stdout.take());
     let output = check.wait_with_output().unwrap();
     assert!(output.status.success() && output.stderr.is_empty(), "{}", text(&output));
@@ -332,20 +334,20 @@ fn a_reader_that_has_enough_is_no_error() {
 
 #[test]
 fn sighup_reloads_and_only_a_closed_terminal_stops_a_node() {
-    let place = Place::new(1, "");
-    let conf = place.conf();
-    let log = place.folder.path().join("log");
+    let fixture = Fixture::new(1, "");
+    let conf = fixture.conf();
+    let log = fixture.folder.path().join("log");
     let has_line = |line: &str| std::fs::read_to_string(&log).unwrap().contains(line);
     // `script` provides the terminal. The tests themselves may run under nohup, which children
     // inherit. `timeout` ends a node that a failed test leaves behind.
     let node = r#"exec timeout --foreground 100 env --default-signal=HUP "$KVSERVER" "$CONF" 2>log"#;
     let mut command = Command::new("script");
-    command.args(["-qec", node, "/dev/null"]).current_dir(place.folder.path()).env("SHELL", "/bin/sh");
+    command.args(["-qec", node, "/dev/null"]).current_dir(fixture.folder.path()).env("SHELL", "/bin/sh");
     command.env("KVSERVER", env!("CARGO_BIN_EXE_kvserver")).env("CONF", conf);
     let terminal = Guard::start(command.stdin(Stdio::piped()).stdout(Stdio::null()));
-    place.wait_until_served();
+    fixture.wait_until_served();
     let status: serde_json::Value =
-        serde_json::from_slice(&place.kvctl(&["status", "--json"]).stdout).unwrap();
+        serde_json::from_slice(&fixture.kvctl(&["status", "--json"]).stdout).unwrap();
     // The second signal is handled only after the node has decided about the first.
     for reloads in 1..=2 {
         signal(status["nodes"][0]["pid"].as_u64().unwrap() as u32, "HUP");
@@ -353,7 +355,7 @@ fn sighup_reloads_and_only_a_closed_terminal_stops_a_node() {
             std::fs::read_to_string(&log).unwrap().matches("reloaded the").count() == reloads
         });
     }
-    place.wait_until_served();
+    fixture.wait_until_served();
     assert!(!has_line("stopping"));
     drop(terminal);
     wait_until("a graceful shutdown", || has_line("stopped"));
@@ -361,22 +363,22 @@ fn sighup_reloads_and_only_a_closed_terminal_stops_a_node() {
 
 #[test]
 fn a_service_reads_its_settings_again() {
-    let (place, ports) = Place::with_listeners("");
-    let log = place.folder.path().join("log");
-    let moved = place.folder.path().join("log.1");
-    let password = place.folder.path().join("password");
-    let conf = std::fs::read_to_string(place.conf()).unwrap();
+    let (fixture, ports) = Fixture::with_listeners("");
+    let log = fixture.folder.path().join("log");
+    let moved = fixture.folder.path().join("log.1");
+    let password = fixture.folder.path().join("password");
+    let conf = std::fs::read_to_string(fixture.conf()).unwrap();
     let write = |level: &str, word: &str| {
         std::fs::write(&password, word).unwrap();
         let more =
             format!("log_file={}\nlog_level={level}\npassword_file={}\n", log.display(), password.display());
-        std::fs::write(place.conf(), format!("{conf}{more}")).unwrap();
+        std::fs::write(fixture.conf(), format!("{conf}{more}")).unwrap();
     };
     write("info", "one");
     let mut command = Command::new("env");
     command.args(["--default-signal=HUP", env!("CARGO_BIN_EXE_kvserver")]);
-    let mut node = Guard::start(&mut place.run_with(command, &["--id", "0"]));
-    place.wait_until_served();
+    let mut node = Guard::start(&mut fixture.run_with(command, &["--id", "0"]));
+    fixture.wait_until_served();
     let is_right = |word: &str| {
         let mut client = connect(ports.resp);
         write!(client, "AUTH {word}\r\n").unwrap();
@@ -389,7 +391,7 @@ fn a_service_reads_its_settings_again() {
     std::fs::rename(&log, &moved).unwrap();
     write("warn", "two");
     node.signal("HUP");
-    let deadline = Instant::now() + PATIENCE;
+    let deadline = Instant::now() + TIMEOUT;
     while !is_right("two") {
         assert!(Instant::now() < deadline, "the password is that of the start");
         std::thread::sleep(Duration::from_millis(5));
@@ -404,13 +406,13 @@ fn a_service_reads_its_settings_again() {
 
 #[test]
 fn a_start_that_fails_says_only_why() {
-    let (place, ports) = Place::with_listeners("");
+    let (fixture, ports) = Fixture::with_listeners("");
     let taken = TcpListener::bind(("127.0.0.1", 0)).unwrap();
     let port = taken.local_addr().unwrap().port();
-    let conf = std::fs::read_to_string(place.conf()).unwrap();
+    let conf = std::fs::read_to_string(fixture.conf()).unwrap();
     let conf = conf.replace(&format!("node0port={}", ports.rpc), &format!("node0port={port}"));
-    std::fs::write(place.conf(), conf).unwrap();
-    let output = place.kvserver(&["--id", "0"]).output().unwrap();
+    std::fs::write(fixture.conf(), conf).unwrap();
+    let output = fixture.kvserver(&["--id", "0"]).output().unwrap();
     let expected = format!("kvserver: cannot listen on 127.0.0.1:{port} (rpc): ");
     assert_fails(&output, 1, &expected);
     assert!(!text(&output).contains("accept"), "{}", text(&output));

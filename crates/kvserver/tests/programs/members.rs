@@ -7,7 +7,7 @@ use kvserver::clerk::{BlockingClerk, ClerkConfig};
 
 use super::*;
 
-/// Counts as fast as it gets answers, until it is told to stop. Returns the last number and the
+/// Counts as fast as it gets answers, until it is asked to stop. Returns the last number and the
 /// longest time for one.
 fn count(stop: &AtomicBool, mut next: impl FnMut() -> i64) -> (i64, Duration) {
     let mut last = 0;
@@ -28,8 +28,8 @@ fn count(stop: &AtomicBool, mut next: impl FnMut() -> i64) -> (i64, Duration) {
 fn no_write_fails_while_all_members_change() {
     // A stall of a busy machine must not end a leader: what it has not answered then fails with an
     // unknown outcome.
-    let (first, ports) = Place::with_listeners("election_ms=3000\n");
-    let others = Place::new(7, "");
+    let (first, ports) = Fixture::with_listeners("election_ms=3000\n");
+    let others = Fixture::new(7, "");
     let own: String = std::fs::read_to_string(first.conf()).unwrap();
     let all = std::fs::read_to_string(others.conf()).unwrap();
     // The nodes of the second file get the numbers 1 to 7.
@@ -62,7 +62,7 @@ fn no_write_fails_while_all_members_change() {
     let endpoints = (1..8).map(port).chain([ports.rpc.to_string()]);
     let endpoints = endpoints.map(|port| format!("127.0.0.1:{port}").parse().unwrap()).collect();
     let clerk =
-        BlockingClerk::new(endpoints, ClerkConfig { timeout: PATIENCE, ..ClerkConfig::default() }).unwrap();
+        BlockingClerk::new(endpoints, ClerkConfig { timeout: TIMEOUT, ..ClerkConfig::default() }).unwrap();
     let clerk = {
         let stop = Arc::clone(&stop);
         std::thread::spawn(move || (count(&stop, || clerk.increment("by-clerk", 1).unwrap()), clerk))
@@ -70,7 +70,7 @@ fn no_write_fails_while_all_members_change() {
 
     // A change may be refused while a node starts, and can be repeated.
     let change = |arguments: &[&str]| {
-        let deadline = Instant::now() + PATIENCE;
+        let deadline = Instant::now() + TIMEOUT;
         loop {
             let output = others.kvctl(&[&["member"], arguments, &["--timeout-ms", "10000"]].concat());
             if output.status.success() {
@@ -118,10 +118,10 @@ fn no_write_fails_while_all_members_change() {
 
 #[test]
 fn with_the_same_flags_low_ids_found_a_cluster_and_high_ones_join_it() {
-    let both = Place::new(2, "");
+    let both = Fixture::new(2, "");
     let conf = std::fs::read_to_string(both.conf()).unwrap();
     let lines: Vec<&str> = conf.lines().collect();
-    let one = Place::new(0, &(lines[..2].join("\n") + "\n"));
+    let one = Fixture::new(0, &(lines[..2].join("\n") + "\n"));
     let _founder = Guard::start(&mut one.kvserver(&["--id", "0", "--join-from", "1"]));
     one.wait_until_served();
     let _newcomer = Guard::start(&mut both.kvserver(&["--id", "1", "--join-from", "1"]));

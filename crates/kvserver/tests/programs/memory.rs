@@ -123,9 +123,9 @@ fn used_memory_grows_as_the_resident_size_for_each_shape() {
     let range = if slow.is_empty() { 2 * MIB..14 * MIB } else { 24 * MIB..72 * MIB };
     let mut missed = Vec::new();
     for &(name, commands, repeats) in SHAPES.iter().chain(slow) {
-        let (place, ports) = Place::with_listeners(&format!("{PATIENT}watch_history_bytes=0\n"));
-        let _node = Guard::start(&mut place.kvserver(&["--id", "0"]));
-        place.wait_until_served();
+        let (fixture, ports) = Fixture::with_listeners(&format!("{PATIENT}watch_history_bytes=0\n"));
+        let _node = Guard::start(&mut fixture.kvserver(&["--id", "0"]));
+        fixture.wait_until_served();
         let mut writer = Writer::connect(ports.resp);
         // The first keys also fill buffers.
         let first = writer.fill(commands, repeats, range.start);
@@ -146,8 +146,8 @@ fn the_leader_a_restart_and_a_catch_up_stay_within_the_formula() {
     let ports = free_ports(3);
     let listeners = [0, 1, 2].map(|id| format!("node{id}resp={}\n", ports[id])).concat();
     let limits = format!("max_memory={MAX_MEMORY}\nmemory_budget={BUDGET}\n");
-    let place = Place::new(3, &format!("{PATIENT}{listeners}{limits}election_ms=2000\n"));
-    let start = |id: usize| Guard::start(place.kvserver(&["--id", &id.to_string()]).stderr(Stdio::null()));
+    let fixture = Fixture::new(3, &format!("{PATIENT}{listeners}{limits}election_ms=2000\n"));
+    let start = |id: usize| Guard::start(fixture.kvserver(&["--id", &id.to_string()]).stderr(Stdio::null()));
     let applied = |id: usize| {
         let info: InfoDict =
             cmd("INFO").arg("raft").query(&mut Writer::connect(ports[id]).connection).unwrap();
@@ -160,10 +160,10 @@ fn the_leader_a_restart_and_a_catch_up_stay_within_the_formula() {
     };
 
     let [_first, second, third] = [0, 1, 2].map(start);
-    place.wait_until_served();
+    fixture.wait_until_served();
     (0..3).for_each(|id| check(id, 2));
     drop(third);
-    place.wait_until_served();
+    fixture.wait_until_served();
     let mut writer = Writer::connect(ports[0]);
     writer
         .write("SETBIT N 16000000 1; COPY N copy; DEL N copy; SETRANGE N 2000000 x; FLUSHDB", 0, 30)

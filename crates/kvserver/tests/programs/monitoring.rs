@@ -11,18 +11,18 @@ fn metrics() -> String {
     let traces = collector.local_addr().unwrap();
     let more =
         format!("node0resp={resp}\nnode0http={http}\ntraces_endpoint={traces}\ncluster_port_offset=0\n");
-    let place = Place::new(2, &more);
-    let backups = format!("backup_dir={}", place.folder.path().join("backups").display());
+    let fixture = Fixture::new(2, &more);
+    let backups = format!("backup_dir={}", fixture.folder.path().join("backups").display());
     let _nodes = ["0", "1"].map(|id| {
         Guard::start(
-            place.kvserver(&["--id", id, "--set", &backups]).stdout(Stdio::null()).stderr(Stdio::null()),
+            fixture.kvserver(&["--id", id, "--set", &backups]).stdout(Stdio::null()).stderr(Stdio::null()),
         )
     });
-    place.wait_until_served();
-    let output = place.kvctl(&["shard", "enable"]);
+    fixture.wait_until_served();
+    let output = fixture.kvctl(&["shard", "enable"]);
     assert!(output.status.success(), "{}", text(&output));
     // Node 0 has then executed a request, and applied the writes.
-    let conf = std::fs::read_to_string(place.conf()).unwrap();
+    let conf = std::fs::read_to_string(fixture.conf()).unwrap();
     let own = format!("127.0.0.1:{}", conf.lines().find_map(|line| line.strip_prefix("node0port=")).unwrap());
     let output =
         Command::new(env!("CARGO_BIN_EXE_kvctl")).args(["-e", &own, "get", "ready"]).output().unwrap();
@@ -56,8 +56,8 @@ fn the_manual_lists_every_metric_with_its_type() {
 
 #[test]
 fn a_cluster_prints_the_url_of_its_dashboard() {
-    let (place, ports) = Place::with_listeners("");
-    let mut cluster = Guard::start(&mut place.kvserver(&["cluster"]));
+    let (fixture, ports) = Fixture::with_listeners("");
+    let mut cluster = Guard::start(&mut fixture.kvserver(&["cluster"]));
     let line = Lines::of(cluster.0.stdout.take().unwrap()).wait_for("Dashboard: ");
     assert_eq!(line.trim(), format!("Dashboard: http://127.0.0.1:{}/", ports.http));
     assert!(http_get(ports.http, "/").contains("<title>Moon</title>"));
@@ -100,9 +100,9 @@ fn alerts_and_dashboard_name_metrics_that_nodes_have() {
 
 #[test]
 fn metrics_name_the_cluster_and_count_reads() {
-    let (place, ports) = Place::with_listeners("");
-    let _node = Guard::start(place.kvserver(&["--id", "0"]).stdout(Stdio::null()).stderr(Stdio::null()));
-    place.wait_until_served();
+    let (fixture, ports) = Fixture::with_listeners("");
+    let _node = Guard::start(fixture.kvserver(&["--id", "0"]).stdout(Stdio::null()).stderr(Stdio::null()));
+    fixture.wait_until_served();
     for command in ["SET a 1", "GET a", "HLEN h", "PING"] {
         redis(ports.resp, command);
     }

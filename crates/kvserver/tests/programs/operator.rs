@@ -84,7 +84,7 @@ fn run(mut rng: Rng) {
     let keys: Vec<String> = cluster.acknowledged.lock().unwrap().iter().map(u64::to_string).collect();
     let mut reply = String::new();
     let port = cluster.ports[cluster.members()[0]].resp;
-    let deadline = Instant::now() + PATIENCE;
+    let deadline = Instant::now() + TIMEOUT;
     while !reply.starts_with(':') && Instant::now() < deadline {
         reply = exchange(port, &format!("EXISTS {}\r\nQUIT\r\n", keys.join(" ")));
     }
@@ -95,7 +95,7 @@ fn run(mut rng: Rng) {
 pub(super) fn exchange(port: u16, request: &str) -> String {
     let mut reply = String::new();
     let _ = TcpStream::connect(("127.0.0.1", port)).and_then(|mut stream| {
-        stream.set_read_timeout(Some(PATIENCE))?;
+        stream.set_read_timeout(Some(TIMEOUT))?;
         stream.write_all(request.as_bytes())?;
         stream.read_to_string(&mut reply)
     });
@@ -309,7 +309,7 @@ impl Cluster {
 
     /// A change may be refused while a node starts. Repeated, a removal finds no member.
     fn order(&self, arguments: &[&str]) {
-        let deadline = Instant::now() + PATIENCE;
+        let deadline = Instant::now() + TIMEOUT;
         loop {
             let output = self.kvctl(arguments);
             if output.status.success() || arguments[0] == "remove" && text(&output).contains("no member") {

@@ -13,11 +13,11 @@ struct Terminal {
 }
 
 impl Terminal {
-    fn open(place: &Place) -> Terminal {
+    fn open(fixture: &Fixture) -> Terminal {
         let mut command = Command::new("script");
         command.args(["-qec", r#"stty cols 80 rows 24; exec "$KVCTL" -f "$CONF" prompt"#, "/dev/null"]);
-        command.env("KVCTL", env!("CARGO_BIN_EXE_kvctl")).env("CONF", place.conf());
-        command.env("HOME", place.folder.path()).env("TERM", "xterm").env("SHELL", "/bin/sh");
+        command.env("KVCTL", env!("CARGO_BIN_EXE_kvctl")).env("CONF", fixture.conf());
+        command.env("HOME", fixture.folder.path()).env("TERM", "xterm").env("SHELL", "/bin/sh");
         let mut script = Guard::start(command.stdin(Stdio::piped()).stdout(Stdio::piped()));
         let mut output = script.0.stdout.take().unwrap();
         let screen = Arc::<Mutex<Vec<u8>>>::default();
@@ -57,17 +57,17 @@ impl Terminal {
     }
 }
 
-fn start() -> (Place, Guard) {
-    let place = Place::new(1, "");
-    let node = Guard::start(place.kvserver(&["--id", "0"]).stdout(Stdio::null()).stderr(Stdio::null()));
-    place.wait_until_served();
-    (place, node)
+fn start() -> (Fixture, Guard) {
+    let fixture = Fixture::new(1, "");
+    let node = Guard::start(fixture.kvserver(&["--id", "0"]).stdout(Stdio::null()).stderr(Stdio::null()));
+    fixture.wait_until_served();
+    (fixture, node)
 }
 
 #[test]
 fn keys_edit_and_complete_the_line() {
-    let (place, _node) = start();
-    let mut terminal = Terminal::open(&place);
+    let (fixture, _node) = start();
+    let mut terminal = Terminal::open(&fixture);
     for (keys, value) in [
         ("put k abc\x1b[D\x1b[D\x7fx", "xbc"),
         ("xput k ét\x01\x1b[3~\x05!", "ét!"),
@@ -78,22 +78,22 @@ fn keys_edit_and_complete_the_line() {
         ("pu\tk completed", "completed"),
     ] {
         terminal.press(format!("{keys}\r"), "\nOK\r\n");
-        assert_eq!(text(&place.kvctl(&["get", "k"])), format!("{value}\n"), "{keys:?}");
+        assert_eq!(text(&fixture.kvctl(&["get", "k"])), format!("{value}\n"), "{keys:?}");
     }
     terminal.press("p\t", "persist");
     terminal.press("ut k interrupted\x03", "\n");
     terminal.press(b"put k \xff", "not UTF-8");
     terminal.press("put other pasted\rget k\rget other\r", "\npasted\r\n");
-    assert_eq!(text(&place.kvctl(&["get", "k"])), "completed\n");
+    assert_eq!(text(&fixture.kvctl(&["get", "k"])), "completed\n");
     terminal.send("\x04");
     assert!(terminal.script.wait_for_end().success());
 }
 
 #[test]
 fn the_history_is_private_and_has_no_line_that_begins_with_a_blank() {
-    let (place, _node) = start();
-    let file = place.folder.path().join(".kvctl_history");
-    let mut terminal = Terminal::open(&place);
+    let (fixture, _node) = start();
+    let file = fixture.folder.path().join(".kvctl_history");
+    let mut terminal = Terminal::open(&fixture);
     for line in ["put a first\r", " put password hunter2\r", "put a first\r"] {
         terminal.press(line, "\nOK\r\n");
     }
@@ -102,16 +102,16 @@ fn the_history_is_private_and_has_no_line_that_begins_with_a_blank() {
 
     let gets = |range: std::ops::Range<u32>| range.map(|key| format!("get {key}\n")).collect::<String>();
     std::fs::write(&file, gets(0..1000) + "get a\nget b\n").unwrap();
-    Terminal::open(&place).press("\x1b[A\x1b[A\r", "\nfirst\r\n");
+    Terminal::open(&fixture).press("\x1b[A\x1b[A\r", "\nfirst\r\n");
     assert_eq!(std::fs::read_to_string(&file).unwrap(), gets(3..1000) + "get a\nget b\nget a\n");
 }
 
 #[test]
 fn a_terminal_gets_data_quoted_and_a_pipe_gets_it_as_it_is() {
-    let (place, _node) = start();
-    place.kvctl(&["put", "k\ney", "\x1b[2J"]);
-    assert_eq!(text(&place.kvctl(&["scan", "k"])), "k\ney\t\x1b[2J\n");
-    let mut terminal = Terminal::open(&place);
+    let (fixture, _node) = start();
+    fixture.kvctl(&["put", "k\ney", "\x1b[2J"]);
+    assert_eq!(text(&fixture.kvctl(&["scan", "k"])), "k\ney\t\x1b[2J\n");
+    let mut terminal = Terminal::open(&fixture);
     terminal.press("SCAN k\r", "\n\"k\\ney\"\t\"\\x1b[2J\"\r\n");
     terminal.press("get \"k\\ney\"\r", "\n\"\\x1b[2J\"\r\n");
     terminal.press("cas \"k\\ney\" a b\r", "the value is \"\\x1b[2J\"\r\n");
@@ -121,8 +121,8 @@ fn a_terminal_gets_data_quoted_and_a_pipe_gets_it_as_it_is() {
 
 #[test]
 fn tables_fit_the_terminal_and_keys_stop_a_command_but_not_the_prompt() {
-    let (place, _node) = start();
-    let mut terminal = Terminal::open(&place);
+    let (fixture, _node) = start();
+    let mut terminal = Terminal::open(&fixture);
     terminal.press("status\r", "too narrow for: state hash");
     let screen = terminal.screen();
     let table: Vec<&str> = screen.lines().filter(|line| line.contains("leader")).collect();

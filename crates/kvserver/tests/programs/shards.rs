@@ -12,20 +12,21 @@ fn own_host() -> String {
 }
 
 /// A cluster whose ports are 11000 for peers and 11010 for Redis, plus the id.
-fn place_at(host: &str, nodes: u16, more: &str) -> Place {
-    let place = Place::new(0, "");
+fn fixture_at(host: &str, nodes: u16, more: &str) -> Fixture {
+    let fixture = Fixture::new(0, "");
     let node = |id| format!("node{id}ip={host}\nnode{id}port={}\nnode{id}resp={}\n", 11000 + id, 11010 + id);
     std::fs::write(
-        place.conf(),
+        fixture.conf(),
         (0..nodes).map(node).collect::<String>() + "cluster_port_offset=10\n" + more,
     )
     .unwrap();
-    place
+    fixture
 }
 
 /// Starts `kvserver cluster`, and returns the cells of its table.
-fn start_all(place: &Place, arguments: &[&str]) -> (Guard, Vec<Vec<String>>) {
-    let mut cluster = Guard::start(place.kvserver(&[&["cluster"], arguments].concat()).stderr(Stdio::null()));
+fn start_all(fixture: &Fixture, arguments: &[&str]) -> (Guard, Vec<Vec<String>>) {
+    let mut cluster =
+        Guard::start(fixture.kvserver(&[&["cluster"], arguments].concat()).stderr(Stdio::null()));
     let mut table = Lines::of(cluster.0.stdout.take().unwrap());
     table.wait_for(" role ");
     let rows = std::iter::repeat_with(|| table.wait_for("")).take_while(|row| !row.is_empty());
@@ -37,22 +38,22 @@ fn stop(mut cluster: Guard) {
     assert!(cluster.wait_for_end().success());
 }
 
-fn start_node(place: &Place) -> Guard {
-    let node = Guard::start(place.kvserver(&["--id", "0"]).stdout(Stdio::null()).stderr(Stdio::null()));
-    wait_until("the node leads", || place.kvctl(&["status"]).status.success());
+fn start_node(fixture: &Fixture) -> Guard {
+    let node = Guard::start(fixture.kvserver(&["--id", "0"]).stdout(Stdio::null()).stderr(Stdio::null()));
+    wait_until("the node leads", || fixture.kvctl(&["status"]).status.success());
     node
 }
 
 #[track_caller]
-fn printed(place: &Place, arguments: &str) -> String {
-    let output = place.kvctl(&Vec::from_iter(arguments.split(' ').chain(["--timeout-ms", "20000"])));
+fn printed(fixture: &Fixture, arguments: &str) -> String {
+    let output = fixture.kvctl(&Vec::from_iter(arguments.split(' ').chain(["--timeout-ms", "20000"])));
     assert!(output.status.success(), "{arguments}: {}", text(&output));
     String::from_utf8(output.stdout).unwrap()
 }
 
 #[track_caller]
-fn reported(place: &Place, arguments: &str) -> Value {
-    serde_json::from_str(&printed(place, &format!("{arguments} --json"))).unwrap()
+fn reported(fixture: &Fixture, arguments: &str) -> Value {
+    serde_json::from_str(&printed(fixture, &format!("{arguments} --json"))).unwrap()
 }
 
 fn column(report: &Value, name: &str) -> Value {
@@ -62,7 +63,7 @@ fn column(report: &Value, name: &str) -> Value {
 /// The replies to commands of a Redis client.
 pub(super) fn ask(address: &str, commands: &str) -> String {
     let mut stream = TcpStream::connect(address).unwrap();
-    stream.set_read_timeout(Some(PATIENCE)).unwrap();
+    stream.set_read_timeout(Some(TIMEOUT)).unwrap();
     write!(stream, "{commands}\r\nQUIT\r\n").unwrap();
     let mut replies = String::new();
     stream.read_to_string(&mut replies).unwrap();
@@ -78,8 +79,8 @@ fn fill(host: &str, keys: usize) {
 fn a_cluster_gets_a_shard_and_loses_it_again() {
     let host = own_host();
     let new_host = own_host();
-    let first = place_at(&host, 1, "");
-    let second = place_at(&new_host, 1, "cluster=second\n");
+    let first = fixture_at(&host, 1, "");
+    let second = fixture_at(&new_host, 1, "cluster=second\n");
     let _nodes = [start_node(&first), start_node(&second)];
     fill(&host, 100);
     let add = format!("shard add {new_host}:11000");
@@ -110,8 +111,8 @@ fn a_cluster_gets_a_shard_and_loses_it_again() {
     assert_fails(&first.kvctl(&["shard", "add", &nobody, "--timeout-ms", "300"]), 1, "does not answer");
 
     // The shard that leaves may be the one that is asked.
-    for place in [&second, &first] {
-        let report = reported(place, "shard remove 1");
+    for fixture in [&second, &first] {
+        let report = reported(fixture, "shard remove 1");
         assert_eq!((column(&report, "slots"), column(&report, "keys")), (json!(["0-16383"]), json!([100])));
     }
 }
@@ -120,8 +121,8 @@ fn a_cluster_gets_a_shard_and_loses_it_again() {
 fn a_cluster_with_a_password_takes_no_shard_without_one() {
     let host = own_host();
     let new_host = own_host();
-    let first = place_at(&host, 1, "password=pw\n");
-    let second = place_at(&new_host, 1, "cluster=second\n");
+    let first = fixture_at(&host, 1, "password=pw\n");
+    let second = fixture_at(&new_host, 1, "cluster=second\n");
     let _nodes = [start_node(&first), start_node(&second)];
     printed(&first, "shard enable");
     let add = ["shard", "add", &format!("{new_host}:11000"), "--timeout-ms", "20000"];
@@ -132,8 +133,8 @@ fn a_cluster_with_a_password_takes_no_shard_without_one() {
 fn a_removal_that_does_not_fit_can_be_cancelled() {
     let host = own_host();
     let new_host = own_host();
-    let first = place_at(&host, 1, "max_memory=1MiB\n");
-    let second = place_at(&new_host, 1, "cluster=second\n");
+    let first = fixture_at(&host, 1, "max_memory=1MiB\n");
+    let second = fixture_at(&new_host, 1, "cluster=second\n");
     let _nodes = [start_node(&first), start_node(&second)];
     let add = format!("shard add {new_host}:11000");
     for command in ["shard enable", &add, "shard move 15495 --to 1"] {
@@ -152,8 +153,8 @@ fn a_removal_that_does_not_fit_can_be_cancelled() {
 fn a_rebalance_outlasts_kvctl_and_the_nodes() {
     let host = own_host();
     let new_host = own_host();
-    let first = place_at(&host, 1, "");
-    let second = place_at(&new_host, 1, "cluster=second\n");
+    let first = fixture_at(&host, 1, "");
+    let second = fixture_at(&new_host, 1, "cluster=second\n");
     let source = start_node(&first);
     let target = start_node(&second);
     fill(&host, 100);
@@ -179,35 +180,35 @@ fn a_rebalance_outlasts_kvctl_and_the_nodes() {
 #[test]
 fn one_command_starts_all_shards_and_starts_them_again() {
     let host = own_host();
-    let place = place_at(&host, 2, "");
-    let (cluster, rows) = start_all(&place, &["--shards", "2"]);
+    let fixture = fixture_at(&host, 2, "");
+    let (cluster, rows) = start_all(&fixture, &["--shards", "2"]);
     assert_eq!(rows.len(), 4, "{rows:?}");
     assert_eq!(rows[3][..2], ["1", "1"]);
     assert_eq!(rows[3][3..6], [11101, 11111, 11121].map(|port| format!("{host}:{port}")));
-    assert_eq!(column(&reported(&place, "shard list"), "slot_count"), json!([8192, 8192]));
+    assert_eq!(column(&reported(&fixture, "shard list"), "slot_count"), json!([8192, 8192]));
     fill(&host, 100);
     wait_until("the cluster port", || TcpStream::connect(&rows[3][5]).is_ok());
     assert!(ask(&rows[3][5], "INFO cluster").contains("cluster_enabled:1"));
 
     for command in ["status", "top --count 1 --interval 10ms"] {
-        let table = printed(&place, command);
+        let table = printed(&fixture, command);
         assert!(table.contains("shard 1 (moon-1), slots: 8192") && table.contains(&rows[3][3]), "{table}");
-        let report = reported(&place, command);
+        let report = reported(&fixture, command);
         assert_eq!(column(&report, "id"), json!([0, 1]));
         assert_eq!(report["shards"][1]["nodes"][1]["address"], rows[3][3]);
         assert_eq!(report["nodes"][1]["address"], rows[1][3]);
     }
-    printed(&place, "shard move 0-99 --to 1");
+    printed(&fixture, "shard move 0-99 --to 1");
     stop(cluster);
 
-    assert_fails(&place.kvserver(&["cluster", "--shards", "1"]).output().unwrap(), 1, "has 2 shards");
+    assert_fails(&fixture.kvserver(&["cluster", "--shards", "1"]).output().unwrap(), 1, "has 2 shards");
     for (arguments, slots) in [
         (&[][..], json!([8092, 8292])),
         (&["--shards", "2"], json!([8092, 8292])),
         (&["--shards", "3"], json!([5461, 5462, 5461])),
     ] {
-        let (cluster, rows) = start_all(&place, arguments);
-        assert_eq!(column(&reported(&place, "shard list"), "slot_count"), slots, "{arguments:?}");
+        let (cluster, rows) = start_all(&fixture, arguments);
+        assert_eq!(column(&reported(&fixture, "shard list"), "slot_count"), slots, "{arguments:?}");
         assert_eq!(ask(&rows[2][4], "DBSIZE"), ":100\r\n");
         stop(cluster);
     }

@@ -5,12 +5,12 @@ use std::net::TcpStream;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
 
-use crate::support::{Node, PATIENCE};
+use crate::support::{Node, TIMEOUT};
 use kvserver::http::Config;
 
 fn connect(node: &Node) -> TcpStream {
     let stream = TcpStream::connect(node.http).unwrap();
-    stream.set_read_timeout(Some(PATIENCE)).unwrap();
+    stream.set_read_timeout(Some(TIMEOUT)).unwrap();
     stream
 }
 

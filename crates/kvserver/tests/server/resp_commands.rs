@@ -63,7 +63,7 @@ fn strings_behave_as_in_redis() {
 }
 
 #[test]
-fn set_options_decide_and_tell() {
+fn set_options_decide_and_report() {
     let node = Node::start();
     let syntax = || Value::Error("ERR syntax error".into());
     script(
@@ -531,8 +531,8 @@ fn command_docs_have_the_arguments() {
     let mut client = node.client();
     client.call("HELLO 3");
     let Value::Map(docs) = client.call("COMMAND DOCS set mget nosuch") else { panic!("RESP3 has maps") };
-    let arguments = |place: usize| {
-        let Value::Map(fields) = &docs[place].1 else { panic!("{docs:?}") };
+    let arguments = |index: usize| {
+        let Value::Map(fields) = &docs[index].1 else { panic!("{docs:?}") };
         fields.iter().find(|(name, _)| *name == Value::bulk("arguments")).unwrap().1.clone().array()
     };
     let field = |argument: &Value, name: &str| {

@@ -1,4 +1,4 @@
-//! Keys that end, over a socket, on a clock that the test sets forward.
+//! Keys that expire, over a socket, on a clock that the test sets forward.
 
 use std::sync::atomic::Ordering;
 

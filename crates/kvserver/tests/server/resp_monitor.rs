@@ -4,7 +4,7 @@ use std::time::Instant;
 
 use kvserver::{http, resp};
 
-use crate::support::{Client, Node, PATIENCE, Value, wait_until};
+use crate::support::{Client, Node, TIMEOUT, Value, wait_until};
 
 /// A client that monitors the others.
 fn monitor(node: &Node) -> Client {
@@ -133,14 +133,14 @@ fn a_client_that_reads_too_slowly_is_disconnected_and_delays_no_other() {
     let mut client = node.client();
     let value = vec![b'x'; 64 << 10];
     let start = Instant::now();
-    // The kernel takes some megabytes before the feed grows.
+    // The kernel takes some megabytes before the push queue grows.
     let mut sent = 0;
     while client.call("CLIENT LIST").text().matches("flags=O ").count() == 2 {
         client.send(&[b"SET", b"k", &value]);
         assert_eq!(client.reply(), Value::Simple("OK".into()));
         assert_eq!(command(&mut quick).len(), r#""SET" "k" """#.len() + value.len());
         sent += value.len();
-        assert!(start.elapsed() < PATIENCE, "the client is there after {sent} bytes");
+        assert!(start.elapsed() < TIMEOUT, "the client is there after {sent} bytes");
     }
     assert!(sent > limit, "disconnected after {sent} bytes");
     client.call("PING");

@@ -121,7 +121,7 @@ fn client_kill_ends_the_connections_that_it_names() {
 }
 
 #[test]
-fn client_list_tells_the_database_and_the_transaction() {
+fn client_list_reports_the_database_and_the_transaction() {
     let node = Node::start();
     let mut client = node.client();
     let mut other = node.client();
@@ -133,7 +133,7 @@ fn client_list_tells_the_database_and_the_transaction() {
 }
 
 #[test]
-fn command_tells_the_keys_of_a_request() {
+fn command_reports_the_keys_of_a_request() {
     let node = Node::start();
     let mut client = node.client();
     let array = |words: &[&str]| Value::Array(words.iter().map(|word| bulk(word)).collect());
@@ -292,8 +292,8 @@ fn redis_exporter_understands_every_answer() {
     assert!(calls[0].1 == 2.0 && calls[1].1 > 0.0, "{calls:?}");
     let settings = client.call("CONFIG GET *").array();
     for name in ["databases", "maxclients", "maxmemory", "slowlog-max-len"] {
-        let place = settings.iter().position(|setting| setting.text() == name).unwrap();
-        assert!(settings[place + 1].text().parse::<f64>().is_ok(), "{name}");
+        let index = settings.iter().position(|setting| setting.text() == name).unwrap();
+        assert!(settings[index + 1].text().parse::<f64>().is_ok(), "{name}");
     }
     assert_eq!(client.call("CONFIG GET commandlog-*"), Value::Array(vec![]));
 

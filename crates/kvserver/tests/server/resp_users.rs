@@ -143,8 +143,8 @@ fn refused_requests_are_listed_without_passwords() {
     let entries = client.call("ACL LOG").array();
     let field = |entry: &Value, name: &str| {
         let fields = entry.clone().array();
-        let place = fields.iter().position(|field| *field == Value::bulk(name)).unwrap();
-        fields[place + 1].clone()
+        let index = fields.iter().position(|field| *field == Value::bulk(name)).unwrap();
+        fields[index + 1].clone()
     };
     let seen: Vec<[Value; 4]> = entries
         .iter()

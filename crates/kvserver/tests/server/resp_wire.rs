@@ -6,7 +6,7 @@ use std::net::TcpStream;
 use std::sync::atomic::Ordering;
 use std::time::{Duration, Instant};
 
-use crate::support::{Client, Node, PATIENCE, Value, request, wait_until};
+use crate::support::{Client, Node, TIMEOUT, Value, request, wait_until};
 use kvserver::resp::{Config, Limits};
 
 fn with(config: Config) -> Node {
@@ -79,7 +79,7 @@ fn requests_split_at_every_byte_are_answered() {
 }
 
 #[test]
-fn garbage_is_told_off_and_disconnected_and_others_are_served() {
+fn garbage_is_refused_and_disconnected_and_others_are_served() {
     let node = Node::start();
     let limits = Limits::default();
     let long = "x".repeat(limits.inline_bytes + 1);
@@ -254,7 +254,7 @@ fn cut_off_a_client_that_never_reads(max_client_backlog_bytes: usize) {
             Err(error) if matches!(error.kind(), ErrorKind::WouldBlock | ErrorKind::TimedOut) => {}
             Err(_) => break,
         }
-        assert!(start.elapsed() < PATIENCE, "not cut off");
+        assert!(start.elapsed() < TIMEOUT, "not cut off");
     }
     let executed = node.backend.requests.load(Ordering::Relaxed) - before;
     assert!(executed <= 2 * 1024, "{executed} requests executed for a client that reads none");
@@ -285,7 +285,7 @@ fn idle_clients_are_disconnected_if_wanted() {
 }
 
 #[test]
-fn the_client_too_many_is_told_so() {
+fn the_client_too_many_gets_an_error() {
     let node = with(Config { max_clients: 3, ..Config::default() });
     let mut clients: Vec<Client> = (0..3).map(|_| node.client()).collect();
     for client in &mut clients {
@@ -311,7 +311,7 @@ fn shutdown_ends_idle_clients_and_accepts_no_more() {
         assert_eq!(client.call("PING"), Value::Simple("PONG".into()));
     }
     let handle = node.resp_handle.clone();
-    let shutdown = node.runtime.spawn(move || handle.shutdown(PATIENCE * 100));
+    let shutdown = node.runtime.spawn(move || handle.shutdown(TIMEOUT * 100));
     wait_until("the shutdown ends without its grace period", || shutdown.is_finished());
     shutdown.join().unwrap();
     for client in &mut clients {
@@ -320,7 +320,7 @@ fn shutdown_ends_idle_clients_and_accepts_no_more() {
     wait_until("no client is accepted", || match TcpStream::connect(node.resp) {
         Err(_) => true,
         Ok(mut stream) => {
-            stream.set_read_timeout(Some(PATIENCE)).unwrap();
+            stream.set_read_timeout(Some(TIMEOUT)).unwrap();
             !matches!(stream.read(&mut [0]), Ok(1))
         }
     });

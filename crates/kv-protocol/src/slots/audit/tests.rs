@@ -70,20 +70,20 @@ fn servers(world: &World) -> Vec<ShardId> {
 fn repair(world: &mut World) -> Vec<(BreachKind, ShardId)> {
     for _ in 0..12 {
         let facts = facts(world);
-        let place = |it: &Witness| facts.witnesses.iter().position(|other| other == it).unwrap();
+        let index = |it: &Witness| facts.witnesses.iter().position(|other| other == it).unwrap();
         if let Some(donor) = facts.donor() {
-            world[0].1 = world[place(donor)].1.clone();
+            world[0].1 = world[index(donor)].1.clone();
         }
         let verdict = facts.judge();
         let before = servers(world).len();
         let mut correct =
-            |it: &Witness, correction| world[place(it)].0 = it.own.corrected(&correction, 0).unwrap();
+            |it: &Witness, correction| world[index(it)].0 = it.own.corrected(&correction, 0).unwrap();
         match verdict.actions.first() {
             Some(Action::Suspend(it)) => correct(it, Correction::Suspend { incarnation: 9 }),
             Some(Action::Fence(it)) => correct(it, Correction::Fence),
             Some(Action::Relocate(_)) => unreachable!("no address changes"),
             Some(Action::Decide(it, open)) => {
-                world[place(it)].0 = it.own.after(&Step::Abort(open.clone())).unwrap()
+                world[index(it)].0 = it.own.after(&Step::Abort(open.clone())).unwrap()
             }
             Some(Action::Revise(map)) => world[0].1 = Map::clone(map),
             Some(Action::Align(it)) => {
@@ -96,7 +96,7 @@ fn repair(world: &mut World) -> Vec<(BreachKind, ShardId)> {
                     .corrected(&Correction::Take { number: repair.number, slots: repair.empty.clone() }, 0)
                     .unwrap();
                 world[0].1.finish_repair(repair, &own);
-                world[place(it)].0 = own;
+                world[index(it)].0 = own;
             }
             None if world[0].1 != facts.map => {}
             None => {

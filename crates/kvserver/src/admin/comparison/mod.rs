@@ -6,7 +6,7 @@
 //!                                                        └─► differs           stop serving ──► repair
 //! ```
 //!
-//! A node judges only itself, whatever its role. A member that has not noted the index tells no
+//! A node judges only itself, whatever its role. A member that has not noted the index reports no
 //! hash: it is behind, has just restored a snapshot, or runs a release before 0.3.0.
 
 mod verdict;
@@ -24,11 +24,11 @@ use raft_core::core::{NodeId, Role};
 use raft_core::replica::Replica;
 
 use crate::background::Job;
-use crate::check_result::Findings;
+use crate::check_result::CheckResult;
 use crate::conf::Config;
 use crate::group::Group;
 use crate::members::Roster;
-use crate::peers::broadcast::{Heard, survey};
+use crate::peers::broadcast::{Heard, broadcast};
 use crate::peers::connections::Peers;
 use crate::storage::directory;
 use crate::storage::space::Space;
@@ -46,7 +46,7 @@ const HEAD_START: Duration = Duration::from_millis(250);
 const DISPUTES: u32 = 2;
 
 /// How long a leader that differs waits for its successor.
-const HAND_OVER: Duration = Duration::from_millis(500);
+const TRANSFER_TIMEOUT: Duration = Duration::from_millis(500);
 
 /// Name of the file that says why a directory was set aside.
 pub(crate) const REPORT: &str = "differs";
@@ -79,7 +79,7 @@ impl Comparison {
 
 pub(crate) struct ConsistencyCheck {
     config: Arc<Config>,
-    findings: Arc<Findings>,
+    check_result: Arc<CheckResult>,
     space: Arc<Space>,
     roster: Arc<Roster<KvMachine>>,
     peers: Arc<Peers>,
@@ -90,7 +90,7 @@ pub(crate) struct ConsistencyCheck {
 impl ConsistencyCheck {
     pub(crate) fn new(
         config: &Arc<Config>,
-        findings: &Arc<Findings>,
+        check_result: &Arc<CheckResult>,
         space: &Arc<Space>,
         roster: &Arc<Roster<KvMachine>>,
         peers: &Arc<Peers>,
@@ -99,7 +99,7 @@ impl ConsistencyCheck {
     ) -> Arc<ConsistencyCheck> {
         Arc::new(ConsistencyCheck {
             config: Arc::clone(config),
-            findings: Arc::clone(findings),
+            check_result: Arc::clone(check_result),
             space: Arc::clone(space),
             roster: Arc::clone(roster),
             peers: Arc::clone(peers),
@@ -108,8 +108,8 @@ impl ConsistencyCheck {
         })
     }
 
-    /// Compares the states until the node stops, or until its state differs. Then the node serves no
-    /// more, its log is closed, and the result says why.
+    /// Compares the states until the node stops, or until its state differs. Then the node serves
+    /// no more, its log is closed, and the result says why.
     pub(crate) fn compare_states(&self) -> Option<String> {
         self.note_kept();
         let mut disputes = 0;
@@ -125,7 +125,7 @@ impl ConsistencyCheck {
             match judged {
                 Some((Verdict::Agrees, comparison)) => {
                     disputes = 0;
-                    let dispute = self.findings.note_agreement(comparison.index);
+                    let dispute = self.check_result.note_agreement(comparison.index);
                     if dispute.is_some() {
                         tracing::info!("a majority has the state of this node again");
                     }
@@ -145,11 +145,11 @@ impl ConsistencyCheck {
                     if disputes == DISPUTES {
                         tracing::error!("{dispute}. Nothing is changed");
                     }
-                    self.findings.set_dispute((disputes >= DISPUTES).then_some(dispute));
+                    self.check_result.set_dispute((disputes >= DISPUTES).then_some(dispute));
                 }
                 _ => {}
             }
-            if self.findings.has_kept() {
+            if self.check_result.has_kept() {
                 self.note_kept();
             }
             self.group.stop.tick(PAUSE);
@@ -166,20 +166,21 @@ impl ConsistencyCheck {
             return None;
         }
         let request = HashesRequest { indices: hashes.iter().map(|(index, _)| *index).collect() };
-        let deadline = time::now() + self.group.leader_patience();
+        let deadline = time::now() + self.group.leader_timeout();
         let ask = move |channel| KvStateClient::new(channel).hashes(&request, deadline);
-        let mut told = BTreeMap::new();
-        for (id, heard) in survey(self.peers.transport(), self.group.id(), &members, deadline, ask) {
+        let mut reported = BTreeMap::new();
+        for (id, heard) in broadcast(self.peers.transport(), self.group.id(), &members, deadline, ask) {
             // Another node may listen at the address of a member.
             if let Heard::Answer(answer) = heard
                 && (answer.id, answer.cluster) == (id.0, replica.cluster())
             {
-                told.extend(answer.hashes.iter().map(|told| ((id, told.index), told.hash)));
+                reported.extend(answer.hashes.iter().map(|reported| ((id, reported.index), reported.hash)));
             }
         }
         let comparisons = hashes.iter().map(|&(index, own)| {
             let voters = members.members().iter().filter(|member| member.votes()).map(|member| member.id);
-            let vote = |id| if id == self.group.id() { Some(own) } else { told.get(&(id, index)).copied() };
+            let vote =
+                |id| if id == self.group.id() { Some(own) } else { reported.get(&(id, index)).copied() };
             Comparison { index, own, votes: voters.map(|id| (id, vote(id))).collect() }
         });
         comparisons.min_by_key(|comparison| match comparison.verdict() {
@@ -190,24 +191,24 @@ impl ConsistencyCheck {
         })
     }
 
-    /// Refuses all requests from now on, hands the leadership over, and closes the log. Returns when
+    /// Refuses all requests from now on, transfers the leadership, and closes the log. Returns when
     /// the node may be repaired.
     fn leave_service(&self, replica: &Replica<KvMachine>, report: &str) {
         tracing::error!("this node stops serving: {report}");
-        self.findings.set_difference(report.to_owned());
+        self.check_result.set_difference(report.to_owned());
         self.group.close();
         self.roster.stop();
-        self.group.hand_over(None);
-        let deadline = self.group.call_deadline(HAND_OVER);
+        self.group.transfer_leadership(None);
+        let deadline = self.group.call_deadline(TRANSFER_TIMEOUT);
         while replica.standing().0 == Role::Leader && time::now() < deadline {
-            time::sleep(HAND_OVER / 100);
+            time::sleep(TRANSFER_TIMEOUT / 100);
         }
         while !replica.clone().stop_until(time::now() + 10 * PAUSE) {}
         if self.note_kept() >= MAX_KEPT {
             let advice =
                 format!("it was repaired {MAX_KEPT} times, and waits until a kept directory is removed");
             tracing::error!("this node stays out of service: {advice}");
-            self.findings.set_difference(format!("{report}; {advice}"));
+            self.check_result.set_difference(format!("{report}; {advice}"));
             while self.note_kept() >= MAX_KEPT {
                 time::sleep(PAUSE);
             }
@@ -218,7 +219,7 @@ impl ConsistencyCheck {
     fn note_kept(&self) -> usize {
         let kept = self.kept_directories();
         let count = kept.len();
-        self.findings.set_kept(kept);
+        self.check_result.set_kept(kept);
         count
     }
 
@@ -236,7 +237,7 @@ impl ConsistencyCheck {
     }
 }
 
-/// Tells the others the state hashes of this node.
+/// Sends the others the state hashes of this node.
 pub(crate) struct StateService(pub(crate) Arc<Group>);
 
 impl KvState for StateService {

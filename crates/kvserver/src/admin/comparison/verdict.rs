@@ -14,15 +14,15 @@ pub(super) enum Verdict {
 }
 
 /// Judges the hash `own`. `votes` has one item for each voter, this node included if it votes:
-/// its hash at the same index, or `None` if it has not told one.
+/// its hash at the same index, or `None` if it has not reported one.
 pub(super) fn judge(own: u64, votes: &[Option<u64>]) -> Verdict {
-    let mut told = votes.iter().flatten().copied();
+    let mut reported = votes.iter().flatten().copied();
     let has_majority =
         |hash: &u64| votes.iter().filter(|vote| **vote == Some(*hash)).count() > votes.len() / 2;
-    match told.clone().find(has_majority) {
+    match reported.clone().find(has_majority) {
         Some(majority) if majority == own => Verdict::Agrees,
         Some(majority) => Verdict::Differs { majority },
-        None if told.any(|hash| hash != own) => Verdict::Disputed,
+        None if reported.any(|hash| hash != own) => Verdict::Disputed,
         None => Verdict::Unknown,
     }
 }
@@ -33,7 +33,7 @@ mod tests {
 
     #[test]
     fn only_a_majority_of_all_voters_overrules_a_node() {
-        // 0 stands for a voter that has told no hash. That of the node is 1.
+        // 0 stands for a voter that has reported no hash. That of the node is 1.
         let cases: [(&[u64], Verdict); 11] = [
             (&[1], Verdict::Agrees),
             (&[1, 1, 2], Verdict::Agrees),

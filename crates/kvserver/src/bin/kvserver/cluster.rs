@@ -1,7 +1,7 @@
 //! `kvserver cluster`: the nodes of a conf file as child processes of this one, once for each
 //! shard.
 //!
-//! Every child is told to stop by closing its standard input. That also happens when this process
+//! Every child is asked to stop by closing its standard input. That also happens when this process
 //! dies in whatever way, so no node outlives it unnoticed. A child that ends is reported and not
 //! started again.
 
@@ -27,7 +27,7 @@ use crate::shards::{self, Shard};
 use crate::{SettingArguments, environment};
 
 /// How long the nodes may take to elect a leader before that is remarked upon.
-const PATIENCE: Duration = Duration::from_secs(10);
+const TIMEOUT: Duration = Duration::from_secs(10);
 
 /// The time after a node's own limit for stopping, until it is killed.
 const STOP_MARGIN: Duration = Duration::from_secs(3);
@@ -94,9 +94,9 @@ pub(crate) fn run(
         move || announce(&shards, shard_count.is_some(), &pids, &stopping)
     });
 
-    let is_told_to_stop = watch(&mut signals, &mut nodes, &program);
+    let is_asked_to_stop = watch(&mut signals, &mut nodes, &program);
     stopping.store(true, Ordering::Release);
-    let result = if is_told_to_stop {
+    let result = if is_asked_to_stop {
         stop(nodes, Instant::now() + stop_time, &mut signals)
     } else {
         Err("every node has exited".to_owned())
@@ -321,7 +321,7 @@ fn announce(shards: &[Shard], joins: bool, pids: &[u32], stopping: &AtomicBool) 
     let await_one = |(shard, pids)| await_leader(&clerk, shard, pids, stopping);
     let states = shards.iter().zip(pids.chunks(config.nodes.len())).map(await_one).collect();
     let Some::<Vec<_>>(states) = states else { return };
-    if joins && let Err(problem) = shards::join(shards, &clerk, PATIENCE, &is_stopping) {
+    if joins && let Err(problem) = shards::join(shards, &clerk, TIMEOUT, &is_stopping) {
         if !is_stopping() {
             say!("kvserver: cannot set up the shards: {problem}. The nodes keep running");
         }
@@ -361,7 +361,7 @@ fn await_leader(
         if leader.is_some() && all == config.nodes.len() {
             return states.into_iter().collect();
         }
-        if started.elapsed() > PATIENCE && !remarked {
+        if started.elapsed() > TIMEOUT && !remarked {
             remarked = true;
             let missing: Vec<String> = config
                 .nodes
@@ -416,10 +416,10 @@ fn print_table(shards: &[Shard], states: &[Vec<NodeStatus>]) {
     };
     let mut out =
         format!("\n{}", line(["shard", "node", "role", "rpc", "redis", "redis cluster", "http", "pid"]));
-    let shown = |place: String| if place.is_empty() { "-".to_owned() } else { place };
+    let shown = |address: String| if address.is_empty() { "-".to_owned() } else { address };
     for (number, (shard, states)) in shards.iter().zip(states).enumerate() {
         for (Member { id, rpc, resp, http }, state) in members(&shard.config).into_iter().zip(states) {
-            let cluster = shown(shard.cluster_place(&resp).unwrap_or_default());
+            let cluster = shown(shard.cluster_address(&resp).unwrap_or_default());
             let number = number.to_string();
             let id = id.to_string();
             let pid = state.pid.to_string();

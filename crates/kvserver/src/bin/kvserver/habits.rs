@@ -10,20 +10,20 @@ use kvserver::config::{is_key, redis};
 /// Returns the words of a command line as `program` parses them. A subcommand moves before the
 /// flags that precede it, and a file in its place becomes the conf file.
 pub(super) fn arranged(program: &Command, mut words: Vec<OsString>) -> Vec<OsString> {
-    let mut place = 1;
+    let mut index = 1;
     while let Some(flag) =
-        words.get(place).and_then(|word| word.to_str()).filter(|word| word.starts_with('-'))
+        words.get(index).and_then(|word| word.to_str()).filter(|word| word.starts_with('-'))
     {
         match find(program, flag) {
-            Some(argument) if argument.is_require_equals_set() => place += 1,
-            Some(argument) if argument.get_action().takes_values() => place += 2,
+            Some(argument) if argument.is_require_equals_set() => index += 1,
+            Some(argument) if argument.get_action().takes_values() => index += 2,
             None if flag.starts_with("--") && !flag.contains('=') => return words,
-            _ => place += 1,
+            _ => index += 1,
         }
     }
-    match words.get(place) {
-        Some(word) if program.find_subcommand(word).is_some() => words[1..=place].rotate_right(1),
-        Some(word) if Path::new(word).is_file() => words.insert(place, "--file".into()),
+    match words.get(index) {
+        Some(word) if program.find_subcommand(word).is_some() => words[1..=index].rotate_right(1),
+        Some(word) if Path::new(word).is_file() => words.insert(index, "--file".into()),
         _ => {}
     }
     words

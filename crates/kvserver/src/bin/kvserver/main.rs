@@ -316,11 +316,11 @@ fn show(text: &str) {
 fn print_config(config: &Config) {
     let mut text = String::new();
     for node in config.nodes.keys().filter_map(|id| config.member(*id)) {
-        let shown = |place: String| if place.is_empty() { "-".to_owned() } else { place };
+        let shown = |address: String| if address.is_empty() { "-".to_owned() } else { address };
         let resp = shown(node.resp);
         let http = shown(node.http);
         text += &format!("node {}: rpc {}, resp {resp}, http {http}", node.id, node.rpc);
-        if config.settings.advertised.get(&node.id).is_some_and(|place| !place.is_listened_on) {
+        if config.settings.advertised.get(&node.id).is_some_and(|address| !address.is_listened_on) {
             text += &format!(", listen {}", config.nodes[&node.id].rpc.ip());
         }
         text.extend(config.settings.zones.get(&node.id).map(|zone| format!(", zone {zone}")));

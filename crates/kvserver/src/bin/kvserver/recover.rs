@@ -63,7 +63,7 @@ fn recover(config: &Config, &Arguments { id, force, ignore_members, .. }: &Argum
             "Version 0.1 has written this directory. Its cluster has no number, so the former nodes cannot be refused.\n\n",
         );
     }
-    let place = config.member(id).map(|member| member.rpc).unwrap_or_default();
+    let address = config.member(id).map(|member| member.rpc).unwrap_or_default();
     if recovery.is_needless() {
         show(&format!(
             "Nothing was changed. Node {id} is the only voter of the cluster {:016x} already.\n",
@@ -83,13 +83,13 @@ fn recover(config: &Config, &Arguments { id, force, ignore_members, .. }: &Argum
             return Ok(());
         }
         show(&format!(
-            "Nothing was changed. With --force, node {id} becomes the only voter of a new cluster, at {place}.\n"
+            "Nothing was changed. With --force, node {id} becomes the only voter of a new cluster, at {address}.\n"
         ));
         return Ok(());
     }
     let cluster = recovery.run().map_err(failed)?;
     show(&format!(
-        "Node {id} is the only voter of the cluster {cluster:016x}, at {place}. Start it. Then start each other node with an \
+        "Node {id} is the only voter of the cluster {cluster:016x}, at {address}. Start it. Then start each other node with an \
          empty directory and --join, and use `kvctl member add`.\n\
          The former files stay in its folder before-{cluster:016x}, for --undo {cluster:016x}.\n"
     ));

@@ -32,8 +32,8 @@ impl Shard {
         self.number.map_or(format!("node {id}"), |shard| format!("shard {shard} node {id}"))
     }
 
-    /// Returns the cluster port of a node whose Redis port is at `place`.
-    pub(crate) fn cluster_place(&self, place: &str) -> Option<String> {
+    /// Returns the cluster port of a node whose Redis port is at `address`.
+    pub(crate) fn cluster_address(&self, address: &str) -> Option<String> {
         let offset = Some(self.config.settings.cluster_port_offset).filter(|offset| *offset > 0)?;
         let (host, port) = place.rsplit_once(':')?;
         Some(format!("{host}:{}", port.parse::<u16>().ok()?.checked_add(offset)?))
@@ -106,15 +106,15 @@ fn derive(Shard { settings, config, .. }: &Shard, number: usize) -> Result<Shard
 pub(crate) fn join(
     shards: &[Shard],
     clerk: &BlockingClerk,
-    patience: Duration,
+    timeout: Duration,
     is_stopping: &dyn Fn() -> bool,
 ) -> Result<(), String> {
     let new: Vec<&Shard> = shards.iter().skip(1).filter(|shard| !shard.joined_file().exists()).collect();
     let peer_ports = |Shard { config, .. }: &&Shard| {
         config.nodes.keys().filter_map(|id| Some(config.member(*id)?.rpc)).collect()
     };
-    let places: Vec<Vec<String>> = new.iter().map(peer_ports).collect();
-    kvserver::ctl::join_shards(clerk, &places, patience, is_stopping).map_err(|error| error.to_string())?;
+    let addresses: Vec<Vec<String>> = new.iter().map(peer_ports).collect();
+    kvserver::ctl::join_shards(clerk, &addresses, timeout, is_stopping).map_err(|error| error.to_string())?;
     new.iter().map(|shard| shard.joined_file()).try_for_each(|file| {
         std::fs::write(&file, "").map_err(|error| format!("cannot write {}: {error}", file.display()))
     })

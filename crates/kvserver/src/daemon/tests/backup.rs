@@ -12,13 +12,13 @@ use crate::resp::decode::{Batch, Decoder, Limits};
 #[test]
 fn a_backup_has_the_keys_of_one_moment_and_makes_them_again() {
     in_simulation(|| {
-        let settings = ClerkConfig { timeout: PATIENCE, ..ClerkConfig::default() };
+        let settings = ClerkConfig { timeout: TIMEOUT, ..ClerkConfig::default() };
         let cluster = Cluster::start(3, &[]);
         let leader = cluster.node(cluster.leader()).clone();
         let run = |node: &super::super::Node, database: u8, words: &[&str]| {
             let words = words.iter().map(|word| Bytes::copy_from_slice(word.as_bytes())).collect();
             let program = Program::Single(Call { database, words });
-            node.run(&[program], time::now() + PATIENCE, 1 << 20, ReadMode::Configured).remove(0).unwrap()
+            node.run(&[program], time::now() + TIMEOUT, 1 << 20, ReadMode::Configured).remove(0).unwrap()
         };
         for number in 0..500 {
             execute_one(&leader, put(&format!("key{number}"), &"v".repeat(2000))).unwrap();
@@ -40,7 +40,7 @@ fn a_backup_has_the_keys_of_one_moment_and_makes_them_again() {
                     let words = words.iter().map(|word| Bytes::copy_from_slice(word.as_bytes())).collect();
                     let program = Program::Single(Call { database: 0, words });
                     leader
-                        .run(&[program], time::now() + PATIENCE, 1 << 20, ReadMode::Configured)
+                        .run(&[program], time::now() + TIMEOUT, 1 << 20, ReadMode::Configured)
                         .remove(0)
                         .unwrap();
                 }

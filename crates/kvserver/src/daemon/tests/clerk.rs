@@ -1,4 +1,4 @@
-//! What clerks ask for beyond the first release: keys that end, batches, transactions.
+//! What clerks ask for beyond the first release: keys that expire, batches, transactions.
 
 use kv_client::{ClerkError, Lifetime, Operation, Transaction};
 use kv_protocol::command::{Reply, Test};
@@ -6,7 +6,7 @@ use kv_protocol::command::{Reply, Test};
 use super::*;
 
 fn clerk_of(cluster: &Cluster, node: usize) -> Clerk {
-    Clerk::new(vec![cluster.endpoints()[node]], ClerkConfig { timeout: PATIENCE, ..ClerkConfig::default() })
+    Clerk::new(vec![cluster.endpoints()[node]], ClerkConfig { timeout: TIMEOUT, ..ClerkConfig::default() })
         .unwrap()
 }
 
@@ -28,7 +28,7 @@ fn a_clerk_sets_deadlines_and_reads_them_at_every_node() {
             assert_eq!(reader.time_to_live("k"), Ok(Lifetime::Endless));
             assert_eq!(writer.expire("k", Duration::from_nanos(1)), Ok(true));
             wait("the end of the key", || (reader.time_to_live("k") == Ok(Lifetime::Missing)).then_some(()));
-            assert_eq!((reader.get("k"), writer.expire("k", PATIENCE)), (Ok(None), Ok(false)));
+            assert_eq!((reader.get("k"), writer.expire("k", TIMEOUT)), (Ok(None), Ok(false)));
         }
         cluster.assert_equal_states();
     });
@@ -114,7 +114,7 @@ fn transactions_are_refused_while_a_member_does_not_know_them() {
         for node in 0..2 {
             let clerk = clerk_of(&cluster, node);
             let read = Transaction::new().when("k", Test::Exists).then(Operation::get("k"));
-            for error in [clerk.put_for("k", "v", PATIENCE).unwrap_err(), clerk.transact(read).unwrap_err()] {
+            for error in [clerk.put_for("k", "v", TIMEOUT).unwrap_err(), clerk.transact(read).unwrap_err()] {
                 assert!(error.to_string().contains("node 0 runs an older one"), "{error}");
             }
             assert_eq!(clerk.time_to_live("k"), Ok(Lifetime::Missing), "older members know it");
@@ -126,6 +126,6 @@ fn transactions_are_refused_while_a_member_does_not_know_them() {
         wait("the version of the upgraded node", || {
             cluster.running().all(|node| node.group.version() >= 4).then_some(())
         });
-        clerk_of(&cluster, 0).put_for("k", "v", PATIENCE).unwrap();
+        clerk_of(&cluster, 0).put_for("k", "v", TIMEOUT).unwrap();
     });
 }

@@ -8,7 +8,7 @@ use fiber_runtime::JoinHandle;
 use fiber_runtime::sync::Spin;
 use kv_client::{ClerkError, Operation, Transaction, Watch, WatchError};
 use kv_protocol::command::{Change, Condition, Event};
-use kv_protocol::slots::{Elsewhere, SHARD_BIT, ShardId, Wish, slot};
+use kv_protocol::slots::{Elsewhere, ReshardRequest, SHARD_BIT, ShardId, slot};
 use kv_protocol::wire::proto::{KvWatchClient, WatchRequest};
 use kv_protocol::wire::shards;
 use kv_store::keyspace::Totals;
@@ -23,7 +23,7 @@ struct Sharded(Vec<Cluster>);
 impl Sharded {
     fn start(sizes: &[usize], settings: &[(&str, &str)]) -> Sharded {
         let mut sharded = Sharded(vec![Cluster::start(sizes[0], settings)]);
-        sharded.wish(&Wish::Enable);
+        sharded.request(&ReshardRequest::Enable);
         sizes[1..].iter().for_each(|size| sharded.add(*size, settings));
         sharded
     }
@@ -31,7 +31,7 @@ impl Sharded {
     fn add(&mut self, size: usize, settings: &[(&str, &str)]) {
         let name = format!("shard{}", self.0.len());
         let cluster = Cluster::start(size, &[settings, &[("cluster", &name)]].concat());
-        self.wish(&Wish::Add(cluster.endpoints().iter().map(ToString::to_string).collect()));
+        self.request(&ReshardRequest::Add(cluster.endpoints().iter().map(ToString::to_string).collect()));
         self.0.push(cluster);
     }
 
@@ -39,16 +39,16 @@ impl Sharded {
         Channel::new(self.0[shard].endpoints()[self.0[shard].leader()], ChannelConfig::lan())
     }
 
-    fn wish(&self, wish: &Wish) {
-        wait("granted wish", || shards::change(self.channel(0), wish, false, time::now() + PATIENCE).ok());
+    fn request(&self, request: &ReshardRequest) {
+        wait("granted wish", || shards::change(self.channel(0), request, false, time::now() + TIMEOUT).ok());
     }
 
-    /// Each move has its own time limit: a wish can take sixteen of them.
+    /// Each move has its own time limit: a reshard request can take sixteen of them.
     fn settle(&self) {
         let mut left = None;
         loop {
             let report = wait("end of a move", || {
-                let report = shards::list(self.channel(0), time::now() + PATIENCE).ok();
+                let report = shards::list(self.channel(0), time::now() + TIMEOUT).ok();
                 report.filter(|it| it.is_settled || left.is_none_or(|left| it.slots_to_move < left))
             });
             if report.is_settled {
@@ -59,7 +59,7 @@ impl Sharded {
     }
 
     fn move_slots(&self, slots: &str, to: ShardId) {
-        self.wish(&Wish::Move(slots.parse().unwrap(), to));
+        self.request(&ReshardRequest::Move(slots.parse().unwrap(), to));
         self.settle();
     }
 
@@ -79,7 +79,7 @@ impl Sharded {
     }
 
     fn clerk(&self, shard: usize) -> Clerk {
-        Clerk::new(self.0[shard].endpoints(), ClerkConfig { timeout: PATIENCE, ..ClerkConfig::default() })
+        Clerk::new(self.0[shard].endpoints(), ClerkConfig { timeout: TIMEOUT, ..ClerkConfig::default() })
             .unwrap()
     }
 }
@@ -205,7 +205,7 @@ fn a_clerk_of_any_shard_reads_and_writes_the_keys_of_all() {
         assert_eq!(clerk.members().unwrap()[0].rpc, sharded.0[1].endpoints()[0].to_string());
 
         let node = sharded.0[1].node(0);
-        assert!(node.scan(0, 10, time::now() + PATIENCE, ReadMode::Configured).is_err());
+        assert!(node.scan(0, 10, time::now() + TIMEOUT, ReadMode::Configured).is_err());
         let without_session = [put("a", "1"), put("b", "2"), get("a"), get("b")];
         assert_eq!(execute(node, without_session.to_vec())[2..], [value("1"), value("2")]);
         let delete = Write::Delete { keys: vec!["a".into(), "b".into()] };
@@ -236,7 +236,7 @@ fn writes_over_several_slots_are_counted_beforehand_and_then_refused() {
         sharded.0[0].node(0).metrics(&mut metrics);
         assert!(metrics.contains("\nkv_cross_slot_commands_total 3\n"), "{metrics}");
 
-        sharded.wish(&Wish::Enable);
+        sharded.request(&ReshardRequest::Enable);
         let refusal = Err(ClerkError::Invalid { message: CROSS_SLOT.to_owned() });
         assert_eq!(put_both(["c", "d"]), [refusal.clone(), refusal.clone(), refusal]);
         assert_eq!(put_both(["{c}1", "{c}2"]), [Ok(()), Ok(()), Ok(())]);
@@ -253,7 +253,7 @@ fn a_repeated_write_has_its_first_outcome_wherever_its_slot_is() {
             let request =
                 Request::Write(Command { session: Some(Session { client_id: 7, sequence }), write });
             let request = ExecuteRequest { batch: encode_requests(&[request]), ..ExecuteRequest::default() };
-            let reply = KvClient::new(sharded.channel(1)).execute(&request, time::now() + PATIENCE).unwrap();
+            let reply = KvClient::new(sharded.channel(1)).execute(&request, time::now() + TIMEOUT).unwrap();
             decode_answers(reply.answers).unwrap().remove(0)
         };
         let add = |sequence| send(sequence, Write::Increment { key: "n".into(), delta: 1 });
@@ -305,15 +305,15 @@ fn nothing_is_lost_or_doubled_while_slots_move_and_leaders_die() {
             }
         }));
 
-        sharded.wish(&Wish::Rebalance);
+        sharded.request(&ReshardRequest::Rebalance);
         sharded.kill_leader(0);
         sharded.settle();
         sharded.add(1, &[]);
-        sharded.wish(&Wish::Rebalance);
+        sharded.request(&ReshardRequest::Rebalance);
         sharded.kill_leader(1);
         sharded.settle();
         sharded.move_slots("0-16383", 2);
-        sharded.wish(&Wish::Remove(2));
+        sharded.request(&ReshardRequest::Remove(2));
         sharded.settle();
 
         stop.store(true, Ordering::SeqCst);
@@ -343,9 +343,9 @@ fn a_watch_from_a_revision_follows_its_keys_or_is_refused() {
             revisions.push(clerk.put("{n}", number.to_string()).unwrap());
             sharded.move_key("n", shard);
         }
-        let since = |watch: Watch, place: usize| {
-            let changes = Watcher::begin(sharded.clerk(1), watch.from(revisions[place])).changes(3 - place);
-            assert_eq!(changes.iter().map(|it| it.revision).collect::<Vec<_>>(), revisions[place..]);
+        let since = |watch: Watch, index: usize| {
+            let changes = Watcher::begin(sharded.clerk(1), watch.from(revisions[index])).changes(3 - index);
+            assert_eq!(changes.iter().map(|it| it.revision).collect::<Vec<_>>(), revisions[index..]);
         };
         since(Watch::key("{n}"), 0);
         since(Watch::prefix("{n}"), 1);
@@ -354,10 +354,10 @@ fn a_watch_from_a_revision_follows_its_keys_or_is_refused() {
         let partial = clerk.watch(Watch::prefix("").from(revisions[1]), |_, _| ControlFlow::Break(()));
         assert!(matches!(partial, Err(WatchError::Refused { .. })), "{partial:?}");
 
-        // A clerk of 0.2.0 cannot follow, and is told so.
+        // A clerk of 0.2.0 cannot follow, and gets an error.
         let request = WatchRequest { key: "{n}".into(), is_prefix: false, from: revisions[0], skip: 0 };
         let client = KvWatchClient::new(sharded.channel(0));
-        let mut parts = client.watch(&request, time::now() + PATIENCE).unwrap();
+        let mut parts = client.watch(&request, time::now() + TIMEOUT).unwrap();
         // The error of a stream may overtake its last message.
         let end = parts.recv().and_then(|first| {
             assert_eq!(first.unwrap().changes.len(), 1);

@@ -35,7 +35,7 @@ fn days(ms: i64) -> i64 {
 fn shift_log(node: &Node) {
     let nothing = Write::Delete { keys: Vec::new() }.into();
     let entry = kv_protocol::command::program::stamped((real_ms() + DAY) as u64, &nothing);
-    node.group.replica().propose(vec![entry], time::now() + PATIENCE).unwrap();
+    node.group.replica().propose(vec![entry], time::now() + TIMEOUT).unwrap();
 }
 
 #[track_caller]
@@ -53,7 +53,7 @@ fn assert_absolute_times_work(node: &Node) {
     let script = run(node, "EVAL return(redis.call('time')[1]+3600) 0");
     assert!(matches!(script, Reply::Integer(end) if (at..at + 100).contains(&end)), "{script:?}");
     let backup: Vec<u8> =
-        kv_store::keyspace::Dump::new(node.barrier.state_now(time::now() + PATIENCE).unwrap())
+        kv_store::keyspace::Dump::new(node.barrier.state_now(time::now() + TIMEOUT).unwrap())
             .flatten()
             .collect();
     assert!(String::from_utf8_lossy(&backup).contains(&format!("PXAT\r\n$13\r\n{at}000")));
@@ -64,9 +64,9 @@ fn the_wrong_date_of_one_node_does_not_enter_the_log_and_shows_in_its_metric() {
     in_simulation(|| {
         let mut cluster = Cluster::start(3, &[]);
         let first = cluster.leader();
-        let heir = cluster.follower();
+        let transferee = cluster.follower();
         run(cluster.node(first), "SET session v EX 3600");
-        for wrong in [first, heir] {
+        for wrong in [first, transferee] {
             shift(cluster.node(wrong), DAY);
             assert_eq!(days_ahead(cluster.node(wrong)), 0);
             wait("the offset", || (days(cluster.node(wrong).group.clock_offset_ms()) == -1).then_some(()));
@@ -77,12 +77,12 @@ fn the_wrong_date_of_one_node_does_not_enter_the_log_and_shows_in_its_metric() {
                 .node(cluster.leader())
                 .group
                 .replica()
-                .transfer_to(NodeId(heir as u64), time::now() + PATIENCE)
+                .transfer_to(NodeId(transferee as u64), time::now() + TIMEOUT)
         };
         wait("the transfer", || transfer().ok());
-        assert_absolute_times_work(cluster.node(heir));
+        assert_absolute_times_work(cluster.node(transferee));
         cluster.stop(first);
-        assert_eq!(run(cluster.node(heir), "GET session"), bulk("v"));
+        assert_eq!(run(cluster.node(transferee), "GET session"), bulk("v"));
     });
 }
 

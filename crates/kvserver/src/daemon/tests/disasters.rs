@@ -119,7 +119,7 @@ fn a_lost_snapshot_is_reported_until_it_can_be_saved_again() {
         wait("the repair", || node.status().note.is_empty().then_some(()));
 
         std::fs::remove_dir_all(&folder).unwrap();
-        secure_snapshot(node, time::now() + PATIENCE).unwrap();
+        secure_snapshot(node, time::now() + TIMEOUT).unwrap();
         cluster.stop(0);
         cluster.restart(0);
         cluster.assert_has("k");

@@ -173,7 +173,7 @@ fn a_command_of_a_newer_release_stops_the_node_and_the_message_says_what_to_do()
         let cluster = Cluster::start(1, &[]);
         cluster.put_some(cluster.leader(), "k");
         let replica = cluster.node(0).group.replica().clone();
-        assert!(replica.propose(vec![bytes::Bytes::from_static(&[9, 1])], time::now() + PATIENCE).is_err());
+        assert!(replica.propose(vec![bytes::Bytes::from_static(&[9, 1])], time::now() + TIMEOUT).is_err());
         let message = replica.wait_fatal().unwrap().to_string();
         assert!(message.contains("version 9 is not supported. A newer release wrote it."), "{message}");
     });

@@ -18,9 +18,9 @@ fn a_member_that_does_not_reach_the_leader_serves_its_clients_through_another() 
                 Program::Single(Call { database: 1, words })
             };
             let answers =
-                node.run(&[call(&["set", "a", "1"])], time::now() + PATIENCE, 1 << 20, ReadMode::Configured);
+                node.run(&[call(&["set", "a", "1"])], time::now() + TIMEOUT, 1 << 20, ReadMode::Configured);
             assert!(answers[0].is_ok(), "{answers:?}");
-            assert!(!node.scan(0, 10, time::now() + PATIENCE, ReadMode::Configured).unwrap().keys.is_empty());
+            assert!(!node.scan(0, 10, time::now() + TIMEOUT, ReadMode::Configured).unwrap().keys.is_empty());
         };
         works("together");
         // The leader still reaches the node, but not the other way.
@@ -65,7 +65,7 @@ fn without_forwarding_a_clerk_still_finds_the_leader() {
         let cluster = Cluster::start(3, &[("forward", "off")]);
         let follower = cluster.follower();
         let only = vec![cluster.endpoints()[follower]];
-        let clerk = Clerk::new(only, ClerkConfig { timeout: PATIENCE, ..ClerkConfig::default() }).unwrap();
+        let clerk = Clerk::new(only, ClerkConfig { timeout: TIMEOUT, ..ClerkConfig::default() }).unwrap();
         clerk.put("k", "v").unwrap();
         assert_eq!(clerk.get("k"), Ok(Some(Bytes::from("v"))));
     });
@@ -98,7 +98,7 @@ fn a_clerk_writes_exactly_once_across_a_change_of_leader() {
     in_simulation(|| {
         let mut cluster = Cluster::start(3, &[]);
         cluster.leader();
-        let config = ClerkConfig { timeout: PATIENCE, ..ClerkConfig::default() };
+        let config = ClerkConfig { timeout: TIMEOUT, ..ClerkConfig::default() };
         let clerk = Clerk::new(cluster.endpoints(), config).unwrap();
         let fibers: Vec<_> = (0..4)
             .map(|_| {

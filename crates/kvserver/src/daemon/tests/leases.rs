@@ -28,14 +28,14 @@ fn asks_majority(cluster: &Cluster, node: usize, mode: ReadMode) -> Vec<bool> {
     let node = cluster.node(node);
     let clerk = Clerk::new(vec![node.config.nodes[&node.id.0].rpc], ClerkConfig::default()).unwrap();
     let clerk = clerk.with_read_mode(mode);
-    let run = |line: &str| node.run(&[call(line)], time::now() + PATIENCE, 1 << 20, mode).remove(0);
+    let run = |line: &str| node.run(&[call(line)], time::now() + TIMEOUT, 1 << 20, mode).remove(0);
     let reads: [&dyn Fn(); 5] = [
         &|| assert_eq!(clerk.get("k").unwrap().as_deref(), Some(&b"v"[..])),
         &|| {
-            let answers = node.execute_some(&[get("k")], time::now() + PATIENCE, 1 << 20, mode);
+            let answers = node.execute_some(&[get("k")], time::now() + TIMEOUT, 1 << 20, mode);
             assert_eq!(answers, [value("v")]);
         },
-        &|| assert_eq!(node.scan(0, 10, time::now() + PATIENCE, mode).unwrap().keys, ["k"]),
+        &|| assert_eq!(node.scan(0, 10, time::now() + TIMEOUT, mode).unwrap().keys, ["k"]),
         &|| assert_eq!(run("GETRANGE k 0 -1"), Ok(bulk("v"))),
         &|| assert_eq!(run("EVAL_RO return(redis.call('get','k')) 0"), Ok(bulk("v"))),
     ];

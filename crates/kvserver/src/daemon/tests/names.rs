@@ -17,7 +17,7 @@ impl Cluster {
         let options = Options { joins: true, ..Options::default() };
         self.nodes[3] = Some(start_with(all.clone(), NodeId(3), options).unwrap());
         let nodes = all.nodes.keys().flat_map(|id| look_up(&all.member(*id).unwrap().rpc).unwrap()).collect();
-        let clerk = Clerk::new(nodes, ClerkConfig { timeout: PATIENCE, ..ClerkConfig::default() }).unwrap();
+        let clerk = Clerk::new(nodes, ClerkConfig { timeout: TIMEOUT, ..ClerkConfig::default() }).unwrap();
         clerk.change_member(&change(MemberChange::Add, 3, all)).unwrap();
         let votes = || clerk.members().unwrap().iter().any(|member| member.id == 3 && member.votes);
         wait("vote of the new node", || votes().then_some(()));

@@ -30,7 +30,7 @@ impl Cluster {
         wait("the present leader", || (node.status().leader_id == Some(self.leader() as u64)).then_some(()));
         assert_eq!(execute_one(node, get("k")), value("v"));
         assert!(execute_one(node, put("k", "v")).is_ok());
-        assert_eq!(node.scan(0, 10, time::now() + PATIENCE, ReadMode::Configured).unwrap().keys, ["k"]);
+        assert_eq!(node.scan(0, 10, time::now() + TIMEOUT, ReadMode::Configured).unwrap().keys, ["k"]);
     }
 }
 
@@ -48,7 +48,7 @@ fn nodes_outside_of_the_cluster_find_members_that_they_do_not_know() {
             "a node that waits serves clients, too"
         );
         let clerk =
-            Clerk::new(cluster.endpoints(), ClerkConfig { timeout: PATIENCE, ..ClerkConfig::default() });
+            Clerk::new(cluster.endpoints(), ClerkConfig { timeout: TIMEOUT, ..ClerkConfig::default() });
         let clerk = clerk.unwrap();
         let votes = |id| clerk.members().unwrap().iter().any(|member| member.id == id && member.votes);
         for id in 3..6 {
@@ -91,7 +91,7 @@ fn followers_that_missed_the_leader_find_it_at_an_address_that_their_conf_file_l
             wait("way to the leader", || (!node.members.misses_leader.load(Ordering::Relaxed)).then_some(()));
             assert!(execute_one(node, put("k", "w")).is_ok());
             let request = change(MemberChange::Promote, moved as u64, &cluster.config);
-            node.changes.change_member(&request, time::now() + PATIENCE).unwrap();
+            node.changes.change_member(&request, time::now() + TIMEOUT).unwrap();
         }
     });
 }

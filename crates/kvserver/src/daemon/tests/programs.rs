@@ -13,7 +13,7 @@ pub(super) fn call(line: &str) -> Program {
 
 #[track_caller]
 pub(super) fn run(node: &super::super::Node, line: &str) -> Reply {
-    let mut answers = node.run(&[call(line)], time::now() + PATIENCE, 1 << 20, ReadMode::Configured);
+    let mut answers = node.run(&[call(line)], time::now() + TIMEOUT, 1 << 20, ReadMode::Configured);
     answers.pop().unwrap().unwrap_or_else(|error| panic!("{line}: {error}"))
 }
 
@@ -41,7 +41,7 @@ fn every_node_executes_programs_and_all_states_are_equal() {
         while replies.len() < batch.len() {
             replies.extend(node.run(
                 &batch[replies.len()..],
-                time::now() + PATIENCE,
+                time::now() + TIMEOUT,
                 1 << 20,
                 ReadMode::Configured,
             ));
@@ -63,7 +63,7 @@ fn a_forwarded_reply_keeps_its_types() {
 }
 
 #[test]
-fn a_key_that_has_ended_stays_so_under_a_leader_whose_clock_is_behind() {
+fn a_key_that_has_expired_stays_so_under_a_leader_whose_clock_is_behind() {
     in_simulation(|| {
         let mut cluster = Cluster::start(3, &[]);
         let first = cluster.leader();
@@ -87,7 +87,7 @@ fn a_key_that_has_ended_stays_so_under_a_leader_whose_clock_is_behind() {
 
 /// The next leader may not have applied the deadline yet when the first command arrives.
 #[test]
-fn a_counter_that_has_ended_begins_anew_under_the_next_leader() {
+fn a_counter_that_has_expired_begins_anew_under_the_next_leader() {
     in_simulation(|| {
         let mut cluster = Cluster::start(3, &[]);
         let first = cluster.leader();
@@ -115,9 +115,9 @@ fn a_new_cluster_notes_removals_from_the_first_watched_key_on() {
     });
 }
 
-/// Caches tell and remove all their keys with one command each.
+/// Caches list and remove all their keys with one command each.
 #[test]
-fn commands_take_and_tell_many_keys() {
+fn commands_take_and_report_many_keys() {
     in_simulation(|| {
         let cluster = Cluster::start(1, &[]);
         let node = cluster.node(cluster.leader());
@@ -145,7 +145,7 @@ fn a_transaction_has_any_number_of_commands_if_all_members_read_it() {
     in_simulation(move || {
         let cluster = Cluster::start(1, &[]);
         let node = cluster.node(cluster.leader());
-        let answers = node.run(&[transaction(65_537)], time::now() + PATIENCE, 1 << 20, ReadMode::Configured);
+        let answers = node.run(&[transaction(65_537)], time::now() + TIMEOUT, 1 << 20, ReadMode::Configured);
         assert!(matches!(&answers[..], [Ok(Reply::Array(replies))] if replies.len() == 65_537));
         assert_eq!(run(node, "GET n"), bulk("65537"));
     });
@@ -153,12 +153,12 @@ fn a_transaction_has_any_number_of_commands_if_all_members_read_it() {
 
 /// No client reads the keys, and nothing else is written.
 #[test]
-fn keys_that_have_ended_are_removed_by_themselves() {
+fn keys_that_have_expired_are_removed_by_themselves() {
     in_simulation(|| {
         let cluster = Cluster::start(3, &[]);
         let node = cluster.node(cluster.leader());
         let keys: Vec<Program> = (0..1000).map(|number| call(&format!("PSETEX key{number} 20 v"))).collect();
-        assert_eq!(node.run(&keys, time::now() + PATIENCE, 1 << 20, ReadMode::Configured).len(), keys.len());
+        assert_eq!(node.run(&keys, time::now() + TIMEOUT, 1 << 20, ReadMode::Configured).len(), keys.len());
         for node in cluster.running() {
             wait("an empty store", || (node.status().keys == 0).then_some(()));
         }
@@ -186,7 +186,7 @@ fn a_node_that_joins_older_members_refuses_programs_though_it_took_them_before()
         wait("the list of members", || (node.group.version() == 1).then_some(()));
         assert!(!node.takes_programs());
         let error = node
-            .run(&[call("SETEX k 10 v")], time::now() + PATIENCE, 100, ReadMode::Configured)
+            .run(&[call("SETEX k 10 v")], time::now() + TIMEOUT, 100, ReadMode::Configured)
             .remove(0)
             .unwrap_err();
         assert!(error.to_string().contains("node 0 runs an older one"), "{error}");
@@ -204,7 +204,7 @@ fn programs_are_refused_while_a_member_does_not_know_them() {
         cluster.leader();
         for node in cluster.running() {
             let error = node
-                .run(&[call("SETEX k 10 v")], time::now() + PATIENCE, 100, ReadMode::Configured)
+                .run(&[call("SETEX k 10 v")], time::now() + TIMEOUT, 100, ReadMode::Configured)
                 .remove(0)
                 .unwrap_err();
             assert!(error.to_string().contains("node 0 runs an older one"), "{error}");
@@ -225,7 +225,7 @@ fn a_leader_takes_no_more_than_its_memory_until_keys_are_removed() {
         let cluster = Cluster::start(1, &[("max_memory", "20000")]);
         let node = cluster.node(0);
         let answer = |line: &str| {
-            node.run(&[call(line)], time::now() + PATIENCE, 1 << 20, ReadMode::Configured).remove(0)
+            node.run(&[call(line)], time::now() + TIMEOUT, 1 << 20, ReadMode::Configured).remove(0)
         };
         let value = "v".repeat(1000);
         let refused = Err(KvError::Invalid { message: OUT_OF_MEMORY.to_owned() });
@@ -276,7 +276,7 @@ fn what_would_pass_a_limit_is_refused_alone_and_without_effect() {
         // Each of them is small enough, as long as those before it are not counted.
         batch.extend(grow.iter().zip(["", "", "", "OOM", "OOM"]).map(|(line, error)| (call(line), error)));
         let (programs, expected): (Vec<Program>, Vec<&str>) = batch.into_iter().unzip();
-        let answers = node.run(&programs, time::now() + PATIENCE, 1 << 20, ReadMode::Configured);
+        let answers = node.run(&programs, time::now() + TIMEOUT, 1 << 20, ReadMode::Configured);
         assert_eq!(answers.len(), programs.len());
         for (answer, expected) in answers.iter().zip(expected) {
             let is_done = matches!(answer, Ok(Reply::Integer(1_000_001)));
@@ -296,13 +296,13 @@ fn a_setting_holds_on_all_nodes_and_after_a_change_of_the_leader() {
         let leader = cluster.leader();
         let follower = cluster.follower();
         assert_eq!(
-            cluster.node(follower).keep_settings(&[("maxmemory", 10)], time::now() + PATIENCE),
+            cluster.node(follower).keep_settings(&[("maxmemory", 10)], time::now() + TIMEOUT),
             Ok(true)
         );
         cluster.stop(leader);
         let node = cluster.node(cluster.leader());
         assert_eq!(execute_one(node, put("k", "v")).unwrap_err().to_string(), OUT_OF_MEMORY);
-        node.keep_settings(&[("maxmemory", 1 << 20)], time::now() + PATIENCE).unwrap();
+        node.keep_settings(&[("maxmemory", 1 << 20)], time::now() + TIMEOUT).unwrap();
         assert_eq!(
             (node.setting("maxmemory"), node.max_memory()),
             (None, Some(1 << 20)),
@@ -317,12 +317,12 @@ fn a_flush_frees_what_the_database_takes_with_the_entries_before_it() {
         let cluster = Cluster::start(1, &[("max_memory", "1500000")]);
         let node = cluster.node(cluster.leader());
         let lines = ["SETRANGE a 1000000 x", "FLUSHDB", "SETRANGE b 1000000 x"];
-        let answers = node.run(&lines.map(call), time::now() + PATIENCE, 1 << 20, ReadMode::Configured);
+        let answers = node.run(&lines.map(call), time::now() + TIMEOUT, 1 << 20, ReadMode::Configured);
         assert!(answers.len() == 3 && answers.iter().all(Result::is_ok), "{answers:?}");
         let lines = ["DEL b", "FLUSHDB", "SETRANGE c 1000000 x", "SETRANGE d 1000000 x"];
         let calls = lines.iter().flat_map(|line| call(line).calls().to_vec()).collect();
         let transaction = [Program::Transaction { watched: Vec::new(), calls }];
-        let answers = node.run(&transaction, time::now() + PATIENCE, 1 << 20, ReadMode::Configured);
+        let answers = node.run(&transaction, time::now() + TIMEOUT, 1 << 20, ReadMode::Configured);
         assert_eq!(answers, [Err(KvError::Invalid { message: OUT_OF_MEMORY.to_owned() })]);
     });
 }

@@ -79,7 +79,7 @@ fn a_scan_goes_on_wherever_it_is_continued() {
             }
             let nodes: Vec<_> = cluster.running().cloned().collect();
             let page = nodes[pages % nodes.len()]
-                .scan(position, 10, time::now() + PATIENCE, ReadMode::Configured)
+                .scan(position, 10, time::now() + TIMEOUT, ReadMode::Configured)
                 .unwrap();
             assert!(page.keys.len() < 15, "{page:?}");
             seen.extend(page.keys.iter().map(|key| String::from_utf8(key.to_vec()).unwrap()));
@@ -101,7 +101,7 @@ fn a_follower_that_caught_up_has_every_acknowledged_write() {
             let key = format!("key{number}");
             execute_one(cluster.node(leader), put(&key, "v")).unwrap();
             let follower = cluster.node(follower);
-            follower.barrier.catch_up_with(NodeId(leader as u64), time::now() + PATIENCE).unwrap();
+            follower.barrier.catch_up_with(NodeId(leader as u64), time::now() + TIMEOUT).unwrap();
             assert!(follower.group.store.view().get(&Bytes::from(key)).is_some(), "after {number} others");
         }
     });
@@ -186,7 +186,7 @@ fn values_of_any_size_are_read_through_every_node() {
             assert!(previous(&answer) == big.as_bytes(), "node {id}");
         }
 
-        let config = ClerkConfig { timeout: PATIENCE, ..ClerkConfig::default() };
+        let config = ClerkConfig { timeout: TIMEOUT, ..ClerkConfig::default() };
         let clerk = Clerk::new(vec![cluster.endpoints()[follower]], config).unwrap();
         let (swapped, current) = clerk.compare_and_swap("swap", None, "new").unwrap();
         assert!(!swapped && current.as_deref() == Some(big.as_bytes()));
@@ -223,7 +223,7 @@ fn nothing_is_executed_whose_answer_an_old_caller_cannot_take() {
         let batch: Vec<Request> = (0..10).map(|number| take(&format!("key{number}"))).collect();
         let request =
             ExecuteRequest { batch: encode_requests(&batch), no_forward: true, ..ExecuteRequest::default() };
-        let reply = KvClient::new(channel).execute(&request, time::now() + PATIENCE).unwrap();
+        let reply = KvClient::new(channel).execute(&request, time::now() + TIMEOUT).unwrap();
         let answers = decode_answers(reply.answers).unwrap();
         assert_eq!(answers.len(), 10);
         let mut taken = 0;

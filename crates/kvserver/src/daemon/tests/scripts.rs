@@ -13,7 +13,7 @@ fn words(words: &[&str]) -> Call {
 #[track_caller]
 fn eval(node: &super::super::Node, arguments: &[&str]) -> Reply {
     let program = Program::Single(words(arguments));
-    let mut answers = node.run(&[program], time::now() + PATIENCE, 1 << 20, ReadMode::Configured);
+    let mut answers = node.run(&[program], time::now() + TIMEOUT, 1 << 20, ReadMode::Configured);
     answers.pop().unwrap().unwrap_or_else(|error| panic!("{arguments:?}: {error}"))
 }
 
@@ -165,12 +165,12 @@ fn a_transaction_with_scripts_is_one() {
         ];
         let transaction = [Program::Transaction { watched, calls }];
         let reply =
-            node.run(&transaction, time::now() + PATIENCE, 1 << 20, ReadMode::Configured).remove(0).unwrap();
+            node.run(&transaction, time::now() + TIMEOUT, 1 << 20, ReadMode::Configured).remove(0).unwrap();
         let Reply::Array(replies) = reply else { panic!("{reply:?}") };
         assert_eq!((&replies[0], &replies[1], &replies[3]), (&Reply::OK, &Reply::Integer(2), &bulk("3")));
         assert!(matches!(&replies[2], Reply::Error(_)), "a script that fails keeps what it has done");
         let reply =
-            node.run(&transaction, time::now() + PATIENCE, 1 << 20, ReadMode::Configured).remove(0).unwrap();
+            node.run(&transaction, time::now() + TIMEOUT, 1 << 20, ReadMode::Configured).remove(0).unwrap();
         assert_eq!(reply, Reply::NullArray, "the watched key has changed");
         assert_eq!(run(node, "GET k"), bulk("3"));
     });
@@ -222,17 +222,15 @@ fn no_script_and_no_transaction_makes_an_entry_that_nodes_cannot_read() {
         assert_eq!(eval(cluster.node(0), &["EVAL", long, "0"]), Reply::Integer(1));
         let watched = vec![Watched { database: 0, key: "x".repeat(70_000).into(), revision: 0 }];
         let transaction = [Program::Transaction { watched, calls: vec![words(&["SET", "a", "2"])] }];
-        let answer = cluster
-            .node(0)
-            .run(&transaction, time::now() + PATIENCE, 1 << 20, ReadMode::Configured)
-            .remove(0);
+        let answer =
+            cluster.node(0).run(&transaction, time::now() + TIMEOUT, 1 << 20, ReadMode::Configured).remove(0);
         assert!(matches!(answer, Err(KvError::Invalid { .. })), "{answer:?}");
         // More programs than an entry has, from one client.
         let set = Program::Single(words(&["EVAL", "return redis.call('incr', KEYS[1])", "1", "n"]));
         let mut batch = vec![set; 1500];
         let mut count = 0;
         while !batch.is_empty() {
-            let answers = cluster.node(0).run(&batch, time::now() + PATIENCE, 1 << 20, ReadMode::Configured);
+            let answers = cluster.node(0).run(&batch, time::now() + TIMEOUT, 1 << 20, ReadMode::Configured);
             for answer in &answers {
                 count += 1;
                 assert_eq!(answer, &Ok(Reply::Integer(count)));
@@ -339,7 +337,7 @@ fn a_script_of_eval_is_known_to_the_next_leader_until_many_others_have_come() {
         for part in 0..3 {
             let one = |number| words(&["EVAL", &format!("return {}", 1000 * part + number), "0"]);
             let others = Program::Transaction { watched: Vec::new(), calls: (10..510).map(one).collect() };
-            node.run(&[others], time::now() + PATIENCE, 1 << 20, ReadMode::Configured).remove(0).unwrap();
+            node.run(&[others], time::now() + TIMEOUT, 1 << 20, ReadMode::Configured).remove(0).unwrap();
             assert_eq!(by_digest("return 2"), Reply::Integer(2), "it is in use");
         }
         assert!(error(by_digest("return 1")).starts_with("NOSCRIPT"));
@@ -361,7 +359,7 @@ fn functions_are_kept_with_the_data_and_a_dump_is_restored_as_a_whole_or_not_at_
             assert_eq!(eval(node, &["FUNCTION", "LOAD", &code]), Reply::Bulk(library.to_owned().into()));
         };
         let send = |call| {
-            node.run(&[Program::Single(call)], time::now() + PATIENCE, 1 << 20, ReadMode::Configured)
+            node.run(&[Program::Single(call)], time::now() + TIMEOUT, 1 << 20, ReadMode::Configured)
                 .remove(0)
                 .unwrap()
         };

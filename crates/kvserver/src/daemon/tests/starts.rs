@@ -38,7 +38,7 @@ fn a_node_whose_disk_hangs_stops_in_time() {
             let _ = stopped.send(());
         })
         .detach();
-        let result = stops.recv_until(time::now() + PATIENCE);
+        let result = stops.recv_until(time::now() + TIMEOUT);
         disk.set_hanging(false);
         assert!(result.is_ok(), "it waits for the disk");
         let answer = write.join().unwrap();

@@ -71,7 +71,7 @@ impl Files {
         config.alpn_protocols = vec![b"h2".to_vec(), b"http/1.1".to_vec()];
         let name = ServerName::try_from("127.0.0.1").unwrap();
         let stream = TcpStream::connect(("127.0.0.1", port)).unwrap();
-        stream.set_read_timeout(Some(PATIENCE)).unwrap();
+        stream.set_read_timeout(Some(TIMEOUT)).unwrap();
         StreamOwned::new(ClientConnection::new(Arc::new(config), name).unwrap(), stream)
     }
 }
@@ -83,7 +83,7 @@ fn nodes_clerks_and_clients_talk_over_tls() {
         let (cluster, resp, http) = files.cluster(3, "nodes");
         let tls = cluster.config.client_tls().unwrap();
         assert!(tls.is_some());
-        let settings = ClerkConfig { timeout: PATIENCE, ..ClerkConfig::default() };
+        let settings = ClerkConfig { timeout: TIMEOUT, ..ClerkConfig::default() };
         let clerk = Clerk::with_tls(cluster.endpoints(), settings, tls).unwrap();
         clerk.put("large", "x".repeat(20_000)).unwrap();
 

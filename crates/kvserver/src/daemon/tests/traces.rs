@@ -57,7 +57,7 @@ fn a_command_through_a_follower_is_one_trace_over_three_nodes() {
         // A clerk, in a trace of the program that uses it.
         let context = TraceContext::root(true);
         let one_attempt =
-            ClerkConfig { timeout: PATIENCE, attempt_timeout: PATIENCE, ..ClerkConfig::default() };
+            ClerkConfig { timeout: TIMEOUT, attempt_timeout: TIMEOUT, ..ClerkConfig::default() };
         let clerk = Clerk::new(vec![cluster.endpoints()[leader]], one_attempt).unwrap();
         context.in_scope(|| clerk.get("my-key")).unwrap();
         cluster.assert_equal_states();

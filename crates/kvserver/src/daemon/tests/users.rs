@@ -13,7 +13,7 @@ struct Redis(BufReader<TcpStream>);
 impl Redis {
     fn connect(port: u16) -> Redis {
         let stream = TcpStream::connect(("127.0.0.1", port)).unwrap();
-        stream.set_read_timeout(Some(PATIENCE)).unwrap();
+        stream.set_read_timeout(Some(TIMEOUT)).unwrap();
         Redis(BufReader::new(stream))
     }
 

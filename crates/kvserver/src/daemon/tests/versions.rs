@@ -73,7 +73,7 @@ fn older_members_get_entries_that_they_read_with_the_same_effects() {
         let node = cluster.node(cluster.leader());
         let run = |line: &str| super::programs::run(node, line);
         let clerk =
-            Clerk::new(cluster.endpoints(), ClerkConfig { timeout: PATIENCE, ..ClerkConfig::default() })
+            Clerk::new(cluster.endpoints(), ClerkConfig { timeout: TIMEOUT, ..ClerkConfig::default() })
                 .unwrap();
         for round in 1..=3 {
             assert_eq!(clerk.increment("n", 1).unwrap(), 2 * round - 1);

@@ -1,4 +1,4 @@
-//! Watches in a cluster: no change is missed or told twice, and no client holds up the writes.
+//! Watches in a cluster: no change is missed or reported twice, and no client holds up the writes.
 
 use std::ops::ControlFlow;
 
@@ -30,10 +30,10 @@ fn a_watch_goes_on_at_another_node_when_its_own_one_stops() {
         let reader = clerk.clone();
         let watch = fiber_runtime::spawn(move || {
             watching.watch(Watch::prefix("n"), |changes, _| {
-                if let Some((_, told)) = changes.last().map(number) {
+                if let Some((_, reported)) = changes.last().map(number) {
                     let read = reader.get("n").unwrap().expect("the key is never removed");
                     let read: u64 = std::str::from_utf8(&read).unwrap().parse().unwrap();
-                    assert!(read >= told, "the leader reads {read} after {told}");
+                    assert!(read >= reported, "the leader reads {read} after {reported}");
                 }
                 let mut seen = seen_there.lock();
                 seen.extend(changes.iter().map(number));
@@ -60,7 +60,7 @@ fn a_watch_goes_on_at_another_node_when_its_own_one_stops() {
 }
 
 #[test]
-fn a_client_that_does_not_read_holds_up_nothing_and_is_told_what_it_has_missed() {
+fn a_client_that_does_not_read_holds_up_nothing_and_learns_what_it_has_missed() {
     in_simulation(|| {
         let cluster = Cluster::start(1, &[("watch_history_bytes", "300KiB")]);
         let clerk = Clerk::new(cluster.endpoints(), ClerkConfig::default()).unwrap();
@@ -68,7 +68,7 @@ fn a_client_that_does_not_read_holds_up_nothing_and_is_told_what_it_has_missed()
         let channel = Channel::new(cluster.endpoints()[0], ChannelConfig::lan());
         let request = WatchRequest { key: Bytes::from("k"), is_prefix: false, from: first, skip: 0 };
         let client = KvWatchClient::new(channel);
-        let mut parts = client.watch(&request, time::now() + PATIENCE).unwrap();
+        let mut parts = client.watch(&request, time::now() + TIMEOUT).unwrap();
         for number in 1..=100 {
             let value = format!("{number:060000}");
             clerk.put("k", value).unwrap();

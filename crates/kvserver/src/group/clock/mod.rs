@@ -35,7 +35,7 @@ const PERIOD: Duration = Duration::from_secs(2);
 /// Pause of a request before it tries again to set the clock.
 const SHORT_PAUSE: Duration = Duration::from_millis(5);
 
-/// A follower shows the offset that its leader has told for so long.
+/// A follower shows the offset that its leader has reported for so long.
 const OFFSET_LIFETIME: Duration = Duration::from_secs(10);
 
 /// Entries that are appended at once to set the log back. Each removes some expired keys first.
@@ -48,8 +48,8 @@ pub(crate) struct Clock {
     leading: PerThread<Option<(Term, Setting)>>,
     /// Held during a comparison.
     comparing: Mutex<()>,
-    /// When a leader has told its clock, and how far that was ahead of this node's date.
-    told_offset: Spin<Option<(Instant, i64)>>,
+    /// When a leader has reported its clock, and how far that was ahead of this node's date.
+    reported_offset: Spin<Option<(Instant, i64)>>,
     /// Tests move the date by so many milliseconds.
     #[cfg(test)]
     pub(crate) shift_ms: std::sync::atomic::AtomicI64,
@@ -61,7 +61,7 @@ impl Clock {
             started: time::now(),
             leading: PerThread::default(),
             comparing: Mutex::new(()),
-            told_offset: Spin::new(None),
+            reported_offset: Spin::new(None),
             #[cfg(test)]
             shift_ms: Default::default(),
         }
@@ -91,11 +91,11 @@ impl Group {
     }
 
     /// Returns this node's date to a leader whose clock shows `clock_ms`, or 0.
-    pub(crate) fn tell_date(&self, clock_ms: u64) -> u64 {
+    pub(crate) fn exchange_date(&self, clock_ms: u64) -> u64 {
         let date = self.moment().date;
         if clock_ms > 0 {
             let offset = (clock_ms as i64).saturating_sub(date as i64);
-            self.clock.told_offset.lock(|told| *told = Some((time::now(), offset)));
+            self.clock.reported_offset.lock(|reported| *reported = Some((time::now(), offset)));
         }
         date
     }
@@ -129,9 +129,10 @@ impl Group {
         let now = self.moment();
         let ahead = |time: u64| time as i64 - now.date as i64;
         let own = self.leading_term().ok().and_then(|term| self.clock.setting(term));
-        let told = self.clock.told_offset.lock(|told| *told);
-        let told = told.filter(|(at, _)| time::now() < *at + OFFSET_LIFETIME).map(|(_, offset)| offset);
-        let offset = own.map(|setting| ahead(setting.time(now))).or(told).unwrap_or(0);
+        let reported = self.clock.reported_offset.lock(|reported| *reported);
+        let reported =
+            reported.filter(|(at, _)| time::now() < *at + OFFSET_LIFETIME).map(|(_, offset)| offset);
+        let offset = own.map(|setting| ahead(setting.time(now))).or(reported).unwrap_or(0);
         // The log of an idle cluster is behind its clock.
         offset.max(ahead(self.store.summary().time))
     }
@@ -163,13 +164,13 @@ impl Group {
         let members = self.replica().members();
         let votes = |id| members.get(id).is_some_and(Member::votes);
         let is_upgraded = self.version_among(&members) >= SET_BACK_SINCE;
-        let patience = if is_upgraded {
-            self.leader_patience()
+        let timeout = if is_upgraded {
+            self.leader_timeout()
         } else {
             self.config.election_timeout + self.round_trip() * 2
         };
         let asked = self.moment();
-        let deadline = until.min(time::now() + patience);
+        let deadline = until.min(time::now() + timeout);
         let mut answers =
             self.host.dates(&members, setting.map_or(0, |setting| setting.time(asked)), deadline);
         if setting.is_none() {
@@ -244,7 +245,7 @@ pub(super) fn keep_time(group: &Group) {
                 let _turn = group.clock.comparing.lock();
                 next = time::now() + PERIOD;
                 // After an error the next round tries again.
-                let reason = match group.set_clock(term, next + group.leader_patience()) {
+                let reason = match group.set_clock(term, next + group.leader_timeout()) {
                     Ok(has_clock) => (!has_clock).then(|| "no majority has reported its date".to_owned()),
                     Err(error) => Some(error.to_string()),
                 };

@@ -12,10 +12,10 @@
 pub(super) const TOLERANCE_MS: u64 = 1000;
 
 /// How long the dates must stay ahead before the clock jumps there. Expiry cannot be undone.
-pub(super) const FORWARD_PATIENCE_MS: u64 = 3000;
+pub(super) const FORWARD_DELAY_MS: u64 = 3000;
 
 /// How long they must stay behind. Keys that are set at a time that is too early expire too early.
-pub(super) const BACKWARD_PATIENCE_MS: u64 = 1500;
+pub(super) const BACKWARD_DELAY_MS: u64 = 1500;
 
 /// The two clocks of a node at one moment.
 #[derive(Clone, Copy, Debug)]
@@ -32,7 +32,7 @@ pub(super) struct Facts {
     pub(super) now: Moment,
     /// The dates of the voters that have answered, that of the leader included.
     pub(super) dates: Vec<u64>,
-    /// The number of voters, without those whose release tells no date.
+    /// The number of voters, without those whose release reports no date.
     pub(super) voters: usize,
     /// The time of the log.
     pub(super) log: u64,
@@ -87,8 +87,8 @@ pub(super) fn decide(before: Option<Setting>, facts: &Facts) -> Option<Setting> 
     if let Some(running) = running.filter(|running| !is_near(time, *running)) {
         let same = before.and_then(|before| before.jump).filter(|jump| is_near(jump.at(now), time));
         let since = same.unwrap_or(from_now(time));
-        let patience = if time > running { FORWARD_PATIENCE_MS } else { BACKWARD_PATIENCE_MS };
-        if now.uptime.saturating_sub(since.uptime) < patience || (time < running && !facts.may_set_back) {
+        let delay = if time > running { FORWARD_DELAY_MS } else { BACKWARD_DELAY_MS };
+        if now.uptime.saturating_sub(since.uptime) < delay || (time < running && !facts.may_set_back) {
             time = running;
             jump = Some(since);
         }

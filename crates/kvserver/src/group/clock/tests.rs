@@ -49,13 +49,13 @@ fn the_clock_runs_on_while_no_majority_has_another_date() {
 #[test]
 fn the_clock_jumps_when_the_dates_have_stayed_elsewhere() {
     for voters in [1, 3] {
-        for (error, patience) in [(DAY, FORWARD_PATIENCE_MS), (-DAY, BACKWARD_PATIENCE_MS)] {
+        for (error, delay) in [(DAY, FORWARD_DELAY_MS), (-DAY, BACKWARD_DELAY_MS)] {
             let mut setting = None;
             let mut at = |uptime, error| compare(&mut setting, &facts(uptime, &vec![error; voters], voters));
             assert_eq!([at(0, 0), at(500, error), at(1500, error), at(2000, 0)], [0; 4]);
             assert_eq!(at(9000, 2 * error), 0, "the earlier jump is forgotten");
-            assert_eq!([at(10_000, error), at(9999 + patience, error)], [0; 2], "this is another jump");
-            assert_eq!(at(10_000 + patience, error), error);
+            assert_eq!([at(10_000, error), at(9999 + delay, error)], [0; 2], "this is another jump");
+            assert_eq!(at(10_000 + delay, error), error);
         }
     }
 }

@@ -8,7 +8,7 @@ use kv_store::budget::Charge;
 use raft_core::core::Term;
 use raft_core::replica::{Appending, ProposeError};
 
-use super::task::{End, Failure, Task};
+use super::task::{End, JobError, Task};
 use crate::group::from_propose;
 
 /// Jobs that were executed together.
@@ -18,32 +18,32 @@ pub(super) struct Executed {
     pub(super) appending: Option<Appending<Outcome>>,
     /// Their changes count against the budget until they are applied.
     pub(super) drafts: Charge,
-    /// Rounds with the same number build on each other.
-    pub(super) chain: u64,
+    /// Batches with the same number build on each other.
+    pub(super) pipeline: u64,
     pub(super) term: Term,
 }
 
-/// Answers the jobs of each round when its entries are applied, in order, until the executor ends.
-pub(super) fn answer_rounds(rounds: &Receiver<Executed>, has_failed: &AtomicBool) {
-    let mut failed_chain = None;
-    while let Ok(Executed { jobs, appending, drafts, chain, term }) = rounds.recv() {
+/// Answers the jobs of each batch when its entries are applied, in order, until the executor ends.
+pub(super) fn answer_batches(batches: &Receiver<Executed>, has_failed: &AtomicBool) {
+    let mut failed_pipeline = None;
+    while let Ok(Executed { jobs, appending, drafts, pipeline, term }) = batches.recv() {
         #[cfg(test)]
         if crate::group::tests::REPLIES_EARLY.get() {
             jobs.into_iter().for_each(|job| job.finish(Ok(End::Committed(&[]))));
             continue;
         }
-        assert!(failed_chain <= Some(chain), "pipeline {chain} follows {failed_chain:?}");
+        assert!(failed_pipeline <= Some(pipeline), "pipeline {pipeline} follows {failed_pipeline:?}");
         let outcomes = appending.map(Appending::wait);
         drop(drafts);
         let end = match &outcomes {
             Some(Ok(outcomes)) => Ok(End::Committed(outcomes)),
-            Some(Err(ProposeError::Overloaded)) => Err(Failure::Again),
-            Some(Err(error)) => Err(Failure::Final(from_propose(error))),
-            None if failed_chain == Some(chain) => Err(Failure::Again),
+            Some(Err(ProposeError::Overloaded)) => Err(JobError::Again),
+            Some(Err(error)) => Err(JobError::Final(from_propose(error))),
+            None if failed_pipeline == Some(pipeline) => Err(JobError::Again),
             None => Ok(End::Unconfirmed(term)),
         };
         if end.is_err() {
-            failed_chain = Some(chain);
+            failed_pipeline = Some(pipeline);
             // Relaxed: a job that comes again passes the queue.
             has_failed.store(true, Ordering::Relaxed);
         }

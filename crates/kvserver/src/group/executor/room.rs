@@ -6,16 +6,16 @@ use std::sync::atomic::Ordering;
 use fiber_runtime::time;
 use kv_protocol::command::DatabaseCounts;
 
-use super::{Executor, Round};
+use super::{Executor, JobBatch};
 use crate::group::Group;
 use crate::group::eviction::{Evicted, Policy, Pool};
-use crate::group::operation::Chore;
+use crate::group::operation::BackgroundTask;
 use crate::group::options::RequestOptions;
 
 /// The executor's state of eviction.
 #[derive(Default)]
 pub(super) struct Room {
-    /// `max_memory` in the last round.
+    /// `max_memory` in the last batch.
     pub(super) limit: u64,
     /// `None` if nothing is evicted.
     pool: Option<Pool>,
@@ -28,7 +28,7 @@ impl Room {
         self.pool.as_ref().map(|pool| pool.policy)
     }
 
-    /// Takes the settings for a round.
+    /// Takes the settings for a batch.
     pub(super) fn begin(&mut self, group: &Group, version: u16) {
         let policy = group.policy_at(version);
         if policy != self.policy() {
@@ -40,7 +40,7 @@ impl Room {
 }
 
 impl Executor<'_> {
-    /// Queues a round if eviction has work that no client asks for.
+    /// Queues a batch if eviction has work that no client asks for.
     pub(super) fn continue_eviction(&mut self, is_idle: bool) {
         let group = self.group;
         let has_new_settings = || {
@@ -49,14 +49,14 @@ impl Executor<'_> {
         };
         if self.room.is_behind || (is_idle && has_new_settings()) {
             self.room.is_behind = false;
-            let options = RequestOptions::until(time::now() + group.leader_patience());
+            let options = RequestOptions::until(time::now() + group.leader_timeout());
             // If the queue is full, its jobs evict.
-            group.try_queue(Chore::Evict, options);
+            group.try_queue(BackgroundTask::Evict, options);
         }
     }
 }
 
-impl Round<'_> {
+impl JobBatch<'_> {
     /// Evicts one entry of keys if there is no room for a further key. If that is not enough, the
     /// next operation may use half of what was freed: it neither waits for the rest nor gets `OOM`.
     pub(super) fn evict_excess(&mut self) {

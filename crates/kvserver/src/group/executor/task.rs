@@ -8,17 +8,17 @@ use fiber_rpc::trace::TraceContext;
 use kv_protocol::command::{Error, Origin, Outcome};
 use raft_core::core::Term;
 
-use super::Round;
+use super::JobBatch;
 
 /// A job, whatever its operations are.
 pub(in crate::group) trait Task: Send {
     fn head(&self) -> &Head;
 
     /// Executes its first operations, at least one.
-    fn run(&mut self, round: &mut Round<'_>);
+    fn run(&mut self, batch: &mut JobBatch<'_>);
 
     /// Sends the answers, or why there are none.
-    fn finish(self: Box<Self>, end: Result<End<'_>, Failure>);
+    fn finish(self: Box<Self>, end: Result<End<'_>, JobError>);
 }
 
 /// What the executor must know before it runs a job.
@@ -39,20 +39,20 @@ pub(in crate::group) struct Head {
 impl Head {
     /// Returns whether the client still waits. From now on it cannot take the job back.
     pub(in crate::group) fn take(&self) -> bool {
-        // Relaxed here and in `Ticket`: only the order of the two swaps matters.
+        // Relaxed here and in `JobHandle`: only the order of the two swaps matters.
         !self.is_taken.swap(true, Ordering::Relaxed)
     }
 }
 
 /// Why a job has no answers.
 #[derive(Clone, Debug)]
-pub(in crate::group) enum Failure {
+pub(in crate::group) enum JobError {
     /// It has no effect, because the state that it saw is not that of the log.
     Again,
     Final(Error),
 }
 
-/// How a round has ended well.
+/// How a batch has ended well.
 #[derive(Clone, Copy)]
 pub(in crate::group) enum End<'a> {
     /// Its entries are applied, with these outcomes.

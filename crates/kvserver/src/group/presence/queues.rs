@@ -27,7 +27,7 @@ pub(super) struct QueueName {
 }
 
 pub(super) struct Waiter {
-    pub(super) lease: u64,
+    pub(super) registration: u64,
     pub(super) turn: Turn,
     pub(super) call: Call,
     /// Each once, with the ID after which `XREAD` reads.
@@ -38,7 +38,7 @@ pub(super) struct Waiter {
 #[derive(Debug)]
 pub(super) enum State {
     Asleep,
-    /// An element of the queue is reserved for it, and its node was told to ask again.
+    /// An element of the queue is reserved for it, and its node was asked to ask again.
     Offered {
         queue: QueueName,
         tick: u64,
@@ -162,8 +162,8 @@ impl Queues {
         self.insert(ticket, Waiter { state, ..waiter });
     }
 
-    pub(super) fn remove_lease(&mut self, lease: u64) {
-        let own = self.waiters.iter().filter(|(_, waiter)| waiter.lease == lease);
+    pub(super) fn remove_registration(&mut self, registration: u64) {
+        let own = self.waiters.iter().filter(|(_, waiter)| waiter.registration == registration);
         for ticket in own.map(|(ticket, _)| *ticket).collect::<Vec<_>>() {
             self.remove(ticket);
         }

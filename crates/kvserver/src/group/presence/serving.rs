@@ -11,7 +11,7 @@ use kv_store::redis::blocking::{Supply, Wanted, encode_reply, only_consumes, onl
 use kv_store::value::stream::Id;
 
 use super::queues::{Queue, QueueName, State};
-use super::{Presence, Sockets, attempt, takes};
+use super::{BlockedClients, Sockets, attempt, takes};
 
 /// Notices that change no key share an entry, up to about so many bytes.
 const SHARED_ENTRY_BYTES: usize = 16 << 10;
@@ -34,7 +34,7 @@ enum Step {
     Dismiss,
 }
 
-impl Presence {
+impl BlockedClients {
     pub(in crate::group) fn has_waiters(&self) -> bool {
         self.queues.len() > 0
     }
@@ -70,12 +70,16 @@ impl Presence {
             }
         }
         // Without a kept reply, the node's own claim would take a second element.
-        if !claims.iter().all(|(ticket, _)| self.leases.keeps_replies(self.queues.waiter(*ticket).lease)) {
+        if !claims
+            .iter()
+            .all(|(ticket, _)| self.registrations.keeps_replies(self.queues.waiter(*ticket).registration))
+        {
             return false;
         }
         for (ticket, queue) in &claims {
             tracing::debug!("an element on offer is served before it is discarded");
-            self.queues.set_state(*ticket, State::Claimed { queue: queue.clone(), tick: self.leases.now() });
+            self.queues
+                .set_state(*ticket, State::Claimed { queue: queue.clone(), tick: self.registrations.now() });
         }
         !claims.is_empty()
     }
@@ -99,7 +103,7 @@ impl Presence {
                 continue;
             };
             let queue = name.clone();
-            let tick = self.leases.now();
+            let tick = self.registrations.now();
             match step {
                 Step::Take if draft.effect_bytes() > 0 => return,
                 Step::Take if sockets.has_left(ticket) => self.dismiss(draft, ticket),
@@ -126,22 +130,22 @@ impl Presence {
             && let waiter = self.queues.waiter(ticket)
             && let State::Claimed { tick, .. } = waiter.state
         {
-            let is_alive =
-                self.leases.is_alive(waiter.lease, forwarded) || !self.leases.has_claim_expired(tick);
+            let is_alive = self.registrations.is_alive(waiter.registration, forwarded)
+                || !self.registrations.has_claim_expired(tick);
             return Some((ticket, if is_alive { Step::Take } else { Step::Offer }));
         }
         let (&(after, _), &ticket) = queue.asleep.first_key_value()?;
         if name.has_moved(draft) {
             return Some((ticket, Step::Dismiss));
         }
-        let lease = self.queues.waiter(ticket).lease;
-        let is_alive = self.leases.is_alive(lease, forwarded);
+        let registration = self.queues.waiter(ticket).registration;
+        let is_alive = self.registrations.is_alive(registration, forwarded);
         let step = match name.supply(draft, after) {
             Supply::Reply => Step::Read(queue.asleep.len()),
             Supply::Elements(count) if count <= queue.offers.len() => return None,
             Supply::Elements(_) if is_alive && queue.offers.is_empty() => Step::Take,
             Supply::Elements(_) if is_alive => Step::Claim,
-            Supply::Elements(_) if self.leases.is_unresponsive(lease) => Step::Dismiss,
+            Supply::Elements(_) if self.registrations.is_unresponsive(registration) => Step::Dismiss,
             Supply::Elements(_) => Step::Offer,
         };
         Some((ticket, step))
@@ -156,14 +160,14 @@ impl Presence {
             draft.undo();
             return self.queues.set_state(ticket, State::Asleep);
         };
-        self.log_reply(draft, waiter.lease, ticket, &reply);
+        self.log_reply(draft, waiter.registration, ticket, &reply);
         if draft.stopped().is_some() || !fits(draft) {
             // Its own request gets the error, or has keys evicted.
             draft.undo();
             draft.restart_meter();
             return self.dismiss(draft, ticket);
         }
-        self.leases.note_news(waiter.lease, draft.claim_revision(), ticket);
+        self.registrations.note_news(waiter.registration, draft.claim_revision(), ticket);
         self.remove_waiter(ticket);
     }
 
@@ -196,6 +200,6 @@ impl Presence {
     /// Logs a reply that has taken nothing. An empty one has the node ask again.
     fn notify(&mut self, draft: &mut Draft<'_>, ticket: u64, reply: Bytes) {
         draft.annotate(&Effect::Served { ticket, reply });
-        self.leases.note_news(self.queues.waiter(ticket).lease, draft.claim_revision(), ticket);
+        self.registrations.note_news(self.queues.waiter(ticket).registration, draft.claim_revision(), ticket);
     }
 }

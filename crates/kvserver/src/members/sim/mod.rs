@@ -63,7 +63,7 @@ fn no_act_of_an_operator_loses_data_in_silence_or_for_good() {
     assert!(failed.is_empty(), "seeds {failed:?} fail; MOON_SEED=n runs one. The first:\n{}", first.unwrap());
 }
 
-/// The error tells what the operator has done, and ends with the fault.
+/// The error reports what the operator has done, and ends with the fault.
 fn simulate(seed: u64) -> Result<(), String> {
     Sim::new(seed).run(|| {
         let world = World::new(seed);
@@ -101,8 +101,8 @@ fn write(world: &World) {
             let replica = leader.replica().unwrap();
             let number = number + leader.id().0;
             let command = Bytes::copy_from_slice(&number.to_le_bytes());
-            if let Ok(places) = replica.propose(vec![command], time::now() + Duration::from_millis(200)) {
-                lock(&world.oracle).acknowledged(leader, places[0]);
+            if let Ok(indices) = replica.propose(vec![command], time::now() + Duration::from_millis(200)) {
+                lock(&world.oracle).acknowledged(leader, indices[0]);
                 serving.extend(leader.cluster());
             }
         }

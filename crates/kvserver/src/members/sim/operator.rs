@@ -119,7 +119,7 @@ impl Operator {
                 self.machine(new).conf.joins = true;
                 self.start(new);
                 let votes = self.rng.chance(0.8);
-                if self.add(new, self.place(new), votes) && self.rng.chance(0.3) {
+                if self.add(new, self.address(new), votes) && self.rng.chance(0.3) {
                     self.order(id, Change::Remove);
                 }
             }
@@ -130,7 +130,7 @@ impl Operator {
             }
             20 => self.write_conf(id),
             21 => {
-                let wrong = if id == other { "nowhere".to_owned() } else { self.place(other) };
+                let wrong = if id == other { "nowhere".to_owned() } else { self.address(other) };
                 assert!(!self.add(id, wrong, true), "a mistyped address is recorded");
             }
             22 => self.relocate(&[id]),
@@ -207,8 +207,8 @@ impl Operator {
 
     /// Gives a node an empty disk, or one from its shelf.
     fn swap_directory(&mut self, id: NodeId, is_former: bool) {
-        let place = self.rng.below(self.machines[&id].shelf.len().max(1) as u64) as usize;
-        let former = self.machines[&id].shelf.get(place).filter(|_| is_former);
+        let address = self.rng.below(self.machines[&id].shelf.len().max(1) as u64) as usize;
+        let former = self.machines[&id].shelf.get(address).filter(|_| is_former);
         let members = self.members_that_can_spare(id);
         let is_rollback = former.is_some_and(|former| self.is_rollback(id, former, members.as_deref()));
         let is_safe = members.is_some() && !is_rollback;
@@ -217,7 +217,7 @@ impl Operator {
         }
         let what = match former {
             Some(Kept { is_copy, .. }) => {
-                format!("directory {place}, copy: {is_copy}, rollback: {is_rollback}")
+                format!("directory {address}, copy: {is_copy}, rollback: {is_rollback}")
             }
             None => "an empty disk".to_owned(),
         };
@@ -228,7 +228,7 @@ impl Operator {
         self.note(format!("gives {id} {what}"));
         let seed = self.rng.draw();
         let machine = self.machine(id);
-        let next = if is_former { machine.shelf.remove(place) } else { Kept::empty(seed) };
+        let next = if is_former { machine.shelf.remove(address) } else { Kept::empty(seed) };
         machine.exchange(next);
         self.start(id);
     }
@@ -313,9 +313,9 @@ impl Operator {
     fn relocate(&mut self, nodes: &[NodeId]) {
         for id in nodes {
             self.stop(*id);
-            let place = self.new_address();
-            self.note(format!("moves {id} to {place}"));
-            self.machine(*id).conf.nodes.insert(*id, vec![place]);
+            let address = self.new_address();
+            self.note(format!("moves {id} to {address}"));
+            self.machine(*id).conf.nodes.insert(*id, vec![address]);
         }
         nodes.iter().for_each(|id| self.write_conf(*id));
         nodes.iter().for_each(|id| self.start(*id));
@@ -330,8 +330,8 @@ impl Operator {
         conf.occasion = occasion;
     }
 
-    fn add(&mut self, id: NodeId, place: String, votes: bool) -> bool {
-        self.order(id, Change::Add { addresses: vec![place], votes })
+    fn add(&mut self, id: NodeId, address: String, votes: bool) -> bool {
+        self.order(id, Change::Add { addresses: vec![address], votes })
     }
 
     /// Runs `kvctl member`, at times twice. Returns whether it has succeeded.
@@ -348,7 +348,7 @@ impl Operator {
         let Some(leader) = self.leader() else { return false };
         let text = format!("at {}: {order:?} {id}", leader.id());
         let result = leader.run(move |leader| {
-            let ask = |id, place: &str, end| Ok(leader.ask(id, place, &Question::default(), end)?.node);
+            let ask = |id, address: &str, end| Ok(leader.ask(id, address, &Question::default(), end)?.node);
             change(&leader.roster, &ask, id, order, false, time::now() + Duration::from_secs(2))
         });
         self.note(format!("{text}: {result:?}"));
@@ -368,12 +368,12 @@ impl Operator {
         format!("host{}", self.addresses)
     }
 
-    fn place(&self, id: NodeId) -> String {
+    fn address(&self, id: NodeId) -> String {
         self.machines[&id].conf.nodes[&id][0].clone()
     }
 
     pub(super) fn current_conf(&self) -> BTreeMap<NodeId, Vec<String>> {
-        self.ids().into_iter().map(|id| (id, vec![self.place(id)])).collect()
+        self.ids().into_iter().map(|id| (id, vec![self.address(id)])).collect()
     }
 
     /// Names all machines in the conf file of one, for its next start.

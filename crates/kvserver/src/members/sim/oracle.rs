@@ -6,7 +6,7 @@ use std::sync::Arc;
 use raft_core::core::Term;
 
 use super::world::Process;
-use crate::members::facts::{recorded_place, succeeds};
+use crate::members::facts::{recorded_address, succeeds};
 
 /// Rounds of writes within which one of two clusters must stop once they are in touch.
 const ROUNDS_TO_NOTICE: usize = 10;
@@ -27,8 +27,8 @@ pub(super) struct Oracle {
     pub(super) stand_ins: BTreeSet<u64>,
     /// The most that each directory has applied.
     applied: BTreeMap<u64, Vec<u64>>,
-    /// Whether an older state of a directory has come back that no node can tell from the newest.
-    /// Then Raft promises nothing, and only the comparison of states is left.
+    /// Whether an older state of a directory has come back that no node can distinguish from the
+    /// newest. Then Raft promises nothing, and only the comparison of states is left.
     pub(super) is_rolled_back: bool,
     /// What the survivor had, if the operator has forced the cluster to go on with it.
     pub(super) forced: Option<Vec<u64>>,
@@ -39,11 +39,11 @@ pub(super) struct Oracle {
 }
 
 impl Oracle {
-    /// Notes that `leader` has acknowledged the write at `place` of its journal.
-    pub(super) fn acknowledged(&mut self, leader: &Process, place: usize) {
+    /// Notes that `leader` has acknowledged the write at `position` of its journal.
+    pub(super) fn acknowledged(&mut self, leader: &Process, position: usize) {
         let cluster = leader.cluster().unwrap();
         let mut numbers = leader.journal.numbers();
-        numbers.truncate(place + 1);
+        numbers.truncate(position + 1);
         let original = *self.original.get_or_insert(cluster);
         // A node whose conf file names no other, and that no member reaches, founds a cluster.
         let is_alone = leader.replica().unwrap().identity().members.members().len() <= 1;
@@ -78,7 +78,7 @@ impl Oracle {
     }
 
     /// A directory never drops what it has applied, even for a forced leader. Two parts of a
-    /// cluster that were both forced cannot tell each other's terms from their own.
+    /// cluster that were both forced cannot distinguish each other's terms from their own.
     fn check_directory(&mut self, process: &Process) {
         let Some(replica) = process.replica() else { return };
         let numbers = process.journal.numbers();
@@ -134,13 +134,13 @@ impl Oracle {
 /// address of a lost member may be used again.
 fn claims(one: &Process, other: &Process) -> bool {
     let members = |process: &Process| process.replica().unwrap().members();
-    let is_there = |place: &String| one.peer_at(place).is_some_and(|peer| peer.id() == other.id());
+    let is_there = |position: &String| one.peer_at(position).is_some_and(|peer| peer.id() == other.id());
     let own = one.cluster().unwrap();
     let theirs = other.cluster().unwrap();
-    let has_grown = members(other).members().iter().any(|member| recorded_place(member).is_some());
+    let has_grown = members(other).members().iter().any(|member| recorded_address(member).is_some());
     let is_reached = members(one).get(other.id()).is_some_and(|member| {
-        recorded_place(member)
-            .or(one.roster.conf.place(member.id).filter(|_| has_grown))
+        recorded_address(member)
+            .or(one.roster.conf.position(member.id).filter(|_| has_grown))
             .is_some_and(is_there)
     });
     own != theirs && is_reached && (!has_grown || succeeds(theirs, own))

@@ -1,4 +1,4 @@
-//! Seeds that have found a fault. After a change of the operator's acts a seed tells another story:
+//! Seeds that have found a fault. After a change of the operator's acts a seed gives another run:
 //! put the fault back, and look for a new one.
 
 #[track_caller]
@@ -39,6 +39,6 @@ fn an_old_claim_does_not_shut_out_a_directory_that_has_come_back() {
 }
 
 #[test]
-fn a_leader_whose_directory_stops_counting_at_the_upgrade_hands_over() {
+fn a_leader_whose_directory_stops_counting_at_the_upgrade_transfers_its_leadership() {
     passes(32483);
 }

@@ -20,7 +20,7 @@ use raft_core::snapshot::{SnapshotAck, SnapshotChunk};
 use raft_core::wal::Disk;
 
 use super::oracle::Oracle;
-use crate::members::facts::recorded_place;
+use crate::members::facts::recorded_address;
 use crate::members::recover::has_log;
 use crate::members::{Agent, Conf, Host, Question, Reply, Roster, Start, random_number};
 
@@ -139,7 +139,7 @@ impl World {
 
     /// Starts a node at the address that its conf file has for it.
     pub(super) fn start(self: &Arc<World>, conf: Conf, disk: SimDisk) -> Arc<Process> {
-        let place = conf.nodes[&conf.id][0].clone();
+        let address = conf.nodes[&conf.id][0].clone();
         let routes = conf.nodes.iter().map(|(id, addresses)| (*id, addresses[0].clone())).collect();
         let process = Arc::new_cyclic(|me| Process {
             me: me.clone(),
@@ -153,7 +153,10 @@ impl World {
             further: Mutex::default(),
             end: OnceLock::new(),
         });
-        assert!(lock(&self.processes).insert(place, Arc::clone(&process)).is_none(), "the address is in use");
+        assert!(
+            lock(&self.processes).insert(address, Arc::clone(&process)).is_none(),
+            "the address is in use"
+        );
         let host = Arc::clone(&process);
         let run = move || {
             let disk = &host.disk;
@@ -171,15 +174,15 @@ impl World {
         process
     }
 
-    /// Asks at `place` from the machine of the stopped node `from`.
-    pub(super) fn ask(&self, from: NodeId, place: &str) -> Result<Reply, String> {
+    /// Asks at `address` from the machine of the stopped node `from`.
+    pub(super) fn ask(&self, from: NodeId, address: &str) -> Result<Reply, String> {
         let answer = |peer: Arc<Process>| peer.run(|peer| peer.roster.answer(Question::default()).ok())?;
-        self.reach(from, place).and_then(answer).ok_or_else(|| "connection refused".to_owned())
+        self.reach(from, address).and_then(answer).ok_or_else(|| "connection refused".to_owned())
     }
 
     /// The process at an address, if it runs and the link is whole.
-    fn reach(&self, from: NodeId, place: &str) -> Option<Arc<Process>> {
-        let peer = lock(&self.processes).get(place).cloned().filter(|peer| peer.end.get().is_none())?;
+    fn reach(&self, from: NodeId, address: &str) -> Option<Arc<Process>> {
+        let peer = lock(&self.processes).get(address).cloned().filter(|peer| peer.end.get().is_none())?;
         let is_cut = lock(&self.cuts).contains(&(from.min(peer.id()), from.max(peer.id())));
         (!is_cut).then_some(peer)
     }
@@ -205,7 +208,7 @@ impl Process {
         self.replica().map(Replica::cluster)
     }
 
-    /// What it tells an operator.
+    /// What it reports to an operator.
     pub(super) fn message(&self) -> String {
         self.ended().unwrap_or_else(|| self.roster.note())
     }
@@ -236,14 +239,15 @@ impl Process {
     }
 
     /// The process at an address, if both run and the link is whole.
-    pub(super) fn peer_at(&self, place: &str) -> Option<Arc<Process>> {
-        self.world.upgrade()?.reach(self.id(), place).filter(|_| self.end.get().is_none())
+    pub(super) fn peer_at(&self, address: &str) -> Option<Arc<Process>> {
+        self.world.upgrade()?.reach(self.id(), address).filter(|_| self.end.get().is_none())
     }
 
     /// The process that takes Raft frames for node `id`, with the checks of the RPC service.
     fn receiver(&self, id: NodeId) -> Option<Arc<Process>> {
-        let peer =
-            [&self.routes, &self.further].into_iter().find_map(|places| self.peer_at(lock(places).get(&id)?));
+        let peer = [&self.routes, &self.further]
+            .into_iter()
+            .find_map(|addresses| self.peer_at(lock(addresses).get(&id)?));
         let peer = peer.filter(|peer| peer.id() == id && peer.roster.accepts(self.start.get().copied()))?;
         (peer.replica()?.cluster() == self.replica()?.cluster()).then_some(peer)
     }
@@ -281,7 +285,7 @@ impl Host for Process {
         prepared.start(Arc::new(Wire(self.me.clone())))
     }
 
-    fn ask(&self, _: NodeId, place: &str, question: &Question, _: Instant) -> Result<Reply, String> {
+    fn ask(&self, _: NodeId, address: &str, question: &Question, _: Instant) -> Result<Reply, String> {
         time::sleep(self.delay());
         let claims = question.caller.as_ref().and_then(|(_, caller)| caller.data());
         if let Some((world, data)) = self.world.upgrade().zip(claims) {
@@ -289,14 +293,14 @@ impl Host for Process {
         }
         let question = question.clone();
         let reply =
-            self.peer_at(place).and_then(|peer| peer.run(|peer| peer.roster.answer(question).ok())?);
+            self.peer_at(address).and_then(|peer| peer.run(|peer| peer.roster.answer(question).ok())?);
         time::sleep(self.delay());
-        reply.filter(|_| self.peer_at(place).is_some()).ok_or_else(|| "connection refused".to_owned())
+        reply.filter(|_| self.peer_at(address).is_some()).ok_or_else(|| "connection refused".to_owned())
     }
 
-    fn reach(&self, id: NodeId, place: &str) {
-        lock(&self.routes).insert(id, place.to_owned());
-        lock(&self.further).insert(id, place.to_owned());
+    fn reach(&self, id: NodeId, address: &str) {
+        lock(&self.routes).insert(id, address.to_owned());
+        lock(&self.further).insert(id, address.to_owned());
     }
 
     /// It only saves time, so the simulation does without.
@@ -339,8 +343,10 @@ impl Transport for Wire {
 
     fn add_peers(&self, members: &Membership) {
         let Some(process) = self.0.upgrade() else { return };
-        let recorded =
-            members.members().iter().filter_map(|member| Some((member.id, recorded_place(member)?.clone())));
+        let recorded = members
+            .members()
+            .iter()
+            .filter_map(|member| Some((member.id, recorded_address(member)?.clone())));
         lock(&process.routes).extend(recorded);
     }
 

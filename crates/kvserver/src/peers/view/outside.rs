@@ -3,7 +3,7 @@
 //! is broken.
 //!
 //! Such a node asks the members that it knows for the present ones, again and again. So it follows
-//! the cluster from one list to the next, tells clients where the members are, and sends requests
+//! the cluster from one list to the next, shows clients where the members are, and sends requests
 //! on to the leader, through another member if it has to.
 
 use std::collections::BTreeMap;
@@ -15,7 +15,7 @@ use fiber_runtime::{FiberBuilder, time};
 use kv_protocol::wire::proto::MemberEntry;
 use raft_core::core::{NodeId, Role, Term};
 
-use super::{Hop, MemberView};
+use super::{ForwardTarget, MemberView};
 use crate::peers::connections::target_at;
 
 /// Pause between two rounds of questions.
@@ -50,7 +50,7 @@ impl Report {
     }
 
     /// Where a member is: where it has answered, else where it is reported.
-    pub(crate) fn place(&self, id: NodeId) -> Option<&String> {
+    pub(crate) fn address(&self, id: NodeId) -> Option<&String> {
         self.elsewhere.get(&id).or(self.get(id).map(|member| &member.rpc))
     }
 
@@ -121,9 +121,9 @@ impl MemberView {
     }
 
     /// Returns the node that takes requests while this node knows no leader, or does not reach it.
-    pub(crate) fn detour(&self) -> Option<Hop> {
+    pub(crate) fn proxy(&self) -> Option<ForwardTarget> {
         let report = self.report()?;
-        report.way.map(|to| Hop { to, must_lead: to == report.leader() })
+        report.way.map(|to| ForwardTarget { to, must_lead: to == report.leader() })
     }
 
     /// Notes that a request did not reach the leader. The next report then shows another way.
@@ -147,7 +147,7 @@ impl MemberView {
         let is_unknown = |leader: NodeId| leader != self.group.id() && members.get(leader).is_none();
         members.get(self.group.id()).is_none()
             || leader.is_some_and(is_unknown)
-            || time::now().saturating_duration_since(*silent_since) >= self.group.leader_patience()
+            || time::now().saturating_duration_since(*silent_since) >= self.group.leader_timeout()
             || self.misses_leader.load(Ordering::Relaxed)
     }
 
@@ -159,17 +159,18 @@ impl MemberView {
             reported.into_iter().chain(recorded).map(|member| (NodeId(member.id), member.rpc)).collect();
         let configured = self.config.nodes.keys().filter_map(|id| self.config.member(*id));
         known.extend(configured.map(|member| (NodeId(member.id), member.rpc)));
-        let found: Vec<_> = known.iter().filter_map(|(id, _)| Some((*id, self.roster.place(*id)?))).collect();
+        let found: Vec<_> =
+            known.iter().filter_map(|(id, _)| Some((*id, self.roster.address(*id)?))).collect();
         known.extend(found);
-        known.retain(|(id, place)| *id != self.group.id() && !place.is_empty());
+        known.retain(|(id, address)| *id != self.group.id() && !address.is_empty());
         known.sort_unstable();
         known.dedup();
         known
     }
 
     /// What node `id` reports. A member is a way to the leader if requests reach it, too.
-    fn ask_for_report(&self, id: NodeId, place: &str, deadline: Instant) -> Option<Report> {
-        let target = target_at(place)?;
+    fn ask_for_report(&self, id: NodeId, address: &str, deadline: Instant) -> Option<Report> {
+        let target = target_at(address)?;
         let answer = self.introduced(&target, deadline).ok()?;
         let is_useful = !self.is_stranger(id, &answer) && !answer.present.is_empty();
         let mut report = Report {
@@ -184,8 +185,8 @@ impl MemberView {
         is_useful.then_some(report)
     }
 
-    /// Keeps the report of a node that stands outside of the cluster up to date. Returns when the node
-    /// stops.
+    /// Keeps the report of a node that stands outside of the cluster up to date. Returns when the
+    /// node stops.
     pub(super) fn follow_members(self: &Arc<Self>) {
         let mut silent_since = time::now();
         let mut was_outside = false;
@@ -208,13 +209,13 @@ impl MemberView {
         }
     }
 
-    /// Asks all known nodes for the members. The answer with the newest term counts. Of equal terms,
-    /// the answer of a member counts, because others may know an older list.
+    /// Asks all known nodes for the members. The answer with the newest term counts. Of equal
+    /// terms, the answer of a member counts, because others may know an older list.
     fn newest_report(self: &Arc<Self>) -> Option<Report> {
         let deadline = self.group.call_deadline(ANSWER_TIMEOUT);
-        let ask = |(id, place): (NodeId, String)| {
+        let ask = |(id, address): (NodeId, String)| {
             let this = Arc::clone(self);
-            let ask = move || this.ask_for_report(id, &place, deadline).map(|report| (id, place, report));
+            let ask = move || this.ask_for_report(id, &address, deadline).map(|report| (id, address, report));
             FiberBuilder::new().name("ask-for-members").spawn(ask)
         };
         let asked: Vec<_> = self.acquaintances().into_iter().map(ask).collect();
@@ -223,11 +224,12 @@ impl MemberView {
             answers.iter().max_by_key(|(id, _, report)| (report.term, report.get(*id).is_some()))?;
         let current = || answers.iter().filter(|(.., report)| report.term == newest.term);
         let way = current().filter_map(|(.., report)| report.way).max_by_key(|way| *way == newest.leader());
-        let answers_at =
-            |member: &MemberEntry| current().any(|(id, place, _)| id.0 == member.id && *place == member.rpc);
+        let answers_at = |member: &MemberEntry| {
+            current().any(|(id, address, _)| id.0 == member.id && *address == member.rpc)
+        };
         let elsewhere = current()
             .filter(|(id, ..)| newest.get(*id).is_some_and(|member| !answers_at(member)))
-            .map(|(id, place, _)| (*id, place.clone()))
+            .map(|(id, address, _)| (*id, address.clone()))
             .collect();
         Some(Report { way, elsewhere, ..newest.clone() })
     }

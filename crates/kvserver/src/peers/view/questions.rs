@@ -15,31 +15,31 @@ use crate::peers::connections::target_at;
 use crate::peers::introduction::ask_over;
 
 /// How long a member may take to answer.
-const PATIENCE: Duration = Duration::from_millis(800);
+const TIMEOUT: Duration = Duration::from_millis(800);
 
 /// How long a node may take to say whether its disk has room.
 const STATUS_TIMEOUT: Duration = Duration::from_millis(500);
 
 impl MemberView {
-    /// Asks the process at `place`, which should be node `id`. The error is text for operators.
+    /// Asks the process at `address`, which should be node `id`. The error is text for operators.
     pub(crate) fn ask_peer(
         &self,
         id: NodeId,
-        place: &str,
+        address: &str,
         question: &Question,
         deadline: Instant,
     ) -> Result<Reply, String> {
-        let channel = self.channel_at(id, place)?;
+        let channel = self.channel_at(id, address)?;
         ask_over(channel, &self.config, self.group.id(), id, question, deadline)
     }
 
-    /// The Raft channel to node `id` if it leads to `place`, else one of the pool.
-    fn channel_at(&self, id: NodeId, place: &str) -> Result<Channel, String> {
+    /// The Raft channel to node `id` if it leads to `address`, else one of the pool.
+    fn channel_at(&self, id: NodeId, address: &str) -> Result<Channel, String> {
         #[cfg(test)]
         if self.cut_off_from.lock(|cut| *cut == Some(id)) {
             return Err("it is cut off".to_owned());
         }
-        let target = target_at(place).ok_or_else(|| format!("{place:?} is not an address"))?;
+        let target = target_at(address).ok_or_else(|| format!("{address:?} is not an address"))?;
         let raft = self.peers.transport().channel(id);
         let leads_there = |channel: &&Channel| target.contains(&channel.target());
         Ok(raft.filter(leads_there).cloned().unwrap_or_else(|| self.peers.channel_to(&target)))
@@ -84,7 +84,7 @@ impl MemberView {
     fn ask_for_status(&self, member: &Member) -> JoinHandle<Result<NodeStatus, String>> {
         let address = self.target(NodeId(member.id));
         let channel = address.map(|address| self.peers.counted_to(&address));
-        let deadline = self.group.call_deadline(PATIENCE);
+        let deadline = self.group.call_deadline(TIMEOUT);
         FiberBuilder::new().name("overview").spawn(move || {
             let client = KvClient::new(channel.ok_or("its address is not known")?);
             let answer = client.status(&StatusRequest {}, deadline);

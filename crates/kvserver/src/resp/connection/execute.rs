@@ -43,7 +43,7 @@ enum Step {
     Node {
         transaction: Option<Box<Transaction>>,
         version: Version,
-        /// Place of the request in the batch.
+        /// Index of the request in the batch.
         request: usize,
         spec: &'static Spec,
     },
@@ -125,9 +125,9 @@ impl Serving<'_> {
         let mut planned = Planned::with_capacity(batch.len());
         let mut request = 0;
         if self.session.tracking.is_some()
-            && let Ok(deadline) = self.session.pipeline.deadline(&self.door.timeouts)
+            && let Ok(deadline) = self.session.pipeline.deadline(&self.server.timeouts)
         {
-            self.door.leases.await_invalidations(deadline);
+            self.server.registrar.await_invalidations(deadline);
         }
         self.hold_pushes(self.session.tracking.is_some());
         while request < batch.len() && !self.session.quit {
@@ -135,7 +135,7 @@ impl Serving<'_> {
                 self.end_subscribing();
             }
             let read_mode = self.session.read_mode;
-            if self.door.pause.may_be_on()
+            if self.server.pause.may_be_on()
                 && let Some(writes) = self.is_paused(batch.request(request))
             {
                 self.execute_planned(batch, std::mem::take(&mut planned), read_mode)?;
@@ -147,7 +147,7 @@ impl Serving<'_> {
             let had_tracking = self.session.tracking.is_some();
             let mut next = self.plan(batch, request, &mut planned);
             if self.session.tracking.is_some() && !had_tracking {
-                self.feed()?;
+                self.push_queue()?;
                 self.hold_pushes(true);
             }
             let changes_replies = !(self.session.replies == self.replies && self.replies.is_settled());
@@ -174,7 +174,7 @@ impl Serving<'_> {
                     self.wait_for_turn()?;
                 }
                 Next::Watch(spec) => self.counted(spec, words, |it| it.watch(words))?,
-                Next::Block(spec, patience) => self.block(spec, words, patience)?,
+                Next::Block(spec, timeout) => self.block(spec, words, timeout)?,
                 Next::Subscribe(spec, topic) => {
                     self.counted(spec, words, |it| it.subscribe(spec, topic, words))?
                 }
@@ -209,7 +209,7 @@ impl Serving<'_> {
         let errors = self.output.error_count();
         execute(self)?;
         let took = time::now().saturating_duration_since(start);
-        self.door.statistics.note_call(
+        self.server.statistics.note_call(
             self.connection,
             (spec, words),
             took,
@@ -229,10 +229,10 @@ impl Serving<'_> {
 
     /// Has the node execute the first of some programs.
     fn run_some(&mut self, programs: &[Program], deadline: Instant, mode: ReadMode) -> Vec<Answer> {
-        let node = &*self.door.node;
+        let node = &*self.server.node;
         let options = self.options(deadline, mode);
         if let Some(local) = &mut self.session.local_reads
-            && self.door.access.knew_users()
+            && self.server.access.knew_users()
             && let Some(answers) = node.read_local(programs, local, options)
         {
             return answers;
@@ -251,10 +251,10 @@ impl Serving<'_> {
     }
 
     fn options(&self, deadline: Instant, mode: ReadMode) -> RequestOptions {
-        let mut options = self.door.node.options(deadline, REPLY_BYTES, mode);
+        let mut options = self.server.node.options(deadline, REPLY_BYTES, mode);
         options.origin.client = self.connection.id;
         if self.session.tracking.as_ref().is_some_and(|it| it.no_loop)
-            && let Some(group) = self.door.node.raft_group()
+            && let Some(group) = self.server.node.raft_group()
         {
             options.origin.author = group.store.receipts.author(self.connection.id);
         }
@@ -262,7 +262,7 @@ impl Serving<'_> {
     }
 
     pub(super) fn port(&self) -> Port {
-        self.door.port_of(self.connection.local.port())
+        self.server.port_of(self.connection.local.port())
     }
 
     /// Has the node execute requests, and encodes their replies and those in between.
@@ -279,7 +279,7 @@ impl Serving<'_> {
                 Err(error) => vec![Err(error); left.len()],
             };
             let took = time::now().saturating_duration_since(start);
-            self.door.metrics.duration.observe_many(took, answers.len() as u64);
+            self.server.metrics.duration.observe_many(took, answers.len() as u64);
             assert!(
                 (1..=left.len()).contains(&answers.len()),
                 "{} answers to {} requests",
@@ -305,13 +305,13 @@ impl Serving<'_> {
         let start = time::now();
         let programs = [program];
         let answer = self.admit(&programs).and_then(|(_, deadline)| {
-            self.door
+            self.server
                 .node
                 .run(&programs, self.options(deadline, self.session.read_mode), self.port())
                 .pop()
                 .expect("each program has an answer")
         });
-        self.door.metrics.duration.observe_many(time::now().saturating_duration_since(start), 1);
+        self.server.metrics.duration.observe_many(time::now().saturating_duration_since(start), 1);
         self.note_answer(&programs[0], answer.as_ref().err());
         answer
     }
@@ -320,7 +320,7 @@ impl Serving<'_> {
     fn watch(&mut self, words: Arguments<'_>) -> Result<(), Gone> {
         self.wait_for_turn()?;
         let database = self.session.database;
-        if !self.session.watched.has_room(database, words, self.door.config.limits.request_bytes) {
+        if !self.session.watched.has_room(database, words, self.server.config.limits.request_bytes) {
             self.output.error("ERR the watched keys exceed the maximum allowed size");
             self.session.watched.fail();
             return Ok(());
@@ -346,7 +346,7 @@ impl Serving<'_> {
 
     /// The error that sends a client to the leader, if `error` is that another node leads.
     pub(super) fn moved(&self, words: Arguments<'_>, error: &Error) -> Option<String> {
-        local::moved(self.door, self.connection, words, error)
+        local::moved(self.server, self.connection, words, error)
     }
 
     /// Turns one request into a step: a reply of its own, or something for the node.
@@ -354,7 +354,7 @@ impl Serving<'_> {
         let words = batch.request(request);
         let found = match batch.refusal(request) {
             Some(error) => Err(format!("ERR {error}")),
-            None => find(self.door, words),
+            None => find(self.server, words),
         };
         let spec = match found.and_then(|spec| self.permit(spec, words).map(|()| spec)) {
             Ok(spec) => spec,
@@ -364,7 +364,7 @@ impl Serving<'_> {
             }
         };
         let is_queued = self.session.is_in_transaction() && !spec.has(NOT_QUEUED);
-        self.door.metrics.requests[spec.command_id].increment();
+        self.server.metrics.requests[spec.command_id].increment();
         self.connection.data.note_command(spec.name, &self.session);
         if is_queued {
             self.queue(spec, words, planned);
@@ -375,7 +375,7 @@ impl Serving<'_> {
         self.session.has_opted &=
             self.session.is_in_transaction() || matches!(spec.run, Run::Local(Local::Client(_)));
         // `Next::Reply` is a transaction, which is shown with its reply.
-        if self.door.monitors.are_there() && !matches!(next, Next::Reply) {
+        if self.server.monitors.are_there() && !matches!(next, Next::Reply) {
             self.show(Line::new(self.session.database, &self.connection.peer, &words));
         }
         next
@@ -383,7 +383,9 @@ impl Serving<'_> {
 
     /// Answers a request that is not executed.
     fn refuse(&mut self, words: Arguments<'_>, mut error: String, planned: &mut Planned) {
-        redis::find(&words).into_iter().for_each(|spec| self.door.statistics.latencies.count_rejected(spec));
+        redis::find(&words)
+            .into_iter()
+            .for_each(|spec| self.server.statistics.latencies.count_rejected(spec));
         let is_exec = words.len() > 0 && words.get(0).eq_ignore_ascii_case(b"exec");
         if is_exec {
             let reason = error.trim_start_matches("ERR ");
@@ -395,7 +397,7 @@ impl Serving<'_> {
         }
         planned.reply(&mut self.output, |out| out.error(&error));
         self.session.fail_transaction();
-        if is_exec && self.door.monitors.are_there() {
+        if is_exec && self.server.monitors.are_there() {
             // It ends the transaction that MULTI has begun.
             self.show(Line::new(self.session.database, &self.connection.peer, &words));
         }
@@ -403,11 +405,11 @@ impl Serving<'_> {
 
     /// Keeps a request for `EXEC`.
     fn queue(&mut self, spec: &Spec, words: Arguments<'_>, planned: &mut Planned) {
-        let limit = self.door.config.limits.request_bytes;
-        let queued = match self.door.node.refusal_to_queue() {
+        let limit = self.server.config.limits.request_bytes;
+        let queued = match self.server.node.refusal_to_queue() {
             Some(error) => {
                 self.session.fail_transaction();
-                self.door.statistics.latencies.count_rejected(spec);
+                self.server.statistics.latencies.count_rejected(spec);
                 Err(error)
             }
             None => self.session.queue(words, limit),
@@ -434,16 +436,16 @@ impl Serving<'_> {
         let step = |transaction| Step::Node { transaction, version, request, spec };
         let error = match spec.run {
             Run::Read(_) | Run::Write(_) => {
-                self.session.note_reads(self.door, self.connection.id, spec, words);
+                self.session.note_reads(self.server, self.connection.id, spec, words);
                 let program = Program::Single(local::call(database, words));
                 let has_one_key = spec.has_one_key() || (spec.has(CUT) && words.len() == 2);
                 if !has_one_key {
                     self.note_hazard(&program);
                 }
                 if spec.has(BLOCKING)
-                    && let Some(patience) = blocking::patience(spec, &program.calls()[0].words)
+                    && let Some(timeout) = blocking::patience(spec, &program.calls()[0].words)
                 {
-                    return Next::Block(spec, patience);
+                    return Next::Block(spec, timeout);
                 }
                 planned.programs.push(self.session.login.limit(program));
                 planned.steps.push(step(None));
@@ -452,11 +454,11 @@ impl Serving<'_> {
             Run::Local(Local::Subscribe(topic)) => return Next::Subscribe(spec, topic),
             Run::Local(Local::Unsubscribe(topic)) => return Next::Unsubscribe(spec, topic),
             Run::Local(_) | Run::Plain(_) => {
-                let door = self.door;
+                let server = self.server;
                 let connection = self.connection;
                 let session = &mut self.session;
                 planned.reply(&mut self.output, |out| {
-                    local::execute(&mut Context { door, connection, session, out }, spec, words);
+                    local::execute(&mut Context { server, connection, session, out }, spec, words);
                 });
                 let is_large = planned.local_bytes + self.output.len() >= SMALL_BYTES;
                 return if is_large { Next::Send } else { Next::Request };
@@ -465,7 +467,7 @@ impl Serving<'_> {
             Run::Watch if self.session.is_in_transaction() => "ERR WATCH inside MULTI is not allowed",
             Run::Watch => return Next::Watch(spec),
             Run::Exec => {
-                match self.session.take_transaction(self.door, self.connection, &self.memory.account) {
+                match self.session.take_transaction(self.server, self.connection, &self.memory.account) {
                     Ok(Taken { program, parts, mut shown, charge }) => {
                         planned.charges.push(charge);
                         let is_watched = !program.watched().is_empty();
@@ -477,7 +479,7 @@ impl Serving<'_> {
                         let needs_reply = is_watched || changes_more;
                         if !needs_reply {
                             shown.drain(..).for_each(|line| self.show(Some(line)));
-                        } else if self.door.monitors.are_there() {
+                        } else if self.server.monitors.are_there() {
                             shown.extend(Line::new(self.session.database, &self.connection.peer, &words));
                         }
                         planned.steps.push(step(Some(Box::new(Transaction { parts, database, shown }))));
@@ -487,13 +489,13 @@ impl Serving<'_> {
                 }
             }
         };
-        self.door.statistics.latencies.count_call(spec, Duration::ZERO, true);
+        self.server.statistics.latencies.count_call(spec, Duration::ZERO, true);
         planned.reply(&mut self.output, |out| out.error(error));
         Next::Request
     }
 
     fn note_hazard(&self, program: &Program) {
-        if let Some(hazards) = self.door.node.hazards() {
+        if let Some(hazards) = self.server.node.hazards() {
             hazards.note_program(program, self.port() == Port::Plain);
         }
     }
@@ -502,13 +504,13 @@ impl Serving<'_> {
     /// first.
     fn show(&mut self, line: Option<Line>) {
         let Some(line) = line else { return };
-        if let Some(feeding) = self.feeding.as_ref()
+        if let Some(push_handle) = self.push_handle.as_ref()
             && self.is_monitoring
             && self.replies == Replies::Sent
         {
-            feeding.push(&mut self.output);
+            push_handle.push(&mut self.output);
         }
-        self.door.monitors.publish(&line);
+        self.server.monitors.publish(&line);
     }
 
     /// Encodes the replies that `answers` complete, in the order of the requests, sending whenever
@@ -520,10 +522,10 @@ impl Serving<'_> {
         answers: Vec<Answer>,
         took: Duration,
     ) -> Result<(), Gone> {
-        let door = self.door;
+        let server = self.server;
         let count = |(spec, requests): (&Spec, u64)| {
-            door.metrics.times[spec.command_id].add(took.as_nanos() as u64 * requests);
-            door.statistics.latencies.count(spec, took, requests);
+            server.metrics.times[spec.command_id].add(took.as_nanos() as u64 * requests);
+            server.statistics.latencies.count(spec, took, requests);
         };
         // All workers share the counters, and a pipeline mostly repeats one command.
         let mut repeated: Option<(&Spec, u64)> = None;
@@ -536,26 +538,26 @@ impl Serving<'_> {
                     let answer = answers.next().expect("the step was taken because there is an answer");
                     if is_first {
                         is_first = false;
-                        door.statistics.note_if_slow(self.connection, spec, batch.request(request), took);
+                        server.statistics.note_if_slow(self.connection, spec, batch.request(request), took);
                     }
                     if reply::is_refusal(&answer) {
-                        door.metrics.times[spec.command_id].add(took.as_nanos() as u64);
-                        door.statistics.latencies.count_rejected(spec);
+                        server.metrics.times[spec.command_id].add(took.as_nanos() as u64);
+                        server.statistics.latencies.count_rejected(spec);
                     } else {
                         match &mut repeated {
                             Some((last, requests)) if last.id == spec.id => *requests += 1,
                             other => other.replace((spec, 1)).into_iter().for_each(count),
                         }
                         if matches!(answer, Ok(Reply::Error(_)) | Err(_)) {
-                            door.statistics.latencies.count_failed(spec);
+                            server.statistics.latencies.count_failed(spec);
                         }
                     }
                     if spec.has(LOOKUP) {
                         let (found, asked) = reply::lookups(&answer);
-                        self.door.metrics.hits.add(found);
-                        self.door.metrics.misses.add(asked - found);
+                        self.server.metrics.hits.add(found);
+                        self.server.metrics.misses.add(asked - found);
                     }
-                    let error = answer.as_ref().err().inspect(|error| self.door.metrics.note_error(error));
+                    let error = answer.as_ref().err().inspect(|error| self.server.metrics.note_error(error));
                     match (error.and_then(|error| self.moved(batch.request(request), error)), transaction) {
                         (Some(moved), _) => self.output.error(&moved),
                         (None, None) => reply::encode(&mut self.output, version, &answer),
@@ -563,7 +565,7 @@ impl Serving<'_> {
                             let Transaction { parts, database, mut shown } = *transaction;
                             if let Ok(Reply::Array(replies)) = &answer {
                                 for (spec, reply) in parts.iter().filter_map(Part::command).zip(replies) {
-                                    door.statistics.latencies.count_call(
+                                    server.statistics.latencies.count_call(
                                         spec,
                                         took,
                                         matches!(reply, Reply::Error(_)),

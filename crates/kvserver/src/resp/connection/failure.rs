@@ -30,7 +30,7 @@ impl Serving<'_> {
     /// # Errors
     /// The first one is refused.
     pub(super) fn admit(&mut self, programs: &[Program]) -> Result<(usize, Instant), Error> {
-        let deadline = self.session.pipeline.deadline(&self.door.timeouts)?;
+        let deadline = self.session.pipeline.deadline(&self.server.timeouts)?;
         let Some(outage) = &self.outage else { return Ok((programs.len(), deadline)) };
         match programs.iter().take_while(|it| it.slots().within(&outage.slots).is_empty()).count() {
             0 => Err(Error::refused(Refusal::Skipped)),
@@ -71,17 +71,17 @@ impl Serving<'_> {
     }
 
     fn unreached_slots(&self) -> Slots {
-        if self.port() == Port::Plain { self.door.node.unreached_slots() } else { Slots::default() }
+        if self.port() == Port::Plain { self.server.node.unreached_slots() } else { Slots::default() }
     }
 
     /// Whether the client has closed its connection during a wait that began at `since`.
     pub(super) fn has_left_since(&self, since: Instant) -> bool {
-        self.door.node.has_client_left(self.connection.id, since)
+        self.server.node.has_client_left(self.connection.id, since)
     }
 
     /// Counts the error of a request, and returns its line.
     pub(super) fn error_line(&self, words: Arguments<'_>, error: &Error) -> String {
-        self.door.metrics.note_error(error);
+        self.server.metrics.note_error(error);
         self.moved(words, error).unwrap_or_else(|| reply::error_text(error))
     }
 
@@ -109,7 +109,7 @@ impl Serving<'_> {
         if !has_input {
             self.session.pipeline = Pipeline::Ready;
             self.outage = None;
-        } else if time::now() > since + self.door.timeouts.request() {
+        } else if time::now() > since + self.server.timeouts.request() {
             tracing::warn!(peer = %self.connection.peer, "client disconnected: its refused pipeline does not end");
             self.session.quit = true;
         }

@@ -13,7 +13,7 @@ use crate::resp::decode::Batch;
 /// How long an evicted client may take to accept its error.
 const ERROR_TIMEOUT: Duration = Duration::from_secs(1);
 
-/// The charges of the connection's own fiber. A backlog and a feed have theirs.
+/// The charges of the connection's own fiber. A backlog and a push queue have theirs.
 pub(super) struct Memory {
     pub(super) account: Account,
     requests: Charge,
@@ -56,10 +56,10 @@ impl Serving<'_> {
     /// Logs why the connection ends. The client gets an error if it cannot take that for a part of
     /// a reply, or for the reply to a request that was executed.
     pub(super) fn report_eviction(&self) {
-        let limit = self.door.budget.limit();
+        let limit = self.server.budget.limit();
         let reason = format!("memory_budget ({limit} bytes) is used up, and this client holds the most");
         tracing::warn!(peer = %self.connection.peer, "client disconnected: {reason}");
-        if !self.memory.owes_replies && self.backlog.is_none() && self.feeding.is_none() {
+        if !self.memory.owes_replies && self.backlog.is_none() && self.push_handle.is_none() {
             let error = format!("-ERR {reason}: send less at a time, or raise memory_budget\r\n");
             // This fiber is cancelled, and must free its memory at once.
             let stream = self.stream.share();

@@ -12,19 +12,19 @@ use kv_store::redis::{self, Local, Run, Spec};
 use super::{Gone, Serving};
 use crate::resp::decode::Arguments;
 use crate::resp::settings::Setting;
-use crate::resp::state::Door;
+use crate::resp::state::ServerState;
 use crate::resp::{access, local};
 
 impl Serving<'_> {
     /// Takes over what has changed about the users.
     pub(super) fn follow_users(&mut self) -> Result<(), Gone> {
-        self.has_newest_users = self.door.node.knows_users();
-        let changes = if self.has_newest_users { self.door.access.user_changes() } else { None };
+        self.has_newest_users = self.server.node.knows_users();
+        let changes = if self.has_newest_users { self.server.access.user_changes() } else { None };
         let former_changes = std::mem::replace(&mut self.user_changes, changes);
         if former_changes == changes && changes.is_some() {
             return Ok(());
         }
-        let is_there = self.session.login.follow(&self.door.access.users(), self.has_newest_users);
+        let is_there = self.session.login.follow(&self.server.access.users(), self.has_newest_users);
         // Redis ends the connections of a user that is deleted, too.
         if is_there { Ok(()) } else { Err(Gone) }
     }
@@ -52,7 +52,7 @@ impl Serving<'_> {
         if !is_ready && self.needs_newest_users(spec) {
             let users = self.await_users().map_err(|error| {
                 self.session.pipeline.note(Some(&error));
-                self.door.metrics.requests[spec.command_id].increment();
+                self.server.metrics.requests[spec.command_id].increment();
                 self.error_line(words, &error)
             })?;
             let is_there = self.session.login.follow(&users, true);
@@ -65,7 +65,7 @@ impl Serving<'_> {
         spec.check_reserved(self.session.database, &words)?;
         self.session.login.check(&words).map_err(|denied| {
             let context = if self.session.is_in_transaction() { "multi" } else { "toplevel" };
-            local::note_refusal(self.door, self.connection, context, &self.session.login, &denied);
+            local::note_refusal(self.server, self.connection, context, &self.session.login, &denied);
             access::refusal(&denied)
         })?;
         if self.session.is_in_transaction()
@@ -83,17 +83,18 @@ impl Serving<'_> {
     /// gets what is left of the deadline.
     fn await_users(&mut self) -> Result<Arc<Directory>, Error> {
         let began = time::now();
-        let users = self.door.access.newest_users(self.session.pipeline.deadline(&self.door.timeouts)?)?;
+        let users =
+            self.server.access.newest_users(self.session.pipeline.deadline(&self.server.timeouts)?)?;
         if self.has_left_since(began) { Err(Error::refused(Refusal::NoLeader)) } else { Ok(users) }
     }
 
     /// Refuses a request while a script runs beyond `busy-reply-threshold`.
     fn check_busy(&self, spec: &Spec) -> Result<(), String> {
-        let threshold = self.door.settings.get(Setting::BusyThreshold) as u64;
+        let threshold = self.server.settings.get(Setting::BusyThreshold) as u64;
         if threshold == 0 {
             return Ok(());
         }
-        let group = self.door.node.raft_group();
+        let group = self.server.node.raft_group();
         let Some(is_function) = group.and_then(|group| group.slow_script(Duration::from_millis(threshold)))
         else {
             return Ok(());
@@ -113,11 +114,11 @@ impl Serving<'_> {
         match spec.run {
             Run::Local(Local::Subscribe(_)) => true,
             Run::Local(_) | Run::Plain(_) => {
-                !spec.has(DIAGNOSTIC) && spec.is_in("dangerous") && !self.door.access.knew_users()
+                !spec.has(DIAGNOSTIC) && spec.is_in("dangerous") && !self.server.access.knew_users()
             }
             // Nothing but this node's own state can answer it, and that is as old as its users.
-            Run::Read(_) if self.session.local_reads.is_some() && self.door.access.knew_users() => {
-                self.door.node.reaches_leader()
+            Run::Read(_) if self.session.local_reads.is_some() && self.server.access.knew_users() => {
+                self.server.node.reaches_leader()
             }
             _ => true,
         }
@@ -125,13 +126,13 @@ impl Serving<'_> {
 }
 
 /// The row of a command, or the error for one that is not there or has too few or too many words.
-pub(super) fn find(door: &Door, words: Arguments<'_>) -> Result<&'static Spec, String> {
+pub(super) fn find(server: &ServerState, words: Arguments<'_>) -> Result<&'static Spec, String> {
     let Some(spec) = redis::find(&words).filter(|spec| !spec.has(INTERNAL)) else {
-        door.metrics.unknown.increment();
+        server.metrics.unknown.increment();
         return Err(unknown_command(words));
     };
     if let Err(failure) = spec.check(&words) {
-        door.metrics.requests[spec.command_id].increment();
+        server.metrics.requests[spec.command_id].increment();
         return Err(failure.0.into_owned());
     }
     Ok(spec)

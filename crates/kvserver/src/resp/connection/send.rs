@@ -9,7 +9,7 @@ use crate::resp::backlog::{Backlog, End};
 use crate::resp::decode::Arguments;
 use crate::resp::encode::{Output, known_code};
 use crate::resp::local::Replies;
-use crate::resp::push::queue::{Feed, Feeding};
+use crate::resp::push::queue::{PushHandle, PushQueue};
 use crate::stream::Stream;
 
 impl Serving<'_> {
@@ -18,15 +18,15 @@ impl Serving<'_> {
         let errors = self.output.take_errors();
         if let Some(first) = errors.first() {
             self.first_error.get_or_insert_with(|| known_code(first));
-            self.door.metrics.error_replies.add(errors.len() as u64);
-            self.door.statistics.errors.note(errors);
+            self.server.metrics.error_replies.add(errors.len() as u64);
+            self.server.statistics.errors.note(errors);
         }
         if self.replies != Replies::Sent {
             self.output = Output::new();
             return Ok(());
         }
-        if let Some(feeding) = &self.feeding {
-            feeding.push(&mut self.output);
+        if let Some(push_handle) = &self.push_handle {
+            push_handle.push(&mut self.output);
             return Ok(());
         }
         if let Some(backlog) = &self.backlog {
@@ -36,9 +36,9 @@ impl Serving<'_> {
         match self.output.send(&mut AtOnce(self.stream)) {
             Ok(()) if self.stream.has_unsent() && !self.is_stranger() => {
                 self.backlog = Some(Backlog::start(
-                    &self.door.config,
-                    &self.door.metrics,
-                    &self.door.budget,
+                    &self.server.config,
+                    &self.server.metrics,
+                    &self.server.budget,
                     &self.memory.account,
                     self.stream,
                     Output::new(),
@@ -51,9 +51,9 @@ impl Serving<'_> {
             Err(error) if error.kind() == io::ErrorKind::WouldBlock => {
                 let rest = std::mem::take(&mut self.output);
                 self.backlog = Some(Backlog::start(
-                    &self.door.config,
-                    &self.door.metrics,
-                    &self.door.budget,
+                    &self.server.config,
+                    &self.server.metrics,
+                    &self.server.budget,
                     &self.memory.account,
                     self.stream,
                     rest,
@@ -85,32 +85,34 @@ impl Serving<'_> {
     pub(super) fn change_monitoring(&mut self) -> Result<(), Gone> {
         self.is_monitoring = self.session.is_monitor;
         if self.is_monitoring {
-            self.feed()?;
+            self.push_queue()?;
             self.send()?;
-            self.feeding.iter().for_each(Feeding::monitor);
+            self.push_handle.iter().for_each(PushHandle::monitor);
         }
         Ok(())
     }
 
-    /// Returns the feed of the client, and begins it if there is none.
-    pub(super) fn feed(&mut self) -> Result<Arc<Feed>, Gone> {
+    /// Returns the push queue of the client, and begins it if there is none.
+    pub(super) fn push_queue(&mut self) -> Result<Arc<PushQueue>, Gone> {
         // One fiber at a time writes to the socket.
         self.end_backlog()?;
-        let feeding = self.feeding.get_or_insert_with(|| {
-            Feeding::begin(
-                &self.door.feeds,
-                &self.door.monitors,
+        let push_handle = self.push_handle.get_or_insert_with(|| {
+            PushHandle::begin(
+                &self.server.push_queues,
+                &self.server.monitors,
                 &self.memory.account,
                 self.stream,
                 self.connection.id,
             )
         });
-        Ok(Arc::clone(&feeding.feed))
+        Ok(Arc::clone(&push_handle.push_queue))
     }
 
     /// Makes messages and invalidations wait for the replies that are being made, or ends that.
     pub(super) fn hold_pushes(&self, holds: bool) {
-        self.feeding.iter().for_each(|it| it.update(self.session.version, self.session.is_subscribed, holds));
+        self.push_handle
+            .iter()
+            .for_each(|it| it.update(self.session.version, self.session.is_subscribed, holds));
     }
 
     /// Waits until the client has taken the replies that wait for it.
@@ -150,8 +152,8 @@ impl Serving<'_> {
     /// them arrives.
     pub(super) fn end_after_replies(&mut self) -> Result<(), Gone> {
         self.memory.owes_replies = true;
-        if let Some(feeding) = self.feeding.take() {
-            let is_sent = feeding.finish();
+        if let Some(push_handle) = self.push_handle.take() {
+            let is_sent = push_handle.finish();
             if !is_sent {
                 return Err(Gone);
             }
@@ -160,7 +162,7 @@ impl Serving<'_> {
             None => listener::linger(self.stream),
             Some(backlog) => {
                 if backlog.drain() {
-                    backlog.linger(self.stream, self.door.config.partial_timeout);
+                    backlog.linger(self.stream, self.server.config.partial_timeout);
                 }
             }
         }

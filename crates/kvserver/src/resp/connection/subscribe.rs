@@ -43,7 +43,7 @@ impl Serving<'_> {
         let deadline = self
             .session
             .pipeline
-            .deadline(&self.door.timeouts)
+            .deadline(&self.server.timeouts)
             .map_err(|error| self.error_line(words, &error));
         let barrier = deadline.and_then(|deadline| self.await_earlier_messages(words, deadline));
         match &barrier {
@@ -56,19 +56,19 @@ impl Serving<'_> {
     }
 
     fn await_earlier_messages(&self, words: Arguments<'_>, deadline: Instant) -> Barrier {
-        let door = self.door;
+        let server = self.server;
         let text = |error: &_| self.moved(words, error).unwrap_or_else(|| reply::error_text(error));
-        door.leases.check_forwarding().map_err(|error| text(&error))?;
-        door.delivery.await_current_log()?;
+        server.registrar.check_forwarding().map_err(|error| text(&error))?;
+        server.delivery.await_current_log()?;
         loop {
-            let indices = door.leases.in_all_shards(deadline, |lease, deadline| {
-                let index = door.leases.renew(lease, deadline)?;
-                door.relay.await_delivery(lease, index, deadline).map(|()| index)
+            let indices = server.registrar.in_all_shards(deadline, |registration, deadline| {
+                let index = server.registrar.renew(registration, deadline)?;
+                server.relay.await_delivery(registration, index, deadline).map(|()| index)
             });
             indices[0].1.as_ref().map_err(text)?;
             // The log may have brought further shards.
-            door.leases.follow_map();
-            if door.leases.all().len() <= indices.len() {
+            server.registrar.follow_map();
+            if server.registrar.all().len() <= indices.len() {
                 return Ok(indices
                     .into_iter()
                     .filter_map(|(shard, index)| Some((shard, index.ok()?)))
@@ -80,17 +80,17 @@ impl Serving<'_> {
     /// Ends a series, if there is one: reports the counts, and lets the confirmations go.
     pub(super) fn end_subscribing(&mut self) {
         let Some(barrier) = self.barrier.take() else { return };
-        let door = self.door;
-        door.leases.need_leases();
+        let server = self.server;
+        server.registrar.need_all();
         if barrier.is_ok() {
             // Messages arrive either way, and a later renewal reports it.
-            let deadline = time::now() + door.timeouts.request();
-            door.leases.in_all_shards(deadline, |lease, deadline| {
-                door.relay.announce_interest(lease, deadline);
-                door.leases.report_subscribers(lease, deadline)
+            let deadline = time::now() + server.timeouts.request();
+            server.registrar.in_all_shards(deadline, |registration, deadline| {
+                server.relay.announce_interest(registration, deadline);
+                server.registrar.report_subscribers(registration, deadline)
             });
         }
-        self.feeding.iter().for_each(|feeding| feeding.cork(false));
+        self.push_handle.iter().for_each(|push_handle| push_handle.cork(false));
     }
 
     pub(super) fn subscribe(&mut self, spec: &Spec, topic: Topic, words: Arguments<'_>) -> Result<(), Gone> {
@@ -105,14 +105,14 @@ impl Serving<'_> {
                 return Ok(());
             }
         };
-        let feed = self.feed()?;
+        let push_queue = self.push_queue()?;
         self.send()?;
         self.hold_pushes(true);
         for name in words.tail(1).map(Bytes::copy_from_slice) {
             let is_new =
                 self.connection.data.change_subscriptions(|all| all[topic as usize].insert(name.clone()));
             if is_new {
-                self.door.subscriptions.add(topic, &name, &feed, Arc::clone(&after));
+                self.server.subscriptions.add(topic, &name, &push_queue, Arc::clone(&after));
                 self.session.subscription_bytes += weight(&name);
                 self.charge_session();
             }
@@ -148,7 +148,7 @@ impl Serving<'_> {
             let is_removed =
                 self.connection.data.change_subscriptions(|all| all[topic as usize].remove(name));
             if is_removed {
-                self.door.subscriptions.remove(topic, name, self.connection.id);
+                self.server.subscriptions.remove(topic, name, self.connection.id);
                 self.session.subscription_bytes -= weight(name);
             }
             self.confirm(spec, topic, Some(name));
@@ -160,9 +160,9 @@ impl Serving<'_> {
 
     /// They are sent also after `CLIENT REPLY OFF`, as messages are.
     fn push_confirmations(&mut self) {
-        if let Some(feeding) = &self.feeding {
-            feeding.cork(self.barrier.is_some());
-            feeding.push(&mut self.output);
+        if let Some(push_handle) = &self.push_handle {
+            push_handle.cork(self.barrier.is_some());
+            push_handle.push(&mut self.output);
         }
     }
 

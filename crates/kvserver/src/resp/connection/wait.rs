@@ -81,13 +81,13 @@ impl Serving<'_> {
         &mut self,
         spec: &'static Spec,
         words: Arguments<'_>,
-        patience: Duration,
+        timeout: Duration,
     ) -> Result<(), Gone> {
         self.send()?;
         self.end_backlog()?;
         self.hold_pushes(false);
         let call = local::call(self.session.database, words);
-        let slot = match self.door.node.routes().map(|_| spec.route(call.database, &words)) {
+        let slot = match self.server.node.routes().map(|_| spec.route(call.database, &words)) {
             Some(Route::Slot(slot)) if self.port() == Port::Plain => Some(slot),
             Some(Route::Refused) => {
                 self.output.error(CROSS_SLOT);
@@ -110,12 +110,13 @@ impl Serving<'_> {
         }
         self.connection.data.note_blocked(Some(call.words.clone()));
         let socket = Arc::new(self.stream.share());
-        let mut wait = Wait::new(&self.door.orphans, (self.connection.id, self.port()), &socket, slot, call);
+        let mut wait =
+            Wait::new(&self.server.orphans, (self.connection.id, self.port()), &socket, slot, call);
         let mailbox = Arc::clone(&wait.mailbox);
         let mut reader = None;
         let mut blocked_at = None;
         let start = time::now();
-        let outcome = wait.run(patience, &mut || {
+        let outcome = wait.run(timeout, &mut || {
             blocked_at.get_or_insert_with(time::now);
             reader.get_or_insert_with(|| {
                 Reader::start(&socket, Arc::clone(&mailbox), account.charge(Part::Requests))
@@ -134,12 +135,12 @@ impl Serving<'_> {
         };
         self.note_answer(&program, answer.as_ref().err());
         if reply::is_refusal(&answer) {
-            self.door.statistics.latencies.count_rejected(spec);
+            self.server.statistics.latencies.count_rejected(spec);
         } else {
             let has_failed = matches!(answer, Ok(Reply::Error(_)) | Err(_));
-            self.door.statistics.note_call(self.connection, (spec, words), took, has_failed);
+            self.server.statistics.note_call(self.connection, (spec, words), took, has_failed);
         }
-        let error = answer.as_ref().err().inspect(|error| self.door.metrics.note_error(error));
+        let error = answer.as_ref().err().inspect(|error| self.server.metrics.note_error(error));
         match error.and_then(|error| self.moved(words, error)) {
             Some(moved) => self.output.error(&moved),
             None => reply::encode(&mut self.output, self.session.version, &answer),
@@ -152,8 +153,8 @@ impl Serving<'_> {
         if self.stream.is_peer_closed() {
             return Err(Gone);
         }
-        if let (Some(feeding), Replies::Sent) = (&self.feeding, self.replies) {
-            feeding.push_taken(&mut self.output, Box::new(move || wait.note_sent()));
+        if let (Some(push_handle), Replies::Sent) = (&self.push_handle, self.replies) {
+            push_handle.push_taken(&mut self.output, Box::new(move || wait.note_sent()));
             return Ok(());
         }
         self.send()?;
@@ -176,15 +177,15 @@ impl Serving<'_> {
         };
         let writes =
             if matches!(spec.run, Run::Exec) { self.session.has_queued(writes) } else { writes(spec) };
-        self.door.pause.holds(writes).map(|_| writes)
+        self.server.pause.holds(writes).map(|_| writes)
     }
 
     pub(super) fn wait_for_pause(&mut self, writes: bool) -> Result<(), Gone> {
         self.send()?;
-        self.door.blocked.count.fetch_add(1, Ordering::Relaxed);
-        let _paused = Paused(&self.door.blocked.count);
+        self.server.blocked.count.fetch_add(1, Ordering::Relaxed);
+        let _paused = Paused(&self.server.blocked.count);
         let began = time::now();
-        self.door.pause.wait(writes);
+        self.server.pause.wait(writes);
         self.session.pipeline.renew();
         if self.has_left_since(began) { Err(Gone) } else { Ok(()) }
     }

@@ -16,7 +16,7 @@ use crate::resp::denials::Entry;
 use crate::resp::encode::Output;
 use crate::resp::reply::error_text;
 use crate::resp::settings::Setting;
-use crate::resp::state::Door;
+use crate::resp::state::ServerState;
 
 /// Most bits of a password that `ACL GENPASS` makes.
 const MAX_BITS: i64 = 4096;
@@ -37,13 +37,13 @@ pub(super) fn acl(context: &mut Context<'_>, subcommand: Acl, words: Arguments<'
 
 /// The error that a request gets which the node has not answered.
 fn fail(context: &mut Context<'_>, words: Arguments<'_>, error: &Error) {
-    let moved = moved(context.door, context.connection, words, error);
+    let moved = moved(context.server, context.connection, words, error);
     context.out.error(&moved.unwrap_or_else(|| error_text(error)));
 }
 
 /// `ACL USERS`, and `ACL LIST` with rules.
 fn list(context: &mut Context<'_>, words: Arguments<'_>, has_rules: bool) {
-    match context.ask_cluster(|door, deadline| door.access.newest_users(deadline)) {
+    match context.ask_cluster(|server, deadline| server.access.newest_users(deadline)) {
         Ok(users) => {
             context.out.array(users.users().len());
             for (name, user) in users.users() {
@@ -57,7 +57,7 @@ fn list(context: &mut Context<'_>, words: Arguments<'_>, has_rules: bool) {
 /// `ACL GETUSER username`
 fn get_user(context: &mut Context<'_>, words: Arguments<'_>) {
     let version = context.session.version;
-    let users = match context.ask_cluster(|door, deadline| door.access.newest_users(deadline)) {
+    let users = match context.ask_cluster(|server, deadline| server.access.newest_users(deadline)) {
         Ok(users) => users,
         Err(error) => return fail(context, words, &error),
     };
@@ -92,12 +92,12 @@ fn get_user(context: &mut Context<'_>, words: Arguments<'_>) {
 fn set_user(context: &mut Context<'_>, words: Arguments<'_>) {
     let rules: Vec<Vec<u8>> = words.tail(3).map(<[u8]>::to_vec).collect();
     let name = words.get(2);
-    match context.ask_cluster(|door, deadline| {
-        door.access.change_users(deadline, |users| Ok((Some(users.change(name, &rules)?), ())))
+    match context.ask_cluster(|server, deadline| {
+        server.access.change_users(deadline, |users| Ok((Some(users.change(name, &rules)?), ())))
     }) {
         Ok((users, ())) => {
             tracing::info!(user = %String::from_utf8_lossy(name), by = %by(context), "user changed");
-            context.door.end_gone(&users, Some(context.connection.id));
+            context.server.end_gone(&users, Some(context.connection.id));
             // Its own next command finds the new rules.
             context.session.login.follow(&users, true);
             context.out.ok();
@@ -109,8 +109,8 @@ fn set_user(context: &mut Context<'_>, words: Arguments<'_>) {
 /// `ACL DELUSER username [username ...]`
 fn delete_users(context: &mut Context<'_>, words: Arguments<'_>) {
     let names: Vec<Vec<u8>> = words.tail(2).map(<[u8]>::to_vec).collect();
-    let removed = context.ask_cluster(|door, deadline| {
-        door.access.change_users(deadline, |users| {
+    let removed = context.ask_cluster(|server, deadline| {
+        server.access.change_users(deadline, |users| {
             let (changed, count) = users.remove(&names)?;
             Ok(((count > 0).then_some(changed), count))
         })
@@ -120,7 +120,7 @@ fn delete_users(context: &mut Context<'_>, words: Arguments<'_>) {
             if count > 0 {
                 tracing::info!(count, by = %by(context), "users deleted");
             }
-            context.door.end_gone(&users, Some(context.connection.id));
+            context.server.end_gone(&users, Some(context.connection.id));
             // Its reply comes first.
             context.session.quit |= !context.session.login.follow(&users, true);
             context.out.count(count as u64);
@@ -152,15 +152,15 @@ fn generate(context: &mut Context<'_>, words: Arguments<'_>) {
 
 /// `ACL DRYRUN username command [argument ...]`
 fn dry_run(context: &mut Context<'_>, words: Arguments<'_>) {
-    let users = match context.ask_cluster(|door, deadline| door.access.newest_users(deadline)) {
+    let users = match context.ask_cluster(|server, deadline| server.access.newest_users(deadline)) {
         Ok(users) => users,
         Err(error) => return fail(context, words, &error),
     };
-    let shown = |place: usize| String::from_utf8_lossy(words.get(place)).into_owned();
+    let shown = |index: usize| String::from_utf8_lossy(words.get(index)).into_owned();
     let Some(user) = users.user(words.get(2)) else {
         return context.out.error(&format!("ERR User '{}' not found", shown(2)));
     };
-    let request: Vec<bytes::Bytes> = (3..words.len()).map(|place| words.bytes(place)).collect();
+    let request: Vec<bytes::Bytes> = (3..words.len()).map(|index| words.bytes(index)).collect();
     // Rules about a subcommand that is missing here still decide what `kvctl` may do.
     match redis::find(&&request[..]).filter(|spec| !spec.has(INTERNAL)) {
         Some(spec) if spec.has(MISSING) => {}
@@ -186,7 +186,7 @@ fn dry_run(context: &mut Context<'_>, words: Arguments<'_>) {
 
 /// `ACL LOG [count | RESET]`
 fn log(context: &mut Context<'_>, words: Arguments<'_>) {
-    let denials = &context.door.access.denials;
+    let denials = &context.server.access.denials;
     let count = match words.len() {
         2 => Ok(10),
         _ if lower(words, 2) == "reset" => {
@@ -227,16 +227,16 @@ impl Context<'_> {
     pub(in crate::resp) fn note_denial(&self, reason: &'static str, object: &[u8], user: &[u8]) {
         let context = if self.session.is_in_transaction() { "multi" } else { "toplevel" };
         let client = describe(self.connection).trim_end().to_owned();
-        self.door.access.denials.note(
+        self.server.access.denials.note(
             Entry::new(reason, context, object, user, client),
-            self.door.settings.get(Setting::Denials) as usize,
+            self.server.settings.get(Setting::Denials) as usize,
         );
     }
 }
 
 /// Notes a request that the user of a connection may not make.
 pub(in crate::resp) fn note_refusal(
-    door: &Door,
+    server: &ServerState,
     connection: &Connection<Client>,
     context: &'static str,
     login: &Login,
@@ -248,8 +248,8 @@ pub(in crate::resp) fn note_refusal(
         Denied::Key(key) => ("key", &key[..]),
     };
     let client = describe(connection).trim_end().to_owned();
-    door.access.denials.note(
+    server.access.denials.note(
         Entry::new(reason, context, object, &login.name, client),
-        door.settings.get(Setting::Denials) as usize,
+        server.settings.get(Setting::Denials) as usize,
     );
 }

@@ -32,7 +32,7 @@ const BAD_NAME: &str = "ERR Client names cannot contain spaces, newlines or spec
 /// `AUTH password` and `AUTH user password`.
 pub(super) fn auth(context: &mut Context<'_>, words: Arguments<'_>) {
     let (name, password): (&[u8], _) = match words.len() {
-        2 if context.door.access.users().default_user().takes_any_password() => {
+        2 if context.server.access.users().default_user().takes_any_password() => {
             return context.out.error(NO_PASSWORD);
         }
         2 => (DEFAULT, words.get(1)),
@@ -45,14 +45,14 @@ pub(super) fn auth(context: &mut Context<'_>, words: Arguments<'_>) {
 /// Lets the client act for a user. False if the password is wrong: then the client stays who it
 /// was.
 fn log_in(context: &mut Context<'_>, name: &[u8], password: &[u8]) -> bool {
-    match Login::find(&context.door.access, &mut context.session.pipeline, name, password) {
+    match Login::find(&context.server.access, &mut context.session.pipeline, name, password) {
         Some(login) => {
             context.connection.data.note_login(&login);
             context.session.login = login;
             true
         }
         None => {
-            context.door.metrics.wrong_passwords.increment();
+            context.server.metrics.wrong_passwords.increment();
             context.note_denial("auth", b"AUTH", name);
             tracing::info!(peer = %context.connection.peer, "wrong password");
             false
@@ -61,17 +61,17 @@ fn log_in(context: &mut Context<'_>, name: &[u8], password: &[u8]) -> bool {
 }
 
 pub(super) fn quit(context: &mut Context<'_>) {
-    context.door.monitors.remove(context.connection.id);
+    context.server.monitors.remove(context.connection.id);
     context.connection.leave();
     context.session.quit = true;
     context.out.ok();
 }
 
 pub(super) fn reset(context: &mut Context<'_>) {
-    context.door.monitors.remove(context.connection.id);
-    context.session.end_pushes(context.door, context.connection);
+    context.server.monitors.remove(context.connection.id);
+    context.session.end_pushes(context.server, context.connection);
     let pipeline = std::mem::take(&mut context.session.pipeline);
-    *context.session = Session { pipeline, ..Session::new(Login::new(&context.door.access)) };
+    *context.session = Session { pipeline, ..Session::new(Login::new(&context.server.access)) };
     context.connection.data.note_login(&context.session.login);
     context.connection.data.shown.lock(|shown| {
         shown.name = Bytes::new();
@@ -107,7 +107,7 @@ pub(super) fn read_only(context: &mut Context<'_>, words: Arguments<'_>) {
 }
 
 pub(super) fn select(context: &mut Context<'_>, words: Arguments<'_>) {
-    let databases = if context.door.node.takes_programs() { DATABASES } else { 1 };
+    let databases = if context.server.node.takes_programs() { DATABASES } else { 1 };
     match super::integer(words.get(1)).map(u8::try_from) {
         Ok(Ok(database)) if database < databases => {
             context.session.database = database;
@@ -158,7 +158,7 @@ pub(super) fn hello(context: &mut Context<'_>, words: Arguments<'_>) {
     context.connection.data.shown.lock(|shown| shown.resp3 = version == Version::Three);
     let out = &mut *context.out;
     out.map(7, version);
-    let name = context.door.node.settings().map_or("moon", |it| &it.hello_server);
+    let name = context.server.node.settings().map_or("moon", |it| &it.hello_server);
     for (key, value) in [("server", name), ("version", COMPATIBLE_REDIS)] {
         out.bulk(key.as_bytes());
         out.bulk(value.as_bytes());
@@ -168,7 +168,8 @@ pub(super) fn hello(context: &mut Context<'_>, words: Arguments<'_>) {
     out.bulk(b"id");
     out.count(context.connection.id);
     // Every node takes every command of its port, so to a client each of them is a master.
-    for (key, value) in [("mode", context.door.mode_of(context.connection.local.port())), ("role", "master")]
+    for (key, value) in
+        [("mode", context.server.mode_of(context.connection.local.port())), ("role", "master")]
     {
         out.bulk(key.as_bytes());
         out.bulk(value.as_bytes());
@@ -219,7 +220,7 @@ pub(super) fn client(context: &mut Context<'_>, subcommand: Subcommand, words: A
         Subcommand::Unblock => unblock(context, words),
         Subcommand::Pause => pause(context, words),
         Subcommand::Unpause => {
-            context.door.pause.end();
+            context.server.pause.end();
             context.out.ok();
         }
     }
@@ -231,8 +232,8 @@ fn unblock(context: &mut Context<'_>, words: Arguments<'_>) {
         Some("error") => End::Error,
         _ => return context.out.error("ERR CLIENT UNBLOCK reason should be TIMEOUT or ERROR"),
     };
-    match super::integer(words.get(2)).and_then(|id| context.door.check_client_id(id as u64).map(|()| id)) {
-        Ok(id) => context.out.integer(context.door.blocked.unblock(Some(id as u64), end).into()),
+    match super::integer(words.get(2)).and_then(|id| context.server.check_client_id(id as u64).map(|()| id)) {
+        Ok(id) => context.out.integer(context.server.blocked.unblock(Some(id as u64), end).into()),
         Err(error) => context.out.error(&error),
     }
 }
@@ -247,7 +248,7 @@ fn pause(context: &mut Context<'_>, words: Arguments<'_>) {
     };
     match super::integer(words.get(2)) {
         Ok(time @ 0..) => {
-            context.door.pause.begin(Duration::from_millis(time.min(MAX_MILLISECONDS) as u64), holds_all)
+            context.server.pause.begin(Duration::from_millis(time.min(MAX_MILLISECONDS) as u64), holds_all)
         }
         Ok(_) => return context.out.error("ERR timeout is negative"),
         Err(_) => return context.out.error("ERR timeout is not an integer or out of range"),
@@ -264,7 +265,7 @@ fn is_subscriber(connection: &Connection<Client>) -> bool {
     subscriptions(connection) != [0; 3]
 }
 
-/// `CLIENT SETINFO LIB-NAME name` and `LIB-VER version`: what libraries tell about themselves.
+/// `CLIENT SETINFO LIB-NAME name` and `LIB-VER version`: what libraries report about themselves.
 fn set_info(context: &mut Context<'_>, words: Arguments<'_>) {
     let option = lower(words, 2);
     if !is_name(words.get(3)) {
@@ -297,8 +298,8 @@ fn list(context: &mut Context<'_>, words: Arguments<'_>) {
     // Replicas come in by another way.
     let of_type = |subscribes| {
         context
-            .door
-            .front
+            .server
+            .listener
             .list()
             .iter()
             .filter(|it| is_subscriber(it) == subscribes)
@@ -322,11 +323,11 @@ fn list(context: &mut Context<'_>, words: Arguments<'_>) {
         }
         _ => return context.out.error("ERR syntax error"),
     };
-    if let Err(error) = ids.iter().flatten().try_for_each(|id| context.door.check_client_id(*id)) {
+    if let Err(error) = ids.iter().flatten().try_for_each(|id| context.server.check_client_id(*id)) {
         return context.out.error(&error);
     }
     let mut text = String::new();
-    for connection in context.door.front.list() {
+    for connection in context.server.listener.list() {
         if !connection.has_left() && ids.as_ref().is_none_or(|ids| ids.contains(&connection.id)) {
             text.push_str(&describe(&connection));
         }
@@ -341,18 +342,18 @@ fn kill(context: &mut Context<'_>, words: Arguments<'_>) {
     let filter = if is_old_form {
         Ok(Filter { address: Some(text(words, 2)), skips_caller: false, ..Filter::default() })
     } else {
-        Filter::parse(words, |name| context.door.access.users().user(name).is_some())
+        Filter::parse(words, |name| context.server.access.users().user(name).is_some())
     };
     let filter = match filter {
         Ok(filter) => filter,
         Err(error) => return context.out.error(&error),
     };
-    if let Some(Err(error)) = filter.id.map(|id| context.door.check_client_id(id)) {
+    if let Some(Err(error)) = filter.id.map(|id| context.server.check_client_id(id)) {
         return context.out.error(&error);
     }
     let own = context.connection.id;
     let mut killed = 0;
-    for connection in context.door.front.list() {
+    for connection in context.server.listener.list() {
         if !filter.fits(&connection) || (filter.skips_caller && connection.id == own) {
             continue;
         }
@@ -387,23 +388,23 @@ struct Filter {
 impl Filter {
     fn parse(words: Arguments<'_>, is_user: impl Fn(&[u8]) -> bool) -> Result<Filter, String> {
         let mut filter = Filter { skips_caller: true, ..Filter::default() };
-        for place in (2..words.len()).step_by(2) {
-            if place + 1 == words.len() {
+        for index in (2..words.len()).step_by(2) {
+            if index + 1 == words.len() {
                 return Err("ERR syntax error".into());
             }
-            let value = lower(words, place + 1);
-            match (lower(words, place).as_str(), value.as_str()) {
+            let value = lower(words, index + 1);
+            match (lower(words, index).as_str(), value.as_str()) {
                 ("id", id) => {
                     let id = id.parse().ok().filter(|id| *id > 0);
                     filter.id = Some(id.ok_or("ERR client-id should be greater than 0")?);
                 }
                 ("type", kind @ ("normal" | "pubsub")) => filter.subscribes = Some(kind == "pubsub"),
                 ("type", "master" | "replica" | "slave") => filter.fits_none = true,
-                ("type", _) => return Err(format!("ERR Unknown client type '{}'", text(words, place + 1))),
-                ("user", _) if is_user(words.get(place + 1)) => filter.user = Some(words.bytes(place + 1)),
-                ("user", _) => return Err(format!("ERR No such user '{}'", text(words, place + 1))),
-                ("addr", _) => filter.address = Some(text(words, place + 1)),
-                ("laddr", _) => filter.local_address = Some(text(words, place + 1)),
+                ("type", _) => return Err(format!("ERR Unknown client type '{}'", text(words, index + 1))),
+                ("user", _) if is_user(words.get(index + 1)) => filter.user = Some(words.bytes(index + 1)),
+                ("user", _) => return Err(format!("ERR No such user '{}'", text(words, index + 1))),
+                ("addr", _) => filter.address = Some(text(words, index + 1)),
+                ("laddr", _) => filter.local_address = Some(text(words, index + 1)),
                 ("skipme", "yes") => filter.skips_caller = true,
                 ("skipme", "no") => filter.skips_caller = false,
                 _ => return Err("ERR syntax error".into()),
@@ -425,8 +426,8 @@ impl Filter {
     }
 }
 
-fn text(words: Arguments<'_>, place: usize) -> String {
-    String::from_utf8_lossy(words.get(place)).into_owned()
+fn text(words: Arguments<'_>, index: usize) -> String {
+    String::from_utf8_lossy(words.get(index)).into_owned()
 }
 
 /// One line of `CLIENT LIST`, with the fields of Redis 7.0. What the server does not keep a count

@@ -16,7 +16,7 @@ use crate::resp::client::Client;
 use crate::resp::decode::Arguments;
 use crate::resp::push::request::FROZEN_PAUSE;
 use crate::resp::reply::error_text;
-use crate::resp::state::Door;
+use crate::resp::state::ServerState;
 use crate::runtime::at_once;
 use crate::shards::{Port, word};
 
@@ -40,26 +40,26 @@ pub(super) fn wait(context: &mut Context<'_>, words: Arguments<'_>) {
 /// majority has them, so it waits only if more are `wanted`, and only for members that are up.
 fn await_replicas(context: &mut Context<'_>, wanted: usize, timeout: Option<Duration>) -> usize {
     const PAUSE: Duration = Duration::from_millis(2);
-    let door = context.door;
-    let id = door.node.status().id;
-    let health = door.node.health();
+    let server = context.server;
+    let id = server.node.status().id;
+    let health = server.node.health();
     let voters = health.members.iter().filter(|member| member.votes).count();
     let mut count = health.up_except(id).filter(|member| member.votes).count().min(voters / 2);
     let wanted = wanted.min(health.up_except(id).count());
     // The members of this shard say nothing about a write to another one.
     let is_of_one_shard =
-        door.node.routes().is_none() || door.port_of(context.connection.local.port()) == Port::Cluster;
+        server.node.routes().is_none() || server.port_of(context.connection.local.port()) == Port::Cluster;
     if count >= wanted || !is_of_one_shard || context.session.is_in_exec {
         return count;
     }
-    if door.node.raft_group().is_none() {
+    if server.node.raft_group().is_none() {
         return count;
     }
-    let Ok(deadline) = context.session.pipeline.deadline(&door.timeouts) else { return count };
+    let Ok(deadline) = context.session.pipeline.deadline(&server.timeouts) else { return count };
     let end = timeout.and_then(|it| time::now().checked_add(it)).map_or(deadline, |end| end.min(deadline));
-    let index = door.node.shown_index();
+    let index = server.node.shown_index();
     loop {
-        count = count.max(door.node.members_with(index).saturating_sub(1));
+        count = count.max(server.node.members_with(index).saturating_sub(1));
         if count >= wanted || time::now() >= end {
             context.session.pipeline.renew();
             return count;
@@ -69,10 +69,10 @@ fn await_replicas(context: &mut Context<'_>, wanted: usize, timeout: Option<Dura
 }
 
 pub(super) fn cluster(context: &mut Context<'_>, subcommand: Cluster, words: Arguments<'_>) {
-    let shard = context.door.node.routes().map_or(FIRST_SHARD, |routes| routes.own.shard);
+    let shard = context.server.node.routes().map_or(FIRST_SHARD, |routes| routes.own.shard);
     match subcommand {
         Cluster::Info => info(context),
-        Cluster::MyId => context.out.bulk(name_in(shard, context.door.node.status().id).as_bytes()),
+        Cluster::MyId => context.out.bulk(name_in(shard, context.server.node.status().id).as_bytes()),
         Cluster::MyShardId => context.out.bulk(format!("{shard:040x}").as_bytes()),
         Cluster::Nodes => nodes(context),
         Cluster::Replicas => replicas(context, words.get(2)),
@@ -85,8 +85,8 @@ pub(super) fn cluster(context: &mut Context<'_>, subcommand: Cluster, words: Arg
 
 /// The state is that of the node's own shard: its slots are served whatever happens to the others.
 fn info(context: &mut Context<'_>) {
-    let status = context.door.node.status();
-    let all = Layout::all(context.door, context.connection);
+    let status = context.server.node.status();
+    let all = Layout::all(context.server, context.connection);
     let served: usize = all.iter().filter(|it| it.lineup.leader.is_some()).map(|it| it.slots.len()).sum();
     let mut text = format!("cluster_state:{}\r\n", if status.leader_id.is_some() { "ok" } else { "fail" });
     for (key, value) in [
@@ -104,9 +104,9 @@ fn info(context: &mut Context<'_>) {
 
 /// One line for each node of a shard, as Redis writes its `nodes.conf`. The master comes first.
 fn lines(shard: &Layout) -> impl Iterator<Item = String> {
-    shard.nodes.iter().enumerate().map(|(place, node @ Endpoint { id, host, port })| {
+    shard.nodes.iter().enumerate().map(|(index, node @ Endpoint { id, host, port })| {
         let myself = if Some(*id) == shard.own { "myself," } else { "" };
-        let (role, of, slots) = match place {
+        let (role, of, slots) = match index {
             0 => ("master", "-".to_owned(), shard.slots.to_string().replace(',', " ")),
             _ => ("slave", shard.name(&shard.nodes[0]), String::new()),
         };
@@ -120,15 +120,15 @@ fn lines(shard: &Layout) -> impl Iterator<Item = String> {
 }
 
 fn nodes(context: &mut Context<'_>) {
-    let all = Layout::all(context.door, context.connection);
+    let all = Layout::all(context.server, context.connection);
     let text: String = all.iter().flat_map(lines).map(|line| line + "\n").collect();
     context.out.verbatim(&text, context.session.version);
 }
 
 fn replicas(context: &mut Context<'_>, name: &[u8]) {
-    let all = Layout::all(context.door, context.connection);
-    let place = |shard: &Layout| shard.nodes.iter().position(|node| shard.name(node).as_bytes() == name);
-    match all.iter().find_map(|shard| Some((shard, place(shard)?))) {
+    let all = Layout::all(context.server, context.connection);
+    let index = |shard: &Layout| shard.nodes.iter().position(|node| shard.name(node).as_bytes() == name);
+    match all.iter().find_map(|shard| Some((shard, index(shard)?))) {
         None => context.out.error(&format!("ERR Unknown node {}", name[..name.len().min(64)].escape_ascii())),
         Some((_, 1..)) => context.out.error("ERR The specified node is not a master"),
         Some((shard, 0)) => {
@@ -142,12 +142,12 @@ fn replicas(context: &mut Context<'_>, name: &[u8]) {
 /// that loses the leader asks these. A node that is cut off, or is recovering and knows no leader,
 /// lists no slots, so that clients ask another node.
 fn slots(context: &mut Context<'_>) {
-    let status = context.door.node.status();
-    let health = context.door.node.health();
+    let status = context.server.node.status();
+    let health = context.server.node.health();
     if health.is_cut_off || status.role == Role::Starting && status.leader_id.is_none() {
         return context.out.array(0);
     }
-    let all = Layout::all(context.door, context.connection);
+    let all = Layout::all(context.server, context.connection);
     let mut ranges: Vec<_> =
         all.iter().flat_map(|shard| shard.slots.ranges().into_iter().map(move |it| (it, shard))).collect();
     ranges.sort_by_key(|(range, _)| *range.start());
@@ -170,10 +170,10 @@ fn slots(context: &mut Context<'_>) {
 }
 
 fn shards(context: &mut Context<'_>) {
-    let all = Layout::all(context.door, context.connection);
+    let all = Layout::all(context.server, context.connection);
     let version = context.session.version;
     let out = &mut *context.out;
-    let offsets = at_once(&all, |shard| shard.offsets(context.door));
+    let offsets = at_once(&all, |shard| shard.offsets(context.server));
     out.array(all.len());
     for (shard, offsets) in all.iter().zip(offsets) {
         let ranges = shard.slots.ranges();
@@ -183,7 +183,7 @@ fn shards(context: &mut Context<'_>) {
         ranges.iter().flat_map(|it| [it.start(), it.end()]).for_each(|slot| out.integer(i64::from(*slot)));
         out.bulk(b"nodes");
         out.array(shard.nodes.len());
-        for (place, node @ Endpoint { id, host, port }) in shard.nodes.iter().enumerate() {
+        for (index, node @ Endpoint { id, host, port }) in shard.nodes.iter().enumerate() {
             out.map(7, version);
             out.bulk(b"id");
             out.bulk(shard.name(node).as_bytes());
@@ -194,7 +194,7 @@ fn shards(context: &mut Context<'_>) {
             out.bulk(b"endpoint");
             out.bulk(host.as_bytes());
             out.bulk(b"role");
-            out.bulk(if place == 0 { b"master" } else { b"replica" });
+            out.bulk(if index == 0 { b"master" } else { b"replica" });
             out.bulk(b"replication-offset");
             out.count(offsets.iter().find(|it| it.0 == *id).map_or(0, |it| it.1));
             out.bulk(b"health");
@@ -214,16 +214,16 @@ fn keys_in_slot(context: &mut Context<'_>, words: Arguments<'_>) {
         Ok(_) => return context.out.error("ERR Invalid slot or number of keys"),
         Err(error) => return context.out.error(error),
     };
-    let door = context.door;
-    let is_plain = door.port_of(context.connection.local.port()) == Port::Plain;
-    let mut shard = if is_plain { door.node.routes().and_then(|routes| routes.owner(slot)) } else { None };
+    let server = context.server;
+    let is_plain = server.port_of(context.connection.local.port()) == Port::Plain;
+    let mut shard = if is_plain { server.node.routes().and_then(|routes| routes.owner(slot)) } else { None };
     let call = Call {
         database: context.session.database,
         words: vec!["shardkeys".into(), word(slot), word(count.unwrap_or(0))],
     };
-    let answer = context.ask_cluster(|door, deadline| {
+    let answer = context.ask_cluster(|server, deadline| {
         loop {
-            let answer = door.node.run_in(shard, Program::Single(call.clone()), deadline);
+            let answer = server.node.run_in(shard, Program::Single(call.clone()), deadline);
             match Elsewhere::of(&answer).map(|elsewhere| elsewhere.owner) {
                 Some(Some(_)) if !is_plain => {
                     break Ok(Reply::Array(vec![Reply::Integer(0), Reply::Array(Vec::new())]));
@@ -245,8 +245,8 @@ fn keys_in_slot(context: &mut Context<'_>, words: Arguments<'_>) {
 /// `ROLE`: a node that takes commands is a master to its clients, and the other members that are up
 /// are its replicas. A node that is cut off answers as a replica that has lost its master.
 pub(super) fn role(context: &mut Context<'_>) {
-    let status = context.door.node.status();
-    let health = context.door.node.health();
+    let status = context.server.node.status();
+    let health = context.server.node.health();
     let mut replicas = Endpoint::list(context.connection, &status);
     replicas.retain(|node| node.id != status.id && !health.is_down(node.id));
     let out = &mut *context.out;
@@ -279,38 +279,40 @@ fn offset(health: &Health, id: u64) -> u64 {
 /// of its slot, and one of a node that does not forward to the leader: cluster clients go there and
 /// retry the command. Without a leader the client hears if the node is no member.
 pub(in crate::resp) fn moved(
-    door: &Door,
+    server: &ServerState,
     connection: &Connection<Client>,
     words: Arguments<'_>,
     error: &Error,
 ) -> Option<String> {
     if let Error::Moved { slot, shard: owner } = *error {
-        let master = Layout::of(door, connection, owner).and_then(|shard| shard.nodes.into_iter().next());
+        let master = Layout::of(server, connection, owner).and_then(|shard| shard.nodes.into_iter().next());
         return Some(master.map_or_else(
             || format!("CLUSTERDOWN no node of shard {owner} answers"),
             |Endpoint { host, port, .. }| format!("MOVED {slot} {host}:{port}"),
         ));
     }
     let leader = match error {
-        Error::NotExecuted { reason: Refusal::NotLeader, leader: Some(leader) } if !door.node.forwards() => {
+        Error::NotExecuted { reason: Refusal::NotLeader, leader: Some(leader) }
+            if !server.node.forwards() =>
+        {
             leader
         }
         Error::NotExecuted { reason: Refusal::NoLeader, .. } => {
-            let outside = door.node.outside()?;
+            let outside = server.node.outside()?;
             return Some(format!("{}: {outside}", error_text(error)));
         }
         _ => return None,
     };
-    let status = door.node.status();
-    let nodes = match door.node.routes() {
-        Some(routes) if door.port_of(connection.local.port()) == Port::Cluster => {
-            Layout::of(door, connection, routes.own.shard)?.nodes
+    let status = server.node.status();
+    let nodes = match server.node.routes() {
+        Some(routes) if server.port_of(connection.local.port()) == Port::Cluster => {
+            Layout::of(server, connection, routes.own.shard)?.nodes
         }
         _ => Endpoint::list(connection, &status),
     };
     let Endpoint { host, port, .. } =
         nodes.iter().find(|node| node.id == leader.0 && node.id != status.id)?;
     let first_key = redis::find(&words).and_then(|spec| spec.keys_of(&words).next());
-    let slot = first_key.map_or(0, |(place, _)| slot(words.get(place)));
+    let slot = first_key.map_or(0, |(index, _)| slot(words.get(index)));
     Some(format!("MOVED {slot} {host}:{port}"))
 }

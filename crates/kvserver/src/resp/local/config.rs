@@ -13,7 +13,7 @@ use kv_store::redis::{Config, wrong_arguments};
 use super::{Context, integer, lower};
 use crate::group::{POLICIES, POLICY_SETTING};
 use crate::resp::decode::Arguments;
-use crate::resp::state::Door;
+use crate::resp::state::ServerState;
 use crate::resp::{reply, settings};
 use crate::shards::Port;
 
@@ -44,7 +44,7 @@ pub(super) fn config(context: &mut Context<'_>, subcommand: Config, words: Argum
             Err(error) => context.out.error(&error),
         },
         Config::ResetStat => {
-            context.door.statistics.reset_totals();
+            context.server.statistics.reset_totals();
             context.out.ok();
         }
     }
@@ -52,8 +52,8 @@ pub(super) fn config(context: &mut Context<'_>, subcommand: Config, words: Argum
 
 /// All settings with their values.
 fn all(context: &Context<'_>) -> Vec<(&'static str, String)> {
-    context.door.follow_settings();
-    let Door { config, settings, statistics, .. } = &**context.door;
+    context.server.follow_settings();
+    let ServerState { config, settings, statistics, .. } = &**context.server;
     let latencies = &statistics.latencies;
     let percentiles: Vec<String> = latencies.percentiles.lock(|all| all.iter().map(f64::to_string).collect());
     let own = vec![
@@ -62,8 +62,8 @@ fn all(context: &Context<'_>) -> Vec<(&'static str, String)> {
         ("save", String::new()),
         ("appendonly", "yes".into()),
         ("appendfsync", "always".into()),
-        (MEMORY, context.door.max_memory().to_string()),
-        (POLICY_SETTING, context.door.policy().into()),
+        (MEMORY, context.server.max_memory().to_string()),
+        (POLICY_SETTING, context.server.policy().into()),
         ("maxmemory-samples", "5".into()),
         // Connections have limits of their own.
         ("maxmemory-clients", "0".into()),
@@ -71,12 +71,16 @@ fn all(context: &Context<'_>) -> Vec<(&'static str, String)> {
         ("maxclients", config.max_clients.to_string()),
         ("tcp-keepalive", config.keepalive.map_or(0, |time| time.as_secs()).to_string()),
         ("timeout", config.idle_timeout.map_or(0, |timeout| timeout.as_secs()).to_string()),
-        (EVENTS_SETTING, Events(context.door.node.setting(EVENTS_SETTING).unwrap_or(0) as u16).letters()),
+        (EVENTS_SETTING, Events(context.server.node.setting(EVENTS_SETTING).unwrap_or(0) as u16).letters()),
         ("proto-max-bulk-len", config.limits.bulk_bytes.to_string()),
         (
             "cluster-enabled",
-            if context.door.port_of(context.connection.local.port()) == Port::Cluster { "yes" } else { "no" }
-                .into(),
+            if context.server.port_of(context.connection.local.port()) == Port::Cluster {
+                "yes"
+            } else {
+                "no"
+            }
+            .into(),
         ),
         ("daemonize", "no".into()),
         ("bind", context.connection.local.ip().to_string()),
@@ -107,8 +111,8 @@ fn set(context: &mut Context<'_>, words: Arguments<'_>) -> Result<(), String> {
     let mut changes = Vec::new();
     let mut is_tracking = None;
     let mut percentiles = None;
-    for place in (2..words.len()).step_by(2) {
-        let name = lower(words, place);
+    for index in (2..words.len()).step_by(2) {
+        let name = lower(words, index);
         // The value may be a password: errors do not repeat it.
         let Some((name, present)) = known.iter().find(|(own, _)| *own == name) else {
             let shown: String = name.chars().take(128).collect();
@@ -118,7 +122,7 @@ fn set(context: &mut Context<'_>, words: Arguments<'_>) -> Result<(), String> {
             format!("ERR CONFIG SET failed (possibly related to argument '{name}') - {reason}")
         };
         let row = settings::find(name).map(|(_, row)| row);
-        let value = words.get(place + 1);
+        let value = words.get(index + 1);
         let kept_as = row.map_or(*name, |row| row.names[0]);
         if names.contains(&kept_as) {
             return Err(failed("duplicate parameter"));
@@ -133,7 +137,7 @@ fn set(context: &mut Context<'_>, words: Arguments<'_>) -> Result<(), String> {
                 percentiles = Some(percents(value).map_err(failed)?);
                 None
             }
-            None => read(context.door, name, present, value).map_err(failed)?,
+            None => read(context.server, name, present, value).map_err(failed)?,
             Some(range) => Some(integer(value).ok().filter(|it| range.contains(it)).ok_or_else(|| {
                 failed(&format!("argument must be between {} and {} inclusive", range.start(), range.end()))
             })?),
@@ -141,7 +145,7 @@ fn set(context: &mut Context<'_>, words: Arguments<'_>) -> Result<(), String> {
         changes.extend(value.map(|value| (kept_as, value)));
     }
     keep(context, changes)?;
-    let latencies = &context.door.statistics.latencies;
+    let latencies = &context.server.statistics.latencies;
     is_tracking.into_iter().for_each(|is_on| latencies.is_tracking.store(is_on, Ordering::Relaxed));
     percentiles.into_iter().for_each(|new| latencies.percentiles.lock(|own| *own = new));
     Ok(())
@@ -152,17 +156,17 @@ fn keep(context: &mut Context<'_>, changes: Vec<(&str, i64)>) -> Result<(), Stri
     if changes.is_empty() {
         return Ok(());
     }
-    let door = context.door;
+    let server = context.server;
     let is_kept = context
-        .ask_cluster(|door, deadline| door.node.keep_settings(&changes, deadline))
+        .ask_cluster(|server, deadline| server.node.keep_settings(&changes, deadline))
         .map_err(|error| reply::error_text(&error))?;
     if is_kept {
-        door.follow_settings();
+        server.follow_settings();
     } else {
         for (name, value) in changes {
             match settings::find(name) {
-                Some((place, _)) => door.change_setting(place, value),
-                None if name == MEMORY => door.node.set_max_memory(value.cast_unsigned()),
+                Some((index, _)) => server.change_setting(index, value),
+                None if name == MEMORY => server.node.set_max_memory(value.cast_unsigned()),
                 None => {}
             }
         }
@@ -171,9 +175,9 @@ fn keep(context: &mut Context<'_>, changes: Vec<(&str, i64)>) -> Result<(), Stri
 }
 
 /// Reads the new value of a setting. `None` if it cannot be changed, and has this value already.
-fn read(door: &Door, name: &str, present: &str, value: &[u8]) -> Result<Option<i64>, &'static str> {
+fn read(server: &ServerState, name: &str, present: &str, value: &[u8]) -> Result<Option<i64>, &'static str> {
     match name {
-        MEMORY if door.node.max_memory().is_some() => {
+        MEMORY if server.node.max_memory().is_some() => {
             memory(value).map(|bytes| Some(bytes.cast_signed())).ok_or("argument must be a memory value")
         }
         _ if value.eq_ignore_ascii_case(present.as_bytes())
@@ -181,12 +185,12 @@ fn read(door: &Door, name: &str, present: &str, value: &[u8]) -> Result<Option<i
         {
             Ok(None)
         }
-        POLICY_SETTING | EVENTS_SETTING if !door.node.has_types() => {
+        POLICY_SETTING | EVENTS_SETTING if !server.node.has_types() => {
             Err("it needs a newer release on all nodes")
         }
         POLICY_SETTING => {
-            let place = POLICIES.iter().position(|(name, _)| value.eq_ignore_ascii_case(name.as_bytes()));
-            place.map(|place| Some(place as i64)).ok_or("argument(s) must be one of the following: volatile-lru, volatile-lfu, volatile-random, volatile-ttl, allkeys-lru, allkeys-lfu, allkeys-random, noeviction")
+            let index = POLICIES.iter().position(|(name, _)| value.eq_ignore_ascii_case(name.as_bytes()));
+            index.map(|index| Some(index as i64)).ok_or("argument(s) must be one of the following: volatile-lru, volatile-lfu, volatile-random, volatile-ttl, allkeys-lru, allkeys-lfu, allkeys-random, noeviction")
         }
         EVENTS_SETTING => Events::parse(value)
             .map(|events| Some(events.0.into()))

@@ -15,7 +15,7 @@ use super::{Context, lower};
 use crate::background::Job;
 use crate::metrics::process::{self, kernel_bytes};
 use crate::resp::decode::Arguments;
-use crate::resp::state::Door;
+use crate::resp::state::ServerState;
 use crate::shards::Port;
 
 pub(super) fn time(context: &mut Context<'_>) {
@@ -28,12 +28,12 @@ pub(super) fn time(context: &mut Context<'_>) {
 /// `INFO [section ...]`
 pub(super) fn info(context: &mut Context<'_>, words: Arguments<'_>) {
     let wanted: Vec<String> = (1..words.len()).map(|index| lower(words, index)).collect();
-    let text = text(context.door, context.connection.local.port(), &wanted);
+    let text = text(context.server, context.connection.local.port(), &wanted);
     context.out.verbatim(&text, context.session.version);
 }
 
 /// Returns the sections with these names, which are in lower case.
-pub(in crate::resp) fn text(door: &Door, port: u16, wanted: &[String]) -> String {
+pub(in crate::resp) fn text(server: &ServerState, port: u16, wanted: &[String]) -> String {
     let is_wanted = |names: &[&str]| wanted.iter().any(|wanted| names.contains(&wanted.as_str()));
     let every = is_wanted(&["all", "everything"]);
     let usual = every || wanted.is_empty() || is_wanted(&["default"]);
@@ -44,7 +44,7 @@ pub(in crate::resp) fn text(door: &Door, port: u16, wanted: &[String]) -> String
         if every || is_wanted(&[&title.to_ascii_lowercase()]) || (usual && is_usual) {
             write!(text, "{}# {title}\r\n", if text.is_empty() { "" } else { "\r\n" })
                 .expect("writing to a String does not fail");
-            section(&Source { door, port }, &mut |key, value| {
+            section(&Source { server, port }, &mut |key, value| {
                 write!(text, "{key}:{value}\r\n").expect("writing to a String does not fail");
             });
         }
@@ -54,7 +54,7 @@ pub(in crate::resp) fn text(door: &Door, port: u16, wanted: &[String]) -> String
 
 /// What a section describes.
 struct Source<'a> {
-    door: &'a Door,
+    server: &'a ServerState,
     port: u16,
 }
 
@@ -74,20 +74,20 @@ const SECTIONS: &[(&str, Section)] = &[
     ("Commandstats", commands_section),
     ("Errorstats", errors_section),
     ("Latencystats", latencies_section),
-    ("Cluster", |it, put| put("cluster_enabled", &u8::from(it.door.port_of(it.port) == Port::Cluster))),
+    ("Cluster", |it, put| put("cluster_enabled", &u8::from(it.server.port_of(it.port) == Port::Cluster))),
     ("Keyspace", keyspace_section),
 ];
 
 fn server_section(source: &Source<'_>, put: Put<'_>) {
-    let status = source.door.node.status();
+    let status = source.server.node.status();
     let uptime = status.uptime_ms / 1000;
     put("redis_version", &COMPATIBLE_REDIS);
-    put("redis_mode", &source.door.mode_of(source.port));
+    put("redis_mode", &source.server.mode_of(source.port));
     put("moon_version", &env!("CARGO_PKG_VERSION"));
     put("os", &std::env::consts::OS);
     put("arch_bits", &usize::BITS);
     put("process_id", &process::id());
-    put("run_id", &digest(&source.door.run_id.to_le_bytes()));
+    put("run_id", &digest(&source.server.run_id.to_le_bytes()));
     put("tcp_port", &source.port);
     put("uptime_in_seconds", &uptime);
     put("uptime_in_days", &(uptime / 86_400));
@@ -96,37 +96,37 @@ fn server_section(source: &Source<'_>, put: Put<'_>) {
 }
 
 fn clients_section(source: &Source<'_>, put: Put<'_>) {
-    put("connected_clients", &source.door.front.len());
-    put("maxclients", &source.door.config.max_clients);
-    put("blocked_clients", &source.door.blocked.count.load(Ordering::Relaxed));
-    put("tracking_clients", &source.door.caches.clients());
+    put("connected_clients", &source.server.listener.len());
+    put("maxclients", &source.server.config.max_clients);
+    put("blocked_clients", &source.server.blocked.count.load(Ordering::Relaxed));
+    put("tracking_clients", &source.server.tracking_table.clients());
 }
 
 fn memory_section(source: &Source<'_>, put: Put<'_>) {
     let resident = process::usage().resident_bytes;
     let peak = kernel_bytes("/proc/self/status", "VmHWM:").max(resident);
     let total = kernel_bytes("/proc/meminfo", "MemTotal:");
-    let databases = source.door.node.databases();
+    let databases = source.server.node.databases();
     let dataset: u64 = databases.iter().map(|counts| counts.bytes).sum();
     let limited: u64 = databases.iter().map(DatabaseCounts::memory_bytes).sum();
-    let budget = current_budget(source.door);
-    let unlimited = source.door.startup_bytes + budget.used() as u64;
+    let budget = current_budget(source.server);
+    let unlimited = source.server.startup_bytes + budget.used() as u64;
     let used = limited + unlimited;
     for (name, bytes) in [
         ("used_memory", used),
         ("used_memory_rss", resident),
         ("used_memory_peak", peak),
         ("total_system_memory", total),
-        ("maxmemory", source.door.max_memory()),
+        ("maxmemory", source.server.max_memory()),
     ] {
         put(name, &bytes);
         put(&format!("{name}_human"), &human(bytes));
     }
     put("used_memory_dataset", &dataset);
-    put("number_of_cached_scripts", &source.door.node.remembered_scripts());
+    put("number_of_cached_scripts", &source.server.node.remembered_scripts());
     put("used_memory_overhead", &used.saturating_sub(dataset));
-    put("maxmemory_policy", &source.door.policy());
-    put("used_memory_startup", &source.door.startup_bytes);
+    put("maxmemory_policy", &source.server.policy());
+    put("used_memory_startup", &source.server.startup_bytes);
     put("mem_not_counted_for_evict", &unlimited);
     put("mem_replication_backlog", &(budget.part(Part::Log) + budget.part(Part::History)));
     put("mem_clients_normal", &budget.used_by_clients());
@@ -135,11 +135,11 @@ fn memory_section(source: &Source<'_>, put: Put<'_>) {
     budget.parts().for_each(|(name, bytes)| put(&format!("mem_budget_{name}"), &bytes));
     put("mem_fragmentation_ratio", &format_args!("{:.2}", resident as f64 / used.max(1) as f64));
     put("lazyfree_pending_objects", &kv_store::value::lazily_freed().0);
-    put("lazyfreed_objects", &source.door.statistics.totals().lazily_freed);
+    put("lazyfreed_objects", &source.server.statistics.totals().lazily_freed);
 }
 
-fn current_budget(door: &Door) -> &Budget {
-    door.node.raft_group().map_or(&door.budget, |group| group.current_budget())
+fn current_budget(server: &ServerState) -> &Budget {
+    server.node.raft_group().map_or(&server.budget, |group| group.current_budget())
 }
 
 /// `MEMORY STATS`: figures of `INFO memory` under Redis' names, and the budget.
@@ -153,9 +153,9 @@ pub(super) fn memory_stats(context: &mut Context<'_>) {
         ("used_memory_overhead", "overhead.total"),
         ("used_memory_dataset", "dataset.bytes"),
     ];
-    let keys = context.door.node.status().keys;
+    let keys = context.server.node.status().keys;
     let mut figures = vec![(Reply::text("keys.count"), redis::count(keys as usize))];
-    let source = Source { door: context.door, port: context.connection.local.port() };
+    let source = Source { server: context.server, port: context.connection.local.port() };
     memory_section(&source, &mut |key, value| {
         let name = match key.strip_prefix("mem_budget_") {
             Some(part) => Some(Reply::text(format!("budget.{part}"))),
@@ -176,8 +176,8 @@ fn human(bytes: u64) -> String {
 }
 
 fn persistence_section(source: &Source<'_>, put: Put<'_>) {
-    let status = source.door.node.status();
-    let failing = source.door.node.failing_jobs();
+    let status = source.server.node.status();
+    let failing = source.server.node.failing_jobs();
     let verdict =
         |jobs: [Job; 2]| if jobs.iter().any(|job| failing.contains_key(job.name())) { "err" } else { "ok" };
     put("loading", &u8::from(status.role == Role::Starting));
@@ -194,32 +194,32 @@ fn persistence_section(source: &Source<'_>, put: Put<'_>) {
 }
 
 fn stats_section(source: &Source<'_>, put: Put<'_>) {
-    let totals = source.door.statistics.totals();
+    let totals = source.server.statistics.totals();
     put("total_connections_received", &totals.connections);
     put("rejected_connections", &totals.refused);
     put("total_commands_processed", &totals.commands);
     put("total_net_input_bytes", &totals.received_bytes);
     put("total_net_output_bytes", &totals.sent_bytes);
     put("protocol_errors", &totals.protocol_errors);
-    put("instantaneous_ops_per_sec", &source.door.statistics.commands_per_second());
+    put("instantaneous_ops_per_sec", &source.server.statistics.commands_per_second());
     put("keyspace_hits", &totals.hits);
     put("keyspace_misses", &totals.misses);
     put("expired_keys", &totals.ended_keys);
-    put("total_error_replies", &source.door.statistics.errors.all().values().sum::<u64>());
-    put("evicted_clients", &source.door.budget.evicted_clients());
-    put("budget_refused_commands", &source.door.budget.refused_commands());
+    put("total_error_replies", &source.server.statistics.errors.all().values().sum::<u64>());
+    put("evicted_clients", &source.server.budget.evicted_clients());
+    put("budget_refused_commands", &source.server.budget.refused_commands());
     put(
         "evicted_keys",
-        &source.door.node.raft_group().map_or(0, |group| group.evicted.load(Ordering::Relaxed)),
+        &source.server.node.raft_group().map_or(0, |group| group.evicted.load(Ordering::Relaxed)),
     );
     for (name, topic) in
         ["pubsub_channels", "pubsub_patterns", "pubsubshard_channels"].into_iter().zip(Topic::ALL)
     {
-        put(name, &source.door.subscriptions.len(topic));
+        put(name, &source.server.subscriptions.len(topic));
     }
     for (name, count) in ["tracking_total_keys", "tracking_total_items", "tracking_total_prefixes"]
         .into_iter()
-        .zip(source.door.caches.counts())
+        .zip(source.server.tracking_table.counts())
     {
         put(name, &count);
     }
@@ -227,8 +227,8 @@ fn stats_section(source: &Source<'_>, put: Put<'_>) {
 }
 
 fn replication_section(source: &Source<'_>, put: Put<'_>) {
-    let status = source.door.node.status();
-    let health = source.door.node.health();
+    let status = source.server.node.status();
+    let health = source.server.node.health();
     // As `ROLE`. Who leads is the raft section's matter.
     if health.is_cut_off {
         put("role", &"slave");
@@ -243,7 +243,7 @@ fn replication_section(source: &Source<'_>, put: Put<'_>) {
 }
 
 fn raft_section(source: &Source<'_>, put: Put<'_>) {
-    let status = source.door.node.status();
+    let status = source.server.node.status();
     let leader = status.leader_id.map_or_else(|| "none".to_owned(), |id| id.to_string());
     put("raft_id", &status.id);
     put("raft_role", &status.role.as_str());
@@ -264,7 +264,7 @@ fn cpu_section(_: &Source<'_>, put: Put<'_>) {
 
 /// How often each command was called, and how long the node took for it.
 fn commands_section(source: &Source<'_>, put: Put<'_>) {
-    for (spec, row) in redis::rows().iter().zip(&source.door.statistics.latencies.rows) {
+    for (spec, row) in redis::rows().iter().zip(&source.server.statistics.latencies.rows) {
         let [calls, nanoseconds, rejected, failed] =
             [&row.calls, &row.nanoseconds, &row.rejected, &row.failed]
                 .map(|count| count.load(Ordering::Relaxed));
@@ -281,7 +281,7 @@ fn commands_section(source: &Source<'_>, put: Put<'_>) {
 
 /// The percentiles of the time of each command.
 fn latencies_section(source: &Source<'_>, put: Put<'_>) {
-    let latencies = &source.door.statistics.latencies;
+    let latencies = &source.server.statistics.latencies;
     let percentiles = latencies.percentiles.lock(|percentiles| percentiles.clone());
     if !latencies.is_tracking.load(Ordering::Relaxed) {
         return;
@@ -300,13 +300,13 @@ fn latencies_section(source: &Source<'_>, put: Put<'_>) {
 
 /// How often clients got each error.
 fn errors_section(source: &Source<'_>, put: Put<'_>) {
-    for (code, count) in source.door.statistics.errors.all() {
+    for (code, count) in source.server.statistics.errors.all() {
         put(&format!("errorstat_{}", code.replace(['\r', '\n', ':'], "_")), &format_args!("count={count}"));
     }
 }
 
 fn keyspace_section(source: &Source<'_>, put: Put<'_>) {
-    for (database, counts) in source.door.node.databases().into_iter().enumerate() {
+    for (database, counts) in source.server.node.databases().into_iter().enumerate() {
         if counts.keys > 0 {
             let figures = format_args!("keys={},expires={},avg_ttl=0", counts.keys, counts.ending);
             put(&format!("db{database}"), &figures);

@@ -12,10 +12,10 @@ use crate::resp::settings::Setting;
 const EVENT: &str = "command";
 
 pub(super) fn latency(context: &mut Context<'_>, subcommand: Latency, words: Arguments<'_>) {
-    let door = context.door;
+    let server = context.server;
     let version = context.session.version;
-    let is_meant = words.len() == 2 || (2..words.len()).any(|place| lower(words, place) == EVENT);
-    let Spikes { samples, longest } = door.statistics.latencies.spikes.lock(|spikes| match subcommand {
+    let is_meant = words.len() == 2 || (2..words.len()).any(|index| lower(words, index) == EVENT);
+    let Spikes { samples, longest } = server.statistics.latencies.spikes.lock(|spikes| match subcommand {
         _ if !is_meant => Spikes::default(),
         Latency::Reset => std::mem::take(spikes),
         _ => spikes.clone(),
@@ -55,7 +55,7 @@ pub(super) fn latency(context: &mut Context<'_>, subcommand: Latency, words: Arg
             out.verbatim(&text, version);
         }
         Latency::Doctor => {
-            let found = match (door.settings.get(Setting::LatencyThreshold), samples.len()) {
+            let found = match (server.settings.get(Setting::LatencyThreshold), samples.len()) {
                 (0, 0) => "The latency monitor is off: CONFIG SET latency-monitor-threshold MILLISECONDS."
                     .to_owned(),
                 (_, seconds) => {
@@ -73,11 +73,11 @@ pub(super) fn latency(context: &mut Context<'_>, subcommand: Latency, words: Arg
 /// `LATENCY HISTOGRAM [command ...]`. The name of a command stands for its subcommands, too.
 fn histograms(context: &mut Context<'_>, words: Arguments<'_>) {
     let names: std::collections::BTreeSet<String> =
-        (2..words.len()).map(|place| lower(words, place)).collect();
+        (2..words.len()).map(|index| lower(words, index)).collect();
     let is_meant =
         |row: &Spec| names.is_empty() || names.contains(row.name) || names.contains(row.command().name);
     let all: Vec<_> =
-        context.door.statistics.latencies.distributions().filter(|(row, _)| is_meant(row)).collect();
+        context.server.statistics.latencies.distributions().filter(|(row, _)| is_meant(row)).collect();
     let out = &mut *context.out;
     let version = context.session.version;
     out.map(all.len(), version);

@@ -9,7 +9,7 @@ use kv_protocol::wire::shards::Description;
 
 use crate::listener::Connection;
 use crate::resp::client::Client;
-use crate::resp::state::Door;
+use crate::resp::state::ServerState;
 use crate::runtime::at_once;
 
 /// One shard, as cluster clients see it.
@@ -26,18 +26,18 @@ pub(super) struct Layout {
 impl Layout {
     /// All shards that serve Redis clients. Each slot is in one of them at most, also during a
     /// move.
-    pub(super) fn all(door: &Door, connection: &Connection<Client>) -> Vec<Layout> {
-        let Some(routes) = door.node.routes() else {
-            let own = Description::of(door.node.status(), &door.node.health());
+    pub(super) fn all(server: &ServerState, connection: &Connection<Client>) -> Vec<Layout> {
+        let Some(routes) = server.node.routes() else {
+            let own = Description::of(server.node.status(), &server.node.health());
             let layout = Layout::new(connection, FIRST_SHARD, own.lineup(), Some(own.node));
             return vec![Layout { slots: Slots::all(), ..layout }];
         };
         let all = at_once(&routes.map.shards, |(id, shard)| {
-            Some(Layout { slots: shard.slots.clone(), ..Layout::of(door, connection, *id)? })
+            Some(Layout { slots: shard.slots.clone(), ..Layout::of(server, connection, *id)? })
         });
         let mut all: Vec<Layout> =
             all.into_iter().flatten().filter(|shard| !shard.nodes.is_empty()).collect();
-        if let Some(last) = decided_move(door, &routes) {
+        if let Some(last) = decided_move(server, &routes) {
             for Layout { id, slots, .. } in &mut all {
                 *slots = if *id == last.to { slots.with(&last.slots) } else { slots.without(&last.slots) };
             }
@@ -46,11 +46,11 @@ impl Layout {
     }
 
     /// One shard of a cluster with shards, without its slots.
-    pub(super) fn of(door: &Door, connection: &Connection<Client>, id: ShardId) -> Option<Layout> {
-        let group = door.node.raft_group()?;
+    pub(super) fn of(server: &ServerState, connection: &Connection<Client>, id: ShardId) -> Option<Layout> {
+        let group = server.node.raft_group()?;
         let routes = group.store.routes()?;
         let own = (routes.own.shard == id).then_some(group.config.id.0);
-        Some(Layout::new(connection, id, door.node.lineup(&routes, id), own))
+        Some(Layout::new(connection, id, server.node.lineup(&routes, id), own))
     }
 
     fn new(connection: &Connection<Client>, id: ShardId, lineup: Lineup, own: Option<u64>) -> Layout {
@@ -63,10 +63,10 @@ impl Layout {
     }
 
     /// The index that the log of each member has reached. The map lacks it, so the shard is asked.
-    pub(super) fn offsets(&self, door: &Door) -> Vec<(u64, u64)> {
+    pub(super) fn offsets(&self, server: &ServerState) -> Vec<(u64, u64)> {
         match self.own {
-            None => door.node.describe(self.id).map(|it| it.offsets.clone()).unwrap_or_default(),
-            Some(_) => door.node.health().members.iter().map(|it| (it.id, it.match_index)).collect(),
+            None => server.node.describe(self.id).map(|it| it.offsets.clone()).unwrap_or_default(),
+            Some(_) => server.node.health().members.iter().map(|it| (it.id, it.match_index)).collect(),
         }
     }
 
@@ -80,13 +80,13 @@ impl Layout {
 }
 
 /// The move whose target owns the slots, and which the map shows only a moment later.
-fn decided_move(door: &Door, routes: &Routes) -> Option<Move> {
+fn decided_move(server: &ServerState, routes: &Routes) -> Option<Move> {
     let decided = |own: &Ownership| {
         let last = own.moving(Phase::Owned).or(own.moving(Phase::Released));
         last.filter(|last| last.number == routes.map.finished + 1).cloned()
     };
     decided(&routes.own).or_else(|| {
-        let target = door.node.describe(routes.map.moving.as_ref()?.to)?;
+        let target = server.node.describe(routes.map.moving.as_ref()?.to)?;
         decided(target.ownership.as_ref()?)
     })
 }
@@ -131,7 +131,7 @@ impl Endpoint {
                 let (host, port) = match member.resp.parse::<SocketAddr>() {
                     Ok(address) => {
                         let is_this_node = Some(member.id) == own;
-                        let host = told_host(address.ip(), member, is_this_node, connection.local.ip());
+                        let host = advertised_host(address.ip(), member, is_this_node, connection.local.ip());
                         (host, address.port())
                     }
                     Err(_) => {
@@ -142,18 +142,18 @@ impl Endpoint {
                 Some(Endpoint { id: member.id, host, port })
             })
             .collect();
-        let place = |id| nodes.iter().position(|node| node.id == id);
-        if let Some(master) = leader.and_then(place).or_else(|| place(own?)) {
+        let index = |id| nodes.iter().position(|node| node.id == id);
+        if let Some(master) = leader.and_then(index).or_else(|| index(own?)) {
             nodes[..=master].rotate_right(1);
         }
         nodes
     }
 }
 
-/// The host to tell for a node that listens on `listens_on`. A client cannot connect to 0.0.0.0 or
-/// ::. It is told the address that it reached (`reached`), or for a node on another machine that
-/// machine's address between the nodes.
-fn told_host(listens_on: IpAddr, member: &Member, is_this_node: bool, reached: IpAddr) -> String {
+/// The host to advertise for a node that listens on `listens_on`. A client cannot connect to
+/// 0.0.0.0 or ::. It gets the address that it reached (`reached`), or for a node on another machine
+/// that machine's address between the nodes.
+fn advertised_host(listens_on: IpAddr, member: &Member, is_this_node: bool, reached: IpAddr) -> String {
     if !listens_on.is_unspecified() {
         return listens_on.to_string();
     }
@@ -173,17 +173,17 @@ mod tests {
     #[test]
     fn unspecified_addresses_are_replaced_by_one_that_clients_can_reach() {
         let ip = |text: &str| text.parse::<IpAddr>().unwrap();
-        let told = |listens_on, rpc: &str, is_this_node, reached| {
+        let reported = |listens_on, rpc: &str, is_this_node, reached| {
             let member = Member { rpc: rpc.into(), ..Member::default() };
-            told_host(ip(listens_on), &member, is_this_node, ip(reached))
+            advertised_host(ip(listens_on), &member, is_this_node, ip(reached))
         };
-        assert_eq!(told("10.0.0.7", "10.0.0.1:1", true, "10.0.0.9"), "10.0.0.7");
-        assert_eq!(told("0.0.0.0", "10.0.0.1:1", true, "10.0.0.9"), "10.0.0.9");
-        assert_eq!(told("::", "[::1]:1", true, "::ffff:10.0.0.9"), "10.0.0.9");
-        assert_eq!(told("0.0.0.0", "10.0.0.2:1", false, "10.0.0.9"), "10.0.0.2", "another machine");
-        assert_eq!(told("0.0.0.0", "db2.example:1", false, "10.0.0.9"), "db2.example", "another machine");
+        assert_eq!(reported("10.0.0.7", "10.0.0.1:1", true, "10.0.0.9"), "10.0.0.7");
+        assert_eq!(reported("0.0.0.0", "10.0.0.1:1", true, "10.0.0.9"), "10.0.0.9");
+        assert_eq!(reported("::", "[::1]:1", true, "::ffff:10.0.0.9"), "10.0.0.9");
+        assert_eq!(reported("0.0.0.0", "10.0.0.2:1", false, "10.0.0.9"), "10.0.0.2", "another machine");
+        assert_eq!(reported("0.0.0.0", "db2.example:1", false, "10.0.0.9"), "db2.example", "another machine");
         for rpc in ["127.0.1.1:1", "0.0.0.0:1", "[::]:1", "localhost:1"] {
-            assert_eq!(told("0.0.0.0", rpc, false, "10.0.0.9"), "10.0.0.9", "the same machine");
+            assert_eq!(reported("0.0.0.0", rpc, false, "10.0.0.9"), "10.0.0.9", "the same machine");
         }
     }
 }

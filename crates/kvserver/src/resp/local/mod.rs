@@ -38,7 +38,7 @@ use super::decode::Arguments;
 use super::encode::{Output, Version};
 use super::pipeline::Pipeline;
 use super::push::tracking::Tracking;
-use super::state::Door;
+use super::state::ServerState;
 use crate::forward::reads::LocalReads;
 use crate::listener::Connection;
 
@@ -153,27 +153,27 @@ impl Session {
     }
 
     /// Ends its subscriptions and its tracking.
-    pub(super) fn end_pushes(&mut self, door: &Door, connection: &Connection<Client>) {
+    pub(super) fn end_pushes(&mut self, server: &ServerState, connection: &Connection<Client>) {
         if self.is_subscribed {
             self.is_subscribed = false;
             for (topic, names) in
                 Topic::ALL.into_iter().zip(connection.data.subscriptions.lock(std::mem::take))
             {
-                names.iter().for_each(|name| door.subscriptions.remove(topic, name, connection.id));
+                names.iter().for_each(|name| server.subscriptions.remove(topic, name, connection.id));
             }
-            door.leases.wake_leases();
+            server.registrar.wake_all();
         }
         if self.tracking.is_some() {
             self.tracking = None;
-            door.caches.track(connection.id, None);
-            door.leases.need_leases();
+            server.tracking_table.track(connection.id, None);
+            server.registrar.need_all();
         }
     }
 }
 
 /// What a local command works with.
 pub(super) struct Context<'a> {
-    pub(super) door: &'a Arc<Door>,
+    pub(super) server: &'a Arc<ServerState>,
     pub(super) connection: &'a Connection<Client>,
     pub(super) session: &'a mut Session,
     pub(super) out: &'a mut Output,
@@ -183,9 +183,9 @@ impl Context<'_> {
     /// See [`Pipeline::run`].
     fn ask_cluster<T>(
         &mut self,
-        request: impl FnOnce(&Door, Instant) -> Result<T, Error>,
+        request: impl FnOnce(&ServerState, Instant) -> Result<T, Error>,
     ) -> Result<T, Error> {
-        self.session.pipeline.run(&self.door.timeouts, |deadline| request(self.door, deadline))
+        self.session.pipeline.run(&self.server.timeouts, |deadline| request(self.server, deadline))
     }
 
     fn fail(&mut self, failure: Failure) {
@@ -210,7 +210,7 @@ pub(super) fn execute(context: &mut Context<'_>, spec: &'static Spec, words: Arg
         context.out.error("ERR internal error in a command, see the log of the node");
     }
     let took = fiber_runtime::time::now().saturating_duration_since(start);
-    context.door.statistics.note_call(
+    context.server.statistics.note_call(
         context.connection,
         (spec, words),
         took,

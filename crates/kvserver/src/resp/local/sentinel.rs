@@ -13,7 +13,7 @@ use kv_store::redis::Sentinel;
 use super::Context;
 use super::layout::{Endpoint, node_name};
 use crate::api::{NodeApi, not_replicated};
-use crate::listener::Front;
+use crate::listener::Listener;
 use crate::resp::client::{Client, Names};
 use crate::resp::config::Timeouts;
 use crate::resp::decode::Arguments;
@@ -43,18 +43,18 @@ struct Master<'a> {
 type Fields = Vec<(&'static str, String)>;
 
 pub(super) fn sentinel(context: &mut Context<'_>, subcommand: Sentinel, words: Arguments<'_>) {
-    let door = context.door;
+    let server = context.server;
     let version = context.session.version;
     let out = &mut *context.out;
-    let Some(name) = door.node.settings().map(|settings| &settings.cluster) else {
+    let Some(name) = server.node.settings().map(|settings| &settings.cluster) else {
         return out.error(&error_text(&not_replicated()));
     };
-    let status = door.node.status();
-    let health = door.node.health();
+    let status = server.node.status();
+    let health = server.node.health();
     let master = Master { name, nodes: Endpoint::list(context.connection, &status), status, health };
     let is_known = !master.nodes.is_empty() && (words.len() == 2 || words.get(2) == name.as_bytes());
     // Relaxed: no other data depends on it.
-    door.is_sentinel.fetch_or(is_known && subcommand != Sentinel::MyId, Ordering::Relaxed);
+    server.is_sentinel.fetch_or(is_known && subcommand != Sentinel::MyId, Ordering::Relaxed);
     match subcommand {
         Sentinel::MyId => out.bulk(node_name(master.status.id).as_bytes()),
         Sentinel::Address if !is_known || master.health.is_cut_off => out.reply(&Reply::NullArray, version),
@@ -143,7 +143,7 @@ fn write_all(out: &mut Output, version: Version, all: Vec<Fields>) {
 pub(in crate::resp) struct SentinelWatch {
     node: Arc<dyn NodeApi>,
     timeouts: Arc<Timeouts>,
-    front: Arc<Front<Client>>,
+    listener: Arc<Listener<Client>>,
     is_sentinel: Arc<AtomicBool>,
     subscriptions: Arc<Subscriptions>,
 }
@@ -152,14 +152,14 @@ impl SentinelWatch {
     pub(in crate::resp) fn new(
         node: &Arc<dyn NodeApi>,
         timeouts: &Arc<Timeouts>,
-        front: &Arc<Front<Client>>,
+        listener: &Arc<Listener<Client>>,
         is_sentinel: &Arc<AtomicBool>,
         subscriptions: &Arc<Subscriptions>,
     ) -> Arc<SentinelWatch> {
         Arc::new(SentinelWatch {
             node: Arc::clone(node),
             timeouts: Arc::clone(timeouts),
-            front: Arc::clone(front),
+            listener: Arc::clone(listener),
             is_sentinel: Arc::clone(is_sentinel),
             subscriptions: Arc::clone(subscriptions),
         })
@@ -173,7 +173,7 @@ impl SentinelWatch {
         let mut master = None;
         let mut has_closed = false;
         let mut led_at = time::now();
-        while !self.front.is_stopping() {
+        while !self.listener.is_stopping() {
             let is_asked = self.is_sentinel.load(Ordering::Relaxed);
             let is_recorded = || self.node.setting(IN_USE).is_some();
             if let Some(leader) = self.node.leader() {
@@ -195,23 +195,24 @@ impl SentinelWatch {
                 tracing::warn!(
                     "this node is cut off, and closes its connections so that Sentinel clients ask again"
                 );
-                self.front.list().iter().for_each(|connection| connection.kill());
+                self.listener.list().iter().for_each(|connection| connection.kill());
                 has_closed = true;
             }
-            self.front.pause(if self.front.len() == 0 { IDLE_PERIOD } else { PERIOD });
+            self.listener.pause(if self.listener.len() == 0 { IDLE_PERIOD } else { PERIOD });
         }
     }
 
     fn announce_master(&self, name: &str, old_and_new: [u64; 2]) {
         let subscribes = |names: &mut Names| names.iter().any(|names| !names.is_empty());
         let Some(subscriber) =
-            self.front.list().into_iter().find(|it| it.data.change_subscriptions(subscribes))
+            self.listener.list().into_iter().find(|it| it.data.change_subscriptions(subscribes))
         else {
             return;
         };
         let nodes = Endpoint::list(&subscriber, &self.node.status());
-        let place = |id| nodes.iter().find(|node| node.id == id).map(|it| format!("{} {}", it.host, it.port));
-        let [old, Some(new)] = old_and_new.map(place) else { return };
+        let address =
+            |id| nodes.iter().find(|node| node.id == id).map(|it| format!("{} {}", it.host, it.port));
+        let [old, Some(new)] = old_and_new.map(address) else { return };
         // The former leader may have been removed.
         let payload = format!("{name} {} {new}", old.as_ref().unwrap_or(&new)).into();
         self.subscriptions.deliver(

@@ -7,7 +7,7 @@ use super::Context;
 use crate::resp::decode::Arguments;
 
 pub(super) fn slowlog(context: &mut Context<'_>, subcommand: Slowlog, words: Arguments<'_>) {
-    let slow = &context.door.statistics.slow;
+    let slow = &context.server.statistics.slow;
     match subcommand {
         Slowlog::Len => context.out.count(slow.len() as u64),
         Slowlog::Reset => {

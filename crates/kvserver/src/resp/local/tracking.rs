@@ -1,4 +1,4 @@
-//! `CLIENT TRACKING` and its relatives, see [`caches`](crate::resp::push::tracking).
+//! `CLIENT TRACKING` and its relatives, see [`tracking`](crate::resp::push::tracking).
 
 use std::sync::Arc;
 
@@ -11,7 +11,7 @@ use crate::api::not_replicated;
 use crate::resp::decode::Arguments;
 use crate::resp::push::tracking::Tracking;
 use crate::resp::reply;
-use crate::resp::state::Door;
+use crate::resp::state::ServerState;
 
 /// Most prefixes of one client. Each new one is compared with all others.
 const MAX_PREFIXES: usize = 1024;
@@ -20,16 +20,17 @@ impl Session {
     /// Notes the keys of a request that is about to be executed, if the client caches them.
     pub(in crate::resp) fn note_reads(
         &self,
-        door: &Door,
+        server: &ServerState,
         connection: u64,
         spec: &Spec,
         words: Arguments<'_>,
     ) {
-        let caches = |tracking: &Arc<Tracking>| {
+        let tracking_table = |tracking: &Arc<Tracking>| {
             tracking.prefixes.is_none() && tracking.opts_in.is_none_or(|it| it == self.has_opted)
         };
-        if self.tracking.as_ref().is_some_and(caches) && spec.has(READONLY | LUA) {
-            spec.keys_of(&words).for_each(|(place, _)| door.caches.note_read(connection, words.get(place)));
+        if self.tracking.as_ref().is_some_and(tracking_table) && spec.has(READONLY | LUA) {
+            spec.keys_of(&words)
+                .for_each(|(index, _)| server.tracking_table.note_read(connection, words.get(index)));
         }
     }
 }
@@ -39,8 +40,8 @@ pub(super) fn tracking(context: &mut Context<'_>, words: Arguments<'_>) {
         Ok(tracking) => {
             context.session.tracking = tracking.map(Arc::new);
             context.session.has_opted = false;
-            context.door.caches.track(context.connection.id, context.session.tracking.as_ref());
-            context.door.leases.need_leases();
+            context.server.tracking_table.track(context.connection.id, context.session.tracking.as_ref());
+            context.server.registrar.need_all();
             context.out.ok();
         }
         Err(error) => context.out.error(&error),
@@ -52,19 +53,19 @@ fn read(context: &Context<'_>, words: Arguments<'_>) -> Result<Option<Tracking>,
     let mut new = Tracking::default();
     let mut prefixes = Vec::new();
     let mut modes = [false; 3];
-    let mut places = 3..words.len();
-    while let Some(place) = places.next() {
-        match lower(words, place).as_str() {
+    let mut indices = 3..words.len();
+    while let Some(index) = indices.next() {
+        match lower(words, index).as_str() {
             "redirect" if new.redirect.is_some() => {
                 return Err("ERR A client can only redirect to a single other client".into());
             }
             "redirect" => {
-                let id = integer(words.get(places.next().ok_or(SYNTAX)?))? as u64;
-                context.door.check_client_id(id)?;
-                let id = Some(id).filter(|id| context.door.front.has(*id));
+                let id = integer(words.get(indices.next().ok_or(SYNTAX)?))? as u64;
+                context.server.check_client_id(id)?;
+                let id = Some(id).filter(|id| context.server.listener.has(*id));
                 new.redirect = Some(id.ok_or("ERR The client ID you want redirect to does not exist")?);
             }
-            "prefix" => prefixes.push(Bytes::copy_from_slice(words.get(places.next().ok_or(SYNTAX)?))),
+            "prefix" => prefixes.push(Bytes::copy_from_slice(words.get(indices.next().ok_or(SYNTAX)?))),
             "noloop" => new.no_loop = true,
             mode => {
                 modes[["bcast", "optin", "optout"].iter().position(|own| *own == mode).ok_or(SYNTAX)?] = true
@@ -74,12 +75,12 @@ fn read(context: &Context<'_>, words: Arguments<'_>) -> Result<Option<Tracking>,
     match lower(words, 2).as_str() {
         "on" => {
             context
-                .door
+                .server
                 .node
                 .raft_group()
                 .ok_or_else(not_replicated)
                 .map_err(|error| reply::error_text(&error))?;
-            context.door.delivery.await_current_log()?;
+            context.server.delivery.await_current_log()?;
         }
         "off" => return Ok(None),
         _ => return Err(SYNTAX.into()),
@@ -106,11 +107,11 @@ fn read(context: &Context<'_>, words: Arguments<'_>) -> Result<Option<Tracking>,
     if all.len() + prefixes.len() > MAX_PREFIXES {
         return Err(format!("ERR a client tracks at most {MAX_PREFIXES} prefixes"));
     }
-    for (place, prefix) in prefixes.iter().enumerate() {
+    for (index, prefix) in prefixes.iter().enumerate() {
         let others = all
             .iter()
             .map(|other| (other, "an existing"))
-            .chain(prefixes[place + 1..].iter().map(|other| (other, "another provided")));
+            .chain(prefixes[index + 1..].iter().map(|other| (other, "another provided")));
         if let Some((other, which)) =
             others.into_iter().find(|(other, _)| other.starts_with(prefix) || prefix.starts_with(other))
         {
@@ -158,7 +159,7 @@ pub(super) fn information(context: &mut Context<'_>) {
         (own.opts_in == Some(true) && session.has_opted, "caching-yes"),
         (own.opts_in == Some(false) && session.has_opted, "caching-no"),
         (own.no_loop, "noloop"),
-        (own.redirect.is_some_and(|id| !context.door.front.has(id)), "broken_redirect"),
+        (own.redirect.is_some_and(|id| !context.server.listener.has(id)), "broken_redirect"),
     ];
     let flags: Vec<&str> = flags.into_iter().filter_map(|(is_set, flag)| is_set.then_some(flag)).collect();
     out.map(3, session.version);

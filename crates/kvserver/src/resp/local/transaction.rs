@@ -22,9 +22,9 @@ use crate::resp::client::Client;
 use crate::resp::decode::{Arguments, Kept};
 use crate::resp::encode::Output;
 use crate::resp::reply::Part;
-use crate::resp::state::Door;
+use crate::resp::state::ServerState;
 
-/// The code tells client libraries that the transaction had no effect.
+/// The code shows client libraries that the transaction had no effect.
 const DISCARDED: &str = "EXECABORT Transaction discarded because of previous errors.";
 
 const OVER_BUDGET: &str = "EXECABORT Transaction discarded because its replies exceed memory_budget.";
@@ -66,14 +66,14 @@ impl Watching {
     pub(in crate::resp) fn has_room(&self, database: u8, words: Arguments<'_>, limit: usize) -> bool {
         let keys = words.tail(1).map(|key| (database, Bytes::copy_from_slice(key)));
         let added: usize =
-            keys.filter(|place| !self.keys.contains_key(place)).map(|(_, key)| weight(&key)).sum();
+            keys.filter(|name| !self.keys.contains_key(name)).map(|(_, key)| weight(&key)).sum();
         added == 0 || self.bytes + added <= limit
     }
 
     /// Adds a key. If the client watches it already, the revision that it saw first counts.
     pub(in crate::resp) fn add(&mut self, database: u8, key: &[u8], revision: u64) {
-        if let Entry::Vacant(place) = self.keys.entry((database, Bytes::copy_from_slice(key))) {
-            place.insert(revision);
+        if let Entry::Vacant(name) = self.keys.entry((database, Bytes::copy_from_slice(key))) {
+            name.insert(revision);
             self.bytes += weight(key);
         }
     }
@@ -184,7 +184,7 @@ impl Session {
     /// The error that EXEC gets.
     pub(in crate::resp) fn take_transaction(
         &mut self,
-        door: &Arc<Door>,
+        server: &Arc<ServerState>,
         connection: &Connection<Client>,
         account: &Account,
     ) -> Result<Taken, &'static str> {
@@ -194,7 +194,7 @@ impl Session {
             return Err(DISCARDED);
         }
         let watched = watched.into_keys()?;
-        let is_monitored = door.monitors.are_there();
+        let is_monitored = server.monitors.are_there();
         let mut shown = Vec::new();
         let mut calls = Vec::new();
         let mut parts = Vec::with_capacity(transaction.queued.len());
@@ -210,7 +210,7 @@ impl Session {
                 (Ok(()), Ok(())) => None,
                 (Ok(()), Err(error)) => Some(error.to_owned()),
                 (Err(denied), _) => {
-                    note_refusal(door, connection, "multi", &self.login, &denied);
+                    note_refusal(server, connection, "multi", &self.login, &denied);
                     Some(refusal_at_exec(&denied))
                 }
             };
@@ -223,12 +223,16 @@ impl Session {
             if let Run::Local(_) | Run::Plain(_) = spec.run {
                 let mut out = Output::new();
                 self.is_in_exec = true;
-                super::execute(&mut Context { door, connection, session: self, out: &mut out }, spec, words);
+                super::execute(
+                    &mut Context { server, connection, session: self, out: &mut out },
+                    spec,
+                    words,
+                );
                 self.is_in_exec = false;
                 bytes += out.len();
                 parts.push(Part::Here(out));
             } else {
-                self.note_reads(door, connection.id, spec, words);
+                self.note_reads(server, connection.id, spec, words);
                 calls.push(call(self.database, words));
                 parts.push(Part::OfProgram(spec));
             }

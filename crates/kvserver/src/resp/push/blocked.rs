@@ -28,7 +28,7 @@ pub(in crate::resp) struct Blocked {
     pub(in crate::resp) sockets: Arc<Sockets>,
     /// It begins at random, so the tickets of all nodes and all their starts differ.
     next: AtomicU64,
-    /// Other shards tell the tickets of this process by it. It is not 0.
+    /// Other shards recognise the tickets of this process by it. It is not 0.
     pub(in crate::resp) first_ticket: u64,
     /// Clients that the leader has confirmed as blocked, and those that `CLIENT PAUSE` holds.
     pub(in crate::resp) count: AtomicUsize,

@@ -11,11 +11,11 @@ use kv_protocol::command::events::{EVENTS_SETTING, Events};
 use kv_store::keyspace::notices::Notice;
 
 use super::blocked::Blocked;
-use super::registration::Lease;
+use super::registration::Registration;
 use super::subscriptions::Subscriptions;
-use super::tracking::Caches;
+use super::tracking::TrackingTable;
 use crate::api::NodeApi;
-use crate::listener::Front;
+use crate::listener::Listener;
 use crate::resp::client::Client;
 use crate::runtime::spawn_for;
 use crate::stop::Stop;
@@ -34,32 +34,32 @@ const NOT_CURRENT: &str = "the log of this node is not current";
 
 pub(in crate::resp) struct Delivery {
     node: Arc<dyn NodeApi>,
-    front: Arc<Front<Client>>,
+    listener: Arc<Listener<Client>>,
     stop: Arc<Stop>,
     blocked: Arc<Blocked>,
     subscriptions: Arc<Subscriptions>,
-    own: Arc<Lease>,
-    caches: Arc<Caches>,
+    own: Arc<Registration>,
+    tracking_table: Arc<TrackingTable>,
 }
 
 impl Delivery {
     pub(in crate::resp) fn new(
         node: &Arc<dyn NodeApi>,
-        front: &Arc<Front<Client>>,
+        listener: &Arc<Listener<Client>>,
         stop: &Arc<Stop>,
         blocked: &Arc<Blocked>,
         subscriptions: &Arc<Subscriptions>,
-        own: &Arc<Lease>,
-        caches: &Arc<Caches>,
+        own: &Arc<Registration>,
+        tracking_table: &Arc<TrackingTable>,
     ) -> Arc<Delivery> {
         Arc::new(Delivery {
             node: Arc::clone(node),
-            front: Arc::clone(front),
+            listener: Arc::clone(listener),
             stop: Arc::clone(stop),
             blocked: Arc::clone(blocked),
             subscriptions: Arc::clone(subscriptions),
             own: Arc::clone(own),
-            caches: Arc::clone(caches),
+            tracking_table: Arc::clone(tracking_table),
         })
     }
 
@@ -85,7 +85,7 @@ impl Delivery {
     pub(in crate::resp) fn await_current_log(&self) -> Result<(), String> {
         let deadline = time::now() + LAG_WAIT.0;
         while !self.node.has_current_log() {
-            if time::now() >= deadline || self.front.is_stopping() {
+            if time::now() >= deadline || self.listener.is_stopping() {
                 return Err(format!("TRYAGAIN {NOT_CURRENT}"));
             }
             time::sleep(LAG_WAIT.1);
@@ -96,17 +96,17 @@ impl Delivery {
     /// Disconnects subscribers and caches while the log is not current, until the server stops.
     pub(in crate::resp) fn watch_lag(&self) {
         while !self.stop.has_begun() {
-            let has_clients = !self.subscriptions.is_empty() || self.caches.clients() > 0;
+            let has_clients = !self.subscriptions.is_empty() || self.tracking_table.clients() > 0;
             if has_clients && self.await_current_log().is_err() {
                 self.subscriptions.disconnect(NOT_CURRENT);
-                self.caches.disconnect_caches(NOT_CURRENT);
+                self.tracking_table.disconnect(NOT_CURRENT);
             }
             self.stop.tick(LAG_PERIOD);
         }
     }
 
-    /// Delivers notices of the shard of `lease`.
-    pub(in crate::resp) fn deliver(&self, lease: &Lease, notices: Vec<(u64, Notice)>) {
+    /// Delivers notices of the shard of `registration`.
+    pub(in crate::resp) fn deliver(&self, registration: &Registration, notices: Vec<(u64, Notice)>) {
         let mut changed = BTreeMap::new();
         let mut events = None;
         for (count, (index, notice)) in notices.into_iter().enumerate() {
@@ -114,13 +114,15 @@ impl Delivery {
                 fiber_runtime::yield_now();
             }
             match notice {
-                Notice::Message(message) => self.subscriptions.deliver((lease.shard, index), &message),
+                Notice::Message(message) => self.subscriptions.deliver((registration.shard, index), &message),
                 Notice::Served { ticket, reply } => self.blocked.deliver(ticket, index, reply),
                 Notice::Expired { .. } => {
                     let events = *events
                         .get_or_insert_with(|| Events(self.node.setting(EVENTS_SETTING).unwrap_or(0) as u16));
                     let messages = notice.expiry_messages(events).into_iter();
-                    messages.for_each(|message| self.subscriptions.deliver((lease.shard, index), &message));
+                    messages.for_each(|message| {
+                        self.subscriptions.deliver((registration.shard, index), &message)
+                    });
                 }
                 Notice::Changed { key, author } => {
                     changed
@@ -128,16 +130,16 @@ impl Delivery {
                         .and_modify(|first| *first = if *first == author { author } else { 0 })
                         .or_insert(author);
                 }
-                Notice::Flushed => self.caches.invalidate_all(),
+                Notice::Flushed => self.tracking_table.invalidate_all(),
                 Notice::Gap => {
                     self.subscriptions
                         .disconnect("this node has fallen behind the log, and messages are missing");
-                    self.caches.invalidate_all();
+                    self.tracking_table.invalidate_all();
                     self.blocked.note_gap();
-                    lease.end(None);
+                    registration.end(None);
                 }
             }
         }
-        self.caches.invalidate(&changed);
+        self.tracking_table.invalidate(&changed);
     }
 }

@@ -1,13 +1,13 @@
-//! `Feed`: the output of a client that gets more than its replies: a monitor, a subscriber, a
+//! `PushQueue`: the output of a client that gets more than its replies: a monitor, a subscriber, a
 //! cache.
 //!
 //! ```text
 //!   its own replies ────────────┐
-//!   commands of others ─────────┼──► Feed ──► fiber "client-feed" ──► socket
+//!   commands of others ─────────┼──► PushQueue ──► fiber "client-feed" ──► socket
 //!   messages, invalidations ────┘
 //! ```
 //!
-//! Nobody waits for such a client. If it reads too slowly, its feed grows to a limit, and its
+//! Nobody waits for such a client. If it reads too slowly, its push queue grows to a limit, and its
 //! connection ends.
 
 use std::borrow::Cow;
@@ -29,7 +29,7 @@ use crate::stream::Stream;
 /// Lines are gathered and sent in blocks of about so many bytes.
 const BLOCK_BYTES: usize = 64 * 1024;
 
-/// A client with less in its feed is not cut off because of what waits for others.
+/// A client with less in its push queue is not cut off because of what waits for others.
 const SPARED_BYTES: usize = 1024 * 1024;
 
 /// Redis' limits for subscribers: the bytes that may wait, and those that may wait for so long.
@@ -63,15 +63,15 @@ impl Block {
 }
 
 /// What waits for one client.
-pub(in crate::resp) struct Feed {
+pub(in crate::resp) struct PushQueue {
     /// The number of the client's connection.
     pub(in crate::resp) connection: u64,
     /// The fiber of the connection.
     fiber: Fiber,
-    feeds: Arc<Feeds>,
+    push_queues: Arc<PushQueues>,
     account: Account,
     waiting: Spin<Waiting>,
-    /// Told when something was added, and when nothing follows.
+    /// Notified when something was added, and when nothing follows.
     changed: Notify,
 }
 
@@ -90,7 +90,7 @@ struct Waiting {
     full_since: Option<Instant>,
     /// Nothing is sent while the leader has yet to count new subscriptions.
     is_corked: bool,
-    /// The blocking commands whose replies are in `blocks`, each with the place of its block.
+    /// The blocking commands whose replies are in `blocks`, each with the index of its block.
     waits: BTreeMap<usize, OnSent>,
     state: State,
     is_monitor: bool,
@@ -123,7 +123,7 @@ enum State {
     Broken,
 }
 
-/// What is added to a feed.
+/// What is added to a push queue.
 #[derive(Clone, Copy, PartialEq, Eq)]
 enum Kind {
     /// A command that `MONITOR` shows.
@@ -134,7 +134,7 @@ enum Kind {
     Replies,
 }
 
-impl Monitor for Feed {
+impl Monitor for PushQueue {
     fn show(&self, line: &[u8]) {
         self.add(Cow::Owned(Block::Own(line.to_vec())), Kind::Line, None, || true);
     }
@@ -144,22 +144,22 @@ impl Monitor for Feed {
     }
 }
 
-/// The feeds of one listener, and their limits.
-pub(in crate::resp) struct Feeds {
+/// The push queues of one listener, and their limits.
+pub(in crate::resp) struct PushQueues {
     config: Arc<Config>,
     budget: Arc<Budget>,
     metrics: Arc<Metrics>,
     /// By the ID of the connection.
-    all: Spin<BTreeMap<u64, Arc<Feed>>>,
+    all: Spin<BTreeMap<u64, Arc<PushQueue>>>,
 }
 
-impl Feeds {
+impl PushQueues {
     pub(in crate::resp) fn new(
         config: &Arc<Config>,
         budget: &Arc<Budget>,
         metrics: &Arc<Metrics>,
-    ) -> Arc<Feeds> {
-        Arc::new(Feeds {
+    ) -> Arc<PushQueues> {
+        Arc::new(PushQueues {
             config: Arc::clone(config),
             budget: Arc::clone(budget),
             metrics: Arc::clone(metrics),
@@ -167,12 +167,12 @@ impl Feeds {
         })
     }
 
-    pub(in crate::resp) fn feed(&self, connection: u64) -> Option<Arc<Feed>> {
+    pub(in crate::resp) fn push_queue(&self, connection: u64) -> Option<Arc<PushQueue>> {
         self.all.lock(|all| all.get(&connection).cloned())
     }
 }
 
-impl Feed {
+impl PushQueue {
     /// The dialect in which pushes are encoded.
     pub(in crate::resp) fn version(&self) -> Version {
         self.waiting.lock(|waiting| waiting.version)
@@ -182,12 +182,12 @@ impl Feed {
         self.waiting.lock(|waiting| waiting.is_subscribed)
     }
 
-    /// Returns the block of a message, for this feed and others.
+    /// Returns the block of a message, for this push queue and others.
     pub(in crate::resp) fn message(&self, bytes: Vec<u8>) -> Block {
         if bytes.len() < SHARED_BYTES {
             return Block::Own(bytes);
         }
-        let charge = self.feeds.budget.charge(Part::Subscribers).of(bytes.len());
+        let charge = self.push_queues.budget.charge(Part::Subscribers).of(bytes.len());
         Block::Shared(Arc::new((bytes, charge)))
     }
 
@@ -204,9 +204,9 @@ impl Feed {
         mut on_sent: Option<OnSent>,
         is_wanted: impl FnOnce() -> bool,
     ) {
-        let config = &self.feeds.config;
+        let config = &self.push_queues.config;
         let now = time::now();
-        let all = usize::try_from(self.feeds.metrics.backlog_bytes.get()).unwrap_or(0);
+        let all = usize::try_from(self.push_queues.metrics.backlog_bytes.get()).unwrap_or(0);
         let length = block.bytes().len();
         if length > BLOCK_BYTES {
             // Copied here and not under the lock.
@@ -254,7 +254,7 @@ impl Feed {
         match is_too_much {
             None => {}
             Some(false) => {
-                self.feeds.metrics.backlog_bytes.add(length as i64);
+                self.push_queues.metrics.backlog_bytes.add(length as i64);
                 if self.account.is_evicted() {
                     // Its fiber may not run before many more messages are delivered.
                     self.give_up();
@@ -289,14 +289,14 @@ impl Feed {
                 self.changed.wait();
                 continue;
             }
-            for (place, block) in blocks.into_iter().enumerate() {
-                let patience = self.feeds.config.time_to_send(block.bytes().len());
-                stream.set_write_deadline(Some(time::now() + patience));
+            for (index, block) in blocks.into_iter().enumerate() {
+                let timeout = self.push_queues.config.time_to_send(block.bytes().len());
+                stream.set_write_deadline(Some(time::now() + timeout));
                 if stream.write_all(block.bytes()).and_then(|()| stream.flush()).is_err() {
                     self.give_up();
                     return self.fiber.cancel();
                 }
-                if let Some(on_sent) = waits.remove(&place) {
+                if let Some(on_sent) = waits.remove(&index) {
                     on_sent();
                 }
                 if self.note_sent(block) == State::Broken {
@@ -320,12 +320,12 @@ impl Feed {
             }
             (counted, waiting.state)
         });
-        self.feeds.metrics.backlog_bytes.add(-(counted as i64));
+        self.push_queues.metrics.backlog_bytes.add(-(counted as i64));
         state
     }
 
     /// Drops what waits. Nothing more is added. False if this was done before. The charges stay
-    /// until the feed is dropped, because the sender may still hold blocks.
+    /// until the push queue is dropped, because the sender may still hold blocks.
     fn give_up(&self) -> bool {
         let (unsent, bytes, state) = self.waiting.lock(|waiting| {
             let state = std::mem::replace(&mut waiting.state, State::Broken);
@@ -336,46 +336,46 @@ impl Feed {
             );
             (unsent, std::mem::take(&mut waiting.bytes), state)
         });
-        self.feeds.metrics.backlog_bytes.add(-(bytes as i64));
+        self.push_queues.metrics.backlog_bytes.add(-(bytes as i64));
         drop(unsent);
         state != State::Broken
     }
 }
 
-/// The connection's end of its feed. All that the client gets goes through that from now on.
-/// Dropping it ends the feed.
-pub(in crate::resp) struct Feeding {
-    pub(in crate::resp) feed: Arc<Feed>,
-    /// `None` once [`Feeding::finish`] waits for its end.
+/// The connection's end of its push queue. All that the client gets goes through that from now on.
+/// Dropping it ends the push queue.
+pub(in crate::resp) struct PushHandle {
+    pub(in crate::resp) push_queue: Arc<PushQueue>,
+    /// `None` once [`PushHandle::finish`] waits for its end.
     sender: Option<JoinHandle<()>>,
     sending: Fiber,
     monitors: Arc<Monitors>,
 }
 
-impl Feeding {
+impl PushHandle {
     /// Called on the fiber of the connection.
     pub(in crate::resp) fn begin(
-        feeds: &Arc<Feeds>,
+        push_queues: &Arc<PushQueues>,
         monitors: &Arc<Monitors>,
         account: &Account,
         stream: &Stream,
         connection: u64,
-    ) -> Feeding {
+    ) -> PushHandle {
         let charges = Some((account.charge(Part::Backlogs), account.stake()));
-        let feed = Arc::new(Feed {
+        let push_queue = Arc::new(PushQueue {
             connection,
             fiber: fiber_runtime::current(),
-            feeds: Arc::clone(feeds),
+            push_queues: Arc::clone(push_queues),
             account: account.clone(),
             waiting: Spin::new(Waiting { charges, ..Waiting::default() }),
             changed: Notify::new(),
         });
-        feeds.all.lock(|all| all.insert(connection, Arc::clone(&feed)));
-        let own = Arc::clone(&feed);
+        push_queues.all.lock(|all| all.insert(connection, Arc::clone(&push_queue)));
+        let own = Arc::clone(&push_queue);
         let stream = stream.share();
         let sender = FiberBuilder::new().name("client-feed").spawn_local(move || own.send(&stream));
-        Feeding {
-            feed,
+        PushHandle {
+            push_queue,
             monitors: Arc::clone(monitors),
             sending: sender.fiber().clone(),
             sender: Some(sender),
@@ -385,31 +385,31 @@ impl Feeding {
     /// From now on, the client is shown all commands. No reply leaves before that: the sender runs
     /// on this worker.
     pub(in crate::resp) fn monitor(&self) {
-        self.feed.waiting.lock(|waiting| waiting.is_monitor = true);
-        self.monitors.add(self.feed.connection, self.feed.clone());
+        self.push_queue.waiting.lock(|waiting| waiting.is_monitor = true);
+        self.monitors.add(self.push_queue.connection, self.push_queue.clone());
     }
 
     /// Adds replies after what was pushed so far.
     pub(in crate::resp) fn push(&self, replies: &mut Output) {
         if !replies.is_empty() {
-            self.feed.add(Cow::Owned(Block::Own(replies.take())), Kind::Replies, None, || true);
+            self.push_queue.add(Cow::Owned(Block::Own(replies.take())), Kind::Replies, None, || true);
         }
     }
 
     /// The same for the reply of a blocking command, which it holds until that is sent.
     pub(in crate::resp) fn push_taken(&self, reply: &mut Output, on_sent: OnSent) {
-        self.feed.add(Cow::Owned(Block::Own(reply.take())), Kind::Replies, Some(on_sent), || true);
+        self.push_queue.add(Cow::Owned(Block::Own(reply.take())), Kind::Replies, Some(on_sent), || true);
     }
 
     /// Makes all output wait, or ends that.
     pub(in crate::resp) fn cork(&self, is_corked: bool) {
-        self.feed.waiting.lock(|waiting| waiting.is_corked = is_corked);
-        self.feed.changed.notify_one();
+        self.push_queue.waiting.lock(|waiting| waiting.is_corked = is_corked);
+        self.push_queue.changed.notify_one();
     }
 
     /// Notes the state of the client. With `holds`, pushes wait until a call without it.
     pub(in crate::resp) fn update(&self, version: Version, is_subscribed: bool, holds: bool) {
-        let has_released = self.feed.waiting.lock(|waiting| {
+        let has_released = self.push_queue.waiting.lock(|waiting| {
             waiting.version = version;
             waiting.is_subscribed = is_subscribed;
             if holds {
@@ -422,32 +422,32 @@ impl Feeding {
             has_pushes
         });
         if has_released {
-            self.feed.changed.notify_one();
+            self.push_queue.changed.notify_one();
         }
     }
 
     /// Shows nothing more, and waits until the client has taken everything. False if it does not.
     pub(in crate::resp) fn finish(mut self) -> bool {
-        self.monitors.remove(self.feed.connection);
-        self.feed.waiting.lock(|waiting| {
+        self.monitors.remove(self.push_queue.connection);
+        self.push_queue.waiting.lock(|waiting| {
             if waiting.state != State::Broken {
                 waiting.state = State::Complete;
             }
         });
-        self.feed.changed.notify_one();
+        self.push_queue.changed.notify_one();
         let sender = self.sender.take().expect("it is there until the feed ends");
-        sender.join().is_ok() && self.feed.waiting.lock(|waiting| waiting.state) == State::Complete
+        sender.join().is_ok() && self.push_queue.waiting.lock(|waiting| waiting.state) == State::Complete
     }
 }
 
-impl Drop for Feeding {
+impl Drop for PushHandle {
     fn drop(&mut self) {
-        let feeds = &self.feed.feeds;
-        let connection = self.feed.connection;
+        let push_queues = &self.push_queue.push_queues;
+        let connection = self.push_queue.connection;
         self.monitors.remove(connection);
-        drop(feeds.all.lock(|all| all.remove(&connection)));
+        drop(push_queues.all.lock(|all| all.remove(&connection)));
         // Also if this connection was ended while it waited for the sender.
         self.sending.cancel();
-        self.feed.give_up();
+        self.push_queue.give_up();
     }
 }

@@ -1,7 +1,8 @@
-//! `Lease`: the node's side of its presence at the leader, see `group/presence/`. Blocked clients
-//! and the counts of subscribers are registered under it. A fiber renews it while there are any.
+//! `Registration`: what this node knows of its standing at a leader, see `group/presence/`.
+//! Blocked clients and the counts of subscribers belong to it. A fiber renews it while there are
+//! any.
 //!
-//! With shards, the node has a lease in each. `relay` gets the notices of the others.
+//! With shards, the node has a registration in each. `relay` gets the notices of the others.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
@@ -22,20 +23,21 @@ pub(in crate::resp) const PERIOD: Duration = Duration::from_millis(200);
 /// Pause between two looks at the applied entries.
 pub(in crate::resp) const PAUSE: Duration = Duration::from_millis(1);
 
-pub(in crate::resp) struct Lease {
+pub(in crate::resp) struct Registration {
     /// `None` for the node's own.
     pub(in crate::resp) shard: Option<ShardId>,
     /// Blocked clients whose keys are in its shard. Relaxed: each of them calls `need`.
     pub(in crate::resp) waiters: AtomicUsize,
-    /// In another shard: the last entry whose notices are delivered, from the first lease on.
+    /// In another shard: the last entry whose notices are delivered, from the first registration
+    /// on.
     pub(in crate::resp) delivered: Mutex<Option<u64>>,
     pub(in crate::resp) relayed: Spin<Relayed>,
     state: Spin<State>,
     /// Tickets whose replies this node has, and the shard still keeps.
     pub(in crate::resp) received: Spin<Vec<u64>>,
-    /// One fiber at a time opens a lease or reports subscribers.
+    /// One fiber at a time opens a registration or reports subscribers.
     pub(in crate::resp) turn: Semaphore,
-    /// For the fiber that renews: a client needs the lease, and the lease has ended.
+    /// For the fiber that renews: a client needs the registration, and the registration has ended.
     pub(in crate::resp) needed: Notify,
     pub(in crate::resp) ended: Notify,
     /// For the fiber that fetches the notices of another shard.
@@ -45,7 +47,7 @@ pub(in crate::resp) struct Lease {
     blocked: Arc<Blocked>,
 }
 
-/// A lease as the leader has opened it.
+/// A registration as the leader has opened it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(in crate::resp) struct Grant {
     pub(in crate::resp) id: u64,
@@ -80,9 +82,9 @@ impl State {
     }
 }
 
-impl Lease {
-    pub(in crate::resp) fn new(shard: Option<ShardId>, blocked: &Arc<Blocked>) -> Arc<Lease> {
-        Arc::new(Lease {
+impl Registration {
+    pub(in crate::resp) fn new(shard: Option<ShardId>, blocked: &Arc<Blocked>) -> Arc<Registration> {
+        Arc::new(Registration {
             shard,
             waiters: AtomicUsize::new(0),
             delivered: Mutex::new(None),
@@ -127,7 +129,7 @@ impl Lease {
         }
     }
 
-    /// Ends the lease and its fibers.
+    /// Ends the registration and its fibers.
     pub(in crate::resp) fn remove(&self) {
         assert!(self.shard.is_some(), "the lease in the own shard is removed");
         self.is_removed.store(true, Ordering::Relaxed);
@@ -139,7 +141,7 @@ impl Lease {
         self.is_removed.load(Ordering::Relaxed)
     }
 
-    /// Reports the outcome of a background job that runs for each lease.
+    /// Reports the outcome of a background job that runs for each registration.
     pub(in crate::resp) fn note_job(&self, failures: &Failures, job: Job, error: Option<&Error>) {
         let reason = error.map(|error| {
             self.shard.map_or_else(|| error.to_string(), |shard| format!("shard {shard}: {error}"))

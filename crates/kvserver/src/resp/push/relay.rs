@@ -14,12 +14,12 @@ use kv_store::keyspace::notices::Notice;
 
 use super::blocked::Blocked;
 use super::delivery::Delivery;
-use super::registration::{Lease, PAUSE, PERIOD, Relayed, late};
+use super::registration::{PAUSE, PERIOD, Registration, Relayed, late};
 use super::subscriptions::Subscriptions;
-use super::tracking::Caches;
+use super::tracking::TrackingTable;
 use crate::api::{NodeApi, not_replicated};
 use crate::background::Job;
-use crate::listener::Front;
+use crate::listener::Listener;
 use crate::resp::client::Client;
 use crate::resp::config::{REMOTE_TIME, Timeouts};
 use crate::stop::Stop;
@@ -27,11 +27,11 @@ use crate::stop::Stop;
 pub(in crate::resp) struct Relay {
     node: Arc<dyn NodeApi>,
     timeouts: Arc<Timeouts>,
-    front: Arc<Front<Client>>,
+    listener: Arc<Listener<Client>>,
     stop: Arc<Stop>,
     blocked: Arc<Blocked>,
     subscriptions: Arc<Subscriptions>,
-    caches: Arc<Caches>,
+    tracking_table: Arc<TrackingTable>,
     delivery: Arc<Delivery>,
 }
 
@@ -40,48 +40,50 @@ impl Relay {
     pub(in crate::resp) fn new(
         node: &Arc<dyn NodeApi>,
         timeouts: &Arc<Timeouts>,
-        front: &Arc<Front<Client>>,
+        listener: &Arc<Listener<Client>>,
         stop: &Arc<Stop>,
         blocked: &Arc<Blocked>,
         subscriptions: &Arc<Subscriptions>,
-        caches: &Arc<Caches>,
+        tracking_table: &Arc<TrackingTable>,
         delivery: &Arc<Delivery>,
     ) -> Arc<Relay> {
         Arc::new(Relay {
             node: Arc::clone(node),
             timeouts: Arc::clone(timeouts),
-            front: Arc::clone(front),
+            listener: Arc::clone(listener),
             stop: Arc::clone(stop),
             blocked: Arc::clone(blocked),
             subscriptions: Arc::clone(subscriptions),
-            caches: Arc::clone(caches),
+            tracking_table: Arc::clone(tracking_table),
             delivery: Arc::clone(delivery),
         })
     }
 
     /// Delivers the notices of another shard after `index` from now on, unless it does already.
-    pub(in crate::resp) fn begin_relay(&self, lease: &Lease, index: u64) {
-        let mut delivered = lease.delivered.lock();
+    pub(in crate::resp) fn begin_relay(&self, registration: &Registration, index: u64) {
+        let mut delivered = registration.delivered.lock();
         if delivered.is_none() {
             self.subscriptions.disconnect("a shard was not reached, and its messages may be missing");
-            self.caches.invalidate_all();
+            self.tracking_table.invalidate_all();
             *delivered = Some(index);
-            lease.opened.notify_one();
+            registration.opened.notify_one();
         }
     }
 
     /// Delivers the next notices of another shard, and returns the last entry that is delivered.
     pub(in crate::resp) fn fetch(
         &self,
-        lease: &Lease,
+        registration: &Registration,
         wait: Duration,
         deadline: Instant,
     ) -> Result<u64, Error> {
-        let Some((shard, after)) = lease.shard.zip(*lease.delivered.lock()) else { return Ok(0) };
-        let Relayed { cluster, known, .. } = lease.relayed.lock(|relayed| *relayed);
+        let Some((shard, after)) = registration.shard.zip(*registration.delivered.lock()) else {
+            return Ok(0);
+        };
+        let Relayed { cluster, known, .. } = registration.relayed.lock(|relayed| *relayed);
         let request = RelayRequest {
             after,
-            wants_changes: self.caches.clients() > 0,
+            wants_changes: self.tracking_table.clients() > 0,
             wait_ms: wait.as_millis() as u64,
             reader: self.blocked.first_ticket,
             interest: self.subscriptions.interest_since(known),
@@ -89,56 +91,56 @@ impl Relay {
         };
         let (mut notices, response) = self.node.relayed(shard, &request, deadline)?;
         let until = response.until;
-        let mut delivered = lease.delivered.lock();
+        let mut delivered = registration.delivered.lock();
         let version = self.subscriptions.interest_version();
-        let is_accepted = lease.relayed.lock(|relayed| relayed.accept(&request, &response, version));
+        let is_accepted = registration.relayed.lock(|relayed| relayed.accept(&request, &response, version));
         if !is_accepted {
             return Ok(delivered.unwrap_or(after));
         }
         if until < after || (cluster != 0 && ![0, cluster].contains(&response.cluster)) {
             // The log of the shard has gone back, or is another one.
             *delivered = Some(until);
-            self.delivery.deliver(lease, vec![(until, Notice::Gap)]);
+            self.delivery.deliver(registration, vec![(until, Notice::Gap)]);
             return Ok(until);
         }
         // Another fiber may have fetched some of them meanwhile.
         notices.retain(|(index, _)| Some(*index) > *delivered);
-        if !request.wants_changes && until > after && self.caches.clients() > 0 {
+        if !request.wants_changes && until > after && self.tracking_table.clients() > 0 {
             // A client has begun to cache meanwhile.
             notices.push((until, Notice::Flushed));
         }
-        self.delivery.deliver(lease, notices);
+        self.delivery.deliver(registration, notices);
         *delivered = delivered.max(Some(until));
         Ok(delivered.unwrap_or(until))
     }
 
     /// Makes sure that the present subscriptions miss no later message of another shard.
-    pub(in crate::resp) fn announce_interest(&self, lease: &Lease, deadline: Instant) {
+    pub(in crate::resp) fn announce_interest(&self, registration: &Registration, deadline: Instant) {
         let version = self.subscriptions.interest_version();
-        if lease.relayed.lock(|relayed| relayed.promised < version) {
+        if registration.relayed.lock(|relayed| relayed.promised < version) {
             // It takes the place of the answers that are dropped. If it fails, a later one does.
-            let _ = self.fetch(lease, Duration::ZERO, deadline);
-            lease.relayed.lock(|relayed| relayed.promised = relayed.promised.max(version));
+            let _ = self.fetch(registration, Duration::ZERO, deadline);
+            registration.relayed.lock(|relayed| relayed.promised = relayed.promised.max(version));
         }
     }
 
-    /// Delivers the notices of another shard, from its first lease on.
+    /// Delivers the notices of another shard, from its first registration on.
     ///
     /// While the shard is not reached, caches are emptied again and again. Subscribers are sent
     /// away once, and may return: a shard that is down must not end pub/sub in all others.
-    pub(in crate::resp) fn follow_relay(&self, lease: &Lease) {
+    pub(in crate::resp) fn follow_relay(&self, registration: &Registration) {
         let Some(group) = self.node.raft_group() else { return };
         let mut failing_since = None;
         let mut has_sent_away = false;
-        while !self.stop.has_begun() && !lease.is_removed() {
+        while !self.stop.has_begun() && !registration.is_removed() {
             let start = time::now();
-            if lease.delivered.lock().is_none() {
-                lease.note_job(&self.front.failures, Job::Relay, None);
-                lease.opened.wait_until(start + REMOTE_TIME);
+            if registration.delivered.lock().is_none() {
+                registration.note_job(&self.listener.failures, Job::Relay, None);
+                registration.opened.wait_until(start + REMOTE_TIME);
                 continue;
             }
-            let fetched = self.fetch(lease, PERIOD, start + 2 * self.timeouts.remote());
-            lease.note_job(&self.front.failures, Job::Relay, fetched.as_ref().err());
+            let fetched = self.fetch(registration, PERIOD, start + 2 * self.timeouts.remote());
+            registration.note_job(&self.listener.failures, Job::Relay, fetched.as_ref().err());
             if fetched.is_ok() {
                 failing_since = None;
                 has_sent_away = false;
@@ -147,7 +149,7 @@ impl Relay {
             let since = *failing_since.get_or_insert(start);
             if time::now() > since + 2 * group.max_lag() {
                 tracing::debug!("the notices of another shard are overdue");
-                self.caches.invalidate_all();
+                self.tracking_table.invalidate_all();
                 if !has_sent_away {
                     self.subscriptions.disconnect("this node does not get the messages of another shard");
                 }
@@ -156,21 +158,21 @@ impl Relay {
             }
             self.stop.sleep(PERIOD);
         }
-        lease.note_job(&self.front.failures, Job::Relay, None);
+        registration.note_job(&self.listener.failures, Job::Relay, None);
     }
 
-    /// Waits until the clients of this node were told of all entries of a shard up to `index`.
+    /// Waits until the clients of this node were notified of all entries of a shard up to `index`.
     pub(in crate::resp) fn await_delivery(
         &self,
-        lease: &Lease,
+        registration: &Registration,
         index: u64,
         deadline: Instant,
     ) -> Result<(), Error> {
         let notices = &self.node.raft_group().ok_or_else(not_replicated)?.store.notices;
-        let is_delivered = || match lease.shard {
+        let is_delivered = || match registration.shard {
             None => Ok(notices.has_delivered(index)),
-            Some(_) if lease.delivered.lock().is_none_or(|delivered| delivered >= index) => Ok(true),
-            Some(_) => self.fetch(lease, Duration::ZERO, deadline).map(|delivered| delivered >= index),
+            Some(_) if registration.delivered.lock().is_none_or(|delivered| delivered >= index) => Ok(true),
+            Some(_) => self.fetch(registration, Duration::ZERO, deadline).map(|delivered| delivered >= index),
         };
         while !is_delivered()? {
             if time::now() >= deadline {

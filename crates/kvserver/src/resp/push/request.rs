@@ -1,9 +1,9 @@
-//! `Ticket`: the node's side of one blocking command. `group/presence/` has the protocol.
+//! `BlockingRequest`: the node's side of one blocking command. `group/presence/` has the protocol.
 //!
 //! ```text
 //!   Free ── AWAIT ──► InDoubt ── "blocked" ──► Blocked ── reply in the log, or CANCEL ──► Free
 //!                      │   ▲                      │
-//!                      │   └── AWAIT, after an offer or under a new lease
+//!                      │   └── AWAIT, after an offer or under a new registration
 //!                      └── reply ──► Free
 //! ```
 
@@ -19,8 +19,8 @@ use kv_store::redis::blocking::{self, AWAIT, GIVE_BACK, decode_reply, encode_rep
 use kv_store::redis::{Needs, give_back};
 
 use super::blocked::{End, Mailbox};
-use super::registrar::{Leases, unexpected};
-use super::registration::{Grant, Lease, number};
+use super::registrar::{Registrar, unexpected};
+use super::registration::{Grant, Registration, number};
 use crate::resp::reply::Answer;
 use crate::shards::Port;
 
@@ -31,12 +31,12 @@ const MAX_PAUSE: Duration = Duration::from_millis(64);
 /// Pause between two attempts to give something back to a leader whose disk is full.
 const FULL_PAUSE: Duration = Duration::from_millis(500);
 
-/// What the leader knows of a ticket.
+/// What the leader knows of a request.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum State {
     /// Nothing, and it takes nothing.
     Free,
-    /// A request has no answer. The ticket may wait, or be served.
+    /// A request has no answer. The request may wait, or be served.
     InDoubt(Grant),
     /// It has waited after the entry with this index.
     Blocked(Grant, u64),
@@ -54,13 +54,13 @@ enum Purpose {
     GiveBack(Bytes),
 }
 
-pub(in crate::resp) struct Ticket {
-    leases: Arc<Leases>,
+pub(in crate::resp) struct BlockingRequest {
+    registrar: Arc<Registrar>,
     mailbox: Arc<Mailbox>,
     port: Port,
     slot: Option<u16>,
     /// That in the shard of its keys.
-    lease: Arc<Lease>,
+    registration: Arc<Registration>,
     number: u64,
     call: Call,
     purpose: Purpose,
@@ -84,24 +84,25 @@ impl State {
     }
 }
 
-impl Ticket {
+impl BlockingRequest {
     pub(in crate::resp) fn new(
-        leases: &Arc<Leases>,
+        registrar: &Arc<Registrar>,
         mailbox: Arc<Mailbox>,
         port: Port,
         slot: Option<u16>,
         call: Call,
-    ) -> Ticket {
-        let lease = leases.lease_in(slot.and_then(|slot| leases.node.routes()?.owner(slot)));
-        lease.add_waiter();
-        leases.metrics.tickets.add(1);
-        Ticket {
-            leases: Arc::clone(leases),
-            number: leases.blocked.register(&mailbox),
+    ) -> BlockingRequest {
+        let registration =
+            registrar.registration_in(slot.and_then(|slot| registrar.node.routes()?.owner(slot)));
+        registration.add_waiter();
+        registrar.metrics.tickets.add(1);
+        BlockingRequest {
+            registrar: Arc::clone(registrar),
+            number: registrar.blocked.register(&mailbox),
             mailbox,
             port,
             slot,
-            lease,
+            registration,
             call,
             purpose: Purpose::Wait,
             state: State::Free,
@@ -113,7 +114,7 @@ impl Ticket {
     }
 
     /// Whether it may be dropped.
-    pub(in crate::resp) fn is_settled(&self) -> bool {
+    pub(in crate::resp) fn is_finished(&self) -> bool {
         self.state == State::Free && self.taken.is_none()
     }
 
@@ -137,8 +138,8 @@ impl Ticket {
         idle: &mut dyn FnMut(),
     ) -> Result<Answer, End> {
         if self.purpose == Purpose::Wait
-            && self.lease.shard.is_none()
-            && let Err(error) = self.leases.check_forwarding()
+            && self.registration.shard.is_none()
+            && let Err(error) = self.registrar.check_forwarding()
         {
             return Ok(Err(error));
         }
@@ -149,11 +150,11 @@ impl Ticket {
             if let Some(reply) = self.read_notice() {
                 return Ok(Ok(reply));
             }
-            if self.leases.stop.has_begun() {
+            if self.registrar.stop.has_begun() {
                 return Err(End::Gone);
             }
             let end = self.end(until);
-            let mut deadline = time::now() + self.leases.timeouts.request();
+            let mut deadline = time::now() + self.registrar.timeouts.request();
             match end {
                 None => {}
                 Some(End::Gone) => return Err(End::Gone),
@@ -198,17 +199,18 @@ impl Ticket {
     pub(in crate::resp) fn give_back(&mut self, reply: &Reply) -> Answer {
         self.purpose = Purpose::GiveBack(encode_reply(reply));
         self.port = Port::Plain;
-        self.turn_to(self.lease.shard);
+        self.turn_to(self.registration.shard);
         loop {
             let stopped = Err(Error::refused(Refusal::Stopping));
             let answer = match self.run(None, &mut || {}).unwrap_or(stopped) {
                 Ok(Reply::Error(error)) if error.starts_with("ERR unknown command") => self.push_back(reply),
                 answer => answer,
             };
-            if self.leases.stop.has_begun() || matches!(answer, Ok(_) | Err(Error::OutcomeUnknown { .. })) {
+            if self.registrar.stop.has_begun() || matches!(answer, Ok(_) | Err(Error::OutcomeUnknown { .. }))
+            {
                 return answer;
             }
-            self.leases.stop.sleep(FULL_PAUSE);
+            self.registrar.stop.sleep(FULL_PAUSE);
         }
     }
 
@@ -218,13 +220,13 @@ impl Ticket {
             return Ok(Reply::Error("ERR the leader runs an older release".into()));
         };
         let push = Program::Single(Call { database: self.call.database, words });
-        let deadline = time::now() + self.leases.timeouts.request();
-        self.leases.node.run_one(push, deadline)
+        let deadline = time::now() + self.registrar.timeouts.request();
+        self.registrar.node.run_one(push, deadline)
     }
 
     fn end(&self, until: Option<Instant>) -> Option<End> {
         match self.purpose {
-            Purpose::Wait if self.writes() && self.leases.blocked.sockets.has_left(self.number) => {
+            Purpose::Wait if self.writes() && self.registrar.blocked.sockets.has_left(self.number) => {
                 Some(End::Gone)
             }
             Purpose::Wait => {
@@ -268,7 +270,7 @@ impl Ticket {
         self.set_since(None);
         if self.writes() {
             if grant.keeps_replies {
-                self.lease.confirm(self.number);
+                self.registration.confirm(self.number);
             }
             if !matches!(reply, Reply::Error(_)) {
                 self.taken = Some(reply.clone());
@@ -278,7 +280,7 @@ impl Ticket {
     }
 
     fn set_since(&mut self, since: Option<u64>) {
-        let count = &self.leases.blocked.count;
+        let count = &self.registrar.blocked.count;
         match (self.since, since) {
             (None, Some(_)) => drop(count.fetch_add(1, Ordering::Relaxed)),
             (Some(_), None) => drop(count.fetch_sub(1, Ordering::Relaxed)),
@@ -295,9 +297,9 @@ impl Ticket {
         wake_at: Option<Instant>,
         idle: &mut dyn FnMut(),
     ) -> Result<Option<Reply>, Error> {
-        let Some(grant) = self.lease.grant() else {
+        let Some(grant) = self.registration.grant() else {
             // That may take long, so the caller looks at the client again.
-            return self.leases.open(&self.lease, deadline).map(|_| None);
+            return self.registrar.open(&self.registration, deadline).map(|_| None);
         };
         let Some(former) = self.state.grant() else { return self.ask(grant, deadline) };
         if former != grant && !former.keeps_replies {
@@ -328,8 +330,12 @@ impl Ticket {
         };
         let start = [name.into(), number(grant.id), number(self.number), argument];
         let words = start.into_iter().chain(self.call.words.iter().cloned()).collect();
-        let answer =
-            self.leases.ask_under(&self.lease, grant, Call { database: self.call.database, words }, deadline);
+        let answer = self.registrar.ask_under(
+            &self.registration,
+            grant,
+            Call { database: self.call.database, words },
+            deadline,
+        );
         let mut parts = match answer {
             Ok(Reply::Array(parts)) => parts,
             Ok(Reply::Null) => return Ok(None),
@@ -339,7 +345,7 @@ impl Ticket {
             }
             Err(error @ Error::NotExecuted { .. }) => return Err(error),
             refused => {
-                // Otherwise the entry may have been refused after the ticket was registered.
+                // Otherwise the entry may have been refused after the request was registered.
                 if name == GIVE_BACK || Elsewhere::of(&refused).is_some() {
                     self.state = State::Free;
                     self.must_ask = true;
@@ -358,7 +364,7 @@ impl Ticket {
                 self.set_since(Some(since as u64));
                 self.must_ask = false;
                 self.is_accepted = true;
-                self.lease.need();
+                self.registration.need();
                 Ok(None)
             }
             _ => Err(unexpected(&Reply::Array(parts))),
@@ -369,7 +375,7 @@ impl Ticket {
         self.state = State::InDoubt(grant);
         self.must_ask = false;
         let call = blocking::presence("cancel", [grant.id, self.number].map(number));
-        match self.leases.ask_under(&self.lease, grant, call, deadline) {
+        match self.registrar.ask_under(&self.registration, grant, call, deadline) {
             Ok(Reply::Array(mut kept)) => return Ok(kept.pop().map(|reply| self.finish(grant, reply))),
             Ok(Reply::Integer(0)) if !grant.keeps_replies && self.is_accepted => {
                 self.state = State::Served(grant)
@@ -378,14 +384,14 @@ impl Ticket {
                 self.state = State::Free
             }
             Err(error @ Error::NotExecuted { .. }) => return Err(error),
-            _ => self.lease.end(Some(grant)),
+            _ => self.registration.end(Some(grant)),
         }
         Ok(None)
     }
 
-    /// Finds out what a leader that keeps no replies has done under an earlier lease.
+    /// Finds out what a leader that keeps no replies has done under an earlier registration.
     fn search_log(&mut self, grant: Grant, deadline: Instant) -> Result<(), Error> {
-        self.leases.relay.await_delivery(&self.lease, grant.index, deadline)?;
+        self.registrar.relay.await_delivery(&self.registration, grant.index, deadline)?;
         let (has_notice, has_gap) = self.mailbox.mail.lock(|mail| (mail.notice.is_some(), mail.has_gap));
         if has_notice {
             return Ok(());
@@ -407,7 +413,7 @@ impl Ticket {
                 self.turn_to(Some(*shard));
             }
             Error::NotExecuted { reason, .. } => {
-                let Some((routes, shard)) = self.leases.node.routes().zip(self.lease.shard) else {
+                let Some((routes, shard)) = self.registrar.node.routes().zip(self.registration.shard) else {
                     return Ok(());
                 };
                 if shard <= routes.map.last_id && !routes.map.shards.contains_key(&shard) {
@@ -429,22 +435,22 @@ impl Ticket {
     /// Goes on in a shard, with a new number: notices for the former one may still arrive.
     fn turn_to(&mut self, shard: Option<ShardId>) {
         assert_eq!(self.state, State::Free, "ticket {} leaves a leader that may serve it", self.number);
-        let former = std::mem::replace(&mut self.lease, self.leases.lease_in(shard));
-        self.lease.add_waiter();
+        let former = std::mem::replace(&mut self.registration, self.registrar.registration_in(shard));
+        self.registration.add_waiter();
         former.remove_waiter();
-        let former = std::mem::replace(&mut self.number, self.leases.blocked.register(&self.mailbox));
-        self.leases.blocked.unregister(former);
+        let former = std::mem::replace(&mut self.number, self.registrar.blocked.register(&self.mailbox));
+        self.registrar.blocked.unregister(former);
         self.mailbox.mail.lock(|mail| mail.notice = None);
         self.must_ask = true;
     }
 }
 
-impl Drop for Ticket {
+impl Drop for BlockingRequest {
     fn drop(&mut self) {
         self.set_since(None);
-        self.lease.remove_waiter();
-        self.leases.blocked.unregister(self.number);
-        self.leases.metrics.tickets.add(-1);
+        self.registration.remove_waiter();
+        self.registrar.blocked.unregister(self.number);
+        self.registrar.metrics.tickets.add(-1);
     }
 }
 

@@ -11,7 +11,7 @@ use kv_protocol::command::glob;
 use kv_protocol::slots::ShardId;
 use kv_store::keyspace::interest::Interest;
 
-use super::queue::Feed;
+use super::queue::PushQueue;
 use super::registration::number;
 use crate::resp::encode::{Output, Version};
 
@@ -29,7 +29,7 @@ pub(in crate::resp) struct Subscriptions(Spin<Table>);
 struct Table {
     /// For each topic and name, by the number of the connection. No inner map is empty.
     names: [BTreeMap<Bytes, BTreeMap<u64, Arc<Subscription>>>; Topic::ALL.len()],
-    /// For each shard with a lease: those whose count its leader does not have.
+    /// For each shard with a registration: those whose count its leader does not have.
     changed: BTreeMap<Option<ShardId>, BTreeSet<(Topic, Bytes)>>,
     interest: Interest,
 }
@@ -41,7 +41,7 @@ impl Table {
 }
 
 struct Subscription {
-    feed: Arc<Feed>,
+    push_queue: Arc<PushQueue>,
     /// It gets the messages of the entries after these.
     after: Arc<[Entry]>,
     /// A delivery that began before its end must not follow the confirmation of that.
@@ -49,9 +49,18 @@ struct Subscription {
 }
 
 impl Subscriptions {
-    pub(in crate::resp) fn add(&self, topic: Topic, name: &Bytes, feed: &Arc<Feed>, after: Arc<[Entry]>) {
-        let subscription =
-            Arc::new(Subscription { feed: Arc::clone(feed), after, has_ended: AtomicBool::new(false) });
+    pub(in crate::resp) fn add(
+        &self,
+        topic: Topic,
+        name: &Bytes,
+        push_queue: &Arc<PushQueue>,
+        after: Arc<[Entry]>,
+    ) {
+        let subscription = Arc::new(Subscription {
+            push_queue: Arc::clone(push_queue),
+            after,
+            has_ended: AtomicBool::new(false),
+        });
         self.0.lock(|table| {
             if !table.names[topic as usize].contains_key(name) {
                 table.interest.note(topic, name, true);
@@ -59,7 +68,7 @@ impl Subscriptions {
             table.names[topic as usize]
                 .entry(name.clone())
                 .or_default()
-                .insert(feed.connection, subscription);
+                .insert(push_queue.connection, subscription);
             table.note_change(topic, name);
         });
     }
@@ -75,7 +84,8 @@ impl Subscriptions {
             table.note_change(topic, name);
             removed
         });
-        // Relaxed: it is read under the lock of the feed, which the confirmation takes afterwards.
+        // Relaxed: it is read under the lock of the push queue, which the confirmation takes
+        // afterwards.
         removed.into_iter().for_each(|it| it.has_ended.store(true, Ordering::Relaxed));
     }
 
@@ -112,7 +122,7 @@ impl Subscriptions {
         drop(self.0.lock(|table| table.changed.remove(&shard)));
     }
 
-    /// Makes the next reports tell all counts.
+    /// Makes the next reports include all counts.
     pub(in crate::resp) fn report_all(&self, shard: Option<ShardId>) {
         self.0.lock(|Table { names, changed, .. }| {
             changed.entry(shard).or_default().extend(
@@ -164,20 +174,20 @@ impl Subscriptions {
             table.names[topic as usize].get(name).map(|all| all.values().cloned().collect::<Vec<_>>())
         });
         let mut encoded = [None, None];
-        for Subscription { feed, has_ended, .. } in all
+        for Subscription { push_queue, has_ended, .. } in all
             .iter()
             .flatten()
             .filter(|it| it.after.iter().all(|after| after.0 != shard || after.1 < index))
             .map(Arc::as_ref)
         {
-            let version = feed.version();
+            let version = push_queue.version();
             let bytes = encoded[usize::from(version == Version::Three)].get_or_insert_with(|| {
                 let mut out = Output::new();
                 out.push(parts.len(), version);
                 parts.iter().for_each(|part| out.bulk(part));
-                feed.message(out.take())
+                push_queue.message(out.take())
             });
-            feed.push(bytes, || !has_ended.load(Ordering::Relaxed));
+            push_queue.push(bytes, || !has_ended.load(Ordering::Relaxed));
         }
     }
 
@@ -186,6 +196,6 @@ impl Subscriptions {
         let all: Vec<_> = self.0.lock(|table| {
             table.names.iter().flat_map(BTreeMap::values).flat_map(BTreeMap::values).cloned().collect()
         });
-        all.iter().for_each(|subscription| subscription.feed.cut_off(reason));
+        all.iter().for_each(|subscription| subscription.push_queue.cut_off(reason));
     }
 }

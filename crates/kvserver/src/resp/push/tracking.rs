@@ -1,8 +1,8 @@
 //! Client-side caching: which clients of this node have read which keys, and their invalidation.
 //!
 //! A key is noted before its read is sent to the leader, and invalidated when this node applies a
-//! change of it. An invalidation waits in the [feed](super::queue) for the replies of its client's
-//! batch, so it never overtakes the value that it is about.
+//! change of it. An invalidation waits in the [push queue](super::queue) for the replies of its
+//! client's batch, so it never overtakes the value that it is about.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -13,9 +13,9 @@ use fiber_runtime::sync::Spin;
 use kv_store::budget::{Budget, Charge, Part};
 use smallvec::SmallVec;
 
-use super::queue::{Block, Feeds};
+use super::queue::{Block, PushQueues};
 use crate::api::NodeApi;
-use crate::listener::Front;
+use crate::listener::Listener;
 use crate::resp::client::Client;
 use crate::resp::encode::{Output, Version};
 use crate::resp::settings::{Setting, Settings};
@@ -50,29 +50,29 @@ struct Table {
     charge: Option<Charge>,
 }
 
-pub(in crate::resp) struct Caches {
+pub(in crate::resp) struct TrackingTable {
     node: Arc<dyn NodeApi>,
     settings: Arc<Settings>,
     budget: Arc<Budget>,
-    front: Arc<Front<Client>>,
-    feeds: Arc<Feeds>,
+    listener: Arc<Listener<Client>>,
+    push_queues: Arc<PushQueues>,
     table: Spin<Table>,
 }
 
-impl Caches {
+impl TrackingTable {
     pub(in crate::resp) fn new(
         node: &Arc<dyn NodeApi>,
         settings: &Arc<Settings>,
         budget: &Arc<Budget>,
-        front: &Arc<Front<Client>>,
-        feeds: &Arc<Feeds>,
-    ) -> Arc<Caches> {
-        Arc::new(Caches {
+        listener: &Arc<Listener<Client>>,
+        push_queues: &Arc<PushQueues>,
+    ) -> Arc<TrackingTable> {
+        Arc::new(TrackingTable {
             node: Arc::clone(node),
             settings: Arc::clone(settings),
             budget: Arc::clone(budget),
-            front: Arc::clone(front),
-            feeds: Arc::clone(feeds),
+            listener: Arc::clone(listener),
+            push_queues: Arc::clone(push_queues),
             table: Spin::default(),
         })
     }
@@ -109,11 +109,11 @@ impl Caches {
     pub(in crate::resp) fn note_read(&self, connection: u64, key: &[u8]) {
         let key = Bytes::copy_from_slice(key);
         self.table.lock(|table| table.add_reader(key, connection, &self.budget));
-        self.trim_caches();
+        self.trim();
     }
 
     /// Invalidates the keys beyond `tracking-table-max-keys`, or beyond a share of the budget.
-    pub(in crate::resp) fn trim_caches(&self) {
+    pub(in crate::resp) fn trim(&self) {
         let most = self.settings.get(Setting::TrackedKeys) as usize;
         let surplus = |table: &mut Table| {
             let is_full = (most > 0 && table.keys.len() > most) || table.bytes() > self.budget.share();
@@ -159,12 +159,12 @@ impl Caches {
     }
 
     /// Ends the connections of all clients that cache.
-    pub(in crate::resp) fn disconnect_caches(&self, reason: &str) {
+    pub(in crate::resp) fn disconnect(&self, reason: &str) {
         let clients = self.table.lock(|table| table.clients.clone());
         clients
             .into_keys()
-            .filter_map(|connection| self.feeds.feed(connection))
-            .for_each(|feed| feed.cut_off(reason));
+            .filter_map(|connection| self.push_queues.push_queue(connection))
+            .for_each(|push_queue| push_queue.cut_off(reason));
     }
 
     fn send_invalidation(&self, connection: u64, keys: Option<&[&Bytes]>) {
@@ -173,9 +173,9 @@ impl Caches {
         };
         let mut out = Output::new();
         let receiver = tracking.redirect.unwrap_or(connection);
-        let feed = self.feeds.feed(receiver);
-        if !self.front.has(receiver) {
-            if let Some(own) = self.feeds.feed(connection)
+        let push_queue = self.push_queues.push_queue(receiver);
+        if !self.listener.has(receiver) {
+            if let Some(own) = self.push_queues.push_queue(connection)
                 && own.version() == Version::Three
             {
                 out.push(2, Version::Three);
@@ -185,11 +185,11 @@ impl Caches {
             }
             return;
         }
-        let Some(feed) = feed else { return };
-        let version = feed.version();
+        let Some(push_queue) = push_queue else { return };
+        let version = push_queue.version();
         let start: &[&[u8]] = match version {
             Version::Three => &[b"invalidate"],
-            Version::Two if tracking.redirect.is_some() && feed.is_subscribed() => {
+            Version::Two if tracking.redirect.is_some() && push_queue.is_subscribed() => {
                 &[b"message", b"__redis__:invalidate"]
             }
             Version::Two => return,
@@ -201,7 +201,7 @@ impl Caches {
             None => out.null(version),
         }
         keys.into_iter().flatten().for_each(|key| out.bulk(key));
-        feed.push(&Block::Own(out.take()), || true);
+        push_queue.push(&Block::Own(out.take()), || true);
     }
 }
 
@@ -216,8 +216,8 @@ impl Table {
         if readers.is_empty() {
             self.key_bytes += length;
         }
-        if let Err(place) = readers.binary_search(&connection) {
-            readers.insert(place, connection);
+        if let Err(index) = readers.binary_search(&connection) {
+            readers.insert(index, connection);
             self.items += 1;
         }
         let bytes = self.bytes();
@@ -235,8 +235,8 @@ impl Table {
     /// again by now.
     fn take_readers(&mut self, key: &Bytes, author: u64) -> SmallVec<[u64; 2]> {
         let Some((key, mut readers)) = self.keys.remove_entry(key) else { return SmallVec::new() };
-        if let Ok(place) = readers.binary_search(&author) {
-            self.keys.insert(key, SmallVec::from_slice(&[readers.remove(place)]));
+        if let Ok(index) = readers.binary_search(&author) {
+            self.keys.insert(key, SmallVec::from_slice(&[readers.remove(index)]));
         } else {
             self.key_bytes -= key.len();
         }

@@ -15,7 +15,7 @@ use super::Dashboard;
 use super::events::{self, Look, Standing};
 use super::history::{PERIOD_MS, Report, Sample, Update};
 use crate::metrics::process;
-use crate::peers::broadcast::{Heard, survey};
+use crate::peers::broadcast::{Heard, broadcast};
 use crate::resp::{CommandTotals, Statistics};
 
 const TICK: Duration = Duration::from_secs(1);
@@ -24,7 +24,7 @@ const TICK: Duration = Duration::from_secs(1);
 const SETTLED_MS: u64 = 1500;
 
 /// How long a member may take to answer.
-const PATIENCE: Duration = Duration::from_millis(800);
+const TIMEOUT: Duration = Duration::from_millis(800);
 
 /// Entries of the slow log in a report.
 const SLOW_COMMANDS: usize = 10;
@@ -72,9 +72,9 @@ impl Dashboard {
         let members = self.group.replica.get().map(Replica::members).unwrap_or_default();
         let known = self.journal.with_history(|history| history.known.clone());
         let request = HistoryRequest { known: serde_json::json!(known).to_string() };
-        let deadline = self.group.call_deadline(PATIENCE);
+        let deadline = self.group.call_deadline(TIMEOUT);
         let ask = move |channel: Channel| KvHistoryClient::new(channel).fetch(&request, deadline);
-        let updates = survey(self.peers.transport(), self.group.id(), &members, deadline, ask).filter_map(
+        let updates = broadcast(self.peers.transport(), self.group.id(), &members, deadline, ask).filter_map(
             |(id, heard)| {
                 let Heard::Answer(answer) = heard else { return None };
                 Some((id.0, serde_json::from_str::<Update>(&answer.json).ok()?))

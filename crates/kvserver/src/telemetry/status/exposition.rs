@@ -38,13 +38,17 @@ impl StatusReporter {
             "1 if the log of this node is current.",
             u64::from(self.detector.has_current_log()),
         );
-        let presence = self.group.presence();
+        let blocked_clients = self.group.blocked_clients();
         text.gauge(
             "kv_leader_leases",
             "As a leader: nodes with blocked clients, subscribers or caches.",
-            presence.leases,
+            blocked_clients.registrations,
         );
-        text.gauge("kv_leader_waiters", "As a leader: blocked clients of all nodes.", presence.waiters);
+        text.gauge(
+            "kv_leader_waiters",
+            "As a leader: blocked clients of all nodes.",
+            blocked_clients.waiters,
+        );
         let kept = self.group.store.view().kept_replies();
         text.gauge(
             "kv_kept_replies",
@@ -112,7 +116,7 @@ impl StatusReporter {
         self.write_jobs(&mut text);
         self.detector.write_health(&mut text);
         self.write_shard(&mut text);
-        self.findings.write_metrics(&mut text);
+        self.check_result.write_metrics(&mut text);
         if let Some(runtime) = Handle::try_current() {
             write_runtime(&mut text, &runtime.metrics());
         }

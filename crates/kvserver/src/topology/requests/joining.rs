@@ -42,14 +42,14 @@ fn not_ready(problem: String) -> Status {
 
 impl Resharder {
     /// Asks the cluster at some peer ports whether it can be a shard of `cluster`.
-    pub(super) fn candidate(&self, places: &[String], cluster: u64) -> Result<Candidate, Status> {
+    pub(super) fn candidate(&self, addresses: &[String], cluster: u64) -> Result<Candidate, Status> {
         let problem = |problem: String| {
             let advice =
                 if problem.contains("unknown service") { ". Upgrade it to 0.3.0 or later" } else { "" };
             not_ready(format!("the new shard does not answer: {problem}{advice}"))
         };
-        let description = self.leaders.describe_nodes(places, |_| true).map_err(problem)?;
-        let leader = description.leader_place().map(str::to_owned);
+        let description = self.leaders.describe_nodes(addresses, |_| true).map_err(problem)?;
+        let leader = description.leader_address().map(str::to_owned);
         let leader = leader.ok_or_else(|| not_ready("the new shard has no leader".to_owned()))?;
         let mut new = Candidate { description, leader, warnings: Vec::new() };
         match &new.description.ownership {
@@ -106,8 +106,9 @@ impl Resharder {
         own: &Ownership,
         dry_run: bool,
     ) -> Result<(), Status> {
-        let places = new.description.places();
-        let listed = map.shards.iter().find(|(_, it)| it.nodes.iter().any(|place| places.contains(place)));
+        let addresses = new.description.addresses();
+        let listed =
+            map.shards.iter().find(|(_, it)| it.nodes.iter().any(|address| addresses.contains(address)));
         let listed = listed.map(|(id, _)| *id);
         // An earlier attempt may have made it a shard since it was described.
         let joined =
@@ -117,10 +118,10 @@ impl Resharder {
             (Some(known), _) if map.has_dropped(known.shard) => refuse(was_dropped(known.shard)),
             (Some(known), _) if map.shards.contains_key(&known.shard) => {
                 if listed != Some(known.shard) {
-                    self.require_silence(map, known.shard, own, &places)?;
+                    self.require_silence(map, known.shard, own, &addresses)?;
                 }
                 map.keep(known.shard);
-                map.shards.entry(known.shard).and_modify(|shard| shard.nodes = places);
+                map.shards.entry(known.shard).and_modify(|shard| shard.nodes = addresses);
                 Ok(())
             }
             (_, Some(id)) => refuse(format!(
@@ -129,7 +130,8 @@ impl Resharder {
             )),
             _ if !own.is_active() => Err(not_ready("this shard waits for a repair".to_owned())),
             _ => {
-                let id = map.add(new.description.name.clone(), places).map_err(Status::invalid_argument)?;
+                let id =
+                    map.add(new.description.name.clone(), addresses).map_err(Status::invalid_argument)?;
                 require_own_name(map, id, new)?;
                 if dry_run {
                     Ok(())
@@ -155,7 +157,7 @@ impl Resharder {
                  first, or save the keys with `kvserver backup` and use `kvctl restore FILE --slots SLOTS`"
             ));
         }
-        self.require_silence(&routes.map, id, &routes.own, &new.description.places())?;
+        self.require_silence(&routes.map, id, &routes.own, &new.description.addresses())?;
         if !dry_run {
             self.corrector.suspend(&new.leader, fenced).map_err(unavailable)?;
         }
@@ -185,7 +187,7 @@ impl Resharder {
             Some(it) if it.copied > 0 => return Ok(()),
             _ => require_own_name(map, id, new)?,
         }
-        self.require_silence(map, id, own, &new.description.places())?;
+        self.require_silence(map, id, own, &new.description.addresses())?;
         if id != FIRST_SHARD {
             self.require_upgrade(map, own)?;
         }
@@ -199,23 +201,24 @@ impl Resharder {
         )?;
         if own.shard == FIRST_SHARD {
             // It hands out no copy while it is recovered itself, but it asks where the map says.
-            return self.corrector.relocate(id, &new.description.places()).map_err(unavailable);
+            return self.corrector.relocate(id, &new.description.addresses()).map_err(unavailable);
         }
         let here = self.topology.description();
-        let here = here.leader_place().ok_or_else(|| unavailable("this shard has no leader"))?;
+        let here = here.leader_address().ok_or_else(|| unavailable("this shard has no leader"))?;
         self.corrector.copy_at(here, &new.leader).map_err(unavailable)
     }
 
-    /// Checks the premise that a shard is gone: no node answers with its data, except at `places`.
+    /// Checks the premise that a shard is gone: no node answers with its data, except at
+    /// `addresses`.
     pub(super) fn require_silence(
         &self,
         map: &Map,
         id: ShardId,
         own: &Ownership,
-        places: &[String],
+        addresses: &[String],
     ) -> Result<(), Status> {
-        let known = self.inquiries.places(map);
-        let asked = known.iter().filter(|(shard, place)| *shard == id && !places.contains(place));
+        let known = self.inquiries.addresses(map);
+        let asked = known.iter().filter(|(shard, address)| *shard == id && !addresses.contains(address));
         let answers =
             self.inquiries.inquire_at(asked, own, Inquiry::default(), self.group.call_deadline(ANSWER_TIME));
         let has_data = |it: &Ownership| it.shard == id && !map.has_dropped(id) && !map.disowns(it);
@@ -235,8 +238,8 @@ impl Resharder {
 
     /// Checks that shard 0 can record a repair: a leader of 0.3.0 would drop it from the map.
     pub(super) fn require_upgrade(&self, map: &Map, own: &Ownership) -> Result<(), Status> {
-        let places = self.inquiries.places(map);
-        let asked = places.iter().filter(|(shard, _)| *shard == FIRST_SHARD);
+        let addresses = self.inquiries.addresses(map);
+        let asked = addresses.iter().filter(|(shard, _)| *shard == FIRST_SHARD);
         let answers =
             self.inquiries.inquire_at(asked, own, Inquiry::default(), self.group.call_deadline(ANSWER_TIME));
         if answers.iter().any(|(_, it)| it.leader.is_some() && !it.is_upgraded) {
@@ -258,7 +261,7 @@ impl Resharder {
     }
 }
 
-/// Sentinel clients and the members themselves tell clusters apart by their names.
+/// Sentinel clients and the members themselves distinguish clusters by their names.
 fn require_own_name(map: &Map, id: ShardId, new: &Candidate) -> Result<(), Status> {
     let name = &new.description.name;
     match map.shards.iter().find(|(other, shard)| **other != id && shard.name == *name) {

@@ -80,8 +80,8 @@ struct Capped {
 }
 
 impl Capped {
-    fn start(place: &Place, id: usize, port: u16) -> Capped {
-        let mut command = place.kvserver(&["--id", &id.to_string(), "--set", "log_level=error"]);
+    fn start(fixture: &Fixture, id: usize, port: u16) -> Capped {
+        let mut command = fixture.kvserver(&["--id", &id.to_string(), "--set", "log_level=error"]);
         let process =
             Arc::new(Mutex::new(Guard::start(command.stdout(Stdio::null()).stderr(Stdio::inherit()))));
         let watched = Arc::downgrade(&process);
@@ -182,10 +182,10 @@ fn try_row(nodes: &[Capped], client: &mut Connection, row: &requests::Row, write
 fn no_extreme_request_ends_a_node_or_its_restart_or_its_catch_up() {
     let ports = free_ports(3);
     let listeners = [0, 1, 2].map(|id| format!("node{id}resp={}\n", ports[id])).concat();
-    let place = Place::new(3, &(listeners + SETTINGS));
-    let start_all = || Vec::from([0, 1, 2].map(|id| Capped::start(&place, id, ports[id])));
+    let fixture = Fixture::new(3, &(listeners + SETTINGS));
+    let start_all = || Vec::from([0, 1, 2].map(|id| Capped::start(&fixture, id, ports[id])));
     let mut nodes = start_all();
-    place.wait_until_served();
+    fixture.wait_until_served();
     let await_index = |nodes: &[Capped], index: u64| {
         wait_until("all have applied the log", || {
             nodes.iter().all(|it| it.info::<u64>("raft_applied_index") >= index)

@@ -92,10 +92,10 @@ impl Row {
             form.splice(..0, self.name.split('|').map(|word| Item::Text(word.to_owned())));
             requests.insert(expand(&form, REPEATS).into_iter().map(|(word, _)| word).collect());
             let (usual, is_number): (Vec<_>, Vec<_>) = expand(&form, 1).into_iter().unzip();
-            for place in (0..usual.len()).filter(|place| is_number[*place]) {
+            for index in (0..usual.len()).filter(|index| is_number[*index]) {
                 for extreme in EXTREMES.into_iter().chain(MORE_EXTREMES.into_iter().filter(|_| is_long())) {
                     let mut words = usual.clone();
-                    words[place] = extreme.to_owned();
+                    words[index] = extreme.to_owned();
                     requests.insert(words);
                 }
             }
@@ -113,10 +113,10 @@ impl Row {
         let fixed = |items: &Vec<Item>| {
             Vec::from_iter(expand(items, 1).into_iter().map(|(word, _)| Item::Text(word)))
         };
-        for (place, choices) in choices.iter().enumerate() {
+        for (index, choices) in choices.iter().enumerate() {
             for choice in &choices[1..] {
                 let mut form: Vec<_> = shortest.iter().map(fixed).collect();
-                form[place].clone_from(choice);
+                form[index].clone_from(choice);
                 forms.push(form.concat());
             }
         }

@@ -51,7 +51,7 @@ impl Memory {
         self.start_ms.get_or_init(system) + self.ahead.load(Ordering::Relaxed)
     }
 
-    /// Lets keys end that have reached their deadline.
+    /// Lets keys expire that have reached their deadline.
     fn end_keys(&self, machine: &mut KvMachine) {
         let now = self.now();
         if machine.summary().next_deadline <= now {
@@ -132,9 +132,9 @@ impl Backend for Memory {
             program.calls().iter().flat_map(|call| &call.words).find_map(|word| fate(word))
         };
         let programs =
-            match programs.iter().enumerate().find_map(|(place, program)| Some((place, error(program)?))) {
+            match programs.iter().enumerate().find_map(|(index, program)| Some((index, error(program)?))) {
                 Some((0, error)) => return vec![Err(error)],
-                place => &programs[..place.map_or(programs.len(), |(place, _)| place)],
+                index => &programs[..index.map_or(programs.len(), |(index, _)| index)],
             };
         let outcome = apply(
             &mut self.machine.lock(),

@@ -66,9 +66,9 @@ impl Operator<'_> {
         within(SETTLE_TIME, || self.cluster.list_shards(site))
     }
 
-    fn change(&self, wish: &Json) -> Result<(), String> {
-        let result = self.cluster.change_shards_at(self.any_node().shard, wish);
-        tracing::debug!(%wish, ?result, "a command of the operator has ended");
+    fn change(&self, request: &Json) -> Result<(), String> {
+        let result = self.cluster.change_shards_at(self.any_node().shard, request);
+        tracing::debug!(%request, ?result, "a command of the operator has ended");
         result
     }
 
@@ -188,20 +188,20 @@ impl Operator<'_> {
             damage.revive();
             return false;
         }
-        let (wish, heir) = if id != 0 && one_in(2) {
+        let (request, successor) = if id != 0 && one_in(2) {
             tracing::info!(site, "the operator gives up a shard");
             self.given_up.lock(|all| all.insert(id));
             (json!({ "GiveUp": id }), None)
         } else {
-            let heir =
+            let successor =
                 if has_data || one_in(2) { self.cluster.start_empty() } else { self.restart_empty(damage) };
-            tracing::info!(site, heir, "the operator replaces a shard");
-            (json!({ "Replace": [id, self.cluster.peer_ports(heir)] }), Some(heir))
+            tracing::info!(site, successor, "the operator replaces a shard");
+            (json!({ "Replace": [id, self.cluster.peer_ports(successor)] }), Some(successor))
         };
         within(REPAIR_TIME, || {
             pause(0..1000);
-            match self.change(&wish) {
-                Ok(()) => self.sites.lock(|sites| sites.extend(heir)),
+            match self.change(&request) {
+                Ok(()) => self.sites.lock(|sites| sites.extend(successor)),
                 // Its removal has ended meanwhile.
                 Err(_) if !ids(&self.list(spared)).values().any(|other| *other == id) => {}
                 Err(refusal) => return Err(refusal),
@@ -211,7 +211,7 @@ impl Operator<'_> {
         if one_in(3) {
             pause(0..8000);
             // Whatever it answers, it must do no harm.
-            drop(self.change(&wish));
+            drop(self.change(&request));
         }
         has_data
     }
@@ -265,8 +265,8 @@ impl Operator<'_> {
     pub(super) fn gather_keys(&self) {
         let site = pick(&self.sites());
         let slots = KEYS.map(|key| slot(key).to_string()).join(",");
-        let wish = json!({ "Move": [slots, ids(&self.list(site))[&site]] });
-        within(SETTLE_TIME, || self.change(&wish));
+        let request = json!({ "Move": [slots, ids(&self.list(site))[&site]] });
+        within(SETTLE_TIME, || self.change(&request));
         self.settle(site);
     }
 }

@@ -80,7 +80,7 @@ fn send_names(client: &mut Client, command: &str, round: usize) {
 }
 
 #[test]
-fn the_client_with_the_largest_unfinished_request_is_told_why_it_is_disconnected() {
+fn the_client_with_the_largest_unfinished_request_learns_why_it_is_disconnected() {
     beside_ordinary_clients(|scene| {
         let piece = vec![b'x'; 400_000];
         let mut greedy = scene.overfill("requests", "PING", |client, round| {

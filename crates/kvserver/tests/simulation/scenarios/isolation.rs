@@ -95,9 +95,9 @@ fn arguments_by_key_specs(row: &[Value]) -> String {
         let begin = spec[3].items();
         let find = spec[5].items();
         if begin[1].text() == "index" {
-            let place = begin[3].items()[1].number() + usize::from(find[1].text() == "keynum");
+            let index = begin[3].items()[1].number() + usize::from(find[1].text() == "keynum");
             let more = if let Value::Integer(last @ 1..) = find[3].items()[1] { last as usize } else { 0 };
-            words.iter_mut().skip(place).take(1 + more).for_each(|word| *word = "KEY");
+            words.iter_mut().skip(index).take(1 + more).for_each(|word| *word = "KEY");
         }
     }
     words[row[0].text().split('|').count()..].join(" ")

@@ -44,9 +44,9 @@ fn timed_move(cluster: &Cluster, tag: &str, to: usize) -> Duration {
     time::now() - began
 }
 
-fn dry_run(cluster: &Cluster, wish: &Json) -> Json {
+fn dry_run(cluster: &Cluster, reshard: &Json) -> Json {
     let client = KvShardsClient::new(Channel::new(cluster.leader(0).rpc_address(), ChannelConfig::lan()));
-    let request = ShardsRequest { json: wish.to_string().into(), dry_run: true };
+    let request = ShardsRequest { json: reshard.to_string().into(), dry_run: true };
     serde_json::from_slice(&client.change(&request, time::now() + SETTLE_TIME).unwrap().json).unwrap()
 }
 
@@ -145,7 +145,7 @@ fn an_import_gives_way_to_the_clients_of_its_target() {
 fn a_rebalance_by_size_plans_to_move_half_of_the_bytes() {
     two_shards("", |cluster, [mut source, _]| {
         ["a", "d", "e", "h"].iter().for_each(|tag| fill(&mut source, tag, 1));
-        let keys = |wish| dry_run(cluster, &json!(wish))["planned"][0]["bytes"].as_u64().unwrap() >> 15;
+        let keys = |request| dry_run(cluster, &json!(request))["planned"][0]["bytes"].as_u64().unwrap() >> 15;
         assert_eq!(keys("RebalanceBySize"), 2);
         assert_ne!(keys("Rebalance"), 2);
     });

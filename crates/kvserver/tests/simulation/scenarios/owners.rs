@@ -241,8 +241,8 @@ fn a_shard_is_found_at_new_addresses() {
         first.kill();
         second.kill();
         start_alone(&first, RPC_PORT, "cluster=shard0");
-        let place = start_alone(&second, RPC_PORT + 2, "cluster=shard1");
-        within(SETTLE_TIME, || cluster.change_shards(&json!({ "Add": [place] })));
+        let address = start_alone(&second, RPC_PORT + 2, "cluster=shard1");
+        within(SETTLE_TIME, || cluster.change_shards(&json!({ "Add": [address] })));
         assert_eq!(first_reply(&second, "MGET first second").texts(), ["0", "1"]);
     });
 }
@@ -286,8 +286,8 @@ fn two_replacements_find_each_other_through_a_third_shard() {
         let new = [3, 4].map(|number| Arc::new(Machine::new(number, 0)));
         (0..2).for_each(|shard| cluster.leader(shard).kill());
         for (shard, machine) in new.iter().enumerate() {
-            let place = start_alone(machine, RPC_PORT, &format!("cluster=new{shard}"));
-            cluster.change_shards_at(2, &json!({ "Replace": [shard, [place]] })).unwrap();
+            let address = start_alone(machine, RPC_PORT, &format!("cluster=new{shard}"));
+            cluster.change_shards_at(2, &json!({ "Replace": [shard, [address]] })).unwrap();
         }
         assert_eq!(first_reply(&new[0], "GET key"), Value::Null);
     });

@@ -30,7 +30,7 @@ pub(crate) const WORKLOADS: [(&str, Workload); 9] = [
     ("pages", pages::run),
 ];
 
-/// After a write is acknowledged, a running node of its shard has so long to tell a subscriber or
+/// After a write is acknowledged, a running node of its shard has so long to notify a subscriber or
 /// a cache, or to disconnect it. It is the manual's bound for the slowest links of a run.
 const PUSH_TIME: Duration = Duration::from_secs(10);
 

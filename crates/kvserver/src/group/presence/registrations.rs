@@ -1,7 +1,7 @@
-//! `Leases`: the nodes that have blocked clients or subscribers, and whether they are alive.
+//! `Registrations`: the nodes that have blocked clients or subscribers, and whether they are alive.
 //!
 //! Their time is counted in ticks. A tick waits for the executor and for the log as a renewal does,
-//! so a busy leader ends no lease and no offer.
+//! so a busy leader ends no registration and no offer.
 
 use std::collections::{BTreeMap, VecDeque};
 use std::time::Duration;
@@ -13,9 +13,9 @@ use raft_core::core::NodeId;
 /// Pause between two ticks.
 pub(in crate::group) const TICK: Duration = Duration::from_millis(100);
 
-/// A lease ends after so many ticks without a request, and sooner if the connection to its node is
-/// broken. Four round trips are added to these limits and to the next two.
-const LEASE_TICKS: u64 = 30;
+/// A registration ends after so many ticks without a request, and sooner if the connection to its
+/// node is broken. Four round trips are added to these limits and to the next two.
+const REGISTRATION_TICKS: u64 = 30;
 const LOST_TICKS: u64 = 5;
 
 /// An element that is not claimed for so many ticks goes to the next client.
@@ -27,13 +27,13 @@ const CLAIM_TICKS: u64 = 1;
 /// What the leader holds for the clients of all nodes.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub(crate) struct Counts {
-    pub(crate) leases: usize,
+    pub(crate) registrations: usize,
     pub(crate) waiters: usize,
 }
 
 #[derive(Default)]
-pub(super) struct Leases {
-    all: BTreeMap<u64, Lease>,
+pub(super) struct Registrations {
+    all: BTreeMap<u64, Registration>,
     own_base: u64,
     can_keep_replies: bool,
     now: u64,
@@ -41,7 +41,7 @@ pub(super) struct Leases {
     slack: u64,
 }
 
-struct Lease {
+struct Registration {
     node: NodeId,
     /// See [`Receipts::base`]. `None` for a node of 0.3.0.
     base: Option<u64>,
@@ -53,9 +53,9 @@ struct Lease {
     news: VecDeque<[u64; 2]>,
 }
 
-impl Leases {
-    pub(super) fn new(own_base: u64, can_keep_replies: bool) -> Leases {
-        Leases { own_base, can_keep_replies, ..Leases::default() }
+impl Registrations {
+    pub(super) fn new(own_base: u64, can_keep_replies: bool) -> Registrations {
+        Registrations { own_base, can_keep_replies, ..Registrations::default() }
     }
 
     pub(super) fn len(&self) -> usize {
@@ -70,7 +70,7 @@ impl Leases {
         self.all.contains_key(&id)
     }
 
-    fn get_mut(&mut self, id: u64) -> &mut Lease {
+    fn get_mut(&mut self, id: u64) -> &mut Registration {
         self.all.get_mut(&id).unwrap_or_else(|| panic!("lease {id} has ended"))
     }
 
@@ -78,16 +78,16 @@ impl Leases {
         let id = random::any() >> 1 | 1;
         self.all.insert(
             id,
-            Lease { node, base, renewed: self.now, is_unresponsive: false, news: VecDeque::new() },
+            Registration { node, base, renewed: self.now, is_unresponsive: false, news: VecDeque::new() },
         );
         id
     }
 
     pub(super) fn renew(&mut self, id: u64) {
         let now = self.now;
-        let lease = self.get_mut(id);
-        lease.renewed = now;
-        lease.is_unresponsive = false;
+        let registration = self.get_mut(id);
+        registration.renewed = now;
+        registration.is_unresponsive = false;
     }
 
     pub(super) fn remove(&mut self, id: u64) {
@@ -110,10 +110,10 @@ impl Leases {
     }
 
     pub(super) fn note_missed_offer(&mut self, id: u64, offered: u64) {
-        // A node that does not poll may renew its lease without getting the log.
+        // A node that does not poll may renew its registration without getting the log.
         let polls = self.keeps_replies(id);
-        let lease = self.get_mut(id);
-        lease.is_unresponsive = !polls || lease.renewed <= offered + OFFER_TICKS / 2;
+        let registration = self.get_mut(id);
+        registration.is_unresponsive = !polls || registration.renewed <= offered + OFFER_TICKS / 2;
     }
 
     pub(super) fn note_news(&mut self, id: u64, index: u64, ticket: u64) {
@@ -129,11 +129,13 @@ impl Leases {
         news.iter().copied()
     }
 
-    /// Counts a tick, and returns the leases that have expired.
+    /// Counts a tick, and returns the registrations that have expired.
     pub(super) fn tick(&mut self, round_trip: Duration, lost: &[NodeId]) -> Vec<u64> {
         self.now += 1;
         self.slack = (4 * round_trip.as_millis() / TICK.as_millis()) as u64;
-        let limit = |lease: &Lease| if lost.contains(&lease.node) { LOST_TICKS } else { LEASE_TICKS };
+        let limit = |registration: &Registration| {
+            if lost.contains(&registration.node) { LOST_TICKS } else { REGISTRATION_TICKS }
+        };
         self.all.iter().filter(|(_, it)| self.is_older(it.renewed, limit(it))).map(|(id, _)| *id).collect()
     }
 
