@@ -3,6 +3,8 @@
 //! contain, and links, paths and commands in documents.
 #![allow(clippy::unwrap_used, reason = "a test says what it expects by unwrapping it")]
 
+#[path = "tidy/circles.rs"]
+mod circles;
 #[path = "tidy/documents.rs"]
 mod documents;
 #[path = "tidy/layers.rs"]
@@ -14,6 +16,9 @@ use std::path::{Path, PathBuf};
 
 /// Longer files hold more than one mechanism.
 const MOST_LINES: usize = 900;
+
+/// The crates of the key-value store.
+const KV_CRATES: [&str; 4] = ["kv-protocol", "kv-client", "kv-store", "kvserver"];
 
 /// One source file or document of the workspace.
 struct Source {
@@ -227,7 +232,7 @@ fn the_store_opens_no_socket_and_no_file() {
 #[test]
 fn a_node_reads_no_clock_and_no_seed_that_the_simulator_cannot_replace() {
     let forbidden = ["Instant::now", "SystemTime::now", ".elapsed()", "RandomState", "foldhash", "urandom"];
-    let not_simulated = ["bin/", "ctl/", "logging/", "traces/", "node/signals.rs", "hash.rs"];
+    let not_simulated = ["bin/", "ctl/", "logging/", "traces/", "daemon/signals.rs", "hash.rs"];
     let mut complaints = Vec::new();
     for source in STORE_CRATES.iter().flat_map(|folder| files(&format!("{folder}/src"), "rs")) {
         let (_, path) = source.path.split_once("/src/").unwrap();

@@ -133,7 +133,7 @@ impl Clerk {
                     if see(&changes[..flush.unwrap_or(changes.len())], next).is_break() {
                         return Ok(());
                     }
-                    if let Some(from) = flush.map(|place| changes[place].revision) {
+                    if let Some(from) = flush.map(|index| changes[index].revision) {
                         return Err(WatchError::Compacted { from, oldest: from + 1 });
                     }
                     resumption = if is_whole { next } else { 0 };
@@ -151,11 +151,13 @@ impl Clerk {
 
     /// Opens streams that together have each slot of `scope` once.
     fn begin_watch(&self, scope: Scope, from: u64) -> Result<(Streams<'_>, Coverage), WatchError> {
-        let (watched, endpoints) = (Slots::of_scope(&scope), &self.shared.endpoints);
+        let watched = Slots::of_scope(&scope);
+        let endpoints = &self.shared.endpoints;
         let mut attempts = self.attempts();
         loop {
             let (sender, news) = channel::bounded(1);
-            let (scope, fibers) = (scope.clone(), BTreeMap::new());
+            let scope = scope.clone();
+            let fibers = BTreeMap::new();
             let mut streams = Streams { clerk: self, scope, fibers, waiting: Vec::new(), sender, news };
             let shards =
                 if from == 0 { endpoints.owners(&watched) } else { vec![(from >> SHARD_BIT) as ShardId] };
@@ -200,7 +202,8 @@ struct Streams<'a> {
 
 impl Streams<'_> {
     fn open(&mut self, shard: ShardId, from: u64, after_move: Option<u64>) {
-        let (Scope { key, is_prefix }, clerk) = (self.scope.clone(), self.clerk.clone());
+        let Scope { key, is_prefix } = self.scope.clone();
+        let clerk = self.clerk.clone();
         let request = WatchRequest { key, is_prefix, from, skip: 0 };
         let stream = Stream { shard, request, after_move, news: self.sender.clone() };
         self.fibers.insert(shard, fiber_runtime::spawn(move || stream.run(&clerk)));
@@ -212,18 +215,18 @@ impl Streams<'_> {
 
     /// Lets the streams go on that may, ends those without slots, and opens those of new owners.
     fn follow(&mut self, coverage: &mut Coverage) -> Result<(), &'static str> {
-        let mut place = 0;
-        while let Some((holding, _)) = self.waiting.get(place) {
+        let mut index = 0;
+        while let Some((holding, _)) = self.waiting.get(index) {
             if !coverage.pass(holding)? {
-                place += 1;
+                index += 1;
                 continue;
             }
-            let (holding, answer) = self.waiting.swap_remove(place);
+            let (holding, answer) = self.waiting.swap_remove(index);
             // Without an answer, the stream ends.
             if coverage.needs(holding.shard) {
                 let _ = answer.send(());
             }
-            place = 0;
+            index = 0;
         }
         while let Some((shard, after_move)) = coverage.next_stream() {
             self.open(shard, 0, Some(after_move));

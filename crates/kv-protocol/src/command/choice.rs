@@ -10,9 +10,9 @@
 
 use bytes::Bytes;
 
+use super::call::{Call, MAX_SHORT_CALLS, check_calls, take_database};
 use super::codec::{DecodeError, Reader, put_bytes, put_signed, put_varint};
-use super::program::{Call, MAX_SHORT_CALLS, check_calls, take_database};
-use super::write::{CommandError, Limits, MAX_KEY_BYTES, MAX_VALUE_BYTES};
+use super::limits::{CommandError, Limits, MAX_KEY_BYTES, MAX_VALUE_BYTES};
 
 /// Most conditions of one transaction.
 pub const MAX_COMPARES: usize = 4096;
@@ -152,7 +152,8 @@ pub struct Choice {
 impl Choice {
     /// Executes `then` if all conditions hold, and `otherwise` if not.
     pub fn new(compares: Vec<Compare>, then: Vec<Call>, otherwise: Vec<Call>) -> Choice {
-        let (first, mut calls) = (then.len(), then);
+        let first = then.len();
+        let mut calls = then;
         calls.extend(otherwise);
         Choice { compares, calls, first }
     }

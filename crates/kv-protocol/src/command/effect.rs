@@ -10,11 +10,12 @@
 use bytes::Bytes;
 use smallvec::SmallVec;
 
+use super::call::take_database;
 use super::codec::{DecodeError, Reader, put_bytes, put_optional, put_varint};
 use super::edit::{Edit, Kind};
 use super::events::Message;
-use super::program::take_database;
-use super::write::{MAX_KEY_BYTES, MAX_VALUE_BYTES, Outcome, Session};
+use super::limits::{MAX_KEY_BYTES, MAX_VALUE_BYTES};
+use super::write::{Outcome, Session};
 
 /// First byte of an entry with effects.
 pub(super) const EFFECTS: u8 = 3;
@@ -50,8 +51,8 @@ pub enum Effect {
     /// The same for a reply that has taken something, since version 8. A
     /// [reserved key](super::reserved::reply_key) holds it until the deadline.
     Kept { ticket: u64, reply: Bytes, deadline: u64 },
-    /// Tells the node that has forwarded a batch the encoded answers since its last receipt. Only
-    /// an author follows it.
+    /// Gives the node that has forwarded a batch the encoded answers since its last receipt.
+    /// Only an author follows it.
     Receipt { ticket: u64, answers: Bytes },
     /// Names the connection that has made the entry and wants no invalidations for it. It is last.
     Author(u64),
@@ -197,7 +198,8 @@ impl Effect {
                 value: reader.bytes("value", MAX_VALUE_BYTES)?,
             },
             2 => {
-                let (database, key) = (take_database(reader)?, key(reader)?);
+                let database = take_database(reader)?;
+                let key = key(reader)?;
                 let offset = reader.length("offset", MAX_VALUE_BYTES)?;
                 Effect::Patch {
                     database,
@@ -225,7 +227,9 @@ impl Effect {
                 value_of: reader.optional("key", MAX_KEY_BYTES)?,
             })),
             8 => {
-                let (database, key, kind) = (take_database(reader)?, key(reader)?, Kind::of(reader.byte()?)?);
+                let database = take_database(reader)?;
+                let key = key(reader)?;
+                let kind = Kind::of(reader.byte()?)?;
                 let edits = reader.bytes("edits", usize::MAX)?;
                 Edit::all(&edits).try_for_each(|edit| edit.map(drop))?;
                 Effect::Edit { database, key, kind, edits }
@@ -256,7 +260,8 @@ mod tests {
 
     #[test]
     fn an_entry_is_read_as_written_and_a_cut_one_has_no_other_effects() {
-        let (key, bytes) = (Bytes::from("key"), Bytes::from("bytes"));
+        let key = Bytes::from("key");
+        let bytes = Bytes::from("bytes");
         let effects = [
             Effect::Set { database: 1, key: key.clone(), value: bytes.clone(), deadline: 1 << 40 },
             Effect::Patch { database: 2, key: key.clone(), offset: 300, bytes: bytes.clone() },

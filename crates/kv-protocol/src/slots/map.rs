@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 
 use serde::{Deserialize, Serialize};
 
-use super::{Decision, FIRST_SHARD, Lineup, Loss, Move, Repair, ShardId, Slots, is_default};
+use super::{Decision, FIRST_SHARD, Lineup, Move, ShardId, Slots, is_default};
 
 /// Most shards at a time.
 const MAX_SHARDS: usize = 256;
@@ -68,7 +68,7 @@ pub struct Shard {
 
 /// What an operator asks for. Each may be repeated.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub enum Wish {
+pub enum ReshardRequest {
     Enable,
     /// Some peer ports of an empty cluster.
     Add(Vec<String>),
@@ -89,7 +89,7 @@ pub enum Wish {
 pub enum Task {
     /// Records a portion of the move if it is admitted, and has its source copy the keys.
     Start(Move),
-    /// Has the target decide, and tells the source.
+    /// Has the target decide, and notifies the source.
     Settle(Move),
     /// Has a shard remove the foreign keys of a move.
     Clean(ShardId, u64),
@@ -144,7 +144,7 @@ impl Map {
         Ok(())
     }
 
-    /// Cancels the removal of a shard. Its goal stays empty until the next wish.
+    /// Cancels the removal of a shard. Its goal stays empty until the next reshard request.
     pub fn keep(&mut self, id: ShardId) {
         self.shards.entry(id).and_modify(|shard| shard.is_leaving = false);
     }
@@ -218,7 +218,24 @@ impl Map {
                 shard.slots.without(&ended.slots)
             };
         }
-        (self.finished, self.moving) = (ended.number, None);
+        self.finished = ended.number;
+        self.moving = None;
         self.unclean = Some(if is_owned { ended.from } else { ended.to });
     }
+}
+
+/// The [`Ownership`](super::Ownership) of a shard is to be aligned with the map.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Repair {
+    /// Its place among the moves; 0 until the audit has given it one.
+    pub number: u64,
+    /// The slots that the shard gets without their keys. Only an operator decides that.
+    pub empty: Slots,
+}
+
+/// Slots that have lost data, and the shard that had it.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Loss {
+    pub shard: ShardId,
+    pub slots: Slots,
 }

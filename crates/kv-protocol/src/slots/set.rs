@@ -48,14 +48,15 @@ impl Slots {
     }
 
     pub fn first(&self) -> Option<u16> {
-        let place = self.0.iter().position(|word| *word != 0)?;
-        Some(place as u16 * 64 + self.0[place].trailing_zeros() as u16)
+        let index = self.0.iter().position(|word| *word != 0)?;
+        Some(index as u16 * 64 + self.0[index].trailing_zeros() as u16)
     }
 
     /// The runs of neighbouring slots, in ascending order.
     pub fn ranges(&self) -> Vec<RangeInclusive<u16>> {
         // A bit for each slot that differs from the one before it.
-        let (mut edges, mut carry) = (Vec::new(), 0);
+        let mut edges = Vec::new();
+        let mut carry = 0;
         for (first, word) in (0..).step_by(64).zip(self.0.iter()) {
             let mut bits = word ^ (word << 1 | carry);
             while bits != 0 {
@@ -80,7 +81,7 @@ impl Slots {
     }
 
     fn combine(&self, other: &Slots, word: fn(u64, u64) -> u64) -> Slots {
-        Slots(Box::new(std::array::from_fn(|place| word(self.0[place], other.0[place]))))
+        Slots(Box::new(std::array::from_fn(|index| word(self.0[index], other.0[index]))))
     }
 }
 
@@ -114,7 +115,8 @@ impl FromStr for Slots {
                 ));
             };
             for word in first / 64..=last / 64 {
-                let (low, high) = (first.saturating_sub(word * 64), (last - word * 64).min(63));
+                let low = first.saturating_sub(word * 64);
+                let high = (last - word * 64).min(63);
                 set.0[usize::from(word)] |= u64::MAX << low & u64::MAX >> (63 - high);
             }
         }

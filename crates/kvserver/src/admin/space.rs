@@ -61,10 +61,11 @@ impl SpaceWatch {
     /// Watches the disk from the start of the replica until the node stops.
     fn watch_space(&self) {
         let replica = self.group.replica();
-        let (mut relieved, mut growth) = (time::now(), LogGrowth::default());
+        let mut relieved = time::now();
+        let mut growth = LogGrowth::default();
         while !self.group.is_stopping() {
-            let (path, space) =
-                (directory::path(&self.config.settings.data, self.group.id()), Arc::clone(&self.space));
+            let path = directory::path(&self.config.settings.data, self.group.id());
+            let space = Arc::clone(&self.space);
             let live_bytes = self.group.store.summary().live_bytes;
             // Without an answer the log finds out by itself, and waits.
             let mut has_plenty = false;
@@ -125,10 +126,11 @@ impl SpaceWatch {
         let members = replica.members();
         let votes = |id| members.get(id).is_some_and(Member::votes);
         let alive = status.peers.iter().filter(|peer| peer.recent_active && votes(peer.id));
-        let heir = alive.filter(|peer| self.members.has_room(peer.id)).max_by_key(|peer| peer.match_index);
-        if let Some(heir) = heir {
-            tracing::info!(to = %heir.id, "transferring the leadership to a node whose disk has room");
-            replica.transfer_leadership(heir.id);
+        let transferee =
+            alive.filter(|peer| self.members.has_room(peer.id)).max_by_key(|peer| peer.match_index);
+        if let Some(transferee) = transferee {
+            tracing::info!(to = %transferee.id, "transferring the leadership to a node whose disk has room");
+            replica.transfer_leadership(transferee.id);
         }
     }
 }

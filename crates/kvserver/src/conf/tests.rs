@@ -85,7 +85,8 @@ fn a_generated_password_is_kept_in_a_file_and_never_altered_in_silence() {
     for secret in ["s3cr$et", "ab\"cd", "abc #def", "'quoted'", " blank "] {
         std::fs::write(&path, secret).unwrap();
         assert_eq!(settings.client_password().unwrap().reveal(), Some(secret));
-        let (variable, flag) = (pairs(&[("KVSERVER_PASSWORD", secret)]), pairs(&[("password", secret)]));
+        let variable = pairs(&[("KVSERVER_PASSWORD", secret)]);
+        let flag = pairs(&[("password", secret)]);
         for (environment, flags) in [(variable, vec![]), (vec![], flag)] {
             let said = match Config::assemble(Path::new("t.conf"), NODES, environment, flags) {
                 Ok((_, _, remarks)) => remarks.concat(),
@@ -241,10 +242,10 @@ fn nodes_may_have_names_and_listen_elsewhere_than_others_reach_them() {
          node1listen=127.0.0.2\nnode2ip=[::1]\nnode2port=27\n",
     )
     .unwrap();
-    let place = |id| config.member(id).unwrap();
-    assert_eq!((&*place(0).rpc, &*place(0).resp, &*place(0).http), ("localhost:7", "localhost:8", ""));
-    assert_eq!((&*place(1).rpc, &*place(1).http), ("127.0.0.1:17", "127.0.0.1:18"));
-    assert_eq!(place(2).rpc, "[::1]:27");
+    let address = |id| config.member(id).unwrap();
+    assert_eq!((&*address(0).rpc, &*address(0).resp, &*address(0).http), ("localhost:7", "localhost:8", ""));
+    assert_eq!((&*address(1).rpc, &*address(1).http), ("127.0.0.1:17", "127.0.0.1:18"));
+    assert_eq!(address(2).rpc, "[::1]:27");
     assert_eq!(config.nodes[&1].rpc, "127.0.0.2:17".parse().unwrap());
     assert_eq!(config.nodes[&1].http, Some("127.0.0.2:18".parse().unwrap()));
     for (lines, exposed) in [
@@ -404,7 +405,8 @@ fn a_tilde_is_the_home_directory() {
 fn files_are_read_as_editors_save_them() {
     let text = format!("# Größe 大小\n{NODES}cluster=größe\n");
     let utf16 = |to_bytes: fn(u16) -> [u8; 2]| text.encode_utf16().flat_map(to_bytes).collect::<Vec<u8>>();
-    let (little, big) = (utf16(u16::to_le_bytes), utf16(u16::to_be_bytes));
+    let little = utf16(u16::to_le_bytes);
+    let big = utf16(u16::to_be_bytes);
     for (name, bytes) in [
         ("UTF-8", text.clone().into_bytes()),
         ("UTF-8 with a mark", [b"\xef\xbb\xbf", text.as_bytes()].concat()),

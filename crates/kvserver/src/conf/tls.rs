@@ -4,18 +4,8 @@ use std::path::PathBuf;
 
 use fiber_rpc::tls::{ClientAuth, ClientTls, ClientTlsBuilder, ServerTls, ServerTlsBuilder, TlsError, Trial};
 
+use super::modes::TlsClients;
 use super::{Config, Settings};
-
-/// Who must show a certificate.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum TlsClients {
-    /// No client.
-    None,
-    /// Other nodes and clerks.
-    Nodes,
-    /// Redis and HTTP clients, too.
-    All,
-}
 
 /// TLS for the listeners and the connections of a node.
 #[derive(Clone, Debug)]
@@ -107,7 +97,7 @@ impl Config {
         let settings = &self.settings;
         let Some(ca) = &settings.tls_ca else { return Ok(None) };
         let address = match settings.advertised.get(&id) {
-            Some(place) => place.host.clone(),
+            Some(endpoint) => endpoint.host.clone(),
             None => self.nodes[&id].rpc.ip().to_string(),
         };
         let client_auth =

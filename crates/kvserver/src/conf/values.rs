@@ -47,7 +47,8 @@ pub(super) fn bytes(least: usize, most: usize) -> impl Fn(&str) -> Result<usize,
         ];
         let not_a_size = || match split_unit(text, &[("K", 3), ("M", 6), ("G", 9)]) {
             (digits, zeros @ 3..) if digits.parse::<u64>().is_ok() => {
-                let (unit, zeros) = (text[text.len() - 1..].to_uppercase(), "0".repeat(zeros as usize));
+                let unit = text[text.len() - 1..].to_uppercase();
+                let zeros = "0".repeat(zeros as usize);
                 format!("{text:?} is ambiguous: write {digits}{unit}iB, or {digits}{zeros} as Redis reads it")
             }
             _ => format!("{text:?} is not a size such as 4096, 64KiB or 8MiB"),
@@ -100,4 +101,16 @@ fn one_of<T: Copy>(choices: &[(&'static str, T)]) -> impl Fn(&str) -> Result<T, 
             format!("{text:?} is not one of: {}", names.join(", "))
         })
     }
+}
+
+/// The name of a zone, or none.
+pub(super) fn zone(text: &str) -> Result<Option<String>, String> {
+    let is_name =
+        text.len() <= 63 && text.bytes().all(|it| it.is_ascii_alphanumeric() || b"-_.".contains(&it));
+    if !is_name {
+        return Err(format!(
+            "{text:?} is not a name of up to 63 letters, digits, '-', '_' and '.', such as eu-west-1a"
+        ));
+    }
+    Ok(Some(text.to_ascii_lowercase()).filter(|text| !text.is_empty() && text != "none"))
 }

@@ -66,7 +66,7 @@ pub(super) fn limit_connections(settings: &Settings, peers: usize) -> Connection
     limits
 }
 
-/// Files that this process has open, as far as the kernel tells.
+/// Files that this process has open, as far as the kernel reports.
 fn open_files() -> usize {
     std::fs::read_dir("/proc/self/fd").map_or(0, Iterator::count)
 }
@@ -76,7 +76,8 @@ fn open_files() -> usize {
 fn raise(wanted: usize) -> usize {
     let as_count = |limit: Option<u64>| limit.map_or(usize::MAX, |limit| limit as usize);
     let Rlimit { current, maximum } = getrlimit(Resource::Nofile);
-    let (soft, hard) = (as_count(current), as_count(maximum));
+    let soft = as_count(current);
+    let hard = as_count(maximum);
     let target = wanted.min(hard);
     if target <= soft {
         return soft;

@@ -88,7 +88,8 @@ impl Host for NodeHost {
         let begin = time::now();
         let replica = replica_config(&config.settings, id, config, path);
         let prepared = Replica::prepare(origin, replica, KvMachine::behind(store.clone()), self.disk())?;
-        let (summary, took) = (store.summary(), time::now().saturating_duration_since(begin));
+        let summary = store.summary();
+        let took = time::now().saturating_duration_since(begin);
         tracing::info!(
             applied_index = summary.applied_index,
             keys = summary.keys,
@@ -124,13 +125,19 @@ impl Host for NodeHost {
         Ok(replica)
     }
 
-    fn ask(&self, id: NodeId, place: &str, question: &Question, deadline: Instant) -> Result<Reply, String> {
-        self.members.ask_peer(id, place, question, deadline)
+    fn ask(
+        &self,
+        id: NodeId,
+        address: &str,
+        question: &Question,
+        deadline: Instant,
+    ) -> Result<Reply, String> {
+        self.members.ask_peer(id, address, question, deadline)
     }
 
-    fn reach(&self, id: NodeId, place: &str) {
-        if let Some(target) = target_at(place) {
-            // A further place stays when the node is not in the list, or the list is an old one.
+    fn reach(&self, id: NodeId, address: &str) {
+        if let Some(target) = target_at(address) {
+            // A further address stays when the node is not in the list, or the list is an old one.
             self.peers.transport().set_target(id, target.clone());
             self.peers.transport().set_further_places(id, Some(target));
         }
@@ -148,7 +155,8 @@ impl Host for NodeHost {
         if let (Some(channel), Some(replica)) =
             (self.peers.transport().channel(leader), self.group.replica.get())
         {
-            let (id, application) = (self.group.id().0, self.group.config.application.into());
+            let id = self.group.id().0;
+            let application = self.group.config.application.into();
             let request = ReplaceRequest { id, incarnation: replica.incarnation(), application };
             // The next round asks again.
             let _ = KvPeerClient::new(channel.clone()).replace(&request, deadline);

@@ -54,7 +54,7 @@ use super::startup::{start, start_with};
 use crate::conf::{Config, NodeAddresses, Settings};
 use crate::error::NodeError;
 
-const PATIENCE: Duration = Duration::from_secs(20);
+const TIMEOUT: Duration = Duration::from_secs(20);
 
 /// A simulation that has not ended after so much virtual time fails.
 const TIME_LIMIT: Duration = Duration::from_secs(300);
@@ -174,12 +174,12 @@ pub(super) fn free_address() -> SocketAddr {
 /// Looks again and again until there is something.
 #[track_caller]
 fn wait<T>(what: &str, mut look: impl FnMut() -> Option<T>) -> T {
-    let deadline = time::now() + PATIENCE;
+    let deadline = time::now() + TIMEOUT;
     loop {
         if let Some(found) = look() {
             return found;
         }
-        assert!(time::now() < deadline, "no {what} within {PATIENCE:?}");
+        assert!(time::now() < deadline, "no {what} within {TIMEOUT:?}");
         time::sleep(Duration::from_millis(5));
     }
 }
@@ -242,7 +242,7 @@ fn value(text: &str) -> Result<Response, KvError> {
 
 #[track_caller]
 fn execute(node: &super::Node, batch: Vec<Request>) -> Vec<Result<Response, KvError>> {
-    node.execute(batch, time::now() + PATIENCE)
+    node.execute(batch, time::now() + TIMEOUT)
 }
 
 #[track_caller]
@@ -269,14 +269,16 @@ fn a_node_shows_all_members_and_which_of_them_do_not_answer() {
 fn metrics_show_the_calls_between_the_nodes() {
     in_simulation(|| {
         let cluster = Cluster::start(3, &[]);
-        let (leader, follower) = (cluster.leader(), cluster.follower());
+        let leader = cluster.leader();
+        let follower = cluster.follower();
         execute_one(cluster.node(follower), put("k", "v")).unwrap();
         let metrics = |id: usize| {
             let mut text = String::new();
             cluster.node(id).metrics(&mut text);
             text
         };
-        let (from, to) = (metrics(follower), metrics(leader));
+        let from = metrics(follower);
+        let to = metrics(leader);
         let forwarded = "calls_total{service=\"moon.kv.Kv\",method=\"Execute\",code=\"ok\"} 1\n";
         assert!(from.contains(&format!("fiber_rpc_client_{forwarded}")), "{from}");
         assert!(to.contains(&format!("fiber_rpc_server_{forwarded}")), "{to}");
@@ -316,10 +318,11 @@ fn all_nodes_are_replaced_while_a_clerk_writes() {
         }
         let endpoints: Vec<SocketAddr> = all.nodes.values().map(|node| node.rpc).collect();
         let clerk =
-            Clerk::new(endpoints, ClerkConfig { timeout: PATIENCE, ..ClerkConfig::default() }).unwrap();
+            Clerk::new(endpoints, ClerkConfig { timeout: TIMEOUT, ..ClerkConfig::default() }).unwrap();
         let stop = Arc::new(AtomicBool::new(false));
         let writer = {
-            let (clerk, stop) = (clerk.clone(), Arc::clone(&stop));
+            let clerk = clerk.clone();
+            let stop = Arc::clone(&stop);
             fiber_runtime::spawn(move || {
                 let mut written = 0;
                 while !stop.load(Ordering::SeqCst) {
@@ -353,9 +356,9 @@ fn all_nodes_are_replaced_while_a_clerk_writes() {
             cluster.stop(id);
         }
         let leader = cluster.leader() as u64;
-        let heir = (3..6).find(|id| *id != leader).unwrap();
-        clerk.transfer_leadership(heir).unwrap();
-        assert_eq!(cluster.leader() as u64, heir);
+        let transferee = (3..6).find(|id| *id != leader).unwrap();
+        clerk.transfer_leadership(transferee).unwrap();
+        assert_eq!(cluster.leader() as u64, transferee);
         assert_eq!(clerk.get("counter").unwrap().as_deref(), Some(written.to_string().as_bytes()));
         let refused = clerk.change_member(&change(MemberChange::Promote, 0, &all)).unwrap_err();
         assert!(refused.to_string().contains("node 0 is no member"), "{refused}");

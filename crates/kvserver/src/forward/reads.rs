@@ -125,13 +125,20 @@ impl FollowerReads {
             .iter()
             .take_while(|it| is_plain_read(*it) && it.check(&limits).is_ok() && is_own(it))
             .count();
-        let replica = self.readable().filter(|_| reads > 0)?;
+        let replica = self.readable()?;
+        if reads == 0 {
+            return None;
+        }
         let seen = *local.seen.get_or_insert_with(|| self.forwarder.newest_shown());
         let point =
             replica.read_point_within(local.staleness, seen, self.read_deadline(options.deadline)).ok()?;
         let mut answers = self.read_at(point, &batch[..reads], options)?;
         answers.pop_if(|last| Elsewhere::of(last).is_some());
-        Some(answers).filter(|answers| !answers.is_empty()).inspect(|_| self.local_reads.increment())
+        if answers.is_empty() {
+            return None;
+        }
+        self.local_reads.increment();
+        Some(answers)
     }
 
     /// The replica, if clients may see its state.
@@ -146,7 +153,7 @@ impl FollowerReads {
     /// Leaves time to ask the leader for the values before `deadline`.
     pub(crate) fn read_deadline(&self, deadline: Instant) -> Instant {
         let now = time::now();
-        now + self.group.leader_patience().min(deadline.saturating_duration_since(now) / 2)
+        now + self.group.leader_timeout().min(deadline.saturating_duration_since(now) / 2)
     }
 
     pub(crate) fn read_at<T: Operation>(

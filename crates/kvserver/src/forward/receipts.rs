@@ -74,7 +74,7 @@ impl ReplyRecovery {
             })
         };
         let asking: Vec<_> =
-            description.places().iter().filter_map(|it| self.peers.pooled_channel(it)).map(ask).collect();
+            description.addresses().iter().filter_map(|it| self.peers.pooled_channel(it)).map(ask).collect();
         drop(sender);
         let answers = found.recv_until(deadline).ok();
         asking.iter().for_each(JoinHandle::cancel);
@@ -133,7 +133,8 @@ impl ReplyRecovery {
         term: Term,
         deadline: Instant,
     ) -> Option<A> {
-        let (replica, patience) = (self.group.replica.get()?, time::now() + self.group.leader_patience());
+        let replica = self.group.replica.get()?;
+        let election_end = time::now() + self.group.leader_timeout();
         loop {
             if let Some(answers) = logged() {
                 return Some(answers);
@@ -142,8 +143,8 @@ impl ReplyRecovery {
             // After a stall this node has not missed a dead leader yet, so the leader must answer.
             let has_stayed = present == term
                 && leader.is_some()
-                && time::now() >= patience
-                && replica.read_point(deadline.min(time::now() + self.group.leader_patience())).is_ok()
+                && time::now() >= election_end
+                && replica.read_point(deadline.min(time::now() + self.group.leader_timeout())).is_ok()
                 && replica.standing().1 == term;
             if has_stayed || self.group.is_stopping() || time::now() + PAUSE >= deadline {
                 return logged();

@@ -1,75 +1,33 @@
-//! A job is a client's batch on its way through the executor. Its answers wait for the commit of
-//! its round, errors too: they show a state that may never be committed.
+//! A job is a client's list of operations on its way through the executor. Its answers wait for the
+//! commit of its batch, errors too: they show a state that may never be committed.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::{Duration, Instant};
 
 use fiber_rpc::trace::TraceContext;
-use fiber_runtime::sync::channel::{Receiver, RecvTimeoutError};
+use fiber_runtime::sync::channel::RecvTimeoutError;
 use fiber_runtime::sync::oneshot;
 use fiber_runtime::time;
-use kv_protocol::command::{Error, Origin, Outcome, Refusal};
+use kv_protocol::command::{Error, Refusal};
 use kv_store::budget::{Charge, SMALL_BYTES};
 use raft_core::core::Term;
-use raft_core::replica::{Appending, ProposeError};
+use raft_core::replica::ProposeError;
 
-use super::executor::{Appended, Round};
+use super::executor::task::{End, Head, JobError, Task};
+use super::executor::{Appended, JobBatch};
 use super::operation::{Answer, Operation};
 use super::{RequestOptions, from_propose};
 
-/// After so much work, or after so long, the rest of a batch waits for another turn.
+/// After so much work, or after so long, the rest of a job waits for another turn.
 const TURN_WORK: usize = 64 << 20;
 const TURN: Duration = Duration::from_millis(100);
 
-/// A batch without scripts reads the clock only after so much work.
+/// A job without scripts reads the clock only after so much work.
 const TIMED_WORK: usize = 256 << 10;
 
-/// A job, whatever its operations are.
-pub(super) trait Task: Send {
-    fn head(&self) -> &Head;
-
-    /// Executes its first operations, at least one.
-    fn run(&mut self, round: &mut Round<'_>);
-
-    /// Sends the answers, or why there are none.
-    fn finish(self: Box<Self>, end: Result<End<'_>, Failure>);
-}
-
-/// What the executor must know before it runs a job.
-pub(super) struct Head {
-    pub(super) arrived: Instant,
-    pub(super) deadline: Instant,
-    pub(super) needs_lua: bool,
-    pub(super) operations: usize,
-    pub(super) payload_bytes: usize,
-    /// Whether its first operation [is opaque](Operation::is_opaque).
-    pub(super) is_opaque: bool,
-    pub(super) origin: Origin,
-    pub(super) trace: Option<TraceContext>,
-    /// Set by the executor before it runs the job, or by the client that gives up before.
-    is_taken: Arc<AtomicBool>,
-}
-
-/// Why a job has no answers.
-#[derive(Clone, Debug)]
-pub(super) enum Failure {
-    /// It has no effect, because the state that it saw is not that of the log.
-    Again,
-    Final(Error),
-}
-
-/// How a round has ended well.
-#[derive(Clone, Copy)]
-pub(super) enum End<'a> {
-    /// Its entries are applied, with these outcomes.
-    Committed(&'a [Outcome]),
-    /// It has no entry, and all before it are applied. It was executed in this term.
-    Unconfirmed(Term),
-}
-
 /// The answers, and the term of [`End::Unconfirmed`].
-type Finished<T> = Result<(Vec<Answer<T>>, Option<Term>), Failure>;
+type Finished<T> = Result<(Vec<Answer<T>>, Option<Term>), JobError>;
 
 pub(super) struct Job<T: Operation> {
     head: Head,
@@ -79,23 +37,15 @@ pub(super) struct Job<T: Operation> {
     /// For the answers, if they are not small.
     charge: Option<Charge>,
     has_entries: bool,
-    /// Answers that the log gives: their places in `answers`, and those of their entries.
+    /// Answers that the log gives: their positions in `answers`, and those of their entries.
     from_log: Vec<(usize, usize)>,
     reply: oneshot::Sender<Finished<T>>,
 }
 
 /// The client's end of a job.
-pub(super) struct Ticket<T: Operation> {
+pub(super) struct JobHandle<T: Operation> {
     is_taken: Arc<AtomicBool>,
     reply: oneshot::Receiver<Finished<T>>,
-}
-
-impl Head {
-    /// Returns whether the client still waits. From now on it cannot take the job back.
-    pub(super) fn take(&self) -> bool {
-        // Relaxed here and in `Ticket`: only the order of the two swaps matters.
-        !self.is_taken.swap(true, Ordering::Relaxed)
-    }
 }
 
 impl<T: Operation> Job<T> {
@@ -103,8 +53,9 @@ impl<T: Operation> Job<T> {
         operations: Vec<T>,
         needs_lua: bool,
         RequestOptions { deadline, reply_bytes, origin, .. }: RequestOptions,
-    ) -> (Box<Job<T>>, Ticket<T>) {
-        let (is_taken, (reply, client)) = (Arc::<AtomicBool>::default(), oneshot::channel());
+    ) -> (Box<Job<T>>, JobHandle<T>) {
+        let is_taken = Arc::<AtomicBool>::default();
+        let (reply, client) = oneshot::channel();
         let head = Head {
             arrived: time::now(),
             deadline,
@@ -127,7 +78,7 @@ impl<T: Operation> Job<T> {
             from_log: Vec::new(),
             reply,
         };
-        (Box::new(job), Ticket { is_taken, reply: client })
+        (Box::new(job), JobHandle { is_taken, reply: client })
     }
 }
 
@@ -136,34 +87,39 @@ impl<T: Operation> Task for Job<T> {
         &self.head
     }
 
-    fn run(&mut self, round: &mut Round<'_>) {
-        if self.head.origin.ticket != 0 && !round.leaves_receipts(self.head.origin.term) {
+    fn run(&mut self, batch: &mut JobBatch<'_>) {
+        assert!(self.answers.is_empty(), "a job with {} answers runs again", self.answers.len());
+        if self.head.origin.ticket != 0 && !batch.leaves_receipts(self.head.origin.term) {
             // Its node would conclude that it was not executed.
             return self.answers.push(Err(Error::refused(Refusal::NotLeader)));
         }
-        let (began, mut bytes, mut work, mut logged) = (time::now(), 0, 0, 0);
+        let began = time::now();
+        let mut bytes = 0;
+        let mut work = 0;
+        let mut logged = 0;
         if began >= self.head.origin.start_by(self.head.deadline) {
             tracing::debug!("a batch reaches the executor after its deadline");
             return self.answers.push(Err(Error::refused(Refusal::DeadlineExceeded)));
         }
-        let reply_bytes = round.budget().batch_bytes(self.reply_bytes);
-        for (place, operation) in self.operations.iter().enumerate() {
-            if place == 1 {
-                round.prefetch(&self.operations[1..]);
+        let reply_bytes = batch.budget().batch_bytes(self.reply_bytes);
+        for (position, operation) in self.operations.iter().enumerate() {
+            if position == 1 {
+                batch.prefetch(&self.operations[1..]);
             }
             let is_timed = self.head.needs_lua || work >= TIMED_WORK;
             let is_long = work >= TURN_WORK || (is_timed && time::now() >= began + TURN);
             if !self.answers.is_empty()
-                && (bytes >= reply_bytes || is_long || !round.takes(operation.is_opaque()))
+                && (bytes >= reply_bytes || is_long || !batch.takes(operation.is_opaque()))
             {
                 break;
             }
-            let (answer, appended) = round.execute(operation, &self.head, &self.answers[logged..]);
+            let (answer, appended) = batch.execute(operation, &self.head, &self.answers[logged..]);
             if let Appended::Opaque(entry) = appended {
                 self.from_log.push((self.answers.len(), entry));
             }
             self.has_entries |= appended != Appended::Nothing;
-            (bytes, work) = (bytes + T::answer_bytes(&answer), work + round.work());
+            bytes += T::answer_bytes(&answer);
+            work += batch.work();
             self.answers.push(answer);
             if appended != Appended::Nothing {
                 logged = self.answers.len();
@@ -173,12 +129,13 @@ impl<T: Operation> Task for Job<T> {
                 break;
             }
         }
+        assert!(!self.answers.is_empty(), "none of {} operations was executed", self.operations.len());
         if bytes >= SMALL_BYTES {
-            self.charge = Some(round.charge_answers(self.answers.iter().map(T::answer_memory).sum()));
+            self.charge = Some(batch.charge_answers(self.answers.iter().map(T::answer_memory).sum()));
         }
     }
 
-    fn finish(mut self: Box<Self>, end: Result<End<'_>, Failure>) {
+    fn finish(mut self: Box<Self>, end: Result<End<'_>, JobError>) {
         let finished = match end {
             Ok(End::Committed(outcomes)) => {
                 for (answer, entry) in self.from_log {
@@ -186,8 +143,11 @@ impl<T: Operation> Task for Job<T> {
                 }
                 Ok((self.answers, None))
             }
-            Ok(End::Unconfirmed(term)) => Ok((self.answers, Some(term))),
-            Err(Failure::Final(Error::OutcomeUnknown { .. })) if !self.has_entries => Err(Failure::Again),
+            Ok(End::Unconfirmed(term)) => {
+                assert!(!self.has_entries, "a write of term {term} is answered without a commit");
+                Ok((self.answers, Some(term)))
+            }
+            Err(JobError::Final(Error::OutcomeUnknown { .. })) if !self.has_entries => Err(JobError::Again),
             Err(failure) => Err(failure),
         };
         // The client may have given up.
@@ -195,55 +155,16 @@ impl<T: Operation> Task for Job<T> {
     }
 }
 
-impl<T: Operation> Ticket<T> {
+impl<T: Operation> JobHandle<T> {
     pub(super) fn wait(self, deadline: Instant) -> Finished<T> {
         let (refusal, reason) = match self.reply.recv_until(deadline) {
             Ok(finished) => return finished,
             Err(RecvTimeoutError::Timeout) => (Refusal::DeadlineExceeded, "the deadline passed"),
             Err(RecvTimeoutError::Closed) => (Refusal::Stopping, "the node stopped"),
         };
-        Err(Failure::Final(match self.is_taken.swap(true, Ordering::Relaxed) {
+        Err(JobError::Final(match self.is_taken.swap(true, Ordering::Relaxed) {
             true => from_propose(&ProposeError::OutcomeUnknown { reason }),
             false => Error::refused(refusal),
         }))
-    }
-}
-
-/// Jobs that were executed together.
-pub(super) struct Executed {
-    pub(super) jobs: Vec<Box<dyn Task>>,
-    /// Their entries, if they have any.
-    pub(super) appending: Option<Appending<Outcome>>,
-    /// Their changes count against the budget until they are applied.
-    pub(super) drafts: Charge,
-    /// Rounds with the same number build on each other.
-    pub(super) chain: u64,
-    pub(super) term: Term,
-}
-
-/// Answers the jobs of each round when its entries are applied, in order, until the executor ends.
-pub(super) fn answer_rounds(rounds: &Receiver<Executed>, has_failed: &AtomicBool) {
-    let mut failed_chain = None;
-    while let Ok(Executed { jobs, appending, drafts, chain, term }) = rounds.recv() {
-        #[cfg(test)]
-        if super::tests::REPLIES_EARLY.get() {
-            jobs.into_iter().for_each(|job| job.finish(Ok(End::Committed(&[]))));
-            continue;
-        }
-        let outcomes = appending.map(Appending::wait);
-        drop(drafts);
-        let end = match &outcomes {
-            Some(Ok(outcomes)) => Ok(End::Committed(outcomes)),
-            Some(Err(ProposeError::Overloaded)) => Err(Failure::Again),
-            Some(Err(error)) => Err(Failure::Final(from_propose(error))),
-            None if failed_chain == Some(chain) => Err(Failure::Again),
-            None => Ok(End::Unconfirmed(term)),
-        };
-        if end.is_err() {
-            failed_chain = Some(chain);
-            // Relaxed: a job that comes again passes the queue.
-            has_failed.store(true, Ordering::Relaxed);
-        }
-        jobs.into_iter().for_each(|job| job.finish(end.clone()));
     }
 }

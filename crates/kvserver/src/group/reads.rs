@@ -17,9 +17,9 @@ use kv_store::contain::contain;
 use kv_store::keyspace::{Draft, View};
 use kv_store::redis::WRONG_TYPE;
 
-use super::job::Job;
-use super::operation::{Answer, Chore, Context, Operation};
+use super::operation::{Answer, BackgroundTask, Operation};
 use super::requests::NOT_ROUTED;
+use super::scripts::Context;
 use super::{Group, RequestOptions};
 
 impl Group {
@@ -30,7 +30,8 @@ impl Group {
         has_lua: bool,
         options: RequestOptions,
     ) -> Result<Option<Vec<Answer<Program>>>, Error> {
-        let (deadline, mut context) = (options.deadline, self.read_context(has_lua, options));
+        let deadline = options.deadline;
+        let mut context = self.read_context(has_lua, options);
         self.confirm(deadline, options.read_mode)?;
         let now = self.now(deadline)?;
         let mut read = || self.read_once(batch, &mut context, now, options);
@@ -53,16 +54,16 @@ impl Group {
         if !context.texts.is_empty() {
             // The client does not wait for a long script of another one. If the queue is full, it
             // gets NOSCRIPT later and sends the text again.
-            let _ = self.jobs.try_send(Job::new(vec![Chore::Keep(context.texts)], false, options).0);
+            self.try_queue(BackgroundTask::Keep(context.texts), options);
         }
         // The executor may know a text that is not applied yet.
-        Ok(answers.filter(|_| !context.has_missed))
+        Ok(if context.has_missed { None } else { answers })
     }
 
     pub(super) fn read_context(&self, has_lua: bool, options: RequestOptions) -> Context<'_> {
         Context {
             scripts: &self.scripts,
-            presence: None,
+            blocked_clients: None,
             arrived: time::now(),
             deadline: options.deadline,
             version: if has_lua { self.version() } else { 0 },
@@ -94,7 +95,8 @@ impl Group {
         let view = self.store.view();
         let reply_bytes = self.store.budget.batch_bytes(options.reply_bytes);
         view.prefetch(reads.iter().copied());
-        let (mut answers, mut bytes) = (Vec::with_capacity(reads.len()), 0);
+        let mut answers = Vec::with_capacity(reads.len());
+        let mut bytes = 0;
         for read in reads {
             let mut scratch = Scratch::default();
             if let Read::MultiGet { keys } = read
@@ -131,16 +133,17 @@ impl Group {
     fn admit_values(&self, view: &View, keys: &[Bytes], scratch: &mut Scratch) -> Result<(), Error> {
         let size: usize = keys.iter().map(|key| view.length(key)).sum();
         let limit = self.config.bounds.reply_bytes;
-        let message = if size > limit {
-            format!(
+        if size > limit {
+            let message = format!(
                 "the reply of {size} bytes exceeds max_client_backlog_bytes ({limit}): ask for less at a time"
-            )
-        } else if !scratch.set(&self.store.budget, Part::Replies, size) {
-            format!("the command {OVER_BUDGET}")
-        } else {
-            return Ok(());
-        };
-        Err(Error::Rejected { message })
+            );
+            return Err(Error::Rejected { message });
+        }
+        let is_charged = scratch.set(&self.store.budget, Part::Replies, size);
+        if !is_charged {
+            return Err(Error::Rejected { message: format!("the command {OVER_BUDGET}") });
+        }
+        Ok(())
     }
 
     /// Waits until the applied state is current, and has no expired key that `reads` would meet.
@@ -168,7 +171,8 @@ fn execute(
     reply_bytes: usize,
 ) -> Vec<Answer<Program>> {
     Program::prefetch(draft, batch);
-    let (mut answers, mut bytes) = (Vec::with_capacity(batch.len()), 0);
+    let mut answers = Vec::with_capacity(batch.len());
+    let mut bytes = 0;
     // The memory of the answers so far: other fibers may run during the next program.
     let mut held = 0;
     let mut charge = None;

@@ -14,7 +14,8 @@ use kv_store::keyspace::Draft;
 use kv_store::keyspace::sessions::{self, Admission};
 use kv_store::redis::{self, Needs, Route};
 
-use super::operation::{Answer, Context, Operation};
+use super::operation::{Answer, Operation};
+use super::scripts::Context;
 use super::{Group, RequestOptions};
 
 /// "Not my slot", as the table of sessions has it. [`Outcome`] is public and cannot grow, and no
@@ -93,10 +94,13 @@ impl Operation for Request {
         if let Some(session) = *session {
             // Every node has the former value, so the log only names its key.
             let mut logged = outcome.clone();
-            let value_of = change
-                .returned_key()
-                .filter(|_| logged.value_mut().and_then(Option::take).is_some())
-                .cloned();
+            let mut value_of = None;
+            if let Some(key) = change.returned_key()
+                && let Some(value @ Some(_)) = logged.value_mut()
+            {
+                *value = None;
+                value_of = Some(key.clone());
+            }
             draft.apply(Effect::Remember(Box::new(Remembered { session, outcome: logged, value_of })));
         }
         Ok(Response::Written(outcome))
@@ -119,7 +123,8 @@ impl Operation for Request {
         now: u64,
         options: RequestOptions,
     ) -> Option<Vec<Answer<Request>>> {
-        let (reads, view) = (reads(batch), group.store.view());
+        let reads = reads(batch);
+        let view = group.store.view();
         (!reads.iter().any(|read| view.has_ending(read, now))).then(|| group.read_requests(&reads, options))
     }
 
@@ -139,7 +144,10 @@ impl Operation for Request {
             answer,
             Ok(Response::Written(Outcome::Failed(CommandError::KeyTooLarge | CommandError::ValueTooLarge)))
         );
-        if let Request::Write(command) = self { Some(command).filter(|_| !is_too_large) } else { None }
+        match self {
+            Request::Write(command) if !is_too_large => Some(command),
+            _ => None,
+        }
     }
 
     fn is_opaque(&self) -> bool {
@@ -164,7 +172,9 @@ fn check_slot(draft: &mut Draft<'_>, request: &Request, session: Option<Session>
         Route::Cut | Route::All | Route::Refused => return Err(Error::CrossSlot),
     };
     let Some(elsewhere) = elsewhere else { return Ok(()) };
-    if let Some(session) = session.filter(|_| elsewhere.owner.is_some()) {
+    if let Some(session) = session
+        && elsewhere.owner.is_some()
+    {
         draft.apply(Effect::Remember(Box::new(Remembered { session, outcome: NOT_MY_SLOT, value_of: None })));
     }
     Err(elsewhere.error())
@@ -242,7 +252,7 @@ fn write(draft: &mut Draft<'_>, write: &Write, revision: u64) -> Result<Outcome,
             if stored {
                 call(draft, "set", [key, new])?;
             }
-            Outcome::Stored { stored, previous: current.filter(|_| *return_old) }
+            Outcome::Stored { stored, previous: if *return_old { current } else { None } }
         }
         Write::Increment { key, delta } => {
             Outcome::Integer(number(&call(draft, "incrby", [key, &delta.to_string().into()])?))

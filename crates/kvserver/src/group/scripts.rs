@@ -19,7 +19,7 @@ use kv_store::redis::{self, Reach, Route};
 use kv_store::script::{self, Patience};
 
 use super::Group;
-use super::operation::Context;
+use super::presence::BlockedClients;
 use crate::conf::Password;
 use crate::hazards::Hazards;
 
@@ -72,7 +72,8 @@ impl Scripts {
         program: &Program,
         context: &mut Context<'_>,
     ) -> Result<Reply, Error> {
-        let (began, killed) = (time::now(), Arc::<AtomicBool>::default());
+        let began = time::now();
+        let killed = Arc::<AtomicBool>::default();
         // The last tenth of the time is for the reply.
         let until = began + context.deadline.saturating_duration_since(began) * 9 / 10;
         draft.limit_time(until - began, Stop::Late);
@@ -80,7 +81,7 @@ impl Scripts {
             patience: Patience {
                 until,
                 killed: Arc::clone(&killed),
-                is_reader: context.presence.is_none(),
+                is_reader: context.blocked_clients.is_none(),
                 budget: draft.budget().cloned().unwrap_or_default(),
             },
             reach: Reach::Within(Route::of(program, false)).into(),
@@ -115,7 +116,8 @@ impl Scripts {
 
     /// The rights of a user. One that was removed has none.
     fn rights(&self, name: &Bytes) -> FindPermit {
-        let (users, name) = (Arc::clone(&self.users), name.clone());
+        let users = Arc::clone(&self.users);
+        let name = name.clone();
         Box::new(move |draft| {
             let record = draft.get_from(RESERVED_DATABASE, &Bytes::from_static(USERS));
             let users =
@@ -150,4 +152,21 @@ impl Scripts {
             Reply::Error("NOTBUSY No scripts in execution right now.".into())
         }
     }
+}
+
+/// What an operation needs beside the draft, and leaves beside its answer.
+pub(crate) struct Context<'a> {
+    pub(super) scripts: &'a Scripts,
+    /// Set at the executor.
+    pub(super) blocked_clients: Option<&'a mut BlockedClients>,
+    /// When its batch came to the group.
+    pub(super) arrived: Instant,
+    pub(super) deadline: Instant,
+    /// The version of the application that all members understand.
+    pub(super) version: u16,
+    /// Whether this thread may run scripts.
+    pub(super) has_lua: bool,
+    /// See [`Notes`](kv_store::redis::session::Notes).
+    pub(super) texts: Vec<(String, Bytes)>,
+    pub(super) has_missed: bool,
 }

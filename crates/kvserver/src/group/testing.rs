@@ -18,7 +18,7 @@ use raft_core::snapshot::{SnapshotAck, SnapshotChunk};
 
 use super::{Config, Dates, Group, Host, Scripts};
 
-/// All nodes have the same date, and tell it at once.
+/// All nodes have the same date, and report it at once.
 struct Machine {
     id: NodeId,
     started: Instant,
@@ -31,7 +31,8 @@ impl Host for Machine {
     }
 
     fn dates(&self, _: &Membership, _: u64, _: Instant) -> Dates {
-        let (own, date) = (self.id, self.date());
+        let own = self.id;
+        let date = self.date();
         Box::new((0..3).map(NodeId).filter(move |id| *id != own).map(move |id| (id, Some(date))))
     }
 
@@ -45,13 +46,13 @@ impl Host for Machine {
 }
 
 /// A disk, with its node while that runs.
-type Place = (Arc<SimDisk>, Option<Arc<Group>>);
+type DiskAndNode = (Arc<SimDisk>, Option<Arc<Group>>);
 
 pub(crate) struct Network {
     application: u16,
     started: Instant,
     ahead_ms: u64,
-    machines: Mutex<Vec<Place>>,
+    machines: Mutex<Vec<DiskAndNode>>,
     pub(crate) cut_off: Mutex<Option<NodeId>>,
 }
 
@@ -74,7 +75,8 @@ impl Network {
         let mut config = ReplicaConfig::new(id, (0..3).map(NodeId).collect(), "/data");
         config.core.seed = random_u64();
         // A crash copies the files, and a segment is filled with zeros.
-        (config.segment_bytes, config.fill_bytes) = (128 << 10, 16 << 10);
+        config.segment_bytes = 128 << 10;
+        config.fill_bytes = 16 << 10;
         let Network { application, started, ahead_ms, .. } = **self;
         let member = |id| {
             let mut member = Member::new(NodeId(id)).with(Standing::Voter);
@@ -154,7 +156,7 @@ pub(crate) fn millis(least: usize, most: usize) -> Duration {
     Duration::from_millis((least + below(most - least)) as u64)
 }
 
-/// What a client has done. Its number is its place in the history.
+/// What a client has done. Its number is its index in the history.
 #[derive(Debug)]
 pub(crate) struct Record {
     pub(crate) keys: Vec<usize>,

@@ -1,4 +1,4 @@
-//! The HTTP listener and its settings.
+//! The HTTP listener.
 
 use std::io;
 use std::net::SocketAddr;
@@ -9,49 +9,19 @@ use fiber_rpc::tls::ServerTls;
 use fiber_runtime::net::TcpListener;
 use fiber_runtime::time;
 
+use super::config::Config;
 use super::connection;
 use super::routes::Pages;
 use crate::api::NodeApi;
-use crate::listener::{Front, Full, Terms};
+use crate::listener::{Full, Listener, ListenerOptions};
 use crate::metrics::Registry;
-
-/// Settings of the HTTP listener.
-#[derive(Clone, Copy, Debug)]
-pub struct Config {
-    /// Connections at a time. A new one takes the place of one that made no request, or none for
-    /// some seconds; if there is none, it is answered with 503 and closed.
-    pub max_connections: usize,
-    /// Bytes of a request's head; longer ones are answered with 431.
-    pub head_bytes: usize,
-    /// Bytes of a request's body; longer ones are answered with 413.
-    pub body_bytes: usize,
-    /// Time for a request from its first byte to its last; slower ones are answered with 408.
-    pub request_timeout: Duration,
-    /// Time that a connection may be silent between requests.
-    pub idle_timeout: Duration,
-    /// Time for a client to read a response.
-    pub write_timeout: Duration,
-}
-
-impl Default for Config {
-    fn default() -> Self {
-        Config {
-            max_connections: 256,
-            head_bytes: 8 * 1024,
-            body_bytes: 64 * 1024,
-            request_timeout: Duration::from_secs(10),
-            idle_timeout: Duration::from_secs(75),
-            write_timeout: Duration::from_secs(10),
-        }
-    }
-}
 
 /// The HTTP listener of one node.
 pub struct Server {
-    listener: TcpListener,
+    socket: TcpListener,
     config: Config,
     pages: Pages,
-    front: Arc<Front<()>>,
+    listener: Arc<Listener<()>>,
 }
 
 impl Server {
@@ -62,19 +32,19 @@ impl Server {
         node: Arc<dyn NodeApi>,
         metrics: &Registry,
     ) -> io::Result<Server> {
-        let listener = TcpListener::bind(address)?;
+        let socket = TcpListener::bind(address)?;
         let refusal =
             b"HTTP/1.1 503 Service Unavailable\r\nContent-Length: 21\r\nConnection: close\r\n\r\ntoo many connections\n";
-        let terms = Terms {
-            door: "http",
+        let options = ListenerOptions {
+            name: "http",
             limit: config.max_connections,
             full: Full::CloseIdlest,
             refusal,
             // The idle timeout ends silent connections sooner.
             keepalive: None,
         };
-        let front = Front::new(terms, metrics);
-        Ok(Server { listener, config, pages: Pages { node }, front })
+        let listener = Listener::new(options, metrics);
+        Ok(Server { socket, config, pages: Pages { node }, listener })
     }
 
     /// Where it listens.
@@ -82,25 +52,25 @@ impl Server {
     /// # Errors
     /// The error of the system call.
     pub fn local_addr(&self) -> io::Result<SocketAddr> {
-        self.listener.local_addr()
+        self.socket.local_addr()
     }
 
     /// Serves clients that speak TLS, and no others.
     pub fn tls(self, tls: ServerTls) -> Server {
-        self.front.encrypt(tls);
+        self.listener.encrypt(tls);
         self
     }
 
     /// A handle that can stop the server.
     pub fn handle(&self) -> ServerHandle {
-        ServerHandle { front: self.front.clone() }
+        ServerHandle { listener: self.listener.clone() }
     }
 
     /// Serves until [`ServerHandle::shutdown`]. Called in a fiber.
     pub fn serve(self) {
-        let Server { listener, config, pages, front } = self;
-        front.accept(
-            listener,
+        let Server { socket, config, pages, listener } = self;
+        listener.accept(
+            socket,
             || (),
             move |stream, connection| {
                 connection::serve(&pages, &config, stream, connection);
@@ -112,13 +82,13 @@ impl Server {
 /// Stops a [`Server`] from elsewhere.
 #[derive(Clone)]
 pub struct ServerHandle {
-    front: Arc<Front<()>>,
+    listener: Arc<Listener<()>>,
 }
 
 impl ServerHandle {
     /// Accepts no more connections, ends idle ones, lets busy ones finish within `grace`, then ends
     /// them too.
     pub fn shutdown(&self, grace: Duration) {
-        self.front.stop(time::now() + grace);
+        self.listener.stop(time::now() + grace);
     }
 }

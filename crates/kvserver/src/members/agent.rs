@@ -1,7 +1,7 @@
 //! The fiber that gathers the facts, lets the rules decide, and carries out their step. It decides
 //! nothing itself.
 //!
-//! In a *round* it asks for every node at every place that it knows: from its log, from its conf
+//! In a *round* it asks for every node at every address that it knows: from its log, from its conf
 //! file, from nodes that have called, and from the answers themselves. It makes rounds until the
 //! step is settled, and again when something changes.
 
@@ -18,14 +18,16 @@ use raft_core::wal::{Disk, is_damage, is_full};
 
 use super::claims::Round;
 use super::facts::{
-    Answer, DIRECTORIES_SINCE, Facts, Introduction, Place, Question, Reply, StandIn, ids, numbers,
+    Answer, DIRECTORIES_SINCE, Facts, NodeInfo, PeerAddress, Question, Reply, StandIn, ids, numbers,
 };
 use super::gate::Votes;
 use super::inquiry::inquire;
-use super::notes::{self, Notes, Start};
+use super::notes::{self, Notes};
 use super::premise::objection_to_start;
 use super::roster::Roster;
-use super::rules::{LISTENING, Loss, PATIENCE, Service, Step, VOTE_FLAG, decide};
+use super::rules::{LISTENING, VOTE_FLAG, decide};
+use super::start::Start;
+use super::step::{Loss, PEER_TIMEOUT, Service, Step};
 use super::upkeep::{Upkeep, process};
 
 /// How long a node may take to answer.
@@ -61,13 +63,14 @@ pub(crate) trait Host: Send + Sync + 'static {
         start: Start,
     ) -> Result<Replica<Self::Machine>, ReplicaError>;
 
-    /// Asks the process at `place`, which should be node `id`. The error is text for operators.
-    fn ask(&self, id: NodeId, place: &str, question: &Question, deadline: Instant) -> Result<Reply, String>;
+    /// Asks the process at `address`, which should be node `id`. The error is text for operators.
+    fn ask(&self, id: NodeId, address: &str, question: &Question, deadline: Instant)
+    -> Result<Reply, String>;
 
-    /// Sends everything for node `id` to `place` from now on.
-    fn reach(&self, id: NodeId, place: &str);
+    /// Sends everything for node `id` to `address` from now on.
+    fn reach(&self, id: NodeId, address: &str);
 
-    /// Asks node `id` to hand its leadership over if it leads in `term` or an earlier one.
+    /// Asks node `id` to transfer its leadership if it leads in `term` or an earlier one.
     fn end_term(&self, id: NodeId, term: Term, deadline: Instant);
 
     /// Asks the leader to record the directory of this node. A leader of version 0.2 needs that.
@@ -105,7 +108,7 @@ pub(crate) struct Agent<H: Host> {
     /// The peers whose conf files named no other node when they last answered.
     lone: BTreeSet<NodeId>,
     /// The contents of the file `peers`.
-    peers: Vec<Place>,
+    peers: Vec<PeerAddress>,
     /// The last warnings about the own place and about the conf file.
     said: [String; 2],
 }
@@ -119,7 +122,9 @@ impl<H: Host> Agent<H> {
     pub(crate) fn open(host: Arc<H>, has_data: bool) -> Result<Agent<H>, StartError> {
         let now = time::now();
         let said = Default::default();
-        let (answers, is_settled, is_numbered) = (Vec::new(), false, false);
+        let answers = Vec::new();
+        let is_settled = false;
+        let is_numbered = false;
         let mut agent = Agent {
             host,
             began: now,
@@ -143,10 +148,10 @@ impl<H: Host> Agent<H> {
             match agent.start(Origin::new(Membership::of_voters(&configured))) {
                 Err(StartError::Replica(error)) if error.is_damage() => {
                     tracing::error!(%error, "asking the other nodes for their data");
-                    agent
-                        .roster()
-                        .state
-                        .lock(|state| (state.is_damaged, state.note) = (true, error.to_string()));
+                    agent.roster().state.lock(|state| {
+                        state.is_damaged = true;
+                        state.note = error.to_string();
+                    });
                     agent.damage = Some(error);
                 }
                 result => result?,
@@ -238,11 +243,11 @@ impl<H: Host> Agent<H> {
 
     /// Whether a caller says something else about its directory than in the last round.
     fn has_new_caller(&self) -> bool {
-        let gist = |node: &Introduction| {
+        let gist = |node: &NodeInfo| {
             (node.incarnation, node.data().map(|data| (data.start, data.remembers, data.stand_ins.len())))
         };
-        let is_known = |(id, place): &(NodeId, String), caller: &Introduction| {
-            let answer = self.answers.iter().find(|answer| (answer.id, &answer.place) == (*id, place));
+        let is_known = |(id, address): &(NodeId, String), caller: &NodeInfo| {
+            let answer = self.answers.iter().find(|answer| (answer.id, &answer.address) == (*id, address));
             // One that cannot be called back is tried in the usual rounds.
             answer.is_some_and(|answer| answer.node().is_none_or(|node| gist(node) == gist(caller)))
         };
@@ -261,7 +266,8 @@ impl<H: Host> Agent<H> {
                 self.lone.remove(&node.id);
             }
         }
-        let (now, own) = (time::now(), self.roster().introduction());
+        let now = time::now();
+        let own = self.roster().node_info();
         if own.data().is_some_and(|data| data.leader.is_some()) {
             self.led_at = now;
         }
@@ -270,7 +276,7 @@ impl<H: Host> Agent<H> {
             conf: &self.roster().conf,
             own: &own,
             answers: &self.answers,
-            is_called: called_at.is_some_and(|then| now.saturating_duration_since(then) < PATIENCE),
+            is_called: called_at.is_some_and(|then| now.saturating_duration_since(then) < PEER_TIMEOUT),
             waited: now.saturating_duration_since(self.led_at),
             uptime: now.saturating_duration_since(self.began),
             random: self.roster().next_incarnation,
@@ -294,28 +300,29 @@ impl<H: Host> Agent<H> {
         time::now() + self.timeout(near)
     }
 
-    /// Asks at all known places.
+    /// Asks at all known addresses.
     fn ask_all(&self) -> Vec<Answer> {
-        let (roster, own) = (self.roster(), self.roster().introduction());
+        let roster = self.roster();
+        let own = self.roster().node_info();
         let (callers, answered) =
-            roster.state.lock(|state| (std::mem::take(&mut state.callers), state.places.clone()));
+            roster.state.lock(|state| (std::mem::take(&mut state.callers), state.addresses.clone()));
         let before = self
             .answers
             .iter()
             .filter(|answer| answer.reply.is_ok())
-            .map(|answer| (answer.id, answer.place.clone()));
-        let heard = callers.into_keys().chain(answered).chain(before).map(|place| (place, false));
+            .map(|answer| (answer.id, answer.address.clone()));
+        let heard = callers.into_keys().chain(answered).chain(before).map(|address| (address, false));
         // Without a log, the file stands in for the recorded addresses.
-        let filed = self.peers.iter().filter(|_| own.data().is_none()).map(|place| (place.clone(), true));
+        let filed = self.peers.iter().filter(|_| own.data().is_none()).map(|address| (address.clone(), true));
         let host = Arc::clone(&self.host);
         let caller = own.clone();
         let timeout = self.timeout(ANSWER_TIMEOUT);
-        let ask = move |id: NodeId, place: &str| {
+        let ask = move |id: NodeId, address: &str| {
             let question = Question {
                 start: caller.data().and_then(|data| data.start),
                 caller: Some((id, caller.clone())),
             };
-            host.ask(id, place, &question, time::now() + timeout)
+            host.ask(id, address, &question, time::now() + timeout)
         };
         inquire(&roster.conf, &own, heard.chain(filed), &ask)
     }
@@ -323,29 +330,29 @@ impl<H: Host> Agent<H> {
     /// Keeps the file `peers` up to date. After an error the next round tries again.
     fn record_peers(&mut self) {
         let roster = self.roster();
-        let mut peers: Vec<Place> = match roster.replica.get() {
+        let mut peers: Vec<PeerAddress> = match roster.replica.get() {
             Some(replica) => {
-                ids(&replica.members()).into_iter().filter_map(|id| Some((id, roster.place(id)?))).collect()
+                ids(&replica.members()).into_iter().filter_map(|id| Some((id, roster.address(id)?))).collect()
             }
             // An empty node must not forget its cluster when that falls silent.
             None => {
                 let lists_own = |answer: &&Answer| {
                     answer
                         .node()
-                        .and_then(Introduction::data)
+                        .and_then(NodeInfo::data)
                         .is_some_and(|data| data.members.get(roster.conf.id).is_some())
                 };
                 self.answers
                     .iter()
                     .filter(lists_own)
-                    .map(|answer| (answer.id, answer.place.clone()))
+                    .map(|answer| (answer.id, answer.address.clone()))
                     .collect()
             }
         };
         if peers.is_empty() {
             return;
         }
-        peers.retain(|(id, _)| roster.conf.place(*id).is_none());
+        peers.retain(|(id, _)| roster.conf.address(*id).is_none());
         if peers == self.peers {
             return;
         }
@@ -363,7 +370,7 @@ impl<H: Host> Agent<H> {
             return Ok(());
         };
         let roster = self.roster();
-        let own = roster.introduction();
+        let own = roster.node_info();
         let answers = self.ask_all();
         let ancestors = roster.ancestors();
         if let Some(reason) =
@@ -389,7 +396,8 @@ impl<H: Host> Agent<H> {
 
     /// Takes over from the answers where the nodes are, their starts, stand-ins and ancestors.
     fn learn(&self) -> io::Result<()> {
-        let (roster, own) = (self.roster(), self.roster().introduction());
+        let roster = self.roster();
+        let own = self.roster().node_info();
         let Some(data) = own.data() else { return Ok(()) };
         let facts = Facts::timeless(&roster.conf, &own, &self.answers);
         let peers = facts.peers_of(data.cluster);
@@ -409,8 +417,8 @@ impl<H: Host> Agent<H> {
             .filter(|peer| peer.node.id != own.id)
             .filter_map(|peer| process(data, &peers, peer.node.id))
         {
-            self.host.reach(peer.node.id, &peer.answer.place);
-            roster.state.lock(|state| state.places.insert(peer.node.id, peer.answer.place.clone()));
+            self.host.reach(peer.node.id, &peer.answer.address);
+            roster.state.lock(|state| state.addresses.insert(peer.node.id, peer.answer.address.clone()));
         }
         Ok(())
     }
@@ -470,11 +478,12 @@ impl<H: Host> Agent<H> {
         for answer in self.answers.iter().filter(|answer| {
             answer.node().and_then(|node| node.data()).is_some_and(|data| data.leader == Some(answer.id))
         }) {
-            self.host.reach(answer.id, &answer.place);
+            self.host.reach(answer.id, &answer.address);
             self.host.end_term(answer.id, term, self.deadline(ANSWER_TIMEOUT));
         }
         let mut origin = Origin::new(founders);
-        (origin.forgotten_term, origin.votes_at_once) = (term, stand_in.is_some());
+        origin.forgotten_term = term;
+        origin.votes_at_once = stand_in.is_some();
         stand_in.iter().for_each(warn_of);
         self.create(origin, stand_in)
     }
@@ -493,7 +502,7 @@ impl<H: Host> Agent<H> {
         match upkeep {
             Upkeep::Done | Upkeep::Later => {}
             Upkeep::Request(leader) => self.host.ask_to_replace(leader, self.deadline(ANSWER_TIMEOUT)),
-            Upkeep::HandOver(heir) => replica.transfer_leadership(heir),
+            Upkeep::TransferLeadership(transferee) => replica.transfer_leadership(transferee),
             Upkeep::Record(next, text) => {
                 // The list may have changed since the round began. Then the next round decides
                 // anew.
@@ -529,19 +538,22 @@ impl<H: Host> Agent<H> {
 
     /// Publishes the state of the node, and logs a note that lasts.
     fn show(&mut self, votes: Votes, is_counted: bool, note: String) {
-        if !note.is_empty() && note != self.said[0] && self.led_at + PATIENCE <= time::now() {
+        if !note.is_empty() && note != self.said[0] && self.led_at + PEER_TIMEOUT <= time::now() {
             tracing::warn!("{note}");
             self.said[0].clone_from(&note);
         }
-        self.roster()
-            .state
-            .lock(|state| (state.votes, state.is_counted, state.note) = (votes, is_counted, note));
+        self.roster().state.lock(|state| {
+            state.votes = votes;
+            state.is_counted = is_counted;
+            state.note = note;
+        });
     }
 
     fn read_notes(&self) -> Result<(), StartError> {
         let path = self.roster().dir.join(notes::REFUSED);
         if let Some(reason) = self.with_files(|disk, dir| notes::read(disk, &dir.join(notes::REFUSED)))? {
-            let (reason, path) = (reason.trim(), path.display());
+            let reason = reason.trim();
+            let path = path.display();
             return Err(StartError::Refused(format!(
                 "{reason}. An earlier start has found that; to check again, remove {path}"
             )));
@@ -574,8 +586,10 @@ impl<H: Host> Agent<H> {
     }
 
     fn start(&mut self, mut origin: Origin) -> Result<(), StartError> {
-        let (roster, conf) = (self.roster(), &self.roster().conf);
-        (origin.cluster, origin.application) = (conf.name.clone(), conf.application);
+        let roster = self.roster();
+        let conf = &self.roster().conf;
+        origin.cluster = conf.name.clone();
+        origin.application = conf.application;
         let prepared = self.host.prepare(origin)?;
         let own = prepared.incarnation();
         let (before, claims) =
@@ -598,7 +612,8 @@ impl<H: Host> Agent<H> {
     }
 
     fn with_files<T: Send + 'static>(&self, work: impl FnOnce(&H::Disk, PathBuf) -> T + Send + 'static) -> T {
-        let (disk, dir) = (self.host.disk(), self.roster().dir.clone());
+        let disk = self.host.disk();
+        let dir = self.roster().dir.clone();
         offload(move || work(&disk, dir))
     }
 }

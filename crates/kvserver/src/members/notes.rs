@@ -13,7 +13,7 @@
 //! ```
 //!
 //! Version 0.2 wrote the last kind of line only, without a checksum. A damaged file is replaced:
-//! the others tell their starts again. A copy that was made while the node ran, and is started
+//! the others report their starts again. A copy that was made while the node ran, and is started
 //! before the original was started again, is not noticed.
 //!
 //! `refused` holds the reason why the directory must not serve again. It stops each later start.
@@ -26,12 +26,12 @@
 use std::io;
 use std::path::Path;
 
-use bytes::{Buf, BufMut, Bytes};
 use raft_core::core::{EntryId, NodeId};
 use raft_core::wal::{Disk, DiskFile, is_damage};
 
-use super::facts::{Place, StandIn};
+use super::facts::{PeerAddress, StandIn};
 use super::random_number;
+use super::start::Start;
 
 pub(super) const STARTS: &str = "starts";
 pub(super) const REFUSED: &str = "refused";
@@ -48,16 +48,6 @@ const KEPT: usize = 256;
 /// A longer file is damaged.
 const MAX_FILE_BYTES: u64 = 1 << 20;
 
-/// One start of a directory.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) struct Start {
-    node: u64,
-    /// Drawn at the first start that the file records.
-    directory: u64,
-    number: u64,
-    random: u64,
-}
-
 /// The contents of `starts`.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub(super) struct Notes {
@@ -66,33 +56,6 @@ pub(super) struct Notes {
     pub(super) earlier: Vec<u64>,
     pub(super) stand_ins: Vec<StandIn>,
     pub(super) ancestors: Vec<u64>,
-}
-
-impl Start {
-    const BYTES: usize = 4 * 8;
-
-    pub(crate) fn encode(&self) -> Bytes {
-        let mut out = Vec::with_capacity(Start::BYTES);
-        [self.node, self.directory, self.number, self.random].iter().for_each(|field| out.put_u64_le(*field));
-        Bytes::from(out)
-    }
-
-    pub(crate) fn decode(mut bytes: &[u8]) -> Option<Start> {
-        (bytes.len() == Start::BYTES).then(|| Start {
-            node: bytes.get_u64_le(),
-            directory: bytes.get_u64_le(),
-            number: bytes.get_u64_le(),
-            random: bytes.get_u64_le(),
-        })
-    }
-
-    pub(super) fn node(&self) -> NodeId {
-        NodeId(self.node)
-    }
-
-    fn is_of(&self, other: &Start) -> bool {
-        (self.node, self.directory) == (other.node, other.directory)
-    }
 }
 
 impl Notes {
@@ -182,8 +145,8 @@ impl Notes {
         if first != UNCHECKED && first != checksum(rest) {
             return None;
         }
-        let (hex, number) =
-            (|text: &str| u64::from_str_radix(text, 16).ok(), |text: &str| text.parse::<u64>().ok());
+        let hex = |text: &str| u64::from_str_radix(text, 16).ok();
+        let number = |text: &str| text.parse::<u64>().ok();
         let mut notes = Notes::default();
         for line in rest.lines() {
             match line.split(' ').collect::<Vec<_>>()[..] {
@@ -245,17 +208,17 @@ pub(super) fn read_or_skip<D: Disk>(disk: &D, path: &Path) -> io::Result<Option<
 }
 
 /// Reads `peers` in `dir`, without damaged lines. Blocks the thread.
-pub(super) fn read_peers<D: Disk>(disk: &D, dir: &Path) -> io::Result<Vec<Place>> {
+pub(super) fn read_peers<D: Disk>(disk: &D, dir: &Path) -> io::Result<Vec<PeerAddress>> {
     let text = read_or_skip(disk, &dir.join(PEERS))?.unwrap_or_default();
     let parse = |line: &str| {
-        let (id, place) = line.split_once(' ')?;
-        Some((NodeId(id.parse().ok()?), place.to_owned()))
+        let (id, address) = line.split_once(' ')?;
+        Some((NodeId(id.parse().ok()?), address.to_owned()))
     };
     Ok(text.lines().filter_map(parse).take(KEPT).collect())
 }
 
-pub(super) fn peers_to_text(peers: &[Place]) -> String {
-    Vec::from_iter(peers.iter().map(|(id, place)| format!("{id} {place}\n"))).concat()
+pub(super) fn peers_to_text(peers: &[PeerAddress]) -> String {
+    Vec::from_iter(peers.iter().map(|(id, address)| format!("{id} {address}\n"))).concat()
 }
 
 /// Replaces a file of the directory, durably. Blocks the thread.
@@ -310,11 +273,11 @@ mod tests {
         notes.add_ancestor(9);
         let text = notes.to_text();
         assert_eq!(Notes::parse(&text), Some(notes));
-        for place in 0..text.len() {
-            assert_eq!(Notes::parse(&text[..place]), None, "cut at {place}");
+        for address in 0..text.len() {
+            assert_eq!(Notes::parse(&text[..address]), None, "cut at {address}");
             let mut bytes = text.clone().into_bytes();
-            bytes[place] ^= 1 << (place % 7);
-            assert_eq!(Notes::parse(&String::from_utf8_lossy(&bytes)), None, "byte {place}");
+            bytes[address] ^= 1 << (address % 7);
+            assert_eq!(Notes::parse(&String::from_utf8_lossy(&bytes)), None, "byte {address}");
         }
     }
 

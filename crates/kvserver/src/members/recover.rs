@@ -20,12 +20,14 @@ use raft_core::replica::{ReplicaConfig, ReplicaError, StateMachine, Stopped};
 use raft_core::snapshot::{SnapshotError, SnapshotStore};
 use raft_core::wal::{Beginning, Disk, Identity, Wal, WalConfig, WalError, Write};
 
-use super::facts::{Conf, Data, Facts, Holds, Introduction, Place, is_recorded, recorded_place, successor};
+use super::facts::{
+    Conf, Data, Facts, Holds, NodeInfo, PeerAddress, is_recorded, recorded_address, successor,
+};
 use super::inquiry::{Ask, inquire};
+use super::kept::{copy_notes, keep, kept_path};
 use super::notes::{self, Notes};
 use super::premise::objection;
 use super::random_number;
-use super::undo::{copy_notes, keep, kept_path};
 
 /// Why a directory was not recovered.
 #[derive(Debug, thiserror::Error)]
@@ -87,8 +89,8 @@ pub(crate) struct Recoverable<S, D: Disk> {
     disk: Arc<D>,
     stopped: Stopped<D>,
     notes: Notes,
-    /// Where the other members may be, beside the places in the conf file.
-    peers: Vec<Place>,
+    /// Where the other members may be, beside the addresses in the conf file.
+    peers: Vec<PeerAddress>,
     /// Whether the directory has all that its node has acknowledged, as far as it knows.
     remembers: bool,
 }
@@ -100,7 +102,8 @@ impl<S: StateMachine, D: Disk> Recoverable<S, D> {
         mut machine: S,
         disk: Arc<D>,
     ) -> Result<Recoverable<S, D>, RecoverError> {
-        let (wal, old) = (config.dir.join("wal"), config.dir.join("wal.old"));
+        let wal = config.dir.join("wal");
+        let old = config.dir.join("wal.old");
         if !has_log(&*disk, &wal) && has_log(&*disk, &old) {
             clear(&*disk, &wal)?;
             disk.rename(&old, &wal)?;
@@ -112,7 +115,8 @@ impl<S: StateMachine, D: Disk> Recoverable<S, D> {
         if stopped.node != config.core.id {
             return Err(RecoverError::OtherNode { path: config.dir, owner: stopped.node.0 });
         }
-        let (last, commit_index) = (stopped.last(), stopped.commit_index());
+        let last = stopped.last();
+        let commit_index = stopped.commit_index();
         let members = stopped.replay(&mut machine, last.index)?;
         if members.is_empty() && last.index == 0 {
             return Err(RecoverError::NoData(config.dir));
@@ -137,7 +141,7 @@ impl<S: StateMachine, D: Disk> Recoverable<S, D> {
         let members = &self.survivor.members;
         let is_listed = members.get(conf.id).is_some_and(|own| {
             is_recorded(own, self.stopped.incarnation)
-                && recorded_place(own).is_none_or(|place| Some(place) == conf.place(conf.id))
+                && recorded_address(own).is_none_or(|address| Some(address) == conf.address(conf.id))
         });
         is_listed && self.remembers && members.quorum().voters().eq([conf.id])
     }
@@ -157,17 +161,17 @@ impl<S: StateMachine, D: Disk> Recoverable<S, D> {
             stand_ins: self.notes.stand_ins.clone(),
             ..Data::default()
         };
-        let own = Introduction {
+        let own = NodeInfo {
             id: conf.id,
             addresses: conf.nodes.get(&conf.id).cloned().unwrap_or_default(),
             incarnation: self.stopped.incarnation,
             holds: Holds::Data(Box::new(data)),
-            ..Introduction::default()
+            ..NodeInfo::default()
         };
         let conf = conf.clone();
         let peers = self.peers.clone();
         move |ask: A| {
-            let answers = inquire(&conf, &own, peers.into_iter().map(|place| (place, true)), &ask);
+            let answers = inquire(&conf, &own, peers.into_iter().map(|address| (address, true)), &ask);
             objection(Facts::timeless(&conf, &own, &answers))
         }
     }
@@ -189,7 +193,8 @@ pub(crate) fn recover<S: StateMachine, D: Disk>(
     }
     let Recoverable { survivor, mut machine, config, disk, stopped, notes: former, .. } = directory;
     let store = SnapshotStore::open(Arc::clone(&disk), config.dir.join("snapshots"), config.snapshots)?;
-    let (cluster, wal_config) = (successor(survivor.cluster, random_number()), wal_config(&config));
+    let cluster = successor(survivor.cluster, random_number());
+    let wal_config = wal_config(&config);
     let members = Membership::new(cluster, [only_member(conf, wal_config.new_store_id)]);
     let last = EntryId {
         term: stopped.log.hard_state.term.max(survivor.last.term) + 1,
@@ -205,10 +210,12 @@ pub(crate) fn recover<S: StateMachine, D: Disk>(
     clear(&*disk, &new)?;
     clear(&*disk, &old)?;
     let mut identity = Identity::default();
-    (identity.cluster, identity.members) = (conf.name.clone(), Membership::new(cluster, []));
+    identity.cluster = conf.name.clone();
+    identity.members = Membership::new(cluster, []);
     let hard_state = HardState { term: last.term, ..HardState::default() };
     let mut beginning = Beginning::default();
-    (beginning.identity, beginning.hard_state) = (Some(identity), hard_state);
+    beginning.identity = Some(identity);
+    beginning.hard_state = hard_state;
     let (mut log, _) = Wal::open_or_begin(Arc::clone(&disk), &new, wal_config, beginning)?;
     let hard_state = Some(HardState { commit_index: last.index, ..hard_state });
     log.append(&[Write { hard_state, snapshot: Some(meta), entries: Vec::new() }])?;
@@ -249,7 +256,9 @@ fn finish<D: Disk>(
 
 fn only_member(conf: &Conf, incarnation: u64) -> Member {
     let mut member = Member::new(conf.id).with(Standing::Voter);
-    (member.incarnation, member.protocol, member.application) = (incarnation, PROTOCOL, conf.application);
+    member.incarnation = incarnation;
+    member.protocol = PROTOCOL;
+    member.application = conf.application;
     member.addresses = conf.nodes.get(&conf.id).cloned().unwrap_or_default();
     member
 }

@@ -12,10 +12,10 @@ use kv_protocol::wire::proto::{
 use raft_core::core::{EntryId, Member, Membership, NodeId, Standing};
 
 use crate::conf::Config;
-use crate::members::{Data, Holds, Introduction, Question, Reply, StandIn, Start, Zone};
+use crate::members::{Data, Holds, NodeInfo, Question, Reply, StandIn, Start, Zone};
 
 /// Encodes everything but the fields for nodes outside of the cluster.
-pub(crate) fn encode(node: &Introduction) -> Acquaintance {
+pub(crate) fn encode(node: &NodeInfo) -> Acquaintance {
     let mut message = IntroduceResponse {
         id: node.id.0,
         cluster: node.name.clone(),
@@ -40,8 +40,11 @@ pub(crate) fn encode(node: &Introduction) -> Acquaintance {
 
 /// Adds to `message` what version 0.2 knows of the data of node `id`, and returns the rest.
 fn encode_data(id: NodeId, data: &Data, message: &mut IntroduceResponse) -> LogState {
-    (message.has_data, message.number, message.term) = (true, data.cluster, data.term);
-    (message.remembers, message.members) = (data.remembers, data.founders.encode());
+    message.has_data = true;
+    message.number = data.cluster;
+    message.term = data.term;
+    message.remembers = data.remembers;
+    message.members = data.founders.encode();
     message.has_no_vote = !data.members.get(id).is_some_and(Member::votes);
     message.nodes = data.members.members().iter().map(|member| member.id.0).collect();
     let stand_in = |it: &StandIn| proto::StandIn {
@@ -54,7 +57,7 @@ fn encode_data(id: NodeId, data: &Data, message: &mut IntroduceResponse) -> LogS
     };
     LogState {
         members: data.members.encode(),
-        places: data.places.iter().map(|(id, place)| Place { id: id.0, rpc: place.clone() }).collect(),
+        places: data.addresses.iter().map(|(id, address)| Place { id: id.0, rpc: address.clone() }).collect(),
         leader: data.leader.map(|leader| leader.0),
         last_term: data.last.term,
         last_index: data.last.index,
@@ -67,11 +70,11 @@ fn encode_data(id: NodeId, data: &Data, message: &mut IntroduceResponse) -> LogS
 /// Decodes a message. The error is text for operators.
 pub(crate) fn decode(
     Acquaintance { node, addresses, configured, log, zone, is_preferred }: Acquaintance,
-) -> Result<Introduction, String> {
+) -> Result<NodeInfo, String> {
     let message = node.ok_or("it does not introduce itself")?;
     let holds =
         if message.has_data { Holds::Data(Box::new(data(&message, log.as_ref())?)) } else { Holds::Nothing };
-    Ok(Introduction {
+    Ok(NodeInfo {
         id: NodeId(message.id),
         name: message.cluster,
         addresses: if addresses.is_empty() { vec![message.address] } else { addresses },
@@ -86,7 +89,9 @@ pub(crate) fn decode(
 
 fn data(message: &IntroduceResponse, log: Option<&LogState>) -> Result<Data, String> {
     let list = |bytes| Membership::decode(bytes).map_err(|error| error.to_string());
-    let (cluster, term, remembers) = (message.number, message.term, message.remembers);
+    let cluster = message.number;
+    let term = message.term;
+    let remembers = message.remembers;
     let data = Data { cluster, term, remembers, founders: list(&message.members)?, ..Data::default() };
     let Some(log) = log else {
         // Version 0.2 names the members, and while it has a leader also their votes and addresses.
@@ -97,7 +102,7 @@ fn data(message: &IntroduceResponse, log: Option<&LogState>) -> Result<Data, Str
         };
         return Ok(Data {
             members: Membership::new(cluster, message.nodes.iter().map(member)),
-            places: message.present.iter().map(|it| (NodeId(it.id), it.rpc.clone())).collect(),
+            addresses: message.present.iter().map(|it| (NodeId(it.id), it.rpc.clone())).collect(),
             leader: message.present.first().map(|it| NodeId(it.id)),
             ..data
         });
@@ -111,7 +116,7 @@ fn data(message: &IntroduceResponse, log: Option<&LogState>) -> Result<Data, Str
     };
     Ok(Data {
         members: list(&log.members)?,
-        places: log.places.iter().map(|it| (NodeId(it.id), it.rpc.clone())).collect(),
+        addresses: log.places.iter().map(|it| (NodeId(it.id), it.rpc.clone())).collect(),
         leader: log.leader.map(NodeId),
         last: EntryId { term: log.last_term, index: log.last_index },
         stand_ins: log.stand_ins.iter().map(stand_in).collect(),
@@ -163,7 +168,7 @@ pub(crate) fn ask_over(
 
 /// Version 0.1 does not introduce itself. It votes at once, so it counts as a node with data,
 /// and its members are the nodes of the conf file.
-fn ask_first_release(config: &Config, channel: Channel, deadline: Instant) -> Result<Introduction, String> {
+fn ask_first_release(config: &Config, channel: Channel, deadline: Instant) -> Result<NodeInfo, String> {
     let answer =
         KvClient::new(channel).status(&StatusRequest {}, deadline).map_err(|error| error.to_string())?;
     let status: NodeStatus = serde_json::from_str(&answer.json).map_err(|error| error.to_string())?;
@@ -171,8 +176,10 @@ fn ask_first_release(config: &Config, channel: Channel, deadline: Instant) -> Re
         return Err("it is starting".to_owned());
     }
     let members = Membership::of_voters(&config.nodes.keys().map(|id| NodeId(*id)).collect::<Vec<_>>());
-    let (term, leader) = (status.term, status.leader_id.map(NodeId));
+    let term = status.term;
+    let leader = status.leader_id.map(NodeId);
     let data = Data { founders: members.clone(), members, term, leader, remembers: true, ..Data::default() };
-    let (id, name) = (NodeId(status.id), config.settings.cluster.clone());
-    Ok(Introduction { id, name, holds: Holds::Data(Box::new(data)), ..Introduction::default() })
+    let id = NodeId(status.id);
+    let name = config.settings.cluster.clone();
+    Ok(NodeInfo { id, name, holds: Holds::Data(Box::new(data)), ..NodeInfo::default() })
 }

@@ -1,6 +1,6 @@
 //! Replies to bytes: the RESP2 and RESP3 encoder and the output of one connection.
 //!
-//! Last step of a request at the Redis door. All replies of a batch are encoded into one reused
+//! Last step of a request at the Redis listener. All replies of a batch are encoded into one reused
 //! buffer and leave in one send. A long value is not copied: the buffer notes where it belongs, and
 //! the send gathers it from where it lies.
 
@@ -264,7 +264,7 @@ impl Output {
             Reply::Status(text) => self.simple(text),
             Reply::Error(text) => self.error(text),
             Reply::Line { is_error, text } => {
-                let code = text.split(|byte| *byte == b' ').next().filter(|_| *is_error);
+                let code = if *is_error { text.split(|byte| *byte == b' ').next() } else { None };
                 self.errors.extend(code.map(|code| String::from_utf8_lossy(code).into()));
                 self.buffer.push(if *is_error { b'-' } else { b'+' });
                 self.raw(text);

@@ -86,7 +86,8 @@ impl KvMeeting for PeerService {
         let node = answer.node.get_or_insert_default();
         node.is_outdated = reply.is_outdated;
         if let Some(report) = self.members.report_to_others() {
-            (node.present_term, node.present) = (report.term, report.members);
+            node.present_term = report.term;
+            node.present = report.members;
         }
         Ok(answer)
     }
@@ -104,7 +105,7 @@ impl KvPeer for PeerService {
 
     fn end_term(&self, _: &CallContext, request: EndTermRequest) -> Result<EndTermResponse, Status> {
         if self.group.replica.get().is_some_and(|replica| replica.status().term <= request.term) {
-            self.group.hand_over(Some(NodeId(request.from)));
+            self.group.transfer_leadership(Some(NodeId(request.from)));
         }
         Ok(EndTermResponse {})
     }

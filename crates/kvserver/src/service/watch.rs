@@ -25,8 +25,7 @@ use kv_store::acl::clerks::Rights;
 use kv_store::keyspace::{Compacted, Place};
 
 use super::kv::KvService;
-use super::server::DEFAULT_DEADLINE;
-use super::{gate, proto};
+use super::{DEFAULT_DEADLINE, gate, proto};
 
 /// Most watches of a node.
 const MAX_WATCHES: usize = 10_000;
@@ -35,7 +34,7 @@ const MAX_WATCHES: usize = 10_000;
 const PART_BYTES: usize = 64 << 10;
 
 /// A client that does not take a larger part for so long loses its watch, and may continue it.
-const LARGE_PATIENCE: Duration = Duration::from_secs(60);
+const LARGE_TIMEOUT: Duration = Duration::from_secs(60);
 
 fn unavailable(reason: impl ToString) -> Status {
     Status::new(Code::Unavailable, reason.to_string())
@@ -105,7 +104,8 @@ impl proto::KvWatch for KvService {
             skip: place.seen as u64,
             oldest: 0,
         };
-        let (mut next_sign, mut last_holding) = (time::now(), None);
+        let mut next_sign = time::now();
+        let mut last_holding = None;
         loop {
             let told = changes.told();
             // In this order, so that no holding among the changes is missed.
@@ -167,7 +167,7 @@ impl proto::KvWatch for KvService {
             let part = part(changes, place);
             if is_large {
                 let _room = self.group.store.changes().large_parts.acquire();
-                with_timeout(LARGE_PATIENCE, || parts.send(&part))
+                with_timeout(LARGE_TIMEOUT, || parts.send(&part))
                     .unwrap_or_else(|_| Err(unavailable("the client does not take a large value")))?;
             } else {
                 parts.send(&part)?;

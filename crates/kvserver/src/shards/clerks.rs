@@ -74,7 +74,8 @@ impl ClerkRouter {
             }
             let mut answers = self.dispatcher.execute_first(batch, options);
             // The leader is a shard already, and this node is about to learn it.
-            if answers.pop_if(|last| Elsewhere::of(last).is_some()).is_none() || !answers.is_empty() {
+            let redirected = answers.pop_if(|last| Elsewhere::of(last).is_some());
+            if redirected.is_none() || !answers.is_empty() {
                 return answers;
             }
             if let Err(error) = backoff.pause() {
@@ -82,7 +83,10 @@ impl ClerkRouter {
             }
         };
         let has_failed = matches!(answer, Err(Error::NotExecuted { .. } | Error::OutcomeUnknown { .. }));
-        let skipped = rest.iter().filter(|_| has_failed).map(|_| Err(Error::refused(Refusal::Skipped)));
+        if !has_failed {
+            return vec![answer];
+        }
+        let skipped = rest.iter().map(|_| Err(Error::refused(Refusal::Skipped)));
         [answer].into_iter().chain(skipped).collect()
     }
 
@@ -128,7 +132,8 @@ impl ClerkRouter {
 
     /// Has a shard execute a write. Waits while its slot is frozen there.
     fn write_in(&self, shard: ShardId, request: &Request, options: RequestOptions) -> Answer<Request> {
-        let (batch, mut backoff) = (std::slice::from_ref(request), Backoff::new(options));
+        let batch = std::slice::from_ref(request);
+        let mut backoff = Backoff::new(options);
         loop {
             let routes = self.group.store.routes().ok_or(Error::refused(Refusal::Starting))?;
             let answer = if shard == routes.own.shard {
@@ -193,13 +198,15 @@ impl ClerkRouter {
 
 /// Joins the pages of the shards. The result ends where the first of those ends that has more keys.
 fn merge(pages: impl Iterator<Item = ScanPage>, limit: u32) -> ScanPage {
-    let (mut all, mut ends) = (ScanPage::default(), Vec::new());
+    let mut all = ScanPage::default();
+    let mut ends = Vec::new();
     for page in pages {
         ends.extend(page.more.then(|| page.entries.last().map(|(key, _)| key.clone())));
         all.entries.extend(page.entries);
     }
     all.entries.sort_unstable_by(|(one, _), (other, _)| one.cmp(other));
-    let (end, mut bytes) = (ends.into_iter().min(), 0);
+    let end = ends.into_iter().min();
+    let mut bytes = 0;
     let fitting = all.entries.iter().take(limit.min(MAX_SCAN_KEYS) as usize).take_while(|(key, value)| {
         let has_room = bytes < MAX_SCAN_BYTES;
         bytes += key.len() + value.as_ref().map_or(0, Bytes::len);

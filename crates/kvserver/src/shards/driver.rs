@@ -13,7 +13,7 @@ use kv_protocol::slots::{
     self, Decision, FIRST_SHARD, Map, Move, Ownership, Phase, Routes, ShardId, Standing, Step, Task,
 };
 
-use super::{Chore, Shards, command, unexpected};
+use super::{ShardTask, Shards, command, unexpected};
 use crate::background::Job;
 use crate::runtime::at_once;
 
@@ -72,7 +72,9 @@ impl Shards {
                 return false;
             }
             let Err(problem) = self.do_task(&task, &routes.map, failures) else {
-                failed = failed.filter(|_| !is_start);
+                if is_start {
+                    failed = None;
+                }
                 if failed.is_none() {
                     self.group.failures.clear(Job::SlotMove);
                 }
@@ -116,7 +118,7 @@ impl Shards {
                     return Ok(());
                 }
                 tracing::info!(number = new.number, from = new.from, to = new.to, slots = %new.slots, "moving slots");
-                let exported = self.perform_in(new.from, &Chore::Export(new.clone()));
+                let exported = self.perform_in(new.from, &ShardTask::Export(new.clone()));
                 match self.finish(new)? {
                     Decision::Owned(_) => Ok(()),
                     Decision::Aborted => exported.and(Err(format!("move {} was aborted", new.number))),
@@ -124,7 +126,7 @@ impl Shards {
             }
             Task::Settle(open) => self.finish(open).map(drop),
             Task::Clean(shard, number) => {
-                self.perform_in(*shard, &Chore::Clean(*number))?;
+                self.perform_in(*shard, &ShardTask::Clean(*number))?;
                 let clean = |map: &mut Map| {
                     map.unclean.take_if(|_| map.finished == *number);
                     if map.task().is_none() {
@@ -136,7 +138,7 @@ impl Shards {
             }
             Task::Discard(ended) => {
                 self.step(ended.to, &Step::Abort(ended.clone()))?;
-                self.perform_in(ended.to, &Chore::Clean(ended.number))?;
+                self.perform_in(ended.to, &ShardTask::Clean(ended.number))?;
                 let forget = |map: &mut Map| {
                     map.shards.get_mut(&ended.to).and_then(|it| it.withdrawn.take_if(|it| it == ended));
                     Ok(())
@@ -160,8 +162,8 @@ impl Shards {
         }
     }
 
-    pub(crate) fn perform_in(&self, shard: ShardId, chore: &Chore) -> Result<(), String> {
-        if self.is_own(shard) { self.perform(chore) } else { self.leaders.perform_there(shard, chore) }
+    pub(crate) fn perform_in(&self, shard: ShardId, task: &ShardTask) -> Result<(), String> {
+        if self.is_own(shard) { self.perform(task) } else { self.leaders.perform_there(shard, task) }
     }
 
     /// Ends a move, and records how.
@@ -193,7 +195,7 @@ impl Shards {
         self.change_map(record).ok().map(|_| Decision::Aborted)
     }
 
-    /// Aborts a move unless its target owns the slots, and tells the source which it is.
+    /// Aborts a move unless its target owns the slots, and reports the decision to the source.
     pub(super) fn settle(&self, open: &Move) -> Result<Decision, String> {
         let target = self.step(open.to, &Step::Abort(open.clone()))?;
         self.end(open, &target)
@@ -230,7 +232,8 @@ impl Shards {
     /// Until the node stops: as the leader of shard 0, brings all copies up to date. Whoever has
     /// changed the original may have died before it has done so.
     pub(crate) fn keep_copies(&self) {
-        let (group, mut copied) = (&*self.group, BTreeMap::<ShardId, u64>::new());
+        let group = &*self.group;
+        let mut copied = BTreeMap::<ShardId, u64>::new();
         let copy = |shard| self.copy_shared(shard, group.call_deadline(COPY_TIME)).map(|()| shard);
         self.as_leader(Job::ShardCopy, |routes| {
             let own = routes.own.shard;
@@ -259,7 +262,8 @@ impl Shards {
     pub(crate) fn watch_freezes(&self) {
         let mut since: Option<(u64, Instant)> = None;
         self.as_leader(Job::SlotThaw, |routes| {
-            let Some(frozen) = routes.own.moving(Phase::Frozen).filter(|_| routes.own.is_active()) else {
+            let frozen = if routes.own.is_active() { routes.own.moving(Phase::Frozen) } else { None };
+            let Some(frozen) = frozen else {
                 self.group.failures.clear(Job::SlotThaw);
                 return false;
             };

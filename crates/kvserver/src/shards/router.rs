@@ -74,7 +74,8 @@ impl Shards {
         while self.routes().is_none() {
             let mut answers = self.leaders.run_here(batch, options);
             // The leader is in a shard already, and this node has yet to apply that entry.
-            if answers.pop_if(|last| Elsewhere::of(last).is_some()).is_none() || !answers.is_empty() {
+            let redirected = answers.pop_if(|last| Elsewhere::of(last).is_some());
+            if redirected.is_none() || !answers.is_empty() {
                 return answers;
             }
             if let Err(error) = backoff.pause_for_client(self) {
@@ -100,7 +101,7 @@ impl Shards {
         self.scatter(&batch[..slots.len()], slots, options, port)
     }
 
-    /// Executes programs at the owners of their slots. Returns all answers, or those up to a place
+    /// Executes programs at the owners of their slots. Returns all answers, or those up to an index
     /// after which nothing has had an effect.
     pub(super) fn scatter(
         &self,
@@ -111,31 +112,33 @@ impl Shards {
     ) -> Vec<Answer<Program>> {
         let answers = vec![None; batch.len()];
         let mut work = Scattered { batch, slots, answers, hints: BTreeMap::new(), bytes: 0, port };
-        let (mut backoff, mut redirections) = (Backoff::new(options), 0);
+        let mut backoff = Backoff::new(options);
+        let mut redirections = 0;
         let mut scratch = Scratch::default();
         while let Some(routes) = self.routes() {
             let groups = work.open_by_shard(&routes);
             if groups.is_empty() {
                 break;
             }
-            let run = |(shard, places): (ShardId, Vec<usize>)| {
-                let (first, last) = (places[0], places[places.len() - 1]);
-                self.bring_scripts(shard, &batch[..=last], &places, options);
-                let answers = if last - first + 1 == places.len() {
+            let run = |(shard, indices): (ShardId, Vec<usize>)| {
+                let first = indices[0];
+                let last = indices[indices.len() - 1];
+                self.bring_scripts(shard, &batch[..=last], &indices, options);
+                let answers = if last - first + 1 == indices.len() {
                     self.run_in(shard, &batch[first..=last], options)
                 } else {
                     self.run_in(
                         shard,
-                        &places.iter().map(|it| batch[*it].clone()).collect::<Vec<_>>(),
+                        &indices.iter().map(|it| batch[*it].clone()).collect::<Vec<_>>(),
                         options,
                     )
                 };
-                (shard, places, answers)
+                (shard, indices, answers)
             };
             let mut must_wait = false;
-            for (shard, places, answers) in at_once(groups, run) {
+            for (shard, indices, answers) in at_once(groups, run) {
                 self.known_scripts.note_misses(shard, &answers);
-                if let Some(Elsewhere { owner, .. }) = work.note(&routes, shard, &places, answers) {
+                if let Some(Elsewhere { owner, .. }) = work.note(&routes, shard, &indices, answers) {
                     redirections += 1;
                     must_wait |= owner.is_none()
                         || (port == Port::Plain && redirections > 2 * routes.map.shards.len());
@@ -149,7 +152,10 @@ impl Shards {
                 let message =
                     format!("the replies exceed max_client_backlog_bytes ({limit}): ask for less at a time");
                 work.fail(&Error::Rejected { message });
-            } else if !scratch.set(&self.group.store.budget, Part::Replies, 2 * work.bytes) {
+                continue;
+            }
+            let is_charged = scratch.set(&self.group.store.budget, Part::Replies, 2 * work.bytes);
+            if !is_charged {
                 work.fail(&Error::Rejected { message: format!("the command {OVER_BUDGET}") });
             } else if must_wait && let Err(error) = backoff.pause_for_client(self) {
                 work.fail(&error);
@@ -174,15 +180,16 @@ struct Scattered<'a> {
 }
 
 impl Scattered<'_> {
-    /// The places of the programs without an answer, by the shard to ask.
+    /// The indices of the programs without an answer, by the shard to ask.
     fn open_by_shard(&self, routes: &Routes) -> BTreeMap<ShardId, Vec<usize>> {
         let mut groups: BTreeMap<ShardId, Vec<usize>> = BTreeMap::new();
-        for place in (0..self.answers.len()).filter(|place| self.answers[*place].is_none()) {
-            let owner = self.slots[place].filter(|_| self.port == Port::Plain).and_then(|slot| {
+        for index in (0..self.answers.len()).filter(|index| self.answers[*index].is_none()) {
+            let slot = if self.port == Port::Plain { self.slots[index] } else { None };
+            let owner = slot.and_then(|slot| {
                 let hint = self.hints.get(&slot).filter(|hint| routes.map.shards.contains_key(hint));
                 hint.copied().or_else(|| routes.owner(slot))
             });
-            groups.entry(owner.unwrap_or(routes.own.shard)).or_default().push(place);
+            groups.entry(owner.unwrap_or(routes.own.shard)).or_default().push(index);
         }
         groups
     }
@@ -192,48 +199,56 @@ impl Scattered<'_> {
         &mut self,
         routes: &Routes,
         shard: ShardId,
-        places: &[usize],
+        indices: &[usize],
         answers: Vec<Answer<Program>>,
     ) -> Option<Elsewhere> {
         let mut has_failed = false;
-        let mut places = places.iter().copied();
-        for (answer, place) in answers.into_iter().zip(places.by_ref()) {
+        let mut indices = indices.iter().copied();
+        for (answer, index) in answers.into_iter().zip(indices.by_ref()) {
             if let Some(elsewhere) = Elsewhere::of(&answer) {
-                return self.redirect(routes, shard, place, elsewhere);
+                return self.redirect(routes, shard, index, elsewhere);
             }
             has_failed |= matches!(answer, Err(Error::NotExecuted { .. } | Error::OutcomeUnknown { .. }));
             self.bytes += Program::answer_bytes(&answer);
-            self.answers[place] = Some(answer);
+            self.set_answer(index, answer);
         }
-        for place in places.filter(|_| has_failed) {
-            self.answers[place] = Some(Err(Error::refused(Refusal::Skipped)));
+        if has_failed {
+            for index in indices {
+                self.set_answer(index, Err(Error::refused(Refusal::Skipped)));
+            }
         }
         None
+    }
+
+    fn set_answer(&mut self, index: usize, answer: Answer<Program>) {
+        let former = self.answers[index].replace(answer);
+        assert!(former.is_none(), "program {index} of {} is answered twice", self.batch.len());
     }
 
     fn redirect(
         &mut self,
         routes: &Routes,
         shard: ShardId,
-        place: usize,
+        index: usize,
         elsewhere: Elsewhere,
     ) -> Option<Elsewhere> {
         let Elsewhere { slot, owner: Some(owner) } = elsewhere else { return Some(elsewhere) };
-        if *self.slots[place].get_or_insert(slot) != slot {
+        let own_slot = *self.slots[index].get_or_insert(slot);
+        if own_slot != slot {
             // Its own slot is served by `shard`, or that would have been named.
-            self.answers[place] = Some(Ok(Reply::Error(NOT_LOCAL.into())));
+            self.set_answer(index, Ok(Reply::Error(NOT_LOCAL.into())));
             return None;
         }
         if self.port == Port::Plain {
             // Programs without keys that follow must not overtake this one.
-            if self.slots.get(place + 1) == Some(&None) {
-                self.answers.truncate(place + 1);
+            if self.slots.get(index + 1) == Some(&None) {
+                self.answers.truncate(index + 1);
             }
             self.hints.insert(slot, owner);
             return Some(elsewhere);
         }
         // The client's map is old, so many of its programs are for that owner.
-        for (answer, other) in self.answers.iter_mut().zip(&self.slots).skip(place) {
+        for (answer, other) in self.answers.iter_mut().zip(&self.slots).skip(index) {
             let is_there =
                 |other: &u16| *other == slot || (routes.owner(*other) == Some(owner) && owner != shard);
             *answer =
@@ -246,9 +261,9 @@ impl Scattered<'_> {
     /// answer.
     fn shorten(&mut self) {
         let first_open = self.answers.iter().position(Option::is_none).unwrap_or(self.answers.len());
-        let has_written = |place: &usize| self.answers[*place].is_some() && self.batch[*place].needs().writes;
+        let has_written = |index: &usize| self.answers[*index].is_some() && self.batch[*index].needs().writes;
         let last_write = (first_open..self.answers.len()).rfind(has_written);
-        self.answers.truncate(last_write.map_or(first_open, |place| place + 1).max(1));
+        self.answers.truncate(last_write.map_or(first_open, |index| index + 1).max(1));
     }
 
     fn fail(&mut self, error: &Error) {

@@ -33,18 +33,18 @@ impl Shards {
         if !(words.len() - 1).is_multiple_of(width) {
             return Ok(redis::wrong_arguments(spec.name).into());
         }
-        // The words for each slot, and the places of its keys among all.
+        // The words for each slot, and the indices of its keys among all.
         let mut parts: BTreeMap<u16, (Vec<Bytes>, Vec<usize>)> = BTreeMap::new();
-        for (place, arguments) in words[1..].chunks(width).enumerate() {
+        for (index, arguments) in words[1..].chunks(width).enumerate() {
             let part =
                 parts.entry(slot(&arguments[0])).or_insert_with(|| (vec![words[0].clone()], Vec::new()));
             part.0.extend_from_slice(arguments);
-            part.1.push(place);
+            part.1.push(index);
         }
         let slots = parts.keys().copied().map(Some).collect();
-        let (batch, places): (Vec<_>, Vec<_>) = parts
+        let (batch, indices): (Vec<_>, Vec<_>) = parts
             .into_values()
-            .map(|(words, places)| (Program::Single(Call { database: *database, words }), places))
+            .map(|(words, indices)| (Program::Single(Call { database: *database, words }), indices))
             .unzip();
         let answers =
             self.scatter(&batch, slots, RequestOptions { reply_bytes: usize::MAX, ..options }, Port::Plain);
@@ -63,8 +63,8 @@ impl Shards {
             return Ok(replies.reduce(sum).expect("it has keys"));
         }
         let mut values = vec![Reply::Null; words.len() - 1];
-        for (reply, places) in replies.zip(places) {
-            places.into_iter().zip(items(reply)).for_each(|(place, value)| values[place] = value);
+        for (reply, indices) in replies.zip(indices) {
+            indices.into_iter().zip(items(reply)).for_each(|(index, value)| values[index] = value);
         }
         Ok(Reply::Array(values))
     }
@@ -113,7 +113,7 @@ impl Shards {
             let shards = routes.map.shards.iter();
             let shards = shards.filter(|(_, it)| !has_slots || !it.slots.is_empty() || !it.goal.is_empty());
             let target = routes.map.moving.as_ref().map(|moving| moving.to);
-            let own = Some(routes.own.shard).filter(|_| routes.map.shards.is_empty());
+            let own = routes.map.shards.is_empty().then_some(routes.own.shard);
             shards.map(|(id, _)| *id).chain(target).chain(own).collect::<BTreeSet<_>>()
         });
         routes.collect()
@@ -124,14 +124,19 @@ impl Shards {
     fn for_all_slots(&self, call: &Call, writes: bool, options: RequestOptions) -> Result<Vec<Reply>, Error> {
         let calls = vec![command("shardslots", []).calls()[0].clone(), call.clone()];
         let program = [Program::Transaction { watched: Vec::new(), calls }];
-        let (mut backoff, mut met, mut shards) = (Backoff::new(options), Slots::default(), self.ids(true));
+        let mut backoff = Backoff::new(options);
+        let mut met = Slots::default();
+        let mut shards = self.ids(true);
         loop {
-            let (mut replies, mut count, mut failure) = (Vec::new(), 0, None);
+            let mut replies = Vec::new();
+            let mut count = 0;
+            let mut failure = None;
             for answer in at_once(shards, |shard| self.run_in(shard, &program, options).remove(0)) {
                 match answer.map(|reply| <[Reply; 2]>::try_from(items(reply))) {
                     Ok(Ok([Reply::Bulk(slots), reply])) if !matches!(reply, Reply::Error(_)) => {
                         let slots: Slots = String::from_utf8_lossy(&slots).parse().unwrap_or_default();
-                        (met, count) = (met.with(&slots), count + slots.len());
+                        met = met.with(&slots);
+                        count += slots.len();
                         replies.push(reply);
                     }
                     Ok(Ok([_, error])) => return Ok(vec![error]),
@@ -147,14 +152,14 @@ impl Shards {
                 return Err(if writes && !met.is_empty() { in_part(error) } else { error });
             }
             shards = self.ids(true);
-            match self.routes().filter(|_| writes) {
+            match self.routes() {
                 // The other shards may have new keys by now.
-                Some(routes) => {
+                Some(routes) if writes => {
                     let owners: BTreeSet<_> =
                         Slots::all().without(&met).iter().filter_map(|it| routes.owner(it)).collect();
                     shards.retain(|shard| owners.contains(shard));
                 }
-                None => met = Slots::default(),
+                _ => met = Slots::default(),
             }
         }
     }
@@ -180,7 +185,8 @@ fn sum(one: Reply, other: Reply) -> Reply {
 /// All shards scan in the same order of positions. So the page ends where the shortest of theirs
 /// does, and its cursor holds wherever the slots go.
 fn merge_pages(pages: Vec<Reply>) -> Reply {
-    let (mut next, mut keys) = (None::<u64>, Vec::new());
+    let mut next = None::<u64>;
+    let mut keys = Vec::new();
     for page in pages {
         let Ok([Reply::Bulk(text), found]) = <[Reply; 2]>::try_from(items(page)) else { continue };
         let end = redis::parse_integer(&text).and_then(|it| cursor::position(it as u64)).filter(|it| *it > 0);

@@ -6,12 +6,12 @@
 //!              ──► more than that, and a margin ──────────────────► writes are taken again
 //! ```
 //!
-//! Reads, and writes that remove data, go on. A leader with a full disk hands over to a follower
-//! that has room.
+//! Reads, and writes that remove data, go on. A leader with a full disk transfers its leadership to
+//! a follower that has room.
 //!
-//! Free bytes do not tell all: a quota does not show in them, and on a copy-on-write disk even an
-//! overwrite needs room. So a node keeps a file `ballast`. When the file system refuses a write,
-//! the node removes that file, and counts as full until it can make the file again.
+//! Free bytes do not show everything: a quota does not show in them, and on a copy-on-write disk
+//! even an overwrite needs room. So a node keeps a file `ballast`. When the file system refuses a
+//! write, the node removes that file, and counts as full until it can make the file again.
 
 use std::io;
 use std::path::Path;
@@ -155,7 +155,8 @@ mod tests {
 
     #[test]
     fn after_a_refused_write_a_disk_is_full_until_the_ballast_is_back() {
-        let (folder, space) = (tempfile::tempdir().unwrap(), Space::new(Volume::REAL));
+        let folder = tempfile::tempdir().unwrap();
+        let space = Space::new(Volume::REAL);
         let ballast = || folder.path().join(BALLAST).metadata().ok().map(|file| file.len());
         space.keep_ballast(folder.path(), 4096);
         assert_eq!(ballast(), Some(4096));

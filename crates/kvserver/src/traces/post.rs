@@ -157,7 +157,7 @@ mod tests {
     use std::net::TcpListener;
 
     use super::*;
-    use crate::traces::tests::{PATIENCE, in_runtime};
+    use crate::traces::tests::{TIMEOUT, in_runtime};
 
     /// Posts to a server that reads the head of the request, sends `answer` and closes. Also
     /// returns that head.
@@ -174,7 +174,7 @@ mod tests {
             head
         });
         let headers = [("Api-Key".to_owned(), "a\tb".to_owned())];
-        let answer = post(&endpoint, None, &headers, body, fiber_runtime::time::now() + PATIENCE);
+        let answer = post(&endpoint, None, &headers, body, fiber_runtime::time::now() + TIMEOUT);
         (answer, server.join().unwrap())
     }
 
@@ -208,7 +208,8 @@ mod tests {
 
     #[test]
     fn gzip_reads_a_compressed_body() {
-        let (body, file) = (b"span ".repeat(1000), tempfile::NamedTempFile::new().unwrap());
+        let body = b"span ".repeat(1000);
+        let file = tempfile::NamedTempFile::new().unwrap();
         std::fs::write(&file, gzip(&body)).unwrap();
         let read =
             std::process::Command::new("gzip").arg("-dc").stdin(file.reopen().unwrap()).output().unwrap();

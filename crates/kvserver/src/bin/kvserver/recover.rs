@@ -46,7 +46,8 @@ fn recover(config: &Config, &Arguments { id, force, ignore_members, .. }: &Argum
     let failed = |error| format!("cannot recover node {id}: {error}");
     let recovery = Recovery::open(config, id).map_err(failed)?;
     let recovery = if ignore_members { recovery.ignore_members() } else { recovery };
-    let (survivor, keys) = (recovery.survivor(), recovery.keys());
+    let survivor = recovery.survivor();
+    let keys = recovery.keys();
     show(&format!(
         "cluster     {:?}, number {:016x}\nmembers     {}\nlast entry  term {}, index {} (known to be committed: {})\n\
          keys        {keys}\n\n{WARNING}\n\n",
@@ -62,7 +63,7 @@ fn recover(config: &Config, &Arguments { id, force, ignore_members, .. }: &Argum
             "Version 0.1 has written this directory. Its cluster has no number, so the former nodes cannot be refused.\n\n",
         );
     }
-    let place = config.member(id).map(|member| member.rpc).unwrap_or_default();
+    let address = config.member(id).map(|member| member.rpc).unwrap_or_default();
     if recovery.is_needless() {
         show(&format!(
             "Nothing was changed. Node {id} is the only voter of the cluster {:016x} already.\n",
@@ -82,13 +83,13 @@ fn recover(config: &Config, &Arguments { id, force, ignore_members, .. }: &Argum
             return Ok(());
         }
         show(&format!(
-            "Nothing was changed. With --force, node {id} becomes the only voter of a new cluster, at {place}.\n"
+            "Nothing was changed. With --force, node {id} becomes the only voter of a new cluster, at {address}.\n"
         ));
         return Ok(());
     }
     let cluster = recovery.run().map_err(failed)?;
     show(&format!(
-        "Node {id} is the only voter of the cluster {cluster:016x}, at {place}. Start it. Then start each other node with an \
+        "Node {id} is the only voter of the cluster {cluster:016x}, at {address}. Start it. Then start each other node with an \
          empty directory and --join, and use `kvctl member add`.\n\
          The former files stay in its folder before-{cluster:016x}, for --undo {cluster:016x}.\n"
     ));

@@ -12,13 +12,13 @@ use crate::resp::decode::{Batch, Decoder, Limits};
 #[test]
 fn a_backup_has_the_keys_of_one_moment_and_makes_them_again() {
     in_simulation(|| {
-        let settings = ClerkConfig { timeout: PATIENCE, ..ClerkConfig::default() };
+        let settings = ClerkConfig { timeout: TIMEOUT, ..ClerkConfig::default() };
         let cluster = Cluster::start(3, &[]);
         let leader = cluster.node(cluster.leader()).clone();
         let run = |node: &super::super::Node, database: u8, words: &[&str]| {
             let words = words.iter().map(|word| Bytes::copy_from_slice(word.as_bytes())).collect();
             let program = Program::Single(Call { database, words });
-            node.run(&[program], time::now() + PATIENCE, 1 << 20, ReadMode::Configured).remove(0).unwrap()
+            node.run(&[program], time::now() + TIMEOUT, 1 << 20, ReadMode::Configured).remove(0).unwrap()
         };
         for number in 0..500 {
             execute_one(&leader, put(&format!("key{number}"), &"v".repeat(2000))).unwrap();
@@ -28,7 +28,8 @@ fn a_backup_has_the_keys_of_one_moment_and_makes_them_again() {
         // Every write is one of a pair, so a dump of two moments would show it.
         let stop = Arc::new(AtomicBool::new(false));
         let writer = fiber_runtime::spawn({
-            let (stop, leader) = (Arc::clone(&stop), leader.clone());
+            let stop = Arc::clone(&stop);
+            let leader = leader.clone();
             move || {
                 for number in 0.. {
                     if stop.load(Ordering::Relaxed) {
@@ -39,7 +40,7 @@ fn a_backup_has_the_keys_of_one_moment_and_makes_them_again() {
                     let words = words.iter().map(|word| Bytes::copy_from_slice(word.as_bytes())).collect();
                     let program = Program::Single(Call { database: 0, words });
                     leader
-                        .run(&[program], time::now() + PATIENCE, 1 << 20, ReadMode::Configured)
+                        .run(&[program], time::now() + TIMEOUT, 1 << 20, ReadMode::Configured)
                         .remove(0)
                         .unwrap();
                 }
@@ -53,7 +54,8 @@ fn a_backup_has_the_keys_of_one_moment_and_makes_them_again() {
         stop.store(true, Ordering::Relaxed);
         writer.join().unwrap();
 
-        let (mut buffer, mut batch) = (bytes::BytesMut::from(&dump[..]), Batch::default());
+        let mut buffer = bytes::BytesMut::from(&dump[..]);
+        let mut batch = Batch::default();
         let mut decoder = Decoder::new(Limits { batch_requests: 10_000, ..Limits::default() });
         decoder.decode(&mut buffer, &mut batch).unwrap();
         assert_eq!(batch.len(), 500 + 1 + 1 + 1, "keys, SELECT, a key in database 7, ECHO");

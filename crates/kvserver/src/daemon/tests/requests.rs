@@ -68,7 +68,9 @@ fn a_scan_goes_on_wherever_it_is_continued() {
         let first = cluster.leader();
         let keys: BTreeSet<String> = (0..300).map(|number| format!("key{number}")).collect();
         execute(cluster.node(first), keys.iter().map(|key| put(key, "v")).collect());
-        let (mut seen, mut from, mut pages) = (BTreeSet::new(), Some(0), 0);
+        let mut seen = BTreeSet::new();
+        let mut from = Some(0);
+        let mut pages = 0;
         while let Some(position) = from {
             match pages {
                 5 => cluster.stop(first),
@@ -77,11 +79,12 @@ fn a_scan_goes_on_wherever_it_is_continued() {
             }
             let nodes: Vec<_> = cluster.running().cloned().collect();
             let page = nodes[pages % nodes.len()]
-                .scan(position, 10, time::now() + PATIENCE, ReadMode::Configured)
+                .scan(position, 10, time::now() + TIMEOUT, ReadMode::Configured)
                 .unwrap();
             assert!(page.keys.len() < 15, "{page:?}");
             seen.extend(page.keys.iter().map(|key| String::from_utf8(key.to_vec()).unwrap()));
-            (from, pages) = (page.next, pages + 1);
+            from = page.next;
+            pages += 1;
         }
         assert_eq!(seen, keys);
     });
@@ -92,12 +95,13 @@ fn a_scan_goes_on_wherever_it_is_continued() {
 fn a_follower_that_caught_up_has_every_acknowledged_write() {
     in_simulation(|| {
         let cluster = Cluster::start(3, &[]);
-        let (leader, follower) = (cluster.leader(), cluster.follower());
+        let leader = cluster.leader();
+        let follower = cluster.follower();
         for number in 0..20 {
             let key = format!("key{number}");
             execute_one(cluster.node(leader), put(&key, "v")).unwrap();
             let follower = cluster.node(follower);
-            follower.barrier.catch_up_with(NodeId(leader as u64), time::now() + PATIENCE).unwrap();
+            follower.barrier.catch_up_with(NodeId(leader as u64), time::now() + TIMEOUT).unwrap();
             assert!(follower.group.store.view().get(&Bytes::from(key)).is_some(), "after {number} others");
         }
     });
@@ -149,8 +153,9 @@ fn values_of_any_size_are_read_through_every_node() {
         }
         // From now on such a value fits neither into the limits nor into a frame.
         let settings = &mut cluster.config.settings;
-        (settings.max_frame_bytes, settings.max_command_bytes, settings.max_value_bytes) =
-            (1 << 20, 512 << 10, 256 << 10);
+        settings.max_frame_bytes = 1 << 20;
+        settings.max_command_bytes = 512 << 10;
+        settings.max_value_bytes = 256 << 10;
         for id in 0..3 {
             cluster.stop(id);
         }
@@ -181,7 +186,7 @@ fn values_of_any_size_are_read_through_every_node() {
             assert!(previous(&answer) == big.as_bytes(), "node {id}");
         }
 
-        let config = ClerkConfig { timeout: PATIENCE, ..ClerkConfig::default() };
+        let config = ClerkConfig { timeout: TIMEOUT, ..ClerkConfig::default() };
         let clerk = Clerk::new(vec![cluster.endpoints()[follower]], config).unwrap();
         let (swapped, current) = clerk.compare_and_swap("swap", None, "new").unwrap();
         assert!(!swapped && current.as_deref() == Some(big.as_bytes()));
@@ -218,7 +223,7 @@ fn nothing_is_executed_whose_answer_an_old_caller_cannot_take() {
         let batch: Vec<Request> = (0..10).map(|number| take(&format!("key{number}"))).collect();
         let request =
             ExecuteRequest { batch: encode_requests(&batch), no_forward: true, ..ExecuteRequest::default() };
-        let reply = KvClient::new(channel).execute(&request, time::now() + PATIENCE).unwrap();
+        let reply = KvClient::new(channel).execute(&request, time::now() + TIMEOUT).unwrap();
         let answers = decode_answers(reply.answers).unwrap();
         assert_eq!(answers.len(), 10);
         let mut taken = 0;
@@ -257,8 +262,8 @@ fn no_way_to_write_makes_a_value_longer_than_configured() {
                 let piece = "x".repeat([7, 90, 400][number % 3]);
                 fiber_runtime::spawn(move || {
                     let request = |key: &str| {
-                        let (key, value) =
-                            (Bytes::copy_from_slice(key.as_bytes()), Bytes::from(piece.clone()));
+                        let key = Bytes::copy_from_slice(key.as_bytes());
+                        let value = Bytes::from(piece.clone());
                         Request::Write(Write::Append { key, value }.into())
                     };
                     let batch: Vec<Request> =
@@ -293,7 +298,8 @@ fn no_way_to_write_makes_a_value_longer_than_configured() {
 fn silent_clients_of_the_leader_keep_no_follower_from_it() {
     in_simulation(|| {
         let cluster = Cluster::start(3, &[("max_connections", "8")]);
-        let (leader, follower) = (cluster.endpoints()[cluster.leader()], cluster.follower());
+        let leader = cluster.endpoints()[cluster.leader()];
+        let follower = cluster.follower();
         let _silent: Vec<_> =
             (0..60).map(|_| fiber_runtime::net::TcpStream::connect(leader).unwrap()).collect();
         // The leader would close silent connections after ten seconds.

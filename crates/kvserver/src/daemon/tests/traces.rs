@@ -42,7 +42,8 @@ fn a_command_through_a_follower_is_one_trace_over_three_nodes() {
         let settings: Vec<(&str, &str)> = settings.iter().map(|(key, value)| (&**key, &**value)).collect();
         let cluster = Cluster::start(3, &settings);
         cluster.assert_equal_states();
-        let (leader, follower) = (cluster.leader(), cluster.follower());
+        let leader = cluster.leader();
+        let follower = cluster.follower();
         let other = 3 - leader - follower;
 
         let mut client = TcpStream::connect(("127.0.0.1", ports[follower])).unwrap();
@@ -56,7 +57,7 @@ fn a_command_through_a_follower_is_one_trace_over_three_nodes() {
         // A clerk, in a trace of the program that uses it.
         let context = TraceContext::root(true);
         let one_attempt =
-            ClerkConfig { timeout: PATIENCE, attempt_timeout: PATIENCE, ..ClerkConfig::default() };
+            ClerkConfig { timeout: TIMEOUT, attempt_timeout: TIMEOUT, ..ClerkConfig::default() };
         let clerk = Clerk::new(vec![cluster.endpoints()[leader]], one_attempt).unwrap();
         context.in_scope(|| clerk.get("my-key")).unwrap();
         cluster.assert_equal_states();

@@ -13,7 +13,7 @@ struct Redis(BufReader<TcpStream>);
 impl Redis {
     fn connect(port: u16) -> Redis {
         let stream = TcpStream::connect(("127.0.0.1", port)).unwrap();
-        stream.set_read_timeout(Some(PATIENCE)).unwrap();
+        stream.set_read_timeout(Some(TIMEOUT)).unwrap();
         Redis(BufReader::new(stream))
     }
 
@@ -105,7 +105,8 @@ fn a_right_that_was_revoked_at_a_follower_is_not_used_there_any_more() {
         let (mut cluster, ports) = cluster(3);
         (0..3).for_each(|id| cluster.restart(id));
         let port = ports[cluster.follower()];
-        let (mut admin, mut app) = (Redis::connect(port), Redis::connect(port));
+        let mut admin = Redis::connect(port);
+        let mut app = Redis::connect(port);
         assert_eq!(admin.call(&["ACL", "SETUSER", "app", "on", "nopass", "~*"]), "+OK");
         assert_eq!(app.call(&["AUTH", "app", "any"]), "+OK");
         for _ in 0..20 {

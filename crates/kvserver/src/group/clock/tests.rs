@@ -49,13 +49,13 @@ fn the_clock_runs_on_while_no_majority_has_another_date() {
 #[test]
 fn the_clock_jumps_when_the_dates_have_stayed_elsewhere() {
     for voters in [1, 3] {
-        for (error, patience) in [(DAY, FORWARD_PATIENCE_MS), (-DAY, BACKWARD_PATIENCE_MS)] {
+        for (error, delay) in [(DAY, FORWARD_DELAY_MS), (-DAY, BACKWARD_DELAY_MS)] {
             let mut setting = None;
             let mut at = |uptime, error| compare(&mut setting, &facts(uptime, &vec![error; voters], voters));
             assert_eq!([at(0, 0), at(500, error), at(1500, error), at(2000, 0)], [0; 4]);
             assert_eq!(at(9000, 2 * error), 0, "the earlier jump is forgotten");
-            assert_eq!([at(10_000, error), at(9999 + patience, error)], [0; 2], "this is another jump");
-            assert_eq!(at(10_000 + patience, error), error);
+            assert_eq!([at(10_000, error), at(9999 + delay, error)], [0; 2], "this is another jump");
+            assert_eq!(at(10_000 + delay, error), error);
         }
     }
 }
@@ -81,7 +81,10 @@ fn no_minority_moves_the_clock_forward_and_it_always_returns_to_real_time() {
             (0..).map(|draw: u64| xxhash_rust::xxh3::xxh3_64_with_seed(&draw.to_le_bytes(), seed));
         let mut below = |bound: usize| draws.next().unwrap() as usize % bound;
         let voters = 1 + below(5);
-        let (mut errors, mut leader, mut setting, mut log) = (vec![0; voters], 0, None, REAL);
+        let mut errors = vec![0; voters];
+        let mut leader = 0;
+        let mut setting = None;
+        let mut log = REAL;
         for step in 0..220 {
             let wrong = [(voters - 1) / 2, voters, 0][step / 100];
             errors[wrong..].fill(0);
@@ -89,7 +92,8 @@ fn no_minority_moves_the_clock_forward_and_it_always_returns_to_real_time() {
                 errors[below(wrong)] = [0, DAY, -DAY, 5000, -5000][below(5)];
             }
             if below(15) == 0 {
-                (leader, setting) = (below(voters), None);
+                leader = below(voters);
+                setting = None;
             }
             let heard = (0..voters).filter(|id| *id != leader && (step >= 200 || below(4) > 0));
             let heard: Vec<i64> = [leader].into_iter().chain(heard).map(|id| errors[id]).collect();

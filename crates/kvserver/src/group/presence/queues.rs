@@ -27,7 +27,7 @@ pub(super) struct QueueName {
 }
 
 pub(super) struct Waiter {
-    pub(super) lease: u64,
+    pub(super) registration: u64,
     pub(super) turn: Turn,
     pub(super) call: Call,
     /// Each once, with the ID after which `XREAD` reads.
@@ -38,7 +38,7 @@ pub(super) struct Waiter {
 #[derive(Debug)]
 pub(super) enum State {
     Asleep,
-    /// An element of the queue is reserved for it, and its node was told to ask again.
+    /// An element of the queue is reserved for it, and its node was asked to ask again.
     Offered {
         queue: QueueName,
         tick: u64,
@@ -132,7 +132,8 @@ impl Queues {
             }
         }
         if let State::Offered { tick, .. } = waiter.state {
-            self.offers.insert((tick, ticket));
+            let is_new = self.offers.insert((tick, ticket));
+            assert!(is_new, "request {ticket} has two offers of tick {tick}");
         }
         let former = self.waiters.insert(ticket, waiter);
         assert!(former.is_none(), "ticket {ticket} waits twice");
@@ -150,7 +151,8 @@ impl Queues {
             }
         }
         if let State::Offered { tick, .. } = waiter.state {
-            self.offers.remove(&(tick, ticket));
+            let was_listed = self.offers.remove(&(tick, ticket));
+            assert!(was_listed, "request {ticket} has no offer of tick {tick}");
         }
         Some(waiter)
     }
@@ -160,8 +162,8 @@ impl Queues {
         self.insert(ticket, Waiter { state, ..waiter });
     }
 
-    pub(super) fn remove_lease(&mut self, lease: u64) {
-        let own = self.waiters.iter().filter(|(_, waiter)| waiter.lease == lease);
+    pub(super) fn remove_registration(&mut self, registration: u64) {
+        let own = self.waiters.iter().filter(|(_, waiter)| waiter.registration == registration);
         for ticket in own.map(|(ticket, _)| *ticket).collect::<Vec<_>>() {
             self.remove(ticket);
         }
@@ -249,6 +251,7 @@ impl Queues {
     pub(super) fn finish_ready(&mut self, draft: &Draft<'_>) {
         let name = self.ready.pop_front().expect("a queue is ready");
         let queue = self.queues.get_mut(&name).expect("a ready queue exists");
+        assert!(queue.is_ready, "{name:?} is listed as ready, and is not");
         queue.is_ready = false;
         self.deadlines.remove(&(queue.deadline, name.clone()));
         if queue.asleep.is_empty() && queue.offers.is_empty() {

@@ -38,8 +38,10 @@ impl Operator {
     /// Starts a cluster of one to five nodes.
     pub(super) fn new(world: Arc<World>, seed: u64) -> Operator {
         let mut rng = Rng::new(seed, "operator");
-        let (is_careful, nodes) = (rng.chance(0.5), *rng.pick(&[1, 2, 3, 3, 3, 5]));
-        let (machines, diary) = (BTreeMap::new(), vec![format!("{nodes} nodes, careful: {is_careful}")]);
+        let is_careful = rng.chance(0.5);
+        let nodes = *rng.pick(&[1, 2, 3, 3, 3, 5]);
+        let machines = BTreeMap::new();
+        let diary = vec![format!("{nodes} nodes, careful: {is_careful}")];
         let mut habits = Rng::new(seed, "habits");
         let keeps_flags = habits.chance(0.5);
         let mut operator =
@@ -62,10 +64,12 @@ impl Operator {
     /// upgraded.
     fn inherit(&mut self, nodes: &[NodeId]) {
         let directory = |id: NodeId| id.0 + 1;
-        let (has_none, replaced) = (self.rng.chance(0.5), NodeId(self.rng.below(2 * nodes.len() as u64)));
+        let has_none = self.rng.chance(0.5);
+        let replaced = NodeId(self.rng.below(2 * nodes.len() as u64));
         let founder = |id: &NodeId| {
             let mut member = Member::new(*id).with(Standing::Voter);
-            (member.protocol, member.application) = (PROTOCOL, VERSION_0_2);
+            member.protocol = PROTOCOL;
+            member.application = VERSION_0_2;
             member.incarnation = match *id {
                 _ if has_none => 0,
                 id if id == replaced && nodes.len() > 1 => u64::MAX,
@@ -89,7 +93,8 @@ impl Operator {
     /// Does one thing.
     pub(super) fn act(&mut self) {
         let nodes = self.ids();
-        let (id, other) = (*self.rng.pick(&nodes), *self.rng.pick(&nodes));
+        let id = *self.rng.pick(&nodes);
+        let other = *self.rng.pick(&nodes);
         match self.rng.below(31) {
             0..3 => self.stop(id),
             3..6 => nodes.iter().for_each(|id| self.start(*id)),
@@ -114,7 +119,7 @@ impl Operator {
                 self.machine(new).conf.joins = true;
                 self.start(new);
                 let votes = self.rng.chance(0.8);
-                if self.add(new, self.place(new), votes) && self.rng.chance(0.3) {
+                if self.add(new, self.address(new), votes) && self.rng.chance(0.3) {
                     self.order(id, Change::Remove);
                 }
             }
@@ -125,7 +130,7 @@ impl Operator {
             }
             20 => self.write_conf(id),
             21 => {
-                let wrong = if id == other { "nowhere".to_owned() } else { self.place(other) };
+                let wrong = if id == other { "nowhere".to_owned() } else { self.address(other) };
                 assert!(!self.add(id, wrong, true), "a mistyped address is recorded");
             }
             22 => self.relocate(&[id]),
@@ -163,7 +168,9 @@ impl Operator {
     pub(super) fn healthy_leader(&self) -> Option<Arc<Process>> {
         let leader = self.leader()?;
         let replica = leader.replica()?;
-        let (members, term, numbers) = (replica.members(), replica.standing().1, leader.journal.numbers());
+        let members = replica.members();
+        let term = replica.standing().1;
+        let numbers = leader.journal.numbers();
         let is_whole = |id: &NodeId| {
             self.machines[id].process.as_ref().is_some_and(|it| {
                 it.is_ready()
@@ -200,8 +207,8 @@ impl Operator {
 
     /// Gives a node an empty disk, or one from its shelf.
     fn swap_directory(&mut self, id: NodeId, is_former: bool) {
-        let place = self.rng.below(self.machines[&id].shelf.len().max(1) as u64) as usize;
-        let former = self.machines[&id].shelf.get(place).filter(|_| is_former);
+        let address = self.rng.below(self.machines[&id].shelf.len().max(1) as u64) as usize;
+        let former = self.machines[&id].shelf.get(address).filter(|_| is_former);
         let members = self.members_that_can_spare(id);
         let is_rollback = former.is_some_and(|former| self.is_rollback(id, former, members.as_deref()));
         let is_safe = members.is_some() && !is_rollback;
@@ -210,7 +217,7 @@ impl Operator {
         }
         let what = match former {
             Some(Kept { is_copy, .. }) => {
-                format!("directory {place}, copy: {is_copy}, rollback: {is_rollback}")
+                format!("directory {address}, copy: {is_copy}, rollback: {is_rollback}")
             }
             None => "an empty disk".to_owned(),
         };
@@ -221,7 +228,7 @@ impl Operator {
         self.note(format!("gives {id} {what}"));
         let seed = self.rng.draw();
         let machine = self.machine(id);
-        let next = if is_former { machine.shelf.remove(place) } else { Kept::empty(seed) };
+        let next = if is_former { machine.shelf.remove(address) } else { Kept::empty(seed) };
         machine.exchange(next);
         self.start(id);
     }
@@ -306,9 +313,9 @@ impl Operator {
     fn relocate(&mut self, nodes: &[NodeId]) {
         for id in nodes {
             self.stop(*id);
-            let place = self.new_address();
-            self.note(format!("moves {id} to {place}"));
-            self.machine(*id).conf.nodes.insert(*id, vec![place]);
+            let address = self.new_address();
+            self.note(format!("moves {id} to {address}"));
+            self.machine(*id).conf.nodes.insert(*id, vec![address]);
         }
         nodes.iter().for_each(|id| self.write_conf(*id));
         nodes.iter().for_each(|id| self.start(*id));
@@ -323,8 +330,8 @@ impl Operator {
         conf.occasion = occasion;
     }
 
-    fn add(&mut self, id: NodeId, place: String, votes: bool) -> bool {
-        self.order(id, Change::Add { addresses: vec![place], votes })
+    fn add(&mut self, id: NodeId, address: String, votes: bool) -> bool {
+        self.order(id, Change::Add { addresses: vec![address], votes })
     }
 
     /// Runs `kvctl member`, at times twice. Returns whether it has succeeded.
@@ -341,7 +348,7 @@ impl Operator {
         let Some(leader) = self.leader() else { return false };
         let text = format!("at {}: {order:?} {id}", leader.id());
         let result = leader.run(move |leader| {
-            let ask = |id, place: &str, end| Ok(leader.ask(id, place, &Question::default(), end)?.node);
+            let ask = |id, address: &str, end| Ok(leader.ask(id, address, &Question::default(), end)?.node);
             change(&leader.roster, &ask, id, order, false, time::now() + Duration::from_secs(2))
         });
         self.note(format!("{text}: {result:?}"));
@@ -361,12 +368,12 @@ impl Operator {
         format!("host{}", self.addresses)
     }
 
-    fn place(&self, id: NodeId) -> String {
+    fn address(&self, id: NodeId) -> String {
         self.machines[&id].conf.nodes[&id][0].clone()
     }
 
     pub(super) fn current_conf(&self) -> BTreeMap<NodeId, Vec<String>> {
-        self.ids().into_iter().map(|id| (id, vec![self.place(id)])).collect()
+        self.ids().into_iter().map(|id| (id, vec![self.address(id)])).collect()
     }
 
     /// Names all machines in the conf file of one, for its next start.

@@ -20,7 +20,7 @@ use raft_core::snapshot::{SnapshotAck, SnapshotChunk};
 use raft_core::wal::Disk;
 
 use super::oracle::Oracle;
-use crate::members::facts::recorded_place;
+use crate::members::facts::recorded_address;
 use crate::members::recover::has_log;
 use crate::members::{Agent, Conf, Host, Question, Reply, Roster, Start, random_number};
 
@@ -116,10 +116,15 @@ impl World {
 
     pub(super) fn replica_config(&self, id: NodeId) -> ReplicaConfig {
         let mut config = ReplicaConfig::new(id, vec![id], DIRECTORY);
-        (config.tick, config.chunk_timeout) = (Duration::from_millis(100), Duration::from_millis(500));
-        (config.core.heartbeat_ticks, config.core.election_ticks) = (2, 6);
-        (config.core.seed, config.core.trailing_entries) = (random_number(), 2);
-        (config.segment_bytes, config.fill_bytes, config.block_bytes) = (16 << 10, 4 << 10, 512);
+        config.tick = Duration::from_millis(100);
+        config.chunk_timeout = Duration::from_millis(500);
+        config.core.heartbeat_ticks = 2;
+        config.core.election_ticks = 6;
+        config.core.seed = random_number();
+        config.core.trailing_entries = 2;
+        config.segment_bytes = 16 << 10;
+        config.fill_bytes = 4 << 10;
+        config.block_bytes = 512;
         config.snapshot_entries = self.snapshot_entries;
         config
     }
@@ -134,7 +139,7 @@ impl World {
 
     /// Starts a node at the address that its conf file has for it.
     pub(super) fn start(self: &Arc<World>, conf: Conf, disk: SimDisk) -> Arc<Process> {
-        let place = conf.nodes[&conf.id][0].clone();
+        let address = conf.nodes[&conf.id][0].clone();
         let routes = conf.nodes.iter().map(|(id, addresses)| (*id, addresses[0].clone())).collect();
         let process = Arc::new_cyclic(|me| Process {
             me: me.clone(),
@@ -148,10 +153,14 @@ impl World {
             further: Mutex::default(),
             end: OnceLock::new(),
         });
-        assert!(lock(&self.processes).insert(place, Arc::clone(&process)).is_none(), "the address is in use");
+        assert!(
+            lock(&self.processes).insert(address, Arc::clone(&process)).is_none(),
+            "the address is in use"
+        );
         let host = Arc::clone(&process);
         let run = move || {
-            let (disk, dir) = (&host.disk, Path::new(DIRECTORY));
+            let disk = &host.disk;
+            let dir = Path::new(DIRECTORY);
             disk.create_dir(dir).unwrap();
             let has_data = has_log(disk, &dir.join("wal")) || disk.list(&dir.join("snapshots")).is_ok();
             let result = Agent::open(Arc::clone(&host), has_data)
@@ -165,15 +174,15 @@ impl World {
         process
     }
 
-    /// Asks at `place` from the machine of the stopped node `from`.
-    pub(super) fn ask(&self, from: NodeId, place: &str) -> Result<Reply, String> {
+    /// Asks at `address` from the machine of the stopped node `from`.
+    pub(super) fn ask(&self, from: NodeId, address: &str) -> Result<Reply, String> {
         let answer = |peer: Arc<Process>| peer.run(|peer| peer.roster.answer(Question::default()).ok())?;
-        self.reach(from, place).and_then(answer).ok_or_else(|| "connection refused".to_owned())
+        self.reach(from, address).and_then(answer).ok_or_else(|| "connection refused".to_owned())
     }
 
     /// The process at an address, if it runs and the link is whole.
-    fn reach(&self, from: NodeId, place: &str) -> Option<Arc<Process>> {
-        let peer = lock(&self.processes).get(place).cloned().filter(|peer| peer.end.get().is_none())?;
+    fn reach(&self, from: NodeId, address: &str) -> Option<Arc<Process>> {
+        let peer = lock(&self.processes).get(address).cloned().filter(|peer| peer.end.get().is_none())?;
         let is_cut = lock(&self.cuts).contains(&(from.min(peer.id()), from.max(peer.id())));
         (!is_cut).then_some(peer)
     }
@@ -199,7 +208,7 @@ impl Process {
         self.replica().map(Replica::cluster)
     }
 
-    /// What it tells an operator.
+    /// What it reports to an operator.
     pub(super) fn message(&self) -> String {
         self.ended().unwrap_or_else(|| self.roster.note())
     }
@@ -230,14 +239,15 @@ impl Process {
     }
 
     /// The process at an address, if both run and the link is whole.
-    pub(super) fn peer_at(&self, place: &str) -> Option<Arc<Process>> {
-        self.world.upgrade()?.reach(self.id(), place).filter(|_| self.end.get().is_none())
+    pub(super) fn peer_at(&self, address: &str) -> Option<Arc<Process>> {
+        self.world.upgrade()?.reach(self.id(), address).filter(|_| self.end.get().is_none())
     }
 
     /// The process that takes Raft frames for node `id`, with the checks of the RPC service.
     fn receiver(&self, id: NodeId) -> Option<Arc<Process>> {
-        let peer =
-            [&self.routes, &self.further].into_iter().find_map(|places| self.peer_at(lock(places).get(&id)?));
+        let peer = [&self.routes, &self.further]
+            .into_iter()
+            .find_map(|addresses| self.peer_at(lock(addresses).get(&id)?));
         let peer = peer.filter(|peer| peer.id() == id && peer.roster.accepts(self.start.get().copied()))?;
         (peer.replica()?.cluster() == self.replica()?.cluster()).then_some(peer)
     }
@@ -275,7 +285,7 @@ impl Host for Process {
         prepared.start(Arc::new(Wire(self.me.clone())))
     }
 
-    fn ask(&self, _: NodeId, place: &str, question: &Question, _: Instant) -> Result<Reply, String> {
+    fn ask(&self, _: NodeId, address: &str, question: &Question, _: Instant) -> Result<Reply, String> {
         time::sleep(self.delay());
         let claims = question.caller.as_ref().and_then(|(_, caller)| caller.data());
         if let Some((world, data)) = self.world.upgrade().zip(claims) {
@@ -283,14 +293,14 @@ impl Host for Process {
         }
         let question = question.clone();
         let reply =
-            self.peer_at(place).and_then(|peer| peer.run(|peer| peer.roster.answer(question).ok())?);
+            self.peer_at(address).and_then(|peer| peer.run(|peer| peer.roster.answer(question).ok())?);
         time::sleep(self.delay());
-        reply.filter(|_| self.peer_at(place).is_some()).ok_or_else(|| "connection refused".to_owned())
+        reply.filter(|_| self.peer_at(address).is_some()).ok_or_else(|| "connection refused".to_owned())
     }
 
-    fn reach(&self, id: NodeId, place: &str) {
-        lock(&self.routes).insert(id, place.to_owned());
-        lock(&self.further).insert(id, place.to_owned());
+    fn reach(&self, id: NodeId, address: &str) {
+        lock(&self.routes).insert(id, address.to_owned());
+        lock(&self.further).insert(id, address.to_owned());
     }
 
     /// It only saves time, so the simulation does without.
@@ -307,7 +317,8 @@ impl Transport for Wire {
     fn send(&self, message: Message) -> Result<(), Dropped> {
         let sender = self.0.upgrade().ok_or(Dropped)?;
         let peer = sender.receiver(message.to).ok_or(Dropped)?;
-        let (delay, incarnation) = (sender.delay(), sender.replica().ok_or(Dropped)?.incarnation());
+        let delay = sender.delay();
+        let incarnation = sender.replica().ok_or(Dropped)?.incarnation();
         let deliver = move |peer: Arc<Process>| {
             time::sleep(delay);
             if peer.roster.admits(incarnation, &message) {
@@ -332,8 +343,10 @@ impl Transport for Wire {
 
     fn add_peers(&self, members: &Membership) {
         let Some(process) = self.0.upgrade() else { return };
-        let recorded =
-            members.members().iter().filter_map(|member| Some((member.id, recorded_place(member)?.clone())));
+        let recorded = members
+            .members()
+            .iter()
+            .filter_map(|member| Some((member.id, recorded_address(member)?.clone())));
         lock(&process.routes).extend(recorded);
     }
 

@@ -28,7 +28,7 @@ pub(in crate::resp) struct Blocked {
     pub(in crate::resp) sockets: Arc<Sockets>,
     /// It begins at random, so the tickets of all nodes and all their starts differ.
     next: AtomicU64,
-    /// Other shards tell the tickets of this process by it. It is not 0.
+    /// Other shards recognise the tickets of this process by it. It is not 0.
     pub(in crate::resp) first_ticket: u64,
     /// Clients that the leader has confirmed as blocked, and those that `CLIENT PAUSE` holds.
     pub(in crate::resp) count: AtomicUsize,
@@ -85,7 +85,8 @@ impl Blocked {
     /// Returns a new ticket, whose notices go to `mailbox`.
     pub(in crate::resp) fn register(&self, mailbox: &Arc<Mailbox>) -> u64 {
         let ticket = self.next.fetch_add(1, Ordering::Relaxed);
-        self.mailboxes.lock(|all| all.insert(ticket, Arc::clone(mailbox)));
+        let former = self.mailboxes.lock(|all| all.insert(ticket, Arc::clone(mailbox)));
+        assert!(former.is_none(), "request {ticket} is registered twice");
         self.sockets.insert(ticket, mailbox.socket.clone());
         ticket
     }

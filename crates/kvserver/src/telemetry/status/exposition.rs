@@ -38,13 +38,17 @@ impl StatusReporter {
             "1 if the log of this node is current.",
             u64::from(self.detector.has_current_log()),
         );
-        let presence = self.group.presence();
+        let blocked_clients = self.group.blocked_clients();
         text.gauge(
             "kv_leader_leases",
             "As a leader: nodes with blocked clients, subscribers or caches.",
-            presence.leases,
+            blocked_clients.registrations,
         );
-        text.gauge("kv_leader_waiters", "As a leader: blocked clients of all nodes.", presence.waiters);
+        text.gauge(
+            "kv_leader_waiters",
+            "As a leader: blocked clients of all nodes.",
+            blocked_clients.waiters,
+        );
         let kept = self.group.store.view().kept_replies();
         text.gauge(
             "kv_kept_replies",
@@ -112,7 +116,7 @@ impl StatusReporter {
         self.write_jobs(&mut text);
         self.detector.write_health(&mut text);
         self.write_shard(&mut text);
-        self.findings.write_metrics(&mut text);
+        self.check_result.write_metrics(&mut text);
         if let Some(runtime) = Handle::try_current() {
             write_runtime(&mut text, &runtime.metrics());
         }
@@ -120,7 +124,8 @@ impl StatusReporter {
 
     fn write_shard(&self, text: &mut Text<'_>) {
         let Some(routes) = self.group.store.routes() else { return };
-        let (load, is_moving) = (&self.group.load, routes.own.is_moving() || routes.own.foreign.is_some());
+        let load = &self.group.load;
+        let is_moving = routes.own.is_moving() || routes.own.foreign.is_some();
         let (slot, share) = load.busiest();
         text.gauge("kv_shard_id", "The shard of this node.", u64::from(routes.own.shard));
         text.gauge("kv_shard_slots", "Slots that the shard owns.", routes.own.slots.len());
@@ -156,7 +161,8 @@ impl StatusReporter {
 }
 
 fn write_replica(text: &mut Text<'_>, status: &ReplicaStatus) {
-    let (raft, wal) = (&status.counters, &status.wal);
+    let raft = &status.counters;
+    let wal = &status.wal;
     text.counter("kv_raft_proposed_total", "Commands proposed here and appended.", raft.proposed);
     text.counter("kv_raft_proposals_total", "Batches of commands given to the core.", raft.proposals);
     text.counter("kv_raft_reads_total", "Reads confirmed here.", raft.reads);
