@@ -208,14 +208,19 @@ const STORE_CRATES: [&str; 4] =
     ["crates/kv-protocol", "crates/kv-client", "crates/kv-store", "crates/kvserver"];
 
 #[test]
-fn the_store_opens_no_socket_and_no_file() {
-    let forbidden = ["net::", "::net", "fs::", "::fs", "std::env", "std::process", "kv_protocol::wire"];
+fn the_store_has_no_socket_file_clock_or_thread() {
+    let io = ["net::", "::net", "fs::", "::fs", "std::env", "std::process", "kv_protocol::wire"];
+    let clocks = ["runtime::time", "time::now", "time::date", "Instant::now", "SystemTime", ".elapsed()"];
+    let threads = ["std::thread", "spawn(", "offload(", "sleep("];
+    let forbidden = [&io[..], &clocks, &threads].concat();
     let mut complaints = Vec::new();
     for source in files("crates/kv-store/src", "rs") {
         if source.path.contains("tests") || source.path.ends_with("redis/manual.rs") {
             continue;
         }
         for (number, line) in source.code().take_while(|(_, line)| *line != "mod tests {") {
+            // It only counts the cores.
+            let line = line.replace("std::thread::available_parallelism", "");
             if forbidden.iter().any(|word| line.contains(word)) {
                 complaints.push(format!("{}:{number}: {}", source.path, line.trim()));
             }

@@ -1,5 +1,5 @@
 //! The state of `kvserver`: values, the keyspace, the commands of Redis with Lua and users, and the
-//! state machine with its snapshots. It opens no socket and no file.
+//! state machine with its snapshots. It has no socket, file, clock or thread.
 //!
 //! Its log events have targets in `kvserver`, so that one filter covers a node.
 //!
@@ -15,8 +15,8 @@
 
 pub mod acl;
 pub mod budget;
+pub mod clock;
 pub mod contain;
-pub mod date;
 pub mod hash;
 pub mod keyspace;
 pub mod legacy;

@@ -19,6 +19,7 @@ pub mod traces;
 
 mod background;
 mod compat;
+mod date;
 mod durable;
 mod front;
 mod group;

@@ -57,7 +57,7 @@ const LAYERS: [(&str, &[&[&str]]); 5] = [
     (
         "kv-store",
         &[
-            &["budget", "contain", "date", "hash", "per_thread", "tunable", "value"],
+            &["budget", "clock", "contain", "hash", "per_thread", "tunable", "value"],
             &["keyspace", "rdb", "script"],
             &["redis"],
             &["acl", "legacy", "machine"],
@@ -66,7 +66,7 @@ const LAYERS: [(&str, &[&[&str]]); 5] = [
     (
         "kvserver",
         &[
-            &["background", "durable", "logging", "panics", "peers", "runtime", "stop"],
+            &["background", "date", "durable", "logging", "panics", "peers", "runtime", "stop"],
             &["config", "metrics"],
             &["hazards", "stream"],
             &["front", "traces"],

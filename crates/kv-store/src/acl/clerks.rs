@@ -173,7 +173,10 @@ mod tests {
 
     fn rights(rules: &str) -> Rights {
         let rules: Vec<Vec<u8>> = format!("on >pw {rules}").split(' ').map(Vec::from).collect();
-        let users = Directory::read(None, &Password::default()).unwrap().change(b"u", &rules).unwrap();
+        let users = Directory::read(None, &Password::default())
+            .unwrap()
+            .change(b"u", &rules, std::time::Duration::ZERO)
+            .unwrap();
         Rights::of(&users, &Bytes::from("u"), &super::super::hash(b"pw")).unwrap()
     }
 

@@ -24,6 +24,7 @@ mod tests;
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
+use std::time::Duration;
 
 use bytes::Bytes;
 use fiber_runtime::sync::Spin;
@@ -31,8 +32,6 @@ use kv_protocol::command::codec::{DecodeError, Reader, put_bytes, put_varint};
 use kv_protocol::password::Password;
 
 pub use user::{Denied, User, hash};
-
-use crate::date::unix_time;
 
 /// The user of connections that have not logged in.
 pub const DEFAULT: &[u8] = b"default";
@@ -135,20 +134,20 @@ impl Directory {
         self.users.get(name).filter(|user| user.admits(&hash))
     }
 
-    /// The same users at the next change.
-    fn next(&self) -> Directory {
-        let now = unix_time().as_millis() as u64;
+    /// The same users at the next change. `now` is its time since 1970.
+    fn next(&self, now: Duration) -> Directory {
+        let now = now.as_millis() as u64;
         Directory { generation: now.max(self.generation.saturating_add(1)), users: self.users.clone() }
     }
 
     /// The users after all of them have been replaced.
-    fn replaced_by(&self, others: &Directory) -> Directory {
-        Directory { users: others.users.clone(), ..self.next() }
+    fn replaced_by(&self, others: &Directory, now: Duration) -> Directory {
+        Directory { users: others.users.clone(), ..self.next(now) }
     }
 
     /// The users after `default` has got all rights, and the password of the conf file.
-    pub(crate) fn unlock(&self) -> Directory {
-        let mut directory = self.next();
+    pub(crate) fn unlock(&self, now: Duration) -> Directory {
+        let mut directory = self.next(now);
         directory.users.insert(Bytes::from_static(DEFAULT), Arc::new(User::initial(None)));
         directory
     }
@@ -157,12 +156,12 @@ impl Directory {
     ///
     /// # Errors
     /// The text of the error, if a rule is wrong. It does not show passwords.
-    pub fn change(&self, name: &[u8], rules: &[Vec<u8>]) -> Result<Directory, String> {
+    pub fn change(&self, name: &[u8], rules: &[Vec<u8>], now: Duration) -> Result<Directory, String> {
         if name.iter().any(|byte| user::is_space(*byte)) {
             return Err("Usernames can't contain spaces or null characters".to_owned());
         }
         let rules = whole_selectors(rules)?;
-        let mut directory = self.next();
+        let mut directory = self.next(now);
         let mut changed = match self.users.get(name) {
             Some(user) => User::clone(user),
             None => User::new(directory.generation),
@@ -193,11 +192,11 @@ impl Directory {
     ///
     /// # Errors
     /// The text of the error, if `default` is among them.
-    pub fn remove(&self, names: &[Vec<u8>]) -> Result<(Directory, usize), String> {
+    pub fn remove(&self, names: &[Vec<u8>], now: Duration) -> Result<(Directory, usize), String> {
         if names.iter().any(|name| name == DEFAULT) {
             return Err("The 'default' user cannot be removed".to_owned());
         }
-        let mut directory = self.next();
+        let mut directory = self.next(now);
         let count = names.iter().filter(|name| directory.users.remove(&name[..]).is_some()).count();
         Ok((directory, count))
     }

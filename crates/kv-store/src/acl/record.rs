@@ -1,6 +1,7 @@
 //! The key of the store that holds the users: reading and changing it through the log.
 
 use std::sync::Arc;
+use std::time::Duration;
 
 use bytes::Bytes;
 use kv_protocol::command::{Call, KvError, Program, Reply, Watched};
@@ -56,6 +57,7 @@ pub fn change<T>(
 pub fn unlock(
     run: impl Fn(Program) -> Result<Reply, KvError>,
     deletes_unreadable: bool,
+    now: Duration,
 ) -> Result<(), KvError> {
     // The nodes know the password.
     let conf = Password::default();
@@ -68,17 +70,21 @@ pub fn unlock(
         }),
         users => users,
     };
-    change_parsed(run, parse, |users| Ok((Some(users.unlock()), ()))).map(drop)
+    change_parsed(run, parse, |users| Ok((Some(users.unlock(now)), ()))).map(drop)
 }
 
 /// Replaces all users by those of another `record`, for example of a backup.
 ///
 /// # Errors
 /// As [`change`].
-pub fn replace(run: impl Fn(Program) -> Result<Reply, KvError>, record: &Bytes) -> Result<(), KvError> {
+pub fn replace(
+    run: impl Fn(Program) -> Result<Reply, KvError>,
+    record: &Bytes,
+    now: Duration,
+) -> Result<(), KvError> {
     let conf = Password::default();
     let others = parse(Some(record), &conf)?;
-    change(run, &conf, |users| Ok((Some(users.replaced_by(&others)), ()))).map(drop)
+    change(run, &conf, |users| Ok((Some(users.replaced_by(&others, now)), ()))).map(drop)
 }
 
 fn change_parsed<T>(

@@ -1,9 +1,13 @@
 //! Rules and what they come to. `tests/tests/system/redis.rs` compares the replies with those of
 //! Redis.
 
+use std::time::Duration;
+
 use kv_protocol::command::{Program, Reply};
 
 use super::*;
+
+const NOW: Duration = Duration::from_secs(1_700_000_000);
 
 fn rules(line: &str) -> Vec<Vec<u8>> {
     line.split(' ').map(|rule| rule.as_bytes().to_vec()).collect()
@@ -19,7 +23,7 @@ fn shown(users: &Directory, name: &str) -> String {
 
 /// What `ACL LIST` shows after some rules.
 fn after(line: &str) -> String {
-    let users = initial().change(b"u", &rules(line)).unwrap_or_else(|error| panic!("{line}: {error}"));
+    let users = initial().change(b"u", &rules(line), NOW).unwrap_or_else(|error| panic!("{line}: {error}"));
     let again = Directory::read(Some(&users.record()), &Password::default()).unwrap();
     assert_eq!(shown(&users, "u"), shown(&again, "u"), "the log has another user");
     shown(&users, "u")
@@ -59,15 +63,16 @@ fn rules_are_shown_as_redis_shows_them() {
 
 #[test]
 fn errors_do_not_show_passwords() {
-    let error = initial().change(b"u", &rules("<secret")).unwrap_err();
+    let error = initial().change(b"u", &rules("<secret"), NOW).unwrap_err();
     assert!(!error.contains("secret") && error.contains("does not exist"), "{error}");
-    assert!(initial().change(b"u", &rules("(+get")).unwrap_err().starts_with("Unmatched parenthesis"));
-    assert!(initial().change(b"a b", &[]).is_err());
+    assert!(initial().change(b"u", &rules("(+get"), NOW).unwrap_err().starts_with("Unmatched parenthesis"));
+    assert!(initial().change(b"a b", &[], NOW).is_err());
 }
 
 #[test]
 fn a_request_is_allowed_by_the_rules_of_one_set() {
-    let users = initial().change(b"u", &rules("+get +select|1 ~a* %R~r* (+set %W~w*) (+client|id)")).unwrap();
+    let users =
+        initial().change(b"u", &rules("+get +select|1 ~a* %R~r* (+set %W~w*) (+client|id)"), NOW).unwrap();
     for (line, expected) in [
         ("GET a1", true),
         ("GET r1", true),
@@ -91,28 +96,28 @@ fn the_default_user_has_the_password_of_the_conf_file_until_it_gets_another_one(
     let read = |record: Option<&Bytes>, conf: &str| Directory::read(record, &Password::new(conf)).unwrap();
     let users = read(None, "one");
     assert!(users.log_in(DEFAULT, b"one").is_some() && users.log_in(DEFAULT, b"two").is_none());
-    let record = users.change(DEFAULT, &rules("-flushall")).unwrap().record();
+    let record = users.change(DEFAULT, &rules("-flushall"), NOW).unwrap().record();
     let changed = read(Some(&record), "two");
     assert!(changed.log_in(DEFAULT, b"two").is_some() && changed.log_in(DEFAULT, b"one").is_none());
     assert!(read(Some(&record), "").default_user().is_open());
-    let record = changed.change(DEFAULT, &rules(">three")).unwrap().record();
+    let record = changed.change(DEFAULT, &rules(">three"), NOW).unwrap().record();
     let own = read(Some(&record), "four");
     assert!(own.log_in(DEFAULT, b"three").is_some() && own.log_in(DEFAULT, b"two").is_some());
     assert!(own.log_in(DEFAULT, b"four").is_none());
-    let record = own.change(DEFAULT, &rules("reset")).unwrap().unlock().record();
+    let record = own.change(DEFAULT, &rules("reset"), NOW).unwrap().unlock(NOW).record();
     let unlocked = read(Some(&record), "four");
     assert!(unlocked.log_in(DEFAULT, b"four").is_some() && unlocked.default_user().is_free());
 }
 
 #[test]
 fn a_user_that_is_off_or_deleted_cannot_log_in() {
-    let users = initial().change(b"u", &rules("on >p")).unwrap();
+    let users = initial().change(b"u", &rules("on >p"), NOW).unwrap();
     assert!(users.log_in(b"u", b"p").is_some() && users.log_in(b"u", b"q").is_none());
-    assert!(users.change(b"u", &rules("off")).unwrap().log_in(b"u", b"p").is_none());
-    let (without, count) = users.remove(&rules("u nobody")).unwrap();
+    assert!(users.change(b"u", &rules("off"), NOW).unwrap().log_in(b"u", b"p").is_none());
+    let (without, count) = users.remove(&rules("u nobody"), NOW).unwrap();
     assert_eq!((count, without.log_in(b"u", b"p").is_none()), (1, true));
-    assert!(users.remove(&rules("u default")).is_err());
-    let another = without.change(b"u", &rules("on >p")).unwrap();
+    assert!(users.remove(&rules("u default"), NOW).is_err());
+    let another = without.change(b"u", &rules("on >p"), NOW).unwrap();
     assert!(!another.user(b"u").unwrap().is(users.user(b"u").unwrap()), "connections of the first one end");
 }
 
@@ -125,7 +130,7 @@ fn users_that_cannot_be_read_leave_no_rights() {
 
 #[test]
 fn rules_of_a_newer_release_are_kept() {
-    let mut record = initial().change(b"u", &rules("+get")).unwrap().record().to_vec();
+    let mut record = initial().change(b"u", &rules("+get"), NOW).unwrap().record().to_vec();
     let place = record.windows(4).position(|part| part == b"+get").unwrap();
     record[place + 1..place + 4].copy_from_slice(b"new");
     let users = Directory::read(Some(&record.into()), &Password::default()).unwrap();
@@ -145,10 +150,10 @@ fn replaced(record: &Bytes, rule: &str, other: &str) -> Bytes {
 #[test]
 fn rules_of_an_older_release_can_be_read() {
     for line in ["-hset|x", "-get|x", "(-hset|x)"] {
-        assert!(initial().change(b"u", &rules(line)).is_err(), "{line}");
+        assert!(initial().change(b"u", &rules(line), NOW).is_err(), "{line}");
     }
     assert_eq!(after("+hset|x -xgroup|destroy"), "user u off resetchannels -@all +hset|x -xgroup|destroy");
-    let record = initial().change(b"u", &rules("+@all -getdel")).unwrap().record();
+    let record = initial().change(b"u", &rules("+@all -getdel"), NOW).unwrap().record();
     let record = replaced(&record, "-getdel", "-get|ab");
     let users = Directory::read(Some(&record), &Password::default()).unwrap();
     assert_eq!(shown(&users, "u"), "user u off resetchannels +@all -get|ab");
@@ -158,7 +163,7 @@ fn rules_of_an_older_release_can_be_read() {
 fn users_that_could_not_be_read_again_are_refused() {
     // The rule that is kept is longer than the one of the request.
     let selector = [&b"(~"[..], &vec![b'k'; MAX_RULE_BYTES - 8][..], b")"].concat();
-    assert!(initial().change(b"u", &[selector]).unwrap_err().starts_with("too many rules"));
+    assert!(initial().change(b"u", &[selector], NOW).unwrap_err().starts_with("too many rules"));
 }
 
 #[test]
@@ -176,26 +181,26 @@ fn users_that_cannot_be_read_are_not_replaced() {
             }
         })
     };
-    let edit = |users: &Directory| Ok((Some(users.unlock()), ()));
+    let edit = |users: &Directory| Ok((Some(users.unlock(NOW)), ()));
     let error = record::change(run, &Password::default(), edit).unwrap_err().to_string();
     assert!(error.starts_with("the users cannot be read"), "{error}");
-    let error = record::unlock(run, false).unwrap_err().to_string();
+    let error = record::unlock(run, false, NOW).unwrap_err().to_string();
     assert!(error.contains("--delete-unreadable"), "{error}");
     assert!(written.borrow().is_empty());
-    record::unlock(run, true).unwrap();
+    record::unlock(run, true, NOW).unwrap();
     let users = Directory::read(written.borrow().first(), &Password::default()).unwrap();
     assert!(users.default_user().is_free() && users.default_user().is_open());
 }
 
 #[test]
 fn a_category_takes_the_place_of_earlier_rules() {
-    let users = initial().change(b"u", &rules("+select|0 +echo -@connection")).unwrap();
+    let users = initial().change(b"u", &rules("+select|0 +echo -@connection"), NOW).unwrap();
     assert!(!may(&users, "SELECT 0") && !may(&users, "ECHO x"));
 }
 
 #[test]
 fn the_command_behind_once_needs_its_own_rights() {
-    let users = initial().change(b"u", &rules("on +once +incr ~request:* ~n")).unwrap();
+    let users = initial().change(b"u", &rules("on +once +incr ~request:* ~n"), NOW).unwrap();
     assert!(may(&users, "ONCE request:1 10 INCR n"));
     assert!(!may(&users, "ONCE request:1 10 DEL n"), "another command");
     assert!(!may(&users, "ONCE request:1 10 INCR m"), "another key");

@@ -42,6 +42,7 @@ use super::sessions::SessionRecord;
 use super::tap::Tap;
 use super::versions::Versions;
 use crate::budget::Budget;
+use crate::clock::Clock;
 use crate::per_thread::{self, PerThread};
 pub use crate::value::{Collection, Value};
 
@@ -303,16 +304,24 @@ pub struct Store {
     pub notices: Arc<Notices>,
     pub receipts: Arc<Receipts>,
     pub tap: Arc<Tap>,
+    /// `None` outside a node.
+    pub(crate) clock: Option<Clock>,
     routes: Arc<PerThread<Option<Arc<Routes>>>>,
 }
 
 impl Store {
-    pub(crate) fn new(contents: Arc<Contents>) -> Store {
-        let current = Arc::new(PerThread::new(|| Arc::clone(&contents)));
-        let (budget, receipts, tap, routes) = Default::default();
-        let changes = Arc::new(Changes::new(&budget));
-        let notices = Arc::new(Notices::new(&budget));
-        Store { current, budget, changes, notices, receipts, tap, routes }
+    pub(crate) fn new(contents: Arc<Contents>, clock: Option<Clock>) -> Store {
+        let budget = Arc::default();
+        Store {
+            current: Arc::new(PerThread::new(|| Arc::clone(&contents))),
+            changes: Arc::new(Changes::new(&budget)),
+            notices: Arc::new(Notices::new(&budget)),
+            receipts: Arc::new(Receipts::new(clock)),
+            tap: Arc::default(),
+            routes: Arc::default(),
+            budget,
+            clock,
+        }
     }
 
     /// What the published state knows of the shards; `None` if the cluster has none.

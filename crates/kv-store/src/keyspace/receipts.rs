@@ -13,9 +13,9 @@ use std::time::Instant;
 
 use bytes::Bytes;
 use fiber_runtime::sync::Spin;
-use fiber_runtime::time;
 use kv_protocol::command::random;
 
+use crate::clock::Clock;
 use crate::hash::HashMap;
 use crate::tunable::Tunable;
 
@@ -37,6 +37,8 @@ pub struct Receipts {
     /// By ticket. `None` if a snapshot has replaced entries that may have had receipts.
     open: Spin<HashMap<u64, Option<Vec<Bytes>>>>,
     remote: Spin<Remote>,
+    /// Without a clock, no receipts are kept for other shards.
+    clock: Option<Clock>,
 }
 
 #[derive(Debug, Default)]
@@ -54,14 +56,18 @@ pub struct Ticket<'a> {
     pub number: u64,
 }
 
-impl Default for Receipts {
-    fn default() -> Receipts {
-        let (issued, last_index, open, remote) = Default::default();
-        Receipts { base: (random::any() >> 2) + 1, issued, last_index, open, remote }
-    }
-}
-
 impl Receipts {
+    pub(super) fn new(clock: Option<Clock>) -> Receipts {
+        Receipts {
+            base: (random::any() >> 2) + 1,
+            issued: AtomicU64::new(0),
+            last_index: AtomicU64::new(0),
+            open: Spin::default(),
+            remote: Spin::default(),
+            clock,
+        }
+    }
+
     /// The first ticket of this process.
     pub fn base(&self) -> u64 {
         self.base
@@ -91,14 +97,16 @@ impl Receipts {
         self.remote.lock(|Remote { receipts, lost, .. }| {
             let own =
                 receipts.iter().filter(|(_, other, _)| *other == ticket).map(|(.., answers)| answers.clone());
-            lost.is_none_or(|lost| lost < since).then(|| own.collect())
+            let is_complete = self.clock.is_some() && lost.is_none_or(|lost| lost < since);
+            is_complete.then(|| own.collect())
         })
     }
 
     pub(crate) fn note(&self, index: u64, ticket: u64, answers: Bytes) {
         if ticket & REMOTE != 0 {
+            let Some(clock) = self.clock else { return };
             // A slice would keep the whole frame of its entry in memory.
-            let receipt = (time::now(), ticket, Bytes::copy_from_slice(&answers));
+            let receipt = (clock.now(), ticket, Bytes::copy_from_slice(&answers));
             self.remote.lock(|remote| {
                 remote.bytes += answers.len() + RECEIPT_BYTES;
                 remote.receipts.push_back(receipt);
@@ -122,7 +130,7 @@ impl Receipts {
 
     pub(crate) fn note_gap(&self) {
         self.open.lock(|open| open.values_mut().for_each(|all| *all = None));
-        self.remote.lock(|remote| remote.lost = Some(time::now()));
+        self.remote.lock(|remote| remote.lost = self.clock.map(Clock::now));
     }
 
     /// What the log calls a connection of this node.

@@ -9,7 +9,6 @@ use std::time::{Duration, Instant};
 
 use bytes::Bytes;
 use fiber_runtime::sync::{Mutex, Notify, Spin};
-use fiber_runtime::time;
 use kv_protocol::command::codec::{DecodeError, Reader, put_bytes, put_varint};
 use kv_protocol::command::events::{Events, Message};
 
@@ -17,6 +16,7 @@ use super::interest::Filter;
 use super::notices::Notice;
 use super::receipts::Receipts;
 use crate::budget::{Budget, Charge, Part};
+use crate::clock::Clock;
 use crate::tunable::Tunable;
 
 /// Most bytes that are kept, unless a share of the budget is less. A reader that lags more gets
@@ -114,13 +114,17 @@ impl Relay {
             }
             kept.charge.get_or_insert_with(|| self.budget.charge(Part::History)).set(kept.bytes);
             kept.published = index;
-            kept.asked.take_if(|asked| time::now() > *asked + CHANGES_TIME);
             kept.changes_after = kept.asked.map(|_| kept.changes_after.unwrap_or(index));
             self.wants_changes.store(kept.asked.is_some(), Ordering::Relaxed);
         });
         if !notices.is_empty() {
             self.news.notify_all();
         }
+    }
+
+    /// Stops noting changed keys with the next publication, if no reader has asked for them lately.
+    pub(crate) fn expire_interest(&self, now: Instant) {
+        self.kept.lock(|kept| kept.asked.take_if(|asked| now > *asked + CHANGES_TIME));
     }
 
     /// The entries up to `index` were not applied here.
@@ -138,8 +142,8 @@ impl Relay {
     }
 
     /// Returns the next notices for a reader. Waits until `deadline` if there are none.
-    pub fn read(&self, question: &Question, deadline: Instant) -> Answer {
-        let filter = self.filter_of(question.reader);
+    pub fn read(&self, question: &Question, clock: Clock, deadline: Instant) -> Answer {
+        let filter = self.filter_of(question.reader, clock.now());
         let version = filter.as_ref().and_then(|filter| filter.lock().apply(question.interest.clone()));
         let filter = filter.filter(|_| version.is_some());
         let mut answer = Answer { notices: Vec::new(), until: question.after, version };
@@ -152,10 +156,11 @@ impl Relay {
                 // A later question of this reader has changed it.
                 return answer;
             }
-            if answer.notices.is_empty() && time::now() < deadline {
+            if answer.notices.is_empty() && clock.now() < deadline {
                 goal = self.published();
             }
-            let (notices, until) = self.kept.lock(|kept| kept.read(answer.until, question.wants_changes));
+            let (notices, until) =
+                self.kept.lock(|kept| kept.read(answer.until, question.wants_changes, clock));
             for (index, notice) in notices.iter().filter(|(_, it)| question.needs(it, filter.as_deref())) {
                 put_varint(&mut answer.notices, *index);
                 answer.notices.extend_from_slice(notice);
@@ -164,7 +169,7 @@ impl Relay {
             drop(filter);
             if until < goal && answer.notices.len() < ANSWER_BYTES.get() / 2 {
                 fiber_runtime::yield_now();
-            } else if answer.notices.is_empty() && time::now() < deadline {
+            } else if answer.notices.is_empty() && clock.now() < deadline {
                 if until >= self.published() {
                     news.wait_until(deadline);
                 }
@@ -175,14 +180,12 @@ impl Relay {
     }
 
     /// Drops the filters that no reader uses.
-    pub fn forget_readers(&self) {
-        let now = time::now();
+    pub fn forget_readers(&self, now: Instant) {
         let is_unused = |_: &u64, (_, asked): &mut Used| now > *asked + FILTER_TIME;
         drop(self.filters.lock(|all| all.extract_if(.., is_unused).collect::<Vec<_>>()));
     }
 
-    fn filter_of(&self, reader: u64) -> Option<Arc<Mutex<Filter>>> {
-        let now = time::now();
+    fn filter_of(&self, reader: u64, now: Instant) -> Option<Arc<Mutex<Filter>>> {
         self.filters.lock(|all| {
             if all.len() >= MAX_FILTERS && !all.contains_key(&reader) {
                 return None;
@@ -213,8 +216,10 @@ impl Question {
 
 impl Kept {
     /// Returns the notices of some entries after `after`, and the last entry that they cover.
-    fn read(&mut self, after: u64, wants_changes: bool) -> (Vec<(u64, Bytes)>, u64) {
-        self.asked = wants_changes.then(time::now).or(self.asked);
+    fn read(&mut self, after: u64, wants_changes: bool, clock: Clock) -> (Vec<(u64, Bytes)>, u64) {
+        if wants_changes {
+            self.asked = Some(clock.now());
+        }
         if after < self.lost {
             return (vec![(self.published, encode(&Notice::Gap, |_| 0))], self.published);
         }

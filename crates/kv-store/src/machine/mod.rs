@@ -39,6 +39,7 @@ use raft_core::replica::{FrozenState, StateMachine};
 use xxhash_rust::xxh3::xxh3_64_with_seed;
 
 use crate::budget::{Charge, Part};
+use crate::clock::Clock;
 use crate::keyspace::changes::Fresh;
 use crate::keyspace::contents::{Contents, Datum, Item, Pin, Store, Summary, Value};
 use crate::keyspace::database::{Database, Share};
@@ -144,11 +145,20 @@ impl Default for KvMachine {
 }
 
 impl KvMachine {
-    /// An empty state.
+    /// An empty state outside a node: it keeps no receipts for other shards.
     pub fn new() -> KvMachine {
+        KvMachine::create(None)
+    }
+
+    /// An empty state for a node. `clock` times what its store keeps for other shards.
+    pub fn with_clock(clock: Clock) -> KvMachine {
+        KvMachine::create(Some(clock))
+    }
+
+    fn create(clock: Option<Clock>) -> KvMachine {
         let contents = Arc::new(Contents::new());
         let databases = Box::new(std::array::from_fn(|number| Totals::new(contents.database(number as u8))));
-        let store = Store::new(Arc::clone(&contents));
+        let store = Store::new(Arc::clone(&contents), clock);
         KvMachine {
             replaced: store.budget.charge(Part::Replaced),
             store,

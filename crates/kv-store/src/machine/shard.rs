@@ -118,6 +118,9 @@ impl KvMachine {
         }
         if self.shard.routes.is_some() {
             store.tap.publish(&mut self.shard.tapped, || store.view().pin_one());
+            if let Some(clock) = store.clock {
+                store.notices.relay.expire_interest(clock.now());
+            }
             store.notices.relay.publish(self.index, &self.notices, |author| store.receipts.author(author));
         }
     }

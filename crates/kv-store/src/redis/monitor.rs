@@ -4,12 +4,12 @@
 use std::fmt::Display;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
+use std::time::Duration;
 
 use fiber_runtime::sync::Spin;
 
 use super::spec::{ADMIN, UNLISTED};
 use super::{AsWords, find};
-use crate::date::unix_time;
 
 /// What stands in the place of a password.
 const REDACTED: &[u8] = b"(redacted)";
@@ -51,15 +51,14 @@ impl Monitors {
 
     /// Shows a command of a client, or of a script, to all of them. `client` is its address, or
     /// `lua`.
-    pub(crate) fn show(&self, database: u8, client: &dyn Display, words: &impl AsWords) {
+    pub(crate) fn show(&self, database: u8, client: &dyn Display, words: &impl AsWords, now: Duration) {
         if let Some(line) = Line::new(database, client, words) {
-            self.publish(&line);
+            self.publish(&line, now);
         }
     }
 
-    /// Adds a line to all feeds.
-    pub fn publish(&self, line: &Line) {
-        let now = unix_time();
+    /// Adds a line to all feeds. `now` is the time since 1970.
+    pub fn publish(&self, line: &Line, now: Duration) {
         let mut text = format!("+{}.{:06} ", now.as_secs(), now.subsec_micros()).into_bytes();
         text.extend_from_slice(&line.0);
         let feeds = self.feeds.lock(|feeds| feeds.clone());

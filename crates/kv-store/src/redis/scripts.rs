@@ -257,7 +257,7 @@ impl Commands for Calls<'_, '_> {
         }
         let monitors = &self.session.surroundings.monitors;
         if monitors.are_there() {
-            monitors.show(self.database, &"lua", &words);
+            monitors.show(self.database, &"lua", &words, self.session.patience.clock.unix_time());
         }
         reply
     }
@@ -318,14 +318,11 @@ impl Calls<'_, '_> {
             }
             Run::Local(_) => Err(NOT_ALLOWED.into()),
             _ => {
-                let start = fiber_runtime::time::now();
+                let clock = self.session.patience.clock;
+                let start = clock.now();
                 let reply = self.on_keys(spec, words);
                 if let Some(listener) = self.session.surroundings.listener.get() {
-                    listener.note_call(
-                        spec,
-                        fiber_runtime::time::now() - start,
-                        matches!(reply, Reply::Error(_)),
-                    );
+                    listener.note_call(spec, clock.now() - start, matches!(reply, Reply::Error(_)));
                 }
                 Ok(reply)
             }

@@ -4,11 +4,12 @@
 use std::cell::{Cell, RefCell};
 use std::time::{Duration, Instant};
 
-use fiber_runtime::{sim, time};
+use fiber_runtime::sim;
 use mlua::{Lua, Value};
 
 use super::{Patience, Stop};
 use crate::budget::{Part, SMALL_BYTES, Scratch};
+use crate::clock::Clock;
 
 /// The error that a script gets when it is stopped.
 const STOPPED: &str = "the script was stopped";
@@ -57,12 +58,12 @@ pub(crate) fn begin_program() {
 
 /// The time for a script. A simulated clock stands still while code runs, so there a script pays
 /// for its work, and an endless one times out.
-pub fn now() -> Instant {
+pub fn now(clock: Clock) -> Instant {
     if cfg!(feature = "sim") && sim::is_simulated() {
         SIMULATED.set(SIMULATED.get() + SIMULATED_STEP);
-        return time::now() + SIMULATED.get();
+        return clock.now() + SIMULATED.get();
     }
-    time::now()
+    clock.now()
 }
 
 /// Begins a script.

@@ -37,6 +37,7 @@ use kv_protocol::command::stop::Stop;
 use sha1::{Digest as _, Sha1};
 
 use crate::budget::Budget;
+use crate::clock::Clock;
 use engine::Engine;
 pub(crate) use meter::begin_program;
 pub use meter::{now, stopped};
@@ -87,6 +88,7 @@ pub struct Invocation<'a> {
 /// How long scripts may run, and how much memory they may take.
 #[derive(Clone, Debug)]
 pub struct Patience {
+    pub clock: Clock,
     /// They are stopped then.
     pub until: Instant,
     /// They are stopped when this is set.
@@ -101,7 +103,7 @@ impl Patience {
         if self.killed.load(Ordering::Relaxed) {
             return Some(Stop::Killed);
         }
-        (meter::now() >= self.until).then_some(Stop::Late)
+        (meter::now(self.clock) >= self.until).then_some(Stop::Late)
     }
 }
 

@@ -26,6 +26,7 @@ fn eval_within(time: Duration, text: &str) -> Reply {
     let (digest, text) = (digest(text.as_bytes()), Bytes::from(text.to_owned()));
     let code = Code::Script { digest: &digest, text: &text };
     let patience = Patience {
+        clock: Clock::new(Instant::now, Duration::default),
         until: Instant::now() + time,
         killed: Arc::default(),
         budget: Arc::default(),

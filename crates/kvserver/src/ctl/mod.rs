@@ -56,6 +56,8 @@ pub use pages::Pages;
 #[doc(hidden)]
 pub use shards::join_shards;
 use survey::Surveys;
+
+use crate::date::unix_time;
 pub use terminal::{say, show_usage};
 
 /// Exit status: done.
@@ -302,8 +304,9 @@ impl Session {
                     backup::restore(clerk, file, self.limits, *skip_others, slots.clone(), *force)
                         .map_err(Failure::Start)?;
                 if let Some(record) = record.filter(|_| *users) {
-                    let replace =
-                        move |clerk: &Clerk| record::replace(|program| run_one(clerk, program), &record);
+                    let replace = move |clerk: &Clerk| {
+                        record::replace(|program| run_one(clerk, program), &record, unix_time())
+                    };
                     clerk.run(replace).map_err(|error| Failure::Start(error.to_string()))?;
                 }
                 output.loaded(&loaded);
@@ -328,7 +331,7 @@ impl Session {
             Command::Unlock { delete_unreadable } => {
                 let deletes_unreadable = *delete_unreadable;
                 let unlock = move |clerk: &Clerk| {
-                    record::unlock(|program| run_one(clerk, program), deletes_unreadable)
+                    record::unlock(|program| run_one(clerk, program), deletes_unreadable, unix_time())
                 };
                 clerk.run(unlock).map_err(|error| Failure::Start(error.to_string()))?;
                 output.is_done("user", "default");

@@ -38,6 +38,7 @@ use super::job::{Executed, Failure, Head, Task, answer_rounds};
 use super::operation::{Answer, Context, Operation};
 use super::presence::Presence;
 use super::{Group, MAX_WAITING, from_read};
+use crate::date::CLOCK;
 use crate::runtime;
 use room::Room;
 
@@ -439,7 +440,7 @@ impl Round<'_> {
     ) -> Result<(Answer<T>, Appended), Postponed> {
         let (draft, index) = (&mut self.draft, self.output.next_index());
         draft.begin(index);
-        draft.limit_time(self.group.config.write_time, Stop::Time);
+        draft.limit_time(CLOCK, self.group.config.write_time, Stop::Time);
         let mut context = Context {
             scripts: &self.group.scripts,
             presence: Some(self.presence),

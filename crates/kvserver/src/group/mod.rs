@@ -66,6 +66,7 @@ use raft_core::core::{Membership, NodeId, Role, Term};
 use raft_core::replica::{ProposeError, ReadError, Replica};
 
 use crate::background::Failures;
+use crate::date::CLOCK;
 use crate::runtime;
 use crate::stop::Stop;
 use clock::Clock;
@@ -171,7 +172,7 @@ impl Group {
     /// fibers end after [`Group::close`].
     pub(crate) fn start(config: Config, host: impl Host, scripts: Scripts) -> Arc<Group> {
         let (jobs, queue) = channel::bounded(MAX_WAITING);
-        let store = KvMachine::new().store();
+        let store = KvMachine::with_clock(CLOCK).store();
         let group = Arc::new(Group {
             config,
             log_charge: Spin::new(store.budget.charge(Part::Log)),

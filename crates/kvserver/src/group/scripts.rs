@@ -21,6 +21,7 @@ use kv_store::script::{self, Patience};
 use super::Group;
 use super::operation::Context;
 use crate::config::Password;
+use crate::date::CLOCK;
 use crate::hazards::Hazards;
 
 /// Batches whose scripts only read, at a time. Others wait.
@@ -75,9 +76,10 @@ impl Scripts {
         let (began, killed) = (time::now(), Arc::<AtomicBool>::default());
         // The last tenth of the time is for the reply.
         let until = began + context.deadline.saturating_duration_since(began) * 9 / 10;
-        draft.limit_time(until - began, Stop::Late);
+        draft.limit_time(CLOCK, until - began, Stop::Late);
         let session = Session {
             patience: Patience {
+                clock: CLOCK,
                 until,
                 killed: Arc::clone(&killed),
                 is_reader: context.presence.is_none(),
@@ -103,7 +105,7 @@ impl Scripts {
         context.has_missed |= notes.has_missed;
         // It has waited for most of its time, so it may be retried.
         if notes.stop == Some(Stop::Late)
-            && script::now() - began < began.saturating_duration_since(context.arrived)
+            && script::now(CLOCK) - began < began.saturating_duration_since(context.arrived)
         {
             draft.take_stop();
             draft.undo();

@@ -27,7 +27,6 @@ use fiber_runtime::{offload, time};
 use kv_protocol::command::{BackupStatus, NodeStatus, Role};
 use kv_protocol::slots::FIRST_SHARD;
 use kv_protocol::wire::Extent;
-use kv_store::date::unix_time;
 use kv_store::keyspace::Totals;
 use kv_store::keyspace::dump::Parts;
 
@@ -36,6 +35,7 @@ use super::Node;
 use super::space::needed_bytes;
 use super::volume::Volume;
 use crate::background::Job;
+use crate::date::unix_time;
 use crate::durable::{self, NewFile};
 
 /// Pauses between two looks at the members.

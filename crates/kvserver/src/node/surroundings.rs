@@ -6,7 +6,6 @@ use std::time::Instant;
 
 use fiber_rpc::{CallContext, ChannelState, Status};
 use kv_protocol::wire::proto::{DateRequest, DateResponse, KvClock, KvClockClient};
-use kv_store::date::unix_time;
 use kv_store::keyspace::Bounds;
 use raft_core::core::{Membership, NodeId};
 use raft_core::replica::RpcTransport;
@@ -16,6 +15,7 @@ use super::space::Space;
 use super::survey::{Heard, survey};
 use crate::background::Failures;
 use crate::config::{LeaseUse, Settings};
+use crate::date::unix_time;
 use crate::group::{Config, Dates, Group, Host};
 
 /// What the effects of the smallest `max_command_bytes` may take beside it.

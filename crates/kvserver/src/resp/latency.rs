@@ -9,13 +9,13 @@ use std::sync::atomic::{AtomicBool, AtomicU64, Ordering::Relaxed};
 use std::time::Duration;
 
 use fiber_runtime::sync::Spin;
-use kv_store::date::unix_time;
 use kv_store::redis::{self, Spec};
 
 use super::decode::Arguments;
 use super::local::Client;
 use super::server::Door;
 use super::settings::Setting;
+use crate::date::unix_time;
 use crate::front::Connection;
 use crate::metrics::{Distribution, Histogram};
 

@@ -184,7 +184,7 @@ impl Door {
         let mut listens_at = Some(time::now()).filter(|_| offset > 0);
         while !self.front.is_stopping() {
             self.follow_map();
-            link.notices().relay.forget_readers();
+            link.notices().relay.forget_readers(time::now());
             if listens_at.take_if(|at| time::now() >= *at).is_some() {
                 let port =
                     self.address.port().checked_add(offset).ok_or(io::Error::other("it is above 65535"));

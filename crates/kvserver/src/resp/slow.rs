@@ -9,9 +9,9 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use fiber_runtime::sync::Spin;
-use kv_store::date::unix_time;
 
 use super::decode::Arguments;
+use crate::date::unix_time;
 
 /// How many words of each are kept, and how many bytes of a word. The defaults of Redis.
 const WORDS: usize = 32;

@@ -4,10 +4,10 @@
 use std::cell::Cell;
 use std::time::{Duration, Instant};
 
-use fiber_runtime::time;
 use kv_protocol::command::stop::Stop;
 
 use super::Draft;
+use crate::clock::Clock;
 
 /// Most work, in bytes that are copied or looked at. Old entries depend on this number and the next
 /// three.
@@ -31,7 +31,7 @@ pub(super) struct Meter {
     /// Work since other fibers had their turn.
     turn: Cell<usize>,
     /// See [`Draft::limit_time`].
-    time_limit: Option<(Duration, Stop)>,
+    time_limit: Option<(Clock, Duration, Stop)>,
     /// The time of the first turn. So short commands read no clock.
     began: Cell<Option<Instant>>,
     stop: Cell<Option<Stop>>,
@@ -81,14 +81,14 @@ impl Draft<'_> {
 
     /// Stops the entry with `stop` at the first turn after it has worked for `limit`. Long loops
     /// learn that from [`Draft::affords`].
-    pub fn limit_time(&mut self, limit: Duration, stop: Stop) {
-        self.meter.time_limit = Some((limit, stop));
+    pub fn limit_time(&mut self, clock: Clock, limit: Duration, stop: Stop) {
+        self.meter.time_limit = Some((clock, limit, stop));
     }
 
     #[cold]
     fn check_time(&self) {
-        let Some((limit, stop)) = self.meter.time_limit else { return };
-        let now = time::now();
+        let Some((clock, limit, stop)) = self.meter.time_limit else { return };
+        let now = clock.now();
         let began = self.meter.began.get().unwrap_or(now);
         self.meter.began.set(Some(began));
         if now - began >= limit {

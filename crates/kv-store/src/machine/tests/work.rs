@@ -1,12 +1,13 @@
 //! The limits on the work and the time of a command, and commands on parts of large values.
 
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 use kv_protocol::command::stop::Stop;
 use kv_protocol::command::{CommandError, Limits, Program, Reply};
 
 use super::programs::{START, call, single};
 use super::{Driver, bytes};
+use crate::clock::Clock;
 use crate::keyspace::{Bounds, Draft, Pending};
 use crate::redis;
 
@@ -30,7 +31,7 @@ fn attempt(driver: &Driver, line: &str, time: Duration) -> (Option<Stop>, usize)
     let draft = Draft::for_reads(&pin, &summary.databases, START, Bounds::WIDEST);
     let mut draft = draft.for_writes(&mut pending, &mut entry, summary.time);
     draft.begin(driver.index + 1);
-    draft.limit_time(time, Stop::Time);
+    draft.limit_time(Clock::new(Instant::now, Duration::default), time, Stop::Time);
     redis::run(&mut draft, &single(line));
     (draft.stopped(), draft.work())
 }

@@ -20,10 +20,10 @@ use std::sync::Arc;
 use fiber_rpc::{CallContext, Status};
 use kv_protocol::command::MemberHealth;
 use kv_protocol::wire::proto::{HistoryRequest, HistoryResponse, KvHistory, KvHistoryServer};
-use kv_store::date::unix_time;
 use serde_json::{Value, json};
 
 use super::Node;
+use crate::date::unix_time;
 use crate::http::Dashboard;
 use events::Event;
 use history::Timeline;

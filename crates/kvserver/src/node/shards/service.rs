@@ -16,6 +16,7 @@ use kv_protocol::wire::proto::{
 use kv_store::keyspace::relay::{Answer, Question};
 use serde::Serialize;
 
+use crate::date::CLOCK;
 use crate::node::Node;
 use crate::service::gate::audit;
 use crate::service::options;
@@ -113,7 +114,7 @@ impl KvRelay for ShardsService {
             && self.0.group.confirm(deadline(cx), command::ReadMode::Quorum).is_ok();
         let Answer { notices, until, version } = if [0, cluster].contains(&request.cluster) && !has_gone_back
         {
-            relay.read(&Question { after, wants_changes, reader, interest }, end)
+            relay.read(&Question { after, wants_changes, reader, interest }, CLOCK, end)
         } else {
             Answer { until: relay.published(), ..Answer::default() }
         };

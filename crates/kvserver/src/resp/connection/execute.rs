@@ -17,6 +17,7 @@ use kv_store::redis::{self, Local, Run, Spec, blocking};
 use super::permit::find;
 use super::subscribe::shares_barrier;
 use super::{Gone, Serving};
+use crate::date::unix_time;
 use crate::resp::Sender;
 use crate::resp::decode::{Arguments, Batch};
 use crate::resp::encode::{Output, Version};
@@ -487,7 +488,7 @@ impl Serving<'_> {
         {
             feeding.push(&mut self.output);
         }
-        self.door.monitors.publish(&line);
+        self.door.monitors.publish(&line, unix_time());
     }
 
     /// Encodes the replies that `answers` complete, in the order of the requests, sending whenever

@@ -8,6 +8,7 @@ use kv_store::redis::{self, Acl, too_many_arguments};
 
 use super::client::describe;
 use super::{Client, Context, lower, moved};
+use crate::date::unix_time;
 use crate::front::Connection;
 use crate::resp::access::Login;
 use crate::resp::decode::Arguments;
@@ -92,7 +93,7 @@ fn set_user(context: &mut Context<'_>, words: Arguments<'_>) {
     let rules: Vec<Vec<u8>> = words.tail(3).map(<[u8]>::to_vec).collect();
     let name = words.get(2);
     match context.ask_cluster(|door, deadline| {
-        door.change_users(deadline, |users| Ok((Some(users.change(name, &rules)?), ())))
+        door.change_users(deadline, |users| Ok((Some(users.change(name, &rules, unix_time())?), ())))
     }) {
         Ok((users, ())) => {
             tracing::info!(user = %String::from_utf8_lossy(name), by = %by(context), "user changed");
@@ -110,7 +111,7 @@ fn delete_users(context: &mut Context<'_>, words: Arguments<'_>) {
     let names: Vec<Vec<u8>> = words.tail(2).map(<[u8]>::to_vec).collect();
     let removed = context.ask_cluster(|door, deadline| {
         door.change_users(deadline, |users| {
-            let (changed, count) = users.remove(&names)?;
+            let (changed, count) = users.remove(&names, unix_time())?;
             Ok(((count > 0).then_some(changed), count))
         })
     });

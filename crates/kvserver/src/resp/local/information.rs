@@ -7,12 +7,12 @@ use kv_protocol::command::events::Topic;
 use kv_protocol::command::since::COMPATIBLE_REDIS;
 use kv_protocol::command::{DatabaseCounts, Reply, Role};
 use kv_store::budget::{Budget, Part};
-use kv_store::date::unix_time;
 use kv_store::redis;
 use kv_store::script::digest;
 
 use super::{Context, lower};
 use crate::background::Job;
+use crate::date::unix_time;
 use crate::metrics::process::{self, kernel_bytes};
 use crate::resp::decode::Arguments;
 use crate::resp::server::Door;

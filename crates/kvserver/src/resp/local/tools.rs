@@ -1,9 +1,9 @@
 //! `SLOWLOG` and `LASTSAVE`: what tools ask of a server beside its data.
 
-use kv_store::date::unix_time;
 use kv_store::redis::{Slowlog, too_many_arguments};
 
 use super::Context;
+use crate::date::unix_time;
 use crate::resp::decode::Arguments;
 
 pub(super) fn slowlog(context: &mut Context<'_>, subcommand: Slowlog, words: Arguments<'_>) {
