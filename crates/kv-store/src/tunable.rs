@@ -4,14 +4,20 @@
 /// See the module's documentation.
 pub struct Tunable {
     value: usize,
-    #[cfg_attr(not(feature = "sim"), expect(dead_code, reason = "only the simulator reads it"))]
+    #[cfg_attr(not(any(test, feature = "sim")), expect(dead_code, reason = "only the simulator reads it"))]
     simulated: &'static [usize],
 }
 
-#[cfg(feature = "sim")]
+#[cfg(any(test, feature = "sim"))]
 thread_local! {
     /// Chooses the values of the simulation on this thread. 0 chooses the first of each limit.
     pub static CHOICE: std::cell::Cell<Option<u64>> = const { std::cell::Cell::new(None) };
+}
+
+/// Gives each limit its first simulated value, on the thread of a test.
+#[cfg(test)]
+pub(crate) fn use_small_limits() {
+    CHOICE.set(Some(0));
 }
 
 impl Tunable {
@@ -23,7 +29,7 @@ impl Tunable {
 
     #[inline]
     pub fn get(&self) -> usize {
-        #[cfg(feature = "sim")]
+        #[cfg(any(test, feature = "sim"))]
         if let Some(choice) = CHOICE.get() {
             // Each limit makes its own draw.
             let salt = self.simulated.iter().sum::<usize>() as u64;

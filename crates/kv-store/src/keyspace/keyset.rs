@@ -482,6 +482,7 @@ mod tests {
 
     #[test]
     fn a_set_agrees_with_a_model() {
+        crate::tunable::use_small_limits();
         for seed in 1..=10 {
             let mut random = Random(seed);
             let (set, mut model) = (KeySet::new(), BTreeSet::new());

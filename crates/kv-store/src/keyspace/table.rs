@@ -17,6 +17,7 @@ use fiber_runtime::cache::prefetch;
 use fiber_runtime::sync::Spin;
 
 use super::page::{Held, Page, Version};
+use crate::tunable::Tunable;
 
 const SHARD_BITS: u32 = 8;
 const PLACE_BITS: u32 = 48;
@@ -31,7 +32,7 @@ const NEAR_PAGES: usize = 24;
 pub(super) const PREFETCH_KEYS: usize = 32;
 
 /// A table with fewer records is likely to be in the cache.
-const MIN_PREFETCH_RECORDS: usize = if cfg!(test) { 0 } else { 8192 };
+const MIN_PREFETCH_RECORDS: Tunable = Tunable::new(8192, &[0, 8192]);
 
 /// Pages by their first places. The first page begins at 0.
 type Shard = Vec<(u64, Arc<Page>)>;
@@ -100,7 +101,7 @@ impl Table {
 
     /// Whether [`Table::prefetch`] is worth its time.
     pub(super) fn exceeds_cache(&self) -> bool {
-        self.len() > MIN_PREFETCH_RECORDS
+        self.len() > MIN_PREFETCH_RECORDS.get()
     }
 
     /// Loads the records of up to [`PREFETCH_KEYS`] hashes into the cache.
@@ -358,6 +359,7 @@ mod tests {
         let stop = AtomicBool::new(false);
         std::thread::scope(|scope| {
             let reader = scope.spawn(|| {
+                crate::tunable::use_small_limits();
                 let mut rounds = 0;
                 while !stop.load(Ordering::Relaxed) || rounds == 0 {
                     let mut lasting = 0;

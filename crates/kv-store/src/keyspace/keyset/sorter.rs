@@ -8,9 +8,10 @@ use std::collections::binary_heap::PeekMut;
 use std::ops::Range;
 
 use super::{Block, Keys, entry};
+use crate::tunable::Tunable;
 
 /// A run ends with so many bytes of keys and their places.
-const RUN_BYTES: usize = if cfg!(test) { 4 << 10 } else { 2 << 20 };
+const RUN_BYTES: Tunable = Tunable::new(2 << 20, &[4 << 10, 64]);
 
 /// Other fibers of the worker get their turn after so many keys.
 const TURN_KEYS: usize = 4096;
@@ -54,7 +55,7 @@ impl Sorter {
         let start = self.bytes.len() as u32;
         self.bytes.extend_from_slice(key);
         self.spans.push(start..self.bytes.len() as u32);
-        if self.bytes.len() + size_of_val(&self.spans[..]) >= RUN_BYTES {
+        if self.bytes.len() + size_of_val(&self.spans[..]) >= RUN_BYTES.get() {
             self.end_run();
         }
     }

@@ -29,6 +29,7 @@ fn entry(random: &mut Random, index: u64) -> Entry {
 
 #[test]
 fn the_state_does_not_depend_on_which_entries_were_announced() {
+    crate::tunable::use_small_limits();
     let mut random = Random(5);
     let entries: Vec<Entry> = (1..=1000).map(|index| entry(&mut random, index)).collect();
     let (mut plain, mut told) = (KvMachine::new(), KvMachine::new());

@@ -118,6 +118,7 @@ fn assert_walk(driver: &Driver, model: &Model, context: &str) {
 
 #[test]
 fn every_revision_that_is_kept_agrees_with_a_model() {
+    crate::tunable::use_small_limits();
     for seed in 1..=3 {
         let mut random = Random(seed);
         let (mut driver, mut model) = (Driver::new(), Model::default());

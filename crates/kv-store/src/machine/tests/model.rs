@@ -96,6 +96,7 @@ fn contents(driver: &Driver) -> BTreeMap<Bytes, Bytes> {
 
 #[test]
 fn the_store_agrees_with_a_model_across_snapshots() {
+    crate::tunable::use_small_limits();
     for seed in 1..=20 {
         let mut random = Random(seed);
         let (mut driver, mut model) = (Driver::new(), Model::default());

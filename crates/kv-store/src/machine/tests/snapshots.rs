@@ -102,6 +102,7 @@ fn readers_see_the_old_state_or_the_new_one() {
 /// Both take the same changes from then on.
 #[test]
 fn a_restored_state_goes_on_like_its_original() {
+    crate::tunable::use_small_limits();
     let mut random = Random(7);
     let mut original = Driver::new();
     let mut change = |drivers: &mut [&mut Driver]| {
@@ -160,6 +161,7 @@ fn a_snapshot_that_is_written_keeps_one_old_version_of_a_key() {
 /// Keys are read in groups, and a block may end inside a group, at its end, or with the last key.
 #[test]
 fn a_snapshot_has_every_key_once_wherever_its_blocks_end() {
+    crate::tunable::use_small_limits();
     for length in [250, 500, 520, 4000, 17_000] {
         let mut driver = Driver::new();
         for keys in 1..=70 {
@@ -172,6 +174,7 @@ fn a_snapshot_has_every_key_once_wherever_its_blocks_end() {
 
 #[test]
 fn a_repeated_block_is_refused() {
+    crate::tunable::use_small_limits();
     let mut driver = Driver::new();
     driver.put("a", "1");
     let file = driver.snapshot();
