@@ -9,7 +9,7 @@ use fiber_runtime::sync::Spin;
 use kv_protocol::command::program::DATABASES;
 use kv_protocol::slots::{SLOTS, Sizes, Slots};
 
-use super::draft::Counts;
+use super::summary::Counts;
 
 /// A number of keys for each database.
 pub(crate) type Keys = [u64; DATABASES as usize];

@@ -22,8 +22,9 @@ use fiber_runtime::sync::{Notified, Notify, Semaphore, Spin};
 use kv_protocol::command::change::{Change, Event, Scope};
 use kv_protocol::slots::Holding;
 
-use super::contents::{Item, Value};
+use super::item::Item;
 use crate::budget::{Budget, Charge, Part};
+use crate::value::Value;
 
 /// Bytes of changes that are kept unless the node says otherwise.
 const DEFAULT_LIMIT: usize = 32 << 20;

@@ -22,13 +22,13 @@ use kv_protocol::command::KeyPage;
 use kv_protocol::command::position::{POSITION_BITS, hash};
 use kv_protocol::command::read::KeyPageBuilder;
 
-use super::contents::{Datum, Item};
-use super::deadlines::{self, Due};
+use super::due::{self, Due};
 use super::footprint::Footprint;
+use super::horizon::Horizon;
+use super::item::{Datum, Item};
 use super::keyset::{KeySet, Sorter};
 use super::page::{Held, HeldValue, Version};
 use super::past::Past;
-use super::pins::Horizon;
 use super::recent::{Moved, Recent};
 use super::table::{PREFETCH_KEYS, Table};
 
@@ -60,7 +60,7 @@ pub struct Database {
     past: Past,
     /// All keys in ascending order.
     keys: KeySet,
-    /// The entries that [`Deadlines`](deadlines::Deadlines) has for the keys with a TTL.
+    /// The entries that the [expiry index](super::deadlines) has for the keys with a TTL.
     volatile: Spin<Arc<KeySet>>,
     /// The newest revision that has removed all keys at once. Versions before it are removed later,
     /// see [`Database::sweep`].
@@ -169,13 +169,13 @@ impl Database {
     }
 
     /// Returns a random one of all keys, or of those with a TTL. It may have changed or be gone.
-    /// The caller has a pin, so that the index is not [discarded](deadlines::Deadlines::discard).
+    /// The caller has a pin, so that the index is not discarded.
     pub fn sample(&self, needs_ttl: bool) -> Option<Bytes> {
         if !needs_ttl {
             return self.keys.sample().map(Bytes::from);
         }
         let entry = self.volatile.lock(|entries| Arc::clone(entries)).sample()?;
-        Some(Bytes::copy_from_slice(deadlines::parts(&entry).1))
+        Some(Bytes::copy_from_slice(due::parts(&entry).1))
     }
 
     /// Calls `visit` for each key that [`Database::sample`] may return, until it returns false.
@@ -184,7 +184,7 @@ impl Database {
             return self.keys.visit(Bound::Unbounded, visit);
         }
         let entries = self.volatile.lock(|entries| Arc::clone(entries));
-        entries.visit(Bound::Unbounded, |entry| visit(deadlines::parts(entry).1));
+        entries.visit(Bound::Unbounded, |entry| visit(due::parts(entry).1));
     }
 
     /// The last revision until `at` that has removed all keys: older versions are gone then.

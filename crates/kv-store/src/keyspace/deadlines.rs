@@ -8,9 +8,9 @@ use std::ops::Bound;
 use std::sync::Arc;
 
 use bytes::Bytes;
-use smallvec::SmallVec;
 
 use super::database::Database;
+use super::due::{Due, Entry, entry, parts};
 use super::keyset::{KeySet, Sorter};
 
 /// Entries that are checked for each one that was left without its key.
@@ -18,18 +18,6 @@ const CHECKS_PER_ORPHAN: usize = 3;
 
 /// Other fibers of the worker get their turn after so many entries were filed again.
 const TURN_ENTRIES: usize = 4096;
-
-/// A time in milliseconds since 1970, and a key.
-type Entry = SmallVec<[u8; 128]>;
-
-/// When a key is to be looked at.
-#[derive(Clone, Copy, Debug, Default)]
-pub(crate) struct Due {
-    /// See [`HeldValue::due`](super::page::HeldValue::due).
-    pub(crate) time: u64,
-    /// Whether the key has a deadline of its own.
-    pub(crate) has_ttl: bool,
-}
 
 /// # Invariants
 /// Each key that is [`Due`] has an entry that is not later, in the set of its kind.
@@ -58,17 +46,6 @@ impl Expiring {
         let keys = if due.has_ttl { &mut self.with_ttl } else { &mut self.without_ttl };
         keys.push(&entry(due.time, key));
     }
-}
-
-fn entry(time: u64, key: &[u8]) -> Entry {
-    let mut entry = Entry::from_slice(&time.to_be_bytes());
-    entry.extend_from_slice(key);
-    entry
-}
-
-pub(super) fn parts(entry: &[u8]) -> (u64, &[u8]) {
-    let (time, key) = entry.split_first_chunk().expect("a time stands before each key");
-    (u64::from_be_bytes(*time), key)
 }
 
 impl Deadlines {

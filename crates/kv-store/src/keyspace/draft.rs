@@ -9,7 +9,6 @@
 //! A command changes data only through [`Draft::apply`], and so does the state machine. A read gets
 //! a draft of a past revision, and makes no changes.
 
-mod changed;
 mod held;
 mod listing;
 mod memory;
@@ -23,24 +22,27 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use kv_protocol::command::effect::{self, Effect, Remembered};
-use kv_protocol::command::program::{DATABASES, Rules};
+use kv_protocol::command::program::Rules;
 use kv_protocol::command::stop::Stop;
 use kv_protocol::command::write::{MAX_KEY_BYTES, MAX_VALUE_BYTES};
-use kv_protocol::command::{CommandError, DatabaseCounts, Outcome, Session};
+use kv_protocol::command::{CommandError, DatabaseCounts};
 use kv_protocol::slots::{Ownership, Permit};
 
-use super::contents::{Contents, Item, Pin, Value};
-use super::notices::Notice;
+use super::audience::Audience;
+use super::changed::Changes;
+use super::contents::Contents;
+use super::item::Item;
+use super::notice::Notice;
 use super::page::own;
 use super::pending::{Growth, Pending};
+use super::pin::Pin;
 use super::reserved::{MAP, OWNERSHIP, RESERVED_DATABASE, is_hidden, reply_key};
 use super::sessions::SessionRecord;
-use super::{Audience, Usage};
+use super::summary::Counts;
+use super::usage::Usage;
+use crate::value::Value;
 pub(crate) use meter::{CHANGE_WORK, KEY_WORK};
 pub use meter::{MAX_REPLY_BYTES, MAX_WORK};
-
-/// The counts of all databases.
-pub(crate) type Counts = [DatabaseCounts; DATABASES as usize];
 
 /// See the module's documentation.
 pub struct Draft<'a> {
@@ -80,31 +82,6 @@ pub struct Draft<'a> {
     permit: Option<Arc<Permit>>,
     /// See [`Draft::last_slot`].
     last_slot: Cell<Option<u16>>,
-}
-
-/// What an entry changes.
-#[derive(Clone, Default)]
-pub struct Changes {
-    pub keys: changed::Changed,
-    /// A bit for each database of which nothing stays but what is in `keys`.
-    emptied: u16,
-    pub remembered: Option<Box<(Session, Outcome)>>,
-    /// About the bytes that were allocated for them, also for values that were replaced again.
-    pub allocated: usize,
-    /// Only in the state machine.
-    pub(crate) notices: Vec<Notice>,
-}
-
-impl Changes {
-    fn has_emptied(&self, database: u8) -> bool {
-        self.emptied & 1 << database != 0
-    }
-
-    /// The databases that are emptied.
-    pub fn emptied(&self) -> impl Iterator<Item = u8> + use<> {
-        let bits = self.emptied;
-        (0..(u16::BITS - bits.leading_zeros()) as u8).filter(move |database| bits & 1 << database != 0)
-    }
 }
 
 /// The limits of a node for one command, transaction or script.
@@ -189,7 +166,7 @@ impl<'a> Draft<'a> {
 
     /// A pinned state, for reads at a leader whose clock shows `now`.
     pub fn for_reads(pin: &'a Pin, counts: &'a Counts, now: u64, bounds: Bounds) -> Draft<'a> {
-        let draft = Draft::new(pin.contents(), pin.revision(), counts, pin.revision(), pin.time());
+        let draft = Draft::new(&pin.contents, pin.revision(), counts, pin.revision(), pin.time());
         let mut draft = Draft { now: now.max(draft.time), bounds, ..draft };
         draft.load_ownership();
         draft

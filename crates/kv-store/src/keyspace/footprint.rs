@@ -10,7 +10,7 @@
 //! The shapes of trees and blocks depend on a node's history, so the sums differ a little between
 //! nodes. Only the leader decides by them, and applying an entry never does.
 
-use super::contents::Item;
+use super::item::Item;
 use super::page::{HeldValue, Large, MAX_PACKED_BYTES};
 use super::reserved::counted_bytes;
 use crate::value::allocation_bytes;

@@ -12,67 +12,65 @@
 //! The revision of a version is the index of the log entry that made it, so it is the same on every
 //! replica.
 
-mod versions;
+// Each group of files imports only from itself and from the groups before it.
 
+// The keys of one database.
+pub mod database;
+pub mod deadlines;
+pub(crate) mod due;
+pub mod footprint;
+pub(crate) mod horizon;
+pub(crate) mod item;
+mod keyset;
+pub mod page;
 mod past;
 mod recent;
-
-pub(crate) mod pins;
-
-mod keyset;
-
-pub mod page;
-
 mod table;
 
-pub mod footprint;
-
-pub mod deadlines;
-
-pub mod database;
-
-pub mod contents;
-
-pub mod dump;
-
-pub mod hashes;
-
-pub mod draft;
-
-mod pending;
-
-pub(crate) mod removals;
-
-pub(crate) mod departed;
-
+// One state.
 mod arrivals;
-
 pub(crate) mod census;
-
-pub mod changes;
-
+pub mod contents;
+pub(crate) mod departed;
+pub mod hashes;
+pub(crate) mod removals;
 pub mod sessions;
+pub(crate) mod summary;
+mod versions;
 
+// Its readers.
+pub(crate) mod pin;
+mod view;
+
+// What applied entries report to a node.
+pub mod changes;
 pub mod interest;
+mod notice;
 pub mod notices;
-
 pub mod receipts;
-
 pub mod relay;
-
+pub(crate) mod store;
 pub mod tap;
 
+// Commands and backups.
 mod audience;
-
+pub(crate) mod changed;
+pub mod draft;
+pub mod dump;
+mod pending;
 mod usage;
 
 pub use kv_protocol::command::reserved::{self, RESERVED_DATABASE, USERS, is_hidden};
 
 pub use audience::Audience;
 pub use changes::{Compacted, Place};
-pub use contents::{Pin, Store, Summary, View};
 pub use draft::{Bounds, Draft};
 pub use dump::{Dump, Totals};
+pub use item::Item;
 pub use pending::Pending;
+pub use pin::Pin;
 pub use sessions::{MAX_SESSION_BYTES, MAX_SESSIONS};
+pub use store::Store;
+pub use summary::Summary;
 pub use usage::Usage;
+pub use view::View;

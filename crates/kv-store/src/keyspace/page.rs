@@ -17,9 +17,9 @@ use std::ops::Range;
 use bytes::Bytes;
 use fiber_runtime::cache::prefetch;
 
-use super::contents::{Datum, Item, Value};
+use super::item::{Datum, Item};
 use super::keyset::varint;
-use crate::value::{Collection, Kind, Outline};
+use crate::value::{Collection, Kind, Outline, Value};
 
 /// A page with more records is divided.
 const MAX_RECORDS: usize = 48;

@@ -13,7 +13,7 @@ use std::sync::atomic::{AtomicUsize, Ordering};
 use fiber_runtime::sync::Spin;
 use rustc_hash::FxHashMap;
 
-use super::contents::Datum;
+use super::item::Datum;
 use super::page::Version;
 
 const SHARD_BITS: u32 = 8;
@@ -149,7 +149,7 @@ mod tests {
     use bytes::Bytes;
 
     use super::*;
-    use crate::keyspace::contents::Item;
+    use crate::keyspace::item::Item;
     use crate::machine::tests::Random;
 
     fn datum(revision: u64) -> Option<Datum> {

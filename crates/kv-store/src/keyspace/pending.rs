@@ -12,8 +12,8 @@ use std::collections::VecDeque;
 use bytes::Bytes;
 use kv_protocol::command::program::DATABASES;
 
-use super::contents::Item;
-use super::draft::Changes;
+use super::changed::Changes;
+use super::item::Item;
 use super::sessions::SessionRecord;
 use crate::hash::HashMap;
 

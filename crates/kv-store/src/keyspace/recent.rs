@@ -9,9 +9,9 @@ use std::sync::atomic::{AtomicUsize, Ordering};
 
 use fiber_runtime::sync::Spin;
 
-use super::contents::Datum;
+use super::horizon::Horizon;
+use super::item::Datum;
 use super::page::{Held, HeldValue, Version};
-use super::pins::Horizon;
 use crate::value::Kind;
 
 /// More versions than this are not searched one by one.
@@ -176,8 +176,9 @@ mod tests {
     use bytes::Bytes;
 
     use super::*;
-    use crate::keyspace::contents::{Item, Value};
+    use crate::keyspace::item::Item;
     use crate::machine::tests::Random;
+    use crate::value::Value;
 
     /// Three keys have each hash, and some values have their own allocations.
     #[test]

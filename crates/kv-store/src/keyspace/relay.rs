@@ -13,7 +13,7 @@ use kv_protocol::command::codec::{DecodeError, Reader, put_bytes, put_varint};
 use kv_protocol::command::events::{Events, Message};
 
 use super::interest::Filter;
-use super::notices::Notice;
+use super::notice::Notice;
 use super::receipts::Receipts;
 use crate::budget::{Budget, Charge, Part};
 use crate::clock::Clock;

@@ -11,7 +11,7 @@ use kv_protocol::command::codec::put_varint;
 use kv_protocol::command::{CommandError, Outcome, Session, Write};
 use xxhash_rust::xxh3::{xxh3_64, xxh3_64_with_seed};
 
-use super::contents::Contents;
+use super::versions::Versions;
 
 /// Most sessions; at the limit the one used longest ago is evicted. Part of the state machine:
 /// equal on every node.
@@ -68,7 +68,7 @@ pub fn admit(record: Option<SessionRecord>, session: Session, write: &Write) -> 
     }
 }
 
-/// The writer's side of the table; the records live in [`Contents::sessions`], where snapshots read
+/// The writer's side of the table; the records live in `Contents::sessions`, where snapshots read
 /// them.
 #[derive(Debug, Default)]
 pub(crate) struct SessionTable {
@@ -99,20 +99,20 @@ impl SessionTable {
     /// told of every version that is not current any more.
     pub(crate) fn remember(
         &mut self,
-        contents: &Contents,
+        records: &Versions<SessionRecord>,
         session: Session,
         index: u64,
         outcome: Outcome,
         superseded: &mut impl FnMut(Superseded),
     ) {
         let client_id = session.client_id;
-        if let Some((revision, Some(record))) = contents.sessions.newest(client_id, u64::MAX) {
+        if let Some((revision, Some(record))) = records.newest(client_id, u64::MAX) {
             self.forget(client_id, &record);
             superseded(Superseded { client_id, revision });
         }
         let record = SessionRecord { sequence: session.sequence, used: index, outcome };
         assert!(self.restore(client_id, &record), "entry {index} uses one session");
-        contents.sessions.insert(client_id, index, Some(record));
+        records.insert(client_id, index, Some(record));
 
         while self.by_use.len() > MAX_SESSIONS || self.bytes > MAX_SESSION_BYTES {
             let (used, oldest) =
@@ -121,15 +121,13 @@ impl SessionTable {
                 break;
             }
             let (used, oldest) = (*used, *oldest);
-            let (revision, record) = contents
-                .sessions
-                .newest(oldest, u64::MAX)
-                .expect("every client in the order of use has a record");
+            let (revision, record) =
+                records.newest(oldest, u64::MAX).expect("every client in the order of use has a record");
             let record = record.expect("a client in the order of use is not evicted yet");
             assert_eq!(record.used, used, "the order of use and the record of client {oldest:x} disagree");
             self.forget(oldest, &record);
             superseded(Superseded { client_id: oldest, revision });
-            contents.sessions.insert(oldest, index, None);
+            records.insert(oldest, index, None);
             superseded(Superseded { client_id: oldest, revision: index });
         }
     }

@@ -233,8 +233,9 @@ mod tests {
     use bytes::Bytes;
 
     use super::*;
-    use crate::keyspace::contents::{Datum, Item, Value};
+    use crate::keyspace::item::{Datum, Item};
     use crate::machine::tests::Random;
+    use crate::value::Value;
 
     impl Table {
         fn get(&self, hash: u64, key: &[u8]) -> Option<Version> {

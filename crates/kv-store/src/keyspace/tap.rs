@@ -12,7 +12,8 @@ use fiber_runtime::sync::Spin;
 use kv_protocol::command::effect::Effect;
 use kv_protocol::slots::{Slots, slot};
 
-use super::{Pin, is_hidden};
+use super::pin::Pin;
+use super::reserved::is_hidden;
 use crate::hash::HashMap;
 
 /// Most bytes of edits that wait. Beyond it, changed values are sent whole.

@@ -9,7 +9,7 @@ use std::sync::Arc;
 use super::TURN_KEYS;
 use crate::keyspace::contents::Contents;
 use crate::keyspace::database::Retained;
-use crate::keyspace::pins::Horizon;
+use crate::keyspace::horizon::Horizon;
 
 /// Versions removed per published batch beyond four for each one the batch superseded: the queue
 /// shrinks faster than it grows, and no batch pays for a long pin all at once.

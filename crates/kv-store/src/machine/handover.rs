@@ -12,7 +12,7 @@ use bytes::Bytes;
 use kv_protocol::slots::{Ownership, Phase, Slots, slot};
 
 use super::KvMachine;
-use crate::keyspace::contents::Item;
+use crate::keyspace::item::Item;
 use crate::keyspace::notices::Notice;
 
 #[derive(Debug, Default)]

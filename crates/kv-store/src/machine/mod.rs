@@ -40,17 +40,25 @@ use xxhash_rust::xxh3::xxh3_64_with_seed;
 
 use crate::budget::{Charge, Part};
 use crate::clock::Clock;
+use crate::keyspace::changed::Changes;
 use crate::keyspace::changes::Fresh;
-use crate::keyspace::contents::{Contents, Datum, Item, Pin, Store, Summary, Value};
+use crate::keyspace::contents::Contents;
 use crate::keyspace::database::{Database, Share};
-use crate::keyspace::deadlines::{Deadlines, Due};
-use crate::keyspace::draft::{Changes, Counts, Draft};
+use crate::keyspace::deadlines::Deadlines;
+use crate::keyspace::draft::Draft;
+use crate::keyspace::due::Due;
+use crate::keyspace::horizon::Horizon;
+use crate::keyspace::item::{Datum, Item};
 use crate::keyspace::notices::Notice;
 use crate::keyspace::page::{self, HeldValue};
-use crate::keyspace::pins::Horizon;
+use crate::keyspace::pin::Pin;
 use crate::keyspace::reserved::counted_bytes;
 use crate::keyspace::sessions::SessionTable;
+use crate::keyspace::store::Store;
+use crate::keyspace::summary::Counts;
+use crate::keyspace::summary::Summary;
 use crate::keyspace::{USERS, hashes, is_hidden};
+use crate::value::Value;
 use ahead::Ahead;
 use garbage::{Garbage, Version};
 use shard::Shard;
@@ -354,7 +362,7 @@ impl KvMachine {
     }
 
     fn remember(&mut self, index: u64, session: Session, outcome: Outcome) {
-        self.sessions.remember(&self.contents, session, index, outcome, &mut |old| {
+        self.sessions.remember(&self.contents.sessions, session, index, outcome, &mut |old| {
             self.garbage.push(index, Version::Session(old.client_id, old.revision));
         });
     }

@@ -12,11 +12,13 @@ use kv_protocol::command::write::{MAX_KEY_BYTES, MAX_KEYS_PER_COMMAND, MAX_VALUE
 use kv_protocol::command::{Command, CommandError, Condition, Limits, Outcome, Write};
 
 use super::KvMachine;
-use crate::keyspace::contents::{Item, Value};
-use crate::keyspace::draft::{Changes, Draft};
+use crate::keyspace::changed::Changes;
+use crate::keyspace::draft::Draft;
+use crate::keyspace::item::Item;
 use crate::keyspace::page::own;
 use crate::keyspace::sessions::{self, Admission};
 use crate::redis::{self, parse_integer};
+use crate::value::Value;
 
 /// The bounds every replica shares, see [`MAX_KEY_BYTES`].
 const BOUNDS: Limits = Limits {

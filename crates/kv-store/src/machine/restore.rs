@@ -6,9 +6,9 @@ use kv_protocol::command::program::DATABASES;
 
 use super::snapshot::{SnapshotReader, StoredKey};
 use super::{KvMachine, SnapshotError, share};
-use crate::keyspace::contents::Datum;
 use crate::keyspace::database::Load;
 use crate::keyspace::deadlines::Expiring;
+use crate::keyspace::item::Datum;
 
 impl KvMachine {
     /// Replaces the state by what [`Frozen::write`](super::Frozen::write) wrote. Readers see the

@@ -34,10 +34,12 @@ use kv_protocol::command::codec::{
 use kv_protocol::command::program::DATABASES;
 use kv_protocol::command::write::{MAX_KEY_BYTES, MAX_VALUE_BYTES};
 
-use crate::keyspace::contents::{Datum, Item, Pin, Summary};
+use crate::keyspace::item::{Datum, Item};
 use crate::keyspace::page::HeldValue;
+use crate::keyspace::pin::Pin;
 use crate::keyspace::removals::PLACES;
 use crate::keyspace::sessions::SessionRecord;
+use crate::keyspace::summary::Summary;
 use crate::value::record::Records;
 use crate::value::{Collection, Kind, Value};
 

@@ -6,7 +6,7 @@ use kv_protocol::command::program::DATABASES;
 
 use crate::keyspace::contents::Contents;
 use crate::keyspace::deadlines::Deadlines;
-use crate::keyspace::pins::Horizon;
+use crate::keyspace::horizon::Horizon;
 
 /// Records that one step looks at.
 const STEP: usize = 1024;

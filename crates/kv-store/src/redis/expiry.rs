@@ -5,7 +5,7 @@
 
 use super::spec::*;
 use super::{Draft, Failure, Options, Reply, Result, Words, expire_at, flag};
-use crate::keyspace::contents::Item;
+use crate::keyspace::item::Item;
 
 #[rustfmt::skip]
 pub(super) fn rows() -> Vec<Spec> {

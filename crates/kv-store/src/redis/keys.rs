@@ -14,9 +14,9 @@ use super::{
     Draft, Local, NOT_AN_INTEGER, Options, Reply, Result, SYNTAX, Words, count, delete, flag, note_new,
     number, ok, remove,
 };
-use crate::keyspace::contents::Item;
 use crate::keyspace::draft::KEY_WORK;
 use crate::keyspace::is_hidden;
+use crate::keyspace::item::Item;
 use crate::keyspace::page::MAX_PACKED_BYTES;
 use crate::value::{Kind, Value};
 

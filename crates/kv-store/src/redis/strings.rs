@@ -10,7 +10,7 @@ use super::{
     Draft, Failure, NOT_AN_INTEGER, Options, Reply, Result, SYNTAX, Words, count, delete, expire_at, flag,
     long_string, look_up_all, note_new, number, optional, put_as, string, wrong_arguments, wrong_type,
 };
-use crate::keyspace::contents::Item;
+use crate::keyspace::item::Item;
 use crate::value::Value;
 
 #[rustfmt::skip]

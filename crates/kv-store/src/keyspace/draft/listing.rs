@@ -11,7 +11,7 @@ use kv_protocol::command::program::{DATABASES, Rules};
 use kv_protocol::command::read::{KeyPageBuilder, MAX_SCAN_KEYS};
 
 use super::{CHANGE_WORK, Draft, KEY_WORK, MAX_REPLY_BYTES};
-use crate::keyspace::contents::Item;
+use crate::keyspace::item::Item;
 use crate::keyspace::pending::Pending;
 use crate::keyspace::reserved::{RESERVED, RESERVED_DATABASE, is_hidden};
 

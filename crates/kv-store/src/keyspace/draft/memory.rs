@@ -6,9 +6,9 @@ use kv_protocol::command::stop::Stop;
 use kv_protocol::slots::limits::Memory;
 
 use super::Draft;
-use crate::keyspace::contents::Item;
 use crate::keyspace::database::Database;
 use crate::keyspace::footprint::Footprint;
+use crate::keyspace::item::Item;
 use crate::keyspace::reserved::is_hidden;
 
 /// What a draft takes for a changed key, beside the key and its value.

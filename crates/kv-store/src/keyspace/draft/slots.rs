@@ -9,8 +9,9 @@ use kv_protocol::command::effect::{self, Effect};
 use kv_protocol::command::stop::Stop;
 use kv_protocol::slots::{self, Elsewhere, Map, Ownership, Permit, Phase, Routes, SHARD_BIT, slot};
 
-use super::Draft;
+use super::{Bounds, Draft};
 use crate::keyspace::census::Census;
+use crate::keyspace::pin::Pin;
 use crate::keyspace::reserved::{MAP, OWNERSHIP, RESERVED_DATABASE, is_hidden};
 
 /// Reads a record, unless this thread has read the same one last.
@@ -137,5 +138,12 @@ impl Draft<'_> {
         writer.entry.clear();
         effect::put_header(writer.entry, Some(self.time));
         writer.start = writer.entry.len();
+    }
+}
+
+impl Pin {
+    /// What this revision knows of the shards; `None` if the cluster has none.
+    pub fn routes(&self) -> Option<Routes> {
+        Draft::for_reads(self, &Default::default(), 0, Bounds::WIDEST).routes()
     }
 }

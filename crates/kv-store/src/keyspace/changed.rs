@@ -1,16 +1,43 @@
 //! The keys that one entry changes. Most entries change one, and that needs no allocation.
 
 use bytes::Bytes;
+use kv_protocol::command::{Outcome, Session};
 use smallvec::SmallVec;
 
+use super::item::Item;
+use super::notice::Notice;
 use crate::hash::HashMap;
-use crate::keyspace::contents::Item;
 
 /// More keys than this are not searched one by one.
 const SEARCHED: usize = 16;
 
 /// A database, a key, and what it holds now; `None` if it is removed.
 pub(crate) type Change = (u8, Bytes, Option<Item>);
+
+/// What an entry changes.
+#[derive(Clone, Default)]
+pub struct Changes {
+    pub keys: Changed,
+    /// A bit for each database of which nothing stays but what is in `keys`.
+    pub(super) emptied: u16,
+    pub remembered: Option<Box<(Session, Outcome)>>,
+    /// About the bytes that were allocated for them, also for values that were replaced again.
+    pub allocated: usize,
+    /// Only in the state machine.
+    pub(crate) notices: Vec<Notice>,
+}
+
+impl Changes {
+    pub(super) fn has_emptied(&self, database: u8) -> bool {
+        self.emptied & 1 << database != 0
+    }
+
+    /// The databases that are emptied.
+    pub fn emptied(&self) -> impl Iterator<Item = u8> + use<> {
+        let bits = self.emptied;
+        (0..(u16::BITS - bits.leading_zeros()) as u8).filter(move |database| bits & 1 << database != 0)
+    }
+}
 
 /// # Invariants
 /// Each key is in `list` once. `places` has all of them, or is `None`.

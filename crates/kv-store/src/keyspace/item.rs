@@ -1,0 +1,73 @@
+//! `Item`: what a key holds, and what is left of it at a time.
+
+use bytes::Bytes;
+
+use crate::value::{Collection, Value};
+
+/// What a key holds, and until when.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Item {
+    pub value: Value,
+    /// The time at which the key ends, in milliseconds since 1970; 0 if it does not end.
+    pub deadline: u64,
+}
+
+impl Item {
+    /// A string that does not end.
+    pub(crate) fn lasting(value: Bytes) -> Item {
+        Item { value: Value::String(value), deadline: 0 }
+    }
+
+    pub(crate) fn has_ended(&self, time: u64) -> bool {
+        self.deadline != 0 && self.deadline <= time
+    }
+
+    /// Whether the key or one of its fields expires after `after`, and not after `until`.
+    pub fn expires_within(&self, after: u64, until: u64) -> bool {
+        let is_within = |deadline| deadline > after && deadline <= until;
+        let fields = || match self.value.next_expiry() {
+            next if (1..=after).contains(&next) => {
+                self.clone().at(after).map_or(0, |item| item.value.next_expiry())
+            }
+            _ if self.has_ended(after) => 0,
+            next => next,
+        };
+        after < until
+            && (is_within(self.deadline)
+                || (matches!(self.value, Value::Collection(_)) && is_within(fields())))
+    }
+
+    /// Whether something is left of it at a time.
+    pub(crate) fn lasts(&self, time: u64) -> bool {
+        let is_emptied = |hash: &Collection| {
+            (1..=time).contains(&hash.next_expiry()) && hash.expired(time).count() == hash.len()
+        };
+        !self.has_ended(time) && !matches!(&self.value, Value::Collection(hash) if is_emptied(hash))
+    }
+
+    /// What is left of it at a time. Fields expire as keys do: by the clock of the log, before they
+    /// are removed.
+    pub fn at(mut self, time: u64) -> Option<Item> {
+        if self.has_ended(time) {
+            return None;
+        }
+        if let Value::Collection(hash) = &mut self.value
+            && (1..=time).contains(&hash.next_expiry())
+        {
+            hash.expire(time);
+            if hash.is_empty() {
+                return None;
+            }
+        }
+        Some(self)
+    }
+}
+
+/// What a key holds at a revision.
+#[derive(Clone, Debug)]
+pub struct Datum {
+    pub item: Item,
+    /// Its share of the state hash. Short values do not keep it, because computing it takes less
+    /// time than reading it from memory.
+    pub(crate) hash: Option<u64>,
+}

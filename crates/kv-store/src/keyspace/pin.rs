@@ -1,0 +1,210 @@
+//! `Pin`: reads of one revision, which stays readable while the writer goes on.
+
+use std::ops::Bound;
+use std::sync::Arc;
+use std::sync::atomic::Ordering;
+
+use bytes::Bytes;
+use kv_protocol::command::read::{MAX_SCAN_BYTES, MAX_SCAN_KEYS};
+use kv_protocol::command::{Read, ReadOutcome, ScanPage};
+use kv_protocol::slots::{Slots, slot};
+
+use super::contents::Contents;
+use super::database::Database;
+use super::horizon::{Horizon, Reach};
+use super::item::Item;
+use super::page::HeldValue;
+use super::sessions::SessionRecord;
+use crate::per_thread;
+
+/// A revision that is kept readable. While it lives, versions it can see are not removed: drop it
+/// soon.
+#[derive(Debug)]
+pub struct Pin {
+    pub(super) contents: Arc<Contents>,
+    revision: u64,
+    reach: Reach,
+    slot: usize,
+}
+
+impl Pin {
+    pub(super) fn new(contents: &Arc<Contents>, slot: usize, revision: Option<u64>, reach: Reach) -> Pin {
+        let revision = contents.hold(slot, revision, reach);
+        Pin { contents: Arc::clone(contents), revision, reach, slot }
+    }
+
+    /// Pins only a revision that the writer has applied, published or not.
+    pub(crate) fn at(contents: &Arc<Contents>, revision: u64) -> Pin {
+        contents.pinned_early.fetch_max(revision, Ordering::Relaxed);
+        Pin::new(contents, per_thread::slot(), Some(revision), Reach::One)
+    }
+
+    /// A pin of the same state at a later revision, which must have been published. Every revision
+    /// since a pin of `View::pin` can be read. A large collection may be missing at one that was
+    /// published only together with later ones.
+    pub fn later(&self, revision: u64) -> Pin {
+        assert!(revision >= self.revision, "revision {revision} is before the pinned {}", self.revision);
+        assert_eq!(self.reach, Reach::AllLater, "revision {revision} may be gone");
+        Pin::new(&self.contents, self.slot, Some(revision), self.reach)
+    }
+
+    /// Another pin of the same revision.
+    pub(crate) fn again(&self) -> Pin {
+        self.contents.pins.lock(self.slot, |pins| pins.add(self.revision, self.reach));
+        Pin { contents: Arc::clone(&self.contents), ..*self }
+    }
+
+    /// What a key holds at this revision.
+    pub fn item(&self, database: u8, key: &Bytes) -> Option<Item> {
+        self.contents.item(database, key, self.revision)
+    }
+
+    /// The pinned revision.
+    pub fn revision(&self) -> u64 {
+        self.revision
+    }
+
+    /// The value of a key at this revision.
+    pub fn get(&self, key: &Bytes) -> Option<Bytes> {
+        self.contents.item(0, key, self.revision)?.value.into_string()
+    }
+
+    /// Whether a key exists, with any type.
+    pub(super) fn has(&self, key: &Bytes) -> bool {
+        self.contents.item(0, key, self.revision).is_some()
+    }
+
+    /// Answers one read at this revision; `None` for [`Read::Count`], which is known for the
+    /// published revision only.
+    pub fn read(&self, read: &Read) -> Option<ReadOutcome> {
+        Some(match read {
+            Read::Get { key } => ReadOutcome::Value(self.get(key)),
+            Read::MultiGet { keys } => ReadOutcome::Values(keys.iter().map(|key| self.get(key)).collect()),
+            Read::Exists { keys } => {
+                ReadOutcome::Count(keys.iter().filter(|key| self.has(key)).count() as u64)
+            }
+            Read::Length { key } => ReadOutcome::Length(self.get(key).map_or(0, |value| value.len() as u64)),
+            Read::Count => return None,
+            Read::Scan { after, prefix, limit, values } => {
+                ReadOutcome::Page(self.page(after.as_ref(), prefix, *limit, *values))
+            }
+        })
+    }
+
+    /// A page of keys at this revision, see [`Read::Scan`].
+    pub fn page(&self, after: Option<&Bytes>, prefix: &Bytes, limit: u32, values: bool) -> ScanPage {
+        self.page_within(None, after, prefix, limit, values)
+    }
+
+    /// The same with only the keys of some slots.
+    pub fn page_within(
+        &self,
+        slots: Option<&Slots>,
+        after: Option<&Bytes>,
+        prefix: &Bytes,
+        limit: u32,
+        values: bool,
+    ) -> ScanPage {
+        let limit = limit.min(MAX_SCAN_KEYS) as usize;
+        let from = match after {
+            Some(after) if after >= prefix => Bound::Excluded(after),
+            _ => Bound::Included(prefix),
+        };
+        let mut page = ScanPage::default();
+        let mut bytes = 0;
+        let time = self.contents.time(self.revision);
+        self.contents.database(0).visit(from, self.revision, |key, _, string| {
+            if !key.starts_with(prefix) {
+                return false;
+            }
+            if slots.is_some_and(|slots| !slots.contains(slot(key))) {
+                return true;
+            }
+            let Some(item) = Some(string.datum().item).filter(|item| item.lasts(time)) else { return true };
+            if page.entries.len() >= limit || bytes >= MAX_SCAN_BYTES {
+                page.more = true;
+                return false;
+            }
+            let value = if values { item.value.into_string() } else { None };
+            bytes += key.len() + value.as_ref().map_or(0, Bytes::len);
+            page.entries.push((Bytes::copy_from_slice(key), value));
+            true
+        });
+        page
+    }
+
+    /// The time of the log at this revision.
+    pub fn time(&self) -> u64 {
+        self.contents.time(self.revision)
+    }
+
+    /// Keys of a database after `after` at this revision, with their revisions, until `bytes` of
+    /// them are gathered. Keys that have ended and are not removed yet are among them.
+    pub(crate) fn data_after(
+        &self,
+        database: u8,
+        after: Option<&Bytes>,
+        bytes: usize,
+    ) -> Vec<(Bytes, u64, Item)> {
+        let mut found = Vec::new();
+        let mut gathered = 0;
+        self.visit_after(database, after, |key, revision, string| {
+            gathered += key.len() + string.bytes() + 32;
+            found.push((Bytes::copy_from_slice(key), revision, string.datum().item));
+            gathered < bytes
+        });
+        found
+    }
+
+    /// As [`Pin::data_after`] without copies: calls `visit` for each key until it returns false.
+    pub(crate) fn visit_after(
+        &self,
+        database: u8,
+        after: Option<&Bytes>,
+        visit: impl FnMut(&[u8], u64, HeldValue<'_>) -> bool,
+    ) {
+        let from = after.map_or(Bound::Unbounded, Bound::Excluded);
+        self.contents.database(database).visit(from, self.revision, visit);
+    }
+
+    /// As [`Pin::visit_after`] for all keys, in the order in which they are stored. If this
+    /// `is_last` read of the database, no replaced versions are kept for the keys behind it.
+    pub fn visit_stored(
+        &self,
+        database: u8,
+        is_last: bool,
+        visit: impl FnMut(&[u8], u64, HeldValue<'_>) -> bool,
+    ) {
+        struct Pass<'a>(&'a Database);
+        impl Drop for Pass<'_> {
+            fn drop(&mut self) {
+                self.0.end_pass();
+            }
+        }
+        let others = || {
+            // Readers without a pin rely on the floor that is stored.
+            let mut horizon = Horizon::from(self.contents.floor.load(Ordering::SeqCst));
+            self.contents.pins.for_each(|pins| pins.hold_back(&mut horizon));
+            horizon.without(self.revision)
+        };
+        let pass = Pass(self.contents.database(database));
+        pass.0.visit_stored(self.revision, is_last.then_some(&others), visit);
+    }
+
+    /// Sessions after `after` at this revision, until `count` of them are gathered.
+    pub(crate) fn sessions_after(&self, after: Option<u128>, count: usize) -> Vec<(u128, SessionRecord)> {
+        let mut found = Vec::new();
+        let from = after.map_or(Bound::Unbounded, Bound::Excluded);
+        self.contents.sessions.visit(from, self.revision, |client_id, _, record| {
+            found.push((client_id, record.clone()));
+            found.len() < count
+        });
+        found
+    }
+}
+
+impl Drop for Pin {
+    fn drop(&mut self) {
+        self.contents.pins.lock(self.slot, |pins| pins.remove(self.revision, self.reach));
+    }
+}

@@ -1,0 +1,105 @@
+//! `Store`: a node's handle to the current state, and to the queues that apply fills.
+
+use std::sync::Arc;
+
+use kv_protocol::command::{Read, ReadOutcome};
+use kv_protocol::slots::Routes;
+
+use super::changes::Changes;
+use super::contents::Contents;
+use super::notices::Notices;
+use super::pin::Pin;
+use super::receipts::Receipts;
+use super::summary::Summary;
+use super::tap::Tap;
+use super::view::View;
+use crate::budget::Budget;
+use crate::clock::Clock;
+use crate::per_thread::PerThread;
+
+/// The shared read side of the state machine. Cheap to clone.
+#[derive(Clone, Debug)]
+pub struct Store {
+    current: Arc<PerThread<Arc<Contents>>>,
+    pub budget: Arc<Budget>,
+    changes: Arc<Changes>,
+    pub notices: Arc<Notices>,
+    pub receipts: Arc<Receipts>,
+    pub tap: Arc<Tap>,
+    /// `None` outside a node.
+    pub(crate) clock: Option<Clock>,
+    routes: Arc<PerThread<Option<Arc<Routes>>>>,
+}
+
+impl Store {
+    pub(crate) fn new(contents: Arc<Contents>, clock: Option<Clock>) -> Store {
+        let budget = Arc::default();
+        Store {
+            current: Arc::new(PerThread::new(|| Arc::clone(&contents))),
+            changes: Arc::new(Changes::new(&budget)),
+            notices: Arc::new(Notices::new(&budget)),
+            receipts: Arc::new(Receipts::new(clock)),
+            tap: Arc::default(),
+            routes: Arc::default(),
+            budget,
+            clock,
+        }
+    }
+
+    /// What the published state knows of the shards; `None` if the cluster has none.
+    pub fn routes(&self) -> Option<Arc<Routes>> {
+        self.routes.get()
+    }
+
+    pub(crate) fn set_routes(&self, routes: &Option<Arc<Routes>>) {
+        self.routes.set(routes);
+        self.notices.shards.notify_one();
+    }
+
+    /// The state as it is now. It stays the same state, though not the same revision, until the
+    /// state machine is restored from a snapshot; so take one per batch of reads and do not keep
+    /// it.
+    pub fn view(&self) -> View {
+        View { contents: self.current.get() }
+    }
+
+    /// The latest changes, for watches.
+    pub fn changes(&self) -> &Changes {
+        &self.changes
+    }
+
+    /// The counts of the published state.
+    pub fn summary(&self) -> Summary {
+        self.view().summary()
+    }
+
+    /// The state hash at a recent index, if this node has noted it.
+    pub fn hash_at(&self, index: u64) -> Option<u64> {
+        self.view().contents.hashes.at(index)
+    }
+
+    /// Recent indices that other nodes are likely to know, the newest first, with their hashes.
+    pub fn newest_hashes(&self) -> Vec<(u64, u64)> {
+        self.view().contents.hashes.newest()
+    }
+
+    #[cfg(feature = "sim")]
+    pub fn skip_next_entry(&self) {
+        self.view().contents.skips_entry.store(true, std::sync::atomic::Ordering::Relaxed);
+    }
+
+    /// Answers one read at the published revision.
+    pub fn read(&self, read: &Read) -> ReadOutcome {
+        self.view().read(read)
+    }
+
+    /// Whether `pin` belongs to the current state: a snapshot from a leader replaces it.
+    pub fn has(&self, pin: &Pin) -> bool {
+        Arc::ptr_eq(&self.current.get(), &pin.contents)
+    }
+
+    /// Puts another state in place of the current one; readers see the one or the other.
+    pub(crate) fn replace(&self, contents: Arc<Contents>) {
+        self.current.set(&contents);
+    }
+}

@@ -1,0 +1,217 @@
+//! `View`: reads of the newest published revision. [`contents`](super::contents) has the protocol
+//! by which a point read needs no pin.
+
+use std::ops::Bound;
+use std::sync::Arc;
+use std::sync::atomic::{Ordering, fence};
+
+use bytes::Bytes;
+use kv_protocol::command::{KeyPage, Read, ReadOutcome};
+
+use super::census::Keys;
+use super::contents::Contents;
+use super::horizon::Reach;
+use super::item::Datum;
+use super::pin::Pin;
+use super::reserved::{self, RESERVED, RESERVED_DATABASE, USERS};
+use super::summary::Summary;
+use crate::per_thread;
+use crate::value::Value;
+
+/// How often a point read is tried without a pin.
+const OPTIMISTIC_READS: usize = 4;
+
+/// A state that is being read. Each read sees the newest published revision.
+#[derive(Clone, Debug)]
+pub struct View {
+    pub(super) contents: Arc<Contents>,
+}
+
+impl View {
+    /// The counts at the published revision.
+    pub fn summary(&self) -> Summary {
+        self.contents.summary()
+    }
+
+    /// The last entry that readers see.
+    pub fn published(&self) -> u64 {
+        self.contents.published.load(Ordering::Acquire)
+    }
+
+    /// Whether a revision before the published one is pinned.
+    #[cfg(feature = "sim")]
+    pub fn has_old_pin(&self) -> bool {
+        self.contents.horizon().revision < self.published()
+    }
+
+    /// The memory of the keys and values, see [`footprint`](super::footprint).
+    pub fn memory_bytes(&self) -> u64 {
+        self.contents.memory_bytes.load(Ordering::Relaxed)
+    }
+
+    /// The value of a key. Takes no pin unless the writer's compaction overtakes it again and
+    /// again.
+    pub fn get(&self, key: &Bytes) -> Option<Bytes> {
+        self.get_from(0, key)
+    }
+
+    /// Loads the keys of reads into the cache, which are about to be answered.
+    pub fn prefetch<'a>(&self, reads: impl Iterator<Item = &'a Read>) {
+        self.contents.database(0).prefetch(reads.flat_map(|read| match read {
+            Read::Get { key } | Read::Length { key } => std::slice::from_ref(key),
+            Read::MultiGet { keys } | Read::Exists { keys } => keys,
+            Read::Count | Read::Scan { .. } => &[],
+        }));
+    }
+
+    /// The users that clients have made, in a binary form.
+    pub fn users(&self) -> Option<Bytes> {
+        self.get_from(RESERVED_DATABASE, &Bytes::from_static(USERS))
+    }
+
+    /// The value that `CONFIG SET` has given a setting.
+    pub fn setting(&self, name: &str) -> Option<i64> {
+        if self.contents.database(RESERVED_DATABASE).versions() == 0 {
+            return None;
+        }
+        let value = self.get_from(RESERVED_DATABASE, &reserved::key(reserved::SETTING, name.as_bytes()))?;
+        std::str::from_utf8(&value).ok()?.parse().ok()
+    }
+
+    /// How many of [`Summary::keys`] clients do not see, see [`reserved`].
+    pub fn hidden_keys(&self) -> u64 {
+        self.count_hidden(|_| true)
+    }
+
+    /// How many scripts `EVALSHA` finds.
+    pub fn scripts(&self) -> u64 {
+        let is_one = |kind, key: &[u8]| reserved::name(kind, key).is_some_and(|digest| !digest.is_empty());
+        self.count_hidden(|key| is_one(reserved::SCRIPT, key) || is_one(reserved::EVALUATED, key))
+    }
+
+    /// How many replies to blocked clients it keeps.
+    pub fn kept_replies(&self) -> u64 {
+        self.count_hidden(|key| reserved::name(reserved::REPLY, key).is_some())
+    }
+
+    fn count_hidden(&self, counts: impl Fn(&[u8]) -> bool) -> u64 {
+        let mut count = 0;
+        if self.summary().databases[usize::from(RESERVED_DATABASE)].keys > 0 {
+            let (pin, first) = (self.pin_one(), Bytes::from_static(RESERVED));
+            pin.contents.database(RESERVED_DATABASE).visit(
+                Bound::Included(&first),
+                pin.revision(),
+                |key, _, _| {
+                    count += u64::from(key.starts_with(RESERVED) && counts(key));
+                    key.starts_with(RESERVED)
+                },
+            );
+        }
+        count
+    }
+
+    pub(crate) fn get_from(&self, database: u8, key: &Bytes) -> Option<Bytes> {
+        self.value(database, key)?.into_string()
+    }
+
+    /// The value of a key, of any type.
+    pub fn value(&self, database: u8, key: &Bytes) -> Option<Value> {
+        for _ in 0..OPTIMISTIC_READS {
+            let at = self.contents.published.load(Ordering::Acquire);
+            let found = self.contents.item(database, key, at);
+            fence(Ordering::Acquire);
+            if self.contents.floor.load(Ordering::SeqCst) <= at {
+                return found.map(|item| item.value);
+            }
+        }
+        let pin = self.pin();
+        self.contents.item(database, key, pin.revision()).map(|item| item.value)
+    }
+
+    /// The length of a key's value, 0 if there is none.
+    pub fn length(&self, key: &Bytes) -> usize {
+        self.value(0, key).and_then(|value| value.string_len()).unwrap_or(0)
+    }
+
+    /// Keeps the published revision readable, and all later ones, until the pin is dropped.
+    pub fn pin(&self) -> Pin {
+        Pin::new(&self.contents, per_thread::slot(), None, Reach::AllLater)
+    }
+
+    /// Keeps only the published revision readable. That takes less memory if it takes long.
+    pub fn pin_one(&self) -> Pin {
+        Pin::new(&self.contents, per_thread::slot(), None, Reach::One)
+    }
+
+    /// A page of about `limit` keys in the order of their positions, from `position` on. A walk
+    /// from 0 over all pages gives every key that exists all the time, whatever else changes and
+    /// whichever replica gives each page.
+    pub fn scan(&self, position: u64, limit: u32) -> KeyPage {
+        let pin = self.pin();
+        pin.contents.database(0).scan(position, limit, false, |key| pin.has(key))
+    }
+
+    /// Whether the next entry removes some of what emptied databases have left in memory. It cannot
+    /// while a reader may still see that.
+    pub fn can_sweep(&self) -> bool {
+        let next = self.contents.next_sweep.load(Ordering::Relaxed);
+        next < u64::MAX && next <= self.contents.horizon().revision
+    }
+
+    /// Whether the next entry counts some of the keys that the cluster had before it was a shard.
+    pub fn is_counting(&self) -> bool {
+        self.contents.census.is_partial()
+    }
+
+    /// See [`Census::foreign_keys`](super::census::Census::foreign_keys).
+    pub fn foreign_keys(&self) -> Option<Keys> {
+        self.contents.census.foreign_keys(self.published())
+    }
+
+    /// Whether a key may end some time.
+    pub fn has_deadlines(&self) -> bool {
+        self.contents.next_deadline.load(Ordering::Relaxed) < u64::MAX
+    }
+
+    /// Whether a key that `read` asks for ends at `now` and is still there: [`Summary::time`] is
+    /// before its deadline.
+    pub fn has_ending(&self, read: &Read, now: u64) -> bool {
+        if self.contents.next_deadline.load(Ordering::Relaxed) > now {
+            return false;
+        }
+        // The writer may have removed it already, unseen by readers.
+        let pin = self.pin();
+        let time = pin.time();
+        let ends = |key: &Bytes| {
+            let found = self.contents.database(0).get(key, pin.revision());
+            found.is_some_and(|(_, Datum { item, .. })| item.expires_within(time, now))
+        };
+        match read {
+            Read::Get { key } | Read::Length { key } => ends(key),
+            Read::MultiGet { keys } | Read::Exists { keys } => keys.iter().any(ends),
+            Read::Count | Read::Scan { .. } => true,
+        }
+    }
+
+    /// Pins the published revision, and returns its counts.
+    pub fn pin_with_summary(&self) -> (Pin, Summary) {
+        loop {
+            let (pin, summary) = (self.pin_one(), self.summary());
+            if summary.applied_index == pin.revision() {
+                return (pin, summary);
+            }
+        }
+    }
+
+    /// Answers one read; one that names several keys sees all of them at the same revision.
+    pub fn read(&self, read: &Read) -> ReadOutcome {
+        match read {
+            Read::Get { key } => ReadOutcome::Value(self.get(key)),
+            Read::Length { key } => ReadOutcome::Length(self.length(key) as u64),
+            Read::Count => ReadOutcome::Count(self.summary().databases[0].keys),
+            Read::MultiGet { .. } | Read::Exists { .. } | Read::Scan { .. } => {
+                self.pin().read(read).expect("only the number of keys is unknown to a pin")
+            }
+        }
+    }
+}
