@@ -7,7 +7,7 @@ use kv_protocol::command::position::hash;
 use kv_protocol::command::program::DATABASES;
 use kv_protocol::slots::{Ownership, Phase, Slots, slot};
 
-use super::share;
+use super::share::share;
 use crate::keyspace::census::{Size, Tally};
 use crate::keyspace::contents::Contents;
 use crate::keyspace::database::Share;

@@ -6,7 +6,6 @@
 use std::collections::VecDeque;
 use std::sync::Arc;
 
-use super::TURN_KEYS;
 use crate::keyspace::contents::Contents;
 use crate::keyspace::database::Retained;
 use crate::keyspace::horizon::Horizon;
@@ -14,6 +13,9 @@ use crate::keyspace::horizon::Horizon;
 /// Versions removed per published batch beyond four for each one the batch superseded: the queue
 /// shrinks faster than it grows, and no batch pays for a long pin all at once.
 const COMPACTION_STEP: usize = 256;
+
+/// Other fibers of the worker get their turn after so many versions were removed.
+const TURN_VERSIONS: usize = 4096;
 
 /// Versions in a block.
 const BLOCK: usize = 1024;
@@ -71,7 +73,7 @@ impl Garbage {
         }
         for count in 1..=step.max(least) {
             let Some(version) = self.pop(horizon.revision) else { return };
-            if count.is_multiple_of(TURN_KEYS) {
+            if count.is_multiple_of(TURN_VERSIONS) {
                 fiber_runtime::yield_now();
             }
             match version {

@@ -4,8 +4,9 @@ use std::io;
 
 use kv_protocol::command::program::DATABASES;
 
-use super::snapshot::{SnapshotReader, StoredKey};
-use super::{KvMachine, SnapshotError, share};
+use super::KvMachine;
+use super::share::share;
+use super::snapshot::{SnapshotError, SnapshotReader, StoredKey};
 use crate::keyspace::database::Load;
 use crate::keyspace::deadlines::Expiring;
 use crate::keyspace::item::Datum;

@@ -2,9 +2,10 @@
 
 use kv_protocol::command::{Program, Write};
 
-use super::super::{KvMachine, SnapshotError, Summary};
+use super::super::{KvMachine, SnapshotError};
 use super::programs::{START, call};
 use super::{Driver, Random, bytes};
+use crate::keyspace::Summary;
 
 fn filled() -> Driver {
     let mut driver = Driver::new();

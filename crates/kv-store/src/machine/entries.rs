@@ -1,0 +1,140 @@
+//! Applies one entry: its time, and then its effects. They end as [writes](super::writes) of keys.
+
+use std::sync::LazyLock;
+
+use bytes::Bytes;
+use kv_protocol::command::effect::{Effect, Effects};
+use kv_protocol::command::program::{Body, DATABASES, Entry};
+use kv_protocol::command::write::MAX_VALUE_BYTES;
+use kv_protocol::command::{CommandError, Outcome, Session};
+
+use super::KvMachine;
+use super::garbage::Version;
+use crate::keyspace::changed::Changes;
+use crate::keyspace::summary::Counts;
+use crate::keyspace::{Draft, Item, hashes, page};
+use crate::value::Value;
+
+/// Other fibers of the worker get their turn after an entry has changed so many keys.
+const TURN_KEYS: usize = 4096;
+
+impl KvMachine {
+    /// Applies the command of entry `index`. Readers see it after [`KvMachine::publish`].
+    ///
+    /// # Panics
+    /// If `index` is not above every one before it.
+    pub fn apply_command(&mut self, index: u64, command: Bytes) -> Outcome {
+        match Entry::decode(command) {
+            Ok(entry) => self.apply_entry(index, entry),
+            Err(_) => {
+                self.index = index;
+                Outcome::Failed(CommandError::Malformed)
+            }
+        }
+    }
+
+    pub(super) fn apply_entry(&mut self, index: u64, Entry { time, body }: Entry) -> Outcome {
+        assert!(index > self.index, "entry {index} comes after entry {} was applied", self.index);
+        self.fresh.bound(self.index, self.store.changes().limit());
+        if (index - 1).is_multiple_of(hashes::STEP) {
+            self.contents.hashes.note(index - 1, self.state_hash());
+        }
+        self.index = index;
+        #[cfg(feature = "sim")]
+        if self.contents.skips_entry.swap(false, std::sync::atomic::Ordering::Relaxed) {
+            return Outcome::Done { revision: index };
+        }
+        let Some(time) = time else { return self.apply_body(index, body) };
+        // 0 stands for a log without a clock.
+        let time = time.max(1);
+        let sets_back = time < self.time && matches!(body, Body::SetBack);
+        if time > self.time || (sets_back && (0..DATABASES).all(|it| self.next_expired(it).is_none())) {
+            self.set_time(index, time);
+        }
+        let outcome = self.apply_body(index, body);
+        self.remove_ended(index);
+        outcome
+    }
+
+    fn apply_body(&mut self, index: u64, body: Body) -> Outcome {
+        match body {
+            Body::Effects(mut effects) => {
+                self.has_effects = true;
+                self.take_annotations(&mut effects);
+                self.shard.tapped.iter_mut().for_each(|tapped| tapped.note(&effects));
+                self.apply_effects(index, effects);
+                if self.shard.has_changed {
+                    self.follow_routes(index);
+                }
+                self.author = 0;
+            }
+            Body::SetBack => {}
+            Body::Command(command) => return self.write(index, command, MAX_VALUE_BYTES),
+            Body::Bounded { value_bytes, command } => return self.write(index, command, value_bytes),
+            Body::Programs(batch) => return self.run(index, &batch),
+        }
+        Outcome::Done { revision: index }
+    }
+
+    /// Takes the effects from the end that are meant for the node which the write came from.
+    fn take_annotations(&mut self, effects: &mut Effects) {
+        while let Some(Effect::Author(_) | Effect::Receipt { .. }) = effects.last() {
+            match effects.pop() {
+                Some(Effect::Author(author)) => self.author = self.store.receipts.connection(author),
+                Some(Effect::Receipt { ticket, answers }) => {
+                    self.store.receipts.note(self.index, ticket, answers)
+                }
+                _ => {}
+            }
+        }
+    }
+
+    fn apply_effects(&mut self, index: u64, mut effects: Effects) {
+        /// No effect asks for them.
+        static COUNTS: LazyLock<Counts> = LazyLock::new(Counts::default);
+        // Most entries set one key, which depends on nothing that a draft would show.
+        if let [Effect::Set { database, key, value, deadline }] = &mut effects[..] {
+            let item =
+                Item { value: Value::String(page::own(key, std::mem::take(value))), deadline: *deadline };
+            let item = Some(item).filter(|item| !item.has_ended(self.time));
+            return self.store_key(index, *database, key, item, true);
+        }
+        if let [Effect::Edit { database, key, kind, edits }] = &effects[..]
+            && self.edit_large(index, *database, key, *kind, edits)
+        {
+            return;
+        }
+        let mut draft = Draft::for_entry(&self.contents, &COUNTS, index, self.time);
+        effects.into_iter().for_each(|effect| draft.apply(effect));
+        let changes = draft.replace_changes(Changes::default());
+        self.commit(index, changes, true);
+    }
+
+    /// Stores the changes of an entry. Old entries do not note the keys that [may
+    /// vanish](KvMachine::store_key).
+    pub(super) fn commit(&mut self, index: u64, mut changes: Changes, notes_vanishing: bool) {
+        // The draft has counted its values, also those that it has replaced again.
+        let allocated = self.allocated + changes.allocated;
+        for database in changes.emptied() {
+            self.empty(index, database);
+        }
+        for (position, (database, key, item)) in changes.keys.drain_sorted().enumerate() {
+            // The owner of the log may run on this worker, and has to send heartbeats.
+            if position % TURN_KEYS == TURN_KEYS - 1 {
+                fiber_runtime::yield_now();
+            }
+            self.store_key(index, database, &key, item, notes_vanishing);
+        }
+        self.allocated = allocated;
+        if let Some((session, outcome)) = changes.remembered.map(|boxed| *boxed) {
+            self.remember(index, session, outcome);
+        }
+        self.notices.extend(changes.notices.into_iter().map(|notice| (index, notice)));
+    }
+
+    pub(super) fn remember(&mut self, index: u64, session: Session, outcome: Outcome) {
+        self.sessions.remember(&self.contents.sessions, session, index, outcome, &mut |old| {
+            self.garbage.push(index, Version::Session(old.client_id, old.revision));
+        });
+    }
+}

@@ -1,0 +1,71 @@
+//! The time of the log, and the removal of expired keys.
+//!
+//! Keys end by the clock of the log: an entry may carry the leader's time, and from then on the
+//! keys whose deadline it has reached do not exist. They are removed later, some with each such
+//! entry. Only an entry of its own kind sets that clock back, and only when all of them are gone.
+
+use bytes::Bytes;
+use kv_protocol::command::program::DATABASES;
+
+use super::KvMachine;
+use super::garbage::Version;
+use crate::keyspace::page::HeldValue;
+use crate::keyspace::{Item, is_hidden};
+
+/// Keys that one entry removes because they have ended. Part of the state machine: equal on every
+/// node.
+const EXPIRY_STEP: usize = 256;
+
+impl KvMachine {
+    /// The first key of a database that has expired and waits to be removed.
+    pub(super) fn next_expired(&mut self, database: u8) -> Option<Bytes> {
+        self.databases[usize::from(database)].deadlines.reached(self.time, self.contents.database(database))
+    }
+
+    pub(super) fn set_time(&mut self, index: u64, time: u64) {
+        if let Some((revision, _)) = self.contents.clock.insert(0, index, Some(time)) {
+            self.garbage.push(index, Version::Time(revision));
+        }
+        if time < self.time {
+            self.note_set_back();
+        }
+        self.time = time;
+    }
+
+    /// Removes some of the keys that have ended. None of them was set by this entry: such a
+    /// deadline is in the future.
+    pub(super) fn remove_ended(&mut self, index: u64) {
+        let mut left = EXPIRY_STEP;
+        for database in 0..DATABASES {
+            while left > 0
+                && let Some(key) = self.next_expired(database)
+            {
+                let item = self.expired(database, &key).expect("a deadline has its key");
+                match self.note_expiry(database, &key, &item) {
+                    Some(rest) => drop(self.set(index, database, &key, rest)),
+                    None => drop(self.remove(index, database, &key)),
+                }
+                self.ended_keys += u64::from(item.has_ended(self.time));
+                left -= 1;
+            }
+        }
+    }
+
+    /// What a key holds, if it or one of its fields has expired and was not removed yet.
+    pub(super) fn expired(&self, database: u8, key: &[u8]) -> Option<Item> {
+        if self.databases[usize::from(database)].deadlines.first() > self.time {
+            return None;
+        }
+        let (_, old) = self.contents.database(database).get(key, u64::MAX)?;
+        (1..=self.time).contains(&HeldValue::of(&old).due()).then_some(old.item)
+    }
+
+    /// Tells the clients of this node about such a key. Returns what is left of it.
+    pub(super) fn note_expiry(&mut self, database: u8, key: &[u8], item: &Item) -> Option<Item> {
+        let rest = item.clone().at(self.time);
+        if self.wants_expiry() && !is_hidden(database, key) {
+            self.report_expiry(database, key, item, rest.is_none());
+        }
+        rest
+    }
+}

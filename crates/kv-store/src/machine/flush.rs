@@ -1,0 +1,50 @@
+//! Removes all keys of a database. [`sweeps`](super::sweeps) frees their memory later.
+
+use super::{KvMachine, Totals};
+use crate::keyspace::contents::Contents;
+use crate::keyspace::notices::Notice;
+
+/// A flush of up to so many versions notes each key for `WATCH`. After a larger one, `EXEC` cannot
+/// judge the keys that did not exist.
+const MAX_RECORDED_FLUSH: usize = 16 << 10;
+
+impl KvMachine {
+    /// Removes all keys of a database, in bounded time.
+    pub(super) fn empty(&mut self, index: u64, database: u8) {
+        if self.store.notices.wants_changes() && !matches!(self.notices.last(), Some((_, Notice::Flushed))) {
+            self.notices.push((index, Notice::Flushed));
+        }
+        self.has_changed_users = true;
+        let totals = &mut self.databases[usize::from(database)];
+        if totals.counts.keys == 0 {
+            return;
+        }
+        let Totals { counts, deadlines, .. } =
+            std::mem::replace(totals, Totals::new(self.contents.database(database)));
+        if database == 0 {
+            // Naming each key would take longer the more of them are still in memory.
+            self.fresh.note_all_removed(index);
+        }
+        if self.time > 0 {
+            self.note_flush(index, database);
+        }
+        self.contents.empty(database, index);
+        self.shard.counter.iter_mut().for_each(|counter| counter.empty(database));
+        self.sweeps.push(database, index, deadlines, counts.record_bytes);
+        self.revision = index;
+    }
+
+    /// Notes for `WATCH` that entry `index` is about to remove all keys of a database.
+    fn note_flush(&self, index: u64, database: u8) {
+        let Contents { removals, departed, .. } = &*self.contents;
+        removals.note_all(database, index);
+        let keys = self.contents.database(database);
+        if keys.versions() > MAX_RECORDED_FLUSH {
+            return departed.unrecorded.note_all(database, index);
+        }
+        keys.visit_stored(u64::MAX, None, |key, written, _| {
+            departed.note(database, key, written);
+            true
+        });
+    }
+}

@@ -1,0 +1,105 @@
+//! Shows the applied entries to readers, with their counts and the state hash, and frees the
+//! versions that they have replaced.
+
+use std::sync::atomic::Ordering;
+
+use kv_protocol::command::DatabaseCounts;
+use kv_protocol::command::program::DATABASES;
+use xxhash_rust::xxh3::xxh3_64_with_seed;
+
+use super::garbage::Version;
+use super::{KvMachine, Totals};
+use crate::keyspace::Summary;
+use crate::keyspace::horizon::Horizon;
+
+impl KvMachine {
+    /// Shows readers everything applied so far; `index` is the last applied entry, whatever
+    /// its kind. Then removes some of the versions that no reader can see any more.
+    pub fn publish(&mut self, index: u64) {
+        self.index = self.index.max(index);
+        let allocated = std::mem::take(&mut self.allocated);
+        self.edits.clear();
+        for database in 0..DATABASES {
+            self.databases[usize::from(database)].deadlines.tidy(self.contents.database(database));
+            // It makes `has_ended` exact.
+            self.next_expired(database);
+        }
+        self.shard.counter.iter_mut().for_each(|counter| counter.publish(&self.contents, self.index));
+        self.contents.publish(self.summary());
+        if std::mem::take(&mut self.has_changed_users) {
+            self.store.notices.user_changes.fetch_add(1, Ordering::SeqCst);
+        }
+        self.publish_shard();
+        self.store.changes().publish(self.index, &mut self.fresh);
+        self.store.notices.publish(self.index, &mut self.notices);
+        let horizon = self.contents.advance_horizon();
+        (0..DATABASES).for_each(|database| self.settle(database, &horizon));
+        // Behind the versions that they hide.
+        for (database, key, revision) in std::mem::take(&mut self.tombstones) {
+            self.garbage.push(revision, Version::Tombstone(database, key, revision));
+        }
+        // Old values leave memory at least as fast as new ones come.
+        let records = allocated / DatabaseCounts::KEY_BYTES as usize;
+        self.sweeps.run(&self.contents, &horizon, records);
+        self.contents.note_sweep(self.sweeps.first());
+        self.garbage.collect(&self.contents, &horizon, records);
+        self.replaced.set(self.replaced_bytes() as usize);
+    }
+
+    /// Removes values that were replaced since the last publication and that no reader needs.
+    pub(super) fn settle(&mut self, database: u8, horizon: &Horizon) {
+        self.contents
+            .database(database)
+            .settle(horizon, |value| self.garbage.retain(database, value, horizon));
+    }
+
+    /// The memory of the values that were replaced or flushed, and are not freed yet.
+    pub(super) fn replaced_bytes(&self) -> u64 {
+        let past: u64 = (0..DATABASES).map(|database| self.contents.database(database).past_bytes()).sum();
+        past + self.sweeps.memory_bytes()
+    }
+
+    /// The counts after the last applied entry.
+    pub fn summary(&self) -> Summary {
+        let databases = self.counts();
+        let versions: usize =
+            (0..DATABASES).map(|database| self.contents.database(database).versions()).sum();
+        let first = self.databases.iter().map(|totals| totals.deadlines.first()).min().unwrap_or(u64::MAX);
+        Summary {
+            applied_index: self.index,
+            revision: self.revision,
+            keys: databases.iter().map(|counts| counts.keys).sum(),
+            live_bytes: databases.iter().map(|counts| counts.bytes).sum(),
+            sessions: self.sessions.len() as u64,
+            state_hash: self.state_hash(),
+            versions: (versions + self.contents.sessions.len()) as u64,
+            databases,
+            time: self.time,
+            next_deadline: first.max(self.time.saturating_add(1)),
+            has_ended: first <= self.time,
+            ended_keys: self.ended_keys,
+            is_sweeping: self.sweeps.first().is_some(),
+        }
+    }
+
+    pub(super) fn state_hash(&self) -> u64 {
+        let mut hash = self.sessions.hash().wrapping_add(self.contents.removals.hash());
+        if self.time > 0 {
+            hash = hash.wrapping_add(xxh3_64_with_seed(&self.time.to_be_bytes(), 0));
+        }
+        self.databases.iter().fold(hash, |hash, totals| hash.wrapping_add(totals.hash))
+    }
+
+    pub(super) fn counts(&self) -> [DatabaseCounts; DATABASES as usize] {
+        std::array::from_fn(|database| {
+            let Totals { counts, deadlines, .. } = &self.databases[database];
+            if counts.keys == 0 {
+                return *counts;
+            }
+            let names = self.contents.database(database as u8).index_bytes(counts.keys);
+            let mut counts = *counts;
+            counts.index_bytes = names + deadlines.memory_bytes();
+            counts
+        })
+    }
+}

@@ -1,0 +1,48 @@
+//! What one version of a key adds to the counts and to the state hash. The hash is the same in all
+//! releases.
+
+use xxhash_rust::xxh3::xxh3_64_with_seed;
+
+use crate::keyspace::database::Share;
+use crate::keyspace::due::Due;
+use crate::keyspace::item::{Datum, Item};
+use crate::keyspace::page::HeldValue;
+use crate::keyspace::reserved::counted_bytes;
+
+/// What a key holds, with its share in the state hash.
+pub(super) fn datum(database: u8, key: &[u8], item: Item, revision: u64) -> Datum {
+    let datum = Datum { item, hash: None };
+    Datum { hash: Some(hash_key(database, key, revision, HeldValue::of(&datum))), ..datum }
+}
+
+/// What a version of a key adds to the counts and the hash.
+pub(super) fn share(database: u8, key: &[u8], revision: u64, held: HeldValue<'_>) -> Share {
+    let footprint = held.footprint();
+    Share {
+        bytes: counted_bytes(database, key, footprint.value_bytes),
+        memory_bytes: footprint.bytes(database, key),
+        deadline: held.deadline,
+        due: Due { time: held.due(), has_ttl: footprint.has_ttl },
+        hash: held.hash.unwrap_or_else(|| hash_key(database, key, revision, held)),
+    }
+}
+
+/// The share of one key in the state hash.
+fn hash_key(
+    database: u8,
+    key: &[u8],
+    revision: u64,
+    held @ HeldValue { deadline, .. }: HeldValue<'_>,
+) -> u64 {
+    let mut hash = xxh3_64_with_seed(held.value, xxh3_64_with_seed(key, revision));
+    if let Some(kind) = held.kind {
+        hash = xxh3_64_with_seed(&[kind as u8], hash ^ held.large().map_or(0, |large| large.sum()));
+    }
+    if database == 0 && deadline == 0 {
+        // As in the first release, so that its nodes agree.
+        return hash;
+    }
+    let mut place = [database; 9];
+    place[1..].copy_from_slice(&deadline.to_be_bytes());
+    xxh3_64_with_seed(&place, hash)
+}
