@@ -103,8 +103,9 @@ impl Batch {
     }
 
     fn push(&mut self, revision: u64, kind: Kind, key: &[u8], deadline: u64, value: &[u8]) {
-        let (start, key_bytes, value_bytes) =
-            (self.packed.len() as u32, key.len() as u32, value.len() as u32);
+        let start = self.packed.len() as u32;
+        let key_bytes = key.len() as u32;
+        let value_bytes = value.len() as u32;
         self.packed.extend_from_slice(key);
         self.packed.extend_from_slice(value);
         self.records.push(Record { revision, deadline, start, key_bytes, value_bytes, kind });
@@ -121,7 +122,8 @@ impl Batch {
 
     /// Adds the changes of a later batch, which is empty then.
     fn append(&mut self, later: &mut Batch) {
-        let (start, large) = (self.packed.len() as u32, self.large.len() as u32);
+        let start = self.packed.len() as u32;
+        let large = self.large.len() as u32;
         self.records.extend(later.records.drain(..).map(|record| Record {
             start: record.start + start,
             value_bytes: record.value_bytes + if record.kind == Kind::SetLarge { large } else { 0 },
@@ -154,9 +156,11 @@ impl Batch {
     /// on.
     #[deny(clippy::wildcard_enum_match_arm)]
     fn read(&self, place: Place, scope: &Scope, bytes: usize) -> (Vec<Change>, Place) {
-        let (mut found, mut gathered) = (Vec::new(), 0);
+        let mut found = Vec::new();
+        let mut gathered = 0;
         // Changes of the scope at the revision that is looked at.
-        let (mut revision, mut seen) = (0, 0);
+        let mut revision = 0;
+        let mut seen = 0;
         let first = self.records.partition_point(|record| record.revision < place.revision);
         for record in &self.records[first..] {
             let start = record.start as usize;
@@ -165,7 +169,8 @@ impl Batch {
                 continue;
             }
             if record.revision != revision {
-                (revision, seen) = (record.revision, 0);
+                revision = record.revision;
+                seen = 0;
             }
             if revision == place.revision && seen < place.seen {
                 seen += 1;
@@ -247,7 +252,8 @@ impl Fresh {
     /// until `revision`, the entry before, if they take more than twice the limit.
     pub(crate) fn bound(&mut self, revision: u64, limit: usize) {
         if self.batch.filled_bytes() > limit.saturating_mul(2).min(MAX_FRESH_BYTES) {
-            (self.batch, self.lost) = (Batch::default(), revision);
+            self.batch = Batch::default();
+            self.lost = revision;
         }
     }
 }
@@ -317,7 +323,8 @@ struct Kept {
 impl Kept {
     /// No changes up to the entry of `holding`.
     fn after(holding: Holding) -> Kept {
-        let (next, holdings) = (holding.index + 1, [Arc::new(holding)].into());
+        let next = holding.index + 1;
+        let holdings = [Arc::new(holding)].into();
         Kept { batches: VecDeque::new(), bytes: 0, oldest: next, next, holdings, spare: Batch::default() }
     }
 
@@ -394,7 +401,8 @@ impl Changes {
             kept.holdings.drain(..kept.holdings.len().saturating_sub(MAX_HOLDINGS));
             if lost > 0 {
                 gone.extend(kept.batches.drain(..));
-                (kept.bytes, kept.oldest) = (0, lost + 1);
+                kept.bytes = 0;
+                kept.oldest = lost + 1;
             }
             if !fresh.batch.records.is_empty() {
                 kept.add(&mut fresh.batch, joined);

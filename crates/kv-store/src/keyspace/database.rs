@@ -67,8 +67,15 @@ pub struct Database {
     emptied: AtomicU64,
     /// All such revisions that a reader may need, in ascending order.
     emptied_before: Spin<Vec<u64>>,
-    /// A pin of this revision needs no key any more whose hash is below the second number.
-    passed: Spin<(u64, u64)>,
+    pass: Spin<Option<Pass>>,
+}
+
+/// The progress of the last walk of a pin.
+#[derive(Clone, Copy)]
+struct Pass {
+    revision: u64,
+    /// The pin needs no key any more whose hash is below this one.
+    reached: u64,
 }
 
 /// What an insertion has replaced.
@@ -144,7 +151,7 @@ impl Database {
             volatile: Spin::new(Arc::new(KeySet::new())),
             emptied: AtomicU64::new(0),
             emptied_before: Spin::new(Vec::new()),
-            passed: Spin::default(),
+            pass: Spin::default(),
         }
     }
 
@@ -266,7 +273,8 @@ impl Database {
                 self.read(hash, key, at, |revision, string| visit(key, revision, string)).unwrap_or(true)
             })
         };
-        let (mut gathered, mut visited) = (Gathered::default(), 0_usize);
+        let mut gathered = Gathered::default();
+        let mut visited = 0_usize;
         self.keys.visit(from.map(|key| &key[..]), |key| {
             visited += 1;
             if visited.is_multiple_of(TURN_KEYS) {
@@ -291,10 +299,13 @@ impl Database {
         others: Option<&dyn Fn() -> Horizon>,
         mut visit: impl FnMut(&[u8], u64, HeldValue<'_>) -> bool,
     ) {
-        let (mut visited, mut needed) = (0_usize, None);
+        let mut visited = 0_usize;
+        let mut needed = None;
         self.newest.visit(0, |place, key, newest| {
-            if let Some(others) = others.filter(|_| visited.is_multiple_of(PASS_KEYS)) {
-                self.passed.lock(|passed| *passed = (at, place));
+            if let Some(others) = others
+                && visited.is_multiple_of(PASS_KEYS)
+            {
+                self.pass.lock(|pass| *pass = Some(Pass { revision: at, reached: place }));
                 needed = Some(others());
             }
             visited += 1;
@@ -338,7 +349,7 @@ impl Database {
     }
 
     pub(crate) fn end_pass(&self) {
-        self.passed.lock(|passed| *passed = (0, 0));
+        self.pass.lock(|pass| *pass = None);
     }
 
     /// Drops the newest version of a key, which no reader can see. [`Database::put`] must follow
@@ -355,7 +366,8 @@ impl Database {
         version: Version,
         share: impl FnOnce(u64, HeldValue<'_>) -> Share,
     ) -> Replaced {
-        let (hash, revision) = (hash(key), version.0);
+        let hash = hash(key);
+        let revision = version.0;
         let found = self.newest.put(hash, key, version, |held| {
             let below = held.revision;
             if below == WITHDRAWN {
@@ -363,7 +375,8 @@ impl Database {
             }
             assert!(below < revision, "entry {revision} finds its key at revision {below}");
             let must_settle = !self.recent.push(hash, key, held, revision);
-            let existing = held.string.filter(|_| below >= self.emptied(revision));
+            let is_flushed = below < self.emptied(revision);
+            let existing = if is_flushed { None } else { held.string };
             Replaced { share: existing.map(|string| share(below, string)), must_settle }
         });
         found.unwrap_or_else(|| {
@@ -379,11 +392,16 @@ impl Database {
         if self.recent.len() == 0 {
             return;
         }
-        let (pinned, passed) = self.passed.lock(|passed| *passed);
-        let others = (passed > 0).then(|| horizon.clone().without(pinned));
-        for place in self.recent.needed(|hash| others.as_ref().filter(|_| hash < passed).unwrap_or(horizon)) {
+        let pass = self.pass.lock(|pass| *pass);
+        let passed = pass.map(|pass| (pass.reached, horizon.clone().without(pass.revision)));
+        let horizon_of = |hash| match &passed {
+            Some((reached, others)) if hash < *reached => others,
+            _ => horizon,
+        };
+        for place in self.recent.needed(horizon_of) {
             let Moved { hash, key, version, replaced_at } = self.recent.copy(place);
-            let (revision, is_value) = (version.0, version.1.is_some());
+            let revision = version.0;
+            let is_value = version.1.is_some();
             let bytes = version.1.as_ref().map_or(0, |old| self.unshared_bytes(&key, &old.item));
             self.past.insert(hash, Arc::clone(&key), version, bytes);
             if is_value {
@@ -418,7 +436,8 @@ impl Database {
     /// Removes the mark of a removed key. No reader can see a version before it.
     pub(crate) fn remove_tombstone(&self, key: &[u8], revision: u64) {
         let hash = hash(key);
-        if self.newest.remove(hash, key, revision) {
+        let was_newest = self.newest.remove(hash, key, revision);
+        if was_newest {
             self.keys.remove(key);
         } else {
             self.past.remove(hash, key, revision);

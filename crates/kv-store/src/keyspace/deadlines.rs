@@ -76,8 +76,11 @@ impl Deadlines {
         if old.time != 0 && new.time >= old.time && new.has_ttl == old.has_ttl {
             return;
         }
-        if old.time != 0 && !self.remove(old.time, key) {
-            self.checks += CHECKS_PER_ORPHAN;
+        if old.time != 0 {
+            let was_filed_there = self.remove(old.time, key);
+            if !was_filed_there {
+                self.checks += CHECKS_PER_ORPHAN;
+            }
         }
         if new.time != 0 {
             self.insert(new, key);
@@ -95,7 +98,8 @@ impl Deadlines {
         let mut filed = 0_usize;
         while self.first <= time {
             let first = self.after(&[])?;
-            if self.check(&first, database) {
+            let is_due = self.check(&first, database);
+            if is_due {
                 return Some(Bytes::copy_from_slice(parts(&first).1));
             }
             filed += 1;

@@ -62,10 +62,7 @@ pub struct Draft<'a> {
     database: u8,
     changes: Changes,
     bounds: Bounds,
-    /// Set for the commands in an entry of an older release.
-    old_rules: Option<Rules>,
-    /// Set at the executor.
-    writer: Option<Writer<'a>>,
+    role: Role<'a>,
     /// Set if eviction needs it.
     usage: Option<&'a Usage>,
     /// Changed keys for `SCAN`, from its first use on.
@@ -107,6 +104,30 @@ impl Bounds {
     };
 }
 
+/// What a draft is used for.
+enum Role<'a> {
+    /// A read, or the effects of a committed entry.
+    Plain,
+    /// The commands in an entry of an older release.
+    OldEntry(Rules),
+    /// The commands that become new entries.
+    Executor(Writer<'a>),
+}
+
+impl<'a> Role<'a> {
+    fn writer(&self) -> Option<&Writer<'a>> {
+        if let Role::Executor(writer) = self { Some(writer) } else { None }
+    }
+
+    fn writer_mut(&mut self) -> Option<&mut Writer<'a>> {
+        if let Role::Executor(writer) = self { Some(writer) } else { None }
+    }
+
+    fn is_executor(&self) -> bool {
+        matches!(self, Role::Executor(_))
+    }
+}
+
 /// The executor's side of a draft.
 struct Writer<'a> {
     pending: &'a mut Pending,
@@ -138,8 +159,7 @@ impl<'a> Draft<'a> {
             database: 0,
             changes: Changes::default(),
             bounds: Bounds::WIDEST,
-            old_rules: None,
-            writer: None,
+            role: Role::Plain,
             usage: None,
             by_position: RefCell::new(None),
             meter: meter::Meter::default(),
@@ -161,7 +181,7 @@ impl<'a> Draft<'a> {
     /// The same for the commands in an entry of an older release.
     pub(crate) fn with_old_rules(self, rules: Rules, value_bytes: usize) -> Draft<'a> {
         let bounds = Bounds { value_bytes: value_bytes.min(MAX_VALUE_BYTES), ..self.bounds };
-        Draft { old_rules: Some(rules), bounds, ..self }
+        Draft { role: Role::OldEntry(rules), bounds, ..self }
     }
 
     /// A pinned state, for reads at a leader whose clock shows `now`.
@@ -187,23 +207,23 @@ impl<'a> Draft<'a> {
             is_claimed: false,
         };
         let time = self.now.max(logged_time);
-        let mut draft = Draft { time, now: time, logged_time, writer: Some(writer), ..self };
+        let mut draft = Draft { time, now: time, logged_time, role: Role::Executor(writer), ..self };
         draft.load_ownership();
         draft
     }
 
     /// Lets the executor's commands see the subscribers, and publish notifications.
     pub fn with_audience(mut self, audience: &'a mut Audience) -> Draft<'a> {
-        self.writer.as_mut().expect("only the executor has them").audience = Some(audience);
+        self.role.writer_mut().expect("only the executor has them").audience = Some(audience);
         self
     }
 
     pub(crate) fn audience(&self) -> Option<&Audience> {
-        self.writer.as_ref()?.audience.as_deref()
+        self.role.writer()?.audience.as_deref()
     }
 
     pub fn audience_mut(&mut self) -> Option<&mut Audience> {
-        self.writer.as_mut()?.audience.as_deref_mut()
+        self.role.writer_mut()?.audience.as_deref_mut()
     }
 
     /// Whether keyspace notifications of the class with this letter are on.
@@ -245,10 +265,11 @@ impl<'a> Draft<'a> {
         /// An entry with a time also removes some expired keys.
         const ENTRIES_PER_TIME: u64 = 64;
         let has_time = self.time > self.logged_time || index.is_multiple_of(ENTRIES_PER_TIME);
-        let writer = self.writer.as_mut().expect("only the executor makes entries");
+        let writer = self.role.writer_mut().expect("only the executor makes entries");
         writer.entry.clear();
         effect::put_header(writer.entry, has_time.then_some(self.time));
-        (writer.start, self.index) = (writer.entry.len(), index);
+        writer.start = writer.entry.len();
+        self.index = index;
         self.needs_time.set(false);
         self.has_looked_up.set(false);
         self.last_slot.set(None);
@@ -260,12 +281,14 @@ impl<'a> Draft<'a> {
     pub fn undo(&mut self) {
         self.changes.keys.clear();
         self.changes.allocated = 0;
-        (self.changes.emptied, self.changes.remembered) = (0, None);
+        self.changes.emptied = 0;
+        self.changes.remembered = None;
         *self.by_position.get_mut() = None;
-        if let Some(writer) = &mut self.writer {
+        if let Some(writer) = self.role.writer_mut() {
             writer.entry.truncate(writer.start);
             writer.growth.clear();
-            (writer.adds_data, writer.is_claimed) = (false, false);
+            writer.adds_data = false;
+            writer.is_claimed = false;
         }
         if self.has_changed_ownership {
             self.load_ownership();
@@ -274,18 +297,18 @@ impl<'a> Draft<'a> {
 
     /// The entry so far. `None` if the log does not need it.
     pub fn entry(&self) -> Option<&[u8]> {
-        let writer = self.writer.as_ref()?;
+        let writer = self.role.writer()?;
         (self.effect_bytes() > 0 || writer.is_claimed || self.needs_time()).then_some(writer.entry)
     }
 
     /// Adds an effect that changes no data, whatever the limits on effects are.
     pub fn annotate(&mut self, effect: &Effect) {
-        effect.put(self.writer.as_mut().expect("only the executor makes entries").entry);
+        effect.put(self.role.writer_mut().expect("only the executor makes entries").entry);
     }
 
     /// Ends the entry: later ones see its changes.
     pub fn seal(&mut self) {
-        let writer = self.writer.as_mut().expect("only the executor makes entries");
+        let writer = self.role.writer_mut().expect("only the executor makes entries");
         self.changes.allocated += writer.entry.len();
         writer.pending.add(self.index, &mut self.changes, &writer.growth);
         self.logged_time = self.time;
@@ -294,7 +317,7 @@ impl<'a> Draft<'a> {
     /// Returns the revision of the state after this entry, which is then appended even without
     /// effects.
     pub fn claim_revision(&mut self) -> u64 {
-        if let Some(writer) = &mut self.writer {
+        if let Some(writer) = self.role.writer_mut() {
             writer.is_claimed = true;
         }
         self.index
@@ -302,22 +325,22 @@ impl<'a> Draft<'a> {
 
     /// The revision of the state that a command without effects sees.
     pub fn seen_revision(&self) -> u64 {
-        self.index - u64::from(self.writer.is_some())
+        self.index - u64::from(self.role.is_executor())
     }
 
     /// Whether the entry does more than remove keys. A full disk refuses it then.
     pub fn adds_data(&self) -> bool {
-        self.writer.as_ref().is_some_and(|writer| writer.adds_data)
+        self.role.writer().is_some_and(|writer| writer.adds_data)
     }
 
     /// Bytes of the effects so far.
     pub fn effect_bytes(&self) -> usize {
-        self.writer.as_ref().map_or(0, |writer| writer.entry.len() - writer.start)
+        self.role.writer().map_or(0, |writer| writer.entry.len() - writer.start)
     }
 
     /// Whether it belongs to an entry of an older release, whose commands every node executes.
     pub(crate) fn is_old(&self) -> bool {
-        self.old_rules.is_some()
+        matches!(self.role, Role::OldEntry(_))
     }
 
     /// Whether the log must have the leader's time before the replies are sent. A command has met a
@@ -418,7 +441,7 @@ impl<'a> Draft<'a> {
     }
 
     fn pending(&self) -> Option<&Pending> {
-        self.writer.as_ref().map(|writer| &*writer.pending)
+        self.role.writer().map(|writer| &*writer.pending)
     }
 
     /// What is remembered of a session.
@@ -452,7 +475,7 @@ impl<'a> Draft<'a> {
         if self.exceeds_effects() {
             return false;
         }
-        if let Some(writer) = &mut self.writer {
+        if let Some(writer) = self.role.writer_mut() {
             effect.put(writer.entry);
             // A move must end on a full disk, too.
             writer.adds_data |=
@@ -466,13 +489,14 @@ impl<'a> Draft<'a> {
 
     /// Makes a change. A deadline that has passed removes the key.
     pub fn apply(&mut self, effect: Effect) {
-        if !self.log(&effect) {
+        let is_logged = self.log(&effect);
+        if !is_logged {
             return;
         }
         match effect {
             Effect::Set { database, key, value, deadline } => {
                 // The store keeps the value for long, the executor only until it is applied.
-                let value = if self.writer.is_some() { value } else { own(&key, value) };
+                let value = if self.role.is_executor() { value } else { own(&key, value) };
                 self.put(database, key, Some(Item { value: Value::String(value), deadline }));
             }
             Effect::Patch { database, key, offset, bytes } => self.patch(database, key, offset, &bytes),
@@ -488,7 +512,7 @@ impl<'a> Draft<'a> {
             Effect::Flush { database } => self.empty(database),
             Effect::Edit { database, key, kind, edits } => self.edit(database, key, kind, &edits),
             Effect::Swap { one, other } => self.swap(one, other),
-            Effect::Message(_) | Effect::Served { .. } if self.writer.is_some() => {}
+            Effect::Message(_) | Effect::Served { .. } if self.role.is_executor() => {}
             Effect::Receipt { .. } | Effect::Author(_) => {}
             Effect::Message(message) => self.changes.notices.push(Notice::Message(message)),
             Effect::Served { ticket, reply } => self.changes.notices.push(Notice::Served { ticket, reply }),
@@ -496,7 +520,7 @@ impl<'a> Draft<'a> {
                 let key = reply_key(ticket);
                 let value = Value::String(own(&key, reply.clone()));
                 self.put(RESERVED_DATABASE, key, Some(Item { value, deadline }));
-                if self.writer.is_none() {
+                if !self.role.is_executor() {
                     self.changes.notices.push(Notice::Served { ticket, reply });
                 }
             }
@@ -515,7 +539,9 @@ impl<'a> Draft<'a> {
     }
 
     fn put(&mut self, database: u8, key: Bytes, item: Option<Item>) {
-        if let Some(by_position) = self.by_position.get_mut().as_mut().filter(|_| item.is_some()) {
+        if let Some(by_position) = self.by_position.get_mut()
+            && item.is_some()
+        {
             by_position.insert(database, &key);
         }
         let mut item = item.and_then(|item| item.at(self.time));

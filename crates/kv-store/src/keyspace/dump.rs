@@ -115,7 +115,8 @@ impl Totals {
             return Ok(None);
         };
         let last = &end[place..];
-        let (mut found, mut left) = (Totals::default(), length.saturating_sub(last.len() as u64));
+        let mut found = Totals::default();
+        let mut left = length.saturating_sub(last.len() as u64);
         file.rewind()?;
         let mut bytes = vec![0; READ_BYTES];
         while left > 0 {
@@ -263,7 +264,8 @@ impl Iterator for Joined {
             // The next one begins in the first database.
             let mut select = Vec::new();
             put(&mut select, &[b"SELECT", b"0"]);
-            (self.first, part) = (Totals::default(), select.into());
+            self.first = Totals::default();
+            part = select.into();
         } else {
             self.first.add(&part);
         }
@@ -279,8 +281,8 @@ fn put_key(commands: &mut Vec<u8>, key: &Bytes, Item { value, deadline }: &Item,
         (Some(value), _) if *deadline == 0 => put(commands, &[b"SET", key, &value]),
         (Some(value), _) => put(commands, &[b"SET", key, &value, b"PXAT", until.as_bytes()]),
         (None, Value::Collection(collection)) => {
-            let ((part, next), kind) =
-                (collection.part(rank, PART_BYTES), (collection.kind() as u8).to_string());
+            let (part, next) = collection.part(rank, PART_BYTES);
+            let kind = (collection.kind() as u8).to_string();
             put(commands, &[b"RECORDS", key, kind.as_bytes(), rank.to_string().as_bytes(), &part]);
             if next < collection.len() {
                 return next;

@@ -67,7 +67,7 @@ impl Interest {
             return Bytes::new();
         }
         let missing = self.version.saturating_sub(known) as usize;
-        let first = self.changes.len().checked_sub(missing).filter(|_| known > 0);
+        let first = if known > 0 { self.changes.len().checked_sub(missing) } else { None };
         let mut out = Vec::new();
         put_varint(&mut out, if first.is_some() { known } else { 0 });
         put_varint(&mut out, self.version);

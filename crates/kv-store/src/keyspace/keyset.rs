@@ -155,7 +155,10 @@ impl KeySet {
                 }
             }
             match next {
-                Some(lower) => (from, is_after) = (lower, false),
+                Some(lower) => {
+                    from = lower;
+                    is_after = false;
+                }
                 None => return,
             }
         }
@@ -208,8 +211,13 @@ fn add_or_divide(block: &mut Block, place: &Place, key: &[u8]) -> Option<(Lower,
 
 /// Joins a small block with the next one, or else with the one before, if they fit together.
 fn join_neighbour(blocks: &mut Blocks, lower: &[u8]) {
-    let is_joined = blocks.next_bound(lower).is_some_and(|next| join(blocks, lower, &next));
-    if !is_joined && let Some(previous) = blocks.previous_bound(lower) {
+    if let Some(next) = blocks.next_bound(lower) {
+        let is_joined = join(blocks, lower, &next);
+        if is_joined {
+            return;
+        }
+    }
+    if let Some(previous) = blocks.previous_bound(lower) {
         join(blocks, &previous, lower);
     }
 }
@@ -268,7 +276,8 @@ pub(super) fn varint(bytes: &[u8], mut at: usize) -> (usize, usize) {
     if bytes[at] < 0x80 {
         return (usize::from(bytes[at]), at + 1);
     }
-    let (mut value, mut shift) = (0, 0);
+    let mut value = 0;
+    let mut shift = 0;
     loop {
         let byte = bytes[at];
         value |= usize::from(byte & 0x7f) << shift;
@@ -291,7 +300,8 @@ fn common(a: &[u8], b: &[u8]) -> usize {
 /// with the smaller key before, the next one is smaller, too, if it shares more with that than
 /// `key` does, and larger if it shares less.
 fn find(block: &[u8], key: &[u8]) -> Result<Place, Place> {
-    let (mut at, mut shared) = (1, 0);
+    let mut at = 1;
+    let mut shared = 0;
     while let Some(next) = entry(block, at) {
         match next.shared.cmp(&shared) {
             Ordering::Greater => {}
@@ -336,7 +346,8 @@ fn add(block: &mut Block, place: &Place, key: &[u8]) {
 /// Removes the key at `place` from a block.
 fn take(block: &mut Block, place: &Place) {
     let removed = entry(block, place.at).expect("the key was found there");
-    let (mut new, mut end) = (Vec::new(), removed.end);
+    let mut new = Vec::new();
+    let mut end = removed.end;
     if let Some(next) = entry(block, removed.end).filter(|next| next.shared > removed.shared) {
         // What it shared with the removed key alone is written out.
         put(&mut new, removed.shared, [&removed.rest[..next.shared - removed.shared], next.rest]);
@@ -348,7 +359,8 @@ fn take(block: &mut Block, place: &Place) {
 
 /// Replaces a part of a block. The block keeps little unused memory.
 fn replace(block: &mut Block, old: std::ops::Range<usize>, new: &[u8]) {
-    let (before, after) = (block.len(), block.len() - old.len() + new.len());
+    let before = block.len();
+    let after = block.len() - old.len() + new.len();
     if after > block.capacity() {
         block.reserve_exact(after - before + after / 8);
     }
@@ -363,7 +375,8 @@ fn replace(block: &mut Block, old: std::ops::Range<usize>, new: &[u8]) {
 
 /// Two blocks of about the same size in bytes, and a lower bound of the second.
 fn halves(block: &[u8]) -> (Block, Lower, Block) {
-    let (mut left, mut right) = (Builder::default(), Builder::default());
+    let mut left = Builder::default();
+    let mut right = Builder::default();
     let mut lower = Lower::new();
     let mut keys = Walk::new(block);
     while keys.advance() {

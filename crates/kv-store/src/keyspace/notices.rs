@@ -76,8 +76,11 @@ impl Notices {
             };
             let added = fresh.iter().map(weight).sum::<usize>() + size_of_val(&fresh[..]);
             let dropped = self.queue.lock(|queue| {
-                let dropped = (queue.bytes > self.budget.limit() / 4).then(|| std::mem::take(queue));
-                queue.notices.extend(dropped.is_some().then_some((index, Notice::Gap)));
+                let mut dropped = Queue::default();
+                if queue.bytes > self.budget.limit() / 4 {
+                    dropped = std::mem::take(queue);
+                    queue.notices.push((index, Notice::Gap));
+                }
                 queue.notices.append(fresh);
                 queue.bytes += added;
                 queue.charge.get_or_insert_with(|| self.budget.charge(Part::Notices)).set(queue.bytes);

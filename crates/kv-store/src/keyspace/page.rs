@@ -327,8 +327,8 @@ impl Page {
             return Held { revision: *revision, string: datum.as_ref().map(HeldValue::of) };
         }
         let Body { kind, revision, deadline, hash, outline, value, .. } = self.body(head, spot.body);
-        let (exists, kind) =
-            (kind != REMOVED, (kind >> 4 > 0).then(|| Kind::of(kind >> 4).expect("it was written so")));
+        let exists = kind != REMOVED;
+        let kind = (kind >> 4 > 0).then(|| Kind::of(kind >> 4).expect("it was written so"));
         let string = exists.then_some(HeldValue { kind, value, outline, deadline, hash, datum: None });
         Held { revision, string }
     }
@@ -488,7 +488,8 @@ impl Page {
     /// Replaces a part of the bodies by `new`, one part behind the other.
     fn replace(&mut self, old: Range<usize>, new: [&[u8]; 3]) {
         let bytes = new.iter().map(|part| part.len()).sum::<usize>();
-        let (length, end) = (self.bodies.len(), old.start + bytes);
+        let length = self.bodies.len();
+        let end = old.start + bytes;
         if bytes > old.len() {
             let more = bytes - old.len();
             if self.bodies.capacity() - length < more {

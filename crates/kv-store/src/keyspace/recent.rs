@@ -152,7 +152,8 @@ impl Recent {
     pub(super) fn copy(&self, place: usize) -> Moved {
         self.olds.lock(|all| {
             let old = &all.olds[place];
-            let (hash, key) = (all.hashes[place], Arc::from(all.key(old)));
+            let hash = all.hashes[place];
+            let key = Arc::from(all.key(old));
             Moved { hash, key, version: all.version(old), replaced_at: old.replaced_at }
         })
     }

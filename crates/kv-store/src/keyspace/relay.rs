@@ -82,9 +82,18 @@ struct Kept {
     /// It has all notices of the entries after the first one, up to the second one.
     lost: u64,
     published: u64,
-    /// When a reader has last asked for changed keys, and after which entry they are noted.
-    asked: Option<Instant>,
-    changes_after: Option<u64>,
+    tracking: Tracking,
+}
+
+/// Whether changed keys are noted. `asked` is when a reader has last asked for them.
+#[derive(Clone, Copy, Debug, Default)]
+enum Tracking {
+    #[default]
+    Off,
+    /// They are noted from the next publication on.
+    Requested { asked: Instant },
+    /// They are noted for the entries after `after`.
+    On { asked: Instant, after: u64 },
 }
 
 impl Relay {
@@ -110,12 +119,15 @@ impl Relay {
                 && kept.bytes > limit
                 && let Some((index, notice)) = kept.notices.pop_front()
             {
-                (kept.lost, kept.bytes) = (index, kept.bytes - notice.len() - 32);
+                kept.lost = index;
+                kept.bytes = kept.bytes - notice.len() - 32;
             }
             kept.charge.get_or_insert_with(|| self.budget.charge(Part::History)).set(kept.bytes);
             kept.published = index;
-            kept.changes_after = kept.asked.map(|_| kept.changes_after.unwrap_or(index));
-            self.wants_changes.store(kept.asked.is_some(), Ordering::Relaxed);
+            if let Tracking::Requested { asked } = kept.tracking {
+                kept.tracking = Tracking::On { asked, after: index };
+            }
+            self.wants_changes.store(matches!(kept.tracking, Tracking::On { .. }), Ordering::Relaxed);
         });
         if !notices.is_empty() {
             self.news.notify_all();
@@ -124,7 +136,13 @@ impl Relay {
 
     /// Stops noting changed keys with the next publication, if no reader has asked for them lately.
     pub(crate) fn expire_interest(&self, now: Instant) {
-        self.kept.lock(|kept| kept.asked.take_if(|asked| now > *asked + CHANGES_TIME));
+        self.kept.lock(|kept| {
+            if let Tracking::Requested { asked } | Tracking::On { asked, .. } = kept.tracking
+                && now > asked + CHANGES_TIME
+            {
+                kept.tracking = Tracking::Off;
+            }
+        });
     }
 
     /// The entries up to `index` were not applied here.
@@ -145,7 +163,7 @@ impl Relay {
     pub fn read(&self, question: &Question, clock: Clock, deadline: Instant) -> Answer {
         let filter = self.filter_of(question.reader, clock.now());
         let version = filter.as_ref().and_then(|filter| filter.lock().apply(question.interest.clone()));
-        let filter = filter.filter(|_| version.is_some());
+        let filter = if version.is_some() { filter } else { None };
         let mut answer = Answer { notices: Vec::new(), until: question.after, version };
         // A busy shard must not hold back what the answer has.
         let mut goal = self.published();
@@ -218,13 +236,21 @@ impl Kept {
     /// Returns the notices of some entries after `after`, and the last entry that they cover.
     fn read(&mut self, after: u64, wants_changes: bool, clock: Clock) -> (Vec<(u64, Bytes)>, u64) {
         if wants_changes {
-            self.asked = Some(clock.now());
+            let asked = clock.now();
+            self.tracking = match self.tracking {
+                Tracking::Off | Tracking::Requested { .. } => Tracking::Requested { asked },
+                Tracking::On { after, .. } => Tracking::On { asked, after },
+            };
         }
         if after < self.lost {
             return (vec![(self.published, encode(&Notice::Gap, |_| 0))], self.published);
         }
         let mut found = Vec::new();
-        if wants_changes && after < self.changes_after.unwrap_or(self.published) {
+        let untracked = match self.tracking {
+            Tracking::On { after, .. } => after,
+            Tracking::Off | Tracking::Requested { .. } => self.published,
+        };
+        if wants_changes && after < untracked {
             found.push((after + 1, encode(&Notice::Flushed, |_| 0)));
         }
         let mut last = after;
@@ -263,7 +289,8 @@ fn encode(notice: &Notice, author: impl Fn(u64) -> u64) -> Bytes {
 /// Reads an answer of [`Relay::read`]. `connection` is the reverse of `author`. Notices that only
 /// later releases know are left out.
 pub fn decode(bytes: Bytes, connection: impl Fn(u64) -> u64) -> Result<Vec<(u64, Notice)>, DecodeError> {
-    let (mut reader, mut notices) = (Reader::new(bytes), Vec::new());
+    let mut reader = Reader::new(bytes);
+    let mut notices = Vec::new();
     while reader.remaining() > 0 {
         let index = reader.varint()?;
         notices.extend(take(&mut reader, &connection)?.map(|notice| (index, notice)));

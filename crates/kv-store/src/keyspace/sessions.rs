@@ -111,7 +111,8 @@ impl SessionTable {
             superseded(Superseded { client_id, revision });
         }
         let record = SessionRecord { sequence: session.sequence, used: index, outcome };
-        assert!(self.restore(client_id, &record), "entry {index} uses one session");
+        let is_first = self.restore(client_id, &record);
+        assert!(is_first, "entry {index} uses one session");
         records.insert(client_id, index, Some(record));
 
         while self.by_use.len() > MAX_SESSIONS || self.bytes > MAX_SESSION_BYTES {
@@ -120,7 +121,8 @@ impl SessionTable {
             if *used == index {
                 break;
             }
-            let (used, oldest) = (*used, *oldest);
+            let used = *used;
+            let oldest = *oldest;
             let (revision, record) =
                 records.newest(oldest, u64::MAX).expect("every client in the order of use has a record");
             let record = record.expect("a client in the order of use is not evicted yet");

@@ -215,7 +215,8 @@ fn join(shard: &mut Shard, index: usize) {
     for left in [Some(index), index.checked_sub(1)].into_iter().flatten() {
         let Some((_, right)) = shard.get(left + 1) else { continue };
         let right = Arc::clone(right);
-        if Arc::make_mut(&mut shard[left].1).join(&right) {
+        let is_joined = Arc::make_mut(&mut shard[left].1).join(&right);
+        if is_joined {
             shard.remove(left + 1);
             break;
         }

@@ -70,7 +70,16 @@ impl Tap {
     pub fn open(&self, slots: &Slots) -> Option<Listener<'_>> {
         let slots = Arc::new(slots.clone());
         let new = Open { slots, changed: Changed::default(), pin: None, is_broken: false };
-        self.open.lock(|open| open.is_none().then(|| *open = Some(new)))?;
+        let was_closed = self.open.lock(|open| {
+            let is_closed = open.is_none();
+            if is_closed {
+                *open = Some(new);
+            }
+            is_closed
+        });
+        if !was_closed {
+            return None;
+        }
         self.is_open.store(true, Ordering::SeqCst);
         Some(Listener(self))
     }
@@ -155,7 +164,8 @@ impl Tapped {
                 continue;
             }
             // A slice would keep the whole frame of its entry in memory.
-            let (key, copy) = (Bytes::copy_from_slice(key), Bytes::copy_from_slice);
+            let key = Bytes::copy_from_slice(key);
+            let copy = Bytes::copy_from_slice;
             self.effects.push(match effect {
                 Effect::Edit { kind, edits, .. } => {
                     Effect::Edit { database, key, kind: *kind, edits: copy(edits) }

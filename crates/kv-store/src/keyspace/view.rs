@@ -97,7 +97,8 @@ impl View {
     fn count_hidden(&self, counts: impl Fn(&[u8]) -> bool) -> u64 {
         let mut count = 0;
         if self.summary().databases[usize::from(RESERVED_DATABASE)].keys > 0 {
-            let (pin, first) = (self.pin_one(), Bytes::from_static(RESERVED));
+            let pin = self.pin_one();
+            let first = Bytes::from_static(RESERVED);
             pin.contents.database(RESERVED_DATABASE).visit(
                 Bound::Included(&first),
                 pin.revision(),
@@ -196,7 +197,8 @@ impl View {
     /// Pins the published revision, and returns its counts.
     pub fn pin_with_summary(&self) -> (Pin, Summary) {
         loop {
-            let (pin, summary) = (self.pin_one(), self.summary());
+            let pin = self.pin_one();
+            let summary = self.summary();
             if summary.applied_index == pin.revision() {
                 return (pin, summary);
             }

@@ -29,7 +29,8 @@ fn restore(words: &[Bytes], reply: &mut Reply) {
 
 fn into_map(reply: &mut Reply) {
     let Reply::Array(parts) = reply else { return };
-    let (mut parts, mut pairs) = (std::mem::take(parts).into_iter(), Vec::new());
+    let mut parts = std::mem::take(parts).into_iter();
+    let mut pairs = Vec::new();
     while let (Some(key), Some(mut value)) = (parts.next(), parts.next()) {
         if let (Reply::Bulk(name), Reply::Array(inner)) = (&key, &mut value) {
             match &name[..] {

@@ -53,7 +53,8 @@ pub fn run(
     reply_bytes: usize,
     mode: ReadMode,
 ) -> Vec<Result<Reply, KvError>> {
-    let (mut requests, mut shapes) = (Vec::new(), Vec::new());
+    let mut requests = Vec::new();
+    let mut shapes = Vec::new();
     for program in programs {
         match plan(program) {
             Ok(Plan::Request(request, shape)) => {
@@ -66,8 +67,8 @@ pub fn run(
             Ok(Plan::Scan { position, limit, pattern, is_string }) => {
                 return vec![backend.scan(position, limit, deadline, mode).map(|page| {
                     let next = page.next.map_or(0, cursor::from_position).to_string();
-                    let keys = page.keys.into_iter().filter(|_| is_string);
-                    Reply::Array(vec![Reply::Bulk(next.into()), matching(keys, pattern.as_ref())])
+                    let keys = if is_string { page.keys } else { Vec::new() };
+                    Reply::Array(vec![Reply::Bulk(next.into()), matching(keys.into_iter(), pattern.as_ref())])
                 })];
             }
         }
@@ -83,8 +84,10 @@ pub fn run(
 
 fn plan(program: &Program) -> Result<Plan> {
     let Program::Single(Call { database: 0, words }) = program else { return Ok(Plan::Program) };
-    let (name, words) = (redis::find(&&words[..]).map_or("", |spec| spec.name), Words(words));
-    let (word, keys) = (|place| words.get(place).clone(), || words.tail(1).to_vec());
+    let name = redis::find(&&words[..]).map_or("", |spec| spec.name);
+    let words = Words(words);
+    let word = |place| words.get(place).clone();
+    let keys = || words.tail(1).to_vec();
     let read = |read, shape| Ok(Plan::Request(Request::Read(read), shape));
     let put_if = |condition, return_old| Write::PutIf { key: word(1), value: word(2), condition, return_old };
     let add = |delta| (Write::Increment { key: word(1), delta }, Shape::Plain);
@@ -137,7 +140,9 @@ fn plan(program: &Program) -> Result<Plan> {
 /// `SCAN cursor [MATCH pattern] [COUNT count] [TYPE type]`
 fn scan(words: Words<'_>) -> Result<Plan> {
     let position = words.text(1).parse().ok().and_then(cursor::position).ok_or("ERR invalid cursor")?;
-    let (mut limit, mut pattern, mut is_string) = (10, None, true);
+    let mut limit = 10;
+    let mut pattern = None;
+    let mut is_string = true;
     let mut options = Options::new(words, 2);
     while let Some(option) = options.next() {
         match &*option {
@@ -155,12 +160,16 @@ fn scan(words: Words<'_>) -> Result<Plan> {
 
 /// `SET key value [NX | XX | IFEQ expected] [GET] [KEEPTTL]`
 fn set(words: Words<'_>) -> Result<(Write, Shape)> {
-    let (key, value) = (words.get(1).clone(), words.get(2).clone());
+    let key = words.get(1).clone();
+    let value = words.get(2).clone();
     if words.len() == 3 {
         return Ok((Write::Put { key, value }, Shape::Plain));
     }
-    let (mut condition, mut expected, mut expiry) = (Condition::Always, None, None);
-    let (mut return_old, mut keeps_ttl) = (false, false);
+    let mut condition = Condition::Always;
+    let mut expected = None;
+    let mut expiry = None;
+    let mut return_old = false;
+    let mut keeps_ttl = false;
     let mut options = Options::new(words, 3);
     while let Some(option) = options.next() {
         let is_free = condition == Condition::Always && expected.is_none();

@@ -61,7 +61,9 @@ impl KvMachine {
             Body::Effects(mut effects) => {
                 self.has_effects = true;
                 self.take_annotations(&mut effects);
-                self.shard.tapped.iter_mut().for_each(|tapped| tapped.note(&effects));
+                if let Some(tapped) = &mut self.shard.tapped {
+                    tapped.note(&effects);
+                }
                 self.apply_effects(index, effects);
                 if self.shard.has_changed {
                     self.follow_routes(index);
@@ -99,10 +101,11 @@ impl KvMachine {
             let item = Some(item).filter(|item| !item.has_ended(self.time));
             return self.store_key(index, *database, key, item, true);
         }
-        if let [Effect::Edit { database, key, kind, edits }] = &effects[..]
-            && self.edit_large(index, *database, key, *kind, edits)
-        {
-            return;
+        if let [Effect::Edit { database, key, kind, edits }] = &effects[..] {
+            let is_applied = self.edit_large(index, *database, key, *kind, edits);
+            if is_applied {
+                return;
+            }
         }
         let mut draft = Draft::for_entry(&self.contents, &COUNTS, index, self.time);
         effects.into_iter().for_each(|effect| draft.apply(effect));

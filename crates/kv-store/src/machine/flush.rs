@@ -29,7 +29,9 @@ impl KvMachine {
             self.note_flush(index, database);
         }
         self.contents.empty(database, index);
-        self.shard.counter.iter_mut().for_each(|counter| counter.empty(database));
+        if let Some(counter) = &mut self.shard.counter {
+            counter.empty(database);
+        }
         self.sweeps.push(database, index, deadlines, counts.record_bytes);
         self.revision = index;
     }

@@ -63,7 +63,9 @@ impl KvMachine {
     /// Follows a change of the ownership by the present entry.
     pub(super) fn follow_handover(&mut self, former: &Ownership, own: &Ownership) {
         let handover = &mut self.shard.handover;
-        if let Some(gained) = own.moving(Phase::Owned).filter(|_| own.gained != former.gained) {
+        if let Some(gained) = own.moving(Phase::Owned)
+            && own.gained != former.gained
+        {
             handover.gain = Some(Gain { slots: gained.slots.clone(), index: self.index, time: own.handover });
         }
         if own.moving(Phase::Frozen).is_none() {

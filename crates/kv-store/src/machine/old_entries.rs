@@ -49,7 +49,8 @@ impl KvMachine {
 
     /// Executes programs and stores their changes.
     pub(super) fn run(&mut self, index: u64, batch: &Batch) -> Outcome {
-        let (contents, counts) = (Arc::clone(&self.contents), self.counts());
+        let contents = Arc::clone(&self.contents);
+        let counts = self.counts();
         let mut draft = Draft::for_entry(&contents, &counts, index, self.time)
             .with_old_rules(batch.rules, batch.value_bytes);
         let replies = execute(&mut draft, batch);
@@ -70,7 +71,11 @@ impl KvMachine {
             }
             Write::Append { key, value } => self.append(index, &key, &value),
             Write::Delete { keys } => {
-                Outcome::Count(keys.iter().filter(|key| self.unset(index, 0, key).is_some()).count() as u64)
+                let mut removed = 0;
+                for key in &keys {
+                    removed += u64::from(self.unset(index, 0, key).is_some());
+                }
+                Outcome::Count(removed)
             }
             Write::CompareAndSwap { key, expected, value } => {
                 let current = self.get(&key);
@@ -86,7 +91,7 @@ impl KvMachine {
                 if stored {
                     self.set(index, 0, &key, Item::lasting(own(&key, value)));
                 }
-                Outcome::Stored { stored, previous: current.filter(|_| return_old) }
+                Outcome::Stored { stored, previous: if return_old { current } else { None } }
             }
             Write::Increment { key, delta } => self.increment(index, &key, delta),
             Write::PutMany { pairs, condition } => {
@@ -162,7 +167,10 @@ fn execute(draft: &mut Draft<'_>, Batch { rules, reply_bytes, programs, .. }: &B
     let mut bytes = 0;
     for program in programs {
         let reply = redis::run(draft, program);
-        if let Some(stop) = draft.take_stop().filter(|_| *rules >= Rules::Corrected) {
+        let stop = draft.take_stop();
+        if let Some(stop) = stop
+            && *rules >= Rules::Corrected
+        {
             // Only the changes of the programs before it stay.
             draft.undo();
             draft.restart_meter();

@@ -24,9 +24,12 @@ impl KvMachine {
             // It makes `has_ended` exact.
             self.next_expired(database);
         }
-        self.shard.counter.iter_mut().for_each(|counter| counter.publish(&self.contents, self.index));
+        if let Some(counter) = &mut self.shard.counter {
+            counter.publish(&self.contents, self.index);
+        }
         self.contents.publish(self.summary());
-        if std::mem::take(&mut self.has_changed_users) {
+        if self.has_changed_users {
+            self.has_changed_users = false;
             self.store.notices.user_changes.fetch_add(1, Ordering::SeqCst);
         }
         self.publish_shard();

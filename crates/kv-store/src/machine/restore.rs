@@ -19,9 +19,11 @@ impl KvMachine {
     /// The snapshot cannot be read or is damaged. The state is then what it was.
     pub fn restore_from(&mut self, source: &mut dyn io::Read) -> Result<(), SnapshotError> {
         let mut reader = SnapshotReader::open(source)?;
-        let (header, mut fresh) = (reader.header(), KvMachine::new());
-        (fresh.index, fresh.revision, fresh.has_effects) =
-            (header.applied_index, header.revision, header.has_effects);
+        let header = reader.header();
+        let mut fresh = KvMachine::new();
+        fresh.index = header.applied_index;
+        fresh.revision = header.revision;
+        fresh.has_effects = header.has_effects;
         if header.time > 0 {
             fresh.set_time(fresh.index, header.time);
         }
@@ -30,7 +32,8 @@ impl KvMachine {
             fresh.contents.removals.restore(&block.removals);
             fresh.contents.departed.unrecorded.restore(&block.removals);
             for (client_id, record) in block.sessions {
-                if !fresh.sessions.restore(client_id, &record) {
+                let is_first = fresh.sessions.restore(client_id, &record);
+                if !is_first {
                     return Err(reader.damaged(format!("entry {} used two sessions", record.used)));
                 }
                 fresh.contents.sessions.insert(client_id, record.used, Some(record));
@@ -54,8 +57,8 @@ impl KvMachine {
         loads: &mut [(Load, Expiring)],
         StoredKey { database, key, revision, string }: StoredKey<'_>,
     ) -> bool {
-        let ((load, expiring), share) =
-            (&mut loads[usize::from(database)], share(database, key, revision, string));
+        let (load, expiring) = &mut loads[usize::from(database)];
+        let share = share(database, key, revision, string);
         if share.due.time != 0 {
             expiring.push(share.due, key);
         }

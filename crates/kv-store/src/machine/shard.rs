@@ -90,13 +90,15 @@ impl KvMachine {
 
     /// Takes over what entry `index` has changed about the shards.
     pub(super) fn follow_routes(&mut self, index: u64) {
-        let (held, former) = (self.shard.holding(index).slots, self.shard.routes.take());
+        let held = self.shard.holding(index).slots;
+        let former = self.shard.routes.take();
         self.load_routes();
         let holding = self.shard.holding(index);
         if holding.slots != held {
             self.fresh.note_holding(holding);
         }
-        (self.shard.has_changed, self.shard.is_unpublished) = (false, true);
+        self.shard.has_changed = false;
+        self.shard.is_unpublished = true;
         let Some((former, new)) = former.zip(self.shard.routes.clone()) else { return };
         self.follow_handover(&former.own, &new.own);
         if new.own.slots.len() < former.own.slots.len() && self.store.notices.wants_changes() {
@@ -113,7 +115,8 @@ impl KvMachine {
     /// Follows a publication.
     pub(super) fn publish_shard(&mut self) {
         let store = &self.store;
-        if std::mem::take(&mut self.shard.is_unpublished) {
+        if self.shard.is_unpublished {
+            self.shard.is_unpublished = false;
             store.set_routes(&self.shard.routes);
         }
         if self.shard.routes.is_some() {

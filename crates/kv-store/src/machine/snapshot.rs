@@ -183,7 +183,8 @@ impl Frozen {
     /// Writes the blocks of a database, in version 2 if the state `has_time`.
     fn write_keys(&self, sink: &mut dyn io::Write, database: u8, has_time: bool) -> io::Result<()> {
         let mut block = if has_time { vec![KIND_KEYS, database] } else { vec![KIND_DATA] };
-        let (empty, mut result) = (block.len(), Ok(()));
+        let empty = block.len();
+        let mut result = Ok(());
         let mut write = |key: &[u8], revision, held: HeldValue<'_>| {
             if block.len() > empty && (block.len() >= BLOCK_BYTES || held.large().is_some()) {
                 write_block(sink, &block)?;
@@ -297,7 +298,8 @@ impl<'a> SnapshotReader<'a> {
             return Err(reader.damaged(format!("kind {kind} where the header should be")));
         }
         let header = (|| {
-            let (applied_index, revision) = (payload.varint()?, payload.varint()?);
+            let applied_index = payload.varint()?;
+            let revision = payload.varint()?;
             let time = if magic == MAGIC { 0 } else { payload.varint()? };
             Ok(Header { applied_index, revision, time, has_effects })
         })();
@@ -419,7 +421,8 @@ impl<'a> SnapshotReader<'a> {
         let mut last = self.last_key.as_ref().map(|(database, key)| (*database, &key[..]));
         while !rest.is_empty() {
             let stored = take_key(kind, database, &mut rest).map_err(|error| self.damaged(error))?;
-            let (revision, newest) = (stored.revision, self.header.revision);
+            let revision = stored.revision;
+            let newest = self.header.revision;
             if revision == 0 || revision > newest {
                 return Err(self.damaged(format!("revision {revision} is not in 1..={newest}")));
             }
@@ -478,7 +481,8 @@ fn take_key<'a>(kind: u8, database: u8, rest: &mut &'a [u8]) -> Result<StoredKey
 
 fn take_session(payload: &mut Reader) -> Result<(u128, SessionRecord), DecodeError> {
     let client_id = payload.wide()?;
-    let (sequence, used) = (payload.varint()?, payload.varint()?);
+    let sequence = payload.varint()?;
+    let used = payload.varint()?;
     let outcome = match Outcome::take(payload)? {
         Outcome::Swapped { swapped, current } => {
             Outcome::Swapped { swapped, current: current.map(|value| Bytes::copy_from_slice(&value)) }

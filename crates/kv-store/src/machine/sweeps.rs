@@ -95,7 +95,12 @@ impl Sweeps {
 impl Sweep {
     /// Returns the bytes that it has freed.
     fn step(&mut self, contents: &Contents) -> u64 {
-        self.deadlines.take_if(|deadlines| !deadlines.discard(STEP));
+        if let Some(deadlines) = &mut self.deadlines {
+            let has_more = deadlines.discard(STEP);
+            if !has_more {
+                self.deadlines = None;
+            }
+        }
         let Some(from) = self.next else { return 0 };
         let swept = contents.database(self.database).sweep(from, self.before, STEP);
         self.next = swept.next;

@@ -23,7 +23,9 @@ impl KvMachine {
         item: Option<Item>,
         notes_vanishing: bool,
     ) {
-        if let Some(ended) = self.expired(database, key).filter(|_| self.wants_expiry()) {
+        if let Some(ended) = self.expired(database, key)
+            && self.wants_expiry()
+        {
             self.note_expiry(database, key, &ended);
         }
         let may_vanish = match item {
@@ -109,7 +111,9 @@ impl KvMachine {
 
     /// Adds a version to the counts and the hash.
     pub(super) fn count(&mut self, database: u8, key: &[u8], share: &Share) {
-        self.shard.counter.iter_mut().for_each(|counter| counter.count(database, key, share, 1));
+        if let Some(counter) = &mut self.shard.counter {
+            counter.count(database, key, share, 1);
+        }
         let Totals { counts, hash, .. } = &mut self.databases[usize::from(database)];
         counts.keys += 1;
         counts.bytes += share.bytes;
@@ -120,7 +124,9 @@ impl KvMachine {
 
     /// Takes a version that is not live any more out of the counts and the hash.
     pub(super) fn discount(&mut self, database: u8, key: &[u8], share: &Share) {
-        self.shard.counter.iter_mut().for_each(|counter| counter.count(database, key, share, -1));
+        if let Some(counter) = &mut self.shard.counter {
+            counter.count(database, key, share, -1);
+        }
         let Totals { counts, hash, .. } = &mut self.databases[usize::from(database)];
         counts.keys -= 1;
         counts.bytes -= share.bytes;

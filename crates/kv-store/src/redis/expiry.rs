@@ -74,7 +74,10 @@ impl Deadline {
             Deadline::Kept => Ok(current),
             Deadline::At { place, unit, is_absolute } => {
                 let number = words.integer(place)?;
-                let when = number.checked_mul(unit).filter(|_| number > 0);
+                if number <= 0 {
+                    return Err(invalid(command));
+                }
+                let when = number.checked_mul(unit);
                 let when = when.and_then(|when| when.checked_add(if is_absolute { 0 } else { time as i64 }));
                 when.map(|when| when as u64).ok_or_else(|| invalid(command))
             }
@@ -88,7 +91,10 @@ fn invalid(command: &str) -> Failure {
 
 /// `EXPIRE key time [NX | XX | GT | LT]` and its like; `unit` is that of the time in milliseconds.
 fn expire(draft: &mut Draft<'_>, words: Words<'_>, unit: i64, is_absolute: bool) -> Result {
-    let (mut nx, mut xx, mut gt, mut lt) = (false, false, false, false);
+    let mut nx = false;
+    let mut xx = false;
+    let mut gt = false;
+    let mut lt = false;
     for option in words.tail(3) {
         match option.to_ascii_lowercase().as_slice() {
             b"nx" => nx = true,

@@ -116,11 +116,12 @@ const MEMORY_HELP: &[&str] = &[
 const STEP_WORK: usize = 8;
 
 fn del(draft: &mut Draft<'_>, words: Words<'_>) -> Result {
-    let was_there = |key: &&Bytes| {
+    let mut removed = 0;
+    for key in words.tail(1) {
         draft.pass_key();
-        delete(draft, key)
-    };
-    Ok(count(words.tail(1).iter().filter(was_there).count()))
+        removed += usize::from(delete(draft, key));
+    }
+    Ok(count(removed))
 }
 
 fn exists(draft: &Draft<'_>, words: Words<'_>) -> Result {
@@ -155,7 +156,9 @@ pub(super) fn matches(draft: &Draft<'_>, pattern: &[u8], key: &[u8]) -> bool {
 fn scan(draft: &Draft<'_>, words: Words<'_>) -> Result {
     let position = std::str::from_utf8(words.get(1)).ok().and_then(|text| text.parse().ok());
     let position = position.and_then(cursor::position).ok_or("ERR invalid cursor")?;
-    let (mut limit, mut pattern, mut kind) = (10, None, None);
+    let mut limit = 10;
+    let mut pattern = None;
+    let mut kind = None;
     let mut options = Options::new(words, 2);
     while let Some(option) = options.next() {
         let place = options.value()?;
@@ -189,14 +192,19 @@ fn randomkey(draft: &Draft<'_>, _: Words<'_>) -> Result {
     let place = random >> (64 - POSITION_BITS);
     // In a small database the first key would seldom be chosen among the few after the position.
     let enough = if draft.is_old() { 1 } else { 16 };
-    let (mut position, mut has_wrapped, mut keys) = (place, false, Vec::new());
+    let mut position = place;
+    let mut has_wrapped = false;
+    let mut keys = Vec::new();
     while keys.len() < enough {
         let page = draft.scan(position, 100);
         keys.extend(page.keys);
         match page.next {
             Some(next) => position = next,
             None if has_wrapped || place == 0 => break,
-            None => (position, has_wrapped) = (0, true),
+            None => {
+                position = 0;
+                has_wrapped = true;
+            }
         }
     }
     Ok((place as usize)
@@ -241,8 +249,10 @@ fn copy_to(draft: &mut Draft<'_>, from: &Bytes, database: u8, key: &Bytes) -> Re
 }
 
 fn copy(draft: &mut Draft<'_>, words: Words<'_>) -> Result {
-    let (source, destination) = (words.get(1), words.get(2));
-    let (mut database, mut replaces) = (draft.database(), false);
+    let source = words.get(1);
+    let destination = words.get(2);
+    let mut database = draft.database();
+    let mut replaces = false;
     let mut options = Options::new(words, 3);
     while let Some(option) = options.next() {
         match option.as_str() {
@@ -265,7 +275,8 @@ fn copy(draft: &mut Draft<'_>, words: Words<'_>) -> Result {
 }
 
 fn move_to(draft: &mut Draft<'_>, words: Words<'_>) -> Result {
-    let (key, database) = (words.get(1), database_of(words, 2)?);
+    let key = words.get(1);
+    let database = database_of(words, 2)?;
     if database == draft.database() {
         return Err(SAME_OBJECT.into());
     }
@@ -285,7 +296,8 @@ fn swapdb(draft: &mut Draft<'_>, words: Words<'_>) -> Result {
     }
     words.integer(1).map_err(|_| "ERR invalid first DB index")?;
     words.integer(2).map_err(|_| "ERR invalid second DB index")?;
-    let (one, other) = (database_of(words, 1)?, database_of(words, 2)?);
+    let one = database_of(words, 1)?;
+    let other = database_of(words, 2)?;
     let keys: u64 = [one, other].map(|database| draft.within(database, |draft| draft.len())).iter().sum();
     if one != other && draft.affords(keys as usize * 2 * KEY_WORK) {
         let bytes: u64 = [one, other].iter().map(|it| draft.stored_counts()[usize::from(*it)].bytes).sum();

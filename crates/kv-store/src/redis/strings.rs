@@ -179,7 +179,8 @@ fn getex(draft: &mut Draft<'_>, words: Words<'_>) -> Result {
 }
 
 fn append(draft: &mut Draft<'_>, words: Words<'_>) -> Result {
-    let (key, bytes) = (words.get(1), words.get(2).clone());
+    let key = words.get(1);
+    let bytes = words.get(2).clone();
     let (value, offset) = long_string(draft, key)?;
     let length = offset + bytes.len();
     draft.count_work(value.patch_cost(length));
@@ -199,7 +200,8 @@ fn length(draft: &Draft<'_>, key: &Bytes) -> Result<usize> {
 }
 
 fn getrange(draft: &Draft<'_>, words: Words<'_>) -> Result {
-    let (start, end) = (words.integer(2)?, words.integer(3)?);
+    let start = words.integer(2)?;
+    let end = words.integer(3)?;
     let (value, length) = long_string(draft, words.get(1))?;
     let range = range(length, start, end);
     draft.take_turn(range.len());
@@ -210,7 +212,8 @@ fn getrange(draft: &Draft<'_>, words: Words<'_>) -> Result {
 pub fn range(length: usize, start: i64, end: i64) -> std::ops::Range<usize> {
     let length = length as i64;
     let absolute = |offset: i64| if offset < 0 { (length.saturating_add(offset)).max(0) } else { offset };
-    let (first, last) = (absolute(start), absolute(end).min(length - 1));
+    let first = absolute(start);
+    let last = absolute(end).min(length - 1);
     if first > last || (start < 0 && end < 0 && start > end) {
         return 0..0;
     }
@@ -219,7 +222,8 @@ pub fn range(length: usize, start: i64, end: i64) -> std::ops::Range<usize> {
 
 fn setrange(draft: &mut Draft<'_>, words: Words<'_>) -> Result {
     let offset = usize::try_from(words.integer(2)?).map_err(|_| "ERR offset is out of range")?;
-    let (length, part) = (length(draft, words.get(1))?, words.get(3));
+    let length = length(draft, words.get(1))?;
+    let part = words.get(3);
     if part.is_empty() {
         return Ok(count(length));
     }

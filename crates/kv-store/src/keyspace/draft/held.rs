@@ -53,8 +53,10 @@ impl<'a> Draft<'a> {
         let Some(budget) = self.held.budget else { return };
         // A reply is held twice: as it is, and encoded.
         if bytes / 2 > self.bounds.reply_bytes.max(MAX_REPLY_BYTES) {
-            self.stop(Stop::Replies);
-        } else if !self.held.scratch.borrow_mut().set(budget, Part::Replies, bytes) {
+            return self.stop(Stop::Replies);
+        }
+        let fits = self.held.scratch.borrow_mut().set(budget, Part::Replies, bytes);
+        if !fits {
             self.stop(Stop::Budget);
         }
     }

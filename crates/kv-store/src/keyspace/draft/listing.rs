@@ -10,7 +10,7 @@ use kv_protocol::command::position::position;
 use kv_protocol::command::program::{DATABASES, Rules};
 use kv_protocol::command::read::{KeyPageBuilder, MAX_SCAN_KEYS};
 
-use super::{CHANGE_WORK, Draft, KEY_WORK, MAX_REPLY_BYTES};
+use super::{CHANGE_WORK, Draft, KEY_WORK, MAX_REPLY_BYTES, Role};
 use crate::keyspace::item::Item;
 use crate::keyspace::pending::Pending;
 use crate::keyspace::reserved::{RESERVED, RESERVED_DATABASE, is_hidden};
@@ -29,7 +29,7 @@ impl ByPosition {
 impl Draft<'_> {
     /// The keys of a database that differ from the store, with what they hold, in no order.
     pub fn unstored(&self, database: u8) -> impl Iterator<Item = (&Bytes, Option<&Item>)> {
-        let pending = self.pending().filter(|_| !self.changes.has_emptied(database));
+        let pending = if self.changes.has_emptied(database) { None } else { self.pending() };
         let pending = pending.into_iter().flat_map(move |pending| pending.changes(database));
         self.changes
             .keys
@@ -89,7 +89,8 @@ impl Draft<'_> {
             false => bytes > MAX_REPLY_BYTES || self.stopped().is_some(),
         };
         let is_candidate = |key: &Bytes| key.starts_with(prefix) && (self.is_old() || is_wanted(key));
-        let (mut found, mut bytes) = (Vec::new(), 0);
+        let mut found = Vec::new();
+        let mut bytes = 0;
         if !self.is_emptied(self.database) {
             let keys = self.contents.database(self.database);
             keys.visit(Bound::Included(prefix), self.revision, |key, _, _| {
@@ -132,7 +133,7 @@ impl Draft<'_> {
             // programs are executed. Which removed keys are still in memory differs.
             page = self.contents.database(self.database).scan(from, limit, self.is_old(), exists);
         }
-        if has_unstored && self.old_rules != Some(Rules::Original) {
+        if has_unstored && !matches!(self.role, Role::OldEntry(Rules::Original)) {
             let added = self.added(from, page.next.unwrap_or(u64::MAX), limit);
             if let Some(next) = added.next {
                 page.keys.retain(|key| position(key) < next);
@@ -155,13 +156,17 @@ impl Draft<'_> {
             }
             all
         });
-        let (mut page, mut others) = (KeyPageBuilder::new(limit), Vec::new());
+        let mut page = KeyPageBuilder::new(limit);
+        let mut others = Vec::new();
         let bound = |position| (self.database, position, Bytes::new());
         for changed @ (_, position, key) in by_position.0.range(bound(from)..bound(to)) {
             self.count_work(KEY_WORK);
             if self.is_stored(key) || !self.is_shown(key) {
                 others.push(changed.clone());
-            } else if !page.push(*position, || Some(key.clone())) {
+                continue;
+            }
+            let has_room = page.push(*position, || Some(key.clone()));
+            if !has_room {
                 break;
             }
         }

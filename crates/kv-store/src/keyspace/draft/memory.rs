@@ -53,13 +53,13 @@ impl<'a> Draft<'a> {
     /// What all databases take with all changes.
     fn used_bytes(&self) -> u64 {
         let before =
-            self.writer.as_ref().map_or(0, |writer| writer.stored_bytes + writer.pending.total_growth());
+            self.role.writer().map_or(0, |writer| writer.stored_bytes + writer.pending.total_growth());
         (before + self.growth_bytes()).max(0).cast_unsigned()
     }
 
     /// Bytes that the entry adds to the memory of the store.
     pub fn growth_bytes(&self) -> i64 {
-        self.writer.as_ref().map_or(0, |writer| writer.growth.iter().map(|(_, bytes)| bytes).sum())
+        self.role.writer().map_or(0, |writer| writer.growth.iter().map(|(_, bytes)| bytes).sum())
     }
 
     /// See [`Pending::allocated_bytes`](crate::keyspace::Pending::allocated_bytes).
@@ -98,7 +98,9 @@ impl<'a> Draft<'a> {
         let old = self.counted(database, key);
         let bytes = |footprint| self.key_bytes(database, key, footprint).cast_signed();
         self.grow(database, new.map_or(0, bytes) - old.map_or(0, bytes));
-        if let Some(usage) = self.usage.filter(|_| old.is_none()) {
+        if let Some(usage) = self.usage
+            && old.is_none()
+        {
             usage.forget(database, key);
         }
         if new.is_some() && !self.has_room_for_changes(self.changes.keys.len() as u64, 0) {
@@ -108,7 +110,10 @@ impl<'a> Draft<'a> {
 
     /// Counts that a database is about to lose all keys but `kept`.
     pub(super) fn count_flush(&mut self, database: u8, kept: &[(Bytes, Item)]) {
-        let Some(writer) = self.writer.as_ref().filter(|_| self.counts_memory()) else { return };
+        if !self.counts_memory() {
+            return;
+        }
+        let writer = self.role.writer().expect("only the executor counts memory");
         let own = writer.growth.iter().find(|(other, _)| *other == database).map_or(0, |(_, bytes)| *bytes);
         let stored = self.counts[usize::from(database)].memory_bytes().cast_signed();
         let kept: u64 = kept.iter().map(|(key, item)| item.memory_bytes(database, key)).sum();
@@ -132,11 +137,11 @@ impl<'a> Draft<'a> {
 
     /// Counting costs a lookup of each key that is set.
     fn counts_memory(&self) -> bool {
-        self.writer.is_some() && self.bounds.memory_bytes > 0
+        self.role.is_executor() && self.bounds.memory_bytes > 0
     }
 
     fn grow(&mut self, database: u8, bytes: i64) {
-        let Some(writer) = &mut self.writer else { return };
+        let Some(writer) = self.role.writer_mut() else { return };
         match writer.growth.iter_mut().find(|(other, _)| *other == database) {
             Some((_, sum)) => *sum += bytes,
             None => writer.growth.push((database, bytes)),

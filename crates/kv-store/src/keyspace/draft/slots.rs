@@ -34,9 +34,10 @@ impl Draft<'_> {
 
     /// A record that cannot be read serves no slot.
     pub(crate) fn load_ownership(&mut self) {
-        let may_exist = self.writer.is_some() || self.contents.database(RESERVED_DATABASE).versions() > 0;
+        let may_exist = self.role.is_executor() || self.contents.database(RESERVED_DATABASE).versions() > 0;
         let record = may_exist.then(|| self.record(OWNERSHIP)).flatten();
-        (self.ownership, self.has_changed_ownership) = (record.map(|it| parsed!(Ownership, it)), false);
+        self.ownership = record.map(|it| parsed!(Ownership, it));
+        self.has_changed_ownership = false;
     }
 
     /// In a shard, admits only the slots of the node's permit.
@@ -60,9 +61,11 @@ impl Draft<'_> {
     }
 
     pub(crate) fn set_ownership(&mut self, ownership: Ownership) {
-        let (key, value) = (Bytes::from_static(OWNERSHIP), slots::encode(&ownership));
+        let key = Bytes::from_static(OWNERSHIP);
+        let value = slots::encode(&ownership);
         self.apply(Effect::Set { database: RESERVED_DATABASE, key, value, deadline: 0 });
-        (self.ownership, self.has_changed_ownership) = (Some(Arc::new(ownership)), true);
+        self.ownership = Some(Arc::new(ownership));
+        self.has_changed_ownership = true;
     }
 
     /// Whether a command may use a key. Stops the entry if not.
@@ -97,7 +100,10 @@ impl Draft<'_> {
             Some(frozen) => frozen.slots.first(),
             None => self.permit.as_ref().and_then(|permit| permit.objection(own)),
         };
-        stopped.inspect(|slot| self.stop(Stop::Elsewhere(Elsewhere { slot: *slot, owner: None }))).is_none()
+        if let Some(slot) = stopped {
+            self.stop(Stop::Elsewhere(Elsewhere { slot, owner: None }));
+        }
+        stopped.is_none()
     }
 
     /// The slot of the last key that the entry was admitted to.
@@ -134,7 +140,7 @@ impl Draft<'_> {
     pub(crate) fn advance_time(&mut self, time: u64) {
         self.time = self.time.max(time);
         self.now = self.now.max(time);
-        let writer = self.writer.as_mut().expect("only the executor makes entries");
+        let writer = self.role.writer_mut().expect("only the executor makes entries");
         writer.entry.clear();
         effect::put_header(writer.entry, Some(self.time));
         writer.start = writer.entry.len();

@@ -39,7 +39,7 @@ impl Draft<'_> {
         let pending = self.pending().and_then(|pending| pending.get(database, key));
         let applied = || {
             let removed = self.contents.removals.last(database, key, self.revision.min(ABSENT - 1));
-            let expired = self.stored(database, key).filter(|_| !self.is_old());
+            let expired = if self.is_old() { None } else { self.stored(database, key) };
             expired.map_or(removed, |(written, _)| written.max(removed))
         };
         let gained = self.ownership.as_ref().map_or(0, |own| own.gained);

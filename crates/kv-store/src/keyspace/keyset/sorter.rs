@@ -74,10 +74,12 @@ impl Sorter {
         self.end_run();
         let mut runs: BinaryHeap<_> =
             self.runs.into_iter().filter_map(|mut run| run.advance().then_some(Reverse(run))).collect();
-        let (mut keys, mut count) = (Keys::default(), 0_usize);
+        let mut keys = Keys::default();
+        let mut count = 0_usize;
         while let Some(mut first) = runs.peek_mut() {
             keys.push(&first.0.key);
-            if !first.0.advance() {
+            let has_more = first.0.advance();
+            if !has_more {
                 PeekMut::pop(first);
             }
             count += 1;
