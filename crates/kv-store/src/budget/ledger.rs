@@ -51,7 +51,10 @@ impl Ledger {
         before: usize,
         after: usize,
     ) {
-        let change = |sum: &mut usize| *sum = *sum - before + after;
+        let change = |sum: &mut usize| {
+            assert!(*sum >= before, "a charge of {before} bytes for {part:?} is in a sum of {sum}");
+            *sum = *sum - before + after;
+        };
         if let Some(part) = part {
             change(&mut self.parts[part as usize]);
         }

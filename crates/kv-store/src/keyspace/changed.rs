@@ -86,6 +86,7 @@ impl Changed {
             let places = self.places.get_or_insert_default();
             let missing = self.list.iter().enumerate().skip(places.len());
             places.extend(missing.map(|(place, (database, key, _))| ((*database, key.clone()), place)));
+            assert_eq!(places.len(), self.list.len(), "each changed key has one place");
         }
     }
 

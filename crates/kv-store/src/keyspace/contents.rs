@@ -37,6 +37,9 @@ use crate::per_thread::PerThread;
 pub use crate::value::Value;
 
 /// One state: everything since the last restore.
+///
+/// # Invariants
+/// `horizon <= floor <= published`, and none of them goes back.
 #[derive(Debug)]
 pub(crate) struct Contents {
     databases: [Database; DATABASES as usize],
@@ -123,6 +126,12 @@ impl Contents {
 
     /// Shows readers everything up to `summary.applied_index`.
     pub(crate) fn publish(&self, summary: Summary) {
+        let published = self.published.load(Ordering::Relaxed);
+        assert!(
+            summary.applied_index >= published,
+            "{} is published after {published}",
+            summary.applied_index
+        );
         self.summary.set(&summary);
         self.hashes.note(summary.applied_index, summary.state_hash);
         self.next_deadline.store(summary.next_deadline, Ordering::Relaxed);
@@ -144,7 +153,8 @@ impl Contents {
     /// Moves the horizon and the floor as far as the pins allow.
     pub(crate) fn advance_horizon(&self) -> Horizon {
         let horizon = self.horizon();
-        self.floor.store(horizon.floor, Ordering::SeqCst);
+        let former = self.floor.swap(horizon.floor, Ordering::SeqCst);
+        assert!(horizon.floor >= former, "the floor goes back from {former} to {horizon:?}");
         self.horizon.store(horizon.revision, Ordering::SeqCst);
         horizon
     }

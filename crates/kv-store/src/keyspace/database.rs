@@ -381,7 +381,8 @@ impl Database {
         });
         found.unwrap_or_else(|| {
             // No reader can see this version before it is published.
-            self.keys.insert(key);
+            let is_new = self.keys.insert(key);
+            assert!(is_new, "entry {revision} adds key {hash:x}, which the index of names has");
             Replaced { share: None, must_settle: false }
         })
     }
@@ -438,10 +439,15 @@ impl Database {
         let hash = hash(key);
         let was_newest = self.newest.remove(hash, key, revision);
         if was_newest {
-            self.keys.remove(key);
+            self.remove_name(key, revision);
         } else {
             self.past.remove(hash, key, revision);
         }
+    }
+
+    fn remove_name(&self, key: &[u8], revision: u64) {
+        let was_there = self.keys.remove(key);
+        assert!(was_there, "the index of names lacks key {:x} of revision {revision}", hash(key));
     }
 
     /// Removes all keys at a revision, in constant time. Readers of earlier revisions still see
@@ -452,7 +458,8 @@ impl Database {
             all.drain(..needed);
             all.push(revision);
         });
-        self.emptied.store(revision, Ordering::Release);
+        let former = self.emptied.swap(revision, Ordering::Release);
+        assert!(former <= revision, "entry {revision} empties a database after entry {former}");
     }
 
     /// Removes keys that were set before `before`, the revision that has emptied the database: no
@@ -460,8 +467,9 @@ impl Database {
     pub(crate) fn sweep(&self, from: u64, before: u64, limit: usize) -> Swept {
         let (old, swept) = self.select(from, limit, |held| held.revision < before);
         for (key, revision) in old {
-            self.newest.remove(hash(&key), &key, revision);
-            self.keys.remove(&key);
+            let is_removed = self.newest.remove(hash(&key), &key, revision);
+            assert!(is_removed, "a key of revision {revision} has changed during the sweep of {before}");
+            self.remove_name(&key, revision);
         }
         swept
     }

@@ -264,6 +264,7 @@ impl<'a> Draft<'a> {
     pub fn begin(&mut self, index: u64) {
         /// An entry with a time also removes some expired keys.
         const ENTRIES_PER_TIME: u64 = 64;
+        assert!(index > self.revision, "entry {index} begins on revision {}", self.revision);
         let has_time = self.time > self.logged_time || index.is_multiple_of(ENTRIES_PER_TIME);
         let writer = self.role.writer_mut().expect("only the executor makes entries");
         writer.entry.clear();
@@ -311,6 +312,7 @@ impl<'a> Draft<'a> {
         let writer = self.role.writer_mut().expect("only the executor makes entries");
         self.changes.allocated += writer.entry.len();
         writer.pending.add(self.index, &mut self.changes, &writer.growth);
+        assert!(self.time >= self.logged_time, "time {} follows {}", self.time, self.logged_time);
         self.logged_time = self.time;
     }
 

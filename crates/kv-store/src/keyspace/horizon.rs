@@ -36,7 +36,9 @@ impl Pins {
     /// Removes a pin that was added.
     pub(crate) fn remove(&mut self, revision: u64, reach: Reach) {
         let pins = self.of(reach);
-        let count = pins.get_mut(&revision).expect("a pin is counted until it is dropped");
+        let Some(count) = pins.get_mut(&revision) else {
+            panic!("revision {revision} has no pin of {reach:?} to remove")
+        };
         *count -= 1;
         if *count == 0 {
             pins.remove(&revision);

@@ -24,6 +24,10 @@ const KEPT_KEYS: usize = 4096;
 pub(super) type Growth = Vec<(u8, i64)>;
 
 /// See the module's documentation.
+///
+/// # Invariants
+/// - Entries are added in ascending order, and before they are applied.
+/// - `freed_bytes <= applied_bytes <= allocated`.
 #[derive(Default)]
 pub struct Pending {
     /// The store has all entries up to this one.
@@ -60,6 +64,7 @@ impl Pending {
             self.rounds.push_back((self.last, self.allocated));
         }
         while let Some((_, bytes)) = self.rounds.pop_front_if(|(last, _)| *last <= applied) {
+            assert!(bytes >= self.applied_bytes, "a round ends at {bytes}, before {}", self.applied_bytes);
             self.applied_bytes = bytes;
         }
         // Removing looks at all changes, so it waits until many of them are new, or large.
@@ -91,6 +96,8 @@ impl Pending {
 
     /// Adds the changes of entry `index`.
     pub(super) fn add(&mut self, index: u64, changes: &mut Changes, growth: &Growth) {
+        assert!(index > self.last, "entry {index} is sealed after entry {}", self.last);
+        assert!(index > self.applied, "entry {index} is sealed when {} is applied", self.applied);
         self.last = index;
         self.allocated += changes.allocated;
         for database in changes.emptied().map(usize::from) {

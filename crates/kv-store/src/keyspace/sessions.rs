@@ -143,7 +143,8 @@ impl SessionTable {
     }
 
     fn forget(&mut self, client_id: u128, record: &SessionRecord) {
-        self.by_use.remove(&record.used);
+        let removed = self.by_use.remove(&record.used);
+        assert_eq!(removed, Some(client_id), "entry {} has used another session", record.used);
         self.bytes -= record.outcome.payload_bytes();
         self.hash = self.hash.wrapping_sub(record.hash(client_id));
     }

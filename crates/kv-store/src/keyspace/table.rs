@@ -153,6 +153,7 @@ impl Table {
             let page = Arc::make_mut(&mut shard[index].1);
             let kept = page.put(place, key, version, keep);
             if let Some((first, second)) = page.divide() {
+                assert!(first > shard[index].0, "the page from {} is divided at {first}", shard[index].0);
                 if shard.len() == shard.capacity() {
                     shard.reserve_exact(shard.len() / 8 + 1);
                 }

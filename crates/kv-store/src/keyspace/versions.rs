@@ -55,7 +55,8 @@ impl<V: Clone + Send + 'static> Versions<V> {
 
     /// Removes one version. Readers that may still want it are the caller's concern.
     pub(crate) fn remove(&self, key: u128, revision: u64) {
-        self.slots.remove(&(key, Reverse(revision)));
+        let removed = self.slots.remove(&(key, Reverse(revision)));
+        assert!(removed.is_some(), "{key:x} has no version at revision {revision}");
     }
 
     /// The newest version that is not newer than `at`, with its revision.

@@ -128,6 +128,8 @@ impl KvMachine {
             counter.count(database, key, share, -1);
         }
         let Totals { counts, hash, .. } = &mut self.databases[usize::from(database)];
+        assert!(counts.keys > 0, "database {database} loses a key at {counts:?}");
+        assert!(counts.ending > 0 || share.deadline == 0, "database {database} loses a TTL at {counts:?}");
         counts.keys -= 1;
         counts.bytes -= share.bytes;
         counts.record_bytes -= share.memory_bytes;

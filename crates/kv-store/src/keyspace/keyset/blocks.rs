@@ -79,7 +79,8 @@ impl Blocks {
     pub(super) fn insert(&mut self, lower: Lower, block: Block) {
         self.keys += usize::from(block[0]);
         self.memory_bytes += memory_bytes(&lower, &block);
-        self.by_bound.insert(Lower::from_slice(&lower), (block, self.bounds.len()));
+        let other = self.by_bound.insert(Lower::from_slice(&lower), (block, self.bounds.len()));
+        assert!(other.is_none(), "two of {} blocks have one lower bound", self.bounds.len());
         self.bounds.push(Lower::from_slice(&lower));
     }
 
