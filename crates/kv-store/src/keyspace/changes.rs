@@ -22,7 +22,7 @@ use fiber_runtime::sync::{Notified, Notify, Semaphore, Spin};
 use kv_protocol::command::change::{Change, Event, Scope};
 use kv_protocol::slots::Holding;
 
-use super::item::Item;
+use super::page::HeldValue;
 use crate::budget::{Budget, Charge, Part};
 use crate::value::Value;
 
@@ -102,6 +102,7 @@ impl Batch {
         self.records.last().map_or(0, |record| record.revision)
     }
 
+    #[inline]
     fn push(&mut self, revision: u64, kind: Kind, key: &[u8], deadline: u64, value: &[u8]) {
         let start = self.packed.len() as u32;
         let key_bytes = key.len() as u32;
@@ -228,14 +229,13 @@ impl Fresh {
         self.holdings.push(Arc::new(holding));
     }
 
-    pub(crate) fn note_set(&mut self, revision: u64, key: &[u8], item: &Item) {
-        match &item.value {
-            Value::String(value) if value.len() < LARGE_BYTES => {
-                self.batch.push(revision, Kind::Set, key, item.deadline, value);
+    pub(crate) fn note_set(&mut self, revision: u64, key: &[u8], held: &HeldValue<'_>) {
+        let is_short_string = held.kind.is_none() && held.value.len() < LARGE_BYTES;
+        match held.datum.map(|datum| &datum.item.value) {
+            Some(value) if !is_short_string && value.string_len().is_some() => {
+                self.batch.push_large(revision, key, held.deadline, value)
             }
-            value if value.string_len().is_some() => {
-                self.batch.push_large(revision, key, item.deadline, value)
-            }
+            _ if held.kind.is_none() => self.batch.push(revision, Kind::Set, key, held.deadline, held.value),
             _ => self.batch.push(revision, Kind::Changed, key, 0, &[]),
         }
     }
@@ -250,6 +250,7 @@ impl Fresh {
 
     /// Called before each entry, because many of them may be applied at once: forgets the changes
     /// until `revision`, the entry before, if they take more than twice the limit.
+    #[inline]
     pub(crate) fn bound(&mut self, revision: u64, limit: usize) {
         if self.batch.filled_bytes() > limit.saturating_mul(2).min(MAX_FRESH_BYTES) {
             self.batch = Batch::default();
@@ -374,6 +375,7 @@ impl Changes {
         self.limit.store(bytes, Ordering::Relaxed);
     }
 
+    #[inline]
     pub(crate) fn limit(&self) -> usize {
         self.limit.load(Ordering::Relaxed).min(self.budget.share())
     }

@@ -26,8 +26,9 @@ use super::due::{self, Due};
 use super::footprint::Footprint;
 use super::horizon::Horizon;
 use super::item::{Datum, Item};
+use super::key::HashedKey;
 use super::keyset::{KeySet, Sorter};
-use super::page::{Held, HeldValue, Version};
+use super::page::{Held, HeldValue};
 use super::past::Past;
 use super::recent::{Moved, Recent};
 use super::table::{PREFETCH_KEYS, Table};
@@ -195,6 +196,7 @@ impl Database {
     }
 
     /// The last revision until `at` that has removed all keys: older versions are gone then.
+    #[inline]
     fn emptied(&self, at: u64) -> u64 {
         match self.emptied.load(Ordering::Acquire) {
             newest if newest <= at => newest,
@@ -206,18 +208,19 @@ impl Database {
 
     /// Calls `read` with the value of a key at a revision, if it has one, and with the revision
     /// that has set it.
-    fn read<T>(
+    #[inline]
+    pub(crate) fn read<T>(
         &self,
-        hash: u64,
-        key: &[u8],
+        key: HashedKey<'_>,
         at: u64,
         read: impl FnOnce(u64, HeldValue<'_>) -> T,
     ) -> Option<T> {
         // Without a record the key has no past either that could still be read.
-        self.newest.read(hash, key, |newest| self.resolve(key, newest, at, read))?
+        self.newest.read(key.hash, key.bytes, |newest| self.resolve(key.bytes, newest, at, read))?
     }
 
     /// The same for a key whose record is at hand.
+    #[inline]
     fn resolve<T>(
         &self,
         key: &[u8],
@@ -225,39 +228,63 @@ impl Database {
         at: u64,
         read: impl FnOnce(u64, HeldValue<'_>) -> T,
     ) -> Option<T> {
-        let older;
-        let (revision, string) = if newest.revision <= at {
-            (newest.revision, newest.string?)
-        } else {
-            let hash = hash(key);
-            older = self.recent.newest(hash, key, at).or_else(|| self.past.newest(hash, key, at))?;
-            (older.0, HeldValue::of(older.1.as_ref()?))
-        };
-        (revision >= self.emptied(at)).then(|| read(revision, string))
+        if newest.revision <= at {
+            let value = newest.string?;
+            return (newest.revision >= self.emptied(at)).then(|| read(newest.revision, value));
+        }
+        let (revision, datum) = self.replaced(key, at)?;
+        Some(read(revision, HeldValue::of(&datum)))
+    }
+
+    /// What a key held at a revision before its newest version, and since when.
+    fn replaced(&self, key: &[u8], at: u64) -> Option<(u64, Datum)> {
+        let hash = hash(key);
+        let (revision, datum) =
+            self.recent.newest(hash, key, at).or_else(|| self.past.newest(hash, key, at))?;
+        (revision >= self.emptied(at)).then_some((revision, datum?))
     }
 
     /// The first deadline of a key and its fields now.
     pub(crate) fn due(&self, key: &[u8]) -> Due {
         let due = |_, held: HeldValue<'_>| Due { time: held.due(), has_ttl: held.deadline != 0 };
-        self.read(hash(key), key, u64::MAX, due).unwrap_or_default()
+        self.read(key.into(), u64::MAX, due).unwrap_or_default()
     }
 
     /// The sizes of what a key holds at a revision, without a copy of it.
     pub(crate) fn footprint(&self, key: &[u8], at: u64) -> Option<Footprint> {
-        self.read(hash(key), key, at, |_, held| held.footprint())
+        self.read(key.into(), at, |_, held| held.footprint())
     }
 
     /// What a key holds at a revision, with the revision that has set it.
-    pub(crate) fn get(&self, key: &[u8], at: u64) -> Option<(u64, Datum)> {
-        self.read(hash(key), key, at, |revision, string| (revision, string.datum()))
+    #[inline]
+    pub(crate) fn get<'k>(&self, key: impl Into<HashedKey<'k>>, at: u64) -> Option<(u64, Datum)> {
+        self.read(key.into(), at, |revision, string| (revision, string.datum()))
     }
 
     /// Loads the records of keys into the cache, which are about to be read or changed.
-    pub(crate) fn prefetch<'a>(&self, keys: impl Iterator<Item = &'a Bytes>) {
-        if self.newest.exceeds_cache() {
-            let hashes: Vec<u64> = keys.take(MAX_PREFETCHED_KEYS).map(|key| hash(key)).collect();
-            hashes.chunks(PREFETCH_KEYS).for_each(|some| self.newest.prefetch(some));
+    pub(crate) fn prefetch<'a>(&self, mut keys: impl Iterator<Item = &'a Bytes>) {
+        if !self.newest.exceeds_cache() {
+            return;
         }
+        // The waits of a single key cannot overlap, so it is not worth its hash.
+        if let [Some(first), Some(second)] = [keys.next(), keys.next()] {
+            self.prefetch_hashes([first, second].into_iter().chain(keys).map(|key| hash(key)));
+        }
+    }
+
+    /// The same for the hashes of keys.
+    pub(crate) fn prefetch_hashes(&self, hashes: impl Iterator<Item = u64>) {
+        let mut group = [0; PREFETCH_KEYS];
+        let mut count = 0;
+        for hash in hashes.take(MAX_PREFETCHED_KEYS) {
+            group[count] = hash;
+            count += 1;
+            if count == PREFETCH_KEYS {
+                self.newest.prefetch(&group);
+                count = 0;
+            }
+        }
+        self.newest.prefetch(&group[..count]);
     }
 
     /// Calls `visit` for the keys of a revision in ascending order, until it returns false.
@@ -270,7 +297,8 @@ impl Database {
         let mut visit_all = |gathered: &mut Gathered| {
             self.newest.prefetch(&gathered.hashes);
             gathered.drain(|hash, key| {
-                self.read(hash, key, at, |revision, string| visit(key, revision, string)).unwrap_or(true)
+                self.read(HashedKey { bytes: key, hash }, at, |revision, string| visit(key, revision, string))
+                    .unwrap_or(true)
             })
         };
         let mut gathered = Gathered::default();
@@ -354,21 +382,22 @@ impl Database {
 
     /// Drops the newest version of a key, which no reader can see. [`Database::put`] must follow
     /// before the next publication.
-    pub(crate) fn withdraw(&self, key: &[u8]) {
-        self.newest.put(hash(key), key, (WITHDRAWN, None), |_| ());
+    pub(crate) fn withdraw<'k>(&self, key: impl Into<HashedKey<'k>>) {
+        let key = key.into();
+        self.newest.put(key.hash, key.bytes, &Held { revision: WITHDRAWN, string: None }, |_| ());
     }
 
     /// Sets what a key holds since a revision, or marks it as removed. `share` computes the share
     /// of the value that this replaces.
+    #[inline]
     pub(crate) fn put(
         &self,
-        key: &[u8],
-        version: Version,
+        HashedKey { bytes: key, hash }: HashedKey<'_>,
+        new: &Held<'_>,
         share: impl FnOnce(u64, HeldValue<'_>) -> Share,
     ) -> Replaced {
-        let hash = hash(key);
-        let revision = version.0;
-        let found = self.newest.put(hash, key, version, |held| {
+        let revision = new.revision;
+        let found = self.newest.put(hash, key, new, |held| {
             let below = held.revision;
             if below == WITHDRAWN {
                 return Replaced { share: None, must_settle: false };
@@ -420,9 +449,9 @@ impl Database {
 
     /// Adds a key of a snapshot to a database that has no other keys. False if it comes twice. Keys
     /// in the order of their hashes fill one page after the other.
-    pub(crate) fn load(&self, load: &mut Load, key: &[u8], revision: u64, datum: Datum) -> bool {
+    pub(crate) fn load(&self, load: &mut Load, key: &[u8], revision: u64, value: HeldValue<'_>) -> bool {
         load.0.push(key);
-        self.newest.put(hash(key), key, (revision, Some(datum)), |_| ()).is_none()
+        self.newest.put(hash(key), key, &Held { revision, string: Some(value) }, |_| ()).is_none()
     }
 
     pub(crate) fn end_load(&self, Load(keys): Load) {
@@ -482,8 +511,8 @@ impl Database {
             revision < emptied && !horizon.sees(revision, emptied) && string.is_some_and(|it| it.bytes() > 0)
         });
         for (key, revision) in old {
-            let empty = Datum { item: Item::lasting(Bytes::new()), hash: None };
-            self.newest.put(hash(&key), &key, (revision, Some(empty)), |_| ());
+            let empty = Held { revision, string: Some(HeldValue::string(&[], 0)) };
+            self.newest.put(hash(&key), &key, &empty, |_| ());
         }
         swept
     }

@@ -72,10 +72,18 @@ impl Deadlines {
     }
 
     /// Notes that the deadline of a key has changed.
+    #[inline]
     pub(crate) fn change(&mut self, key: &[u8], old: Due, new: Due) {
-        if old.time != 0 && new.time >= old.time && new.has_ttl == old.has_ttl {
-            return;
+        let stays = match old.time {
+            0 => new.time == 0,
+            _ => new.time >= old.time && new.has_ttl == old.has_ttl,
+        };
+        if !stays {
+            self.refile(key, old, new);
         }
+    }
+
+    fn refile(&mut self, key: &[u8], old: Due, new: Due) {
         if old.time != 0 {
             let was_filed_there = self.remove(old.time, key);
             if !was_filed_there {

@@ -16,10 +16,10 @@ use super::reserved::counted_bytes;
 use crate::value::allocation_bytes;
 
 /// The head of a record, its kind, length and revision, and its share of the page itself.
-const RECORD_BYTES: usize = 18;
+const RECORD_BYTES: usize = 19;
 
 /// A deadline in a record.
-const DEADLINE_BYTES: usize = 5;
+const DEADLINE_BYTES: usize = 8;
 
 /// What counts the users of a long value.
 const OWNER_BYTES: usize = 32;

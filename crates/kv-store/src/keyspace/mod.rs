@@ -21,6 +21,7 @@ pub(crate) mod due;
 pub mod footprint;
 pub(crate) mod horizon;
 pub(crate) mod item;
+pub(crate) mod key;
 mod keyset;
 pub mod page;
 mod past;

@@ -105,6 +105,7 @@ impl Recent {
 
     /// Adds what a key held until `replaced_at`. It is newer than all versions of the key that are
     /// here. False if there should not be more.
+    #[inline]
     pub(super) fn push(&self, hash: u64, key: &[u8], held: Held<'_>, replaced_at: u64) -> bool {
         let versions = self.len() + 1;
         self.versions.store(versions, Ordering::Relaxed);

@@ -16,7 +16,7 @@ use std::sync::atomic::{AtomicUsize, Ordering};
 use fiber_runtime::cache::prefetch;
 use fiber_runtime::sync::Spin;
 
-use super::page::{Held, Page, Version};
+use super::page::{Held, Page, insert_tightly};
 use crate::tunable::Tunable;
 
 const SHARD_BITS: u32 = 8;
@@ -33,6 +33,9 @@ pub(super) const PREFETCH_KEYS: usize = 32;
 
 /// A table with fewer records is likely to be in the cache.
 const MIN_PREFETCH_RECORDS: Tunable = Tunable::new(8192, &[0, 8192]);
+
+/// With so many times more records, the lists of pages leave the cache, too.
+const UNCACHED_LISTS_FACTOR: usize = 16;
 
 /// Pages by their first places. The first page begins at 0.
 type Shard = Vec<(u64, Arc<Page>)>;
@@ -58,6 +61,7 @@ fn likely_index(shard: &Shard, place: u64) -> usize {
 }
 
 /// Returns the page of a place in a shard that is not empty.
+#[inline]
 fn page_index(shard: &Shard, place: u64) -> usize {
     // Neighbours share a cache line, while most steps of a binary search wait for memory.
     let mut index = likely_index(shard, place);
@@ -91,12 +95,14 @@ impl Table {
     }
 
     /// Calls `read` with the record of a key, if it has one. No lock is held meanwhile.
+    #[inline]
     pub(super) fn read<T>(&self, hash: u64, key: &[u8], read: impl FnOnce(Held<'_>) -> T) -> Option<T> {
         let place = place(hash);
         let page = self
             .shard(hash)
             .lock(|shard| (!shard.is_empty()).then(|| Arc::clone(&shard[page_index(shard, place)].1)))?;
-        page.get(place, key).map(read)
+        let index = page.find(place, key).ok()?;
+        Some(read(page.held(index)))
     }
 
     /// Whether [`Table::prefetch`] is worth its time.
@@ -114,55 +120,68 @@ impl Table {
             return;
         }
         let mut indices = [0; PREFETCH_KEYS];
-        let mut step = |step: fn(&Shard, u64, &mut usize)| {
-            for (hash, index) in hashes.iter().zip(&mut indices) {
-                self.shard(*hash).lock(|shard| {
-                    // The writer may have joined pages since the last step.
-                    if *index < shard.len() {
-                        step(shard, place(*hash), index);
-                    }
-                });
-            }
-        };
-        step(|shard, place, _| {
-            let likely = likely_index(shard, place);
-            prefetch(&shard[likely.saturating_sub(4)..shard.len().min(likely + 4)]);
-        });
-        step(|shard, place, index| {
+        if self.len() > UNCACHED_LISTS_FACTOR * MIN_PREFETCH_RECORDS.get() {
+            self.prefetch_step(hashes, &mut indices, |shard, place, _| {
+                let likely = likely_index(shard, place);
+                prefetch(&shard[likely.saturating_sub(4)..shard.len().min(likely + 4)]);
+            });
+        }
+        self.prefetch_step(hashes, &mut indices, |shard, place, index| {
             *index = page_index(shard, place);
             prefetch::<Page>(&shard[*index].1);
         });
-        step(|shard, _, index| shard[*index].1.prefetch_heads());
-        step(|shard, place, index| shard[*index].1.prefetch_record(place));
+        self.prefetch_step(hashes, &mut indices, |shard, _, index| shard[*index].1.prefetch_heads());
+        self.prefetch_step(hashes, &mut indices, |shard, place, index| {
+            shard[*index].1.prefetch_record(place)
+        });
+    }
+
+    /// Calls `step` for each hash with its shard, its place, and the index of its page.
+    #[inline]
+    fn prefetch_step(&self, hashes: &[u64], indices: &mut [usize], step: impl Fn(&Shard, u64, &mut usize)) {
+        for (hash, index) in hashes.iter().zip(indices) {
+            self.shard(*hash).lock(|shard| {
+                // The writer may have joined pages since the last step.
+                if *index < shard.len() {
+                    step(shard, place(*hash), index);
+                }
+            });
+        }
     }
 
     /// Sets what a key holds. `keep` gets what it held, before readers can find the new version.
+    #[inline]
     pub(super) fn put<T>(
         &self,
         hash: u64,
         key: &[u8],
-        version: Version,
+        new: &Held<'_>,
         keep: impl FnOnce(Held<'_>) -> T,
     ) -> Option<T> {
         let place = place(hash);
-        let kept = self.shard(hash).lock(|shard| {
+        self.shard(hash).lock(|shard| {
             if shard.is_empty() {
                 shard.push((0, Arc::default()));
             }
             let index = page_index(shard, place);
             let page = Arc::make_mut(&mut shard[index].1);
-            let kept = page.put(place, key, version, keep);
-            if let Some((first, second)) = page.divide() {
-                assert!(first > shard[index].0, "the page from {} is divided at {first}", shard[index].0);
-                if shard.len() == shard.capacity() {
-                    shard.reserve_exact(shard.len() / 8 + 1);
+            let kept = match page.find(place, key) {
+                Ok(record) => {
+                    let kept = keep(page.held(record));
+                    page.replace(record, key, new);
+                    Some(kept)
                 }
-                shard.insert(index + 1, (first, Arc::new(second)));
+                Err(record) => {
+                    page.insert(record, place, key, new);
+                    self.records.store(self.len() + 1, Ordering::Relaxed);
+                    None
+                }
+            };
+            if page.is_overfull() {
+                divide(shard, index);
             }
             kept
-        });
-        self.records.fetch_add(usize::from(kept.is_none()), Ordering::Relaxed);
-        kept
+        })
     }
 
     /// Removes the record of a key if it has this revision.
@@ -170,11 +189,12 @@ impl Table {
         let place = place(hash);
         let old = self.shard(hash).lock(|shard| {
             let index = (!shard.is_empty()).then(|| page_index(shard, place))?;
-            if shard[index].1.revision(place, key) != Some(revision) {
+            let record = shard[index].1.find(place, key).ok()?;
+            if shard[index].1.held(record).revision != revision {
                 return None;
             }
             let page = Arc::make_mut(&mut shard[index].1);
-            let old = page.remove(place, key);
+            let old = page.remove(record);
             if page.is_small() {
                 join(shard, index);
             }
@@ -211,6 +231,14 @@ impl Table {
     }
 }
 
+/// Divides a page that has become too large.
+fn divide(shard: &mut Shard, index: usize) {
+    let (from, page) = &mut shard[index];
+    let Some((first, second)) = Arc::make_mut(page).divide() else { return };
+    assert!(first > *from, "the page from {from} is divided at {first}");
+    insert_tightly(shard, index + 1, (first, Arc::new(second)));
+}
+
 /// Joins a page that has become small with a neighbour.
 fn join(shard: &mut Shard, index: usize) {
     for left in [Some(index), index.checked_sub(1)].into_iter().flatten() {
@@ -236,10 +264,15 @@ mod tests {
 
     use super::*;
     use crate::keyspace::item::{Datum, Item};
+    use crate::keyspace::page::Version;
     use crate::machine::tests::Random;
     use crate::value::Value;
 
     impl Table {
+        fn set<T>(&self, hash: u64, key: &[u8], new: Version, keep: impl FnOnce(Held<'_>) -> T) -> Option<T> {
+            self.put(hash, key, &Held::of(&new), keep)
+        }
+
         fn get(&self, hash: u64, key: &[u8]) -> Option<Version> {
             self.read(hash, key, |held| held.version())
         }
@@ -311,7 +344,7 @@ mod tests {
                         1 => version(revision, 3000),
                         _ => version(revision, random.below(60) as usize),
                     };
-                    let old = table.put(hash, &key, version.clone(), |old| old.version());
+                    let old = table.set(hash, &key, version.clone(), |old| old.version());
                     assert_eq!(old.map(plain), model.insert((hash, key), plain(version)));
                 } else if let Some(((hash, key), (revision, _))) = model.range((hash, key)..).next() {
                     let (hash, key, revision) = (*hash, key.clone(), *revision);
@@ -341,12 +374,12 @@ mod tests {
         let datum = Datum { item: Item::lasting(value.clone()), hash: Some(1) };
         let keys = [Bytes::from("a"), Bytes::from("b")];
         for key in &keys {
-            assert_eq!(table.put(5, key, (1, Some(datum.clone())), |_| ()), None);
+            assert_eq!(table.set(5, key, (1, Some(datum.clone())), |_| ()), None);
         }
         drop(datum);
         let (_, read) = table.get(5, b"a").unwrap();
         assert_eq!(read.unwrap().item.value.string().unwrap().as_ptr(), value.as_ptr());
-        table.put(5, &keys[0], version(2, 1), |_| ());
+        table.set(5, &keys[0], version(2, 1), |_| ());
         assert!(table.remove(5, &keys[1], 1));
         assert!(value.is_unique());
     }
@@ -357,7 +390,7 @@ mod tests {
         let key = |number: u64| (number << 50, Bytes::from(number.to_string()));
         for number in 0..200 {
             let (hash, key) = key(number * 5);
-            table.put(hash, &key, version(1, 8), |_| ());
+            table.set(hash, &key, version(1, 8), |_| ());
         }
         let stop = AtomicBool::new(false);
         std::thread::scope(|scope| {
@@ -388,7 +421,7 @@ mod tests {
                 match held.filter(|_| !number.is_multiple_of(5)) {
                     Some(held) => assert!(table.remove(hash, &key, held)),
                     None => {
-                        table.put(hash, &key, version(revision, 8), |_| ());
+                        table.set(hash, &key, version(revision, 8), |_| ());
                     }
                 }
             }

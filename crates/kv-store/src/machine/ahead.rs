@@ -12,6 +12,7 @@ use kv_protocol::command::effect::Effect;
 use kv_protocol::command::program::{Body, Entry, Program};
 use raft_core::core::{self, EntryId, EntryKind};
 
+use super::blind::BlindEntry;
 use crate::keyspace::contents::Contents;
 
 /// A longer entry is decoded at its turn: it would displace the others from the cache.
@@ -19,28 +20,50 @@ const MAX_ENTRY_BYTES: usize = 16 << 10;
 
 /// Decoded entries, in the order of the log.
 #[derive(Debug, Default)]
-pub(super) struct Ahead(VecDeque<(EntryId, Entry)>);
+pub(super) struct Ahead {
+    blind: VecDeque<(EntryId, BlindEntry)>,
+    others: VecDeque<(EntryId, Entry)>,
+    /// The databases and hashes of the blind writes.
+    hashes: Vec<(u8, u64)>,
+}
 
 impl Ahead {
     /// Replaces the decoded entries, and prefetches their keys.
     pub(super) fn look(&mut self, entries: &[core::Entry], contents: &Contents) {
-        self.0.clear();
+        self.blind.clear();
+        self.others.clear();
+        self.hashes.clear();
         for core::Entry { id, kind, data } in entries {
-            if *kind == EntryKind::Command && data.len() <= MAX_ENTRY_BYTES {
-                // An error is reported at the entry's turn.
-                self.0.extend(Entry::decode(data.clone()).map(|entry| (*id, entry)));
+            if *kind != EntryKind::Command || data.len() > MAX_ENTRY_BYTES {
+                continue;
+            }
+            // An error is reported at the entry's turn.
+            if let Some(entry) = BlindEntry::read(data) {
+                entry.writes.iter().for_each(|write| self.hashes.push((write.database, write.hash)));
+                self.blind.push_back((*id, entry));
+            } else if let Ok(entry) = Entry::decode(data.clone()) {
+                self.others.push_back((*id, entry));
             }
         }
-        let mut keys = Vec::with_capacity(self.0.len());
-        self.0.iter().for_each(|(_, entry)| likely_keys(&entry.body, &mut keys));
+        for run in self.hashes.chunk_by(|(first, _), (second, _)| first == second) {
+            contents.database(run[0].0).prefetch_hashes(run.iter().map(|(_, hash)| *hash));
+        }
+        let mut keys = Vec::with_capacity(self.others.len());
+        self.others.iter().for_each(|(_, entry)| likely_keys(&entry.body, &mut keys));
         for run in keys.chunk_by(|(first, _), (second, _)| first == second) {
             contents.database(run[0].0).prefetch(run.iter().map(|(_, key)| *key));
         }
     }
 
+    /// Returns the entry `id`, if it was announced and has only blind writes.
+    #[inline]
+    pub(super) fn take_blind(&mut self, id: EntryId) -> Option<BlindEntry> {
+        self.blind.pop_front_if(|(next, _)| *next == id).map(|(_, entry)| entry)
+    }
+
     /// Returns the decoded `command` of the entry `id`.
     pub(super) fn decode(&mut self, id: EntryId, command: Bytes) -> Result<Entry, DecodeError> {
-        match self.0.pop_front_if(|(next, _)| *next == id) {
+        match self.others.pop_front_if(|(next, _)| *next == id) {
             Some((_, entry)) => Ok(entry),
             None => Entry::decode(command),
         }

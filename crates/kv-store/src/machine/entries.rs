@@ -9,11 +9,11 @@ use kv_protocol::command::write::MAX_VALUE_BYTES;
 use kv_protocol::command::{CommandError, Outcome, Session};
 
 use super::KvMachine;
+use super::blind::BlindEntry;
 use super::garbage::Version;
 use crate::keyspace::changed::Changes;
 use crate::keyspace::summary::Counts;
-use crate::keyspace::{Draft, Item, hashes, page};
-use crate::value::Value;
+use crate::keyspace::{Draft, hashes};
 
 /// Other fibers of the worker get their turn after an entry has changed so many keys.
 const TURN_KEYS: usize = 4096;
@@ -34,6 +34,41 @@ impl KvMachine {
     }
 
     pub(super) fn apply_entry(&mut self, index: u64, Entry { time, body }: Entry) -> Outcome {
+        let may_set_back = matches!(body, Body::SetBack);
+        self.advance(index, time, may_set_back, |machine| machine.apply_body(index, body))
+    }
+
+    /// Applies an entry that was read from `bytes`, with the same result as its decoded effects.
+    pub(super) fn apply_blind(&mut self, index: u64, entry: &BlindEntry, bytes: &Bytes) -> Outcome {
+        self.advance(index, entry.time, false, |machine| {
+            if let Some((ticket, answers)) = entry.receipt {
+                machine.store.receipts.note(index, ticket, bytes.slice_ref(answers.of(bytes)));
+            }
+            if let Some(author) = entry.author {
+                machine.author = machine.store.receipts.connection(author);
+            }
+            for write in &entry.writes {
+                let key = write.key(bytes);
+                match write.value {
+                    Some(value) => {
+                        machine.store_string(index, write.database, key, value.of(bytes), write.deadline)
+                    }
+                    None => machine.store_key(index, write.database, key, None, true),
+                }
+            }
+            machine.end_effects(index);
+            Outcome::Done { revision: index }
+        })
+    }
+
+    /// Goes on to entry `index` and its time, runs `body`, and removes some expired keys.
+    fn advance(
+        &mut self,
+        index: u64,
+        time: Option<u64>,
+        may_set_back: bool,
+        body: impl FnOnce(&mut KvMachine) -> Outcome,
+    ) -> Outcome {
         assert!(index > self.index, "entry {index} comes after entry {} was applied", self.index);
         self.fresh.bound(self.index, self.store.changes().limit());
         if (index - 1).is_multiple_of(hashes::STEP) {
@@ -44,14 +79,14 @@ impl KvMachine {
         if self.contents.skips_entry.swap(false, std::sync::atomic::Ordering::Relaxed) {
             return Outcome::Done { revision: index };
         }
-        let Some(time) = time else { return self.apply_body(index, body) };
+        let Some(time) = time else { return body(self) };
         // 0 stands for a log without a clock.
         let time = time.max(1);
-        let sets_back = time < self.time && matches!(body, Body::SetBack);
+        let sets_back = may_set_back && time < self.time;
         if time > self.time || (sets_back && (0..DATABASES).all(|it| self.next_expired(it).is_none())) {
             self.set_time(index, time);
         }
-        let outcome = self.apply_body(index, body);
+        let outcome = body(self);
         self.remove_ended(index);
         outcome
     }
@@ -59,16 +94,12 @@ impl KvMachine {
     fn apply_body(&mut self, index: u64, body: Body) -> Outcome {
         match body {
             Body::Effects(mut effects) => {
-                self.has_effects = true;
                 self.take_annotations(&mut effects);
                 if let Some(tapped) = &mut self.shard.tapped {
                     tapped.note(&effects);
                 }
                 self.apply_effects(index, effects);
-                if self.shard.has_changed {
-                    self.follow_routes(index);
-                }
-                self.author = 0;
+                self.end_effects(index);
             }
             Body::SetBack => {}
             Body::Command(command) => return self.write(index, command, MAX_VALUE_BYTES),
@@ -76,6 +107,14 @@ impl KvMachine {
             Body::Programs(batch) => return self.run(index, &batch),
         }
         Outcome::Done { revision: index }
+    }
+
+    fn end_effects(&mut self, index: u64) {
+        self.has_effects = true;
+        if self.shard.has_changed {
+            self.follow_routes(index);
+        }
+        self.author = 0;
     }
 
     /// Takes the effects from the end that are meant for the node which the write came from.
@@ -91,16 +130,9 @@ impl KvMachine {
         }
     }
 
-    fn apply_effects(&mut self, index: u64, mut effects: Effects) {
+    fn apply_effects(&mut self, index: u64, effects: Effects) {
         /// No effect asks for them.
         static COUNTS: LazyLock<Counts> = LazyLock::new(Counts::default);
-        // Most entries set one key, which depends on nothing that a draft would show.
-        if let [Effect::Set { database, key, value, deadline }] = &mut effects[..] {
-            let item =
-                Item { value: Value::String(page::own(key, std::mem::take(value))), deadline: *deadline };
-            let item = Some(item).filter(|item| !item.has_ended(self.time));
-            return self.store_key(index, *database, key, item, true);
-        }
         if let [Effect::Edit { database, key, kind, edits }] = &effects[..] {
             let is_applied = self.edit_large(index, *database, key, *kind, edits);
             if is_applied {
@@ -114,7 +146,7 @@ impl KvMachine {
     }
 
     /// Stores the changes of an entry. Old entries do not note the keys that [may
-    /// vanish](KvMachine::store_key).
+    /// vanish](KvMachine::write_key).
     pub(super) fn commit(&mut self, index: u64, mut changes: Changes, notes_vanishing: bool) {
         // The draft has counted its values, also those that it has replaced again.
         let allocated = self.allocated + changes.allocated;

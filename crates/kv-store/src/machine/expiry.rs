@@ -9,6 +9,7 @@ use kv_protocol::command::program::DATABASES;
 
 use super::KvMachine;
 use super::garbage::Version;
+use crate::keyspace::key::HashedKey;
 use crate::keyspace::page::HeldValue;
 use crate::keyspace::{Item, is_hidden};
 
@@ -40,10 +41,11 @@ impl KvMachine {
             while left > 0
                 && let Some(key) = self.next_expired(database)
             {
-                let item = self.expired(database, &key).expect("a deadline has its key");
-                match self.note_expiry(database, &key, &item) {
-                    Some(rest) => drop(self.set(index, database, &key, rest)),
-                    None => drop(self.remove(index, database, &key)),
+                let key = HashedKey::from(&key);
+                let item = self.expired(database, key).expect("a deadline has its key");
+                match self.note_expiry(database, key.bytes, &item) {
+                    Some(rest) => self.set_item(index, database, key, rest),
+                    None => drop(self.remove(index, database, key)),
                 }
                 self.ended_keys += u64::from(item.has_ended(self.time));
                 left -= 1;
@@ -52,12 +54,16 @@ impl KvMachine {
     }
 
     /// What a key holds, if it or one of its fields has expired and was not removed yet.
-    pub(super) fn expired(&self, database: u8, key: &[u8]) -> Option<Item> {
-        if self.databases[usize::from(database)].deadlines.first() > self.time {
-            return None;
-        }
-        let (_, old) = self.contents.database(database).get(key, u64::MAX)?;
-        (1..=self.time).contains(&HeldValue::of(&old).due()).then_some(old.item)
+    #[inline]
+    pub(super) fn expired(&self, database: u8, key: HashedKey<'_>) -> Option<Item> {
+        let has_expired_keys = self.databases[usize::from(database)].deadlines.first() <= self.time;
+        if has_expired_keys { self.look_up_expired(database, key) } else { None }
+    }
+
+    #[inline(never)]
+    fn look_up_expired(&self, database: u8, key: HashedKey<'_>) -> Option<Item> {
+        let if_due = |_, old: HeldValue<'_>| (1..=self.time).contains(&old.due()).then(|| old.datum().item);
+        self.contents.database(database).read(key, u64::MAX, if_due)?
     }
 
     /// Tells the clients of this node about such a key. Returns what is left of it.

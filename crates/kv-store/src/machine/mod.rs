@@ -20,6 +20,7 @@ mod writes;
 
 // Its parts, which do not know it.
 mod ahead;
+mod blind;
 mod counter;
 mod garbage;
 mod share;
@@ -34,6 +35,7 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering;
 
 use bytes::Bytes;
+use kv_protocol::command::codec::DecodeError;
 use kv_protocol::command::program::DATABASES;
 use kv_protocol::command::{DatabaseCounts, Outcome};
 use raft_core::core::{EntryId, Index};
@@ -223,17 +225,20 @@ impl StateMachine for KvMachine {
     /// others.
     fn try_apply(&mut self, id: EntryId, command: Bytes) -> io::Result<Outcome> {
         let ordinary = ORDINARY_BYTES + ORDINARY_FACTOR * command.len();
-        let entry = self.ahead.decode(id, command).map_err(|error| {
-            let advice = "A newer release wrote it. Start the node with that release: nothing is lost";
-            io::Error::new(io::ErrorKind::Unsupported, format!("{error}. {advice}"))
-        })?;
         if self.allocated >= MAX_UNPUBLISHED_BYTES.min(self.store.budget.share()) {
             self.publish(self.index);
             // The owner of the log may run on this worker, and has to send heartbeats.
             fiber_runtime::yield_now();
         }
         let before = self.allocated;
-        let outcome = self.apply_entry(id.index, entry);
+        let outcome = match self.ahead.take_blind(id) {
+            // An export of slots needs the decoded effects.
+            Some(entry) if self.shard.tapped.is_none() => self.apply_blind(id.index, &entry, &command),
+            _ => {
+                let entry = self.ahead.decode(id, command).map_err(of_newer_release)?;
+                self.apply_entry(id.index, entry)
+            }
+        };
         self.replay_bytes += (self.allocated - before).saturating_sub(ordinary) as u64;
         Ok(outcome)
     }
@@ -265,4 +270,9 @@ impl FrozenState for Frozen {
         self.is_last = true;
         self.write(sink)
     }
+}
+
+fn of_newer_release(error: DecodeError) -> io::Error {
+    let advice = "A newer release wrote it. Start the node with that release: nothing is lost";
+    io::Error::new(io::ErrorKind::Unsupported, format!("{error}. {advice}"))
 }

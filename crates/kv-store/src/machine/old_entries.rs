@@ -66,7 +66,7 @@ impl KvMachine {
         }
         match write {
             Write::Put { key, value } => {
-                self.set(index, 0, &key, Item::lasting(own(&key, value)));
+                self.set_item(index, 0, &key, Item::lasting(own(&key, value)));
                 Outcome::Done { revision: index }
             }
             Write::Append { key, value } => self.append(index, &key, &value),
@@ -82,14 +82,14 @@ impl KvMachine {
                 if current != expected {
                     return Outcome::Swapped { swapped: false, current };
                 }
-                self.set(index, 0, &key, Item::lasting(own(&key, value)));
+                self.set_item(index, 0, &key, Item::lasting(own(&key, value)));
                 Outcome::Swapped { swapped: true, current: None }
             }
             Write::PutIf { key, value, condition, return_old } => {
                 let current = self.get(&key);
                 let stored = condition.holds(current.is_some());
                 if stored {
-                    self.set(index, 0, &key, Item::lasting(own(&key, value)));
+                    self.set_item(index, 0, &key, Item::lasting(own(&key, value)));
                 }
                 Outcome::Stored { stored, previous: if return_old { current } else { None } }
             }
@@ -99,7 +99,7 @@ impl KvMachine {
                     || pairs.iter().all(|(key, _)| condition.holds(self.get(key).is_some()));
                 if stored {
                     for (key, value) in last_of_each(&pairs) {
-                        self.set(index, 0, key, Item::lasting(own(key, value.clone())));
+                        self.set_item(index, 0, key, Item::lasting(own(key, value.clone())));
                     }
                 }
                 Outcome::Stored { stored, previous: None }
@@ -129,7 +129,7 @@ impl KvMachine {
         value.extend_from_slice(&current);
         value.extend_from_slice(suffix);
         let value = Value::String(value.freeze());
-        self.set(index, 0, key, Item { value, deadline });
+        self.set_item(index, 0, key, Item { value, deadline });
         Outcome::Length(length as u64)
     }
 
@@ -142,7 +142,7 @@ impl KvMachine {
             return Outcome::Failed(CommandError::Overflow);
         };
         let value = Value::String(Bytes::from(sum.to_string()));
-        self.set(index, 0, key, Item { value, deadline });
+        self.set_item(index, 0, key, Item { value, deadline });
         Outcome::Integer(sum)
     }
 

@@ -9,7 +9,7 @@ use super::share::share;
 use super::snapshot::{SnapshotError, SnapshotReader, StoredKey};
 use crate::keyspace::database::Load;
 use crate::keyspace::deadlines::Expiring;
-use crate::keyspace::item::Datum;
+use crate::keyspace::page::HeldValue;
 
 impl KvMachine {
     /// Replaces the state by what [`Frozen::write`](super::Frozen::write) wrote. Readers see the
@@ -67,7 +67,7 @@ impl KvMachine {
             load,
             key,
             revision,
-            Datum { hash: Some(share.hash), ..string.datum() },
+            HeldValue { hash: Some(share.hash), ..string },
         )
     }
 }

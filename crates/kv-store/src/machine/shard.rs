@@ -37,6 +37,7 @@ impl Shard {
     }
 
     /// Whether a key is on its way in or out. Its owner tells clients about it.
+    #[inline]
     pub(super) fn is_foreign(&self, key: &[u8]) -> bool {
         self.routes.as_ref().is_some_and(|it| it.own.foreign.is_some() && !it.own.slots.contains(slot(key)))
     }

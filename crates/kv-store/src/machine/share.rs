@@ -5,17 +5,11 @@ use xxhash_rust::xxh3::xxh3_64_with_seed;
 
 use crate::keyspace::database::Share;
 use crate::keyspace::due::Due;
-use crate::keyspace::item::{Datum, Item};
 use crate::keyspace::page::HeldValue;
 use crate::keyspace::reserved::counted_bytes;
 
-/// What a key holds, with its share in the state hash.
-pub(super) fn datum(database: u8, key: &[u8], item: Item, revision: u64) -> Datum {
-    let datum = Datum { item, hash: None };
-    Datum { hash: Some(hash_key(database, key, revision, HeldValue::of(&datum))), ..datum }
-}
-
 /// What a version of a key adds to the counts and the hash.
+#[inline(always)]
 pub(super) fn share(database: u8, key: &[u8], revision: u64, held: HeldValue<'_>) -> Share {
     let footprint = held.footprint();
     Share {
@@ -28,6 +22,7 @@ pub(super) fn share(database: u8, key: &[u8], revision: u64, held: HeldValue<'_>
 }
 
 /// The share of one key in the state hash.
+#[inline]
 fn hash_key(
     database: u8,
     key: &[u8],

@@ -1,80 +1,144 @@
 //! Sets or removes one key, and keeps the counts, the state hash, the expiry index and the history
 //! for watches in step with it.
+//!
+//! ```text
+//!   store_string, store_key ──► write_key ──► set, remove ──► put ──► Database::put ──► its page
+//! ```
+//!
+//! The value is borrowed all the way, and the page copies it from the entry.
 
 use bytes::Bytes;
 
-use super::share::{datum, share};
+use super::share::share;
 use super::{KvMachine, Totals};
 use crate::keyspace::database::Share;
 use crate::keyspace::due::Due;
+use crate::keyspace::item::Datum;
+use crate::keyspace::key::HashedKey;
 use crate::keyspace::notices::Notice;
-use crate::keyspace::page::{self, HeldValue};
+use crate::keyspace::page::{Held, HeldValue, MAX_PACKED_BYTES};
 use crate::keyspace::{Item, USERS, is_hidden};
+use crate::value::Value;
 
 impl KvMachine {
-    /// With `notes_vanishing`, it notes a key that may be gone before a removal is noted for it:
-    /// the entry has set and removed it, or it gets its first deadline. A key that has expired is
-    /// removed only later.
-    pub(super) fn store_key(
+    /// Sets a key to a string that lies in an entry. A deadline that has passed removes the key.
+    #[inline]
+    pub(super) fn store_string(
         &mut self,
         index: u64,
         database: u8,
-        key: &[u8],
+        key: HashedKey<'_>,
+        value: &[u8],
+        deadline: u64,
+    ) {
+        let bytes = key.bytes.len() + value.len();
+        if (1..=self.time).contains(&deadline) {
+            self.write_key(index, database, key, None, true);
+        } else if bytes < MAX_PACKED_BYTES {
+            self.allocated += bytes;
+            self.write_key(index, database, key, Some(HeldValue::string(value, deadline)), true);
+        } else {
+            // The page and the history share this copy.
+            let value = Value::String(Bytes::copy_from_slice(value));
+            self.store_key(index, database, key, Some(Item { value, deadline }), true);
+        }
+    }
+
+    /// Sets a key to an item, or removes it. See [`KvMachine::write_key`] for `notes_vanishing`.
+    pub(super) fn store_key<'k>(
+        &mut self,
+        index: u64,
+        database: u8,
+        key: impl Into<HashedKey<'k>>,
         item: Option<Item>,
+        notes_vanishing: bool,
+    ) {
+        let key = key.into();
+        let datum = item.map(|item| self.count_allocated(key, item));
+        self.write_key(index, database, key, datum.as_ref().map(HeldValue::of), notes_vanishing);
+    }
+
+    /// Sets a key for an old entry or for expiry, which report nothing about its former value.
+    pub(super) fn set_item<'k>(
+        &mut self,
+        index: u64,
+        database: u8,
+        key: impl Into<HashedKey<'k>>,
+        item: Item,
+    ) {
+        let key = key.into();
+        let datum = self.count_allocated(key, item);
+        self.set(index, database, key, HeldValue::of(&datum));
+    }
+
+    fn count_allocated(&mut self, key: HashedKey<'_>, mut item: Item) -> Datum {
+        self.allocated += key.bytes.len() + item.value.take_allocated();
+        Datum { item, hash: None }
+    }
+
+    /// With `notes_vanishing`, it notes a key that may be gone before a removal is noted for it:
+    /// the entry has set and removed it, or it gets its first deadline. A key that has expired is
+    /// removed only later.
+    fn write_key(
+        &mut self,
+        index: u64,
+        database: u8,
+        key: HashedKey<'_>,
+        value: Option<HeldValue<'_>>,
         notes_vanishing: bool,
     ) {
         if let Some(ended) = self.expired(database, key)
             && self.wants_expiry()
         {
-            self.note_expiry(database, key, &ended);
+            self.note_expiry(database, key.bytes, &ended);
         }
-        let may_vanish = match item {
-            Some(item) => {
-                let expires = item.deadline != 0 || item.value.next_expiry() != 0;
-                let old_deadline = self.set(index, database, key, item);
-                expires && old_deadline <= self.time
+        let may_vanish = match value {
+            Some(value) => {
+                let old_deadline = self.set(index, database, key, value);
+                value.due() != 0 && old_deadline <= self.time
             }
             None => {
-                let has_existed = self.remove(index, database, key).is_some_and(|old| old.lasts(self.time));
+                let old = self.remove(index, database, key);
+                let has_existed = old.is_some_and(|old| old.lasts(self.time));
                 if notes_vanishing && !has_existed {
-                    self.contents.departed.note(database, key, index);
+                    self.contents.departed.note(database, key.bytes, index);
                 }
                 true
             }
         };
         if notes_vanishing && may_vanish {
-            self.contents.removals.note_key(database, key, index);
+            self.contents.removals.note_key(database, key.bytes, index);
         }
     }
 
     /// Sets a key. An entry sets a key at most once. Returns the deadline that it had.
-    pub(super) fn set(&mut self, index: u64, database: u8, key: &[u8], mut item: Item) -> u64 {
-        self.allocated += key.len() + item.value.take_allocated();
-        if database == 0 && !self.shard.is_foreign(key) {
+    fn set(&mut self, index: u64, database: u8, key: HashedKey<'_>, value: HeldValue<'_>) -> u64 {
+        if database == 0 && !self.shard.is_foreign(key.bytes) {
             if self.expired(0, key).is_some_and(|old| old.has_ended(self.time)) {
-                self.fresh.note_removed(index, key);
+                self.fresh.note_removed(index, key.bytes);
             }
-            self.fresh.note_set(index, key, &item);
+            self.fresh.note_set(index, key.bytes, &value);
         }
-        let datum = datum(database, key, item, index);
-        let added = share(database, key, index, HeldValue::of(&datum));
-        self.count(database, key, &added);
+        let added = share(database, key.bytes, index, value);
+        self.count(database, key.bytes, &added);
         self.revision = index;
-        self.put(database, key, (index, Some(datum)), added.due)
+        let value = HeldValue { hash: Some(added.hash), ..value };
+        self.put(database, key, &Held { revision: index, string: Some(value) }, added.due)
     }
 
     /// Removes a key and gives its value, if it was there and had not ended.
     pub(super) fn unset(&mut self, index: u64, database: u8, key: &[u8]) -> Option<Bytes> {
-        self.remove(index, database, key).filter(|old| !old.has_ended(self.time))?.value.into_string()
+        self.remove(index, database, key.into()).filter(|old| !old.has_ended(self.time))?.value.into_string()
     }
 
     /// Removes a key and returns what it held, whether that has expired or not.
-    pub(super) fn remove(&mut self, index: u64, database: u8, key: &[u8]) -> Option<Item> {
-        let (written, old) = self.contents.database(database).get(key, u64::MAX)?;
+    pub(super) fn remove(&mut self, index: u64, database: u8, hashed: HashedKey<'_>) -> Option<Item> {
+        let key = hashed.bytes;
+        let (written, old) = self.contents.database(database).get(hashed, u64::MAX)?;
         if database == 0 && !self.shard.is_foreign(key) {
             self.fresh.note_removed(index, key);
         }
-        self.put(database, key, (index, None), Due::default());
+        self.put(database, hashed, &Held { revision: index, string: None }, Due::default());
         // Nodes of the first release, whose logs have no time, do not have the table.
         if self.time > 0 {
             self.contents.removals.note_key(database, key, index);
@@ -87,16 +151,17 @@ impl KvMachine {
 
     /// Replaces what a key holds by a version that is [`due`](HeldValue::due) then. Takes the old
     /// one out of the counts and the hash, and returns its deadline.
-    fn put(&mut self, database: u8, key: &[u8], version: page::Version, due: Due) -> u64 {
+    fn put(&mut self, database: u8, hashed: HashedKey<'_>, new: &Held<'_>, due: Due) -> u64 {
+        let key = hashed.bytes;
         if is_hidden(database, key) {
             self.has_changed_users |= key == USERS;
             self.note_reserved(key);
         } else if self.store.notices.wants_changes() && !self.shard.is_foreign(key) {
             let notice = Notice::Changed { key: Bytes::copy_from_slice(key), author: self.author };
-            self.notices.push((version.0, notice));
+            self.notices.push((new.revision, notice));
         }
         let share = |revision, old: HeldValue<'_>| share(database, key, revision, old);
-        let replaced = self.contents.database(database).put(key, version, share);
+        let replaced = self.contents.database(database).put(hashed, new, share);
         let (old_deadline, old_due) =
             replaced.share.as_ref().map_or((0, Due::default()), |old| (old.deadline, old.due));
         self.databases[usize::from(database)].deadlines.change(key, old_due, due);
@@ -110,6 +175,7 @@ impl KvMachine {
     }
 
     /// Adds a version to the counts and the hash.
+    #[inline]
     pub(super) fn count(&mut self, database: u8, key: &[u8], share: &Share) {
         if let Some(counter) = &mut self.shard.counter {
             counter.count(database, key, share, 1);
@@ -123,6 +189,7 @@ impl KvMachine {
     }
 
     /// Takes a version that is not live any more out of the counts and the hash.
+    #[inline]
     pub(super) fn discount(&mut self, database: u8, key: &[u8], share: &Share) {
         if let Some(counter) = &mut self.shard.counter {
             counter.count(database, key, share, -1);
