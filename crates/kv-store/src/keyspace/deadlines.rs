@@ -4,7 +4,6 @@
 //! moves later stays where it is, and is filed again when that time comes. All nodes still remove
 //! keys in the order of their deadlines and names, which is part of the state machine.
 
-use std::ops::Bound;
 use std::sync::Arc;
 
 use bytes::Bytes;
@@ -168,19 +167,11 @@ impl Deadlines {
     }
 
     fn after(&self, entry: &[u8]) -> Option<Entry> {
-        let next_in = |keys: &KeySet| {
-            let mut found = None;
-            keys.visit(Bound::Excluded(entry), |next| {
-                found = Some(Entry::from_slice(next));
-                false
-            });
-            found
-        };
-        [&*self.with_ttl, &self.without_ttl]
-            .into_iter()
-            .filter(|keys| keys.len() > 0)
-            .filter_map(next_in)
-            .min()
+        match (self.with_ttl.after(entry), self.without_ttl.after(entry)) {
+            (Some(one), Some(other)) => Some(one.min(other)),
+            (one, None) => one,
+            (None, other) => other,
+        }
     }
 
     #[cfg(test)]

@@ -16,7 +16,7 @@ pub(super) type Entry = SmallVec<[u8; 128]>;
 
 pub(super) fn entry(time: u64, key: &[u8]) -> Entry {
     let mut entry = Entry::from_slice(&time.to_be_bytes());
-    entry.extend_from_slice(key);
+    entry.insert_from_slice(size_of::<u64>(), key);
     entry
 }
 

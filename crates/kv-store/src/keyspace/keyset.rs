@@ -40,6 +40,7 @@ const MIN_KEYS: usize = MAX_KEYS / 4;
 /// # Invariants
 /// - The first lower bound is the empty string, so that every key has a block.
 /// - Keys of a block are not below its lower bound, and below the next one.
+/// - Only the first block may be empty.
 pub(super) struct KeySet {
     blocks: Spin<Blocks>,
 }
@@ -96,6 +97,9 @@ impl KeySet {
     /// Removes a key. False if it was not there.
     pub(super) fn remove(&self, key: &[u8]) -> bool {
         self.blocks.lock(|blocks| {
+            if blocks.keys() == 0 {
+                return false;
+            }
             let mut small = None;
             let was_there = blocks.change(key, |lower, block| {
                 let Ok(place) = find(block, key) else { return false };
@@ -109,6 +113,25 @@ impl KeySet {
                 None => {}
             }
             was_there
+        })
+    }
+
+    /// Returns the smallest key that is greater than `key`.
+    pub(super) fn after(&self, key: &[u8]) -> Option<SmallVec<[u8; 128]>> {
+        self.blocks.lock(|blocks| {
+            if blocks.keys() == 0 {
+                return None;
+            }
+            let block = blocks.of(key);
+            let at = match find(block, key) {
+                Ok(place) => entry(block, place.at).expect("the key was found there").end,
+                Err(place) => place.at,
+            };
+            let next = entry(block, at).or_else(|| entry(blocks.of(&blocks.next_bound(key)?), 1))?;
+            // `key` lies between the next key and the one before, so it has what these share.
+            let mut found = SmallVec::from_slice(&key[..next.shared]);
+            found.insert_from_slice(next.shared, next.rest);
+            Some(found)
         })
     }
 
@@ -315,9 +338,22 @@ fn find(block: &[u8], key: &[u8]) -> Result<Place, Place> {
                 }
             }
         }
-        at = next.end;
+        at = skip_smaller(block, next.end, shared, key.get(shared).copied().unwrap_or(0));
     }
     Err(Place { at, shared, following: 0 })
+}
+
+/// Returns the offset after the keys from `at` on whose first three bytes show that they are
+/// smaller than the wanted key. That has the byte `wanted` after its `shared` ones.
+#[inline]
+fn skip_smaller(block: &[u8], mut at: usize, shared: usize, wanted: u8) -> usize {
+    // Both varints have one byte. Only the first key of a block can have no rest.
+    while let [own @ ..0x80, length @ ..0x80, first, ..] = block[at..]
+        && (usize::from(own) > shared || (usize::from(own) == shared && first < wanted))
+    {
+        at += 2 + usize::from(length);
+    }
+    at
 }
 
 fn put(out: &mut Vec<u8>, shared: usize, rest: [&[u8]; 2]) {
@@ -375,22 +411,22 @@ fn replace(block: &mut Block, old: std::ops::Range<usize>, new: &[u8]) {
 
 /// Two blocks of about the same size in bytes, and a lower bound of the second.
 fn halves(block: &[u8]) -> (Block, Lower, Block) {
-    let mut left = Builder::default();
-    let mut right = Builder::default();
-    let mut lower = Lower::new();
     let mut keys = Walk::new(block);
-    while keys.advance() {
-        if left.keys == 0 || (right.keys == 0 && keys.at <= block.len() / 2) {
-            left.push(&keys.key);
-        } else {
-            if right.keys == 0 {
-                lower = keys.key[..=common(&left.last, &keys.key)].into();
-            }
-            right.push(&keys.key);
+    let mut count = 0;
+    let middle = loop {
+        let next = entry(block, keys.at).expect("a block that is divided holds at least two keys");
+        if count > 0 && next.end > block.len() / 2 {
+            break next;
         }
-    }
-    assert!(right.keys > 0, "a block that is divided holds at least two keys");
-    (left.finish(), lower, right.finish())
+        keys.advance();
+        count += 1;
+    };
+    let left = [&[count], &block[1..keys.at]].concat();
+    // Only the first key of the second half is written anew, because it has no key before it.
+    keys.advance();
+    let mut first = vec![block[0] - count];
+    put(&mut first, 0, [&keys.key, &[]]);
+    (left, keys.key[..=middle.shared].into(), [&first, &block[middle.end..]].concat())
 }
 
 /// Puts the keys of a block together, one after the other.
@@ -509,6 +545,8 @@ mod tests {
             }
             for step in 0..6000 {
                 let key = random_key(&mut random);
+                let next = model.range::<[u8], _>((Bound::Excluded(&*key), Bound::Unbounded)).next();
+                assert_eq!(set.after(&key).as_deref(), next.map(Vec::as_slice), "seed {seed}, step {step}");
                 // It grows in the first half and shrinks in the second.
                 if random.below(10) < if step < 3000 { 7 } else { 2 } {
                     assert_eq!(
