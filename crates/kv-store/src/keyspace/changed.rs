@@ -52,12 +52,18 @@ impl Changed {
         self.list.len()
     }
 
+    #[inline]
     pub(super) fn clear(&mut self) {
         self.list.clear();
         self.places = None;
     }
 
+    #[inline]
     fn place(&self, database: u8, key: &Bytes) -> Option<usize> {
+        if self.list.is_empty() { None } else { self.search(database, key) }
+    }
+
+    fn search(&self, database: u8, key: &Bytes) -> Option<usize> {
         match &self.places {
             Some(places) => places.get(&(database, key.clone())).copied(),
             // Keys of one command mostly have one prefix.
@@ -68,6 +74,7 @@ impl Changed {
         }
     }
 
+    #[inline]
     pub(super) fn get(&self, database: u8, key: &Bytes) -> Option<&Option<Item>> {
         self.place(database, key).map(|place| &self.list[place].2)
     }
@@ -76,6 +83,7 @@ impl Changed {
         self.place(database, key).map(|place| &mut self.list[place].2)
     }
 
+    #[inline]
     pub(super) fn insert(&mut self, database: u8, key: Bytes, item: Option<Item>) {
         if let Some(place) = self.place(database, &key) {
             self.list[place].2 = item;
@@ -108,15 +116,16 @@ impl Changed {
         }
     }
 
-    /// Takes all changes, in no order.
-    pub(crate) fn drain(&mut self) -> impl Iterator<Item = Change> {
+    /// Takes one change.
+    #[inline]
+    pub(crate) fn pop(&mut self) -> Option<Change> {
         self.places = None;
-        self.list.drain(..)
+        self.list.pop()
     }
 
-    /// The same by databases and keys: watches report them in this order.
+    /// Takes all changes by databases and keys: watches report them in this order.
     pub(crate) fn drain_sorted(&mut self) -> impl Iterator<Item = Change> {
-        self.list.sort_unstable_by(|one, other| (one.0, &one.1).cmp(&(other.0, &other.1)));
-        self.drain()
+        self.list.sort_unstable_by(|one, other| (other.0, &other.1).cmp(&(one.0, &one.1)));
+        std::iter::from_fn(|| self.pop())
     }
 }

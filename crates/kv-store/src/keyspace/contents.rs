@@ -117,11 +117,7 @@ impl Contents {
     /// What a key holds at a revision, unless its time has come.
     pub(super) fn item(&self, database: u8, key: &Bytes, at: u64) -> Option<Item> {
         let item = self.database(database).get(key, at)?.1.item;
-        if item.deadline == 0 && matches!(item.value, Value::String(_)) {
-            Some(item)
-        } else {
-            item.at(self.time(at))
-        }
+        if item.may_expire() { item.at(self.time(at)) } else { Some(item) }
     }
 
     /// Shows readers everything up to `summary.applied_index`.

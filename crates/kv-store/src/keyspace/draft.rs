@@ -419,6 +419,7 @@ impl<'a> Draft<'a> {
     }
 
     /// What a key held before this entry, and since which revision.
+    #[inline]
     fn before(&self, database: u8, key: &Bytes) -> Option<(u64, Item)> {
         if self.changes.has_emptied(database) {
             return None;
@@ -427,6 +428,9 @@ impl<'a> Draft<'a> {
             Some((index, item)) => (index, item?.clone()),
             None => self.stored(database, key)?,
         };
+        if !item.may_expire() {
+            return Some((revision, item));
+        }
         if item.expires_within(self.logged_time, self.now) {
             self.needs_time.set(true);
         }
@@ -434,12 +438,11 @@ impl<'a> Draft<'a> {
     }
 
     /// The same in the store, whether it has expired or not.
+    #[inline]
     fn stored(&self, database: u8, key: &[u8]) -> Option<(u64, Item)> {
         self.has_looked_up.set(true);
-        self.contents
-            .database(database)
-            .get(key, self.revision)
-            .map(|(revision, datum)| (revision, datum.item))
+        let keys = self.contents.database(database);
+        keys.read(key.into(), self.revision, |revision, held| (revision, held.datum().item))
     }
 
     fn pending(&self) -> Option<&Pending> {

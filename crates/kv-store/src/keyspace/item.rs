@@ -18,6 +18,12 @@ impl Item {
         Item { value: Value::String(value), deadline: 0 }
     }
 
+    /// False for a string without a TTL, which is the same at all times.
+    #[inline]
+    pub(crate) fn may_expire(&self) -> bool {
+        self.deadline != 0 || matches!(self.value, Value::Collection(_))
+    }
+
     pub(crate) fn has_ended(&self, time: u64) -> bool {
         self.deadline != 0 && self.deadline <= time
     }
@@ -47,6 +53,7 @@ impl Item {
 
     /// What is left of it at a time. Fields expire as keys do: by the clock of the log, before they
     /// are removed.
+    #[inline]
     pub fn at(mut self, time: u64) -> Option<Item> {
         if self.has_ended(time) {
             return None;

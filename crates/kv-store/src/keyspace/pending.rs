@@ -78,7 +78,11 @@ impl Pending {
         self.freed_bytes = self.applied_bytes;
         self.sessions.retain(|_, record| record.used > applied);
         for keys in self.keys.iter_mut().filter(|keys| !keys.is_empty()) {
-            keys.retain(|_, (index, _)| *index > applied);
+            if applied >= self.last {
+                keys.clear();
+            } else {
+                keys.retain(|_, (index, _)| *index > applied);
+            }
             keys.shrink_to(KEPT_KEYS.max(2 * keys.len()));
         }
     }
@@ -103,7 +107,7 @@ impl Pending {
         for database in changes.emptied().map(usize::from) {
             self.emptied[database] = index;
         }
-        for (database, key, item) in changes.keys.drain() {
+        while let Some((database, key, item)) = changes.keys.pop() {
             self.added += 1;
             self.keys[usize::from(database)].insert(key, (index, item));
         }

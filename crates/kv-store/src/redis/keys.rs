@@ -160,9 +160,9 @@ fn scan(draft: &Draft<'_>, words: Words<'_>) -> Result {
     let mut pattern = None;
     let mut kind = None;
     let mut options = Options::new(words, 2);
-    while let Some(option) = options.next() {
+    while let Some(option) = options.next_of(&["match", "count", "type"])? {
         let place = options.value()?;
-        match option.as_str() {
+        match option {
             "match" => pattern = Some(words.get(place)),
             "count" => match words.integer(place)? {
                 ..=0 => return Err(SYNTAX),
@@ -254,8 +254,8 @@ fn copy(draft: &mut Draft<'_>, words: Words<'_>) -> Result {
     let mut database = draft.database();
     let mut replaces = false;
     let mut options = Options::new(words, 3);
-    while let Some(option) = options.next() {
-        match option.as_str() {
+    while let Some(option) = options.next_of(&["replace", "db"])? {
+        match option {
             "replace" => replaces = true,
             "db" => database = database_of(words, options.value()?)?,
             _ => return Err(SYNTAX),

@@ -82,46 +82,62 @@ impl Condition {
     }
 }
 
+/// The words of `SET` after its value.
+struct SetOptions {
+    condition: Condition,
+    deadline: Deadline,
+    returns_old: bool,
+}
+
+impl SetOptions {
+    fn read(words: Words<'_>) -> Result<SetOptions> {
+        let mut condition = Condition::Always;
+        let mut deadline = Deadline::Unsaid;
+        let mut returns_old = false;
+        let mut options = Options::new(words, 3);
+        while let Some(option) =
+            options.next_of(&["ex", "px", "nx", "xx", "get", "keepttl", "exat", "pxat", "ifeq", "ifne"])?
+        {
+            match (option, &condition) {
+                ("nx", Condition::Always | Condition::Absent) => condition = Condition::Absent,
+                ("xx", Condition::Always | Condition::Present) => condition = Condition::Present,
+                ("ifeq", Condition::Always) => condition = Condition::Equal(options.value()?),
+                ("ifne", Condition::Always) => condition = Condition::Different(options.value()?),
+                ("get", _) => returns_old = true,
+                ("keepttl", _) if matches!(deadline, Deadline::Unsaid | Deadline::Kept) => {
+                    deadline = Deadline::Kept;
+                }
+                _ => deadline = deadline.take(option, &mut options)?.ok_or(SYNTAX)?,
+            }
+        }
+        Ok(SetOptions { condition, deadline, returns_old })
+    }
+}
+
 fn get(draft: &Draft<'_>, words: Words<'_>) -> Result {
     Ok(optional(string(draft, words.get(1))?.map(|(value, _)| value)))
 }
 
 fn set(draft: &mut Draft<'_>, words: Words<'_>) -> Result {
     let key = words.get(1);
-    let mut condition = Condition::Always;
-    let mut deadline = Deadline::Unsaid;
-    let mut returns_old = false;
-    let mut options = Options::new(words, 3);
-    while let Some(option) = options.next() {
-        match (option.as_str(), &condition) {
-            ("nx", Condition::Always | Condition::Absent) => condition = Condition::Absent,
-            ("xx", Condition::Always | Condition::Present) => condition = Condition::Present,
-            ("ifeq", Condition::Always) => condition = Condition::Equal(options.value()?),
-            ("ifne", Condition::Always) => condition = Condition::Different(options.value()?),
-            ("get", _) => returns_old = true,
-            ("keepttl", _) if matches!(deadline, Deadline::Unsaid | Deadline::Kept) => {
-                deadline = Deadline::Kept;
-            }
-            _ => deadline = deadline.take(&option, &mut options)?.ok_or(SYNTAX)?,
-        }
-    }
-    let deadline_of = |current| deadline.resolve(words, draft.time(), current, "set");
-    deadline_of(0)?;
-    let needs_string = returns_old || matches!(condition, Condition::Equal(_) | Condition::Different(_));
-    let before = if needs_string { string(draft, key)?.map(|(value, _)| value) } else { None };
-    let needs_current = !matches!(condition, Condition::Always) || deadline == Deadline::Kept;
-    let current = if needs_current { draft.get(key) } else { None };
-    // Only `IFEQ` and `IFNE` look at the value.
-    let exists = current.as_ref().map(|_| before.clone().unwrap_or_default());
-    let is_set = condition.holds(words, exists.as_ref());
+    let SetOptions { condition, deadline, returns_old } = SetOptions::read(words)?;
+    let named = deadline.resolve(words, draft.time(), 0, "set")?;
+    let current = if returns_old || matches!(condition, Condition::Equal(_) | Condition::Different(_)) {
+        string(draft, key)?
+    } else if !matches!(condition, Condition::Always) || deadline == Deadline::Kept {
+        // The value may have any type, and nothing looks at it.
+        draft.get(key).map(|item| (Bytes::new(), item.deadline))
+    } else {
+        None
+    };
+    let until = match &current {
+        Some((_, kept)) if deadline == Deadline::Kept => *kept,
+        _ => named,
+    };
+    let before = current.map(|(value, _)| value);
+    let is_set = condition.holds(words, before.as_ref());
     if is_set {
-        put_as(
-            draft,
-            "set",
-            key,
-            words.get(2),
-            deadline_of(current.as_ref().map_or(0, |item| item.deadline))?,
-        )?;
+        put_as(draft, "set", key, words.get(2), until)?;
         if matches!(deadline, Deadline::At { .. }) {
             draft.notify(b'g', "expire", key);
         }
@@ -164,10 +180,10 @@ fn getdel(draft: &mut Draft<'_>, words: Words<'_>) -> Result {
 fn getex(draft: &mut Draft<'_>, words: Words<'_>) -> Result {
     let mut deadline = Deadline::Unsaid;
     let mut options = Options::new(words, 2);
-    while let Some(option) = options.next() {
-        deadline = match option.as_str() {
+    while let Some(option) = options.next_of(&["ex", "px", "exat", "pxat", "persist"])? {
+        deadline = match option {
             "persist" if matches!(deadline, Deadline::Unsaid | Deadline::Never) => Deadline::Never,
-            _ => deadline.take(&option, &mut options)?.ok_or(SYNTAX)?,
+            _ => deadline.take(option, &mut options)?.ok_or(SYNTAX)?,
         };
     }
     let Some((value, current)) = string(draft, words.get(1))? else { return Ok(Reply::Null) };

@@ -10,6 +10,23 @@
 
 use kv_protocol::command::Reply;
 
+use super::{Options, Result, SYNTAX};
+
+impl Options<'_> {
+    /// Returns the one of `names` that the next word is, in any case. The word is not copied.
+    ///
+    /// # Errors
+    /// It is none of them.
+    #[inline]
+    pub(super) fn next_of(&mut self, names: &[&'static str]) -> Result<Option<&'static str>> {
+        if self.left() == 0 {
+            return Ok(None);
+        }
+        let place = self.value()?;
+        names.iter().find(|name| self.words.is(place, name)).map(|name| Some(*name)).ok_or(SYNTAX)
+    }
+}
+
 /// One argument, or several that belong together.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(super) struct Argument {
