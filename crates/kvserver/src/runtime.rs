@@ -13,6 +13,7 @@ use std::io;
 use std::ops::Range;
 
 use fiber_runtime::{Builder, FiberBuilder, Handle, Runtime};
+use kv_store::value::Reclaimer;
 
 /// Starts a runtime, also in a stripped program: no fiber here waits in a way that needs symbols.
 #[allow(unsafe_code, reason = "the one place where this crate starts a runtime")]
@@ -20,6 +21,16 @@ pub(crate) fn start(builder: Builder) -> io::Result<Runtime> {
     let builder = builder.allow_stripped(true);
     // SAFETY: no fiber of this crate waits while it uses a thread-local.
     unsafe { builder.start() }
+}
+
+/// Starts the thread that frees large collections, once in a process. A simulation has none.
+pub(crate) fn start_reclaimer() {
+    if fiber_runtime::sim::is_simulated() {
+        return;
+    }
+    let Some(reclaimer) = Reclaimer::claim() else { return };
+    // Without the thread, the last owner of a collection frees it.
+    let _ = std::thread::Builder::new().name("kv-free-values".to_owned()).spawn(|| reclaimer.run());
 }
 
 /// The workers of the connections. Those before them are kept free.

@@ -23,6 +23,7 @@ mod large;
 mod pace;
 mod packed;
 mod pieces;
+mod reclaimer;
 pub mod record;
 pub mod stream;
 mod tree;
@@ -40,7 +41,7 @@ pub use collection::Collection;
 pub use editor::Editor;
 pub use pace::Pace;
 pub(crate) use packed::Outline;
-pub use tree::lazily_freed;
+pub use reclaimer::{Reclaimer, lazily_freed};
 
 /// The value of a key.
 #[derive(Clone, Debug, PartialEq, Eq)]

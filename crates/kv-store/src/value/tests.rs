@@ -270,3 +270,18 @@ fn bulk_loading_equals_one_edit_at_a_time() {
         }
     }
 }
+
+#[test]
+fn a_removed_tree_goes_to_the_reclaimer_and_replaced_paths_do_not() {
+    let mut old = Tree::default();
+    for rank in 0..4000 {
+        old.splice(rank..rank, Some((&[7; 900], &[])));
+    }
+    let mut new = old.clone();
+    for rank in (0..4000).step_by(5) {
+        new.splice(rank..rank + 1, Some((&[8; 900], &[])));
+    }
+    assert!(!old.frees_much());
+    drop(old);
+    assert!(new.frees_much());
+}

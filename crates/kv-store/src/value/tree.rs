@@ -12,21 +12,17 @@
 mod bulk;
 
 use std::ops::Range;
-use std::sync::atomic::{AtomicU64, Ordering};
-use std::sync::{Arc, LazyLock, mpsc};
-use std::thread;
+use std::sync::Arc;
 
 use smallvec::{SmallVec, smallvec};
 
 use super::allocation::{ARC_BYTES, allocation_bytes};
+use super::reclaimer::{self, Dropped, MAX_INLINE_BYTES};
 use super::record::{self, Record, Records};
 pub(super) use bulk::Leaves;
 
 const LEAF_BYTES: usize = 1024;
 const FANOUT: usize = 16;
-
-/// A branch that may free so many records is freed by a thread of its own.
-const MANY_RECORDS: usize = 32 << 10;
 
 /// # Invariants
 /// No child is empty, and all leaves have the same depth.
@@ -68,6 +64,12 @@ impl Tree {
 
     pub(super) fn memory_bytes(&self) -> usize {
         self.root.memory_bytes()
+    }
+
+    /// Whether dropping this version is work for the reclaimer.
+    pub(super) fn frees_much(&self) -> bool {
+        self.memory_bytes() > MAX_INLINE_BYTES
+            && self.root.unshared_bytes(MAX_INLINE_BYTES) > MAX_INLINE_BYTES
     }
 
     /// Returns how many fields are before `field`, and its value if it is there.
@@ -145,6 +147,22 @@ impl Branch {
     fn memory_bytes(&self) -> usize {
         let below: usize = self.0.iter().map(|child| child.bytes).sum();
         allocation_bytes(self.0.capacity() * size_of::<Child>()) + below
+    }
+
+    /// The memory that no other version shares. The count ends when it has passed `limit`.
+    fn unshared_bytes(&self, limit: usize) -> usize {
+        let mut bytes = allocation_bytes(self.0.capacity() * size_of::<Child>());
+        for child in &self.0 {
+            let Some(left) = limit.checked_sub(bytes) else { break };
+            bytes += match &child.node {
+                Node::Leaf(leaf) if Arc::strong_count(leaf) == 1 => child.bytes,
+                Node::Branch(branch) if Arc::strong_count(branch) == 1 => {
+                    allocation_bytes(ARC_BYTES + size_of::<Branch>()) + branch.unshared_bytes(left)
+                }
+                _ => 0,
+            };
+        }
+        bytes
     }
 
     /// Returns the child that has a rank, and the rank within it. The end belongs to the last one.
@@ -269,52 +287,16 @@ impl Child {
     }
 }
 
-/// Takes large subtrees and frees them. `None` if there is no thread for it.
-static FREEING: LazyLock<Option<mpsc::Sender<Vec<Child>>>> = LazyLock::new(|| {
-    let (sender, subtrees) = mpsc::channel();
-    let free = move || {
-        for children in subtrees {
-            free(children);
-            FREED.fetch_add(1, Ordering::Relaxed);
-        }
-    };
-    thread::Builder::new().name("kv-free-values".to_owned()).spawn(free).ok().map(|_| sender)
-});
-
-/// Subtrees that the thread was given, and those that it has freed.
-static GIVEN: AtomicU64 = AtomicU64::new(0);
-static FREED: AtomicU64 = AtomicU64::new(0);
-
-/// Returns how many subtrees wait to be freed, and how many were freed since the start.
-pub fn lazily_freed() -> (u64, u64) {
-    let freed = FREED.load(Ordering::Relaxed);
-    (GIVEN.load(Ordering::Relaxed).saturating_sub(freed), freed)
-}
-
-fn free(children: Vec<Child>) {
-    for child in children {
-        if let Node::Branch(branch) = child.node
-            && let Some(mut branch) = Arc::into_inner(branch)
-        {
-            free(std::mem::take(&mut branch.0));
+impl Drop for Tree {
+    fn drop(&mut self) {
+        if self.frees_much() {
+            reclaimer::free(std::mem::take(&mut self.root));
         }
     }
 }
 
-impl Drop for Branch {
-    /// Freeing a million records takes tens of milliseconds, and apply or a lock may be waiting.
-    fn drop(&mut self) {
-        let is_last =
-            |child: &&Child| matches!(&child.node, Node::Branch(below) if Arc::strong_count(below) == 1);
-        // A change of one record has copied one branch on each level.
-        let last = self.0.iter().filter(is_last);
-        if self.0.iter().map(|child| child.count).sum::<usize>() >= MANY_RECORDS
-            && last.count() > (self.0.len() / 2).max(2)
-            && let Some(freeing) = &*FREEING
-        {
-            GIVEN.fetch_add(1, Ordering::Relaxed);
-            // After an error they are freed here.
-            let _ = freeing.send(std::mem::take(&mut self.0));
-        }
+impl Dropped for Branch {
+    fn is_last_version(&self) -> bool {
+        self.unshared_bytes(usize::MAX) == self.memory_bytes()
     }
 }

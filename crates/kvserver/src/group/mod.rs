@@ -196,6 +196,7 @@ impl Group {
             presence: Spin::default(),
         });
         crate::panics::fail_simulation_on_panic();
+        runtime::start_reclaimer();
         let fibers: [(_, fn(&Group)); 5] = [
             (runtime::beside_executor().name("executor"), executor::run),
             (FiberBuilder::new().name("keep-time"), clock::keep_time),
