@@ -27,12 +27,15 @@ const OWNER_BYTES: usize = 32;
 /// What an entry of an index has beside the key, with its share of the block.
 const INDEX_BYTES: usize = 12;
 
+// A page would lose the index, and with it a part of what was counted for the value.
+const _: () = assert!(MAX_PACKED_BYTES <= crate::value::MAX_UNINDEXED_BYTES);
+
 /// The sizes that decide what a value takes.
 #[derive(Clone, Copy, Debug)]
 pub struct Footprint {
     /// See [`Value::len`](crate::value::Value::len).
     pub value_bytes: usize,
-    /// See [`Value::tree_bytes`](crate::value::Value::tree_bytes).
+    /// See [`Value::memory_bytes`](crate::value::Value::memory_bytes).
     pub tree_bytes: Option<usize>,
     pub has_ttl: bool,
 }
@@ -64,7 +67,7 @@ impl Item {
     pub(crate) fn footprint(&self) -> Footprint {
         Footprint {
             value_bytes: self.value.len(),
-            tree_bytes: self.value.tree_bytes(),
+            tree_bytes: self.value.memory_bytes(),
             has_ttl: self.deadline != 0,
         }
     }
@@ -80,6 +83,10 @@ impl HeldValue<'_> {
     pub(crate) fn footprint(&self) -> Footprint {
         match self.datum {
             Some(datum) if self.kind.is_some() => datum.item.footprint(),
+            // It comes from a snapshot, and may get an index.
+            None if self.kind.is_some() && self.value.len() > MAX_PACKED_BYTES => {
+                self.datum().item.footprint()
+            }
             _ => Footprint { value_bytes: self.value.len(), tree_bytes: None, has_ttl: self.deadline != 0 },
         }
     }

@@ -97,6 +97,14 @@ impl Collection {
         self.as_large().map(Large::memory_bytes)
     }
 
+    /// See [`Value::memory_bytes`](super::Value::memory_bytes).
+    pub(super) fn memory_bytes(&self) -> Option<usize> {
+        match &self.form {
+            Form::Packed(packed) => packed.memory_bytes(),
+            Form::Large(large) => Some(large.memory_bytes()),
+        }
+    }
+
     /// See [`Value::take_allocated`](super::Value::take_allocated). A large one that is shared has
     /// not changed.
     pub(crate) fn take_allocated(&mut self) -> usize {
@@ -112,7 +120,7 @@ impl Collection {
     /// The value of a field.
     pub(crate) fn get(&self, field: &[u8]) -> Option<&[u8]> {
         match &self.form {
-            Form::Packed(packed) => packed.get(field),
+            Form::Packed(packed) => packed.value(&packed.find(field)),
             Form::Large(large) => large.get(field),
         }
     }
@@ -128,9 +136,9 @@ impl Collection {
 
     /// The records with these ranks, as far as they exist.
     pub(crate) fn range(&self, ranks: Range<usize>) -> impl Iterator<Item = Record<'_>> {
-        let packed = Records(self.packed().unwrap_or_default()).take(ranks.end).skip(ranks.start);
+        let packed = self.as_packed().map_or(Records(&[]), |packed| packed.records_from(ranks.start));
         let mut large = self.as_large().map(|large| large.range(ranks.start..ranks.end.min(large.len())));
-        packed.chain(std::iter::from_fn(move || large.as_mut()?.next()))
+        packed.take(ranks.len()).chain(std::iter::from_fn(move || large.as_mut()?.next()))
     }
 
     /// The same in ascending or in descending order.
@@ -264,7 +272,7 @@ impl Collection {
 
     fn put(&mut self, field: &[u8], value: &[u8]) {
         let is_done = match &mut self.form {
-            Form::Packed(packed) => packed.put((field, value)),
+            Form::Packed(packed) => packed.put(packed.find(field), (field, value)),
             Form::Large(_) => false,
         };
         if !is_done {
@@ -274,7 +282,7 @@ impl Collection {
 
     fn delete(&mut self, field: &[u8]) {
         match &mut self.form {
-            Form::Packed(packed) => packed.delete(field),
+            Form::Packed(packed) => packed.delete(packed.find(field)),
             Form::Large(_) => self.grown().set(field, None),
         }
     }

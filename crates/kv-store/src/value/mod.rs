@@ -40,7 +40,7 @@ pub use builder::Builder;
 pub use collection::Collection;
 pub use editor::Editor;
 pub use pace::Pace;
-pub(crate) use packed::Outline;
+pub(crate) use packed::{MAX_UNINDEXED_BYTES, Outline};
 pub use reclaimer::{Reclaimer, lazily_freed};
 
 /// The value of a key.
@@ -65,6 +65,14 @@ impl Value {
         match self {
             Value::String(_) => None,
             Value::Collection(collection) => collection.tree_bytes(),
+        }
+    }
+
+    /// The same, and also the memory of a packed collection that has an index.
+    pub fn memory_bytes(&self) -> Option<usize> {
+        match self {
+            Value::String(_) => None,
+            Value::Collection(collection) => collection.memory_bytes(),
         }
     }
 

@@ -3,18 +3,26 @@
 //! The first edit of a command copies the string, and its further edits change that copy in place.
 //! Only the string is part of snapshots and of the state hash.
 
+mod index;
+
 use std::cmp::Ordering;
 use std::ops::Range;
 use std::sync::Arc;
 
+use super::allocation::{ARC_BYTES, allocation_bytes};
 use super::record::{self, Record, Records};
 use super::{Kind, parse_integer};
+use index::Index;
+pub(super) use index::Span;
 
 /// The limits of the packed form, which are Redis' defaults: records, records of a hash or of a set
 /// of integers, and the bytes of a field or a value. They are part of the state machine.
 const MAX_RECORDS: usize = 128;
 const MAX_FIELDS: usize = 512;
 const MAX_BYTES: usize = 64;
+
+/// A collection of up to so many bytes has no [`Index`]: a page keeps only its string.
+pub(crate) const MAX_UNINDEXED_BYTES: usize = 1 << 10;
 
 /// See the module's documentation.
 pub(super) struct Packed {
@@ -26,6 +34,7 @@ pub(super) struct Packed {
     /// It is a set of integers in ascending order. Those of a set that has had another member may
     /// be in any order.
     is_intset: bool,
+    index: Option<Index>,
 }
 
 /// Two bytes that a page keeps with a packed collection, so that a read need not decode all its
@@ -58,13 +67,22 @@ impl Outline {
 /// Reading.
 impl Packed {
     pub(super) fn new(kind: Kind, bytes: Vec<u8>, outline: Outline) -> Packed {
-        Packed {
+        let mut packed = Packed {
             kind,
             len: (outline.0 & Outline::LEN).into(),
             next_expiry: outline.next_expiry(&bytes),
             is_intset: outline.0 & Outline::INTSET != 0,
+            index: None,
             bytes,
-        }
+        };
+        packed.adjust_index();
+        packed
+    }
+
+    /// `None` without an index: the memory then follows from the length of the string.
+    pub(super) fn memory_bytes(&self) -> Option<usize> {
+        let index = self.index.as_ref()?.memory_bytes();
+        Some(allocation_bytes(ARC_BYTES + size_of::<Packed>()) + allocation_bytes(self.bytes.len()) + index)
     }
 
     pub(super) fn outline(&self) -> Outline {
@@ -88,67 +106,113 @@ impl Packed {
         self.is_intset || (self.kind == Kind::Set && Records(&self.bytes).all(is_integer))
     }
 
-    pub(super) fn get(&self, field: &[u8]) -> Option<&[u8]> {
-        let (_, value) = Records(&self.bytes[self.find(field).ok()?]).next()?;
-        Some(value)
+    /// Returns where the record of a field is. Without one, returns the place of a new integer in
+    /// an intset, and the end of any other collection.
+    pub(super) fn find(&self, field: &[u8]) -> Span {
+        if self.is_intset {
+            return Span { rank: 0, bytes: find_integer(&self.bytes, field) };
+        }
+        let found = match &self.index {
+            Some(index) => index.find(&self.bytes, field),
+            // The last byte mostly decides, without a call of `memcmp`.
+            None => self.first_where(|(own, _)| {
+                own.len() == field.len() && own.last() == field.last() && own == field
+            }),
+        };
+        found.unwrap_or_else(|| self.end())
+    }
+
+    /// The value of the record that was [found](Packed::find).
+    pub(super) fn value(&self, found: &Span) -> Option<&[u8]> {
+        Records(&self.bytes[found.bytes.clone()]).next().map(|(_, value)| value)
     }
 
     /// See [`Collection::rank`](super::Collection::rank).
     pub(super) fn rank(&self, ordinal: u64, field: &[u8]) -> usize {
-        Records(&self.bytes).take_while(|record| order(*record) < (ordinal, field)).count()
+        self.place(|record| order(record) >= (ordinal, field)).rank
     }
 
-    /// Returns where the record of a field is. The error is the place of a new integer in an
-    /// intset, and the end of any other collection.
-    fn find(&self, field: &[u8]) -> Result<Range<usize>, usize> {
-        if self.is_intset {
-            find_integer(&self.bytes, field)
-        } else {
-            record::find(&self.bytes, field).ok_or(self.bytes.len())
+    /// The records from a rank on.
+    pub(super) fn records_from(&self, rank: usize) -> Records<'_> {
+        Records(&self.bytes[self.span(rank..rank).bytes.start..])
+    }
+
+    fn span(&self, ranks: Range<usize>) -> Span {
+        match &self.index {
+            _ if ranks.start >= self.len() => self.end(),
+            Some(index) => Span { rank: ranks.start, bytes: index.span(ranks) },
+            None => Span { rank: ranks.start, bytes: record::span(&self.bytes, ranks) },
         }
     }
 
-    /// The place of the first record that `is_after`, or the end.
-    fn place(&self, is_after: impl Fn(Record<'_>) -> bool) -> usize {
-        let next = record::spans(&self.bytes).find(|(_, record)| is_after(*record));
-        next.map_or(self.bytes.len(), |(span, _)| span.start)
+    fn end(&self) -> Span {
+        Span { rank: self.len(), bytes: self.bytes.len()..self.bytes.len() }
+    }
+
+    /// The place before the first record that `is_after`, or the end.
+    fn place(&self, is_after: impl Fn(Record<'_>) -> bool) -> Span {
+        if let (Kind::SortedSet, Some(index)) = (self.kind, &self.index) {
+            return index.place(&self.bytes, is_after);
+        }
+        let Span { rank, bytes } = self.first_where(is_after).unwrap_or_else(|| self.end());
+        Span { rank, bytes: bytes.start..bytes.start }
+    }
+
+    fn first_where(&self, is_wanted: impl Fn(Record<'_>) -> bool) -> Option<Span> {
+        let mut records = Records(&self.bytes);
+        let mut rank = 0;
+        loop {
+            let left = records.0.len();
+            let record = records.next()?;
+            if is_wanted(record) {
+                return Some(Span {
+                    rank,
+                    bytes: self.bytes.len() - left..self.bytes.len() - records.0.len(),
+                });
+            }
+            rank += 1;
+        }
     }
 }
 
 /// Changes. Those that return false would pass a limit, and must be made in the large form.
 impl Packed {
-    pub(super) fn put(self: &mut Arc<Self>, new @ (field, value): Record<'_>) -> bool {
+    /// `found` is what [`Packed::find`] has returned for the field.
+    pub(super) fn put(self: &mut Arc<Self>, found: Span, new @ (field, value): Record<'_>) -> bool {
         let shown = if self.kind == Kind::Hash { record::split_deadline(value).1 } else { value };
         if field.len().max(shown.len()) > MAX_BYTES {
             return false;
         }
-        let integer = parse_integer(field).filter(|_| self.has_only_integers());
-        let place = match self.find(field) {
-            found if self.kind == Kind::SortedSet => {
-                if let Ok(span) = found {
-                    self.replace(span, None);
-                }
-                self.place(|other| order(other) > order(new))
+        if self.kind == Kind::SortedSet {
+            self.delete(found);
+            let own = order(new);
+            return self.insert(self.place(|other| order(other) > own), new, MAX_RECORDS);
+        }
+        if !found.bytes.is_empty() {
+            self.replace(found, Some(new));
+            return true;
+        }
+        match parse_integer(field) {
+            _ if self.kind == Kind::Hash => self.insert(self.end(), new, MAX_FIELDS),
+            Some(_) if self.is_intset => self.insert(found, new, MAX_FIELDS),
+            Some(own) if self.has_only_integers() => {
+                self.insert(self.place(|(other, _)| parse_integer(other) > Some(own)), new, MAX_FIELDS)
             }
-            Ok(span) => {
-                self.replace(span, Some(new));
-                return true;
-            }
-            Err(_) if integer.is_none() => self.bytes.len(),
-            Err(place) if self.is_intset => place,
-            Err(_) => self.place(|(other, _)| parse_integer(other) > integer),
-        };
-        let most = if self.kind == Kind::Hash || integer.is_some() { MAX_FIELDS } else { MAX_RECORDS };
-        let fits = self.len() < most;
+            _ => self.insert(self.end(), new, MAX_RECORDS),
+        }
+    }
+
+    fn insert(self: &mut Arc<Self>, place: Span, new: Record<'_>, max_len: usize) -> bool {
+        let fits = self.len() < max_len;
         if fits {
-            self.replace(place..place, Some(new));
+            self.replace(place, Some(new));
         }
         fits
     }
 
-    pub(super) fn delete(self: &mut Arc<Self>, field: &[u8]) {
-        if let Ok(span) = self.find(field) {
-            self.replace(span, None);
+    pub(super) fn delete(self: &mut Arc<Self>, found: Span) {
+        if !found.bytes.is_empty() {
+            self.replace(found, None);
         }
     }
 
@@ -157,8 +221,7 @@ impl Packed {
         if element.is_some_and(|element| self.len() >= MAX_RECORDS || element.len() > MAX_BYTES) {
             return false;
         }
-        let end = self.bytes.len();
-        let span = if ranks.start == self.len() { end..end } else { record::span(&self.bytes, ranks) };
+        let span = self.span(ranks);
         self.replace(span, element.map(|element| (element, &[][..])));
         true
     }
@@ -175,22 +238,38 @@ impl Packed {
     }
 
     /// Replaces the records at `span`.
-    fn replace(self: &mut Arc<Self>, span: Range<usize>, new: Option<Record<'_>>) {
-        let old = &self.bytes[span.clone()];
-        let removed = Records(old).count() as u32;
+    fn replace(self: &mut Arc<Self>, span: Span, new: Option<Record<'_>>) {
+        let old = &self.bytes[span.bytes.clone()];
+        let removed = Records(old).count();
         let removes_next_expiry = self.next_expiry != 0 && first_deadline(old) == self.next_expiry;
         match Arc::get_mut(self) {
-            Some(own) => record::splice(&mut own.bytes, span, new),
-            None => *self = Arc::new(Packed { bytes: record::spliced(&self.bytes, span, new), ..**self }),
+            Some(own) => record::splice(&mut own.bytes, span.bytes.clone(), new),
+            None => {
+                let bytes = record::spliced(&self.bytes, span.bytes.clone(), new);
+                *self = Arc::new(Packed { bytes, index: self.index.clone(), ..**self });
+            }
         }
         let own = Arc::get_mut(self).expect("a shared one was copied");
-        own.len = own.len.saturating_sub(removed) + u32::from(new.is_some());
+        own.len = own.len.saturating_sub(removed as u32) + u32::from(new.is_some());
+        if let Some(index) = &mut own.index {
+            index.replace(&span, removed, new);
+        }
         match (own.kind, new) {
             (Kind::Hash, _) if removes_next_expiry => own.next_expiry = first_deadline(&own.bytes),
             (Kind::Hash, Some(new)) => own.next_expiry = earliest([own.next_expiry, deadline(new)]),
             (Kind::Set, Some(new)) => own.is_intset = own.is_intset && integer(new).is_some(),
             (Kind::Set, None) => own.is_intset = own.is_intset || is_intset(&own.bytes),
             _ => {}
+        }
+        own.adjust_index();
+    }
+
+    /// Builds the index if it is needed now, and drops it if not.
+    fn adjust_index(&mut self) {
+        if self.bytes.len() <= MAX_UNINDEXED_BYTES || self.is_intset {
+            self.index = None;
+        } else if self.index.is_none() {
+            self.index = Index::of(&self.bytes, self.len());
         }
     }
 }
@@ -231,8 +310,8 @@ fn is_intset(set: &[u8]) -> bool {
 }
 
 /// A binary search in an intset. It needs no index: the first byte of a record is at most 40, which
-/// is below the minus sign and all digits.
-fn find_integer(intset: &[u8], wanted: &[u8]) -> Result<Range<usize>, usize> {
+/// is below the minus sign and all digits. For a missing integer it returns its empty place.
+fn find_integer(intset: &[u8], wanted: &[u8]) -> Range<usize> {
     let mut rest = 0..intset.len();
     while !rest.is_empty() {
         let mut start = rest.start.midpoint(rest.end);
@@ -242,16 +321,16 @@ fn find_integer(intset: &[u8], wanted: &[u8]) -> Result<Range<usize>, usize> {
         let end = start + 1 + usize::from(intset[start] >> 1);
         match compare_integers(&intset[start + 1..end], wanted) {
             Ordering::Less => rest.start = end,
-            Ordering::Equal => return Ok(start..end),
+            Ordering::Equal => return start..end,
             Ordering::Greater => rest.end = start,
         }
     }
-    Err(rest.start)
+    rest.start..rest.start
 }
 
 /// Compares decimal integers without parsing them.
 fn compare_integers(one: &[u8], other: &[u8]) -> Ordering {
-    let magnitude = one.len().cmp(&other.len()).then_with(|| one.cmp(other));
+    let magnitude = one.len().cmp(&other.len()).then_with(|| one.iter().cmp(other));
     match (one, other) {
         ([b'-', ..], [b'-', ..]) => magnitude.reverse(),
         ([b'-', ..], _) => Ordering::Less,

@@ -35,25 +35,32 @@ impl<'a> Iterator for Records<'a> {
 
     #[inline]
     fn next(&mut self) -> Option<Record<'a>> {
-        let mut rest = self.0;
-        let head = length(&mut rest)?;
-        let value = if head & 1 == 1 { length(&mut rest)? } else { 0 };
-        let record = (rest.split_off(..head >> 1)?, rest.split_off(..value)?);
+        let (field_bytes, value_bytes, rest) = match *self.0 {
+            [field, ref rest @ ..] if field & 0x81 == 0 => (usize::from(field >> 1), 0, rest),
+            [field, value, ref rest @ ..] if (field | value) < 0x80 => {
+                (usize::from(field >> 1), usize::from(value), rest)
+            }
+            [] => return None,
+            _ => long_lengths(self.0)?,
+        };
+        let (field, rest) = rest.split_at_checked(field_bytes)?;
+        let (value, rest) = rest.split_at_checked(value_bytes)?;
         self.0 = rest;
-        Some(record)
+        Some((field, value))
     }
 }
 
-#[inline]
-fn length(rest: &mut &[u8]) -> Option<usize> {
-    if let [short @ ..0x80, after @ ..] = *rest {
-        *rest = after;
-        return Some(usize::from(*short));
-    }
-    take_varint(rest).ok().map(|length| length as usize)
+/// Returns the lengths of the first field and its value, and the bytes after these lengths.
+#[cold]
+#[inline(never)]
+fn long_lengths(mut packed: &[u8]) -> Option<(usize, usize, &[u8])> {
+    let field = take_varint(&mut packed).ok()?;
+    let value = if field & 1 == 1 { take_varint(&mut packed).ok()? } else { 0 };
+    Some(((field >> 1) as usize, value as usize, packed))
 }
 
 /// Returns each record with the place of its bytes.
+#[inline]
 pub(super) fn spans(packed: &[u8]) -> impl Iterator<Item = (Range<usize>, Record<'_>)> {
     let mut records = Records(packed);
     std::iter::from_fn(move || {
@@ -63,44 +70,24 @@ pub(super) fn spans(packed: &[u8]) -> impl Iterator<Item = (Range<usize>, Record
     })
 }
 
-/// Returns the place of the bytes of the record that has a field.
-pub(super) fn find(packed: &[u8], field: &[u8]) -> Option<Range<usize>> {
-    let mut records = Records(packed);
-    loop {
-        records.0 = skip_others(records.0, field);
-        let start = packed.len() - records.0.len();
-        let (own, _) = records.next()?;
-        if own.last() == field.last() && own == field {
-            return Some(start..packed.len() - records.0.len());
-        }
-    }
-}
-
-/// Skips short records with a value, as long as their field ends in two other bytes than
-/// `field`. That is cheaper than decoding them.
-#[inline]
-fn skip_others<'a>(mut packed: &'a [u8], field: &[u8]) -> &'a [u8] {
-    let Some(last) = field.last_chunk::<2>() else { return packed };
-    // Any short record fits into so many bytes, which spares all other checks of bounds.
-    while let Some(window) = packed.first_chunk::<192>() {
-        let lengths = u16::from_le_bytes([window[0], window[1]]);
-        let field_end = 2 + usize::from((lengths >> 1) & 0x3f);
-        if lengths & 0x8081 != 1 || window[field_end - 2..field_end] == *last {
-            break;
-        }
-        packed = &packed[field_end + usize::from((lengths >> 8) & 0x7f)..];
-    }
-    packed
-}
-
 /// Returns the place of the bytes of the records with these ranks.
 pub(super) fn span(packed: &[u8], ranks: Range<usize>) -> Range<usize> {
-    let mut records = Records(packed);
-    let mut skip = |count| {
-        records.by_ref().take(count).for_each(drop);
-        packed.len() - records.0.len()
-    };
-    skip(ranks.start)..skip(ranks.len())
+    let start = first_bytes(packed, ranks.start);
+    start..start + first_bytes(&packed[start..], ranks.len())
+}
+
+/// Returns the bytes of the first `count` records.
+fn first_bytes(packed: &[u8], count: usize) -> usize {
+    let mut end = 0;
+    for _ in 0..count {
+        match packed.get(end) {
+            // A short element of a list or a set needs no decoding.
+            Some(field) if field & 0x81 == 0 => end += 1 + usize::from(field >> 1),
+            Some(_) => end += spans(&packed[end..]).next().map_or(0, |(span, _)| span.end),
+            None => break,
+        }
+    }
+    end.min(packed.len())
 }
 
 /// Returns a copy in which `new` replaces the bytes at `span`.
@@ -114,19 +101,49 @@ pub(super) fn spliced(packed: &[u8], span: Range<usize>, new: Option<Record<'_>>
 
 /// The same in place. It leaves no spare capacity, because the store may keep the bytes for long.
 pub(super) fn splice(packed: &mut Vec<u8>, span: Range<usize>, new: Option<Record<'_>>) {
-    packed.drain(span.clone());
-    if let Some(new) = new {
-        let bytes = size(new);
-        packed.reserve_exact(bytes);
-        put(packed, new);
-        packed[span.start..].rotate_right(bytes);
+    let old_bytes = packed.len();
+    let end = span.start + new.map_or(0, size);
+    let new_bytes = end + (old_bytes - span.end);
+    if new_bytes > old_bytes {
+        packed.reserve_exact(new_bytes - old_bytes);
+        packed.resize(new_bytes, 0);
     }
+    packed.copy_within(span.end..old_bytes, end);
+    if let Some(new) = new {
+        write(&mut packed[span.start..end], new);
+    }
+    packed.truncate(new_bytes);
     packed.shrink_to_fit();
 }
 
+/// As [`put`], into a slice of the record's [size].
+pub(super) fn write(out: &mut [u8], (field, value): Record<'_>) {
+    let mut rest = write_varint(out, field.len() << 1 | usize::from(!value.is_empty()));
+    if !value.is_empty() {
+        rest = write_varint(rest, value.len());
+    }
+    rest[..field.len()].copy_from_slice(field);
+    rest[field.len()..].copy_from_slice(value);
+}
+
+/// Returns the bytes after the number.
+fn write_varint(mut out: &mut [u8], mut number: usize) -> &mut [u8] {
+    while number >= 0x80 {
+        out[0] = number as u8 | 0x80;
+        out = &mut out[1..];
+        number >>= 7;
+    }
+    out[0] = number as u8;
+    &mut out[1..]
+}
+
 /// The bytes that a record takes when it is packed.
+#[inline]
 pub(super) fn size((field, value): Record<'_>) -> usize {
-    let varint = |number: usize| (usize::BITS - number.leading_zeros()).div_ceil(7) as usize;
+    let varint = |number: usize| match number {
+        0..0x80 => usize::from(number > 0),
+        _ => number.ilog2() as usize / 7 + 1,
+    };
     varint(field.len() << 1 | 1) + field.len() + varint(value.len()) + value.len()
 }
 
@@ -165,9 +182,14 @@ pub(crate) fn ordinal_of(value: &[u8]) -> u64 {
     if let Some(first) = value.first_chunk() {
         return u64::from_be_bytes(*first);
     }
-    let mut bytes = [0; 8];
-    bytes.iter_mut().zip(value).for_each(|(byte, own)| *byte = *own);
-    u64::from_be_bytes(bytes)
+    // Parts that overlap are cheaper than a copy of a variable length.
+    if let (Some(first), Some(last)) = (value.first_chunk(), value.last_chunk()) {
+        let first = u64::from(u32::from_be_bytes(*first));
+        let last = u64::from(u32::from_be_bytes(*last));
+        return first << 32 | last << (64 - 8 * value.len());
+    }
+    let byte = |place: usize| value.get(place).map_or(0, |byte| u64::from(*byte));
+    byte(0) << 56 | byte(1) << 48 | byte(2) << 40
 }
 
 /// Reads what [`from_score`] wrote.

@@ -285,3 +285,77 @@ fn a_removed_tree_goes_to_the_reclaimer_and_replaced_paths_do_not() {
     drop(old);
     assert!(new.frees_much());
 }
+
+#[test]
+fn packed_collections_agree_with_a_vector_while_their_index_comes_and_goes() {
+    for kind in [Kind::Hash, Kind::List, Kind::Set, Kind::SortedSet] {
+        let mut random = Random(6);
+        let mut collection = Collection::new(kind);
+        let mut model: Vec<(Vec<u8>, Vec<u8>)> = Vec::new();
+        let mut indexed = 0;
+        for step in 0..1200 {
+            let old = (step % 3 == 0).then(|| (collection.clone(), model.clone()));
+            let number = below(&mut random, 120);
+            let field = format!("{number:x>0$}", 4 + number % 61).into_bytes();
+            let value = match kind {
+                Kind::Hash => record::with_deadline(0, &field[..below(&mut random, field.len())]),
+                Kind::SortedSet => record::from_score(random.below(40) as f64 / 3.0).to_vec(),
+                _ => Vec::new(),
+            };
+            let rank = below(&mut random, model.len() + 1);
+            let found = model.iter().position(|(own, _)| *own == field);
+            assert_eq!(collection.get(&field), found.map(|rank| &model[rank].1[..]));
+            if step % 40 == 0 || model.len() == 128 {
+                collection.apply(&Edit::Remove { ranks: rank / 2..rank + 20 });
+                model.drain(rank / 2..model.len().min(rank + 20));
+            } else if kind == Kind::List {
+                collection.apply(&Edit::Insert { rank, element: &field });
+                model.insert(rank, (field, value));
+            } else if step % 5 == 0 {
+                collection.apply(&Edit::Delete { field: &field });
+                model.retain(|(own, _)| *own != field);
+            } else {
+                collection.apply(&Edit::Put { field: &field, value: &value });
+                match found {
+                    Some(rank) => model[rank].1 = value,
+                    None => model.push((field, value)),
+                }
+            }
+            if kind == Kind::SortedSet {
+                model.sort_by(|one, other| (&one.1, &one.0).cmp(&(&other.1, &other.0)));
+                if let Some((member, score)) = model.get(rank) {
+                    assert_eq!(collection.rank(record::ordinal_of(score), member), rank);
+                }
+            }
+            let mut packed = Vec::new();
+            model.iter().for_each(|(field, value)| record::put(&mut packed, (field, value)));
+            assert_eq!(collection.packed(), Some(&packed[..]), "{kind:?} at step {step}");
+            assert_eq!(collection.at(rank), Records(&packed).nth(rank));
+            assert!(old.is_none_or(|(collection, model)| owned(&collection) == model));
+            indexed += usize::from(collection.memory_bytes().is_some());
+        }
+        assert!((50..1150).contains(&indexed), "{kind:?}: {indexed}");
+    }
+}
+
+#[test]
+fn a_packed_hash_of_a_snapshot_may_have_a_long_record_or_a_cut_one() {
+    for (value_bytes, cut_bytes) in [(300, 0), (50, 7)] {
+        let mut packed = Vec::new();
+        (0..40).for_each(|field| record::put(&mut packed, (&[field], &vec![0; value_bytes])));
+        packed.truncate(packed.len() - cut_bytes);
+        let mut hash = Collection::from_packed(Kind::Hash, &packed, Outline::of(Kind::Hash, &packed));
+        hash.apply(&Edit::Put { field: &[9], value: b"\0new" });
+        hash.apply(&Edit::Remove { ranks: 0..5 });
+        assert_eq!(hash.get(&[9]), Some(&b"\0new"[..]));
+    }
+}
+
+#[test]
+fn a_short_ordinal_is_filled_with_zeros() {
+    for length in 0..=8 {
+        let mut bytes = [1, 2, 3, 4, 5, 6, 7, 8];
+        bytes[length..].fill(0);
+        assert_eq!(record::ordinal_of(&bytes[..length]), u64::from_be_bytes(bytes));
+    }
+}

@@ -34,7 +34,7 @@ const SET_BYTES: usize = 51;
 #[derive(Clone, Copy, Default)]
 pub(super) struct Size {
     bytes: usize,
-    /// See [`Value::tree_bytes`].
+    /// See [`Value::memory_bytes`].
     tree_bytes: Option<usize>,
     /// Of the string, or of the longest element, as `max_value_bytes` counts it.
     element: usize,
@@ -49,7 +49,7 @@ impl Size {
 
     pub(super) fn of(value: &Value) -> Size {
         let Value::Collection(all) = value else { return Size::of_string(value.len()) };
-        let whole = Size { bytes: value.len(), tree_bytes: value.tree_bytes(), ..Size::default() };
+        let whole = Size { bytes: value.len(), tree_bytes: value.memory_bytes(), ..Size::default() };
         all.iter().fold(whole, |size, (field, value)| Size {
             element: size.element.max(field.len().max(value.len()).saturating_sub(RECORD_BYTES)),
             record: size.record.max(field.len() + value.len() + RECORD_BYTES),

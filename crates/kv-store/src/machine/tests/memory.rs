@@ -76,3 +76,15 @@ fn a_long_pin_keeps_no_value_that_was_written_after_it() {
         assert_eq!((driver.machine.replaced_bytes(), view.memory_bytes()), (0, 0), "{removal}");
     }
 }
+
+#[test]
+fn a_packed_hash_with_an_index_is_discounted_as_it_was_counted() {
+    let mut leader = Driver::new();
+    let pairs: String = (0..300).map(|field| format!(" name{field} 1")).collect();
+    leader.effects(START, &format!("HSET hash{pairs}"));
+    for mut driver in [Driver::restored(&leader.snapshot()), leader] {
+        driver.effects(START, "HSET hash other 1");
+        driver.effects(START, "DEL hash");
+        assert_eq!(driver.machine.store().view().memory_bytes(), 0);
+    }
+}
