@@ -134,3 +134,24 @@ fn an_entry_does_not_grow_far_beyond_the_limit_on_effects() {
     assert_eq!(draft.stopped(), Some(kv_protocol::command::stop::Stop::Effects));
     assert!(draft.effect_bytes() < 12_000, "{} bytes", draft.effect_bytes());
 }
+
+#[test]
+fn a_packed_hash_whose_field_expires_beside_a_large_edit_can_be_emptied_in_the_same_batch() {
+    let mut leader = Driver::new();
+    let entries = [
+        (START, "HSET hash a 1 b 2"),
+        (START, "HPEXPIRE hash 5 FIELDS 1 a"),
+        (START, "XADD stream * f v"),
+        (START, "XADD stream * f v"),
+        (START + 10, "XADD stream * f v"),
+        (START + 10, "HDEL hash b"),
+    ]
+    .map(|(time, line)| leader.effects(time, line));
+    let mut follower = Driver::new().machine;
+    for (index, entry) in (1..).zip(entries) {
+        follower.apply_command(index, entry);
+    }
+    follower.publish(leader.index);
+    assert_eq!(follower.summary().state_hash, leader.machine.summary().state_hash);
+    assert_eq!(follower.summary().revision, leader.index);
+}
