@@ -7,8 +7,8 @@ use std::sync::Arc;
 use kv_protocol::command::edit::Edit;
 use xxhash_rust::xxh3::xxh3_64_with_seed;
 
-use super::large::{Additions, Large};
-use super::packed::{Outline, Packed};
+use super::large::{self, Additions, Large};
+use super::packed::{Outline, Packed, Span};
 use super::record::{self, Record, Records};
 use super::{Kind, Pace};
 
@@ -29,6 +29,12 @@ pub struct Collection {
 enum Form {
     Packed(Arc<Packed>),
     Large(Arc<Large>),
+}
+
+/// The result of a search for a field. Valid until the next change.
+pub(super) enum Found {
+    Packed(Span),
+    Large(large::Found),
 }
 
 /// Reading.
@@ -119,9 +125,23 @@ impl Collection {
 
     /// The value of a field.
     pub(crate) fn get(&self, field: &[u8]) -> Option<&[u8]> {
+        self.value(&self.find(field))
+    }
+
+    #[inline]
+    pub(super) fn find(&self, field: &[u8]) -> Found {
         match &self.form {
-            Form::Packed(packed) => packed.value(&packed.find(field)),
-            Form::Large(large) => large.get(field),
+            Form::Packed(packed) => Found::Packed(packed.find(field)),
+            Form::Large(large) => Found::Large(large.find(field)),
+        }
+    }
+
+    #[inline]
+    pub(super) fn value(&self, found: &Found) -> Option<&[u8]> {
+        match (&self.form, found) {
+            (Form::Packed(packed), Found::Packed(span)) => packed.value(span),
+            (Form::Large(large), Found::Large(found)) => large.value(found),
+            _ => unreachable!("{self:?} has changed since the search"),
         }
     }
 
@@ -143,7 +163,9 @@ impl Collection {
 
     /// The same in ascending or in descending order.
     pub(crate) fn walk(&self, mut ranks: Range<usize>, descends: bool) -> impl Iterator<Item = Record<'_>> {
-        let (mut forward, mut step) = ((!descends).then(|| self.range(ranks.clone())), Vec::new());
+        // One record has no order, and needs no buffer.
+        let mut forward = (!descends || ranks.len() == 1).then(|| self.range(ranks.clone()));
+        let mut step = Vec::new();
         std::iter::from_fn(move || {
             if let Some(forward) = &mut forward {
                 return forward.next();
@@ -169,7 +191,8 @@ impl Collection {
     /// A packed collection is one page.
     pub(crate) fn page(&self, cursor: u32, count: usize) -> (Vec<Record<'_>>, u32) {
         let Some(large) = self.as_large() else { return (self.iter().collect(), 0) };
-        let (mut page, mut last) = (Vec::new(), cursor);
+        let mut page = Vec::new();
+        let mut last = cursor;
         for (place, record) in large.after(cursor) {
             if page.len() >= count && place != last {
                 return (page, place);
@@ -183,7 +206,8 @@ impl Collection {
     /// Returns the records from a rank on, packed, and the next rank. They are at least one, and
     /// take about `bytes`. [`Collection::extend`] makes the collection of all parts again.
     pub fn part(&self, rank: usize, bytes: usize) -> (Vec<u8>, usize) {
-        let (mut part, mut next) = (Vec::new(), rank);
+        let mut part = Vec::new();
+        let mut next = rank;
         for record in self.range(rank..usize::MAX) {
             if next > rank && part.len() + record::size(record) > bytes {
                 break;
@@ -216,7 +240,9 @@ impl Collection {
         let additions = Additions::of(kind, edits);
         for (_, edit) in Edit::with_offsets(edits) {
             pace.edit()?;
-            if let Some(all) = additions.filter(|_| collection.packed().is_none()) {
+            if let Some(all) = additions
+                && collection.packed().is_none()
+            {
                 return Some(Collection { kind, form: Form::Large(Arc::new(all.load(pace)?)) });
             }
             collection.apply(&edit);
@@ -228,9 +254,8 @@ impl Collection {
     pub fn apply(&mut self, edit: &Edit<'_>) {
         match (edit, self.kind) {
             (Edit::Put { .. } | Edit::Delete { .. }, Kind::List) => {}
-            (Edit::Put { field, value }, Kind::SortedSet) => self.put(field, record::trimmed(value)),
-            (Edit::Put { field, value }, _) => self.put(field, value),
-            (Edit::Delete { field }, _) => self.delete(field),
+            (Edit::Put { field, value }, _) => self.put(self.find(field), field, value),
+            (Edit::Delete { field }, _) => self.delete(self.find(field), field),
             (Edit::Insert { rank, element }, Kind::List) => self.splice(*rank..*rank, Some(element)),
             (Edit::Insert { .. }, _) => {}
             (Edit::Remove { ranks }, _) => self.splice(ranks.clone(), None),
@@ -248,7 +273,7 @@ impl Collection {
 
     /// Returns the fields whose deadline `time` has reached.
     pub(crate) fn expired(&self, time: u64) -> impl Iterator<Item = &[u8]> {
-        let packed = Records(self.packed().filter(|_| self.kind == Kind::Hash).unwrap_or_default());
+        let packed = Records(if self.kind == Kind::Hash { self.packed().unwrap_or_default() } else { &[] });
         let packed = packed.filter(move |(_, value)| (1..=time).contains(&record::split_deadline(value).0));
         let large = self.as_large().into_iter().flat_map(Large::expiring);
         let large = large.take_while(move |(deadline, _)| *deadline <= time);
@@ -263,27 +288,35 @@ impl Collection {
         }
         let before = self.clone();
         for (count, field) in (1..).zip(before.expired(time)) {
-            self.delete(field);
+            self.delete(self.find(field), field);
             if count % EXPIRY_TURN == 0 {
                 fiber_runtime::yield_now();
             }
         }
     }
 
-    fn put(&mut self, field: &[u8], value: &[u8]) {
-        let is_done = match &mut self.form {
-            Form::Packed(packed) => packed.put(packed.find(field), (field, value)),
-            Form::Large(_) => false,
-        };
-        if !is_done {
-            self.grown().set(field, Some(value));
+    /// Sets the value of a field. `found` is the result of a search for it. Not for lists.
+    pub(super) fn put(&mut self, found: Found, field: &[u8], value: &[u8]) {
+        let value = if self.kind == Kind::SortedSet { record::trimmed(value) } else { value };
+        match (&mut self.form, found) {
+            (Form::Packed(packed), Found::Packed(span)) => {
+                let fits = packed.put(span, (field, value));
+                if !fits {
+                    let large = self.grown();
+                    large.set(&large.find(field), field, Some(value));
+                }
+            }
+            (Form::Large(large), Found::Large(found)) => Arc::make_mut(large).set(&found, field, Some(value)),
+            _ => unreachable!("{self:?} has changed since the search"),
         }
     }
 
-    fn delete(&mut self, field: &[u8]) {
-        match &mut self.form {
-            Form::Packed(packed) => packed.delete(packed.find(field)),
-            Form::Large(_) => self.grown().set(field, None),
+    /// The same for its removal.
+    pub(super) fn delete(&mut self, found: Found, field: &[u8]) {
+        match (&mut self.form, found) {
+            (Form::Packed(packed), Found::Packed(span)) => packed.delete(span),
+            (Form::Large(large), Found::Large(found)) => Arc::make_mut(large).set(&found, field, None),
+            _ => unreachable!("{self:?} has changed since the search"),
         }
     }
 

@@ -19,15 +19,15 @@ use xxhash_rust::xxh3::xxh3_64_with_seed;
 
 use super::Kind;
 use super::allocation::{ARC_BYTES, allocation_bytes};
-use super::record::{self, Record, Records};
-use super::tree::Tree;
+use super::record::{self, Record};
+use super::tree::{Position, Tree};
 pub(super) use bulk::Additions;
 
 /// Bytes of the hash before a field, and of the score or the deadline.
 const HASH_BYTES: usize = 4;
 const ORDER_BYTES: usize = 8;
 
-type Key = SmallVec<[u8; 128]>;
+type Key = SmallVec<[u8; 64]>;
 
 #[derive(Clone)]
 pub(super) struct Large {
@@ -43,9 +43,33 @@ pub(super) struct Large {
     pub(super) allocated: usize,
 }
 
+/// The result of a search for a field. Valid until the next change.
+pub(super) struct Found {
+    /// See [`place`]; 0 for a type that is not hashed.
+    place: u32,
+    position: Position,
+}
+
+/// What some records add to the sum and to the bytes of a collection.
+#[derive(Clone, Copy, Debug, Default)]
+struct Share {
+    sum: u64,
+    bytes: usize,
+}
+
+impl Share {
+    fn add(&mut self, hash: u64, bytes: usize) {
+        self.sum = self.sum.wrapping_add(hash);
+        self.bytes += bytes;
+    }
+}
+
+#[inline]
 fn key(prefix: &[u8], field: &[u8]) -> Key {
-    let mut key = Key::from_slice(prefix);
-    key.extend_from_slice(field);
+    let mut key = Key::from_elem(0, prefix.len() + field.len());
+    let (first, second) = key.split_at_mut(prefix.len());
+    first.copy_from_slice(prefix);
+    second.copy_from_slice(field);
     key
 }
 
@@ -67,19 +91,12 @@ fn hash((field, value): Record<'_>) -> u64 {
     xxh3_64_with_seed(value, xxh3_64_with_seed(field, 0))
 }
 
-/// Returns the records of a tree with these ranks, in ascending order.
-fn records(tree: &Tree, mut ranks: Range<usize>) -> impl Iterator<Item = Record<'_>> {
-    let mut leaf = Records(&[]);
-    std::iter::from_fn(move || {
-        let rank = ranks.next()?;
-        leaf.next().or_else(|| {
-            let (bytes, first) = tree.leaf(rank);
-            leaf = Records(bytes);
-            leaf.nth(rank - first)
-        })
-    })
+/// The hash of two neighbours in a list, from theirs. `previous` is 0 for the first element.
+fn pair_hash(previous: u64, own: u64) -> u64 {
+    xxh3_64_with_seed(&own.to_le_bytes(), previous)
 }
 
+/// Reading.
 impl Large {
     pub(super) fn new(kind: Kind) -> Large {
         Large { kind, by_hash: Tree::default(), ordered: Tree::default(), bytes: 0, sum: 0, allocated: 0 }
@@ -105,23 +122,29 @@ impl Large {
         self.ranked().len()
     }
 
-    pub(super) fn get(&self, field: &[u8]) -> Option<&[u8]> {
-        match self.is_hashed() {
-            true => self.by_hash.find(&key(&place(field).to_be_bytes(), field)).1,
-            false => self.ordered.find(field).1,
+    pub(super) fn find(&self, field: &[u8]) -> Found {
+        if !self.is_hashed() {
+            return Found { place: 0, position: self.ordered.find(field) };
         }
+        let place = place(field);
+        Found { place, position: self.by_hash.find(&key(&place.to_be_bytes(), field)) }
+    }
+
+    pub(super) fn value(&self, found: &Found) -> Option<&[u8]> {
+        let tree = if self.is_hashed() { &self.by_hash } else { &self.ordered };
+        tree.value(&found.position)
     }
 
     /// See [`Collection::rank`](super::Collection::rank).
     pub(super) fn rank(&self, ordinal: u64, field: &[u8]) -> usize {
         match self.kind {
-            Kind::SortedSet => self.ordered.find(&key(&ordinal.to_be_bytes(), field)).0,
-            _ => self.ordered.find(field).0,
+            Kind::SortedSet => self.ordered.rank(&key(&ordinal.to_be_bytes(), field)),
+            _ => self.ordered.rank(field),
         }
     }
 
     pub(super) fn range(&self, ranks: Range<usize>) -> impl Iterator<Item = Record<'_>> {
-        records(self.ranked(), ranks).map(|(field, value)| match self.kind {
+        self.ranked().range(ranks).map(|(field, value)| match self.kind {
             Kind::Hash | Kind::Set => (&field[HASH_BYTES..], value),
             Kind::SortedSet => (&field[ORDER_BYTES..], record::trimmed(field)),
             Kind::List | Kind::Stream | Kind::Pieces => (field, value),
@@ -130,81 +153,123 @@ impl Large {
 
     /// Returns the records from a [place] on, each with its own.
     pub(super) fn after(&self, place: u32) -> impl Iterator<Item = (u32, Record<'_>)> {
-        let ranks = self.by_hash.find(&place.to_be_bytes()).0..self.by_hash.len();
-        records(&self.by_hash, ranks)
+        let ranks = self.by_hash.rank(&place.to_be_bytes())..self.by_hash.len();
+        self.by_hash
+            .range(ranks)
             .map(|(key, value)| ((record::ordinal_of(key) >> 32) as u32, (&key[HASH_BYTES..], value)))
     }
 
     /// The fields of a hash that expire, each after its deadline, the first one first.
     pub(super) fn expiring(&self) -> impl Iterator<Item = (u64, &[u8])> {
         let ranks = 0..if self.kind == Kind::Hash { self.ordered.len() } else { 0 };
-        records(&self.ordered, ranks).map(|(key, _)| (record::ordinal_of(key), &key[ORDER_BYTES..]))
+        self.ordered.range(ranks).map(|(key, _)| (record::ordinal_of(key), &key[ORDER_BYTES..]))
     }
+}
 
-    /// Sets the value of a field, or removes the field.
-    pub(super) fn set(&mut self, field: &[u8], value: Option<&[u8]>) {
-        let (kind, is_hashed) = (self.kind, self.is_hashed());
-        let order = |value: &[u8]| ordinal(kind, value).map(|number| key(&number.to_be_bytes(), field));
-        let own = if is_hashed { key(&place(field).to_be_bytes(), field) } else { key(&[], field) };
-        let tree = if is_hashed { &mut self.by_hash } else { &mut self.ordered };
-        let (rank, old) = tree.find(&own);
+/// Changes.
+impl Large {
+    /// Sets the value of a field, or removes the field. `found` is the result of a search for it.
+    pub(super) fn set(&mut self, found: &Found, field: &[u8], value: Option<&[u8]>) {
+        let old = self.value(found);
         if old == value {
             return;
         }
-        let share =
-            |value: Option<&[u8]>| value.map_or((0, 0), |it| (hash((field, it)), record::size((&own, it))));
-        let (removed, added) = (share(old), share(value));
-        self.sum = self.sum.wrapping_sub(removed.0).wrapping_add(added.0);
-        self.bytes = self.bytes - removed.1 + added.1;
-        let (before, after, replaced) =
-            (old.and_then(order), value.and_then(order), usize::from(old.is_some()));
-        self.allocated += removed.1 + added.1;
-        self.allocated += tree.splice(rank..rank + replaced, value.map(|value| (&own[..], value)));
-        if let Some(key) = before {
-            let (rank, _) = self.ordered.find(&key);
-            self.allocated += self.ordered.splice(rank..rank + 1, None);
+        let hashed = self.is_hashed().then(|| key(&found.place.to_be_bytes(), field));
+        let own = hashed.as_deref().unwrap_or(field);
+        let share = |value: &[u8]| Share { sum: hash((field, value)), bytes: record::size((own, value)) };
+        let removed = old.map(share).unwrap_or_default();
+        let added = value.map(share).unwrap_or_default();
+        let old_ordinal = old.and_then(|old| ordinal(self.kind, old));
+        let new_ordinal = value.and_then(|value| ordinal(self.kind, value));
+
+        let tree = if self.is_hashed() { &mut self.by_hash } else { &mut self.ordered };
+        self.allocated += tree.set(&found.position, value.map(|value| (own, value)));
+        self.count(removed, added);
+        if old_ordinal != new_ordinal {
+            self.reorder(field, old_ordinal, new_ordinal);
+        }
+    }
+
+    /// Moves a field from one [ordinal] to another.
+    fn reorder(&mut self, field: &[u8], old: Option<u64>, new: Option<u64>) {
+        if let Some(old) = old {
+            let key = key(&old.to_be_bytes(), field);
+            let position = self.ordered.find(&key);
+            assert!(position.is_found, "a field of a {:?} is missing at its ordinal {old}", self.kind);
+            self.allocated += self.ordered.set(&position, None);
             self.bytes -= record::size((&key, &[]));
         }
-        if let Some(key) = after {
-            let (rank, _) = self.ordered.find(&key);
-            self.allocated += self.ordered.splice(rank..rank, Some((&key, &[])));
+        if let Some(new) = new {
+            let key = key(&new.to_be_bytes(), field);
+            let position = self.ordered.find(&key);
+            assert!(!position.is_found, "a field of a {:?} has its new ordinal {new} already", self.kind);
+            self.allocated += self.ordered.set(&position, Some((&key, &[])));
             self.bytes += record::size((&key, &[]));
         }
     }
 
     /// Removes the records with these ranks. A list may get an element in their place.
     pub(super) fn splice(&mut self, ranks: Range<usize>, element: Option<&[u8]>) {
-        if self.is_hashed() {
-            let before = self.clone();
-            return before.range(ranks).for_each(|(field, _)| self.set(field, None));
+        match self.kind {
+            Kind::List => self.splice_list(ranks, element.map(|element| (element, &[][..]))),
+            Kind::Stream | Kind::Pieces => {
+                let mut removed = Share::default();
+                for record in self.ordered.range(ranks.clone()) {
+                    removed.add(hash(record), record::size(record));
+                }
+                self.allocated += self.ordered.splice(ranks, None);
+                self.count(removed, Share::default());
+            }
+            Kind::Hash | Kind::Set | Kind::SortedSet => {
+                for rank in ranks.rev() {
+                    let (field, _) = self.range(rank..rank + 1).next().expect("the rank is below the length");
+                    let field = Key::from_slice(field);
+                    self.set(&self.find(&field), &field, None);
+                }
+            }
         }
-        let new = element.map(|element| (element, &[][..]));
-        let (removed, added) =
-            (self.share(ranks.clone()), ranks.start..ranks.start + usize::from(new.is_some()));
-        self.allocated += self.ordered.splice(ranks, new);
-        let added = self.share(added);
-        self.sum = self.sum.wrapping_sub(removed.0).wrapping_add(added.0);
-        self.bytes = self.bytes - removed.1 + added.1;
     }
 
-    /// The hashes and the bytes that change with the records of `ordered` at these ranks.
-    fn share(&mut self, ranks: Range<usize>) -> (u64, usize) {
-        let margin = usize::from(self.kind == Kind::List);
-        let around = ranks.start.saturating_sub(margin)..self.len().min(ranks.end + margin);
-        let (mut sum, mut bytes, mut last) = (0_u64, 0, 0_u64);
-        for (rank, record) in around.clone().zip(records(&self.ordered, around)) {
+    fn splice_list(&mut self, ranks: Range<usize>, new: Option<Record<'_>>) {
+        let mut removed = Share::default();
+        let mut added = Share::default();
+        // The hash of the previous element in the list before the change, and in the list after it.
+        let mut old_previous = 0;
+        let mut new_previous = 0;
+        let mut next = None;
+        let around = ranks.start.saturating_sub(1)..self.len().min(ranks.end + 1);
+        for (rank, record) in around.clone().zip(self.ordered.range(around)) {
             let own = hash(record);
-            self.allocated += record.0.len() + record.1.len();
-            if rank >= ranks.start {
-                sum = sum.wrapping_add(if margin == 0 {
-                    own
-                } else {
-                    xxh3_64_with_seed(&own.to_le_bytes(), last)
-                });
+            if ranks.contains(&rank) {
+                removed.add(pair_hash(old_previous, own), record::size(record));
+                old_previous = own;
+                continue;
             }
-            bytes += if ranks.contains(&rank) { record::size(record) } else { 0 };
-            last = own;
+            self.allocated += record.0.len();
+            if rank < ranks.start {
+                old_previous = own;
+                new_previous = own;
+            } else {
+                next = Some(own);
+            }
         }
-        (sum, bytes)
+        if let Some(new) = new {
+            let own = hash(new);
+            added.add(pair_hash(new_previous, own), record::size(new));
+            new_previous = own;
+        }
+        if let Some(next) = next {
+            removed.add(pair_hash(old_previous, next), 0);
+            added.add(pair_hash(new_previous, next), 0);
+        }
+        self.allocated += self.ordered.splice(ranks, new);
+        self.count(removed, added);
+    }
+
+    fn count(&mut self, removed: Share, added: Share) {
+        assert!(removed.bytes <= self.bytes, "{removed:?} of {} bytes", self.bytes);
+        self.sum = self.sum.wrapping_sub(removed.sum).wrapping_add(added.sum);
+        self.bytes = self.bytes - removed.bytes + added.bytes;
+        self.allocated += removed.bytes + added.bytes;
     }
 }

@@ -3,7 +3,7 @@
 
 use kv_protocol::command::edit::Edit;
 
-use super::{Large, hash, key, ordinal, place};
+use super::{Large, Share, hash, key, ordinal, pair_hash, place};
 use crate::value::record::{self, Record};
 use crate::value::tree::Leaves;
 use crate::value::{Kind, Pace};
@@ -37,13 +37,17 @@ impl<'a> Additions<'a> {
 
     fn load_list(self, pace: &Pace<'_>) -> Option<Large> {
         let mut leaves = Leaves::default();
+        let mut all = Share::default();
+        let mut previous = 0;
         for (_, edit) in Edit::with_offsets(self.edits) {
             pace.step()?;
-            leaves.push(self.record(&edit));
+            let record = self.record(&edit);
+            let own = hash(record);
+            all.add(pair_hash(previous, own), record::size(record));
+            previous = own;
+            leaves.push(record);
         }
-        let mut list = Large { ordered: leaves.into_tree(), ..Large::new(Kind::List) };
-        (list.sum, list.bytes) = list.share(0..list.len());
-        Some(list)
+        Some(Large { ordered: leaves.into_tree(), sum: all.sum, bytes: all.bytes, ..Large::new(Kind::List) })
     }
 
     fn load_fields(self, pace: &Pace<'_>) -> Option<Large> {

@@ -1,34 +1,37 @@
 //! Bulk loading of a tree: full leaves from left to right, then the branches level by level.
 
-use std::sync::Arc;
-
-use super::{Branch, Child, FANOUT, LEAF_BYTES, Tree};
+use super::Tree;
+use super::leaf::{LEAF_BYTES, Leaf, START_BYTES};
+use super::node::Node;
 use crate::value::record::{self, Record};
 
 /// The records of a new tree, in their order.
 #[derive(Default)]
 pub(in crate::value) struct Leaves {
-    full: Vec<Child>,
+    full: Vec<Node>,
     last: Vec<u8>,
+    /// What the records in `last` take in a leaf.
+    used_bytes: usize,
 }
 
 impl Leaves {
     pub(in crate::value) fn push(&mut self, record: Record<'_>) {
-        if self.last.len() + record::size(record) > LEAF_BYTES {
-            self.full.extend(Child::leaf(&self.last));
-            self.last.clear();
+        let bytes = record::size(record) + START_BYTES;
+        if self.used_bytes + bytes > LEAF_BYTES {
+            self.end_leaf();
         }
         record::put(&mut self.last, record);
+        self.used_bytes += bytes;
     }
 
-    pub(in crate::value) fn into_tree(self) -> Tree {
-        let mut level = self.full;
-        level.extend(Child::leaf(&self.last));
-        while level.len() > FANOUT {
-            let parent = |children: &[Child]| Child::branches(Arc::new(Branch(children.to_vec())));
-            level = level.chunks(FANOUT).flat_map(parent).collect();
-        }
-        level.shrink_to_fit();
-        Tree { len: level.iter().map(|child| child.count).sum(), root: Branch(level) }
+    pub(in crate::value) fn into_tree(mut self) -> Tree {
+        self.end_leaf();
+        Tree { root: Node::root(self.full) }
+    }
+
+    fn end_leaf(&mut self) {
+        self.full.extend(Leaf::new(&self.last).map(Node::leaf));
+        self.last.clear();
+        self.used_bytes = 0;
     }
 }

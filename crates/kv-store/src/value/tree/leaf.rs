@@ -1,0 +1,184 @@
+//! `Leaf`: the records at the bottom of a tree, as a slotted page in one allocation.
+//!
+//! ```text
+//!   record | record | ... | unused | start of the first record, 16 bits | of the second | ...
+//! ```
+//!
+//! The unused bytes are about those that the allocator's size class would waste. So a leaf takes
+//! the memory of its contents, and most edits need no allocation.
+
+use std::cmp::Ordering;
+use std::ops::Range;
+use std::sync::Arc;
+
+use crate::value::allocation::{ARC_BYTES, allocation_bytes};
+use crate::value::record::{self, Record, Records};
+
+/// Most bytes of the records and their starts, unless a leaf has only one record.
+pub(super) const LEAF_BYTES: usize = 1024 - ARC_BYTES;
+
+pub(super) const START_BYTES: usize = size_of::<u16>();
+
+/// A clone shares the buffer. The rank of a record within a leaf is its *slot*.
+///
+/// # Invariants
+/// A leaf has at least one record.
+#[derive(Clone)]
+pub(super) struct Leaf {
+    buffer: Arc<[u8]>,
+    record_bytes: u32,
+    len: u16,
+}
+
+/// Reading.
+impl Leaf {
+    /// `None` without records.
+    pub(super) fn new(packed: &[u8]) -> Option<Leaf> {
+        if packed.is_empty() {
+            return None;
+        }
+        let mut starts = Vec::with_capacity(LEAF_BYTES);
+        for (span, _) in record::spans(packed) {
+            assert!(span.start < LEAF_BYTES, "a record of a leaf is at {span:?}");
+            starts.extend_from_slice(&(span.start as u16).to_le_bytes());
+        }
+        Some(Leaf {
+            buffer: allocate(packed, &starts, packed.len() + starts.len()),
+            record_bytes: packed.len().try_into().expect("no record has 4 GiB"),
+            len: (starts.len() / START_BYTES) as u16,
+        })
+    }
+
+    pub(super) fn len(&self) -> usize {
+        self.len.into()
+    }
+
+    pub(super) fn used_bytes(&self) -> usize {
+        self.record_bytes as usize + self.len() * START_BYTES
+    }
+
+    pub(super) fn memory_bytes(&self) -> usize {
+        allocation_bytes(ARC_BYTES + self.buffer.len())
+    }
+
+    pub(super) fn is_shared(&self) -> bool {
+        Arc::strong_count(&self.buffer) > 1
+    }
+
+    pub(super) fn packed(&self) -> &[u8] {
+        &self.buffer[..self.record_bytes as usize]
+    }
+
+    #[inline]
+    pub(super) fn records_from(&self, slot: usize) -> Records<'_> {
+        Records(&self.packed()[self.start(slot)..])
+    }
+
+    /// Returns the slot of a field, or as the error the slot that it would get.
+    pub(super) fn search(&self, field: &[u8]) -> Result<usize, usize> {
+        let wanted = record::ordinal_of(field);
+        let starts = self.starts();
+        let mut slots = 0..starts.len();
+        while !slots.is_empty() {
+            let middle = slots.start + (slots.end - slots.start) / 2;
+            let start = usize::from(u16::from_le_bytes(starts[middle]));
+            let (own, _) = Records(&self.buffer[start..]).next().expect("a slot has its record");
+            // The first bytes mostly decide, without a call of `memcmp`.
+            match record::ordinal_of(own).cmp(&wanted).then_with(|| own.cmp(field)) {
+                Ordering::Less => slots.start = middle + 1,
+                Ordering::Equal => return Ok(middle),
+                Ordering::Greater => slots.end = middle,
+            }
+        }
+        Err(slots.start)
+    }
+
+    /// A leaf of the records in these slots. A whole leaf is not copied: its record may be long.
+    pub(super) fn part(&self, slots: Range<usize>) -> Option<Leaf> {
+        if slots.len() == self.len() {
+            Some(self.clone())
+        } else {
+            Leaf::new(&self.buffer[self.span(&slots)])
+        }
+    }
+
+    fn starts(&self) -> &[[u8; START_BYTES]] {
+        self.buffer[self.buffer.len() - self.len() * START_BYTES..].as_chunks().0
+    }
+
+    fn start(&self, slot: usize) -> usize {
+        self.starts().get(slot).map_or(self.record_bytes as usize, |start| u16::from_le_bytes(*start).into())
+    }
+
+    fn span(&self, slots: &Range<usize>) -> Range<usize> {
+        self.start(slots.start)..self.start(slots.end)
+    }
+}
+
+/// Changes.
+impl Leaf {
+    /// Replaces the records in these slots. Returns false, with nothing changed, if that keeps no
+    /// record or overfills the leaf.
+    pub(super) fn splice(&mut self, slots: Range<usize>, new: Option<Record<'_>>) -> bool {
+        let old_len = self.len();
+        assert!(slots.end <= old_len, "slots {slots:?} of {old_len}");
+        let old_bytes = self.record_bytes as usize;
+        let span = self.span(&slots);
+        let end = span.start + new.map_or(0, record::size);
+        let record_bytes = end + (old_bytes - span.end);
+        let following = old_len - slots.end;
+        let len = slots.start + usize::from(new.is_some()) + following;
+        let used_bytes = record_bytes + len * START_BYTES;
+        if slots.len() == old_len || used_bytes > LEAF_BYTES {
+            return false;
+        }
+        if used_bytes > self.buffer.len() {
+            self.resize(used_bytes);
+        }
+
+        // The starts move first, because the records may need the room of removed ones.
+        let buffer = Arc::make_mut(&mut self.buffer);
+        let old_table = buffer.len() - old_len * START_BYTES;
+        let table = buffer.len() - len * START_BYTES;
+        if table != old_table {
+            buffer.copy_within(old_table..old_table + slots.start * START_BYTES, table);
+        }
+        if end != span.end {
+            let shift = end.wrapping_sub(span.end) as u16;
+            for start in &mut buffer[table..].as_chunks_mut().0[len - following..] {
+                *start = u16::from_le_bytes(*start).wrapping_add(shift).to_le_bytes();
+            }
+            buffer.copy_within(span.end..old_bytes, end);
+        }
+        if let Some(new) = new {
+            buffer[table..].as_chunks_mut().0[slots.start] = (span.start as u16).to_le_bytes();
+            record::write(&mut buffer[span.start..end], new);
+        }
+        self.record_bytes = record_bytes as u32;
+        self.len = len as u16;
+
+        // A size class adds at most a quarter. So a push and a pop in turns seldom resize.
+        if self.buffer.len() > used_bytes + used_bytes / 4 + 32 {
+            self.resize(used_bytes);
+        }
+        true
+    }
+
+    fn resize(&mut self, used_bytes: usize) {
+        self.buffer = allocate(self.packed(), self.starts().as_flattened(), used_bytes);
+    }
+}
+
+/// Returns a buffer that has room for `used_bytes`.
+fn allocate(packed: &[u8], starts: &[u8], used_bytes: usize) -> Arc<[u8]> {
+    let size = if used_bytes > LEAF_BYTES {
+        used_bytes
+    } else {
+        allocation_bytes(ARC_BYTES + used_bytes) - ARC_BYTES
+    };
+    let mut buffer = Vec::with_capacity(size);
+    buffer.extend_from_slice(packed);
+    buffer.resize(size - starts.len(), 0);
+    buffer.extend_from_slice(starts);
+    buffer.into()
+}
