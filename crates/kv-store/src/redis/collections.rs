@@ -311,6 +311,15 @@ pub(super) fn scan(
     Ok(Reply::Array(vec![Reply::text(next.to_string()), Reply::Array(replies(draft, parts))]))
 }
 
+/// Removes fields, and counts those that were there. It ends early if the draft is stopped.
+pub(super) fn delete_fields(draft: &Draft<'_>, editor: &mut Editor, fields: &[Bytes]) -> usize {
+    let mut removed = 0;
+    for field in fields.iter().take_while(|_| change(draft)) {
+        removed += usize::from(editor.delete(field));
+    }
+    removed
+}
+
 /// Removes a range of ranks in steps, between which other fibers of the worker go on, here and at
 /// the followers. It ends early if the draft is stopped.
 pub(super) fn remove_ranks(draft: &Draft<'_>, editor: &mut Editor, ranks: Range<usize>) {

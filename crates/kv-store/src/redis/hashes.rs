@@ -92,8 +92,13 @@ fn set(draft: &mut Draft<'_>, words: Words<'_>, name: &str) -> Result<usize> {
 }
 
 fn setnx(draft: &mut Draft<'_>, words: Words<'_>) -> Result {
-    let is_new = hash(draft, words)?.get(words.get(2)).is_none();
-    if is_new { set(draft, words, "hsetnx").map(count) } else { Ok(flag(false)) }
+    let mut hash = open(draft, words.get(1), Kind::Hash)?;
+    let field = hash.field(words.get(2));
+    let is_new = field.value().is_none();
+    if is_new {
+        field.put(&with_deadline(0, words.get(3)));
+    }
+    hash.save(draft, &["hset"]).map(|()| flag(is_new))
 }
 
 /// Replaces the value of a field, which is 0 if it does not exist. Its deadline stays.
@@ -104,9 +109,10 @@ fn update(
     new: impl FnOnce(&[u8]) -> Result<(String, Reply)>,
 ) -> Result {
     let mut hash = open(draft, words.get(1), Kind::Hash)?;
-    let (deadline, old) = field(&hash, words.get(2)).unwrap_or((0, b"0"));
+    let field = hash.field(words.get(2));
+    let (deadline, old) = field.value().map(split_deadline).unwrap_or((0, b"0"));
     let (text, reply) = new(old)?;
-    hash.put(words.get(2), &with_deadline(deadline, text.as_bytes()));
+    field.put(&with_deadline(deadline, text.as_bytes()));
     hash.save(draft, &[event]).map(|()| reply)
 }
 
@@ -131,7 +137,7 @@ fn incrbyfloat(draft: &mut Draft<'_>, words: Words<'_>) -> Result {
 
 fn del(draft: &mut Draft<'_>, words: Words<'_>) -> Result {
     let mut hash = open(draft, words.get(1), Kind::Hash)?;
-    let removed = words.tail(2).iter().filter(|field| change(draft) && hash.delete(field)).count();
+    let removed = collections::delete_fields(draft, &mut hash, words.tail(2));
     hash.save(draft, &["hdel"]).map(|()| count(removed))
 }
 
@@ -190,13 +196,17 @@ fn expire(draft: &mut Draft<'_>, words: Words<'_>, unit: u64, is_absolute: bool)
             Some(_) => deadline == 0 || when < deadline,
             None => true,
         };
-        replies.push(Reply::Integer(match field(&hash, name) {
+        let field = hash.field(name);
+        replies.push(Reply::Integer(match field.value().map(split_deadline) {
             None => -2,
             Some((deadline, _)) if !holds(deadline) => 0,
-            Some(_) if when <= draft.time() => 1 + i64::from(hash.delete(name)),
+            Some(_) if when <= draft.time() => {
+                field.delete();
+                2
+            }
             Some((_, value)) => {
                 let record = with_deadline(when, value);
-                hash.put(name, &record);
+                field.put(&record);
                 1
             }
         }));
@@ -206,17 +216,19 @@ fn expire(draft: &mut Draft<'_>, words: Words<'_>, unit: u64, is_absolute: bool)
 }
 
 fn persist(draft: &mut Draft<'_>, words: Words<'_>) -> Result {
-    let (mut hash, mut replies) = (open(draft, words.get(1), Kind::Hash)?, Vec::new());
+    let mut hash = open(draft, words.get(1), Kind::Hash)?;
+    let mut replies = Vec::new();
     for name in named(words, 2)? {
         if !within(draft, hash.edits.len(), 0) {
             break;
         }
-        replies.push(Reply::Integer(match field(&hash, name) {
+        let field = hash.field(name);
+        replies.push(Reply::Integer(match field.value().map(split_deadline) {
             None => -2,
             Some((0, _)) => -1,
             Some((_, value)) => {
                 let record = with_deadline(0, value);
-                hash.put(name, &record);
+                field.put(&record);
                 1
             }
         }));

@@ -53,10 +53,12 @@ fn sets(draft: &Draft<'_>, keys: &[Bytes]) -> Result<Vec<Collection>> {
 }
 
 fn add(draft: &mut Draft<'_>, words: Words<'_>) -> Result {
-    let (mut set, mut added) = (open(draft, words.get(1), Kind::Set)?, 0);
+    let mut set = open(draft, words.get(1), Kind::Set)?;
+    let mut added = 0;
     for member in words.tail(2).iter().take_while(|_| change(draft)) {
-        if set.get(member).is_none() {
-            set.put(member, &[]);
+        let member = set.field(member);
+        if member.value().is_none() {
+            member.put(&[]);
             added += 1;
         }
     }
@@ -65,7 +67,7 @@ fn add(draft: &mut Draft<'_>, words: Words<'_>) -> Result {
 
 fn rem(draft: &mut Draft<'_>, words: Words<'_>) -> Result {
     let mut set = open(draft, words.get(1), Kind::Set)?;
-    let removed = words.tail(2).iter().filter(|member| change(draft) && set.delete(member)).count();
+    let removed = collections::delete_fields(draft, &mut set, words.tail(2));
     set.save(draft, &["srem"]).map(|()| count(removed))
 }
 
@@ -85,15 +87,17 @@ fn pop(draft: &mut Draft<'_>, words: Words<'_>) -> Result {
 }
 
 fn transfer(draft: &mut Draft<'_>, words: Words<'_>) -> Result {
-    let (mut source, member) = (open(draft, words.get(1), Kind::Set)?, words.get(3));
+    let mut source = open(draft, words.get(1), Kind::Set)?;
+    let member = words.get(3);
     if source.is_empty() {
         return Ok(flag(false));
     }
     let mut destination = open(draft, words.get(2), Kind::Set)?;
     let exists = source.delete(member);
     if exists && words.get(1) != words.get(2) {
-        if destination.get(member).is_none() {
-            destination.put(member, &[]);
+        let member = destination.field(member);
+        if member.value().is_none() {
+            member.put(&[]);
         }
         destination.check(draft)?;
         source.save(draft, &["srem"])?;

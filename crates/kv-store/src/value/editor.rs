@@ -4,7 +4,8 @@ use std::ops::{Deref, Range};
 
 use kv_protocol::command::edit::Edit;
 
-use super::Collection;
+use super::Kind;
+use super::collection::{Collection, Found};
 
 /// Dropping it leaves the key as it was.
 pub struct Editor {
@@ -13,6 +14,13 @@ pub struct Editor {
     pub(crate) edits: Vec<u8>,
     /// Bytes of the longest field, value or element that was added.
     pub(crate) longest: usize,
+}
+
+/// A field that a command reads and then may change, with one search.
+pub(crate) struct Field<'a> {
+    editor: &'a mut Editor,
+    name: &'a [u8],
+    found: Found,
 }
 
 impl Editor {
@@ -25,6 +33,11 @@ impl Editor {
     }
 
     pub(crate) fn apply(&mut self, edit: &Edit<'_>) {
+        self.log(edit);
+        self.collection.apply(edit);
+    }
+
+    fn log(&mut self, edit: &Edit<'_>) {
         let longest = match edit {
             Edit::Put { field, value } => field.len().max(value.len()),
             Edit::Insert { element, .. } => element.len(),
@@ -34,7 +47,13 @@ impl Editor {
         // Most commands then allocate once.
         self.edits.reserve(longest + 32);
         edit.put(&mut self.edits);
-        self.collection.apply(edit);
+    }
+
+    /// Searches for a field, which need not exist.
+    #[inline]
+    pub(crate) fn field<'a>(&'a mut self, name: &'a [u8]) -> Field<'a> {
+        assert_ne!(self.kind(), Kind::List, "a list has no fields");
+        Field { found: self.collection.find(name), editor: self, name }
     }
 
     pub(crate) fn put(&mut self, field: &[u8], value: &[u8]) {
@@ -43,9 +62,10 @@ impl Editor {
 
     /// Returns whether the field was there.
     pub(crate) fn delete(&mut self, field: &[u8]) -> bool {
-        let exists = self.get(field).is_some();
+        let field = self.field(field);
+        let exists = field.value().is_some();
         if exists {
-            self.apply(&Edit::Delete { field });
+            field.delete();
         }
         exists
     }
@@ -58,6 +78,22 @@ impl Editor {
         if !ranks.is_empty() {
             self.apply(&Edit::Remove { ranks });
         }
+    }
+}
+
+impl Field<'_> {
+    pub(crate) fn value(&self) -> Option<&[u8]> {
+        self.editor.collection.value(&self.found)
+    }
+
+    pub(crate) fn put(self, value: &[u8]) {
+        self.editor.log(&Edit::Put { field: self.name, value });
+        self.editor.collection.put(self.found, self.name, value);
+    }
+
+    pub(crate) fn delete(self) {
+        self.editor.log(&Edit::Delete { field: self.name });
+        self.editor.collection.delete(self.found, self.name);
     }
 }
 

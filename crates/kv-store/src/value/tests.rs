@@ -88,7 +88,9 @@ fn fields_agree_with_a_map_in_both_forms() {
                 if below(&mut random, 3) == 0 {
                     assert_eq!(editor.delete(&field), model.remove(&field).is_some());
                 } else {
-                    editor.put(&field, &value);
+                    let found = editor.field(&field);
+                    assert_eq!(found.value(), model.get(&field).map(Vec::as_slice));
+                    found.put(&value);
                     model.insert(field, value);
                 }
             }

@@ -118,10 +118,14 @@ pub(super) struct Addition {
 
 impl Addition {
     pub(super) fn apply(self, draft: &mut Draft<'_>, key: &Bytes, members: &[(f64, &Bytes)]) -> Result {
-        let (mut set, mut counted, mut last) = (open(draft, key, Kind::SortedSet)?, 0, None);
+        let mut set = open(draft, key, Kind::SortedSet)?;
+        let mut counted = 0;
+        let mut last = None;
         for &(given, member) in members.iter().take_while(|_| change(draft)) {
-            let old = set.get(member).map(record::score);
-            if if old.is_some() { self.only_new } else { self.only_old } {
+            let member = set.field(member);
+            let old = member.value().map(record::score);
+            let is_excluded = if old.is_some() { self.only_new } else { self.only_old };
+            if is_excluded {
                 continue;
             }
             let new = if self.increments { given + old.unwrap_or(0.0) } else { given };
@@ -133,7 +137,7 @@ impl Addition {
             }
             last = Some(new);
             if old != last {
-                set.put(member, &record::from_score(new));
+                member.put(&record::from_score(new));
                 counted += usize::from(old.is_none() || self.counts_changes);
             }
         }
@@ -179,7 +183,7 @@ fn incrby(draft: &mut Draft<'_>, words: Words<'_>) -> Result {
 
 fn rem(draft: &mut Draft<'_>, words: Words<'_>) -> Result {
     let mut set = open(draft, words.get(1), Kind::SortedSet)?;
-    let removed = words.tail(2).iter().filter(|member| change(draft) && set.delete(member)).count();
+    let removed = collections::delete_fields(draft, &mut set, words.tail(2));
     set.save(draft, &["zrem"]).map(|()| count(removed))
 }
 
