@@ -57,6 +57,24 @@ fn a_long_command_ends_soon_after_its_time() {
 }
 
 #[test]
+fn a_stopped_read_of_a_group_visits_no_further_stream() {
+    let mut driver = Driver::new();
+    for line in ["XADD s 1-0 field value", "XGROUP CREATE s g 0", "XREADGROUP GROUP g c STREAMS s >"] {
+        commit(&mut driver, line);
+    }
+    let (pin, summary) = driver.machine.store().view().pin_with_summary();
+    let mut pending = Pending::default();
+    let mut entry = Vec::new();
+    let draft =
+        Draft::for_reads(&pin, &summary.databases, START, Bounds { effect_bytes: 1, ..Bounds::WIDEST });
+    let mut draft = draft.for_writes(&mut pending, &mut entry, summary.time);
+    draft.begin(driver.index + 1);
+    let reply = redis::run(&mut draft, &single("XREADGROUP GROUP g c STREAMS s s s 0 0 0"));
+    assert_eq!(draft.stopped(), Some(Stop::Effects));
+    assert!(matches!(&reply, Reply::Table(visited) if visited.len() == 1), "{reply:?}");
+}
+
+#[test]
 fn a_union_that_is_too_large_is_refused_before_any_work() {
     let mut driver = Driver::new();
     commit(&mut driver, &format!("SADD s {}", each(2000, "#")));

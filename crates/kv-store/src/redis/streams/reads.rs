@@ -4,6 +4,7 @@ use bytes::Bytes;
 
 use super::groups::meet;
 use super::{edit, entry, id, stream, text};
+use crate::hash::HashSet;
 use crate::redis::blocking::{Needed, Wanted};
 use crate::redis::collections::{change, open, replies};
 use crate::redis::{Draft, Options, Reply, Result, SYNTAX, Words, parse_integer};
@@ -137,8 +138,9 @@ fn table(found: Vec<(Reply, Reply)>) -> Reply {
 }
 
 pub(super) fn read(draft: &Draft<'_>, words: Words<'_>) -> Result {
-    let (Request { most, keys, ids, .. }, mut found) = (Request::parse(words)?, Vec::new());
-    for (key, word) in keys.iter().zip(ids) {
+    let Request { most, keys, ids, .. } = Request::parse(words)?;
+    let mut found = Vec::new();
+    for (key, word) in keys.iter().zip(ids).take_while(|_| change(draft)) {
         let collection = stream(draft, key)?;
         let stream = Stream(&collection);
         let first = match &word[..] {
@@ -152,17 +154,16 @@ pub(super) fn read(draft: &Draft<'_>, words: Words<'_>) -> Result {
         if !entries.is_empty() {
             found.push((Reply::Bulk(key.clone()), Reply::Array(entries)));
         }
-        if !draft.affords(0) {
-            break;
-        }
     }
     Ok(table(found))
 }
 
 pub(super) fn read_group(draft: &mut Draft<'_>, words: Words<'_>) -> Result {
     let request = Request::parse(words)?;
-    let ((group, consumer), mut starts, mut found) = (request.group.ok_or(SYNTAX)?, Vec::new(), Vec::new());
-    for (key, word) in request.keys.iter().zip(request.ids) {
+    let (group, consumer) = request.group.ok_or(SYNTAX)?;
+    let mut starts = Vec::new();
+    for (key, word) in request.keys.iter().zip(request.ids).take_while(|_| change(draft)) {
+        draft.count_work(group.len());
         if Stream(&stream(draft, key)?).group(group).is_none() {
             let [key, group] = [key, group].map(|name| String::from_utf8_lossy(name));
             return Err(format!(
@@ -182,11 +183,20 @@ pub(super) fn read_group(draft: &mut Draft<'_>, words: Words<'_>) -> Result {
     }
     // A pending entry is recorded for its group, and for its consumer.
     let effect_bytes = 2 * (group.len() + consumer.len() + 64);
+    let mut found = Vec::new();
     for (key, after) in request.keys.iter().zip(starts) {
+        // Each further stream would copy an entry, which may be long, before it sees the stop.
+        let goes_on = change(draft);
+        if !goes_on {
+            break;
+        }
         let mut portion = Portion::new(draft, request.keys.len());
         let mut opened = open(draft, key, Kind::Stream)?;
-        let (before, now) = (opened.collection.clone(), draft.time());
-        let (stream, mut editor, mut entries) = (Stream(&before), edit(&mut opened), Vec::new());
+        let before = opened.collection.clone();
+        let now = draft.time();
+        let stream = Stream(&before);
+        let mut editor = edit(&mut opened);
+        let mut entries = Vec::new();
         let pending = |deliveries| Pending { consumer: consumer.to_vec(), delivered: now, deliveries };
         if let Some(after) = after {
             let ranks = after
@@ -196,7 +206,8 @@ pub(super) fn read_group(draft: &mut Draft<'_>, words: Words<'_>) -> Result {
                 let stored = stream.entry(id).map(|pairs| entry((id, pairs)));
                 let is_deleted = stored.is_none();
                 let reply = stored.unwrap_or_else(|| Reply::Array(vec![text(id), Reply::NullArray]));
-                if !portion.take(draft, &reply, effect_bytes) {
+                let fits = portion.take(draft, &reply, effect_bytes);
+                if !fits {
                     break;
                 }
                 entries.push(reply);
@@ -218,11 +229,15 @@ pub(super) fn read_group(draft: &mut Draft<'_>, words: Words<'_>) -> Result {
                 .flat_map(|first| stream.entries(first, Id::MAX, false));
             for (id, pairs) in new.take(request.most) {
                 let reply = entry((id, pairs));
-                if !portion.take(draft, &reply, effect_bytes) {
+                let fits = portion.take(draft, &reply, effect_bytes);
+                if !fits {
                     break;
                 }
-                let counted = state.read.filter(|_| !stream.has_gaps(id)).map(|read| read.saturating_add(1));
-                (state.last_delivered, state.read) = (id, counted.or_else(|| stream.added_until(id)));
+                state.last_delivered = id;
+                state.read = match state.read {
+                    Some(read) if !stream.has_gaps(id) => Some(read.saturating_add(1)),
+                    _ => stream.added_until(id),
+                };
                 if request.needs_ack {
                     editor.assign(group, id, &pending(1));
                 }
@@ -249,10 +264,13 @@ pub(in crate::redis) fn unread(draft: &mut Draft<'_>, words: Words<'_>, found: &
     const TOO_LATE: &str = "ERR the consumer group has changed since";
     let request = Request::parse(words)?;
     let (group, consumer) = request.group.ok_or(SYNTAX)?;
+    let streams = request.keys.iter().zip(request.ids);
+    let advanced: HashSet<&[u8]> =
+        streams.filter(|(_, word)| *word == ">").map(|(key, _)| &key[..]).collect();
     // A stream that the request names twice was read twice.
     for pair in found.iter().rev() {
         let (Reply::Bulk(key), Reply::Array(entries)) = pair else { return Err(SYNTAX) };
-        if !request.keys.iter().zip(request.ids).any(|(own, word)| own == key && word == ">") {
+        if !advanced.contains(&key[..]) {
             continue;
         }
         let ids = entries.iter().map(id_of).collect::<Option<Vec<Id>>>().ok_or(SYNTAX)?;
