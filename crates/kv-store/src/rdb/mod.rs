@@ -24,6 +24,10 @@ mod checksum;
 
 mod lzf;
 
+mod source;
+
+mod sink;
+
 mod read;
 
 mod values;
@@ -43,7 +47,8 @@ mod tests;
 
 use checksum::checksum;
 use lzf::expand;
-pub use read::{Part, RdbError, Reader};
+pub use read::Part;
+pub use source::{RdbError, Reader};
 pub use values::Found;
 pub use write::Writer;
 

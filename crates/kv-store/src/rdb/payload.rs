@@ -4,10 +4,9 @@
 //!   encoding | value | version (2 bytes) | checksum of all before (8 bytes), lowest byte first
 //! ```
 
-use super::read::Dialect;
-use super::values::{self, Pass};
+use super::source::{Dialect, Pass};
 use super::write::{encoding, put_value};
-use super::{Reader, checksum};
+use super::{Reader, checksum, values};
 use crate::value::Value;
 
 /// Valkey's own versions begin here.

@@ -12,9 +12,8 @@ use std::collections::BTreeMap;
 use std::io::BufRead;
 
 use super::compact::{Listpack, listpack};
-use super::read::{Reader, Result};
-use super::values::{Pass, number};
-use super::write::{put_length, put_string};
+use super::sink::{put_length, put_string};
+use super::source::{Pass, Reader, Result, number};
 use crate::value::stream::{Consumer, Facts, Group, Id, Pending, Stream, StreamEditor};
 use crate::value::{Collection, Editor, Kind};
 

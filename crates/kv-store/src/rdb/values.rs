@@ -3,16 +3,13 @@
 use std::io::BufRead;
 
 use super::compact::{intset, listpack, ziplist, zipmap};
-use super::read::{Dialect, Reader, Result};
+use super::source::{Dialect, Pass, Reader, Result, number};
 use super::streams;
 use crate::value::record::{from_score, with_deadline};
 use crate::value::{Builder, Kind, Pace, Value};
 
 /// A value, or the name of a type that the store does not have.
 pub type Found = Result<Value, &'static str>;
-
-/// Called for each element, with its bytes. Returns whether the reader is to go on.
-pub(crate) type Pass<'a> = &'a dyn Fn(usize) -> bool;
 
 /// Whether [`read`] knows the encoding with this number.
 pub(super) fn is_known(dialect: Dialect, encoding: u8) -> bool {
@@ -63,10 +60,6 @@ impl Target<'_> {
     ) -> Result<()> {
         source.each(|source| self.add(&element(source)?).ok_or_else(|| source.malformed()))
     }
-}
-
-pub(super) fn number<T: std::str::FromStr>(text: &[u8]) -> Option<T> {
-    str::from_utf8(text).ok()?.parse().ok()
 }
 
 fn text(number: impl ToString) -> Vec<u8> {

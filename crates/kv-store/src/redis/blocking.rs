@@ -4,7 +4,6 @@
 //! transaction or a script. Otherwise the leader keeps the command, and executes it again when one
 //! of its keys changes: see `group/presence/`.
 
-use std::collections::BTreeMap;
 use std::time::Duration;
 
 use bytes::Bytes;
@@ -15,6 +14,8 @@ use kv_protocol::command::{Call, Reply};
 
 use super::number::parse_double;
 use super::spec::*;
+use super::wanted::Needed;
+pub use super::wanted::Wanted;
 use super::{Draft, Result, Words, streams};
 use crate::keyspace::contents::Item;
 use crate::value::stream::{Id, Stream};
@@ -37,20 +38,6 @@ pub(super) fn rows() -> Vec<Spec> {
 
 /// Longest timeout. A longer one is the same as none.
 const MAX_TIMEOUT: Duration = Duration::from_secs(10 * 366 * 24 * 3600);
-
-/// What a blocked client needs of a key. The variants for streams are last.
-#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub enum Wanted {
-    Element,
-    Member,
-    /// `XREAD`
-    Entries,
-    /// `XREADGROUP`, which also ends when its group is gone.
-    Group(Bytes),
-}
-
-/// The keys that a request waits for, each with the ID after which `XREAD` reads.
-pub(crate) type Needed = BTreeMap<(Bytes, Wanted), Id>;
 
 /// What a key has for its blocked clients.
 #[derive(Clone, Copy, Debug)]

@@ -1,27 +1,8 @@
-//! The commands about a connection, and `Local`: all commands that `resp/local/` executes.
+//! The commands about a connection.
 
-use kv_protocol::command::events::Topic;
-
-use super::server::{Acl, Cluster, Config, Latency, Sentinel, Slowlog};
+use super::local::{Client, Local};
 use super::spec::*;
 use super::{Reply, Result, SYNTAX, Words, wrong_arguments};
-
-/// A command that needs the state of the connection or the node.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-#[rustfmt::skip]
-pub enum Local {
-    Auth, Hello, Quit, Reset, Select, Http, Multi, Discard, Unwatch, Info, Monitor, Role, Time, Lastsave, Wait,
-    MemoryStats,
-    Subscribe(Topic), Unsubscribe(Topic), Client(Client), Acl(Acl), Cluster(Cluster), Config(Config), Slowlog(Slowlog),
-    ReadOnly, Latency(Latency), Sentinel(Sentinel),
-}
-
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-#[rustfmt::skip]
-pub enum Client {
-    Id, Info, GetName, SetName, SetInfo, List, Kill, ReadMode, Reply, Tracking, Caching, GetRedir, TrackingInfo,
-    Unblock, Pause, Unpause,
-}
 
 #[rustfmt::skip]
 pub(super) fn rows() -> Vec<Spec> {

@@ -6,7 +6,7 @@
 use bytes::Bytes;
 use kv_protocol::command::effect::Effect;
 
-use super::functions::{kept, names};
+use super::reserved_keys::{kept, names};
 use crate::keyspace::reserved::{self, EVALUATED};
 use crate::keyspace::{Draft, RESERVED_DATABASE};
 

@@ -4,14 +4,13 @@
 use std::collections::BTreeSet;
 
 use bytes::Bytes;
-use kv_protocol::command::effect::Effect;
 use kv_protocol::command::inline::split_line;
 
+use super::reserved_keys::{keep, kept, names};
 use super::scripts::{self, Rights, kill, runner};
 use super::session::{Session, session};
 use super::spec::*;
 use super::{Draft, Reply, Result, Words, count, too_many_arguments};
-use crate::keyspace::RESERVED_DATABASE;
 use crate::keyspace::reserved::{self, FUNCTION, LIBRARY};
 use crate::rdb;
 use crate::script::{self, Code, Function, Invocation};
@@ -48,35 +47,6 @@ pub const NOT_FOUND: &str = "ERR Library not found";
 /// The key of a function, which is found in any case of its letters.
 fn function_key(name: &str) -> Bytes {
     reserved::key(FUNCTION, name.to_ascii_lowercase().as_bytes())
-}
-
-/// The value of a reserved key.
-pub(super) fn kept(draft: &Draft<'_>, key: &Bytes) -> Option<Bytes> {
-    draft.get_from(RESERVED_DATABASE, key)?.value.into_string()
-}
-
-/// Sets or removes such a key.
-///
-/// # Errors
-/// A member of the cluster does not know them, or the value is too long.
-pub(super) fn keep(draft: &mut Draft<'_>, session: &Session, key: Bytes, value: Option<Bytes>) -> Result<()> {
-    if !session.keeps {
-        return Err("ERR this command needs a newer release on all nodes".into());
-    }
-    draft.within(RESERVED_DATABASE, |draft| match value {
-        Some(value) => super::put(draft, &key, &value, 0),
-        None => {
-            draft.apply(Effect::Remove { database: RESERVED_DATABASE, key });
-            Ok(())
-        }
-    })
-}
-
-/// The names of one kind of such keys.
-pub(super) fn names(draft: &mut Draft<'_>, kind: &str) -> Vec<Bytes> {
-    let prefix = reserved::key(kind, b"");
-    let keys = draft.within(RESERVED_DATABASE, |draft| draft.keys(&prefix, |_| true)).unwrap_or_default();
-    keys.into_iter().map(|key| key.slice(prefix.len()..)).collect()
 }
 
 /// A library with its functions.

@@ -5,8 +5,9 @@
 use bytes::Bytes;
 use kv_protocol::command::Program;
 use kv_protocol::slots::slot;
+use kv_protocol::table::keys::sort_values;
 
-use super::{Route, Spec, find, name_of_program, sort};
+use super::{AsWords, Route, Spec, find, name_of_program};
 
 /// What shards do to a request.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -62,7 +63,7 @@ fn is_refused_in_shard(words: &[Bytes]) -> bool {
     let Some(spec) = find(&words).filter(|spec| spec.fits(words.len())) else { return false };
     match spec.name {
         "swapdb" => true,
-        "sort" | "sort_ro" => sort::has_foreign_pattern(&words),
+        "sort" | "sort_ro" => has_foreign_pattern(&words),
         _ => spec.inner(&words).is_some_and(|inner| {
             find(&inner).is_some_and(|it| it.inner.is_none()) && is_refused_in_shard(&words[inner.1..])
         }),
@@ -106,4 +107,15 @@ fn slot_of_pattern(pattern: &[u8]) -> Option<u16> {
     let prefix = pattern.split(|byte| b"*?[\\".contains(byte)).next()?;
     let tag_end = prefix.iter().skip_while(|byte| **byte != b'{').position(|byte| *byte == b'}')?;
     (tag_end > 1).then(|| slot(prefix))
+}
+
+/// Whether a pattern of `SORT` may name a key of another slot. A hash tag before its star rules
+/// that out.
+pub(super) fn has_foreign_pattern(words: &dyn AsWords) -> bool {
+    let mut patterns =
+        sort_values(words, &["get"]).chain(sort_values(words, &["by"]).last()).map(|it| words.word(it));
+    patterns.any(|pattern| {
+        let Some(star) = pattern.iter().position(|byte| *byte == b'*') else { return false };
+        [b"0", b"1"].iter().any(|it| slot(&[&pattern[..star], *it].concat()) != slot(words.word(1)))
+    })
 }

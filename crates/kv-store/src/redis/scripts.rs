@@ -7,7 +7,7 @@ use kv_protocol::command::inline::split_line;
 use kv_protocol::command::stop::{OUT_OF_MEMORY, Stop};
 use kv_protocol::slots::FIRST_SHARD;
 
-use super::functions::{keep, kept, names};
+use super::reserved_keys::{keep, kept, names};
 use super::session::{Permit, Session, session};
 use super::spec::*;
 use super::{Draft, Local, NOT_AN_INTEGER, Reply, Result, Words, evaluated, find, flag};

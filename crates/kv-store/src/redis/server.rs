@@ -1,31 +1,8 @@
 //! The commands about the node, its users and its cluster. `resp/local/` executes most of them.
 
+use super::local::{Acl, Cluster, Config, Latency, Local, Sentinel, Slowlog};
 use super::spec::*;
-use super::{Local, Reply, Result, SYNTAX, Words, ok, too_many_arguments};
-
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-#[rustfmt::skip]
-pub enum Acl { DelUser, DryRun, GenPass, GetUser, List, Log, SetUser, Users, WhoAmI }
-
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-#[rustfmt::skip]
-pub enum Cluster { CountKeys, GetKeys, MyShardId, Replicas, Info, KeySlot, MyId, Nodes, Shards, Slots }
-
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-#[rustfmt::skip]
-pub enum Config { Get, Set, ResetStat }
-
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-#[rustfmt::skip]
-pub enum Slowlog { Get, Len, Reset }
-
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-#[rustfmt::skip]
-pub enum Latency { Doctor, Graph, Histogram, History, Latest, Reset }
-
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-#[rustfmt::skip]
-pub enum Sentinel { Address, CheckQuorum, Master, Masters, MyId, Replicas, Sentinels }
+use super::{Reply, Result, SYNTAX, Words, ok, too_many_arguments};
 
 /// A change of the users could not be undone if a watched key has changed.
 const NO_USERS_IN_MULTI: &str = "ERR ACL SETUSER and ACL DELUSER are not allowed in transactions";

@@ -12,7 +12,7 @@ use kv_protocol::slots::limits::{MAX_SKEW_MS, Vitals, check_clocks};
 use kv_protocol::slots::{self, FIRST_SHARD, Map, Ownership, Phase, SLOTS, Slots, Standing, Step, slot};
 use xxhash_rust::xxh3::xxh3_64;
 
-use super::functions::kept;
+use super::reserved_keys::kept;
 use super::spec::*;
 use super::{Draft, Reply, Result, SYNTAX, Words, count, evaluated, flag, keep_scripts, optional};
 use crate::keyspace::reserved::{self, MAP, RESERVED, RESERVED_DATABASE, SCRIPT, is_hidden, is_shared};

@@ -2,10 +2,10 @@
 
 use bytes::Bytes;
 use kv_protocol::command::since::TYPES_SINCE;
-use kv_protocol::slots::slot;
 use kv_protocol::table::keys::sort_values;
 
 use super::collections::{change, metered, replies, sorted, store};
+use super::hazards::has_foreign_pattern;
 use super::number::parse_bound;
 use super::spec::*;
 use super::{AsWords, Draft, Options, Reply, Result, SYNTAX, Words, count, optional, wrong_type};
@@ -29,16 +29,6 @@ pub(super) fn rows() -> Vec<Spec> {
 /// The place of a pattern that may name any key.
 pub(crate) fn first_pattern(words: &dyn AsWords) -> Option<usize> {
     sort_values(words, &["by", "get"]).find(|place| words.word(*place).contains(&b'*'))
-}
-
-/// Whether a pattern may name a key of another slot. A hash tag before its star rules that out.
-pub(super) fn has_foreign_pattern(words: &dyn AsWords) -> bool {
-    let mut patterns =
-        sort_values(words, &["get"]).chain(sort_values(words, &["by"]).last()).map(|it| words.word(it));
-    patterns.any(|pattern| {
-        let Some(star) = pattern.iter().position(|byte| *byte == b'*') else { return false };
-        [b"0", b"1"].iter().any(|it| slot(&[&pattern[..star], *it].concat()) != slot(words.word(1)))
-    })
 }
 
 /// What a pattern such as `weight_*` or `user_*->name` stands for.

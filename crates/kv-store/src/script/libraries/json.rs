@@ -1,59 +1,18 @@
-//! `cjson`: JSON with the rules of lua-cjson. This file has its functions and settings.
+//! `cjson`: JSON with the rules of lua-cjson. This file has its functions.
 
 use std::cell::Cell;
 use std::rc::Rc;
 
 use mlua::{Lua, Table, Value};
 
+use super::json_settings::{MAX_DEPTH, PRECISION, Settings};
 use super::{Arguments, Result, json_reader, json_writer};
-
-/// Tables in tables, and arrays in arrays: fewer than in Redis, because of the thread's stack.
-const MAX_DEPTH: usize = 128;
-
-/// Digits of a number.
-const PRECISION: usize = 14;
 
 /// The highest value that Redis accepts for other settings.
 const MAX_SETTING: usize = i32::MAX as usize;
 
 /// The values of a setting that is a switch, by their numbers.
 const SWITCH: &[&str] = &["off", "on"];
-
-/// The settings of one table `cjson`.
-#[derive(Clone, Copy)]
-pub(super) struct Settings {
-    pub(super) encode_depth: usize,
-    pub(super) decode_depth: usize,
-    pub(super) precision: usize,
-    /// NaN and infinity are refused (0), written (1), or written as `null` (2).
-    pub(super) encode_invalid: usize,
-    /// Whether NaN, infinity, hexadecimal numbers, and a leading `+` or `0` are read (1).
-    pub(super) decode_invalid: usize,
-    /// Whether a sparse array is refused (0) or written as an object (1).
-    pub(super) sparse_convert: usize,
-    /// An array is sparse if its highest index exceeds so many times its values; 0 for never.
-    pub(super) sparse_ratio: usize,
-    /// An array with no higher index is not sparse.
-    pub(super) sparse_safe: usize,
-    /// It has no effect on results.
-    keep_buffer: usize,
-}
-
-impl Default for Settings {
-    fn default() -> Settings {
-        Settings {
-            encode_depth: MAX_DEPTH,
-            decode_depth: MAX_DEPTH,
-            precision: PRECISION,
-            encode_invalid: 0,
-            decode_invalid: 1,
-            sparse_convert: 0,
-            sparse_ratio: 2,
-            sparse_safe: 10,
-            keep_buffer: 1,
-        }
-    }
-}
 
 /// What an argument of a function sets.
 #[derive(Clone, Copy)]

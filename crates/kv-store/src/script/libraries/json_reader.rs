@@ -4,7 +4,7 @@ use std::borrow::Cow;
 
 use mlua::{Lua, Table, Value};
 
-use super::json::Settings;
+use super::json_settings::Settings;
 use super::{Arguments, Decoded, Failure, Result};
 use crate::script::meter;
 

@@ -2,7 +2,7 @@
 
 use mlua::{Table, Value};
 
-use super::json::Settings;
+use super::json_settings::Settings;
 use super::{Arguments, Result, array_index, array_shape, for_each_pair, type_name};
 use crate::script::meter;
 use crate::script::numbers::put_general;

@@ -6,6 +6,8 @@ mod json;
 
 mod json_reader;
 
+mod json_settings;
+
 mod json_writer;
 
 mod message_pack;
@@ -27,7 +29,7 @@ use super::meter;
 /// What scripts can change in the libraries of a virtual machine.
 #[derive(Default)]
 pub(super) struct State {
-    json: Rc<Cell<json::Settings>>,
+    json: Rc<Cell<json_settings::Settings>>,
     random: Rc<random::Generators>,
 }
 

@@ -1,0 +1,37 @@
+//! How commands read and change the [reserved keys](crate::keyspace::reserved).
+
+use bytes::Bytes;
+use kv_protocol::command::effect::Effect;
+
+use super::session::Session;
+use super::{Draft, Result};
+use crate::keyspace::{RESERVED_DATABASE, reserved};
+
+/// The value of a reserved key.
+pub(super) fn kept(draft: &Draft<'_>, key: &Bytes) -> Option<Bytes> {
+    draft.get_from(RESERVED_DATABASE, key)?.value.into_string()
+}
+
+/// Sets or removes such a key.
+///
+/// # Errors
+/// A member of the cluster does not know them, or the value is too long.
+pub(super) fn keep(draft: &mut Draft<'_>, session: &Session, key: Bytes, value: Option<Bytes>) -> Result<()> {
+    if !session.keeps {
+        return Err("ERR this command needs a newer release on all nodes".into());
+    }
+    draft.within(RESERVED_DATABASE, |draft| match value {
+        Some(value) => super::put(draft, &key, &value, 0),
+        None => {
+            draft.apply(Effect::Remove { database: RESERVED_DATABASE, key });
+            Ok(())
+        }
+    })
+}
+
+/// The names of one kind of such keys.
+pub(super) fn names(draft: &mut Draft<'_>, kind: &str) -> Vec<Bytes> {
+    let prefix = reserved::key(kind, b"");
+    let keys = draft.within(RESERVED_DATABASE, |draft| draft.keys(&prefix, |_| true)).unwrap_or_default();
+    keys.into_iter().map(|key| key.slice(prefix.len()..)).collect()
+}

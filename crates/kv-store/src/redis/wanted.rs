@@ -1,0 +1,21 @@
+//! What a [blocked](super::blocking) client waits for.
+
+use std::collections::BTreeMap;
+
+use bytes::Bytes;
+
+use crate::value::stream::Id;
+
+/// What a blocked client needs of a key. The variants for streams are last.
+#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub enum Wanted {
+    Element,
+    Member,
+    /// `XREAD`
+    Entries,
+    /// `XREADGROUP`, which also ends when its group is gone.
+    Group(Bytes),
+}
+
+/// The keys that a request waits for, each with the ID after which `XREAD` reads.
+pub(crate) type Needed = BTreeMap<(Bytes, Wanted), Id>;
