@@ -51,7 +51,7 @@ fn eval(draft: &mut Draft<'_>, words: Words<'_>, only_reads: bool) -> Result {
     let session = session(draft)?;
     let (keys, arguments) = arguments(words)?;
     let text = words.get(1);
-    let digest = script::digest(text);
+    let digest = script::cached_digest(text);
     let rights = header(text)?.only_reading(only_reads);
     if known(draft, &session, &digest).is_none() {
         script::check(&digest, text)?;

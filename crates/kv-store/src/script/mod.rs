@@ -11,6 +11,8 @@ mod engine;
 
 mod api;
 
+mod digests;
+
 mod registry;
 
 mod values;
@@ -37,6 +39,7 @@ use kv_protocol::command::stop::Stop;
 use sha1::{Digest as _, Sha1};
 
 use crate::budget::Budget;
+pub(crate) use digests::cached_digest;
 use engine::Engine;
 pub(crate) use meter::begin_program;
 pub use meter::{now, stopped};
