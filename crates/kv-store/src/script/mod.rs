@@ -11,6 +11,8 @@ mod engine;
 
 mod api;
 
+mod digests;
+
 mod registry;
 
 mod values;
@@ -38,6 +40,7 @@ use sha1::{Digest as _, Sha1};
 
 use crate::budget::Budget;
 use crate::clock::Clock;
+pub(crate) use digests::cached_digest;
 use engine::Engine;
 pub(crate) use meter::begin_program;
 pub use meter::{now, stopped};
