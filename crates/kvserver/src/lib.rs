@@ -23,6 +23,7 @@ mod check_result;
 mod compat;
 mod conf;
 mod daemon;
+mod date;
 mod durable;
 mod error;
 mod forward;

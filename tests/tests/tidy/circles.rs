@@ -36,6 +36,8 @@ fn circles(folder: &str, sources: &[Source]) -> Vec<String> {
     for (module, imports) in &modules {
         edges.extend(imports.iter().filter_map(|import| siblings(&modules, module, import)));
     }
+    // The catalog lists all commands, and some commands, such as `EVAL`, look others up in it.
+    edges.retain(|(_, to)| to != &["redis", "catalog"]);
     let circular = edges.iter().filter(|(from, to)| reaches(&edges, to, from));
     circular.map(|(from, to)| format!("{} -> {}", from.join("/"), to.join("/"))).collect()
 }

@@ -1,6 +1,7 @@
 //! The key of the store that holds the users: reading and changing it through the log.
 
 use std::sync::Arc;
+use std::time::Duration;
 
 use bytes::Bytes;
 use kv_protocol::command::{Call, Error, Program, Reply, Watched};
@@ -53,7 +54,11 @@ pub fn change<T>(
 ///
 /// # Errors
 /// As [`change`].
-pub fn unlock(run: impl Fn(Program) -> Result<Reply, Error>, deletes_unreadable: bool) -> Result<(), Error> {
+pub fn unlock(
+    run: impl Fn(Program) -> Result<Reply, Error>,
+    deletes_unreadable: bool,
+    now: Duration,
+) -> Result<(), Error> {
     // The nodes know the password.
     let conf = Password::default();
     let parse = |record: Option<&Bytes>| match parse(record, &conf) {
@@ -65,17 +70,21 @@ pub fn unlock(run: impl Fn(Program) -> Result<Reply, Error>, deletes_unreadable:
         }),
         users => users,
     };
-    change_parsed(run, parse, |users| Ok((Some(users.unlock()), ()))).map(drop)
+    change_parsed(run, parse, |users| Ok((Some(users.unlock(now)), ()))).map(drop)
 }
 
 /// Replaces all users by those of another `record`, for example of a backup.
 ///
 /// # Errors
 /// As [`change`].
-pub fn replace(run: impl Fn(Program) -> Result<Reply, Error>, record: &Bytes) -> Result<(), Error> {
+pub fn replace(
+    run: impl Fn(Program) -> Result<Reply, Error>,
+    record: &Bytes,
+    now: Duration,
+) -> Result<(), Error> {
     let conf = Password::default();
     let others = parse(Some(record), &conf)?;
-    change(run, &conf, |users| Ok((Some(users.replaced_by(&others)), ()))).map(drop)
+    change(run, &conf, |users| Ok((Some(users.replaced_by(&others, now)), ()))).map(drop)
 }
 
 fn change_parsed<T>(

@@ -22,8 +22,9 @@ use fiber_runtime::sync::{Notified, Notify, Semaphore, Spin};
 use kv_protocol::command::change::{Change, Event, Scope};
 use kv_protocol::slots::Holding;
 
-use super::contents::{Item, Value};
+use super::page::HeldValue;
 use crate::budget::{Budget, Charge, Part};
+use crate::value::Value;
 
 /// Bytes of changes that are kept unless the node says otherwise.
 const DEFAULT_LIMIT: usize = 32 << 20;
@@ -101,9 +102,11 @@ impl Batch {
         self.records.last().map_or(0, |record| record.revision)
     }
 
+    #[inline]
     fn push(&mut self, revision: u64, kind: Kind, key: &[u8], deadline: u64, value: &[u8]) {
-        let (start, key_bytes, value_bytes) =
-            (self.packed.len() as u32, key.len() as u32, value.len() as u32);
+        let start = self.packed.len() as u32;
+        let key_bytes = key.len() as u32;
+        let value_bytes = value.len() as u32;
         self.packed.extend_from_slice(key);
         self.packed.extend_from_slice(value);
         self.records.push(Record { revision, deadline, start, key_bytes, value_bytes, kind });
@@ -120,7 +123,8 @@ impl Batch {
 
     /// Adds the changes of a later batch, which is empty then.
     fn append(&mut self, later: &mut Batch) {
-        let (start, large) = (self.packed.len() as u32, self.large.len() as u32);
+        let start = self.packed.len() as u32;
+        let large = self.large.len() as u32;
         self.records.extend(later.records.drain(..).map(|record| Record {
             start: record.start + start,
             value_bytes: record.value_bytes + if record.kind == Kind::SetLarge { large } else { 0 },
@@ -153,9 +157,11 @@ impl Batch {
     /// on.
     #[deny(clippy::wildcard_enum_match_arm)]
     fn read(&self, place: Place, scope: &Scope, bytes: usize) -> (Vec<Change>, Place) {
-        let (mut found, mut gathered) = (Vec::new(), 0);
+        let mut found = Vec::new();
+        let mut gathered = 0;
         // Changes of the scope at the revision that is looked at.
-        let (mut revision, mut seen) = (0, 0);
+        let mut revision = 0;
+        let mut seen = 0;
         let first = self.records.partition_point(|record| record.revision < place.revision);
         for record in &self.records[first..] {
             let start = record.start as usize;
@@ -164,7 +170,8 @@ impl Batch {
                 continue;
             }
             if record.revision != revision {
-                (revision, seen) = (record.revision, 0);
+                revision = record.revision;
+                seen = 0;
             }
             if revision == place.revision && seen < place.seen {
                 seen += 1;
@@ -222,14 +229,13 @@ impl Fresh {
         self.holdings.push(Arc::new(holding));
     }
 
-    pub(crate) fn note_set(&mut self, revision: u64, key: &[u8], item: &Item) {
-        match &item.value {
-            Value::String(value) if value.len() < LARGE_BYTES => {
-                self.batch.push(revision, Kind::Set, key, item.deadline, value);
+    pub(crate) fn note_set(&mut self, revision: u64, key: &[u8], held: &HeldValue<'_>) {
+        let is_short_string = held.kind.is_none() && held.value.len() < LARGE_BYTES;
+        match held.datum.map(|datum| &datum.item.value) {
+            Some(value) if !is_short_string && value.string_len().is_some() => {
+                self.batch.push_large(revision, key, held.deadline, value)
             }
-            value if value.string_len().is_some() => {
-                self.batch.push_large(revision, key, item.deadline, value)
-            }
+            _ if held.kind.is_none() => self.batch.push(revision, Kind::Set, key, held.deadline, held.value),
             _ => self.batch.push(revision, Kind::Changed, key, 0, &[]),
         }
     }
@@ -244,9 +250,11 @@ impl Fresh {
 
     /// Called before each entry, because many of them may be applied at once: forgets the changes
     /// until `revision`, the entry before, if they take more than twice the limit.
+    #[inline]
     pub(crate) fn bound(&mut self, revision: u64, limit: usize) {
         if self.batch.filled_bytes() > limit.saturating_mul(2).min(MAX_FRESH_BYTES) {
-            (self.batch, self.lost) = (Batch::default(), revision);
+            self.batch = Batch::default();
+            self.lost = revision;
         }
     }
 }
@@ -316,7 +324,8 @@ struct Kept {
 impl Kept {
     /// No changes up to the entry of `holding`.
     fn after(holding: Holding) -> Kept {
-        let (next, holdings) = (holding.index + 1, [Arc::new(holding)].into());
+        let next = holding.index + 1;
+        let holdings = [Arc::new(holding)].into();
         Kept { batches: VecDeque::new(), bytes: 0, oldest: next, next, holdings, spare: Batch::default() }
     }
 
@@ -366,6 +375,7 @@ impl Changes {
         self.limit.store(bytes, Ordering::Relaxed);
     }
 
+    #[inline]
     pub(crate) fn limit(&self) -> usize {
         self.limit.load(Ordering::Relaxed).min(self.budget.share())
     }
@@ -393,7 +403,8 @@ impl Changes {
             kept.holdings.drain(..kept.holdings.len().saturating_sub(MAX_HOLDINGS));
             if lost > 0 {
                 gone.extend(kept.batches.drain(..));
-                (kept.bytes, kept.oldest) = (0, lost + 1);
+                kept.bytes = 0;
+                kept.oldest = lost + 1;
             }
             if !fresh.batch.records.is_empty() {
                 kept.add(&mut fresh.batch, joined);

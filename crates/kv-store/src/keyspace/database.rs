@@ -22,13 +22,14 @@ use kv_protocol::command::KeyPage;
 use kv_protocol::command::position::{POSITION_BITS, hash};
 use kv_protocol::command::read::KeyPageBuilder;
 
-use super::contents::{Datum, Item};
-use super::deadlines::{self, Due};
+use super::due::{self, Due};
 use super::footprint::Footprint;
+use super::horizon::Horizon;
+use super::item::{Datum, Item};
+use super::key::HashedKey;
 use super::keyset::{KeySet, Sorter};
-use super::page::{Held, HeldValue, Version};
+use super::page::{Held, HeldValue};
 use super::past::Past;
-use super::pins::Horizon;
 use super::recent::{Moved, Recent};
 use super::table::{PREFETCH_KEYS, Table};
 
@@ -60,15 +61,22 @@ pub struct Database {
     past: Past,
     /// All keys in ascending order.
     keys: KeySet,
-    /// The entries that [`Deadlines`](deadlines::Deadlines) has for the keys with a TTL.
+    /// The entries that the [expiry index](super::deadlines) has for the keys with a TTL.
     volatile: Spin<Arc<KeySet>>,
     /// The newest revision that has removed all keys at once. Versions before it are removed later,
     /// see [`Database::sweep`].
     emptied: AtomicU64,
     /// All such revisions that a reader may need, in ascending order.
     emptied_before: Spin<Vec<u64>>,
-    /// A pin of this revision needs no key any more whose hash is below the second number.
-    passed: Spin<(u64, u64)>,
+    pass: Spin<Option<Pass>>,
+}
+
+/// The progress of the last walk of a pin.
+#[derive(Clone, Copy)]
+struct Pass {
+    revision: u64,
+    /// The pin needs no key any more whose hash is below this one.
+    reached: u64,
 }
 
 /// What an insertion has replaced.
@@ -144,7 +152,7 @@ impl Database {
             volatile: Spin::new(Arc::new(KeySet::new())),
             emptied: AtomicU64::new(0),
             emptied_before: Spin::new(Vec::new()),
-            passed: Spin::default(),
+            pass: Spin::default(),
         }
     }
 
@@ -169,13 +177,13 @@ impl Database {
     }
 
     /// Returns a random one of all keys, or of those with a TTL. It may have changed or be gone.
-    /// The caller has a pin, so that the index is not [discarded](deadlines::Deadlines::discard).
+    /// The caller has a pin, so that the index is not discarded.
     pub fn sample(&self, needs_ttl: bool) -> Option<Bytes> {
         if !needs_ttl {
             return self.keys.sample().map(Bytes::from);
         }
         let entry = self.volatile.lock(|entries| Arc::clone(entries)).sample()?;
-        Some(Bytes::copy_from_slice(deadlines::parts(&entry).1))
+        Some(Bytes::copy_from_slice(due::parts(&entry).1))
     }
 
     /// Calls `visit` for each key that [`Database::sample`] may return, until it returns false.
@@ -184,10 +192,11 @@ impl Database {
             return self.keys.visit(Bound::Unbounded, visit);
         }
         let entries = self.volatile.lock(|entries| Arc::clone(entries));
-        entries.visit(Bound::Unbounded, |entry| visit(deadlines::parts(entry).1));
+        entries.visit(Bound::Unbounded, |entry| visit(due::parts(entry).1));
     }
 
     /// The last revision until `at` that has removed all keys: older versions are gone then.
+    #[inline]
     fn emptied(&self, at: u64) -> u64 {
         match self.emptied.load(Ordering::Acquire) {
             newest if newest <= at => newest,
@@ -199,18 +208,19 @@ impl Database {
 
     /// Calls `read` with the value of a key at a revision, if it has one, and with the revision
     /// that has set it.
-    fn read<T>(
+    #[inline]
+    pub(crate) fn read<T>(
         &self,
-        hash: u64,
-        key: &[u8],
+        key: HashedKey<'_>,
         at: u64,
         read: impl FnOnce(u64, HeldValue<'_>) -> T,
     ) -> Option<T> {
         // Without a record the key has no past either that could still be read.
-        self.newest.read(hash, key, |newest| self.resolve(key, newest, at, read))?
+        self.newest.read(key.hash, key.bytes, |newest| self.resolve(key.bytes, newest, at, read))?
     }
 
     /// The same for a key whose record is at hand.
+    #[inline]
     fn resolve<T>(
         &self,
         key: &[u8],
@@ -218,39 +228,63 @@ impl Database {
         at: u64,
         read: impl FnOnce(u64, HeldValue<'_>) -> T,
     ) -> Option<T> {
-        let older;
-        let (revision, string) = if newest.revision <= at {
-            (newest.revision, newest.string?)
-        } else {
-            let hash = hash(key);
-            older = self.recent.newest(hash, key, at).or_else(|| self.past.newest(hash, key, at))?;
-            (older.0, HeldValue::of(older.1.as_ref()?))
-        };
-        (revision >= self.emptied(at)).then(|| read(revision, string))
+        if newest.revision <= at {
+            let value = newest.string?;
+            return (newest.revision >= self.emptied(at)).then(|| read(newest.revision, value));
+        }
+        let (revision, datum) = self.replaced(key, at)?;
+        Some(read(revision, HeldValue::of(&datum)))
+    }
+
+    /// What a key held at a revision before its newest version, and since when.
+    fn replaced(&self, key: &[u8], at: u64) -> Option<(u64, Datum)> {
+        let hash = hash(key);
+        let (revision, datum) =
+            self.recent.newest(hash, key, at).or_else(|| self.past.newest(hash, key, at))?;
+        (revision >= self.emptied(at)).then_some((revision, datum?))
     }
 
     /// The first deadline of a key and its fields now.
     pub(crate) fn due(&self, key: &[u8]) -> Due {
         let due = |_, held: HeldValue<'_>| Due { time: held.due(), has_ttl: held.deadline != 0 };
-        self.read(hash(key), key, u64::MAX, due).unwrap_or_default()
+        self.read(key.into(), u64::MAX, due).unwrap_or_default()
     }
 
     /// The sizes of what a key holds at a revision, without a copy of it.
     pub(crate) fn footprint(&self, key: &[u8], at: u64) -> Option<Footprint> {
-        self.read(hash(key), key, at, |_, held| held.footprint())
+        self.read(key.into(), at, |_, held| held.footprint())
     }
 
     /// What a key holds at a revision, with the revision that has set it.
-    pub(crate) fn get(&self, key: &[u8], at: u64) -> Option<(u64, Datum)> {
-        self.read(hash(key), key, at, |revision, string| (revision, string.datum()))
+    #[inline]
+    pub(crate) fn get<'k>(&self, key: impl Into<HashedKey<'k>>, at: u64) -> Option<(u64, Datum)> {
+        self.read(key.into(), at, |revision, string| (revision, string.datum()))
     }
 
     /// Loads the records of keys into the cache, which are about to be read or changed.
-    pub(crate) fn prefetch<'a>(&self, keys: impl Iterator<Item = &'a Bytes>) {
-        if self.newest.exceeds_cache() {
-            let hashes: Vec<u64> = keys.take(MAX_PREFETCHED_KEYS).map(|key| hash(key)).collect();
-            hashes.chunks(PREFETCH_KEYS).for_each(|some| self.newest.prefetch(some));
+    pub(crate) fn prefetch<'a>(&self, mut keys: impl Iterator<Item = &'a Bytes>) {
+        if !self.newest.exceeds_cache() {
+            return;
         }
+        // The waits of a single key cannot overlap, so it is not worth its hash.
+        if let [Some(first), Some(second)] = [keys.next(), keys.next()] {
+            self.prefetch_hashes([first, second].into_iter().chain(keys).map(|key| hash(key)));
+        }
+    }
+
+    /// The same for the hashes of keys.
+    pub(crate) fn prefetch_hashes(&self, hashes: impl Iterator<Item = u64>) {
+        let mut group = [0; PREFETCH_KEYS];
+        let mut count = 0;
+        for hash in hashes.take(MAX_PREFETCHED_KEYS) {
+            group[count] = hash;
+            count += 1;
+            if count == PREFETCH_KEYS {
+                self.newest.prefetch(&group);
+                count = 0;
+            }
+        }
+        self.newest.prefetch(&group[..count]);
     }
 
     /// Calls `visit` for the keys of a revision in ascending order, until it returns false.
@@ -263,10 +297,12 @@ impl Database {
         let mut visit_all = |gathered: &mut Gathered| {
             self.newest.prefetch(&gathered.hashes);
             gathered.drain(|hash, key| {
-                self.read(hash, key, at, |revision, string| visit(key, revision, string)).unwrap_or(true)
+                self.read(HashedKey { bytes: key, hash }, at, |revision, string| visit(key, revision, string))
+                    .unwrap_or(true)
             })
         };
-        let (mut gathered, mut visited) = (Gathered::default(), 0_usize);
+        let mut gathered = Gathered::default();
+        let mut visited = 0_usize;
         self.keys.visit(from.map(|key| &key[..]), |key| {
             visited += 1;
             if visited.is_multiple_of(TURN_KEYS) {
@@ -291,10 +327,13 @@ impl Database {
         others: Option<&dyn Fn() -> Horizon>,
         mut visit: impl FnMut(&[u8], u64, HeldValue<'_>) -> bool,
     ) {
-        let (mut visited, mut needed) = (0_usize, None);
+        let mut visited = 0_usize;
+        let mut needed = None;
         self.newest.visit(0, |place, key, newest| {
-            if let Some(others) = others.filter(|_| visited.is_multiple_of(PASS_KEYS)) {
-                self.passed.lock(|passed| *passed = (at, place));
+            if let Some(others) = others
+                && visited.is_multiple_of(PASS_KEYS)
+            {
+                self.pass.lock(|pass| *pass = Some(Pass { revision: at, reached: place }));
                 needed = Some(others());
             }
             visited += 1;
@@ -338,37 +377,41 @@ impl Database {
     }
 
     pub(crate) fn end_pass(&self) {
-        self.passed.lock(|passed| *passed = (0, 0));
+        self.pass.lock(|pass| *pass = None);
     }
 
     /// Drops the newest version of a key, which no reader can see. [`Database::put`] must follow
     /// before the next publication.
-    pub(crate) fn withdraw(&self, key: &[u8]) {
-        self.newest.put(hash(key), key, (WITHDRAWN, None), |_| ());
+    pub(crate) fn withdraw<'k>(&self, key: impl Into<HashedKey<'k>>) {
+        let key = key.into();
+        self.newest.put(key.hash, key.bytes, &Held { revision: WITHDRAWN, string: None }, |_| ());
     }
 
     /// Sets what a key holds since a revision, or marks it as removed. `share` computes the share
     /// of the value that this replaces.
+    #[inline]
     pub(crate) fn put(
         &self,
-        key: &[u8],
-        version: Version,
+        HashedKey { bytes: key, hash }: HashedKey<'_>,
+        new: &Held<'_>,
         share: impl FnOnce(u64, HeldValue<'_>) -> Share,
     ) -> Replaced {
-        let (hash, revision) = (hash(key), version.0);
-        let found = self.newest.put(hash, key, version, |held| {
+        let revision = new.revision;
+        let found = self.newest.put(hash, key, new, |held| {
             let below = held.revision;
             if below == WITHDRAWN {
                 return Replaced { share: None, must_settle: false };
             }
             assert!(below < revision, "entry {revision} finds its key at revision {below}");
             let must_settle = !self.recent.push(hash, key, held, revision);
-            let existing = held.string.filter(|_| below >= self.emptied(revision));
+            let is_flushed = below < self.emptied(revision);
+            let existing = if is_flushed { None } else { held.string };
             Replaced { share: existing.map(|string| share(below, string)), must_settle }
         });
         found.unwrap_or_else(|| {
             // No reader can see this version before it is published.
-            self.keys.insert(key);
+            let is_new = self.keys.insert(key);
+            assert!(is_new, "entry {revision} adds key {hash:x}, which the index of names has");
             Replaced { share: None, must_settle: false }
         })
     }
@@ -379,11 +422,16 @@ impl Database {
         if self.recent.len() == 0 {
             return;
         }
-        let (pinned, passed) = self.passed.lock(|passed| *passed);
-        let others = (passed > 0).then(|| horizon.clone().without(pinned));
-        for place in self.recent.needed(|hash| others.as_ref().filter(|_| hash < passed).unwrap_or(horizon)) {
+        let pass = self.pass.lock(|pass| *pass);
+        let passed = pass.map(|pass| (pass.reached, horizon.clone().without(pass.revision)));
+        let horizon_of = |hash| match &passed {
+            Some((reached, others)) if hash < *reached => others,
+            _ => horizon,
+        };
+        for place in self.recent.needed(horizon_of) {
             let Moved { hash, key, version, replaced_at } = self.recent.copy(place);
-            let (revision, is_value) = (version.0, version.1.is_some());
+            let revision = version.0;
+            let is_value = version.1.is_some();
             let bytes = version.1.as_ref().map_or(0, |old| self.unshared_bytes(&key, &old.item));
             self.past.insert(hash, Arc::clone(&key), version, bytes);
             if is_value {
@@ -401,9 +449,9 @@ impl Database {
 
     /// Adds a key of a snapshot to a database that has no other keys. False if it comes twice. Keys
     /// in the order of their hashes fill one page after the other.
-    pub(crate) fn load(&self, load: &mut Load, key: &[u8], revision: u64, datum: Datum) -> bool {
+    pub(crate) fn load(&self, load: &mut Load, key: &[u8], revision: u64, value: HeldValue<'_>) -> bool {
         load.0.push(key);
-        self.newest.put(hash(key), key, (revision, Some(datum)), |_| ()).is_none()
+        self.newest.put(hash(key), key, &Held { revision, string: Some(value) }, |_| ()).is_none()
     }
 
     pub(crate) fn end_load(&self, Load(keys): Load) {
@@ -418,11 +466,17 @@ impl Database {
     /// Removes the mark of a removed key. No reader can see a version before it.
     pub(crate) fn remove_tombstone(&self, key: &[u8], revision: u64) {
         let hash = hash(key);
-        if self.newest.remove(hash, key, revision) {
-            self.keys.remove(key);
+        let was_newest = self.newest.remove(hash, key, revision);
+        if was_newest {
+            self.remove_name(key, revision);
         } else {
             self.past.remove(hash, key, revision);
         }
+    }
+
+    fn remove_name(&self, key: &[u8], revision: u64) {
+        let was_there = self.keys.remove(key);
+        assert!(was_there, "the index of names lacks key {:x} of revision {revision}", hash(key));
     }
 
     /// Removes all keys at a revision, in constant time. Readers of earlier revisions still see
@@ -433,7 +487,8 @@ impl Database {
             all.drain(..needed);
             all.push(revision);
         });
-        self.emptied.store(revision, Ordering::Release);
+        let former = self.emptied.swap(revision, Ordering::Release);
+        assert!(former <= revision, "entry {revision} empties a database after entry {former}");
     }
 
     /// Removes keys that were set before `before`, the revision that has emptied the database: no
@@ -441,8 +496,9 @@ impl Database {
     pub(crate) fn sweep(&self, from: u64, before: u64, limit: usize) -> Swept {
         let (old, swept) = self.select(from, limit, |held| held.revision < before);
         for (key, revision) in old {
-            self.newest.remove(hash(&key), &key, revision);
-            self.keys.remove(&key);
+            let is_removed = self.newest.remove(hash(&key), &key, revision);
+            assert!(is_removed, "a key of revision {revision} has changed during the sweep of {before}");
+            self.remove_name(&key, revision);
         }
         swept
     }
@@ -455,8 +511,8 @@ impl Database {
             revision < emptied && !horizon.sees(revision, emptied) && string.is_some_and(|it| it.bytes() > 0)
         });
         for (key, revision) in old {
-            let empty = Datum { item: Item::lasting(Bytes::new()), hash: None };
-            self.newest.put(hash(&key), &key, (revision, Some(empty)), |_| ());
+            let empty = Held { revision, string: Some(HeldValue::string(&[], 0)) };
+            self.newest.put(hash(&key), &key, &empty, |_| ());
         }
         swept
     }

@@ -4,13 +4,12 @@
 //! moves later stays where it is, and is filed again when that time comes. All nodes still remove
 //! keys in the order of their deadlines and names, which is part of the state machine.
 
-use std::ops::Bound;
 use std::sync::Arc;
 
 use bytes::Bytes;
-use smallvec::SmallVec;
 
 use super::database::Database;
+use super::due::{Due, Entry, entry, parts};
 use super::keyset::{KeySet, Sorter};
 
 /// Entries that are checked for each one that was left without its key.
@@ -18,18 +17,6 @@ const CHECKS_PER_ORPHAN: usize = 3;
 
 /// Other fibers of the worker get their turn after so many entries were filed again.
 const TURN_ENTRIES: usize = 4096;
-
-/// A time in milliseconds since 1970, and a key.
-type Entry = SmallVec<[u8; 128]>;
-
-/// When a key is to be looked at.
-#[derive(Clone, Copy, Debug, Default)]
-pub(crate) struct Due {
-    /// See [`HeldValue::due`](super::page::HeldValue::due).
-    pub(crate) time: u64,
-    /// Whether the key has a deadline of its own.
-    pub(crate) has_ttl: bool,
-}
 
 /// # Invariants
 /// Each key that is [`Due`] has an entry that is not later, in the set of its kind.
@@ -60,17 +47,6 @@ impl Expiring {
     }
 }
 
-fn entry(time: u64, key: &[u8]) -> Entry {
-    let mut entry = Entry::from_slice(&time.to_be_bytes());
-    entry.extend_from_slice(key);
-    entry
-}
-
-pub(super) fn parts(entry: &[u8]) -> (u64, &[u8]) {
-    let (time, key) = entry.split_first_chunk().expect("a time stands before each key");
-    (u64::from_be_bytes(*time), key)
-}
-
 impl Deadlines {
     /// No deadlines, in place of those that `database` has had.
     pub(crate) fn new(database: &Database) -> Deadlines {
@@ -95,12 +71,23 @@ impl Deadlines {
     }
 
     /// Notes that the deadline of a key has changed.
+    #[inline]
     pub(crate) fn change(&mut self, key: &[u8], old: Due, new: Due) {
-        if old.time != 0 && new.time >= old.time && new.has_ttl == old.has_ttl {
-            return;
+        let stays = match old.time {
+            0 => new.time == 0,
+            _ => new.time >= old.time && new.has_ttl == old.has_ttl,
+        };
+        if !stays {
+            self.refile(key, old, new);
         }
-        if old.time != 0 && !self.remove(old.time, key) {
-            self.checks += CHECKS_PER_ORPHAN;
+    }
+
+    fn refile(&mut self, key: &[u8], old: Due, new: Due) {
+        if old.time != 0 {
+            let was_filed_there = self.remove(old.time, key);
+            if !was_filed_there {
+                self.checks += CHECKS_PER_ORPHAN;
+            }
         }
         if new.time != 0 {
             self.insert(new, key);
@@ -118,7 +105,8 @@ impl Deadlines {
         let mut filed = 0_usize;
         while self.first <= time {
             let first = self.after(&[])?;
-            if self.check(&first, database) {
+            let is_due = self.check(&first, database);
+            if is_due {
                 return Some(Bytes::copy_from_slice(parts(&first).1));
             }
             filed += 1;
@@ -179,19 +167,11 @@ impl Deadlines {
     }
 
     fn after(&self, entry: &[u8]) -> Option<Entry> {
-        let next_in = |keys: &KeySet| {
-            let mut found = None;
-            keys.visit(Bound::Excluded(entry), |next| {
-                found = Some(Entry::from_slice(next));
-                false
-            });
-            found
-        };
-        [&*self.with_ttl, &self.without_ttl]
-            .into_iter()
-            .filter(|keys| keys.len() > 0)
-            .filter_map(next_in)
-            .min()
+        match (self.with_ttl.after(entry), self.without_ttl.after(entry)) {
+            (Some(one), Some(other)) => Some(one.min(other)),
+            (one, None) => one,
+            (None, other) => other,
+        }
     }
 
     #[cfg(test)]

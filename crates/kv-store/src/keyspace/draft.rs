@@ -9,7 +9,6 @@
 //! A command changes data only through [`Draft::apply`], and so does the state machine. A read gets
 //! a draft of a past revision, and makes no changes.
 
-mod changed;
 mod held;
 mod listing;
 mod memory;
@@ -23,24 +22,27 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use kv_protocol::command::effect::{self, Effect, Remembered};
-use kv_protocol::command::program::{DATABASES, Rules};
+use kv_protocol::command::program::Rules;
 use kv_protocol::command::stop::Stop;
 use kv_protocol::command::write::{MAX_KEY_BYTES, MAX_VALUE_BYTES};
-use kv_protocol::command::{CommandError, DatabaseCounts, Outcome, Session};
+use kv_protocol::command::{CommandError, DatabaseCounts};
 use kv_protocol::slots::{Ownership, Permit};
 
-use super::contents::{Contents, Item, Pin, Value};
-use super::notices::Notice;
+use super::audience::Audience;
+use super::changed::Changes;
+use super::contents::Contents;
+use super::item::Item;
+use super::notice::Notice;
 use super::page::own;
 use super::pending::{Growth, Pending};
+use super::pin::Pin;
 use super::reserved::{MAP, OWNERSHIP, RESERVED_DATABASE, is_hidden, reply_key};
 use super::sessions::SessionRecord;
-use super::{Audience, Usage};
+use super::summary::Counts;
+use super::usage::Usage;
+use crate::value::Value;
 pub(crate) use meter::{CHANGE_WORK, KEY_WORK};
 pub use meter::{MAX_REPLY_BYTES, MAX_WORK};
-
-/// The counts of all databases.
-pub(crate) type Counts = [DatabaseCounts; DATABASES as usize];
 
 /// See the module's documentation.
 pub struct Draft<'a> {
@@ -60,10 +62,7 @@ pub struct Draft<'a> {
     database: u8,
     changes: Changes,
     bounds: Bounds,
-    /// Set for the commands in an entry of an older release.
-    old_rules: Option<Rules>,
-    /// Set at the executor.
-    writer: Option<Writer<'a>>,
+    role: Role<'a>,
     /// Set if eviction needs it.
     usage: Option<&'a Usage>,
     /// Changed keys for `SCAN`, from its first use on.
@@ -80,31 +79,6 @@ pub struct Draft<'a> {
     permit: Option<Arc<Permit>>,
     /// See [`Draft::last_slot`].
     last_slot: Cell<Option<u16>>,
-}
-
-/// What an entry changes.
-#[derive(Clone, Default)]
-pub struct Changes {
-    pub keys: changed::Changed,
-    /// A bit for each database of which nothing stays but what is in `keys`.
-    emptied: u16,
-    pub remembered: Option<Box<(Session, Outcome)>>,
-    /// About the bytes that were allocated for them, also for values that were replaced again.
-    pub allocated: usize,
-    /// Only in the state machine.
-    pub(crate) notices: Vec<Notice>,
-}
-
-impl Changes {
-    fn has_emptied(&self, database: u8) -> bool {
-        self.emptied & 1 << database != 0
-    }
-
-    /// The databases that are emptied.
-    pub fn emptied(&self) -> impl Iterator<Item = u8> + use<> {
-        let bits = self.emptied;
-        (0..(u16::BITS - bits.leading_zeros()) as u8).filter(move |database| bits & 1 << database != 0)
-    }
 }
 
 /// The limits of a node for one command, transaction or script.
@@ -128,6 +102,30 @@ impl Bounds {
         reply_bytes: 2 * MAX_REPLY_BYTES,
         memory_bytes: 0,
     };
+}
+
+/// What a draft is used for.
+enum Role<'a> {
+    /// A read, or the effects of a committed entry.
+    Plain,
+    /// The commands in an entry of an older release.
+    OldEntry(Rules),
+    /// The commands that become new entries.
+    Executor(Writer<'a>),
+}
+
+impl<'a> Role<'a> {
+    fn writer(&self) -> Option<&Writer<'a>> {
+        if let Role::Executor(writer) = self { Some(writer) } else { None }
+    }
+
+    fn writer_mut(&mut self) -> Option<&mut Writer<'a>> {
+        if let Role::Executor(writer) = self { Some(writer) } else { None }
+    }
+
+    fn is_executor(&self) -> bool {
+        matches!(self, Role::Executor(_))
+    }
 }
 
 /// The executor's side of a draft.
@@ -161,8 +159,7 @@ impl<'a> Draft<'a> {
             database: 0,
             changes: Changes::default(),
             bounds: Bounds::WIDEST,
-            old_rules: None,
-            writer: None,
+            role: Role::Plain,
             usage: None,
             by_position: RefCell::new(None),
             meter: meter::Meter::default(),
@@ -184,12 +181,12 @@ impl<'a> Draft<'a> {
     /// The same for the commands in an entry of an older release.
     pub(crate) fn with_old_rules(self, rules: Rules, value_bytes: usize) -> Draft<'a> {
         let bounds = Bounds { value_bytes: value_bytes.min(MAX_VALUE_BYTES), ..self.bounds };
-        Draft { old_rules: Some(rules), bounds, ..self }
+        Draft { role: Role::OldEntry(rules), bounds, ..self }
     }
 
     /// A pinned state, for reads at a leader whose clock shows `now`.
     pub fn for_reads(pin: &'a Pin, counts: &'a Counts, now: u64, bounds: Bounds) -> Draft<'a> {
-        let draft = Draft::new(pin.contents(), pin.revision(), counts, pin.revision(), pin.time());
+        let draft = Draft::new(&pin.contents, pin.revision(), counts, pin.revision(), pin.time());
         let mut draft = Draft { now: now.max(draft.time), bounds, ..draft };
         draft.load_ownership();
         draft
@@ -210,23 +207,23 @@ impl<'a> Draft<'a> {
             is_claimed: false,
         };
         let time = self.now.max(logged_time);
-        let mut draft = Draft { time, now: time, logged_time, writer: Some(writer), ..self };
+        let mut draft = Draft { time, now: time, logged_time, role: Role::Executor(writer), ..self };
         draft.load_ownership();
         draft
     }
 
     /// Lets the executor's commands see the subscribers, and publish notifications.
     pub fn with_audience(mut self, audience: &'a mut Audience) -> Draft<'a> {
-        self.writer.as_mut().expect("only the executor has them").audience = Some(audience);
+        self.role.writer_mut().expect("only the executor has them").audience = Some(audience);
         self
     }
 
     pub(crate) fn audience(&self) -> Option<&Audience> {
-        self.writer.as_ref()?.audience.as_deref()
+        self.role.writer()?.audience.as_deref()
     }
 
     pub fn audience_mut(&mut self) -> Option<&mut Audience> {
-        self.writer.as_mut()?.audience.as_deref_mut()
+        self.role.writer_mut()?.audience.as_deref_mut()
     }
 
     /// Whether keyspace notifications of the class with this letter are on.
@@ -267,11 +264,13 @@ impl<'a> Draft<'a> {
     pub fn begin(&mut self, index: u64) {
         /// An entry with a time also removes some expired keys.
         const ENTRIES_PER_TIME: u64 = 64;
+        assert!(index > self.revision, "entry {index} begins on revision {}", self.revision);
         let has_time = self.time > self.logged_time || index.is_multiple_of(ENTRIES_PER_TIME);
-        let writer = self.writer.as_mut().expect("only the executor makes entries");
+        let writer = self.role.writer_mut().expect("only the executor makes entries");
         writer.entry.clear();
         effect::put_header(writer.entry, has_time.then_some(self.time));
-        (writer.start, self.index) = (writer.entry.len(), index);
+        writer.start = writer.entry.len();
+        self.index = index;
         self.needs_time.set(false);
         self.has_looked_up.set(false);
         self.last_slot.set(None);
@@ -283,12 +282,14 @@ impl<'a> Draft<'a> {
     pub fn undo(&mut self) {
         self.changes.keys.clear();
         self.changes.allocated = 0;
-        (self.changes.emptied, self.changes.remembered) = (0, None);
+        self.changes.emptied = 0;
+        self.changes.remembered = None;
         *self.by_position.get_mut() = None;
-        if let Some(writer) = &mut self.writer {
+        if let Some(writer) = self.role.writer_mut() {
             writer.entry.truncate(writer.start);
             writer.growth.clear();
-            (writer.adds_data, writer.is_claimed) = (false, false);
+            writer.adds_data = false;
+            writer.is_claimed = false;
         }
         if self.has_changed_ownership {
             self.load_ownership();
@@ -297,27 +298,28 @@ impl<'a> Draft<'a> {
 
     /// The entry so far. `None` if the log does not need it.
     pub fn entry(&self) -> Option<&[u8]> {
-        let writer = self.writer.as_ref()?;
+        let writer = self.role.writer()?;
         (self.effect_bytes() > 0 || writer.is_claimed || self.needs_time()).then_some(writer.entry)
     }
 
     /// Adds an effect that changes no data, whatever the limits on effects are.
     pub fn annotate(&mut self, effect: &Effect) {
-        effect.put(self.writer.as_mut().expect("only the executor makes entries").entry);
+        effect.put(self.role.writer_mut().expect("only the executor makes entries").entry);
     }
 
     /// Ends the entry: later ones see its changes.
     pub fn seal(&mut self) {
-        let writer = self.writer.as_mut().expect("only the executor makes entries");
+        let writer = self.role.writer_mut().expect("only the executor makes entries");
         self.changes.allocated += writer.entry.len();
         writer.pending.add(self.index, &mut self.changes, &writer.growth);
+        assert!(self.time >= self.logged_time, "time {} follows {}", self.time, self.logged_time);
         self.logged_time = self.time;
     }
 
     /// Returns the revision of the state after this entry, which is then appended even without
     /// effects.
     pub fn claim_revision(&mut self) -> u64 {
-        if let Some(writer) = &mut self.writer {
+        if let Some(writer) = self.role.writer_mut() {
             writer.is_claimed = true;
         }
         self.index
@@ -325,22 +327,22 @@ impl<'a> Draft<'a> {
 
     /// The revision of the state that a command without effects sees.
     pub fn seen_revision(&self) -> u64 {
-        self.index - u64::from(self.writer.is_some())
+        self.index - u64::from(self.role.is_executor())
     }
 
     /// Whether the entry does more than remove keys. A full disk refuses it then.
     pub fn adds_data(&self) -> bool {
-        self.writer.as_ref().is_some_and(|writer| writer.adds_data)
+        self.role.writer().is_some_and(|writer| writer.adds_data)
     }
 
     /// Bytes of the effects so far.
     pub fn effect_bytes(&self) -> usize {
-        self.writer.as_ref().map_or(0, |writer| writer.entry.len() - writer.start)
+        self.role.writer().map_or(0, |writer| writer.entry.len() - writer.start)
     }
 
     /// Whether it belongs to an entry of an older release, whose commands every node executes.
     pub(crate) fn is_old(&self) -> bool {
-        self.old_rules.is_some()
+        matches!(self.role, Role::OldEntry(_))
     }
 
     /// Whether the log must have the leader's time before the replies are sent. A command has met a
@@ -417,6 +419,7 @@ impl<'a> Draft<'a> {
     }
 
     /// What a key held before this entry, and since which revision.
+    #[inline]
     fn before(&self, database: u8, key: &Bytes) -> Option<(u64, Item)> {
         if self.changes.has_emptied(database) {
             return None;
@@ -425,6 +428,9 @@ impl<'a> Draft<'a> {
             Some((index, item)) => (index, item?.clone()),
             None => self.stored(database, key)?,
         };
+        if !item.may_expire() {
+            return Some((revision, item));
+        }
         if item.expires_within(self.logged_time, self.now) {
             self.needs_time.set(true);
         }
@@ -432,16 +438,15 @@ impl<'a> Draft<'a> {
     }
 
     /// The same in the store, whether it has expired or not.
+    #[inline]
     fn stored(&self, database: u8, key: &[u8]) -> Option<(u64, Item)> {
         self.has_looked_up.set(true);
-        self.contents
-            .database(database)
-            .get(key, self.revision)
-            .map(|(revision, datum)| (revision, datum.item))
+        let keys = self.contents.database(database);
+        keys.read(key.into(), self.revision, |revision, held| (revision, held.datum().item))
     }
 
     fn pending(&self) -> Option<&Pending> {
-        self.writer.as_ref().map(|writer| &*writer.pending)
+        self.role.writer().map(|writer| &*writer.pending)
     }
 
     /// What is remembered of a session.
@@ -475,7 +480,7 @@ impl<'a> Draft<'a> {
         if self.exceeds_effects() {
             return false;
         }
-        if let Some(writer) = &mut self.writer {
+        if let Some(writer) = self.role.writer_mut() {
             effect.put(writer.entry);
             // A move must end on a full disk, too.
             writer.adds_data |=
@@ -489,13 +494,14 @@ impl<'a> Draft<'a> {
 
     /// Makes a change. A deadline that has passed removes the key.
     pub fn apply(&mut self, effect: Effect) {
-        if !self.log(&effect) {
+        let is_logged = self.log(&effect);
+        if !is_logged {
             return;
         }
         match effect {
             Effect::Set { database, key, value, deadline } => {
                 // The store keeps the value for long, the executor only until it is applied.
-                let value = if self.writer.is_some() { value } else { own(&key, value) };
+                let value = if self.role.is_executor() { value } else { own(&key, value) };
                 self.put(database, key, Some(Item { value: Value::String(value), deadline }));
             }
             Effect::Patch { database, key, offset, bytes } => self.patch(database, key, offset, &bytes),
@@ -511,7 +517,7 @@ impl<'a> Draft<'a> {
             Effect::Flush { database } => self.empty(database),
             Effect::Edit { database, key, kind, edits } => self.edit(database, key, kind, &edits),
             Effect::Swap { one, other } => self.swap(one, other),
-            Effect::Message(_) | Effect::Served { .. } if self.writer.is_some() => {}
+            Effect::Message(_) | Effect::Served { .. } if self.role.is_executor() => {}
             Effect::Receipt { .. } | Effect::Author(_) => {}
             Effect::Message(message) => self.changes.notices.push(Notice::Message(message)),
             Effect::Served { ticket, reply } => self.changes.notices.push(Notice::Served { ticket, reply }),
@@ -519,7 +525,7 @@ impl<'a> Draft<'a> {
                 let key = reply_key(ticket);
                 let value = Value::String(own(&key, reply.clone()));
                 self.put(RESERVED_DATABASE, key, Some(Item { value, deadline }));
-                if self.writer.is_none() {
+                if !self.role.is_executor() {
                     self.changes.notices.push(Notice::Served { ticket, reply });
                 }
             }
@@ -538,7 +544,9 @@ impl<'a> Draft<'a> {
     }
 
     fn put(&mut self, database: u8, key: Bytes, item: Option<Item>) {
-        if let Some(by_position) = self.by_position.get_mut().as_mut().filter(|_| item.is_some()) {
+        if let Some(by_position) = self.by_position.get_mut()
+            && item.is_some()
+        {
             by_position.insert(database, &key);
         }
         let mut item = item.and_then(|item| item.at(self.time));

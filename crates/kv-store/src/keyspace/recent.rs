@@ -9,9 +9,9 @@ use std::sync::atomic::{AtomicUsize, Ordering};
 
 use fiber_runtime::sync::Spin;
 
-use super::contents::Datum;
+use super::horizon::Horizon;
+use super::item::Datum;
 use super::page::{Held, HeldValue, Version};
-use super::pins::Horizon;
 use crate::value::Kind;
 
 /// More versions than this are not searched one by one.
@@ -105,6 +105,7 @@ impl Recent {
 
     /// Adds what a key held until `replaced_at`. It is newer than all versions of the key that are
     /// here. False if there should not be more.
+    #[inline]
     pub(super) fn push(&self, hash: u64, key: &[u8], held: Held<'_>, replaced_at: u64) -> bool {
         let versions = self.len() + 1;
         self.versions.store(versions, Ordering::Relaxed);
@@ -152,7 +153,8 @@ impl Recent {
     pub(super) fn copy(&self, place: usize) -> Moved {
         self.olds.lock(|all| {
             let old = &all.olds[place];
-            let (hash, key) = (all.hashes[place], Arc::from(all.key(old)));
+            let hash = all.hashes[place];
+            let key = Arc::from(all.key(old));
             Moved { hash, key, version: all.version(old), replaced_at: old.replaced_at }
         })
     }
@@ -176,8 +178,9 @@ mod tests {
     use bytes::Bytes;
 
     use super::*;
-    use crate::keyspace::contents::{Item, Value};
+    use crate::keyspace::item::Item;
     use crate::machine::tests::Random;
+    use crate::value::Value;
 
     /// Three keys have each hash, and some values have their own allocations.
     #[test]

@@ -9,14 +9,14 @@ use std::time::{Duration, Instant};
 
 use bytes::Bytes;
 use fiber_runtime::sync::{Mutex, Notify, Spin};
-use fiber_runtime::time;
 use kv_protocol::command::codec::{DecodeError, Reader, put_bytes, put_varint};
 use kv_protocol::command::events::{Events, Message};
 
 use super::interest::Filter;
-use super::notices::Notice;
+use super::notice::Notice;
 use super::receipts::Receipts;
 use crate::budget::{Budget, Charge, Part};
+use crate::clock::Clock;
 use crate::tunable::Tunable;
 
 /// Most bytes that are kept, unless a share of the budget is less. A reader that lags more gets
@@ -82,9 +82,18 @@ struct Kept {
     /// It has all notices of the entries after the first one, up to the second one.
     lost: u64,
     published: u64,
-    /// When a reader has last asked for changed keys, and after which entry they are noted.
-    asked: Option<Instant>,
-    changes_after: Option<u64>,
+    tracking: Tracking,
+}
+
+/// Whether changed keys are noted. `asked` is when a reader has last asked for them.
+#[derive(Clone, Copy, Debug, Default)]
+enum Tracking {
+    #[default]
+    Off,
+    /// They are noted from the next publication on.
+    Requested { asked: Instant },
+    /// They are noted for the entries after `after`.
+    On { asked: Instant, after: u64 },
 }
 
 impl Relay {
@@ -110,17 +119,30 @@ impl Relay {
                 && kept.bytes > limit
                 && let Some((index, notice)) = kept.notices.pop_front()
             {
-                (kept.lost, kept.bytes) = (index, kept.bytes - notice.len() - 32);
+                kept.lost = index;
+                kept.bytes = kept.bytes - notice.len() - 32;
             }
             kept.charge.get_or_insert_with(|| self.budget.charge(Part::History)).set(kept.bytes);
             kept.published = index;
-            kept.asked.take_if(|asked| time::now() > *asked + CHANGES_TIME);
-            kept.changes_after = kept.asked.map(|_| kept.changes_after.unwrap_or(index));
-            self.wants_changes.store(kept.asked.is_some(), Ordering::Relaxed);
+            if let Tracking::Requested { asked } = kept.tracking {
+                kept.tracking = Tracking::On { asked, after: index };
+            }
+            self.wants_changes.store(matches!(kept.tracking, Tracking::On { .. }), Ordering::Relaxed);
         });
         if !notices.is_empty() {
             self.news.notify_all();
         }
+    }
+
+    /// Stops noting changed keys with the next publication, if no reader has asked for them lately.
+    pub(crate) fn expire_interest(&self, now: Instant) {
+        self.kept.lock(|kept| {
+            if let Tracking::Requested { asked } | Tracking::On { asked, .. } = kept.tracking
+                && now > asked + CHANGES_TIME
+            {
+                kept.tracking = Tracking::Off;
+            }
+        });
     }
 
     /// The entries up to `index` were not applied here.
@@ -138,10 +160,10 @@ impl Relay {
     }
 
     /// Returns the next notices for a reader. Waits until `deadline` if there are none.
-    pub fn read(&self, question: &Question, deadline: Instant) -> Answer {
-        let filter = self.filter_of(question.reader);
+    pub fn read(&self, question: &Question, clock: Clock, deadline: Instant) -> Answer {
+        let filter = self.filter_of(question.reader, clock.now());
         let version = filter.as_ref().and_then(|filter| filter.lock().apply(question.interest.clone()));
-        let filter = filter.filter(|_| version.is_some());
+        let filter = if version.is_some() { filter } else { None };
         let mut answer = Answer { notices: Vec::new(), until: question.after, version };
         // A busy shard must not hold back what the answer has.
         let mut goal = self.published();
@@ -152,10 +174,11 @@ impl Relay {
                 // A later question of this reader has changed it.
                 return answer;
             }
-            if answer.notices.is_empty() && time::now() < deadline {
+            if answer.notices.is_empty() && clock.now() < deadline {
                 goal = self.published();
             }
-            let (notices, until) = self.kept.lock(|kept| kept.read(answer.until, question.wants_changes));
+            let (notices, until) =
+                self.kept.lock(|kept| kept.read(answer.until, question.wants_changes, clock));
             for (index, notice) in notices.iter().filter(|(_, it)| question.needs(it, filter.as_deref())) {
                 put_varint(&mut answer.notices, *index);
                 answer.notices.extend_from_slice(notice);
@@ -164,7 +187,7 @@ impl Relay {
             drop(filter);
             if until < goal && answer.notices.len() < ANSWER_BYTES.get() / 2 {
                 fiber_runtime::yield_now();
-            } else if answer.notices.is_empty() && time::now() < deadline {
+            } else if answer.notices.is_empty() && clock.now() < deadline {
                 if until >= self.published() {
                     news.wait_until(deadline);
                 }
@@ -175,14 +198,12 @@ impl Relay {
     }
 
     /// Drops the filters that no reader uses.
-    pub fn forget_readers(&self) {
-        let now = time::now();
+    pub fn forget_readers(&self, now: Instant) {
         let is_unused = |_: &u64, (_, asked): &mut Used| now > *asked + FILTER_TIME;
         drop(self.filters.lock(|all| all.extract_if(.., is_unused).collect::<Vec<_>>()));
     }
 
-    fn filter_of(&self, reader: u64) -> Option<Arc<Mutex<Filter>>> {
-        let now = time::now();
+    fn filter_of(&self, reader: u64, now: Instant) -> Option<Arc<Mutex<Filter>>> {
         self.filters.lock(|all| {
             if all.len() >= MAX_FILTERS && !all.contains_key(&reader) {
                 return None;
@@ -213,13 +234,23 @@ impl Question {
 
 impl Kept {
     /// Returns the notices of some entries after `after`, and the last entry that they cover.
-    fn read(&mut self, after: u64, wants_changes: bool) -> (Vec<(u64, Bytes)>, u64) {
-        self.asked = wants_changes.then(time::now).or(self.asked);
+    fn read(&mut self, after: u64, wants_changes: bool, clock: Clock) -> (Vec<(u64, Bytes)>, u64) {
+        if wants_changes {
+            let asked = clock.now();
+            self.tracking = match self.tracking {
+                Tracking::Off | Tracking::Requested { .. } => Tracking::Requested { asked },
+                Tracking::On { after, .. } => Tracking::On { asked, after },
+            };
+        }
         if after < self.lost {
             return (vec![(self.published, encode(&Notice::Gap, |_| 0))], self.published);
         }
         let mut found = Vec::new();
-        if wants_changes && after < self.changes_after.unwrap_or(self.published) {
+        let untracked = match self.tracking {
+            Tracking::On { after, .. } => after,
+            Tracking::Off | Tracking::Requested { .. } => self.published,
+        };
+        if wants_changes && after < untracked {
             found.push((after + 1, encode(&Notice::Flushed, |_| 0)));
         }
         let mut last = after;
@@ -258,7 +289,8 @@ fn encode(notice: &Notice, author: impl Fn(u64) -> u64) -> Bytes {
 /// Reads an answer of [`Relay::read`]. `connection` is the reverse of `author`. Notices that only
 /// later releases know are left out.
 pub fn decode(bytes: Bytes, connection: impl Fn(u64) -> u64) -> Result<Vec<(u64, Notice)>, DecodeError> {
-    let (mut reader, mut notices) = (Reader::new(bytes), Vec::new());
+    let mut reader = Reader::new(bytes);
+    let mut notices = Vec::new();
     while reader.remaining() > 0 {
         let index = reader.varint()?;
         notices.extend(take(&mut reader, &connection)?.map(|notice| (index, notice)));

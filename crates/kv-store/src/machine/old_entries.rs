@@ -12,11 +12,13 @@ use kv_protocol::command::write::{MAX_KEY_BYTES, MAX_KEYS_PER_COMMAND, MAX_VALUE
 use kv_protocol::command::{Command, CommandError, Condition, Limits, Outcome, Write};
 
 use super::KvMachine;
-use crate::keyspace::contents::{Item, Value};
-use crate::keyspace::draft::{Changes, Draft};
+use crate::keyspace::changed::Changes;
+use crate::keyspace::draft::Draft;
+use crate::keyspace::item::Item;
 use crate::keyspace::page::own;
 use crate::keyspace::sessions::{self, Admission};
 use crate::redis::{self, parse_integer};
+use crate::value::Value;
 
 /// The bounds every replica shares, see [`MAX_KEY_BYTES`].
 const BOUNDS: Limits = Limits {
@@ -47,7 +49,8 @@ impl KvMachine {
 
     /// Executes programs and stores their changes.
     pub(super) fn run(&mut self, index: u64, batch: &Batch) -> Outcome {
-        let (contents, counts) = (Arc::clone(&self.contents), self.counts());
+        let contents = Arc::clone(&self.contents);
+        let counts = self.counts();
         let mut draft = Draft::for_entry(&contents, &counts, index, self.time)
             .with_old_rules(batch.rules, batch.value_bytes);
         let replies = execute(&mut draft, batch);
@@ -63,28 +66,32 @@ impl KvMachine {
         }
         match write {
             Write::Put { key, value } => {
-                self.set(index, 0, &key, Item::lasting(own(&key, value)));
+                self.set_item(index, 0, &key, Item::lasting(own(&key, value)));
                 Outcome::Done { revision: index }
             }
             Write::Append { key, value } => self.append(index, &key, &value),
             Write::Delete { keys } => {
-                Outcome::Count(keys.iter().filter(|key| self.unset(index, 0, key).is_some()).count() as u64)
+                let mut removed = 0;
+                for key in &keys {
+                    removed += u64::from(self.unset(index, 0, key).is_some());
+                }
+                Outcome::Count(removed)
             }
             Write::CompareAndSwap { key, expected, value } => {
                 let current = self.get(&key);
                 if current != expected {
                     return Outcome::Swapped { swapped: false, current };
                 }
-                self.set(index, 0, &key, Item::lasting(own(&key, value)));
+                self.set_item(index, 0, &key, Item::lasting(own(&key, value)));
                 Outcome::Swapped { swapped: true, current: None }
             }
             Write::PutIf { key, value, condition, return_old } => {
                 let current = self.get(&key);
                 let stored = condition.holds(current.is_some());
                 if stored {
-                    self.set(index, 0, &key, Item::lasting(own(&key, value)));
+                    self.set_item(index, 0, &key, Item::lasting(own(&key, value)));
                 }
-                Outcome::Stored { stored, previous: current.filter(|_| return_old) }
+                Outcome::Stored { stored, previous: if return_old { current } else { None } }
             }
             Write::Increment { key, delta } => self.increment(index, &key, delta),
             Write::PutMany { pairs, condition } => {
@@ -92,7 +99,7 @@ impl KvMachine {
                     || pairs.iter().all(|(key, _)| condition.holds(self.get(key).is_some()));
                 if stored {
                     for (key, value) in last_of_each(&pairs) {
-                        self.set(index, 0, key, Item::lasting(own(key, value.clone())));
+                        self.set_item(index, 0, key, Item::lasting(own(key, value.clone())));
                     }
                 }
                 Outcome::Stored { stored, previous: None }
@@ -122,7 +129,7 @@ impl KvMachine {
         value.extend_from_slice(&current);
         value.extend_from_slice(suffix);
         let value = Value::String(value.freeze());
-        self.set(index, 0, key, Item { value, deadline });
+        self.set_item(index, 0, key, Item { value, deadline });
         Outcome::Length(length as u64)
     }
 
@@ -135,7 +142,7 @@ impl KvMachine {
             return Outcome::Failed(CommandError::Overflow);
         };
         let value = Value::String(Bytes::from(sum.to_string()));
-        self.set(index, 0, key, Item { value, deadline });
+        self.set_item(index, 0, key, Item { value, deadline });
         Outcome::Integer(sum)
     }
 
@@ -160,7 +167,10 @@ fn execute(draft: &mut Draft<'_>, Batch { rules, reply_bytes, programs, .. }: &B
     let mut bytes = 0;
     for program in programs {
         let reply = redis::run(draft, program);
-        if let Some(stop) = draft.take_stop().filter(|_| *rules >= Rules::Corrected) {
+        let stop = draft.take_stop();
+        if let Some(stop) = stop
+            && *rules >= Rules::Corrected
+        {
             // Only the changes of the programs before it stay.
             draft.undo();
             draft.restart_meter();

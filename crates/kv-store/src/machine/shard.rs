@@ -37,6 +37,7 @@ impl Shard {
     }
 
     /// Whether a key is on its way in or out. Its owner tells clients about it.
+    #[inline]
     pub(super) fn is_foreign(&self, key: &[u8]) -> bool {
         self.routes.as_ref().is_some_and(|it| it.own.foreign.is_some() && !it.own.slots.contains(slot(key)))
     }
@@ -90,13 +91,15 @@ impl KvMachine {
 
     /// Takes over what entry `index` has changed about the shards.
     pub(super) fn follow_routes(&mut self, index: u64) {
-        let (held, former) = (self.shard.holding(index).slots, self.shard.routes.take());
+        let held = self.shard.holding(index).slots;
+        let former = self.shard.routes.take();
         self.load_routes();
         let holding = self.shard.holding(index);
         if holding.slots != held {
             self.fresh.note_holding(holding);
         }
-        (self.shard.has_changed, self.shard.is_unpublished) = (false, true);
+        self.shard.has_changed = false;
+        self.shard.is_unpublished = true;
         let Some((former, new)) = former.zip(self.shard.routes.clone()) else { return };
         self.follow_handover(&former.own, &new.own);
         if new.own.slots.len() < former.own.slots.len() && self.store.notices.wants_changes() {
@@ -113,11 +116,15 @@ impl KvMachine {
     /// Follows a publication.
     pub(super) fn publish_shard(&mut self) {
         let store = &self.store;
-        if std::mem::take(&mut self.shard.is_unpublished) {
+        if self.shard.is_unpublished {
+            self.shard.is_unpublished = false;
             store.set_routes(&self.shard.routes);
         }
         if self.shard.routes.is_some() {
             store.tap.publish(&mut self.shard.tapped, || store.view().pin_one());
+            if let Some(clock) = store.clock {
+                store.notices.relay.expire_interest(clock.now());
+            }
             store.notices.relay.publish(self.index, &self.notices, |author| store.receipts.author(author));
         }
     }

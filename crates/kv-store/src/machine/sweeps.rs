@@ -6,7 +6,7 @@ use kv_protocol::command::program::DATABASES;
 
 use crate::keyspace::contents::Contents;
 use crate::keyspace::deadlines::Deadlines;
-use crate::keyspace::pins::Horizon;
+use crate::keyspace::horizon::Horizon;
 
 /// Records that one step looks at.
 const STEP: usize = 1024;
@@ -95,7 +95,12 @@ impl Sweeps {
 impl Sweep {
     /// Returns the bytes that it has freed.
     fn step(&mut self, contents: &Contents) -> u64 {
-        self.deadlines.take_if(|deadlines| !deadlines.discard(STEP));
+        if let Some(deadlines) = &mut self.deadlines {
+            let has_more = deadlines.discard(STEP);
+            if !has_more {
+                self.deadlines = None;
+            }
+        }
         let Some(from) = self.next else { return 0 };
         let swept = contents.database(self.database).sweep(from, self.before, STEP);
         self.next = swept.next;

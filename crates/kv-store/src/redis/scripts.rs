@@ -7,7 +7,7 @@ use kv_protocol::command::inline::split_line;
 use kv_protocol::command::stop::{OUT_OF_MEMORY, Stop};
 use kv_protocol::slots::FIRST_SHARD;
 
-use super::functions::{keep, kept, names};
+use super::reserved_keys::{keep, kept, names};
 use super::session::{Permit, Session, session};
 use super::spec::*;
 use super::{Draft, Local, NOT_AN_INTEGER, Reply, Result, Words, evaluated, find, flag};
@@ -51,7 +51,7 @@ fn eval(draft: &mut Draft<'_>, words: Words<'_>, only_reads: bool) -> Result {
     let session = session(draft)?;
     let (keys, arguments) = arguments(words)?;
     let text = words.get(1);
-    let digest = script::digest(text);
+    let digest = script::cached_digest(text);
     let rights = header(text)?.only_reading(only_reads);
     if known(draft, &session, &digest).is_none() {
         script::check(&digest, text)?;
@@ -257,7 +257,7 @@ impl Commands for Calls<'_, '_> {
         }
         let monitors = &self.session.surroundings.monitors;
         if monitors.are_there() {
-            monitors.show(self.database, &"lua", &words);
+            monitors.show(self.database, &"lua", &words, self.session.patience.clock.unix_time());
         }
         reply
     }
@@ -318,14 +318,11 @@ impl Calls<'_, '_> {
             }
             Run::Local(_) => Err(NOT_ALLOWED.into()),
             _ => {
-                let start = fiber_runtime::time::now();
+                let clock = self.session.patience.clock;
+                let start = clock.now();
                 let reply = self.on_keys(spec, words);
                 if let Some(listener) = self.session.surroundings.listener.get() {
-                    listener.note_call(
-                        spec,
-                        fiber_runtime::time::now() - start,
-                        matches!(reply, Reply::Error(_)),
-                    );
+                    listener.note_call(spec, clock.now() - start, matches!(reply, Reply::Error(_)));
                 }
                 Ok(reply)
             }

@@ -11,6 +11,8 @@ mod engine;
 
 mod api;
 
+mod digests;
+
 mod registry;
 
 mod values;
@@ -37,6 +39,8 @@ use kv_protocol::command::stop::Stop;
 use sha1::{Digest as _, Sha1};
 
 use crate::budget::Budget;
+use crate::clock::Clock;
+pub(crate) use digests::cached_digest;
 use engine::Engine;
 pub(crate) use meter::begin_program;
 pub use meter::{now, stopped};
@@ -87,6 +91,7 @@ pub struct Invocation<'a> {
 /// How long scripts may run, and how much memory they may take.
 #[derive(Clone, Debug)]
 pub struct Patience {
+    pub clock: Clock,
     /// They are stopped then.
     pub until: Instant,
     /// They are stopped when this is set.
@@ -101,7 +106,7 @@ impl Patience {
         if self.killed.load(Ordering::Relaxed) {
             return Some(Stop::Killed);
         }
-        (meter::now() >= self.until).then_some(Stop::Late)
+        (meter::now(self.clock) >= self.until).then_some(Stop::Late)
     }
 }
 

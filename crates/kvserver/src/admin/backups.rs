@@ -25,12 +25,12 @@ use std::time::Duration;
 use fiber_runtime::{offload, time};
 use kv_protocol::command::{BackupStatus, NodeStatus, Role};
 use kv_protocol::wire::Extent;
-use kv_store::date::unix_time;
 use kv_store::keyspace::Totals;
 use kv_store::keyspace::dump::Parts;
 
 use crate::background::Job;
 use crate::conf::Config;
+use crate::date::unix_time;
 use crate::durable::{self, NewFile};
 use crate::group::Group;
 use crate::runtime::spawn_for;

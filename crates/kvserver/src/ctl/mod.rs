@@ -34,6 +34,11 @@ mod tls;
 mod top;
 mod watch;
 
+pub use offline::OfflineBackup;
+pub use pages::Pages;
+#[doc(hidden)]
+pub use shards::join_shards;
+
 use std::ffi::OsString;
 use std::io::Read as _;
 use std::path::Path;
@@ -48,14 +53,12 @@ use kv_protocol::slots::Slots;
 use kv_protocol::wire::Extent;
 use kv_store::acl::record;
 
+use crate::date::unix_time;
 use arguments::{Arguments, Command};
 use endpoints::{Endpoint, addresses};
-pub use offline::OfflineBackup;
 use output::Output;
-pub use pages::Pages;
-#[doc(hidden)]
-pub use shards::join_shards;
 use survey::Surveys;
+
 pub use terminal::{say, show_usage};
 
 /// Exit status: done.
@@ -332,7 +335,7 @@ impl Session {
             Command::Unlock { delete_unreadable } => {
                 let deletes_unreadable = *delete_unreadable;
                 let unlock = move |clerk: &Clerk| {
-                    record::unlock(|program| run_one(clerk, program), deletes_unreadable)
+                    record::unlock(|program| run_one(clerk, program), deletes_unreadable, unix_time())
                 };
                 clerk.run(unlock).map_err(|error| CtlError::Start(error.to_string()))?;
                 output.is_done("user", "default");

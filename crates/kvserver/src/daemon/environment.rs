@@ -5,7 +5,6 @@ use std::time::{Duration, Instant};
 
 use fiber_rpc::{CallContext, ChannelState, Status};
 use kv_protocol::wire::proto::{DateRequest, DateResponse, KvClock, KvClockClient};
-use kv_store::date::unix_time;
 use kv_store::keyspace::Bounds;
 use raft_core::core::{Membership, NodeId};
 use raft_core::replica::RpcTransport;
@@ -13,6 +12,7 @@ use raft_core::replica::RpcTransport;
 use super::options::Options;
 use crate::background::Failures;
 use crate::conf::{LeaseUse, Settings};
+use crate::date::unix_time;
 use crate::group::{Config, Dates, Group, Host};
 use crate::peers::broadcast::{Heard, broadcast};
 use crate::storage::space::Space;

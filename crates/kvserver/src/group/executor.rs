@@ -39,6 +39,7 @@ use super::operation::{Answer, Operation};
 use super::presence::BlockedClients;
 use super::scripts::Context;
 use super::{Group, MAX_WAITING, from_read};
+use crate::date::CLOCK;
 use crate::runtime;
 use replier::{Executed, answer_batches};
 use room::Room;
@@ -453,7 +454,7 @@ impl JobBatch<'_> {
         let draft = &mut self.draft;
         let index = self.output.next_index();
         draft.begin(index);
-        draft.limit_time(self.group.config.write_time, Stop::Time);
+        draft.limit_time(CLOCK, self.group.config.write_time, Stop::Time);
         let mut context = Context {
             scripts: &self.group.scripts,
             blocked_clients: Some(self.blocked_clients),

@@ -202,7 +202,7 @@ fn follow_shards(state: &Arc<ServerState>) {
     let mut listens_at = (offset > 0).then(time::now);
     while !state.listener.is_stopping() {
         state.registrar.follow_map();
-        group.store.notices.relay.forget_readers();
+        group.store.notices.relay.forget_readers(time::now());
         if listens_at.is_some_and(|at| time::now() >= at) {
             listens_at = None;
             let port = state.address.port().checked_add(offset).ok_or(io::Error::other("it is above 65535"));

@@ -6,7 +6,6 @@ use std::time::{Duration, Instant};
 
 use fiber_runtime::sync::Spin;
 use fiber_runtime::time;
-use kv_store::date::unix_time;
 use kv_store::redis::{self, Spec};
 use serde::{Deserialize, Serialize};
 
@@ -18,6 +17,7 @@ use super::settings::{Setting, Settings};
 use super::slow::SlowLog;
 use super::totals::{Errors, Totals};
 use crate::api::NodeApi;
+use crate::date::unix_time;
 use crate::listener::{Connection, Listener};
 
 /// An entry of the slow log without anything that the client has chosen.

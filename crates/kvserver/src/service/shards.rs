@@ -19,6 +19,7 @@ use serde::Serialize;
 use super::gate::audit;
 use super::options;
 use crate::conf::Config;
+use crate::date::CLOCK;
 use crate::forward::receipts::ReplyRecovery;
 use crate::group::Group;
 use crate::shards::Shards;
@@ -147,7 +148,7 @@ impl KvRelay for ShardsService {
             && self.group.confirm(deadline(cx), command::ReadMode::Quorum).is_ok();
         let Answer { notices, until, version } = if [0, cluster].contains(&request.cluster) && !has_gone_back
         {
-            relay.read(&Question { after, wants_changes, reader, interest }, end)
+            relay.read(&Question { after, wants_changes, reader, interest }, CLOCK, end)
         } else {
             Answer { until: relay.published(), ..Answer::default() }
         };

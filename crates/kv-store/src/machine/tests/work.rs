@@ -1,12 +1,13 @@
 //! The limits on the work and the time of a command, and commands on parts of large values.
 
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 use kv_protocol::command::stop::Stop;
 use kv_protocol::command::{CommandError, Limits, Program, Reply};
 
 use super::programs::{START, call, single};
 use super::{Driver, bytes};
+use crate::clock::Clock;
 use crate::keyspace::{Bounds, Draft, Pending};
 use crate::redis;
 
@@ -30,7 +31,7 @@ fn attempt(driver: &Driver, line: &str, time: Duration) -> (Option<Stop>, usize)
     let draft = Draft::for_reads(&pin, &summary.databases, START, Bounds::WIDEST);
     let mut draft = draft.for_writes(&mut pending, &mut entry, summary.time);
     draft.begin(driver.index + 1);
-    draft.limit_time(time, Stop::Time);
+    draft.limit_time(Clock::new(Instant::now, Duration::default), time, Stop::Time);
     redis::run(&mut draft, &single(line));
     (draft.stopped(), draft.work())
 }
@@ -54,6 +55,24 @@ fn a_long_command_ends_soon_after_its_time() {
         let (stop, part) = attempt(&driver, line, Duration::ZERO);
         assert!(stop == Some(Stop::Time) && part < whole / 2, "{line:.30}: {stop:?} after {part} of {whole}");
     }
+}
+
+#[test]
+fn a_stopped_read_of_a_group_visits_no_further_stream() {
+    let mut driver = Driver::new();
+    for line in ["XADD s 1-0 field value", "XGROUP CREATE s g 0", "XREADGROUP GROUP g c STREAMS s >"] {
+        commit(&mut driver, line);
+    }
+    let (pin, summary) = driver.machine.store().view().pin_with_summary();
+    let mut pending = Pending::default();
+    let mut entry = Vec::new();
+    let draft =
+        Draft::for_reads(&pin, &summary.databases, START, Bounds { effect_bytes: 1, ..Bounds::WIDEST });
+    let mut draft = draft.for_writes(&mut pending, &mut entry, summary.time);
+    draft.begin(driver.index + 1);
+    let reply = redis::run(&mut draft, &single("XREADGROUP GROUP g c STREAMS s s s 0 0 0"));
+    assert_eq!(draft.stopped(), Some(Stop::Effects));
+    assert!(matches!(&reply, Reply::Table(visited) if visited.len() == 1), "{reply:?}");
 }
 
 #[test]

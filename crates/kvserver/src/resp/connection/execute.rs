@@ -17,6 +17,7 @@ use kv_store::redis::{self, Local, Run, Spec, blocking};
 use super::permit::find;
 use super::subscribe::shares_barrier;
 use super::{Gone, Serving};
+use crate::date::unix_time;
 use crate::group::RequestOptions;
 use crate::resp::decode::{Arguments, Batch};
 use crate::resp::encode::{Output, Version};
@@ -510,7 +511,7 @@ impl Serving<'_> {
         {
             push_handle.push(&mut self.output);
         }
-        self.server.monitors.publish(&line);
+        self.server.monitors.publish(&line, unix_time());
     }
 
     /// Encodes the replies that `answers` complete, in the order of the requests, sending whenever

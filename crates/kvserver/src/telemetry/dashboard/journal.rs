@@ -3,10 +3,10 @@
 use std::sync::Arc;
 
 use fiber_runtime::sync::Spin;
-use kv_store::date::unix_time;
 
 use super::events::Event;
 use super::history::History;
+use crate::date::unix_time;
 use crate::group::Group;
 
 pub(crate) struct Journal {

@@ -1,16 +1,43 @@
 //! The keys that one entry changes. Most entries change one, and that needs no allocation.
 
 use bytes::Bytes;
+use kv_protocol::command::{Outcome, Session};
 use smallvec::SmallVec;
 
+use super::item::Item;
+use super::notice::Notice;
 use crate::hash::HashMap;
-use crate::keyspace::contents::Item;
 
 /// More keys than this are not searched one by one.
 const SEARCHED: usize = 16;
 
 /// A database, a key, and what it holds now; `None` if it is removed.
 pub(crate) type Change = (u8, Bytes, Option<Item>);
+
+/// What an entry changes.
+#[derive(Clone, Default)]
+pub struct Changes {
+    pub keys: Changed,
+    /// A bit for each database of which nothing stays but what is in `keys`.
+    pub(super) emptied: u16,
+    pub remembered: Option<Box<(Session, Outcome)>>,
+    /// About the bytes that were allocated for them, also for values that were replaced again.
+    pub allocated: usize,
+    /// Only in the state machine.
+    pub(crate) notices: Vec<Notice>,
+}
+
+impl Changes {
+    pub(super) fn has_emptied(&self, database: u8) -> bool {
+        self.emptied & 1 << database != 0
+    }
+
+    /// The databases that are emptied.
+    pub fn emptied(&self) -> impl Iterator<Item = u8> + use<> {
+        let bits = self.emptied;
+        (0..(u16::BITS - bits.leading_zeros()) as u8).filter(move |database| bits & 1 << database != 0)
+    }
+}
 
 /// # Invariants
 /// Each key is in `list` once. `places` has all of them, or is `None`.
@@ -25,12 +52,18 @@ impl Changed {
         self.list.len()
     }
 
+    #[inline]
     pub(super) fn clear(&mut self) {
         self.list.clear();
         self.places = None;
     }
 
+    #[inline]
     fn place(&self, database: u8, key: &Bytes) -> Option<usize> {
+        if self.list.is_empty() { None } else { self.search(database, key) }
+    }
+
+    fn search(&self, database: u8, key: &Bytes) -> Option<usize> {
         match &self.places {
             Some(places) => places.get(&(database, key.clone())).copied(),
             // Keys of one command mostly have one prefix.
@@ -41,6 +74,7 @@ impl Changed {
         }
     }
 
+    #[inline]
     pub(super) fn get(&self, database: u8, key: &Bytes) -> Option<&Option<Item>> {
         self.place(database, key).map(|place| &self.list[place].2)
     }
@@ -49,6 +83,7 @@ impl Changed {
         self.place(database, key).map(|place| &mut self.list[place].2)
     }
 
+    #[inline]
     pub(super) fn insert(&mut self, database: u8, key: Bytes, item: Option<Item>) {
         if let Some(place) = self.place(database, &key) {
             self.list[place].2 = item;
@@ -59,6 +94,7 @@ impl Changed {
             let places = self.places.get_or_insert_default();
             let missing = self.list.iter().enumerate().skip(places.len());
             places.extend(missing.map(|(place, (database, key, _))| ((*database, key.clone()), place)));
+            assert_eq!(places.len(), self.list.len(), "each changed key has one place");
         }
     }
 
@@ -80,15 +116,16 @@ impl Changed {
         }
     }
 
-    /// Takes all changes, in no order.
-    pub(crate) fn drain(&mut self) -> impl Iterator<Item = Change> {
+    /// Takes one change.
+    #[inline]
+    pub(crate) fn pop(&mut self) -> Option<Change> {
         self.places = None;
-        self.list.drain(..)
+        self.list.pop()
     }
 
-    /// The same by databases and keys: watches report them in this order.
+    /// Takes all changes by databases and keys: watches report them in this order.
     pub(crate) fn drain_sorted(&mut self) -> impl Iterator<Item = Change> {
-        self.list.sort_unstable_by(|one, other| (one.0, &one.1).cmp(&(other.0, &other.1)));
-        self.drain()
+        self.list.sort_unstable_by(|one, other| (other.0, &other.1).cmp(&(one.0, &one.1)));
+        std::iter::from_fn(|| self.pop())
     }
 }
