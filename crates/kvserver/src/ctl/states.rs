@@ -88,7 +88,7 @@ impl Output {
         ];
         let mut silent = Vec::new();
         let mut notes = Vec::new();
-        for Look { id, address: address, status, .. } in &survey.nodes {
+        for Look { id, address, status, .. } in &survey.nodes {
             let node = match status {
                 Ok(node) => node,
                 Err(error) => {

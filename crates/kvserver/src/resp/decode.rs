@@ -303,7 +303,7 @@ impl Decoder {
     /// their answers before the connection ends.
     pub fn decode(&mut self, buffer: &mut BytesMut, batch: &mut Batch) -> Result<(), ProtocolError> {
         batch.clear();
-        let mut start = 0; // of the request under way
+        let mut start = 0; // of the request in progress
         let mut outcome = Ok(());
         while batch.requests.len() < self.limits.batch_requests {
             match self.request(buffer, start) {

@@ -35,7 +35,7 @@ impl Shard {
     /// Returns the cluster port of a node whose Redis port is at `address`.
     pub(crate) fn cluster_address(&self, address: &str) -> Option<String> {
         let offset = Some(self.config.settings.cluster_port_offset).filter(|offset| *offset > 0)?;
-        let (host, port) = place.rsplit_once(':')?;
+        let (host, port) = address.rsplit_once(':')?;
         Some(format!("{host}:{}", port.parse::<u16>().ok()?.checked_add(offset)?))
     }
 

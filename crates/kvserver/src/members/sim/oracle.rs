@@ -140,7 +140,7 @@ fn claims(one: &Process, other: &Process) -> bool {
     let has_grown = members(other).members().iter().any(|member| recorded_address(member).is_some());
     let is_reached = members(one).get(other.id()).is_some_and(|member| {
         recorded_address(member)
-            .or(one.roster.conf.position(member.id).filter(|_| has_grown))
+            .or(one.roster.conf.address(member.id).filter(|_| has_grown))
             .is_some_and(is_there)
     });
     own != theirs && is_reached && (!has_grown || succeeds(theirs, own))
