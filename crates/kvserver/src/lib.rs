@@ -1,9 +1,6 @@
 //! A replicated, linearizable key-value store: the state machine on `raft-core`, its client
 //! protocols, its programs.
-//!
-//! The path of a request: a protocol server (`resp`, `http`, or `service` over fiber-rpc) decodes
-//! it into [`command::Request`]s, gives the batch to a [`command::Backend`], and encodes the
-//! answers in the same order.
+//! [`node::run`] runs a node. `docs/architecture.md` follows a request through the code.
 #![deny(unsafe_code)]
 
 #[doc(hidden)]

@@ -16,7 +16,7 @@ const MAX_EDIT_BYTES: usize = 16 << 10;
 impl KvMachine {
     /// Applies an entry that has only these edits. False, with nothing changed, unless the key
     /// holds such a collection without an expiry that is due, and a large one keeps a record.
-    pub(super) fn edit_large(
+    pub(super) fn edit_collection(
         &mut self,
         index: u64,
         database: u8,

@@ -134,7 +134,7 @@ impl KvMachine {
         /// No effect asks for them.
         static COUNTS: LazyLock<Counts> = LazyLock::new(Counts::default);
         if let [Effect::Edit { database, key, kind, edits }] = &effects[..] {
-            let is_applied = self.edit_large(index, *database, key, *kind, edits);
+            let is_applied = self.edit_collection(index, *database, key, *kind, edits);
             if is_applied {
                 return;
             }

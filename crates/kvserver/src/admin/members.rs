@@ -107,6 +107,8 @@ impl MemberChanges {
                         "this node does not lead".to_owned()
                     }
                     Error::NotExecuted { reason: Refusal::NoLeader, .. } => "no leader is known".to_owned(),
+                    // An earlier attempt may have made the change.
+                    Error::NotExecuted { reason, .. } => reason.to_string(),
                     error => error.to_string(),
                 };
                 Status::new(Code::Unavailable, message)

@@ -307,8 +307,9 @@ impl Session {
                     backup::restore(clerk, file, self.limits, *skip_others, slots.clone(), *force)
                         .map_err(CtlError::Start)?;
                 if let Some(record) = record.filter(|_| *users) {
-                    let replace =
-                        move |clerk: &Clerk| record::replace(|program| run_one(clerk, program), &record);
+                    let replace = move |clerk: &Clerk| {
+                        record::replace(|program| run_one(clerk, program), &record, unix_time())
+                    };
                     clerk.run(replace).map_err(|error| CtlError::Start(error.to_string()))?;
                 }
                 output.loaded(&loaded);

@@ -193,11 +193,10 @@ impl<T: Routed> LeaderRequest for Batch<'_, T> {
     type Output = Vec<Answer<T>>;
 
     fn retry(&self) -> Retry {
-        // The reads after the last write leave no receipt, and may be repeated.
-        match self.operations.iter().rposition(|operation| operation.needs().writes) {
-            None => Retry::Always,
-            Some(last) if T::FROM_RECEIPTS.is_some() => Retry::ByReceipt { answers: last + 1 },
-            Some(_) => Retry::Never,
+        match self.operations.iter().any(|operation| operation.needs().writes) {
+            false => Retry::Always,
+            true if T::FROM_RECEIPTS.is_some() => Retry::ByReceipt,
+            true => Retry::Never,
         }
     }
 
@@ -231,7 +230,9 @@ impl<T: Routed> LeaderRequest for Batch<'_, T> {
             deadline,
         };
         let logged = || call.logged_answers();
-        let writing = needs.writes.then(|| call.writing(&logged));
+        // The reads after the last write leave no receipt, and may be repeated.
+        let last_write = if needs.writes { batch.iter().rposition(|it| it.needs().writes) } else { None };
+        let writing = last_write.map(|last| call.writing(last + 1, &logged));
         let caller = self.peers.commands_over(call.channel.clone());
         let unreachable = call.refusal(Refusal::LeaderUnreachable);
         call.count_batch();

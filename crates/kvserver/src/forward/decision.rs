@@ -8,8 +8,8 @@ use kv_protocol::command::{Error, Refusal};
 pub(crate) enum Retry {
     /// It only reads, or is idempotent.
     Always,
-    /// The log shows what was executed. The request is complete when that has so many `answers`.
-    ByReceipt { answers: usize },
+    /// The log shows what was executed.
+    ByReceipt,
     /// Its client decides, which may have a session.
     Never,
 }
@@ -25,7 +25,7 @@ pub(crate) enum Decision {
 pub(crate) fn decide(error: &Error, retry: Retry, may_wait: bool) -> Decision {
     match (error, retry) {
         // Also without time: the log may have the reply already.
-        (Error::OutcomeUnknown { .. }, Retry::ByReceipt { .. }) => Decision::RecoverReply,
+        (Error::OutcomeUnknown { .. }, Retry::ByReceipt) => Decision::RecoverReply,
         (Error::OutcomeUnknown { .. }, Retry::Always) | (Error::NotExecuted { .. }, _) if may_wait => {
             Decision::Retry
         }
@@ -50,7 +50,7 @@ mod tests {
     fn only_what_is_harmless_or_not_executed_is_sent_again() {
         use Decision::{Fail, RecoverReply, Retry as Again};
         let unknown = || Error::OutcomeUnknown { reason: String::new() };
-        let retries = [Retry::Always, Retry::ByReceipt { answers: 1 }, Retry::Never];
+        let retries = [Retry::Always, Retry::ByReceipt, Retry::Never];
         for (error, may_wait, expected) in [
             (Error::refused(Refusal::NotLeader), true, [Again, Again, Again]),
             (Error::refused(Refusal::NotLeader), false, [Fail, Fail, Fail]),

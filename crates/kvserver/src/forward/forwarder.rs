@@ -6,6 +6,7 @@
 //!          └────────────── retry ◄─────── decide ──► recover the reply, or fail
 //! ```
 
+use std::cell::Cell;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::{Duration, Instant};
@@ -24,7 +25,7 @@ use raft_core::replica::Replica;
 
 use super::decision::{Decision, Retry, decide};
 use super::in_flight::{Callee, InFlight};
-use super::leaders::{LeaderCache, Remote, identity};
+use super::leaders::{self, LeaderCache, Remote, identity};
 use super::programs::Writing;
 use super::receipts::ReplyRecovery;
 use crate::group::{Answer, Forwarding, Group, RequestOptions};
@@ -98,15 +99,17 @@ pub(crate) struct LeaderCall<'a> {
     pub(crate) options: RequestOptions,
     sent: Instant,
     receipts: Receipts<'a>,
+    /// How many answers complete the receipts.
+    length: Cell<usize>,
     /// There if the call goes to another shard.
     remote: Option<Arc<Remote>>,
 }
 
-/// Where the receipts of a call arrive, and how many answers complete them.
+/// Where the receipts of a call arrive.
 enum Receipts<'a> {
     None,
-    OwnLog(Ticket<'a>, usize),
-    Shard(ShardId, usize),
+    OwnLog(Ticket<'a>),
+    Shard(ShardId),
 }
 
 pub(crate) struct Forwarder {
@@ -171,11 +174,7 @@ impl Forwarder {
             let location = match to {
                 _ if self.group.is_stopping() => return Err(Error::refused(Refusal::Stopping)),
                 Destination::Own => self.locate_own(named.take(), options.forwarding)?,
-                Destination::Shard(shard) => {
-                    let location = self.locate(shard, options.deadline - began)?;
-                    attempt_began = time::now();
-                    location
-                }
+                Destination::Shard(shard) => self.locate(shard, options.deadline - began)?,
             };
             let (result, call) = match location {
                 Location::Here => match request.local(options) {
@@ -198,24 +197,23 @@ impl Forwarder {
                 _ if to == Destination::Own => named = self.note_refusal(error, now - began),
                 _ => {}
             }
-            if now - attempt_began > LONG_ATTEMPT {
+            if to == Destination::Own && now - attempt_began > LONG_ATTEMPT {
                 waits_since = now;
             }
-            let has_waited = now + PAUSE >= waits_since + self.wait_limit(to, options.forwarding);
-            let may_wait = now + PAUSE < options.deadline && (R::IS_PERSISTENT || !has_waited);
+            // For so long the cache does not ask another shard again.
+            let pause = if to == Destination::Own { PAUSE } else { leaders::PAUSE };
+            // A node that must lead persists only while it does.
+            let persists = R::IS_PERSISTENT && (options.forwarding != Forwarding::Off || self.group.leads());
+            let has_waited = now + pause >= waits_since + self.wait_limit(to, options.forwarding);
+            let may_wait = now + pause < options.deadline && (persists || !has_waited);
             match decide(error, request.retry(), may_wait) {
-                Decision::Retry => {
-                    let is_safe =
-                        matches!(error, Error::NotExecuted { .. }) || request.retry() == Retry::Always;
-                    assert!(is_safe, "a write is sent to {to:?} again after {error:?}");
-                    drop(call);
-                }
+                Decision::Retry => drop(call),
                 Decision::RecoverReply => {
                     return call.and_then(|call| R::recovered(call.recover_answers()?)).map_or(result, Ok);
                 }
                 Decision::Fail => return result,
             }
-            time::sleep(PAUSE);
+            time::sleep(pause);
             attempt_began = time::now();
         }
     }
@@ -314,13 +312,13 @@ impl Forwarder {
                     .target(to)
                     .ok_or(Error::NotExecuted { reason: Refusal::LeaderUnreachable, leader: Some(to) })?;
                 if must_lead
-                    && let Retry::ByReceipt { answers } = retry
+                    && retry == Retry::ByReceipt
                     && let Some(term) = self.receipt_term(to)
                 {
                     let ticket = self.group.store.receipts.ticket();
                     origin.ticket = ticket.number;
                     origin.term = term;
-                    receipts = Receipts::OwnLog(ticket, answers);
+                    receipts = Receipts::OwnLog(ticket);
                 }
                 (Callee::Member(to), target, must_lead, None)
             }
@@ -328,9 +326,9 @@ impl Forwarder {
                 let cluster = self.group.store.routes().map_or(0, |routes| routes.own.cluster);
                 origin.shard = identity(cluster, shard);
                 origin.term = term;
-                if let Retry::ByReceipt { answers } = retry {
+                if retry == Retry::ByReceipt {
                     origin.ticket = self.group.store.receipts.remote_ticket();
-                    receipts = Receipts::Shard(shard, answers);
+                    receipts = Receipts::Shard(shard);
                 }
                 (Callee::Shard { shard, term }, target, true, Some(self.leaders.remote(shard)))
             }
@@ -344,6 +342,7 @@ impl Forwarder {
             options,
             sent: time::now(),
             receipts,
+            length: Cell::new(usize::MAX),
             remote,
         })
     }
@@ -374,12 +373,21 @@ impl LeaderCall<'_> {
         }
     }
 
-    /// The deadline of a read. It leaves time to ask the next leader.
+    /// The deadline of a read. In the own shard it leaves time to ask the next leader.
     pub(crate) fn read_deadline(&self) -> Instant {
-        self.options.deadline.min(self.sent + self.forwarder.group.leader_timeout())
+        match self.to {
+            Callee::Member(_) => self.options.deadline.min(self.sent + self.forwarder.group.leader_timeout()),
+            Callee::Shard { .. } => self.options.deadline,
+        }
     }
 
-    pub(super) fn writing<'a>(&'a self, logged: &'a dyn Fn() -> Option<Vec<Answer<Program>>>) -> Writing<'a> {
+    /// Prepares a batch whose first `length` operations end with its last write.
+    pub(super) fn writing<'a>(
+        &'a self,
+        length: usize,
+        logged: &'a dyn Fn() -> Option<Vec<Answer<Program>>>,
+    ) -> Writing<'a> {
+        self.length.set(length);
         let clock = self.remote.as_ref().map_or(&self.forwarder.leader_clock, |remote| &remote.leader_clock);
         Writing {
             clock,
@@ -406,13 +414,13 @@ impl LeaderCall<'_> {
         let term = self.options.origin.term;
         match &self.receipts {
             Receipts::None => None,
-            Receipts::OwnLog(ticket, length) => {
-                let answers = recovery.in_own_log(ticket, *length, term)?;
+            Receipts::OwnLog(ticket) => {
+                let answers = recovery.in_own_log(ticket, self.length.get(), term)?;
                 // A receipt is noted before local reads can see its entry.
                 self.note_shown(group.store.receipts.last_index());
                 Some(answers)
             }
-            Receipts::Shard(shard, _) => {
+            Receipts::Shard(shard) => {
                 let election = group.config.election_timeout;
                 let is_replaced =
                     time::now() >= self.sent + election && leaders.has_leader_after(*shard, term, election);
@@ -429,11 +437,11 @@ impl LeaderCall<'_> {
             Receipts::OwnLog(..) => {
                 self.forwarder.recovery.await_final(|| self.logged_answers(), term, deadline)
             }
-            Receipts::Shard(shard, length) => {
+            Receipts::Shard(shard) => {
                 let age_ms = (time::now() - self.sent).as_millis() as u64;
                 self.forwarder.recovery.in_shard(
                     shard,
-                    ReceiptsRequest { ticket, term, length: length as u64, age_ms },
+                    ReceiptsRequest { ticket, term, length: self.length.get() as u64, age_ms },
                     deadline,
                 )
             }

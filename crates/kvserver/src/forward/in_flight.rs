@@ -11,7 +11,7 @@ use std::time::{Duration, Instant};
 
 use fiber_rpc::Channel;
 use fiber_runtime::sync::{Notify, Spin};
-use fiber_runtime::time;
+use fiber_runtime::{FiberBuilder, JoinHandle, time};
 use kv_protocol::slots::ShardId;
 use raft_core::core::{NodeId, Term};
 
@@ -19,7 +19,7 @@ use super::leaders::LeaderCache;
 use crate::group::Group;
 use crate::peers::connections::Peers;
 use crate::peers::view::MemberView;
-use crate::runtime::{at_once, spawn_for};
+use crate::runtime::spawn_for;
 
 /// Pause between two looks at the calls.
 const PERIOD: Duration = Duration::from_millis(200);
@@ -82,7 +82,7 @@ impl InFlight {
     }
 
     pub(crate) fn start(self: &Arc<Self>) {
-        spawn_for(self, "watch-calls", |it| it.watch_calls());
+        spawn_for(self, "watch-calls", Self::watch_calls);
     }
 
     /// Ends the fiber, once the group is closed.
@@ -104,13 +104,20 @@ impl InFlight {
         ListedCall { in_flight: self, number }
     }
 
-    fn watch_calls(&self) {
+    fn watch_calls(self: &Arc<Self>) {
+        // Each suspect has a fiber, so that a silent shard delays no other.
+        let mut checks: BTreeMap<Callee, JoinHandle<()>> = BTreeMap::new();
         while !self.group.is_stopping() {
             if self.entries.lock(|entries| entries.is_empty()) {
                 self.first.wait();
             }
             self.group.stop.sleep(PERIOD);
-            at_once(self.suspects(), |(to, channels)| self.abandon_if_unresponsive(to, &channels));
+            checks.retain(|_, check| !check.is_finished());
+            for (to, channels) in self.suspects() {
+                let this = Arc::clone(self);
+                let check = move || this.abandon_if_unresponsive(to, &channels);
+                checks.entry(to).or_insert_with(|| FiberBuilder::new().name("check-leader").spawn(check));
+            }
         }
     }
 

@@ -28,7 +28,7 @@ use crate::peers::ticks::Reading;
 use crate::runtime::spawn_for;
 
 /// While a request waits for a leader, the nodes of its shard are asked at this interval.
-const PAUSE: Duration = Duration::from_millis(10);
+pub(super) const PAUSE: Duration = Duration::from_millis(10);
 
 /// Pause between two probes, and between two looks whether the cluster has become a shard.
 const PROBE_PERIOD: Duration = Duration::from_millis(50);

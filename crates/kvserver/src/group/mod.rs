@@ -199,6 +199,7 @@ impl Group {
             blocked_clients: Spin::default(),
         });
         crate::panics::fail_simulation_on_panic();
+        runtime::start_reclaimer();
         let fibers: [(_, fn(&Group)); 6] = [
             (runtime::beside_executor().name("executor"), executor::run),
             (FiberBuilder::new().name("keep-time"), clock::keep_time),

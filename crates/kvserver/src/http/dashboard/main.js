@@ -1,4 +1,4 @@
-// The dashboard: reads JSON from the node that serves it, and shows it. node/dashboard/ makes the JSON.
+// The dashboard: reads JSON from the node that serves it, and shows it. telemetry/dashboard/ makes the JSON.
 
 import { showPlots } from "./plot.js";
 import { showSummary, showVerdict } from "./summary.js";
