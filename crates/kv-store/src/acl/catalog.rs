@@ -23,7 +23,8 @@ pub(super) fn find(name: &str) -> Result<Named, &'static str> {
         return Ok(Named::Rows(rows.filter(|row| row.is_in(category)).map(|row| row.id).collect()));
     }
     let mut parts = name.splitn(2, '|');
-    let (name, part) = (parts.next(), parts.next());
+    let name = parts.next();
+    let part = parts.next();
     let command = rows.find(|row| Some(row.name) == name).ok_or(UNKNOWN)?;
     let subcommand = |word: &str| command.subcommand(word.as_bytes());
     match part {

@@ -186,7 +186,8 @@ mod tests {
 
     #[test]
     fn a_write_that_returns_a_value_needs_the_right_to_read() {
-        let (key, value) = (Bytes::from("k"), Bytes::new());
+        let key = Bytes::from("k");
+        let value = Bytes::new();
         let allows = |write: Write| rights("%W~* +@all").check_request(&Request::Write(write.into())).is_ok();
         assert!(allows(Write::Put { key: key.clone(), value: value.clone() }));
         assert!(!allows(Write::CompareAndSwap { key: key.clone(), expected: None, value }));

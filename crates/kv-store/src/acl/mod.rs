@@ -76,7 +76,8 @@ impl Directory {
         directory.generation = reader.varint()?;
         let users = reader.list(MAX_USERS, |reader| {
             let name = Bytes::copy_from_slice(&reader.bytes("name", MAX_RULE_BYTES)?);
-            let (since, follows_conf) = (reader.varint()?, reader.flag()?);
+            let since = reader.varint()?;
+            let follows_conf = reader.flag()?;
             let rules = reader.list(MAX_RULES, |reader| reader.bytes("rule", MAX_RULE_BYTES))?;
             let user = User::restore(since, follows_conf, &rules, conf);
             Ok((name, Arc::new(user.map_err(|_| DecodeError::Tag { what: "rule", tag: 0 })?)))

@@ -228,7 +228,8 @@ impl User {
         if !self.passwords.contains(&hash) {
             self.passwords.push(hash);
         }
-        (self.takes_any_password, self.follows_conf) = (false, false);
+        self.takes_any_password = false;
+        self.follows_conf = false;
     }
 
     fn remove_password(&mut self, hash: &str) -> Result<(), &'static str> {
@@ -297,7 +298,10 @@ impl User {
         for selector in &self.selectors {
             match selector.check(words) {
                 Ok(()) => return Ok(()),
-                Err((place, reason)) if place > furthest => (furthest, denied) = (place, reason),
+                Err((place, reason)) if place > furthest => {
+                    furthest = place;
+                    denied = reason;
+                }
                 Err(_) => {}
             }
         }
@@ -483,8 +487,8 @@ impl Selector {
         }
         for (place, uses) in spec.keys_of(words) {
             let right = |needs: u8, right: u8| if uses & needs != 0 { right } else { 0 };
-            let (key, needed) =
-                (words.word(place), right(ACCESS, READ) | right(UPDATE | INSERT | DELETE, WRITE));
+            let key = words.word(place);
+            let needed = right(ACCESS, READ) | right(UPDATE | INSERT | DELETE, WRITE);
             if !self.keys.iter().any(|(own, pattern)| own & needed == needed && glob::matches(pattern, key)) {
                 return Err((place, Denied::Key(Bytes::copy_from_slice(key))));
             }

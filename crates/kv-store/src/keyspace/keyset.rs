@@ -494,7 +494,8 @@ mod tests {
                 blocks.iter().map(|(lower, _)| &**lower).chain([&[0xff; 300][..]]).collect();
             assert!(bounds[0].is_empty());
             for ((_, block), bounds) in blocks.iter().zip(bounds.windows(2)) {
-                let (mut keys, mut count) = (Walk::new(block), 0);
+                let mut keys = Walk::new(block);
+                let mut count = 0;
                 while keys.advance() {
                     assert!(
                         &*keys.key >= bounds[0] && &*keys.key < bounds[1],
@@ -534,10 +535,12 @@ mod tests {
         crate::tunable::use_small_limits();
         for seed in 1..=10 {
             let mut random = Random(seed);
-            let (set, mut model) = (KeySet::new(), BTreeSet::new());
+            let set = KeySet::new();
+            let mut model = BTreeSet::new();
             if seed % 2 == 0 {
                 model.extend((0..seed * 100).map(|_| random_key(&mut random)));
-                let (mut keys, mut shuffled) = (Sorter::default(), Vec::from_iter(&model));
+                let mut keys = Sorter::default();
+                let mut shuffled = Vec::from_iter(&model);
                 shuffled.sort_by_cached_key(|_| random.below(1000));
                 shuffled.into_iter().for_each(|key| keys.push(key));
                 set.fill(keys.finish());
@@ -590,7 +593,9 @@ mod tests {
             })
         };
         let key = |number: u64| format!("user:{number:08}:name").into_bytes();
-        let (ascending, scattered, filled) = (KeySet::new(), KeySet::new(), KeySet::new());
+        let ascending = KeySet::new();
+        let scattered = KeySet::new();
+        let filled = KeySet::new();
         let mut keys = Keys::default();
         (0..20_000).for_each(|number| keys.push(&key(number)));
         filled.fill(keys);

@@ -165,21 +165,26 @@ mod tests {
     #[test]
     fn it_agrees_with_a_model() {
         let mut random = Random(7);
-        let (past, mut model) = (Past::new(), BTreeMap::new());
+        let past = Past::new();
+        let mut model = BTreeMap::new();
         for revision in 1..6000 {
             let number = random.below(60);
-            let (hash, key) = ((number / 3) << 55, Bytes::from(number.to_string()));
+            let hash = (number / 3) << 55;
+            let key = Bytes::from(number.to_string());
             if random.below(10) < if revision < 3000 { 7 } else { 3 } {
                 past.insert(hash, key[..].into(), (revision, datum(revision)), 8);
                 model.insert((key, revision), hash);
             } else if let Some(((key, revision), hash)) = model.range((key, 0)..).next() {
-                let (key, revision, hash) = (key.clone(), *revision, *hash);
+                let key = key.clone();
+                let revision = *revision;
+                let hash = *hash;
                 past.remove(hash, &key, revision);
                 past.remove(hash, &key, revision);
                 model.remove(&(key, revision));
             }
             assert_eq!(past.len(), model.len());
-            let (number, at) = (random.below(60), random.below(revision + 2));
+            let number = random.below(60);
+            let at = random.below(revision + 2);
             let key = Bytes::from(number.to_string());
             let expected = model.range((key.clone(), 0)..=(key.clone(), at)).next_back();
             let expected = expected.map(|((_, revision), _)| (*revision, datum(*revision)));

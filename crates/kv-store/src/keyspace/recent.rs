@@ -186,10 +186,12 @@ mod tests {
     #[test]
     fn it_agrees_with_a_model() {
         let mut random = Random(11);
-        let (recent, mut model) = (Recent::new(), Vec::new());
+        let recent = Recent::new();
+        let mut model = Vec::new();
         for replaced_at in 1..3000 {
             let number = random.below(30);
-            let (hash, key) = (number / 3, number.to_string());
+            let hash = number / 3;
+            let key = number.to_string();
             let value = Bytes::from(replaced_at.to_string());
             let datum = Datum { item: Item { value: Value::String(value), deadline: number }, hash: Some(7) };
             let mut string = HeldValue::of(&datum);
@@ -199,8 +201,10 @@ mod tests {
             model.push((hash, key, replaced_at, held.version()));
             assert_eq!(recent.len(), model.len());
 
-            let (number, at) = (random.below(30), random.below(replaced_at));
-            let (hash, key) = (number / 3, number.to_string());
+            let number = random.below(30);
+            let at = random.below(replaced_at);
+            let hash = number / 3;
+            let key = number.to_string();
             let expected = model.iter().rev().find(|old| old.1 == key && old.3.0 <= at);
             let found = recent.newest(hash, key.as_bytes(), at);
             assert_eq!(plain(found), plain(expected.map(|old| old.3.clone())), "key {key} at {at}");

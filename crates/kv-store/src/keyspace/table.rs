@@ -334,7 +334,8 @@ mod tests {
     fn a_table_agrees_with_a_model() {
         for seed in 1..=6 {
             let mut random = Random(seed);
-            let (table, mut model) = (Table::new(), Model::new());
+            let table = Table::new();
+            let mut model = Model::new();
             for revision in 2..=4000 {
                 let (hash, key) = hashed_key(random.below(900));
                 // It grows in the first half and shrinks in the second.
@@ -347,7 +348,9 @@ mod tests {
                     let old = table.set(hash, &key, version.clone(), |old| old.version());
                     assert_eq!(old.map(plain), model.insert((hash, key), plain(version)));
                 } else if let Some(((hash, key), (revision, _))) = model.range((hash, key)..).next() {
-                    let (hash, key, revision) = (*hash, key.clone(), *revision);
+                    let hash = *hash;
+                    let key = key.clone();
+                    let revision = *revision;
                     assert!(!table.remove(hash, &key, revision + 1), "seed {seed}: another revision");
                     assert!(table.remove(hash, &key, revision), "seed {seed}");
                     assert_eq!(table.get(hash, &key).map(plain), None, "seed {seed}");

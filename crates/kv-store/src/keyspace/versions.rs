@@ -121,7 +121,8 @@ mod tests {
 
     #[test]
     fn values_that_were_visited_are_dropped_when_they_are_removed() {
-        let (versions, token) = (Versions::new(), Arc::new(()));
+        let versions = Versions::new();
+        let token = Arc::new(());
         for number in 0..1000_u128 {
             versions.insert(number, 1, Some(token.clone()));
         }
@@ -140,7 +141,8 @@ mod tests {
 
     #[test]
     fn a_visit_goes_on_when_entries_are_removed_under_it() {
-        let (versions, token) = (Versions::new(), Arc::new(()));
+        let versions = Versions::new();
+        let token = Arc::new(());
         for number in 0..1000_u128 {
             versions.insert(number, 1, Some(token.clone()));
         }

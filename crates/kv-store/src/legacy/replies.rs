@@ -71,7 +71,8 @@ mod tests {
         let call =
             |line: &'static str| Call { database: 0, words: line.split(' ').map(Bytes::from).collect() };
         let calls = lines.into_iter().map(call).collect();
-        let (program, typed) = (Program::Transaction { watched: Vec::new(), calls }, Reply::Array(replies));
+        let program = Program::Transaction { watched: Vec::new(), calls };
+        let typed = Reply::Array(replies);
         let flat = decode_replies(encode_replies(std::slice::from_ref(&typed))).unwrap().remove(0);
         for mut reply in [flat, typed.clone()] {
             restore_types(&program, &mut reply);

@@ -51,7 +51,8 @@ pub fn run(
     scan: impl FnOnce(u64, u32) -> Result<KeyPage, Error>,
     run: impl FnOnce(&[Program]) -> Vec<Result<Reply, Error>>,
 ) -> Vec<Result<Reply, Error>> {
-    let (mut requests, mut shapes) = (Vec::new(), Vec::new());
+    let mut requests = Vec::new();
+    let mut shapes = Vec::new();
     for program in programs {
         match plan(program) {
             Ok(Plan::Request(request, shape)) => {

@@ -30,7 +30,8 @@ fn back_bytes(length: usize) -> usize {
 }
 
 pub(super) fn listpack(bytes: &[u8]) -> Elements {
-    let (mut rest, mut elements) = (bytes.get(6..)?, Vec::new());
+    let mut rest = bytes.get(6..)?;
+    let mut elements = Vec::new();
     loop {
         let before = rest.len();
         elements.push(match byte(&mut rest)? {
@@ -50,7 +51,8 @@ pub(super) fn listpack(bytes: &[u8]) -> Elements {
 }
 
 pub(super) fn ziplist(bytes: &[u8]) -> Elements {
-    let (mut rest, mut elements) = (bytes.get(10..)?, Vec::new());
+    let mut rest = bytes.get(10..)?;
+    let mut elements = Vec::new();
     loop {
         // The length of the element before.
         match byte(&mut rest)? {
@@ -76,7 +78,8 @@ pub(super) fn ziplist(bytes: &[u8]) -> Elements {
 }
 
 pub(super) fn zipmap(bytes: &[u8]) -> Elements {
-    let (mut rest, mut elements) = (bytes.get(1..)?, Vec::new());
+    let mut rest = bytes.get(1..)?;
+    let mut elements = Vec::new();
     loop {
         let length = match byte(&mut rest)? {
             END => return rest.is_empty().then_some(elements),
@@ -91,8 +94,8 @@ pub(super) fn zipmap(bytes: &[u8]) -> Elements {
 }
 
 pub(super) fn intset(mut rest: &[u8]) -> Elements {
-    let (bytes, count) =
-        (signed(&mut rest, 4).filter(|bytes| [2, 4, 8].contains(bytes))?, signed(&mut rest, 4)?);
+    let bytes = signed(&mut rest, 4).filter(|bytes| [2, 4, 8].contains(bytes))?;
+    let count = signed(&mut rest, 4)?;
     (0..count)
         .map(|_| signed(&mut rest, bytes as usize).map(decimal))
         .collect::<Elements>()
@@ -134,7 +137,8 @@ impl Listpack {
     }
 
     pub(super) fn finish(self) -> Vec<u8> {
-        let (bytes, count) = (self.body.len() as u32 + 7, u16::try_from(self.count).unwrap_or(u16::MAX));
+        let bytes = self.body.len() as u32 + 7;
+        let count = u16::try_from(self.count).unwrap_or(u16::MAX);
         [&bytes.to_le_bytes()[..], &count.to_le_bytes(), &self.body, &[END]].concat()
     }
 }

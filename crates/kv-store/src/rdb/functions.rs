@@ -34,7 +34,8 @@ pub fn read(payload: &[u8]) -> Result<Vec<Vec<u8>>, &'static str> {
     const DAMAGED: &str = "ERR DUMP payload version or checksum are wrong";
     let (records, _version) = payload::open(payload)?;
     let mut reader = Reader::of_records(records, MAX_BYTES as u64);
-    let (mut codes, mut bytes) = (Vec::new(), 0);
+    let mut codes = Vec::new();
+    let mut bytes = 0;
     while let Some(kind) = records.get(reader.position() as usize) {
         if *kind != mark::LIBRARY {
             return Err("ERR given type is not a function");

@@ -71,7 +71,8 @@ pub(crate) type Pass<'a> = &'a dyn Fn(usize) -> bool;
 impl<R: BufRead> Reader<R> {
     /// Reads records that have no header before them.
     pub(super) fn of_records(source: R, longest_bytes: u64) -> Reader<R> {
-        let (dialect, has_checksum) = (Dialect::Redis, false);
+        let dialect = Dialect::Redis;
+        let has_checksum = false;
         Reader {
             source,
             position: 0,
@@ -123,7 +124,8 @@ impl<R: BufRead> Reader<R> {
             Err(1) => i32::from(i16::from_le_bytes(self.array()?)),
             Err(2) => i32::from_le_bytes(self.array()?),
             Err(3) => {
-                let (compressed, length) = (self.length()?, self.length()?);
+                let compressed = self.length()?;
+                let length = self.length()?;
                 let bytes = self.take(compressed)?;
                 let length =
                     usize::try_from(length).ok().filter(|length| *length as u64 <= self.longest_bytes);

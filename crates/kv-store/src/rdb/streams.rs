@@ -44,12 +44,15 @@ pub(super) fn read<R: BufRead>(source: &mut Reader<R>, encoding: u8, pass: Pass<
     let mut editor = Editor::new(Collection::new(Kind::Stream));
     let mut stream = StreamEditor(&mut editor);
     source.each(|source| {
-        let (first, packed) = (source.string()?, source.string()?);
+        let first = source.string()?;
+        let packed = source.string()?;
         node(&mut stream, &first, &packed, pass).ok_or_else(|| source.malformed())
     })?;
     let mut facts = Facts { added: source.length()?, last: id(source)?, last_deleted: Id::ZERO };
     if encoding >= 19 {
-        (_, facts.last_deleted, facts.added) = (id(source)?, id(source)?, source.length()?);
+        id(source)?;
+        facts.last_deleted = id(source)?;
+        facts.added = source.length()?;
     }
     stream.set_facts(facts);
     source.each(|source| group(source, &mut stream, encoding, pass))?;
@@ -66,14 +69,15 @@ pub(super) fn read<R: BufRead>(source: &mut Reader<R>, encoding: u8, pass: Pass<
 }
 
 fn node(stream: &mut StreamEditor<'_>, first: &[u8], packed: &[u8], pass: Pass<'_>) -> Option<()> {
-    let (first, parts) = (Id(u128::from_be_bytes(first.try_into().ok()?)), listpack(packed)?);
+    let first = Id(u128::from_be_bytes(first.try_into().ok()?));
+    let parts = listpack(packed)?;
     let [_, _, count, rest @ ..] = &parts[..] else { return None };
     let (shared, rest) = rest.split_at_checked(number(count)?)?;
     let mut rest = rest.get(1..)?;
     while let [flags, milliseconds, sequence, after @ ..] = rest {
         rest = after;
-        let (flags, plus) =
-            (number::<i64>(flags)?, |base: u64, text| Some(base.wrapping_add_signed(number(text)?)));
+        let flags = number::<i64>(flags)?;
+        let plus = |base: u64, text| Some(base.wrapping_add_signed(number(text)?));
         let id = Id::new(plus(first.milliseconds(), milliseconds)?, plus(first.sequence(), sequence)?);
         let pairs: Vec<(&[u8], &[u8])> = if flags & SAME_FIELDS != 0 {
             shared
@@ -101,7 +105,8 @@ fn group<R: BufRead>(
     encoding: u8,
     pass: Pass<'_>,
 ) -> Result<()> {
-    let (name, last_delivered) = (source.string()?, id(source)?);
+    let name = source.string()?;
+    let last_delivered = id(source)?;
     let read = if encoding >= 19 {
         Some(source.length()?).filter(|read| *read != u64::MAX)
     } else {
@@ -117,7 +122,8 @@ fn group<R: BufRead>(
         Ok(())
     })?;
     source.each(|it| {
-        let (consumer, seen) = (it.string()?, time(it)?);
+        let consumer = it.string()?;
+        let seen = time(it)?;
         if !pass(name.len() + consumer.len()) {
             return Err(it.malformed());
         }
@@ -136,10 +142,12 @@ fn group<R: BufRead>(
 }
 
 pub(super) fn write(out: &mut Vec<u8>, stream: Stream<'_>, pass: &dyn Fn()) {
-    let (mut entries, mut nodes, mut count) =
-        (stream.entries(Id::ZERO, Id::MAX, false).peekable(), Vec::new(), 0);
+    let mut entries = stream.entries(Id::ZERO, Id::MAX, false).peekable();
+    let mut nodes = Vec::new();
+    let mut count = 0;
     while let Some(&(first, _)) = entries.peek() {
-        let (mut own, mut bytes) = (Vec::new(), 0);
+        let mut own = Vec::new();
+        let mut bytes = 0;
         while let Some((id, pairs)) = entries.next_if(|_| own.len() < NODE_ENTRIES && bytes < NODE_BYTES) {
             bytes += pairs.0.len();
             own.push((id, pairs));

@@ -83,7 +83,8 @@ impl Field {
     fn set(self, value: &mut [u8], number: i64) {
         for place in 0..self.bits as usize {
             let is_set = number as u64 >> (self.bits as usize - 1 - place) & 1 == 1;
-            let (byte, mask) = (&mut value[(self.offset + place) / 8], 0x80 >> ((self.offset + place) % 8));
+            let byte = &mut value[(self.offset + place) / 8];
+            let mask = 0x80 >> ((self.offset + place) % 8);
             *byte = if is_set { *byte | mask } else { *byte & !mask };
         }
     }
@@ -132,7 +133,8 @@ fn parse(words: Words<'_>) -> Result<Vec<(Field, Action, Overflow)>> {
         if !matches!(option.as_str(), "get" | "set" | "incrby") || options.left() < least {
             return Err(SYNTAX);
         }
-        let (kind, offset) = (options.value()?, options.value()?);
+        let kind = options.value()?;
+        let offset = options.value()?;
         let field = Field::parse(words.get(kind), words.get(offset))?;
         let action = match option.as_str() {
             "get" => Action::Get,
@@ -158,7 +160,9 @@ fn load(draft: &Draft<'_>, key: &Bytes, field: Field) -> Result<Option<(Vec<u8>,
 }
 
 fn bitfield_ro(draft: &Draft<'_>, words: Words<'_>) -> Result {
-    let (key, actions, mut replies) = (words.get(1), parse(words)?, Vec::new());
+    let key = words.get(1);
+    let actions = parse(words)?;
+    let mut replies = Vec::new();
     if actions.iter().any(|(_, action, _)| !matches!(action, Action::Get)) {
         return Err("ERR BITFIELD_RO only supports the GET subcommand".into());
     }

@@ -42,7 +42,8 @@ fn setbit(draft: &mut Draft<'_>, words: Words<'_>) -> Result {
         b"1" => true,
         _ => return Err("ERR bit is not an integer or out of range".into()),
     };
-    let (place, mask) = (offset / 8, 0x80 >> (offset % 8));
+    let place = offset / 8;
+    let mask = 0x80 >> (offset % 8);
     let byte = window(draft, words.get(1), place..place + 1)?[0];
     let before = byte & mask != 0;
     patch(draft, words.get(1), place, vec![if is_set { byte | mask } else { byte & !mask }].into())?;
@@ -67,7 +68,8 @@ fn part(words: Words<'_>, first: usize, bytes: usize) -> Result<std::ops::Range<
     };
     let length = (bytes * 8 / unit) as i64;
     let absolute = |place: i64| if place < 0 { place.saturating_add(length).max(0) } else { place };
-    let (first, last) = (absolute(start), absolute(end).min(length - 1));
+    let first = absolute(start);
+    let last = absolute(end).min(length - 1);
     if first > last {
         return Ok(0..0);
     }
@@ -83,7 +85,8 @@ fn bitcount(draft: &Draft<'_>, words: Words<'_>) -> Result {
         _ => {
             let range = part(words, 2, length)?;
             // BITPOS does not compare negative places with each other.
-            let (start, end) = (words.integer(2)?, words.integer(3)?);
+            let start = words.integer(2)?;
+            let end = words.integer(3)?;
             if start < 0 && end < 0 && start > end { 0..0 } else { range }
         }
     };
@@ -91,7 +94,8 @@ fn bitcount(draft: &Draft<'_>, words: Words<'_>) -> Result {
         return Ok(Reply::Integer(0));
     }
     draft.count_work(range.len() / 8);
-    let (first, last) = (range.start / 8, (range.end - 1) / 8);
+    let first = range.start / 8;
+    let last = (range.end - 1) / 8;
     let whole: usize = value.slices(first..last + 1).map(count_ones).sum();
     let before = value.part(first..first + 1)[0] & !(0xff >> (range.start % 8));
     let behind = value.part(last..last + 1)[0] & (0x7f_u8 >> ((range.end - 1) % 8));

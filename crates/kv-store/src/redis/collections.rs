@@ -58,7 +58,8 @@ impl Opened<'_> {
             return Ok(());
         }
         self.check(draft)?;
-        let (key, is_gone) = (self.key, self.is_empty());
+        let key = self.key;
+        let is_gone = self.is_empty();
         let class = match self.kind() {
             Kind::Hash => b'h',
             Kind::List => b'l',
@@ -112,7 +113,8 @@ pub(super) fn store<F: AsRef<[u8]>, V: AsRef<[u8]>>(
         return Ok(0);
     }
     let Some(editor) = builder.finish(&Pace::new(&|| change(draft))) else { return Ok(0) };
-    let (length, mut opened) = (editor.len(), Opened { key, editor, deadline: 0, is_new: false });
+    let length = editor.len();
+    let mut opened = Opened { key, editor, deadline: 0, is_new: false };
     opened.check(draft)?;
     opened.is_new = !remove(draft, key);
     if length == 0 && !opened.is_new {
@@ -187,7 +189,8 @@ pub(super) fn fields<'a>(draft: &Draft<'_>, records: impl Iterator<Item = Record
 /// Ranks as Redis reads them: both ends count, negative ones from the end, beyond is cut.
 pub(super) fn ranks(length: usize, start: i64, stop: i64) -> Range<usize> {
     let absolute = |rank: i64| if rank < 0 { rank.saturating_add(length as i64) } else { rank };
-    let (first, last) = (absolute(start).max(0), absolute(stop).min(length as i64 - 1));
+    let first = absolute(start).max(0);
+    let last = absolute(stop).min(length as i64 - 1);
     if first > last { 0..0 } else { first as usize..last as usize + 1 }
 }
 
@@ -242,7 +245,8 @@ pub(super) fn side(word: &[u8], both: [&str; 2]) -> Result<bool> {
 
 /// Chooses records at random: `count` different ones, or `-count` that may repeat.
 pub(super) fn sample(collection: &Collection, count: i64) -> impl Iterator<Item = Record<'_>> {
-    let (length, wanted) = (collection.len(), count.unsigned_abs() as usize);
+    let length = collection.len();
+    let wanted = count.unsigned_abs() as usize;
     let wanted = if count < 0 && length > 0 { wanted } else { wanted.min(length) };
     // A shuffle that only notes the places that it has changed.
     let mut moved = crate::hash::HashMap::<usize, usize>::default();
@@ -250,7 +254,8 @@ pub(super) fn sample(collection: &Collection, count: i64) -> impl Iterator<Item 
         if count < 0 || wanted == length {
             return if count < 0 { random::below(length) } else { drawn };
         }
-        let (place, first) = (drawn + random::below(length - drawn), moved.remove(&drawn).unwrap_or(drawn));
+        let place = drawn + random::below(length - drawn);
+        let first = moved.remove(&drawn).unwrap_or(drawn);
         if place == drawn { first } else { moved.insert(place, first).unwrap_or(place) }
     });
     ranks.map(|rank| collection.at(rank).expect("the rank is below the length"))
@@ -288,7 +293,9 @@ pub(super) fn scan(
 ) -> Result {
     let cursor = words.text(2).parse::<u64>().map_err(|_| "ERR invalid cursor")?;
     let collection = find(draft, words.get(1), kind)?;
-    let (mut count, mut pattern, mut options) = (10, None, Options::new(words, 3));
+    let mut count = 10;
+    let mut pattern = None;
+    let mut options = Options::new(words, 3);
     while let Some(option) = options.next().filter(|_| !collection.is_empty()) {
         match option.as_str() {
             "match" => pattern = Some(words.get(options.value()?)),

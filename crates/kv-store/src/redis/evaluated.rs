@@ -48,7 +48,9 @@ pub fn keep_scripts(draft: &mut Draft<'_>, scripts: &[(String, Bytes)]) {
                     draft.apply(Effect::Remove { database: RESERVED_DATABASE, key });
                 }
             }
-            (generation, texts, bytes) = (generation + 1, 0, 0);
+            generation += 1;
+            texts = 0;
+            bytes = 0;
         }
         let counts = [generation, texts + 1, bytes + text.len() as u64].map(u64::to_be_bytes).concat();
         for (name, value) in [(digest.as_bytes(), [&counts[..8], text].concat()), (b"", counts)] {

@@ -104,7 +104,8 @@ impl Float {
             let mantissa = (bits as u64) << -surplus;
             return Float { is_negative, mantissa, exponent: exponent + surplus };
         }
-        let (mantissa, exponent) = (round(bits, surplus as u32), exponent + surplus);
+        let mantissa = round(bits, surplus as u32);
+        let exponent = exponent + surplus;
         match u64::try_from(mantissa) {
             Ok(mantissa) => Float { is_negative, mantissa, exponent },
             Err(_) => Float { is_negative, mantissa: 1 << 63, exponent: exponent + 1 },
@@ -116,7 +117,8 @@ impl Float {
             return if self.mantissa == 0 { other } else { self };
         }
         let (large, small) = if self.exponent >= other.exponent { (self, other) } else { (other, self) };
-        let (one, other) = (u128::from(large.mantissa) << 62, u128::from(small.mantissa) << 62);
+        let one = u128::from(large.mantissa) << 62;
+        let other = u128::from(small.mantissa) << 62;
         let distance = (large.exponent - small.exponent) as u32;
         let shifted = other.checked_shr(distance).unwrap_or(0);
         let is_exact = shifted.checked_shl(distance).unwrap_or(0) == other;
@@ -153,7 +155,8 @@ fn round(bits: u128, surplus: u32) -> u128 {
     if surplus > 127 {
         return 0;
     }
-    let (kept, half) = (bits >> surplus, 1_u128 << (surplus - 1));
+    let kept = bits >> surplus;
+    let half = 1_u128 << (surplus - 1);
     let rest = bits & ((1 << surplus) - 1);
     kept + u128::from(rest > half || (rest == half && kept & 1 == 1))
 }
@@ -188,7 +191,8 @@ impl Natural {
     fn multiply(&mut self, factor: u32, mut carry: u32) {
         for digit in &mut self.0 {
             let product = u64::from(*digit) * u64::from(factor) + u64::from(carry);
-            (*digit, carry) = (product as u32, (product >> 32) as u32);
+            *digit = product as u32;
+            carry = (product >> 32) as u32;
         }
         if carry > 0 {
             self.0.push(carry);
@@ -203,7 +207,8 @@ impl Natural {
         if !bits.is_multiple_of(32) {
             for digit in &mut self.0 {
                 let shifted = u64::from(*digit) << (bits % 32);
-                (*digit, carry) = (shifted as u32 | carry, (shifted >> 32) as u32);
+                *digit = shifted as u32 | carry;
+                carry = (shifted >> 32) as u32;
             }
         }
         if carry > 0 {
@@ -222,7 +227,8 @@ impl Natural {
         for (place, digit) in self.0.iter_mut().enumerate() {
             let (less, first) = digit.overflowing_sub(other.0.get(place).copied().unwrap_or(0));
             let (less, second) = less.overflowing_sub(u32::from(borrow));
-            (*digit, borrow) = (less, first || second);
+            *digit = less;
+            borrow = first || second;
         }
         self.trim();
     }
@@ -235,7 +241,8 @@ impl Natural {
             let mut rest = 0;
             for digit in self.0.iter_mut().rev() {
                 let value = rest << 32 | u64::from(*digit);
-                (*digit, rest) = ((value / GROUP) as u32, value % GROUP);
+                *digit = (value / GROUP) as u32;
+                rest = value % GROUP;
             }
             self.trim();
             groups.push(rest);

@@ -140,7 +140,9 @@ fn fcall(draft: &mut Draft<'_>, words: Words<'_>, only_reads: bool) -> Result {
     let entry = String::from_utf8_lossy(&entry);
     let mut parts = entry.splitn(3, ' ');
     let mut part = || parts.next().unwrap_or_default();
-    let (digest, rights, library) = (part(), part(), part());
+    let digest = part();
+    let rights = part();
+    let library = part();
     let rights = Rights {
         only_reads: rights == MAY_READ,
         ignores_memory: rights == MAY_EXCEED_MEMORY,
@@ -173,7 +175,9 @@ fn stats(draft: &mut Draft<'_>, _: Words<'_>) -> Result {
 }
 
 fn load(draft: &mut Draft<'_>, words: Words<'_>) -> Result {
-    let (session, code, replaces) = (&*session(draft)?, words.get(words.len() - 1), words.len() > 3);
+    let session = &*session(draft)?;
+    let code = words.get(words.len() - 1);
+    let replaces = words.len() > 3;
     if words.len() > 4 || (replaces && !words.is(2, "replace")) {
         return Err(format!("ERR Unknown option given: {}", words.text(2)).into());
     }
@@ -209,7 +213,9 @@ fn remove_all(draft: &mut Draft<'_>, session: &Session) -> Result {
 
 fn list(draft: &mut Draft<'_>, words: Words<'_>) -> Result {
     let session = &*session(draft)?;
-    let (mut pattern, mut has_code, mut place) = (None, false, 2);
+    let mut pattern = None;
+    let mut has_code = false;
+    let mut place = 2;
     while place < words.len() {
         if !has_code && words.is(place, "withcode") {
             has_code = true;

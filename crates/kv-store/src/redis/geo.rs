@@ -107,10 +107,8 @@ impl Point {
     /// In metres, by the haversine formula.
     fn distance(self, other: Point) -> f64 {
         let [from, to] = [self, other].map(|point| point.latitude.to_radians());
-        let (north, east) = (
-            ((to - from) / 2.0).sin(),
-            ((other.longitude.to_radians() - self.longitude.to_radians()) / 2.0).sin(),
-        );
+        let north = ((to - from) / 2.0).sin();
+        let east = ((other.longitude.to_radians() - self.longitude.to_radians()) / 2.0).sin();
         2.0 * EARTH * (north * north + from.cos() * to.cos() * east * east).sqrt().min(1.0).asin()
     }
 }
@@ -130,7 +128,8 @@ fn length(distance: f64) -> Reply {
 }
 
 fn add(draft: &mut Draft<'_>, words: Words<'_>) -> Result {
-    let (mut how, mut first) = (Addition::default(), 2);
+    let mut how = Addition::default();
+    let mut first = 2;
     while first < words.len() {
         *match &words.get(first).to_ascii_lowercase()[..] {
             b"nx" => &mut how.only_new,
@@ -232,10 +231,11 @@ impl Shape {
             [middle - reach, middle + reach]
                 .map(|degrees| ((degrees + limit) / (2.0 * limit) * f64::from(1 << BITS)).floor() as i64)
         };
-        let ([west, east], [south, north]) =
-            (span(centre.longitude, east, 180.0), span(centre.latitude, north.min(180.0), MAX_LATITUDE));
+        let [west, east] = span(centre.longitude, east, 180.0);
+        let [south, north] = span(centre.latitude, north.min(180.0), MAX_LATITUDE);
         let shift = (((east - west).max(north - south) / 4).max(1).ilog2() + 1).min(BITS);
-        let (last, mut cells) = (1 << (BITS - shift), Vec::new());
+        let last = 1 << (BITS - shift);
+        let mut cells = Vec::new();
         for column in (west >> shift..=east >> shift).map(|column| column.rem_euclid(last)) {
             // The longitude 180 and the highest latitude are beyond the last cell.
             for column in [column].into_iter().chain((column == 0).then_some(last)) {
@@ -274,14 +274,13 @@ impl<'a> Search<'a> {
         let mut own = Search::default();
         let first = match form {
             Form::Point => {
-                (own.centre, own.shape) = (
-                    Some(Point::parse(words.get(2), words.get(3))?),
-                    Some(Shape::parse(words.tail(4), false)?),
-                );
+                own.centre = Some(Point::parse(words.get(2), words.get(3))?);
+                own.shape = Some(Shape::parse(words.tail(4), false)?);
                 6
             }
             Form::Member => {
-                (own.centre, own.shape) = (Some(member(2)?), Some(Shape::parse(words.tail(3), false)?));
+                own.centre = Some(member(2)?);
+                own.shape = Some(Shape::parse(words.tail(3), false)?);
                 5
             }
             Form::Search => 2,
@@ -308,8 +307,8 @@ impl<'a> Search<'a> {
                 }
                 ("storedist", _) if form == Form::SearchStore => own.stores_distance = true,
                 ("store" | "storedist", 1..) if may_store && form != Form::SearchStore => {
-                    (own.destination, own.stores_distance) =
-                        (Some(words.get(options.value()?)), option == "storedist");
+                    own.destination = Some(words.get(options.value()?));
+                    own.stores_distance = option == "storedist";
                 }
                 ("frommember", 1..) if own.centre.is_none() => own.centre = Some(member(options.value()?)?),
                 ("fromlonlat", 2..) if own.centre.is_none() => {
@@ -341,11 +340,9 @@ impl<'a> Search<'a> {
 
     /// Returns the members that it finds, each with its score and its distance in the unit.
     fn run<'s>(&self, draft: &Draft<'_>, set: &'s Collection) -> Vec<(&'s [u8], &'s [u8], f64)> {
-        let (centre, shape, most) = (
-            self.centre.unwrap_or_default(),
-            self.shape.unwrap_or_default(),
-            self.most.unwrap_or(usize::MAX),
-        );
+        let centre = self.centre.unwrap_or_default();
+        let shape = self.shape.unwrap_or_default();
+        let most = self.most.unwrap_or(usize::MAX);
         let rank = |hash: u64| set.rank(record::ordinal(hash as f64), &[]);
         let near =
             shape.cover(centre).into_iter().flat_map(|cell| set.range(rank(cell.start)..rank(cell.end)));

@@ -85,7 +85,8 @@ fn sketch(draft: &Draft<'_>, key: &Bytes) -> Result<Option<(Bytes, u64)>> {
 
 /// Raises `registers` to those of a sketch.
 fn raise(registers: &mut [u8], sketch: &[u8]) -> Result<()> {
-    let (mut body, mut place) = (&sketch[HEADER_BYTES..], 0);
+    let mut body = &sketch[HEADER_BYTES..];
+    let mut place = 0;
     if sketch[4] == 0 {
         registers
             .iter_mut()
@@ -107,7 +108,8 @@ fn raise(registers: &mut [u8], sketch: &[u8]) -> Result<()> {
             .ok_or(DAMAGED)?
             .iter_mut()
             .for_each(|own| *own = value.max(*own));
-        (body, place) = (rest, place + run + 1);
+        body = rest;
+        place = place + run + 1;
     }
     if place == REGISTERS { Ok(()) } else { Err(DAMAGED.into()) }
 }
@@ -133,7 +135,8 @@ fn encode(registers: &[u8], mut is_dense: bool) -> Bytes {
 }
 
 fn add(draft: &mut Draft<'_>, words: Words<'_>) -> Result {
-    let (key, found) = (words.get(1), sketch(draft, words.get(1))?);
+    let key = words.get(1);
+    let found = sketch(draft, words.get(1))?;
     let mut has_changed = found.is_none();
     if let (Some((dense, _)), [element]) = (found.as_ref().filter(|(value, _)| value[4] == 0), words.tail(2))
     {
@@ -169,7 +172,8 @@ fn add(draft: &mut Draft<'_>, words: Words<'_>) -> Result {
 
 /// Returns the registers of the union, and whether one of the sketches is dense.
 fn union(draft: &Draft<'_>, keys: &[Bytes]) -> Result<(Vec<u8>, bool)> {
-    let (mut registers, mut is_dense) = (vec![0; REGISTERS], false);
+    let mut registers = vec![0; REGISTERS];
+    let mut is_dense = false;
     if !draft.affords(keys.len() * DENSE_BYTES) {
         return Ok((registers, is_dense));
     }
@@ -183,7 +187,8 @@ fn union(draft: &Draft<'_>, keys: &[Bytes]) -> Result<(Vec<u8>, bool)> {
 }
 
 fn merge(draft: &mut Draft<'_>, words: Words<'_>) -> Result {
-    let ((registers, is_dense), key) = (union(draft, words.tail(1))?, words.get(1));
+    let (registers, is_dense) = union(draft, words.tail(1))?;
+    let key = words.get(1);
     put(draft, key, &encode(&registers, is_dense), draft.get(key).map_or(0, |item| item.deadline))?;
     draft.notify(b'$', "pfadd", key);
     Ok(Reply::OK)
@@ -191,7 +196,8 @@ fn merge(draft: &mut Draft<'_>, words: Words<'_>) -> Result {
 
 fn count(draft: &Draft<'_>, words: Words<'_>) -> Result {
     const HIGHEST: usize = 64 - INDEX_BITS as usize + 1;
-    let (mut histogram, all) = ([0.0; 64], REGISTERS as f64);
+    let mut histogram = [0.0; 64];
+    let all = REGISTERS as f64;
     union(draft, words.tail(1))?.0.into_iter().for_each(|value| histogram[usize::from(value)] += 1.0);
     let start = all * tau(1.0 - histogram[HIGHEST] / all);
     let sum = histogram[1..HIGHEST].iter().rev().fold(start, |sum, count| (sum + count) / 2.0);

@@ -35,7 +35,10 @@ impl Match {
 }
 
 fn lcs(draft: &Draft<'_>, words: Words<'_>) -> Result {
-    let (mut only_length, mut wants_matches, mut with_length, mut shortest) = (false, false, false, 0);
+    let mut only_length = false;
+    let mut wants_matches = false;
+    let mut with_length = false;
+    let mut shortest = 0;
     let mut options = Options::new(words, 3);
     while let Some(option) = options.next() {
         match option.as_str() {
@@ -53,7 +56,8 @@ fn lcs(draft: &Draft<'_>, words: Words<'_>) -> Result {
         Ok(item) => Ok(item.map(|(value, _)| value).unwrap_or_default()),
         Err(_) => Err("ERR The specified keys must contain string values"),
     };
-    let (first, second) = (value(words.get(1))?, value(words.get(2))?);
+    let first = value(words.get(1))?;
+    let second = value(words.get(2))?;
     let cells = (first.len() + 1).saturating_mul(second.len() + 1);
     if cells > MAX_CELLS {
         return Err("ERR Insufficient memory, transient memory for LCS exceeds proto-max-bulk-len".into());
@@ -106,11 +110,13 @@ impl Table {
     /// Redis finds.
     fn matches(&self, first: &[u8], second: &[u8]) -> Vec<Match> {
         let mut matches: Vec<Match> = Vec::new();
-        let (mut row, mut column) = (first.len(), second.len());
+        let mut row = first.len();
+        let mut column = second.len();
         let mut goes_on = false;
         while row > 0 && column > 0 {
             if first[row - 1] == second[column - 1] {
-                (row, column) = (row - 1, column - 1);
+                row -= 1;
+                column -= 1;
                 match matches.last_mut().filter(|_| goes_on) {
                     Some(found) => {
                         found.starts = [row, column];

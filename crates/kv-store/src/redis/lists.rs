@@ -161,7 +161,9 @@ fn index(draft: &Draft<'_>, words: Words<'_>) -> Result {
 }
 
 fn range(draft: &Draft<'_>, words: Words<'_>) -> Result {
-    let (start, stop, list) = (words.integer(2)?, words.integer(3)?, list(draft, words)?);
+    let start = words.integer(2)?;
+    let stop = words.integer(3)?;
+    let list = list(draft, words)?;
     Ok(Reply::Array(fields(draft, list.range(ranks(list.len(), start, stop)))))
 }
 
@@ -181,7 +183,10 @@ fn equal(
 }
 
 fn pos(draft: &Draft<'_>, words: Words<'_>) -> Result {
-    let (mut rank, mut wanted, mut most, mut options) = (1, None, 0, Options::new(words, 3));
+    let mut rank = 1;
+    let mut wanted = None;
+    let mut most = 0;
+    let mut options = Options::new(words, 3);
     while let Some(option) = options.next() {
         let place = options.value()?;
         match option.as_str() {
@@ -194,7 +199,8 @@ fn pos(draft: &Draft<'_>, words: Words<'_>) -> Result {
             return Err("ERR RANK can't be zero: use 1 to start from the first match, 2 from the second ... or use negative to start from the end of the list".into());
         }
     }
-    let (list, unlimited) = (list(draft, words)?, |limit| if limit == 0 { usize::MAX } else { limit });
+    let list = list(draft, words)?;
+    let unlimited = |limit| if limit == 0 { usize::MAX } else { limit };
     let found = equal(draft, &list, words.get(2), rank < 0, unlimited(most));
     let mut found = found.skip(rank.unsigned_abs() as usize - 1).map(count);
     Ok(match wanted {
@@ -226,7 +232,8 @@ fn insert(draft: &mut Draft<'_>, words: Words<'_>) -> Result {
 }
 
 fn rem(draft: &mut Draft<'_>, words: Words<'_>) -> Result {
-    let (wanted, mut list) = (words.integer(2)?, open(draft, words.get(1), Kind::List)?);
+    let wanted = words.integer(2)?;
+    let mut list = open(draft, words.get(1), Kind::List)?;
     let most = if wanted == 0 { usize::MAX } else { wanted.unsigned_abs() as usize };
     let mut found: Vec<usize> =
         equal(draft, &list, words.get(3), wanted < 0, usize::MAX).take(most).collect();
@@ -238,9 +245,11 @@ fn rem(draft: &mut Draft<'_>, words: Words<'_>) -> Result {
 }
 
 fn trim(draft: &mut Draft<'_>, words: Words<'_>) -> Result {
-    let (start, stop, mut list) =
-        (words.integer(2)?, words.integer(3)?, open(draft, words.get(1), Kind::List)?);
-    let (length, kept) = (list.len(), ranks(list.len(), start, stop));
+    let start = words.integer(2)?;
+    let stop = words.integer(3)?;
+    let mut list = open(draft, words.get(1), Kind::List)?;
+    let length = list.len();
+    let kept = ranks(list.len(), start, stop);
     remove_ranks(draft, &mut list, kept.end..length);
     remove_ranks(draft, &mut list, 0..kept.start);
     list.save(draft, &["ltrim"]).map(|()| Reply::OK)

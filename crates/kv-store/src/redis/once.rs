@@ -28,7 +28,9 @@ const MAX_REPLY_BYTES: usize = 1 << 20;
 const MAX_SECONDS: i64 = 366 * 24 * 3600;
 
 fn once(draft: &mut Draft<'_>, words: Words<'_>) -> Result {
-    let (key, seconds, command) = (words.get(1), words.integer(2)?, words.tail(3));
+    let key = words.get(1);
+    let seconds = words.integer(2)?;
+    let command = words.tail(3);
     if !(1..=MAX_SECONDS).contains(&seconds) {
         return Err("ERR invalid expire time in 'once' command".into());
     }

@@ -39,7 +39,10 @@ fn dump(draft: &Draft<'_>, words: Words<'_>) -> Result {
 }
 
 fn restore(draft: &mut Draft<'_>, words: Words<'_>) -> Result {
-    let (key, mut replaces, mut is_absolute, mut has_usage) = (words.get(1), false, false, false);
+    let key = words.get(1);
+    let mut replaces = false;
+    let mut is_absolute = false;
+    let mut has_usage = false;
     let mut options = Options::new(words, 4);
     while let Some(option) = options.next() {
         match option.as_str() {
@@ -92,8 +95,9 @@ fn restore(draft: &mut Draft<'_>, words: Words<'_>) -> Result {
 fn records(draft: &mut Draft<'_>, words: Words<'_>) -> Result {
     let kind = u8::try_from(words.integer(2)?).ok().and_then(|tag| Kind::of(tag).ok());
     let kind = kind.filter(|kind| *kind != Kind::Pieces).ok_or(SYNTAX)?;
-    let (key, rank, records): (&Bytes, _, _) =
-        (words.get(1), words.integer(3)? as usize, Records(words.get(4)));
+    let key: &Bytes = words.get(1);
+    let rank = words.integer(3)? as usize;
+    let records = Records(words.get(4));
     if rank == 0 {
         return store(draft, (key, kind), records, "").map(|_| Reply::OK);
     }

@@ -48,7 +48,8 @@ pub fn run(draft: &mut Draft<'_>, program: &Program) -> Reply {
 fn call(draft: &mut Draft<'_>, Call { database, words }: &Call) -> Reply {
     let held = draft.held();
     let reply = draft.within(*database, |draft| execute(draft, words));
-    let (bytes, limit) = (reply.bytes(), draft.bounds().reply_bytes);
+    let bytes = reply.bytes();
+    let limit = draft.bounds().reply_bytes;
     if bytes > MAX_REPLY_BYTES && Needs::of(words).lua {
         draft.stop(Stop::Replies);
     } else if bytes > limit && reply.is_aggregate() && !Needs::of(words).writes {
@@ -75,7 +76,8 @@ fn transact(draft: &mut Draft<'_>, watched: &[Watched], calls: &[Call]) -> Reply
             return Reply::Error(format!("{error}: {reason}. Retry from WATCH.").into());
         }
     }
-    let (mut replies, mut bytes) = (Vec::with_capacity(calls.len()), 0);
+    let mut replies = Vec::with_capacity(calls.len());
+    let mut bytes = 0;
     for one in calls {
         // In the oldest entries, these errors are the replies to the rest.
         let reply = if bytes > MAX_REPLY_BYTES {
@@ -109,7 +111,8 @@ pub fn choose(draft: &mut Draft<'_>, choice: &Choice) -> Reply {
     // Only an old entry has changes of other programs.
     let before = draft.changes().clone();
     draft.count_work(choice.compares().len() * KEY_WORK + before.keys.len() * CHANGE_WORK);
-    let (mut replies, mut bytes) = (Vec::new(), 0);
+    let mut replies = Vec::new();
+    let mut bytes = 0;
     for one in choice.branch(holds) {
         let reply = call(draft, one);
         if draft.stopped().is_some() {
@@ -124,9 +127,11 @@ pub fn choose(draft: &mut Draft<'_>, choice: &Choice) -> Reply {
         };
         if let Some(problem) = problem {
             let name = one.words.first().map(|name| String::from_utf8_lossy(name).to_ascii_lowercase());
-            let (number, name) = (replies.len() + 1, name.unwrap_or_default());
+            let number = replies.len() + 1;
+            let name = name.unwrap_or_default();
             // The error is kept in the table of sessions, and both may contain words of the client.
-            let (name, problem) = (shortened(&name), shortened(problem));
+            let name = shortened(&name);
+            let problem = shortened(problem);
             let message = format!("ERR operation {number} ({name}) failed, nothing was changed: {problem}");
             draft.undo();
             draft.replace_changes(before);

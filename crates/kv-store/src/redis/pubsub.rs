@@ -47,7 +47,8 @@ fn audience<'a>(draft: &'a Draft<'_>) -> Result<&'a Audience> {
 }
 
 fn publish(draft: &mut Draft<'_>, words: Words<'_>, is_sharded: bool) -> Result {
-    let (audience, channel) = (audience(draft)?, words.get(1));
+    let audience = audience(draft)?;
+    let channel = words.get(1);
     let patterns = audience
         .names(Topic::Pattern)
         .take_while(|_| !is_sharded)

@@ -89,7 +89,8 @@ fn evalsha(draft: &mut Draft<'_>, words: Words<'_>, only_reads: bool) -> Result 
 }
 
 fn load(draft: &mut Draft<'_>, words: Words<'_>) -> Result {
-    let (session, text) = (session(draft)?, words.get(2));
+    let session = session(draft)?;
+    let text = words.get(2);
     let digest = script::digest(text);
     header(text)?;
     script::check(&digest, text)?;
@@ -218,7 +219,8 @@ pub(super) fn run(
     if !(only_reads || ignores_memory || has_no_flags) && draft.is_full() {
         return Err(OUT_OF_MEMORY.into());
     }
-    let (database, permit) = (draft.database(), session.rights.as_ref().map(|rights| rights(draft)));
+    let database = draft.database();
+    let permit = session.rights.as_ref().map(|rights| rights(draft));
     draft.allow_memory(ignores_memory);
     let mut calls = Calls { draft, session, permit, only_reads, database, has_changed: false, error: None };
     let reply = script::run(&session.patience, invocation, &mut calls);

@@ -78,7 +78,8 @@ impl Session {
                 SESSION.take();
             }
         }
-        let (session, _end) = (Rc::new(self), End);
+        let session = Rc::new(self);
+        let _end = End;
         SESSION.set(Some(Rc::clone(&session)));
         script::begin_program();
         let result = body();

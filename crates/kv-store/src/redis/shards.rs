@@ -129,8 +129,10 @@ fn correct(draft: &mut Draft<'_>, words: Words<'_>) -> Result {
 /// Takes a [`Step`], and returns the ownership after it.
 fn step(draft: &mut Draft<'_>, words: Words<'_>) -> Result {
     draft.allow_effects();
-    let (step, own) = (slots::decode(words.get(1)).map_err(failure)?, ownership(draft)?);
-    let (mut next, effects) = (own.after(&step).map_err(failure)?, effects(words, 2)?);
+    let step = slots::decode(words.get(1)).map_err(failure)?;
+    let own = ownership(draft)?;
+    let mut next = own.after(&step).map_err(failure)?;
+    let effects = effects(words, 2)?;
     match step {
         Step::Own { time, .. } if next != own => {
             check_own(draft, &own, time).map_err(failure)?;
@@ -243,7 +245,8 @@ fn map(draft: &mut Draft<'_>, words: Words<'_>) -> Result {
     let [_, value] = words.0 else { return Ok(Reply::Bulk(slots::encode(&*draft.map()))) };
     let is_next = slots::decode::<Map>(value).map_err(failure)?.version == draft.map().version + 1;
     if is_next {
-        let (key, value) = (Bytes::from_static(MAP), value.clone());
+        let key = Bytes::from_static(MAP);
+        let value = value.clone();
         draft.apply(Effect::Set { database: RESERVED_DATABASE, key, value, deadline: 0 });
     }
     Ok(flag(is_next))
@@ -294,7 +297,9 @@ fn difference(draft: &Draft<'_>, words: Words<'_>) -> Result {
         _ => own.copied,
     };
     let mut copy: BTreeMap<_, _> = words.tail(1).chunks_exact(2).map(|pair| (&pair[0], &pair[1])).collect();
-    let (mut effects, mut is_all, database) = (Vec::new(), true, RESERVED_DATABASE);
+    let mut effects = Vec::new();
+    let mut is_all = true;
+    let database = RESERVED_DATABASE;
     for (key, value) in shared(draft).filter(|(key, value)| copy.remove(key) != Some(&digest(value))) {
         is_all = is_all && effects.len() < COPY_BYTES;
         if is_all {
@@ -309,8 +314,10 @@ fn difference(draft: &Draft<'_>, words: Words<'_>) -> Result {
 /// is.
 fn copy(draft: &mut Draft<'_>, words: Words<'_>) -> Result {
     draft.allow_effects();
-    let (own, effects) = (ownership(draft)?, effects(words, 3)?);
-    let (former, revision) = (words.integer(1)? as u64, words.integer(2)? as u64);
+    let own = ownership(draft)?;
+    let effects = effects(words, 3)?;
+    let former = words.integer(1)? as u64;
+    let revision = words.integer(2)? as u64;
     let fits =
         |effect: &Effect| effect.key().is_some_and(|(it, key)| it == RESERVED_DATABASE && is_shared(key));
     if (own.shard == FIRST_SHARD && !own.is_suspended()) || !effects.iter().all(fits) {

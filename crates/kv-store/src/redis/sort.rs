@@ -84,8 +84,13 @@ fn result<'a>(
     words: Words<'a>,
     may_store: bool,
 ) -> Result<(Vec<Reply>, Option<&'a Bytes>)> {
-    let (mut descends, mut is_text, mut limit) = (false, false, (0, -1));
-    let (mut by, mut shown, mut destination, mut options) = (None, Vec::new(), None, Options::new(words, 2));
+    let mut descends = false;
+    let mut is_text = false;
+    let mut limit = (0, -1);
+    let mut by = None;
+    let mut shown = Vec::new();
+    let mut destination = None;
+    let mut options = Options::new(words, 2);
     while let Some(option) = options.next() {
         match option.as_str() {
             "asc" | "desc" => descends = option == "desc",
@@ -113,7 +118,9 @@ fn result<'a>(
         && (destination.is_some() || super::session::session(draft).is_ok())
     {
         // As in Redis, which needs the same order on its replicas.
-        (sorts, is_text, by) = (true, true, None);
+        sorts = true;
+        is_text = true;
+        by = None;
     }
     let length = collection.len();
     let first = (limit.0.max(0) as usize).min(length);

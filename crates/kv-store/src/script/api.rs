@@ -70,7 +70,8 @@ fn words_of(values: &[Value]) -> Result<Vec<Bytes>, &'static str> {
     if values.is_empty() {
         return Err("ERR Please specify at least one argument for this redis lib call");
     }
-    let (mut words, mut room) = (Vec::with_capacity(values.len()), meter::MAX_BYTES);
+    let mut words = Vec::with_capacity(values.len());
+    let mut room = meter::MAX_BYTES;
     for value in values {
         words.push(match value {
             Value::String(text) => {
@@ -167,7 +168,8 @@ fn log(lua: &Lua, _: &Link, arguments: &[Value]) -> mlua::Result<Value> {
         return Err(refusal("redis.log() requires two arguments or more."));
     };
     let level = number(lua, level).ok_or_else(|| refusal("First argument must be a number (log level)."))?;
-    let (mut parts, mut bytes) = (Vec::new(), 0);
+    let mut parts = Vec::new();
+    let mut bytes = 0;
     for part in &arguments[1..] {
         let Some(part) = lua.coerce_string(part.clone())? else { continue };
         bytes += part.as_bytes().len();

@@ -121,7 +121,8 @@ impl Engine {
         let functions = self.library(digest, code, patience)?;
         let described = |pair: mlua::Result<(String, Table)>| {
             let (_, function) = pair?;
-            let (flags, description) = (function.raw_get("flags")?, function.raw_get("description")?);
+            let flags = function.raw_get("flags")?;
+            let description = function.raw_get("description")?;
             Ok(super::Function { name: function.raw_get("name")?, flags, description })
         };
         let all: mlua::Result<Vec<super::Function>> = functions.pairs().map(described).collect();
@@ -153,14 +154,16 @@ impl Engine {
         };
         meter::begin(&self.lua, patience);
         self.state.reset();
-        let (lua, link) = (&self.lua, &*self.link);
+        let lua = &self.lua;
+        let link = &*self.link;
         link.is_resp3.set(false);
         let result = lua.scope(|scope| {
             let bytes = keys.iter().chain(*arguments).map(|word| word.len() + meter::VALUE_BYTES);
             let reservation = meter::reserve(lua, bytes.sum::<usize>() + 4 * meter::VALUE_BYTES);
             link.server.replace(Some(scope.create_function_mut(|_, ()| link.serve(commands))?));
             let list = |words: &[Bytes]| values::list(lua, words, |word| lua.create_string(word));
-            let (keys, arguments) = (list(keys)?, list(arguments)?);
+            let keys = list(keys)?;
+            let arguments = list(arguments)?;
             drop(reservation);
             let (is_done, result): (bool, Value) = self.run.call((body, is_function, keys, arguments))?;
             if is_done { into_reply(lua, &result, link.is_resp3.get()) } else { Ok(describe(&result, name)) }

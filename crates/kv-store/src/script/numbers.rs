@@ -50,7 +50,8 @@ pub(super) fn put_general(out: &mut Vec<u8>, number: f64, digits: usize) {
 }
 
 fn put_decimal(out: &mut Vec<u8>, mut number: u64) {
-    let (mut digits, mut first) = ([0; 20], 20);
+    let mut digits = [0; 20];
+    let mut first = 20;
     while first == 20 || number > 0 {
         first -= 1;
         digits[first] = b'0' + (number % 10) as u8;
@@ -128,7 +129,8 @@ mod tests {
         for round in 0..20_000 {
             let scale = 10_f64.powi((random.next() * 50.0) as i32 - 25);
             let mantissa = [random.next(), (random.next() * 1000.0).floor(), -0.999_999_5, 1.0][round % 4];
-            let (number, digits) = (mantissa * scale, 1 + round % 17);
+            let number = mantissa * scale;
+            let digits = 1 + round % 17;
             let mut out = Vec::new();
             put_general(&mut out, number, digits);
             let expected: String = format.call((format!("%.{digits}g"), number)).unwrap();

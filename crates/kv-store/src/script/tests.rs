@@ -23,7 +23,8 @@ impl Commands for Echo {
 
 fn eval_within(time: Duration, text: &str) -> Reply {
     begin_program();
-    let (digest, text) = (digest(text.as_bytes()), Bytes::from(text.to_owned()));
+    let digest = digest(text.as_bytes());
+    let text = Bytes::from(text.to_owned());
     let code = Code::Script { digest: &digest, text: &text };
     let patience = Patience {
         clock: Clock::new(Instant::now, Duration::default),

@@ -73,7 +73,8 @@ impl Value {
     /// Overwrites a part of a string, which is first filled with zeros up to `offset`. Entries of
     /// older releases keep it whole.
     pub fn patched(self, offset: usize, bytes: &[u8], stays_whole: bool) -> Value {
-        let (length, end) = (self.string_len().unwrap_or(0), offset + bytes.len());
+        let length = self.string_len().unwrap_or(0);
+        let end = offset + bytes.len();
         let mut pieces = match self {
             Value::Collection(pieces) if pieces.kind() == Kind::Pieces => pieces,
             other => {
@@ -87,7 +88,8 @@ impl Value {
             }
         };
         for rank in offset.min(length) / PIECE_BYTES..end.div_ceil(PIECE_BYTES) {
-            let (start, old) = (rank * PIECE_BYTES, pieces.at(rank).unwrap_or_default().1.to_vec());
+            let start = rank * PIECE_BYTES;
+            let old = pieces.at(rank).unwrap_or_default().1.to_vec();
             let [from, to] = [start, start + PIECE_BYTES].map(|place| place.clamp(offset, end) - offset);
             put(
                 &mut pieces,

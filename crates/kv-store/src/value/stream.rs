@@ -179,8 +179,9 @@ impl<'a> Stream<'a> {
 
     /// How many entries were added up to an ID, if that can be known.
     pub(crate) fn added_until(self, id: Id) -> Option<u64> {
-        let (Facts { last, last_deleted, added }, length, first) =
-            (self.facts(), self.len() as u64, self.first());
+        let Facts { last, last_deleted, added } = self.facts();
+        let length = self.len() as u64;
+        let first = self.first();
         if added == 0 || id == last || (length == 0 && id < last) {
             return Some(added);
         }

@@ -47,8 +47,10 @@ fn assert_rebuilds(collection: &Collection) {
 #[test]
 fn a_list_agrees_with_a_vector_and_old_versions_stay() {
     for (seed, different, steps) in [(1, 100, 300), (2, 5000, 6000)] {
-        let (mut random, mut list, mut model, mut old) =
-            (Random(seed), Collection::new(Kind::List), Vec::new(), Vec::new());
+        let mut random = Random(seed);
+        let mut list = Collection::new(Kind::List);
+        let mut model = Vec::new();
+        let mut old = Vec::new();
         for step in 0..steps {
             let rank = [0, model.len(), below(&mut random, model.len() + 1)][below(&mut random, 3)];
             if below(&mut random, 4) > 0 {
@@ -75,7 +77,8 @@ fn a_list_agrees_with_a_vector_and_old_versions_stay() {
 fn fields_agree_with_a_map_in_both_forms() {
     for kind in [Kind::Hash, Kind::Set, Kind::SortedSet, Kind::Stream] {
         for (different, steps) in [(60, 300), (3000, 4000)] {
-            let (mut random, mut model) = (Random(7), BTreeMap::new());
+            let mut random = Random(7);
+            let mut model = BTreeMap::new();
             let mut editor = Editor::new(Collection::new(kind));
             for _ in 0..steps {
                 let field = word(&mut random, different);
@@ -132,7 +135,8 @@ fn the_order_of_a_list_counts_for_its_hash() {
 fn a_scan_returns_every_field_that_stays() {
     let mut set = Editor::new(Collection::new(Kind::Set));
     (0..2000).for_each(|number| set.put(format!("m{number}").as_bytes(), &[]));
-    let (mut seen, mut cursor) = (Vec::new(), 0);
+    let mut seen = Vec::new();
+    let mut cursor = 0;
     for round in 0.. {
         let page;
         (page, cursor) = set.page(cursor, 10);
@@ -147,7 +151,8 @@ fn a_scan_returns_every_field_that_stays() {
 
 #[test]
 fn a_tree_stays_flat_when_it_grows_and_shrinks() {
-    let (mut tree, mut random) = (Tree::default(), Random(3));
+    let mut tree = Tree::default();
+    let mut random = Random(3);
     for rank in 0..20_000 {
         tree.splice(rank..rank, Some((&[7; 200], &[])));
     }
@@ -161,7 +166,9 @@ fn a_tree_stays_flat_when_it_grows_and_shrinks() {
 
 #[test]
 fn patches_of_a_long_string_agree_with_a_vector() {
-    let (mut random, mut model, mut value) = (Random(5), Vec::new(), Value::String("".into()));
+    let mut random = Random(5);
+    let mut model = Vec::new();
+    let mut value = Value::String("".into());
     for step in 0..300_usize {
         let offset =
             [model.len(), below(&mut random, model.len() + 9000), 4096 * below(&mut random, 20)][step % 3];

@@ -15,7 +15,8 @@ impl Draft<'_> {
     /// Makes the edits of a command that has begun with what `key` holds now, and keeps `deadline`.
     /// It equals [`Effect::Edit`], whose result the editor has already.
     pub(crate) fn save(&mut self, key: &Bytes, Editor { collection, edits, .. }: Editor, deadline: u64) {
-        let (database, kind) = (self.database, collection.kind());
+        let database = self.database;
+        let kind = collection.kind();
         if self.log(&Effect::Edit { database, key: key.clone(), kind, edits: edits.into() }) {
             self.put_collection(database, key.clone(), collection, deadline);
         }
@@ -50,7 +51,8 @@ impl Draft<'_> {
     }
 
     pub(super) fn patch(&mut self, database: u8, key: Bytes, offset: usize, bytes: &[u8]) {
-        let (end, is_old) = (offset + bytes.len(), self.is_old());
+        let end = offset + bytes.len();
+        let is_old = self.is_old();
         // The commands of an old entry that change the same long value copy it once.
         if let Some(Some(Item { value: Value::String(value), .. })) =
             self.changes.keys.get_mut(database, &key)

@@ -17,7 +17,8 @@ use crate::keyspace::Place;
 
 fn entry(random: &mut Random, index: u64) -> Entry {
     let name = format!("key{}", random.below(40));
-    let (key, write) = (bytes(&name), |write: Write| Command::from(write).encode());
+    let key = bytes(&name);
+    let write = |write: Write| Command::from(write).encode();
     let data = match random.below(8) {
         0 => Bytes::from_static(b"\xffof a newer release"),
         // Too long to be decoded early.
@@ -38,7 +39,8 @@ fn the_state_does_not_depend_on_which_entries_were_announced() {
     crate::tunable::use_small_limits();
     let mut random = Random(5);
     let entries: Vec<Entry> = (1..=1000).map(|index| entry(&mut random, index)).collect();
-    let (mut plain, mut told) = (KvMachine::new(), KvMachine::new());
+    let mut plain = KvMachine::new();
+    let mut told = KvMachine::new();
     for (position, Entry { id, kind, data }) in entries.iter().enumerate() {
         if random.below(8) == 0 {
             told.look_ahead(&entries[position..entries.len().min(position + random.below(20) as usize)]);

@@ -17,7 +17,8 @@ impl Driver {
     /// All changes from a revision on, in portions of about `portion` bytes.
     fn changes(&self, from: u64, scope: &Scope, portion: usize) -> Result<Vec<Change>, Compacted> {
         let store = self.machine.store();
-        let (mut all, mut place) = (Vec::new(), Place::at(from));
+        let mut all = Vec::new();
+        let mut place = Place::at(from);
         loop {
             let (found, next) = store.changes().after(place, scope, portion)?;
             if next == place {
@@ -77,7 +78,8 @@ fn keys_that_end_and_emptied_databases_are_told_as_removals() {
 
 #[test]
 fn portions_of_any_size_have_the_same_changes() {
-    let (mut driver, mut random) = (Driver::new(), Random(3));
+    let mut driver = Driver::new();
+    let mut random = Random(3);
     let mut state = BTreeMap::new();
     for _ in 0..300 {
         let pairs = (0..random.below(5)).map(|_| {

@@ -78,7 +78,8 @@ fn an_operation_that_fails_undoes_those_before_it() {
     let mut driver = Driver::new();
     driver.put("text", "b");
     driver.put("kept", "1");
-    let (before, index) = (driver.machine.summary(), driver.index);
+    let before = driver.machine.summary();
+    let index = driver.index;
     for (lines, name) in [
         (
             &["SET text 1", "DEL kept", "FLUSHDB", "SET new 1", "GETSET new 2", "INCR new x"][..],
@@ -146,10 +147,13 @@ fn replies_that_are_too_large_change_nothing() {
 fn transactions_agree_with_a_model() {
     for seed in 1..=20 {
         let mut random = Random(seed);
-        let (mut driver, mut model) = (Driver::new(), BTreeMap::<String, i64>::new());
+        let mut driver = Driver::new();
+        let mut model = BTreeMap::<String, i64>::new();
         for step in 0..300 {
             let key = |random: &mut Random| format!("key{}", random.below(6));
-            let (one, two, number) = (key(&mut random), key(&mut random), random.below(5) as i64);
+            let one = key(&mut random);
+            let two = key(&mut random);
+            let number = random.below(5) as i64;
             let (test, holds) = match random.below(3) {
                 0 => (Test::Missing, !model.contains_key(&one)),
                 1 => (

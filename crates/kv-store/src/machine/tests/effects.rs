@@ -30,7 +30,8 @@ impl Driver {
         time: u64,
         programs: &[Program],
     ) -> (Bytes, Vec<Reply>) {
-        let ((pin, summary), mut entry) = (self.machine.store().view().pin_with_summary(), Vec::new());
+        let (pin, summary) = self.machine.store().view().pin_with_summary();
+        let mut entry = Vec::new();
         let mut draft = Draft::for_reads(&pin, &summary.databases, time, Bounds::WIDEST).for_writes(
             pending,
             &mut entry,
@@ -68,8 +69,11 @@ fn keys(driver: &Driver) -> Vec<(u8, Bytes, Reply)> {
 fn replies_and_effects_are_those_of_the_commands_however_many_entries_are_pending() {
     for seed in 1..=4 {
         let mut random = Random(seed);
-        let (mut reference, mut leader, mut older) = (Driver::new(), Driver::new(), Driver::new());
-        let (mut pending, mut log) = (Pending::default(), VecDeque::new());
+        let mut reference = Driver::new();
+        let mut leader = Driver::new();
+        let mut older = Driver::new();
+        let mut pending = Pending::default();
+        let mut log = VecDeque::new();
         for step in 0..600 {
             let time = START + step * 20;
             let mut calls: Vec<_> = (0..1 + random.below(3)).map(|_| random_call(&mut random)).collect();
@@ -98,7 +102,8 @@ fn replies_and_effects_are_those_of_the_commands_however_many_entries_are_pendin
 
 #[test]
 fn questions_about_all_keys_see_the_pending_entries() {
-    let (mut driver, mut pending) = (Driver::new(), Pending::default());
+    let mut driver = Driver::new();
+    let mut pending = Pending::default();
     driver.call(START, "MSET a 1 b 1 c 1");
     let mut index = driver.index;
     let mut run = |line: &str| {
@@ -124,8 +129,9 @@ fn questions_about_all_keys_see_the_pending_entries() {
 
 #[test]
 fn an_entry_does_not_grow_far_beyond_the_limit_on_effects() {
-    let ((pin, summary), mut pending, mut entry) =
-        (Driver::new().machine.store().view().pin_with_summary(), Pending::default(), Vec::new());
+    let (pin, summary) = Driver::new().machine.store().view().pin_with_summary();
+    let mut pending = Pending::default();
+    let mut entry = Vec::new();
     let bounds = Bounds { effect_bytes: 10_000, ..Bounds::WIDEST };
     let mut draft =
         Draft::for_reads(&pin, &summary.databases, START, bounds).for_writes(&mut pending, &mut entry, 0);

@@ -105,7 +105,8 @@ fn assert_reads(pin: &Pin, model: &Model, context: &str) {
 /// Compares a walk in the order of positions with the first database.
 #[track_caller]
 fn assert_walk(driver: &Driver, model: &Model, context: &str) {
-    let (mut from, mut seen) = (Some(0), Vec::new());
+    let mut from = Some(0);
+    let mut seen = Vec::new();
     while let Some(position) = from {
         let page = driver.machine.store().view().scan(position, 20);
         seen.extend(page.keys);
@@ -121,10 +122,13 @@ fn every_revision_that_is_kept_agrees_with_a_model() {
     crate::tunable::use_small_limits();
     for seed in 1..=3 {
         let mut random = Random(seed);
-        let (mut driver, mut model) = (Driver::new(), Model::default());
+        let mut driver = Driver::new();
+        let mut model = Model::default();
         // It gets the same log, in larger batches and without snapshots.
         let mut other = KvMachine::new();
-        let (mut time, mut pins, mut restored_at) = (START, Vec::new(), 0);
+        let mut time = START;
+        let mut pins = Vec::new();
+        let mut restored_at = 0;
         for step in 0..1200 {
             let context = format!("seed {seed}, step {step}");
             time += random.below(20);
@@ -141,7 +145,8 @@ fn every_revision_that_is_kept_agrees_with_a_model() {
             model.advance(time);
             let mut programs = Vec::new();
             for _ in 0..1 + random.below(3) {
-                let (database, line) = (random.below(DATABASES.into()) as u8, random_call(&mut random));
+                let database = random.below(DATABASES.into()) as u8;
+                let line = random_call(&mut random);
                 model.call(database, &line.split(' ').collect::<Vec<_>>());
                 programs
                     .push(Program::Single(Call { database, words: line.split(' ').map(bytes).collect() }));

@@ -99,7 +99,8 @@ fn the_store_agrees_with_a_model_across_snapshots() {
     crate::tunable::use_small_limits();
     for seed in 1..=20 {
         let mut random = Random(seed);
-        let (mut driver, mut model) = (Driver::new(), Model::default());
+        let mut driver = Driver::new();
+        let mut model = Model::default();
         for step in 0..1_000 {
             let write = random_write(&mut random);
             let expected = model.apply(&write, driver.index + 1);

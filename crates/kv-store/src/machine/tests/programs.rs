@@ -94,7 +94,8 @@ fn lcs_finds_what_two_strings_have_in_common() {
 fn numbers_at_the_ends_of_their_range_are_refused_or_cut() {
     let mut driver = Driver::new();
     driver.call(START, "SET k 12345");
-    let (most, least) = (i64::MAX, i64::MIN);
+    let most = i64::MAX;
+    let least = i64::MIN;
     for field in ["i64 #288230376151711743", "u1 #9223372036854775807", "i64 9223372036854775807"] {
         for action in ["GET field", "SET field 1", "INCRBY field 1"] {
             let line = format!("BITFIELD k {}", action.replace("field", field));
@@ -447,7 +448,8 @@ pub(super) fn random_call(random: &mut Random) -> Call {
 fn equal_logs_of_programs_give_equal_states_and_replies() {
     for seed in 1..=5 {
         let mut random = Random(seed);
-        let (mut one, mut restored) = (Driver::new(), Driver::new());
+        let mut one = Driver::new();
+        let mut restored = Driver::new();
         let mut batched = KvMachine::new();
         let mut pin = batched.store().view().pin();
         let mut time = START;

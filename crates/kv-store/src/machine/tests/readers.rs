@@ -76,7 +76,8 @@ fn scans_and_reads_beside_the_writer_are_consistent() {
     let stop = AtomicBool::new(false);
     std::thread::scope(|scope| {
         let reader = || {
-            let (mut reads, mut newest) = (0_u64, 0_u64);
+            let mut reads = 0_u64;
+            let mut newest = 0_u64;
             while !stop.load(Ordering::Relaxed) || reads == 0 {
                 let page = store.view().pin().page(None, &bytes(""), 10, true);
                 assert_eq!(page.entries.len(), 2, "{page:?}");

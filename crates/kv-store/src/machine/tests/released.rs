@@ -26,7 +26,8 @@ fn hashes(rules: Rules, seed: u64) -> (u64, u64) {
         state = state.wrapping_mul(6_364_136_223_846_793_005).wrapping_add(1_442_695_040_888_963_407);
         (state >> 33) as usize % bound
     };
-    let (mut machine, mut replies) = (KvMachine::new(), 0_u64);
+    let mut machine = KvMachine::new();
+    let mut replies = 0_u64;
     for index in 1..=3000 {
         let mut programs = Vec::new();
         for _ in 0..1 + below(6) {

@@ -59,7 +59,9 @@ fn pages_have_each_stored_and_each_added_key_once() {
     for (middle, expected) in
         [(format!("DEL {}", keys(30..50).join(" ")), 0..30), ("FLUSHDB".to_owned(), 0..0)]
     {
-        let (mut found, mut cursor, mut pages) = (Vec::new(), "0".to_owned(), 0);
+        let mut found = Vec::new();
+        let mut cursor = "0".to_owned();
+        let mut pages = 0;
         loop {
             let mut driver = Driver::new();
             driver.call(START, &set(0..40));
@@ -69,7 +71,8 @@ fn pages_have_each_stored_and_each_added_key_once() {
             let Some(Reply::Array(page)) = replies.last() else { panic!("{replies:?}") };
             let [Reply::Bulk(next), Reply::Array(page)] = &page[..] else { panic!("{page:?}") };
             found.extend(page.iter().cloned());
-            (cursor, pages) = (String::from_utf8_lossy(next).into_owned(), pages + 1);
+            cursor = String::from_utf8_lossy(next).into_owned();
+            pages += 1;
             if cursor == "0" {
                 break;
             }

@@ -26,7 +26,8 @@ fn a_walk_gives_every_lasting_key_whichever_replica_gives_the_page() {
         for key in &lasting {
             both(&mut replicas, &Write::Put { key: key.clone(), value: bytes("1") });
         }
-        let (mut from, mut seen) = (0, Vec::new());
+        let mut from = 0;
+        let mut seen = Vec::new();
         loop {
             for _ in 0..random.below(30) {
                 let key = bytes(&format!("passing:{}", random.below(200)));
@@ -67,11 +68,13 @@ fn a_walk_that_deletes_what_it_finds_empties_the_store() {
     for number in 0..2000 {
         driver.put(&format!("key{number}"), "1");
     }
-    let (mut from, mut pages) = (Some(0), 0);
+    let mut from = Some(0);
+    let mut pages = 0;
     while let Some(position) = from {
         let page = driver.machine.store().view().scan(position, 10);
         page.keys.iter().for_each(|key| drop(driver.write(delete(key))));
-        (from, pages) = (page.next, pages + 1);
+        from = page.next;
+        pages += 1;
     }
     assert_eq!((driver.machine.summary().keys, pages), (0, 200));
     assert_eq!(driver.machine.store().view().scan(0, 10), Default::default());
@@ -90,10 +93,13 @@ fn removed_keys_under_a_pin_count_as_looked_at() {
         driver.write(delete(&bytes(&format!("key{number}"))));
     }
     driver.put("last", "1");
-    let (mut from, mut pages, mut seen) = (Some(0), 0, Vec::new());
+    let mut from = Some(0);
+    let mut pages = 0;
+    let mut seen = Vec::new();
     while let Some(position) = from {
         let page = driver.machine.store().view().scan(position, 100);
-        (from, pages) = (page.next, pages + 1);
+        from = page.next;
+        pages += 1;
         seen.extend(page.keys);
     }
     assert_eq!((seen, pages), (vec![bytes("last")], 11));

@@ -107,7 +107,8 @@ fn a_restored_state_goes_on_like_its_original() {
     let mut random = Random(7);
     let mut original = Driver::new();
     let mut change = |drivers: &mut [&mut Driver]| {
-        let (number, length) = (random.below(5000), [3, 50, 1020, 3000][random.below(4) as usize]);
+        let number = random.below(5000);
+        let length = [3, 50, 1020, 3000][random.below(4) as usize];
         let words = match random.below(8) {
             0 => format!("DEL key{number}"),
             1 => format!("SET key{number} {} PX {}", "e".repeat(length), 1 + random.below(10_000_000)),

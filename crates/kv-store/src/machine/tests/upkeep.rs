@@ -24,8 +24,12 @@ fn ask(machine: &KvMachine, line: &str) -> Reply {
 
 #[test]
 fn a_batch_that_edits_in_place_equals_its_entries_one_by_one() {
-    let (mut random, mut single, mut batched) = (Random(5), Driver::new(), KvMachine::new());
-    let (mut shown, mut frozen, mut shared) = (Reply::Integer(0), None, 0);
+    let mut random = Random(5);
+    let mut single = Driver::new();
+    let mut batched = KvMachine::new();
+    let mut shown = Reply::Integer(0);
+    let mut frozen = None;
+    let mut shared = 0;
     for step in 0..6000 {
         let number = random.below(900);
         let line = match random.below(100) {
@@ -64,7 +68,8 @@ fn a_batch_that_edits_in_place_equals_its_entries_one_by_one() {
 
 #[test]
 fn keys_expire_in_the_order_of_their_deadlines_however_these_were_moved() {
-    let (mut random, mut moved) = (Random(9), Driver::new());
+    let mut random = Random(9);
+    let mut moved = Driver::new();
     for _ in 0..3000 {
         moved.effects(START, &format!("SET {} v PX {}", random.below(700), 1 + random.below(1000)));
     }
@@ -136,7 +141,8 @@ fn a_snapshot_holds_only_the_replaced_values_that_it_has_yet_to_write() {
     for has_reader in [false, true] {
         let mut driver = Driver::new();
         overwrite(&mut driver);
-        let (frozen, hash) = (Box::new(driver.machine.frozen()), driver.machine.summary().state_hash);
+        let frozen = Box::new(driver.machine.frozen());
+        let hash = driver.machine.summary().state_hash;
         let reader = has_reader.then(|| driver.machine.frozen());
         let mut sink = Sink(&mut driver, Vec::new(), Vec::new());
         raft_core::replica::FrozenState::write_to(frozen, &mut sink).unwrap();

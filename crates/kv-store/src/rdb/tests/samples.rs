@@ -88,7 +88,8 @@ fn described(part: &Part) -> Option<Json> {
 }
 
 fn contents(collection: &Collection) -> Json {
-    let (records, stream) = (collection.iter(), Stream(collection));
+    let records = collection.iter();
+    let stream = Stream(collection);
     match collection.kind() {
         Kind::List => records.map(|(element, _)| text(element)).collect(),
         Kind::Set => json!(sorted(records.map(|(member, _)| text(member)))),
@@ -111,10 +112,12 @@ fn contents(collection: &Collection) -> Json {
                     json!([id.to_string(), text(&own.consumer), own.delivered, own.deliveries])
                 });
                 let consumers = Json::from_iter(stream.consumers(name).map(|(name, _)| text(name)));
-                let (name, last) = (text(name), group.last_delivered.to_string());
+                let name = text(name);
+                let last = group.last_delivered.to_string();
                 json!({"name": name, "last_delivered_id": last, "pending": Json::from_iter(pending), "consumers": consumers})
             });
-            let (length, last) = (stream.len(), stream.facts().last.to_string());
+            let length = stream.len();
+            let last = stream.facts().last.to_string();
             json!({"length": length, "last_id": last, "entries": Json::from_iter(entries), "groups": Json::from_iter(groups)})
         }
     }

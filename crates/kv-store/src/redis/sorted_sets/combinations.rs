@@ -50,7 +50,8 @@ fn zero_if_nan(score: f64) -> f64 {
 /// Reads `numkeys key... option...` from `place` on.
 fn parse(draft: &Draft<'_>, words: Words<'_>, place: usize, operation: Operation) -> Result<Combination> {
     let sets = sources(draft, words, place)?;
-    let (mut weights, mut with_scores) = (vec![1.0; sets.len()], false);
+    let mut weights = vec![1.0; sets.len()];
+    let mut with_scores = false;
     let mut aggregate: fn(f64, f64) -> f64 = |one, other| one + other;
     let mut options = Options::new(words, place + 1 + sets.len());
     while let Some(option) = options.next() {

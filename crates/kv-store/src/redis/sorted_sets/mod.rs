@@ -147,7 +147,8 @@ impl Addition {
 }
 
 fn zadd(draft: &mut Draft<'_>, words: Words<'_>) -> Result {
-    let (mut how, mut rest) = (Addition::default(), words.tail(2));
+    let mut how = Addition::default();
+    let mut rest = words.tail(2);
     while let [option, after @ ..] = rest {
         let is = |name: &[u8]| option.eq_ignore_ascii_case(name);
         *match option.len() {

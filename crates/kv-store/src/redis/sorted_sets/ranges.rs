@@ -78,7 +78,8 @@ impl<'a> Bounds<'a> {
     /// With `descends`, ranks count from the highest score.
     fn ranks(&self, set: &Collection, descends: bool) -> Range<usize> {
         if let Bounds(Bound::Rank(start), Bound::Rank(stop)) = *self {
-            let (length, ranks) = (set.len(), collections::ranks(set.len(), start, stop));
+            let length = set.len();
+            let ranks = collections::ranks(set.len(), start, stop);
             return if descends { length - ranks.end..length - ranks.start } else { ranks };
         }
         let start = self.0.rank(set);
@@ -97,7 +98,9 @@ struct Chosen {
 /// Reads `key start stop option...` from `place` on. `fixed` is what the name of the command says.
 fn choose(draft: &Draft<'_>, words: Words<'_>, place: usize, fixed: Option<(By, bool)>) -> Result<Chosen> {
     let (mut by, mut descends) = fixed.unzip();
-    let (mut with_scores, mut limit, mut options) = (false, (0, -1), Options::new(words, place + 3));
+    let mut with_scores = false;
+    let mut limit = (0, -1);
+    let mut options = Options::new(words, place + 3);
     while let Some(option) = options.next() {
         match option.as_str() {
             "withscores" if place == 1 => with_scores = true,
@@ -110,7 +113,8 @@ fn choose(draft: &Draft<'_>, words: Words<'_>, place: usize, fixed: Option<(By, 
             _ => return Err(SYNTAX),
         }
     }
-    let (by, descends) = (by.unwrap_or(By::Rank), descends.unwrap_or(false));
+    let by = by.unwrap_or(By::Rank);
+    let descends = descends.unwrap_or(false);
     if by == By::Rank && limit.1 != -1 {
         return Err(
             "ERR syntax error, LIMIT is only supported in combination with either BYSCORE or BYLEX".into()

@@ -47,7 +47,9 @@ fn existing<'a>(draft: &Draft<'_>, words: Words<'a>, needs_group: bool) -> Resul
 
 /// `XGROUP CREATE` and `XGROUP SETID`.
 pub(super) fn set(draft: &mut Draft<'_>, words: Words<'_>, creates: bool) -> Result {
-    let (mut makes_stream, mut read, mut options) = (false, None, Options::new(words, 5));
+    let mut makes_stream = false;
+    let mut read = None;
+    let mut options = Options::new(words, 5);
     while let Some(option) = options.next() {
         match option.as_str() {
             "mkstream" if creates => makes_stream = true,
@@ -94,7 +96,9 @@ pub(super) fn create_consumer(draft: &mut Draft<'_>, words: Words<'_>) -> Result
 }
 
 pub(super) fn delete_consumer(draft: &mut Draft<'_>, words: Words<'_>) -> Result {
-    let (mut opened, group, consumer) = (existing(draft, words, true)?, words.get(3), words.get(4));
+    let mut opened = existing(draft, words, true)?;
+    let group = words.get(3);
+    let consumer = words.get(4);
     let before = opened.collection.clone();
     let ids = Stream(&before).ids(Stream(&before).pending_ranks(group, Some(consumer), Id::ZERO, Id::MAX));
     let released =
@@ -104,7 +108,8 @@ pub(super) fn delete_consumer(draft: &mut Draft<'_>, words: Words<'_>) -> Result
 }
 
 pub(super) fn ack(draft: &mut Draft<'_>, words: Words<'_>) -> Result {
-    let (mut opened, group) = (open(draft, words.get(1), Kind::Stream)?, words.get(2));
+    let mut opened = open(draft, words.get(1), Kind::Stream)?;
+    let group = words.get(2);
     if Stream(&opened).group(group).is_none() {
         return Ok(count(0));
     }
@@ -126,8 +131,12 @@ pub(super) fn pending(draft: &Draft<'_>, words: Words<'_>) -> Result {
         return Err(SYNTAX);
     }
     let most = Words(options).integer(2)?.max(0) as usize;
-    let (first, last, collection) = (bound(first, false)?, bound(last, true)?, stream(draft, words.get(1))?);
-    let (stream, name, _) = (Stream(&collection), words.get(2), group(&collection, words)?);
+    let first = bound(first, false)?;
+    let last = bound(last, true)?;
+    let collection = stream(draft, words.get(1))?;
+    let stream = Stream(&collection);
+    let name = words.get(2);
+    group(&collection, words)?;
     let ids = stream.ids(stream.pending_ranks(name, consumer.first().map(|name| &name[..]), first, last));
     let described = ids.take_while(|_| change(draft)).filter_map(|id| {
         let Pending { consumer, delivered, deliveries } = stream.pending(name, id)?;
@@ -141,7 +150,9 @@ pub(super) fn pending(draft: &Draft<'_>, words: Words<'_>) -> Result {
 
 fn summary(draft: &Draft<'_>, words: Words<'_>) -> Result {
     let collection = stream(draft, words.get(1))?;
-    let (stream, name, _) = (Stream(&collection), words.get(2), group(&collection, words)?);
+    let stream = Stream(&collection);
+    let name = words.get(2);
+    group(&collection, words)?;
     let all = stream.pending_ranks(name, None, Id::ZERO, Id::MAX);
     if all.is_empty() {
         return Ok(Reply::Array(vec![count(0), Reply::Null, Reply::Null, Reply::NullArray]));
@@ -171,7 +182,9 @@ struct Claim<'a> {
 
 impl<'a> Claim<'a> {
     fn new(draft: &Draft<'_>, words: Words<'a>, least_idle: u64) -> Claim<'a> {
-        let (group, consumer, now) = (words.get(2), words.get(3), draft.time());
+        let group = words.get(2);
+        let consumer = words.get(3);
+        let now = draft.time();
         Claim {
             group,
             consumer,
@@ -217,9 +230,11 @@ pub(super) fn claim(draft: &mut Draft<'_>, words: Words<'_>) -> Result {
         at_least_zero(words.get(4), "ERR Invalid min-idle-time argument for XCLAIM")?,
     );
     let ids: Vec<Id> = words.tail(5).iter().map_while(|word| id(word, 0).ok()).collect();
-    let (mut last, mut options) = (Id::ZERO, Options::new(words, 5 + ids.len()));
+    let mut last = Id::ZERO;
+    let mut options = Options::new(words, 5 + ids.len());
     while let Some(option) = options.next() {
-        let (place, has_value) = (words.len() - options.left() - 1, options.left() > 0);
+        let place = words.len() - options.left() - 1;
+        let has_value = options.left() > 0;
         let mut number = |error| {
             Ok::<_, Failure>(
                 u64::try_from(at_least(words.get(options.value()?), i64::MIN, error)? as i64).ok(),
@@ -266,7 +281,9 @@ pub(super) fn autoclaim(draft: &mut Draft<'_>, words: Words<'_>) -> Result {
         words,
         at_least_zero(words.get(4), "ERR Invalid min-idle-time argument for XAUTOCLAIM")?,
     );
-    let (first, mut most, mut options) = (bound(words.get(5), false)?, 100, Options::new(words, 6));
+    let first = bound(words.get(5), false)?;
+    let mut most = 100;
+    let mut options = Options::new(words, 6);
     while let Some(option) = options.next() {
         match option.as_str() {
             "count" => {
@@ -283,7 +300,9 @@ pub(super) fn autoclaim(draft: &mut Draft<'_>, words: Words<'_>) -> Result {
     group(&opened, words)?;
     let before = opened.collection.clone();
     let mut ids = Stream(&before).ids(Stream(&before).pending_ranks(claim.group, None, first, Id::MAX));
-    let (mut editor, mut claimed, mut deleted) = (edit(&mut opened), Vec::new(), Vec::new());
+    let mut editor = edit(&mut opened);
+    let mut claimed = Vec::new();
+    let mut deleted = Vec::new();
     let mut bytes = 0;
     for id in ids.by_ref().take(most * ATTEMPTS) {
         match claim.take(&mut editor, id) {

@@ -23,7 +23,8 @@ fn pending(stream: Stream<'_>, group: &[u8], consumer: Option<&[u8]>) -> Reply {
 
 /// Where a group stands.
 fn progress(stream: Stream<'_>, Group { last_delivered: id, read }: Group) -> [(&'static str, Reply); 3] {
-    let (facts, is_empty) = (stream.facts(), stream.len() == 0);
+    let facts = stream.facts();
+    let is_empty = stream.len() == 0;
     let known = read.filter(|_| !is_empty && id >= stream.first() && !stream.has_gaps(id));
     let lag = known.or_else(|| stream.added_until(id)).map(|read| facts.added.saturating_sub(read));
     let optional = |known: Option<u64>| known.map_or(Reply::Null, number);
@@ -42,7 +43,8 @@ pub(super) fn stream(draft: &Draft<'_>, words: Words<'_>) -> Result {
         _ => return Err(too_many_arguments(&words.0)),
     };
     let stream = Stream(&collection);
-    let (facts, nodes) = (stream.facts(), stream.len().div_ceil(NODE_ENTRIES));
+    let facts = stream.facts();
+    let nodes = stream.len().div_ceil(NODE_ENTRIES);
     let mut fields = vec![
         ("length", count(stream.len())),
         ("radix-tree-keys", count(nodes)),
@@ -109,8 +111,10 @@ pub(super) fn groups(draft: &Draft<'_>, words: Words<'_>) -> Result {
 }
 
 pub(super) fn consumers(draft: &Draft<'_>, words: Words<'_>) -> Result {
-    let (collection, group) = (existing(draft, words)?, words.get(3));
-    let (stream, since) = (Stream(&collection), |time| number(draft.now().saturating_sub(time)));
+    let collection = existing(draft, words)?;
+    let group = words.get(3);
+    let stream = Stream(&collection);
+    let since = |time| number(draft.now().saturating_sub(time));
     stream.group(group).ok_or_else(|| no_group(words))?;
     let described = stream.consumers(group).map(|(name, times)| {
         let inactive = if times.active == 0 { Reply::Integer(-1) } else { since(times.active) };

@@ -127,7 +127,8 @@ struct Trimming {
 impl Trimming {
     /// Also returns the place of the first word that is no option.
     fn parse(words: Words<'_>, is_add: bool) -> Result<(Trimming, usize)> {
-        let (mut own, mut place) = (Trimming::default(), 2);
+        let mut own = Trimming::default();
+        let mut place = 2;
         while place < words.len() {
             let has_value = place + 1 < words.len();
             if has_value && (words.is(place, "maxlen") || words.is(place, "minid")) {
@@ -255,8 +256,10 @@ fn del(draft: &mut Draft<'_>, words: Words<'_>) -> Result {
 }
 
 fn setid(draft: &mut Draft<'_>, words: Words<'_>) -> Result {
-    let (last, mut added, mut deleted, mut options) =
-        (id(words.get(2), 0)?, None, Id::ZERO, Options::new(words, 3));
+    let last = id(words.get(2), 0)?;
+    let mut added = None;
+    let mut deleted = Id::ZERO;
+    let mut options = Options::new(words, 3);
     while let Some(option) = options.next() {
         let place = options.value()?;
         match option.as_str() {
@@ -275,7 +278,8 @@ fn setid(draft: &mut Draft<'_>, words: Words<'_>) -> Result {
         }
     }
     let mut opened = open(draft, words.get(1), Kind::Stream)?;
-    let (stream, facts) = (Stream(&opened), Stream(&opened).facts());
+    let stream = Stream(&opened);
+    let facts = Stream(&opened).facts();
     if opened.is_empty() {
         return Err("ERR no such key".into());
     } else if last < facts.last_deleted {
@@ -294,8 +298,10 @@ fn setid(draft: &mut Draft<'_>, words: Words<'_>) -> Result {
 
 fn range(draft: &Draft<'_>, words: Words<'_>, descends: bool) -> Result {
     let swaps = usize::from(descends);
-    let (first, last) = (bound(words.get(2 + swaps), false)?, bound(words.get(3 - swaps), true)?);
-    let (mut most, mut options) = (usize::MAX, Options::new(words, 4));
+    let first = bound(words.get(2 + swaps), false)?;
+    let last = bound(words.get(3 - swaps), true)?;
+    let mut most = usize::MAX;
+    let mut options = Options::new(words, 4);
     while let Some(option) = options.next() {
         let place = options.value().ok().filter(|_| option == "count").ok_or(SYNTAX)?;
         most = words.integer(place)?.max(0) as usize;

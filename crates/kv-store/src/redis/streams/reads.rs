@@ -89,7 +89,8 @@ impl<'a> Request<'a> {
 
 /// Returns the words of `XREAD` with the IDs that `$` stands for now.
 pub(in crate::redis) fn pinned(draft: &Draft<'_>, words: Words<'_>) -> Result<Vec<Bytes>> {
-    let (Request { keys, ids, .. }, mut pinned) = (Request::parse(words)?, words.0.to_vec());
+    let Request { keys, ids, .. } = Request::parse(words)?;
+    let mut pinned = words.0.to_vec();
     for (key, id) in keys.iter().zip(&mut pinned[words.len() - ids.len()..]) {
         if id == "$" || id == "+" {
             *id = Stream(&stream(draft, key)?).facts().last.to_string().into();

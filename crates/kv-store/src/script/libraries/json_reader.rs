@@ -61,7 +61,8 @@ impl<'a> Reader<'a> {
                 format!("Found too many nested data structures ({depth}) at character {place}").into()
             );
         }
-        let (lua, end) = (self.lua, if is_object { b'}' } else { b']' });
+        let lua = self.lua;
+        let end = if is_object { b'}' } else { b']' };
         // A table grows as in Redis, because its size decides the order of `pairs`.
         let table = lua.create_table()?;
         let mut index = 0_i64;
@@ -116,7 +117,8 @@ impl<'a> Reader<'a> {
     /// The error for the next token, which is not the wanted one.
     #[cold]
     fn unexpected(&mut self, wanted: &str) -> Failure {
-        let (first, place) = (self.peek(), self.next);
+        let first = self.peek();
+        let place = self.next;
         let found = match first {
             b'{' => Ok("T_OBJ_BEGIN"),
             b'}' => Ok("T_OBJ_END"),
@@ -143,7 +145,8 @@ impl<'a> Reader<'a> {
             [b'f', b'a', b'l', b's', b'e', ..] => (Value::Boolean(false), 5),
             [b'n', b'u', b'l', b'l', ..] => (Value::NULL, 4),
             _ => {
-                let (is_extended, is_lenient) = (is_extended_number(rest), self.settings.decode_invalid == 1);
+                let is_extended = is_extended_number(rest);
+                let is_lenient = self.settings.decode_invalid == 1;
                 if !(matches!(rest, [b'-' | b'0'..=b'9', ..]) || is_extended && is_lenient) {
                     return Err(("invalid token", self.next));
                 }
@@ -164,7 +167,8 @@ impl<'a> Reader<'a> {
             let rest = &self.text[self.next..];
             let length =
                 rest.iter().position(|byte| matches!(*byte, b'"' | b'\\' | END)).unwrap_or(rest.len());
-            let (plain, place) = (&rest[..length], self.next + length);
+            let plain = &rest[..length];
+            let place = self.next + length;
             self.next = place + 1;
             match rest.get(length) {
                 Some(b'"') if unescaped.is_empty() => return Ok(plain.into()),

@@ -88,7 +88,8 @@ impl Writer<'_> {
     /// Writes a table as an object and returns true. With `may_be_array`, it writes nothing and
     /// returns false if the first key is an index.
     fn object(&mut self, table: &Table, depth: usize, may_be_array: bool) -> Result<bool> {
-        let (start, mut is_object) = (self.out.len(), true);
+        let start = self.out.len();
+        let mut is_object = true;
         for_each_pair(table, |key, value| {
             let is_first = self.out.len() == start;
             is_object &= !(is_first && may_be_array && array_index(key).is_some());

@@ -19,7 +19,8 @@ pub(super) const ALL: &[(&str, Function)] = &[
         unpack(call, offset, Some(1))
     }),
     ("unpack_limit", |call| {
-        let (limit, offset) = (call.number(2)? as i64, call.integer_or(3, 0)?);
+        let limit = call.number(2)? as i64;
+        let offset = call.integer_or(3, 0)?;
         unpack(call, offset, Some(limit))
     }),
 ];
@@ -71,7 +72,8 @@ impl Writer {
     }
 
     fn table(&mut self, table: &Table, depth: usize) -> Result<()> {
-        let (start, length) = (self.out.len(), table.raw_len() as i64);
+        let start = self.out.len();
+        let length = table.raw_len() as i64;
         // A table without a first element is empty or a map.
         if length == 0 {
             return self.map(table, depth);
@@ -82,7 +84,8 @@ impl Writer {
         }
         let elements = self.out.len();
         if self.expects_arrays {
-            let (mut count, mut is_in_order) = (0, true);
+            let mut count = 0;
+            let mut is_in_order = true;
             for_each_pair(table, |key, value| {
                 count += 1;
                 is_in_order &= array_index(key) == Some(count);
@@ -103,7 +106,8 @@ impl Writer {
 
     /// Writes a table as a map, or as an array if it is empty.
     fn map(&mut self, table: &Table, depth: usize) -> Result<()> {
-        let (start, mut count) = (self.out.len(), 0);
+        let start = self.out.len();
+        let mut count = 0;
         self.out.push(0x90);
         for_each_pair(table, |key, value| {
             count += 1;
@@ -255,7 +259,8 @@ impl<'a> Reader<'a> {
     fn map(&mut self, count: u64, depth: usize) -> Result<Decoded<'a>> {
         let table = self.lua.create_table()?;
         for _ in 0..count {
-            let (key, value) = (self.value(depth + 1)?, self.value(depth + 1)?);
+            let key = self.value(depth + 1)?;
+            let value = self.value(depth + 1)?;
             if matches!(&key, Decoded::Value(key) if key.is_nil() || key.as_number().is_some_and(f64::is_nan))
             {
                 return Err("Bad data format in input.".into());

@@ -52,7 +52,8 @@ impl<'a> Matcher<'a> {
         let pattern = &pattern[..pattern.iter().position(|byte| *byte == 0).unwrap_or(pattern.len())];
         let rest = if has_anchors { pattern.strip_prefix(b"^") } else { None };
         let captures = [(0, Length::Open); MAX_CAPTURES];
-        let (pattern, is_anchored) = (rest.unwrap_or(pattern), rest.is_some());
+        let pattern = rest.unwrap_or(pattern);
+        let is_anchored = rest.is_some();
         Matcher { text, pattern, is_anchored, captures, level: 0, depth: 0 }
     }
 
@@ -95,7 +96,8 @@ impl<'a> Matcher<'a> {
                 (b'$', 0) => return Ok((text == self.text.len()).then_some(text)),
                 (b'%', b'b') => {
                     let Some(end) = self.balanced(text, pattern + 2)? else { return Ok(None) };
-                    (text, pattern) = (end, pattern + 4);
+                    text = end;
+                    pattern += 4;
                     continue;
                 }
                 (b'%', b'f') => {
@@ -114,7 +116,8 @@ impl<'a> Matcher<'a> {
                 }
                 (b'%', digit @ b'0'..=b'9') => {
                     let Some(end) = self.repeated(text, digit)? else { return Ok(None) };
-                    (text, pattern) = (end, pattern + 2);
+                    text = end;
+                    pattern += 2;
                     continue;
                 }
                 _ => {}
@@ -131,7 +134,10 @@ impl<'a> Matcher<'a> {
                 b'*' => return self.longest(text, pattern, end),
                 b'+' => return if is_match { self.longest(text + 1, pattern, end) } else { Ok(None) },
                 b'-' => return self.shortest(text, pattern, end),
-                _ if is_match => (text, pattern) = (text + 1, end),
+                _ if is_match => {
+                    text += 1;
+                    pattern = end;
+                }
                 _ => return Ok(None),
             }
         }
@@ -196,7 +202,8 @@ impl<'a> Matcher<'a> {
 
     /// `%b`
     fn balanced(&self, text: usize, pattern: usize) -> Result<Option<usize>> {
-        let (open, close) = (self.at(pattern), self.at(pattern + 1));
+        let open = self.at(pattern);
+        let close = self.at(pattern + 1);
         if open == 0 || close == 0 {
             return Err("unbalanced pattern".into());
         }
@@ -326,8 +333,10 @@ fn place(index: usize) -> Value {
 
 /// `find(text, pattern, from, is_plain)` and `match(text, pattern, from)`
 fn find(call: &Arguments<'_>, is_find: bool) -> Result {
-    let (text, pattern) = (call.string(1)?, call.string(2)?);
-    let (text, pattern) = (&*text, &*pattern);
+    let text = call.string(1)?;
+    let pattern = call.string(2)?;
+    let text = &*text;
+    let pattern = &*pattern;
     let from = call.integer_or(3, 1)?;
     let length = text.len() as i64;
     let from = if from < 0 { from.saturating_add(length + 1) } else { from };
@@ -373,8 +382,10 @@ fn plain(text: &[u8], wanted: &[u8]) -> Result<Option<usize>> {
 /// `search(text, pattern, from, has_anchors)` gives the begin and the end of the next match, and
 /// its captures.
 fn search(call: &Arguments<'_>) -> Result {
-    let (text, pattern) = (call.string(1)?, call.string(2)?);
-    let (text, pattern) = (&*text, &*pattern);
+    let text = call.string(1)?;
+    let pattern = call.string(2)?;
+    let text = &*text;
+    let pattern = &*pattern;
     let from = call.integer_or(3, 1)?.max(1) as usize - 1;
     let mut matcher = Matcher::new(text, pattern, matches!(call.get(4), Value::Boolean(true)));
     let found = if from > text.len() { None } else { matcher.first(from)? };
@@ -386,13 +397,17 @@ fn search(call: &Arguments<'_>) -> Result {
 
 /// `gsub(text, pattern, replacement, most)` with a text as the replacement.
 fn gsub(call: &Arguments<'_>) -> Result {
-    let (text, pattern) = (call.string(1)?, call.string(2)?);
-    let (text, pattern) = (&*text, &*pattern);
+    let text = call.string(1)?;
+    let pattern = call.string(2)?;
+    let text = &*text;
+    let pattern = &*pattern;
     let new = call.string(3).map_err(|_| call.bad(3, "string/function/table expected"))?;
     let new = &*new;
     let most = call.integer_or(4, i64::MAX)?;
     let mut matcher = Matcher::new(text, pattern, true);
-    let (mut out, mut next, mut count) = (Vec::new(), 0, 0);
+    let mut out = Vec::new();
+    let mut next = 0;
+    let mut count = 0;
     while count < most && next <= text.len() {
         let Some((start, end)) = matcher.first(next)? else { break };
         count += 1;

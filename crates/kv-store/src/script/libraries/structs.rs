@@ -137,7 +137,8 @@ impl<'a> Format<'a> {
 fn pack(call: &Arguments<'_>) -> Result {
     let format = call.string(1)?;
     let mut format = Format::new(call, &format);
-    let (mut out, mut place) = (Vec::with_capacity(128), 1);
+    let mut out = Vec::with_capacity(128);
+    let mut place = 1;
     while let Some((item, padding)) = format.next(out.len())? {
         meter::room(out.len())?;
         if padding > 0 {
