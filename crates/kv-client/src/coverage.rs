@@ -1,19 +1,19 @@
 //! `Coverage`: which shard reports which slots of a watch. It is a pure state machine.
 //!
 //! A watch has one stream for each shard that holds some of its slots, and each stream reports the
-//! [`Holding`]s of its shard in the order of the log.
+//! [`SlotEpoch`]s of its shard in the order of the log.
 //!
 //! ```text
-//!   source   changes ──► holding without the slots ──► changes of other slots
+//!   source   changes ──► epoch without the slots ──► changes of other slots
 //!                                  │ in transit
-//!   target   changes of other slots ──► holding with the slots, which waits for that ──► changes
+//!   target   changes of other slots ──► epoch with the slots, which waits for that ──► changes
 //! ```
 //!
 //! So the changes of a key keep their order when it moves.
 
 use std::collections::BTreeMap;
 
-use kv_protocol::slots::{Holding, ShardId, Slots};
+use kv_protocol::slots::{ShardId, SlotEpoch, Slots};
 
 /// # Invariants
 /// Each watched slot is in one entry of `streams` or of `transit`.
@@ -30,10 +30,10 @@ pub(super) struct Coverage {
 }
 
 impl Coverage {
-    /// Takes the first holding of each stream. `None` unless they have each watched slot once.
+    /// Takes the first epoch of each stream. `None` unless they have each watched slot once.
     pub(super) fn begin<'a>(
         watched: &Slots,
-        first: impl Iterator<Item = &'a Holding> + Clone,
+        first: impl Iterator<Item = &'a SlotEpoch> + Clone,
     ) -> Option<Coverage> {
         let streams = first.clone().map(|it| (it.shard, it.slots.within(watched)));
         watched.is_divided_among(first.clone().map(|it| &it.slots)).then(|| Coverage {
@@ -55,21 +55,21 @@ impl Coverage {
         self.streams.get(&shard) == Some(&self.watched)
     }
 
-    /// Takes the next holding of a stream. Returns false if the stream must wait for another one.
+    /// Takes the next epoch of a stream. Returns false if the stream must wait for another one.
     ///
     /// # Errors
     /// The changes of some slots cannot be found.
-    pub(super) fn pass(&mut self, holding: &Holding) -> Result<bool, &'static str> {
-        let Some(former) = self.streams.get(&holding.shard) else { return Ok(true) };
-        let slots = holding.slots.within(&self.watched);
+    pub(super) fn pass(&mut self, epoch: &SlotEpoch) -> Result<bool, &'static str> {
+        let Some(former) = self.streams.get(&epoch.shard) else { return Ok(true) };
+        let slots = epoch.slots.within(&self.watched);
         if !slots.without(former).is_empty() {
-            holding.last.ok_or("slots have lost their keys")?;
-            if self.transit.remove(&holding.gained).is_none() {
+            epoch.last.ok_or("slots have lost their keys")?;
+            if self.transit.remove(&epoch.gained).is_none() {
                 return Ok(false);
             }
-            self.gained.insert(holding.shard, holding.gained);
+            self.gained.insert(epoch.shard, epoch.gained);
         } else if slots != *former {
-            let (number, target) = holding
+            let (number, target) = epoch
                 .last
                 .ok_or("the shard was repaired, or the cluster has become a shard of another one")?;
             if self.gained_by(target) >= number {
@@ -77,11 +77,11 @@ impl Coverage {
             }
             self.transit.insert(number, target);
             if slots.is_empty() {
-                self.streams.remove(&holding.shard);
+                self.streams.remove(&epoch.shard);
                 return Ok(true);
             }
         }
-        self.streams.insert(holding.shard, slots);
+        self.streams.insert(epoch.shard, slots);
         Ok(true)
     }
 
@@ -103,48 +103,48 @@ impl Coverage {
 mod tests {
     use super::*;
 
-    fn holding(shard: ShardId, slots: &str, gained: u64, last: (u64, ShardId)) -> Holding {
-        Holding { index: 1, shard, slots: slots.parse().unwrap(), gained, last: Some(last) }
+    fn epoch(shard: ShardId, slots: &str, gained: u64, last: (u64, ShardId)) -> SlotEpoch {
+        SlotEpoch { index: 1, shard, slots: slots.parse().unwrap(), gained, last: Some(last) }
     }
 
     fn two_shards() -> Coverage {
-        let first = [holding(0, "0-9", 0, (1, 1)), holding(1, "10-16383", 1, (1, 1))];
+        let first = [epoch(0, "0-9", 0, (1, 1)), epoch(1, "10-16383", 1, (1, 1))];
         Coverage::begin(&Slots::all(), first.iter()).unwrap()
     }
 
     #[test]
     fn slots_that_arrive_without_a_move_end_the_watch() {
-        assert!(two_shards().pass(&Holding { last: None, ..holding(0, "0-16383", 1001, (0, 0)) }).is_err());
+        assert!(two_shards().pass(&SlotEpoch { last: None, ..epoch(0, "0-16383", 1001, (0, 0)) }).is_err());
     }
 
     #[test]
     fn a_target_waits_until_its_source_has_reported_all_changes() {
         let mut coverage = two_shards();
-        let gain = holding(1, "5-16383", 2, (2, 1));
+        let gain = epoch(1, "5-16383", 2, (2, 1));
         assert_eq!(coverage.pass(&gain), Ok(false));
-        assert_eq!(coverage.pass(&holding(0, "0-4", 0, (2, 1))), Ok(true));
+        assert_eq!(coverage.pass(&epoch(0, "0-4", 0, (2, 1))), Ok(true));
         assert_eq!((coverage.next_stream(), coverage.pass(&gain)), (None, Ok(true)));
     }
 
     #[test]
     fn a_new_stream_includes_a_move_whose_source_lags() {
         let mut coverage = two_shards();
-        assert_eq!(coverage.pass(&holding(1, "20-16383", 1, (3, 2))), Ok(true));
+        assert_eq!(coverage.pass(&epoch(1, "20-16383", 1, (3, 2))), Ok(true));
         assert_eq!(coverage.next_stream(), Some((2, 1)));
-        let earlier = holding(2, "0-9", 2, (2, 2));
+        let earlier = epoch(2, "0-9", 2, (2, 2));
         assert_eq!(coverage.pass(&earlier), Ok(false));
         assert_eq!(
-            coverage.pass(&Holding { slots: Slots::default(), ..holding(0, "0", 0, (2, 2)) }),
+            coverage.pass(&SlotEpoch { slots: Slots::default(), ..epoch(0, "0", 0, (2, 2)) }),
             Ok(true)
         );
         assert_eq!((coverage.pass(&earlier), coverage.needs(0)), (Ok(true), false));
-        assert_eq!(coverage.pass(&holding(2, "0-19", 3, (3, 2))), Ok(true));
+        assert_eq!(coverage.pass(&epoch(2, "0-19", 3, (3, 2))), Ok(true));
     }
 
     #[test]
     fn a_move_that_its_target_has_passed_before_the_watch_began_is_an_error() {
-        let first = [holding(0, "0-9", 0, (1, 1)), holding(1, "10-16383", 2, (3, 2))];
+        let first = [epoch(0, "0-9", 0, (1, 1)), epoch(1, "10-16383", 2, (3, 2))];
         let mut coverage = Coverage::begin(&Slots::all(), first.iter()).unwrap();
-        assert!(coverage.pass(&holding(0, "0-4", 0, (2, 1))).is_err());
+        assert!(coverage.pass(&epoch(0, "0-4", 0, (2, 1))).is_err());
     }
 }

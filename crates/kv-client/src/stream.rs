@@ -7,10 +7,10 @@ use fiber_rpc::{CallError, Channel, Code};
 use fiber_runtime::sync::{channel, oneshot};
 use fiber_runtime::{time, with_timeout};
 use kv_protocol::command::Change;
-use kv_protocol::slots::{Holding, ShardId};
+use kv_protocol::slots::{ShardId, SlotEpoch};
 use kv_protocol::wire::proto::{KvWatchClient, WatchRequest};
 use kv_protocol::wire::shards::{AFTER_MOVE, SHARD};
-use kv_protocol::wire::{SIGN_OF_LIFE, Tagged, change, holding, is_refusal};
+use kv_protocol::wire::{SIGN_OF_LIFE, Tagged, change, epoch, is_refusal};
 
 use super::{Clerk, WatchError, sessions};
 
@@ -21,10 +21,10 @@ const CALL_TIME: Duration = Duration::from_secs(24 * 60 * 60);
 /// connection that is broken ends earlier.
 const SILENCE: Duration = SIGN_OF_LIFE.saturating_mul(30);
 
-/// What a stream reports. It begins with a holding.
+/// What a stream reports. It begins with an epoch.
 pub(super) enum News {
     /// The stream waits for the answer.
-    Holding(Holding, oneshot::Sender<()>),
+    SlotEpoch(SlotEpoch, oneshot::Sender<()>),
     /// With the revision that comes next.
     Changes(Vec<Change>, u64),
     Failed(WatchError),
@@ -53,8 +53,8 @@ enum End {
 /// How far a stream has come.
 #[derive(Default)]
 struct Progress {
-    /// The index of the last holding. Each call repeats it.
-    holding: Option<u64>,
+    /// The index of the last epoch. Each call repeats it.
+    epoch: Option<u64>,
     has_news: bool,
 }
 
@@ -132,11 +132,11 @@ impl Stream {
             if part.oldest > 0 {
                 return Ok(End::Compacted { oldest: part.oldest });
             }
-            let (found, changes) = match part.changes.first().and_then(holding) {
+            let (found, changes) = match part.changes.first().and_then(epoch) {
                 Some(found) => (found, None),
                 None => match part.changes.into_iter().map(change).collect::<Option<Vec<Change>>>() {
-                    // Nodes before 0.3.0 have no shards, and report no holding.
-                    Some(changes) if progress.holding.is_none() => (Holding::of(0, None), Some(changes)),
+                    // Nodes before 0.3.0 have no shards, and report no epoch.
+                    Some(changes) if progress.epoch.is_none() => (SlotEpoch::of(0, None), Some(changes)),
                     Some(changes) => {
                         self.request.from = part.from;
                         self.request.skip = part.skip;
@@ -156,10 +156,10 @@ impl Stream {
             self.request.from = part.from;
             self.request.skip = part.skip;
             self.after_move = None;
-            if progress.holding < Some(found.index) {
-                *progress = Progress { holding: Some(found.index), has_news: true };
+            if progress.epoch < Some(found.index) {
+                *progress = Progress { epoch: Some(found.index), has_news: true };
                 let (answer, answered) = oneshot::channel();
-                if !self.send(News::Holding(found, answer)) || answered.recv().is_err() {
+                if !self.send(News::SlotEpoch(found, answer)) || answered.recv().is_err() {
                     return Ok(End::Enough);
                 }
             }

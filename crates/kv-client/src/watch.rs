@@ -24,7 +24,7 @@ use fiber_runtime::JoinHandle;
 use fiber_runtime::sync::{channel, oneshot};
 use kv_protocol::command::change::Scope;
 use kv_protocol::command::{Change, Event};
-use kv_protocol::slots::{Holding, SHARD_BIT, ShardId, Slots};
+use kv_protocol::slots::{SHARD_BIT, ShardId, SlotEpoch, Slots};
 use kv_protocol::wire::proto::WatchRequest;
 
 use super::Clerk;
@@ -120,8 +120,8 @@ impl Clerk {
         let mut resumption = from;
         loop {
             match streams.next() {
-                (_, News::Holding(holding, answer)) => {
-                    streams.waiting.push((holding, answer));
+                (_, News::SlotEpoch(epoch, answer)) => {
+                    streams.waiting.push((epoch, answer));
                     let lost =
                         |reason: &str| WatchError::Lost { reason: reason.to_owned(), next: resumption };
                     streams.follow(&mut coverage).map_err(lost)?;
@@ -164,7 +164,7 @@ impl Clerk {
             shards.iter().for_each(|shard| streams.open(*shard, from, None));
             while streams.waiting.len() < shards.len() {
                 match streams.next().1 {
-                    News::Holding(holding, answer) => streams.waiting.push((holding, answer)),
+                    News::SlotEpoch(epoch, answer) => streams.waiting.push((epoch, answer)),
                     News::Failed(error) => return Err(error),
                     News::Changes(..) => unreachable!("a stream waits at its first holding"),
                 }
@@ -194,8 +194,8 @@ struct Streams<'a> {
     clerk: &'a Clerk,
     scope: Scope,
     fibers: BTreeMap<ShardId, JoinHandle<()>>,
-    /// The holdings at which streams wait.
-    waiting: Vec<(Holding, oneshot::Sender<()>)>,
+    /// The epochs at which streams wait.
+    waiting: Vec<(SlotEpoch, oneshot::Sender<()>)>,
     sender: channel::Sender<(ShardId, News)>,
     news: channel::Receiver<(ShardId, News)>,
 }
@@ -216,14 +216,14 @@ impl Streams<'_> {
     /// Lets the streams go on that may, ends those without slots, and opens those of new owners.
     fn follow(&mut self, coverage: &mut Coverage) -> Result<(), &'static str> {
         let mut index = 0;
-        while let Some((holding, _)) = self.waiting.get(index) {
-            if !coverage.pass(holding)? {
+        while let Some((epoch, _)) = self.waiting.get(index) {
+            if !coverage.pass(epoch)? {
                 index += 1;
                 continue;
             }
-            let (holding, answer) = self.waiting.swap_remove(index);
+            let (epoch, answer) = self.waiting.swap_remove(index);
             // Without an answer, the stream ends.
-            if coverage.needs(holding.shard) {
+            if coverage.needs(epoch.shard) {
                 let _ = answer.send(());
             }
             index = 0;

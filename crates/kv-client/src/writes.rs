@@ -9,7 +9,7 @@ use std::collections::BTreeMap;
 use bytes::Bytes;
 use fiber_runtime::sync::Spin;
 use kv_protocol::command::{Command, CommandError, Error, Outcome, Request, Response, Session, Write};
-use kv_protocol::slots::{Elsewhere, FIRST_SHARD, ShardId, slot};
+use kv_protocol::slots::{FIRST_SHARD, Redirect, ShardId, slot};
 use kv_protocol::table::{CROSS_SLOT, Route};
 
 use super::endpoints::Attempt;
@@ -133,8 +133,8 @@ impl Clerk {
                 Attempt::Answered(Ok(other)) => return Err(Miss::Failed(unexpected(&other))),
                 Attempt::Answered(Err(error)) => {
                     attempts.note(error.to_string());
-                    let elsewhere = Elsewhere::of_error(&error).filter(|it| route == Route::Slot(it.slot));
-                    if let Some(owner) = elsewhere.and_then(|it| it.owner) {
+                    let redirect = Redirect::of_error(&error).filter(|it| route == Route::Slot(it.slot));
+                    if let Some(owner) = redirect.and_then(|it| it.owner) {
                         endpoints.ask_for_map(self.attempt_deadline(attempts));
                         return Err(Miss::Moved(owner));
                     }

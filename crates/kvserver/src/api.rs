@@ -13,7 +13,7 @@ use kv_protocol::command::{DatabaseCounts, Error, Health, KeyPage, NodeStatus, P
 use kv_protocol::slots::{Lineup, Routes, ShardId, Slots};
 use kv_protocol::wire::proto::{RelayRequest, RelayResponse};
 use kv_protocol::wire::shards::Description;
-use kv_store::keyspace::notices::Notice;
+use kv_store::keyspace::apply_events::ApplyEvent;
 
 use crate::conf::Settings;
 use crate::forward::reads::LocalReads;
@@ -198,13 +198,13 @@ pub(crate) trait NodeApi: Send + Sync + 'static {
         Err(not_replicated())
     }
 
-    /// Returns notices of another shard, and the response that has brought them.
+    /// Returns events of another shard, and the response that has brought them.
     fn relayed(
         &self,
         _shard: ShardId,
         _request: &RelayRequest,
         _deadline: Instant,
-    ) -> Result<(Vec<(u64, Notice)>, RelayResponse), Error> {
+    ) -> Result<(Vec<(u64, ApplyEvent)>, RelayResponse), Error> {
         Err(not_replicated())
     }
 

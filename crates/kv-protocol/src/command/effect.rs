@@ -47,13 +47,13 @@ pub enum Effect {
     /// Gives a message to the subscribers of all nodes.
     Message(Message),
     /// Gives a blocked client its encoded reply. An empty one has it ask again.
-    Served { ticket: u64, reply: Bytes },
+    Served { request_id: u64, reply: Bytes },
     /// The same for a reply that has taken something, since version 8. A
     /// [reserved key](super::reserved::reply_key) holds it until the deadline.
-    Kept { ticket: u64, reply: Bytes, deadline: u64 },
+    Kept { request_id: u64, reply: Bytes, deadline: u64 },
     /// Gives the node that has forwarded a batch the encoded answers since its last receipt.
     /// Only an author follows it.
-    Receipt { ticket: u64, answers: Bytes },
+    Receipt { request_id: u64, answers: Bytes },
     /// Names the connection that has made the entry and wants no invalidations for it. It is last.
     Author(u64),
 }
@@ -165,19 +165,19 @@ impl Effect {
                 put_bytes(out, channel);
                 put_bytes(out, payload);
             }
-            Effect::Served { ticket, reply } => {
+            Effect::Served { request_id, reply } => {
                 out.push(11);
-                put_varint(out, *ticket);
+                put_varint(out, *request_id);
                 put_bytes(out, reply);
             }
-            Effect::Receipt { ticket, answers } => {
+            Effect::Receipt { request_id, answers } => {
                 out.push(12);
-                put_varint(out, *ticket);
+                put_varint(out, *request_id);
                 put_bytes(out, answers);
             }
-            Effect::Kept { ticket, reply, deadline } => {
+            Effect::Kept { request_id, reply, deadline } => {
                 out.push(14);
-                put_varint(out, *ticket);
+                put_varint(out, *request_id);
                 put_varint(out, *deadline);
                 put_bytes(out, reply);
             }
@@ -240,11 +240,14 @@ impl Effect {
                 channel: reader.bytes("channel", usize::MAX)?,
                 payload: reader.bytes("message", usize::MAX)?,
             }),
-            11 => Effect::Served { ticket: reader.varint()?, reply: reader.bytes("reply", usize::MAX)? },
-            12 => Effect::Receipt { ticket: reader.varint()?, answers: reader.bytes("answers", usize::MAX)? },
+            11 => Effect::Served { request_id: reader.varint()?, reply: reader.bytes("reply", usize::MAX)? },
+            12 => Effect::Receipt {
+                request_id: reader.varint()?,
+                answers: reader.bytes("answers", usize::MAX)?,
+            },
             13 => Effect::Author(reader.varint()?),
             14 => Effect::Kept {
-                ticket: reader.varint()?,
+                request_id: reader.varint()?,
                 deadline: reader.varint()?,
                 reply: reader.bytes("reply", MAX_VALUE_BYTES)?,
             },
@@ -270,9 +273,9 @@ mod tests {
             Effect::Edit { database: 7, key: key.clone(), kind: Kind::Set, edits: Bytes::from("\x02\x01m") },
             Effect::Swap { one: 8, other: 9 },
             Effect::Message(Message { is_sharded: true, channel: key.clone(), payload: key.clone() }),
-            Effect::Served { ticket: 1 << 60, reply: key.clone() },
-            Effect::Receipt { ticket: 1 << 61, answers: key.clone() },
-            Effect::Kept { ticket: 1 << 58, reply: key.clone(), deadline: 1 << 41 },
+            Effect::Served { request_id: 1 << 60, reply: key.clone() },
+            Effect::Receipt { request_id: 1 << 61, answers: key.clone() },
+            Effect::Kept { request_id: 1 << 58, reply: key.clone(), deadline: 1 << 41 },
             Effect::Author(1 << 59),
             Effect::Remove { database: 5, key },
             Effect::Flush { database: 6 },

@@ -71,7 +71,7 @@ pub enum Refusal {
 /// [`Error::Moved`] or [`Error::Migrating`]: the command has changed nothing, and no later one of
 /// its batch was started.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct Elsewhere {
+pub struct Redirect {
     pub slot: u16,
     /// `None` while the slot is frozen.
     pub owner: Option<ShardId>,
@@ -94,7 +94,7 @@ impl Error {
         let redirect = || {
             let (slot, state) = message.strip_prefix("the cluster is sharded: slot ")?.split_once(" is ")?;
             let owner = state.strip_prefix("in shard ").and_then(|shard| shard.parse().ok());
-            Some(Elsewhere { slot: slot.parse().ok()?, owner }.error())
+            Some(Redirect { slot: slot.parse().ok()?, owner }.error())
         };
         redirect().unwrap_or_else(|| Error::from_code(message))
     }
@@ -120,15 +120,15 @@ impl Error {
     }
 }
 
-impl Elsewhere {
-    pub fn of<T>(answer: &Result<T, Error>) -> Option<Elsewhere> {
-        Elsewhere::of_error(answer.as_ref().err()?)
+impl Redirect {
+    pub fn of<T>(answer: &Result<T, Error>) -> Option<Redirect> {
+        Redirect::of_error(answer.as_ref().err()?)
     }
 
-    pub fn of_error(error: &Error) -> Option<Elsewhere> {
+    pub fn of_error(error: &Error) -> Option<Redirect> {
         match *error {
-            Error::Moved { slot, shard } => Some(Elsewhere { slot, owner: Some(shard) }),
-            Error::Migrating { slot } => Some(Elsewhere { slot, owner: None }),
+            Error::Moved { slot, shard } => Some(Redirect { slot, owner: Some(shard) }),
+            Error::Migrating { slot } => Some(Redirect { slot, owner: None }),
             _ => None,
         }
     }
@@ -141,7 +141,7 @@ impl Elsewhere {
     }
 }
 
-impl fmt::Display for Elsewhere {
+impl fmt::Display for Redirect {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         self.error().fmt(f)
     }

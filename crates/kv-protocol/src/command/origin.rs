@@ -7,8 +7,8 @@ use std::time::Instant;
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Origin {
     /// See [`Effect::Receipt`](super::effect::Effect::Receipt).
-    pub ticket: u64,
-    /// With a ticket: the batch is executed in no later term.
+    pub request_id: u64,
+    /// With a request ID: the batch is executed in no later term.
     pub term: u64,
     /// See [`Effect::Author`](super::effect::Effect::Author).
     pub author: u64,
@@ -27,7 +27,7 @@ impl Origin {
         let mut numbers = text.split(' ').map(|number| u64::from_str_radix(number, 16).ok());
         let mut next = || numbers.next()?;
         Some(Origin {
-            ticket: next()?,
+            request_id: next()?,
             term: next()?,
             author: next()?,
             shard: next().unwrap_or(0),
@@ -43,6 +43,6 @@ impl Origin {
 
 impl fmt::Display for Origin {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "{:x} {:x} {:x} {:x}", self.ticket, self.term, self.author, self.shard,)
+        write!(f, "{:x} {:x} {:x} {:x}", self.request_id, self.term, self.author, self.shard,)
     }
 }

@@ -10,7 +10,7 @@
 //!   evaluated   digest     generation, and the text of EVAL; without a name, the counts of all
 //!   setting     name       the number of CONFIG SET
 //!   shard       own, map   see `slots`
-//!   reply       ticket     what a blocked client has taken, until its node has it
+//!   reply       request ID what a blocked client has taken, until its node has it
 //! ```
 
 use bytes::Bytes;
@@ -45,8 +45,8 @@ pub fn key(kind: &str, name: &[u8]) -> Bytes {
 }
 
 /// The key that holds the reply to a blocked client.
-pub fn reply_key(ticket: u64) -> Bytes {
-    key(REPLY, &ticket.to_be_bytes())
+pub fn reply_key(request_id: u64) -> Bytes {
+    key(REPLY, &request_id.to_be_bytes())
 }
 
 /// The bytes of a key and its value that count as data. The value of a reply does not: a blocking

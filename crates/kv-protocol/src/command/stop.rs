@@ -1,6 +1,6 @@
 //! Why a command, a transaction or a script is stopped before its end. It has then changed nothing.
 
-use super::error::Elsewhere;
+use super::error::Redirect;
 
 /// The error at `max_memory`. Client libraries know it, because Redis sends the same.
 pub const OUT_OF_MEMORY: &str = "OOM command not allowed when used memory > 'maxmemory'.";
@@ -35,7 +35,7 @@ pub enum Stop {
     /// A member could not read its effects.
     Version,
     /// It has a key that this shard does not serve.
-    Elsewhere(Elsewhere),
+    Redirect(Redirect),
 }
 
 impl Stop {
@@ -54,7 +54,7 @@ impl Stop {
             Stop::Budget => format!("the {what} {OVER_BUDGET}"),
             Stop::Values => format!("the {what} uses too many values at once"),
             Stop::Panic => "internal error in a command, see the log of the node".to_owned(),
-            Stop::Elsewhere(elsewhere) => elsewhere.to_string(),
+            Stop::Redirect(redirect) => redirect.to_string(),
             Stop::Version => format!("the {what} needs a newer release on all nodes"),
         };
         format!("ERR {cause}. It has changed nothing.")

@@ -4,7 +4,7 @@
 //! - `set`: the slot of a key, and sets of slots.
 //! - `ownership`: what the log of one shard says about its slots. Only this decides who serves a
 //!   key.
-//! - `holding`: the slots of a shard at a place of its log, for watches.
+//! - `epoch`: the slots of a shard at a place of its log, for watches.
 //! - `map`: all shards, and the goal of their slots. Shard 0 has the original. It is only a hint
 //!   until a log goes back or a shard is lost.
 //! - `lineup`: the nodes of a shard in the map, for cluster clients.
@@ -18,7 +18,7 @@
 mod audit;
 mod balance;
 mod breach;
-mod holding;
+mod epoch;
 pub mod limits;
 mod lineup;
 mod map;
@@ -36,10 +36,10 @@ use std::sync::Arc;
 use serde::Serialize;
 use serde::de::DeserializeOwned;
 
-pub use crate::command::error::{Elsewhere, ShardId};
+pub use crate::command::error::{Redirect, ShardId};
 pub use audit::{Action, Facts, Witness};
 pub use breach::{Breach, BreachKind, silence};
-pub use holding::Holding;
+pub use epoch::SlotEpoch;
 pub use limits::Sizes;
 pub use lineup::Lineup;
 pub use map::{Loss, Map, ReshardRequest, Shard, Task};

@@ -50,8 +50,8 @@ flags! {
     PATTERNS,
     /// It may reach keys of another database than the selected one.
     OTHER_DATABASE,
-    /// With shards, it is [cut](super::Route::Cut) by slot.
-    CUT,
+    /// With shards, it is [split](super::Route::MultiShard) by slot.
+    MULTI_SHARD,
     /// With shards, it is executed by [all of them](super::Route::All).
     ALL_SHARDS,
     /// With shards, it changes what [they share](super::Route::Shared).
@@ -80,5 +80,5 @@ pub const CATEGORIES: [&str; 21] = [
 
 /// Returns the bit of an ACL category.
 pub fn category(name: &str) -> Option<u32> {
-    CATEGORIES.iter().position(|own| own.eq_ignore_ascii_case(name)).map(|place| 1 << place)
+    CATEGORIES.iter().position(|own| own.eq_ignore_ascii_case(name)).map(|index| 1 << index)
 }

@@ -1,6 +1,6 @@
 //! `Route`: where a sharded cluster executes a program. It follows from the rows of its commands.
 
-use super::flags::{ALL_SHARDS, CUT, LUA, SHARED};
+use super::flags::{ALL_SHARDS, LUA, MULTI_SHARD, SHARED};
 use super::{AsWords, Signature, find};
 use crate::command::reserved::is_hidden;
 use crate::command::{Program, Read, Request, Write};
@@ -13,7 +13,7 @@ pub enum Route {
     /// At the owner of this slot.
     Slot(u16),
     /// One command with keys of several slots, each of which can be executed alone.
-    Cut,
+    MultiShard,
     /// One command about all keys or all scripts.
     All,
     /// At shard 0: it changes what all shards have a copy of.
@@ -41,8 +41,8 @@ impl Route {
             let words = &call.words[..];
             match find(&words).map_or(Route::Any, |spec| spec.route(call.database, &words)) {
                 Route::All if !is_whole => Route::Any,
-                Route::Cut if !is_whole => Route::Refused,
-                Route::All | Route::Cut if !is_single => Route::Refused,
+                Route::MultiShard if !is_whole => Route::Refused,
+                Route::All | Route::MultiShard if !is_single => Route::Refused,
                 // Each shard has a copy.
                 Route::Shared if is_single && words[0].eq_ignore_ascii_case(b"get") => Route::Any,
                 route => route,
@@ -59,7 +59,7 @@ impl Route {
         match request {
             Request::Read(Read::Get { key } | Read::Length { key }) => Route::Slot(slot(key)),
             Request::Read(Read::MultiGet { keys: all } | Read::Exists { keys: all }) => {
-                keys(&mut all.iter()).cut()
+                keys(&mut all.iter()).multi_shard()
             }
             Request::Read(Read::Count | Read::Scan { .. }) => Route::All,
             Request::Write(command) => match &command.write {
@@ -69,7 +69,7 @@ impl Route {
                 | Write::PutIf { key, .. }
                 | Write::Increment { key, .. }
                 | Write::Take { key } => Route::Slot(slot(key)),
-                Write::Delete { keys: all } => keys(&mut all.iter()).cut(),
+                Write::Delete { keys: all } => keys(&mut all.iter()).multi_shard(),
                 Write::PutMany { pairs, .. } => keys(&mut pairs.iter().map(|(key, _)| key)),
                 Write::OpenSession => Route::Any,
                 Write::Choose(choice) => Route::of(&Program::Choice(choice.clone()), true),
@@ -90,8 +90,8 @@ impl Route {
         }
     }
 
-    fn cut(self) -> Route {
-        if self == Route::Refused { Route::Cut } else { self }
+    fn multi_shard(self) -> Route {
+        if self == Route::Refused { Route::MultiShard } else { self }
     }
 }
 
@@ -105,7 +105,7 @@ impl Program {
             if spec.has(ALL_SHARDS) && !spec.has(LUA) {
                 return Slots::all();
             }
-            slots.extend(spec.all_keys_of(&words).map(|(place, _)| slot(&words[place])));
+            slots.extend(spec.all_keys_of(&words).map(|(index, _)| slot(&words[index])));
         }
         slots.into_iter().collect()
     }
@@ -120,7 +120,7 @@ impl Signature {
         if self.inner(words).and_then(|inner| find(&inner)).is_some_and(|inner| inner.has(ALL_SHARDS)) {
             return Route::Refused;
         }
-        let keys = self.all_keys_of(words).map(|(place, _)| Route::of_key(database, words.word(place)));
+        let keys = self.all_keys_of(words).map(|(index, _)| Route::of_key(database, words.word(index)));
         let mut route = Route::Any;
         for key in keys {
             route = route.with(key);
@@ -128,6 +128,6 @@ impl Signature {
                 break;
             }
         }
-        if self.has(CUT) && self.fits(words.count()) { route.cut() } else { route }
+        if self.has(MULTI_SHARD) && self.fits(words.count()) { route.multi_shard() } else { route }
     }
 }

@@ -3,7 +3,7 @@
 use std::ops::Range;
 
 use super::flags::{FLAG_NAMES, OTHER_DATABASE, READONLY, category};
-use super::keys::{KeySpec, Places};
+use super::keys::{KeySpec, Positions};
 use super::{AsWords, Behind, find, signatures};
 use crate::command::Program;
 use crate::command::events::Topic;
@@ -17,18 +17,18 @@ pub struct Signature {
     /// Words of a request, the name included; negative for at least so many.
     pub arity: i32,
     pub flags: u32,
-    /// Whether its function gets a draft that it can change.
+    /// Whether its function gets a write batch that it can change.
     pub can_write: bool,
     /// One bit for each of [`CATEGORIES`](super::flags::CATEGORIES).
     pub categories: u32,
     /// The first version of the application that has it.
     pub since: u16,
     pub key_specs: &'static [KeySpec],
-    /// The place of the last channel. The first has the place 1.
+    /// The index of the last channel. The first has the index 1.
     pub channels: Option<(usize, Topic)>,
     /// Where a command begins that this one executes.
     pub inner: Option<usize>,
-    /// Its place in the table.
+    /// Its index in the table.
     pub id: usize,
     /// That of its command: its own, unless it is a subcommand.
     pub command_id: usize,
@@ -75,7 +75,7 @@ impl Signature {
 
     /// Returns the words of the command that a request executes, as `ONCE` does.
     pub fn inner<'a>(&self, words: &'a dyn AsWords) -> Option<Behind<'a>> {
-        self.inner.filter(|place| *place < words.count()).map(|place| Behind(words, place))
+        self.inner.filter(|index| *index < words.count()).map(|index| Behind(words, index))
     }
 
     /// Whether it may change something.
@@ -95,18 +95,18 @@ impl Signature {
             .find(|row| row.name.as_bytes()[self.name.len() + 1..].eq_ignore_ascii_case(word))
     }
 
-    /// Returns the place of each key of a request, with its uses.
+    /// Returns the index of each key of a request, with its uses.
     pub fn keys_of(&self, words: &impl AsWords) -> impl Iterator<Item = (usize, u8)> {
         self.key_specs.iter().flat_map(move |keys| {
             let uses = keys.narrow.and_then(|narrow| narrow.of(words)).unwrap_or(keys.uses);
-            keys.places.of(words).map(move |place| (place, uses))
+            keys.positions.of(words).map(move |index| (index, uses))
         })
     }
 
     /// The same with the keys of the command that it executes.
     pub fn all_keys_of(&self, words: &impl AsWords) -> impl Iterator<Item = (usize, u8)> {
         let inner = self.inner(words).and_then(|inner| {
-            let keys = find(&inner)?.keys_of(&inner).map(|(place, uses)| (inner.1 + place, uses));
+            let keys = find(&inner)?.keys_of(&inner).map(|(index, uses)| (inner.1 + index, uses));
             Some(keys.collect::<Vec<_>>())
         });
         self.keys_of(words).chain(inner.unwrap_or_default())
@@ -115,23 +115,23 @@ impl Signature {
     /// Whether each request of this row has exactly one key.
     pub fn has_one_key(&self) -> bool {
         match self.key_specs[..] {
-            [KeySpec { places: Places::Range { first, last, .. }, .. }] => {
+            [KeySpec { positions: Positions::Range { first, last, .. }, .. }] => {
                 first as isize == last && self.inner.is_none()
             }
             _ => false,
         }
     }
 
-    /// Returns the place of each channel of a request, and whether it is a pattern.
+    /// Returns the index of each channel of a request, and whether it is a pattern.
     pub fn channels_of(&self, words: &impl AsWords) -> impl Iterator<Item = (usize, bool)> {
         let (last, topic) = self.channels.unwrap_or((0, Topic::Channel));
-        (1..=last).take(words.count().saturating_sub(1)).map(move |place| (place, topic == Topic::Pattern))
+        (1..=last).take(words.count().saturating_sub(1)).map(move |index| (index, topic == Topic::Pattern))
     }
 
     /// Refuses the keys in which the server keeps functions and users.
     pub fn check_reserved(&self, database: u8, words: &impl AsWords) -> Result<(), &'static str> {
         let reaches = database == RESERVED_DATABASE || self.has(OTHER_DATABASE);
-        if reaches && (1..words.count()).any(|place| words.word(place).starts_with(RESERVED)) {
+        if reaches && (1..words.count()).any(|index| words.word(index).starts_with(RESERVED)) {
             return Err("NOPERM this key belongs to the server");
         }
         Ok(())

@@ -20,7 +20,7 @@ impl AsWords for &[Bytes] {
     }
 }
 
-/// The words of a request from a place on.
+/// The words of a request from an index on.
 pub struct Behind<'a>(pub(super) &'a dyn AsWords, pub usize);
 
 impl AsWords for Behind<'_> {

@@ -13,7 +13,7 @@ use fiber_rpc::{CallContext, CallError, Caller, ClientStream, Code, Reply, Reque
 
 use crate::command::change::{Change, Event};
 use crate::command::{Health, MemberHealth, ReadMode};
-use crate::slots::{self, Holding};
+use crate::slots::{self, SlotEpoch};
 use proto::{ChangeKind, HealthEntry, HealthRequest, KeyChange, KvHealthClient};
 
 /// Messages, client and server made from `proto/kv.proto`.
@@ -95,19 +95,19 @@ pub fn ask_health(caller: impl Caller, deadline: Instant) -> Result<Health, Call
 /// The kind of [`Event::Changed`]. [`ChangeKind`] is public and exhaustive, so it cannot grow.
 const CHANGED: i32 = 3;
 
-/// The kind of a [`Holding`]. Only a watch that names its [shard](shards::SHARD) gets it, as the
+/// The kind of a [`SlotEpoch`]. Only a watch that names its [shard](shards::SHARD) gets it, as the
 /// only change of a part.
-const HOLDING: i32 = 4;
+const SLOT_EPOCH: i32 = 4;
 
-impl From<&Holding> for KeyChange {
-    fn from(holding: &Holding) -> KeyChange {
-        KeyChange { kind: HOLDING, value: slots::encode(holding), ..KeyChange::default() }
+impl From<&SlotEpoch> for KeyChange {
+    fn from(epoch: &SlotEpoch) -> KeyChange {
+        KeyChange { kind: SLOT_EPOCH, value: slots::encode(epoch), ..KeyChange::default() }
     }
 }
 
-/// Reads a holding. `None` for a change.
-pub fn holding(change: &KeyChange) -> Option<Holding> {
-    (change.kind == HOLDING).then(|| slots::decode(&change.value).ok())?
+/// Reads an epoch. `None` for a change.
+pub fn epoch(change: &KeyChange) -> Option<SlotEpoch> {
+    (change.kind == SLOT_EPOCH).then(|| slots::decode(&change.value).ok())?
 }
 
 impl From<Change> for KeyChange {

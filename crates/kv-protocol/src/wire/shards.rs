@@ -16,7 +16,7 @@ use crate::slots::{self, Breach, Lineup, Loss, Map, Ownership, ReshardRequest, S
 ///
 /// - `Execute`: the id of the shard that has the sessions, by default 0. The answer names its
 ///   leader.
-/// - `Watch`: the id of the node's shard. The watch gets its holdings.
+/// - `Watch`: the id of the node's shard. The watch gets its epochs.
 /// - `Dump`: the identity of the node's shard. It gets the text of the slots, and then their keys.
 pub const SHARD: &str = "shard";
 
@@ -190,8 +190,8 @@ pub fn change(
     )
 }
 
-/// A leader of 0.3.0 sends all its notices, and names no cluster.
-pub fn fetch_notices(
+/// A leader of 0.3.0 sends all its events, and names no cluster.
+pub fn fetch_events(
     caller: impl Caller + Clone,
     request: &RelayRequest,
     deadline: Instant,

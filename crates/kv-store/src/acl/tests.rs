@@ -131,8 +131,8 @@ fn users_that_cannot_be_read_leave_no_rights() {
 #[test]
 fn rules_of_a_newer_release_are_kept() {
     let mut record = initial().change(b"u", &rules("+get"), NOW).unwrap().record().to_vec();
-    let place = record.windows(4).position(|part| part == b"+get").unwrap();
-    record[place + 1..place + 4].copy_from_slice(b"new");
+    let index = record.windows(4).position(|part| part == b"+get").unwrap();
+    record[index + 1..index + 4].copy_from_slice(b"new");
     let users = Directory::read(Some(&record.into()), &Password::default()).unwrap();
     assert_eq!(shown(&users, "u"), "user u off resetchannels -@all +new");
 }
@@ -141,8 +141,8 @@ fn rules_of_a_newer_release_are_kept() {
 fn replaced(record: &Bytes, rule: &str, other: &str) -> Bytes {
     assert_eq!(rule.len(), other.len());
     let mut record = record.to_vec();
-    let place = record.windows(rule.len()).position(|part| part == rule.as_bytes()).unwrap();
-    record[place..place + rule.len()].copy_from_slice(other.as_bytes());
+    let index = record.windows(rule.len()).position(|part| part == rule.as_bytes()).unwrap();
+    record[index..index + rule.len()].copy_from_slice(other.as_bytes());
     record.into()
 }
 

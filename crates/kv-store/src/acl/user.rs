@@ -85,19 +85,19 @@ struct Selector {
 #[derive(Clone, Debug, Default)]
 struct Patterns {
     list: Vec<(u8, Bytes)>,
-    places: BTreeMap<Bytes, usize>,
+    indices: BTreeMap<Bytes, usize>,
 }
 
 impl Patterns {
     /// Adds rights to a pattern, and returns all that it has.
     fn grant(&mut self, pattern: &[u8], rights: u8) -> u8 {
         let pattern = Bytes::copy_from_slice(pattern);
-        let place = *self.places.entry(pattern.clone()).or_insert(self.list.len());
-        if place == self.list.len() {
+        let index = *self.indices.entry(pattern.clone()).or_insert(self.list.len());
+        if index == self.list.len() {
             self.list.push((0, pattern));
         }
-        self.list[place].0 |= rights;
-        self.list[place].0
+        self.list[index].0 |= rights;
+        self.list[index].0
     }
 
     fn clear(&mut self) {
@@ -233,14 +233,14 @@ impl User {
     }
 
     fn remove_password(&mut self, hash: &str) -> Result<(), &'static str> {
-        let place = self.passwords.iter().position(|own| own == hash).ok_or(NO_PASSWORD)?;
-        self.passwords.remove(place);
+        let index = self.passwords.iter().position(|own| own == hash).ok_or(NO_PASSWORD)?;
+        self.passwords.remove(index);
         self.follows_conf = false;
         Ok(())
     }
 
-    /// Whether a client that knows a password with this hash may log in. The time does not tell how
-    /// much of a hash is right.
+    /// Whether a client that knows a password with this hash may log in. The time does not reveal
+    /// how much of a hash is right.
     pub(super) fn admits(&self, hash: &str) -> bool {
         let is_known = self
             .passwords
@@ -290,7 +290,7 @@ impl User {
         if self.is_free() {
             return Ok(());
         }
-        // The set that allows most of the request tells why it is denied.
+        // The set that allows most of the request reports why it is denied.
         let (mut furthest, mut denied) = match self.rights.check(words) {
             Ok(()) => return Ok(()),
             Err(denied) => denied,
@@ -298,8 +298,8 @@ impl User {
         for selector in &self.selectors {
             match selector.check(words) {
                 Ok(()) => return Ok(()),
-                Err((place, reason)) if place > furthest => {
-                    furthest = place;
+                Err((index, reason)) if index > furthest => {
+                    furthest = index;
                     denied = reason;
                 }
                 Err(_) => {}
@@ -448,7 +448,7 @@ impl Selector {
         Ok(())
     }
 
-    /// Checks a request. An error has the place of the word that is not allowed.
+    /// Checks a request. An error has the index of the word that is not allowed.
     fn check(&self, words: &impl AsWords) -> Result<(), (usize, Denied)> {
         let Some(spec) = redis::find(words) else { return Ok(()) };
         let is_named = |(row, argument): &(usize, String)| {
@@ -466,31 +466,31 @@ impl Selector {
         if let Some(inner) = spec.inner(words)
             && redis::find(&inner).is_none_or(|other| other.id != spec.id)
         {
-            self.check(&inner).map_err(|(place, denied)| (place + inner.1, denied))?;
+            self.check(&inner).map_err(|(index, denied)| (index + inner.1, denied))?;
         }
-        for (place, is_pattern) in spec.channels_of(words).filter(|_| !self.has_all_channels) {
-            let name = words.word(place);
+        for (index, is_pattern) in spec.channels_of(words).filter(|_| !self.has_all_channels) {
+            let name = words.word(index);
             // A pattern must be one of the rules, letter by letter.
             if !self
                 .channels
                 .iter()
                 .any(|(_, own)| if is_pattern { own == name } else { glob::matches(own, name) })
             {
-                return Err((place, Denied::Channel(Bytes::copy_from_slice(name))));
+                return Err((index, Denied::Channel(Bytes::copy_from_slice(name))));
             }
         }
         if self.has_all_keys {
             return Ok(());
         }
-        if let Some(place) = spec.has(PATTERNS).then(|| redis::first_pattern(words)).flatten() {
-            return Err((place, Denied::Key(Bytes::copy_from_slice(words.word(place)))));
+        if let Some(index) = spec.has(PATTERNS).then(|| redis::first_pattern(words)).flatten() {
+            return Err((index, Denied::Key(Bytes::copy_from_slice(words.word(index)))));
         }
-        for (place, uses) in spec.keys_of(words) {
+        for (index, uses) in spec.keys_of(words) {
             let right = |needs: u8, right: u8| if uses & needs != 0 { right } else { 0 };
-            let key = words.word(place);
+            let key = words.word(index);
             let needed = right(ACCESS, READ) | right(UPDATE | INSERT | DELETE, WRITE);
             if !self.keys.iter().any(|(own, pattern)| own & needed == needed && glob::matches(pattern, key)) {
-                return Err((place, Denied::Key(Bytes::copy_from_slice(key))));
+                return Err((index, Denied::Key(Bytes::copy_from_slice(key))));
             }
         }
         Ok(())

@@ -106,12 +106,12 @@ impl Ledger {
 
     /// What clients hold, without those that are evicted.
     fn held(&self) -> usize {
-        self.parts[..Part::Drafts as usize].iter().sum::<usize>().saturating_sub(self.leaving)
+        self.parts[..Part::WriteBatches as usize].iter().sum::<usize>().saturating_sub(self.leaving)
     }
 
     /// What the node's own parts leave for clients. It is at least half of the limit: evicting
     /// clients does not shrink those parts.
     fn room(&self, limit: usize) -> usize {
-        limit - self.parts[Part::Drafts as usize..].iter().sum::<usize>().min(limit / 2)
+        limit - self.parts[Part::WriteBatches as usize..].iter().sum::<usize>().min(limit / 2)
     }
 }

@@ -3,7 +3,7 @@
 //! ```text
 //!   connection ──► Account ──► Charge ──┐
 //!   command, script ──► Scratch ────────┼──► Ledger ──► at the limit: evicts the largest account
-//!   log, history, drafts ──► Charge ────┘
+//!   log, history, batches ──► Charge ───┘
 //! ```
 //!
 //! Whoever holds memory holds a [`Charge`] for it, so nothing stays counted after its holder has
@@ -53,14 +53,14 @@ pub enum Part {
     /// The keys and prefixes of client-side caching.
     Tracking,
     /// Changes that are executed and not applied yet. From here on, the parts are the node's own.
-    Drafts,
+    WriteBatches,
     /// Values that are replaced and not freed yet.
     Replaced,
     /// Messages and invalidations that are applied and not delivered yet.
-    Notices,
+    ApplyEvents,
     /// The end of the log.
     Log,
-    /// The changes that are kept for watches, and the notices for other shards.
+    /// The changes that are kept for watches, and the events for other shards.
     History,
 }
 
@@ -123,7 +123,7 @@ impl Budget {
 
     /// The same without the node's own parts.
     pub fn used_by_clients(&self) -> usize {
-        self.parts().take(Part::Drafts as usize).map(|(_, bytes)| bytes).sum()
+        self.parts().take(Part::WriteBatches as usize).map(|(_, bytes)| bytes).sum()
     }
 
     /// The bytes of one part.

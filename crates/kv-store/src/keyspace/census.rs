@@ -1,7 +1,7 @@
 //! `Census`: the keys and the bytes of each slot of a shard. It is no part of the state: each node
 //! derives it, and a cluster without shards has none.
 //!
-//! The state machine gathers a [`Tally`] of changes, and hands it over before each publication.
+//! The state machine gathers a [`Tally`] of changes, and passes it on before each publication.
 
 use std::collections::VecDeque;
 

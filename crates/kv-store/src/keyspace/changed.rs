@@ -4,8 +4,8 @@ use bytes::Bytes;
 use kv_protocol::command::{Outcome, Session};
 use smallvec::SmallVec;
 
+use super::apply_event::ApplyEvent;
 use super::item::Item;
-use super::notice::Notice;
 use crate::hash::HashMap;
 
 /// More keys than this are not searched one by one.
@@ -24,7 +24,7 @@ pub struct Changes {
     /// About the bytes that were allocated for them, also for values that were replaced again.
     pub allocated: usize,
     /// Only in the state machine.
-    pub(crate) notices: Vec<Notice>,
+    pub(crate) apply_events: Vec<ApplyEvent>,
 }
 
 impl Changes {
@@ -40,11 +40,11 @@ impl Changes {
 }
 
 /// # Invariants
-/// Each key is in `list` once. `places` has all of them, or is `None`.
+/// Each key is in `list` once. `indices` has all of them, or is `None`.
 #[derive(Clone, Default)]
 pub struct Changed {
     list: SmallVec<[Change; 1]>,
-    places: Option<HashMap<(u8, Bytes), usize>>,
+    indices: Option<HashMap<(u8, Bytes), usize>>,
 }
 
 impl Changed {
@@ -55,17 +55,17 @@ impl Changed {
     #[inline]
     pub(super) fn clear(&mut self) {
         self.list.clear();
-        self.places = None;
+        self.indices = None;
     }
 
     #[inline]
-    fn place(&self, database: u8, key: &Bytes) -> Option<usize> {
+    fn index(&self, database: u8, key: &Bytes) -> Option<usize> {
         if self.list.is_empty() { None } else { self.search(database, key) }
     }
 
     fn search(&self, database: u8, key: &Bytes) -> Option<usize> {
-        match &self.places {
-            Some(places) => places.get(&(database, key.clone())).copied(),
+        match &self.indices {
+            Some(indices) => indices.get(&(database, key.clone())).copied(),
             // Keys of one command mostly have one prefix.
             None => self
                 .list
@@ -76,25 +76,25 @@ impl Changed {
 
     #[inline]
     pub(super) fn get(&self, database: u8, key: &Bytes) -> Option<&Option<Item>> {
-        self.place(database, key).map(|place| &self.list[place].2)
+        self.index(database, key).map(|index| &self.list[index].2)
     }
 
     pub(super) fn get_mut(&mut self, database: u8, key: &Bytes) -> Option<&mut Option<Item>> {
-        self.place(database, key).map(|place| &mut self.list[place].2)
+        self.index(database, key).map(|index| &mut self.list[index].2)
     }
 
     #[inline]
     pub(super) fn insert(&mut self, database: u8, key: Bytes, item: Option<Item>) {
-        if let Some(place) = self.place(database, &key) {
-            self.list[place].2 = item;
+        if let Some(index) = self.index(database, &key) {
+            self.list[index].2 = item;
             return;
         }
         self.list.push((database, key, item));
         if self.list.len() > SEARCHED {
-            let places = self.places.get_or_insert_default();
-            let missing = self.list.iter().enumerate().skip(places.len());
-            places.extend(missing.map(|(place, (database, key, _))| ((*database, key.clone()), place)));
-            assert_eq!(places.len(), self.list.len(), "each changed key has one place");
+            let indices = self.indices.get_or_insert_default();
+            let missing = self.list.iter().enumerate().skip(indices.len());
+            indices.extend(missing.map(|(index, (database, key, _))| ((*database, key.clone()), index)));
+            assert_eq!(indices.len(), self.list.len(), "each changed key has one place");
         }
     }
 
@@ -119,7 +119,7 @@ impl Changed {
     /// Takes one change.
     #[inline]
     pub(crate) fn pop(&mut self) -> Option<Change> {
-        self.places = None;
+        self.indices = None;
         self.list.pop()
     }
 

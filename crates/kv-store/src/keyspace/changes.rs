@@ -7,8 +7,8 @@
 //! ```
 //!
 //! A watch knows the next revision that it needs. It holds one part of the changes while it waits
-//! for its client, and the writer never waits for it. If the changes that it needs are gone, it is
-//! told so.
+//! for its client, and the writer never waits for it. If the changes that it needs are gone, it
+//! gets an error.
 //!
 //! Each node has the changes that it has applied since its start or its last snapshot from a
 //! leader, as many as the limit allows. They are no part of the state.
@@ -20,7 +20,7 @@ use std::sync::atomic::{AtomicUsize, Ordering};
 use bytes::Bytes;
 use fiber_runtime::sync::{Notified, Notify, Semaphore, Spin};
 use kv_protocol::command::change::{Change, Event, Scope};
-use kv_protocol::slots::Holding;
+use kv_protocol::slots::SlotEpoch;
 
 use super::page::HeldValue;
 use crate::budget::{Budget, Charge, Part};
@@ -48,8 +48,8 @@ const MAX_FRESH_BYTES: usize = 1 << 30;
 /// What a batch takes beside its changes, about.
 const BATCH_BYTES: usize = 256;
 
-/// Most holdings that are kept. A watch that needs an older one is told that its changes are gone.
-const MAX_HOLDINGS: usize = 1024;
+/// Most epochs that are kept. A watch that needs an older one learns that its changes are gone.
+const MAX_EPOCHS: usize = 1024;
 
 /// Most large values that watches send at a time: each is a copy. Further ones wait.
 const MAX_LARGE_PARTS: usize = 8;
@@ -61,7 +61,7 @@ struct Record {
     deadline: u64,
     start: u32,
     key_bytes: u32,
-    /// Of a [`Kind::SetLarge`]: its place in [`Batch::large`].
+    /// Of a [`Kind::SetLarge`]: its index in [`Batch::large`].
     value_bytes: u32,
     kind: Kind,
 }
@@ -153,16 +153,16 @@ impl Batch {
         self.large_bytes = 0;
     }
 
-    /// Copies changes of `scope` from `place` on, until they take about `bytes`. Gives where to go
+    /// Copies changes of `scope` from `cursor` on, until they take about `bytes`. Gives where to go
     /// on.
     #[deny(clippy::wildcard_enum_match_arm)]
-    fn read(&self, place: Place, scope: &Scope, bytes: usize) -> (Vec<Change>, Place) {
+    fn read(&self, cursor: WatchCursor, scope: &Scope, bytes: usize) -> (Vec<Change>, WatchCursor) {
         let mut found = Vec::new();
         let mut gathered = 0;
         // Changes of the scope at the revision that is looked at.
         let mut revision = 0;
         let mut seen = 0;
-        let first = self.records.partition_point(|record| record.revision < place.revision);
+        let first = self.records.partition_point(|record| record.revision < cursor.revision);
         for record in &self.records[first..] {
             let start = record.start as usize;
             let key = &self.packed[start..start + record.key_bytes as usize];
@@ -173,12 +173,12 @@ impl Batch {
                 revision = record.revision;
                 seen = 0;
             }
-            if revision == place.revision && seen < place.seen {
+            if revision == cursor.revision && seen < cursor.seen {
                 seen += 1;
                 continue;
             }
             if gathered >= bytes {
-                return (found, Place { revision, seen });
+                return (found, WatchCursor { revision, seen });
             }
             seen += 1;
             let event = self.event(record, Bytes::copy_from_slice(key));
@@ -191,7 +191,7 @@ impl Batch {
                 };
             found.push(Change { revision, event });
         }
-        (found, Place::at(self.last_revision() + 1))
+        (found, WatchCursor::at(self.last_revision() + 1))
     }
 
     fn event(&self, record: &Record, key: Bytes) -> Event {
@@ -220,13 +220,13 @@ pub(crate) struct Fresh {
     batch: Batch,
     /// Changes until this revision were too many to keep.
     lost: u64,
-    holdings: Vec<Arc<Holding>>,
+    epochs: Vec<Arc<SlotEpoch>>,
 }
 
 impl Fresh {
     /// The shard has gained or lost slots.
-    pub(crate) fn note_holding(&mut self, holding: Holding) {
-        self.holdings.push(Arc::new(holding));
+    pub(crate) fn note_epoch(&mut self, epoch: SlotEpoch) {
+        self.epochs.push(Arc::new(epoch));
     }
 
     pub(crate) fn note_set(&mut self, revision: u64, key: &[u8], held: &HeldValue<'_>) {
@@ -261,16 +261,16 @@ impl Fresh {
 
 /// Where a watch goes on.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct Place {
+pub struct WatchCursor {
     /// Its next revision.
     pub revision: u64,
     /// How many changes of that revision it has seen.
     pub seen: usize,
 }
 
-impl Place {
-    pub fn at(revision: u64) -> Place {
-        Place { revision, seen: 0 }
+impl WatchCursor {
+    pub fn at(revision: u64) -> WatchCursor {
+        WatchCursor { revision, seen: 0 }
     }
 }
 
@@ -291,7 +291,7 @@ pub struct Changes {
     /// From the writer to the fiber that calls [`Changes::relay`].
     news: Notify,
     /// From there to the watches.
-    told: Notify,
+    notifier: Notify,
     /// A watch holds a permit while it sends a large value.
     pub large_parts: Semaphore,
 }
@@ -316,17 +316,17 @@ struct Kept {
     oldest: u64,
     next: u64,
     /// In the order of the log, and never none. What has led to the first one is not known.
-    holdings: VecDeque<Arc<Holding>>,
+    epochs: VecDeque<Arc<SlotEpoch>>,
     /// Memory of a batch that is gone.
     spare: Batch,
 }
 
 impl Kept {
-    /// No changes up to the entry of `holding`.
-    fn after(holding: Holding) -> Kept {
-        let next = holding.index + 1;
-        let holdings = [Arc::new(holding)].into();
-        Kept { batches: VecDeque::new(), bytes: 0, oldest: next, next, holdings, spare: Batch::default() }
+    /// No changes up to the entry of `epoch`.
+    fn after(epoch: SlotEpoch) -> Kept {
+        let next = epoch.index + 1;
+        let epochs = [Arc::new(epoch)].into();
+        Kept { batches: VecDeque::new(), bytes: 0, oldest: next, next, epochs, spare: Batch::default() }
     }
 
     /// Adds the changes of a publication: to the last batch, if that has at most `joined` bytes
@@ -362,10 +362,10 @@ impl Changes {
             budget: Arc::clone(budget),
             charge: Spin::new(budget.charge(Part::History)),
             limit: AtomicUsize::new(DEFAULT_LIMIT),
-            kept: Spin::new(Kept::after(Holding::of(0, None))),
+            kept: Spin::new(Kept::after(SlotEpoch::of(0, None))),
             watches: AtomicUsize::new(0),
             news: Notify::new(),
-            told: Notify::new(),
+            notifier: Notify::new(),
             large_parts: Semaphore::new(MAX_LARGE_PARTS),
         }
     }
@@ -381,26 +381,26 @@ impl Changes {
     }
 
     /// Another state takes the place of the present one. What has led to it is not known.
-    pub(crate) fn restart(&self, applied: Holding) {
+    pub(crate) fn restart(&self, applied: SlotEpoch) {
         let fresh = Kept::after(applied);
         let old = self.kept.lock(|kept| std::mem::replace(kept, fresh));
         drop(old);
         self.charge.lock(|charge| charge.set(0));
-        self.tell();
+        self.notify();
     }
 
     /// Everything until entry `index` is applied, and `fresh` has the changes since the last call.
     pub(crate) fn publish(&self, index: u64, fresh: &mut Fresh) {
         let lost = std::mem::take(&mut fresh.lost);
-        let has_news = !fresh.batch.records.is_empty() || lost > 0 || !fresh.holdings.is_empty();
+        let has_news = !fresh.batch.records.is_empty() || lost > 0 || !fresh.epochs.is_empty();
         let limit = self.limit();
         let joined = JOINED_BYTES.min(limit / MIN_BATCHES);
         // Freed behind the lock.
         let mut gone = Vec::new();
         self.kept.lock(|kept| {
             kept.next = kept.next.max(index + 1);
-            kept.holdings.extend(fresh.holdings.drain(..));
-            kept.holdings.drain(..kept.holdings.len().saturating_sub(MAX_HOLDINGS));
+            kept.epochs.extend(fresh.epochs.drain(..));
+            kept.epochs.drain(..kept.epochs.len().saturating_sub(MAX_EPOCHS));
             if lost > 0 {
                 gone.extend(kept.batches.drain(..));
                 kept.bytes = 0;
@@ -427,12 +427,12 @@ impl Changes {
         drop(gone);
         // A watch that begins now looks after it is counted.
         if has_news && self.watches.load(Ordering::SeqCst) > 0 {
-            self.tell();
+            self.notify();
         }
     }
 
     /// Has the watches look for changes, and ends the wait in [`Changes::relay`].
-    pub fn tell(&self) {
+    pub fn notify(&self) {
         self.news.notify_one();
     }
 
@@ -446,7 +446,7 @@ impl Changes {
 
     /// Wakes all watches.
     pub fn wake_all(&self) {
-        self.told.notify_all();
+        self.notifier.notify_all();
     }
 
     /// Begins a watch. `None` if there are `most` already.
@@ -457,51 +457,55 @@ impl Changes {
     }
 
     /// A wait for changes: it sees those that are published from now on.
-    pub fn told(&self) -> Notified<'_> {
-        self.told.notified()
+    pub fn notifier(&self) -> Notified<'_> {
+        self.notifier.notified()
     }
 
-    /// The holding after the one with the index `known`. Without that, the last one before `place`.
+    /// The epoch after the one with the index `known`. Without that, the last one before `cursor`.
     ///
     /// # Errors
-    /// If holdings from `place` on are gone.
-    pub fn next_holding(&self, known: Option<u64>, place: Place) -> Result<Option<Arc<Holding>>, Compacted> {
-        self.kept.lock(|Kept { holdings, oldest, .. }| {
-            let Some(before) = holdings.partition_point(|it| it.index < place.revision).checked_sub(1) else {
-                return Err(Compacted { oldest: (*oldest).max(holdings[0].index + 1) });
+    /// If epochs from `cursor` on are gone.
+    pub fn next_epoch(
+        &self,
+        known: Option<u64>,
+        cursor: WatchCursor,
+    ) -> Result<Option<Arc<SlotEpoch>>, Compacted> {
+        self.kept.lock(|Kept { epochs, oldest, .. }| {
+            let Some(before) = epochs.partition_point(|it| it.index < cursor.revision).checked_sub(1) else {
+                return Err(Compacted { oldest: (*oldest).max(epochs[0].index + 1) });
             };
-            let next = known.map_or(before, |known| holdings.partition_point(|it| it.index <= known));
-            Ok(holdings.get(next).cloned())
+            let next = known.map_or(before, |known| epochs.partition_point(|it| it.index <= known));
+            Ok(epochs.get(next).cloned())
         })
     }
 
     /// The entry with which the shard has gained slots first after the move with this number.
     pub fn first_gain_after(&self, number: u64) -> Option<u64> {
-        self.kept.lock(|kept| kept.holdings.iter().find(|it| it.gained > number).map(|it| it.index))
+        self.kept.lock(|kept| kept.epochs.iter().find(|it| it.gained > number).map(|it| it.index))
     }
 
-    /// Some changes of `scope` from `place` on, and where to go on. If there is nothing new, that
-    /// is `place` itself.
+    /// Some changes of `scope` from `cursor` on, and where to go on. If there is nothing new, that
+    /// is `cursor` itself.
     ///
     /// # Errors
     /// If changes from there on are gone.
     pub fn after(
         &self,
-        place: Place,
+        cursor: WatchCursor,
         scope: &Scope,
         bytes: usize,
-    ) -> Result<(Vec<Change>, Place), Compacted> {
+    ) -> Result<(Vec<Change>, WatchCursor), Compacted> {
         let (batch, next) = self.kept.lock(|kept| {
-            if place.revision < kept.oldest {
+            if cursor.revision < kept.oldest {
                 return Err(Compacted { oldest: kept.oldest });
             }
-            let first = kept.batches.partition_point(|batch| batch.last_revision() < place.revision);
+            let first = kept.batches.partition_point(|batch| batch.last_revision() < cursor.revision);
             Ok((kept.batches.get(first).cloned(), kept.next))
         })?;
         match batch {
-            Some(batch) => Ok(batch.read(place, scope, bytes)),
-            None if next > place.revision => Ok((Vec::new(), Place::at(next))),
-            None => Ok((Vec::new(), place)),
+            Some(batch) => Ok(batch.read(cursor, scope, bytes)),
+            None if next > cursor.revision => Ok((Vec::new(), WatchCursor::at(next))),
+            None => Ok((Vec::new(), cursor)),
         }
     }
 }

@@ -141,7 +141,7 @@ impl Contents {
         self.census.publish(tally, revision, self.horizon.load(Ordering::SeqCst));
     }
 
-    /// Tells readers what is swept next.
+    /// Shows readers what is swept next.
     pub(crate) fn note_sweep(&self, next: Option<u64>) {
         self.next_sweep.store(next.unwrap_or(u64::MAX), Ordering::Relaxed);
     }

@@ -329,11 +329,11 @@ impl Database {
     ) {
         let mut visited = 0_usize;
         let mut needed = None;
-        self.newest.visit(0, |place, key, newest| {
+        self.newest.visit(0, |sort_key, key, newest| {
             if let Some(others) = others
                 && visited.is_multiple_of(PASS_KEYS)
             {
-                self.pass.lock(|pass| *pass = Some(Pass { revision: at, reached: place }));
+                self.pass.lock(|pass| *pass = Some(Pass { revision: at, reached: sort_key }));
                 needed = Some(others());
             }
             visited += 1;
@@ -428,8 +428,8 @@ impl Database {
             Some((reached, others)) if hash < *reached => others,
             _ => horizon,
         };
-        for place in self.recent.needed(horizon_of) {
-            let Moved { hash, key, version, replaced_at } = self.recent.copy(place);
+        for sort_key in self.recent.needed(horizon_of) {
+            let Moved { hash, key, version, replaced_at } = self.recent.copy(sort_key);
             let revision = version.0;
             let is_value = version.1.is_some();
             let bytes = version.1.as_ref().map_or(0, |old| self.unshared_bytes(&key, &old.item));

@@ -25,7 +25,7 @@ const WAYS: usize = 16;
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) enum Verdict {
     Unchanged,
-    /// The node cannot tell, for this reason.
+    /// The node cannot know, for this reason.
     Unknown(&'static str),
     Changed,
 }

@@ -111,10 +111,10 @@ impl Totals {
         let mut end = Vec::new();
         file.seek(SeekFrom::Start(length.saturating_sub(LAST_COMMAND)))?;
         file.read_to_end(&mut end)?;
-        let Some(place) = end.windows(LAST_BEGINS.len()).rposition(|bytes| bytes == LAST_BEGINS) else {
+        let Some(index) = end.windows(LAST_BEGINS.len()).rposition(|bytes| bytes == LAST_BEGINS) else {
             return Ok(None);
         };
-        let last = &end[place..];
+        let last = &end[index..];
         let mut found = Totals::default();
         let mut left = length.saturating_sub(last.len() as u64);
         file.rewind()?;
@@ -193,7 +193,7 @@ impl Iterator for Dump {
                 self.database += u8::from(self.after.is_none());
                 continue;
             };
-            if !item.has_ended(self.pin.time()) && self.includes(key) {
+            if !item.has_expired(self.pin.time()) && self.includes(key) {
                 if self.selected != self.database {
                     self.selected = self.database;
                     put(&mut commands, &[b"SELECT", self.database.to_string().as_bytes()]);
@@ -222,7 +222,7 @@ impl Iterator for Dump {
 pub struct Joined {
     /// The slots that are missing, until the first part has named them.
     lacked: Option<Slots>,
-    /// Those that have not ended.
+    /// Those that have not expired.
     backups: VecDeque<Parts>,
     /// What the first of them has given so far.
     first: Totals,

@@ -85,8 +85,8 @@ impl Horizon {
 
     /// The same without one pin of a revision, for [`Horizon::sees`].
     pub(crate) fn without(mut self, revision: u64) -> Horizon {
-        if let Ok(place) = self.pinned.binary_search(&revision) {
-            self.pinned.remove(place);
+        if let Ok(index) = self.pinned.binary_search(&revision) {
+            self.pinned.remove(index);
         }
         self
     }

@@ -1,7 +1,7 @@
 //! The channels and patterns for which a node has subscribers. The leaders of the other shards keep
 //! a copy, so that their [relay](super::relay) sends that node no other message.
 //!
-//! Each request for notices has an update: the changes since the version that the leader has last
+//! Each request for events has an update: the changes since the version that the leader has last
 //! named, or all names. A leader that cannot apply it sends all messages, and names no version.
 
 use std::collections::{BTreeSet, VecDeque};

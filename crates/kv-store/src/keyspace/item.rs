@@ -8,7 +8,7 @@ use crate::value::{Collection, Value};
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Item {
     pub value: Value,
-    /// The time at which the key ends, in milliseconds since 1970; 0 if it does not end.
+    /// The time at which the key expires, in milliseconds since 1970; 0 if it does not end.
     pub deadline: u64,
 }
 
@@ -24,7 +24,7 @@ impl Item {
         self.deadline != 0 || matches!(self.value, Value::Collection(_))
     }
 
-    pub(crate) fn has_ended(&self, time: u64) -> bool {
+    pub(crate) fn has_expired(&self, time: u64) -> bool {
         self.deadline != 0 && self.deadline <= time
     }
 
@@ -35,7 +35,7 @@ impl Item {
             next if (1..=after).contains(&next) => {
                 self.clone().at(after).map_or(0, |item| item.value.next_expiry())
             }
-            _ if self.has_ended(after) => 0,
+            _ if self.has_expired(after) => 0,
             next => next,
         };
         after < until
@@ -48,14 +48,14 @@ impl Item {
         let is_emptied = |hash: &Collection| {
             (1..=time).contains(&hash.next_expiry()) && hash.expired(time).count() == hash.len()
         };
-        !self.has_ended(time) && !matches!(&self.value, Value::Collection(hash) if is_emptied(hash))
+        !self.has_expired(time) && !matches!(&self.value, Value::Collection(hash) if is_emptied(hash))
     }
 
     /// What is left of it at a time. Fields expire as keys do: by the clock of the log, before they
     /// are removed.
     #[inline]
     pub fn at(mut self, time: u64) -> Option<Item> {
-        if self.has_ended(time) {
+        if self.has_expired(time) {
             return None;
         }
         if let Value::Collection(hash) = &mut self.value

@@ -76,8 +76,8 @@ impl KeySet {
         self.blocks.lock(|blocks| {
             let mut divided = None;
             let is_new = blocks.change(key, |_, block| {
-                let Err(place) = find(block, key) else { return false };
-                divided = add_or_divide(block, &place, key);
+                let Err(position) = find(block, key) else { return false };
+                divided = add_or_divide(block, &position, key);
                 true
             });
             if let Some((lower, block)) = divided {
@@ -102,8 +102,8 @@ impl KeySet {
             }
             let mut small = None;
             let was_there = blocks.change(key, |lower, block| {
-                let Ok(place) = find(block, key) else { return false };
-                take(block, &place);
+                let Ok(position) = find(block, key) else { return false };
+                take(block, &position);
                 small = (usize::from(block[0]) < MIN_KEYS).then(|| (lower.clone(), block[0]));
                 true
             });
@@ -124,8 +124,8 @@ impl KeySet {
             }
             let block = blocks.of(key);
             let at = match find(block, key) {
-                Ok(place) => entry(block, place.at).expect("the key was found there").end,
-                Err(place) => place.at,
+                Ok(position) => entry(block, position.at).expect("the key was found there").end,
+                Err(position) => position.at,
             };
             let next = entry(block, at).or_else(|| entry(blocks.of(&blocks.next_bound(key)?), 1))?;
             // `key` lies between the next key and the one before, so it has what these share.
@@ -214,16 +214,16 @@ impl Keys {
     }
 }
 
-/// Adds `key` at its place. If the block is full, it returns a further one with its lower bound.
-fn add_or_divide(block: &mut Block, place: &Place, key: &[u8]) -> Option<(Lower, Block)> {
+/// Adds `key` at its position. If the block is full, it returns a further one with its lower bound.
+fn add_or_divide(block: &mut Block, position: &Position, key: &[u8]) -> Option<(Lower, Block)> {
     let keys = usize::from(block[0]);
     let is_full = |bytes: usize| keys > 0 && (keys == MAX_KEYS || bytes > MAX_BYTES);
-    if place.at == block.len() && is_full(block.len() + key.len() - place.shared) {
+    if position.at == block.len() && is_full(block.len() + key.len() - position.shared) {
         // Ascending keys fill one block after the other.
         block.shrink_to_fit();
-        return Some((key[..=place.shared].into(), Builder::of([key]).finish()));
+        return Some((key[..=position.shared].into(), Builder::of([key]).finish()));
     }
-    add(block, place, key);
+    add(block, position, key);
     if !is_full(block.len()) {
         return None;
     }
@@ -266,7 +266,7 @@ fn join(blocks: &mut Blocks, left: &[u8], right: &[u8]) -> bool {
 }
 
 /// Where a key is in a block, or would be.
-struct Place {
+struct Position {
     /// Offset of the first key that is not smaller, or the end.
     at: usize,
     /// Bytes that the key shares with the one before it.
@@ -322,25 +322,25 @@ fn common(a: &[u8], b: &[u8]) -> usize {
 /// Looks for a key without putting the others together. While `shared` is what `key` has in common
 /// with the smaller key before, the next one is smaller, too, if it shares more with that than
 /// `key` does, and larger if it shares less.
-fn find(block: &[u8], key: &[u8]) -> Result<Place, Place> {
+fn find(block: &[u8], key: &[u8]) -> Result<Position, Position> {
     let mut at = 1;
     let mut shared = 0;
     while let Some(next) = entry(block, at) {
         match next.shared.cmp(&shared) {
             Ordering::Greater => {}
-            Ordering::Less => return Err(Place { at, shared, following: next.shared }),
+            Ordering::Less => return Err(Position { at, shared, following: next.shared }),
             Ordering::Equal => {
                 let more = common(next.rest, &key[shared..]);
                 match next.rest[more..].first().cmp(&key[shared + more..].first()) {
                     Ordering::Less => shared += more,
-                    Ordering::Equal => return Ok(Place { at, shared, following: key.len() }),
-                    Ordering::Greater => return Err(Place { at, shared, following: shared + more }),
+                    Ordering::Equal => return Ok(Position { at, shared, following: key.len() }),
+                    Ordering::Greater => return Err(Position { at, shared, following: shared + more }),
                 }
             }
         }
         at = skip_smaller(block, next.end, shared, key.get(shared).copied().unwrap_or(0));
     }
-    Err(Place { at, shared, following: 0 })
+    Err(Position { at, shared, following: 0 })
 }
 
 /// Returns the offset after the keys from `at` on whose first three bytes show that they are
@@ -363,25 +363,25 @@ fn put(out: &mut Vec<u8>, shared: usize, rest: [&[u8]; 2]) {
     out.extend_from_slice(rest[1]);
 }
 
-/// Adds `key` to a block, at its place.
-fn add(block: &mut Block, place: &Place, key: &[u8]) {
+/// Adds `key` to a block, at its position.
+fn add(block: &mut Block, position: &Position, key: &[u8]) {
     let mut new = Vec::with_capacity(key.len() + 8);
-    put(&mut new, place.shared, [&key[place.shared..], &[]]);
-    let mut end = place.at;
-    if let Some(next) = entry(block, place.at) {
+    put(&mut new, position.shared, [&key[position.shared..], &[]]);
+    let mut end = position.at;
+    if let Some(next) = entry(block, position.at) {
         // The rest of the next key stays, without the bytes that it shares with the new one.
-        let kept = next.rest.len() - (place.following - next.shared);
-        put_varint(&mut new, place.following as u64);
+        let kept = next.rest.len() - (position.following - next.shared);
+        put_varint(&mut new, position.following as u64);
         put_varint(&mut new, kept as u64);
         end = next.end - kept;
     }
-    replace(block, place.at..end, &new);
+    replace(block, position.at..end, &new);
     block[0] += 1;
 }
 
-/// Removes the key at `place` from a block.
-fn take(block: &mut Block, place: &Place) {
-    let removed = entry(block, place.at).expect("the key was found there");
+/// Removes the key at `position` from a block.
+fn take(block: &mut Block, position: &Position) {
+    let removed = entry(block, position.at).expect("the key was found there");
     let mut new = Vec::new();
     let mut end = removed.end;
     if let Some(next) = entry(block, removed.end).filter(|next| next.shared > removed.shared) {
@@ -389,7 +389,7 @@ fn take(block: &mut Block, place: &Place) {
         put(&mut new, removed.shared, [&removed.rest[..next.shared - removed.shared], next.rest]);
         end = next.end;
     }
-    replace(block, place.at..end, &new);
+    replace(block, position.at..end, &new);
     block[0] -= 1;
 }
 

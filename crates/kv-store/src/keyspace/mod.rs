@@ -7,7 +7,8 @@
 //!                          below the horizon ◄───────────────────────────────┘ pins hold it back
 //! ```
 //!
-//! Commands and effects work on a [`Draft`]: a view of the state with the changes of one entry.
+//! Commands and effects work on a [`WriteBatch`]: a view of the state with the changes of one
+//! entry.
 //!
 //! The revision of a version is the index of the log entry that made it, so it is the same on every
 //! replica.
@@ -44,34 +45,34 @@ pub(crate) mod pin;
 mod view;
 
 // What applied entries report to a node.
+mod apply_event;
+pub mod apply_events;
+pub mod capture;
 pub mod changes;
 pub mod interest;
-mod notice;
-pub mod notices;
 pub mod receipts;
 pub mod relay;
 pub(crate) mod store;
-pub mod tap;
 
 // Commands and backups.
-mod audience;
 pub(crate) mod changed;
-pub mod draft;
 pub mod dump;
 mod pending;
+mod subscriber_counts;
 mod usage;
+pub mod write_batch;
 
 pub use kv_protocol::command::reserved::{self, RESERVED_DATABASE, USERS, is_hidden};
 
-pub use audience::Audience;
-pub use changes::{Compacted, Place};
-pub use draft::{Bounds, Draft};
+pub use changes::{Compacted, WatchCursor};
 pub use dump::{Dump, Totals};
 pub use item::Item;
 pub use pending::Pending;
 pub use pin::Pin;
 pub use sessions::{MAX_SESSION_BYTES, MAX_SESSIONS};
 pub use store::Store;
+pub use subscriber_counts::SubscriberCounts;
 pub use summary::Summary;
 pub use usage::Usage;
 pub use view::View;
+pub use write_batch::{Bounds, WriteBatch};

@@ -1,13 +1,13 @@
 //! Some dozens of keys with what they hold, packed into two buffers.
 //!
 //! ```text
-//!   heads     place 48 bits, end of the body 16 bits | the next one ...
+//!   heads     sort key 48 bits, end of the body 16 bits | the next one ...
 //!   bodies    see body.rs | the next one ...
 //! ```
 //!
-//! Records lie in the order of their places and, at the same place, of their keys. A search looks
-//! at the heads, which are close together, and then at one body. A key with a large value has no
-//! body but its own allocation, so that neither a change nor a read copies the value. So has a
+//! Records lie in the order of their sort keys and, at the same sort key, of their keys. A search
+//! looks at the heads, which are close together, and then at one body. A key with a large value has
+//! no body but its own allocation, so that neither a change nor a read copies the value. So has a
 //! large collection. A packed one is kept as a string is.
 
 mod body;
@@ -27,13 +27,13 @@ use crate::value::{Collection, Kind, Outline, Value};
 /// A page with more records is divided.
 const MAX_RECORDS: usize = 48;
 
-/// A page with more bytes is divided, unless all its records have the same place.
+/// A page with more bytes is divided, unless all its records have the same sort key.
 const MAX_BYTES: usize = 4 << 10;
 
 /// A key and a value that are longer together have their own allocations.
 pub(crate) const MAX_PACKED_BYTES: usize = 1 << 10;
 
-/// Most bytes of all bodies. Only records of one place reach it, and further ones get no body.
+/// Most bytes of all bodies. Only records of one sort key reach it, and further ones get no body.
 const MAX_END: usize = u16::MAX as usize;
 
 /// The value of a key, as it may be stored. The store copies a short one, and keeps a long one as
@@ -151,16 +151,16 @@ impl<'a> HeldValue<'a> {
     }
 }
 
-/// The place of a record, and where its body ends. It begins at the end of the one before.
+/// The sort key of a record, and where its body ends. It begins at the end of the one before.
 #[derive(Clone, Copy, Debug)]
 struct Head(u64);
 
 impl Head {
-    fn new(place: u64, end: usize) -> Head {
-        Head(place << u16::BITS | end as u64)
+    fn new(sort_key: u64, end: usize) -> Head {
+        Head(sort_key << u16::BITS | end as u64)
     }
 
-    fn place(self) -> u64 {
+    fn sort_key(self) -> u64 {
         self.0 >> u16::BITS
     }
 
@@ -192,9 +192,9 @@ pub(crate) struct Large {
 /// Reading.
 impl Page {
     /// Returns the index of a key's record, or else the one at which it would be inserted.
-    pub(crate) fn find(&self, place: u64, key: &[u8]) -> Result<usize, usize> {
-        let mut index = self.first_at(place);
-        while self.heads.get(index).is_some_and(|head| head.place() == place) {
+    pub(crate) fn find(&self, sort_key: u64, key: &[u8]) -> Result<usize, usize> {
+        let mut index = self.first_at(sort_key);
+        while self.heads.get(index).is_some_and(|head| head.sort_key() == sort_key) {
             match self.key(index).cmp(key) {
                 Ordering::Less => index += 1,
                 Ordering::Equal => return Ok(index),
@@ -213,11 +213,11 @@ impl Page {
         }
     }
 
-    /// Calls `visit` with the place, the key and the version of each record from `place` on, in
-    /// order, until it returns false.
-    pub(crate) fn visit(&self, place: u64, mut visit: impl FnMut(u64, &[u8], Held<'_>) -> bool) -> bool {
-        let mut indices = self.first_at(place)..self.heads.len();
-        indices.all(|index| visit(self.heads[index].place(), self.key(index), self.held(index)))
+    /// Calls `visit` with the sort key, the key and the version of each record from `sort_key` on,
+    /// in order, until it returns false.
+    pub(crate) fn visit(&self, sort_key: u64, mut visit: impl FnMut(u64, &[u8], Held<'_>) -> bool) -> bool {
+        let mut indices = self.first_at(sort_key)..self.heads.len();
+        indices.all(|index| visit(self.heads[index].sort_key(), self.key(index), self.held(index)))
     }
 
     #[inline]
@@ -225,10 +225,10 @@ impl Page {
         prefetch(&self.heads[..]);
     }
 
-    /// Prefetches the first record that is not before `place`. Reads the heads.
+    /// Prefetches the first record that is not before `sort_key`. Reads the heads.
     #[inline]
-    pub(crate) fn prefetch_record(&self, place: u64) {
-        let index = self.first_at(place);
+    pub(crate) fn prefetch_record(&self, sort_key: u64) {
+        let index = self.first_at(sort_key);
         if index < self.heads.len() {
             match self.body(index) {
                 [] => prefetch(&self.large[self.large_before(index)]),
@@ -237,10 +237,10 @@ impl Page {
         }
     }
 
-    /// The first record that is not before `place`.
+    /// The first record that is not before `sort_key`.
     #[inline]
-    fn first_at(&self, place: u64) -> usize {
-        let first = Head::new(place, 0);
+    fn first_at(&self, sort_key: u64) -> usize {
+        let first = Head::new(sort_key, 0);
         self.heads.partition_point(|head| head.0 < first.0)
     }
 
@@ -290,8 +290,8 @@ impl Page {
 /// Changing.
 impl Page {
     /// Adds a record where [`Page::find`] has missed it.
-    pub(crate) fn insert(&mut self, index: usize, place: u64, key: &[u8], new: &Held<'_>) {
-        let head = Head::new(place, self.start(index));
+    pub(crate) fn insert(&mut self, index: usize, sort_key: u64, key: &[u8], new: &Held<'_>) {
+        let head = Head::new(sort_key, self.start(index));
         insert_tightly(&mut self.heads, index, head);
         self.write(index, key, new, None);
     }
@@ -369,18 +369,18 @@ impl Page {
         self.heads.len() > MAX_RECORDS || self.bytes() > MAX_BYTES
     }
 
-    /// Cuts off the second half, and returns it with its first place. Records of one place stay
-    /// together.
+    /// Cuts off the second half, and returns it with its first sort key. Records of one sort key
+    /// stay together.
     pub(crate) fn divide(&mut self) -> Option<(u64, Page)> {
         let mut cuts =
-            (1..self.heads.len()).filter(|at| self.heads[at - 1].place() != self.heads[*at].place());
+            (1..self.heads.len()).filter(|at| self.heads[at - 1].sort_key() != self.heads[*at].sort_key());
         let is_past_half = |at: &usize| self.start(*at) + at * size_of::<Head>() >= self.bytes() / 2;
         let index = cuts.clone().find(is_past_half).or_else(|| cuts.next_back())?;
         let start = self.start(index);
         let second = Page {
             heads: self.heads[index..]
                 .iter()
-                .map(|head| Head::new(head.place(), head.end() - start))
+                .map(|head| Head::new(head.sort_key(), head.end() - start))
                 .collect(),
             bodies: self.bodies[start..].to_vec(),
             large: self.large.split_off(self.large_before(index)),
@@ -388,7 +388,7 @@ impl Page {
         self.heads.truncate(index);
         self.bodies.truncate(start);
         self.shrink();
-        Some((second.heads[0].place(), second))
+        Some((second.heads[0].sort_key(), second))
     }
 
     /// Whether the page is worth to be joined with another one.
@@ -405,7 +405,7 @@ impl Page {
         }
         self.heads.reserve_exact(next.heads.len());
         let offset = self.bodies.len();
-        self.heads.extend(next.heads.iter().map(|head| Head::new(head.place(), head.end() + offset)));
+        self.heads.extend(next.heads.iter().map(|head| Head::new(head.sort_key(), head.end() + offset)));
         self.bodies.reserve_exact(next.bodies.len());
         self.bodies.extend_from_slice(&next.bodies);
         self.large.reserve_exact(next.large.len());

@@ -57,8 +57,8 @@ impl Chain {
         }
         let Chain::Many(all) = self else { unreachable!("there are two versions") };
         // The newest, unless two keys have this hash.
-        let place = all.partition_point(|old| old.revision < new.revision);
-        all.insert(place, new);
+        let index = all.partition_point(|old| old.revision < new.revision);
+        all.insert(index, new);
     }
 
     fn newest(&self, key: &[u8], at: u64) -> Option<&Old> {
@@ -102,7 +102,7 @@ impl Past {
         self.bytes.fetch_add(bytes, Ordering::Relaxed);
         let old = Old { key, revision, datum, bytes };
         self.shard(hash).lock(|shard| match shard.entry(hash) {
-            Entry::Vacant(place) => drop(place.insert(Chain::One(old))),
+            Entry::Vacant(index) => drop(index.insert(Chain::One(old))),
             Entry::Occupied(mut chain) => chain.get_mut().insert(old),
         });
         self.versions.fetch_add(1, Ordering::Relaxed);
@@ -126,8 +126,8 @@ impl Past {
                 Chain::One(_) => return None,
                 Chain::Many(all) => {
                     let first = all.partition_point(|old| old.revision < revision);
-                    let place = first + all.range(first..).position(is_it)?;
-                    (all[place].bytes, all.remove(place), all.is_empty())
+                    let index = first + all.range(first..).position(is_it)?;
+                    (all[index].bytes, all.remove(index), all.is_empty())
                 }
             };
             self.bytes.fetch_sub(bytes, Ordering::Relaxed);

@@ -44,9 +44,10 @@ pub struct Pending {
     total_growth: [i64; DATABASES as usize],
     /// Bytes that all entries so far have allocated.
     allocated: usize,
-    /// The last entry of each round that is not applied, with `allocated` after it.
+    /// The last entry of each batch that is not applied, with `allocated` after it.
     rounds: VecDeque<(u64, usize)>,
-    /// The part of `allocated` that belongs to applied rounds, and the part whose changes are gone.
+    /// The part of `allocated` that belongs to applied batches, and the part whose changes are
+    /// gone.
     applied_bytes: usize,
     freed_bytes: usize,
     /// Changes that were added since applied ones were last removed.

@@ -5,7 +5,7 @@
 //! receipt, or will never be executed. Receipts are no part of the state.
 //!
 //! A node of another shard does not have this log. So each node keeps the latest receipts of such
-//! tickets, and that node asks for them.
+//! request IDs, and that node asks for them.
 
 use std::collections::VecDeque;
 use std::sync::atomic::{AtomicU64, Ordering};
@@ -19,22 +19,22 @@ use crate::clock::Clock;
 use crate::hash::HashMap;
 use crate::tunable::Tunable;
 
-/// Marks the ticket of a node in another shard.
+/// Marks the request ID of a node in another shard.
 const REMOTE: u64 = 1 << 63;
 
-/// Most bytes that the receipts of such tickets take, and what each takes beside its answers.
+/// Most bytes that the receipts of such request IDs take, and what each takes beside its answers.
 const REMOTE_BYTES: Tunable = Tunable::new(8 << 20, &[8 << 20, 8 << 20, 1 << 10]);
 const RECEIPT_BYTES: usize = 64;
 
 #[derive(Debug)]
 pub struct Receipts {
-    /// Random, so that the tickets and the authors of all nodes and all their starts differ.
+    /// Random, so that the request IDs and the authors of all nodes and all their starts differ.
     base: u64,
-    /// Relaxed: a ticket passes the network before its entry is applied.
+    /// Relaxed: a request ID passes the network before its entry is applied.
     issued: AtomicU64,
     /// The last entry with a receipt for one of them. Relaxed: it is read after `open`.
     last_index: AtomicU64,
-    /// By ticket. `None` if a snapshot has replaced entries that may have had receipts.
+    /// By request ID. `None` if a snapshot has replaced entries that may have had receipts.
     open: Spin<HashMap<u64, Option<Vec<Bytes>>>>,
     remote: Spin<Remote>,
     /// Without a clock, no receipts are kept for other shards.
@@ -43,7 +43,7 @@ pub struct Receipts {
 
 #[derive(Debug, Default)]
 struct Remote {
-    /// When each was applied, its ticket, and its answers.
+    /// When each was applied, its request ID, and its answers.
     receipts: VecDeque<(Instant, u64, Bytes)>,
     bytes: usize,
     /// Receipts that were applied until then may be missing.
@@ -51,7 +51,7 @@ struct Remote {
 }
 
 /// Collects the receipts of one batch until it is dropped.
-pub struct Ticket<'a> {
+pub struct ReceiptCollector<'a> {
     receipts: &'a Receipts,
     pub number: u64,
 }
@@ -68,45 +68,47 @@ impl Receipts {
         }
     }
 
-    /// The first ticket of this process.
+    /// The first request ID of this process.
     pub fn base(&self) -> u64 {
         self.base
     }
 
-    /// Whether a ticket is of the process with that base.
-    pub fn has_issued(base: u64, ticket: u64) -> bool {
-        /// A process issues fewer tickets, and the bases of two differ by far more.
-        const TICKETS: u64 = 1 << 40;
-        (ticket & !REMOTE).wrapping_sub(base) < TICKETS
+    /// Whether a request ID is of the process with that base.
+    pub fn has_issued(base: u64, request_id: u64) -> bool {
+        /// A process issues fewer request IDs, and the bases of two differ by far more.
+        const REQUEST_IDS: u64 = 1 << 40;
+        (request_id & !REMOTE).wrapping_sub(base) < REQUEST_IDS
     }
 
-    pub fn ticket(&self) -> Ticket<'_> {
+    pub fn collector(&self) -> ReceiptCollector<'_> {
         let number = self.base + self.issued.fetch_add(1, Ordering::Relaxed);
         self.open.lock(|open| open.insert(number, Some(Vec::new())));
-        Ticket { receipts: self, number }
+        ReceiptCollector { receipts: self, number }
     }
 
-    /// A ticket for a batch that another shard executes.
-    pub fn remote_ticket(&self) -> u64 {
+    /// A request ID for a batch that another shard executes.
+    pub fn remote_request_id(&self) -> u64 {
         REMOTE | (self.base + self.issued.fetch_add(1, Ordering::Relaxed))
     }
 
-    /// The receipts of such a ticket of another node, whose batch was not sent before `since`.
+    /// The receipts of such a request ID of another node, whose batch was not sent before `since`.
     /// `None` if some may be missing.
-    pub fn of_remote(&self, ticket: u64, since: Instant) -> Option<Vec<Bytes>> {
+    pub fn of_remote(&self, request_id: u64, since: Instant) -> Option<Vec<Bytes>> {
         self.remote.lock(|Remote { receipts, lost, .. }| {
-            let own =
-                receipts.iter().filter(|(_, other, _)| *other == ticket).map(|(.., answers)| answers.clone());
+            let own = receipts
+                .iter()
+                .filter(|(_, other, _)| *other == request_id)
+                .map(|(.., answers)| answers.clone());
             let is_complete = self.clock.is_some() && lost.is_none_or(|lost| lost < since);
             is_complete.then(|| own.collect())
         })
     }
 
-    pub(crate) fn note(&self, index: u64, ticket: u64, answers: Bytes) {
-        if ticket & REMOTE != 0 {
+    pub(crate) fn note(&self, index: u64, request_id: u64, answers: Bytes) {
+        if request_id & REMOTE != 0 {
             let Some(clock) = self.clock else { return };
             // A slice would keep the whole frame of its entry in memory.
-            let receipt = (clock.now(), ticket, Bytes::copy_from_slice(&answers));
+            let receipt = (clock.now(), request_id, Bytes::copy_from_slice(&answers));
             self.remote.lock(|remote| {
                 remote.bytes += answers.len() + RECEIPT_BYTES;
                 remote.receipts.push_back(receipt);
@@ -117,13 +119,13 @@ impl Receipts {
                     remote.lost = remote.lost.max(Some(applied));
                 }
             });
-        } else if ticket.wrapping_sub(self.base) < self.issued.load(Ordering::Relaxed) {
+        } else if request_id.wrapping_sub(self.base) < self.issued.load(Ordering::Relaxed) {
             self.last_index.store(index, Ordering::Relaxed);
-            self.open.lock(|open| open.get_mut(&ticket)?.as_mut().map(|all| all.push(answers)));
+            self.open.lock(|open| open.get_mut(&request_id)?.as_mut().map(|all| all.push(answers)));
         }
     }
 
-    /// An index that no receipt of a [`Ticket`] has gone beyond.
+    /// An index that no receipt of a [`ReceiptCollector`] has gone beyond.
     pub fn last_index(&self) -> u64 {
         self.last_index.load(Ordering::Relaxed)
     }
@@ -144,14 +146,14 @@ impl Receipts {
     }
 }
 
-impl Ticket<'_> {
+impl ReceiptCollector<'_> {
     /// The receipts so far, in order. `None` if some may be missing.
     pub fn receipts(&self) -> Option<Vec<Bytes>> {
         self.receipts.open.lock(|open| open[&self.number].clone())
     }
 }
 
-impl Drop for Ticket<'_> {
+impl Drop for ReceiptCollector<'_> {
     fn drop(&mut self) {
         drop(self.receipts.open.lock(|open| open.remove(&self.number)));
     }

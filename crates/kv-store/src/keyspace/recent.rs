@@ -53,7 +53,7 @@ enum Content {
         kind: Option<Kind>,
         deadline: u64,
     },
-    /// The place in [`Olds::large`].
+    /// The index in [`Olds::large`].
     Large(u32),
 }
 
@@ -88,7 +88,7 @@ impl Olds {
                     .datum(),
                 )
             }
-            Content::Large(place) => Some(self.large[*place as usize].clone()),
+            Content::Large(index) => Some(self.large[*index as usize].clone()),
         };
         (old.revision, datum)
     }
@@ -142,18 +142,18 @@ impl Recent {
         })
     }
 
-    /// The places of the versions that a reader may need. `horizon` gives that of a key's hash.
+    /// The indices of the versions that a reader may need. `horizon` gives that of a key's hash.
     pub(super) fn needed<'a>(&self, horizon: impl Fn(u64) -> &'a Horizon) -> Vec<usize> {
         let is_needed = |hash, old: &Old| horizon(hash).sees(old.revision, old.replaced_at);
         self.olds
             .lock(|all| (0..all.olds.len()).filter(|at| is_needed(all.hashes[*at], &all.olds[*at])).collect())
     }
 
-    /// The version at a place. It stays here, too.
-    pub(super) fn copy(&self, place: usize) -> Moved {
+    /// The version at an index. It stays here, too.
+    pub(super) fn copy(&self, index: usize) -> Moved {
         self.olds.lock(|all| {
-            let old = &all.olds[place];
-            let hash = all.hashes[place];
+            let old = &all.olds[index];
+            let hash = all.hashes[index];
             let key = Arc::from(all.key(old));
             Moved { hash, key, version: all.version(old), replaced_at: old.replaced_at }
         })
@@ -212,7 +212,7 @@ mod tests {
             if random.below(300) == 0 {
                 let floor = replaced_at - random.below(4);
                 let horizon = Horizon::from(floor);
-                let moved = recent.needed(|_| &horizon).into_iter().map(|place| recent.copy(place));
+                let moved = recent.needed(|_| &horizon).into_iter().map(|index| recent.copy(index));
                 let moved: Vec<_> = moved.map(|old| (old.hash, old.key, old.replaced_at)).collect();
                 let later = model.iter().filter(|old| old.2 > floor);
                 let expected: Vec<_> = later.map(|old| (old.0, old.1.as_bytes().into(), old.2)).collect();

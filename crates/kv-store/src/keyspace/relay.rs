@@ -1,6 +1,6 @@
-//! `Relay`: the latest [notices](super::notices) of a shard, for the clients of other shards'
+//! `Relay`: the latest [events](super::apply_events) of a shard, for the clients of other shards'
 //! nodes. Each node of the shard keeps them, so a reader goes on at another one after a failover.
-//! A reader gets only the notices that its own clients [need](super::interest).
+//! A reader gets only the events that its own clients [need](super::interest).
 
 use std::collections::{BTreeMap, VecDeque};
 use std::sync::Arc;
@@ -12,15 +12,15 @@ use fiber_runtime::sync::{Mutex, Notify, Spin};
 use kv_protocol::command::codec::{DecodeError, Reader, put_bytes, put_varint};
 use kv_protocol::command::events::{Events, Message};
 
+use super::apply_event::ApplyEvent;
 use super::interest::Filter;
-use super::notice::Notice;
 use super::receipts::Receipts;
 use crate::budget::{Budget, Charge, Part};
 use crate::clock::Clock;
 use crate::tunable::Tunable;
 
 /// Most bytes that are kept, unless a share of the budget is less. A reader that lags more gets
-/// [`Notice::Gap`].
+/// [`ApplyEvent::Gap`].
 const KEPT_BYTES: Tunable = Tunable::new(32 << 20, &[32 << 20, 2 << 10]);
 
 /// About the most bytes of one answer.
@@ -29,8 +29,8 @@ const ANSWER_BYTES: Tunable = Tunable::new(1 << 20, &[1 << 20, 128]);
 /// Changed keys are noted for so long after a reader has asked for them.
 const CHANGES_TIME: Duration = Duration::from_secs(5);
 
-/// Other fibers of the worker get their turn after about so many notices.
-const TURN_NOTICES: usize = 64;
+/// Other fibers of the worker get their turn after about so many events.
+const TURN_EVENTS: usize = 64;
 
 /// A filter is dropped when its reader has not asked for so long.
 const FILTER_TIME: Duration = Duration::from_secs(10);
@@ -40,10 +40,10 @@ const MAX_FILTERS: usize = 1024;
 
 /// What a reader asks for.
 pub struct Question {
-    /// The last entry that it has the notices of.
+    /// The last entry that it has the events of.
     pub after: u64,
     pub wants_changes: bool,
-    /// The first ticket of its blocked clients, which names it. 0 from a node of 0.3.0.
+    /// The first request ID of its blocked clients, which names it. 0 from a node of 0.3.0.
     pub reader: u64,
     /// The update for its [`Filter`].
     pub interest: Bytes,
@@ -52,7 +52,7 @@ pub struct Question {
 #[derive(Default)]
 pub struct Answer {
     /// See [`decode`].
-    pub notices: Vec<u8>,
+    pub apply_events: Vec<u8>,
     /// The last entry that they cover.
     pub until: u64,
     /// That of the filter which has chosen the messages. `None` if none is left out.
@@ -76,10 +76,10 @@ pub struct Relay {
 #[derive(Debug, Default)]
 struct Kept {
     /// Encoded, each with the index of its entry.
-    notices: VecDeque<(u64, Bytes)>,
+    apply_events: VecDeque<(u64, Bytes)>,
     bytes: usize,
     charge: Option<Charge>,
-    /// It has all notices of the entries after the first one, up to the second one.
+    /// It has all events of the entries after the first one, up to the second one.
     lost: u64,
     published: u64,
     tracking: Tracking,
@@ -105,22 +105,27 @@ impl Relay {
         self.wants_changes.load(Ordering::Relaxed)
     }
 
-    /// Adds the notices of the entries up to `index`. `author` makes an author known to all nodes.
-    pub(crate) fn publish(&self, index: u64, notices: &[(u64, Notice)], author: impl Fn(u64) -> u64) {
+    /// Adds the events of the entries up to `index`. `author` makes an author known to all nodes.
+    pub(crate) fn publish(
+        &self,
+        index: u64,
+        apply_events: &[(u64, ApplyEvent)],
+        author: impl Fn(u64) -> u64,
+    ) {
         let encoded: Vec<_> =
-            notices.iter().map(|(index, notice)| (*index, encode(notice, &author))).collect();
+            apply_events.iter().map(|(index, event)| (*index, encode(event, &author))).collect();
         self.kept.lock(|kept| {
-            let added: usize = encoded.iter().map(|(_, notice)| notice.len() + 32).sum();
+            let added: usize = encoded.iter().map(|(_, event)| event.len() + 32).sum();
             kept.bytes += added;
-            kept.notices.extend(encoded);
+            kept.apply_events.extend(encoded);
             // No reader has had a chance to get the new ones.
             let limit = KEPT_BYTES.get().min(self.budget.share() + added);
             while added > 0
                 && kept.bytes > limit
-                && let Some((index, notice)) = kept.notices.pop_front()
+                && let Some((index, event)) = kept.apply_events.pop_front()
             {
                 kept.lost = index;
-                kept.bytes = kept.bytes - notice.len() - 32;
+                kept.bytes = kept.bytes - event.len() - 32;
             }
             kept.charge.get_or_insert_with(|| self.budget.charge(Part::History)).set(kept.bytes);
             kept.published = index;
@@ -129,7 +134,7 @@ impl Relay {
             }
             self.wants_changes.store(matches!(kept.tracking, Tracking::On { .. }), Ordering::Relaxed);
         });
-        if !notices.is_empty() {
+        if !apply_events.is_empty() {
             self.news.notify_all();
         }
     }
@@ -154,17 +159,17 @@ impl Relay {
         );
     }
 
-    /// The last entry whose notices it has.
+    /// The last entry whose events it has.
     pub fn published(&self) -> u64 {
         self.kept.lock(|kept| kept.published)
     }
 
-    /// Returns the next notices for a reader. Waits until `deadline` if there are none.
+    /// Returns the next events for a reader. Waits until `deadline` if there are none.
     pub fn read(&self, question: &Question, clock: Clock, deadline: Instant) -> Answer {
         let filter = self.filter_of(question.reader, clock.now());
         let version = filter.as_ref().and_then(|filter| filter.lock().apply(question.interest.clone()));
         let filter = if version.is_some() { filter } else { None };
-        let mut answer = Answer { notices: Vec::new(), until: question.after, version };
+        let mut answer = Answer { apply_events: Vec::new(), until: question.after, version };
         // A busy shard must not hold back what the answer has.
         let mut goal = self.published();
         loop {
@@ -174,20 +179,21 @@ impl Relay {
                 // A later question of this reader has changed it.
                 return answer;
             }
-            if answer.notices.is_empty() && clock.now() < deadline {
+            if answer.apply_events.is_empty() && clock.now() < deadline {
                 goal = self.published();
             }
-            let (notices, until) =
+            let (apply_events, until) =
                 self.kept.lock(|kept| kept.read(answer.until, question.wants_changes, clock));
-            for (index, notice) in notices.iter().filter(|(_, it)| question.needs(it, filter.as_deref())) {
-                put_varint(&mut answer.notices, *index);
-                answer.notices.extend_from_slice(notice);
+            for (index, event) in apply_events.iter().filter(|(_, it)| question.needs(it, filter.as_deref()))
+            {
+                put_varint(&mut answer.apply_events, *index);
+                answer.apply_events.extend_from_slice(event);
             }
             answer.until = until;
             drop(filter);
-            if until < goal && answer.notices.len() < ANSWER_BYTES.get() / 2 {
+            if until < goal && answer.apply_events.len() < ANSWER_BYTES.get() / 2 {
                 fiber_runtime::yield_now();
-            } else if answer.notices.is_empty() && clock.now() < deadline {
+            } else if answer.apply_events.is_empty() && clock.now() < deadline {
                 if until >= self.published() {
                     news.wait_until(deadline);
                 }
@@ -220,20 +226,20 @@ impl Question {
         let passes = |message: &Message| filter.is_none_or(|filter| filter.passes(message));
         match take(&mut Reader::new(encoded.clone()), |author| author).ok().flatten() {
             _ if self.reader == 0 => true,
-            Some(Notice::Message(message)) => passes(&message),
+            Some(ApplyEvent::Message(message)) => passes(&message),
             // The reader decides which events are on.
-            Some(expired @ Notice::Expired { .. }) => {
+            Some(expired @ ApplyEvent::Expired { .. }) => {
                 expired.expiry_messages(Events(u16::MAX)).iter().any(passes)
             }
-            Some(Notice::Served { ticket, .. }) => Receipts::has_issued(self.reader, ticket),
-            Some(Notice::Changed { .. } | Notice::Flushed) => self.wants_changes,
-            Some(Notice::Gap) | None => true,
+            Some(ApplyEvent::Served { request_id, .. }) => Receipts::has_issued(self.reader, request_id),
+            Some(ApplyEvent::Changed { .. } | ApplyEvent::Flushed) => self.wants_changes,
+            Some(ApplyEvent::Gap) | None => true,
         }
     }
 }
 
 impl Kept {
-    /// Returns the notices of some entries after `after`, and the last entry that they cover.
+    /// Returns the events of some entries after `after`, and the last entry that they cover.
     fn read(&mut self, after: u64, wants_changes: bool, clock: Clock) -> (Vec<(u64, Bytes)>, u64) {
         if wants_changes {
             let asked = clock.now();
@@ -243,7 +249,7 @@ impl Kept {
             };
         }
         if after < self.lost {
-            return (vec![(self.published, encode(&Notice::Gap, |_| 0))], self.published);
+            return (vec![(self.published, encode(&ApplyEvent::Gap, |_| 0))], self.published);
         }
         let mut found = Vec::new();
         let untracked = match self.tracking {
@@ -251,34 +257,34 @@ impl Kept {
             Tracking::Off | Tracking::Requested { .. } => self.published,
         };
         if wants_changes && after < untracked {
-            found.push((after + 1, encode(&Notice::Flushed, |_| 0)));
+            found.push((after + 1, encode(&ApplyEvent::Flushed, |_| 0)));
         }
         let mut last = after;
         let mut bytes = 0;
-        for (index, notice) in
-            self.notices.range(self.notices.partition_point(|(index, _)| *index <= after)..)
+        for (index, event) in
+            self.apply_events.range(self.apply_events.partition_point(|(index, _)| *index <= after)..)
         {
-            if (found.len() >= TURN_NOTICES || bytes >= ANSWER_BYTES.get() / 2) && *index > last {
+            if (found.len() >= TURN_EVENTS || bytes >= ANSWER_BYTES.get() / 2) && *index > last {
                 return (found, last);
             }
-            found.push((*index, notice.clone()));
-            bytes += notice.len();
+            found.push((*index, event.clone()));
+            bytes += event.len();
             last = *index;
         }
         (found, self.published.max(after))
     }
 }
 
-fn encode(notice: &Notice, author: impl Fn(u64) -> u64) -> Bytes {
-    let (tag, number, parts): (u8, u64, [&[u8]; 2]) = match notice {
-        Notice::Message(it) => (1, u64::from(it.is_sharded), [&it.channel, &it.payload]),
-        Notice::Served { ticket, reply } => (2, *ticket, [reply, &[]]),
-        Notice::Expired { database, key, has_fields, is_gone } => {
+fn encode(event: &ApplyEvent, author: impl Fn(u64) -> u64) -> Bytes {
+    let (tag, number, parts): (u8, u64, [&[u8]; 2]) = match event {
+        ApplyEvent::Message(it) => (1, u64::from(it.is_sharded), [&it.channel, &it.payload]),
+        ApplyEvent::Served { request_id, reply } => (2, *request_id, [reply, &[]]),
+        ApplyEvent::Expired { database, key, has_fields, is_gone } => {
             (3, u64::from(*database) << 2 | u64::from(*has_fields) << 1 | u64::from(*is_gone), [key, &[]])
         }
-        Notice::Changed { key, author: own } => (4, author(*own), [key, &[]]),
-        Notice::Flushed => (5, 0, [&[], &[]]),
-        Notice::Gap => (6, 0, [&[], &[]]),
+        ApplyEvent::Changed { key, author: own } => (4, author(*own), [key, &[]]),
+        ApplyEvent::Flushed => (5, 0, [&[], &[]]),
+        ApplyEvent::Gap => (6, 0, [&[], &[]]),
     };
     let mut out = vec![tag];
     put_varint(&mut out, number);
@@ -286,36 +292,36 @@ fn encode(notice: &Notice, author: impl Fn(u64) -> u64) -> Bytes {
     out.into_boxed_slice().into()
 }
 
-/// Reads an answer of [`Relay::read`]. `connection` is the reverse of `author`. Notices that only
+/// Reads an answer of [`Relay::read`]. `connection` is the reverse of `author`. Events that only
 /// later releases know are left out.
-pub fn decode(bytes: Bytes, connection: impl Fn(u64) -> u64) -> Result<Vec<(u64, Notice)>, DecodeError> {
+pub fn decode(bytes: Bytes, connection: impl Fn(u64) -> u64) -> Result<Vec<(u64, ApplyEvent)>, DecodeError> {
     let mut reader = Reader::new(bytes);
-    let mut notices = Vec::new();
+    let mut apply_events = Vec::new();
     while reader.remaining() > 0 {
         let index = reader.varint()?;
-        notices.extend(take(&mut reader, &connection)?.map(|notice| (index, notice)));
+        apply_events.extend(take(&mut reader, &connection)?.map(|event| (index, event)));
     }
-    Ok(notices)
+    Ok(apply_events)
 }
 
 /// Reads what [`encode`] has written.
-fn take(reader: &mut Reader, connection: impl Fn(u64) -> u64) -> Result<Option<Notice>, DecodeError> {
+fn take(reader: &mut Reader, connection: impl Fn(u64) -> u64) -> Result<Option<ApplyEvent>, DecodeError> {
     let tag = reader.byte()?;
     let number = reader.varint()?;
     let key = reader.bytes("notice", usize::MAX)?;
     let payload = reader.bytes("notice", usize::MAX)?;
     Ok(Some(match tag {
-        1 => Notice::Message(Message { is_sharded: number == 1, channel: key, payload }),
-        2 => Notice::Served { ticket: number, reply: key },
-        3 => Notice::Expired {
+        1 => ApplyEvent::Message(Message { is_sharded: number == 1, channel: key, payload }),
+        2 => ApplyEvent::Served { request_id: number, reply: key },
+        3 => ApplyEvent::Expired {
             database: (number >> 2) as u8,
             key,
             has_fields: number & 2 != 0,
             is_gone: number & 1 != 0,
         },
-        4 => Notice::Changed { key, author: connection(number) },
-        5 => Notice::Flushed,
-        6 => Notice::Gap,
+        4 => ApplyEvent::Changed { key, author: connection(number) },
+        5 => ApplyEvent::Flushed,
+        6 => ApplyEvent::Gap,
         _ => return Ok(None),
     }))
 }

@@ -3,7 +3,7 @@
 //!
 //! A key that gets a deadline is noted, too: when it expires, it is absent before it is removed.
 //!
-//! The table has one place for many keys, by their hash, so that its size is fixed. So it can prove
+//! The table has one cell for many keys, by their hash, so that its size is fixed. So it can prove
 //! that a key is unchanged, but never that it has changed: [`departed`](super::departed) does that.
 //! The table is a part of the state: it is equal on every node, stands in snapshots and counts for
 //! the state hash.
@@ -13,42 +13,42 @@ use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
 use kv_protocol::command::program::DATABASES;
 use xxhash_rust::xxh3::xxh3_64_with_seed;
 
-/// Places for keys. One for each database follows.
-const KEY_PLACES: usize = 4096;
+/// Cells for keys. One for each database follows.
+const KEY_CELLS: usize = 4096;
 
-/// Places of the table.
-pub(crate) const PLACES: usize = KEY_PLACES + DATABASES as usize;
+/// Cells of the table.
+pub(crate) const CELLS: usize = KEY_CELLS + DATABASES as usize;
 
-/// The last entry that has removed a key of each place. The writer stores an index before it
+/// The last entry that has removed a key of each cell. The writer stores an index before it
 /// publishes that entry, so a reader of a published revision sees all until there, and maybe later
 /// ones.
 pub(crate) struct Removals {
-    places: Box<[AtomicU64]>,
-    /// Sum of the hashes of all places that are not 0.
+    cells: Box<[AtomicU64]>,
+    /// Sum of the hashes of all cells that are not 0.
     hash: AtomicU64,
 }
 
 impl Removals {
     pub(crate) fn new() -> Removals {
-        Removals { places: (0..PLACES).map(|_| AtomicU64::new(0)).collect(), hash: AtomicU64::new(0) }
+        Removals { cells: (0..CELLS).map(|_| AtomicU64::new(0)).collect(), hash: AtomicU64::new(0) }
     }
 
     /// Entry `index` has removed a key.
     pub(crate) fn note_key(&self, database: u8, key: &[u8], index: u64) {
-        self.set(place_of(database, key), index);
+        self.set(cell_of(database, key), index);
     }
 
     /// Entry `index` has removed all keys of a database.
     pub(crate) fn note_all(&self, database: u8, index: u64) {
-        self.set(KEY_PLACES + usize::from(database), index);
+        self.set(KEY_CELLS + usize::from(database), index);
     }
 
     /// The last entry that may have removed a key, for a reader at revision `at`.
     pub(crate) fn last(&self, database: u8, key: &[u8], at: u64) -> u64 {
-        let load = |place: usize| self.places[place].load(Relaxed);
+        let load = |cell: usize| self.cells[cell].load(Relaxed);
         // The table may hold a later entry already, which hides those until `at`. Then `at` stands
         // for them.
-        load(place_of(database, key)).max(load(KEY_PLACES + usize::from(database))).min(at)
+        load(cell_of(database, key)).max(load(KEY_CELLS + usize::from(database))).min(at)
     }
 
     /// The share of the table in the state hash. 0 if nothing was removed.
@@ -58,18 +58,18 @@ impl Removals {
 
     /// The table as snapshots have it.
     pub(crate) fn all(&self) -> Vec<u64> {
-        self.places.iter().map(|place| place.load(Relaxed)).collect()
+        self.cells.iter().map(|cell| cell.load(Relaxed)).collect()
     }
 
     /// Takes over what [`Removals::all`] gave.
     pub(crate) fn restore(&self, all: &[u64]) {
-        all.iter().enumerate().for_each(|(place, index)| self.set(place, *index));
+        all.iter().enumerate().for_each(|(cell, index)| self.set(cell, *index));
     }
 
-    fn set(&self, place: usize, index: u64) {
-        let before = self.places[place].swap(index, Relaxed);
-        let hash = self.hash.load(Relaxed).wrapping_sub(share(place, before));
-        self.hash.store(hash.wrapping_add(share(place, index)), Relaxed);
+    fn set(&self, cell: usize, index: u64) {
+        let before = self.cells[cell].swap(index, Relaxed);
+        let hash = self.hash.load(Relaxed).wrapping_sub(share(cell, before));
+        self.hash.store(hash.wrapping_add(share(cell, index)), Relaxed);
     }
 }
 
@@ -79,10 +79,10 @@ impl std::fmt::Debug for Removals {
     }
 }
 
-fn place_of(database: u8, key: &[u8]) -> usize {
-    xxh3_64_with_seed(key, u64::from(database)) as usize % KEY_PLACES
+fn cell_of(database: u8, key: &[u8]) -> usize {
+    xxh3_64_with_seed(key, u64::from(database)) as usize % KEY_CELLS
 }
 
-fn share(place: usize, index: u64) -> u64 {
-    if index == 0 { 0 } else { xxh3_64_with_seed(&index.to_be_bytes(), place as u64 + 1) }
+fn share(cell: usize, index: u64) -> u64 {
+    if index == 0 { 0 } else { xxh3_64_with_seed(&index.to_be_bytes(), cell as u64 + 1) }
 }

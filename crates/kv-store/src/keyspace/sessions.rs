@@ -2,8 +2,9 @@
 //! §6.3).
 //!
 //! The table is bounded. When it is full the session that was used longest ago goes, "ago" counted
-//! in log entries: every replica evicts the same one. A client whose session is gone is told so and
-//! its command is not applied, because it is not known any more whether an earlier copy of it was.
+//! in log entries: every replica evicts the same one. A client whose session is gone gets an error
+//! and its command is not applied, because it is not known any more whether an earlier copy of it
+//! was.
 
 use std::collections::BTreeMap;
 
@@ -96,7 +97,7 @@ impl SessionTable {
     }
 
     /// Notes what the write of entry `index` gave, and evicts what no longer fits. `superseded` is
-    /// told of every version that is not current any more.
+    /// notified of every version that is not current any more.
     pub(crate) fn remember(
         &mut self,
         records: &Versions<SessionRecord>,

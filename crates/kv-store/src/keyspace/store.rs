@@ -5,13 +5,13 @@ use std::sync::Arc;
 use kv_protocol::command::{Read, ReadOutcome};
 use kv_protocol::slots::Routes;
 
+use super::apply_events::ApplyEvents;
+use super::capture::ChangeCapture;
 use super::changes::Changes;
 use super::contents::Contents;
-use super::notices::Notices;
 use super::pin::Pin;
 use super::receipts::Receipts;
 use super::summary::Summary;
-use super::tap::Tap;
 use super::view::View;
 use crate::budget::Budget;
 use crate::clock::Clock;
@@ -23,9 +23,9 @@ pub struct Store {
     current: Arc<PerThread<Arc<Contents>>>,
     pub budget: Arc<Budget>,
     changes: Arc<Changes>,
-    pub notices: Arc<Notices>,
+    pub apply_events: Arc<ApplyEvents>,
     pub receipts: Arc<Receipts>,
-    pub tap: Arc<Tap>,
+    pub capture: Arc<ChangeCapture>,
     /// `None` outside a node.
     pub(crate) clock: Option<Clock>,
     routes: Arc<PerThread<Option<Arc<Routes>>>>,
@@ -37,9 +37,9 @@ impl Store {
         Store {
             current: Arc::new(PerThread::new(|| Arc::clone(&contents))),
             changes: Arc::new(Changes::new(&budget)),
-            notices: Arc::new(Notices::new(&budget)),
+            apply_events: Arc::new(ApplyEvents::new(&budget)),
             receipts: Arc::new(Receipts::new(clock)),
-            tap: Arc::default(),
+            capture: Arc::default(),
             routes: Arc::default(),
             budget,
             clock,
@@ -53,7 +53,7 @@ impl Store {
 
     pub(crate) fn set_routes(&self, routes: &Option<Arc<Routes>>) {
         self.routes.set(routes);
-        self.notices.shards.notify_one();
+        self.apply_events.shards.notify_one();
     }
 
     /// The state as it is now. It stays the same state, though not the same revision, until the

@@ -32,9 +32,9 @@ pub struct Summary {
     /// No key expires after `time` and before this; `u64::MAX` only if none has a deadline. It may
     /// be earlier than the next deadline, and then differ between replicas.
     pub next_deadline: u64,
-    /// Whether keys have ended and wait to be removed.
+    /// Whether keys have expired and wait to be removed.
     pub has_ended: bool,
-    /// Keys that were removed because they had ended, since the start or the last restore.
+    /// Keys that were removed because they had expired, since the start or the last restore.
     pub ended_keys: u64,
     /// Whether what a removal of all keys has left behind is still in memory. Differs between
     /// replicas.

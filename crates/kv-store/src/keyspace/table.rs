@@ -2,8 +2,8 @@
 //! fibers read it.
 //!
 //! ```text
-//!   hash of a key    8 bits: shard | 48 bits: place | 8 bits that are not needed
-//!   shard            lock, pages by their first places    (0, page) (7 000 000, page) ...
+//!   hash of a key    8 bits: shard | 48 bits: sort key | 8 bits that are not needed
+//!   shard            lock, pages by their first sort keys    (0, page) (7 000 000, page) ...
 //!   page             some dozens of records, see page.rs
 //! ```
 //!
@@ -20,10 +20,10 @@ use super::page::{Held, Page, insert_tightly};
 use crate::tunable::Tunable;
 
 const SHARD_BITS: u32 = 8;
-const PLACE_BITS: u32 = 48;
+const SORT_KEY_BITS: u32 = 48;
 
-/// Bits of a hash behind its place.
-const UNUSED_BITS: u32 = 64 - SHARD_BITS - PLACE_BITS;
+/// Bits of a hash behind its sort key.
+const UNUSED_BITS: u32 = 64 - SHARD_BITS - SORT_KEY_BITS;
 
 /// Pages that are tried one by one before a binary search. Clients can choose uneven hashes.
 const NEAR_PAGES: usize = 24;
@@ -37,7 +37,7 @@ const MIN_PREFETCH_RECORDS: Tunable = Tunable::new(8192, &[0, 8192]);
 /// With so many times more records, the lists of pages leave the cache, too.
 const UNCACHED_LISTS_FACTOR: usize = 16;
 
-/// Pages by their first places. The first page begins at 0.
+/// Pages by their first sort keys. The first page begins at 0.
 type Shard = Vec<(u64, Arc<Page>)>;
 
 /// The table.
@@ -51,30 +51,30 @@ fn shard_index(hash: u64) -> usize {
     (hash >> (64 - SHARD_BITS)) as usize
 }
 
-fn place(hash: u64) -> u64 {
-    hash >> UNUSED_BITS & ((1 << PLACE_BITS) - 1)
+fn sort_key(hash: u64) -> u64 {
+    hash >> UNUSED_BITS & ((1 << SORT_KEY_BITS) - 1)
 }
 
-/// Returns about where the page of a place is, because hashes are spread evenly.
-fn likely_index(shard: &Shard, place: u64) -> usize {
-    ((u128::from(place) * shard.len() as u128) >> PLACE_BITS) as usize
+/// Returns about where the page of a sort key is, because hashes are spread evenly.
+fn likely_index(shard: &Shard, sort_key: u64) -> usize {
+    ((u128::from(sort_key) * shard.len() as u128) >> SORT_KEY_BITS) as usize
 }
 
-/// Returns the page of a place in a shard that is not empty.
+/// Returns the page of a sort key in a shard that is not empty.
 #[inline]
-fn page_index(shard: &Shard, place: u64) -> usize {
+fn page_index(shard: &Shard, sort_key: u64) -> usize {
     // Neighbours share a cache line, while most steps of a binary search wait for memory.
-    let mut index = likely_index(shard, place);
+    let mut index = likely_index(shard, sort_key);
     for _ in 0..NEAR_PAGES {
-        if shard[index].0 > place {
+        if shard[index].0 > sort_key {
             index -= 1;
-        } else if shard.get(index + 1).is_some_and(|(next, _)| *next <= place) {
+        } else if shard.get(index + 1).is_some_and(|(next, _)| *next <= sort_key) {
             index += 1;
         } else {
             return index;
         }
     }
-    shard.partition_point(|(first, _)| *first <= place) - 1
+    shard.partition_point(|(first, _)| *first <= sort_key) - 1
 }
 
 impl Table {
@@ -97,11 +97,11 @@ impl Table {
     /// Calls `read` with the record of a key, if it has one. No lock is held meanwhile.
     #[inline]
     pub(super) fn read<T>(&self, hash: u64, key: &[u8], read: impl FnOnce(Held<'_>) -> T) -> Option<T> {
-        let place = place(hash);
+        let sort_key = sort_key(hash);
         let page = self
             .shard(hash)
-            .lock(|shard| (!shard.is_empty()).then(|| Arc::clone(&shard[page_index(shard, place)].1)))?;
-        let index = page.find(place, key).ok()?;
+            .lock(|shard| (!shard.is_empty()).then(|| Arc::clone(&shard[page_index(shard, sort_key)].1)))?;
+        let index = page.find(sort_key, key).ok()?;
         Some(read(page.held(index)))
     }
 
@@ -121,29 +121,29 @@ impl Table {
         }
         let mut indices = [0; PREFETCH_KEYS];
         if self.len() > UNCACHED_LISTS_FACTOR * MIN_PREFETCH_RECORDS.get() {
-            self.prefetch_step(hashes, &mut indices, |shard, place, _| {
-                let likely = likely_index(shard, place);
+            self.prefetch_step(hashes, &mut indices, |shard, sort_key, _| {
+                let likely = likely_index(shard, sort_key);
                 prefetch(&shard[likely.saturating_sub(4)..shard.len().min(likely + 4)]);
             });
         }
-        self.prefetch_step(hashes, &mut indices, |shard, place, index| {
-            *index = page_index(shard, place);
+        self.prefetch_step(hashes, &mut indices, |shard, sort_key, index| {
+            *index = page_index(shard, sort_key);
             prefetch::<Page>(&shard[*index].1);
         });
         self.prefetch_step(hashes, &mut indices, |shard, _, index| shard[*index].1.prefetch_heads());
-        self.prefetch_step(hashes, &mut indices, |shard, place, index| {
-            shard[*index].1.prefetch_record(place)
+        self.prefetch_step(hashes, &mut indices, |shard, sort_key, index| {
+            shard[*index].1.prefetch_record(sort_key)
         });
     }
 
-    /// Calls `step` for each hash with its shard, its place, and the index of its page.
+    /// Calls `step` for each hash with its shard, its sort key, and the index of its page.
     #[inline]
     fn prefetch_step(&self, hashes: &[u64], indices: &mut [usize], step: impl Fn(&Shard, u64, &mut usize)) {
         for (hash, index) in hashes.iter().zip(indices) {
             self.shard(*hash).lock(|shard| {
                 // The writer may have joined pages since the last step.
                 if *index < shard.len() {
-                    step(shard, place(*hash), index);
+                    step(shard, sort_key(*hash), index);
                 }
             });
         }
@@ -158,21 +158,21 @@ impl Table {
         new: &Held<'_>,
         keep: impl FnOnce(Held<'_>) -> T,
     ) -> Option<T> {
-        let place = place(hash);
+        let sort_key = sort_key(hash);
         self.shard(hash).lock(|shard| {
             if shard.is_empty() {
                 shard.push((0, Arc::default()));
             }
-            let index = page_index(shard, place);
+            let index = page_index(shard, sort_key);
             let page = Arc::make_mut(&mut shard[index].1);
-            let kept = match page.find(place, key) {
+            let kept = match page.find(sort_key, key) {
                 Ok(record) => {
                     let kept = keep(page.held(record));
                     page.replace(record, key, new);
                     Some(kept)
                 }
                 Err(record) => {
-                    page.insert(record, place, key, new);
+                    page.insert(record, sort_key, key, new);
                     self.records.store(self.len() + 1, Ordering::Relaxed);
                     None
                 }
@@ -186,10 +186,10 @@ impl Table {
 
     /// Removes the record of a key if it has this revision.
     pub(super) fn remove(&self, hash: u64, key: &[u8], revision: u64) -> bool {
-        let place = place(hash);
+        let sort_key = sort_key(hash);
         let old = self.shard(hash).lock(|shard| {
-            let index = (!shard.is_empty()).then(|| page_index(shard, place))?;
-            let record = shard[index].1.find(place, key).ok()?;
+            let index = (!shard.is_empty()).then(|| page_index(shard, sort_key))?;
+            let record = shard[index].1.find(sort_key, key).ok()?;
             if shard[index].1.held(record).revision != revision {
                 return None;
             }
@@ -209,7 +209,7 @@ impl Table {
     /// fiber.
     pub(super) fn visit(&self, from: u64, mut visit: impl FnMut(u64, &[u8], Held<'_>) -> bool) {
         let first = from >> (64 - SHARD_BITS);
-        let mut from = place(from);
+        let mut from = sort_key(from);
         for (number, shard) in (first..).zip(&self.shards[first as usize..]) {
             loop {
                 let found = shard.lock(|shard| {
@@ -217,8 +217,8 @@ impl Table {
                     Some((Arc::clone(&shard[index].1), shard.get(index + 1).map(|(first, _)| *first)))
                 });
                 let Some((page, next)) = found else { break };
-                let hash = |place| number << (64 - SHARD_BITS) | place << UNUSED_BITS;
-                if !page.visit(from, |place, key, held| visit(hash(place), key, held)) {
+                let hash = |sort_key| number << (64 - SHARD_BITS) | sort_key << UNUSED_BITS;
+                if !page.visit(from, |sort_key, key, held| visit(hash(sort_key), key, held)) {
                     return;
                 }
                 match next {
@@ -278,7 +278,7 @@ mod tests {
         }
     }
 
-    /// A version whose value tells its revision.
+    /// A version whose value shows its revision.
     fn version(revision: u64, length: usize) -> Version {
         let item = Item {
             value: Value::String(Bytes::from(vec![revision as u8; length])),
@@ -317,7 +317,7 @@ mod tests {
 
     #[test]
     fn a_page_is_found_however_the_pages_are_spread() {
-        let end = 1_u64 << PLACE_BITS;
+        let end = 1_u64 << SORT_KEY_BITS;
         for (from, step) in [(0, end / 100), (0, 2), (end - 200, 2)] {
             let firsts = [0].into_iter().chain((1..100).map(|page| from + page * step));
             let shard: Shard = firsts.map(|first| (first, Arc::default())).collect();
@@ -329,7 +329,7 @@ mod tests {
     }
 
     /// All keys are in two shards, so that their pages are divided and joined. Some have equal
-    /// places.
+    /// sort keys.
     #[test]
     fn a_table_agrees_with_a_model() {
         for seed in 1..=6 {

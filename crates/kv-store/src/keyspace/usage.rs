@@ -8,9 +8,9 @@ use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
 use xxhash_rust::xxh3::xxh3_64_with_seed;
 
 /// 16 MiB, taken when a policy first needs them.
-const PLACES: usize = 1 << 21;
+const CELLS: usize = 1 << 21;
 
-/// A key may have one of so many neighbouring places. It takes the one that was used longest ago.
+/// A key may have one of so many neighbouring cells. It takes the one that was used longest ago.
 const WAYS: usize = 8;
 
 /// The counter of a new key, and how much harder each further step gets: Redis' defaults.
@@ -20,15 +20,15 @@ const LOG_FACTOR: u64 = 10;
 /// A counter falls by one in so many milliseconds without a use.
 const DECAY_MS: u64 = 60_000;
 
-/// Each place has a [`Record`].
+/// Each cell has a [`Record`].
 pub struct Usage {
-    places: Box<[AtomicU64]>,
+    cells: Box<[AtomicU64]>,
     /// Stands for the use of the keys that were not used since.
     began: u64,
 }
 
 /// 40 bits for the milliseconds from [`Usage::began`] to the last use, 16 bits of the key's hash,
-/// and 8 for a logarithmic counter. 0 is a free place.
+/// and 8 for a logarithmic counter. 0 is a free cell.
 #[derive(Clone, Copy)]
 struct Record(u64);
 
@@ -48,30 +48,27 @@ impl Record {
     }
 }
 
-/// The places that a key may have, and what tells it from the other keys there.
+/// The cells that a key may have, and what distinguishes it from the other keys there.
 struct Bucket<'a> {
-    places: &'a [AtomicU64],
+    cells: &'a [AtomicU64],
     tag: u16,
 }
 
 impl Bucket<'_> {
     fn find(&self) -> Option<(&AtomicU64, Record)> {
-        self.places
-            .iter()
-            .map(|place| (place, Record(place.load(Relaxed))))
-            .find(|(_, it)| it.tag() == self.tag)
+        self.cells.iter().map(|cell| (cell, Record(cell.load(Relaxed)))).find(|(_, it)| it.tag() == self.tag)
     }
 }
 
 impl Usage {
     pub fn new(now: u64) -> Usage {
-        Usage { places: (0..PLACES).map(|_| AtomicU64::new(0)).collect(), began: now }
+        Usage { cells: (0..CELLS).map(|_| AtomicU64::new(0)).collect(), began: now }
     }
 
     fn bucket(&self, database: u8, key: &[u8]) -> Bucket<'_> {
         let hash = xxh3_64_with_seed(key, u64::from(database));
-        let first = hash as usize % (PLACES / WAYS) * WAYS;
-        Bucket { places: &self.places[first..first + WAYS], tag: ((hash >> 48) as u16).max(1) }
+        let first = hash as usize % (CELLS / WAYS) * WAYS;
+        Bucket { cells: &self.cells[first..first + WAYS], tag: ((hash >> 48) as u16).max(1) }
     }
 
     /// Returns the milliseconds since the last use of a key, and its counter.
@@ -84,21 +81,21 @@ impl Usage {
     pub(crate) fn touch(&self, database: u8, key: &[u8], now: u64) {
         let bucket = self.bucket(database, key);
         let time = now.saturating_sub(self.began);
-        let Some((place, record)) = bucket.find() else {
+        let Some((cell, record)) = bucket.find() else {
             let oldest =
-                bucket.places.iter().min_by_key(|place| place.load(Relaxed)).expect("a bucket has places");
+                bucket.cells.iter().min_by_key(|cell| cell.load(Relaxed)).expect("a bucket has places");
             return oldest.store(Record::new(time, bucket.tag, FIRST_COUNT).0, Relaxed);
         };
         let (_, count) = record.at(time);
         let odds = count.saturating_sub(FIRST_COUNT) * LOG_FACTOR + 1;
         let rises = count < 0xff && kv_protocol::command::random::below(odds as usize) == 0;
-        place.store(Record::new(time, bucket.tag, count + u64::from(rises)).0, Relaxed);
+        cell.store(Record::new(time, bucket.tag, count + u64::from(rises)).0, Relaxed);
     }
 
     /// Lets a new key begin without the misses and the uses of an earlier key of its name.
     pub(crate) fn forget(&self, database: u8, key: &[u8]) {
-        if let Some((place, _)) = self.bucket(database, key).find() {
-            place.store(0, Relaxed);
+        if let Some((cell, _)) = self.bucket(database, key).find() {
+            cell.store(0, Relaxed);
         }
     }
 }

@@ -176,7 +176,7 @@ impl View {
 
     /// Whether a key that `read` asks for ends at `now` and is still there: [`Summary::time`] is
     /// before its deadline.
-    pub fn has_ending(&self, read: &Read, now: u64) -> bool {
+    pub fn has_expiring(&self, read: &Read, now: u64) -> bool {
         if self.contents.next_deadline.load(Ordering::Relaxed) > now {
             return false;
         }

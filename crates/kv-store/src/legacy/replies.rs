@@ -17,7 +17,7 @@ pub fn restore_types(program: &Program, reply: &mut Reply) {
 }
 
 fn restore(words: &[Bytes], reply: &mut Reply) {
-    let is = |place: usize, word: &[u8]| words.get(place).is_some_and(|own| own.eq_ignore_ascii_case(word));
+    let is = |index: usize, word: &[u8]| words.get(index).is_some_and(|own| own.eq_ignore_ascii_case(word));
     match reply {
         Reply::Array(_) if is(0, b"lcs") || is(0, b"function") && is(1, b"stats") => into_map(reply),
         Reply::Array(libraries) if is(0, b"function") && is(1, b"list") => {

@@ -83,7 +83,7 @@ fn plan(program: &Program) -> Result<Plan> {
     let Program::Single(Call { database: 0, words }) = program else { return Ok(Plan::Program) };
     let name = redis::find(&&words[..]).map_or("", |spec| spec.name);
     let words = Words(words);
-    let word = |place| words.get(place).clone();
+    let word = |index| words.get(index).clone();
     let keys = || words.tail(1).to_vec();
     let read = |read, shape| Ok(Plan::Request(Request::Read(read), shape));
     let put_if = |condition, return_old| Write::PutIf { key: word(1), value: word(2), condition, return_old };
@@ -115,7 +115,7 @@ fn plan(program: &Program) -> Result<Plan> {
         "append" => (Write::Append { key: word(1), value: word(2) }, Shape::Plain),
         "mset" | "msetnx" if words.len().is_multiple_of(2) => return Err(wrong_arguments(name)),
         "mset" | "msetnx" => {
-            let pairs = (1..words.len()).step_by(2).map(|place| (word(place), word(place + 1))).collect();
+            let pairs = (1..words.len()).step_by(2).map(|index| (word(index), word(index + 1))).collect();
             match name {
                 "mset" => (Write::PutMany { pairs, condition: Condition::Always }, Shape::Plain),
                 _ => (Write::PutMany { pairs, condition: Condition::IfAbsent }, Shape::Flag),
@@ -183,7 +183,7 @@ fn set(words: Words<'_>) -> Result<(Write, Shape)> {
             _ => return Err(SYNTAX),
         }
     }
-    match (expiry.map(|place| words.integer(place)).transpose()?, expected, return_old) {
+    match (expiry.map(|index| words.integer(index)).transpose()?, expected, return_old) {
         (Some(..=0), ..) => Err("ERR invalid expire time in 'set' command".into()),
         (Some(_), ..) => Err("ERR keys can expire when every node of the cluster runs this release".into()),
         (_, Some(_), true) => Err("ERR IFEQ cannot be combined with GET".into()),

@@ -1,6 +1,6 @@
 //! `BlindEntry`: an entry whose [effects](kv_protocol::command::effect) only set strings and remove
-//! keys, as most do. Such blind writes depend on nothing that a key holds. So they need no draft,
-//! and their keys and values are read where they lie in the entry.
+//! keys, as most do. Such blind writes depend on nothing that a key holds. So they need no write
+//! batch, and their keys and values are read where they lie in the entry.
 
 use std::cmp::Reverse;
 
@@ -24,7 +24,7 @@ pub(super) struct BlindEntry {
     pub(super) time: Option<u64>,
     /// The last write of each key, by databases and keys: watches report them in this order.
     pub(super) writes: SmallVec<[BlindWrite; 1]>,
-    /// A ticket and its answers.
+    /// A request ID and its answers.
     pub(super) receipt: Option<(u64, Span)>,
     pub(super) author: Option<u64>,
 }
@@ -95,7 +95,7 @@ struct Cursor<'a> {
 }
 
 impl Cursor<'_> {
-    /// Reads a write, still without its hash: a later effect may need a draft.
+    /// Reads a write, still without its hash: a later effect may need a write batch.
     #[inline]
     fn write(&mut self, tag: u8) -> Option<BlindWrite> {
         let database = self.byte().filter(|database| *database < DATABASES)?;

@@ -1,4 +1,4 @@
-//! Edits of a collection with one lookup, without a draft, and in place.
+//! Edits of a collection with one lookup, without a write batch, and in place.
 //!
 //! A new version of a large collection copies a path of its tree, as long as an older one shares
 //! that path. Readers see only published versions. So the entries of a batch that edit the same key

@@ -13,7 +13,7 @@ use super::blind::BlindEntry;
 use super::garbage::Version;
 use crate::keyspace::changed::Changes;
 use crate::keyspace::summary::Counts;
-use crate::keyspace::{Draft, hashes};
+use crate::keyspace::{WriteBatch, hashes};
 
 /// Other fibers of the worker get their turn after an entry has changed so many keys.
 const TURN_KEYS: usize = 4096;
@@ -41,8 +41,8 @@ impl KvMachine {
     /// Applies an entry that was read from `bytes`, with the same result as its decoded effects.
     pub(super) fn apply_blind(&mut self, index: u64, entry: &BlindEntry, bytes: &Bytes) -> Outcome {
         self.advance(index, entry.time, false, |machine| {
-            if let Some((ticket, answers)) = entry.receipt {
-                machine.store.receipts.note(index, ticket, bytes.slice_ref(answers.of(bytes)));
+            if let Some((request_id, answers)) = entry.receipt {
+                machine.store.receipts.note(index, request_id, bytes.slice_ref(answers.of(bytes)));
             }
             if let Some(author) = entry.author {
                 machine.author = machine.store.receipts.connection(author);
@@ -87,7 +87,7 @@ impl KvMachine {
             self.set_time(index, time);
         }
         let outcome = body(self);
-        self.remove_ended(index);
+        self.remove_expired(index);
         outcome
     }
 
@@ -95,8 +95,8 @@ impl KvMachine {
         match body {
             Body::Effects(mut effects) => {
                 self.take_annotations(&mut effects);
-                if let Some(tapped) = &mut self.shard.tapped {
-                    tapped.note(&effects);
+                if let Some(captured) = &mut self.shard.captured {
+                    captured.note(&effects);
                 }
                 self.apply_effects(index, effects);
                 self.end_effects(index);
@@ -122,8 +122,8 @@ impl KvMachine {
         while let Some(Effect::Author(_) | Effect::Receipt { .. }) = effects.last() {
             match effects.pop() {
                 Some(Effect::Author(author)) => self.author = self.store.receipts.connection(author),
-                Some(Effect::Receipt { ticket, answers }) => {
-                    self.store.receipts.note(self.index, ticket, answers)
+                Some(Effect::Receipt { request_id, answers }) => {
+                    self.store.receipts.note(self.index, request_id, answers)
                 }
                 _ => {}
             }
@@ -139,16 +139,16 @@ impl KvMachine {
                 return;
             }
         }
-        let mut draft = Draft::for_entry(&self.contents, &COUNTS, index, self.time);
-        effects.into_iter().for_each(|effect| draft.apply(effect));
-        let changes = draft.replace_changes(Changes::default());
+        let mut write_batch = WriteBatch::for_entry(&self.contents, &COUNTS, index, self.time);
+        effects.into_iter().for_each(|effect| write_batch.apply(effect));
+        let changes = write_batch.replace_changes(Changes::default());
         self.commit(index, changes, true);
     }
 
     /// Stores the changes of an entry. Old entries do not note the keys that [may
     /// vanish](KvMachine::write_key).
     pub(super) fn commit(&mut self, index: u64, mut changes: Changes, notes_vanishing: bool) {
-        // The draft has counted its values, also those that it has replaced again.
+        // The write batch has counted its values, also those that it has replaced again.
         let allocated = self.allocated + changes.allocated;
         for database in changes.emptied() {
             self.empty(index, database);
@@ -164,7 +164,7 @@ impl KvMachine {
         if let Some((session, outcome)) = changes.remembered.map(|boxed| *boxed) {
             self.remember(index, session, outcome);
         }
-        self.notices.extend(changes.notices.into_iter().map(|notice| (index, notice)));
+        self.apply_events.extend(changes.apply_events.into_iter().map(|event| (index, event)));
     }
 
     pub(super) fn remember(&mut self, index: u64, session: Session, outcome: Outcome) {

@@ -1,6 +1,6 @@
 //! The time of the log, and the removal of expired keys.
 //!
-//! Keys end by the clock of the log: an entry may carry the leader's time, and from then on the
+//! Keys expire by the clock of the log: an entry may carry the leader's time, and from then on the
 //! keys whose deadline it has reached do not exist. They are removed later, some with each such
 //! entry. Only an entry of its own kind sets that clock back, and only when all of them are gone.
 
@@ -13,7 +13,7 @@ use crate::keyspace::key::HashedKey;
 use crate::keyspace::page::HeldValue;
 use crate::keyspace::{Item, is_hidden};
 
-/// Keys that one entry removes because they have ended. Part of the state machine: equal on every
+/// Keys that one entry removes because they have expired. Part of the state machine: equal on every
 /// node.
 const EXPIRY_STEP: usize = 256;
 
@@ -33,9 +33,9 @@ impl KvMachine {
         self.time = time;
     }
 
-    /// Removes some of the keys that have ended. None of them was set by this entry: such a
+    /// Removes some of the keys that have expired. None of them was set by this entry: such a
     /// deadline is in the future.
-    pub(super) fn remove_ended(&mut self, index: u64) {
+    pub(super) fn remove_expired(&mut self, index: u64) {
         let mut left = EXPIRY_STEP;
         for database in 0..DATABASES {
             while left > 0
@@ -47,7 +47,7 @@ impl KvMachine {
                     Some(rest) => self.set_item(index, database, key, rest),
                     None => drop(self.remove(index, database, key)),
                 }
-                self.ended_keys += u64::from(item.has_ended(self.time));
+                self.ended_keys += u64::from(item.has_expired(self.time));
                 left -= 1;
             }
         }
@@ -66,7 +66,7 @@ impl KvMachine {
         self.contents.database(database).read(key, u64::MAX, if_due)?
     }
 
-    /// Tells the clients of this node about such a key. Returns what is left of it.
+    /// Notifies the clients of this node of such a key. Returns what is left of it.
     pub(super) fn note_expiry(&mut self, database: u8, key: &[u8], item: &Item) -> Option<Item> {
         let rest = item.clone().at(self.time);
         if self.wants_expiry() && !is_hidden(database, key) {

@@ -1,8 +1,8 @@
 //! Removes all keys of a database. [`sweeps`](super::sweeps) frees their memory later.
 
 use super::{KvMachine, Totals};
+use crate::keyspace::apply_events::ApplyEvent;
 use crate::keyspace::contents::Contents;
-use crate::keyspace::notices::Notice;
 
 /// A flush of up to so many versions notes each key for `WATCH`. After a larger one, `EXEC` cannot
 /// judge the keys that did not exist.
@@ -11,8 +11,10 @@ const MAX_RECORDED_FLUSH: usize = 16 << 10;
 impl KvMachine {
     /// Removes all keys of a database, in bounded time.
     pub(super) fn empty(&mut self, index: u64, database: u8) {
-        if self.store.notices.wants_changes() && !matches!(self.notices.last(), Some((_, Notice::Flushed))) {
-            self.notices.push((index, Notice::Flushed));
+        if self.store.apply_events.wants_changes()
+            && !matches!(self.apply_events.last(), Some((_, ApplyEvent::Flushed)))
+        {
+            self.apply_events.push((index, ApplyEvent::Flushed));
         }
         self.has_changed_users = true;
         let totals = &mut self.databases[usize::from(database)];

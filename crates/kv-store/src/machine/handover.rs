@@ -12,13 +12,13 @@ use bytes::Bytes;
 use kv_protocol::slots::{Ownership, Phase, Slots, slot};
 
 use super::KvMachine;
+use crate::keyspace::apply_events::ApplyEvent;
 use crate::keyspace::item::Item;
-use crate::keyspace::notices::Notice;
 
 #[derive(Debug, Default)]
 pub(super) struct Handover {
     /// The expiries in frozen slots, each with its deadline. These slots get no further keys.
-    held: Vec<(u64, Notice)>,
+    held: Vec<(u64, ApplyEvent)>,
     /// The last `Own` of this shard.
     gain: Option<Gain>,
 }
@@ -33,10 +33,10 @@ struct Gain {
 impl KvMachine {
     /// Reports that a key or some of its fields have expired, unless another shard does.
     pub(super) fn report_expiry(&mut self, database: u8, key: &[u8], item: &Item, is_gone: bool) {
-        let has_fields = !item.has_ended(self.time);
+        let has_fields = !item.has_expired(self.time);
         let due = if has_fields { item.value.next_expiry() } else { item.deadline };
-        let notice = Notice::Expired { database, key: Bytes::copy_from_slice(key), has_fields, is_gone };
-        let Some(routes) = &self.shard.routes else { return self.notices.push((self.index, notice)) };
+        let event = ApplyEvent::Expired { database, key: Bytes::copy_from_slice(key), has_fields, is_gone };
+        let Some(routes) = &self.shard.routes else { return self.apply_events.push((self.index, event)) };
         let is_in = |phase| routes.own.moving(phase).is_some_and(|open| open.slots.contains(slot(key)));
         let reports = if self.shard.is_foreign(key) {
             is_in(Phase::Released) && due <= routes.own.handover
@@ -44,9 +44,9 @@ impl KvMachine {
             !self.has_expired_at_source(database, key, item, due)
         };
         if reports && is_in(Phase::Frozen) {
-            self.shard.handover.held.push((due, notice));
+            self.shard.handover.held.push((due, event));
         } else if reports {
-            self.notices.push((self.index, notice));
+            self.apply_events.push((self.index, event));
         }
     }
 
@@ -73,7 +73,7 @@ impl KvMachine {
             let is_handed_over = own.moving(Phase::Released).is_some() && own.handover > 0;
             let mut held = std::mem::take(&mut handover.held);
             held.retain(|(due, _)| !is_handed_over || *due <= own.handover);
-            self.notices.extend(held.into_iter().map(|(_, notice)| (self.index, notice)));
+            self.apply_events.extend(held.into_iter().map(|(_, event)| (self.index, event)));
         }
     }
 }

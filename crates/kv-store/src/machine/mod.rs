@@ -43,11 +43,11 @@ use raft_core::replica::{FrozenState, StateMachine};
 
 use crate::budget::{Charge, Part};
 use crate::clock::Clock;
+use crate::keyspace::apply_events::ApplyEvent;
 use crate::keyspace::changes::Fresh;
 use crate::keyspace::contents::Contents;
 use crate::keyspace::database::Database;
 use crate::keyspace::deadlines::Deadlines;
-use crate::keyspace::notices::Notice;
 use crate::keyspace::sessions::SessionTable;
 use crate::keyspace::{Pin, Store};
 use ahead::Ahead;
@@ -95,10 +95,10 @@ pub struct KvMachine {
     ended_keys: u64,
     /// What is left of databases that were emptied.
     sweeps: Sweeps,
-    /// What watches will be told.
+    /// What watches will get.
     fresh: Fresh,
-    /// What the clients of this node will be told, each with its entry.
-    notices: Vec<(u64, Notice)>,
+    /// What the clients of this node will get, each with its entry.
+    apply_events: Vec<(u64, ApplyEvent)>,
     /// The connection of this node that has made the present entry, see `Effect::Author`.
     author: u64,
     /// The users may have changed since the last publication.
@@ -164,7 +164,7 @@ impl KvMachine {
             ended_keys: 0,
             sweeps: Sweeps::default(),
             fresh: Fresh::default(),
-            notices: Vec::new(),
+            apply_events: Vec::new(),
             author: 0,
             has_changed_users: false,
             edits: Vec::new(),
@@ -190,12 +190,12 @@ impl KvMachine {
         self.replaced = store.budget.charge(Part::Replaced);
         store.receipts.note_gap();
         store.replace(Arc::clone(&self.contents));
-        store.changes().restart(self.shard.holding(self.index));
+        store.changes().restart(self.shard.epoch(self.index));
         store.set_routes(&self.shard.routes);
-        store.notices.shared_changes.fetch_add(1, Ordering::SeqCst);
-        store.notices.relay.restart(self.index);
-        store.notices.user_changes.fetch_add(1, Ordering::SeqCst);
-        store.notices.publish(self.index, &mut vec![(self.index, Notice::Gap)]);
+        store.apply_events.shared_changes.fetch_add(1, Ordering::SeqCst);
+        store.apply_events.relay.restart(self.index);
+        store.apply_events.user_changes.fetch_add(1, Ordering::SeqCst);
+        store.apply_events.publish(self.index, &mut vec![(self.index, ApplyEvent::Gap)]);
     }
 
     /// The read side. Stays valid across restores.
@@ -233,7 +233,7 @@ impl StateMachine for KvMachine {
         let before = self.allocated;
         let outcome = match self.ahead.take_blind(id) {
             // An export of slots needs the decoded effects.
-            Some(entry) if self.shard.tapped.is_none() => self.apply_blind(id.index, &entry, &command),
+            Some(entry) if self.shard.captured.is_none() => self.apply_blind(id.index, &entry, &command),
             _ => {
                 let entry = self.ahead.decode(id, command).map_err(of_newer_release)?;
                 self.apply_entry(id.index, entry)

@@ -13,10 +13,10 @@ use kv_protocol::command::{Command, CommandError, Condition, Limits, Outcome, Wr
 
 use super::KvMachine;
 use crate::keyspace::changed::Changes;
-use crate::keyspace::draft::Draft;
 use crate::keyspace::item::Item;
 use crate::keyspace::page::own;
 use crate::keyspace::sessions::{self, Admission};
+use crate::keyspace::write_batch::WriteBatch;
 use crate::redis::{self, parse_integer};
 use crate::value::Value;
 
@@ -51,10 +51,10 @@ impl KvMachine {
     pub(super) fn run(&mut self, index: u64, batch: &Batch) -> Outcome {
         let contents = Arc::clone(&self.contents);
         let counts = self.counts();
-        let mut draft = Draft::for_entry(&contents, &counts, index, self.time)
+        let mut write_batch = WriteBatch::for_entry(&contents, &counts, index, self.time)
             .with_old_rules(batch.rules, batch.value_bytes);
-        let replies = execute(&mut draft, batch);
-        self.commit(index, draft.replace_changes(Changes::default()), false);
+        let replies = execute(&mut write_batch, batch);
+        self.commit(index, write_batch.replace_changes(Changes::default()), false);
         Outcome::Stored { stored: true, previous: Some(encode_replies(&replies)) }
     }
 
@@ -154,7 +154,7 @@ impl KvMachine {
     /// The same with the deadline.
     fn get_string(&self, key: &Bytes) -> Option<(Bytes, u64)> {
         let item = self.contents.database(0).get(key, u64::MAX)?.1.item;
-        if item.has_ended(self.time) {
+        if item.has_expired(self.time) {
             return None;
         }
         item.value.string().map(|value| (value, item.deadline))
@@ -162,25 +162,28 @@ impl KvMachine {
 }
 
 /// Executes programs until their replies and their work reach `reply_bytes`, and at least one.
-fn execute(draft: &mut Draft<'_>, Batch { rules, reply_bytes, programs, .. }: &Batch) -> Vec<Reply> {
+fn execute(
+    write_batch: &mut WriteBatch<'_>,
+    Batch { rules, reply_bytes, programs, .. }: &Batch,
+) -> Vec<Reply> {
     let mut replies = Vec::with_capacity(programs.len());
     let mut bytes = 0;
     for program in programs {
-        let reply = redis::run(draft, program);
-        let stop = draft.take_stop();
+        let reply = redis::run(write_batch, program);
+        let stop = write_batch.take_stop();
         if let Some(stop) = stop
             && *rules >= Rules::Corrected
         {
             // Only the changes of the programs before it stay.
-            draft.undo();
-            draft.restart_meter();
-            programs[..replies.len()].iter().for_each(|program| drop(redis::run(draft, program)));
+            write_batch.undo();
+            write_batch.restart_meter();
+            programs[..replies.len()].iter().for_each(|program| drop(redis::run(write_batch, program)));
             replies.push(Reply::Error(stop.transaction_error().into()));
             break;
         }
         bytes += reply.bytes();
         replies.push(reply);
-        if bytes.saturating_add(draft.work()) >= *reply_bytes {
+        if bytes.saturating_add(write_batch.work()) >= *reply_bytes {
             break;
         }
     }
@@ -192,5 +195,5 @@ fn last_of_each(pairs: &[(Bytes, Bytes)]) -> Vec<&(Bytes, Bytes)> {
     let mut order: Vec<usize> = (0..pairs.len()).collect();
     order.sort_unstable_by(|a, b| pairs[*a].0.cmp(&pairs[*b].0).then(b.cmp(a)));
     order.dedup_by(|later, kept| pairs[*later].0 == pairs[*kept].0);
-    order.into_iter().map(|place| &pairs[place]).collect()
+    order.into_iter().map(|index| &pairs[index]).collect()
 }

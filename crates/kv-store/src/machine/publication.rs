@@ -30,11 +30,11 @@ impl KvMachine {
         self.contents.publish(self.summary());
         if self.has_changed_users {
             self.has_changed_users = false;
-            self.store.notices.user_changes.fetch_add(1, Ordering::SeqCst);
+            self.store.apply_events.user_changes.fetch_add(1, Ordering::SeqCst);
         }
         self.publish_shard();
         self.store.changes().publish(self.index, &mut self.fresh);
-        self.store.notices.publish(self.index, &mut self.notices);
+        self.store.apply_events.publish(self.index, &mut self.apply_events);
         let horizon = self.contents.advance_horizon();
         (0..DATABASES).for_each(|database| self.settle(database, &horizon));
         // Behind the versions that they hide.

@@ -5,15 +5,15 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering;
 
 use kv_protocol::command::effect::{self, Effect};
-use kv_protocol::slots::{self, Holding, Phase, Routes, slot};
+use kv_protocol::slots::{self, Phase, Routes, SlotEpoch, slot};
 
 use super::KvMachine;
 use super::counter::Counter;
 use super::handover::Handover;
-use crate::keyspace::Draft;
-use crate::keyspace::notices::Notice;
+use crate::keyspace::WriteBatch;
+use crate::keyspace::apply_events::ApplyEvent;
+use crate::keyspace::capture::Captured;
 use crate::keyspace::reserved::{MAP, OWNERSHIP, RESERVED_DATABASE, is_shared};
-use crate::keyspace::tap::Tapped;
 
 #[derive(Debug, Default)]
 pub(super) struct Shard {
@@ -24,7 +24,7 @@ pub(super) struct Shard {
     /// Readers do not have `routes` yet.
     is_unpublished: bool,
     /// Set while this node exports slots.
-    pub(super) tapped: Option<Tapped>,
+    pub(super) captured: Option<Captured>,
     /// `None` in a cluster without shards.
     pub(super) counter: Option<Box<Counter>>,
     pub(super) handover: Handover,
@@ -32,11 +32,11 @@ pub(super) struct Shard {
 
 impl Shard {
     /// Its slots from entry `index` on.
-    pub(super) fn holding(&self, index: u64) -> Holding {
-        Holding::of(index, self.routes.as_ref().map(|routes| &*routes.own))
+    pub(super) fn epoch(&self, index: u64) -> SlotEpoch {
+        SlotEpoch::of(index, self.routes.as_ref().map(|routes| &*routes.own))
     }
 
-    /// Whether a key is on its way in or out. Its owner tells clients about it.
+    /// Whether a key is on its way in or out. Its owner notifies clients of it.
     #[inline]
     pub(super) fn is_foreign(&self, key: &[u8]) -> bool {
         self.routes.as_ref().is_some_and(|it| it.own.foreign.is_some() && !it.own.slots.contains(slot(key)))
@@ -57,9 +57,9 @@ impl KvMachine {
 
     pub(super) fn load_routes(&mut self) {
         let counts = Default::default();
-        let mut draft = Draft::for_entry(&self.contents, &counts, self.index, self.time);
-        draft.load_ownership();
-        self.shard.routes = draft.routes().map(Arc::new);
+        let mut write_batch = WriteBatch::for_entry(&self.contents, &counts, self.index, self.time);
+        write_batch.load_ownership();
+        self.shard.routes = write_batch.routes().map(Arc::new);
         if let Some(routes) = &self.shard.routes {
             self.contents.arrivals.note(self.index, &routes.own);
             self.shard.counter.get_or_insert_default().follow(&routes.own);
@@ -77,7 +77,7 @@ impl KvMachine {
     /// Makes a move fail during which the time of the log goes back: keys have expired in only one
     /// of its shards.
     pub(super) fn note_set_back(&mut self) {
-        self.shard.tapped.iter_mut().for_each(Tapped::note_set_back);
+        self.shard.captured.iter_mut().for_each(Captured::note_set_back);
         if let Some(open) = self.shard.routes.as_ref().and_then(|it| it.own.moving(Phase::Importing)) {
             self.contents.arrivals.set_back_in.lock(|last| *last = Some(open.number));
         }
@@ -86,31 +86,31 @@ impl KvMachine {
     /// Notes that the present entry changes a reserved key.
     pub(super) fn note_reserved(&mut self, key: &[u8]) {
         self.shard.has_changed |= key == OWNERSHIP || key == MAP;
-        self.store.notices.shared_changes.fetch_add(u64::from(is_shared(key)), Ordering::SeqCst);
+        self.store.apply_events.shared_changes.fetch_add(u64::from(is_shared(key)), Ordering::SeqCst);
     }
 
     /// Takes over what entry `index` has changed about the shards.
     pub(super) fn follow_routes(&mut self, index: u64) {
-        let held = self.shard.holding(index).slots;
+        let held = self.shard.epoch(index).slots;
         let former = self.shard.routes.take();
         self.load_routes();
-        let holding = self.shard.holding(index);
-        if holding.slots != held {
-            self.fresh.note_holding(holding);
+        let epoch = self.shard.epoch(index);
+        if epoch.slots != held {
+            self.fresh.note_epoch(epoch);
         }
         self.shard.has_changed = false;
         self.shard.is_unpublished = true;
         let Some((former, new)) = former.zip(self.shard.routes.clone()) else { return };
         self.follow_handover(&former.own, &new.own);
-        if new.own.slots.len() < former.own.slots.len() && self.store.notices.wants_changes() {
+        if new.own.slots.len() < former.own.slots.len() && self.store.apply_events.wants_changes() {
             // Further changes of these keys do not pass this log.
-            self.notices.push((index, Notice::Flushed));
+            self.apply_events.push((index, ApplyEvent::Flushed));
         }
     }
 
     /// Whether a client may want to know that a key has expired.
     pub(super) fn wants_expiry(&self) -> bool {
-        self.store.notices.is_wanted() || self.shard.routes.is_some()
+        self.store.apply_events.is_wanted() || self.shard.routes.is_some()
     }
 
     /// Follows a publication.
@@ -121,11 +121,14 @@ impl KvMachine {
             store.set_routes(&self.shard.routes);
         }
         if self.shard.routes.is_some() {
-            store.tap.publish(&mut self.shard.tapped, || store.view().pin_one());
+            store.capture.publish(&mut self.shard.captured, || store.view().pin_one());
             if let Some(clock) = store.clock {
-                store.notices.relay.expire_interest(clock.now());
+                store.apply_events.relay.expire_interest(clock.now());
             }
-            store.notices.relay.publish(self.index, &self.notices, |author| store.receipts.author(author));
+            store
+                .apply_events
+                .relay
+                .publish(self.index, &self.apply_events, |author| store.receipts.author(author));
         }
     }
 }

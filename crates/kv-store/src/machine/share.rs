@@ -37,7 +37,7 @@ fn hash_key(
         // As in the first release, so that its nodes agree.
         return hash;
     }
-    let mut place = [database; 9];
-    place[1..].copy_from_slice(&deadline.to_be_bytes());
-    xxh3_64_with_seed(&place, hash)
+    let mut prefix = [database; 9];
+    prefix[1..].copy_from_slice(&deadline.to_be_bytes());
+    xxh3_64_with_seed(&prefix, hash)
 }

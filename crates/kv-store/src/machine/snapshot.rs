@@ -37,7 +37,7 @@ use kv_protocol::command::write::{MAX_KEY_BYTES, MAX_VALUE_BYTES};
 use crate::keyspace::item::{Datum, Item};
 use crate::keyspace::page::HeldValue;
 use crate::keyspace::pin::Pin;
-use crate::keyspace::removals::PLACES;
+use crate::keyspace::removals::CELLS;
 use crate::keyspace::sessions::SessionRecord;
 use crate::keyspace::summary::Summary;
 use crate::value::record::Records;
@@ -343,7 +343,7 @@ impl<'a> SnapshotReader<'a> {
                     block.removals.push(index);
                 }
                 let last = block.removals.iter().max().copied().unwrap_or(0);
-                if block.removals.len() != PLACES || last > self.header.applied_index {
+                if block.removals.len() != CELLS || last > self.header.applied_index {
                     return Err(self.damaged("the table of removals is not one of this state"));
                 }
             }

@@ -11,11 +11,11 @@ use bytes::Bytes;
 
 use super::share::share;
 use super::{KvMachine, Totals};
+use crate::keyspace::apply_events::ApplyEvent;
 use crate::keyspace::database::Share;
 use crate::keyspace::due::Due;
 use crate::keyspace::item::Datum;
 use crate::keyspace::key::HashedKey;
-use crate::keyspace::notices::Notice;
 use crate::keyspace::page::{Held, HeldValue, MAX_PACKED_BYTES};
 use crate::keyspace::{Item, USERS, is_hidden};
 use crate::value::Value;
@@ -87,10 +87,10 @@ impl KvMachine {
         value: Option<HeldValue<'_>>,
         notes_vanishing: bool,
     ) {
-        if let Some(ended) = self.expired(database, key)
+        if let Some(expired) = self.expired(database, key)
             && self.wants_expiry()
         {
-            self.note_expiry(database, key.bytes, &ended);
+            self.note_expiry(database, key.bytes, &expired);
         }
         let may_vanish = match value {
             Some(value) => {
@@ -114,7 +114,7 @@ impl KvMachine {
     /// Sets a key. An entry sets a key at most once. Returns the deadline that it had.
     fn set(&mut self, index: u64, database: u8, key: HashedKey<'_>, value: HeldValue<'_>) -> u64 {
         if database == 0 && !self.shard.is_foreign(key.bytes) {
-            if self.expired(0, key).is_some_and(|old| old.has_ended(self.time)) {
+            if self.expired(0, key).is_some_and(|old| old.has_expired(self.time)) {
                 self.fresh.note_removed(index, key.bytes);
             }
             self.fresh.note_set(index, key.bytes, &value);
@@ -126,9 +126,12 @@ impl KvMachine {
         self.put(database, key, &Held { revision: index, string: Some(value) }, added.due)
     }
 
-    /// Removes a key and gives its value, if it was there and had not ended.
+    /// Removes a key and gives its value, if it was there and had not expired.
     pub(super) fn unset(&mut self, index: u64, database: u8, key: &[u8]) -> Option<Bytes> {
-        self.remove(index, database, key.into()).filter(|old| !old.has_ended(self.time))?.value.into_string()
+        self.remove(index, database, key.into())
+            .filter(|old| !old.has_expired(self.time))?
+            .value
+            .into_string()
     }
 
     /// Removes a key and returns what it held, whether that has expired or not.
@@ -156,9 +159,9 @@ impl KvMachine {
         if is_hidden(database, key) {
             self.has_changed_users |= key == USERS;
             self.note_reserved(key);
-        } else if self.store.notices.wants_changes() && !self.shard.is_foreign(key) {
-            let notice = Notice::Changed { key: Bytes::copy_from_slice(key), author: self.author };
-            self.notices.push((new.revision, notice));
+        } else if self.store.apply_events.wants_changes() && !self.shard.is_foreign(key) {
+            let event = ApplyEvent::Changed { key: Bytes::copy_from_slice(key), author: self.author };
+            self.apply_events.push((new.revision, event));
         }
         let share = |revision, old: HeldValue<'_>| share(database, key, revision, old);
         let replaced = self.contents.database(database).put(hashed, new, share);

@@ -131,7 +131,7 @@ impl Listpack {
         let back = (0..back_bytes(length)).rev().enumerate();
         self.body.extend(head.iter().chain(rest));
         self.body.extend(
-            back.map(|(place, digit)| (length >> (7 * digit) & 127) as u8 | if place > 0 { 128 } else { 0 }),
+            back.map(|(index, digit)| (length >> (7 * digit) & 127) as u8 | if index > 0 { 128 } else { 0 }),
         );
         self.count += 1;
     }

@@ -63,10 +63,10 @@ mod tests {
         assert_eq!(read(OF_REDIS), Ok(vec![code.as_bytes().to_vec()]));
         let own = write([Bytes::from(code), Bytes::new()].into_iter());
         assert_eq!(read(&own), Ok(vec![code.as_bytes().to_vec(), Vec::new()]));
-        for place in 0..OF_REDIS.len() {
+        for index in 0..OF_REDIS.len() {
             let mut damaged = OF_REDIS.to_vec();
-            damaged[place] ^= 1;
-            assert!(read(&damaged).is_err() && read(&OF_REDIS[..place]).is_err(), "{place}");
+            damaged[index] ^= 1;
+            assert!(read(&damaged).is_err() && read(&OF_REDIS[..index]).is_err(), "{index}");
         }
     }
 

@@ -7,7 +7,7 @@ use super::source::{Dialect, RdbError, Reader, Result};
 use super::values::{self, Found};
 use crate::value::Value;
 
-/// The longest string that Redis takes unless it is told otherwise.
+/// The longest string that Redis takes unless it is configured otherwise.
 const MAX_STRING_BYTES: u64 = 512 << 20;
 
 /// A transfer without a file, as by `redis-cli --rdb -`, ends with so many hexadecimal digits.

@@ -127,11 +127,11 @@ fn a_file_of_redis_is_read() {
 
 #[test]
 fn a_cut_or_changed_file_is_refused() {
-    for place in 0..OF_REDIS.len() {
-        assert!(parts(&OF_REDIS[..place]).is_err(), "cut at {place}");
+    for index in 0..OF_REDIS.len() {
+        assert!(parts(&OF_REDIS[..index]).is_err(), "cut at {index}");
         let mut changed = OF_REDIS.to_vec();
-        changed[place] ^= 4;
-        assert!(parts(&changed).is_err(), "changed at {place}");
+        changed[index] ^= 4;
+        assert!(parts(&changed).is_err(), "changed at {index}");
     }
     let cut = parts(&OF_REDIS[..300]).unwrap_err();
     assert!(cut.contains("it is cut: it ends at byte"), "{cut}");
@@ -252,7 +252,7 @@ fn a_written_file_is_read_again() {
 fn the_checksum_does_not_depend_on_how_bytes_come() {
     assert_eq!(checksum(0, b"123456789"), 0xe9c6_d914_c4b8_d9ca);
     let bytes: Vec<u8> = (0..100).collect();
-    for place in 0..bytes.len() {
-        assert_eq!(checksum(checksum(0, &bytes[..place]), &bytes[place..]), checksum(0, &bytes));
+    for index in 0..bytes.len() {
+        assert_eq!(checksum(checksum(0, &bytes[..index]), &bytes[index..]), checksum(0, &bytes));
     }
 }

@@ -6,12 +6,12 @@
 //! | intersection | the shortest length, for each set |
 //! | difference | for each set, about the shorter of its length and that of the first |
 //!
-//! A result is incomplete if the draft is stopped.
+//! A result is incomplete if the write batch is stopped.
 
-use super::Draft;
+use super::WriteBatch;
 use super::collections::{change, metered};
 use crate::hash::{HashMap, HashSet};
-use crate::keyspace::draft::CHANGE_WORK;
+use crate::keyspace::write_batch::CHANGE_WORK;
 use crate::value::Collection;
 use crate::value::record::Record;
 
@@ -37,8 +37,8 @@ pub(super) enum Operation {
 pub(super) trait Scoring {
     type Score: Copy;
 
-    /// The score of a record with this value in the set at `place`.
-    fn score(&self, place: usize, value: &[u8]) -> Self::Score;
+    /// The score of a record with this value in the set at `index`.
+    fn score(&self, index: usize, value: &[u8]) -> Self::Score;
 
     fn aggregate(&self, one: Self::Score, other: Self::Score) -> Self::Score;
 }
@@ -56,17 +56,17 @@ impl Operation {
     /// Returns each member of the result once. Scores are aggregated in the order of `sets`.
     pub(super) fn members<'a, S: Scoring>(
         self,
-        draft: &Draft<'_>,
+        batch: &WriteBatch<'_>,
         sets: &'a [Collection],
         scoring: &S,
     ) -> Vec<(&'a [u8], S::Score)> {
         match self {
-            Operation::Union => union(draft, sets, scoring),
+            Operation::Union => union(batch, sets, scoring),
             Operation::Intersection => {
-                intersection(draft, sets, scoring).take_while(|_| draft.hold(MEMBER_BYTES)).collect()
+                intersection(batch, sets, scoring).take_while(|_| batch.hold(MEMBER_BYTES)).collect()
             }
-            Operation::Difference => difference(draft, sets)
-                .take_while(|_| draft.hold(MEMBER_BYTES))
+            Operation::Difference => difference(batch, sets)
+                .take_while(|_| batch.hold(MEMBER_BYTES))
                 .map(|(member, value)| (member, scoring.score(0, value)))
                 .collect(),
         }
@@ -74,22 +74,22 @@ impl Operation {
 }
 
 fn union<'a, S: Scoring>(
-    draft: &Draft<'_>,
+    batch: &WriteBatch<'_>,
     sets: &'a [Collection],
     scoring: &S,
 ) -> Vec<(&'a [u8], S::Score)> {
     let mut members: Vec<(&[u8], S::Score)> = Vec::new();
-    if !affords(draft, sets.iter().map(Collection::len).sum()) {
+    if !affords(batch, sets.iter().map(Collection::len).sum()) {
         return members;
     }
     let mut ranks = HashMap::default();
-    for (place, set) in sets.iter().enumerate() {
-        for (member, value) in walk(draft, set) {
-            let score = scoring.score(place, value);
+    for (index, set) in sets.iter().enumerate() {
+        for (member, value) in walk(batch, set) {
+            let score = scoring.score(index, value);
             let rank = *ranks.entry(member).or_insert(members.len());
             match members.get_mut(rank) {
                 Some((_, sum)) => *sum = scoring.aggregate(*sum, score),
-                None if draft.hold(2 * MEMBER_BYTES) => members.push((member, score)),
+                None if batch.hold(2 * MEMBER_BYTES) => members.push((member, score)),
                 None => return members,
             }
         }
@@ -99,50 +99,50 @@ fn union<'a, S: Scoring>(
 
 /// It is lazy, for commands with a `LIMIT`.
 pub(super) fn intersection<'a, S: Scoring>(
-    draft: &Draft<'_>,
+    batch: &WriteBatch<'_>,
     sets: &'a [Collection],
     scoring: &S,
 ) -> impl Iterator<Item = (&'a [u8], S::Score)> {
-    let shortest = (0..sets.len()).min_by_key(|place| sets[*place].len()).unwrap_or(0);
-    metered(draft, sets[shortest].iter()).filter_map(move |(member, own)| {
-        let mut scores = sets.iter().enumerate().map(|(place, set)| {
-            let value = if place == shortest { own } else { look_up(draft, set, member)? };
-            Some(scoring.score(place, value))
+    let shortest = (0..sets.len()).min_by_key(|index| sets[*index].len()).unwrap_or(0);
+    metered(batch, sets[shortest].iter()).filter_map(move |(member, own)| {
+        let mut scores = sets.iter().enumerate().map(|(index, set)| {
+            let value = if index == shortest { own } else { look_up(batch, set, member)? };
+            Some(scoring.score(index, value))
         });
         let first = scores.next()??;
         Some((member, scores.try_fold(first, |sum, score| Some(scoring.aggregate(sum, score?)))?))
     })
 }
 
-fn difference<'a>(draft: &Draft<'_>, sets: &'a [Collection]) -> impl Iterator<Item = Record<'a>> {
+fn difference<'a>(batch: &WriteBatch<'_>, sets: &'a [Collection]) -> impl Iterator<Item = Record<'a>> {
     let first = &sets[0];
     let (walked, probed): (Vec<&Collection>, Vec<&Collection>) =
         sets[1..].iter().partition(|set| set.len() * WALKED_RATIO < first.len());
     let mut removed = HashSet::default();
-    if affords(draft, first.len() + walked.iter().map(|set| set.len()).sum::<usize>()) {
-        for (member, _) in walked.into_iter().flat_map(|set| walk(draft, set)) {
-            if !removed.contains(member) && look_up(draft, first, member).is_some() {
-                draft.hold(MEMBER_BYTES);
+    if affords(batch, first.len() + walked.iter().map(|set| set.len()).sum::<usize>()) {
+        for (member, _) in walked.into_iter().flat_map(|set| walk(batch, set)) {
+            if !removed.contains(member) && look_up(batch, first, member).is_some() {
+                batch.hold(MEMBER_BYTES);
                 removed.insert(member);
             }
         }
     }
-    walk(draft, first).filter(move |(member, _)| {
-        !removed.contains(member) && probed.iter().all(|set| look_up(draft, set, member).is_none())
+    walk(batch, first).filter(move |(member, _)| {
+        !removed.contains(member) && probed.iter().all(|set| look_up(batch, set, member).is_none())
     })
 }
 
-/// Whether a [`walk`] over so many records is within the limit. Stops the draft if it is not.
-fn affords(draft: &Draft<'_>, records: usize) -> bool {
-    draft.affords(records.saturating_mul(CHANGE_WORK + MEMBER_WORK))
+/// Whether a [`walk`] over so many records is within the limit. Stops the write batch if it is not.
+fn affords(batch: &WriteBatch<'_>, records: usize) -> bool {
+    batch.affords(records.saturating_mul(CHANGE_WORK + MEMBER_WORK))
 }
 
 /// The records of a set, each of which is looked for in a hash table.
-fn walk<'a>(draft: &Draft<'_>, set: &'a Collection) -> impl Iterator<Item = Record<'a>> {
-    metered(draft, set.iter()).inspect(move |_| draft.count_work(MEMBER_WORK))
+fn walk<'a>(batch: &WriteBatch<'_>, set: &'a Collection) -> impl Iterator<Item = Record<'a>> {
+    metered(batch, set.iter()).inspect(move |_| batch.count_work(MEMBER_WORK))
 }
 
-fn look_up<'a>(draft: &Draft<'_>, set: &'a Collection, member: &[u8]) -> Option<&'a [u8]> {
-    draft.count_work(member.len());
-    if change(draft) { set.get(member) } else { None }
+fn look_up<'a>(batch: &WriteBatch<'_>, set: &'a Collection, member: &[u8]) -> Option<&'a [u8]> {
+    batch.count_work(member.len());
+    if change(batch) { set.get(member) } else { None }
 }

@@ -4,7 +4,7 @@ use bytes::Bytes;
 
 use super::spec::*;
 use super::strings::{patch, window};
-use super::{Draft, Options, Reply, Result, SYNTAX, Words, long_string, number};
+use super::{Options, Reply, Result, SYNTAX, Words, WriteBatch, long_string, number};
 
 #[rustfmt::skip]
 pub(super) fn rows() -> Vec<Spec> {
@@ -74,17 +74,17 @@ impl Field {
     }
 
     fn get(self, value: &[u8]) -> i64 {
-        let bit = |place: usize| value.get(place / 8).is_some_and(|byte| byte & (0x80 >> (place % 8)) != 0);
+        let bit = |index: usize| value.get(index / 8).is_some_and(|byte| byte & (0x80 >> (index % 8)) != 0);
         let number = (0..self.bits as usize)
-            .fold(0_u64, |number, place| number << 1 | u64::from(bit(self.offset + place)));
+            .fold(0_u64, |number, index| number << 1 | u64::from(bit(self.offset + index)));
         self.wrapped(i128::from(number)) as i64
     }
 
     fn set(self, value: &mut [u8], number: i64) {
-        for place in 0..self.bits as usize {
-            let is_set = number as u64 >> (self.bits as usize - 1 - place) & 1 == 1;
-            let byte = &mut value[(self.offset + place) / 8];
-            let mask = 0x80 >> ((self.offset + place) % 8);
+        for index in 0..self.bits as usize {
+            let is_set = number as u64 >> (self.bits as usize - 1 - index) & 1 == 1;
+            let byte = &mut value[(self.offset + index) / 8];
+            let mask = 0x80 >> ((self.offset + index) % 8);
             *byte = if is_set { *byte | mask } else { *byte & !mask };
         }
     }
@@ -146,49 +146,50 @@ fn parse(words: Words<'_>) -> Result<Vec<(Field, Action, Overflow)>> {
     Ok(actions)
 }
 
-/// Returns the bytes that hold a field, and the field within them. `None` if the draft is stopped.
-fn load(draft: &Draft<'_>, key: &Bytes, field: Field) -> Result<Option<(Vec<u8>, Field)>> {
+/// Returns the bytes that hold a field, and the field within them. `None` if the write batch is
+/// stopped.
+fn load(batch: &WriteBatch<'_>, key: &Bytes, field: Field) -> Result<Option<(Vec<u8>, Field)>> {
     // Each field looks its key up again.
-    draft.count_work(if draft.is_old() { 0 } else { 8 * key.len() });
-    if !draft.affords(0) {
+    batch.count_work(if batch.is_old() { 0 } else { 8 * key.len() });
+    if !batch.affords(0) {
         return Ok(None);
     }
     Ok(Some((
-        window(draft, key, field.offset / 8..field.end())?,
+        window(batch, key, field.offset / 8..field.end())?,
         Field { offset: field.offset % 8, ..field },
     )))
 }
 
-fn bitfield_ro(draft: &Draft<'_>, words: Words<'_>) -> Result {
+fn bitfield_ro(batch: &WriteBatch<'_>, words: Words<'_>) -> Result {
     let key = words.get(1);
     let actions = parse(words)?;
     let mut replies = Vec::new();
     if actions.iter().any(|(_, action, _)| !matches!(action, Action::Get)) {
         return Err("ERR BITFIELD_RO only supports the GET subcommand".into());
     }
-    long_string(draft, key)?;
+    long_string(batch, key)?;
     for (field, ..) in actions {
-        let Some((bytes, field)) = load(draft, key, field)? else { break };
+        let Some((bytes, field)) = load(batch, key, field)? else { break };
         replies.push(Reply::Integer(field.get(&bytes)));
     }
     Ok(Reply::Array(replies))
 }
 
-fn bitfield(draft: &mut Draft<'_>, words: Words<'_>) -> Result {
+fn bitfield(batch: &mut WriteBatch<'_>, words: Words<'_>) -> Result {
     let actions = parse(words)?;
     let writes = |action: &Action| !matches!(action, Action::Get);
     let needed = actions.iter().filter(|(_, action, _)| writes(action)).map(|(field, ..)| field.end()).max();
     let key = words.get(1);
     // The string gets its length first, even if no field is changed.
     let last = needed.map_or(0..0, |end| end - 1..end);
-    let byte = window(draft, key, last.clone())?;
+    let byte = window(batch, key, last.clone())?;
     if needed.is_some() {
-        patch(draft, key, last.start, byte.into())?;
+        patch(batch, key, last.start, byte.into())?;
     }
     let mut replies = Vec::with_capacity(actions.len());
     for (field, action, overflow) in actions {
         let first = field.offset / 8;
-        let Some((mut bytes, field)) = load(draft, key, field)? else { break };
+        let Some((mut bytes, field)) = load(batch, key, field)? else { break };
         let before = field.get(&bytes);
         let (reply, new) = match action {
             Action::Get => (Some(before), None),
@@ -203,8 +204,8 @@ fn bitfield(draft: &mut Draft<'_>, words: Words<'_>) -> Result {
         };
         if let Some(new) = new {
             field.set(&mut bytes, new);
-            patch(draft, key, first, bytes.into())?;
-            draft.notify(b'$', "setbit", key);
+            patch(batch, key, first, bytes.into())?;
+            batch.notify(b'$', "setbit", key);
         }
         replies.push(reply.map_or(Reply::Null, Reply::Integer));
     }

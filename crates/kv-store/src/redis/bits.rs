@@ -5,7 +5,7 @@ use kv_protocol::command::CommandError;
 use super::spec::*;
 use super::strings::{patch, window};
 use super::{
-    Draft, Reply, Result, SYNTAX, Words, count, delete, flag, long_string, look_up_all, number, put_as,
+    Reply, Result, SYNTAX, Words, WriteBatch, count, delete, flag, long_string, look_up_all, number, put_as,
     wrong_type,
 };
 use crate::keyspace::contents::Item;
@@ -35,25 +35,25 @@ fn offset(word: &[u8]) -> Result<usize> {
     offset.and_then(|offset| usize::try_from(offset).ok()).ok_or_else(|| BAD_OFFSET.into())
 }
 
-fn setbit(draft: &mut Draft<'_>, words: Words<'_>) -> Result {
+fn setbit(batch: &mut WriteBatch<'_>, words: Words<'_>) -> Result {
     let offset = offset(words.get(2))?;
     let is_set = match words.get(3).as_ref() {
         b"0" => false,
         b"1" => true,
         _ => return Err("ERR bit is not an integer or out of range".into()),
     };
-    let place = offset / 8;
+    let index = offset / 8;
     let mask = 0x80 >> (offset % 8);
-    let byte = window(draft, words.get(1), place..place + 1)?[0];
+    let byte = window(batch, words.get(1), index..index + 1)?[0];
     let before = byte & mask != 0;
-    patch(draft, words.get(1), place, vec![if is_set { byte | mask } else { byte & !mask }].into())?;
-    draft.notify(b'$', "setbit", words.get(1));
+    patch(batch, words.get(1), index, vec![if is_set { byte | mask } else { byte & !mask }].into())?;
+    batch.notify(b'$', "setbit", words.get(1));
     Ok(flag(before))
 }
 
-fn getbit(draft: &Draft<'_>, words: Words<'_>) -> Result {
+fn getbit(batch: &WriteBatch<'_>, words: Words<'_>) -> Result {
     let offset = offset(words.get(2))?;
-    Ok(flag(window(draft, words.get(1), offset / 8..offset / 8 + 1)?[0] & (0x80 >> (offset % 8)) != 0))
+    Ok(flag(window(batch, words.get(1), offset / 8..offset / 8 + 1)?[0] & (0x80 >> (offset % 8)) != 0))
 }
 
 /// The part of a value that `start end [BYTE | BIT]` names, in bits.
@@ -67,7 +67,7 @@ fn part(words: Words<'_>, first: usize, bytes: usize) -> Result<std::ops::Range<
         _ => return Err(SYNTAX),
     };
     let length = (bytes * 8 / unit) as i64;
-    let absolute = |place: i64| if place < 0 { place.saturating_add(length).max(0) } else { place };
+    let absolute = |index: i64| if index < 0 { index.saturating_add(length).max(0) } else { index };
     let first = absolute(start);
     let last = absolute(end).min(length - 1);
     if first > last {
@@ -76,15 +76,15 @@ fn part(words: Words<'_>, first: usize, bytes: usize) -> Result<std::ops::Range<
     Ok(first as usize * unit..(last as usize + 1) * unit)
 }
 
-fn bitcount(draft: &Draft<'_>, words: Words<'_>) -> Result {
-    let Some(Item { value, .. }) = draft.get(words.get(1)) else { return Ok(Reply::Integer(0)) };
+fn bitcount(batch: &WriteBatch<'_>, words: Words<'_>) -> Result {
+    let Some(Item { value, .. }) = batch.get(words.get(1)) else { return Ok(Reply::Integer(0)) };
     let length = value.string_len().ok_or_else(wrong_type)?;
     let range = match words.len() {
         2 => 0..length * 8,
         3 => return Err(SYNTAX),
         _ => {
             let range = part(words, 2, length)?;
-            // BITPOS does not compare negative places with each other.
+            // BITPOS does not compare negative positions with each other.
             let start = words.integer(2)?;
             let end = words.integer(3)?;
             if start < 0 && end < 0 && start > end { 0..0 } else { range }
@@ -93,7 +93,7 @@ fn bitcount(draft: &Draft<'_>, words: Words<'_>) -> Result {
     if range.is_empty() {
         return Ok(Reply::Integer(0));
     }
-    draft.count_work(range.len() / 8);
+    batch.count_work(range.len() / 8);
     let first = range.start / 8;
     let last = (range.end - 1) / 8;
     let whole: usize = value.slices(first..last + 1).map(count_ones).sum();
@@ -108,13 +108,13 @@ fn count_ones(bytes: &[u8]) -> usize {
     words.chain(rest.iter().map(|byte| byte.count_ones())).sum::<u32>() as usize
 }
 
-fn bitpos(draft: &Draft<'_>, words: Words<'_>) -> Result {
+fn bitpos(batch: &WriteBatch<'_>, words: Words<'_>) -> Result {
     let wanted = match words.integer(2)? {
         0 => false,
         1 => true,
         _ => return Err("ERR The bit argument must be 1 or 0.".into()),
     };
-    let Some(Item { value, .. }) = draft.get(words.get(1)) else {
+    let Some(Item { value, .. }) = batch.get(words.get(1)) else {
         return Ok(Reply::Integer(if wanted { -1 } else { 0 }));
     };
     let length = value.string_len().ok_or_else(wrong_type)?;
@@ -122,14 +122,14 @@ fn bitpos(draft: &Draft<'_>, words: Words<'_>) -> Result {
     if range.is_empty() {
         return Ok(Reply::Integer(-1));
     }
-    draft.count_work(range.len() / 8);
+    batch.count_work(range.len() / 8);
     // Whole bytes without such a bit are passed over.
     let empty = if wanted { 0 } else { 0xff };
     let mut start = range.start / 8;
     for slice in value.slices(start..range.end.div_ceil(8)) {
-        for (place, byte) in (start..).zip(slice).filter(|(_, byte)| **byte != empty) {
+        for (index, byte) in (start..).zip(slice).filter(|(_, byte)| **byte != empty) {
             let is_wanted = |bit: &usize| range.contains(bit) && (byte & (0x80 >> (bit % 8)) != 0) == wanted;
-            if let Some(bit) = (8 * place..8 * place + 8).find(is_wanted) {
+            if let Some(bit) = (8 * index..8 * index + 8).find(is_wanted) {
                 return Ok(count(bit));
             }
         }
@@ -140,7 +140,7 @@ fn bitpos(draft: &Draft<'_>, words: Words<'_>) -> Result {
     Ok(if wanted || has_end { Reply::Integer(-1) } else { count(range.end) })
 }
 
-fn bitop(draft: &mut Draft<'_>, words: Words<'_>) -> Result {
+fn bitop(batch: &mut WriteBatch<'_>, words: Words<'_>) -> Result {
     let combine: fn(&mut [u8], &[u8]) = match words.get(1).to_ascii_lowercase().as_slice() {
         b"and" => |result, source| {
             result.iter_mut().zip(source).for_each(|(byte, other)| *byte &= other);
@@ -155,19 +155,19 @@ fn bitop(draft: &mut Draft<'_>, words: Words<'_>) -> Result {
         _ => return Err(SYNTAX),
     };
     let is_not = words.is(1, "not");
-    let sources = look_up_all(draft, words.tail(3), |key| long_string(draft, key), |(_, length)| *length)?;
+    let sources = look_up_all(batch, words.tail(3), |key| long_string(batch, key), |(_, length)| *length)?;
     let length = sources.iter().map(|(_, length)| *length).max().unwrap_or(0);
     if length == 0 {
-        delete(draft, words.get(2));
+        delete(batch, words.get(2));
         return Ok(Reply::Integer(0));
     }
-    if length > draft.bounds().value_bytes {
+    if length > batch.bounds().value_bytes {
         return Err(CommandError::ValueTooLarge.into());
     }
-    if !draft.affords(length.saturating_mul(sources.len())) || !draft.hold(2 * length) {
+    if !batch.affords(length.saturating_mul(sources.len())) || !batch.hold(2 * length) {
         return Ok(Reply::Null);
     }
-    draft.count_work(length);
+    batch.count_work(length);
     let mut result = Vec::with_capacity(length);
     let mut sources = sources.into_iter().map(|(value, _)| value.into_string().unwrap_or_default());
     result.extend_from_slice(&sources.next().unwrap_or_default());
@@ -175,10 +175,10 @@ fn bitop(draft: &mut Draft<'_>, words: Words<'_>) -> Result {
     if is_not {
         combine(&mut result, &[]);
     }
-    for source in sources.take_while(|_| draft.affords(0)) {
-        draft.count_work(length);
+    for source in sources.take_while(|_| batch.affords(0)) {
+        batch.count_work(length);
         combine(&mut result, &source);
     }
-    put_as(draft, "set", words.get(2), &result.into(), 0)?;
+    put_as(batch, "set", words.get(2), &result.into(), 0)?;
     Ok(count(length))
 }

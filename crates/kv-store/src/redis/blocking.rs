@@ -16,7 +16,7 @@ use super::number::parse_double;
 use super::spec::*;
 use super::wanted::Needed;
 pub use super::wanted::Wanted;
-use super::{Draft, Result, Words, streams};
+use super::{Result, Words, WriteBatch, streams};
 use crate::keyspace::contents::Item;
 use crate::value::stream::{Id, Stream};
 use crate::value::{Collection, Kind, Value};
@@ -97,7 +97,7 @@ pub(super) fn timeout(word: &[u8]) -> Result<Duration> {
 
 /// Returns how long the client of a checked request waits; [`Duration::ZERO`] is for ever. `None`
 /// if it does not wait.
-pub fn patience(spec: &Spec, words: &[Bytes]) -> Option<Duration> {
+pub fn timeout_of(spec: &Spec, words: &[Bytes]) -> Option<Duration> {
     let time = match spec.name {
         _ if spec.is_in("stream") => {
             Duration::from_millis(streams::Request::parse(Words(words)).ok()?.timeout?)
@@ -122,7 +122,7 @@ pub fn needs(words: &[Bytes]) -> Option<Needed> {
         _ => Wanted::Member,
     };
     let keys = spec.keys_of(&words).filter(|(_, uses)| uses & ACCESS != 0);
-    Some(keys.map(|(place, _)| ((words[place].clone(), wanted.clone()), Id::ZERO)).collect())
+    Some(keys.map(|(index, _)| ((words[index].clone(), wanted.clone()), Id::ZERO)).collect())
 }
 
 /// Whether a command is one with which consumers do their work. It gives no reader of a stream
@@ -140,7 +140,7 @@ pub fn only_discards(words: &[Bytes]) -> bool {
 }
 
 /// Returns words that mean later what `words` mean now.
-pub fn pinned(draft: &Draft<'_>, words: &[Bytes]) -> Vec<Bytes> {
+pub fn pinned(batch: &WriteBatch<'_>, words: &[Bytes]) -> Vec<Bytes> {
     let is_read = words.first().is_some_and(|name| name.eq_ignore_ascii_case(b"xread"));
-    is_read.then(|| streams::pinned(draft, Words(words)).ok()).flatten().unwrap_or_else(|| words.to_vec())
+    is_read.then(|| streams::pinned(batch, Words(words)).ok()).flatten().unwrap_or_else(|| words.to_vec())
 }

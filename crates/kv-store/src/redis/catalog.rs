@@ -5,7 +5,7 @@ use std::sync::LazyLock;
 use kv_protocol::table::{self, Signature};
 
 use super::spec::{ALWAYS, INTERNAL, LOCAL, MISSING, Run, Spec, UNLISTED, plain};
-use super::{AsWords, Failure, Reply, Result, Words, wrong_arguments};
+use super::{AsWords, ErrorReply, Reply, Result, Words, wrong_arguments};
 
 /// The rows of each file, in the order of the manual.
 const FAMILIES: &[fn() -> Vec<Spec>] = &[
@@ -147,7 +147,7 @@ impl Spec {
         if self.fits(words.count()) { Ok(()) } else { Err(wrong_arguments(self.name)) }
     }
 
-    pub(super) fn unknown_subcommand(&self, words: &impl AsWords, most_bytes: usize) -> Failure {
+    pub(super) fn unknown_subcommand(&self, words: &impl AsWords, most_bytes: usize) -> ErrorReply {
         let word = String::from_utf8_lossy(&words.word(1)[..words.word(1).len().min(most_bytes)]);
         format!("ERR unknown subcommand '{word}'. Try {} HELP.", self.command().name.to_ascii_uppercase())
             .into()

@@ -9,9 +9,9 @@ use kv_protocol::command::random;
 use kv_protocol::command::stop::Stop;
 
 use super::keys::matches;
-use super::{Draft, Options, Reply, Result, SYNTAX, Words, parse_integer, remove, wrong_type};
+use super::{Options, Reply, Result, SYNTAX, Words, WriteBatch, parse_integer, remove, wrong_type};
 use crate::keyspace::contents::Item;
-use crate::keyspace::draft::{CHANGE_WORK, KEY_WORK};
+use crate::keyspace::write_batch::{CHANGE_WORK, KEY_WORK};
 use crate::value::record::{RECORD_BYTES, Record};
 use crate::value::{Builder, Collection, Editor, Kind, Pace, Value};
 
@@ -19,8 +19,8 @@ use crate::value::{Builder, Collection, Editor, Kind, Pace, Value};
 ///
 /// # Errors
 /// It has another type.
-fn typed(draft: &Draft<'_>, key: &Bytes, kind: Kind) -> Result<(Collection, u64)> {
-    match draft.get(key) {
+fn typed(batch: &WriteBatch<'_>, key: &Bytes, kind: Kind) -> Result<(Collection, u64)> {
+    match batch.get(key) {
         None => Ok((Collection::new(kind), 0)),
         Some(Item { value: Value::Collection(own), deadline }) if own.kind() == kind => Ok((own, deadline)),
         Some(_) => Err(wrong_type()),
@@ -28,13 +28,13 @@ fn typed(draft: &Draft<'_>, key: &Bytes, kind: Kind) -> Result<(Collection, u64)
 }
 
 /// Returns the collection of a key; an empty one if the key does not exist.
-pub(super) fn find(draft: &Draft<'_>, key: &Bytes, kind: Kind) -> Result<Collection> {
-    Ok(typed(draft, key, kind)?.0)
+pub(super) fn find(batch: &WriteBatch<'_>, key: &Bytes, kind: Kind) -> Result<Collection> {
+    Ok(typed(batch, key, kind)?.0)
 }
 
 /// The same for a command that changes it.
-pub(super) fn open<'a>(draft: &Draft<'_>, key: &'a Bytes, kind: Kind) -> Result<Opened<'a>> {
-    let (collection, deadline) = typed(draft, key, kind)?;
+pub(super) fn open<'a>(batch: &WriteBatch<'_>, key: &'a Bytes, kind: Kind) -> Result<Opened<'a>> {
+    let (collection, deadline) = typed(batch, key, kind)?;
     Ok(Opened { key, is_new: collection.is_empty(), editor: Editor::new(collection), deadline })
 }
 
@@ -48,16 +48,16 @@ pub(super) struct Opened<'a> {
 
 impl Opened<'_> {
     /// Checks the lengths of the key and of what was added.
-    pub(super) fn check(&self, draft: &Draft<'_>) -> Result<()> {
-        Ok(draft.check(self.key, self.editor.longest.saturating_sub(RECORD_BYTES))?)
+    pub(super) fn check(&self, batch: &WriteBatch<'_>) -> Result<()> {
+        Ok(batch.check(self.key, self.editor.longest.saturating_sub(RECORD_BYTES))?)
     }
 
     /// Makes the changes, if there are any, and publishes `events` for them.
-    pub(super) fn save(self, draft: &mut Draft<'_>, events: &[&'static str]) -> Result<()> {
+    pub(super) fn save(self, batch: &mut WriteBatch<'_>, events: &[&'static str]) -> Result<()> {
         if !self.has_changed() {
             return Ok(());
         }
-        self.check(draft)?;
+        self.check(batch)?;
         let key = self.key;
         let is_gone = self.is_empty();
         let class = match self.kind() {
@@ -68,13 +68,13 @@ impl Opened<'_> {
             Kind::Stream => b't',
             Kind::Pieces => b'$',
         };
-        draft.save(key, self.editor, self.deadline);
+        batch.save(key, self.editor, self.deadline);
         if self.is_new {
-            draft.notify(b'n', "new", key);
+            batch.notify(b'n', "new", key);
         }
-        events.iter().filter(|event| !event.is_empty()).for_each(|event| draft.notify(class, event, key));
+        events.iter().filter(|event| !event.is_empty()).for_each(|event| batch.notify(class, event, key));
         if is_gone {
-            draft.notify(b'g', "del", key);
+            batch.notify(b'g', "del", key);
         }
         Ok(())
     }
@@ -97,7 +97,7 @@ impl DerefMut for Opened<'_> {
 /// Sets a key to a new collection of these records, whatever it held. Returns their number. An
 /// empty `event` is none.
 pub(super) fn store<F: AsRef<[u8]>, V: AsRef<[u8]>>(
-    draft: &mut Draft<'_>,
+    batch: &mut WriteBatch<'_>,
     (key, kind): (&Bytes, Kind),
     records: impl IntoIterator<Item = (F, V)>,
     event: &'static str,
@@ -105,85 +105,89 @@ pub(super) fn store<F: AsRef<[u8]>, V: AsRef<[u8]>>(
     let mut builder = Builder::new(kind);
     for (field, value) in records {
         builder.add((field.as_ref(), value.as_ref()));
-        if !within(draft, builder.edit_bytes(), 0) {
+        if !within(batch, builder.edit_bytes(), 0) {
             return Ok(0);
         }
     }
-    if !draft.hold(builder.memory_bytes()) {
+    if !batch.hold(builder.memory_bytes()) {
         return Ok(0);
     }
-    let Some(editor) = builder.finish(&Pace::new(&|| change(draft))) else { return Ok(0) };
+    let Some(editor) = builder.finish(&Pace::new(&|| change(batch))) else { return Ok(0) };
     let length = editor.len();
     let mut opened = Opened { key, editor, deadline: 0, is_new: false };
-    opened.check(draft)?;
-    opened.is_new = !remove(draft, key);
+    opened.check(batch)?;
+    opened.is_new = !remove(batch, key);
     if length == 0 && !opened.is_new {
-        draft.notify(b'g', "del", key);
+        batch.notify(b'g', "del", key);
     }
-    opened.save(draft, &[event]).map(|()| length)
+    opened.save(batch, &[event]).map(|()| length)
 }
 
 /// Counts the change or the lookup of one element. Returns whether the command may go on.
-pub(super) fn change(draft: &Draft<'_>) -> bool {
-    draft.take_turn(3 * KEY_WORK);
-    draft.count_work(4 * CHANGE_WORK);
-    draft.affords(0)
+pub(super) fn change(batch: &WriteBatch<'_>) -> bool {
+    batch.take_turn(3 * KEY_WORK);
+    batch.count_work(4 * CHANGE_WORK);
+    batch.affords(0)
 }
 
 /// The same for a command that has edits and a reply of so many bytes by now.
-pub(super) fn within(draft: &Draft<'_>, edits: usize, reply: usize) -> bool {
-    if edits > draft.bounds().effect_bytes {
-        draft.stop(Stop::Effects);
+pub(super) fn within(batch: &WriteBatch<'_>, edits: usize, reply: usize) -> bool {
+    if edits > batch.bounds().effect_bytes {
+        batch.stop(Stop::Effects);
     }
-    draft.set_held(draft.held().max(2 * reply));
-    change(draft)
+    batch.set_held(batch.held().max(2 * reply));
+    change(batch)
 }
 
-/// Counts the work of a walk, lets other fibers go on meanwhile, and ends if the draft is stopped.
+/// Counts the work of a walk, lets other fibers go on meanwhile, and ends if the write batch is
+/// stopped.
 pub(super) fn metered<'a>(
-    draft: &Draft<'_>,
+    batch: &WriteBatch<'_>,
     records: impl Iterator<Item = Record<'a>>,
 ) -> impl Iterator<Item = Record<'a>> {
     records.take_while(move |(field, value)| {
-        draft.count_work(CHANGE_WORK + field.len() + value.len());
-        draft.affords(0)
+        batch.count_work(CHANGE_WORK + field.len() + value.len());
+        batch.affords(0)
     })
 }
 
-/// The same for the parts of a reply, which the draft [holds](Draft::hold). If their number shows
-/// that they cannot fit, it ends after the first one. `bytes` is the memory of a part.
+/// The same for the parts of a reply, which the write batch [holds](WriteBatch::hold). If their
+/// number shows that they cannot fit, it ends after the first one. `bytes` is the memory of a part.
 pub(super) fn gather<T>(
-    draft: &Draft<'_>,
+    batch: &WriteBatch<'_>,
     parts: impl Iterator<Item = T>,
     bytes: impl Fn(&T) -> usize,
 ) -> Vec<T> {
     let known = parts.size_hint().0;
-    let fits = draft.hold(known.saturating_mul(size_of::<T>()));
+    let fits = batch.hold(known.saturating_mul(size_of::<T>()));
     let mut gathered = Vec::with_capacity(if fits { known } else { 0 });
     for part in parts {
         let bytes = bytes(&part).max(size_of::<T>());
         // A vector that grows has spare places.
-        draft.hold(if gathered.len() < known { bytes - size_of::<T>() } else { bytes + size_of::<T>() });
-        draft.count_work(2 * CHANGE_WORK + bytes / 2);
+        batch.hold(if gathered.len() < known { bytes - size_of::<T>() } else { bytes + size_of::<T>() });
+        batch.count_work(2 * CHANGE_WORK + bytes / 2);
         gathered.push(part);
-        if !draft.affords(0) {
+        if !batch.affords(0) {
             break;
         }
     }
     gathered
 }
 
-pub(super) fn replies(draft: &Draft<'_>, parts: impl Iterator<Item = Reply>) -> Vec<Reply> {
-    gather(draft, parts, Reply::memory_bytes)
+pub(super) fn replies(batch: &WriteBatch<'_>, parts: impl Iterator<Item = Reply>) -> Vec<Reply> {
+    gather(batch, parts, Reply::memory_bytes)
 }
 
-pub(super) fn pairs(draft: &Draft<'_>, parts: impl Iterator<Item = (Reply, Reply)>) -> Vec<(Reply, Reply)> {
-    gather(draft, parts, |(first, second)| first.memory_bytes() + second.memory_bytes())
+pub(super) fn pairs(
+    batch: &WriteBatch<'_>,
+    parts: impl Iterator<Item = (Reply, Reply)>,
+) -> Vec<(Reply, Reply)> {
+    gather(batch, parts, |(first, second)| first.memory_bytes() + second.memory_bytes())
 }
 
 /// The fields of records.
-pub(super) fn fields<'a>(draft: &Draft<'_>, records: impl Iterator<Item = Record<'a>>) -> Vec<Reply> {
-    replies(draft, records.map(|(field, _)| Reply::text(field)))
+pub(super) fn fields<'a>(batch: &WriteBatch<'_>, records: impl Iterator<Item = Record<'a>>) -> Vec<Reply> {
+    replies(batch, records.map(|(field, _)| Reply::text(field)))
 }
 
 /// Ranks as Redis reads them: both ends count, negative ones from the end, beyond is cut.
@@ -209,20 +213,20 @@ pub(super) fn positive(word: &[u8]) -> Result<usize> {
 }
 
 /// Reads a number that has an absolute value.
-pub(super) fn signed(words: Words<'_>, place: usize) -> Result<i64> {
+pub(super) fn signed(words: Words<'_>, index: usize) -> Result<i64> {
     let error = "ERR value is out of range, value must between -9223372036854775807 and 9223372036854775807";
-    Some(words.integer(place)?).filter(|number| *number != i64::MIN).ok_or(error.into())
+    Some(words.integer(index)?).filter(|number| *number != i64::MIN).ok_or(error.into())
 }
 
-/// Reads `numkeys key... END [COUNT count]` from `place` on. Returns the keys, whether `END` is the
+/// Reads `numkeys key... END [COUNT count]` from `index` on. Returns the keys, whether `END` is the
 /// second of `ends`, and the count.
 pub(super) fn several<'a>(
     words: Words<'a>,
-    place: usize,
+    index: usize,
     ends: [&str; 2],
 ) -> Result<(&'a [Bytes], bool, usize)> {
-    let keys = at_least(words.get(place), 1, "ERR numkeys should be greater than 0")?;
-    let Some((keys, [end, options @ ..])) = words.tail(place + 1).split_at_checked(keys) else {
+    let keys = at_least(words.get(index), 1, "ERR numkeys should be greater than 0")?;
+    let Some((keys, [end, options @ ..])) = words.tail(index + 1).split_at_checked(keys) else {
         return Err(SYNTAX);
     };
     let is_last = side(end, ends)?;
@@ -239,7 +243,7 @@ pub(super) fn several<'a>(
 pub(super) fn side(word: &[u8], both: [&str; 2]) -> Result<bool> {
     both.iter()
         .position(|own| own.as_bytes().eq_ignore_ascii_case(word))
-        .map(|place| place == 1)
+        .map(|index| index == 1)
         .ok_or(SYNTAX)
 }
 
@@ -254,16 +258,16 @@ pub(super) fn sample(collection: &Collection, count: i64) -> impl Iterator<Item 
         if count < 0 || wanted == length {
             return if count < 0 { random::below(length) } else { drawn };
         }
-        let place = drawn + random::below(length - drawn);
+        let index = drawn + random::below(length - drawn);
         let first = moved.remove(&drawn).unwrap_or(drawn);
-        if place == drawn { first } else { moved.insert(place, first).unwrap_or(place) }
+        if index == drawn { first } else { moved.insert(index, first).unwrap_or(index) }
     });
     ranks.map(|rank| collection.at(rank).expect("the rank is below the length"))
 }
 
 /// `HRANDFIELD` and `ZRANDMEMBER`. `value` makes the reply for that of a record.
 pub(super) fn random_fields(
-    draft: &Draft<'_>,
+    batch: &WriteBatch<'_>,
     words: Words<'_>,
     (kind, option): (Kind, &str),
     value: fn(&[u8]) -> Reply,
@@ -275,24 +279,24 @@ pub(super) fn random_fields(
     if words.len() == 4 && count.is_some_and(|count| count.abs() > i64::MAX / 2) {
         return Err("ERR value is out of range".into());
     }
-    let collection = find(draft, words.get(1), kind)?;
+    let collection = find(batch, words.get(1), kind)?;
     let mut chosen = sample(&collection, count.unwrap_or(1));
     Ok(match words.len() {
         2 => chosen.next().map_or(Reply::Null, |(field, _)| Reply::text(field)),
-        3 => Reply::Array(fields(draft, chosen)),
-        _ => Reply::Pairs(pairs(draft, chosen.map(|(field, own)| (Reply::text(field), value(own))))),
+        3 => Reply::Array(fields(batch, chosen)),
+        _ => Reply::Pairs(pairs(batch, chosen.map(|(field, own)| (Reply::text(field), value(own))))),
     })
 }
 
 /// `HSCAN`, `SSCAN` and `ZSCAN`. `value` makes the reply for that of a record, if it has one.
 pub(super) fn scan(
-    draft: &Draft<'_>,
+    batch: &WriteBatch<'_>,
     words: Words<'_>,
     kind: Kind,
     mut value: Option<fn(&[u8]) -> Reply>,
 ) -> Result {
     let cursor = words.text(2).parse::<u64>().map_err(|_| "ERR invalid cursor")?;
-    let collection = find(draft, words.get(1), kind)?;
+    let collection = find(batch, words.get(1), kind)?;
     let mut count = 10;
     let mut pattern = None;
     let mut options = Options::new(words, 3);
@@ -312,30 +316,30 @@ pub(super) fn scan(
     }
     let (page, next) = collection.page(u32::try_from(cursor).unwrap_or(u32::MAX), count.min(64 << 10));
     let chosen =
-        page.into_iter().filter(|(field, _)| pattern.is_none_or(|pattern| matches(draft, pattern, field)));
+        page.into_iter().filter(|(field, _)| pattern.is_none_or(|pattern| matches(batch, pattern, field)));
     let parts =
         chosen.flat_map(|(field, own)| [Reply::text(field)].into_iter().chain(value.map(|value| value(own))));
-    Ok(Reply::Array(vec![Reply::text(next.to_string()), Reply::Array(replies(draft, parts))]))
+    Ok(Reply::Array(vec![Reply::text(next.to_string()), Reply::Array(replies(batch, parts))]))
 }
 
-/// Removes fields, and counts those that were there. It ends early if the draft is stopped.
-pub(super) fn delete_fields(draft: &Draft<'_>, editor: &mut Editor, fields: &[Bytes]) -> usize {
+/// Removes fields, and counts those that were there. It ends early if the write batch is stopped.
+pub(super) fn delete_fields(batch: &WriteBatch<'_>, editor: &mut Editor, fields: &[Bytes]) -> usize {
     let mut removed = 0;
-    for field in fields.iter().take_while(|_| change(draft)) {
+    for field in fields.iter().take_while(|_| change(batch)) {
         removed += usize::from(editor.delete(field));
     }
     removed
 }
 
 /// Removes a range of ranks in steps, between which other fibers of the worker go on, here and at
-/// the followers. It ends early if the draft is stopped.
-pub(super) fn remove_ranks(draft: &Draft<'_>, editor: &mut Editor, ranks: Range<usize>) {
+/// the followers. It ends early if the write batch is stopped.
+pub(super) fn remove_ranks(batch: &WriteBatch<'_>, editor: &mut Editor, ranks: Range<usize>) {
     let step = if editor.kind() == Kind::SortedSet { 16 } else { 1024 };
     for start in ranks.clone().step_by(step).rev() {
         let some = start..ranks.end.min(start + step);
-        draft.take_turn(some.len() * (64 * KEY_WORK / step));
-        draft.count_work(some.len() * CHANGE_WORK);
-        if !draft.affords(0) {
+        batch.take_turn(some.len() * (64 * KEY_WORK / step));
+        batch.count_work(some.len() * CHANGE_WORK);
+        if !batch.affords(0) {
             return;
         }
         editor.remove(some);
@@ -343,7 +347,11 @@ pub(super) fn remove_ranks(draft: &Draft<'_>, editor: &mut Editor, ranks: Range<
 }
 
 /// Sorts, and lets other fibers of the worker go on meanwhile. Equal items keep their order.
-/// Returns none if the draft is stopped.
-pub(super) fn sorted<T>(draft: &Draft<'_>, mut items: Vec<T>, order: impl Fn(&T, &T) -> Ordering) -> Vec<T> {
-    Pace::new(&|| change(draft)).sort(&mut items, order).map_or_else(Vec::new, |()| items)
+/// Returns none if the write batch is stopped.
+pub(super) fn sorted<T>(
+    batch: &WriteBatch<'_>,
+    mut items: Vec<T>,
+    order: impl Fn(&T, &T) -> Ordering,
+) -> Vec<T> {
+    Pace::new(&|| change(batch)).sort(&mut items, order).map_or_else(Vec::new, |()| items)
 }

@@ -8,7 +8,7 @@ use kv_protocol::command::effect::Effect;
 
 use super::reserved_keys::{kept, names};
 use crate::keyspace::reserved::{self, EVALUATED};
-use crate::keyspace::{Draft, RESERVED_DATABASE};
+use crate::keyspace::{RESERVED_DATABASE, WriteBatch};
 
 /// A generation ends after so many texts, or so many bytes of them. Redis keeps 500 texts.
 const GENERATION_TEXTS: u64 = 500;
@@ -20,32 +20,32 @@ type Ledger = [u64; 3];
 /// The numbers at the beginning of a value; 0 for those that it lacks.
 fn numbers(value: &[u8]) -> Ledger {
     let (numbers, _) = value.as_chunks();
-    std::array::from_fn(|place| numbers.get(place).copied().map_or(0, u64::from_be_bytes))
+    std::array::from_fn(|index| numbers.get(index).copied().map_or(0, u64::from_be_bytes))
 }
 
-fn ledger(draft: &Draft<'_>) -> Ledger {
-    numbers(&kept(draft, &reserved::key(EVALUATED, b"")).unwrap_or_default())
+fn ledger(batch: &WriteBatch<'_>) -> Ledger {
+    numbers(&kept(batch, &reserved::key(EVALUATED, b"")).unwrap_or_default())
 }
 
 /// Returns a text, and whether it is in the newest generation.
-pub(super) fn find(draft: &Draft<'_>, digest: &str) -> Option<(Bytes, bool)> {
+pub(super) fn find(batch: &WriteBatch<'_>, digest: &str) -> Option<(Bytes, bool)> {
     // The empty name is that of the ledger.
     if digest.is_empty() {
         return None;
     }
-    let value = kept(draft, &reserved::key(EVALUATED, digest.as_bytes())).filter(|value| value.len() >= 8)?;
-    Some((value.slice(8..), numbers(&value)[0] == ledger(draft)[0]))
+    let value = kept(batch, &reserved::key(EVALUATED, digest.as_bytes())).filter(|value| value.len() >= 8)?;
+    Some((value.slice(8..), numbers(&value)[0] == ledger(batch)[0]))
 }
 
 /// Puts texts into the newest generation. Each comes with its digest.
-pub fn keep_scripts(draft: &mut Draft<'_>, scripts: &[(String, Bytes)]) {
+pub fn keep_scripts(batch: &mut WriteBatch<'_>, scripts: &[(String, Bytes)]) {
     for (digest, text) in scripts {
-        let [mut generation, mut texts, mut bytes] = ledger(draft);
+        let [mut generation, mut texts, mut bytes] = ledger(batch);
         if texts >= GENERATION_TEXTS || bytes >= GENERATION_BYTES {
-            for name in names(draft, EVALUATED).iter().filter(|name| !name.is_empty()) {
+            for name in names(batch, EVALUATED).iter().filter(|name| !name.is_empty()) {
                 let key = reserved::key(EVALUATED, name);
-                if kept(draft, &key).is_some_and(|value| numbers(&value)[0] < generation) {
-                    draft.apply(Effect::Remove { database: RESERVED_DATABASE, key });
+                if kept(batch, &key).is_some_and(|value| numbers(&value)[0] < generation) {
+                    batch.apply(Effect::Remove { database: RESERVED_DATABASE, key });
                 }
             }
             generation += 1;
@@ -55,7 +55,7 @@ pub fn keep_scripts(draft: &mut Draft<'_>, scripts: &[(String, Bytes)]) {
         let counts = [generation, texts + 1, bytes + text.len() as u64].map(u64::to_be_bytes).concat();
         for (name, value) in [(digest.as_bytes(), [&counts[..8], text].concat()), (b"", counts)] {
             let key = reserved::key(EVALUATED, name);
-            draft.apply(Effect::Set { database: RESERVED_DATABASE, key, value: value.into(), deadline: 0 });
+            batch.apply(Effect::Set { database: RESERVED_DATABASE, key, value: value.into(), deadline: 0 });
         }
     }
 }

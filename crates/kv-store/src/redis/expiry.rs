@@ -4,7 +4,7 @@
 //! Times are milliseconds since 1970 by the clock of the log. A relative time counts from there.
 
 use super::spec::*;
-use super::{Draft, Failure, Options, Reply, Result, Words, expire_at, flag};
+use super::{ErrorReply, Options, Reply, Result, Words, WriteBatch, expire_at, flag};
 use crate::keyspace::item::Item;
 
 #[rustfmt::skip]
@@ -12,20 +12,20 @@ pub(super) fn rows() -> Vec<Spec> {
     let sets = |line, run| write(line, run).key(1, RW | UPDATE).flags(FAST);
     let gets = |line, run| read(line, run).key(1, RO | ACCESS).flags(FAST | NO_TOUCH);
     family("generic", "keyspace", 2, [
-        sets("expire key seconds [NX|XX|GT|LT]", |draft, words| expire(draft, words, 1000, false)).doc("Sets the TTL of a key."),
-        sets("pexpire key milliseconds [NX|XX|GT|LT]", |draft, words| expire(draft, words, 1, false)).doc("Sets the TTL of a key."),
-        sets("expireat key unix-time-seconds [NX|XX|GT|LT]", |draft, words| expire(draft, words, 1000, true))
+        sets("expire key seconds [NX|XX|GT|LT]", |batch, words| expire(batch, words, 1000, false)).doc("Sets the TTL of a key."),
+        sets("pexpire key milliseconds [NX|XX|GT|LT]", |batch, words| expire(batch, words, 1, false)).doc("Sets the TTL of a key."),
+        sets("expireat key unix-time-seconds [NX|XX|GT|LT]", |batch, words| expire(batch, words, 1000, true))
             .doc("Sets the expiry of a key, as a Unix time."),
-        sets("pexpireat key unix-time-milliseconds [NX|XX|GT|LT]", |draft, words| expire(draft, words, 1, true))
+        sets("pexpireat key unix-time-milliseconds [NX|XX|GT|LT]", |batch, words| expire(batch, words, 1, true))
             .doc("Sets the expiry of a key, as a Unix time."),
         sets("persist key", persist).doc("Removes the expiry of a key."),
-        gets("ttl key", |draft, words| ttl(draft, words, 1000))
+        gets("ttl key", |batch, words| ttl(batch, words, 1000))
             .doc("Returns the TTL of a key in seconds: -1 without expiry, -2 if there is no key."),
-        gets("pttl key", |draft, words| ttl(draft, words, 1))
+        gets("pttl key", |batch, words| ttl(batch, words, 1))
             .doc("Returns the TTL of a key in milliseconds: -1 without expiry, -2 if there is no key."),
-        gets("expiretime key", |draft, words| expiretime(draft, words, 1000))
+        gets("expiretime key", |batch, words| expiretime(batch, words, 1000))
             .doc("Returns the expiry of a key, as a Unix time in seconds."),
-        gets("pexpiretime key", |draft, words| expiretime(draft, words, 1))
+        gets("pexpiretime key", |batch, words| expiretime(batch, words, 1))
             .doc("Returns the expiry of a key, as a Unix time in milliseconds."),
     ])
 }
@@ -39,8 +39,8 @@ pub(super) enum Deadline {
     Never,
     /// It stays as it is (KEEPTTL).
     Kept,
-    /// EX, PX, EXAT, PXAT: the place of the number and what it means.
-    At { place: usize, unit: i64, is_absolute: bool },
+    /// EX, PX, EXAT, PXAT: the index of the number and what it means.
+    At { index: usize, unit: i64, is_absolute: bool },
 }
 
 impl Deadline {
@@ -64,7 +64,7 @@ impl Deadline {
         if !fits {
             return Err(super::SYNTAX);
         }
-        Ok(Some(Deadline::At { place: options.value()?, unit, is_absolute }))
+        Ok(Some(Deadline::At { index: options.value()?, unit, is_absolute }))
     }
 
     /// The deadline of a key that had `current`, 0 for none. `command` is named in errors.
@@ -72,8 +72,8 @@ impl Deadline {
         match self {
             Deadline::Unsaid | Deadline::Never => Ok(0),
             Deadline::Kept => Ok(current),
-            Deadline::At { place, unit, is_absolute } => {
-                let number = words.integer(place)?;
+            Deadline::At { index, unit, is_absolute } => {
+                let number = words.integer(index)?;
                 if number <= 0 {
                     return Err(invalid(command));
                 }
@@ -85,12 +85,12 @@ impl Deadline {
     }
 }
 
-fn invalid(command: &str) -> Failure {
+fn invalid(command: &str) -> ErrorReply {
     format!("ERR invalid expire time in '{command}' command").into()
 }
 
 /// `EXPIRE key time [NX | XX | GT | LT]` and its like; `unit` is that of the time in milliseconds.
-fn expire(draft: &mut Draft<'_>, words: Words<'_>, unit: i64, is_absolute: bool) -> Result {
+fn expire(batch: &mut WriteBatch<'_>, words: Words<'_>, unit: i64, is_absolute: bool) -> Result {
     let mut nx = false;
     let mut xx = false;
     let mut gt = false;
@@ -113,13 +113,13 @@ fn expire(draft: &mut Draft<'_>, words: Words<'_>, unit: i64, is_absolute: bool)
         return Err("ERR GT and LT options at the same time are not compatible".into());
     }
     let number = words.integer(2)?;
-    let base = if is_absolute { 0 } else { draft.time() as i64 };
+    let base = if is_absolute { 0 } else { batch.time() as i64 };
     let when = number.checked_mul(unit).and_then(|when| when.checked_add(base));
     let when = when.ok_or_else(|| {
         let name = String::from_utf8_lossy(words.get(0)).to_ascii_lowercase();
         invalid(&name)
     })?;
-    let Some(item) = draft.get(words.get(1)) else { return Ok(flag(false)) };
+    let Some(item) = batch.get(words.get(1)) else { return Ok(flag(false)) };
     let current = (item.deadline != 0).then_some(item.deadline as i64);
     let is_refused = (nx && current.is_some())
         || (xx && current.is_none())
@@ -130,22 +130,22 @@ fn expire(draft: &mut Draft<'_>, words: Words<'_>, unit: i64, is_absolute: bool)
     }
     // One that has passed removes the key.
     let deadline = u64::try_from(when).unwrap_or(0).max(1);
-    expire_at(draft, words.get(1), deadline);
+    expire_at(batch, words.get(1), deadline);
     Ok(flag(true))
 }
 
 /// How long a key lasts, in units of `unit` milliseconds: -1 for ever, -2 if there is none.
-fn ttl(draft: &Draft<'_>, words: Words<'_>, unit: u64) -> Result {
-    let now = draft.now();
-    Ok(tell(draft.get(words.get(1)), unit, |deadline| deadline.saturating_sub(now)))
+fn ttl(batch: &WriteBatch<'_>, words: Words<'_>, unit: u64) -> Result {
+    let now = batch.now();
+    Ok(expiry_reply(batch.get(words.get(1)), unit, |deadline| deadline.saturating_sub(now)))
 }
 
 /// The deadline of a key, in units of `unit` milliseconds: -1 for none, -2 if there is no key.
-fn expiretime(draft: &Draft<'_>, words: Words<'_>, unit: u64) -> Result {
-    Ok(tell(draft.get(words.get(1)), unit, |deadline| deadline))
+fn expiretime(batch: &WriteBatch<'_>, words: Words<'_>, unit: u64) -> Result {
+    Ok(expiry_reply(batch.get(words.get(1)), unit, |deadline| deadline))
 }
 
-fn tell(item: Option<Item>, unit: u64, time: impl Fn(u64) -> u64) -> Reply {
+fn expiry_reply(item: Option<Item>, unit: u64, time: impl Fn(u64) -> u64) -> Reply {
     Reply::Integer(match item {
         None => -2,
         Some(Item { deadline: 0, .. }) => -1,
@@ -153,10 +153,10 @@ fn tell(item: Option<Item>, unit: u64, time: impl Fn(u64) -> u64) -> Reply {
     })
 }
 
-fn persist(draft: &mut Draft<'_>, words: Words<'_>) -> Result {
-    match draft.get(words.get(1)) {
+fn persist(batch: &mut WriteBatch<'_>, words: Words<'_>) -> Result {
+    match batch.get(words.get(1)) {
         Some(item) if item.deadline != 0 => {
-            expire_at(draft, words.get(1), 0);
+            expire_at(batch, words.get(1), 0);
             Ok(flag(true))
         }
         _ => Ok(flag(false)),

@@ -224,8 +224,8 @@ impl Natural {
     /// Subtracts a number that is not larger.
     fn subtract(&mut self, other: &Natural) {
         let mut borrow = false;
-        for (place, digit) in self.0.iter_mut().enumerate() {
-            let (less, first) = digit.overflowing_sub(other.0.get(place).copied().unwrap_or(0));
+        for (index, digit) in self.0.iter_mut().enumerate() {
+            let (less, first) = digit.overflowing_sub(other.0.get(index).copied().unwrap_or(0));
             let (less, second) = less.overflowing_sub(u32::from(borrow));
             *digit = less;
             borrow = first || second;

@@ -10,7 +10,7 @@ use super::reserved_keys::{keep, kept, names};
 use super::scripts::{self, Rights, kill, runner};
 use super::session::{Session, session};
 use super::spec::*;
-use super::{Draft, Reply, Result, Words, count, too_many_arguments};
+use super::{Reply, Result, Words, WriteBatch, count, too_many_arguments};
 use crate::keyspace::reserved::{self, FUNCTION, LIBRARY};
 use crate::rdb;
 use crate::script::{self, Code, Function, Invocation};
@@ -18,9 +18,9 @@ use crate::script::{self, Code, Function, Invocation};
 #[rustfmt::skip]
 pub(super) fn rows() -> Vec<Spec> {
     family("scripting", "scripting", 2, [
-        runner("fcall function numkeys [key...] [arg...]", |draft, words| fcall(draft, words, false), false)
+        runner("fcall function numkeys [key...] [arg...]", |batch, words| fcall(batch, words, false), false)
             .doc("Runs a function of a library."),
-        runner("fcall_ro function numkeys [key...] [arg...]", |draft, words| fcall(draft, words, true), true)
+        runner("fcall_ro function numkeys [key...] [arg...]", |batch, words| fcall(batch, words, true), true)
             .doc("Runs a function that changes nothing."),
 
         container("function").doc("Keeps libraries of functions with the data."),
@@ -61,46 +61,46 @@ impl Library {
     fn load(session: &Session, code: &Bytes) -> Result<Library> {
         let name = library_name(code)?;
         let digest = script::digest(code);
-        let functions = script::load(&session.patience, &digest, code)?;
+        let functions = script::load(&session.limits, &digest, code)?;
         Ok(Library { name, code: code.clone(), digest, functions })
     }
 
-    fn kept(draft: &Draft<'_>, session: &Session, name: &[u8]) -> Result<Option<Library>> {
-        let code = kept(draft, &reserved::key(LIBRARY, name));
+    fn kept(batch: &WriteBatch<'_>, session: &Session, name: &[u8]) -> Result<Option<Library>> {
+        let code = kept(batch, &reserved::key(LIBRARY, name));
         code.map(|code| Library::load(session, &code)).transpose()
     }
 
     /// Adds the library in place of `old`.
-    fn keep(self, draft: &mut Draft<'_>, session: &Session, old: Option<Library>) -> Result<()> {
+    fn keep(self, batch: &mut WriteBatch<'_>, session: &Session, old: Option<Library>) -> Result<()> {
         let is_new = |name: &str| {
             let mut own = old.iter().flat_map(|old| &old.functions);
             own.all(|own| !own.name.eq_ignore_ascii_case(name))
         };
         for function in self.functions.iter().filter(|function| is_new(&function.name)) {
-            if kept(draft, &function_key(&function.name)).is_some() {
+            if kept(batch, &function_key(&function.name)).is_some() {
                 return Err(format!("ERR Function {} already exists", function.name).into());
             }
         }
         if let Some(old) = old {
-            old.remove(draft, session)?;
+            old.remove(batch, session)?;
         }
         for function in &self.functions {
             let flags = [("no-writes", MAY_READ), ("allow-oom", MAY_EXCEED_MEMORY)];
             let rights = flags.iter().find(|(flag, _)| function.has_flag(flag));
             let rights = rights.map_or(MAY_WRITE, |(_, rights)| *rights);
             let value = format!("{} {rights} {}", self.digest, self.name);
-            keep(draft, session, function_key(&function.name), Some(value.into()))?;
+            keep(batch, session, function_key(&function.name), Some(value.into()))?;
         }
-        keep(draft, session, reserved::key(LIBRARY, self.name.as_bytes()), Some(self.code))?;
-        draft.check_memory();
+        keep(batch, session, reserved::key(LIBRARY, self.name.as_bytes()), Some(self.code))?;
+        batch.check_memory();
         Ok(())
     }
 
-    fn remove(self, draft: &mut Draft<'_>, session: &Session) -> Result<()> {
+    fn remove(self, batch: &mut WriteBatch<'_>, session: &Session) -> Result<()> {
         for function in &self.functions {
-            keep(draft, session, function_key(&function.name), None)?;
+            keep(batch, session, function_key(&function.name), None)?;
         }
-        keep(draft, session, reserved::key(LIBRARY, self.name.as_bytes()), None)
+        keep(batch, session, reserved::key(LIBRARY, self.name.as_bytes()), None)
     }
 }
 
@@ -131,10 +131,10 @@ fn library_name(code: &[u8]) -> Result<String> {
     Ok(name.to_owned())
 }
 
-fn fcall(draft: &mut Draft<'_>, words: Words<'_>, only_reads: bool) -> Result {
-    let session = session(draft)?;
+fn fcall(batch: &mut WriteBatch<'_>, words: Words<'_>, only_reads: bool) -> Result {
+    let session = session(batch)?;
     let name = words.text(1);
-    let entry = kept(draft, &function_key(&name)).ok_or("ERR Function not found")?;
+    let entry = kept(batch, &function_key(&name)).ok_or("ERR Function not found")?;
     words.integer(2).map_err(|_| "ERR Bad number of keys provided")?;
     let (keys, arguments) = scripts::arguments(words)?;
     let entry = String::from_utf8_lossy(&entry);
@@ -151,91 +151,91 @@ fn fcall(draft: &mut Draft<'_>, words: Words<'_>, only_reads: bool) -> Result {
     if only_reads && !rights.only_reads {
         return Err("ERR Can not execute a script with write flag using *_ro command.".into());
     }
-    let code = kept(draft, &reserved::key(LIBRARY, library.as_bytes())).ok_or(NOT_FOUND)?;
+    let code = kept(batch, &reserved::key(LIBRARY, library.as_bytes())).ok_or(NOT_FOUND)?;
     let code = Code::Function { digest, text: &code, name: &name };
-    scripts::run(draft, &session, &Invocation { name: &name, code, keys, arguments }, rights)
+    scripts::run(batch, &session, &Invocation { name: &name, code, keys, arguments }, rights)
 }
 
-fn delete(draft: &mut Draft<'_>, words: Words<'_>) -> Result {
-    let session = session(draft)?;
-    Library::kept(draft, &session, words.get(2))?.ok_or(NOT_FOUND)?.remove(draft, &session)?;
+fn delete(batch: &mut WriteBatch<'_>, words: Words<'_>) -> Result {
+    let session = session(batch)?;
+    Library::kept(batch, &session, words.get(2))?.ok_or(NOT_FOUND)?.remove(batch, &session)?;
     Ok(Reply::OK)
 }
 
-fn dump(draft: &mut Draft<'_>, _: Words<'_>) -> Result {
-    let names = names(draft, LIBRARY);
-    let codes = names.iter().filter_map(|name| kept(draft, &reserved::key(LIBRARY, name)));
+fn dump(batch: &mut WriteBatch<'_>, _: Words<'_>) -> Result {
+    let names = names(batch, LIBRARY);
+    let codes = names.iter().filter_map(|name| kept(batch, &reserved::key(LIBRARY, name)));
     Ok(Reply::Bulk(rdb::functions::write(codes).into()))
 }
 
-fn stats(draft: &mut Draft<'_>, _: Words<'_>) -> Result {
-    let [libraries, functions] = [LIBRARY, FUNCTION].map(|kind| count(names(draft, kind).len()));
+fn stats(batch: &mut WriteBatch<'_>, _: Words<'_>) -> Result {
+    let [libraries, functions] = [LIBRARY, FUNCTION].map(|kind| count(names(batch, kind).len()));
     let lua = Reply::fields([("libraries_count", libraries), ("functions_count", functions)]);
     Ok(Reply::fields([("running_script", Reply::Null), ("engines", Reply::fields([("LUA", lua)]))]))
 }
 
-fn load(draft: &mut Draft<'_>, words: Words<'_>) -> Result {
-    let session = &*session(draft)?;
+fn load(batch: &mut WriteBatch<'_>, words: Words<'_>) -> Result {
+    let session = &*session(batch)?;
     let code = words.get(words.len() - 1);
     let replaces = words.len() > 3;
     if words.len() > 4 || (replaces && !words.is(2, "replace")) {
         return Err(format!("ERR Unknown option given: {}", words.text(2)).into());
     }
     let name = library_name(code)?;
-    let old = Library::kept(draft, session, name.as_bytes())?;
+    let old = Library::kept(batch, session, name.as_bytes())?;
     // Cluster clients send it to each shard, and the first one has loaded it for all.
-    let is_repeated = draft.ownership().is_some() && old.as_ref().is_some_and(|old| old.code == code);
+    let is_repeated = batch.ownership().is_some() && old.as_ref().is_some_and(|old| old.code == code);
     if old.is_some() && !replaces && !is_repeated {
         return Err(format!("ERR Library '{name}' already exists").into());
     }
-    Library::load(session, code)?.keep(draft, session, old)?;
+    Library::load(session, code)?.keep(batch, session, old)?;
     Ok(Reply::text(name))
 }
 
-fn flush(draft: &mut Draft<'_>, words: Words<'_>) -> Result {
+fn flush(batch: &mut WriteBatch<'_>, words: Words<'_>) -> Result {
     match words.len() {
         4.. => Err(too_many_arguments(&words.0)),
         3 if !words.is(2, "async") && !words.is(2, "sync") => {
             Err("ERR FUNCTION FLUSH only supports SYNC|ASYNC option".into())
         }
-        _ => remove_all(draft, &*session(draft)?),
+        _ => remove_all(batch, &*session(batch)?),
     }
 }
 
-fn remove_all(draft: &mut Draft<'_>, session: &Session) -> Result {
+fn remove_all(batch: &mut WriteBatch<'_>, session: &Session) -> Result {
     for kind in [FUNCTION, LIBRARY] {
-        for name in names(draft, kind) {
-            keep(draft, session, reserved::key(kind, &name), None)?;
+        for name in names(batch, kind) {
+            keep(batch, session, reserved::key(kind, &name), None)?;
         }
     }
     Ok(Reply::OK)
 }
 
-fn list(draft: &mut Draft<'_>, words: Words<'_>) -> Result {
-    let session = &*session(draft)?;
+fn list(batch: &mut WriteBatch<'_>, words: Words<'_>) -> Result {
+    let session = &*session(batch)?;
     let mut pattern = None;
     let mut has_code = false;
-    let mut place = 2;
-    while place < words.len() {
-        if !has_code && words.is(place, "withcode") {
+    let mut index = 2;
+    while index < words.len() {
+        if !has_code && words.is(index, "withcode") {
             has_code = true;
-        } else if pattern.is_none() && words.is(place, "libraryname") {
-            place += 1;
-            if place >= words.len() {
+        } else if pattern.is_none() && words.is(index, "libraryname") {
+            index += 1;
+            if index >= words.len() {
                 return Err("ERR library name argument was not given".into());
             }
-            pattern = Some(words.get(place));
+            pattern = Some(words.get(index));
         } else {
-            return Err(format!("ERR Unknown argument {}", String::from_utf8_lossy(words.get(place))).into());
+            return Err(format!("ERR Unknown argument {}", String::from_utf8_lossy(words.get(index))).into());
         }
-        place += 1;
+        index += 1;
     }
     let mut libraries = Vec::new();
-    for name in names(draft, LIBRARY) {
-        if pattern.is_some_and(|pattern| !super::keys::matches(draft, pattern, &name)) {
+    for name in names(batch, LIBRARY) {
+        if pattern.is_some_and(|pattern| !super::keys::matches(batch, pattern, &name)) {
             continue;
         }
-        let Some(library) = Library::kept(draft, session, &name)? else { continue };
+        let Some(library) = Library::kept(batch, session, &name)? else { continue };
         let functions = library.functions.iter().map(|function| {
             let flags = function.flags.iter().map(|flag| Reply::Status(flag.clone().into()));
             Reply::fields([
@@ -253,8 +253,8 @@ fn list(draft: &mut Draft<'_>, words: Words<'_>) -> Result {
     Ok(Reply::Array(libraries))
 }
 
-fn restore(draft: &mut Draft<'_>, words: Words<'_>) -> Result {
-    let session = &*session(draft)?;
+fn restore(batch: &mut WriteBatch<'_>, words: Words<'_>) -> Result {
+    let session = &*session(batch)?;
     if words.len() > 4 {
         return Err(too_many_arguments(&words.0));
     }
@@ -273,7 +273,7 @@ fn restore(draft: &mut Draft<'_>, words: Words<'_>) -> Result {
     }
     if policy == "append" {
         for library in &libraries {
-            if kept(draft, &reserved::key(LIBRARY, library.name.as_bytes())).is_some() {
+            if kept(batch, &reserved::key(LIBRARY, library.name.as_bytes())).is_some() {
                 return Err(format!("ERR Library {} already exists", library.name).into());
             }
         }
@@ -281,7 +281,7 @@ fn restore(draft: &mut Draft<'_>, words: Words<'_>) -> Result {
     // Nothing is changed unless everything can be.
     let mut names = BTreeSet::new();
     for function in libraries.iter().flat_map(|library| &library.functions) {
-        let owner = if policy == "flush" { None } else { kept(draft, &function_key(&function.name)) };
+        let owner = if policy == "flush" { None } else { kept(batch, &function_key(&function.name)) };
         let owner = owner.as_deref().and_then(|entry| entry.splitn(3, |byte| *byte == b' ').nth(2));
         let is_replaced = |owner: &[u8]| libraries.iter().any(|library| library.name.as_bytes() == owner);
         if !names.insert(function.name.to_ascii_lowercase()) || owner.is_some_and(|owner| !is_replaced(owner))
@@ -290,11 +290,11 @@ fn restore(draft: &mut Draft<'_>, words: Words<'_>) -> Result {
         }
     }
     if policy == "flush" {
-        remove_all(draft, session)?;
+        remove_all(batch, session)?;
     }
     for library in libraries {
-        let old = Library::kept(draft, session, library.name.as_bytes())?;
-        library.keep(draft, session, old)?;
+        let old = Library::kept(batch, session, library.name.as_bytes())?;
+        library.keep(batch, session, old)?;
     }
     Ok(Reply::OK)
 }

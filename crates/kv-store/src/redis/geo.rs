@@ -1,4 +1,4 @@
-//! Places in a sorted set. A score is a geohash of 52 bits, as in Redis: the bits of longitude and
+//! Points in a sorted set. A score is a geohash of 52 bits, as in Redis: the bits of longitude and
 //! latitude in turns.
 
 use std::ops::Range;
@@ -10,7 +10,7 @@ use super::collections::{metered, replies, sorted, store};
 use super::number::{NOT_A_FLOAT, parse_double};
 use super::sorted_sets::{Addition, set};
 use super::spec::*;
-use super::{Draft, Options, Reply, Result, SYNTAX, Words, count};
+use super::{Options, Reply, Result, SYNTAX, Words, WriteBatch, count};
 use crate::value::{Collection, Kind, record};
 
 #[rustfmt::skip]
@@ -20,20 +20,20 @@ pub(super) fn rows() -> Vec<Spec> {
         .found_keys(("STORE", from), KeySearch::GeoDestination(from), OW | UPDATE).found_keys(("STOREDIST", from), KeySearch::Nothing, OW | UPDATE);
     family("geo", "geo", TYPES_SINCE, [
         write("geoadd key [NX|XX] [CH] (longitude latitude member)...", add).key(1, RW | UPDATE).flags(DENYOOM).doc("Adds or moves places."),
-        gets("geopos key [member...]", |draft, words| describe(draft, words, Reply::NullArray, Point::reply)).doc("Returns the coordinates of places."),
-        gets("geohash key [member...]", |draft, words| describe(draft, words, Reply::Null, Point::geohash)).doc("Returns the geohashes of places."),
+        gets("geopos key [member...]", |batch, words| describe(batch, words, Reply::NullArray, Point::reply)).doc("Returns the coordinates of places."),
+        gets("geohash key [member...]", |batch, words| describe(batch, words, Reply::Null, Point::geohash)).doc("Returns the geohashes of places."),
         gets("geodist key member1 member2 [M|KM|FT|MI]", dist).doc("Returns the distance between two places."),
-        gets("geosearch key (FROMMEMBER member|FROMLONLAT longitude latitude) (BYRADIUS radius unit|BYBOX width height unit) [ASC|DESC] [COUNT count [ANY]] [WITHCOORD] [WITHDIST] [WITHHASH]", |draft, words| show(draft, words, Form::Search))
+        gets("geosearch key (FROMMEMBER member|FROMLONLAT longitude latitude) (BYRADIUS radius unit|BYBOX width height unit) [ASC|DESC] [COUNT count [ANY]] [WITHCOORD] [WITHDIST] [WITHHASH]", |batch, words| show(batch, words, Form::Search))
             .arity(-7).doc("Returns the places in a circle or a box."),
-        write("geosearchstore destination source (FROMMEMBER member|FROMLONLAT longitude latitude) (BYRADIUS radius unit|BYBOX width height unit) [ASC|DESC] [COUNT count [ANY]] [STOREDIST]", |draft, words| keep(draft, words, Form::SearchStore))
+        write("geosearchstore destination source (FROMMEMBER member|FROMLONLAT longitude latitude) (BYRADIUS radius unit|BYBOX width height unit) [ASC|DESC] [COUNT count [ANY]] [STOREDIST]", |batch, words| keep(batch, words, Form::SearchStore))
             .arity(-8).key(1, OW | UPDATE).key(2, RO | ACCESS).flags(DENYOOM).doc("Stores the result of GEOSEARCH."),
-        stores("georadius key longitude latitude radius unit [option...]", |draft, words| keep(draft, words, Form::Point), 6)
+        stores("georadius key longitude latitude radius unit [option...]", |batch, words| keep(batch, words, Form::Point), 6)
             .doc("As GEOSEARCH around a point, with STORE and STOREDIST."),
-        stores("georadiusbymember key member radius unit [option...]", |draft, words| keep(draft, words, Form::Member), 5)
+        stores("georadiusbymember key member radius unit [option...]", |batch, words| keep(batch, words, Form::Member), 5)
             .doc("As GEOSEARCH around a place, with STORE and STOREDIST."),
-        gets("georadius_ro key longitude latitude radius unit [option...]", |draft, words| show(draft, words, Form::Point))
+        gets("georadius_ro key longitude latitude radius unit [option...]", |batch, words| show(batch, words, Form::Point))
             .doc("As GEOSEARCH around a point."),
-        gets("georadiusbymember_ro key member radius unit [option...]", |draft, words| show(draft, words, Form::Member))
+        gets("georadiusbymember_ro key member radius unit [option...]", |batch, words| show(batch, words, Form::Member))
             .doc("As GEOSEARCH around a place."),
     ])
 }
@@ -88,9 +88,9 @@ impl Point {
 
     fn geohash(self) -> Reply {
         let hash = self.hash(90.0) << 3;
-        let digit = |place: u64| {
+        let digit = |index: u64| {
             b"0123456789bcdefghjkmnpqrstuvwxyz"
-                [if place == 0 { 0 } else { (hash >> (5 * place) & 31) as usize }]
+                [if index == 0 { 0 } else { (hash >> (5 * index) & 31) as usize }]
         };
         Reply::text((0..11).rev().map(digit).collect::<Vec<u8>>())
     }
@@ -127,7 +127,7 @@ fn length(distance: f64) -> Reply {
     Reply::Bulk(format!("{distance:.4}").into())
 }
 
-fn add(draft: &mut Draft<'_>, words: Words<'_>) -> Result {
+fn add(batch: &mut WriteBatch<'_>, words: Words<'_>) -> Result {
     let mut how = Addition::default();
     let mut first = 2;
     while first < words.len() {
@@ -139,32 +139,32 @@ fn add(draft: &mut Draft<'_>, words: Words<'_>) -> Result {
         } = true;
         first += 1;
     }
-    let ((places @ [_, ..], []), false) = (words.tail(first).as_chunks(), how.only_new && how.only_old)
+    let ((points @ [_, ..], []), false) = (words.tail(first).as_chunks(), how.only_new && how.only_old)
     else {
         return Err(SYNTAX);
     };
-    let members = places.iter().map(|[longitude, latitude, member]| {
+    let members = points.iter().map(|[longitude, latitude, member]| {
         Ok((Point::parse(longitude, latitude)?.hash(MAX_LATITUDE) as f64, member))
     });
-    how.apply(draft, words.get(1), &members.collect::<Result<Vec<_>>>()?)
+    how.apply(batch, words.get(1), &members.collect::<Result<Vec<_>>>()?)
 }
 
-fn describe(draft: &Draft<'_>, words: Words<'_>, missing: Reply, reply: fn(Point) -> Reply) -> Result {
-    let set = set(draft, words.get(1))?;
+fn describe(batch: &WriteBatch<'_>, words: Words<'_>, missing: Reply, reply: fn(Point) -> Reply) -> Result {
+    let set = set(batch, words.get(1))?;
     Ok(Reply::Array(replies(
-        draft,
+        batch,
         words.tail(2).iter().map(|member| set.get(member).map(Point::of).map_or(missing.clone(), reply)),
     )))
 }
 
-fn dist(draft: &Draft<'_>, words: Words<'_>) -> Result {
+fn dist(batch: &WriteBatch<'_>, words: Words<'_>) -> Result {
     let unit = match words.tail(4) {
         [] => 1.0,
         [unit] => metres(unit)?,
         _ => return Err(SYNTAX),
     };
-    let set = set(draft, words.get(1))?;
-    let [one, other] = [2, 3].map(|place| set.get(words.get(place)).map(Point::of));
+    let set = set(batch, words.get(1))?;
+    let [one, other] = [2, 3].map(|index| set.get(words.get(index)).map(Point::of));
     Ok(one.zip(other).map_or(Reply::Null, |(one, other)| length(one.distance(other) / unit)))
 }
 
@@ -191,8 +191,8 @@ struct Shape {
 impl Shape {
     /// Reads `radius unit`, or `width height unit`.
     fn parse(words: &[Bytes], is_box: bool) -> Result<Shape> {
-        let number = |place: usize, name: &str| {
-            parse_double(&words[place]).ok_or_else(|| format!("ERR need numeric {name}"))
+        let number = |index: usize, name: &str| {
+            parse_double(&words[index]).ok_or_else(|| format!("ERR need numeric {name}"))
         };
         let (east, north) = if is_box {
             (number(0, "width")? / 2.0, number(1, "height")? / 2.0)
@@ -222,7 +222,7 @@ impl Shape {
 
     /// Returns ranges of scores that have all its points, in ascending order.
     fn cover(self, centre: Point) -> Vec<Range<u64>> {
-        // A little more, because a place is in the middle of its cell.
+        // A little more, because a point is in the middle of its cell.
         let north = (self.north / EARTH).to_degrees() + 1e-5;
         let narrowest = (centre.latitude.abs() + north).min(90.0).to_radians().cos();
         let sine = (self.east / EARTH / 2.0).min(std::f64::consts::FRAC_PI_2).sin() / narrowest;
@@ -255,7 +255,7 @@ impl Shape {
 struct Search<'a> {
     centre: Option<Point>,
     shape: Option<Shape>,
-    /// Whether the farthest place comes first, if they are sorted.
+    /// Whether the farthest point comes first, if they are sorted.
     descends: Option<bool>,
     most: Option<usize>,
     takes_any: bool,
@@ -267,7 +267,7 @@ struct Search<'a> {
 
 impl<'a> Search<'a> {
     fn parse(words: Words<'a>, form: Form, may_store: bool, set: &Collection) -> Result<Search<'a>> {
-        let member = |place| match set.get(words.get(place)) {
+        let member = |index| match set.get(words.get(index)) {
             None if !set.is_empty() => Err("ERR could not decode requested zset member"),
             score => Ok(score.map(Point::of).unwrap_or_default()),
         };
@@ -339,21 +339,21 @@ impl<'a> Search<'a> {
     }
 
     /// Returns the members that it finds, each with its score and its distance in the unit.
-    fn run<'s>(&self, draft: &Draft<'_>, set: &'s Collection) -> Vec<(&'s [u8], &'s [u8], f64)> {
+    fn run<'s>(&self, batch: &WriteBatch<'_>, set: &'s Collection) -> Vec<(&'s [u8], &'s [u8], f64)> {
         let centre = self.centre.unwrap_or_default();
         let shape = self.shape.unwrap_or_default();
         let most = self.most.unwrap_or(usize::MAX);
         let rank = |hash: u64| set.rank(record::ordinal(hash as f64), &[]);
         let near =
             shape.cover(centre).into_iter().flat_map(|cell| set.range(rank(cell.start)..rank(cell.end)));
-        let within = metered(draft, near).filter_map(|(member, score)| {
+        let within = metered(batch, near).filter_map(|(member, score)| {
             let point = Point::of(score);
             shape.contains(centre, point).then(|| (member, score, centre.distance(point) / shape.unit))
         });
-        let within = within.take_while(|found| draft.hold(2 * size_of_val(found)));
+        let within = within.take_while(|found| batch.hold(2 * size_of_val(found)));
         let mut found = within.take(if self.takes_any { most } else { usize::MAX }).collect();
         if let Some(descends) = self.descends.or((self.most.is_some() && !self.takes_any).then_some(false)) {
-            found = sorted(draft, found, |one, other| {
+            found = sorted(batch, found, |one, other| {
                 if descends { other.2.total_cmp(&one.2) } else { one.2.total_cmp(&other.2) }
             });
         }
@@ -361,8 +361,8 @@ impl<'a> Search<'a> {
         found
     }
 
-    fn reply(&self, draft: &Draft<'_>, set: &Collection) -> Reply {
-        let described = self.run(draft, set).into_iter().map(|(member, score, distance)| {
+    fn reply(&self, batch: &WriteBatch<'_>, set: &Collection) -> Reply {
+        let described = self.run(batch, set).into_iter().map(|(member, score, distance)| {
             if !self.shown.contains(&true) {
                 return Reply::text(member);
             }
@@ -372,22 +372,22 @@ impl<'a> Search<'a> {
                 parts.into_iter().zip(self.shown).filter_map(|(part, is_shown)| is_shown.then_some(part));
             Reply::Array([Reply::text(member)].into_iter().chain(parts).collect())
         });
-        Reply::Array(replies(draft, described))
+        Reply::Array(replies(batch, described))
     }
 }
 
-fn show(draft: &Draft<'_>, words: Words<'_>, form: Form) -> Result {
-    let set = set(draft, words.get(1))?;
-    Ok(Search::parse(words, form, false, &set)?.reply(draft, &set))
+fn show(batch: &WriteBatch<'_>, words: Words<'_>, form: Form) -> Result {
+    let set = set(batch, words.get(1))?;
+    Ok(Search::parse(words, form, false, &set)?.reply(batch, &set))
 }
 
-fn keep(draft: &mut Draft<'_>, words: Words<'_>, form: Form) -> Result {
-    let set = set(draft, words.get(1 + usize::from(form == Form::SearchStore)))?;
+fn keep(batch: &mut WriteBatch<'_>, words: Words<'_>, form: Form) -> Result {
+    let set = set(batch, words.get(1 + usize::from(form == Form::SearchStore)))?;
     let search = Search::parse(words, form, true, &set)?;
-    let Some(key) = search.destination else { return Ok(search.reply(draft, &set)) };
-    let records = search.run(draft, &set).into_iter().map(|(member, score, distance)| {
+    let Some(key) = search.destination else { return Ok(search.reply(batch, &set)) };
+    let records = search.run(batch, &set).into_iter().map(|(member, score, distance)| {
         (member, record::from_score(if search.stores_distance { distance } else { record::score(score) }))
     });
     let event = if form == Form::SearchStore { "geosearchstore" } else { "georadiusstore" };
-    store(draft, (key, Kind::SortedSet), records, event).map(count)
+    store(batch, (key, Kind::SortedSet), records, event).map(count)
 }

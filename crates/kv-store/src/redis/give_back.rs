@@ -11,25 +11,25 @@ use bytes::Bytes;
 
 use super::blocking::find;
 use super::collections::several;
-use super::{Draft, Reply, SYNTAX, Words, streams};
+use super::{Reply, SYNTAX, Words, WriteBatch, streams};
 
 /// Gives back the `reply` to the command with these `words`. Returns an error if it cannot.
-pub fn execute(draft: &mut Draft<'_>, words: &[Bytes], reply: &Reply) -> Reply {
+pub fn execute(batch: &mut WriteBatch<'_>, words: &[Bytes], reply: &Reply) -> Reply {
     let Some(spec) = find(words) else { return SYNTAX.into() };
-    if !spec.is_admitted(draft, words) {
+    if !spec.is_admitted(batch, words) {
         return Reply::Null;
     }
     // The elements were within `max_memory` when they were accepted.
-    draft.allow_memory(true);
+    batch.allow_memory(true);
     let result = match (spec.name, reply) {
         ("xreadgroup", Reply::Table(found)) => {
-            streams::unread(draft, Words(words), found).unwrap_or_else(Reply::from)
+            streams::unread(batch, Words(words), found).unwrap_or_else(Reply::from)
         }
-        ("blmove" | "brpoplpush", Reply::Bulk(element)) => move_back(draft, Words(words), element),
-        _ => push_command(words, reply).map_or(SYNTAX.into(), |push| super::execute(draft, &push)),
+        ("blmove" | "brpoplpush", Reply::Bulk(element)) => move_back(batch, Words(words), element),
+        _ => push_command(words, reply).map_or(SYNTAX.into(), |push| super::execute(batch, &push)),
     };
     if matches!(result, Reply::Error(_)) {
-        draft.undo();
+        batch.undo();
     }
     result
 }
@@ -40,7 +40,7 @@ pub fn push_command(words: &[Bytes], reply: &Reply) -> Option<Vec<Bytes>> {
     let mut strings = Vec::new();
     flatten(reply, &mut strings);
     let (key, taken) = strings.split_first()?;
-    spec.keys_of(&words).find(|(place, _)| words[*place] == key)?;
+    spec.keys_of(&words).find(|(index, _)| words[*index] == key)?;
     let mut push = match spec.name {
         "brpop" => vec!["rpush".into(), key.clone()],
         "blmpop" if several(Words(words), 2, ["left", "right"]).ok()?.1 => vec!["rpush".into(), key.clone()],
@@ -53,12 +53,12 @@ pub fn push_command(words: &[Bytes], reply: &Reply) -> Option<Vec<Bytes>> {
     Some(push)
 }
 
-fn move_back(draft: &mut Draft<'_>, words: Words<'_>, element: &Bytes) -> Reply {
+fn move_back(batch: &mut WriteBatch<'_>, words: Words<'_>, element: &Bytes) -> Reply {
     let has_sides = words.is(0, "blmove");
     let push = if has_sides && words.is(3, "left") { "lpush" } else { "rpush" };
     let count = if has_sides && words.is(4, "right") { "-1" } else { "1" };
-    match super::execute(draft, &["lrem".into(), words.get(2).clone(), count.into(), element.clone()]) {
-        Reply::Integer(1) => super::execute(draft, &[push.into(), words.get(1).clone(), element.clone()]),
+    match super::execute(batch, &["lrem".into(), words.get(2).clone(), count.into(), element.clone()]) {
+        Reply::Integer(1) => super::execute(batch, &[push.into(), words.get(1).clone(), element.clone()]),
         _ => Reply::Error("ERR the element has left the destination".into()),
     }
 }

@@ -6,7 +6,7 @@ use kv_protocol::command::since::TYPES_SINCE;
 
 use super::collections::{self, at_least, change, find, open, pairs, replies, within};
 use super::spec::*;
-use super::{Draft, Reply, Result, Words, count, flag, number, parse_integer, wrong_arguments};
+use super::{Reply, Result, Words, WriteBatch, count, flag, number, parse_integer, wrong_arguments};
 use crate::value::record::{split_deadline, with_deadline};
 use crate::value::{Collection, Kind};
 
@@ -16,49 +16,49 @@ pub(super) fn rows() -> Vec<Spec> {
     let sets = |line, run| write(line, run).key(1, RW | UPDATE).flags(DENYOOM | FAST);
     let expires = |line, run| write(line, run).key(1, RW | UPDATE).flags(FAST);
     family("hash", "hash", TYPES_SINCE, [
-        sets("hset key (field value)...", |draft, words| set(draft, words, "hset").map(count))
+        sets("hset key (field value)...", |batch, words| set(batch, words, "hset").map(count))
             .doc("Sets fields, and counts the new ones."),
-        sets("hmset key (field value)...", |draft, words| set(draft, words, "hmset").map(|_| Reply::OK)).doc("Sets fields."),
+        sets("hmset key (field value)...", |batch, words| set(batch, words, "hmset").map(|_| Reply::OK)).doc("Sets fields."),
         write("hsetnx key field value", setnx).key(1, RW | INSERT).flags(DENYOOM | FAST).doc("Sets a field that does not exist."),
         write("hincrby key field increment", incrby).key(1, RW | ACCESS | UPDATE).flags(DENYOOM | FAST)
             .doc("Adds to the integer in a field."),
         write("hincrbyfloat key field increment", incrbyfloat).key(1, RW | ACCESS | UPDATE).flags(DENYOOM | FAST)
             .doc("Adds to the number in a field."),
         write("hdel key field...", del).key(1, RW | DELETE).flags(FAST).doc("Removes fields and counts those that were there."),
-        gets("hget key field", |draft, words| Ok(hash(draft, words)?.get(words.get(2)).map_or(Reply::Null, value)))
+        gets("hget key field", |batch, words| Ok(hash(batch, words)?.get(words.get(2)).map_or(Reply::Null, value)))
             .flags(FAST | LOOKUP).doc("Returns the value of a field."),
         gets("hmget key field...", mget).flags(FAST).doc("Returns the values of several fields."),
         gets("hgetall key", getall).doc("Returns all fields with their values."),
-        gets("hkeys key", |draft, words| Ok(Reply::Array(collections::fields(draft, hash(draft, words)?.iter()))))
+        gets("hkeys key", |batch, words| Ok(Reply::Array(collections::fields(batch, hash(batch, words)?.iter()))))
             .doc("Returns all fields."),
-        gets("hvals key", |draft, words| Ok(Reply::Array(replies(draft, hash(draft, words)?.iter().map(|(_, own)| value(own))))))
+        gets("hvals key", |batch, words| Ok(Reply::Array(replies(batch, hash(batch, words)?.iter().map(|(_, own)| value(own))))))
             .doc("Returns all values."),
-        read("hlen key", |draft, words| Ok(count(hash(draft, words)?.len()))).key(1, RO).flags(FAST).doc("Counts the fields."),
-        read("hexists key field", |draft, words| Ok(flag(hash(draft, words)?.get(words.get(2)).is_some())))
+        read("hlen key", |batch, words| Ok(count(hash(batch, words)?.len()))).key(1, RO).flags(FAST).doc("Counts the fields."),
+        read("hexists key field", |batch, words| Ok(flag(hash(batch, words)?.get(words.get(2)).is_some())))
             .key(1, RO).flags(FAST).doc("Returns whether a field exists."),
-        read("hstrlen key field", |draft, words| Ok(count(field(&hash(draft, words)?, words.get(2)).map_or(0, |it| it.1.len()))))
+        read("hstrlen key field", |batch, words| Ok(count(field(&hash(batch, words)?, words.get(2)).map_or(0, |it| it.1.len()))))
             .key(1, RO).flags(FAST).doc("Returns the length of a field's value."),
-        gets("hrandfield key [count [WITHVALUES]]", |draft, words| collections::random_fields(draft, words, (Kind::Hash, "withvalues"), value))
+        gets("hrandfield key [count [WITHVALUES]]", |batch, words| collections::random_fields(batch, words, (Kind::Hash, "withvalues"), value))
             .doc("Returns random fields."),
-        gets("hscan key cursor [MATCH pattern] [COUNT count] [NOVALUES]", |draft, words| collections::scan(draft, words, Kind::Hash, Some(value)))
+        gets("hscan key cursor [MATCH pattern] [COUNT count] [NOVALUES]", |batch, words| collections::scan(batch, words, Kind::Hash, Some(value)))
             .doc("Iterates over the fields page by page."),
 
-        expires("hexpire key seconds [NX|XX|GT|LT] FIELDS numfields field...", |draft, words| expire(draft, words, 1000, false))
+        expires("hexpire key seconds [NX|XX|GT|LT] FIELDS numfields field...", |batch, words| expire(batch, words, 1000, false))
             .doc("Sets the TTL of fields."),
-        expires("hpexpire key milliseconds [NX|XX|GT|LT] FIELDS numfields field...", |draft, words| expire(draft, words, 1, false))
+        expires("hpexpire key milliseconds [NX|XX|GT|LT] FIELDS numfields field...", |batch, words| expire(batch, words, 1, false))
             .doc("Sets the TTL of fields."),
-        expires("hexpireat key unix-time-seconds [NX|XX|GT|LT] FIELDS numfields field...", |draft, words| expire(draft, words, 1000, true))
+        expires("hexpireat key unix-time-seconds [NX|XX|GT|LT] FIELDS numfields field...", |batch, words| expire(batch, words, 1000, true))
             .doc("Sets the expiry of fields, as a Unix time."),
-        expires("hpexpireat key unix-time-milliseconds [NX|XX|GT|LT] FIELDS numfields field...", |draft, words| expire(draft, words, 1, true))
+        expires("hpexpireat key unix-time-milliseconds [NX|XX|GT|LT] FIELDS numfields field...", |batch, words| expire(batch, words, 1, true))
             .doc("Sets the expiry of fields, as a Unix time."),
         write("hpersist key FIELDS numfields field...", persist).key(1, RW | UPDATE).flags(FAST).doc("Removes the expiry of fields."),
-        gets("httl key FIELDS numfields field...", |draft, words| ttl(draft, words, 1000, draft.now()))
+        gets("httl key FIELDS numfields field...", |batch, words| ttl(batch, words, 1000, batch.now()))
             .flags(FAST).doc("Returns the TTL of fields in seconds."),
-        gets("hpttl key FIELDS numfields field...", |draft, words| ttl(draft, words, 1, draft.now()))
+        gets("hpttl key FIELDS numfields field...", |batch, words| ttl(batch, words, 1, batch.now()))
             .flags(FAST).doc("Returns the TTL of fields in milliseconds."),
-        gets("hexpiretime key FIELDS numfields field...", |draft, words| ttl(draft, words, 1000, 0))
+        gets("hexpiretime key FIELDS numfields field...", |batch, words| ttl(batch, words, 1000, 0))
             .flags(FAST).doc("Returns the expiry of fields, as a Unix time in seconds."),
-        gets("hpexpiretime key FIELDS numfields field...", |draft, words| ttl(draft, words, 1, 0))
+        gets("hpexpiretime key FIELDS numfields field...", |batch, words| ttl(batch, words, 1, 0))
             .flags(FAST).doc("Returns the expiry of fields, as a Unix time in milliseconds."),
     ])
 }
@@ -66,8 +66,8 @@ pub(super) fn rows() -> Vec<Spec> {
 /// The latest deadline of a field, as in Redis.
 const MAX_DEADLINE: u64 = (1 << 46) - 1;
 
-fn hash(draft: &Draft<'_>, words: Words<'_>) -> Result<Collection> {
-    find(draft, words.get(1), Kind::Hash)
+fn hash(batch: &WriteBatch<'_>, words: Words<'_>) -> Result<Collection> {
+    find(batch, words.get(1), Kind::Hash)
 }
 
 /// The deadline and the value of a field.
@@ -80,103 +80,103 @@ fn value(record: &[u8]) -> Reply {
 }
 
 /// Returns how many fields are new.
-fn set(draft: &mut Draft<'_>, words: Words<'_>, name: &str) -> Result<usize> {
+fn set(batch: &mut WriteBatch<'_>, words: Words<'_>, name: &str) -> Result<usize> {
     let (pairs, []) = words.tail(2).as_chunks() else { return Err(wrong_arguments(name)) };
-    let mut hash = open(draft, words.get(1), Kind::Hash)?;
+    let mut hash = open(batch, words.get(1), Kind::Hash)?;
     let before = hash.len();
-    for [field, value] in pairs.iter().take_while(|_| change(draft)) {
+    for [field, value] in pairs.iter().take_while(|_| change(batch)) {
         hash.put(field, &with_deadline(0, value));
     }
     let added = hash.len() - before;
-    hash.save(draft, &["hset"]).map(|()| added)
+    hash.save(batch, &["hset"]).map(|()| added)
 }
 
-fn setnx(draft: &mut Draft<'_>, words: Words<'_>) -> Result {
-    let mut hash = open(draft, words.get(1), Kind::Hash)?;
+fn setnx(batch: &mut WriteBatch<'_>, words: Words<'_>) -> Result {
+    let mut hash = open(batch, words.get(1), Kind::Hash)?;
     let field = hash.field(words.get(2));
     let is_new = field.value().is_none();
     if is_new {
         field.put(&with_deadline(0, words.get(3)));
     }
-    hash.save(draft, &["hset"]).map(|()| flag(is_new))
+    hash.save(batch, &["hset"]).map(|()| flag(is_new))
 }
 
 /// Replaces the value of a field, which is 0 if it does not exist. Its deadline stays.
 fn update(
-    draft: &mut Draft<'_>,
+    batch: &mut WriteBatch<'_>,
     words: Words<'_>,
     event: &'static str,
     new: impl FnOnce(&[u8]) -> Result<(String, Reply)>,
 ) -> Result {
-    let mut hash = open(draft, words.get(1), Kind::Hash)?;
+    let mut hash = open(batch, words.get(1), Kind::Hash)?;
     let field = hash.field(words.get(2));
     let (deadline, old) = field.value().map(split_deadline).unwrap_or((0, b"0"));
     let (text, reply) = new(old)?;
     field.put(&with_deadline(deadline, text.as_bytes()));
-    hash.save(draft, &[event]).map(|()| reply)
+    hash.save(batch, &[event]).map(|()| reply)
 }
 
-fn incrby(draft: &mut Draft<'_>, words: Words<'_>) -> Result {
+fn incrby(batch: &mut WriteBatch<'_>, words: Words<'_>) -> Result {
     let delta = words.integer(3)?;
-    update(draft, words, "hincrby", |old| {
+    update(batch, words, "hincrby", |old| {
         let old = parse_integer(old).ok_or("ERR hash value is not an integer")?;
         let sum = old.checked_add(delta).ok_or(CommandError::Overflow)?;
         Ok((sum.to_string(), Reply::Integer(sum)))
     })
 }
 
-fn incrbyfloat(draft: &mut Draft<'_>, words: Words<'_>) -> Result {
+fn incrbyfloat(batch: &mut WriteBatch<'_>, words: Words<'_>) -> Result {
     if !number::is_finite(words.get(3)).ok_or(number::NOT_A_FLOAT)? {
         return Err("ERR value is NaN or Infinity".into());
     }
-    update(draft, words, "hincrbyfloat", |old| {
+    update(batch, words, "hincrbyfloat", |old| {
         number::is_finite(old).ok_or("ERR hash value is not a float")?;
         number::add(old, words.get(3)).map(|sum| (sum.clone(), Reply::Bulk(sum.into())))
     })
 }
 
-fn del(draft: &mut Draft<'_>, words: Words<'_>) -> Result {
-    let mut hash = open(draft, words.get(1), Kind::Hash)?;
-    let removed = collections::delete_fields(draft, &mut hash, words.tail(2));
-    hash.save(draft, &["hdel"]).map(|()| count(removed))
+fn del(batch: &mut WriteBatch<'_>, words: Words<'_>) -> Result {
+    let mut hash = open(batch, words.get(1), Kind::Hash)?;
+    let removed = collections::delete_fields(batch, &mut hash, words.tail(2));
+    hash.save(batch, &["hdel"]).map(|()| count(removed))
 }
 
-fn mget(draft: &Draft<'_>, words: Words<'_>) -> Result {
-    let hash = hash(draft, words)?;
+fn mget(batch: &WriteBatch<'_>, words: Words<'_>) -> Result {
+    let hash = hash(batch, words)?;
     Ok(Reply::Array(replies(
-        draft,
+        batch,
         words.tail(2).iter().map(|field| hash.get(field).map_or(Reply::Null, value)),
     )))
 }
 
-fn getall(draft: &Draft<'_>, words: Words<'_>) -> Result {
+fn getall(batch: &WriteBatch<'_>, words: Words<'_>) -> Result {
     Ok(Reply::Map(pairs(
-        draft,
-        hash(draft, words)?.iter().map(|(field, own)| (Reply::text(field), value(own))),
+        batch,
+        hash(batch, words)?.iter().map(|(field, own)| (Reply::text(field), value(own))),
     )))
 }
 
-/// Reads `FIELDS numfields field...` from `place` on.
-fn named(words: Words<'_>, place: usize) -> Result<&[Bytes]> {
-    if !words.is(place, "fields") {
+/// Reads `FIELDS numfields field...` from `index` on.
+fn named(words: Words<'_>, index: usize) -> Result<&[Bytes]> {
+    if !words.is(index, "fields") {
         return Err("ERR Mandatory argument FIELDS is missing or not at the right position".into());
     }
-    let none = if place == 2 {
+    let none = if index == 2 {
         "ERR Number of fields must be a positive integer"
     } else {
         "ERR Parameter `numFields` should be greater than 0"
     };
     let differs = "ERR The `numfields` parameter must match the number of arguments";
-    let count = at_least(words.get(place + 1), 1, none)?;
-    Some(words.tail(place + 2)).filter(|fields| fields.len() == count).ok_or(differs.into())
+    let count = at_least(words.get(index + 1), 1, none)?;
+    Some(words.tail(index + 2)).filter(|fields| fields.len() == count).ok_or(differs.into())
 }
 
 /// For each field: -2 if there is none, 0 if the condition fails, 1 if it is set, 2 if it is
 /// removed.
-fn expire(draft: &mut Draft<'_>, words: Words<'_>, unit: u64, is_absolute: bool) -> Result {
-    let mut hash = open(draft, words.get(1), Kind::Hash)?;
+fn expire(batch: &mut WriteBatch<'_>, words: Words<'_>, unit: u64, is_absolute: bool) -> Result {
+    let mut hash = open(batch, words.get(1), Kind::Hash)?;
     let time = u64::try_from(words.integer(2)?).map_err(|_| "ERR invalid expire time, must be >= 0")?;
-    let when = time.saturating_mul(unit).saturating_add(if is_absolute { 0 } else { draft.time() });
+    let when = time.saturating_mul(unit).saturating_add(if is_absolute { 0 } else { batch.time() });
     if when > MAX_DEADLINE {
         return Err(
             format!("ERR invalid expire time in '{}' command", words.text(0).to_ascii_lowercase()).into()
@@ -186,7 +186,7 @@ fn expire(draft: &mut Draft<'_>, words: Words<'_>, unit: u64, is_absolute: bool)
     let mut replies = Vec::new();
     for name in named(words, 3 + usize::from(condition.is_some()))? {
         // The edit has the value of the field, which may be far longer than its name.
-        if !within(draft, hash.edits.len(), 0) {
+        if !within(batch, hash.edits.len(), 0) {
             break;
         }
         let holds = |deadline| match condition {
@@ -200,7 +200,7 @@ fn expire(draft: &mut Draft<'_>, words: Words<'_>, unit: u64, is_absolute: bool)
         replies.push(Reply::Integer(match field.value().map(split_deadline) {
             None => -2,
             Some((deadline, _)) if !holds(deadline) => 0,
-            Some(_) if when <= draft.time() => {
+            Some(_) if when <= batch.time() => {
                 field.delete();
                 2
             }
@@ -211,15 +211,15 @@ fn expire(draft: &mut Draft<'_>, words: Words<'_>, unit: u64, is_absolute: bool)
             }
         }));
     }
-    let event = if when <= draft.time() { "hdel" } else { "hexpire" };
-    hash.save(draft, &[event]).map(|()| Reply::Array(replies))
+    let event = if when <= batch.time() { "hdel" } else { "hexpire" };
+    hash.save(batch, &[event]).map(|()| Reply::Array(replies))
 }
 
-fn persist(draft: &mut Draft<'_>, words: Words<'_>) -> Result {
-    let mut hash = open(draft, words.get(1), Kind::Hash)?;
+fn persist(batch: &mut WriteBatch<'_>, words: Words<'_>) -> Result {
+    let mut hash = open(batch, words.get(1), Kind::Hash)?;
     let mut replies = Vec::new();
     for name in named(words, 2)? {
-        if !within(draft, hash.edits.len(), 0) {
+        if !within(batch, hash.edits.len(), 0) {
             break;
         }
         let field = hash.field(name);
@@ -233,16 +233,16 @@ fn persist(draft: &mut Draft<'_>, words: Words<'_>) -> Result {
             }
         }));
     }
-    hash.save(draft, &["hpersist"]).map(|()| Reply::Array(replies))
+    hash.save(batch, &["hpersist"]).map(|()| Reply::Array(replies))
 }
 
 /// The time from `base` to the deadline of each field, in units of `unit` milliseconds.
-fn ttl(draft: &Draft<'_>, words: Words<'_>, unit: u64, base: u64) -> Result {
-    let hash = hash(draft, words)?;
+fn ttl(batch: &WriteBatch<'_>, words: Words<'_>, unit: u64, base: u64) -> Result {
+    let hash = hash(batch, words)?;
     let time = |name: &Bytes| match field(&hash, name) {
         None => -2,
         Some((0, _)) => -1,
         Some((deadline, _)) => deadline.saturating_sub(base).div_ceil(unit) as i64,
     };
-    Ok(Reply::Array(replies(draft, named(words, 2)?.iter().map(time).map(Reply::Integer))))
+    Ok(Reply::Array(replies(batch, named(words, 2)?.iter().map(time).map(Reply::Integer))))
 }

@@ -52,7 +52,7 @@ impl Hazard {
     pub fn of_route(route: Route) -> Option<Hazard> {
         match route {
             Route::Refused => Some(Hazard::Refused),
-            Route::Cut => Some(Hazard::NotAtomic),
+            Route::MultiShard => Some(Hazard::NotAtomic),
             Route::Any | Route::Slot(_) | Route::All | Route::Shared => None,
         }
     }
@@ -95,7 +95,7 @@ impl Reach {
             }
             Route::All => Reach::Beyond(Hazard::OneShard),
             route => match own.with(route) {
-                Route::Cut | Route::Refused => Reach::Beyond(Hazard::UndeclaredKey),
+                Route::MultiShard | Route::Refused => Reach::Beyond(Hazard::UndeclaredKey),
                 both => Reach::Within(both),
             },
         }

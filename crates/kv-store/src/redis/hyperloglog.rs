@@ -13,7 +13,7 @@ use kv_protocol::command::since::TYPES_SINCE;
 
 use super::spec::*;
 use super::strings::patch;
-use super::{Draft, Reply, Result, Words, flag, put, string};
+use super::{Reply, Result, Words, WriteBatch, flag, put, string};
 
 #[rustfmt::skip]
 pub(super) fn rows() -> Vec<Spec> {
@@ -73,20 +73,20 @@ fn pack(registers: &[u8]) -> [u8; 3] {
 }
 
 /// Returns the string of a key and its deadline, if it has the form of an estimate.
-fn sketch(draft: &Draft<'_>, key: &Bytes) -> Result<Option<(Bytes, u64)>> {
+fn sketch(batch: &WriteBatch<'_>, key: &Bytes) -> Result<Option<(Bytes, u64)>> {
     let is_valid = |(value, _): &(Bytes, u64)| {
         value.len() >= HEADER_BYTES
             && value.starts_with(b"HYLL")
             && (value[4] == 1 || (value[4] == 0 && value.len() == DENSE_BYTES))
     };
-    draft.count_work(DENSE_BYTES);
-    Some(string(draft, key)?).filter(|found| found.as_ref().is_none_or(is_valid)).ok_or(FOREIGN.into())
+    batch.count_work(DENSE_BYTES);
+    Some(string(batch, key)?).filter(|found| found.as_ref().is_none_or(is_valid)).ok_or(FOREIGN.into())
 }
 
 /// Raises `registers` to those of a sketch.
 fn raise(registers: &mut [u8], sketch: &[u8]) -> Result<()> {
     let mut body = &sketch[HEADER_BYTES..];
-    let mut place = 0;
+    let mut index = 0;
     if sketch[4] == 0 {
         registers
             .iter_mut()
@@ -104,14 +104,14 @@ fn raise(registers: &mut [u8], sketch: &[u8]) -> Result<()> {
             _ => return Err(DAMAGED.into()),
         };
         registers
-            .get_mut(place..=place + run)
+            .get_mut(index..=index + run)
             .ok_or(DAMAGED)?
             .iter_mut()
             .for_each(|own| *own = value.max(*own));
         body = rest;
-        place = place + run + 1;
+        index = index + run + 1;
     }
-    if place == REGISTERS { Ok(()) } else { Err(DAMAGED.into()) }
+    if index == REGISTERS { Ok(()) } else { Err(DAMAGED.into()) }
 }
 
 fn encode(registers: &[u8], mut is_dense: bool) -> Bytes {
@@ -134,51 +134,51 @@ fn encode(registers: &[u8], mut is_dense: bool) -> Bytes {
     out.into()
 }
 
-fn add(draft: &mut Draft<'_>, words: Words<'_>) -> Result {
+fn add(batch: &mut WriteBatch<'_>, words: Words<'_>) -> Result {
     let key = words.get(1);
-    let found = sketch(draft, words.get(1))?;
+    let found = sketch(batch, words.get(1))?;
     let mut has_changed = found.is_none();
     if let (Some((dense, _)), [element]) = (found.as_ref().filter(|(value, _)| value[4] == 0), words.tail(2))
     {
-        let (place, value) = register(element);
-        let offset = HEADER_BYTES + place / 4 * 3;
+        let (index, value) = register(element);
+        let offset = HEADER_BYTES + index / 4 * 3;
         let mut four = unpack(&dense[offset..]);
-        has_changed = value > four[place % 4];
+        has_changed = value > four[index % 4];
         if has_changed {
-            four[place % 4] = value;
-            patch(draft, key, offset, Bytes::copy_from_slice(&pack(&four)))?;
+            four[index % 4] = value;
+            patch(batch, key, offset, Bytes::copy_from_slice(&pack(&four)))?;
             if dense[HEADER_BYTES - 1] < 0x80 {
-                patch(draft, key, HEADER_BYTES - 1, Bytes::from_static(&[0x80]))?;
+                patch(batch, key, HEADER_BYTES - 1, Bytes::from_static(&[0x80]))?;
             }
         }
     } else {
         let mut registers = vec![0; REGISTERS];
         found.iter().try_for_each(|(value, _)| raise(&mut registers, value))?;
-        for (place, value) in words.tail(2).iter().map(|element| register(element)) {
-            has_changed |= value > registers[place];
-            registers[place] = value.max(registers[place]);
+        for (index, value) in words.tail(2).iter().map(|element| register(element)) {
+            has_changed |= value > registers[index];
+            registers[index] = value.max(registers[index]);
         }
         if has_changed {
             let (is_dense, deadline) =
                 found.map_or((false, 0), |(value, deadline)| (value[4] == 0, deadline));
-            put(draft, key, &encode(&registers, is_dense), deadline)?;
+            put(batch, key, &encode(&registers, is_dense), deadline)?;
         }
     }
     if has_changed {
-        draft.notify(b'$', "pfadd", key);
+        batch.notify(b'$', "pfadd", key);
     }
     Ok(flag(has_changed))
 }
 
 /// Returns the registers of the union, and whether one of the sketches is dense.
-fn union(draft: &Draft<'_>, keys: &[Bytes]) -> Result<(Vec<u8>, bool)> {
+fn union(batch: &WriteBatch<'_>, keys: &[Bytes]) -> Result<(Vec<u8>, bool)> {
     let mut registers = vec![0; REGISTERS];
     let mut is_dense = false;
-    if !draft.affords(keys.len() * DENSE_BYTES) {
+    if !batch.affords(keys.len() * DENSE_BYTES) {
         return Ok((registers, is_dense));
     }
-    for key in keys.iter().take_while(|_| draft.affords(0)) {
-        if let Some((value, _)) = sketch(draft, key)? {
+    for key in keys.iter().take_while(|_| batch.affords(0)) {
+        if let Some((value, _)) = sketch(batch, key)? {
             raise(&mut registers, &value)?;
             is_dense |= value[4] == 0;
         }
@@ -186,19 +186,19 @@ fn union(draft: &Draft<'_>, keys: &[Bytes]) -> Result<(Vec<u8>, bool)> {
     Ok((registers, is_dense))
 }
 
-fn merge(draft: &mut Draft<'_>, words: Words<'_>) -> Result {
-    let (registers, is_dense) = union(draft, words.tail(1))?;
+fn merge(batch: &mut WriteBatch<'_>, words: Words<'_>) -> Result {
+    let (registers, is_dense) = union(batch, words.tail(1))?;
     let key = words.get(1);
-    put(draft, key, &encode(&registers, is_dense), draft.get(key).map_or(0, |item| item.deadline))?;
-    draft.notify(b'$', "pfadd", key);
+    put(batch, key, &encode(&registers, is_dense), batch.get(key).map_or(0, |item| item.deadline))?;
+    batch.notify(b'$', "pfadd", key);
     Ok(Reply::OK)
 }
 
-fn count(draft: &Draft<'_>, words: Words<'_>) -> Result {
+fn count(batch: &WriteBatch<'_>, words: Words<'_>) -> Result {
     const HIGHEST: usize = 64 - INDEX_BITS as usize + 1;
     let mut histogram = [0.0; 64];
     let all = REGISTERS as f64;
-    union(draft, words.tail(1))?.0.into_iter().for_each(|value| histogram[usize::from(value)] += 1.0);
+    union(batch, words.tail(1))?.0.into_iter().for_each(|value| histogram[usize::from(value)] += 1.0);
     let start = all * tau(1.0 - histogram[HIGHEST] / all);
     let sum = histogram[1..HIGHEST].iter().rev().fold(start, |sum, count| (sum + count) / 2.0);
     let estimate = all * all / (2.0 * std::f64::consts::LN_2) / (sum + all * sigma(histogram[0] / all));

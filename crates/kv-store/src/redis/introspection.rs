@@ -1,7 +1,7 @@
 //! `COMMAND`: describes the rows to clients.
 
 use kv_protocol::command::glob;
-use kv_protocol::table::keys::{KeySpec, Places, use_names};
+use kv_protocol::table::keys::{KeySpec, Positions, use_names};
 
 use super::spec::*;
 use super::{MAX_ROWS, Reply, Result, SYNTAX, Words, commands, count, find, syntax, tips};
@@ -72,10 +72,10 @@ fn info(words: Words<'_>) -> Result {
 /// Returns the ten fields of Redis 7: name, arity, flags, first key, last key, step, categories,
 /// tips, key specifications, subcommands.
 fn describe(row: &Spec) -> Reply {
-    // The three numbers cover the keys whose places are fixed.
-    let mut ranges = row.key_specs.iter().filter_map(|keys| match keys.places {
-        Places::Range { first, last, step } => Some([first as i64, last as i64, step as i64]),
-        Places::Counted { .. } | Places::Found { .. } => None,
+    // The three numbers cover the keys whose indices are fixed.
+    let mut ranges = row.key_specs.iter().filter_map(|keys| match keys.positions {
+        Positions::Range { first, last, step } => Some([first as i64, last as i64, step as i64]),
+        Positions::Counted { .. } | Positions::Found { .. } => None,
     });
     let [first, last, step] = ranges.next().unwrap_or_default();
     let last = ranges.next_back().map_or(last, |[_, last, _]| last);
@@ -100,21 +100,21 @@ fn describe_keys(keys: &KeySpec) -> Reply {
         Reply::fields([("type", Reply::text(method)), ("spec", Reply::fields(numbers))])
     };
     let at = |index: usize| search("index", &[("index", index as isize)]);
-    let (begin, others) = match keys.places {
-        Places::Found { keyword: ("", _), .. } => (search("unknown", &[]), search("unknown", &[])),
-        Places::Found { keyword: (word, from), .. } => {
+    let (begin, others) = match keys.positions {
+        Positions::Found { keyword: ("", _), .. } => (search("unknown", &[]), search("unknown", &[])),
+        Positions::Found { keyword: (word, from), .. } => {
             let spec = Reply::fields([("keyword", Reply::text(word)), ("startfrom", count(from))]);
             // Half of the words after `STREAMS` are keys.
             let (last, limit) = if word == "STREAMS" { (-1, 2) } else { (0, 0) };
             let others = search("range", &[("lastkey", last), ("keystep", 1), ("limit", limit)]);
             (Reply::fields([("type", Reply::text("keyword")), ("spec", spec)]), others)
         }
-        Places::Range { first, last, step } => {
+        Positions::Range { first, last, step } => {
             let last = if last < 0 { last } else { last - first as isize };
             (at(first), search("range", &[("lastkey", last), ("keystep", step as isize), ("limit", 0)]))
         }
-        Places::Counted { place } => {
-            (at(place), search("keynum", &[("keynumidx", 0), ("firstkey", 1), ("keystep", 1)]))
+        Positions::Counted { index: position } => {
+            (at(position), search("keynum", &[("keynumidx", 0), ("firstkey", 1), ("keystep", 1)]))
         }
     };
     let flags = set(use_names(keys.uses).chain(keys.narrow.map(|_| "variable_flags")));
@@ -146,8 +146,8 @@ fn keys(words: Words<'_>, with_uses: bool) -> Result {
     if !row.fits(request.len()) {
         return Err("ERR Invalid number of arguments specified for command".into());
     }
-    let describe = |(place, uses): (usize, u8)| {
-        let key = Reply::Bulk(request[place].clone());
+    let describe = |(index, uses): (usize, u8)| {
+        let key = Reply::Bulk(request[index].clone());
         if with_uses { Reply::Array(vec![key, set(use_names(uses))]) } else { key }
     };
     let keys: Vec<Reply> = row.all_keys_of(&request).map(describe).collect();

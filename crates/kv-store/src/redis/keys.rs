@@ -11,22 +11,22 @@ use kv_protocol::command::{cursor, glob, random};
 use super::shards::prepare_flush;
 use super::spec::*;
 use super::{
-    Draft, Local, NOT_AN_INTEGER, Options, Reply, Result, SYNTAX, Words, count, delete, flag, note_new,
+    Local, NOT_AN_INTEGER, Options, Reply, Result, SYNTAX, Words, WriteBatch, count, delete, flag, note_new,
     number, ok, remove,
 };
-use crate::keyspace::draft::KEY_WORK;
 use crate::keyspace::is_hidden;
 use crate::keyspace::item::Item;
 use crate::keyspace::page::MAX_PACKED_BYTES;
+use crate::keyspace::write_batch::KEY_WORK;
 use crate::value::{Kind, Value};
 
 #[rustfmt::skip]
 pub(super) fn rows() -> Vec<Spec> {
     let generic = family("generic", "keyspace", 2, [
-        write("del key...", del).keys(1, -1, 1, RM | DELETE).flags(CUT).doc("Removes keys and counts those that were there."),
-        write("unlink key...", del).keys(1, -1, 1, RM | DELETE).flags(FAST | CUT).doc("Removes keys and counts those that were there."),
-        read("exists key...", exists).keys(1, -1, 1, RO).flags(FAST | NO_TOUCH | CUT).doc("Counts the keys that exist."),
-        read("touch key...", exists).keys(1, -1, 1, RO).flags(FAST | CUT).doc("Counts the keys that exist."),
+        write("del key...", del).keys(1, -1, 1, RM | DELETE).flags(MULTI_SHARD).doc("Removes keys and counts those that were there."),
+        write("unlink key...", del).keys(1, -1, 1, RM | DELETE).flags(FAST | MULTI_SHARD).doc("Removes keys and counts those that were there."),
+        read("exists key...", exists).keys(1, -1, 1, RO).flags(FAST | NO_TOUCH | MULTI_SHARD).doc("Counts the keys that exist."),
+        read("touch key...", exists).keys(1, -1, 1, RO).flags(FAST | MULTI_SHARD).doc("Counts the keys that exist."),
         read("type key", type_of).key(1, RO).flags(FAST | NO_TOUCH).doc("Returns the type of a key's value."),
         write("rename key newkey", rename).key(1, RW | ACCESS | DELETE).key(2, OW | UPDATE).doc("Renames a key."),
         write("renamenx key newkey", renamenx).key(1, RW | ACCESS | DELETE).key(2, OW | INSERT).flags(FAST)
@@ -44,11 +44,11 @@ pub(super) fn rows() -> Vec<Spec> {
         container("object").doc("Describes how a value is stored."),
         read("object|encoding key", encoding).key(2, RO).flags(NO_TOUCH).doc("Returns the encoding of a value, by its name in Redis.")
             .differs("The limits of the packed encodings are fixed."),
-        read("object|freq key", |draft, words| object(draft, words, usage(draft, words).map(|it| it.1).ok_or(NO_FREQUENCY.into())))
+        read("object|freq key", |batch, words| object(batch, words, usage(batch, words).map(|it| it.1).ok_or(NO_FREQUENCY.into())))
             .key(2, RO).flags(NO_TOUCH).doc("Returns the logarithmic count of a key's uses.").differs("Needs an LRU or LFU policy."),
-        read("object|idletime key", |draft, words| object(draft, words, Ok(usage(draft, words).map_or(0, |it| it.0 / 1000))))
+        read("object|idletime key", |batch, words| object(batch, words, Ok(usage(batch, words).map_or(0, |it| it.0 / 1000))))
             .key(2, RO).flags(NO_TOUCH).doc("Returns the seconds since a key was used.").differs("0 without an LRU or LFU policy."),
-        read("object|refcount key", |draft, words| object(draft, words, Ok(1))).key(2, RO).doc("Returns 1."),
+        read("object|refcount key", |batch, words| object(batch, words, Ok(1))).key(2, RO).doc("Returns 1."),
         plain("object|help", |_| lines(OBJECT_HELP)).flags(ALWAYS).doc("Lists the subcommands."),
     ]);
     let databases = family("server", "keyspace", 2, [
@@ -115,45 +115,45 @@ const MEMORY_HELP: &[&str] = &[
 /// A step of matching a pattern counts as work like so many bytes that are copied.
 const STEP_WORK: usize = 8;
 
-fn del(draft: &mut Draft<'_>, words: Words<'_>) -> Result {
+fn del(batch: &mut WriteBatch<'_>, words: Words<'_>) -> Result {
     let mut removed = 0;
     for key in words.tail(1) {
-        draft.pass_key();
-        removed += usize::from(delete(draft, key));
+        batch.pass_key();
+        removed += usize::from(delete(batch, key));
     }
     Ok(count(removed))
 }
 
-fn exists(draft: &Draft<'_>, words: Words<'_>) -> Result {
+fn exists(batch: &WriteBatch<'_>, words: Words<'_>) -> Result {
     let exists = |key: &&Bytes| {
-        draft.pass_key();
-        draft.get(key).is_some()
+        batch.pass_key();
+        batch.get(key).is_some()
     };
     Ok(count(words.tail(1).iter().filter(exists).count()))
 }
 
-fn type_of(draft: &Draft<'_>, words: Words<'_>) -> Result {
-    let name = draft.get(words.get(1)).map_or("none", |item| item.value.type_name());
+fn type_of(batch: &WriteBatch<'_>, words: Words<'_>) -> Result {
+    let name = batch.get(words.get(1)).map_or("none", |item| item.value.type_name());
     Ok(Reply::Status(name.into()))
 }
 
-fn keys(draft: &Draft<'_>, words: Words<'_>) -> Result {
+fn keys(batch: &WriteBatch<'_>, words: Words<'_>) -> Result {
     let pattern = words.get(1);
     let prefix = Bytes::from(glob::literal_prefix(pattern));
-    let found = draft.keys(&prefix, |key| matches(draft, pattern, key) && !is_hidden(draft.database(), key));
+    let found = batch.keys(&prefix, |key| matches(batch, pattern, key) && !is_hidden(batch.database(), key));
     let found = found.ok_or("ERR KEYS would look at too many keys, use SCAN")?;
     Ok(Reply::Array(found.into_iter().map(Reply::Bulk).collect()))
 }
 
 /// Matching may take as long as the product of both lengths, so it counts as work.
-pub(super) fn matches(draft: &Draft<'_>, pattern: &[u8], key: &[u8]) -> bool {
+pub(super) fn matches(batch: &WriteBatch<'_>, pattern: &[u8], key: &[u8]) -> bool {
     glob::matches_within(pattern, key, |steps| {
-        draft.count_work(if draft.is_old() { 0 } else { steps * STEP_WORK });
-        draft.affords(0)
+        batch.count_work(if batch.is_old() { 0 } else { steps * STEP_WORK });
+        batch.affords(0)
     })
 }
 
-fn scan(draft: &Draft<'_>, words: Words<'_>) -> Result {
+fn scan(batch: &WriteBatch<'_>, words: Words<'_>) -> Result {
     let position = std::str::from_utf8(words.get(1)).ok().and_then(|text| text.parse().ok());
     let position = position.and_then(cursor::position).ok_or("ERR invalid cursor")?;
     let mut limit = 10;
@@ -161,24 +161,24 @@ fn scan(draft: &Draft<'_>, words: Words<'_>) -> Result {
     let mut kind = None;
     let mut options = Options::new(words, 2);
     while let Some(option) = options.next_of(&["match", "count", "type"])? {
-        let place = options.value()?;
+        let index = options.value()?;
         match option {
-            "match" => pattern = Some(words.get(place)),
-            "count" => match words.integer(place)? {
+            "match" => pattern = Some(words.get(index)),
+            "count" => match words.integer(index)? {
                 ..=0 => return Err(SYNTAX),
                 count => limit = u32::try_from(count).unwrap_or(u32::MAX).min(MAX_SCAN_KEYS),
             },
-            "type" => kind = Some(place),
+            "type" => kind = Some(index),
             _ => return Err(SYNTAX),
         }
     }
-    let page = draft.scan(position, limit);
+    let page = batch.scan(position, limit);
     let chosen = page.keys.into_iter();
     let is_wanted = |key: &Bytes| {
-        kind.is_none_or(|kind| draft.get(key).is_some_and(|item| words.is(kind, item.value.type_name())))
+        kind.is_none_or(|kind| batch.get(key).is_some_and(|item| words.is(kind, item.value.type_name())))
     };
     let chosen =
-        chosen.filter(|key| is_wanted(key) && pattern.is_none_or(|pattern| matches(draft, pattern, key)));
+        chosen.filter(|key| is_wanted(key) && pattern.is_none_or(|pattern| matches(batch, pattern, key)));
     let next = page.next.map_or(0, cursor::from_position);
     Ok(Reply::Array(vec![
         Reply::Bulk(next.to_string().into()),
@@ -187,71 +187,71 @@ fn scan(draft: &Draft<'_>, words: Words<'_>) -> Result {
 }
 
 /// Returns a key of the page at a random position. In an old entry the time chooses it.
-fn randomkey(draft: &Draft<'_>, _: Words<'_>) -> Result {
-    let random = if draft.is_old() { hash(&draft.now().to_be_bytes()) } else { random::any() };
-    let place = random >> (64 - POSITION_BITS);
+fn randomkey(batch: &WriteBatch<'_>, _: Words<'_>) -> Result {
+    let random = if batch.is_old() { hash(&batch.now().to_be_bytes()) } else { random::any() };
+    let index = random >> (64 - POSITION_BITS);
     // In a small database the first key would seldom be chosen among the few after the position.
-    let enough = if draft.is_old() { 1 } else { 16 };
-    let mut position = place;
+    let enough = if batch.is_old() { 1 } else { 16 };
+    let mut position = index;
     let mut has_wrapped = false;
     let mut keys = Vec::new();
     while keys.len() < enough {
-        let page = draft.scan(position, 100);
+        let page = batch.scan(position, 100);
         keys.extend(page.keys);
         match page.next {
             Some(next) => position = next,
-            None if has_wrapped || place == 0 => break,
+            None if has_wrapped || index == 0 => break,
             None => {
                 position = 0;
                 has_wrapped = true;
             }
         }
     }
-    Ok((place as usize)
+    Ok((index as usize)
         .checked_rem(keys.len())
         .map_or(Reply::Null, |chosen| Reply::Bulk(keys.swap_remove(chosen))))
 }
 
-fn rename(draft: &mut Draft<'_>, words: Words<'_>) -> Result {
-    draft.get(words.get(1)).ok_or(NO_SUCH_KEY)?;
+fn rename(batch: &mut WriteBatch<'_>, words: Words<'_>) -> Result {
+    batch.get(words.get(1)).ok_or(NO_SUCH_KEY)?;
     if words.get(1) != words.get(2) {
-        copy_to(draft, words.get(1), draft.database(), words.get(2))?;
-        remove(draft, words.get(1));
-        draft.notify(b'g', "rename_from", words.get(1));
-        draft.notify(b'g', "rename_to", words.get(2));
+        copy_to(batch, words.get(1), batch.database(), words.get(2))?;
+        remove(batch, words.get(1));
+        batch.notify(b'g', "rename_from", words.get(1));
+        batch.notify(b'g', "rename_to", words.get(2));
     }
     Ok(Reply::OK)
 }
 
-fn renamenx(draft: &mut Draft<'_>, words: Words<'_>) -> Result {
-    draft.get(words.get(1)).ok_or(NO_SUCH_KEY)?;
-    if draft.get(words.get(2)).is_some() {
+fn renamenx(batch: &mut WriteBatch<'_>, words: Words<'_>) -> Result {
+    batch.get(words.get(1)).ok_or(NO_SUCH_KEY)?;
+    if batch.get(words.get(2)).is_some() {
         return Ok(flag(false));
     }
-    rename(draft, words).map(|_| flag(true))
+    rename(batch, words).map(|_| flag(true))
 }
 
 /// Sets a key to what `from` holds. The value may be longer than new values may be now.
-fn copy_to(draft: &mut Draft<'_>, from: &Bytes, database: u8, key: &Bytes) -> Result<()> {
-    draft.check(key, 0)?;
-    if !draft.is_old() {
+fn copy_to(batch: &mut WriteBatch<'_>, from: &Bytes, database: u8, key: &Bytes) -> Result<()> {
+    batch.check(key, 0)?;
+    if !batch.is_old() {
         // Members of 0.2.0 get a COPY, which counts this.
-        draft.count_work(draft.get(from).map_or(0, |item| item.value.string_len().unwrap_or(0)));
+        batch.count_work(batch.get(from).map_or(0, |item| item.value.string_len().unwrap_or(0)));
     }
-    draft.within(database, |draft| note_new(draft, key));
-    draft.apply(Effect::Copy {
+    batch.within(database, |batch| note_new(batch, key));
+    batch.apply(Effect::Copy {
         database,
         key: key.clone(),
-        from_database: draft.database(),
+        from_database: batch.database(),
         from: from.clone(),
     });
     Ok(())
 }
 
-fn copy(draft: &mut Draft<'_>, words: Words<'_>) -> Result {
+fn copy(batch: &mut WriteBatch<'_>, words: Words<'_>) -> Result {
     let source = words.get(1);
     let destination = words.get(2);
-    let mut database = draft.database();
+    let mut database = batch.database();
     let mut replaces = false;
     let mut options = Options::new(words, 3);
     while let Some(option) = options.next_of(&["replace", "db"])? {
@@ -261,67 +261,67 @@ fn copy(draft: &mut Draft<'_>, words: Words<'_>) -> Result {
             _ => return Err(SYNTAX),
         }
     }
-    if database == draft.database() && source == destination {
+    if database == batch.database() && source == destination {
         return Err(SAME_OBJECT.into());
     }
-    let Some(item) = draft.get(source) else { return Ok(flag(false)) };
-    if !replaces && draft.get_from(database, destination).is_some() {
+    let Some(item) = batch.get(source) else { return Ok(flag(false)) };
+    if !replaces && batch.get_from(database, destination).is_some() {
         return Ok(flag(false));
     }
-    draft.count_work(if draft.is_old() { item.value.len() } else { 0 });
-    copy_to(draft, source, database, destination)?;
-    draft.within(database, |draft| draft.notify(b'g', "copy_to", destination));
+    batch.count_work(if batch.is_old() { item.value.len() } else { 0 });
+    copy_to(batch, source, database, destination)?;
+    batch.within(database, |batch| batch.notify(b'g', "copy_to", destination));
     Ok(flag(true))
 }
 
-fn move_to(draft: &mut Draft<'_>, words: Words<'_>) -> Result {
+fn move_to(batch: &mut WriteBatch<'_>, words: Words<'_>) -> Result {
     let key = words.get(1);
     let database = database_of(words, 2)?;
-    if database == draft.database() {
+    if database == batch.database() {
         return Err(SAME_OBJECT.into());
     }
-    let moves = draft.get(key).is_some() && draft.get_from(database, key).is_none();
+    let moves = batch.get(key).is_some() && batch.get_from(database, key).is_none();
     if moves {
-        copy_to(draft, key, database, key)?;
-        remove(draft, key);
-        draft.notify(b'g', "move_from", key);
-        draft.within(database, |draft| draft.notify(b'g', "move_to", key));
+        copy_to(batch, key, database, key)?;
+        remove(batch, key);
+        batch.notify(b'g', "move_from", key);
+        batch.within(database, |batch| batch.notify(b'g', "move_to", key));
     }
     Ok(flag(moves))
 }
 
-fn swapdb(draft: &mut Draft<'_>, words: Words<'_>) -> Result {
-    if draft.ownership().is_some() {
+fn swapdb(batch: &mut WriteBatch<'_>, words: Words<'_>) -> Result {
+    if batch.ownership().is_some() {
         return Err("ERR SWAPDB is not allowed in cluster mode".into());
     }
     words.integer(1).map_err(|_| "ERR invalid first DB index")?;
     words.integer(2).map_err(|_| "ERR invalid second DB index")?;
     let one = database_of(words, 1)?;
     let other = database_of(words, 2)?;
-    let keys: u64 = [one, other].map(|database| draft.within(database, |draft| draft.len())).iter().sum();
-    if one != other && draft.affords(keys as usize * 2 * KEY_WORK) {
-        let bytes: u64 = [one, other].iter().map(|it| draft.stored_counts()[usize::from(*it)].bytes).sum();
+    let keys: u64 = [one, other].map(|database| batch.within(database, |batch| batch.len())).iter().sum();
+    if one != other && batch.affords(keys as usize * 2 * KEY_WORK) {
+        let bytes: u64 = [one, other].iter().map(|it| batch.stored_counts()[usize::from(*it)].bytes).sum();
         // Longer values are shared, and not copied.
-        if !draft.has_room_for_changes(keys, bytes.min(keys * MAX_PACKED_BYTES as u64)) {
+        if !batch.has_room_for_changes(keys, bytes.min(keys * MAX_PACKED_BYTES as u64)) {
             return Err(NO_ROOM_TO_SWAP.into());
         }
-        if draft.would_hide(one, other) || draft.would_hide(other, one) {
+        if batch.would_hide(one, other) || batch.would_hide(other, one) {
             return Err("ERR a key has a name that the last database keeps for the server".into());
         }
-        draft.count_work(keys as usize * KEY_WORK);
-        draft.apply(Effect::Swap { one, other });
+        batch.count_work(keys as usize * KEY_WORK);
+        batch.apply(Effect::Swap { one, other });
     }
     Ok(Reply::OK)
 }
 
-fn database_of(words: Words<'_>, place: usize) -> Result<u8> {
-    let number = number::parse_integer(words.get(place)).ok_or(NOT_AN_INTEGER)?;
+fn database_of(words: Words<'_>, index: usize) -> Result<u8> {
+    let number = number::parse_integer(words.get(index)).ok_or(NOT_AN_INTEGER)?;
     let database = u8::try_from(number).ok().filter(|database| *database < DATABASES);
     database.ok_or_else(|| NO_SUCH_DATABASE.into())
 }
 
-fn encoding(draft: &Draft<'_>, words: Words<'_>) -> Result {
-    let Some(item) = draft.get(words.get(2)) else { return Ok(Reply::Null) };
+fn encoding(batch: &WriteBatch<'_>, words: Words<'_>) -> Result {
+    let Some(item) = batch.get(words.get(2)) else { return Ok(Reply::Null) };
     Ok(Reply::text(match item.value {
         Value::String(value) if number::parse_integer(&value).is_some() => "int",
         Value::String(value) => {
@@ -349,47 +349,47 @@ fn encoding(draft: &Draft<'_>, words: Words<'_>) -> Result {
     }))
 }
 
-/// See [`Draft::usage_of`].
-fn usage(draft: &Draft<'_>, words: Words<'_>) -> Option<(i64, i64)> {
-    draft.usage_of(words.get(2)).map(|(idle, count)| (idle as i64, count as i64))
+/// See [`WriteBatch::usage_of`].
+fn usage(batch: &WriteBatch<'_>, words: Words<'_>) -> Option<(i64, i64)> {
+    batch.usage_of(words.get(2)).map(|(idle, count)| (idle as i64, count as i64))
 }
 
 /// Answers a question of `OBJECT`, if the key exists.
-fn object(draft: &Draft<'_>, words: Words<'_>, answer: Result<i64>) -> Result {
-    draft.get(words.get(2)).map_or(Ok(Reply::Null), |_| answer.map(Reply::Integer))
+fn object(batch: &WriteBatch<'_>, words: Words<'_>, answer: Result<i64>) -> Result {
+    batch.get(words.get(2)).map_or(Ok(Reply::Null), |_| answer.map(Reply::Integer))
 }
 
-fn memory_usage(draft: &Draft<'_>, words: Words<'_>) -> Result {
+fn memory_usage(batch: &WriteBatch<'_>, words: Words<'_>) -> Result {
     if words.len() > 3 && !(words.len() == 5 && words.is(3, "samples") && words.integer(4)? >= 0) {
         return Err(SYNTAX);
     }
     let key = words.get(2);
-    let bytes = |item: Item| match draft.is_old() {
+    let bytes = |item: Item| match batch.is_old() {
         true => key.len() + item.value.len() + OLD_KEY_BYTES,
-        false => draft.key_bytes(draft.database(), key, item.footprint()) as usize,
+        false => batch.key_bytes(batch.database(), key, item.footprint()) as usize,
     };
-    Ok(draft.get(key).map(bytes).map_or(Reply::Null, count))
+    Ok(batch.get(key).map(bytes).map_or(Reply::Null, count))
 }
 
 fn lines(lines: &[&'static str]) -> Result {
     Ok(Reply::Array(lines.iter().map(|line| Reply::Status((*line).into())).collect()))
 }
 
-fn dbsize(draft: &Draft<'_>, _: Words<'_>) -> Result {
-    Ok(Reply::Integer(i64::try_from(draft.len()).unwrap_or(i64::MAX)))
+fn dbsize(batch: &WriteBatch<'_>, _: Words<'_>) -> Result {
+    Ok(Reply::Integer(i64::try_from(batch.len()).unwrap_or(i64::MAX)))
 }
 
-fn flushdb(draft: &mut Draft<'_>, words: Words<'_>) -> Result {
+fn flushdb(batch: &mut WriteBatch<'_>, words: Words<'_>) -> Result {
     check_flush(words)?;
-    prepare_flush(draft, draft.database()..draft.database() + 1);
-    draft.apply(Effect::Flush { database: draft.database() });
+    prepare_flush(batch, batch.database()..batch.database() + 1);
+    batch.apply(Effect::Flush { database: batch.database() });
     Ok(Reply::OK)
 }
 
-fn flushall(draft: &mut Draft<'_>, words: Words<'_>) -> Result {
+fn flushall(batch: &mut WriteBatch<'_>, words: Words<'_>) -> Result {
     check_flush(words)?;
-    prepare_flush(draft, 0..DATABASES);
-    (0..DATABASES).for_each(|database| draft.apply(Effect::Flush { database }));
+    prepare_flush(batch, 0..DATABASES);
+    (0..DATABASES).for_each(|database| batch.apply(Effect::Flush { database }));
     Ok(Reply::OK)
 }
 

@@ -3,7 +3,7 @@
 use bytes::Bytes;
 
 use super::spec::*;
-use super::{Draft, Options, Reply, Result, SYNTAX, Words, count, string};
+use super::{Options, Reply, Result, SYNTAX, Words, WriteBatch, count, string};
 
 #[rustfmt::skip]
 pub(super) fn rows() -> Vec<Spec> {
@@ -34,7 +34,7 @@ impl Match {
     }
 }
 
-fn lcs(draft: &Draft<'_>, words: Words<'_>) -> Result {
+fn lcs(batch: &WriteBatch<'_>, words: Words<'_>) -> Result {
     let mut only_length = false;
     let mut wants_matches = false;
     let mut with_length = false;
@@ -52,7 +52,7 @@ fn lcs(draft: &Draft<'_>, words: Words<'_>) -> Result {
     if only_length && wants_matches {
         return Err("ERR If you want both the length and indexes, please just use IDX.".into());
     }
-    let value = |key: &Bytes| match string(draft, key) {
+    let value = |key: &Bytes| match string(batch, key) {
         Ok(item) => Ok(item.map(|(value, _)| value).unwrap_or_default()),
         Err(_) => Err("ERR The specified keys must contain string values"),
     };
@@ -62,10 +62,10 @@ fn lcs(draft: &Draft<'_>, words: Words<'_>) -> Result {
     if cells > MAX_CELLS {
         return Err("ERR Insufficient memory, transient memory for LCS exceeds proto-max-bulk-len".into());
     }
-    if !draft.hold(cells * size_of::<u32>()) {
+    if !batch.hold(cells * size_of::<u32>()) {
         return Ok(Reply::Null);
     }
-    let table = Table::fill(draft, &first, &second);
+    let table = Table::fill(batch, &first, &second);
     let length = table.length(first.len(), second.len());
     if only_length {
         return Ok(count(length));
@@ -87,7 +87,7 @@ struct Table {
 }
 
 impl Table {
-    fn fill(draft: &Draft<'_>, first: &[u8], second: &[u8]) -> Table {
+    fn fill(batch: &WriteBatch<'_>, first: &[u8], second: &[u8]) -> Table {
         let columns = second.len() + 1;
         let mut lengths = vec![0; (first.len() + 1) * columns];
         for (row, byte) in first.iter().enumerate() {
@@ -97,7 +97,7 @@ impl Table {
                 now[column + 1] =
                     if byte == other { before[column] + 1 } else { before[column + 1].max(now[column]) };
             }
-            draft.count_work(columns);
+            batch.count_work(columns);
         }
         Table { lengths, columns }
     }

@@ -62,7 +62,7 @@ const TABLE_HEAD: &str = "\
 //! Made from the rows of the commands. Run: MOON_WRITE_DOCS=1 cargo test -p kv-store --lib manual
 
 use super::Signature;
-use super::keys::{KeySearch::*, KeySpec, Narrowing::*, Places::*};
+use super::keys::{KeySearch::*, KeySpec, Narrowing::*, Positions::*};
 use crate::command::events::Topic::*;
 
 pub(super) static SIGNATURES: &[Signature] = &[

@@ -1,14 +1,14 @@
 //! The commands of Redis. Each is one [row](spec) and one function, in the file of its family.
 //!
 //! ```text
-//!   words ──► catalog::find ──► Spec ──► arity, rights, version ──► function(Draft, Words) ──► Reply
+//!   words ──► catalog::find ──► Spec ──► arity, rights, version ──► function(WriteBatch, Words) ──► Reply
 //! ```
 //!
 //! A function looks at its arguments first and applies its effects last, so that one that fails has
 //! changed nothing. Only the leader executes it. Replies and errors are Redis' own.
 //!
 //! All nodes still execute the commands in entries of older releases. For those, see
-//! [`Draft::is_old`], a correction must keep the former behaviour.
+//! [`WriteBatch::is_old`], a correction must keep the former behaviour.
 
 pub mod spec;
 
@@ -71,7 +71,7 @@ pub use kv_protocol::table::{AsWords, CROSS_SLOT, Needs, Route, needs, only_read
 
 use crate::contain::contain;
 use crate::keyspace::contents::Item;
-use crate::keyspace::{Draft, is_hidden};
+use crate::keyspace::{WriteBatch, is_hidden};
 use crate::value::Value;
 pub use catalog::{command, commands, find, rows};
 pub use evaluated::keep_scripts;
@@ -85,58 +85,58 @@ pub(crate) use sort::first_pattern;
 pub use spec::{Run, Spec};
 pub use strings::range;
 
-pub const SYNTAX: Failure = Failure(Cow::Borrowed("ERR syntax error"));
-const NOT_AN_INTEGER: Failure = Failure(Cow::Borrowed("ERR value is not an integer or out of range"));
+pub const SYNTAX: ErrorReply = ErrorReply(Cow::Borrowed("ERR syntax error"));
+const NOT_AN_INTEGER: ErrorReply = ErrorReply(Cow::Borrowed("ERR value is not an integer or out of range"));
 
 /// Also the message of a clerk's error.
 pub const WRONG_TYPE: &str = "WRONGTYPE Operation against a key holding the wrong kind of value";
 
-fn wrong_type() -> Failure {
+fn wrong_type() -> ErrorReply {
     WRONG_TYPE.into()
 }
 
 /// Why a command has changed nothing: the error line, with its code.
 #[derive(Debug)]
-pub struct Failure(pub Cow<'static, str>);
+pub struct ErrorReply(pub Cow<'static, str>);
 
-impl Failure {
+impl ErrorReply {
     /// The error without the name of a setting. Old entries count its bytes, and sessions keep it.
-    fn in_old_words(self) -> Failure {
+    fn in_old_words(self) -> ErrorReply {
         let shorter =
             [" (max_key_bytes)", " (max_value_bytes)"].iter().find_map(|name| self.0.strip_suffix(name));
-        shorter.map(str::to_owned).map_or(self, Failure::from)
+        shorter.map(str::to_owned).map_or(self, ErrorReply::from)
     }
 }
 
-impl From<CommandError> for Failure {
-    fn from(error: CommandError) -> Failure {
-        Failure(format!("ERR {error}").into())
+impl From<CommandError> for ErrorReply {
+    fn from(error: CommandError) -> ErrorReply {
+        ErrorReply(format!("ERR {error}").into())
     }
 }
 
-impl From<&'static str> for Failure {
-    fn from(message: &'static str) -> Failure {
-        Failure(message.into())
+impl From<&'static str> for ErrorReply {
+    fn from(message: &'static str) -> ErrorReply {
+        ErrorReply(message.into())
     }
 }
 
-impl From<String> for Failure {
-    fn from(message: String) -> Failure {
-        Failure(message.into())
+impl From<String> for ErrorReply {
+    fn from(message: String) -> ErrorReply {
+        ErrorReply(message.into())
     }
 }
 
-pub type Result<T = Reply, E = Failure> = std::result::Result<T, E>;
+pub type Result<T = Reply, E = ErrorReply> = std::result::Result<T, E>;
 
-/// Executes one command. Stops the draft if the command passes a limit or panics.
-pub fn execute(draft: &mut Draft<'_>, words: &[Bytes]) -> Reply {
+/// Executes one command. Stops the write batch if the command passes a limit or panics.
+pub fn execute(batch: &mut WriteBatch<'_>, words: &[Bytes]) -> Reply {
     // An old entry means what it meant to the release that wrote it.
-    let is_new = |spec: &Spec| draft.is_old() && spec.since >= EFFECTS_SINCE;
+    let is_new = |spec: &Spec| batch.is_old() && spec.since >= EFFECTS_SINCE;
     match find(&words).filter(|spec| !spec.has(spec::LOCAL) && !is_new(spec.command())) {
-        Some(spec) if draft.is_old() && (is_new(spec) || spec.lacks_subcommand(&words)) => {
+        Some(spec) if batch.is_old() && (is_new(spec) || spec.lacks_subcommand(&words)) => {
             spec.unknown_subcommand(&words, usize::MAX).into()
         }
-        Some(spec) => spec.check(&words).map_or_else(Reply::from, |()| spec.execute(draft, words)),
+        Some(spec) => spec.check(&words).map_or_else(Reply::from, |()| spec.execute(batch, words)),
         None => {
             let name = String::from_utf8_lossy(words.first().map_or(b"", |name| name));
             Reply::Error(format!("ERR unknown command '{name}'").into())
@@ -146,40 +146,40 @@ pub fn execute(draft: &mut Draft<'_>, words: &[Bytes]) -> Reply {
 
 impl Spec {
     /// Executes a [checked](Spec::check) request that needs no connection.
-    fn execute(&self, draft: &mut Draft<'_>, words: &[Bytes]) -> Reply {
-        if !draft.affords(0) || (draft.ownership().is_some() && !self.is_admitted(draft, words)) {
+    fn execute(&self, batch: &mut WriteBatch<'_>, words: &[Bytes]) -> Reply {
+        if !batch.affords(0) || (batch.ownership().is_some() && !self.is_admitted(batch, words)) {
             return Reply::Null;
         }
-        let effect_bytes = draft.effect_bytes();
+        let effect_bytes = batch.effect_bytes();
         // An old entry is committed. A node that cannot apply it must not go on without it.
         let result =
-            if draft.is_old() { Some(self.call(draft, words)) } else { contain(|| self.call(draft, words)) };
+            if batch.is_old() { Some(self.call(batch, words)) } else { contain(|| self.call(batch, words)) };
         let Some(result) = result else {
-            draft.stop(Stop::Panic);
+            batch.stop(Stop::Panic);
             return Reply::Null;
         };
-        if let Some(usage) = draft.usage().filter(|_| !self.has(spec::NO_TOUCH)) {
+        if let Some(usage) = batch.usage().filter(|_| !self.has(spec::NO_TOUCH)) {
             self.keys_of(&words)
-                .for_each(|(place, _)| usage.touch(draft.database(), &words[place], draft.now()));
+                .for_each(|(index, _)| usage.touch(batch.database(), &words[index], batch.now()));
         }
         // Users and settings can be changed as long as the node can write.
         if self.has(spec::DENYOOM)
-            && draft.effect_bytes() > effect_bytes
-            && !is_hidden(draft.database(), &words[1])
+            && batch.effect_bytes() > effect_bytes
+            && !is_hidden(batch.database(), &words[1])
         {
-            draft.check_memory();
+            batch.check_memory();
         }
-        draft.take_turn(words.len() * crate::keyspace::draft::KEY_WORK);
-        result.unwrap_or_else(|failure| if draft.is_old() { failure.in_old_words() } else { failure }.into())
+        batch.take_turn(words.len() * crate::keyspace::write_batch::KEY_WORK);
+        result.unwrap_or_else(|failure| if batch.is_old() { failure.in_old_words() } else { failure }.into())
     }
 
     /// Calls the command's function.
-    fn call(&self, draft: &mut Draft<'_>, words: &[Bytes]) -> Result {
+    fn call(&self, batch: &mut WriteBatch<'_>, words: &[Bytes]) -> Result {
         let result = match self.run {
-            Run::Read(run) => run(draft, Words(words)),
-            Run::Write(run) => run(draft, Words(words)),
+            Run::Read(run) => run(batch, Words(words)),
+            Run::Write(run) => run(batch, Words(words)),
             Run::Plain(run) => run(Words(words)),
-            Run::Watch => transactions::watch(draft, Words(words)),
+            Run::Watch => transactions::watch(batch, Words(words)),
             Run::Local(_) | Run::Exec | Run::Nothing => unreachable!("{} has no function", self.name),
         };
         #[cfg(feature = "sim")]
@@ -187,28 +187,28 @@ impl Spec {
         result
     }
 
-    /// Whether a shard serves the keys of a request. Stops the draft if not.
-    fn is_admitted(&self, draft: &Draft<'_>, words: &[Bytes]) -> bool {
+    /// Whether a shard serves the keys of a request. Stops the write batch if not.
+    fn is_admitted(&self, batch: &WriteBatch<'_>, words: &[Bytes]) -> bool {
         if self.has(spec::ALL_SHARDS) {
-            return self.has(spec::LUA) || draft.admit_all();
+            return self.has(spec::LUA) || batch.admit_all();
         }
-        self.all_keys_of(&words).all(|(place, _)| draft.admit(draft.database(), &words[place]))
+        self.all_keys_of(&words).all(|(index, _)| batch.admit(batch.database(), &words[index]))
     }
 }
 
-impl From<Failure> for Reply {
-    fn from(Failure(message): Failure) -> Reply {
+impl From<ErrorReply> for Reply {
+    fn from(ErrorReply(message): ErrorReply) -> Reply {
         Reply::Error(message)
     }
 }
 
-pub fn wrong_arguments(name: &str) -> Failure {
+pub fn wrong_arguments(name: &str) -> ErrorReply {
     format!("ERR wrong number of arguments for '{name}' command").into()
 }
 
 /// The error for more words than a subcommand with optional arguments takes.
-pub fn too_many_arguments(words: &impl AsWords) -> Failure {
-    let [command, subcommand] = [0, 1].map(|place| String::from_utf8_lossy(words.word(place)));
+pub fn too_many_arguments(words: &impl AsWords) -> ErrorReply {
+    let [command, subcommand] = [0, 1].map(|index| String::from_utf8_lossy(words.word(index)));
     let command = command.to_ascii_uppercase();
     format!("ERR unknown subcommand or wrong number of arguments for '{subcommand}'. Try {command} HELP.")
         .into()
@@ -268,7 +268,7 @@ impl<'a> Options<'a> {
         self.words.len() - self.next
     }
 
-    /// The place of the word that belongs to the option just read.
+    /// The index of the word that belongs to the option just read.
     pub(crate) fn value(&mut self) -> Result<usize> {
         if self.next >= self.words.len() {
             return Err(SYNTAX);
@@ -279,28 +279,28 @@ impl<'a> Options<'a> {
 }
 
 /// The value of a key that must be a string if it exists, with its deadline.
-fn string(draft: &Draft<'_>, key: &Bytes) -> Result<Option<(Bytes, u64)>> {
-    let Some(Item { value, deadline }) = draft.get(key) else { return Ok(None) };
+fn string(batch: &WriteBatch<'_>, key: &Bytes) -> Result<Option<(Bytes, u64)>> {
+    let Some(Item { value, deadline }) = batch.get(key) else { return Ok(None) };
     if let Some(copied) = value.string_len().filter(|_| !matches!(value, Value::String(_))) {
-        if !draft.affords(copied) || !draft.hold(copied) {
+        if !batch.affords(copied) || !batch.hold(copied) {
             return Ok(None);
         }
-        draft.count_work(copied);
+        batch.count_work(copied);
     }
     Ok(Some((value.into_string().ok_or_else(wrong_type)?, deadline)))
 }
 
 /// The same for a command that needs a part of it at most. An empty one if there is no key.
-fn long_string(draft: &Draft<'_>, key: &Bytes) -> Result<(Value, usize)> {
-    let value = draft.get(key).map_or(Value::String(Bytes::new()), |item| item.value);
+fn long_string(batch: &WriteBatch<'_>, key: &Bytes) -> Result<(Value, usize)> {
+    let value = batch.get(key).map_or(Value::String(Bytes::new()), |item| item.value);
     let length = value.string_len().ok_or_else(wrong_type)?;
     Ok((value, length))
 }
 
-/// Looks up many keys and [holds](Draft::hold) what it finds, because the store returns a copy of a
-/// short value. `bytes` is the length of a value.
+/// Looks up many keys and [holds](WriteBatch::hold) what it finds, because the store returns a copy
+/// of a short value. `bytes` is the length of a value.
 fn look_up_all<T>(
-    draft: &Draft<'_>,
+    batch: &WriteBatch<'_>,
     keys: &[Bytes],
     find: impl Fn(&Bytes) -> Result<T>,
     bytes: impl Fn(&T) -> usize,
@@ -308,9 +308,9 @@ fn look_up_all<T>(
     const COPIED_BYTES: usize = 1 << 10;
     let mut found = Vec::with_capacity(keys.len());
     for key in keys {
-        draft.pass_key();
+        batch.pass_key();
         let value = find(key)?;
-        if !draft.hold(size_of::<T>() + bytes(&value).min(COPIED_BYTES)) {
+        if !batch.hold(size_of::<T>() + bytes(&value).min(COPIED_BYTES)) {
             return Err("ERR the command was stopped".into());
         }
         found.push(value);
@@ -319,63 +319,63 @@ fn look_up_all<T>(
 }
 
 /// Sets a key to a string, if the lengths are within the limits.
-fn put(draft: &mut Draft<'_>, key: &Bytes, value: &Bytes, deadline: u64) -> Result<()> {
-    draft.check(key, value.len())?;
-    note_new(draft, key);
-    draft.apply(Effect::Set { database: draft.database(), key: key.clone(), value: value.clone(), deadline });
+fn put(batch: &mut WriteBatch<'_>, key: &Bytes, value: &Bytes, deadline: u64) -> Result<()> {
+    batch.check(key, value.len())?;
+    note_new(batch, key);
+    batch.apply(Effect::Set { database: batch.database(), key: key.clone(), value: value.clone(), deadline });
     Ok(())
 }
 
 /// Publishes the notification for a key that is about to be set, if it does not exist.
-fn note_new(draft: &mut Draft<'_>, key: &Bytes) {
-    if draft.notifies(b'n') && draft.get(key).is_none() {
-        draft.notify(b'n', "new", key);
+fn note_new(batch: &mut WriteBatch<'_>, key: &Bytes) {
+    if batch.notifies(b'n') && batch.get(key).is_none() {
+        batch.notify(b'n', "new", key);
     }
 }
 
 /// The same as [`put`], with the notification `event`.
 fn put_as(
-    draft: &mut Draft<'_>,
+    batch: &mut WriteBatch<'_>,
     event: &'static str,
     key: &Bytes,
     value: &Bytes,
     deadline: u64,
 ) -> Result<()> {
-    put(draft, key, value, deadline).map(|()| draft.notify(b'$', event, key))
+    put(batch, key, value, deadline).map(|()| batch.notify(b'$', event, key))
 }
 
 /// The same as [`remove`], with its notification.
-fn delete(draft: &mut Draft<'_>, key: &Bytes) -> bool {
-    let exists = remove(draft, key);
+fn delete(batch: &mut WriteBatch<'_>, key: &Bytes) -> bool {
+    let exists = remove(batch, key);
     if exists {
-        draft.notify(b'g', "del", key);
+        batch.notify(b'g', "del", key);
     }
     exists
 }
 
 /// The same as [`set_deadline`], with its notification.
-fn expire_at(draft: &mut Draft<'_>, key: &Bytes, deadline: u64) {
-    set_deadline(draft, key, deadline);
+fn expire_at(batch: &mut WriteBatch<'_>, key: &Bytes, deadline: u64) {
+    set_deadline(batch, key, deadline);
     let event = if deadline == 0 {
         "persist"
-    } else if deadline <= draft.time() {
+    } else if deadline <= batch.time() {
         "del"
     } else {
         "expire"
     };
-    draft.notify(b'g', event, key);
+    batch.notify(b'g', event, key);
 }
 
 /// Changes the deadline of a key that exists.
-fn set_deadline(draft: &mut Draft<'_>, key: &Bytes, deadline: u64) {
-    draft.apply(Effect::Expire { database: draft.database(), key: key.clone(), deadline });
+fn set_deadline(batch: &mut WriteBatch<'_>, key: &Bytes, deadline: u64) {
+    batch.apply(Effect::Expire { database: batch.database(), key: key.clone(), deadline });
 }
 
 /// Removes a key. Returns whether it was there.
-fn remove(draft: &mut Draft<'_>, key: &Bytes) -> bool {
-    let exists = draft.get(key).is_some();
+fn remove(batch: &mut WriteBatch<'_>, key: &Bytes) -> bool {
+    let exists = batch.get(key).is_some();
     if exists {
-        draft.apply(Effect::Remove { database: draft.database(), key: key.clone() });
+        batch.apply(Effect::Remove { database: batch.database(), key: key.clone() });
     }
     exists
 }

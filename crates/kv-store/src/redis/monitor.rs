@@ -1,5 +1,5 @@
 //! `Monitors`: shows the commands of connections and scripts to the clients that have sent
-//! `MONITOR`. `resp/feed.rs` sends the lines.
+//! `MONITOR`. `resp/push/queue.rs` sends the lines.
 
 use std::fmt::Display;
 use std::sync::Arc;
@@ -32,7 +32,7 @@ pub struct Monitors {
     /// How many there are. Without any, a command costs one look at this.
     count: AtomicUsize,
     /// Each with the number of its connection.
-    feeds: Spin<Vec<(u64, Arc<dyn Monitor>)>>,
+    queues: Spin<Vec<(u64, Arc<dyn Monitor>)>>,
 }
 
 impl std::fmt::Debug for Monitors {
@@ -57,31 +57,31 @@ impl Monitors {
         }
     }
 
-    /// Adds a line to all feeds. `now` is the time since 1970.
+    /// Adds a line to all queues. `now` is the time since 1970.
     pub fn publish(&self, line: &Line, now: Duration) {
         let mut text = format!("+{}.{:06} ", now.as_secs(), now.subsec_micros()).into_bytes();
         text.extend_from_slice(&line.0);
-        let feeds = self.feeds.lock(|feeds| feeds.clone());
-        feeds.iter().for_each(|(_, feed)| feed.show(&text));
+        let queues = self.queues.lock(|queues| queues.clone());
+        queues.iter().for_each(|(_, queue)| queue.show(&text));
     }
 
-    pub fn add(&self, connection: u64, feed: Arc<dyn Monitor>) {
-        self.feeds.lock(|feeds| {
-            feeds.push((connection, feed));
-            self.count.store(feeds.len(), Ordering::Relaxed);
+    pub fn add(&self, connection: u64, queue: Arc<dyn Monitor>) {
+        self.queues.lock(|queues| {
+            queues.push((connection, queue));
+            self.count.store(queues.len(), Ordering::Relaxed);
         });
     }
 
     /// Shows nothing more to the client with this number of a connection. Replies to its own
     /// commands may follow.
     pub fn remove(&self, connection: u64) {
-        let removed = self.feeds.lock(|feeds| {
-            let place = feeds.iter().position(|(own, _)| *own == connection);
-            let removed = place.map(|place| feeds.remove(place));
-            self.count.store(feeds.len(), Ordering::Relaxed);
+        let removed = self.queues.lock(|queues| {
+            let index = queues.iter().position(|(own, _)| *own == connection);
+            let removed = index.map(|index| queues.remove(index));
+            self.count.store(queues.len(), Ordering::Relaxed);
             removed
         });
-        removed.into_iter().for_each(|(_, feed)| feed.end());
+        removed.into_iter().for_each(|(_, queue)| queue.end());
     }
 }
 
@@ -102,10 +102,10 @@ impl Line {
         let mut line = format!("[{database} {client}]").into_bytes();
         let mut secrets = Secrets::new(words.word(0));
         let mut room = SHOWN_BYTES;
-        for place in 0..words.count() {
-            let word = words.word(place);
+        for index in 0..words.count() {
+            let word = words.word(index);
             line.push(b' ');
-            let word = if secrets.has(place, word) { REDACTED } else { word };
+            let word = if secrets.has(index, word) { REDACTED } else { word };
             quote(&mut line, &word[..word.len().min(room)]);
             if word.len() > room {
                 line.extend_from_slice(b" \"(truncated)\"");
@@ -141,8 +141,8 @@ impl Secrets {
     }
 
     /// Whether the next word is secret. Called for each in turn.
-    fn has(&mut self, place: usize, word: &[u8]) -> bool {
-        if place == 0 {
+    fn has(&mut self, index: usize, word: &[u8]) -> bool {
+        if index == 0 {
             return false;
         }
         let is_secret = self.next > 0;

@@ -1,13 +1,13 @@
 //! Numbers in words and values.
 
 use super::float::{Float, Parsed};
-use super::{Failure, Reply};
+use super::{ErrorReply, Reply};
 pub use crate::value::parse_integer;
 
 pub(super) const NOT_A_FLOAT: &str = "ERR value is not a valid float";
 
 /// The sum of two numbers in the form that `INCRBYFLOAT` stores.
-pub(super) fn add(one: &[u8], other: &[u8]) -> Result<String, Failure> {
+pub(super) fn add(one: &[u8], other: &[u8]) -> Result<String, ErrorReply> {
     let parse = |text| Float::parse(text).ok_or(NOT_A_FLOAT);
     match (parse(one)?, parse(other)?) {
         (Parsed::Finite(one), Parsed::Finite(other)) => Ok(one.add(other).to_string()),

@@ -6,7 +6,7 @@ use kv_protocol::command::program::{decode_replies_with, encode_replies_with};
 use kv_protocol::command::reply::Types;
 
 use super::spec::*;
-use super::{Draft, Failure, Reply, Result, Words, execute, find, string};
+use super::{ErrorReply, Reply, Result, Words, WriteBatch, execute, find, string};
 
 #[rustfmt::skip]
 pub(super) fn rows() -> Vec<Spec> {
@@ -27,7 +27,7 @@ const MAX_REPLY_BYTES: usize = 1 << 20;
 /// Longest time that a reply is kept: a year.
 const MAX_SECONDS: i64 = 366 * 24 * 3600;
 
-fn once(draft: &mut Draft<'_>, words: Words<'_>) -> Result {
+fn once(batch: &mut WriteBatch<'_>, words: Words<'_>) -> Result {
     let key = words.get(1);
     let seconds = words.integer(2)?;
     let command = words.tail(3);
@@ -40,18 +40,18 @@ fn once(draft: &mut Draft<'_>, words: Words<'_>) -> Result {
     if command.contains(key) {
         return Err("ERR the command of ONCE must not name the key that holds its reply".into());
     }
-    let types = if draft.is_old() { Types::Flat } else { Types::All };
-    if let Some((kept, _)) = string(draft, key)? {
+    let types = if batch.is_old() { Types::Flat } else { Types::All };
+    if let Some((kept, _)) = string(batch, key)? {
         return unmarked(&kept, types)
-            .ok_or_else(|| Failure::from("ERR the key holds something else than a reply of ONCE"));
+            .ok_or_else(|| ErrorReply::from("ERR the key holds something else than a reply of ONCE"));
     }
-    draft.check(key, 0)?;
-    let reply = execute(draft, command);
+    batch.check(key, 0)?;
+    let reply = execute(batch, command);
     // A command that fails has changed nothing: it may be tried again.
     if !matches!(reply, Reply::Error(_)) {
-        let deadline = draft.time() + seconds as u64 * 1000;
-        let value = kept(&reply, draft.bounds().value_bytes);
-        draft.apply(Effect::Set { database: draft.database(), key: key.clone(), value, deadline });
+        let deadline = batch.time() + seconds as u64 * 1000;
+        let value = kept(&reply, batch.bounds().value_bytes);
+        batch.apply(Effect::Set { database: batch.database(), key: key.clone(), value, deadline });
     }
     Ok(reply)
 }

@@ -9,7 +9,7 @@ use kv_protocol::command::write::MAX_VALUE_BYTES;
 
 use super::collections::{change, open, store, within};
 use super::spec::*;
-use super::{Draft, Options, Reply, Result, SYNTAX, Words, delete, put, set_deadline};
+use super::{Options, Reply, Result, SYNTAX, Words, WriteBatch, delete, put, set_deadline};
 use crate::rdb;
 use crate::value::record::{RECORD_BYTES, Records};
 use crate::value::{Kind, Value};
@@ -26,19 +26,19 @@ pub(super) fn rows() -> Vec<Spec> {
     ])
 }
 
-fn dump(draft: &Draft<'_>, words: Words<'_>) -> Result {
-    let Some(item) = draft.get(words.get(1)) else { return Ok(Reply::Null) };
-    draft.count_work(item.value.len());
-    let payload = (item.value.len() <= 2 * MAX_VALUE_BYTES && draft.hold(item.value.len()))
-        .then(|| rdb::payload::write(&item.value, &|| draft.take_turn(256)));
+fn dump(batch: &WriteBatch<'_>, words: Words<'_>) -> Result {
+    let Some(item) = batch.get(words.get(1)) else { return Ok(Reply::Null) };
+    batch.count_work(item.value.len());
+    let payload = (item.value.len() <= 2 * MAX_VALUE_BYTES && batch.hold(item.value.len()))
+        .then(|| rdb::payload::write(&item.value, &|| batch.take_turn(256)));
     let payload = payload.filter(|payload| payload.len() <= MAX_VALUE_BYTES);
     if payload.is_none() {
-        draft.stop(Stop::Replies);
+        batch.stop(Stop::Replies);
     }
     Ok(Reply::Bulk(payload.unwrap_or_default().into()))
 }
 
-fn restore(draft: &mut Draft<'_>, words: Words<'_>) -> Result {
+fn restore(batch: &mut WriteBatch<'_>, words: Words<'_>) -> Result {
     let key = words.get(1);
     let mut replaces = false;
     let mut is_absolute = false;
@@ -60,55 +60,55 @@ fn restore(draft: &mut Draft<'_>, words: Words<'_>) -> Result {
             _ => return Err(SYNTAX),
         }
     }
-    if !replaces && draft.get(key).is_some() {
+    if !replaces && batch.get(key).is_some() {
         return Err("BUSYKEY Target key name already exists.".into());
     }
     let ttl = u64::try_from(words.integer(2)?).map_err(|_| "ERR Invalid TTL value, must be >= 0")?;
-    let deadline = if ttl == 0 || is_absolute { ttl } else { (ttl + draft.time()).min(i64::MAX as u64) };
-    let held = draft.held();
+    let deadline = if ttl == 0 || is_absolute { ttl } else { (ttl + batch.time()).min(i64::MAX as u64) };
+    let held = batch.held();
     let total = Cell::new(0);
     let pass = |bytes| {
         total.set(total.get() + bytes);
-        draft.hold(2 * bytes + RECORD_BYTES) && within(draft, total.get(), 0)
+        batch.hold(2 * bytes + RECORD_BYTES) && within(batch, total.get(), 0)
     };
-    match rdb::payload::read(words.get(3), draft.bounds().effect_bytes, &pass)? {
-        _ if (1..=draft.time()).contains(&deadline) => {
-            delete(draft, key);
+    match rdb::payload::read(words.get(3), batch.bounds().effect_bytes, &pass)? {
+        _ if (1..=batch.time()).contains(&deadline) => {
+            delete(batch, key);
             return Ok(Reply::OK);
         }
-        Value::String(value) => put(draft, key, &value, deadline)?,
+        Value::String(value) => put(batch, key, &value, deadline)?,
         Value::Collection(collection) => {
             // The edits of the reader are freed by now.
-            draft.set_held(held + collection.bytes());
-            store(draft, (key, collection.kind()), collection.iter(), "")?;
+            batch.set_held(held + collection.bytes());
+            store(batch, (key, collection.kind()), collection.iter(), "")?;
             if deadline != 0 {
-                set_deadline(draft, key, deadline);
+                set_deadline(batch, key, deadline);
             }
         }
     }
-    draft.notify(b'g', "restore", key);
+    batch.notify(b'g', "restore", key);
     Ok(Reply::OK)
 }
 
 /// Adds a [part](crate::value::Collection::part) of a collection. The part with the rank 0 replaces
 /// what the key held. Parts may be sent again, in their order.
-fn records(draft: &mut Draft<'_>, words: Words<'_>) -> Result {
+fn records(batch: &mut WriteBatch<'_>, words: Words<'_>) -> Result {
     let kind = u8::try_from(words.integer(2)?).ok().and_then(|tag| Kind::of(tag).ok());
     let kind = kind.filter(|kind| *kind != Kind::Pieces).ok_or(SYNTAX)?;
     let key: &Bytes = words.get(1);
     let rank = words.integer(3)? as usize;
     let records = Records(words.get(4));
     if rank == 0 {
-        return store(draft, (key, kind), records, "").map(|_| Reply::OK);
+        return store(batch, (key, kind), records, "").map(|_| Reply::OK);
     }
-    let mut opened = open(draft, key, kind)?;
+    let mut opened = open(batch, key, kind)?;
     if kind == Kind::List {
         let length = opened.len();
         opened.remove(rank..length);
     }
-    for record in records.take_while(|_| change(draft)) {
+    for record in records.take_while(|_| change(batch)) {
         let edit = opened.addition(record);
         opened.apply(&edit);
     }
-    opened.save(draft, &[]).map(|()| Reply::OK)
+    opened.save(batch, &[]).map(|()| Reply::OK)
 }

@@ -5,9 +5,9 @@ use kv_protocol::command::program::{Call, Program, Reply, Watched};
 use kv_protocol::command::stop::Stop;
 
 use super::{Needs, command, execute, needs, parse_integer};
-use crate::keyspace::Draft;
+use crate::keyspace::WriteBatch;
 use crate::keyspace::departed::Verdict;
-use crate::keyspace::draft::{CHANGE_WORK, KEY_WORK, MAX_REPLY_BYTES, MAX_WORK};
+use crate::keyspace::write_batch::{CHANGE_WORK, KEY_WORK, MAX_REPLY_BYTES, MAX_WORK};
 
 /// Most bytes of a word or a problem in the error of a transaction.
 const MAX_PROBLEM_BYTES: usize = 512;
@@ -31,43 +31,43 @@ pub fn name_of_program(program: &Program) -> &'static str {
     }
 }
 
-/// Executes a program. If the draft is [stopped](Draft::stopped) afterwards, the reply has no
-/// meaning.
-pub fn run(draft: &mut Draft<'_>, program: &Program) -> Reply {
+/// Executes a program. If the write batch is [stopped](WriteBatch::stopped) afterwards, the reply
+/// has no meaning.
+pub fn run(batch: &mut WriteBatch<'_>, program: &Program) -> Reply {
     #[deny(clippy::wildcard_enum_match_arm)]
     match program {
-        Program::Single(one) => call(draft, one),
-        Program::Transaction { watched, calls } => transact(draft, watched, calls),
-        Program::Choice(choice) => choose(draft, choice),
+        Program::Single(one) => call(batch, one),
+        Program::Transaction { watched, calls } => transact(batch, watched, calls),
+        Program::Choice(choice) => choose(batch, choice),
         // The session of its scripts names the user.
-        Program::Limited { program, .. } => run(draft, program),
+        Program::Limited { program, .. } => run(batch, program),
         _ => kv_protocol::unknown_variant(),
     }
 }
 
-fn call(draft: &mut Draft<'_>, Call { database, words }: &Call) -> Reply {
-    let held = draft.held();
-    let reply = draft.within(*database, |draft| execute(draft, words));
+fn call(batch: &mut WriteBatch<'_>, Call { database, words }: &Call) -> Reply {
+    let held = batch.held();
+    let reply = batch.within(*database, |batch| execute(batch, words));
     let bytes = reply.bytes();
-    let limit = draft.bounds().reply_bytes;
+    let limit = batch.bounds().reply_bytes;
     if bytes > MAX_REPLY_BYTES && Needs::of(words).lua {
-        draft.stop(Stop::Replies);
+        batch.stop(Stop::Replies);
     } else if bytes > limit && reply.is_aggregate() && !Needs::of(words).writes {
-        return Reply::Error(match draft.is_old() {
+        return Reply::Error(match batch.is_old() {
             true => "ERR the reply is too large: ask for less at a time".into(),
             false => format!("ERR the reply of {bytes} bytes exceeds max_client_backlog_bytes ({limit}): ask for less at a time").into(),
 });
     }
     // All else that the command has held is free by now.
-    draft.set_held(held + if bytes < SHORT_REPLY_BYTES { bytes } else { reply.memory_bytes() });
+    batch.set_held(held + if bytes < SHORT_REPLY_BYTES { bytes } else { reply.memory_bytes() });
     reply
 }
 
-fn transact(draft: &mut Draft<'_>, watched: &[Watched], calls: &[Call]) -> Reply {
-    if !watched.iter().filter(|it| it.revision != 0).all(|it| draft.admit(it.database, &it.key)) {
+fn transact(batch: &mut WriteBatch<'_>, watched: &[Watched], calls: &[Call]) -> Reply {
+    if !watched.iter().filter(|it| it.revision != 0).all(|it| batch.admit(it.database, &it.key)) {
         return Reply::Null;
     }
-    match watched.iter().map(|it| draft.verdict(it.database, &it.key, it.revision)).max() {
+    match watched.iter().map(|it| batch.verdict(it.database, &it.key, it.revision)).max() {
         None | Some(Verdict::Unchanged) => {}
         Some(Verdict::Changed) => return Reply::NullArray,
         Some(Verdict::Unknown(reason)) => {
@@ -81,17 +81,17 @@ fn transact(draft: &mut Draft<'_>, watched: &[Watched], calls: &[Call]) -> Reply
     for one in calls {
         // In the oldest entries, these errors are the replies to the rest.
         let reply = if bytes > MAX_REPLY_BYTES {
-            draft.stop(Stop::Replies);
+            batch.stop(Stop::Replies);
             Reply::Error("ERR not executed: the replies of the transaction are too large".into())
-        } else if draft.work() > MAX_WORK {
-            draft.stop(Stop::Work);
+        } else if batch.work() > MAX_WORK {
+            batch.stop(Stop::Work);
             Reply::Error("ERR not executed: the transaction takes too long".into())
         } else {
-            let reply = call(draft, one);
+            let reply = call(batch, one);
             bytes += reply.bytes();
             reply
         };
-        if draft.stopped().is_some() && !draft.is_old() {
+        if batch.stopped().is_some() && !batch.is_old() {
             break;
         }
         replies.push(reply);
@@ -101,28 +101,28 @@ fn transact(draft: &mut Draft<'_>, watched: &[Watched], calls: &[Call]) -> Reply
 
 /// Executes the commands that the conditions choose: all of them or, if one fails, none. Scripts
 /// are refused before.
-pub fn choose(draft: &mut Draft<'_>, choice: &Choice) -> Reply {
-    let is_write = draft.is_old() || needs(choice.calls()).writes;
-    let revision = if is_write { draft.claim_revision() } else { draft.seen_revision() };
-    if !choice.compares().iter().all(|it| draft.admit(it.database, &it.key)) {
+pub fn choose(batch: &mut WriteBatch<'_>, choice: &Choice) -> Reply {
+    let is_write = batch.is_old() || needs(choice.calls()).writes;
+    let revision = if is_write { batch.claim_revision() } else { batch.seen_revision() };
+    if !choice.compares().iter().all(|it| batch.admit(it.database, &it.key)) {
         return Reply::Null;
     }
-    let holds = choice.compares().iter().all(|compare| holds(draft, compare));
+    let holds = choice.compares().iter().all(|compare| holds(batch, compare));
     // Only an old entry has changes of other programs.
-    let before = draft.changes().clone();
-    draft.count_work(choice.compares().len() * KEY_WORK + before.keys.len() * CHANGE_WORK);
+    let before = batch.changes().clone();
+    batch.count_work(choice.compares().len() * KEY_WORK + before.keys.len() * CHANGE_WORK);
     let mut replies = Vec::new();
     let mut bytes = 0;
     for one in choice.branch(holds) {
-        let reply = call(draft, one);
-        if draft.stopped().is_some() {
+        let reply = call(batch, one);
+        if batch.stopped().is_some() {
             return reply;
         }
         bytes += reply.bytes();
         let problem = match &reply {
             Reply::Error(error) => Some(error.strip_prefix("ERR ").unwrap_or(error)),
             _ if bytes > MAX_CHOICE_REPLY_BYTES => Some("the replies are too large together"),
-            _ if draft.work() > MAX_WORK => Some("the transaction takes too long"),
+            _ if batch.work() > MAX_WORK => Some("the transaction takes too long"),
             _ => None,
         };
         if let Some(problem) = problem {
@@ -133,21 +133,21 @@ pub fn choose(draft: &mut Draft<'_>, choice: &Choice) -> Reply {
             let name = shortened(&name);
             let problem = shortened(problem);
             let message = format!("ERR operation {number} ({name}) failed, nothing was changed: {problem}");
-            draft.undo();
-            draft.replace_changes(before);
+            batch.undo();
+            batch.replace_changes(before);
             return Reply::Error(message.into());
         }
         replies.push(reply);
     }
     Reply::Array(vec![
         Reply::Integer(i64::from(holds)),
-        Reply::Integer(draft.shown_revision(revision) as i64),
+        Reply::Integer(batch.shown_revision(revision) as i64),
         Reply::Array(replies),
     ])
 }
 
-fn holds(draft: &mut Draft<'_>, Compare { database, key, test }: &Compare) -> bool {
-    let item = draft.get_from(*database, key);
+fn holds(batch: &mut WriteBatch<'_>, Compare { database, key, test }: &Compare) -> bool {
+    let item = batch.get_from(*database, key);
     let value = || item.as_ref().and_then(|item| item.value.string());
     #[deny(clippy::wildcard_enum_match_arm)]
     match test {
@@ -158,7 +158,7 @@ fn holds(draft: &mut Draft<'_>, Compare { database, key, test }: &Compare) -> bo
             value().and_then(|found| parse_integer(&found)).is_some_and(|found| relation.holds(&found, given))
         }
         Test::Revision(relation, given) => {
-            relation.holds(&draft.within(*database, |draft| draft.set_at(key)), given)
+            relation.holds(&batch.within(*database, |batch| batch.set_at(key)), given)
         }
         _ => kv_protocol::unknown_variant(),
     }

@@ -4,34 +4,39 @@ use bytes::Bytes;
 use kv_protocol::command::effect::Effect;
 
 use super::session::Session;
-use super::{Draft, Result};
+use super::{Result, WriteBatch};
 use crate::keyspace::{RESERVED_DATABASE, reserved};
 
 /// The value of a reserved key.
-pub(super) fn kept(draft: &Draft<'_>, key: &Bytes) -> Option<Bytes> {
-    draft.get_from(RESERVED_DATABASE, key)?.value.into_string()
+pub(super) fn kept(batch: &WriteBatch<'_>, key: &Bytes) -> Option<Bytes> {
+    batch.get_from(RESERVED_DATABASE, key)?.value.into_string()
 }
 
 /// Sets or removes such a key.
 ///
 /// # Errors
 /// A member of the cluster does not know them, or the value is too long.
-pub(super) fn keep(draft: &mut Draft<'_>, session: &Session, key: Bytes, value: Option<Bytes>) -> Result<()> {
+pub(super) fn keep(
+    batch: &mut WriteBatch<'_>,
+    session: &Session,
+    key: Bytes,
+    value: Option<Bytes>,
+) -> Result<()> {
     if !session.keeps {
         return Err("ERR this command needs a newer release on all nodes".into());
     }
-    draft.within(RESERVED_DATABASE, |draft| match value {
-        Some(value) => super::put(draft, &key, &value, 0),
+    batch.within(RESERVED_DATABASE, |batch| match value {
+        Some(value) => super::put(batch, &key, &value, 0),
         None => {
-            draft.apply(Effect::Remove { database: RESERVED_DATABASE, key });
+            batch.apply(Effect::Remove { database: RESERVED_DATABASE, key });
             Ok(())
         }
     })
 }
 
 /// The names of one kind of such keys.
-pub(super) fn names(draft: &mut Draft<'_>, kind: &str) -> Vec<Bytes> {
+pub(super) fn names(batch: &mut WriteBatch<'_>, kind: &str) -> Vec<Bytes> {
     let prefix = reserved::key(kind, b"");
-    let keys = draft.within(RESERVED_DATABASE, |draft| draft.keys(&prefix, |_| true)).unwrap_or_default();
+    let keys = batch.within(RESERVED_DATABASE, |batch| batch.keys(&prefix, |_| true)).unwrap_or_default();
     keys.into_iter().map(|key| key.slice(prefix.len()..)).collect()
 }

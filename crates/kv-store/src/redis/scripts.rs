@@ -10,20 +10,20 @@ use kv_protocol::slots::FIRST_SHARD;
 use super::reserved_keys::{keep, kept, names};
 use super::session::{Permit, Session, session};
 use super::spec::*;
-use super::{Draft, Local, NOT_AN_INTEGER, Reply, Result, Words, evaluated, find, flag};
+use super::{Local, NOT_AN_INTEGER, Reply, Result, Words, WriteBatch, evaluated, find, flag};
 use crate::keyspace::reserved::{self, EVALUATED, SCRIPT};
 use crate::script::{self, Code, Commands, Invocation};
 
 #[rustfmt::skip]
 pub(super) fn rows() -> Vec<Spec> {
     family("scripting", "scripting", 2, [
-        runner("eval script numkeys [key...] [arg...]", |draft, words| eval(draft, words, false), false)
+        runner("eval script numkeys [key...] [arg...]", |batch, words| eval(batch, words, false), false)
             .doc("Runs a script in Lua.").differs("See [scripts](scripts.md)."),
-        runner("evalsha sha1 numkeys [key...] [arg...]", |draft, words| evalsha(draft, words, false), false)
+        runner("evalsha sha1 numkeys [key...] [arg...]", |batch, words| evalsha(batch, words, false), false)
             .doc("Runs a script that the server knows."),
-        runner("eval_ro script numkeys [key...] [arg...]", |draft, words| eval(draft, words, true), true)
+        runner("eval_ro script numkeys [key...] [arg...]", |batch, words| eval(batch, words, true), true)
             .doc("Runs a script that changes nothing."),
-        runner("evalsha_ro sha1 numkeys [key...] [arg...]", |draft, words| evalsha(draft, words, true), true)
+        runner("evalsha_ro sha1 numkeys [key...] [arg...]", |batch, words| evalsha(batch, words, true), true)
             .doc("Runs a script that the server knows and that changes nothing."),
 
         container("script").doc("Keeps scripts for EVALSHA, and stops them."),
@@ -38,7 +38,7 @@ pub(super) fn rows() -> Vec<Spec> {
 /// The row of a command that runs a script or a function. Its third word is the number of keys.
 pub(super) fn runner(
     line: &'static str,
-    run: fn(&mut Draft<'_>, Words<'_>) -> Result,
+    run: fn(&mut WriteBatch<'_>, Words<'_>) -> Result,
     only_reads: bool,
 ) -> Spec {
     let (uses, flags) = if only_reads { (RO | ACCESS, READONLY) } else { (RW | ACCESS | UPDATE, 0) };
@@ -47,26 +47,26 @@ pub(super) fn runner(
 
 const NO_SCRIPT: &str = "NOSCRIPT No matching script. Please use EVAL.";
 
-fn eval(draft: &mut Draft<'_>, words: Words<'_>, only_reads: bool) -> Result {
-    let session = session(draft)?;
+fn eval(batch: &mut WriteBatch<'_>, words: Words<'_>, only_reads: bool) -> Result {
+    let session = session(batch)?;
     let (keys, arguments) = arguments(words)?;
     let text = words.get(1);
     let digest = script::cached_digest(text);
     let rights = header(text)?.only_reading(only_reads);
-    if known(draft, &session, &digest).is_none() {
+    if known(batch, &session, &digest).is_none() {
         script::check(&digest, text)?;
         session.note(&digest, text);
     }
     run(
-        draft,
+        batch,
         &session,
         &Invocation { name: &digest, code: Code::Script { digest: &digest, text }, keys, arguments },
         rights,
     )
 }
 
-fn evalsha(draft: &mut Draft<'_>, words: Words<'_>, only_reads: bool) -> Result {
-    let session = session(draft)?;
+fn evalsha(batch: &mut WriteBatch<'_>, words: Words<'_>, only_reads: bool) -> Result {
+    let session = session(batch)?;
     if words.get(1).len() != 40 {
         return Err(NO_SCRIPT.into());
     }
@@ -75,44 +75,44 @@ fn evalsha(draft: &mut Draft<'_>, words: Words<'_>, only_reads: bool) -> Result 
     digest.copy_from_slice(words.get(1));
     digest.make_ascii_lowercase();
     let digest = str::from_utf8(&digest).map_err(|_| NO_SCRIPT)?;
-    let text = known(draft, &session, digest).ok_or_else(|| {
+    let text = known(batch, &session, digest).ok_or_else(|| {
         session.notes.borrow_mut().has_missed = true;
         NO_SCRIPT
     })?;
     let rights = header(&text)?.only_reading(only_reads);
     run(
-        draft,
+        batch,
         &session,
         &Invocation { name: digest, code: Code::Script { digest, text: &text }, keys, arguments },
         rights,
     )
 }
 
-fn load(draft: &mut Draft<'_>, words: Words<'_>) -> Result {
-    let session = session(draft)?;
+fn load(batch: &mut WriteBatch<'_>, words: Words<'_>) -> Result {
+    let session = session(batch)?;
     let text = words.get(2);
     let digest = script::digest(text);
     header(text)?;
     script::check(&digest, text)?;
     let key = reserved::key(SCRIPT, digest.as_bytes());
-    if draft.ownership().is_some_and(|own| own.shard != FIRST_SHARD) {
+    if batch.ownership().is_some_and(|own| own.shard != FIRST_SHARD) {
         // The next copy from shard 0 would remove the key, so the text is kept as by `EVAL`.
-        if known(draft, &session, &digest).is_none() {
+        if known(batch, &session, &digest).is_none() {
             session.note(&digest, text);
         }
-    } else if session.keeps && kept(draft, &key).is_none() {
-        keep(draft, &session, key, Some(text.clone()))?;
+    } else if session.keeps && kept(batch, &key).is_none() {
+        keep(batch, &session, key, Some(text.clone()))?;
     }
     Ok(Reply::Bulk(digest.into()))
 }
 
-fn exists(draft: &mut Draft<'_>, words: Words<'_>) -> Result {
-    let session = session(draft)?;
-    let is_there = |place| known(draft, &session, &words.text(place).to_ascii_lowercase()).is_some();
-    Ok(Reply::Array((2..words.len()).map(|place| flag(is_there(place))).collect()))
+fn exists(batch: &mut WriteBatch<'_>, words: Words<'_>) -> Result {
+    let session = session(batch)?;
+    let is_there = |index| known(batch, &session, &words.text(index).to_ascii_lowercase()).is_some();
+    Ok(Reply::Array((2..words.len()).map(|index| flag(is_there(index))).collect()))
 }
 
-fn debug(_: &mut Draft<'_>, words: Words<'_>) -> Result {
+fn debug(_: &mut WriteBatch<'_>, words: Words<'_>) -> Result {
     match words.text(2).to_ascii_lowercase().as_str() {
         "no" => Ok(Reply::OK),
         "yes" | "sync" => Err("ERR scripts cannot be debugged here".into()),
@@ -121,32 +121,32 @@ fn debug(_: &mut Draft<'_>, words: Words<'_>) -> Result {
 }
 
 /// The node stops scripts before it executes a program, so there is none left.
-pub(super) fn kill(_: &mut Draft<'_>, _: Words<'_>) -> Result {
+pub(super) fn kill(_: &mut WriteBatch<'_>, _: Words<'_>) -> Result {
     Err("NOTBUSY No scripts in execution right now.".into())
 }
 
 /// The text of a script that `EVAL` or `SCRIPT LOAD` has brought.
-fn known(draft: &Draft<'_>, session: &Session, digest: &str) -> Option<Bytes> {
+fn known(batch: &WriteBatch<'_>, session: &Session, digest: &str) -> Option<Bytes> {
     if let Some(text) =
-        session.noted(digest).or_else(|| kept(draft, &reserved::key(SCRIPT, digest.as_bytes())))
+        session.noted(digest).or_else(|| kept(batch, &reserved::key(SCRIPT, digest.as_bytes())))
     {
         return Some(text);
     }
-    let (text, is_newest) = evaluated::find(draft, digest)?;
+    let (text, is_newest) = evaluated::find(batch, digest)?;
     if !is_newest {
         session.note(digest, &text);
     }
     Some(text)
 }
 
-fn flush(draft: &mut Draft<'_>, words: Words<'_>) -> Result {
-    let session = &*session(draft)?;
+fn flush(batch: &mut WriteBatch<'_>, words: Words<'_>) -> Result {
+    let session = &*session(batch)?;
     if words.len() > 3 || (words.len() == 3 && !words.is(2, "async") && !words.is(2, "sync")) {
         return Err("ERR SCRIPT FLUSH only support SYNC|ASYNC option".into());
     }
     for kind in [SCRIPT, EVALUATED] {
-        for name in names(draft, kind) {
-            keep(draft, session, reserved::key(kind, &name), None)?;
+        for name in names(batch, kind) {
+            keep(batch, session, reserved::key(kind, &name), None)?;
         }
     }
     session.notes.borrow_mut().texts.clear();
@@ -210,31 +210,31 @@ fn header(text: &[u8]) -> Result<Rights> {
 }
 
 pub(super) fn run(
-    draft: &mut Draft<'_>,
+    batch: &mut WriteBatch<'_>,
     session: &Session,
     invocation: &Invocation<'_>,
     rights: Rights,
 ) -> Result {
     let Rights { only_reads, ignores_memory, has_no_flags } = rights;
-    if !(only_reads || ignores_memory || has_no_flags) && draft.is_full() {
+    if !(only_reads || ignores_memory || has_no_flags) && batch.is_full() {
         return Err(OUT_OF_MEMORY.into());
     }
-    let database = draft.database();
-    let permit = session.rights.as_ref().map(|rights| rights(draft));
-    draft.allow_memory(ignores_memory);
-    let mut calls = Calls { draft, session, permit, only_reads, database, has_changed: false, error: None };
-    let reply = script::run(&session.patience, invocation, &mut calls);
+    let database = batch.database();
+    let permit = session.rights.as_ref().map(|rights| rights(batch));
+    batch.allow_memory(ignores_memory);
+    let mut calls = Calls { batch, session, permit, only_reads, database, has_changed: false, error: None };
+    let reply = script::run(&session.limits, invocation, &mut calls);
     if !matches!(reply, Reply::Error(_)) {
         calls.note_caught_error();
     }
-    script::stopped().into_iter().for_each(|stop| draft.stop(stop));
-    draft.allow_memory(false);
+    script::stopped().into_iter().for_each(|stop| batch.stop(stop));
+    batch.allow_memory(false);
     Ok(reply)
 }
 
 /// What `redis.call` reaches.
 struct Calls<'a, 'b> {
-    draft: &'a mut Draft<'b>,
+    batch: &'a mut WriteBatch<'b>,
     session: &'a Session,
     /// `None` if the script may do everything.
     permit: Option<Permit>,
@@ -257,9 +257,9 @@ impl Commands for Calls<'_, '_> {
         if let Reply::Error(message) = &reply {
             self.error = Some(message.clone());
         }
-        let monitors = &self.session.surroundings.monitors;
+        let monitors = &self.session.environment.monitors;
         if monitors.are_there() {
-            monitors.show(self.database, &"lua", &words, self.session.patience.clock.unix_time());
+            monitors.show(self.database, &"lua", &words, self.session.limits.clock.unix_time());
         }
         reply
     }
@@ -271,13 +271,13 @@ impl Commands for Calls<'_, '_> {
     }
 
     fn stopped(&self) -> Option<Stop> {
-        self.draft.stopped()
+        self.batch.stopped()
     }
 }
 
 impl Calls<'_, '_> {
     fn note_caught_error(&mut self) {
-        if let Some((message, listener)) = self.error.take().zip(self.session.surroundings.listener.get()) {
+        if let Some((message, listener)) = self.error.take().zip(self.session.environment.listener.get()) {
             listener.note_error(&message);
         }
     }
@@ -304,7 +304,7 @@ impl Calls<'_, '_> {
             return Err("ERR Write commands are not allowed from read-only scripts.".into());
         }
         self.session.reach.update(|reach| reach.with(spec, self.database, words));
-        let now = self.draft.now();
+        let now = self.batch.now();
         match spec.run {
             Run::Local(Local::Time) => Ok(Reply::Array(
                 [now / 1000, now % 1000 * 1000].map(|part| Reply::text(part.to_string())).into(),
@@ -314,16 +314,16 @@ impl Calls<'_, '_> {
             Run::Local(Local::Select) => self.select(&words[1]),
             Run::Local(Local::Info) => {
                 let sections: Vec<_> =
-                    (1..words.len()).map(|place| Words(words).text(place).to_ascii_lowercase()).collect();
-                let text = self.session.surroundings.listener.get().and_then(|it| it.info(&sections));
+                    (1..words.len()).map(|index| Words(words).text(index).to_ascii_lowercase()).collect();
+                let text = self.session.environment.listener.get().and_then(|it| it.info(&sections));
                 Ok(Reply::Verbatim { format: *b"txt", text: text.ok_or(NOT_ALLOWED)?.into() })
             }
             Run::Local(_) => Err(NOT_ALLOWED.into()),
             _ => {
-                let clock = self.session.patience.clock;
+                let clock = self.session.limits.clock;
                 let start = clock.now();
                 let reply = self.on_keys(spec, words);
-                if let Some(listener) = self.session.surroundings.listener.get() {
+                if let Some(listener) = self.session.environment.listener.get() {
                     listener.note_call(spec, clock.now() - start, matches!(reply, Reply::Error(_)));
                 }
                 Ok(reply)
@@ -334,15 +334,15 @@ impl Calls<'_, '_> {
     /// As in Redis, a script whose first change needs no memory may go on beyond `max_memory`. So a
     /// script that takes a job from a full queue can record its result.
     fn on_keys(&mut self, spec: &Spec, words: &[Bytes]) -> Reply {
-        let before = self.draft.effect_bytes();
-        let held = self.draft.held();
-        let reply = self.draft.within(self.database, |draft| spec.execute(draft, words));
+        let before = self.batch.effect_bytes();
+        let held = self.batch.held();
+        let reply = self.batch.within(self.database, |batch| spec.execute(batch, words));
         // The reply becomes memory of Lua.
-        self.draft.set_held(held);
-        if !self.has_changed && self.draft.effect_bytes() > before {
+        self.batch.set_held(held);
+        if !self.has_changed && self.batch.effect_bytes() > before {
             self.has_changed = true;
             if !spec.has(DENYOOM) {
-                self.draft.allow_memory(true);
+                self.batch.allow_memory(true);
             }
         }
         reply

@@ -1,7 +1,7 @@
-//! `Session`: what the scripts of one program need beside the draft.
+//! `Session`: what the scripts of one program need beside the write batch.
 //!
-//! The function of a command gets only the draft and its words. So the group puts the session into
-//! the thread that executes the program, where `EVAL` and its relatives find it.
+//! The function of a command gets only the write batch and its words. So the group puts the session
+//! into the thread that executes the program, where `EVAL` and its relatives find it.
 
 use std::cell::{Cell, RefCell};
 use std::rc::Rc;
@@ -12,14 +12,14 @@ use bytes::Bytes;
 use kv_protocol::command::stop::Stop;
 
 use super::monitor::Monitors;
-use super::{Draft, Hazard, Reach, Result, Spec};
-use crate::script::{self, Patience};
+use super::{Hazard, Reach, Result, Spec, WriteBatch};
+use crate::script::{self, ScriptLimits};
 
 /// Checks whether a user may execute a command. The error is the one that a script gets.
 pub(crate) type Permit = Box<dyn Fn(&[Bytes]) -> std::result::Result<(), &'static str>>;
 
-/// Returns the [`Permit`] of a user, by the users that a draft has.
-pub type FindPermit = Box<dyn Fn(&Draft<'_>) -> Permit>;
+/// Returns the [`Permit`] of a user, by the users that a write batch has.
+pub type FindPermit = Box<dyn Fn(&WriteBatch<'_>) -> Permit>;
 
 /// The listener for Redis clients, as scripts see it.
 pub trait Listener: Send + Sync {
@@ -34,7 +34,7 @@ pub trait Listener: Send + Sync {
 }
 
 /// What scripts reach of their node.
-pub struct Surroundings {
+pub struct Environment {
     /// Clients that are shown what scripts do.
     pub monitors: Arc<Monitors>,
     pub listener: OnceLock<Box<dyn Listener>>,
@@ -42,11 +42,11 @@ pub struct Surroundings {
 
 /// See the module's documentation.
 pub struct Session {
-    pub patience: Patience,
+    pub limits: ScriptLimits,
     /// Whether all nodes understand the keys of functions.
     pub keeps: bool,
     pub reach: Cell<Reach>,
-    pub surroundings: Arc<Surroundings>,
+    pub environment: Arc<Environment>,
     /// The rights of the client's user; `None` if it may do everything.
     pub rights: Option<FindPermit>,
     pub notes: RefCell<Notes>,
@@ -104,7 +104,7 @@ impl Session {
 ///
 /// # Errors
 /// This is no place for scripts. A script in an entry of the log has no effect on any node.
-pub(super) fn session(draft: &Draft<'_>) -> Result<Rc<Session>> {
-    let session = if draft.is_old() { None } else { SESSION.with_borrow(Clone::clone) };
+pub(super) fn session(batch: &WriteBatch<'_>) -> Result<Rc<Session>> {
+    let session = if batch.is_old() { None } else { SESSION.with_borrow(Clone::clone) };
     session.ok_or("ERR scripts cannot run here".into())
 }

@@ -14,7 +14,7 @@ use xxhash_rust::xxh3::xxh3_64;
 
 use super::reserved_keys::kept;
 use super::spec::*;
-use super::{Draft, Reply, Result, SYNTAX, Words, count, evaluated, flag, keep_scripts, optional};
+use super::{Reply, Result, SYNTAX, Words, WriteBatch, count, evaluated, flag, keep_scripts, optional};
 use crate::keyspace::reserved::{self, MAP, RESERVED, RESERVED_DATABASE, SCRIPT, is_hidden, is_shared};
 
 #[rustfmt::skip]
@@ -24,7 +24,7 @@ pub(super) fn rows() -> Vec<Spec> {
         own(write("shardjoin cluster shard", join)),
         own(write("shardstep step [effects...]", step)),
         own(write("shardmap [map]", map)),
-        own(read("shardslots", |draft, _| Ok(Reply::text(ownership(draft)?.served().to_string())))),
+        own(read("shardslots", |batch, _| Ok(Reply::text(ownership(batch)?.served().to_string())))),
         own(read("shardkeys slot count", keys_in_slot)),
         own(read("shardsizes slots", sizes)),
         own(write("shardvitals", vitals)),
@@ -52,11 +52,11 @@ const COPY_BYTES: usize = 256 << 10;
 /// `Own` may come so long after the freeze, whose time it has.
 const OWN_TRANSIT_MS: u64 = 3000;
 
-fn ownership(draft: &Draft<'_>) -> Result<Ownership> {
-    Ok(Ownership::clone(draft.ownership().ok_or("ERR this cluster is no shard")?))
+fn ownership(batch: &WriteBatch<'_>) -> Result<Ownership> {
+    Ok(Ownership::clone(batch.ownership().ok_or("ERR this cluster is no shard")?))
 }
 
-fn failure(problem: impl std::fmt::Display) -> super::Failure {
+fn failure(problem: impl std::fmt::Display) -> super::ErrorReply {
     format!("ERR {problem}").into()
 }
 
@@ -66,9 +66,9 @@ fn effects(words: Words<'_>, first: usize) -> Result<effect::Effects> {
 }
 
 /// Makes a cluster shard 0 with all slots, or an empty one another shard without any.
-fn join(draft: &mut Draft<'_>, words: Words<'_>) -> Result {
+fn join(batch: &mut WriteBatch<'_>, words: Words<'_>) -> Result {
     let (cluster, shard) = named_shard(words)?;
-    match draft.ownership() {
+    match batch.ownership() {
         Some(own) if (own.cluster, own.shard) == (cluster, shard) => return Ok(Reply::OK),
         // Another cluster has taken the id before this one was in the map.
         Some(own) if own.cluster == cluster && (1..shard).contains(&own.shard) && own.copied == 0 => {}
@@ -79,10 +79,10 @@ fn join(draft: &mut Draft<'_>, words: Words<'_>) -> Result {
         None => {}
     }
     if shard != FIRST_SHARD {
-        require_no_keys(draft)?;
+        require_no_keys(batch)?;
     }
     let slots = if shard == FIRST_SHARD { Slots::all() } else { Slots::default() };
-    draft.set_ownership(Ownership { cluster, shard, slots, ..Ownership::default() });
+    batch.set_ownership(Ownership { cluster, shard, slots, ..Ownership::default() });
     Ok(Reply::OK)
 }
 
@@ -91,53 +91,53 @@ fn named_shard(words: Words<'_>) -> Result<(u64, slots::ShardId)> {
     Ok((words.integer(1)? as u64, u16::try_from(words.integer(2)?).map_err(|_| SYNTAX)?))
 }
 
-fn require_no_keys(draft: &mut Draft<'_>) -> Result<()> {
-    let keys: u64 = (0..DATABASES).map(|database| draft.within(database, |draft| draft.len())).sum();
+fn require_no_keys(batch: &mut WriteBatch<'_>) -> Result<()> {
+    let keys: u64 = (0..DATABASES).map(|database| batch.within(database, |batch| batch.len())).sum();
     if keys > 0 { Err(failure(format!("it is not empty: it has {keys} keys"))) } else { Ok(()) }
 }
 
 /// Makes an empty cluster the replacement of a lost shard.
-fn replace(draft: &mut Draft<'_>, words: Words<'_>) -> Result {
+fn replace(batch: &mut WriteBatch<'_>, words: Words<'_>) -> Result {
     let (cluster, shard) = named_shard(words)?;
-    match draft.ownership() {
+    match batch.ownership() {
         Some(own) if (own.cluster, own.shard) == (cluster, shard) => return Ok(Reply::OK),
         Some(own) => return Err(failure(format!("it is or was shard {}", own.shard))),
-        None => require_no_keys(draft)?,
+        None => require_no_keys(batch)?,
     }
     let incarnation = words.integer(3)? as u64;
     let standing = Standing::Replacement;
-    draft.set_ownership(Ownership { cluster, shard, incarnation, standing, ..Ownership::default() });
+    batch.set_ownership(Ownership { cluster, shard, incarnation, standing, ..Ownership::default() });
     Ok(Reply::OK)
 }
 
 /// Takes a [`Correction`](slots::Correction), and returns the ownership after it.
-fn correct(draft: &mut Draft<'_>, words: Words<'_>) -> Result {
-    draft.allow_effects();
-    let own = ownership(draft)?;
+fn correct(batch: &mut WriteBatch<'_>, words: Words<'_>) -> Result {
+    batch.allow_effects();
+    let own = ownership(batch)?;
     if named_shard(words)? != (own.cluster, own.shard) || words.integer(3)? as u64 != own.incarnation {
         return Err("ERR a correction is meant for another shard or incarnation".into());
     }
     let correction = slots::decode(words.get(4)).map_err(failure)?;
-    let next = own.corrected(&correction, draft.seen_revision()).map_err(failure)?;
+    let next = own.corrected(&correction, batch.seen_revision()).map_err(failure)?;
     let record = slots::encode(&next);
     if next != own {
-        draft.set_ownership(next);
+        batch.set_ownership(next);
     }
     Ok(Reply::Bulk(record))
 }
 
 /// Takes a [`Step`], and returns the ownership after it.
-fn step(draft: &mut Draft<'_>, words: Words<'_>) -> Result {
-    draft.allow_effects();
+fn step(batch: &mut WriteBatch<'_>, words: Words<'_>) -> Result {
+    batch.allow_effects();
     let step = slots::decode(words.get(1)).map_err(failure)?;
-    let own = ownership(draft)?;
+    let own = ownership(batch)?;
     let mut next = own.after(&step).map_err(failure)?;
     let effects = effects(words, 2)?;
     match step {
         Step::Own { time, .. } if next != own => {
-            check_own(draft, &own, time).map_err(failure)?;
-            draft.advance_time(time);
-            next.handover = draft.time();
+            check_own(batch, &own, time).map_err(failure)?;
+            batch.advance_time(time);
+            next.handover = batch.time();
         }
         Step::Part { checksum, .. } if next != own => {
             if words.tail(2).iter().fold(own.checksum, |sum, word| crc32c::crc32c_append(sum, word))
@@ -146,55 +146,55 @@ fn step(draft: &mut Draft<'_>, words: Words<'_>) -> Result {
                 return Err("ERR a part of a move has a wrong checksum".into());
             }
             let arriving = &own.moving(Phase::Importing).expect("it has taken the part").slots;
-            change_foreign(draft, &mut next, effects, |slot| arriving.contains(slot))?;
+            change_foreign(batch, &mut next, effects, |slot| arriving.contains(slot))?;
             // It is no `OOM` of the executor, which would evict keys for it.
             if next.imported_bytes > own.imported_bytes
-                && let Err(problem) = draft.memory().check_import(own.shard)
+                && let Err(problem) = batch.memory().check_import(own.shard)
             {
-                draft.undo();
+                batch.undo();
                 return Err(failure(problem));
             }
         }
-        Step::Clean { .. } => change_foreign(draft, &mut next, effects, |slot| !own.slots.contains(slot))?,
+        Step::Clean { .. } => change_foreign(batch, &mut next, effects, |slot| !own.slots.contains(slot))?,
         _ => {}
     }
     let record = slots::encode(&next);
     if next != own {
-        draft.set_ownership(next);
+        batch.set_ownership(next);
     }
     Ok(Reply::Bulk(record))
 }
 
 /// Checks that the import still fits, and that no clock has jumped since the move was admitted.
-fn check_own(draft: &Draft<'_>, own: &Ownership, frozen_at: u64) -> std::result::Result<(), String> {
+fn check_own(batch: &WriteBatch<'_>, own: &Ownership, frozen_at: u64) -> std::result::Result<(), String> {
     let open = own.moving(Phase::Importing).expect("it has taken the step");
-    let ahead_ms = draft.time().cast_signed() - frozen_at.cast_signed();
+    let ahead_ms = batch.time().cast_signed() - frozen_at.cast_signed();
     if ahead_ms < 0 {
         check_clocks(&format!("shard {}", open.to), open.from, ahead_ms)?;
     } else if ahead_ms.unsigned_abs() > MAX_SKEW_MS + OWN_TRANSIT_MS {
         return Err(format!("the last step of a move is late, or the clock of shard {} is ahead", open.to));
     }
-    if draft.was_set_back_in(open.number) {
+    if batch.was_set_back_in(open.number) {
         return Err(format!("the clock of shard {} was ahead during a move", open.to));
     }
-    if own.imported_bytes > 0 { draft.memory().check_import(own.shard) } else { Ok(()) }
+    if own.imported_bytes > 0 { batch.memory().check_import(own.shard) } else { Ok(()) }
 }
 
 /// Returns the [`Vitals`]. It changes nothing, but only the executor has the limit on memory.
-fn vitals(draft: &mut Draft<'_>, _: Words<'_>) -> Result {
-    let own = ownership(draft)?;
+fn vitals(batch: &mut WriteBatch<'_>, _: Words<'_>) -> Result {
+    let own = ownership(batch)?;
     let tried = own.moving(Phase::Thawed).or(own.moving(Phase::Released));
     let lowest_tried = tried.and_then(|last| last.slots.iter().next());
     let aborted = own.moving(Phase::Thawed).map(|last| last.slots.clone());
-    let vitals = Vitals { memory: draft.memory(), clock: draft.now(), aborted, lowest_tried };
+    let vitals = Vitals { memory: batch.memory(), clock: batch.now(), aborted, lowest_tried };
     Ok(Reply::Bulk(slots::encode(&vitals)))
 }
 
 /// Returns the [`Sizes`](slots::Sizes) of some slots.
-fn sizes(draft: &Draft<'_>, words: Words<'_>) -> Result {
-    let shard = ownership(draft)?.shard;
+fn sizes(batch: &WriteBatch<'_>, words: Words<'_>) -> Result {
+    let shard = ownership(batch)?.shard;
     let sizes =
-        draft.census().sizes(&words.text(1).parse::<Slots>().map_err(failure)?, draft.stored_counts());
+        batch.census().sizes(&words.text(1).parse::<Slots>().map_err(failure)?, batch.stored_counts());
     let sizes =
         sizes.ok_or_else(|| failure(format!("shard {shard} is still counting the keys of its slots")))?;
     Ok(Reply::Bulk(slots::encode(&sizes)))
@@ -202,7 +202,7 @@ fn sizes(draft: &Draft<'_>, words: Words<'_>) -> Result {
 
 /// Applies effects to keys of other shards, and counts these keys.
 fn change_foreign(
-    draft: &mut Draft<'_>,
+    batch: &mut WriteBatch<'_>,
     own: &mut Ownership,
     effects: effect::Effects,
     is_foreign: impl Fn(u16) -> bool,
@@ -215,56 +215,56 @@ fn change_foreign(
     }
     for effect in effects {
         let (database, key) = effect.key().map(|(database, key)| (database, key.clone())).expect("it fits");
-        let was_there = draft.get_from(database, &key).is_some();
-        draft.apply(effect);
-        let added = i64::from(draft.get_from(database, &key).is_some()) - i64::from(was_there);
+        let was_there = batch.get_from(database, &key).is_some();
+        batch.apply(effect);
+        let added = i64::from(batch.get_from(database, &key).is_some()) - i64::from(was_there);
         if let Some(keys) = own.foreign.as_mut().map(|keys| &mut keys[usize::from(database)]) {
             *keys = keys.saturating_add_signed(added);
         }
-        draft.pass_key();
+        batch.pass_key();
     }
-    own.imported_bytes = own.imported_bytes.saturating_add_signed(draft.growth_bytes());
+    own.imported_bytes = own.imported_bytes.saturating_add_signed(batch.growth_bytes());
     Ok(())
 }
 
 /// Aborts an import before a database is emptied: the rest of its keys would come back.
-pub(super) fn prepare_flush(draft: &mut Draft<'_>, databases: std::ops::Range<u8>) {
-    let Some(own) = draft.ownership().filter(|own| own.foreign.is_some()) else { return };
+pub(super) fn prepare_flush(batch: &mut WriteBatch<'_>, databases: std::ops::Range<u8>) {
+    let Some(own) = batch.ownership().filter(|own| own.foreign.is_some()) else { return };
     let aborted = own.moving(Phase::Importing).and_then(|it| own.after(&Step::Abort(it.clone())).ok());
     let mut next = aborted.unwrap_or_else(|| Ownership::clone(own));
     next.foreign.iter_mut().for_each(|keys| databases.clone().for_each(|it| keys[usize::from(it)] = 0));
-    draft.set_ownership(next);
+    batch.set_ownership(next);
 }
 
 /// Returns the map. With an argument, sets it if it has the version before, and returns whether it
 /// has.
-fn map(draft: &mut Draft<'_>, words: Words<'_>) -> Result {
-    if !ownership(draft)?.keeps_map() {
+fn map(batch: &mut WriteBatch<'_>, words: Words<'_>) -> Result {
+    if !ownership(batch)?.keeps_map() {
         return Err("ERR only shard 0 has the original of the map".into());
     }
-    let [_, value] = words.0 else { return Ok(Reply::Bulk(slots::encode(&*draft.map()))) };
-    let is_next = slots::decode::<Map>(value).map_err(failure)?.version == draft.map().version + 1;
+    let [_, value] = words.0 else { return Ok(Reply::Bulk(slots::encode(&*batch.map()))) };
+    let is_next = slots::decode::<Map>(value).map_err(failure)?.version == batch.map().version + 1;
     if is_next {
         let key = Bytes::from_static(MAP);
         let value = value.clone();
-        draft.apply(Effect::Set { database: RESERVED_DATABASE, key, value, deadline: 0 });
+        batch.apply(Effect::Set { database: RESERVED_DATABASE, key, value, deadline: 0 });
     }
     Ok(flag(is_next))
 }
 
 /// Returns how many keys a slot has, and the first `count` of them. For these, and in a
 /// cluster without shards, it looks at all keys.
-fn keys_in_slot(draft: &Draft<'_>, words: Words<'_>) -> Result {
+fn keys_in_slot(batch: &WriteBatch<'_>, words: Words<'_>) -> Result {
     let wanted = u16::try_from(words.integer(1)?).ok().filter(|slot| *slot < SLOTS).ok_or(SYNTAX)?;
     let most = words.integer(2)? as usize;
-    if let Some(elsewhere) = draft.elsewhere(wanted) {
-        draft.stop(Stop::Elsewhere(elsewhere));
+    if let Some(redirect) = batch.redirect(wanted) {
+        batch.stop(Stop::Redirect(redirect));
         return Ok(Reply::Null);
     }
-    if let Some(keys) = draft.census().keys(draft.database(), wanted).filter(|keys| most == 0 || *keys == 0) {
+    if let Some(keys) = batch.census().keys(batch.database(), wanted).filter(|keys| most == 0 || *keys == 0) {
         return Ok(Reply::Array(vec![count(keys as usize), Reply::Array(Vec::new())]));
     }
-    let keys = draft.keys(&Bytes::new(), |key| slot(key) == wanted);
+    let keys = batch.keys(&Bytes::new(), |key| slot(key) == wanted);
     let keys = keys.ok_or("ERR the shard has too many keys to look at, use SCAN")?;
     Ok(Reply::Array(vec![
         count(keys.len()),
@@ -273,9 +273,9 @@ fn keys_in_slot(draft: &Draft<'_>, words: Words<'_>) -> Result {
 }
 
 /// The shared keys with their values. The selected database is that of the reserved keys.
-fn shared(draft: &Draft<'_>) -> impl Iterator<Item = (Bytes, Bytes)> {
-    let keys = draft.keys(&Bytes::from_static(RESERVED), |key| is_shared(key)).unwrap_or_default();
-    keys.into_iter().filter_map(|key| kept(draft, &key).map(|value| (key, value)))
+fn shared(batch: &WriteBatch<'_>) -> impl Iterator<Item = (Bytes, Bytes)> {
+    let keys = batch.keys(&Bytes::from_static(RESERVED), |key| is_shared(key)).unwrap_or_default();
+    keys.into_iter().filter_map(|key| kept(batch, &key).map(|value| (key, value)))
 }
 
 fn digest(value: &[u8]) -> Bytes {
@@ -283,16 +283,16 @@ fn digest(value: &[u8]) -> Bytes {
 }
 
 /// Returns the revision of this shard's copy, and then the words of `SHARDDIFF`.
-fn list(draft: &Draft<'_>, _: Words<'_>) -> Result {
-    let pairs = shared(draft).flat_map(|(key, value)| [key, digest(&value)]).map(Reply::Bulk);
-    Ok(Reply::Array([Reply::Integer(ownership(draft)?.copied as i64)].into_iter().chain(pairs).collect()))
+fn list(batch: &WriteBatch<'_>, _: Words<'_>) -> Result {
+    let pairs = shared(batch).flat_map(|(key, value)| [key, digest(&value)]).map(Reply::Bulk);
+    Ok(Reply::Array([Reply::Integer(ownership(batch)?.copied as i64)].into_iter().chain(pairs).collect()))
 }
 
 /// Returns a revision, effects that bring a copy nearer to it, and whether they reach it.
-fn difference(draft: &Draft<'_>, words: Words<'_>) -> Result {
-    let own = ownership(draft)?;
+fn difference(batch: &WriteBatch<'_>, words: Words<'_>) -> Result {
+    let own = ownership(batch)?;
     let revision = match own.shard {
-        FIRST_SHARD if draft.map().recognises(&own) => draft.seen_revision(),
+        FIRST_SHARD if batch.map().recognises(&own) => batch.seen_revision(),
         FIRST_SHARD => return Err("ERR shard 0 waits for a repair, or is fenced".into()),
         _ => own.copied,
     };
@@ -300,7 +300,7 @@ fn difference(draft: &Draft<'_>, words: Words<'_>) -> Result {
     let mut effects = Vec::new();
     let mut is_all = true;
     let database = RESERVED_DATABASE;
-    for (key, value) in shared(draft).filter(|(key, value)| copy.remove(key) != Some(&digest(value))) {
+    for (key, value) in shared(batch).filter(|(key, value)| copy.remove(key) != Some(&digest(value))) {
         is_all = is_all && effects.len() < COPY_BYTES;
         if is_all {
             Effect::Set { database, key, value, deadline: 0 }.put(&mut effects);
@@ -312,9 +312,9 @@ fn difference(draft: &Draft<'_>, words: Words<'_>) -> Result {
 
 /// Applies such effects if the copy is still the one that they were made for. Returns whether it
 /// is.
-fn copy(draft: &mut Draft<'_>, words: Words<'_>) -> Result {
-    draft.allow_effects();
-    let own = ownership(draft)?;
+fn copy(batch: &mut WriteBatch<'_>, words: Words<'_>) -> Result {
+    batch.allow_effects();
+    let own = ownership(batch)?;
     let effects = effects(words, 3)?;
     let former = words.integer(1)? as u64;
     let revision = words.integer(2)? as u64;
@@ -326,25 +326,25 @@ fn copy(draft: &mut Draft<'_>, words: Words<'_>) -> Result {
     let is_same = own.copied == former;
     let is_older_map = |effect: &Effect| {
         matches!(effect, Effect::Set { key, value, .. }
-            if key == MAP && slots::decode::<Map>(value).is_ok_and(|new| new.rank() < draft.map().rank()))
+            if key == MAP && slots::decode::<Map>(value).is_ok_and(|new| new.rank() < batch.map().rank()))
     };
     if is_same && effects.iter().any(is_older_map) {
         return Err(failure(format!("shard {} has a newer map", own.shard)));
     }
     if is_same {
-        effects.into_iter().for_each(|effect| draft.apply(effect));
-        draft.set_ownership(Ownership { copied: revision, ..own });
+        effects.into_iter().for_each(|effect| batch.apply(effect));
+        batch.set_ownership(Ownership { copied: revision, ..own });
     }
     Ok(flag(is_same))
 }
 
 /// Returns the text of a script, or keeps it as `EVAL` does.
-fn script(draft: &mut Draft<'_>, words: Words<'_>) -> Result {
+fn script(batch: &mut WriteBatch<'_>, words: Words<'_>) -> Result {
     let digest = words.text(1).into_owned();
     if let [_, _, text] = words.0 {
-        keep_scripts(draft, &[(digest, text.clone())]);
+        keep_scripts(batch, &[(digest, text.clone())]);
         return Ok(Reply::OK);
     }
-    let loaded = kept(draft, &reserved::key(SCRIPT, digest.as_bytes()));
-    Ok(optional(loaded.or_else(|| Some(evaluated::find(draft, &digest)?.0))))
+    let loaded = kept(batch, &reserved::key(SCRIPT, digest.as_bytes()));
+    Ok(optional(loaded.or_else(|| Some(evaluated::find(batch, &digest)?.0))))
 }

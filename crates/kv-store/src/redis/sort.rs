@@ -8,9 +8,9 @@ use super::collections::{change, metered, replies, sorted, store};
 use super::hazards::has_foreign_pattern;
 use super::number::parse_bound;
 use super::spec::*;
-use super::{AsWords, Draft, Options, Reply, Result, SYNTAX, Words, count, optional, wrong_type};
-use crate::keyspace::draft::CHANGE_WORK;
+use super::{AsWords, Options, Reply, Result, SYNTAX, Words, WriteBatch, count, optional, wrong_type};
 use crate::keyspace::is_hidden;
+use crate::keyspace::write_batch::CHANGE_WORK;
 use crate::value::record::{ordinal, split_deadline};
 use crate::value::{Collection, Kind, Value};
 
@@ -26,22 +26,22 @@ pub(super) fn rows() -> Vec<Spec> {
     ])
 }
 
-/// The place of a pattern that may name any key.
+/// The index of a pattern that may name any key.
 pub(crate) fn first_pattern(words: &dyn AsWords) -> Option<usize> {
-    sort_values(words, &["by", "get"]).find(|place| words.word(*place).contains(&b'*'))
+    sort_values(words, &["by", "get"]).find(|index| words.word(*index).contains(&b'*'))
 }
 
 /// What a pattern such as `weight_*` or `user_*->name` stands for.
-fn look_up(draft: &Draft<'_>, pattern: &[u8], element: &[u8]) -> Option<Bytes> {
+fn look_up(batch: &WriteBatch<'_>, pattern: &[u8], element: &[u8]) -> Option<Bytes> {
     if pattern == b"#" {
         return Some(Bytes::copy_from_slice(element));
     }
-    draft.count_work(pattern.len());
-    let star = pattern.iter().position(|byte| *byte == b'*').filter(|_| change(draft))?;
+    batch.count_work(pattern.len());
+    let star = pattern.iter().position(|byte| *byte == b'*').filter(|_| change(batch))?;
     let after = &pattern[star + 1..];
     let arrow = after.windows(2).position(|pair| pair == b"->").filter(|arrow| arrow + 2 < after.len());
     let key = Bytes::from([&pattern[..star], element, &after[..arrow.unwrap_or(after.len())]].concat());
-    let value = draft.get(&key).filter(|_| !is_hidden(draft.database(), &key))?.value;
+    let value = batch.get(&key).filter(|_| !is_hidden(batch.database(), &key))?.value;
     let found = match (value, arrow) {
         (Value::Collection(hash), Some(arrow)) if hash.kind() == Kind::Hash => {
             hash.get(&after[arrow + 2..]).map(|value| Bytes::copy_from_slice(split_deadline(value).1))
@@ -49,29 +49,34 @@ fn look_up(draft: &Draft<'_>, pattern: &[u8], element: &[u8]) -> Option<Bytes> {
         (value, None) => value.into_string(),
         _ => None,
     };
-    found.inspect(|value| draft.count_work(key.len() + value.len()))
+    found.inspect(|value| batch.count_work(key.len() + value.len()))
 }
 
 /// An element after the number or the text by which it is sorted.
 type Weighed<'a> = (u64, Option<Bytes>, &'a [u8]);
 
-fn weigh<'a>(draft: &Draft<'_>, all: &'a Collection, by: &[u8], is_text: bool) -> Result<Vec<Weighed<'a>>> {
+fn weigh<'a>(
+    batch: &WriteBatch<'_>,
+    all: &'a Collection,
+    by: &[u8],
+    is_text: bool,
+) -> Result<Vec<Weighed<'a>>> {
     let mut weighed = Vec::new();
-    if !draft.affords(all.len() * 5 * CHANGE_WORK) || !draft.hold(all.len() * 2 * size_of::<Weighed<'_>>()) {
+    if !batch.affords(all.len() * 5 * CHANGE_WORK) || !batch.hold(all.len() * 2 * size_of::<Weighed<'_>>()) {
         return Ok(weighed);
     }
     weighed.reserve_exact(all.len());
-    for (element, _) in metered(draft, all.iter()) {
-        let text = look_up(draft, by, element);
+    for (element, _) in metered(batch, all.iter()) {
+        let text = look_up(batch, by, element);
         if is_text {
-            draft.hold(text.as_ref().map_or(0, Bytes::len));
+            batch.hold(text.as_ref().map_or(0, Bytes::len));
             weighed.push((0, text, element));
         } else {
             let number = text.map_or(Some(0.0), |text| parse_bound(&text));
             let number = number.ok_or("ERR One or more scores can't be converted into double")?;
             weighed.push((ordinal(number), None, element));
         }
-        if !change(draft) {
+        if !change(batch) {
             break;
         }
     }
@@ -80,7 +85,7 @@ fn weigh<'a>(draft: &Draft<'_>, all: &'a Collection, by: &[u8], is_text: bool) -
 
 /// Returns the values of the result, and where they are to be stored.
 fn result<'a>(
-    draft: &Draft<'_>,
+    batch: &WriteBatch<'_>,
     words: Words<'a>,
     may_store: bool,
 ) -> Result<(Vec<Reply>, Option<&'a Bytes>)> {
@@ -104,10 +109,10 @@ fn result<'a>(
             _ => return Err(SYNTAX),
         }
     }
-    if draft.ownership().is_some() && has_foreign_pattern(&words.0) {
+    if batch.ownership().is_some() && has_foreign_pattern(&words.0) {
         return Err("ERR with shards, a pattern of SORT needs the hash tag of the key before its *".into());
     }
-    let collection = match draft.get(words.get(1)).map(|item| item.value) {
+    let collection = match batch.get(words.get(1)).map(|item| item.value) {
         None => Collection::new(Kind::List),
         Some(Value::Collection(own)) if matches!(own.kind(), Kind::List | Kind::Set | Kind::SortedSet) => own,
         Some(_) => return Err(wrong_type()),
@@ -115,7 +120,7 @@ fn result<'a>(
     let mut sorts = by.is_none_or(|pattern| pattern.contains(&b'*'));
     if !sorts
         && collection.kind() == Kind::Set
-        && (destination.is_some() || super::session::session(draft).is_ok())
+        && (destination.is_some() || super::session::session(batch).is_ok())
     {
         // As in Redis, which needs the same order on its replicas.
         sorts = true;
@@ -126,32 +131,32 @@ fn result<'a>(
     let first = (limit.0.max(0) as usize).min(length);
     let chosen = first..usize::try_from(limit.1).map_or(length, |count| length.min(first + count));
     let elements: Vec<&[u8]> = if sorts {
-        let weighed = weigh(draft, &collection, by.unwrap_or(b"#"), is_text)?;
+        let weighed = weigh(batch, &collection, by.unwrap_or(b"#"), is_text)?;
         let weighed =
-            sorted(draft, weighed, |one, other| if descends { other.cmp(one) } else { one.cmp(other) });
+            sorted(batch, weighed, |one, other| if descends { other.cmp(one) } else { one.cmp(other) });
         weighed.into_iter().take(chosen.end).skip(first).map(|(.., element)| element).collect()
     } else {
         let descends = descends && collection.kind() != Kind::Set;
         let ranks = if descends { length - chosen.end..length - first } else { chosen };
-        draft.hold(ranks.len() * size_of::<&[u8]>());
-        metered(draft, collection.walk(ranks, descends)).map(|(element, _)| element).collect()
+        batch.hold(ranks.len() * size_of::<&[u8]>());
+        metered(batch, collection.walk(ranks, descends)).map(|(element, _)| element).collect()
     };
     shown.extend(shown.is_empty().then_some(&b"#"[..]));
     let values = elements
         .into_iter()
-        .flat_map(|element| shown.iter().map(move |pattern| optional(look_up(draft, pattern, element))));
-    Ok((replies(draft, values), destination))
+        .flat_map(|element| shown.iter().map(move |pattern| optional(look_up(batch, pattern, element))));
+    Ok((replies(batch, values), destination))
 }
 
-fn sort_only(draft: &Draft<'_>, words: Words<'_>) -> Result {
-    result(draft, words, false).map(|(values, _)| Reply::Array(values))
+fn sort_only(batch: &WriteBatch<'_>, words: Words<'_>) -> Result {
+    result(batch, words, false).map(|(values, _)| Reply::Array(values))
 }
 
-fn sort(draft: &mut Draft<'_>, words: Words<'_>) -> Result {
-    let (values, destination) = result(draft, words, true)?;
+fn sort(batch: &mut WriteBatch<'_>, words: Words<'_>) -> Result {
+    let (values, destination) = result(batch, words, true)?;
     let Some(key) = destination else { return Ok(Reply::Array(values)) };
     let elements = values
         .into_iter()
         .map(|value| (if let Reply::Bulk(value) = value { value } else { Bytes::new() }, []));
-    store(draft, (key, Kind::List), elements, "sortstore").map(count)
+    store(batch, (key, Kind::List), elements, "sortstore").map(count)
 }

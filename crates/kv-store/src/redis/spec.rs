@@ -16,17 +16,17 @@ use kv_protocol::table::Signature;
 pub use kv_protocol::table::flags::*;
 pub use kv_protocol::table::keys::{ACCESS, DELETE};
 pub(crate) use kv_protocol::table::keys::{INSERT, KeySearch, Narrowing, OW, RM, RO, RW, UPDATE};
-use kv_protocol::table::keys::{KeySpec, Places};
+use kv_protocol::table::keys::{KeySpec, Positions};
 
-use super::{Draft, Local, Result, Words, syntax};
+use super::{Local, Result, Words, WriteBatch, syntax};
 
 /// What executes a command.
 #[derive(Clone, Copy)]
 pub enum Run {
-    /// The leader, on a draft that the function cannot change.
-    Read(fn(&Draft<'_>, Words<'_>) -> Result),
+    /// The leader, on a write batch that the function cannot change.
+    Read(fn(&WriteBatch<'_>, Words<'_>) -> Result),
     /// The leader.
-    Write(fn(&mut Draft<'_>, Words<'_>) -> Result),
+    Write(fn(&mut WriteBatch<'_>, Words<'_>) -> Result),
     /// Any node: the reply follows from the words.
     Plain(fn(Words<'_>) -> Result),
     /// The connection, see `resp/local/`.
@@ -63,17 +63,17 @@ impl Deref for Spec {
 }
 
 /// A command that reads keys.
-pub(super) fn read(line: &'static str, run: fn(&Draft<'_>, Words<'_>) -> Result) -> Spec {
+pub(super) fn read(line: &'static str, run: fn(&WriteBatch<'_>, Words<'_>) -> Result) -> Spec {
     row(line, Run::Read(run)).flags(READONLY)
 }
 
 /// A command that may change keys.
-pub(super) fn write(line: &'static str, run: fn(&mut Draft<'_>, Words<'_>) -> Result) -> Spec {
+pub(super) fn write(line: &'static str, run: fn(&mut WriteBatch<'_>, Words<'_>) -> Result) -> Spec {
     row(line, Run::Write(run)).flags(WRITE)
 }
 
 /// A command that runs scripts or manages them. Without [`READONLY`] it goes through the executor.
-pub(super) fn lua(line: &'static str, run: fn(&mut Draft<'_>, Words<'_>) -> Result) -> Spec {
+pub(super) fn lua(line: &'static str, run: fn(&mut WriteBatch<'_>, Words<'_>) -> Result) -> Spec {
     row(line, Run::Write(run)).flags(LUA | NOSCRIPT)
 }
 
@@ -135,8 +135,8 @@ impl Spec {
         self
     }
 
-    fn with_keys(self, places: Places, uses: u8) -> Spec {
-        let added = KeySpec { places, uses, narrow: None };
+    fn with_keys(self, positions: Positions, uses: u8) -> Spec {
+        let added = KeySpec { positions, uses, narrow: None };
         self.with(|it| it.key_specs = [it.key_specs, &[added]].concat().leak())
     }
 
@@ -151,25 +151,25 @@ impl Spec {
         self.with(|it| it.categories = categories)
     }
 
-    /// Adds one key. The name of the command has the place 0.
-    pub(super) fn key(self, place: usize, uses: u8) -> Spec {
-        self.keys(place, place as isize, 1, uses)
+    /// Adds one key. The name of the command has the index 0.
+    pub(super) fn key(self, index: usize, uses: u8) -> Spec {
+        self.keys(index, index as isize, 1, uses)
     }
 
     /// Adds the keys from `first` to `last`, which counts from the end if it is negative.
     pub(super) fn keys(self, first: usize, last: isize, step: usize, uses: u8) -> Spec {
-        self.with_keys(Places::Range { first, last, step }, uses)
+        self.with_keys(Positions::Range { first, last, step }, uses)
     }
 
-    /// Adds the keys that follow their number, which is at `place`.
-    pub(super) fn counted_keys(self, place: usize, uses: u8) -> Spec {
-        self.with_keys(Places::Counted { place }, uses).flags(MOVABLEKEYS)
+    /// Adds the keys that follow their number, which is at `index`.
+    pub(super) fn counted_keys(self, index: usize, uses: u8) -> Spec {
+        self.with_keys(Positions::Counted { index }, uses).flags(MOVABLEKEYS)
     }
 
     /// Adds the keys that a search finds. `keyword` is the word before them and where the search
     /// for it begins, for `COMMAND INFO`; it is empty if there is none.
     pub(super) fn found_keys(self, keyword: (&'static str, usize), search: KeySearch, uses: u8) -> Spec {
-        self.with_keys(Places::Found { keyword, search }, uses).flags(MOVABLEKEYS)
+        self.with_keys(Positions::Found { keyword, search }, uses).flags(MOVABLEKEYS)
     }
 
     /// Says that the words from 1 to `last` are channels, for which a user needs the right.
@@ -184,9 +184,9 @@ impl Spec {
         self.with(|it| it.key_specs = key_specs)
     }
 
-    /// Says that the words from `place` on are another command.
-    pub(super) fn executes(self, place: usize) -> Spec {
-        self.with(|it| it.inner = Some(place))
+    /// Says that the words from `index` on are another command.
+    pub(super) fn executes(self, index: usize) -> Spec {
+        self.with(|it| it.inner = Some(index))
     }
 
     /// Overrides the arity that the arguments give.

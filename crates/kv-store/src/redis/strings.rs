@@ -7,8 +7,8 @@ use kv_protocol::command::effect::Effect;
 use super::expiry::Deadline;
 use super::spec::*;
 use super::{
-    Draft, Failure, NOT_AN_INTEGER, Options, Reply, Result, SYNTAX, Words, count, delete, expire_at, flag,
-    long_string, look_up_all, note_new, number, optional, put_as, string, wrong_arguments, wrong_type,
+    ErrorReply, NOT_AN_INTEGER, Options, Reply, Result, SYNTAX, Words, WriteBatch, count, delete, expire_at,
+    flag, long_string, look_up_all, note_new, number, optional, put_as, string, wrong_arguments, wrong_type,
 };
 use crate::keyspace::item::Item;
 use crate::value::Value;
@@ -23,9 +23,9 @@ pub(super) fn rows() -> Vec<Spec> {
             .doc("Sets the value of a key, with optional conditions and TTL.").differs("`IFEQ` as in Valkey 8.1, `IFNE` as in Redis 8.4."),
         write("setnx key value", setnx).key(1, OW | INSERT).flags(DENYOOM | FAST)
             .doc("Sets the value of a key that does not exist."),
-        write("setex key seconds value", |draft, words| set_until(draft, words, 1000, "setex"))
+        write("setex key seconds value", |batch, words| set_until(batch, words, 1000, "setex"))
             .key(1, OW | UPDATE).flags(DENYOOM).doc("Sets the value of a key, and its TTL."),
-        write("psetex key milliseconds value", |draft, words| set_until(draft, words, 1, "psetex"))
+        write("psetex key milliseconds value", |batch, words| set_until(batch, words, 1, "psetex"))
             .key(1, OW | UPDATE).flags(DENYOOM).doc("Sets the value of a key, and its TTL."),
         write("getset key value", getset).key(1, CHANGES).flags(DENYOOM | FAST)
             .doc("Sets the value of a key and returns the one before."),
@@ -37,14 +37,14 @@ pub(super) fn rows() -> Vec<Spec> {
         read("getrange key start end", getrange).key(1, RO | ACCESS).doc("Returns a part of a key's value."),
         read("substr key start end", getrange).key(1, RO | ACCESS).doc("Returns a part of a key's value."),
         write("setrange key offset value", setrange).key(1, RW | UPDATE).flags(DENYOOM).doc("Replaces a part of a key's value."),
-        read("mget key...", mget).keys(1, -1, 1, RO | ACCESS).flags(FAST | LOOKUP | CUT)
+        read("mget key...", mget).keys(1, -1, 1, RO | ACCESS).flags(FAST | LOOKUP | MULTI_SHARD)
             .doc("Returns the values of several keys, all of one moment."),
-        write("mset (key value)...", mset).keys(1, -1, 2, OW | UPDATE).flags(DENYOOM | CUT).doc("Sets several keys at once."),
+        write("mset (key value)...", mset).keys(1, -1, 2, OW | UPDATE).flags(DENYOOM | MULTI_SHARD).doc("Sets several keys at once."),
         write("msetnx (key value)...", msetnx).keys(1, -1, 2, OW | INSERT).flags(DENYOOM)
             .doc("Sets several keys at once if none of them exists."),
-        write("incr key", |draft, words| add(draft, words, 1)).key(1, CHANGES).flags(DENYOOM | FAST)
+        write("incr key", |batch, words| add(batch, words, 1)).key(1, CHANGES).flags(DENYOOM | FAST)
             .doc("Adds one to the integer in a key."),
-        write("decr key", |draft, words| add(draft, words, -1)).key(1, CHANGES).flags(DENYOOM | FAST)
+        write("decr key", |batch, words| add(batch, words, -1)).key(1, CHANGES).flags(DENYOOM | FAST)
             .doc("Subtracts one from the integer in a key."),
         write("incrby key increment", incrby).key(1, CHANGES).flags(DENYOOM | FAST).doc("Adds to the integer in a key."),
         write("decrby key decrement", decrby).key(1, CHANGES).flags(DENYOOM | FAST).doc("Subtracts from the integer in a key."),
@@ -76,8 +76,8 @@ impl Condition {
             Condition::Always => true,
             Condition::Absent => current.is_none(),
             Condition::Present => current.is_some(),
-            Condition::Equal(place) => current == Some(words.get(*place)),
-            Condition::Different(place) => current != Some(words.get(*place)),
+            Condition::Equal(index) => current == Some(words.get(*index)),
+            Condition::Different(index) => current != Some(words.get(*index)),
         }
     }
 }
@@ -114,19 +114,19 @@ impl SetOptions {
     }
 }
 
-fn get(draft: &Draft<'_>, words: Words<'_>) -> Result {
-    Ok(optional(string(draft, words.get(1))?.map(|(value, _)| value)))
+fn get(batch: &WriteBatch<'_>, words: Words<'_>) -> Result {
+    Ok(optional(string(batch, words.get(1))?.map(|(value, _)| value)))
 }
 
-fn set(draft: &mut Draft<'_>, words: Words<'_>) -> Result {
+fn set(batch: &mut WriteBatch<'_>, words: Words<'_>) -> Result {
     let key = words.get(1);
     let SetOptions { condition, deadline, returns_old } = SetOptions::read(words)?;
-    let named = deadline.resolve(words, draft.time(), 0, "set")?;
+    let named = deadline.resolve(words, batch.time(), 0, "set")?;
     let current = if returns_old || matches!(condition, Condition::Equal(_) | Condition::Different(_)) {
-        string(draft, key)?
+        string(batch, key)?
     } else if !matches!(condition, Condition::Always) || deadline == Deadline::Kept {
         // The value may have any type, and nothing looks at it.
-        draft.get(key).map(|item| (Bytes::new(), item.deadline))
+        batch.get(key).map(|item| (Bytes::new(), item.deadline))
     } else {
         None
     };
@@ -137,9 +137,9 @@ fn set(draft: &mut Draft<'_>, words: Words<'_>) -> Result {
     let before = current.map(|(value, _)| value);
     let is_set = condition.holds(words, before.as_ref());
     if is_set {
-        put_as(draft, "set", key, words.get(2), until)?;
+        put_as(batch, "set", key, words.get(2), until)?;
         if matches!(deadline, Deadline::At { .. }) {
-            draft.notify(b'g', "expire", key);
+            batch.notify(b'g', "expire", key);
         }
     }
     Ok(match (returns_old, is_set) {
@@ -149,35 +149,35 @@ fn set(draft: &mut Draft<'_>, words: Words<'_>) -> Result {
     })
 }
 
-fn setnx(draft: &mut Draft<'_>, words: Words<'_>) -> Result {
-    let is_set = draft.get(words.get(1)).is_none();
+fn setnx(batch: &mut WriteBatch<'_>, words: Words<'_>) -> Result {
+    let is_set = batch.get(words.get(1)).is_none();
     if is_set {
-        put_as(draft, "set", words.get(1), words.get(2), 0)?;
+        put_as(batch, "set", words.get(1), words.get(2), 0)?;
     }
     Ok(flag(is_set))
 }
 
-fn set_until(draft: &mut Draft<'_>, words: Words<'_>, unit: i64, command: &str) -> Result {
-    let deadline = Deadline::At { place: 2, unit, is_absolute: false };
-    let deadline = deadline.resolve(words, draft.time(), 0, command)?;
-    put_as(draft, "set", words.get(1), words.get(3), deadline)?;
-    draft.notify(b'g', "expire", words.get(1));
+fn set_until(batch: &mut WriteBatch<'_>, words: Words<'_>, unit: i64, command: &str) -> Result {
+    let deadline = Deadline::At { index: 2, unit, is_absolute: false };
+    let deadline = deadline.resolve(words, batch.time(), 0, command)?;
+    put_as(batch, "set", words.get(1), words.get(3), deadline)?;
+    batch.notify(b'g', "expire", words.get(1));
     Ok(Reply::OK)
 }
 
-fn getset(draft: &mut Draft<'_>, words: Words<'_>) -> Result {
-    let before = string(draft, words.get(1))?;
-    put_as(draft, "set", words.get(1), words.get(2), 0)?;
+fn getset(batch: &mut WriteBatch<'_>, words: Words<'_>) -> Result {
+    let before = string(batch, words.get(1))?;
+    put_as(batch, "set", words.get(1), words.get(2), 0)?;
     Ok(optional(before.map(|(value, _)| value)))
 }
 
-fn getdel(draft: &mut Draft<'_>, words: Words<'_>) -> Result {
-    let before = string(draft, words.get(1))?;
-    delete(draft, words.get(1));
+fn getdel(batch: &mut WriteBatch<'_>, words: Words<'_>) -> Result {
+    let before = string(batch, words.get(1))?;
+    delete(batch, words.get(1));
     Ok(optional(before.map(|(value, _)| value)))
 }
 
-fn getex(draft: &mut Draft<'_>, words: Words<'_>) -> Result {
+fn getex(batch: &mut WriteBatch<'_>, words: Words<'_>) -> Result {
     let mut deadline = Deadline::Unsaid;
     let mut options = Options::new(words, 2);
     while let Some(option) = options.next_of(&["ex", "px", "exat", "pxat", "persist"])? {
@@ -186,41 +186,41 @@ fn getex(draft: &mut Draft<'_>, words: Words<'_>) -> Result {
             _ => deadline.take(option, &mut options)?.ok_or(SYNTAX)?,
         };
     }
-    let Some((value, current)) = string(draft, words.get(1))? else { return Ok(Reply::Null) };
-    let until = deadline.resolve(words, draft.time(), current, "getex")?;
+    let Some((value, current)) = string(batch, words.get(1))? else { return Ok(Reply::Null) };
+    let until = deadline.resolve(words, batch.time(), current, "getex")?;
     if deadline != Deadline::Unsaid && until != current {
-        expire_at(draft, words.get(1), until);
+        expire_at(batch, words.get(1), until);
     }
     Ok(Reply::Bulk(value))
 }
 
-fn append(draft: &mut Draft<'_>, words: Words<'_>) -> Result {
+fn append(batch: &mut WriteBatch<'_>, words: Words<'_>) -> Result {
     let key = words.get(1);
     let bytes = words.get(2).clone();
-    let (value, offset) = long_string(draft, key)?;
+    let (value, offset) = long_string(batch, key)?;
     let length = offset + bytes.len();
-    draft.count_work(value.patch_cost(length));
-    draft.check(key, length)?;
-    note_new(draft, key);
-    draft.apply(Effect::Patch { database: draft.database(), key: key.clone(), offset, bytes });
-    draft.notify(b'$', "append", key);
+    batch.count_work(value.patch_cost(length));
+    batch.check(key, length)?;
+    note_new(batch, key);
+    batch.apply(Effect::Patch { database: batch.database(), key: key.clone(), offset, bytes });
+    batch.notify(b'$', "append", key);
     Ok(count(length))
 }
 
-fn strlen(draft: &Draft<'_>, words: Words<'_>) -> Result {
-    Ok(count(length(draft, words.get(1))?))
+fn strlen(batch: &WriteBatch<'_>, words: Words<'_>) -> Result {
+    Ok(count(length(batch, words.get(1))?))
 }
 
-fn length(draft: &Draft<'_>, key: &Bytes) -> Result<usize> {
-    Ok(long_string(draft, key)?.1)
+fn length(batch: &WriteBatch<'_>, key: &Bytes) -> Result<usize> {
+    Ok(long_string(batch, key)?.1)
 }
 
-fn getrange(draft: &Draft<'_>, words: Words<'_>) -> Result {
+fn getrange(batch: &WriteBatch<'_>, words: Words<'_>) -> Result {
     let start = words.integer(2)?;
     let end = words.integer(3)?;
-    let (value, length) = long_string(draft, words.get(1))?;
+    let (value, length) = long_string(batch, words.get(1))?;
     let range = range(length, start, end);
-    draft.take_turn(range.len());
+    batch.take_turn(range.len());
     Ok(Reply::Bulk(value.part(range)))
 }
 
@@ -236,97 +236,97 @@ pub fn range(length: usize, start: i64, end: i64) -> std::ops::Range<usize> {
     first as usize..last as usize + 1
 }
 
-fn setrange(draft: &mut Draft<'_>, words: Words<'_>) -> Result {
+fn setrange(batch: &mut WriteBatch<'_>, words: Words<'_>) -> Result {
     let offset = usize::try_from(words.integer(2)?).map_err(|_| "ERR offset is out of range")?;
-    let length = length(draft, words.get(1))?;
+    let length = length(batch, words.get(1))?;
     let part = words.get(3);
     if part.is_empty() {
         return Ok(count(length));
     }
     let end = offset.saturating_add(part.len());
-    if end > draft.bounds().value_bytes {
+    if end > batch.bounds().value_bytes {
         // Beyond Redis' own limit no setting helps.
         let setting =
-            if draft.is_old() || end > 512 << 20 { "proto-max-bulk-len" } else { "max_value_bytes" };
+            if batch.is_old() || end > 512 << 20 { "proto-max-bulk-len" } else { "max_value_bytes" };
         return Err(format!("ERR string exceeds maximum allowed size ({setting})").into());
     }
-    let length = patch(draft, words.get(1), offset, part.clone())?;
-    draft.notify(b'$', "setrange", words.get(1));
+    let length = patch(batch, words.get(1), offset, part.clone())?;
+    batch.notify(b'$', "setrange", words.get(1));
     Ok(count(length))
 }
 
 /// Overwrites a part of a string, if it stays within the limits. Returns its length.
-pub(super) fn patch(draft: &mut Draft<'_>, key: &Bytes, offset: usize, bytes: Bytes) -> Result<usize> {
-    let (value, before) = long_string(draft, key)?;
+pub(super) fn patch(batch: &mut WriteBatch<'_>, key: &Bytes, offset: usize, bytes: Bytes) -> Result<usize> {
+    let (value, before) = long_string(batch, key)?;
     let length = before.max(offset + bytes.len());
-    if length > draft.bounds().value_bytes {
+    if length > batch.bounds().value_bytes {
         return Err(CommandError::ValueTooLarge.into());
     }
     // An old entry copies a value once, unless it grows.
-    if !draft.is_old() || length > before || !draft.has_set(key) {
-        draft.count_work(value.patch_cost(length));
+    if !batch.is_old() || length > before || !batch.has_set(key) {
+        batch.count_work(value.patch_cost(length));
     }
-    draft.check(key, length)?;
-    note_new(draft, key);
-    draft.apply(Effect::Patch { database: draft.database(), key: key.clone(), offset, bytes });
+    batch.check(key, length)?;
+    note_new(batch, key);
+    batch.apply(Effect::Patch { database: batch.database(), key: key.clone(), offset, bytes });
     Ok(length)
 }
 
 /// Returns a copy of a part of a string. Bytes after its end are 0.
-pub(super) fn window(draft: &Draft<'_>, key: &Bytes, part: std::ops::Range<usize>) -> Result<Vec<u8>> {
-    let mut window = long_string(draft, key)?.0.part(part.clone()).to_vec();
+pub(super) fn window(batch: &WriteBatch<'_>, key: &Bytes, part: std::ops::Range<usize>) -> Result<Vec<u8>> {
+    let mut window = long_string(batch, key)?.0.part(part.clone()).to_vec();
     window.resize(part.len(), 0);
     Ok(window)
 }
 
-fn mget(draft: &Draft<'_>, words: Words<'_>) -> Result {
-    let value = |key: &Bytes| Ok(optional(string(draft, key).ok().flatten().map(|(value, _)| value)));
-    look_up_all(draft, words.tail(1), value, Reply::bytes).map(Reply::Array)
+fn mget(batch: &WriteBatch<'_>, words: Words<'_>) -> Result {
+    let value = |key: &Bytes| Ok(optional(string(batch, key).ok().flatten().map(|(value, _)| value)));
+    look_up_all(batch, words.tail(1), value, Reply::bytes).map(Reply::Array)
 }
 
-fn mset(draft: &mut Draft<'_>, words: Words<'_>) -> Result {
+fn mset(batch: &mut WriteBatch<'_>, words: Words<'_>) -> Result {
     if words.len().is_multiple_of(2) {
         return Err(wrong_arguments("mset"));
     }
-    put_pairs(draft, words)?;
+    put_pairs(batch, words)?;
     Ok(Reply::OK)
 }
 
-fn msetnx(draft: &mut Draft<'_>, words: Words<'_>) -> Result {
+fn msetnx(batch: &mut WriteBatch<'_>, words: Words<'_>) -> Result {
     if words.len().is_multiple_of(2) {
         return Err(wrong_arguments("msetnx"));
     }
-    let exists = (1..words.len()).step_by(2).any(|place| draft.get(words.get(place)).is_some());
+    let exists = (1..words.len()).step_by(2).any(|index| batch.get(words.get(index)).is_some());
     if !exists {
-        put_pairs(draft, words)?;
+        put_pairs(batch, words)?;
     }
     Ok(flag(!exists))
 }
 
 /// All of them or none.
-fn put_pairs(draft: &mut Draft<'_>, words: Words<'_>) -> Result<()> {
-    for place in (1..words.len()).step_by(2) {
-        draft.check(words.get(place), words.get(place + 1).len())?;
+fn put_pairs(batch: &mut WriteBatch<'_>, words: Words<'_>) -> Result<()> {
+    for index in (1..words.len()).step_by(2) {
+        batch.check(words.get(index), words.get(index + 1).len())?;
     }
-    for place in (1..words.len()).step_by(2) {
-        draft.pass_key();
-        put_as(draft, "set", words.get(place), words.get(place + 1), 0)?;
+    for index in (1..words.len()).step_by(2) {
+        batch.pass_key();
+        put_as(batch, "set", words.get(index), words.get(index + 1), 0)?;
     }
     Ok(())
 }
 
-fn incrby(draft: &mut Draft<'_>, words: Words<'_>) -> Result {
-    add(draft, words, words.integer(2)?)
+fn incrby(batch: &mut WriteBatch<'_>, words: Words<'_>) -> Result {
+    add(batch, words, words.integer(2)?)
 }
 
-fn decrby(draft: &mut Draft<'_>, words: Words<'_>) -> Result {
+fn decrby(batch: &mut WriteBatch<'_>, words: Words<'_>) -> Result {
     let delta = words.integer(2)?.checked_neg().ok_or("ERR decrement would overflow")?;
-    add(draft, words, delta)
+    add(batch, words, delta)
 }
 
 /// The text of a number, with its deadline. A string in pieces is too long for one.
-fn counter(draft: &Draft<'_>, key: &Bytes, no_number: Failure) -> Result<(Bytes, u64)> {
-    match draft.get(key) {
+fn counter(batch: &WriteBatch<'_>, key: &Bytes, no_number: ErrorReply) -> Result<(Bytes, u64)> {
+    match batch.get(key) {
         None => Ok((Bytes::from_static(b"0"), 0)),
         Some(Item { value: Value::String(text), deadline }) => Ok((text, deadline)),
         Some(Item { value, .. }) if value.string_len().is_some() => Err(no_number),
@@ -334,52 +334,52 @@ fn counter(draft: &Draft<'_>, key: &Bytes, no_number: Failure) -> Result<(Bytes,
     }
 }
 
-fn add(draft: &mut Draft<'_>, words: Words<'_>, delta: i64) -> Result {
-    let (value, deadline) = counter(draft, words.get(1), NOT_AN_INTEGER)?;
+fn add(batch: &mut WriteBatch<'_>, words: Words<'_>, delta: i64) -> Result {
+    let (value, deadline) = counter(batch, words.get(1), NOT_AN_INTEGER)?;
     let current = number::parse_integer(&value).ok_or(NOT_AN_INTEGER)?;
     let sum = current.checked_add(delta).ok_or(CommandError::Overflow)?;
-    put_as(draft, "incrby", words.get(1), &sum.to_string().into(), deadline)?;
+    put_as(batch, "incrby", words.get(1), &sum.to_string().into(), deadline)?;
     Ok(Reply::Integer(sum))
 }
 
-fn incrbyfloat(draft: &mut Draft<'_>, words: Words<'_>) -> Result {
-    let (value, deadline) = counter(draft, words.get(1), number::NOT_A_FLOAT.into())?;
+fn incrbyfloat(batch: &mut WriteBatch<'_>, words: Words<'_>) -> Result {
+    let (value, deadline) = counter(batch, words.get(1), number::NOT_A_FLOAT.into())?;
     let sum = Bytes::from(number::add(&value, words.get(2))?);
-    put_as(draft, "incrbyfloat", words.get(1), &sum, deadline)?;
+    put_as(batch, "incrbyfloat", words.get(1), &sum, deadline)?;
     Ok(Reply::Bulk(sum))
 }
 
-fn cas(draft: &mut Draft<'_>, words: Words<'_>) -> Result {
+fn cas(batch: &mut WriteBatch<'_>, words: Words<'_>) -> Result {
     let is_set =
-        Condition::Equal(2).holds(words, string(draft, words.get(1))?.as_ref().map(|(value, _)| value));
+        Condition::Equal(2).holds(words, string(batch, words.get(1))?.as_ref().map(|(value, _)| value));
     if is_set {
-        put_as(draft, "set", words.get(1), words.get(3), 0)?;
+        put_as(batch, "set", words.get(1), words.get(3), 0)?;
     }
     Ok(flag(is_set))
 }
 
-fn delifeq(draft: &mut Draft<'_>, words: Words<'_>) -> Result {
-    remove_if(draft, words, &Condition::Equal(2))
+fn delifeq(batch: &mut WriteBatch<'_>, words: Words<'_>) -> Result {
+    remove_if(batch, words, &Condition::Equal(2))
 }
 
-fn delex(draft: &mut Draft<'_>, words: Words<'_>) -> Result {
+fn delex(batch: &mut WriteBatch<'_>, words: Words<'_>) -> Result {
     let condition = match words.len() {
         2 => Condition::Always,
         4 if words.is(2, "ifeq") => Condition::Equal(3),
         4 if words.is(2, "ifne") => Condition::Different(3),
         _ => return Err(SYNTAX),
     };
-    remove_if(draft, words, &condition)
+    remove_if(batch, words, &condition)
 }
 
-fn remove_if(draft: &mut Draft<'_>, words: Words<'_>, condition: &Condition) -> Result {
+fn remove_if(batch: &mut WriteBatch<'_>, words: Words<'_>, condition: &Condition) -> Result {
     if matches!(condition, Condition::Always) {
-        return Ok(flag(delete(draft, words.get(1))));
+        return Ok(flag(delete(batch, words.get(1))));
     }
-    let current = string(draft, words.get(1))?.map(|(value, _)| value);
+    let current = string(batch, words.get(1))?.map(|(value, _)| value);
     let is_removed = current.is_some() && condition.holds(words, current.as_ref());
     if is_removed {
-        delete(draft, words.get(1));
+        delete(batch, words.get(1));
     }
     Ok(flag(is_removed))
 }

@@ -1,5 +1,5 @@
 //! The arguments of a command, as a line of text for people and as the tree that `COMMAND DOCS`
-//! tells.
+//! reports.
 //!
 //! ```text
 //!   key value [NX|XX|IFEQ expected]     capitals are words to type, [ ] may be left out, | is a choice
@@ -22,8 +22,8 @@ impl Options<'_> {
         if self.left() == 0 {
             return Ok(None);
         }
-        let place = self.value()?;
-        names.iter().find(|name| self.words.is(place, name)).map(|name| Some(*name)).ok_or(SYNTAX)
+        let index = self.value()?;
+        names.iter().find(|name| self.words.is(index, name)).map(|name| Some(*name)).ok_or(SYNTAX)
     }
 }
 

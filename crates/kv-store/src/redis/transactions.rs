@@ -1,7 +1,7 @@
 //! The commands of transactions. The connection queues the others, see `resp/local/transaction.rs`.
 
 use super::spec::*;
-use super::{Draft, Local, Reply, Result, Words};
+use super::{Local, Reply, Result, Words, WriteBatch};
 
 #[rustfmt::skip]
 pub(super) fn rows() -> Vec<Spec> {
@@ -21,16 +21,16 @@ pub(super) fn rows() -> Vec<Spec> {
 }
 
 /// Returns the tokens of keys, which a transaction checks later.
-pub(super) fn watch(draft: &Draft<'_>, words: Words<'_>) -> Result {
+pub(super) fn watch(batch: &WriteBatch<'_>, words: Words<'_>) -> Result {
     let revisions = words.tail(1).iter().map(|key| {
         // EXEC could not name a longer one.
-        draft.check(key, 0)?;
-        Ok(Reply::Integer(draft.watch_token(draft.database(), key) as i64))
+        batch.check(key, 0)?;
+        Ok(Reply::Integer(batch.watch_token(batch.database(), key) as i64))
     });
     Ok(Reply::Array(revisions.collect::<Result<_>>()?))
 }
 
 /// Returns the entry of the log that has set a key last, 0 if the key does not exist.
-fn revision(draft: &Draft<'_>, words: Words<'_>) -> Result {
-    Ok(Reply::Integer(draft.set_at(words.get(1)) as i64))
+fn revision(batch: &WriteBatch<'_>, words: Words<'_>) -> Result {
+    Ok(Reply::Integer(batch.set_at(words.get(1)) as i64))
 }

@@ -88,7 +88,7 @@ fn words_of(values: &[Value]) -> Result<Vec<Bytes>, &'static str> {
     Ok(words)
 }
 
-/// An error with the code `ERR`, and without a place in the script.
+/// An error with the code `ERR`, and without a location in the script.
 pub(super) fn refusal(text: &str) -> mlua::Error {
     Message::of_command(format!("ERR {text}"))
 }

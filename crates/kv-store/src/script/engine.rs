@@ -11,7 +11,7 @@ use rustc_hash::FxHashMap;
 use super::api::{self, Link};
 use super::message::Message;
 use super::values::{self, c_string, into_reply};
-use super::{Code, Commands, Invocation, Patience, libraries, meter, registry};
+use super::{Code, Commands, Invocation, ScriptLimits, libraries, meter, registry};
 
 /// A virtual machine that holds more than this when it is idle is given up.
 const KEPT_BYTES: usize = 16 << 20;
@@ -87,13 +87,13 @@ impl Engine {
     }
 
     /// Loads a library, unless it was loaded before.
-    fn library(&mut self, digest: &str, code: &Bytes, patience: &Patience) -> Result<Table, String> {
+    fn library(&mut self, digest: &str, code: &Bytes, limits: &ScriptLimits) -> Result<Table, String> {
         if let Some(functions) = self.libraries.get(digest) {
             return Ok(functions.clone());
         }
         let body = compile(&self.lua, body(code), "@user_function", &self.world)
             .map_err(|error| format!("ERR Error compiling function: {}", one_line(&error)))?;
-        meter::begin(&self.lua, patience);
+        meter::begin(&self.lua, limits);
         self.state.reset();
         let result = self.load.call::<(bool, Table)>(body);
         let (is_done, result) = result.map_err(|error| format!("ERR {}", one_line(&error.to_string())))?;
@@ -116,9 +116,9 @@ impl Engine {
         &mut self,
         digest: &str,
         code: &Bytes,
-        patience: &Patience,
+        limits: &ScriptLimits,
     ) -> Result<Vec<super::Function>, String> {
-        let functions = self.library(digest, code, patience)?;
+        let functions = self.library(digest, code, limits)?;
         let described = |pair: mlua::Result<(String, Table)>| {
             let (_, function) = pair?;
             let flags = function.raw_get("flags")?;
@@ -139,20 +139,20 @@ impl Engine {
     pub(super) fn run(
         &mut self,
         invocation: &Invocation<'_>,
-        patience: &Patience,
+        limits: &ScriptLimits,
         commands: &mut dyn Commands,
     ) -> Result<Reply, String> {
         let Invocation { name, code, keys, arguments } = invocation;
         let (body, is_function) = match code {
             Code::Script { digest, text } => (self.compile(digest, text)?, false),
             Code::Function { digest, text, name } => {
-                let functions = self.library(digest, text, patience)?;
+                let functions = self.library(digest, text, limits)?;
                 let found = functions.raw_get::<Table>(name.to_ascii_lowercase());
                 let callback = found.and_then(|found| found.raw_get("callback"));
                 (callback.map_err(|_| "ERR Function not found".to_owned())?, true)
             }
         };
-        meter::begin(&self.lua, patience);
+        meter::begin(&self.lua, limits);
         self.state.reset();
         let lua = &self.lua;
         let link = &*self.link;
@@ -192,9 +192,13 @@ fn describe(error: &Value, name: &str) -> Reply {
         return values::error(format!("ERR {text} script: {name}").as_bytes());
     };
     let field = |name: &str| table.raw_get::<LuaString>(name).map(|text| c_string(&text.as_bytes()).to_vec());
-    let place = field("place").map(|place| [b", on ", &place[..], b"."].concat());
-    let parts =
-        [&field("text").unwrap_or_default()[..], b" script: ", name.as_bytes(), &place.unwrap_or_default()];
+    let location = field("place").map(|location| [b", on ", &location[..], b"."].concat());
+    let parts = [
+        &field("text").unwrap_or_default()[..],
+        b" script: ",
+        name.as_bytes(),
+        &location.unwrap_or_default(),
+    ];
     values::error(values::trim_line_ends(&parts.concat()))
 }
 
@@ -216,7 +220,7 @@ fn native(lua: &Lua, link: &Rc<Link>, state: &libraries::State) -> mlua::Result<
     let native = lua.create_table()?;
     native.set("is_stopped", lua.create_function(|_, ()| Ok(meter::check().is_err()))?)?;
     native.set("text", lua.create_function(|lua, caught: Value| Message::of(lua, &caught))?)?;
-    native.set("place", lua.create_function(|lua, ()| Ok(place(lua)))?)?;
+    native.set("place", lua.create_function(|lua, ()| Ok(location(lua)))?)?;
     let compile_text = |lua: &Lua, (text, name, world): (LuaString, LuaString, Table)| {
         Ok(compile(lua, &text.as_bytes(), &name.to_string_lossy(), &world))
     };
@@ -228,8 +232,8 @@ fn native(lua: &Lua, link: &Rc<Link>, state: &libraries::State) -> mlua::Result<
     Ok(native)
 }
 
-/// The place in a script that is executed, such as `@user_script:1`.
-fn place(lua: &Lua) -> Option<String> {
+/// The location in a script that is executed, such as `@user_script:1`.
+fn location(lua: &Lua) -> Option<String> {
     // Longer stacks are not searched: the script calls itself.
     (0..200).find_map(|level| {
         lua.inspect_stack(level, |debug| {

@@ -26,7 +26,7 @@ impl Message {
         mlua::Error::external(Message { text: text.into(), has_code: true })
     }
 
-    /// The error of a function, behind the place in the script that has called it.
+    /// The error of a function, behind the location in the script that has called it.
     pub(super) fn located(lua: &Lua, text: &str) -> mlua::Error {
         let text = position(lua) + text;
         mlua::Error::external(Message { text, has_code: false })
@@ -57,18 +57,18 @@ impl Message {
     }
 }
 
-/// The place of the nearest caller outside `prelude.lua`, as errors begin with it.
+/// The location of the nearest caller outside `prelude.lua`, as errors begin with it.
 fn position(lua: &Lua) -> String {
     let mut is_in_prelude = false;
-    let place = (1..8).find_map(|level| {
+    let location = (1..8).find_map(|level| {
         lua.inspect_stack(level, |debug| {
             let source = debug.source().short_src.unwrap_or_default();
             let line = debug.current_line().map(|line| format!("{source}:{line}: "));
-            // A function of C that the prelude calls has no place either.
+            // A function of C that the prelude calls has no location either.
             let is_skipped = source == "prelude" || is_in_prelude && line.is_none();
             is_in_prelude |= is_skipped;
             (!is_skipped).then(|| line.unwrap_or_default())
         })?
     });
-    place.unwrap_or_default()
+    location.unwrap_or_default()
 }

@@ -7,7 +7,7 @@ use std::time::{Duration, Instant};
 use fiber_runtime::sim;
 use mlua::{Lua, Value};
 
-use super::{Patience, Stop};
+use super::{ScriptLimits, Stop};
 use crate::budget::{Part, SMALL_BYTES, Scratch};
 use crate::clock::Clock;
 
@@ -36,7 +36,7 @@ const SIMULATED_STEP: Duration = Duration::from_micros(100);
 
 thread_local! {
     /// The meter of the script that this thread runs.
-    static PATIENCE: RefCell<Option<Patience>> = const { RefCell::new(None) };
+    static LIMITS: RefCell<Option<ScriptLimits>> = const { RefCell::new(None) };
     static STOP: Cell<Option<Stop>> = const { Cell::new(None) };
     /// The limit of the virtual machine, and its memory when the script began.
     static LIMIT: Cell<usize> = const { Cell::new(MEMORY_BYTES) };
@@ -67,12 +67,12 @@ pub fn now(clock: Clock) -> Instant {
 }
 
 /// Begins a script.
-pub(super) fn begin(lua: &Lua, patience: &Patience) {
-    PATIENCE.set(Some(patience.clone()));
+pub(super) fn begin(lua: &Lua, limits: &ScriptLimits) {
+    LIMITS.set(Some(limits.clone()));
     BASE.set(lua.used_memory());
     GROWTH.set(0);
     // A machine can reach its limit between two charges, so the limits of all fit into the budget.
-    let room = if patience.is_reader { patience.budget.share() } else { patience.budget.limit() / 2 };
+    let room = if limits.is_reader { limits.budget.share() } else { limits.budget.limit() / 2 };
     LIMIT.set(MEMORY_BYTES.min(BASE.get() + room));
     lua.set_memory_limit(LIMIT.get()).expect("the virtual machine has had a limit before");
 }
@@ -93,8 +93,8 @@ pub(super) fn check_machine(lua: &Lua) -> mlua::Result<()> {
 #[inline]
 pub(super) fn hold(bytes: usize) -> mlua::Result<()> {
     let bytes = GROWTH.get() + bytes;
-    let charge = |it: &Patience| SCRATCH.with_borrow_mut(|own| own.set(&it.budget, Part::Scripts, bytes));
-    let fits = bytes < SMALL_BYTES || PATIENCE.with_borrow(|patience| patience.as_ref().is_none_or(charge));
+    let charge = |it: &ScriptLimits| SCRATCH.with_borrow_mut(|own| own.set(&it.budget, Part::Scripts, bytes));
+    let fits = bytes < SMALL_BYTES || LIMITS.with_borrow(|limits| limits.as_ref().is_none_or(charge));
     if fits { Ok(()) } else { Err(stop(Stop::Budget)) }
 }
 
@@ -111,7 +111,7 @@ pub fn stopped() -> Option<Stop> {
 
 /// Fails if the script has to end.
 pub(super) fn check() -> mlua::Result<()> {
-    let over = || PATIENCE.with_borrow(|patience| patience.as_ref().and_then(Patience::over));
+    let over = || LIMITS.with_borrow(|limits| limits.as_ref().and_then(ScriptLimits::over));
     match stopped().or_else(over) {
         Some(reason) => Err(stop(reason)),
         None => Ok(()),

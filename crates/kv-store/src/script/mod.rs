@@ -65,7 +65,7 @@ pub(crate) enum Code<'a> {
     Function { digest: &'a str, text: &'a Bytes, name: &'a str },
 }
 
-/// What a library tells about one of its functions.
+/// What a library reports about one of its functions.
 #[derive(Clone, Debug)]
 pub(crate) struct Function {
     pub(crate) name: String,
@@ -90,7 +90,7 @@ pub struct Invocation<'a> {
 
 /// How long scripts may run, and how much memory they may take.
 #[derive(Clone, Debug)]
-pub struct Patience {
+pub struct ScriptLimits {
     pub clock: Clock,
     /// They are stopped then.
     pub until: Instant,
@@ -101,7 +101,7 @@ pub struct Patience {
     pub is_reader: bool,
 }
 
-impl Patience {
+impl ScriptLimits {
     fn over(&self) -> Option<Stop> {
         if self.killed.load(Ordering::Relaxed) {
             return Some(Stop::Killed);
@@ -165,12 +165,12 @@ pub(crate) fn check(digest: &str, text: &Bytes) -> Result<(), String> {
 ///
 /// # Errors
 /// The text of the error, with its code.
-pub(crate) fn load(patience: &Patience, digest: &str, code: &Bytes) -> Result<Vec<Function>, String> {
-    with_engine(|engine| engine.load(digest, code, patience))
+pub(crate) fn load(limits: &ScriptLimits, digest: &str, code: &Bytes) -> Result<Vec<Function>, String> {
+    with_engine(|engine| engine.load(digest, code, limits))
 }
 
 /// Runs a script. If it is [stopped], the reply has no meaning.
-pub fn run(patience: &Patience, invocation: &Invocation<'_>, commands: &mut dyn Commands) -> Reply {
-    let result = with_engine(|engine| engine.run(invocation, patience, commands));
+pub fn run(limits: &ScriptLimits, invocation: &Invocation<'_>, commands: &mut dyn Commands) -> Reply {
+    let result = with_engine(|engine| engine.run(invocation, limits, commands));
     result.unwrap_or_else(|text| Reply::Error(text.into()))
 }

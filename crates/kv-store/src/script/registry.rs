@@ -79,9 +79,9 @@ fn flags(value: &Value) -> mlua::Result<Vec<&'static str>> {
     let mut is_set = [false; FLAGS.len()];
     for flag in value.as_table().ok_or_else(|| refusal(wrong))?.sequence_values::<Value>() {
         let flag = flag?.as_string().map(LuaString::as_bytes);
-        let place =
+        let index =
             flag.and_then(|flag| FLAGS.iter().position(|known| flag.eq_ignore_ascii_case(known.as_bytes())));
-        is_set[place.ok_or_else(|| refusal("unknown flag given"))?] = true;
+        is_set[index.ok_or_else(|| refusal("unknown flag given"))?] = true;
     }
     Ok(FLAGS.into_iter().zip(is_set).filter_map(|(flag, is_set)| is_set.then_some(flag)).collect())
 }

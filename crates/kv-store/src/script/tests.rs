@@ -26,14 +26,14 @@ fn eval_within(time: Duration, text: &str) -> Reply {
     let digest = digest(text.as_bytes());
     let text = Bytes::from(text.to_owned());
     let code = Code::Script { digest: &digest, text: &text };
-    let patience = Patience {
+    let limits = ScriptLimits {
         clock: Clock::new(Instant::now, Duration::default),
         until: Instant::now() + time,
         killed: Arc::default(),
         budget: Arc::default(),
         is_reader: false,
     };
-    run(&patience, &Invocation { name: "test", code, keys: &[], arguments: &[] }, &mut Echo)
+    run(&limits, &Invocation { name: "test", code, keys: &[], arguments: &[] }, &mut Echo)
 }
 
 /// All scripts of a test run in the same virtual machine.

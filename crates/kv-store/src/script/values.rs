@@ -152,7 +152,7 @@ impl Converter {
         {
             let name = name.as_bytes();
             let name = c_string(&name[..name.len().min(3)]);
-            let format = std::array::from_fn(|place| name.get(place).copied().unwrap_or(b' '));
+            let format = std::array::from_fn(|index| name.get(index).copied().unwrap_or(b' '));
             return Ok(Reply::Verbatim { format, text: self.copy(&text)? });
         }
         if let Value::Table(map) = table.raw_get("map")? {

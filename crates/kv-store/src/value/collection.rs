@@ -193,12 +193,12 @@ impl Collection {
         let Some(large) = self.as_large() else { return (self.iter().collect(), 0) };
         let mut page = Vec::new();
         let mut last = cursor;
-        for (place, record) in large.after(cursor) {
-            if page.len() >= count && place != last {
-                return (page, place);
+        for (sort_key, record) in large.after(cursor) {
+            if page.len() >= count && sort_key != last {
+                return (page, sort_key);
             }
             page.push(record);
-            last = place;
+            last = sort_key;
         }
         (page, 0)
     }

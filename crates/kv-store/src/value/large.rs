@@ -39,14 +39,14 @@ pub(super) struct Large {
     /// The sum of the hashes of the records; for a list, of the pairs of neighbours. It does not
     /// depend on the shape of the trees.
     pub(super) sum: u64,
-    /// Bytes that changes have copied or hashed, until a draft or the store counts them.
+    /// Bytes that changes have copied or hashed, until a write batch or the store counts them.
     pub(super) allocated: usize,
 }
 
 /// The result of a search for a field. Valid until the next change.
 pub(super) struct Found {
-    /// See [`place`]; 0 for a type that is not hashed.
-    place: u32,
+    /// See [`sort_key`]; 0 for a type that is not hashed.
+    sort_key: u32,
     position: Position,
 }
 
@@ -74,7 +74,7 @@ fn key(prefix: &[u8], field: &[u8]) -> Key {
 }
 
 /// Where a field stands in `by_hash`.
-pub(super) fn place(field: &[u8]) -> u32 {
+pub(super) fn sort_key(field: &[u8]) -> u32 {
     (position::hash(field) >> 32) as u32
 }
 
@@ -124,10 +124,10 @@ impl Large {
 
     pub(super) fn find(&self, field: &[u8]) -> Found {
         if !self.is_hashed() {
-            return Found { place: 0, position: self.ordered.find(field) };
+            return Found { sort_key: 0, position: self.ordered.find(field) };
         }
-        let place = place(field);
-        Found { place, position: self.by_hash.find(&key(&place.to_be_bytes(), field)) }
+        let sort_key = sort_key(field);
+        Found { sort_key, position: self.by_hash.find(&key(&sort_key.to_be_bytes(), field)) }
     }
 
     pub(super) fn value(&self, found: &Found) -> Option<&[u8]> {
@@ -151,9 +151,9 @@ impl Large {
         })
     }
 
-    /// Returns the records from a [place] on, each with its own.
-    pub(super) fn after(&self, place: u32) -> impl Iterator<Item = (u32, Record<'_>)> {
-        let ranks = self.by_hash.rank(&place.to_be_bytes())..self.by_hash.len();
+    /// Returns the records from a [`sort_key`] on, each with its own.
+    pub(super) fn after(&self, sort_key: u32) -> impl Iterator<Item = (u32, Record<'_>)> {
+        let ranks = self.by_hash.rank(&sort_key.to_be_bytes())..self.by_hash.len();
         self.by_hash
             .range(ranks)
             .map(|(key, value)| ((record::ordinal_of(key) >> 32) as u32, (&key[HASH_BYTES..], value)))
@@ -174,7 +174,7 @@ impl Large {
         if old == value {
             return;
         }
-        let hashed = self.is_hashed().then(|| key(&found.place.to_be_bytes(), field));
+        let hashed = self.is_hashed().then(|| key(&found.sort_key.to_be_bytes(), field));
         let own = hashed.as_deref().unwrap_or(field);
         let share = |value: &[u8]| Share { sum: hash((field, value)), bytes: record::size((own, value)) };
         let removed = old.map(share).unwrap_or_default();

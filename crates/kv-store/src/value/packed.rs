@@ -106,8 +106,8 @@ impl Packed {
         self.is_intset || (self.kind == Kind::Set && Records(&self.bytes).all(is_integer))
     }
 
-    /// Returns where the record of a field is. Without one, returns the place of a new integer in
-    /// an intset, and the end of any other collection.
+    /// Returns where the record of a field is. Without one, returns the position of a new integer
+    /// in an intset, and the end of any other collection.
     pub(super) fn find(&self, field: &[u8]) -> Span {
         if self.is_intset {
             return Span { rank: 0, bytes: find_integer(&self.bytes, field) };
@@ -129,7 +129,7 @@ impl Packed {
 
     /// See [`Collection::rank`](super::Collection::rank).
     pub(super) fn rank(&self, ordinal: u64, field: &[u8]) -> usize {
-        self.place(|record| order(record) >= (ordinal, field)).rank
+        self.position(|record| order(record) >= (ordinal, field)).rank
     }
 
     /// The records from a rank on.
@@ -149,10 +149,10 @@ impl Packed {
         Span { rank: self.len(), bytes: self.bytes.len()..self.bytes.len() }
     }
 
-    /// The place before the first record that `is_after`, or the end.
-    fn place(&self, is_after: impl Fn(Record<'_>) -> bool) -> Span {
+    /// The position before the first record that `is_after`, or the end.
+    fn position(&self, is_after: impl Fn(Record<'_>) -> bool) -> Span {
         if let (Kind::SortedSet, Some(index)) = (self.kind, &self.index) {
-            return index.place(&self.bytes, is_after);
+            return index.position(&self.bytes, is_after);
         }
         let Span { rank, bytes } = self.first_where(is_after).unwrap_or_else(|| self.end());
         Span { rank, bytes: bytes.start..bytes.start }
@@ -186,7 +186,7 @@ impl Packed {
         if self.kind == Kind::SortedSet {
             self.delete(found);
             let own = order(new);
-            return self.insert(self.place(|other| order(other) > own), new, MAX_RECORDS);
+            return self.insert(self.position(|other| order(other) > own), new, MAX_RECORDS);
         }
         if !found.bytes.is_empty() {
             self.replace(found, Some(new));
@@ -196,16 +196,16 @@ impl Packed {
             _ if self.kind == Kind::Hash => self.insert(self.end(), new, MAX_FIELDS),
             Some(_) if self.is_intset => self.insert(found, new, MAX_FIELDS),
             Some(own) if self.has_only_integers() => {
-                self.insert(self.place(|(other, _)| parse_integer(other) > Some(own)), new, MAX_FIELDS)
+                self.insert(self.position(|(other, _)| parse_integer(other) > Some(own)), new, MAX_FIELDS)
             }
             _ => self.insert(self.end(), new, MAX_RECORDS),
         }
     }
 
-    fn insert(self: &mut Arc<Self>, place: Span, new: Record<'_>, max_len: usize) -> bool {
+    fn insert(self: &mut Arc<Self>, position: Span, new: Record<'_>, max_len: usize) -> bool {
         let fits = self.len() < max_len;
         if fits {
-            self.replace(place, Some(new));
+            self.replace(position, Some(new));
         }
         fits
     }
@@ -310,7 +310,7 @@ fn is_intset(set: &[u8]) -> bool {
 }
 
 /// A binary search in an intset. It needs no index: the first byte of a record is at most 40, which
-/// is below the minus sign and all digits. For a missing integer it returns its empty place.
+/// is below the minus sign and all digits. For a missing integer it returns its empty position.
 fn find_integer(intset: &[u8], wanted: &[u8]) -> Range<usize> {
     let mut rest = 0..intset.len();
     while !rest.is_empty() {

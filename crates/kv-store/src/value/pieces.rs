@@ -90,7 +90,7 @@ impl Value {
         for rank in offset.min(length) / PIECE_BYTES..end.div_ceil(PIECE_BYTES) {
             let start = rank * PIECE_BYTES;
             let old = pieces.at(rank).unwrap_or_default().1.to_vec();
-            let [from, to] = [start, start + PIECE_BYTES].map(|place| place.clamp(offset, end) - offset);
+            let [from, to] = [start, start + PIECE_BYTES].map(|index| index.clamp(offset, end) - offset);
             put(
                 &mut pieces,
                 rank,

@@ -59,7 +59,7 @@ fn long_lengths(mut packed: &[u8]) -> Option<(usize, usize, &[u8])> {
     Some(((field >> 1) as usize, value as usize, packed))
 }
 
-/// Returns each record with the place of its bytes.
+/// Returns each record with the position of its bytes.
 #[inline]
 pub(super) fn spans(packed: &[u8]) -> impl Iterator<Item = (Range<usize>, Record<'_>)> {
     let mut records = Records(packed);
@@ -70,7 +70,7 @@ pub(super) fn spans(packed: &[u8]) -> impl Iterator<Item = (Range<usize>, Record
     })
 }
 
-/// Returns the place of the bytes of the records with these ranks.
+/// Returns the position of the bytes of the records with these ranks.
 pub(super) fn span(packed: &[u8], ranks: Range<usize>) -> Range<usize> {
     let start = first_bytes(packed, ranks.start);
     start..start + first_bytes(&packed[start..], ranks.len())
@@ -188,7 +188,7 @@ pub(crate) fn ordinal_of(value: &[u8]) -> u64 {
         let last = u64::from(u32::from_be_bytes(*last));
         return first << 32 | last << (64 - 8 * value.len());
     }
-    let byte = |place: usize| value.get(place).map_or(0, |byte| u64::from(*byte));
+    let byte = |index: usize| value.get(index).map_or(0, |byte| u64::from(*byte));
     byte(0) << 56 | byte(1) << 48 | byte(2) << 40
 }
 

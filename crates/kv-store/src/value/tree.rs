@@ -65,9 +65,9 @@ impl Tree {
         let head = node::head(field);
         let mut path = [0; MAX_DEPTH];
         let leaf = self.descend(|level, children| {
-            let place = children[1..].partition_point(|child| child.begins_by(head, field));
-            path[level] = place as u8;
-            place
+            let index = children[1..].partition_point(|child| child.begins_by(head, field));
+            path[level] = index as u8;
+            index
         });
         match leaf.map_or(Err(0), |leaf| leaf.search(field)) {
             Ok(slot) => Position { path, slot, is_found: true },
@@ -89,9 +89,9 @@ impl Tree {
         let position = self.find(field);
         let mut rank = position.slot;
         self.descend(|level, children| {
-            let place = usize::from(position.path[level]);
-            rank += children[..place].iter().map(|child| child.len).sum::<usize>();
-            place
+            let index = usize::from(position.path[level]);
+            rank += children[..index].iter().map(|child| child.len).sum::<usize>();
+            index
         });
         rank
     }
@@ -113,13 +113,13 @@ impl Tree {
     fn locate(&self, mut rank: usize) -> (Position, Option<&Leaf>) {
         let mut path = [0; MAX_DEPTH];
         let leaf = self.descend(|level, children| {
-            let mut place = 0;
-            while place + 1 < children.len() && rank >= children[place].len {
-                rank -= children[place].len;
-                place += 1;
+            let mut index = 0;
+            while index + 1 < children.len() && rank >= children[index].len {
+                rank -= children[index].len;
+                index += 1;
             }
-            path[level] = place as u8;
-            place
+            path[level] = index as u8;
+            index
         });
         (Position { path, slot: rank, is_found: false }, leaf)
     }

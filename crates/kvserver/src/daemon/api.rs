@@ -12,7 +12,7 @@ use kv_protocol::slots::{FIRST_SHARD, Lineup, Routes, ShardId, Slots};
 use kv_protocol::wire::programs::ProgramAnswer;
 use kv_protocol::wire::proto::{RelayRequest, RelayResponse};
 use kv_protocol::wire::shards::Description;
-use kv_store::keyspace::notices::Notice;
+use kv_store::keyspace::apply_events::ApplyEvent;
 
 use crate::admin::settings::StoredSettings;
 use crate::api::NodeApi;
@@ -317,7 +317,7 @@ impl NodeApi for Api {
         shard: ShardId,
         request: &RelayRequest,
         deadline: Instant,
-    ) -> Result<(Vec<(u64, Notice)>, RelayResponse), Error> {
-        self.dispatcher.remote_notices(shard, request, deadline)
+    ) -> Result<(Vec<(u64, ApplyEvent)>, RelayResponse), Error> {
+        self.dispatcher.remote_events(shard, request, deadline)
     }
 }

@@ -7,7 +7,7 @@ use std::time::{Duration, Instant};
 
 use fiber_runtime::time;
 use kv_protocol::command::{Error, Read, ReadMode, Refusal, Request};
-use kv_protocol::slots::Elsewhere;
+use kv_protocol::slots::Redirect;
 use kv_store::keyspace::Pin;
 use raft_core::core::{NodeId, Role};
 
@@ -135,7 +135,7 @@ impl ReadBarrier {
         };
         let answer = self.forwarder.send_once(leader, &batch, options)?.remove(0);
         // A shard refuses the read, but only after the barrier.
-        if Elsewhere::of(&answer).is_none() {
+        if Redirect::of(&answer).is_none() {
             answer?;
         }
         let status = self.members.status_at(leader, deadline)?;

@@ -9,8 +9,8 @@ use fiber_runtime::time;
 use kv_protocol::command::{APPLICATION_VERSION, Error, Program, Refusal};
 use kv_protocol::slots::ShardId;
 use kv_protocol::wire::proto::{KvShardsClient, RelayRequest, RelayResponse, ShardsRequest};
-use kv_protocol::wire::shards::{describe, fetch_notices};
-use kv_store::keyspace::notices::Notice;
+use kv_protocol::wire::shards::{describe, fetch_events};
+use kv_store::keyspace::apply_events::ApplyEvent;
 use kv_store::keyspace::relay;
 
 use super::batch::{Batch, Routed};
@@ -164,19 +164,19 @@ impl Dispatcher {
     }
 
     /// See [`NodeApi::relayed`](crate::api::NodeApi::relayed).
-    pub(crate) fn remote_notices(
+    pub(crate) fn remote_events(
         &self,
         shard: ShardId,
         request: &RelayRequest,
         deadline: Instant,
-    ) -> Result<(Vec<(u64, Notice)>, RelayResponse), Error> {
+    ) -> Result<(Vec<(u64, ApplyEvent)>, RelayResponse), Error> {
         self.forwarder.ask_shard(shard, deadline, |channel| {
             let response =
-                fetch_notices(channel, request, deadline).map_err(|_| Refusal::LeaderUnreachable)?;
-            let notices = relay::decode(response.notices.clone(), |author| {
+                fetch_events(channel, request, deadline).map_err(|_| Refusal::LeaderUnreachable)?;
+            let apply_events = relay::decode(response.notices.clone(), |author| {
                 self.group.store.receipts.connection(author)
             });
-            Ok((notices.map_err(|_| Refusal::LeaderUnreachable)?, response))
+            Ok((apply_events.map_err(|_| Refusal::LeaderUnreachable)?, response))
         })
     }
 

@@ -18,7 +18,7 @@ use kv_protocol::command::since::{EFFECTS_SINCE, lowest_version};
 use kv_protocol::command::{Error, Origin, Program, Refusal};
 use kv_protocol::slots::ShardId;
 use kv_protocol::wire::proto::ReceiptsRequest;
-use kv_store::keyspace::receipts::Ticket;
+use kv_store::keyspace::receipts::ReceiptCollector;
 use kv_store::machine::KvMachine;
 use raft_core::core::{NodeId, Role, Term};
 use raft_core::replica::Replica;
@@ -108,7 +108,7 @@ pub(crate) struct LeaderCall<'a> {
 /// Where the receipts of a call arrive.
 enum Receipts<'a> {
     None,
-    OwnLog(Ticket<'a>),
+    OwnLog(ReceiptCollector<'a>),
     Shard(ShardId),
 }
 
@@ -302,7 +302,7 @@ impl Forwarder {
         mut options: RequestOptions,
     ) -> Result<LeaderCall<'_>, Error> {
         let origin = &mut options.origin;
-        *origin = Origin { ticket: 0, term: 0, ..*origin };
+        *origin = Origin { request_id: 0, term: 0, ..*origin };
         let mut receipts = Receipts::None;
         let (to, target, must_lead, remote) = match location {
             Location::Here | Location::Unknown => return Err(Error::refused(Refusal::NoLeader)),
@@ -315,10 +315,10 @@ impl Forwarder {
                     && retry == Retry::ByReceipt
                     && let Some(term) = self.receipt_term(to)
                 {
-                    let ticket = self.group.store.receipts.ticket();
-                    origin.ticket = ticket.number;
+                    let collector = self.group.store.receipts.collector();
+                    origin.request_id = collector.number;
                     origin.term = term;
-                    receipts = Receipts::OwnLog(ticket);
+                    receipts = Receipts::OwnLog(collector);
                 }
                 (Callee::Member(to), target, must_lead, None)
             }
@@ -327,7 +327,7 @@ impl Forwarder {
                 origin.shard = identity(cluster, shard);
                 origin.term = term;
                 if retry == Retry::ByReceipt {
-                    origin.ticket = self.group.store.receipts.remote_ticket();
+                    origin.request_id = self.group.store.receipts.remote_request_id();
                     receipts = Receipts::Shard(shard);
                 }
                 (Callee::Shard { shard, term }, target, true, Some(self.leaders.remote(shard)))
@@ -414,8 +414,8 @@ impl LeaderCall<'_> {
         let term = self.options.origin.term;
         match &self.receipts {
             Receipts::None => None,
-            Receipts::OwnLog(ticket) => {
-                let answers = recovery.in_own_log(ticket, self.length.get(), term)?;
+            Receipts::OwnLog(collector) => {
+                let answers = recovery.in_own_log(collector, self.length.get(), term)?;
                 // A receipt is noted before local reads can see its entry.
                 self.note_shown(group.store.receipts.last_index());
                 Some(answers)
@@ -431,7 +431,7 @@ impl LeaderCall<'_> {
 
     /// Waits until a log shows what has become of the call. `None` if that stays unknown.
     fn recover_answers(&self) -> Option<Vec<Answer<Program>>> {
-        let RequestOptions { origin: Origin { ticket, term, .. }, deadline, .. } = self.options;
+        let RequestOptions { origin: Origin { request_id, term, .. }, deadline, .. } = self.options;
         match self.receipts {
             Receipts::None => None,
             Receipts::OwnLog(..) => {
@@ -441,7 +441,7 @@ impl LeaderCall<'_> {
                 let age_ms = (time::now() - self.sent).as_millis() as u64;
                 self.forwarder.recovery.in_shard(
                     shard,
-                    ReceiptsRequest { ticket, term, length: self.length.get() as u64, age_ms },
+                    ReceiptsRequest { ticket: request_id, term, length: self.length.get() as u64, age_ms },
                     deadline,
                 )
             }

@@ -15,7 +15,7 @@ use std::time::{Duration, Instant};
 use fiber_runtime::time;
 use kv_protocol::command::Program;
 use kv_protocol::command::since::FOLLOWER_READS_SINCE;
-use kv_protocol::slots::Elsewhere;
+use kv_protocol::slots::Redirect;
 use kv_store::machine::KvMachine;
 use kv_store::redis::Route;
 use raft_core::core::Role;
@@ -133,7 +133,7 @@ impl FollowerReads {
         let point =
             replica.read_point_within(local.staleness, seen, self.read_deadline(options.deadline)).ok()?;
         let mut answers = self.read_at(point, &batch[..reads], options)?;
-        answers.pop_if(|last| Elsewhere::of(last).is_some());
+        answers.pop_if(|last| Redirect::of(last).is_some());
         if answers.is_empty() {
             return None;
         }

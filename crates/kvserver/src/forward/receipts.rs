@@ -10,7 +10,7 @@ use kv_protocol::command::Program;
 use kv_protocol::command::program::decode_answers;
 use kv_protocol::slots::ShardId;
 use kv_protocol::wire::proto::{KvShardsClient, ReceiptsRequest};
-use kv_store::keyspace::receipts::Ticket;
+use kv_store::keyspace::receipts::ReceiptCollector;
 use raft_core::core::Term;
 
 use super::leaders::LeaderCache;
@@ -49,11 +49,11 @@ impl ReplyRecovery {
     /// log shows that they are final.
     pub(super) fn in_own_log(
         &self,
-        ticket: &Ticket<'_>,
+        collector: &ReceiptCollector<'_>,
         length: usize,
         term: Term,
     ) -> Option<Vec<Answer<Program>>> {
-        self.final_answers(|| ticket.receipts(), length, term)
+        self.final_answers(|| collector.receipts(), length, term)
     }
 
     /// Asks all members of another shard at once. Returns the first final answers.
@@ -91,10 +91,10 @@ impl ReplyRecovery {
         request: ReceiptsRequest,
         deadline: Instant,
     ) -> Option<Vec<Answer<Program>>> {
-        let ReceiptsRequest { ticket, term, length, age_ms } = request;
+        let ReceiptsRequest { ticket: request_id, term, length, age_ms } = request;
         let age = Duration::from_millis(age_ms) + TRANSIT + self.group.round_trip() * 6;
         let sent = time::now().checked_sub(age)?;
-        let receipts = || self.group.store.receipts.of_remote(ticket, sent);
+        let receipts = || self.group.store.receipts.of_remote(request_id, sent);
         self.await_final(|| self.final_answers(receipts, length as usize, term), term, deadline)
     }
 

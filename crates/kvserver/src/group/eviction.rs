@@ -10,7 +10,7 @@ use bytes::Bytes;
 use kv_protocol::command::effect::Effect;
 use kv_protocol::command::program::DATABASES;
 use kv_protocol::command::random;
-use kv_store::keyspace::Draft;
+use kv_store::keyspace::WriteBatch;
 use kv_store::keyspace::database::Database;
 
 /// The name of the policy among the settings that the store keeps. Its value is an index in
@@ -66,18 +66,19 @@ impl Policy {
     }
 
     /// Returns a key with its rating, if it may be evicted.
-    fn rate(self, draft: &Draft<'_>, database: u8, key: Bytes) -> Option<Candidate> {
-        draft.pass_key();
-        if !draft.is_evictable(database, &key, self.needs_ttl) {
+    fn rate(self, write_batch: &WriteBatch<'_>, database: u8, key: Bytes) -> Option<Candidate> {
+        write_batch.pass_key();
+        if !write_batch.is_evictable(database, &key, self.needs_ttl) {
             return None;
         }
-        let (idle, count) = draft.usage().map_or((0, 0), |usage| usage.of(database, &key, draft.now()));
-        let used = draft.now().saturating_sub(idle);
+        let (idle, count) =
+            write_batch.usage().map_or((0, 0), |usage| usage.of(database, &key, write_batch.now()));
+        let used = write_batch.now().saturating_sub(idle);
         let worth = match self.order {
             Order::Idle => (0, used),
             Order::Rare => (count, used),
             Order::Random => (0, 0),
-            Order::Deadline => (0, draft.get_from(database, &key).map_or(0, |item| item.deadline)),
+            Order::Deadline => (0, write_batch.get_from(database, &key).map_or(0, |item| item.deadline)),
         };
         Some(Candidate { worth, database, key })
     }
@@ -110,46 +111,49 @@ impl Pool {
     }
 
     /// Removes keys until there is room for `bytes`, as far as one entry takes them.
-    pub(super) fn evict(&mut self, draft: &mut Draft<'_>, bytes: u64) -> Evicted {
-        let mut population = Population::of(draft, self.policy);
+    pub(super) fn evict(&mut self, write_batch: &mut WriteBatch<'_>, bytes: u64) -> Evicted {
+        let mut population = Population::of(write_batch, self.policy);
         let spare_keys = population.len() / SPARE_SHARE;
-        let spare_bytes = (draft.bounds().memory_bytes / SPARE_SHARE as u64).min(MAX_SPARE_BYTES);
+        let spare_bytes = (write_batch.bounds().memory_bytes / SPARE_SHARE as u64).min(MAX_SPARE_BYTES);
         // The entry has its own limit, and one key always fits.
-        let entry_bytes = ENTRY_BYTES.min(draft.bounds().effect_bytes / 4);
-        draft.allow_effects();
+        let entry_bytes = ENTRY_BYTES.min(write_batch.bounds().effect_bytes / 4);
+        write_batch.allow_effects();
         let mut keys = 0;
-        while keys < ENTRY_KEYS && draft.effect_bytes() < entry_bytes {
+        while keys < ENTRY_KEYS && write_batch.effect_bytes() < entry_bytes {
             let wanted = if keys < spare_keys { bytes + spare_bytes } else { bytes };
-            let next =
-                if draft.excess_bytes(wanted) > 0 { self.choose(draft, &mut population) } else { None };
+            let next = if write_batch.excess_bytes(wanted) > 0 {
+                self.choose(write_batch, &mut population)
+            } else {
+                None
+            };
             let Some(Candidate { database, key, .. }) = next else {
                 return Evicted { keys, is_cut_short: false };
             };
-            let has_expired = draft.notifies(b'e') && draft.get_from(database, &key).is_none();
-            draft.apply(Effect::Remove { database, key: key.clone() });
+            let has_expired = write_batch.notifies(b'e') && write_batch.get_from(database, &key).is_none();
+            write_batch.apply(Effect::Remove { database, key: key.clone() });
             if !has_expired {
-                draft.within(database, |draft| draft.notify(b'e', "evicted", &key));
+                write_batch.within(database, |write_batch| write_batch.notify(b'e', "evicted", &key));
             }
             keys += 1;
         }
         Evicted { keys, is_cut_short: true }
     }
 
-    fn choose(&mut self, draft: &Draft<'_>, population: &mut Population<'_>) -> Option<Candidate> {
+    fn choose(&mut self, write_batch: &WriteBatch<'_>, population: &mut Population<'_>) -> Option<Candidate> {
         let samples = if self.policy.order == Order::Random { 1 } else { SAMPLES };
-        let drawn = (0..MAX_DRAWS).filter_map(|_| population.draw(draft));
+        let drawn = (0..MAX_DRAWS).filter_map(|_| population.draw(write_batch));
         self.candidates.extend(drawn.take(samples));
-        let best = self.take_best(draft);
+        let best = self.take_best(write_batch);
         while self.candidates.len() > POOL_KEYS {
             self.candidates.pop_last();
         }
-        best.or_else(|| population.search(draft))
+        best.or_else(|| population.search(write_batch))
     }
 
     /// Skips the candidates that were used, changed or removed since they were drawn.
-    fn take_best(&mut self, draft: &Draft<'_>) -> Option<Candidate> {
+    fn take_best(&mut self, write_batch: &WriteBatch<'_>) -> Option<Candidate> {
         std::iter::from_fn(|| self.candidates.pop_first()).find_map(|Candidate { worth, database, key }| {
-            self.policy.rate(draft, database, key).filter(|now| now.worth <= worth)
+            self.policy.rate(write_batch, database, key).filter(|now| now.worth <= worth)
         })
     }
 }
@@ -165,14 +169,14 @@ struct Population<'a> {
 }
 
 impl<'a> Population<'a> {
-    fn of(draft: &Draft<'a>, policy: Policy) -> Population<'a> {
+    fn of(write_batch: &WriteBatch<'a>, policy: Policy) -> Population<'a> {
         let mut population = Population { policy, stored: Vec::new(), listed: Vec::new() };
         for number in 0..DATABASES {
-            if let Some((database, counts)) = draft.stored_database(number) {
+            if let Some((database, counts)) = write_batch.stored_database(number) {
                 let keys = if policy.needs_ttl { counts.ending } else { counts.keys };
                 population.stored.extend((keys > 0).then_some((number, database, keys as usize)));
             }
-            let pending = draft.unstored(number);
+            let pending = write_batch.unstored(number);
             let pending =
                 pending.filter(|(_, item)| item.is_some_and(|it| it.deadline != 0 || !policy.needs_ttl));
             population.listed.extend(pending.map(|(key, _)| (number, key.clone())));
@@ -185,34 +189,37 @@ impl<'a> Population<'a> {
     }
 
     /// Draws one key, and returns it if it may be evicted.
-    fn draw(&self, draft: &Draft<'_>) -> Option<Candidate> {
+    fn draw(&self, write_batch: &WriteBatch<'_>) -> Option<Candidate> {
         let mut index = random::below(self.len().max(1));
         for &(number, database, keys) in &self.stored {
             if index < keys {
-                return self.policy.rate(draft, number, database.sample(self.policy.needs_ttl)?);
+                return self.policy.rate(write_batch, number, database.sample(self.policy.needs_ttl)?);
             }
             index -= keys;
         }
         let (number, key) = self.listed.get(index)?;
         // The pool must not keep the request in memory that the key is a part of.
-        self.policy.rate(draft, *number, Bytes::copy_from_slice(key))
+        self.policy.rate(write_batch, *number, Bytes::copy_from_slice(key))
     }
 
     /// Finds a key that may be evicted, however rare they are. It lists enough of them for one
     /// entry, so further draws succeed.
-    fn search(&mut self, draft: &Draft<'_>) -> Option<Candidate> {
+    fn search(&mut self, write_batch: &WriteBatch<'_>) -> Option<Candidate> {
         let needs_ttl = self.policy.needs_ttl;
-        self.listed.retain(|(number, key)| draft.is_evictable(*number, key, needs_ttl));
+        self.listed.retain(|(number, key)| write_batch.is_evictable(*number, key, needs_ttl));
         for (number, database, _) in std::mem::take(&mut self.stored) {
             database.visit_names(needs_ttl, |key| {
-                draft.pass_key();
+                write_batch.pass_key();
                 let key = Bytes::copy_from_slice(key);
-                if draft.is_evictable(number, &key, needs_ttl) {
+                if write_batch.is_evictable(number, &key, needs_ttl) {
                     self.listed.push((number, key));
                 }
                 self.listed.len() < ENTRY_KEYS
             });
         }
-        self.listed.iter().filter_map(|(number, key)| self.policy.rate(draft, *number, key.clone())).min()
+        self.listed
+            .iter()
+            .filter_map(|(number, key)| self.policy.rate(write_batch, *number, key.clone()))
+            .min()
     }
 }

@@ -26,8 +26,8 @@ use kv_protocol::command::since::{EFFECTS_SINCE, KEPT_REPLIES_SINCE, TYPES_SINCE
 use kv_protocol::command::stop::Stop;
 use kv_protocol::command::{Error, Origin, Program, Refusal};
 use kv_store::budget::{Budget, Charge, Part};
-use kv_store::keyspace::draft::MAX_WORK;
-use kv_store::keyspace::{Audience, Bounds, Draft, Pending, Usage};
+use kv_store::keyspace::write_batch::MAX_WORK;
+use kv_store::keyspace::{Bounds, Pending, SubscriberCounts, Usage, WriteBatch};
 use kv_store::machine::KvMachine;
 use kv_store::tunable::Tunable;
 use kv_store::{legacy, redis};
@@ -86,7 +86,7 @@ struct Executor<'a> {
     entry: Vec<u8>,
     /// The blocked clients and the subscribers of all nodes, and the term and the version of the
     /// application for which they hold.
-    clients: (BlockedClients, Audience, Option<(Term, u16)>),
+    clients: (BlockedClients, SubscriberCounts, Option<(Term, u16)>),
 }
 
 /// Executes jobs until the queue is closed.
@@ -160,13 +160,13 @@ impl Executor<'_> {
         if has_failed || self.clients.2 != epoch {
             let blocked_clients =
                 BlockedClients::new(group.store.receipts.base(), version >= KEPT_REPLIES_SINCE);
-            self.clients = (blocked_clients, Audience::default(), epoch);
+            self.clients = (blocked_clients, SubscriberCounts::default(), epoch);
         }
         let result = now.map(|now| {
-            let (blocked_clients, audience, _) = &mut self.clients;
+            let (blocked_clients, subscriber_counts, _) = &mut self.clients;
             let events =
                 if version >= TYPES_SINCE { group.store.view().setting(EVENTS_SETTING) } else { None };
-            audience.events = Events(events.unwrap_or(0) as u16);
+            subscriber_counts.events = Events(events.unwrap_or(0) as u16);
             self.room.begin(group, version);
             if self.room.policy().is_some_and(Policy::needs_usage) {
                 group.usage.get_or_init(|| Usage::new(now));
@@ -176,43 +176,41 @@ impl Executor<'_> {
             let entry_bytes = group.replica().config().max_command_bytes;
             let needs_lua = jobs.iter().any(|job| job.head().needs_lua);
             let Pipeline { number, appender, pending, time, is_speculative } = &mut pipeline;
-            let mut execute = || {
-                let draft = Draft::for_reads(&pin, &summary.databases, now, bounds).for_writes(
-                    pending,
-                    &mut self.entry,
-                    *time,
-                );
-                let mut draft = draft
-                    .with_audience(audience)
-                    .with_usage(group.usage.get())
-                    .with_budget(&group.store.budget);
-                draft.obey(|| group.permits.present());
-                let output = Output {
-                    appender,
-                    batches: &self.batches,
-                    pipeline: *number,
-                    jobs: Vec::new(),
-                    entries: Vec::new(),
-                    shared: Vec::new(),
-                    bytes: 0,
-                    budget: &group.store.budget,
-                    allocated: 0,
+            let mut execute =
+                || {
+                    let write_batch = WriteBatch::for_reads(&pin, &summary.databases, now, bounds)
+                        .for_writes(pending, &mut self.entry, *time);
+                    let mut write_batch = write_batch
+                        .with_subscriber_counts(subscriber_counts)
+                        .with_usage(group.usage.get())
+                        .with_budget(&group.store.budget);
+                    write_batch.obey(|| group.permits.present());
+                    let output = Output {
+                        appender,
+                        batches: &self.batches,
+                        pipeline: *number,
+                        jobs: Vec::new(),
+                        entries: Vec::new(),
+                        shared: Vec::new(),
+                        bytes: 0,
+                        budget: &group.store.budget,
+                        allocated: 0,
+                    };
+                    let full_disk = full_disk.as_deref();
+                    JobBatch {
+                        write_batch,
+                        output,
+                        group,
+                        blocked_clients,
+                        room: &mut self.room,
+                        version,
+                        full_disk,
+                        entry_bytes,
+                        time,
+                        is_speculative,
+                    }
+                    .run(jobs);
                 };
-                let full_disk = full_disk.as_deref();
-                JobBatch {
-                    draft,
-                    output,
-                    group,
-                    blocked_clients,
-                    room: &mut self.room,
-                    version,
-                    full_disk,
-                    entry_bytes,
-                    time,
-                    is_speculative,
-                }
-                .run(jobs);
-            };
             if needs_lua { offload(execute) } else { execute() }
         });
         group.blocked_clients.lock(|counts| *counts = self.clients.0.counts());
@@ -303,7 +301,7 @@ enum Postponed {
 
 /// Jobs that are executed at one time of the log, on one revision of the store.
 pub(super) struct JobBatch<'a> {
-    draft: Draft<'a>,
+    write_batch: WriteBatch<'a>,
     output: Output<'a>,
     group: &'a Group,
     blocked_clients: &'a mut BlockedClients,
@@ -353,15 +351,15 @@ impl JobBatch<'_> {
     pub(super) fn takes(&self, is_opaque: bool) -> bool {
         (!*self.is_speculative || may_speculate(is_opaque, self.version))
             && !self.blocked_clients.has_ready()
-            && self.draft.pending_bytes() < self.budget().share()
+            && self.write_batch.pending_bytes() < self.budget().share()
             && !self.room.is_behind
     }
 
     /// Prefetches the keys of `operations` if the last operation has read the store: a client
     /// mostly repeats one command.
     pub(super) fn prefetch<T: Operation>(&self, operations: &[T]) {
-        if self.draft.has_looked_up() {
-            T::prefetch(&self.draft, operations);
+        if self.write_batch.has_looked_up() {
+            T::prefetch(&self.write_batch, operations);
         }
     }
 
@@ -376,13 +374,13 @@ impl JobBatch<'_> {
 
     /// Charges the answers of a job, in place of the reply of its last operation.
     pub(super) fn charge_answers(&self, bytes: usize) -> Charge {
-        self.draft.set_held(0);
+        self.write_batch.set_held(0);
         self.budget().charge(Part::Replies).of(bytes)
     }
 
     /// The work of the last operation.
     pub(super) fn work(&self) -> usize {
-        self.draft.work() + self.draft.effect_bytes()
+        self.write_batch.work() + self.write_batch.effect_bytes()
     }
 
     /// Executes one operation: all of it, or nothing if it passes a limit. Keys are evicted before
@@ -406,11 +404,11 @@ impl JobBatch<'_> {
                     may_evict = self.make_room(bytes, is_repeated);
                     is_repeated = true;
                 }
-                Err(Postponed::ForClients) => self.serve_clients(head.origin.ticket),
+                Err(Postponed::ForClients) => self.serve_clients(head.origin.request_id),
             }
         };
         if self.blocked_clients.has_ready() {
-            self.serve_clients(head.origin.ticket);
+            self.serve_clients(head.origin.request_id);
         }
         result
     }
@@ -418,27 +416,32 @@ impl JobBatch<'_> {
     /// Serves the blocked clients whose keys have changed, as far as the log has room.
     fn serve_clients(&mut self, forwarded: u64) {
         while self.blocked_clients.has_ready() && self.output.has_room_for(1, SERVING_BYTES) {
-            self.draft.begin(self.output.next_index());
-            self.blocked_clients.serve_some(&mut self.draft, forwarded, &self.group.sockets, |draft| {
-                let is_too_long = draft.entry().is_some_and(|entry| entry.len() > self.entry_bytes);
-                !is_too_long && (self.full_disk.is_none() || !draft.adds_data())
-            });
-            if self.draft.entry().is_some() {
+            self.write_batch.begin(self.output.next_index());
+            self.blocked_clients.serve_some(
+                &mut self.write_batch,
+                forwarded,
+                &self.group.sockets,
+                |write_batch| {
+                    let is_too_long = write_batch.entry().is_some_and(|entry| entry.len() > self.entry_bytes);
+                    !is_too_long && (self.full_disk.is_none() || !write_batch.adds_data())
+                },
+            );
+            if self.write_batch.entry().is_some() {
                 self.append(None, || true);
             }
         }
     }
 
-    /// Ends the draft's entry, and queues it or `old_entry`. Returns its position.
+    /// Ends the write batch's entry, and queues it or `old_entry`. Returns its position.
     fn append(&mut self, old_entry: Option<&[u8]>, only_consumes: impl FnOnce() -> bool) -> usize {
-        let position = self.output.push(old_entry.or(self.draft.entry()).expect("it has effects"));
+        let position = self.output.push(old_entry.or(self.write_batch.entry()).expect("it has effects"));
         if self.blocked_clients.has_waiters() {
-            self.blocked_clients.note_changes(&self.draft, only_consumes());
+            self.blocked_clients.note_changes(&self.write_batch, only_consumes());
         }
-        self.draft.last_slot().into_iter().for_each(|slot| self.group.load.note(slot));
-        self.output.allocated += self.draft.changes().allocated;
-        self.draft.seal();
-        *self.time = self.draft.time();
+        self.write_batch.last_slot().into_iter().for_each(|slot| self.group.load.note(slot));
+        self.output.allocated += self.write_batch.changes().allocated;
+        self.write_batch.seal();
+        *self.time = self.write_batch.time();
         position
     }
 
@@ -451,10 +454,10 @@ impl JobBatch<'_> {
         unlogged: &[Answer<T>],
         may_evict: bool,
     ) -> Result<(Answer<T>, Appended), Postponed> {
-        let draft = &mut self.draft;
+        let write_batch = &mut self.write_batch;
         let index = self.output.next_index();
-        draft.begin(index);
-        draft.limit_time(CLOCK, self.group.config.write_time, Stop::Time);
+        write_batch.begin(index);
+        write_batch.limit_time(CLOCK, self.group.config.write_time, Stop::Time);
         let mut context = Context {
             scripts: &self.group.scripts,
             blocked_clients: Some(self.blocked_clients),
@@ -465,66 +468,70 @@ impl JobBatch<'_> {
             texts: Vec::new(),
             has_missed: false,
         };
-        let mut answer = operation.execute(draft, &mut context);
-        if may_evict && draft.stopped() == Some(Stop::Memory) {
-            return Err(Postponed::ForMemory(draft.growth_bytes().max(1).cast_unsigned()));
+        let mut answer = operation.execute(write_batch, &mut context);
+        if may_evict && write_batch.stopped() == Some(Stop::Memory) {
+            return Err(Postponed::ForMemory(write_batch.growth_bytes().max(1).cast_unsigned()));
         }
         let texts = context.texts;
         // If clients are ready, the log has had no room to serve them.
         if self.blocked_clients.has_waiters()
             && !self.blocked_clients.has_ready()
-            && draft.stopped().is_none()
-            && self.blocked_clients.claim_discarded(draft, operation.commands())
+            && write_batch.stopped().is_none()
+            && self.blocked_clients.claim_discarded(write_batch, operation.commands())
         {
             return Err(Postponed::ForClients);
         }
-        let refusal = match (draft.take_stop(), self.full_disk) {
+        let refusal = match (write_batch.take_stop(), self.full_disk) {
             (Some(stop), _) => Some(operation.stopped(stop)),
-            (None, Some(message)) if draft.adds_data() => Some(Err(Error::from_reply(message))),
+            (None, Some(message)) if write_batch.adds_data() => Some(Err(Error::from_reply(message))),
             _ => None,
         };
         let mut is_executed = refusal.is_none() && answer.is_ok();
         if let Some(refusal) = refusal {
             answer = refusal;
-            draft.undo();
+            write_batch.undo();
         }
         if self.full_disk.is_none() {
             // The client counts on them whatever has become of its script.
-            redis::keep_scripts(draft, &texts);
+            redis::keep_scripts(write_batch, &texts);
         }
-        let Origin { ticket, author, .. } = head.origin;
-        if (ticket != 0 || author != 0) && self.version >= EFFECTS_SINCE && draft.entry().is_some() {
-            if ticket != 0 {
-                draft.annotate(&Effect::Receipt { ticket, answers: T::receipt(unlogged, &answer) });
+        let Origin { request_id, author, .. } = head.origin;
+        if (request_id != 0 || author != 0) && self.version >= EFFECTS_SINCE && write_batch.entry().is_some()
+        {
+            if request_id != 0 {
+                write_batch.annotate(&Effect::Receipt { request_id, answers: T::receipt(unlogged, &answer) });
             }
             if author != 0 {
-                draft.annotate(&Effect::Author(author));
+                write_batch.annotate(&Effect::Author(author));
             }
         }
         let mut old_entry = None;
-        let mut fits = draft.entry().is_none_or(|entry| entry.len() <= self.entry_bytes);
-        if let Some(entry) = draft.entry()
+        let mut fits = write_batch.entry().is_none_or(|entry| entry.len() <= self.entry_bytes);
+        if let Some(entry) = write_batch.entry()
             && self.version < EFFECTS_SINCE
         {
             let command = if is_executed { operation.old_command(&answer) } else { None };
             is_executed = command.is_some();
             old_entry = match command {
-                Some(command) => {
-                    Some(legacy::write_entry(self.version, draft.time(), draft.bounds().value_bytes, command))
-                }
-                None if draft.changes().remembered.is_some() => return Ok((answer, Appended::Nothing)),
-                None => match legacy::effects_entry(self.version, draft.time(), entry) {
+                Some(command) => Some(legacy::write_entry(
+                    self.version,
+                    write_batch.time(),
+                    write_batch.bounds().value_bytes,
+                    command,
+                )),
+                None if write_batch.changes().remembered.is_some() => return Ok((answer, Appended::Nothing)),
+                None => match legacy::effects_entry(self.version, write_batch.time(), entry) {
                     Ok(entry) => Some(entry),
                     Err(stop) => return Ok((operation.stopped(stop), Appended::Nothing)),
                 },
             };
             fits = old_entry.as_ref().is_some_and(|entry| entry.len() <= self.entry_bytes)
-                && draft.work() <= MAX_WORK;
+                && write_batch.work() <= MAX_WORK;
         }
         if !fits {
             return Ok((operation.stopped(Stop::Effects), Appended::Nothing));
         }
-        if draft.entry().is_none() {
+        if write_batch.entry().is_none() {
             return Ok((answer, Appended::Nothing));
         }
         let position = self.append(old_entry.as_deref(), || operation.only_consumes());
@@ -547,7 +554,7 @@ struct Output<'a> {
     shared: Vec<u8>,
     bytes: usize,
     budget: &'a Arc<Budget>,
-    /// What the drafts of the entries have allocated.
+    /// What the write batches of the entries have allocated.
     allocated: usize,
 }
 
@@ -596,8 +603,8 @@ impl Output<'_> {
         let appending = (!entries.is_empty()).then(|| self.appender.append(entries, deadline));
         let jobs = std::mem::take(&mut self.jobs);
         let term = self.appender.next().term;
-        let drafts = self.budget.charge(Part::Drafts).of(std::mem::take(&mut self.allocated));
+        let write_batches = self.budget.charge(Part::WriteBatches).of(std::mem::take(&mut self.allocated));
         // Without a replier the node stops, and the clients learn that.
-        let _ = self.batches.send(Executed { jobs, appending, drafts, pipeline: self.pipeline, term });
+        let _ = self.batches.send(Executed { jobs, appending, write_batches, pipeline: self.pipeline, term });
     }
 }

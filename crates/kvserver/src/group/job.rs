@@ -89,7 +89,7 @@ impl<T: Operation> Task for Job<T> {
 
     fn run(&mut self, batch: &mut JobBatch<'_>) {
         assert!(self.answers.is_empty(), "a job with {} answers runs again", self.answers.len());
-        if self.head.origin.ticket != 0 && !batch.leaves_receipts(self.head.origin.term) {
+        if self.head.origin.request_id != 0 && !batch.leaves_receipts(self.head.origin.term) {
             // Its node would conclude that it was not executed.
             return self.answers.push(Err(Error::refused(Refusal::NotLeader)));
         }

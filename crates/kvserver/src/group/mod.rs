@@ -220,7 +220,7 @@ impl Group {
         self.stop.begin();
         self.queue.close();
         self.scripts.kill(Duration::ZERO);
-        self.store.changes().tell();
+        self.store.changes().notify();
     }
 
     /// # Panics
@@ -322,7 +322,7 @@ impl Group {
         if !writes && let Some(answers) = T::read(self, batch, lua, options)? {
             return Ok(answers);
         }
-        if let Some((slots, pause)) = self.store.tap.brake()
+        if let Some((slots, pause)) = self.store.capture.throttle()
             && batch.iter().any(|it| matches!(it.route(), Route::Slot(slot) if slots.contains(slot)))
         {
             time::sleep(pause);

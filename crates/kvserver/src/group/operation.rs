@@ -8,7 +8,7 @@ use kv_protocol::command::program::encode_answers;
 use kv_protocol::command::reply::Types;
 use kv_protocol::command::stop::{OUT_OF_MEMORY, Stop};
 use kv_protocol::command::{Call, Command, Error, Outcome, Program, Refusal, Reply};
-use kv_store::keyspace::Draft;
+use kv_store::keyspace::WriteBatch;
 use kv_store::redis::{self, Needs, Route};
 use kv_store::tunable::Tunable;
 use raft_core::core::NodeId;
@@ -39,14 +39,14 @@ pub(crate) trait Operation: Clone + Send + Sync + 'static {
         Self::answer_bytes(answer)
     }
 
-    /// Executes it. If the draft is stopped afterwards, the answer has no meaning. After an error
-    /// the draft has changed no key.
-    fn execute(&self, draft: &mut Draft<'_>, context: &mut Context<'_>) -> Answer<Self>;
+    /// Executes it. If the write batch is stopped afterwards, the answer has no meaning. After an
+    /// error the write batch has changed no key.
+    fn execute(&self, write_batch: &mut WriteBatch<'_>, context: &mut Context<'_>) -> Answer<Self>;
 
     /// The answer if it was stopped, and has changed nothing.
     fn stopped(&self, stop: Stop) -> Answer<Self> {
-        if let Stop::Elsewhere(elsewhere) = stop {
-            return Err(elsewhere.error());
+        if let Stop::Redirect(redirect) = stop {
+            return Err(redirect.error());
         }
         Err(Error::from_reply(&stop.error("command")))
     }
@@ -103,7 +103,7 @@ pub(crate) trait Operation: Clone + Send + Sync + 'static {
     }
 
     /// Loads the keys that operations are likely to read into the cache.
-    fn prefetch(_: &Draft<'_>, _: &[Self]) {}
+    fn prefetch(_: &WriteBatch<'_>, _: &[Self]) {}
 
     /// What members before 0.3.0 get in place of its effects, if that is the operation itself.
     fn old_command(&self, _: &Answer<Self>) -> Option<&Command> {
@@ -141,15 +141,15 @@ impl Operation for Program {
         answer.as_ref().map_or(128, Reply::memory_bytes)
     }
 
-    fn execute(&self, draft: &mut Draft<'_>, context: &mut Context<'_>) -> Answer<Program> {
+    fn execute(&self, write_batch: &mut WriteBatch<'_>, context: &mut Context<'_>) -> Answer<Program> {
         if context.has_lua && self.needs().lua {
-            context.scripts.run(draft, self, context)
+            context.scripts.run(write_batch, self, context)
         } else if let (Program::Single(call), Some(blocked_clients)) = (self, &mut context.blocked_clients)
             && presence::takes(call)
         {
-            Ok(blocked_clients.execute(draft, call).unwrap_or_else(Reply::from))
+            Ok(blocked_clients.execute(write_batch, call).unwrap_or_else(Reply::from))
         } else {
-            Ok(redis::run(draft, self))
+            Ok(redis::run(write_batch, self))
         }
     }
 
@@ -162,8 +162,8 @@ impl Operation for Program {
     }
 
     fn stopped(&self, stop: Stop) -> Answer<Program> {
-        if let Stop::Elsewhere(elsewhere) = stop {
-            return Err(elsewhere.error());
+        if let Stop::Redirect(redirect) = stop {
+            return Err(redirect.error());
         }
         #[deny(clippy::wildcard_enum_match_arm)]
         let error = match self {
@@ -227,10 +227,10 @@ impl Operation for Program {
         is_kill(self).then(|| scripts.kill_slow())
     }
 
-    fn prefetch(draft: &Draft<'_>, batch: &[Program]) {
+    fn prefetch(write_batch: &WriteBatch<'_>, batch: &[Program]) {
         // The first argument of most commands is their key, and most batches use one database.
         let calls = batch.iter().flat_map(Program::calls);
-        draft.prefetch(
+        write_batch.prefetch(
             calls.clone().next().map_or(0, |call| call.database),
             calls.filter_map(|call| call.words.get(1)),
         );
@@ -275,16 +275,20 @@ impl Operation for BackgroundTask {
         0
     }
 
-    fn execute(&self, draft: &mut Draft<'_>, context: &mut Context<'_>) -> Answer<BackgroundTask> {
+    fn execute(&self, write_batch: &mut WriteBatch<'_>, context: &mut Context<'_>) -> Answer<BackgroundTask> {
         match self {
             BackgroundTask::Time if context.version < Program::SINCE => {
                 return Err(Error::refused(Refusal::Skipped));
             }
-            BackgroundTask::Time => draft.log_time(),
+            BackgroundTask::Time => write_batch.log_time(),
             BackgroundTask::Evict => {}
             BackgroundTask::Keep(texts) => context.texts.clone_from(texts),
             BackgroundTask::Tick { round_trip, lost } => {
-                context.blocked_clients.as_mut().expect("a chore writes").tick(draft, *round_trip, lost);
+                context.blocked_clients.as_mut().expect("a chore writes").tick(
+                    write_batch,
+                    *round_trip,
+                    lost,
+                );
             }
         }
         Ok(())

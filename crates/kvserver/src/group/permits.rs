@@ -1,4 +1,4 @@
-//! `Permits`: the present [`Permit`] of a node. The drafts of a shard obey it.
+//! `Permits`: the present [`Permit`] of a node. The write batches of a shard obey it.
 
 use std::sync::Arc;
 use std::time::Instant;

@@ -14,7 +14,7 @@ use kv_protocol::command::stop::{OVER_BUDGET, Stop};
 use kv_protocol::command::{Error, Program, Read, ReadOutcome, Refusal, Request, Response};
 use kv_store::budget::{Budget, Part, SMALL_BYTES, Scratch};
 use kv_store::contain::contain;
-use kv_store::keyspace::{Draft, View};
+use kv_store::keyspace::{View, WriteBatch};
 use kv_store::redis::WRONG_TYPE;
 
 use super::operation::{Answer, BackgroundTask, Operation};
@@ -82,12 +82,12 @@ impl Group {
         options: RequestOptions,
     ) -> Option<Vec<Answer<Program>>> {
         let (pin, summary) = self.store.view().pin_with_summary();
-        let mut draft = Draft::for_reads(&pin, &summary.databases, now, self.config.bounds)
+        let mut write_batch = WriteBatch::for_reads(&pin, &summary.databases, now, self.config.bounds)
             .with_usage(self.usage.get())
             .with_budget(&self.store.budget);
-        draft.obey(|| self.permits.present());
-        let answers = execute(&mut draft, context, batch, &self.store.budget, options.reply_bytes);
-        (!draft.needs_time()).then_some(answers)
+        write_batch.obey(|| self.permits.present());
+        let answers = execute(&mut write_batch, context, batch, &self.store.budget, options.reply_bytes);
+        (!write_batch.needs_time()).then_some(answers)
     }
 
     /// Answers the first reads of clerks from the applied state.
@@ -154,7 +154,7 @@ impl Group {
             return Ok(());
         }
         let now = self.now(options.deadline)?;
-        if reads.iter().any(|read| view.has_ending(read, now)) {
+        if reads.iter().any(|read| view.has_expiring(read, now)) {
             self.log_time(1, options.deadline)
         } else {
             Ok(())
@@ -164,32 +164,32 @@ impl Group {
 
 /// Executes programs until their replies take `reply_bytes`, and at least one.
 fn execute(
-    draft: &mut Draft<'_>,
+    write_batch: &mut WriteBatch<'_>,
     context: &mut Context<'_>,
     batch: &[Program],
     budget: &Arc<Budget>,
     reply_bytes: usize,
 ) -> Vec<Answer<Program>> {
-    Program::prefetch(draft, batch);
+    Program::prefetch(write_batch, batch);
     let mut answers = Vec::with_capacity(batch.len());
     let mut bytes = 0;
     // The memory of the answers so far: other fibers may run during the next program.
     let mut held = 0;
     let mut charge = None;
     for program in batch {
-        draft.restart_meter();
+        write_batch.restart_meter();
         if held >= SMALL_BYTES {
             charge.get_or_insert_with(|| budget.charge(Part::Replies)).set(held - held % SMALL_BYTES);
         }
-        let answer = program.execute(draft, context);
-        let answer = match draft.take_stop() {
+        let answer = program.execute(write_batch, context);
+        let answer = match write_batch.take_stop() {
             Some(stop) => program.stopped(stop),
             None => {
-                held += draft.held();
+                held += write_batch.held();
                 answer
             }
         };
-        bytes += Program::answer_bytes(&answer) + draft.work();
+        bytes += Program::answer_bytes(&answer) + write_batch.work();
         answers.push(answer);
         if bytes >= budget.batch_bytes(reply_bytes)
             || matches!(answers.last(), Some(Err(error)) if error.is_retried())

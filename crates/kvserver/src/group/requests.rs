@@ -10,7 +10,7 @@ use kv_protocol::command::{
     Response, Session, Write,
 };
 use kv_protocol::slots::FIRST_SHARD;
-use kv_store::keyspace::Draft;
+use kv_store::keyspace::WriteBatch;
 use kv_store::keyspace::sessions::{self, Admission};
 use kv_store::redis::{self, Needs, Route};
 
@@ -53,37 +53,37 @@ impl Operation for Request {
         answer_bytes(answer)
     }
 
-    fn execute(&self, draft: &mut Draft<'_>, context: &mut Context<'_>) -> Answer<Request> {
+    fn execute(&self, write_batch: &mut WriteBatch<'_>, context: &mut Context<'_>) -> Answer<Request> {
         let Command { session, write: change } = match self {
-            Request::Read(_) if draft.ownership().is_some() => return Err(NOT_ROUTED),
+            Request::Read(_) if write_batch.ownership().is_some() => return Err(NOT_ROUTED),
             Request::Read(question) => {
-                let answer = read(question, |call| run(draft, call));
+                let answer = read(question, |call| run(write_batch, call));
                 return answer.map(Response::Read).map_err(|error| Error::from_reply(&error));
             }
             Request::Write(command) => command,
         };
         if let Some(session) = session
             && let Admission::Answered(outcome) =
-                sessions::admit(draft.session(session.client_id), *session, change)
+                sessions::admit(write_batch.session(session.client_id), *session, change)
         {
             if context.version < EFFECTS_SINCE {
                 // Only the log knows the sessions then, see `Operation::is_opaque`.
-                draft.claim_revision();
+                write_batch.claim_revision();
             }
             if outcome == NOT_MY_SLOT
-                && let (Some(own), Route::Slot(slot)) = (draft.ownership(), self.route())
+                && let (Some(own), Route::Slot(slot)) = (write_batch.ownership(), self.route())
             {
                 // If the slot has come back, the clerk begins again with its next number.
-                let owner = draft.elsewhere(slot).and_then(|it| it.owner).unwrap_or(own.shard);
+                let owner = write_batch.redirect(slot).and_then(|it| it.owner).unwrap_or(own.shard);
                 return Err(Error::Moved { slot, shard: owner });
             }
             return Ok(Response::Written(outcome));
         }
-        check_slot(draft, self, *session)?;
+        check_slot(write_batch, self, *session)?;
         // Clerks compare revisions, so each of their writes has one.
-        let index = draft.claim_revision();
-        let revision = draft.shown_revision(index);
-        let outcome = match write(draft, change, revision) {
+        let index = write_batch.claim_revision();
+        let revision = write_batch.shown_revision(index);
+        let outcome = match write(write_batch, change, revision) {
             Ok(outcome) => outcome,
             Err(error) => {
                 let known =
@@ -101,7 +101,7 @@ impl Operation for Request {
                 *value = None;
                 value_of = Some(key.clone());
             }
-            draft.apply(Effect::Remember(Box::new(Remembered { session, outcome: logged, value_of })));
+            write_batch.apply(Effect::Remember(Box::new(Remembered { session, outcome: logged, value_of })));
         }
         Ok(Response::Written(outcome))
     }
@@ -125,7 +125,7 @@ impl Operation for Request {
     ) -> Option<Vec<Answer<Request>>> {
         let reads = reads(batch);
         let view = group.store.view();
-        (!reads.iter().any(|read| view.has_ending(read, now))).then(|| group.read_requests(&reads, options))
+        (!reads.iter().any(|read| view.has_expiring(read, now))).then(|| group.read_requests(&reads, options))
     }
 
     /// A page of keys in ascending order is read from the applied state only.
@@ -161,23 +161,31 @@ impl Operation for Request {
 
 /// Refuses a write that is not for this shard. If another one has its slot, the session remembers
 /// that: a late copy of the request must not be executed when the slot has come back.
-fn check_slot(draft: &mut Draft<'_>, request: &Request, session: Option<Session>) -> Result<(), Error> {
-    let Some(shard) = draft.ownership().map(|own| own.shard) else { return Ok(()) };
-    let elsewhere = match request.route() {
-        Route::Slot(slot) => draft.elsewhere(slot),
+fn check_slot(
+    write_batch: &mut WriteBatch<'_>,
+    request: &Request,
+    session: Option<Session>,
+) -> Result<(), Error> {
+    let Some(shard) = write_batch.ownership().map(|own| own.shard) else { return Ok(()) };
+    let redirect = match request.route() {
+        Route::Slot(slot) => write_batch.redirect(slot),
         Route::Shared if shard != FIRST_SHARD => {
             return Err(Error::from_reply("only shard 0 changes what shards share"));
         }
         Route::Any | Route::Shared => None,
-        Route::Cut | Route::All | Route::Refused => return Err(Error::CrossSlot),
+        Route::MultiShard | Route::All | Route::Refused => return Err(Error::CrossSlot),
     };
-    let Some(elsewhere) = elsewhere else { return Ok(()) };
+    let Some(redirect) = redirect else { return Ok(()) };
     if let Some(session) = session
-        && elsewhere.owner.is_some()
+        && redirect.owner.is_some()
     {
-        draft.apply(Effect::Remember(Box::new(Remembered { session, outcome: NOT_MY_SLOT, value_of: None })));
+        write_batch.apply(Effect::Remember(Box::new(Remembered {
+            session,
+            outcome: NOT_MY_SLOT,
+            value_of: None,
+        })));
     }
-    Err(elsewhere.error())
+    Err(redirect.error())
 }
 
 fn reads(batch: &[Request]) -> Vec<&Read> {
@@ -195,8 +203,8 @@ fn command<'a>(name: &'static str, arguments: impl IntoIterator<Item = &'a Bytes
     }
 }
 
-fn run(draft: &mut Draft<'_>, call: Call) -> Result<Reply, String> {
-    match redis::run(draft, &Program::Single(call)) {
+fn run(write_batch: &mut WriteBatch<'_>, call: Call) -> Result<Reply, String> {
+    match redis::run(write_batch, &Program::Single(call)) {
         Reply::Error(error) => Err(error.into_owned()),
         reply => Ok(reply),
     }
@@ -204,11 +212,11 @@ fn run(draft: &mut Draft<'_>, call: Call) -> Result<Reply, String> {
 
 /// Executes a command in the first database.
 fn call<'a>(
-    draft: &mut Draft<'_>,
+    write_batch: &mut WriteBatch<'_>,
     name: &'static str,
     arguments: impl IntoIterator<Item = &'a Bytes>,
 ) -> Result<Reply, String> {
-    run(draft, command(name, arguments))
+    run(write_batch, command(name, arguments))
 }
 
 fn value(reply: Reply) -> Option<Bytes> {
@@ -236,42 +244,50 @@ pub(crate) fn read<E>(read: &Read, run: impl FnOnce(Call) -> Result<Reply, E>) -
     })
 }
 
-fn write(draft: &mut Draft<'_>, write: &Write, revision: u64) -> Result<Outcome, String> {
+fn write(write_batch: &mut WriteBatch<'_>, write: &Write, revision: u64) -> Result<Outcome, String> {
     Ok(match write {
-        Write::Put { key, value } => call(draft, "set", [key, value]).map(|_| Outcome::Done { revision })?,
-        Write::Append { key, value } => Outcome::Length(number(&call(draft, "append", [key, value])?) as u64),
+        Write::Put { key, value } => {
+            call(write_batch, "set", [key, value]).map(|_| Outcome::Done { revision })?
+        }
+        Write::Append { key, value } => {
+            Outcome::Length(number(&call(write_batch, "append", [key, value])?) as u64)
+        }
         Write::Delete { keys } if keys.is_empty() => Outcome::Count(0),
-        Write::Delete { keys } => Outcome::Count(number(&call(draft, "del", keys)?) as u64),
-        Write::CompareAndSwap { key, expected, value: new } => match value(call(draft, "get", [key])?) {
-            current if current != *expected => Outcome::Swapped { swapped: false, current },
-            _ => call(draft, "set", [key, new]).map(|_| Outcome::Swapped { swapped: true, current: None })?,
-        },
+        Write::Delete { keys } => Outcome::Count(number(&call(write_batch, "del", keys)?) as u64),
+        Write::CompareAndSwap { key, expected, value: new } => {
+            match value(call(write_batch, "get", [key])?) {
+                current if current != *expected => Outcome::Swapped { swapped: false, current },
+                _ => call(write_batch, "set", [key, new])
+                    .map(|_| Outcome::Swapped { swapped: true, current: None })?,
+            }
+        }
         Write::PutIf { key, value: new, condition, return_old } => {
-            let current = value(call(draft, "get", [key])?);
+            let current = value(call(write_batch, "get", [key])?);
             let stored = condition.holds(current.is_some());
             if stored {
-                call(draft, "set", [key, new])?;
+                call(write_batch, "set", [key, new])?;
             }
             Outcome::Stored { stored, previous: if *return_old { current } else { None } }
         }
         Write::Increment { key, delta } => {
-            Outcome::Integer(number(&call(draft, "incrby", [key, &delta.to_string().into()])?))
+            Outcome::Integer(number(&call(write_batch, "incrby", [key, &delta.to_string().into()])?))
         }
         Write::PutMany { pairs, condition } => {
             let stored = *condition == Condition::Always
-                || pairs.iter().all(|(key, _)| condition.holds(draft.get_from(0, key).is_some()));
+                || pairs.iter().all(|(key, _)| condition.holds(write_batch.get_from(0, key).is_some()));
             if stored && !pairs.is_empty() {
-                call(draft, "mset", pairs.iter().flat_map(|(key, value)| [key, value]))?;
+                call(write_batch, "mset", pairs.iter().flat_map(|(key, value)| [key, value]))?;
             }
             Outcome::Stored { stored, previous: None }
         }
         Write::Take { key } => {
-            let previous = value(call(draft, "getdel", [key])?);
+            let previous = value(call(write_batch, "getdel", [key])?);
             Outcome::Stored { stored: previous.is_some(), previous }
         }
         Write::OpenSession => Outcome::Done { revision },
-        Write::Choose(choice) => {
-            Outcome::Stored { stored: true, previous: Some(encode_replies(&[redis::choose(draft, choice)])) }
-        }
+        Write::Choose(choice) => Outcome::Stored {
+            stored: true,
+            previous: Some(encode_replies(&[redis::choose(write_batch, choice)])),
+        },
     })
 }

@@ -12,11 +12,11 @@ use kv_protocol::command::since::RESERVED_SINCE;
 use kv_protocol::command::stop::Stop;
 use kv_protocol::command::{Error, Program, Refusal, Reply};
 use kv_store::acl::{Cache, Denied, User};
-use kv_store::keyspace::{Draft, RESERVED_DATABASE, USERS};
+use kv_store::keyspace::{RESERVED_DATABASE, USERS, WriteBatch};
 use kv_store::redis::monitor::Monitors;
-use kv_store::redis::session::{FindPermit, Listener, Session, Surroundings};
+use kv_store::redis::session::{Environment, FindPermit, Listener, Session};
 use kv_store::redis::{self, Reach, Route};
-use kv_store::script::{self, Patience};
+use kv_store::script::{self, ScriptLimits};
 
 use super::Group;
 use super::presence::BlockedClients;
@@ -32,7 +32,7 @@ const SLOW: Duration = Duration::from_millis(20);
 
 /// What the scripts of a node share.
 pub(crate) struct Scripts {
-    surroundings: Arc<Surroundings>,
+    environment: Arc<Environment>,
     hazards: Arc<Hazards>,
     users: Arc<Cache>,
     pub(super) readers: Semaphore,
@@ -50,7 +50,7 @@ impl Group {
 
     /// Lets scripts call `INFO`, and counts their commands. Only the first call counts.
     pub(crate) fn set_listener(&self, listener: Box<dyn Listener>) {
-        self.scripts.surroundings.listener.get_or_init(|| listener);
+        self.scripts.environment.listener.get_or_init(|| listener);
     }
 }
 
@@ -58,7 +58,7 @@ impl Scripts {
     /// `monitors` are shown what scripts do.
     pub(crate) fn new(monitors: Arc<Monitors>, hazards: Arc<Hazards>) -> Scripts {
         Scripts {
-            surroundings: Arc::new(Surroundings { monitors, listener: OnceLock::new() }),
+            environment: Arc::new(Environment { monitors, listener: OnceLock::new() }),
             hazards,
             users: Arc::default(),
             readers: Semaphore::new(MAX_READERS),
@@ -69,7 +69,7 @@ impl Scripts {
     /// Executes a program with scripts, on a thread that runs no fibers.
     pub(super) fn run(
         &self,
-        draft: &mut Draft<'_>,
+        write_batch: &mut WriteBatch<'_>,
         program: &Program,
         context: &mut Context<'_>,
     ) -> Result<Reply, Error> {
@@ -77,42 +77,42 @@ impl Scripts {
         let killed = Arc::<AtomicBool>::default();
         // The last tenth of the time is for the reply.
         let until = began + context.deadline.saturating_duration_since(began) * 9 / 10;
-        draft.limit_time(CLOCK, until - began, Stop::Late);
+        write_batch.limit_time(CLOCK, until - began, Stop::Late);
         let session = Session {
-            patience: Patience {
+            limits: ScriptLimits {
                 clock: CLOCK,
                 until,
                 killed: Arc::clone(&killed),
                 is_reader: context.blocked_clients.is_none(),
-                budget: draft.budget().cloned().unwrap_or_default(),
+                budget: write_batch.budget().cloned().unwrap_or_default(),
             },
             reach: Reach::Within(Route::of(program, false)).into(),
             keeps: context.version >= RESERVED_SINCE,
-            surroundings: Arc::clone(&self.surroundings),
+            environment: Arc::clone(&self.environment),
             rights: if let Program::Limited { user, .. } = program { Some(self.rights(user)) } else { None },
             notes: Default::default(),
         };
         let is_function = redis::name_of_program(program).starts_with("fcall");
         self.running.lock(|running| running.push((began, Arc::clone(&killed), is_function)));
         // The state of a script is in thread-locals, and all simulated nodes share one thread.
-        let (reply, notes) = no_yield(|| session.run(|| redis::run(draft, program)));
+        let (reply, notes) = no_yield(|| session.run(|| redis::run(write_batch, program)));
         self.running.lock(|running| running.retain(|(_, other, _)| !Arc::ptr_eq(other, &killed)));
         if context.version >= RESERVED_SINCE {
             context.texts.extend(notes.texts);
         }
         if let Some(hazard) = notes.hazard {
-            self.hazards.note_scripts(program, hazard, draft.ownership().is_some());
+            self.hazards.note_scripts(program, hazard, write_batch.ownership().is_some());
         }
         context.has_missed |= notes.has_missed;
         // It has waited for most of its time, so it may be retried.
         if notes.stop == Some(Stop::Late)
             && script::now(CLOCK) - began < began.saturating_duration_since(context.arrived)
         {
-            draft.take_stop();
-            draft.undo();
+            write_batch.take_stop();
+            write_batch.undo();
             return Err(Error::refused(Refusal::DeadlineExceeded));
         }
-        notes.stop.into_iter().for_each(|stop| draft.stop(stop));
+        notes.stop.into_iter().for_each(|stop| write_batch.stop(stop));
         Ok(reply)
     }
 
@@ -120,8 +120,8 @@ impl Scripts {
     fn rights(&self, name: &Bytes) -> FindPermit {
         let users = Arc::clone(&self.users);
         let name = name.clone();
-        Box::new(move |draft| {
-            let record = draft.get_from(RESERVED_DATABASE, &Bytes::from_static(USERS));
+        Box::new(move |write_batch| {
+            let record = write_batch.get_from(RESERVED_DATABASE, &Bytes::from_static(USERS));
             let users =
                 users.directory(record.and_then(|item| item.value.into_string()), &Password::default());
             let user = users.user(&name).map_or_else(|| Arc::new(User::without_rights()), Arc::clone);
@@ -156,7 +156,7 @@ impl Scripts {
     }
 }
 
-/// What an operation needs beside the draft, and leaves beside its answer.
+/// What an operation needs beside the write batch, and leaves beside its answer.
 pub(crate) struct Context<'a> {
     pub(super) scripts: &'a Scripts,
     /// Set at the executor.

@@ -289,7 +289,7 @@ impl Access {
     /// none.
     pub(super) fn user_changes(&self) -> Option<u64> {
         Some(
-            self.node.raft_group()?.store.notices.user_changes.load(Ordering::SeqCst)
+            self.node.raft_group()?.store.apply_events.user_changes.load(Ordering::SeqCst)
                 + self.changes.load(Ordering::SeqCst),
         )
     }

@@ -25,7 +25,7 @@ pub(super) struct Metrics {
     pub(super) wrong_passwords: Arc<Counter>,
     pub(super) error_replies: Arc<Counter>,
     /// Those of clients and of orphans.
-    pub(super) tickets: Arc<Gauge>,
+    pub(super) blocking_requests: Arc<Gauge>,
     /// Replies that have taken something for a client that has left.
     pub(super) undelivered: Arc<Counter>,
     pub(super) not_given_back: Arc<Counter>,
@@ -91,7 +91,7 @@ impl Metrics {
                 &[],
             ),
             error_replies: registry.counter("kv_error_replies_total", "Error replies to Redis clients.", &[]),
-            tickets: registry.gauge(
+            blocking_requests: registry.gauge(
                 "kv_blocking_requests",
                 "Blocking commands in progress, with those that are cancelled for clients that have left.",
                 &[],

@@ -149,9 +149,9 @@ impl ServerHandle {
         state.listener.stop(deadline);
         state.registrar.stop_all(deadline.min(time::now() + state.timeouts.remote()));
         state.orphans.wake();
-        if let Some(notices) = state.node.raft_group().map(|group| &group.store.notices) {
-            notices.wake();
-            notices.shards.notify_one();
+        if let Some(apply_events) = state.node.raft_group().map(|group| &group.store.apply_events) {
+            apply_events.wake();
+            apply_events.shards.notify_one();
         }
     }
 }
@@ -196,13 +196,13 @@ fn follow_shards(state: &Arc<ServerState>) {
     const RETRY: Duration = Duration::from_secs(5);
     let Some(group) = state.node.raft_group() else { return };
     while group.store.routes().is_none() && !state.listener.is_stopping() {
-        group.store.notices.shards.wait_until(time::now() + RETRY);
+        group.store.apply_events.shards.wait_until(time::now() + RETRY);
     }
     let offset = state.node.settings().map_or(0, |it| it.cluster_port_offset);
     let mut listens_at = (offset > 0).then(time::now);
     while !state.listener.is_stopping() {
         state.registrar.follow_map();
-        group.store.notices.relay.forget_readers(time::now());
+        group.store.apply_events.relay.forget_readers(time::now());
         if listens_at.is_some_and(|at| time::now() >= at) {
             listens_at = None;
             let port = state.address.port().checked_add(offset).ok_or(io::Error::other("it is above 65535"));

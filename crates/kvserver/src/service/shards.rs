@@ -139,20 +139,20 @@ impl KvRelay for ShardsService {
             return Err(Status::not_executed(Code::Unavailable, "not the leader"));
         }
         let end = deadline(cx).min(time::now() + Duration::from_millis(request.wait_ms).min(MAX_WAIT));
-        let relay = &self.group.store.notices.relay;
+        let relay = &self.group.store.apply_events.relay;
         let cluster = self.group.replica.get().map_or(0, |replica| replica.cluster());
         let RelayRequest { after, wants_changes, reader, interest, .. } = request;
         // A leader that a majority confirms has every entry that a reader can have seen.
         let has_gone_back = after > relay.published()
             && after > self.group.replica().status().last_log_index
             && self.group.confirm(deadline(cx), command::ReadMode::Quorum).is_ok();
-        let Answer { notices, until, version } = if [0, cluster].contains(&request.cluster) && !has_gone_back
-        {
-            relay.read(&Question { after, wants_changes, reader, interest }, CLOCK, end)
-        } else {
-            Answer { until: relay.published(), ..Answer::default() }
-        };
-        Ok(RelayResponse { notices: notices.into(), until, interest_version: version, cluster })
+        let Answer { apply_events, until, version } =
+            if [0, cluster].contains(&request.cluster) && !has_gone_back {
+                relay.read(&Question { after, wants_changes, reader, interest }, CLOCK, end)
+            } else {
+                Answer { until: relay.published(), ..Answer::default() }
+            };
+        Ok(RelayResponse { notices: apply_events.into(), until, interest_version: version, cluster })
     }
 }
 

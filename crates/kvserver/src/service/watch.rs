@@ -8,7 +8,7 @@
 //! ```
 //!
 //! A shard has the changes of its own slots only. A clerk that names the shard gets its
-//! [holdings](kv_protocol::slots::Holding) among the changes, and follows the slots. Another watch
+//! [epochs](kv_protocol::slots::SlotEpoch) among the changes, and follows the slots. Another watch
 //! ends with an error as soon as the shard lacks one of its slots.
 
 use std::time::Duration;
@@ -22,7 +22,7 @@ use kv_protocol::wire::proto::{KeyChange, WatchPart, WatchRequest};
 use kv_protocol::wire::shards::{AFTER_MOVE, SHARD};
 use kv_protocol::wire::{SIGN_OF_LIFE, tag};
 use kv_store::acl::clerks::Rights;
-use kv_store::keyspace::{Compacted, Place};
+use kv_store::keyspace::{Compacted, WatchCursor};
 
 use super::kv::KvService;
 use super::{DEFAULT_DEADLINE, gate, proto};
@@ -43,7 +43,7 @@ fn unavailable(reason: impl ToString) -> Status {
 impl KvService {
     /// Returns where a watch begins in the log of this shard, and the shard's id as revisions have
     /// it.
-    fn first_place(&self, cx: &CallContext, request: &WatchRequest) -> Result<(Place, u64), Status> {
+    fn first_cursor(&self, cx: &CallContext, request: &WatchRequest) -> Result<(WatchCursor, u64), Status> {
         let store = &self.group.store;
         let own = store.routes().map(|routes| routes.own.shard);
         let shard = own.unwrap_or(FIRST_SHARD);
@@ -57,22 +57,25 @@ impl KvService {
             let now = self.barrier.state_now(time::now() + DEFAULT_DEADLINE);
             now.map(|now| now.revision()).map_err(unavailable)
         };
-        let place = match (request.from, tag(cx, AFTER_MOVE)) {
-            (0, None) => Place::at(applied()? + 1),
+        let cursor = match (request.from, tag(cx, AFTER_MOVE)) {
+            (0, None) => WatchCursor::at(applied()? + 1),
             (0, Some(number)) => {
                 let gain = || store.changes().first_gain_after(number);
                 let gain = if gain().is_some() { gain() } else { applied().map(|_| gain())? };
-                Place::at(gain.ok_or_else(|| unavailable("the node has not applied the move yet"))?)
+                WatchCursor::at(gain.ok_or_else(|| unavailable("the node has not applied the move yet"))?)
             }
             (revision, _) => {
-                // The holdings up to there must be known.
+                // The epochs up to there must be known.
                 if own.is_some() && revision ^ bits > store.view().published() + 1 {
                     applied()?;
                 }
-                Place { revision: revision ^ bits, seen: usize::try_from(request.skip).unwrap_or(usize::MAX) }
+                WatchCursor {
+                    revision: revision ^ bits,
+                    seen: usize::try_from(request.skip).unwrap_or(usize::MAX),
+                }
             }
         };
-        Ok((place, bits))
+        Ok((cursor, bits))
     }
 }
 
@@ -97,46 +100,46 @@ impl proto::KvWatch for KvService {
         let check =
             |rights: Option<Rights>| rights.map_or(Ok(()), |it| it.check_watch(&scope).map_err(gate::denied));
         check(gate::rights(&self.auth, cx)?)?;
-        let (mut place, shard_bits) = self.first_place(cx, &request)?;
-        let part = |changes, place: Place| WatchPart {
+        let (mut cursor, shard_bits) = self.first_cursor(cx, &request)?;
+        let part = |changes, cursor: WatchCursor| WatchPart {
             changes,
-            from: place.revision | shard_bits,
-            skip: place.seen as u64,
+            from: cursor.revision | shard_bits,
+            skip: cursor.seen as u64,
             oldest: 0,
         };
         let mut next_sign = time::now();
-        let mut last_holding = None;
+        let mut last_epoch = None;
         loop {
-            let told = changes.told();
-            // In this order, so that no holding among the changes is missed.
-            let news = changes.after(place, &scope, PART_BYTES);
-            let news = news.and_then(|found| Ok((found, changes.next_holding(last_holding, place)?)));
-            let ((mut found, mut next), holding) = match news {
+            let notifier = changes.notifier();
+            // In this order, so that no epoch among the changes is missed.
+            let news = changes.after(cursor, &scope, PART_BYTES);
+            let news = news.and_then(|found| Ok((found, changes.next_epoch(last_epoch, cursor)?)));
+            let ((mut found, mut next), epoch) = match news {
                 Ok(news) => news,
                 Err(Compacted { oldest }) => {
                     return parts.send(&WatchPart { oldest: oldest | shard_bits, ..WatchPart::default() });
                 }
             };
-            match holding {
-                Some(holding) if holding.index <= place.revision => {
+            match epoch {
+                Some(epoch) if epoch.index <= cursor.revision => {
                     if cx.metadata().get(SHARD).is_some() {
-                        parts.send(&part(vec![KeyChange::from(&*holding)], place))?;
-                    } else if !Slots::of_scope(&scope).without(&holding.slots).is_empty() {
+                        parts.send(&part(vec![KeyChange::from(&*epoch)], cursor))?;
+                    } else if !Slots::of_scope(&scope).without(&epoch.slots).is_empty() {
                         let reason = "the cluster is sharded, and other shards have keys of this watch: use a \
                                       client of 0.3.0 or later";
                         return Err(Status::invalid_argument(reason));
                     }
-                    last_holding = Some(holding.index);
+                    last_epoch = Some(epoch.index);
                     continue;
                 }
-                Some(holding) if holding.index <= next.revision => {
-                    found.retain(|change| change.revision < holding.index);
-                    next = Place::at(holding.index);
+                Some(epoch) if epoch.index <= next.revision => {
+                    found.retain(|change| change.revision < epoch.index);
+                    next = WatchCursor::at(epoch.index);
                 }
                 _ => {}
             }
-            let has_moved = next != place;
-            place = next;
+            let has_moved = next != cursor;
+            cursor = next;
             if self.group.stop.has_begun() {
                 return Err(unavailable("the node is stopping"));
             }
@@ -145,7 +148,7 @@ impl proto::KvWatch for KvService {
                     // Other keys have changed. There may be many more changes.
                     yield_now();
                 } else {
-                    told.wait_until(next_sign);
+                    notifier.wait_until(next_sign);
                 }
                 continue;
             }
@@ -164,7 +167,7 @@ impl proto::KvWatch for KvService {
             found.iter_mut().for_each(|change| change.revision |= shard_bits);
             let changes: Vec<KeyChange> = found.into_iter().map(KeyChange::from).collect();
             let is_large = changes.iter().any(|change| change.value.len() > PART_BYTES);
-            let part = part(changes, place);
+            let part = part(changes, cursor);
             if is_large {
                 let _room = self.group.store.changes().large_parts.acquire();
                 with_timeout(LARGE_TIMEOUT, || parts.send(&part))

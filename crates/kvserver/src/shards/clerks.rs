@@ -3,7 +3,7 @@
 //! ```text
 //!   a read                     as a command of Redis, through the router
 //!   a page of keys in order    from the leaders of all shards, merged
-//!   a write with a session     in the shard of that session, which may answer `Elsewhere`
+//!   a write with a session     in the shard of that session, which may answer `Redirect`
 //!   a write without one        in the shard that owns its slot
 //! ```
 
@@ -16,7 +16,7 @@ use kv_protocol::command::{
     Call, Command, Error, Outcome, Program, Read, ReadOutcome, Refusal, Reply, Request, Response, ScanPage,
     Write, decode_answers, encode_requests,
 };
-use kv_protocol::slots::{Elsewhere, FIRST_SHARD, Routes, ShardId, Slots};
+use kv_protocol::slots::{FIRST_SHARD, Redirect, Routes, ShardId, Slots};
 use kv_protocol::wire::proto::{self, ExecuteRequest, KvShardsClient};
 use kv_store::redis::Route;
 
@@ -74,7 +74,7 @@ impl ClerkRouter {
             }
             let mut answers = self.dispatcher.execute_first(batch, options);
             // The leader is a shard already, and this node is about to learn it.
-            let redirected = answers.pop_if(|last| Elsewhere::of(last).is_some());
+            let redirected = answers.pop_if(|last| Redirect::of(last).is_some());
             if redirected.is_none() || !answers.is_empty() {
                 return answers;
             }
@@ -109,7 +109,7 @@ impl ClerkRouter {
             (Request::Write(Command { session: Some(_), .. }), _) => {
                 self.write_in(sessions, request, options)
             }
-            (Request::Write(Command { write: Write::Delete { keys }, .. }), Route::Cut) => {
+            (Request::Write(Command { write: Write::Delete { keys }, .. }), Route::MultiShard) => {
                 let words = [Bytes::from("del")].into_iter().chain(keys.iter().cloned()).collect();
                 let count = requests::number(&run(Call { database: 0, words })?);
                 Ok(Response::Written(Outcome::Count(count as u64)))
@@ -119,7 +119,7 @@ impl ClerkRouter {
                 let mut backoff = Backoff::new(options);
                 loop {
                     let answer = self.write_in(shard, request, options);
-                    match Elsewhere::of(&answer).filter(|it| it.slot == slot).and_then(|it| it.owner) {
+                    match Redirect::of(&answer).filter(|it| it.slot == slot).and_then(|it| it.owner) {
                         Some(owner) => shard = owner,
                         None => return answer,
                     }
@@ -144,7 +144,7 @@ impl ClerkRouter {
                 // It has left, or this node has an old map. The clerk asks for a newer one.
                 Err(Error::refused(Refusal::LeaderUnreachable))
             };
-            if Elsewhere::of(&answer).is_none_or(|it| it.owner.is_some()) {
+            if Redirect::of(&answer).is_none_or(|it| it.owner.is_some()) {
                 return answer;
             }
             backoff.pause()?;

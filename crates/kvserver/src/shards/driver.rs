@@ -240,7 +240,7 @@ impl Shards {
             let is_outside = routes.own.standing == Standing::Fenced
                 || routes.map.shards.get(&own).is_none_or(|it| it.is_leaving);
             if own == FIRST_SHARD && routes.map.recognises(&routes.own) {
-                let changes = group.store.notices.shared_changes.load(Ordering::SeqCst);
+                let changes = group.store.apply_events.shared_changes.load(Ordering::SeqCst);
                 let behind = self.ids(false).into_iter().filter(|it| copied.get(it) != Some(&changes));
                 let done = at_once(behind, copy);
                 group.failures.set(Job::ShardCopy, done.iter().find_map(|it| it.clone().err()));
@@ -274,7 +274,7 @@ impl Shards {
                 return self.step(frozen.from, &Step::End(frozen.clone(), Decision::Aborted)).is_ok();
             }
             let group = &*self.group;
-            if time::now() < since + FROZEN_TIME + group.round_trip() * 12 || group.store.tap.is_open() {
+            if time::now() < since + FROZEN_TIME + group.round_trip() * 12 || group.store.capture.is_open() {
                 return false;
             }
             let settled = self.settle(frozen);

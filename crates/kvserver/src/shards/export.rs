@@ -5,7 +5,7 @@
 //!   ──► Freeze ──► the rest, and Own ──► End
 //! ```
 //!
-//! A client waits for the brake, for the commits of `Freeze`, `Own` and `End`, and for the
+//! A client waits for the throttle, for the commits of `Freeze`, `Own` and `End`, and for the
 //! [rest](super::pace). If the rest would take too long, the move is aborted.
 
 use std::time::{Duration, Instant};
@@ -15,8 +15,8 @@ use fiber_runtime::time;
 use kv_protocol::command::effect::Effect;
 use kv_protocol::command::program::DATABASES;
 use kv_protocol::slots::{Decision, Move, Ownership, Phase, Step, slot};
+use kv_store::keyspace::capture::{Changed, Listener};
 use kv_store::keyspace::contents::Item;
-use kv_store::keyspace::tap::{Changed, Listener};
 use kv_store::keyspace::{Pin, is_hidden};
 
 use super::mirror::Mirror;
@@ -27,7 +27,7 @@ use super::{ShardTask, Shards, is_unknown};
 const MAX_ROUNDS: usize = 32;
 
 /// The first and the longest pause for writers while the changes do not become fewer.
-const BRAKES: [Duration; 2] = [Duration::from_millis(1), Duration::from_millis(32)];
+const THROTTLE_PAUSES: [Duration; 2] = [Duration::from_millis(1), Duration::from_millis(32)];
 
 /// Pause between two looks at the applied state.
 const PAUSE: Duration = Duration::from_micros(500);
@@ -47,12 +47,12 @@ impl Shards {
 
     /// Returns the ownership of the target after `Own`.
     fn export(&self, open: &Move) -> Result<Ownership, String> {
-        let tap = self.group.store.tap.open(&open.slots).ok_or("an earlier export has not ended")?;
+        let capture = self.group.store.capture.open(&open.slots).ok_or("an earlier export has not ended")?;
         self.step(open.from, &Step::Offer(open.clone()))?;
         self.step(open.to, &Step::Begin(open.clone()))?;
         let import = Purpose::Import { parts: 0, checksum: 0 };
         let mut mirror = Mirror::new(Outbox::open(self, open.to, open.number, import)?);
-        let (pin, _) = self.take(&tap, self.deadline())?;
+        let (pin, _) = self.take(&capture, self.deadline())?;
         let time = pin.time();
         visit(
             &pin,
@@ -60,13 +60,13 @@ impl Shards {
             |database, key, item| item.at(time).map_or(Ok(()), |item| mirror.add(database, key, item)),
         )?;
         drop(pin);
-        self.catch_up(&tap, &mut mirror)?;
+        self.catch_up(&capture, &mut mirror)?;
         self.step(open.from, &Step::Freeze { number: open.number })?;
-        tap.set_brake(Duration::ZERO);
+        capture.set_throttle(Duration::ZERO);
         mirror.outbox.begin_last_batch();
         let deadline = self.deadline();
         let pin = loop {
-            let (pin, changed) = self.take(&tap, deadline)?;
+            let (pin, changed) = self.take(&capture, deadline)?;
             mirror.add_changes(&pin, changed)?;
             if pin.routes().is_some_and(|routes| routes.own.moving(Phase::Frozen) == Some(open)) {
                 break pin;
@@ -79,20 +79,20 @@ impl Shards {
 
     /// Sends the changes in rounds, until those of one round are few. These stay in the outbox:
     /// while they travelled, many more could come.
-    fn catch_up(&self, tap: &Listener<'_>, mirror: &mut Mirror<'_>) -> Result<(), String> {
+    fn catch_up(&self, capture: &Listener<'_>, mirror: &mut Mirror<'_>) -> Result<(), String> {
         let mut former = mirror.outbox.take_added();
-        let mut brake = Duration::ZERO;
+        let mut throttle = Duration::ZERO;
         for _ in 0..MAX_ROUNDS {
             mirror.outbox.flush()?;
-            let (pin, changed) = self.take(tap, self.deadline())?;
+            let (pin, changed) = self.take(capture, self.deadline())?;
             mirror.add_changes(&pin, changed)?;
             let added = mirror.outbox.take_added();
             if mirror.outbox.is_small(added) {
                 return Ok(());
             }
             if added.weight() > former.weight() / 2 {
-                brake = (2 * brake).clamp(BRAKES[0], BRAKES[1]);
-                tap.set_brake(brake);
+                throttle = (2 * throttle).clamp(THROTTLE_PAUSES[0], THROTTLE_PAUSES[1]);
+                capture.set_throttle(throttle);
             }
             former = added;
         }
@@ -114,9 +114,9 @@ impl Shards {
         self.step(open.from, &end).map(|_| decision)
     }
 
-    fn take(&self, tap: &Listener<'_>, deadline: Instant) -> Result<(Pin, Changed), String> {
+    fn take(&self, capture: &Listener<'_>, deadline: Instant) -> Result<(Pin, Changed), String> {
         loop {
-            match tap.take()? {
+            match capture.take()? {
                 Some(taken) => return Ok(taken),
                 None => self.wait(deadline)?,
             }

@@ -11,8 +11,8 @@ use bytes::Bytes;
 use kv_protocol::command::edit::{Edit, Kind};
 use kv_protocol::command::effect::Effect;
 use kv_store::keyspace::Pin;
+use kv_store::keyspace::capture::Changed;
 use kv_store::keyspace::contents::Item;
-use kv_store::keyspace::tap::Changed;
 use kv_store::value::{Collection, Value};
 
 use super::outbox::{Outbox, PART_BYTES};

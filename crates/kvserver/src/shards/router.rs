@@ -1,7 +1,7 @@
 //! The router: sends each program of a batch to the owner of its slot, and answers in order.
 //!
 //! The programs for one shard keep their order, and so do those of one slot while it moves.
-//! Different shards work at the same time. A program is sent again only after [`Elsewhere`].
+//! Different shards work at the same time. A program is sent again only after [`Redirect`].
 
 use std::collections::BTreeMap;
 use std::time::{Duration, Instant};
@@ -10,7 +10,7 @@ use fiber_runtime::time;
 use kv_protocol::command::program::MAX_PROGRAMS;
 use kv_protocol::command::stop::OVER_BUDGET;
 use kv_protocol::command::{Error, Program, Refusal, Reply};
-use kv_protocol::slots::{Elsewhere, Routes, ShardId};
+use kv_protocol::slots::{Redirect, Routes, ShardId};
 use kv_store::budget::{Part, Scratch};
 use kv_store::redis::{CROSS_SLOT, Route};
 
@@ -28,7 +28,7 @@ const NOT_LOCAL: &str = "ERR Script attempted to access a non local key in a clu
 pub(crate) enum Port {
     /// The node answers for all shards.
     Plain,
-    /// The node answers for its own shard, and with [`Elsewhere`] for the slots of others.
+    /// The node answers for its own shard, and with [`Redirect`] for the slots of others.
     Cluster,
 }
 
@@ -74,7 +74,7 @@ impl Shards {
         while self.routes().is_none() {
             let mut answers = self.leaders.run_here(batch, options);
             // The leader is in a shard already, and this node has yet to apply that entry.
-            let redirected = answers.pop_if(|last| Elsewhere::of(last).is_some());
+            let redirected = answers.pop_if(|last| Redirect::of(last).is_some());
             if redirected.is_none() || !answers.is_empty() {
                 return answers;
             }
@@ -87,7 +87,7 @@ impl Shards {
         let slots: Vec<Option<u16>> = match routes.next() {
             None => return Vec::new(),
             Some(Route::Refused) => return vec![Ok(Reply::Error(CROSS_SLOT.into()))],
-            Some(Route::Cut) => return vec![self.cut(&batch[0], options)],
+            Some(Route::MultiShard) => return vec![self.run_multi_shard(&batch[0], options)],
             Some(Route::All) => return vec![self.everywhere(&batch[0], options)],
             Some(Route::Shared) => return vec![self.change_shared(&batch[0], options, port)],
             // A message that is published after a write must not overtake it.
@@ -138,7 +138,7 @@ impl Shards {
             let mut must_wait = false;
             for (shard, indices, answers) in at_once(groups, run) {
                 self.known_scripts.note_misses(shard, &answers);
-                if let Some(Elsewhere { owner, .. }) = work.note(&routes, shard, &indices, answers) {
+                if let Some(Redirect { owner, .. }) = work.note(&routes, shard, &indices, answers) {
                     redirections += 1;
                     must_wait |= owner.is_none()
                         || (port == Port::Plain && redirections > 2 * routes.map.shards.len());
@@ -201,12 +201,12 @@ impl Scattered<'_> {
         shard: ShardId,
         indices: &[usize],
         answers: Vec<Answer<Program>>,
-    ) -> Option<Elsewhere> {
+    ) -> Option<Redirect> {
         let mut has_failed = false;
         let mut indices = indices.iter().copied();
         for (answer, index) in answers.into_iter().zip(indices.by_ref()) {
-            if let Some(elsewhere) = Elsewhere::of(&answer) {
-                return self.redirect(routes, shard, index, elsewhere);
+            if let Some(redirect) = Redirect::of(&answer) {
+                return self.redirect(routes, shard, index, redirect);
             }
             has_failed |= matches!(answer, Err(Error::NotExecuted { .. } | Error::OutcomeUnknown { .. }));
             self.bytes += Program::answer_bytes(&answer);
@@ -230,9 +230,9 @@ impl Scattered<'_> {
         routes: &Routes,
         shard: ShardId,
         index: usize,
-        elsewhere: Elsewhere,
-    ) -> Option<Elsewhere> {
-        let Elsewhere { slot, owner: Some(owner) } = elsewhere else { return Some(elsewhere) };
+        redirect: Redirect,
+    ) -> Option<Redirect> {
+        let Redirect { slot, owner: Some(owner) } = redirect else { return Some(redirect) };
         let own_slot = *self.slots[index].get_or_insert(slot);
         if own_slot != slot {
             // Its own slot is served by `shard`, or that would have been named.
@@ -245,7 +245,7 @@ impl Scattered<'_> {
                 self.answers.truncate(index + 1);
             }
             self.hints.insert(slot, owner);
-            return Some(elsewhere);
+            return Some(redirect);
         }
         // The client's map is old, so many of its programs are for that owner.
         for (answer, other) in self.answers.iter_mut().zip(&self.slots).skip(index) {

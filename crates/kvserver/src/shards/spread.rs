@@ -6,7 +6,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use bytes::Bytes;
 use kv_protocol::command::position::position;
 use kv_protocol::command::{Call, Error, Program, Refusal, Reply, cursor, random};
-use kv_protocol::slots::{Elsewhere, SLOTS, ShardId, Slots, slot};
+use kv_protocol::slots::{Redirect, SLOTS, ShardId, Slots, slot};
 use kv_store::redis::spec::LUA;
 use kv_store::redis::{self, Spec};
 
@@ -27,7 +27,7 @@ pub(super) fn in_part(problem: impl std::fmt::Display) -> Error {
 
 impl Shards {
     /// Executes `MGET`, `MSET`, `DEL` or one of their relatives as one command for each slot.
-    pub(super) fn cut(&self, program: &Program, options: RequestOptions) -> Answer<Program> {
+    pub(super) fn run_multi_shard(&self, program: &Program, options: RequestOptions) -> Answer<Program> {
         let (Call { database, words }, spec) = row(program);
         let width = if spec.name == "mset" { 2 } else { 1 };
         if !(words.len() - 1).is_multiple_of(width) {
@@ -141,7 +141,7 @@ impl Shards {
                     }
                     Ok(Ok([_, error])) => return Ok(vec![error]),
                     Ok(Err(error)) => return Ok(error),
-                    Err(error) if Elsewhere::of_error(&error).is_some() => {}
+                    Err(error) if Redirect::of_error(&error).is_some() => {}
                     Err(error) => failure = Some(error),
                 }
             }

@@ -10,11 +10,11 @@ use super::{Block, Lower, MAX_BYTES};
 use crate::value::allocation_bytes;
 
 /// What a block takes in the tree, whose nodes are about half full, and in the list of bounds.
-const PLACE_BYTES: usize = 2 * size_of::<(Lower, Block, usize)>() + size_of::<Lower>();
+const POSITION_BYTES: usize = 2 * size_of::<(Lower, Block, usize)>() + size_of::<Lower>();
 
 #[derive(Default)]
 pub(super) struct Blocks {
-    /// Each block with the place of its bound in `bounds`.
+    /// Each block with the position of its bound in `bounds`.
     by_bound: BTreeMap<Lower, (Block, usize)>,
     /// In no order. A tree cannot choose one of its elements at random.
     bounds: Vec<Lower>,
@@ -85,12 +85,12 @@ impl Blocks {
     }
 
     pub(super) fn remove(&mut self, lower: &[u8]) {
-        let (block, place) = self.by_bound.remove(lower).expect("a bound has its block");
-        let lower = self.bounds.swap_remove(place);
+        let (block, position) = self.by_bound.remove(lower).expect("a bound has its block");
+        let lower = self.bounds.swap_remove(position);
         self.keys -= usize::from(block[0]);
         self.memory_bytes -= memory_bytes(&lower, &block);
-        if let Some(moved) = self.bounds.get(place) {
-            self.by_bound.get_mut(moved).expect("a bound has its block").1 = place;
+        if let Some(moved) = self.bounds.get(position) {
+            self.by_bound.get_mut(moved).expect("a bound has its block").1 = position;
         }
         if self.bounds.len() < self.bounds.capacity() / 4 {
             self.bounds.shrink_to(2 * self.bounds.len());
@@ -120,7 +120,7 @@ impl FromIterator<(Lower, Block)> for Blocks {
 
 fn memory_bytes(lower: &Lower, block: &Block) -> usize {
     let long_bound = if lower.len() > lower.inline_size() { allocation_bytes(lower.len()) } else { 0 };
-    PLACE_BYTES + 2 * long_bound + allocation_bytes(block.capacity())
+    POSITION_BYTES + 2 * long_bound + allocation_bytes(block.capacity())
 }
 
 fn up_to(key: &[u8]) -> (Bound<&[u8]>, Bound<&[u8]>) {

@@ -10,7 +10,7 @@ use std::ops::Range;
 use super::{Block, Keys, entry};
 use crate::tunable::Tunable;
 
-/// A run ends with so many bytes of keys and their places.
+/// A run ends with so many bytes of keys and their positions.
 const RUN_BYTES: Tunable = Tunable::new(2 << 20, &[4 << 10, 64]);
 
 /// Other fibers of the worker get their turn after so many keys.

@@ -25,20 +25,20 @@ fn random_version(random: &mut Random) -> Version {
     (revision, Some(Datum { item: Item { value, deadline }, hash: Some(random.next()) }))
 }
 
-fn put(page: &mut Page, model: &mut Model, place: u64, key: Vec<u8>, version: Version) {
-    match page.find(place, &key) {
+fn put(page: &mut Page, model: &mut Model, sort_key: u64, key: Vec<u8>, version: Version) {
+    match page.find(sort_key, &key) {
         Ok(index) => page.replace(index, &key, &Held::of(&version)),
-        Err(index) => page.insert(index, place, &key, &Held::of(&version)),
+        Err(index) => page.insert(index, sort_key, &key, &Held::of(&version)),
     }
-    model.insert((place, key), version);
+    model.insert((sort_key, key), version);
 }
 
 fn assert_equal(page: &Page, model: &Model) {
     assert_eq!(page.heads.len(), model.len());
     assert_eq!(page.start(model.len()), page.bodies.len());
     assert_eq!(page.large_before(model.len()), page.large.len());
-    for (index, ((place, key), (revision, expected))) in model.iter().enumerate() {
-        assert_eq!(page.find(*place, key), Ok(index));
+    for (index, ((sort_key, key), (revision, expected))) in model.iter().enumerate() {
+        assert_eq!(page.find(*sort_key, key), Ok(index));
         let (since, found) = page.held(index).version();
         assert_eq!(since, *revision);
         assert_eq!(found.as_ref().map(|it| &it.item), expected.as_ref().map(|it| &it.item));
@@ -56,13 +56,13 @@ fn a_page_agrees_with_a_model() {
     let mut page = Page::default();
     let mut model = Model::new();
     for _ in 0..3000 {
-        let place = [0, 1, 77, (1 << 48) - 1][random.below(4) as usize];
+        let sort_key = [0, 1, 77, (1 << 48) - 1][random.below(4) as usize];
         let key = vec![b'k'; [0, 1, 2, 1024, 1025][random.below(5) as usize]];
         if random.below(4) > 0 {
-            put(&mut page, &mut model, place, key, random_version(&mut random));
-        } else if let Ok(index) = page.find(place, &key) {
+            put(&mut page, &mut model, sort_key, key, random_version(&mut random));
+        } else if let Ok(index) = page.find(sort_key, &key) {
             page.remove(index);
-            model.remove(&(place, key));
+            model.remove(&(sort_key, key));
         } else if let Some((first, second)) = page.divide() {
             let mut rest = model.split_off(&(first, Vec::new()));
             assert_equal(&second, &rest);
@@ -76,7 +76,7 @@ fn a_page_agrees_with_a_model() {
 }
 
 #[test]
-fn records_of_one_place_may_have_more_bytes_than_a_head_can_name() {
+fn records_of_one_sort_key_may_have_more_bytes_than_a_head_can_name() {
     let mut page = Page::default();
     let mut model = Model::new();
     for (revision, length) in [(1, 900), (2, 1000), (3, 10)] {

@@ -13,7 +13,7 @@ use super::super::KvMachine;
 use super::super::blind::BlindEntry;
 use super::programs::{START, call};
 use super::{Random, bytes};
-use crate::keyspace::Place;
+use crate::keyspace::WatchCursor;
 
 fn entry(random: &mut Random, index: u64) -> Entry {
     let name = format!("key{}", random.below(40));
@@ -40,23 +40,23 @@ fn the_state_does_not_depend_on_which_entries_were_announced() {
     let mut random = Random(5);
     let entries: Vec<Entry> = (1..=1000).map(|index| entry(&mut random, index)).collect();
     let mut plain = KvMachine::new();
-    let mut told = KvMachine::new();
+    let mut informed = KvMachine::new();
     for (position, Entry { id, kind, data }) in entries.iter().enumerate() {
         if random.below(8) == 0 {
-            told.look_ahead(&entries[position..entries.len().min(position + random.below(20) as usize)]);
+            informed.look_ahead(&entries[position..entries.len().min(position + random.below(20) as usize)]);
         }
         if *kind == EntryKind::Command {
             let [expected, found] =
-                [&mut plain, &mut told].map(|machine| machine.try_apply(*id, data.clone()).ok());
+                [&mut plain, &mut informed].map(|machine| machine.try_apply(*id, data.clone()).ok());
             assert_eq!(found, expected, "{id:?}");
         }
-        assert_eq!(told.summary(), plain.summary(), "{id:?}");
+        assert_eq!(informed.summary(), plain.summary(), "{id:?}");
     }
     assert!(plain.summary().keys > 40);
 }
 
 /// Sets and removes few keys, so that some come twice. Some deadlines have passed.
-fn blind_entry(random: &mut Random, time: u64, ticket: u64, author: u64) -> Vec<u8> {
+fn blind_entry(random: &mut Random, time: u64, request_id: u64, author: u64) -> Vec<u8> {
     let mut entry = Vec::new();
     effect::put_header(&mut entry, (random.below(3) == 0).then_some(time));
     for _ in 0..random.below(5) {
@@ -73,7 +73,7 @@ fn blind_entry(random: &mut Random, time: u64, ticket: u64, author: u64) -> Vec<
         effect.put(&mut entry);
     }
     if random.below(3) == 0 {
-        Effect::Receipt { ticket, answers: bytes(&time.to_string()) }.put(&mut entry);
+        Effect::Receipt { request_id, answers: bytes(&time.to_string()) }.put(&mut entry);
     }
     if random.below(3) == 0 {
         Effect::Author(author).put(&mut entry);
@@ -82,20 +82,20 @@ fn blind_entry(random: &mut Random, time: u64, ticket: u64, author: u64) -> Vec<
 }
 
 #[test]
-fn blind_writes_give_the_state_and_the_reports_of_a_draft() {
+fn blind_writes_give_the_state_and_the_reports_of_a_write_batch() {
     let [expected, found] = [false, true].map(|announces| {
         let mut random = Random(7);
         let mut machine = KvMachine::new();
         let store = machine.store();
-        store.notices.want();
-        store.notices.caches.store(1, Ordering::SeqCst);
-        let ticket = store.receipts.ticket();
+        store.apply_events.want();
+        store.apply_events.caches.store(1, Ordering::SeqCst);
+        let request_id = store.receipts.collector();
         let mut steps = Vec::new();
         for index in 1..=1500 {
             let data = Bytes::from(blind_entry(
                 &mut random,
                 START + index,
-                ticket.number,
+                request_id.number,
                 store.receipts.author(index),
             ));
             assert!(BlindEntry::read(&data).is_some(), "entry {index}");
@@ -104,16 +104,16 @@ fn blind_writes_give_the_state_and_the_reports_of_a_draft() {
                 machine.look_ahead(&[Entry { id, kind: EntryKind::Command, data: data.clone() }]);
             }
             machine.try_apply(id, data).unwrap();
-            let notices = format!("{:?}", machine.notices);
+            let apply_events = format!("{:?}", machine.apply_events);
             machine.publish(index);
             let changes = store.changes().after(
-                Place::at(index),
+                WatchCursor::at(index),
                 &Scope { key: Bytes::new(), is_prefix: true },
                 usize::MAX,
             );
-            steps.push((machine.summary(), notices, changes.unwrap()));
+            steps.push((machine.summary(), apply_events, changes.unwrap()));
         }
-        (steps, ticket.receipts().unwrap())
+        (steps, request_id.receipts().unwrap())
     });
     for (found, expected) in found.0.iter().zip(&expected.0) {
         assert_eq!(found, expected);
@@ -125,7 +125,7 @@ fn blind_writes_give_the_state_and_the_reports_of_a_draft() {
 fn a_cut_or_changed_blind_entry_is_applied_or_refused_as_by_the_decoder() {
     let mut random = Random(3);
     let mut plain = KvMachine::new();
-    let mut told = KvMachine::new();
+    let mut informed = KvMachine::new();
     for index in 1..=3000 {
         let mut data = blind_entry(&mut random, START + index, 1, 1);
         let at = random.below(data.len().min(24) as u64) as usize;
@@ -134,10 +134,10 @@ fn a_cut_or_changed_blind_entry_is_applied_or_refused_as_by_the_decoder() {
             bit => data[at] ^= 1 << bit,
         }
         let entry = Entry { id: EntryId { term: 1, index }, kind: EntryKind::Command, data: data.into() };
-        told.look_ahead(std::slice::from_ref(&entry));
+        informed.look_ahead(std::slice::from_ref(&entry));
         let [expected, found] =
-            [&mut plain, &mut told].map(|it| it.try_apply(entry.id, entry.data.clone()).ok());
+            [&mut plain, &mut informed].map(|it| it.try_apply(entry.id, entry.data.clone()).ok());
         assert_eq!(found, expected, "entry {index}");
-        assert_eq!(told.state_hash(), plain.state_hash(), "entry {index}");
+        assert_eq!(informed.state_hash(), plain.state_hash(), "entry {index}");
     }
 }

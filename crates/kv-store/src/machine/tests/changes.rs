@@ -7,7 +7,7 @@ use kv_protocol::command::{Program, Write};
 
 use super::programs::{START, call, single};
 use super::{Driver, Random, bytes};
-use crate::keyspace::changes::{Compacted, Place};
+use crate::keyspace::changes::{Compacted, WatchCursor};
 
 fn prefix(text: &str) -> Scope {
     Scope { key: bytes(text), is_prefix: true }
@@ -18,19 +18,19 @@ impl Driver {
     fn changes(&self, from: u64, scope: &Scope, portion: usize) -> Result<Vec<Change>, Compacted> {
         let store = self.machine.store();
         let mut all = Vec::new();
-        let mut place = Place::at(from);
+        let mut cursor = WatchCursor::at(from);
         loop {
-            let (found, next) = store.changes().after(place, scope, portion)?;
-            if next == place {
+            let (found, next) = store.changes().after(cursor, scope, portion)?;
+            if next == cursor {
                 return Ok(all);
             }
             all.extend(found);
-            place = next;
+            cursor = next;
         }
     }
 
     /// The same as text.
-    fn told(&self, from: u64, scope: &Scope) -> Vec<String> {
+    fn reported(&self, from: u64, scope: &Scope) -> Vec<String> {
         let text = |bytes: &bytes::Bytes| String::from_utf8(bytes.to_vec()).unwrap();
         #[deny(clippy::wildcard_enum_match_arm)]
         let line = |Change { revision, event }| match event {
@@ -45,7 +45,7 @@ impl Driver {
 }
 
 #[test]
-fn every_change_is_told_once_and_in_order() {
+fn every_change_is_reported_once_and_in_order() {
     let mut driver = Driver::new();
     driver.put("a1", "x");
     driver.write(Write::Append { key: bytes("a1"), value: bytes("y") });
@@ -55,25 +55,25 @@ fn every_change_is_told_once_and_in_order() {
     driver.run(START, &[Program::Transaction { watched: vec![], calls: calls.to_vec() }]);
     driver.run(START, &[Program::Single(call(1, "SET a1 other"))]);
     driver.call(START, "EXPIRE b 100");
-    assert_eq!(driver.told(1, &prefix("")), ["1 a1=x", "2 a1=xy", "3 -a1", "5 a2=3", "5 b=2", "7 b=2"]);
-    assert_eq!(driver.told(2, &prefix("a")), ["2 a1=xy", "3 -a1", "5 a2=3"]);
-    assert_eq!(driver.told(1, &Scope { key: bytes("a"), is_prefix: false }), [""; 0]);
-    assert_eq!(driver.told(6, &Scope { key: bytes("b"), is_prefix: false }), ["7 b=2"]);
-    assert_eq!(driver.told(100, &prefix("")), [""; 0]);
+    assert_eq!(driver.reported(1, &prefix("")), ["1 a1=x", "2 a1=xy", "3 -a1", "5 a2=3", "5 b=2", "7 b=2"]);
+    assert_eq!(driver.reported(2, &prefix("a")), ["2 a1=xy", "3 -a1", "5 a2=3"]);
+    assert_eq!(driver.reported(1, &Scope { key: bytes("a"), is_prefix: false }), [""; 0]);
+    assert_eq!(driver.reported(6, &Scope { key: bytes("b"), is_prefix: false }), ["7 b=2"]);
+    assert_eq!(driver.reported(100, &prefix("")), [""; 0]);
 }
 
 #[test]
-fn keys_that_end_and_emptied_databases_are_told_as_removals() {
+fn keys_that_expire_and_emptied_databases_are_reported_as_removals() {
     let mut driver = Driver::new();
     driver.call(START, "SET k 1 PX 100");
     driver.call(START, "SET l 1 PX 100");
-    // One entry tells the time and sets the key again.
+    // One entry logs the time and sets the key again.
     driver.call(START + 100, "SET k 2");
     driver.call(START, "SET m 3");
     driver.run(START, &["FLUSHDB", "SET n 4"].map(single));
-    assert_eq!(driver.told(3, &prefix("")), ["3 -k", "3 k=2", "3 -l", "4 m=3", "5 -*", "5 n=4"]);
+    assert_eq!(driver.reported(3, &prefix("")), ["3 -k", "3 k=2", "3 -l", "4 m=3", "5 -*", "5 n=4"]);
     let scope = Scope { key: bytes("other"), is_prefix: false };
-    assert_eq!(driver.told(3, &scope), ["5 -*"], "no key is named");
+    assert_eq!(driver.reported(3, &scope), ["5 -*"], "no key is named");
 }
 
 #[test]

@@ -13,8 +13,8 @@ fn expired_keys_stay_expired_when_the_time_goes_back() {
     let sets: Vec<_> = (0..1000).map(|key| single(&format!("SET key{key} v EX 60"))).collect();
     driver.run(START, &sets);
     driver.call(START, "SET late v EX 100000");
-    driver.tell(START + DAY);
-    driver.tell(START + 1);
+    driver.log_time(START + DAY);
+    driver.log_time(START + 1);
     assert_eq!(driver.machine.summary().time, START + DAY, "no other entry sets it back");
     let pin = driver.machine.store().view().pin();
     let mut times = Vec::new();

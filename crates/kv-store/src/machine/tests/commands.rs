@@ -27,7 +27,7 @@ fn delete_counts_each_key_once_and_only_if_it_was_there() {
 }
 
 #[test]
-fn compare_and_swap_tells_the_value_it_found() {
+fn compare_and_swap_reports_the_value_it_found() {
     let mut driver = Driver::new();
     let cas = |expected: Option<&str>, value: &str| Write::CompareAndSwap {
         key: bytes("k"),
@@ -44,7 +44,7 @@ fn compare_and_swap_tells_the_value_it_found() {
 }
 
 #[test]
-fn conditional_puts_respect_their_condition_and_tell_the_old_value() {
+fn conditional_puts_respect_their_condition_and_report_the_old_value() {
     let mut driver = Driver::new();
     let put = |value: &str, condition, return_old| Write::PutIf {
         key: bytes("k"),

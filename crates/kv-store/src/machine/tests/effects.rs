@@ -7,14 +7,14 @@ use kv_protocol::command::{Program, Reply};
 
 use super::programs::{START, random_call, single};
 use super::{Driver, Random};
-use crate::keyspace::{Bounds, Draft, Pending, View};
+use crate::keyspace::{Bounds, Pending, View, WriteBatch};
 use crate::{legacy, redis};
 
 /// Answers a read. `None` if the log must have the time first.
 pub(super) fn read(view: &View, program: &Program, now: u64) -> Option<Reply> {
     let (pin, summary) = view.pin_with_summary();
-    let mut draft = Draft::for_reads(&pin, &summary.databases, now, Bounds::WIDEST);
-    Some(redis::run(&mut draft, program)).filter(|_| !draft.needs_time())
+    let mut write_batch = WriteBatch::for_reads(&pin, &summary.databases, now, Bounds::WIDEST);
+    Some(redis::run(&mut write_batch, program)).filter(|_| !write_batch.needs_time())
 }
 
 impl Driver {
@@ -32,15 +32,12 @@ impl Driver {
     ) -> (Bytes, Vec<Reply>) {
         let (pin, summary) = self.machine.store().view().pin_with_summary();
         let mut entry = Vec::new();
-        let mut draft = Draft::for_reads(&pin, &summary.databases, time, Bounds::WIDEST).for_writes(
-            pending,
-            &mut entry,
-            summary.time,
-        );
-        draft.begin(index);
-        draft.log_time();
-        let replies = programs.iter().map(|program| redis::run(&mut draft, program)).collect();
-        draft.seal();
+        let mut write_batch = WriteBatch::for_reads(&pin, &summary.databases, time, Bounds::WIDEST)
+            .for_writes(pending, &mut entry, summary.time);
+        write_batch.begin(index);
+        write_batch.log_time();
+        let replies = programs.iter().map(|program| redis::run(&mut write_batch, program)).collect();
+        write_batch.seal();
         (entry.into(), replies)
     }
 }
@@ -133,12 +130,18 @@ fn an_entry_does_not_grow_far_beyond_the_limit_on_effects() {
     let mut pending = Pending::default();
     let mut entry = Vec::new();
     let bounds = Bounds { effect_bytes: 10_000, ..Bounds::WIDEST };
-    let mut draft =
-        Draft::for_reads(&pin, &summary.databases, START, bounds).for_writes(&mut pending, &mut entry, 0);
-    draft.begin(1);
-    redis::run(&mut draft, &single(&format!("BITFIELD {}{}", "k".repeat(1000), " SET u8 0 1".repeat(100))));
-    assert_eq!(draft.stopped(), Some(kv_protocol::command::stop::Stop::Effects));
-    assert!(draft.effect_bytes() < 12_000, "{} bytes", draft.effect_bytes());
+    let mut write_batch = WriteBatch::for_reads(&pin, &summary.databases, START, bounds).for_writes(
+        &mut pending,
+        &mut entry,
+        0,
+    );
+    write_batch.begin(1);
+    redis::run(
+        &mut write_batch,
+        &single(&format!("BITFIELD {}{}", "k".repeat(1000), " SET u8 0 1".repeat(100))),
+    );
+    assert_eq!(write_batch.stopped(), Some(kv_protocol::command::stop::Stop::Effects));
+    assert!(write_batch.effect_bytes() < 12_000, "{} bytes", write_batch.effect_bytes());
 }
 
 #[test]

@@ -26,26 +26,26 @@ struct Model {
 impl Model {
     /// Executes a command that [`random_call`] makes.
     fn call(&mut self, database: u8, words: &[&str]) {
-        let place = |key: &str| (database, key.to_owned());
+        let name = |key: &str| (database, key.to_owned());
         let number = |word: &str| word.parse::<u64>().unwrap();
         match words {
-            ["SET", key, value] => drop(self.keys.insert(place(key), ((*value).to_owned(), 0))),
+            ["SET", key, value] => drop(self.keys.insert(name(key), ((*value).to_owned(), 0))),
             ["SET", key, value, "PX", ms] => {
-                self.keys.insert(place(key), ((*value).to_owned(), self.time + number(ms)));
+                self.keys.insert(name(key), ((*value).to_owned(), self.time + number(ms)));
             }
-            ["APPEND", key, value] => self.keys.entry(place(key)).or_default().0.push_str(value),
-            ["DEL", a, b] => [a, b].iter().for_each(|key| drop(self.keys.remove(&place(key)))),
+            ["APPEND", key, value] => self.keys.entry(name(key)).or_default().0.push_str(value),
+            ["DEL", a, b] => [a, b].iter().for_each(|key| drop(self.keys.remove(&name(key)))),
             ["PEXPIRE", key, ms] => {
-                if let Some((_, deadline)) = self.keys.get_mut(&place(key)) {
+                if let Some((_, deadline)) = self.keys.get_mut(&name(key)) {
                     *deadline = self.time + number(ms);
                 }
             }
             ["PERSIST", key] => {
-                self.keys.entry(place(key)).and_modify(|(_, deadline)| *deadline = 0);
+                self.keys.entry(name(key)).and_modify(|(_, deadline)| *deadline = 0);
             }
             ["RENAME", from, to] => {
-                if let Some(held) = self.keys.remove(&place(from)) {
-                    self.keys.insert(place(to), held);
+                if let Some(held) = self.keys.remove(&name(from)) {
+                    self.keys.insert(name(to), held);
                 }
             }
             ["FLUSHDB"] => self.keys.retain(|(other, _), _| *other != database),
@@ -89,7 +89,7 @@ fn assert_reads(pin: &Pin, model: &Model, context: &str) {
     let mut found = BTreeMap::new();
     for database in 0..DATABASES {
         for (key, _, item) in pin.data_after(database, None, usize::MAX) {
-            if !item.has_ended(time) {
+            if !item.has_expired(time) {
                 let text = |bytes: &Bytes| String::from_utf8(bytes.to_vec()).unwrap();
                 let value = text(&item.value.string().unwrap());
                 found.insert((database, text(&key)), (value, item.deadline));

@@ -147,7 +147,7 @@ fn equal_logs_give_equal_hashes() {
 }
 
 #[test]
-fn the_hash_tells_values_keys_and_revisions_apart() {
+fn the_hash_distinguishes_values_keys_and_revisions() {
     let hash = |writes: &[(&str, &str)]| {
         let mut driver = Driver::new();
         for (key, value) in writes {

@@ -52,8 +52,8 @@ impl Driver {
         self.run(time, &[single(line)]).remove(0)
     }
 
-    /// An entry that only tells the time.
-    pub(super) fn tell(&mut self, time: u64) {
+    /// An entry that only logs the time.
+    pub(super) fn log_time(&mut self, time: u64) {
         self.apply(stamped(time, &Write::Delete { keys: Vec::new() }.into()));
     }
 }
@@ -62,10 +62,10 @@ impl Driver {
 fn a_key_ends_with_the_first_entry_whose_time_reaches_the_deadline() {
     let mut driver = Driver::new();
     driver.call(START, "SET k 1 PX 100");
-    driver.tell(START + 99);
+    driver.log_time(START + 99);
     assert_eq!(driver.get("k"), Some(bytes("1")));
     let pin = driver.machine.store().view().pin();
-    driver.tell(START + 100);
+    driver.log_time(START + 100);
     assert_eq!(driver.get("k"), None);
     assert_eq!(pin.get(&bytes("k")), Some(bytes("1")), "it was there at that revision");
     assert_eq!(driver.machine.summary().keys, 0);
@@ -148,7 +148,7 @@ fn a_key_that_keeps_its_deadline_is_removed_then() {
     }
     driver.write(Write::Increment { key: bytes("k"), delta: 1 });
     assert_eq!(driver.machine.summary().next_deadline, START + 100);
-    driver.tell(START + 100);
+    driver.log_time(START + 100);
     assert_eq!((driver.machine.summary().keys, driver.machine.summary().has_ended), (0, false));
 }
 
@@ -157,7 +157,7 @@ fn a_clock_that_goes_back_revives_nothing() {
     let mut driver = Driver::new();
     driver.call(START, "SET k 1 PX 100");
     driver.call(START, "SET other 1 PX 500");
-    driver.tell(START + 100);
+    driver.log_time(START + 100);
     for time in [START, 0, 1] {
         assert_eq!(driver.call(time, "GET k"), Reply::Null);
         assert_eq!(driver.call(time, "PTTL other"), Reply::Integer(400), "the log's time stands still");
@@ -168,13 +168,13 @@ fn a_clock_that_goes_back_revives_nothing() {
 }
 
 #[test]
-fn many_keys_that_end_at_once_vanish_at_once_and_are_removed_in_steps() {
+fn many_keys_that_expire_at_once_vanish_at_once_and_are_removed_in_steps() {
     let mut driver = Driver::new();
     for number in 0..1000 {
         driver.call(START, &format!("SET key{number} 1 PX 100"));
     }
     driver.put("lasting", "1");
-    driver.tell(START + 100);
+    driver.log_time(START + 100);
     let summary = driver.machine.summary();
     assert!(summary.has_ended && summary.keys > 500, "{summary:?}");
     let page = driver.machine.store().view().pin().page(None, &bytes(""), 10, false);
@@ -183,8 +183,8 @@ fn many_keys_that_end_at_once_vanish_at_once_and_are_removed_in_steps() {
     // What is left of them survives a snapshot, and goes in the same steps.
     let mut restored = Driver::restored(&driver.snapshot());
     for _ in 0..4 {
-        driver.tell(START);
-        restored.tell(START);
+        driver.log_time(START);
+        restored.log_time(START);
         assert_eq!(driver.machine.summary().state_hash, restored.machine.summary().state_hash);
     }
     assert_eq!((driver.machine.summary().keys, driver.machine.summary().has_ended), (1, false));
@@ -226,7 +226,7 @@ fn an_emptied_database_is_empty_at_once_and_its_memory_is_freed_in_steps() {
     let restored = Driver::restored(&driver.snapshot());
     assert_eq!(restored.machine.summary().state_hash, summary.state_hash);
     for _ in 0..20 {
-        driver.tell(START);
+        driver.log_time(START);
     }
     assert!(driver.machine.summary().is_sweeping, "a reader can still see the keys");
     assert!(!driver.machine.store().view().can_sweep(), "further entries would remove nothing");
@@ -236,7 +236,7 @@ fn an_emptied_database_is_empty_at_once_and_its_memory_is_freed_in_steps() {
     // Keys that are set again while the old ones are removed stay.
     driver.put("key3", "new");
     for _ in 0..20 {
-        driver.tell(START);
+        driver.log_time(START);
     }
     let summary = driver.machine.summary();
     assert!(!summary.is_sweeping && summary.versions < 10, "{summary:?}");
@@ -312,9 +312,9 @@ fn a_key_that_readers_still_see_ends_for_them() {
     let nothing = Command::from(Write::Delete { keys: Vec::new() });
     driver.machine.apply_command(driver.index + 1, stamped(START + 100, &nothing));
     assert_eq!(view.get(&bytes("k")), Some(bytes("1")), "the removal is not published");
-    assert!(view.has_ending(&Read::Get { key: bytes("k") }, START + 100));
+    assert!(view.has_expiring(&Read::Get { key: bytes("k") }, START + 100));
     driver.machine.publish(driver.index + 1);
-    assert!(!view.has_ending(&Read::Get { key: bytes("k") }, START + 100));
+    assert!(!view.has_expiring(&Read::Get { key: bytes("k") }, START + 100));
 }
 
 #[test]

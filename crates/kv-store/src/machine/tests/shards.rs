@@ -4,7 +4,7 @@ use kv_protocol::command::effect::{Effect, put_header};
 use kv_protocol::slots::{self, Decision, Move, Ownership, SLOTS, Slots, Step, slot};
 
 use super::{Driver, bytes};
-use crate::keyspace::notices::Notice;
+use crate::keyspace::apply_events::ApplyEvent;
 use crate::keyspace::reserved::{OWNERSHIP, RESERVED_DATABASE};
 
 /// Returns how many expiries the entry reports.
@@ -14,8 +14,8 @@ fn apply(driver: &mut Driver, time: u64, effects: impl IntoIterator<Item = Effec
     effects.into_iter().for_each(|effect| effect.put(&mut entry));
     driver.index += 1;
     driver.machine.apply_command(driver.index, entry.into());
-    let notices = driver.machine.notices.iter();
-    let expiries = notices.filter(|(_, it)| matches!(it, Notice::Expired { .. })).count();
+    let apply_events = driver.machine.apply_events.iter();
+    let expiries = apply_events.filter(|(_, it)| matches!(it, ApplyEvent::Expired { .. })).count();
     driver.machine.publish(driver.index);
     expiries
 }

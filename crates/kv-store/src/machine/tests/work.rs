@@ -8,7 +8,7 @@ use kv_protocol::command::{CommandError, Limits, Program, Reply};
 use super::programs::{START, call, single};
 use super::{Driver, bytes};
 use crate::clock::Clock;
-use crate::keyspace::{Bounds, Draft, Pending};
+use crate::keyspace::{Bounds, Pending, WriteBatch};
 use crate::redis;
 
 /// Returns `pattern` for each number below `count`, which replaces its `#`.
@@ -28,12 +28,12 @@ fn attempt(driver: &Driver, line: &str, time: Duration) -> (Option<Stop>, usize)
     let (pin, summary) = driver.machine.store().view().pin_with_summary();
     let mut pending = Pending::default();
     let mut entry = Vec::new();
-    let draft = Draft::for_reads(&pin, &summary.databases, START, Bounds::WIDEST);
-    let mut draft = draft.for_writes(&mut pending, &mut entry, summary.time);
-    draft.begin(driver.index + 1);
-    draft.limit_time(Clock::new(Instant::now, Duration::default), time, Stop::Time);
-    redis::run(&mut draft, &single(line));
-    (draft.stopped(), draft.work())
+    let write_batch = WriteBatch::for_reads(&pin, &summary.databases, START, Bounds::WIDEST);
+    let mut write_batch = write_batch.for_writes(&mut pending, &mut entry, summary.time);
+    write_batch.begin(driver.index + 1);
+    write_batch.limit_time(Clock::new(Instant::now, Duration::default), time, Stop::Time);
+    redis::run(&mut write_batch, &single(line));
+    (write_batch.stopped(), write_batch.work())
 }
 
 #[test]
@@ -66,12 +66,12 @@ fn a_stopped_read_of_a_group_visits_no_further_stream() {
     let (pin, summary) = driver.machine.store().view().pin_with_summary();
     let mut pending = Pending::default();
     let mut entry = Vec::new();
-    let draft =
-        Draft::for_reads(&pin, &summary.databases, START, Bounds { effect_bytes: 1, ..Bounds::WIDEST });
-    let mut draft = draft.for_writes(&mut pending, &mut entry, summary.time);
-    draft.begin(driver.index + 1);
-    let reply = redis::run(&mut draft, &single("XREADGROUP GROUP g c STREAMS s s s 0 0 0"));
-    assert_eq!(draft.stopped(), Some(Stop::Effects));
+    let write_batch =
+        WriteBatch::for_reads(&pin, &summary.databases, START, Bounds { effect_bytes: 1, ..Bounds::WIDEST });
+    let mut write_batch = write_batch.for_writes(&mut pending, &mut entry, summary.time);
+    write_batch.begin(driver.index + 1);
+    let reply = redis::run(&mut write_batch, &single("XREADGROUP GROUP g c STREAMS s s s 0 0 0"));
+    assert_eq!(write_batch.stopped(), Some(Stop::Effects));
     assert!(matches!(&reply, Reply::Table(visited) if visited.len() == 1), "{reply:?}");
 }
 

@@ -28,9 +28,9 @@ fn names_are_found_in_any_case() {
 #[test]
 fn a_name_with_another_byte_is_another_name() {
     for row in commands() {
-        for (place, byte) in (0..row.name.len()).flat_map(|place| (0..=255).map(move |byte| (place, byte))) {
+        for (index, byte) in (0..row.name.len()).flat_map(|index| (0..=255).map(move |byte| (index, byte))) {
             let mut name = row.name.as_bytes().to_vec();
-            name[place] = byte;
+            name[index] = byte;
             let is_found = command(&name).is_some_and(|found| found.id == row.id);
             assert_eq!(is_found, name.eq_ignore_ascii_case(row.name.as_bytes()), "{name:?}");
         }
@@ -106,7 +106,7 @@ fn keys_are_found_with_their_uses() {
         ("OBJECT HELP", ""),
     ] {
         let words = &words(line)[..];
-        let text = |(place, uses)| format!("{place} {}", use_names(uses).collect::<Vec<_>>().join(" "));
+        let text = |(index, uses)| format!("{index} {}", use_names(uses).collect::<Vec<_>>().join(" "));
         let keys: Vec<String> = find(&words).unwrap().keys_of(&words).map(text).collect();
         assert_eq!(keys.join(", "), expected, "{line}");
     }

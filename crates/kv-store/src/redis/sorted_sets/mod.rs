@@ -12,7 +12,7 @@ use super::blocking::timeout;
 use super::collections::{self, change, end, find, open, pairs, positive, replies, several};
 use super::number::{self, parse_double};
 use super::spec::*;
-use super::{Draft, Reply, Result, SYNTAX, Words, count};
+use super::{Reply, Result, SYNTAX, Words, WriteBatch, count};
 use crate::value::record::{self, Record};
 use crate::value::{Collection, Kind};
 use ranges::By;
@@ -29,72 +29,72 @@ pub(super) fn rows() -> Vec<Spec> {
             .doc("Adds members or changes their scores, with optional conditions."),
         write("zincrby key increment member", incrby).key(1, RW | ACCESS | UPDATE).flags(DENYOOM | FAST).doc("Adds to the score of a member."),
         removes("zrem key member...", rem).flags(FAST).doc("Removes members and counts those that were there."),
-        read("zcard key", |draft, words| Ok(count(set(draft, words.get(1))?.len()))).key(1, RO).flags(FAST).doc("Counts the members."),
-        gets("zscore key member", |draft, words| Ok(set(draft, words.get(1))?.get(words.get(2)).map_or(Reply::Null, score)))
+        read("zcard key", |batch, words| Ok(count(set(batch, words.get(1))?.len()))).key(1, RO).flags(FAST).doc("Counts the members."),
+        gets("zscore key member", |batch, words| Ok(set(batch, words.get(1))?.get(words.get(2)).map_or(Reply::Null, score)))
             .flags(FAST).doc("Returns the score of a member."),
         gets("zmscore key member...", mscore).flags(FAST).doc("Returns the scores of several members."),
-        gets("zrank key member [WITHSCORE]", |draft, words| rank(draft, words, false)).flags(FAST).doc("Returns the rank of a member."),
-        gets("zrevrank key member [WITHSCORE]", |draft, words| rank(draft, words, true)).flags(FAST)
+        gets("zrank key member [WITHSCORE]", |batch, words| rank(batch, words, false)).flags(FAST).doc("Returns the rank of a member."),
+        gets("zrevrank key member [WITHSCORE]", |batch, words| rank(batch, words, true)).flags(FAST)
             .doc("Returns the rank of a member, from the highest score."),
-        gets("zrandmember key [count [WITHSCORES]]", |draft, words| collections::random_fields(draft, words, (Kind::SortedSet, "withscores"), score))
+        gets("zrandmember key [count [WITHSCORES]]", |batch, words| collections::random_fields(batch, words, (Kind::SortedSet, "withscores"), score))
             .doc("Returns random members."),
         gets("zscan key cursor [MATCH pattern] [COUNT count]", scan).doc("Iterates over the members page by page."),
 
-        write("zpopmin key [count]", |draft, words| pop(draft, words, false)).key(1, TAKES).flags(FAST)
+        write("zpopmin key [count]", |batch, words| pop(batch, words, false)).key(1, TAKES).flags(FAST)
             .doc("Removes and returns the members with the lowest scores."),
-        write("zpopmax key [count]", |draft, words| pop(draft, words, true)).key(1, TAKES).flags(FAST)
+        write("zpopmax key [count]", |batch, words| pop(batch, words, true)).key(1, TAKES).flags(FAST)
             .doc("Removes and returns the members with the highest scores."),
-        write("zmpop numkeys key... (MIN|MAX) [COUNT count]", |draft, words| mpop(draft, words, 1)).counted_keys(1, TAKES)
+        write("zmpop numkeys key... (MIN|MAX) [COUNT count]", |batch, words| mpop(batch, words, 1)).counted_keys(1, TAKES)
             .doc("Pops members of the first sorted set that has any."),
-        write("bzpopmin key... timeout", |draft, words| bpop(draft, words, false)).keys(1, -2, 1, TAKES).flags(FAST | BLOCKING)
+        write("bzpopmin key... timeout", |batch, words| bpop(batch, words, false)).keys(1, -2, 1, TAKES).flags(FAST | BLOCKING)
             .doc("Pops the member with the lowest score, or waits for one."),
-        write("bzpopmax key... timeout", |draft, words| bpop(draft, words, true)).keys(1, -2, 1, TAKES).flags(FAST | BLOCKING)
+        write("bzpopmax key... timeout", |batch, words| bpop(batch, words, true)).keys(1, -2, 1, TAKES).flags(FAST | BLOCKING)
             .doc("Pops the member with the highest score, or waits for one."),
-        write("bzmpop timeout numkeys key... (MIN|MAX) [COUNT count]", |draft, words| mpop(draft, words, 2))
+        write("bzmpop timeout numkeys key... (MIN|MAX) [COUNT count]", |batch, words| mpop(batch, words, 2))
             .counted_keys(2, TAKES).flags(BLOCKING).doc("As ZMPOP, or waits for a member."),
 
-        gets("zrange key start stop [BYSCORE|BYLEX] [REV] [LIMIT offset count] [WITHSCORES]", |draft, words| ranges::show(draft, words, None))
+        gets("zrange key start stop [BYSCORE|BYLEX] [REV] [LIMIT offset count] [WITHSCORES]", |batch, words| ranges::show(batch, words, None))
             .doc("Returns a range of members."),
         write("zrangestore destination key min max [BYSCORE|BYLEX] [REV] [LIMIT offset count]", ranges::keep)
             .key(1, OW | UPDATE).key(2, RO | ACCESS).flags(DENYOOM).doc("Stores the result of ZRANGE."),
-        gets("zrevrange key start stop [WITHSCORES]", |draft, words| ranges::show(draft, words, Some((By::Rank, true))))
+        gets("zrevrange key start stop [WITHSCORES]", |batch, words| ranges::show(batch, words, Some((By::Rank, true))))
             .doc("As ZRANGE with REV."),
-        gets("zrangebyscore key min max [WITHSCORES] [LIMIT offset count]", |draft, words| ranges::show(draft, words, Some((By::Score, false))))
+        gets("zrangebyscore key min max [WITHSCORES] [LIMIT offset count]", |batch, words| ranges::show(batch, words, Some((By::Score, false))))
             .doc("As ZRANGE with BYSCORE."),
-        gets("zrevrangebyscore key max min [WITHSCORES] [LIMIT offset count]", |draft, words| ranges::show(draft, words, Some((By::Score, true))))
+        gets("zrevrangebyscore key max min [WITHSCORES] [LIMIT offset count]", |batch, words| ranges::show(batch, words, Some((By::Score, true))))
             .doc("As ZRANGE with BYSCORE and REV."),
-        gets("zrangebylex key min max [LIMIT offset count]", |draft, words| ranges::show(draft, words, Some((By::Member, false))))
+        gets("zrangebylex key min max [LIMIT offset count]", |batch, words| ranges::show(batch, words, Some((By::Member, false))))
             .doc("As ZRANGE with BYLEX."),
-        gets("zrevrangebylex key max min [LIMIT offset count]", |draft, words| ranges::show(draft, words, Some((By::Member, true))))
+        gets("zrevrangebylex key max min [LIMIT offset count]", |batch, words| ranges::show(batch, words, Some((By::Member, true))))
             .doc("As ZRANGE with BYLEX and REV."),
-        gets("zcount key min max", |draft, words| ranges::length(draft, words, By::Score)).flags(FAST).doc("Counts the members in a range of scores."),
-        gets("zlexcount key min max", |draft, words| ranges::length(draft, words, By::Member)).flags(FAST)
+        gets("zcount key min max", |batch, words| ranges::length(batch, words, By::Score)).flags(FAST).doc("Counts the members in a range of scores."),
+        gets("zlexcount key min max", |batch, words| ranges::length(batch, words, By::Member)).flags(FAST)
             .doc("Counts the members in a range of names."),
-        removes("zremrangebyrank key start stop", |draft, words| ranges::remove(draft, words, By::Rank, "zremrangebyrank"))
+        removes("zremrangebyrank key start stop", |batch, words| ranges::remove(batch, words, By::Rank, "zremrangebyrank"))
             .doc("Removes a range of ranks."),
-        removes("zremrangebyscore key min max", |draft, words| ranges::remove(draft, words, By::Score, "zremrangebyscore"))
+        removes("zremrangebyscore key min max", |batch, words| ranges::remove(batch, words, By::Score, "zremrangebyscore"))
             .doc("Removes a range of scores."),
-        removes("zremrangebylex key min max", |draft, words| ranges::remove(draft, words, By::Member, "zremrangebylex"))
+        removes("zremrangebylex key min max", |batch, words| ranges::remove(batch, words, By::Member, "zremrangebylex"))
             .doc("Removes a range of names."),
 
-        combines("zunion numkeys key... [WEIGHTS weight...] [AGGREGATE (SUM|MIN|MAX)] [WITHSCORES]", |draft, words| combinations::show(draft, words, Union))
+        combines("zunion numkeys key... [WEIGHTS weight...] [AGGREGATE (SUM|MIN|MAX)] [WITHSCORES]", |batch, words| combinations::show(batch, words, Union))
             .doc("Returns the union of sets."),
-        combines("zinter numkeys key... [WEIGHTS weight...] [AGGREGATE (SUM|MIN|MAX)] [WITHSCORES]", |draft, words| combinations::show(draft, words, Intersection))
+        combines("zinter numkeys key... [WEIGHTS weight...] [AGGREGATE (SUM|MIN|MAX)] [WITHSCORES]", |batch, words| combinations::show(batch, words, Intersection))
             .doc("Returns the intersection of sets."),
-        combines("zdiff numkeys key... [WITHSCORES]", |draft, words| combinations::show(draft, words, Difference))
+        combines("zdiff numkeys key... [WITHSCORES]", |batch, words| combinations::show(batch, words, Difference))
             .doc("Returns the difference: the members that only the first set has."),
         combines("zintercard numkeys key... [LIMIT limit]", combinations::length).doc("Counts the members of the intersection."),
-        stores("zunionstore destination numkeys key... [WEIGHTS weight...] [AGGREGATE (SUM|MIN|MAX)]", |draft, words| combinations::keep(draft, words, Union, "zunionstore"))
+        stores("zunionstore destination numkeys key... [WEIGHTS weight...] [AGGREGATE (SUM|MIN|MAX)]", |batch, words| combinations::keep(batch, words, Union, "zunionstore"))
             .doc("Stores the result of ZUNION."),
-        stores("zinterstore destination numkeys key... [WEIGHTS weight...] [AGGREGATE (SUM|MIN|MAX)]", |draft, words| combinations::keep(draft, words, Intersection, "zinterstore"))
+        stores("zinterstore destination numkeys key... [WEIGHTS weight...] [AGGREGATE (SUM|MIN|MAX)]", |batch, words| combinations::keep(batch, words, Intersection, "zinterstore"))
             .doc("Stores the result of ZINTER."),
-        stores("zdiffstore destination numkeys key...", |draft, words| combinations::keep(draft, words, Difference, "zdiffstore"))
+        stores("zdiffstore destination numkeys key...", |batch, words| combinations::keep(batch, words, Difference, "zdiffstore"))
             .doc("Stores the result of ZDIFF."),
     ])
 }
 
-pub(super) fn set(draft: &Draft<'_>, key: &Bytes) -> Result<Collection> {
-    find(draft, key, Kind::SortedSet)
+pub(super) fn set(batch: &WriteBatch<'_>, key: &Bytes) -> Result<Collection> {
+    find(batch, key, Kind::SortedSet)
 }
 
 fn score(record: &[u8]) -> Reply {
@@ -117,11 +117,11 @@ pub(super) struct Addition {
 }
 
 impl Addition {
-    pub(super) fn apply(self, draft: &mut Draft<'_>, key: &Bytes, members: &[(f64, &Bytes)]) -> Result {
-        let mut set = open(draft, key, Kind::SortedSet)?;
+    pub(super) fn apply(self, batch: &mut WriteBatch<'_>, key: &Bytes, members: &[(f64, &Bytes)]) -> Result {
+        let mut set = open(batch, key, Kind::SortedSet)?;
         let mut counted = 0;
         let mut last = None;
-        for &(given, member) in members.iter().take_while(|_| change(draft)) {
+        for &(given, member) in members.iter().take_while(|_| change(batch)) {
             let member = set.field(member);
             let old = member.value().map(record::score);
             let is_excluded = if old.is_some() { self.only_new } else { self.only_old };
@@ -141,12 +141,12 @@ impl Addition {
                 counted += usize::from(old.is_none() || self.counts_changes);
             }
         }
-        set.save(draft, &[if self.increments { "zincr" } else { "zadd" }])?;
+        set.save(batch, &[if self.increments { "zincr" } else { "zadd" }])?;
         Ok(if self.increments { last.map_or(Reply::Null, number::double) } else { count(counted) })
     }
 }
 
-fn zadd(draft: &mut Draft<'_>, words: Words<'_>) -> Result {
+fn zadd(batch: &mut WriteBatch<'_>, words: Words<'_>) -> Result {
     let mut how = Addition::default();
     let mut rest = words.tail(2);
     while let [option, after @ ..] = rest {
@@ -174,36 +174,36 @@ fn zadd(draft: &mut Draft<'_>, words: Words<'_>) -> Result {
     }
     let members =
         pairs.iter().map(|[score, member]| Ok((parse_double(score).ok_or(number::NOT_A_FLOAT)?, member)));
-    how.apply(draft, words.get(1), &members.collect::<Result<Vec<_>>>()?)
+    how.apply(batch, words.get(1), &members.collect::<Result<Vec<_>>>()?)
 }
 
-fn incrby(draft: &mut Draft<'_>, words: Words<'_>) -> Result {
+fn incrby(batch: &mut WriteBatch<'_>, words: Words<'_>) -> Result {
     let delta = parse_double(words.get(2)).ok_or(number::NOT_A_FLOAT)?;
-    Addition { increments: true, ..Addition::default() }.apply(draft, words.get(1), &[(delta, words.get(3))])
+    Addition { increments: true, ..Addition::default() }.apply(batch, words.get(1), &[(delta, words.get(3))])
 }
 
-fn rem(draft: &mut Draft<'_>, words: Words<'_>) -> Result {
-    let mut set = open(draft, words.get(1), Kind::SortedSet)?;
-    let removed = collections::delete_fields(draft, &mut set, words.tail(2));
-    set.save(draft, &["zrem"]).map(|()| count(removed))
+fn rem(batch: &mut WriteBatch<'_>, words: Words<'_>) -> Result {
+    let mut set = open(batch, words.get(1), Kind::SortedSet)?;
+    let removed = collections::delete_fields(batch, &mut set, words.tail(2));
+    set.save(batch, &["zrem"]).map(|()| count(removed))
 }
 
-fn mscore(draft: &Draft<'_>, words: Words<'_>) -> Result {
-    let set = set(draft, words.get(1))?;
+fn mscore(batch: &WriteBatch<'_>, words: Words<'_>) -> Result {
+    let set = set(batch, words.get(1))?;
     Ok(Reply::Array(replies(
-        draft,
+        batch,
         words.tail(2).iter().map(|member| set.get(member).map_or(Reply::Null, score)),
     )))
 }
 
-fn rank(draft: &Draft<'_>, words: Words<'_>, descends: bool) -> Result {
+fn rank(batch: &WriteBatch<'_>, words: Words<'_>, descends: bool) -> Result {
     let with_score = match words.len() {
         3 => false,
         4 if words.is(3, "withscore") => true,
         4 => return Err(SYNTAX),
         _ => return Err(super::wrong_arguments(if descends { "zrevrank" } else { "zrank" })),
     };
-    let set = set(draft, words.get(1))?;
+    let set = set(batch, words.get(1))?;
     let Some(own) = set.get(words.get(2)) else {
         return Ok(if with_score { Reply::NullArray } else { Reply::Null });
     };
@@ -212,9 +212,9 @@ fn rank(draft: &Draft<'_>, words: Words<'_>, descends: bool) -> Result {
     Ok(if with_score { Reply::Array(vec![rank, score(own)]) } else { rank })
 }
 
-fn scan(draft: &Draft<'_>, words: Words<'_>) -> Result {
+fn scan(batch: &WriteBatch<'_>, words: Words<'_>) -> Result {
     collections::scan(
-        draft,
+        batch,
         words,
         Kind::SortedSet,
         Some(|own| Reply::text(number::text(record::score(own)))),
@@ -222,40 +222,40 @@ fn scan(draft: &Draft<'_>, words: Words<'_>) -> Result {
 }
 
 /// Pops up to `count` members, with their scores.
-fn take(draft: &mut Draft<'_>, key: &Bytes, is_max: bool, count: usize) -> Result<Vec<(Reply, Reply)>> {
-    let mut set = open(draft, key, Kind::SortedSet)?;
+fn take(batch: &mut WriteBatch<'_>, key: &Bytes, is_max: bool, count: usize) -> Result<Vec<(Reply, Reply)>> {
+    let mut set = open(batch, key, Kind::SortedSet)?;
     let ranks = end(set.len(), count, is_max);
-    let members = pairs(draft, set.walk(ranks.clone(), is_max).map(scored));
-    collections::remove_ranks(draft, &mut set, ranks);
-    set.save(draft, &[if is_max { "zpopmax" } else { "zpopmin" }]).map(|()| members)
+    let members = pairs(batch, set.walk(ranks.clone(), is_max).map(scored));
+    collections::remove_ranks(batch, &mut set, ranks);
+    set.save(batch, &[if is_max { "zpopmax" } else { "zpopmin" }]).map(|()| members)
 }
 
-fn pop(draft: &mut Draft<'_>, words: Words<'_>, is_max: bool) -> Result {
+fn pop(batch: &mut WriteBatch<'_>, words: Words<'_>, is_max: bool) -> Result {
     match words.tail(2) {
         [] => Ok(Reply::Array(
-            take(draft, words.get(1), is_max, 1)?.into_iter().flat_map(<[Reply; 2]>::from).collect(),
+            take(batch, words.get(1), is_max, 1)?.into_iter().flat_map(<[Reply; 2]>::from).collect(),
         )),
-        [count] => take(draft, words.get(1), is_max, positive(count)?).map(Reply::Pairs),
+        [count] => take(batch, words.get(1), is_max, positive(count)?).map(Reply::Pairs),
         _ => Err(SYNTAX),
     }
 }
 
-fn bpop(draft: &mut Draft<'_>, words: Words<'_>, is_max: bool) -> Result {
+fn bpop(batch: &mut WriteBatch<'_>, words: Words<'_>, is_max: bool) -> Result {
     timeout(words.get(words.len() - 1))?;
     for key in &words.0[1..words.len() - 1] {
-        if let Some((member, score)) = take(draft, key, is_max, 1)?.pop() {
+        if let Some((member, score)) = take(batch, key, is_max, 1)?.pop() {
             return Ok(Reply::Array(vec![Reply::Bulk(key.clone()), member, score]));
         }
     }
     Ok(Reply::NullArray)
 }
 
-/// `place` is that of the number of keys.
-fn mpop(draft: &mut Draft<'_>, words: Words<'_>, place: usize) -> Result {
-    let (keys, is_max, count) = several(words, place, ["min", "max"])?;
-    words.0[1..place].iter().try_for_each(|word| timeout(word).map(drop))?;
+/// `index` is that of the number of keys.
+fn mpop(batch: &mut WriteBatch<'_>, words: Words<'_>, index: usize) -> Result {
+    let (keys, is_max, count) = several(words, index, ["min", "max"])?;
+    words.0[1..index].iter().try_for_each(|word| timeout(word).map(drop))?;
     for key in keys {
-        let members = take(draft, key, is_max, count)?;
+        let members = take(batch, key, is_max, count)?;
         if !members.is_empty() {
             let members = members.into_iter().map(|(member, score)| Reply::Array(vec![member, score]));
             return Ok(Reply::Array(vec![Reply::Bulk(key.clone()), Reply::Array(members.collect())]));

@@ -5,7 +5,7 @@ use std::ops::Range;
 use super::{scored, set};
 use crate::redis::collections::{self, fields, open, pairs, store};
 use crate::redis::number::parse_bound;
-use crate::redis::{Draft, NOT_AN_INTEGER, Options, Reply, Result, SYNTAX, Words, count, parse_integer};
+use crate::redis::{NOT_AN_INTEGER, Options, Reply, Result, SYNTAX, Words, WriteBatch, count, parse_integer};
 use crate::value::{Collection, Kind, record};
 
 #[derive(Clone, Copy, PartialEq, Eq)]
@@ -15,7 +15,7 @@ pub(super) enum By {
     Member,
 }
 
-/// A place between two members.
+/// A position between two members.
 enum Bound<'a> {
     Rank(i64),
     /// Before the members whose score has this ordinal.
@@ -95,15 +95,20 @@ struct Chosen {
     with_scores: bool,
 }
 
-/// Reads `key start stop option...` from `place` on. `fixed` is what the name of the command says.
-fn choose(draft: &Draft<'_>, words: Words<'_>, place: usize, fixed: Option<(By, bool)>) -> Result<Chosen> {
+/// Reads `key start stop option...` from `index` on. `fixed` is what the name of the command says.
+fn choose(
+    batch: &WriteBatch<'_>,
+    words: Words<'_>,
+    index: usize,
+    fixed: Option<(By, bool)>,
+) -> Result<Chosen> {
     let (mut by, mut descends) = fixed.unzip();
     let mut with_scores = false;
     let mut limit = (0, -1);
-    let mut options = Options::new(words, place + 3);
+    let mut options = Options::new(words, index + 3);
     while let Some(option) = options.next() {
         match option.as_str() {
-            "withscores" if place == 1 => with_scores = true,
+            "withscores" if index == 1 => with_scores = true,
             "limit" if options.left() >= 2 => {
                 limit = (words.integer(options.value()?)?, words.integer(options.value()?)?)
             }
@@ -124,8 +129,8 @@ fn choose(draft: &Draft<'_>, words: Words<'_>, place: usize, fixed: Option<(By, 
         return Err("ERR syntax error, WITHSCORES not supported in combination with BYLEX".into());
     }
     let swaps = usize::from(descends && by != By::Rank);
-    let bounds = Bounds::parse(words.get(place + 1 + swaps), words.get(place + 2 - swaps), by)?;
-    let set = set(draft, words.get(place))?;
+    let bounds = Bounds::parse(words.get(index + 1 + swaps), words.get(index + 2 - swaps), by)?;
+    let set = set(batch, words.get(index))?;
     let mut ranks = bounds.ranks(&set, descends);
     if by != By::Rank {
         let within =
@@ -138,30 +143,30 @@ fn choose(draft: &Draft<'_>, words: Words<'_>, place: usize, fixed: Option<(By, 
     Ok(Chosen { set, ranks, descends, with_scores })
 }
 
-pub(super) fn show(draft: &Draft<'_>, words: Words<'_>, fixed: Option<(By, bool)>) -> Result {
-    let Chosen { set, ranks, descends, with_scores } = choose(draft, words, 1, fixed)?;
+pub(super) fn show(batch: &WriteBatch<'_>, words: Words<'_>, fixed: Option<(By, bool)>) -> Result {
+    let Chosen { set, ranks, descends, with_scores } = choose(batch, words, 1, fixed)?;
     let members = set.walk(ranks, descends);
     Ok(if with_scores {
-        Reply::Pairs(pairs(draft, members.map(scored)))
+        Reply::Pairs(pairs(batch, members.map(scored)))
     } else {
-        Reply::Array(fields(draft, members))
+        Reply::Array(fields(batch, members))
     })
 }
 
-pub(super) fn keep(draft: &mut Draft<'_>, words: Words<'_>) -> Result {
-    let Chosen { set, ranks, .. } = choose(draft, words, 2, None)?;
-    store(draft, (words.get(1), Kind::SortedSet), set.range(ranks), "zrangestore").map(count)
+pub(super) fn keep(batch: &mut WriteBatch<'_>, words: Words<'_>) -> Result {
+    let Chosen { set, ranks, .. } = choose(batch, words, 2, None)?;
+    store(batch, (words.get(1), Kind::SortedSet), set.range(ranks), "zrangestore").map(count)
 }
 
-pub(super) fn length(draft: &Draft<'_>, words: Words<'_>, by: By) -> Result {
+pub(super) fn length(batch: &WriteBatch<'_>, words: Words<'_>, by: By) -> Result {
     let bounds = Bounds::parse(words.get(2), words.get(3), by)?;
-    Ok(count(bounds.ranks(&set(draft, words.get(1))?, false).len()))
+    Ok(count(bounds.ranks(&set(batch, words.get(1))?, false).len()))
 }
 
-pub(super) fn remove(draft: &mut Draft<'_>, words: Words<'_>, by: By, event: &'static str) -> Result {
+pub(super) fn remove(batch: &mut WriteBatch<'_>, words: Words<'_>, by: By, event: &'static str) -> Result {
     let bounds = Bounds::parse(words.get(2), words.get(3), by)?;
-    let mut set = open(draft, words.get(1), Kind::SortedSet)?;
+    let mut set = open(batch, words.get(1), Kind::SortedSet)?;
     let ranks = bounds.ranks(&set, false);
-    collections::remove_ranks(draft, &mut set, ranks.clone());
-    set.save(draft, &[event]).map(|()| count(ranks.len()))
+    collections::remove_ranks(batch, &mut set, ranks.clone());
+    set.save(batch, &[event]).map(|()| count(ranks.len()))
 }

@@ -4,14 +4,16 @@ use bytes::Bytes;
 
 use super::{at_least_zero, bound, edit, entry, id, stream, text};
 use crate::redis::collections::{Opened, at_least, change, open, replies, within};
-use crate::redis::{Draft, Failure, Options, Reply, Result, SYNTAX, Words, count, flag, too_many_arguments};
+use crate::redis::{
+    ErrorReply, Options, Reply, Result, SYNTAX, Words, WriteBatch, count, flag, too_many_arguments,
+};
 use crate::value::stream::{Consumer, Facts, Group, Id, Pending, Stream, StreamEditor};
 use crate::value::{Collection, Kind};
 
 const NO_STREAM: &str = "ERR The XGROUP subcommand requires the key to exist. Note that for CREATE you may want to use the MKSTREAM option to create an empty stream automatically.";
 
 /// The error for the key and the group after a subcommand.
-pub(super) fn no_group(words: Words<'_>) -> Failure {
+pub(super) fn no_group(words: Words<'_>) -> ErrorReply {
     format!("NOGROUP No such consumer group '{}' for key name '{}'", words.text(3), words.text(2)).into()
 }
 
@@ -37,8 +39,8 @@ pub(super) fn meet(
 }
 
 /// Opens the stream of a subcommand of `XGROUP`.
-fn existing<'a>(draft: &Draft<'_>, words: Words<'a>, needs_group: bool) -> Result<Opened<'a>> {
-    match open(draft, words.get(2), Kind::Stream)? {
+fn existing<'a>(batch: &WriteBatch<'_>, words: Words<'a>, needs_group: bool) -> Result<Opened<'a>> {
+    match open(batch, words.get(2), Kind::Stream)? {
         opened if opened.is_empty() => Err(NO_STREAM.into()),
         opened if needs_group && Stream(&opened).group(words.get(3)).is_none() => Err(no_group(words)),
         opened => Ok(opened),
@@ -46,7 +48,7 @@ fn existing<'a>(draft: &Draft<'_>, words: Words<'a>, needs_group: bool) -> Resul
 }
 
 /// `XGROUP CREATE` and `XGROUP SETID`.
-pub(super) fn set(draft: &mut Draft<'_>, words: Words<'_>, creates: bool) -> Result {
+pub(super) fn set(batch: &mut WriteBatch<'_>, words: Words<'_>, creates: bool) -> Result {
     let mut makes_stream = false;
     let mut read = None;
     let mut options = Options::new(words, 5);
@@ -61,9 +63,9 @@ pub(super) fn set(draft: &mut Draft<'_>, words: Words<'_>, creates: bool) -> Res
         }
     }
     let mut opened = if makes_stream {
-        open(draft, words.get(2), Kind::Stream)?
+        open(batch, words.get(2), Kind::Stream)?
     } else {
-        existing(draft, words, !creates)?
+        existing(batch, words, !creates)?
     };
     let last_delivered = match &words.get(4)[..] {
         b"$" => Stream(&opened).facts().last,
@@ -77,50 +79,50 @@ pub(super) fn set(draft: &mut Draft<'_>, words: Words<'_>, creates: bool) -> Res
         edit(&mut opened).set_facts(Facts::default());
     }
     edit(&mut opened).set_group(words.get(3), Group { last_delivered, read });
-    opened.save(draft, &[if creates { "xgroup-create" } else { "xgroup-setid" }]).map(|()| Reply::OK)
+    opened.save(batch, &[if creates { "xgroup-create" } else { "xgroup-setid" }]).map(|()| Reply::OK)
 }
 
-pub(super) fn destroy(draft: &mut Draft<'_>, words: Words<'_>) -> Result {
-    let mut opened = existing(draft, words, false)?;
+pub(super) fn destroy(batch: &mut WriteBatch<'_>, words: Words<'_>) -> Result {
+    let mut opened = existing(batch, words, false)?;
     let existed = edit(&mut opened).delete_group(words.get(3));
-    opened.save(draft, &["xgroup-destroy"]).map(|()| flag(existed))
+    opened.save(batch, &["xgroup-destroy"]).map(|()| flag(existed))
 }
 
-pub(super) fn create_consumer(draft: &mut Draft<'_>, words: Words<'_>) -> Result {
-    let mut opened = existing(draft, words, true)?;
+pub(super) fn create_consumer(batch: &mut WriteBatch<'_>, words: Words<'_>) -> Result {
+    let mut opened = existing(batch, words, true)?;
     if Stream(&opened).consumer(words.get(3), words.get(4)).is_some() {
         return Ok(flag(false));
     }
-    let events = meet(&mut edit(&mut opened), words.get(3), words.get(4), draft.time(), false);
-    opened.save(draft, events).map(|()| flag(true))
+    let events = meet(&mut edit(&mut opened), words.get(3), words.get(4), batch.time(), false);
+    opened.save(batch, events).map(|()| flag(true))
 }
 
-pub(super) fn delete_consumer(draft: &mut Draft<'_>, words: Words<'_>) -> Result {
-    let mut opened = existing(draft, words, true)?;
+pub(super) fn delete_consumer(batch: &mut WriteBatch<'_>, words: Words<'_>) -> Result {
+    let mut opened = existing(batch, words, true)?;
     let group = words.get(3);
     let consumer = words.get(4);
     let before = opened.collection.clone();
     let ids = Stream(&before).ids(Stream(&before).pending_ranks(group, Some(consumer), Id::ZERO, Id::MAX));
     let released =
-        ids.take_while(|_| change(draft)).filter(|id| edit(&mut opened).release(group, *id)).count();
+        ids.take_while(|_| change(batch)).filter(|id| edit(&mut opened).release(group, *id)).count();
     edit(&mut opened).delete_consumer(group, consumer);
-    opened.save(draft, &["xgroup-delconsumer"]).map(|()| count(released))
+    opened.save(batch, &["xgroup-delconsumer"]).map(|()| count(released))
 }
 
-pub(super) fn ack(draft: &mut Draft<'_>, words: Words<'_>) -> Result {
-    let mut opened = open(draft, words.get(1), Kind::Stream)?;
+pub(super) fn ack(batch: &mut WriteBatch<'_>, words: Words<'_>) -> Result {
+    let mut opened = open(batch, words.get(1), Kind::Stream)?;
     let group = words.get(2);
     if Stream(&opened).group(group).is_none() {
         return Ok(count(0));
     }
     let mut ids = words.tail(3).iter().map(|word| id(word, 0)).collect::<Result<Vec<Id>>>()?;
-    ids.retain(|id| change(draft) && edit(&mut opened).release(group, *id));
-    opened.save(draft, &[]).map(|()| count(ids.len()))
+    ids.retain(|id| change(batch) && edit(&mut opened).release(group, *id));
+    opened.save(batch, &[]).map(|()| count(ids.len()))
 }
 
-pub(super) fn pending(draft: &Draft<'_>, words: Words<'_>) -> Result {
+pub(super) fn pending(batch: &WriteBatch<'_>, words: Words<'_>) -> Result {
     let (least_idle, options) = match words.tail(3) {
-        [] => return summary(draft, words),
+        [] => return summary(batch, words),
         [name, _, options @ ..] if name.eq_ignore_ascii_case(b"idle") && words.len() > 5 => {
             (words.integer(4)?.max(0) as u64, options)
         }
@@ -133,23 +135,23 @@ pub(super) fn pending(draft: &Draft<'_>, words: Words<'_>) -> Result {
     let most = Words(options).integer(2)?.max(0) as usize;
     let first = bound(first, false)?;
     let last = bound(last, true)?;
-    let collection = stream(draft, words.get(1))?;
+    let collection = stream(batch, words.get(1))?;
     let stream = Stream(&collection);
     let name = words.get(2);
     group(&collection, words)?;
     let ids = stream.ids(stream.pending_ranks(name, consumer.first().map(|name| &name[..]), first, last));
-    let described = ids.take_while(|_| change(draft)).filter_map(|id| {
+    let described = ids.take_while(|_| change(batch)).filter_map(|id| {
         let Pending { consumer, delivered, deliveries } = stream.pending(name, id)?;
-        let idle = draft.now().saturating_sub(delivered);
+        let idle = batch.now().saturating_sub(delivered);
         let numbers = [idle, deliveries].map(|number| count(number as usize));
         (idle >= least_idle)
             .then(|| Reply::Array([text(id), Reply::text(consumer)].into_iter().chain(numbers).collect()))
     });
-    Ok(Reply::Array(replies(draft, described.take(most))))
+    Ok(Reply::Array(replies(batch, described.take(most))))
 }
 
-fn summary(draft: &Draft<'_>, words: Words<'_>) -> Result {
-    let collection = stream(draft, words.get(1))?;
+fn summary(batch: &WriteBatch<'_>, words: Words<'_>) -> Result {
+    let collection = stream(batch, words.get(1))?;
     let stream = Stream(&collection);
     let name = words.get(2);
     group(&collection, words)?;
@@ -157,13 +159,13 @@ fn summary(draft: &Draft<'_>, words: Words<'_>) -> Result {
     if all.is_empty() {
         return Ok(Reply::Array(vec![count(0), Reply::Null, Reply::Null, Reply::NullArray]));
     }
-    let consumers = stream.consumers(name).take_while(|_| change(draft)).filter_map(|(consumer, _)| {
+    let consumers = stream.consumers(name).take_while(|_| change(batch)).filter_map(|(consumer, _)| {
         let own = stream.pending_ranks(name, Some(consumer), Id::ZERO, Id::MAX).len();
         (own > 0).then(|| Reply::Array(vec![Reply::text(consumer), Reply::text(own.to_string())]))
     });
     let ends = [all.start, all.end - 1].into_iter().flat_map(|rank| stream.ids(rank..rank + 1)).map(text);
     Ok(Reply::Array(
-        [count(all.len())].into_iter().chain(ends).chain([Reply::Array(replies(draft, consumers))]).collect(),
+        [count(all.len())].into_iter().chain(ends).chain([Reply::Array(replies(batch, consumers))]).collect(),
     ))
 }
 
@@ -181,10 +183,10 @@ struct Claim<'a> {
 }
 
 impl<'a> Claim<'a> {
-    fn new(draft: &Draft<'_>, words: Words<'a>, least_idle: u64) -> Claim<'a> {
+    fn new(batch: &WriteBatch<'_>, words: Words<'a>, least_idle: u64) -> Claim<'a> {
         let group = words.get(2);
         let consumer = words.get(3);
-        let now = draft.time();
+        let now = batch.time();
         Claim {
             group,
             consumer,
@@ -221,11 +223,11 @@ impl<'a> Claim<'a> {
     }
 }
 
-pub(super) fn claim(draft: &mut Draft<'_>, words: Words<'_>) -> Result {
-    let mut opened = open(draft, words.get(1), Kind::Stream)?;
+pub(super) fn claim(batch: &mut WriteBatch<'_>, words: Words<'_>) -> Result {
+    let mut opened = open(batch, words.get(1), Kind::Stream)?;
     let state = group(&opened, words)?;
     let mut claim = Claim::new(
-        draft,
+        batch,
         words,
         at_least_zero(words.get(4), "ERR Invalid min-idle-time argument for XCLAIM")?,
     );
@@ -233,10 +235,10 @@ pub(super) fn claim(draft: &mut Draft<'_>, words: Words<'_>) -> Result {
     let mut last = Id::ZERO;
     let mut options = Options::new(words, 5 + ids.len());
     while let Some(option) = options.next() {
-        let place = words.len() - options.left() - 1;
+        let index = words.len() - options.left() - 1;
         let has_value = options.left() > 0;
         let mut number = |error| {
-            Ok::<_, Failure>(
+            Ok::<_, ErrorReply>(
                 u64::try_from(at_least(words.get(options.value()?), i64::MIN, error)? as i64).ok(),
             )
         };
@@ -257,7 +259,7 @@ pub(super) fn claim(draft: &mut Draft<'_>, words: Words<'_>) -> Result {
                 claim.deliveries = number("ERR Invalid RETRYCOUNT option argument for XCLAIM")?
             }
             "lastid" if has_value => last = id(words.get(options.value()?), 0)?,
-            _ => return Err(format!("ERR Unrecognized XCLAIM option '{}'", words.text(place)).into()),
+            _ => return Err(format!("ERR Unrecognized XCLAIM option '{}'", words.text(index)).into()),
         }
     }
     let mut editor = edit(&mut opened);
@@ -266,18 +268,18 @@ pub(super) fn claim(draft: &mut Draft<'_>, words: Words<'_>) -> Result {
     }
     let claimed = ids
         .into_iter()
-        .map_while(|id| within(draft, editor.0.edits.len(), 0).then(|| claim.take(&mut editor, id).ok()?))
+        .map_while(|id| within(batch, editor.0.edits.len(), 0).then(|| claim.take(&mut editor, id).ok()?))
         .flatten();
-    let claimed = replies(draft, claimed);
+    let claimed = replies(batch, claimed);
     let events = meet(&mut editor, claim.group, claim.consumer, claim.now, !claimed.is_empty());
-    opened.save(draft, events).map(|()| Reply::Array(claimed))
+    opened.save(batch, events).map(|()| Reply::Array(claimed))
 }
 
-pub(super) fn autoclaim(draft: &mut Draft<'_>, words: Words<'_>) -> Result {
+pub(super) fn autoclaim(batch: &mut WriteBatch<'_>, words: Words<'_>) -> Result {
     /// Entries that are looked at for each that is wanted.
     const ATTEMPTS: usize = 10;
     let mut claim = Claim::new(
-        draft,
+        batch,
         words,
         at_least_zero(words.get(4), "ERR Invalid min-idle-time argument for XAUTOCLAIM")?,
     );
@@ -296,7 +298,7 @@ pub(super) fn autoclaim(draft: &mut Draft<'_>, words: Words<'_>) -> Result {
             _ => return Err(SYNTAX),
         }
     }
-    let mut opened = open(draft, words.get(1), Kind::Stream)?;
+    let mut opened = open(batch, words.get(1), Kind::Stream)?;
     group(&opened, words)?;
     let before = opened.collection.clone();
     let mut ids = Stream(&before).ids(Stream(&before).pending_ranks(claim.group, None, first, Id::MAX));
@@ -309,11 +311,11 @@ pub(super) fn autoclaim(draft: &mut Draft<'_>, words: Words<'_>) -> Result {
             Ok(reply) => claimed.extend(reply.inspect(|reply| bytes += reply.bytes())),
             Err(id) => deleted.push(text(id)),
         }
-        if claimed.len() + deleted.len() == most || !within(draft, editor.0.edits.len(), bytes) {
+        if claimed.len() + deleted.len() == most || !within(batch, editor.0.edits.len(), bytes) {
             break;
         }
     }
     let events = meet(&mut editor, claim.group, claim.consumer, claim.now, !claimed.is_empty());
-    opened.save(draft, events)?;
+    opened.save(batch, events)?;
     Ok(Reply::Array(vec![text(ids.next().unwrap_or(Id::ZERO)), Reply::Array(claimed), Reply::Array(deleted)]))
 }

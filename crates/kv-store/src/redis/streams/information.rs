@@ -3,12 +3,12 @@
 use super::groups::no_group;
 use super::{NODE_ENTRIES, entry, text};
 use crate::redis::collections::replies;
-use crate::redis::{Draft, Reply, Result, Words, count, too_many_arguments};
+use crate::redis::{Reply, Result, Words, WriteBatch, count, too_many_arguments};
 use crate::value::Collection;
 use crate::value::stream::{Group, Id, Stream};
 
-fn existing(draft: &Draft<'_>, words: Words<'_>) -> Result<Collection> {
-    Some(super::stream(draft, words.get(2))?)
+fn existing(batch: &WriteBatch<'_>, words: Words<'_>) -> Result<Collection> {
+    Some(super::stream(batch, words.get(2))?)
         .filter(|stream| !stream.is_empty())
         .ok_or("ERR no such key".into())
 }
@@ -31,8 +31,8 @@ fn progress(stream: Stream<'_>, Group { last_delivered: id, read }: Group) -> [(
     [("last-delivered-id", text(id)), ("entries-read", optional(read)), ("lag", optional(lag))]
 }
 
-pub(super) fn stream(draft: &Draft<'_>, words: Words<'_>) -> Result {
-    let collection = existing(draft, words)?;
+pub(super) fn stream(batch: &WriteBatch<'_>, words: Words<'_>) -> Result {
+    let collection = existing(batch, words)?;
     let most = match words.len() {
         3 => None,
         4 if words.is(3, "full") => Some(10),
@@ -56,9 +56,9 @@ pub(super) fn stream(draft: &Draft<'_>, words: Words<'_>) -> Result {
     ];
     let entries = |descends| stream.entries(Id::ZERO, Id::MAX, descends).map(entry);
     if let Some(most) = most {
-        let groups = stream.groups().map(|(name, group)| full_group(draft, stream, (name, group), most));
-        fields.push(("entries", Reply::Array(replies(draft, entries(false).take(most)))));
-        fields.push(("groups", Reply::Array(replies(draft, groups))));
+        let groups = stream.groups().map(|(name, group)| full_group(batch, stream, (name, group), most));
+        fields.push(("entries", Reply::Array(replies(batch, entries(false).take(most)))));
+        fields.push(("groups", Reply::Array(replies(batch, groups))));
     } else {
         fields.push(("groups", count(stream.group_count())));
         fields.extend(
@@ -69,7 +69,12 @@ pub(super) fn stream(draft: &Draft<'_>, words: Words<'_>) -> Result {
     Ok(Reply::fields(fields))
 }
 
-fn full_group(draft: &Draft<'_>, stream: Stream<'_>, (name, group): (&[u8], Group), most: usize) -> Reply {
+fn full_group(
+    batch: &WriteBatch<'_>,
+    stream: Stream<'_>,
+    (name, group): (&[u8], Group),
+    most: usize,
+) -> Reply {
     let entries = |consumer: Option<&[u8]>| {
         let described =
             stream.ids(stream.pending_ranks(name, consumer, Id::ZERO, Id::MAX)).take(most).filter_map(|id| {
@@ -83,7 +88,7 @@ fn full_group(draft: &Draft<'_>, stream: Stream<'_>, (name, group): (&[u8], Grou
                         .collect(),
                 ))
             });
-        [("pel-count", pending(stream, name, consumer)), ("pending", Reply::Array(replies(draft, described)))]
+        [("pel-count", pending(stream, name, consumer)), ("pending", Reply::Array(replies(batch, described)))]
     };
     let consumers = stream.consumers(name).map(|(consumer, times)| {
         let active = if times.active == 0 { Reply::Integer(-1) } else { number(times.active) };
@@ -93,11 +98,11 @@ fn full_group(draft: &Draft<'_>, stream: Stream<'_>, (name, group): (&[u8], Grou
     });
     let fields =
         [("name", Reply::text(name))].into_iter().chain(progress(stream, group)).chain(entries(None));
-    Reply::fields(fields.chain([("consumers", Reply::Array(replies(draft, consumers)))]))
+    Reply::fields(fields.chain([("consumers", Reply::Array(replies(batch, consumers)))]))
 }
 
-pub(super) fn groups(draft: &Draft<'_>, words: Words<'_>) -> Result {
-    let collection = existing(draft, words)?;
+pub(super) fn groups(batch: &WriteBatch<'_>, words: Words<'_>) -> Result {
+    let collection = existing(batch, words)?;
     let stream = Stream(&collection);
     let described = stream.groups().map(|(name, group)| {
         let own = [
@@ -107,14 +112,14 @@ pub(super) fn groups(draft: &Draft<'_>, words: Words<'_>) -> Result {
         ];
         Reply::fields(own.into_iter().chain(progress(stream, group)))
     });
-    Ok(Reply::Array(replies(draft, described)))
+    Ok(Reply::Array(replies(batch, described)))
 }
 
-pub(super) fn consumers(draft: &Draft<'_>, words: Words<'_>) -> Result {
-    let collection = existing(draft, words)?;
+pub(super) fn consumers(batch: &WriteBatch<'_>, words: Words<'_>) -> Result {
+    let collection = existing(batch, words)?;
     let group = words.get(3);
     let stream = Stream(&collection);
-    let since = |time| number(draft.now().saturating_sub(time));
+    let since = |time| number(batch.now().saturating_sub(time));
     stream.group(group).ok_or_else(|| no_group(words))?;
     let described = stream.consumers(group).map(|(name, times)| {
         let inactive = if times.active == 0 { Reply::Integer(-1) } else { since(times.active) };
@@ -125,5 +130,5 @@ pub(super) fn consumers(draft: &Draft<'_>, words: Words<'_>) -> Result {
             ("inactive", inactive),
         ])
     });
-    Ok(Reply::Array(replies(draft, described)))
+    Ok(Reply::Array(replies(batch, described)))
 }

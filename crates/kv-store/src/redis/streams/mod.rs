@@ -9,7 +9,7 @@ use kv_protocol::command::since::TYPES_SINCE;
 
 use super::collections::{Opened, at_least, change, find, open, remove_ranks, replies};
 use super::spec::*;
-use super::{Draft, Options, Reply, Result, SYNTAX, Words, count, wrong_arguments};
+use super::{Options, Reply, Result, SYNTAX, Words, WriteBatch, count, wrong_arguments};
 use crate::value::record::Records;
 use crate::value::stream::{Facts, Id, Stream, StreamEditor};
 use crate::value::{Collection, Kind};
@@ -25,11 +25,11 @@ pub(super) fn rows() -> Vec<Spec> {
         write("xtrim key (MAXLEN|MINID) [=|~] threshold [LIMIT count]", trim).key(1, RW | DELETE).doc("Removes the oldest entries."),
         write("xsetid key last-id [ENTRIESADDED entries-added] [MAXDELETEDID max-deleted-id]", setid)
             .key(1, RW | UPDATE).flags(DENYOOM | FAST).doc("Sets the last ID of a stream."),
-        read("xlen key", |draft, words| Ok(count(Stream(&stream(draft, words.get(1))?).len()))).key(1, RO).flags(FAST)
+        read("xlen key", |batch, words| Ok(count(Stream(&stream(batch, words.get(1))?).len()))).key(1, RO).flags(FAST)
             .doc("Counts the entries."),
-        read("xrange key first last [COUNT count]", |draft, words| range(draft, words, false)).key(1, RO | ACCESS)
+        read("xrange key first last [COUNT count]", |batch, words| range(batch, words, false)).key(1, RO | ACCESS)
             .doc("Returns a range of entries."),
-        read("xrevrange key last first [COUNT count]", |draft, words| range(draft, words, true)).key(1, RO | ACCESS)
+        read("xrevrange key last first [COUNT count]", |batch, words| range(batch, words, true)).key(1, RO | ACCESS)
             .doc("Returns a range of entries, the newest first."),
         read("xread [COUNT count] [BLOCK milliseconds] STREAMS key... entry-id...", reads::read)
             .found_keys(("STREAMS", 1), KeySearch::Streams, RO | ACCESS).flags(BLOCKING).doc("Returns the entries after an ID, or waits for some."),
@@ -47,9 +47,9 @@ pub(super) fn rows() -> Vec<Spec> {
             .key(1, RW | DELETE).flags(FAST).doc("Gives idle pending entries to another consumer."),
 
         container("xgroup").doc("Manages consumer groups."),
-        write("xgroup|create key group entry-id [MKSTREAM] [ENTRIESREAD entries-read]", |draft, words| groups::set(draft, words, true))
+        write("xgroup|create key group entry-id [MKSTREAM] [ENTRIESREAD entries-read]", |batch, words| groups::set(batch, words, true))
             .key(2, RW | INSERT).flags(DENYOOM).doc("Creates a consumer group."),
-        write("xgroup|setid key group entry-id [ENTRIESREAD entries-read]", |draft, words| groups::set(draft, words, false))
+        write("xgroup|setid key group entry-id [ENTRIESREAD entries-read]", |batch, words| groups::set(batch, words, false))
             .key(2, RW | UPDATE).doc("Sets the last entry that a group was given."),
         write("xgroup|destroy key group", groups::destroy).key(2, RW | DELETE).doc("Removes a group."),
         write("xgroup|createconsumer key group consumer", groups::create_consumer).key(2, RW | INSERT).flags(DENYOOM)
@@ -70,8 +70,8 @@ const BAD_ID: &str = "ERR Invalid stream ID specified as stream command argument
 /// Redis keeps so many entries in a node, and `~` removes whole nodes.
 const NODE_ENTRIES: usize = 100;
 
-fn stream(draft: &Draft<'_>, key: &Bytes) -> Result<Collection> {
-    find(draft, key, Kind::Stream)
+fn stream(batch: &WriteBatch<'_>, key: &Bytes) -> Result<Collection> {
+    find(batch, key, Kind::Stream)
 }
 
 fn edit<'a>(opened: &'a mut Opened<'_>) -> StreamEditor<'a> {
@@ -125,13 +125,13 @@ struct Trimming {
 }
 
 impl Trimming {
-    /// Also returns the place of the first word that is no option.
+    /// Also returns the index of the first word that is no option.
     fn parse(words: Words<'_>, is_add: bool) -> Result<(Trimming, usize)> {
         let mut own = Trimming::default();
-        let mut place = 2;
-        while place < words.len() {
-            let has_value = place + 1 < words.len();
-            if has_value && (words.is(place, "maxlen") || words.is(place, "minid")) {
+        let mut index = 2;
+        while index < words.len() {
+            let has_value = index + 1 < words.len();
+            if has_value && (words.is(index, "maxlen") || words.is(index, "minid")) {
                 if own.kept.is_some() {
                     return Err(
                         "ERR syntax error, MAXLEN and MINID options at the same time are not compatible"
@@ -139,29 +139,29 @@ impl Trimming {
                     );
                 }
                 let has_sign =
-                    place + 2 < words.len() && (words.is(place + 1, "~") || words.is(place + 1, "="));
-                let value = place + 1 + usize::from(has_sign);
-                own.is_approximate = has_sign && words.is(place + 1, "~");
-                own.kept = Some(match words.is(place, "maxlen") {
+                    index + 2 < words.len() && (words.is(index + 1, "~") || words.is(index + 1, "="));
+                let value = index + 1 + usize::from(has_sign);
+                own.is_approximate = has_sign && words.is(index + 1, "~");
+                own.kept = Some(match words.is(index, "maxlen") {
                     true => Ok(usize::try_from(words.integer(value)?)
                         .map_err(|_| "ERR The MAXLEN argument must be >= 0.")?),
                     false => Err(id(words.get(value), 0)?),
                 });
-                place = value;
-            } else if has_value && words.is(place, "limit") {
-                place += 1;
+                index = value;
+            } else if has_value && words.is(index, "limit") {
+                index += 1;
                 own.limit = Some(
-                    usize::try_from(words.integer(place)?)
+                    usize::try_from(words.integer(index)?)
                         .map_err(|_| "ERR The LIMIT argument must be >= 0.")?,
                 );
             } else if !is_add {
                 return Err(SYNTAX);
-            } else if words.is(place, "nomkstream") {
+            } else if words.is(index, "nomkstream") {
                 own.needs_stream = true;
             } else {
                 break;
             }
-            place += 1;
+            index += 1;
         }
         match own {
             Trimming { kept: None, limit: Some(1..), .. } => {
@@ -173,12 +173,12 @@ impl Trimming {
             Trimming { is_approximate: false, limit: Some(_), .. } => {
                 Err("ERR syntax error, LIMIT cannot be used without the special ~ option".into())
             }
-            _ => Ok((own, place)),
+            _ => Ok((own, index)),
         }
     }
 
     /// Returns how many entries it has removed.
-    fn apply(&self, draft: &Draft<'_>, opened: &mut Opened<'_>) -> usize {
+    fn apply(&self, batch: &WriteBatch<'_>, opened: &mut Opened<'_>) -> usize {
         let Some(kept) = self.kept else { return 0 };
         let all = Stream(opened).ranks(Id::ZERO, Id::MAX);
         let mut removed = match kept {
@@ -191,14 +191,14 @@ impl Trimming {
             removed = removed.min(limit);
             removed -= if removed == all.len() { 0 } else { removed % NODE_ENTRIES };
         }
-        remove_ranks(draft, opened, all.start..all.start + removed);
+        remove_ranks(batch, opened, all.start..all.start + removed);
         removed
     }
 }
 
-fn add(draft: &mut Draft<'_>, words: Words<'_>) -> Result {
-    let (trimming, place) = Trimming::parse(words, true)?;
-    let [word, pairs @ ..] = words.tail(place) else { return Err(wrong_arguments("xadd")) };
+fn add(batch: &mut WriteBatch<'_>, words: Words<'_>) -> Result {
+    let (trimming, index) = Trimming::parse(words, true)?;
+    let [word, pairs @ ..] = words.tail(index) else { return Err(wrong_arguments("xadd")) };
     // The milliseconds and the sequence number, as far as they are given.
     let given = match word.strip_suffix(b"-*") {
         _ if word == "*" => None,
@@ -209,7 +209,7 @@ fn add(draft: &mut Draft<'_>, words: Words<'_>) -> Result {
     if given == Some((Id::ZERO, true)) {
         return Err("ERR The ID specified in XADD must be greater than 0-0".into());
     }
-    let mut opened = open(draft, words.get(1), Kind::Stream)?;
+    let mut opened = open(batch, words.get(1), Kind::Stream)?;
     if opened.is_empty() && trimming.needs_stream {
         return Ok(Reply::Null);
     }
@@ -219,7 +219,7 @@ fn add(draft: &mut Draft<'_>, words: Words<'_>) -> Result {
         .next()
         .ok_or("ERR The stream has exhausted the last possible ID, unable to add more items")?;
     let id = match given {
-        None => next.max(Id::new(draft.time(), 0)),
+        None => next.max(Id::new(batch.time(), 0)),
         Some((id, false)) if id.milliseconds() == next.milliseconds() => next,
         Some((id, _)) if id >= next => id,
         Some(_) => {
@@ -230,45 +230,45 @@ fn add(draft: &mut Draft<'_>, words: Words<'_>) -> Result {
     };
     edit(&mut opened).add(id, pairs.iter().map(|[field, value]| (&field[..], &value[..])));
     edit(&mut opened).set_facts(Facts { last: id, added: facts.added.saturating_add(1), ..facts });
-    let has_trimmed = trimming.apply(draft, &mut opened) > 0;
-    opened.save(draft, &["xadd", "xtrim"][..1 + usize::from(has_trimmed)]).map(|()| text(id))
+    let has_trimmed = trimming.apply(batch, &mut opened) > 0;
+    opened.save(batch, &["xadd", "xtrim"][..1 + usize::from(has_trimmed)]).map(|()| text(id))
 }
 
-fn trim(draft: &mut Draft<'_>, words: Words<'_>) -> Result {
+fn trim(batch: &mut WriteBatch<'_>, words: Words<'_>) -> Result {
     let (trimming, _) = Trimming::parse(words, false)?;
-    let mut opened = open(draft, words.get(1), Kind::Stream)?;
-    let removed = trimming.apply(draft, &mut opened);
-    opened.save(draft, &["xtrim"]).map(|()| count(removed))
+    let mut opened = open(batch, words.get(1), Kind::Stream)?;
+    let removed = trimming.apply(batch, &mut opened);
+    opened.save(batch, &["xtrim"]).map(|()| count(removed))
 }
 
-fn del(draft: &mut Draft<'_>, words: Words<'_>) -> Result {
-    let mut opened = open(draft, words.get(1), Kind::Stream)?;
+fn del(batch: &mut WriteBatch<'_>, words: Words<'_>) -> Result {
+    let mut opened = open(batch, words.get(1), Kind::Stream)?;
     if opened.is_empty() {
         return Ok(count(0));
     }
     let mut ids = words.tail(2).iter().map(|word| id(word, 0)).collect::<Result<Vec<Id>>>()?;
-    ids.retain(|id| change(draft) && edit(&mut opened).delete(*id));
+    ids.retain(|id| change(batch) && edit(&mut opened).delete(*id));
     if let Some(last) = ids.iter().max() {
         let facts = Stream(&opened).facts();
         edit(&mut opened).set_facts(Facts { last_deleted: facts.last_deleted.max(*last), ..facts });
     }
-    opened.save(draft, &["xdel"]).map(|()| count(ids.len()))
+    opened.save(batch, &["xdel"]).map(|()| count(ids.len()))
 }
 
-fn setid(draft: &mut Draft<'_>, words: Words<'_>) -> Result {
+fn setid(batch: &mut WriteBatch<'_>, words: Words<'_>) -> Result {
     let last = id(words.get(2), 0)?;
     let mut added = None;
     let mut deleted = Id::ZERO;
     let mut options = Options::new(words, 3);
     while let Some(option) = options.next() {
-        let place = options.value()?;
+        let index = options.value()?;
         match option.as_str() {
             "entriesadded" => {
                 added = Some(
-                    u64::try_from(words.integer(place)?).map_err(|_| "ERR entries_added must be positive")?,
+                    u64::try_from(words.integer(index)?).map_err(|_| "ERR entries_added must be positive")?,
                 )
             }
-            "maxdeletedid" => deleted = id(words.get(place), 0)?,
+            "maxdeletedid" => deleted = id(words.get(index), 0)?,
             _ => return Err(SYNTAX),
         }
         if last < deleted {
@@ -277,7 +277,7 @@ fn setid(draft: &mut Draft<'_>, words: Words<'_>) -> Result {
             );
         }
     }
-    let mut opened = open(draft, words.get(1), Kind::Stream)?;
+    let mut opened = open(batch, words.get(1), Kind::Stream)?;
     let stream = Stream(&opened);
     let facts = Stream(&opened).facts();
     if opened.is_empty() {
@@ -293,24 +293,24 @@ fn setid(draft: &mut Draft<'_>, words: Words<'_>) -> Result {
     }
     let last_deleted = if deleted == Id::ZERO { facts.last_deleted } else { deleted };
     edit(&mut opened).set_facts(Facts { last, last_deleted, added: added.unwrap_or(facts.added) });
-    opened.save(draft, &["xsetid"]).map(|()| Reply::OK)
+    opened.save(batch, &["xsetid"]).map(|()| Reply::OK)
 }
 
-fn range(draft: &Draft<'_>, words: Words<'_>, descends: bool) -> Result {
+fn range(batch: &WriteBatch<'_>, words: Words<'_>, descends: bool) -> Result {
     let swaps = usize::from(descends);
     let first = bound(words.get(2 + swaps), false)?;
     let last = bound(words.get(3 - swaps), true)?;
     let mut most = usize::MAX;
     let mut options = Options::new(words, 4);
     while let Some(option) = options.next() {
-        let place = options.value().ok().filter(|_| option == "count").ok_or(SYNTAX)?;
-        most = words.integer(place)?.max(0) as usize;
+        let index = options.value().ok().filter(|_| option == "count").ok_or(SYNTAX)?;
+        most = words.integer(index)?.max(0) as usize;
     }
-    let stream = stream(draft, words.get(1))?;
+    let stream = stream(batch, words.get(1))?;
     if most == 0 && !stream.is_empty() {
         return Ok(Reply::NullArray);
     }
-    Ok(Reply::Array(replies(draft, Stream(&stream).entries(first, last, descends).take(most).map(entry))))
+    Ok(Reply::Array(replies(batch, Stream(&stream).entries(first, last, descends).take(most).map(entry))))
 }
 
 fn at_least_zero(word: &[u8], error: &'static str) -> Result<u64> {

@@ -7,7 +7,7 @@ use super::{edit, entry, id, stream, text};
 use crate::hash::HashSet;
 use crate::redis::collections::{change, open, replies};
 use crate::redis::wanted::{Needed, Wanted};
-use crate::redis::{Draft, Options, Reply, Result, SYNTAX, Words, parse_integer};
+use crate::redis::{Options, Reply, Result, SYNTAX, Words, WriteBatch, parse_integer};
 use crate::value::Kind;
 use crate::value::stream::{Group, Id, Pending, Stream};
 
@@ -88,12 +88,12 @@ impl<'a> Request<'a> {
 }
 
 /// Returns the words of `XREAD` with the IDs that `$` stands for now.
-pub(in crate::redis) fn pinned(draft: &Draft<'_>, words: Words<'_>) -> Result<Vec<Bytes>> {
+pub(in crate::redis) fn pinned(batch: &WriteBatch<'_>, words: Words<'_>) -> Result<Vec<Bytes>> {
     let Request { keys, ids, .. } = Request::parse(words)?;
     let mut pinned = words.0.to_vec();
     for (key, id) in keys.iter().zip(&mut pinned[words.len() - ids.len()..]) {
         if id == "$" || id == "+" {
-            *id = Stream(&stream(draft, key)?).facts().last.to_string().into();
+            *id = Stream(&stream(batch, key)?).facts().last.to_string().into();
         }
     }
     Ok(pinned)
@@ -113,16 +113,16 @@ impl Portion {
     /// For all streams together. Other writes wait while they are delivered.
     const ENTRIES: usize = 50_000;
 
-    fn new(draft: &Draft<'_>, streams: usize) -> Portion {
+    fn new(batch: &WriteBatch<'_>, streams: usize) -> Portion {
         // A blocked client's reply is an effect, too.
-        let effects = draft.bounds().effect_bytes.saturating_sub(draft.effect_bytes()) / 2;
-        let memory = draft.budget().map_or(usize::MAX, |budget| budget.share());
-        let bytes = effects.min(memory).min(draft.bounds().reply_bytes);
+        let effects = batch.bounds().effect_bytes.saturating_sub(batch.effect_bytes()) / 2;
+        let memory = batch.budget().map_or(usize::MAX, |budget| budget.share());
+        let bytes = effects.min(memory).min(batch.bounds().reply_bytes);
         Portion { is_empty: true, entries_left: Portion::ENTRIES / streams, bytes_left: bytes / streams }
     }
 
     /// Counts an entry whose delivery has about `effect_bytes`. Returns whether it fits.
-    fn take(&mut self, draft: &Draft<'_>, entry: &Reply, effect_bytes: usize) -> bool {
+    fn take(&mut self, batch: &WriteBatch<'_>, entry: &Reply, effect_bytes: usize) -> bool {
         let bytes = entry.memory_bytes() + effect_bytes;
         if !self.is_empty && (self.entries_left == 0 || bytes > self.bytes_left) {
             return false;
@@ -130,7 +130,7 @@ impl Portion {
         self.is_empty = false;
         self.entries_left = self.entries_left.saturating_sub(1);
         self.bytes_left = self.bytes_left.saturating_sub(bytes);
-        draft.hold(bytes) && change(draft)
+        batch.hold(bytes) && change(batch)
     }
 }
 
@@ -138,11 +138,11 @@ fn table(found: Vec<(Reply, Reply)>) -> Reply {
     if found.is_empty() { Reply::NullArray } else { Reply::Table(found) }
 }
 
-pub(super) fn read(draft: &Draft<'_>, words: Words<'_>) -> Result {
+pub(super) fn read(batch: &WriteBatch<'_>, words: Words<'_>) -> Result {
     let Request { most, keys, ids, .. } = Request::parse(words)?;
     let mut found = Vec::new();
-    for (key, word) in keys.iter().zip(ids).take_while(|_| change(draft)) {
-        let collection = stream(draft, key)?;
+    for (key, word) in keys.iter().zip(ids).take_while(|_| change(batch)) {
+        let collection = stream(batch, key)?;
         let stream = Stream(&collection);
         let first = match &word[..] {
             b"$" => None,
@@ -151,7 +151,7 @@ pub(super) fn read(draft: &Draft<'_>, words: Words<'_>) -> Result {
             _ => id(word, 0)?.next(),
         };
         let entries = first.into_iter().flat_map(|first| stream.entries(first, Id::MAX, false));
-        let entries = replies(draft, entries.take(most).map(entry));
+        let entries = replies(batch, entries.take(most).map(entry));
         if !entries.is_empty() {
             found.push((Reply::Bulk(key.clone()), Reply::Array(entries)));
         }
@@ -159,20 +159,20 @@ pub(super) fn read(draft: &Draft<'_>, words: Words<'_>) -> Result {
     Ok(table(found))
 }
 
-pub(super) fn read_group(draft: &mut Draft<'_>, words: Words<'_>) -> Result {
+pub(super) fn read_group(batch: &mut WriteBatch<'_>, words: Words<'_>) -> Result {
     let request = Request::parse(words)?;
     let (group, consumer) = request.group.ok_or(SYNTAX)?;
     let mut starts = Vec::new();
-    for (key, word) in request.keys.iter().zip(request.ids).take_while(|_| change(draft)) {
-        draft.count_work(group.len());
-        if Stream(&stream(draft, key)?).group(group).is_none() {
+    for (key, word) in request.keys.iter().zip(request.ids).take_while(|_| change(batch)) {
+        batch.count_work(group.len());
+        if Stream(&stream(batch, key)?).group(group).is_none() {
             let [key, group] = [key, group].map(|name| String::from_utf8_lossy(name));
             return Err(format!(
                 "NOGROUP No such key '{key}' or consumer group '{group}' in XREADGROUP with GROUP option"
             )
             .into());
         }
-        draft.check(key, group.len() + consumer.len())?;
+        batch.check(key, group.len() + consumer.len())?;
         starts.push(match &word[..] {
             b">" => None,
             [mark @ (b'$' | b'+')] => {
@@ -187,14 +187,14 @@ pub(super) fn read_group(draft: &mut Draft<'_>, words: Words<'_>) -> Result {
     let mut found = Vec::new();
     for (key, after) in request.keys.iter().zip(starts) {
         // Each further stream would copy an entry, which may be long, before it sees the stop.
-        let goes_on = change(draft);
+        let goes_on = change(batch);
         if !goes_on {
             break;
         }
-        let mut portion = Portion::new(draft, request.keys.len());
-        let mut opened = open(draft, key, Kind::Stream)?;
+        let mut portion = Portion::new(batch, request.keys.len());
+        let mut opened = open(batch, key, Kind::Stream)?;
         let before = opened.collection.clone();
-        let now = draft.time();
+        let now = batch.time();
         let stream = Stream(&before);
         let mut editor = edit(&mut opened);
         let mut entries = Vec::new();
@@ -207,7 +207,7 @@ pub(super) fn read_group(draft: &mut Draft<'_>, words: Words<'_>) -> Result {
                 let stored = stream.entry(id).map(|pairs| entry((id, pairs)));
                 let is_deleted = stored.is_none();
                 let reply = stored.unwrap_or_else(|| Reply::Array(vec![text(id), Reply::NullArray]));
-                let fits = portion.take(draft, &reply, effect_bytes);
+                let fits = portion.take(batch, &reply, effect_bytes);
                 if !fits {
                     break;
                 }
@@ -230,7 +230,7 @@ pub(super) fn read_group(draft: &mut Draft<'_>, words: Words<'_>) -> Result {
                 .flat_map(|first| stream.entries(first, Id::MAX, false));
             for (id, pairs) in new.take(request.most) {
                 let reply = entry((id, pairs));
-                let fits = portion.take(draft, &reply, effect_bytes);
+                let fits = portion.take(batch, &reply, effect_bytes);
                 if !fits {
                     break;
                 }
@@ -249,7 +249,7 @@ pub(super) fn read_group(draft: &mut Draft<'_>, words: Words<'_>) -> Result {
             }
         }
         let events = meet(&mut editor, group, consumer, now, after.is_none() && !entries.is_empty());
-        opened.save(draft, events)?;
+        opened.save(batch, events)?;
         if after.is_some() || !entries.is_empty() {
             found.push((Reply::Bulk(key.clone()), Reply::Array(entries)));
         }
@@ -261,7 +261,11 @@ pub(super) fn read_group(draft: &mut Draft<'_>, words: Words<'_>) -> Result {
 ///
 /// # Errors
 /// The group has read further, or another consumer has claimed or acknowledged one of them.
-pub(in crate::redis) fn unread(draft: &mut Draft<'_>, words: Words<'_>, found: &[(Reply, Reply)]) -> Result {
+pub(in crate::redis) fn unread(
+    batch: &mut WriteBatch<'_>,
+    words: Words<'_>,
+    found: &[(Reply, Reply)],
+) -> Result {
     const TOO_LATE: &str = "ERR the consumer group has changed since";
     let request = Request::parse(words)?;
     let (group, consumer) = request.group.ok_or(SYNTAX)?;
@@ -275,7 +279,7 @@ pub(in crate::redis) fn unread(draft: &mut Draft<'_>, words: Words<'_>, found: &
             continue;
         }
         let ids = entries.iter().map(id_of).collect::<Option<Vec<Id>>>().ok_or(SYNTAX)?;
-        let mut opened = open(draft, key, Kind::Stream)?;
+        let mut opened = open(batch, key, Kind::Stream)?;
         let mut editor = edit(&mut opened);
         let state = editor.read().group(group).ok_or(TOO_LATE)?;
         let is_own = |id: &Id| {
@@ -295,7 +299,7 @@ pub(in crate::redis) fn unread(draft: &mut Draft<'_>, words: Words<'_>, found: &
             editor.read().entries(Id::ZERO, before, true).next().map_or(Id::ZERO, |(id, _)| id);
         let read = state.read.and_then(|read| read.checked_sub(ids.len() as u64));
         editor.set_group(group, Group { last_delivered, read });
-        opened.save(draft, &[])?;
+        opened.save(batch, &[])?;
     }
     Ok(Reply::OK)
 }

@@ -20,8 +20,8 @@ pub(super) const ALL: &[(&str, Function)] = &[
 ];
 
 /// The lower 32 bits of a number, rounded to the nearest integer, of two to the even one.
-fn bits(call: &Arguments<'_>, place: usize) -> Result<i32> {
-    let number = call.number(place)?.round_ties_even();
+fn bits(call: &Arguments<'_>, index: usize) -> Result<i32> {
+    let number = call.number(index)?.round_ties_even();
     Ok(if number.is_finite() { number.rem_euclid(4_294_967_296.0) as u32 as i32 } else { 0 })
 }
 
@@ -37,7 +37,7 @@ fn fold(call: &Arguments<'_>, join: impl Fn(i32, i32) -> i32) -> Result {
     let first = bits(call, 1)?;
     integer(
         (2..=call.len())
-            .try_fold(first, |sum, place| Ok::<_, super::Failure>(join(sum, bits(call, place)?)))?,
+            .try_fold(first, |sum, index| Ok::<_, super::LibraryError>(join(sum, bits(call, index)?)))?,
     )
 }
 

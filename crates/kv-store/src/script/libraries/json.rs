@@ -73,19 +73,19 @@ fn set(call: &Arguments<'_>, arguments: &[Setting], settings: &Cell<Settings>) -
     if call.len() > arguments.len() {
         return Err(call.bad(arguments.len() + 1, "found too many arguments"));
     }
-    let one = |(place, setting): (usize, &Setting)| {
+    let one = |(index, setting): (usize, &Setting)| {
         let mut all = settings.get();
         let (Setting::Choice(field, _) | Setting::Integer(field, ..)) = setting;
-        let value = match (*setting, call.get(place)) {
+        let value = match (*setting, call.get(index)) {
             (_, Value::Nil) => *field(&mut all),
             (Setting::Choice(..), Value::Boolean(is_on)) => usize::from(*is_on),
             (Setting::Choice(_, names), _) => {
-                let given = String::from_utf8_lossy(&call.string(place)?).into_owned();
+                let given = String::from_utf8_lossy(&call.string(index)?).into_owned();
                 let found = names.iter().position(|name| *name == given);
-                found.ok_or_else(|| call.bad(place, &format!("invalid option '{given}'")))?
+                found.ok_or_else(|| call.bad(index, &format!("invalid option '{given}'")))?
             }
             (Setting::Integer(_, least, most, limit), _) => {
-                let given = usize::try_from(call.number(place)? as i64).ok();
+                let given = usize::try_from(call.number(index)? as i64).ok();
                 let wrong = || call.bad(1, &format!("expected integer between {least} and {most}"));
                 given.filter(|given| (least..=most).contains(given)).ok_or_else(wrong)?.min(limit)
             }

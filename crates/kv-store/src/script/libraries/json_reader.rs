@@ -5,7 +5,7 @@ use std::borrow::Cow;
 use mlua::{Lua, Table, Value};
 
 use super::json_settings::Settings;
-use super::{Arguments, Decoded, Failure, Result};
+use super::{Arguments, Decoded, LibraryError, Result};
 use crate::script::meter;
 
 pub(super) fn decode(call: &Arguments<'_>, settings: &Settings) -> Result {
@@ -56,9 +56,9 @@ impl<'a> Reader<'a> {
         let is_object = self.peek() == b'{';
         self.next += 1;
         if depth > self.settings.decode_depth {
-            let place = self.next;
+            let position = self.next;
             return Err(
-                format!("Found too many nested data structures ({depth}) at character {place}").into()
+                format!("Found too many nested data structures ({depth}) at character {position}").into()
             );
         }
         let lua = self.lua;
@@ -116,9 +116,9 @@ impl<'a> Reader<'a> {
 
     /// The error for the next token, which is not the wanted one.
     #[cold]
-    fn unexpected(&mut self, wanted: &str) -> Failure {
+    fn unexpected(&mut self, wanted: &str) -> LibraryError {
         let first = self.peek();
-        let place = self.next;
+        let index = self.next;
         let found = match first {
             b'{' => Ok("T_OBJ_BEGIN"),
             b'}' => Ok("T_OBJ_END"),
@@ -134,7 +134,7 @@ impl<'a> Reader<'a> {
                 _ => "T_NULL",
             }),
         };
-        expected(wanted, found.map_or_else(|wrong| wrong, |name| (name, place)))
+        expected(wanted, found.map_or_else(|wrong| wrong, |name| (name, index)))
     }
 
     /// Reads a number, `true`, `false` or `null`.
@@ -168,8 +168,8 @@ impl<'a> Reader<'a> {
             let length =
                 rest.iter().position(|byte| matches!(*byte, b'"' | b'\\' | END)).unwrap_or(rest.len());
             let plain = &rest[..length];
-            let place = self.next + length;
-            self.next = place + 1;
+            let index = self.next + length;
+            self.next = index + 1;
             match rest.get(length) {
                 Some(b'"') if unescaped.is_empty() => return Ok(plain.into()),
                 Some(b'"') => {
@@ -179,9 +179,9 @@ impl<'a> Reader<'a> {
                 Some(b'\\') => {
                     unescaped.reserve(length + 64);
                     unescaped.extend_from_slice(plain);
-                    self.escape(&mut unescaped).map_err(|reason| (reason, place))?;
+                    self.escape(&mut unescaped).map_err(|reason| (reason, index))?;
                 }
-                _ => return Err(("unexpected end of string", place)),
+                _ => return Err(("unexpected end of string", index)),
             }
         }
     }
@@ -226,8 +226,8 @@ impl<'a> Reader<'a> {
 }
 
 #[cold]
-fn expected(wanted: &str, (found, place): Wrong) -> Failure {
-    format!("Expected {wanted} but found {found} at character {}", place + 1).into()
+fn expected(wanted: &str, (found, index): Wrong) -> LibraryError {
+    format!("Expected {wanted} but found {found} at character {}", index + 1).into()
 }
 
 fn starts_with_word(text: &[u8], word: &str) -> bool {

@@ -137,15 +137,15 @@ impl Writer<'_> {
         meter::room(self.out.len() + text.len())?;
         meter::spend(text.len())?;
         self.out.push(b'"');
-        while let Some(place) = text.iter().position(|byte| ESCAPES[usize::from(*byte)] != 0) {
-            let byte = usize::from(text[place]);
-            self.out.extend_from_slice(&text[..place]);
+        while let Some(index) = text.iter().position(|byte| ESCAPES[usize::from(*byte)] != 0) {
+            let byte = usize::from(text[index]);
+            self.out.extend_from_slice(&text[..index]);
             self.out.extend_from_slice(&[b'\\', ESCAPES[byte]]);
             if ESCAPES[byte] == b'u' {
                 let digit = |half: usize| b"0123456789abcdef"[half];
                 self.out.extend_from_slice(&[b'0', b'0', digit(byte >> 4), digit(byte & 15)]);
             }
-            text = &text[place + 1..];
+            text = &text[index + 1..];
         }
         self.out.extend_from_slice(text);
         self.out.push(b'"');

@@ -42,30 +42,30 @@ impl State {
 }
 
 /// Why a function has no result: a message for the script, or an error of the virtual machine.
-pub(super) enum Failure {
+pub(super) enum LibraryError {
     Text(String),
     Lua(mlua::Error),
 }
 
-impl From<mlua::Error> for Failure {
-    fn from(error: mlua::Error) -> Failure {
-        Failure::Lua(error)
+impl From<mlua::Error> for LibraryError {
+    fn from(error: mlua::Error) -> LibraryError {
+        LibraryError::Lua(error)
     }
 }
 
-impl From<String> for Failure {
-    fn from(text: String) -> Failure {
-        Failure::Text(text)
+impl From<String> for LibraryError {
+    fn from(text: String) -> LibraryError {
+        LibraryError::Text(text)
     }
 }
 
-impl From<&str> for Failure {
-    fn from(text: &str) -> Failure {
-        Failure::Text(text.to_owned())
+impl From<&str> for LibraryError {
+    fn from(text: &str) -> LibraryError {
+        LibraryError::Text(text.to_owned())
     }
 }
 
-type Result<T = Vec<Value>> = std::result::Result<T, Failure>;
+type Result<T = Vec<Value>> = std::result::Result<T, LibraryError>;
 
 /// The arguments of a call, counted from 1.
 struct Arguments<'a> {
@@ -80,45 +80,45 @@ impl Arguments<'_> {
         self.values.len()
     }
 
-    fn get(&self, place: usize) -> &Value {
-        self.values.get(place - 1).unwrap_or(&Value::Nil)
+    fn get(&self, index: usize) -> &Value {
+        self.values.get(index - 1).unwrap_or(&Value::Nil)
     }
 
     /// The error for an argument that the function cannot use.
     #[cold]
-    fn bad(&self, place: usize, reason: &str) -> Failure {
-        format!("bad argument #{place} to '{}' ({reason})", self.name).into()
+    fn bad(&self, index: usize, reason: &str) -> LibraryError {
+        format!("bad argument #{index} to '{}' ({reason})", self.name).into()
     }
 
     #[cold]
-    fn wrong_type(&self, place: usize, expected: &str) -> Failure {
-        let found = self.values.get(place - 1).map_or("no value", type_name);
-        self.bad(place, &format!("{expected} expected, got {found}"))
+    fn wrong_type(&self, index: usize, expected: &str) -> LibraryError {
+        let found = self.values.get(index - 1).map_or("no value", type_name);
+        self.bad(index, &format!("{expected} expected, got {found}"))
     }
 
     #[inline]
-    fn number(&self, place: usize) -> Result<f64> {
-        super::values::number(self.lua, self.get(place)).ok_or_else(|| self.wrong_type(place, "number"))
+    fn number(&self, index: usize) -> Result<f64> {
+        super::values::number(self.lua, self.get(index)).ok_or_else(|| self.wrong_type(index, "number"))
     }
 
     /// A number as an integer; `default` if there is none.
     #[inline]
-    fn integer_or(&self, place: usize, default: i64) -> Result<i64> {
-        if self.get(place).is_nil() { Ok(default) } else { Ok(self.number(place)? as i64) }
+    fn integer_or(&self, index: usize, default: i64) -> Result<i64> {
+        if self.get(index).is_nil() { Ok(default) } else { Ok(self.number(index)? as i64) }
     }
 
     #[inline(always)]
-    fn string(&self, place: usize) -> Result<BorrowedBytes> {
-        match self.get(place) {
+    fn string(&self, index: usize) -> Result<BorrowedBytes> {
+        match self.get(index) {
             Value::String(text) => Ok(text.as_bytes()),
-            _ => self.coerced(place),
+            _ => self.coerced(index),
         }
     }
 
     #[cold]
-    fn coerced(&self, place: usize) -> Result<BorrowedBytes> {
-        let text = self.lua.coerce_string(self.get(place).clone())?;
-        text.map(|text| text.as_bytes()).ok_or_else(|| self.wrong_type(place, "string"))
+    fn coerced(&self, index: usize) -> Result<BorrowedBytes> {
+        let text = self.lua.coerce_string(self.get(index).clone())?;
+        text.map(|text| text.as_bytes()).ok_or_else(|| self.wrong_type(index, "string"))
     }
 
     /// The results of a function that returns one string.
@@ -237,8 +237,8 @@ fn add(
     let call = move |lua: &Lua, values: MultiValue| match function(&Arguments { lua, name, values: &values })
     {
         Ok(results) => Ok(mlua::Variadic::from(results)),
-        Err(Failure::Text(text)) => Err(Message::located(lua, &text)),
-        Err(Failure::Lua(error)) => Err(error),
+        Err(LibraryError::Text(text)) => Err(Message::located(lua, &text)),
+        Err(LibraryError::Lua(error)) => Err(error),
     };
     library.set(name, lua.create_function(call)?)
 }

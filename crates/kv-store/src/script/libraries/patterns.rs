@@ -6,7 +6,7 @@
 
 use mlua::{IntoLua as _, Lua, Value};
 
-use super::{Arguments, Failure, Function, Result};
+use super::{Arguments, Function, LibraryError, Result};
 use crate::script::meter;
 
 /// Most captures in a pattern.
@@ -32,8 +32,8 @@ pub(super) const ALL: &[(&str, Function)] = &[
 enum Length {
     /// Its end was not met yet.
     Open,
-    /// It gives its place.
-    Place,
+    /// It gives its position.
+    Position,
     Bytes(usize),
 }
 
@@ -70,8 +70,8 @@ impl<'a> Matcher<'a> {
     }
 
     /// A byte of the pattern; 0 behind its end.
-    fn at(&self, place: usize) -> u8 {
-        self.pattern.get(place).copied().unwrap_or(0)
+    fn at(&self, position: usize) -> u8 {
+        self.pattern.get(position).copied().unwrap_or(0)
     }
 
     /// The end of what the rest of the pattern matches at `text`.
@@ -90,7 +90,7 @@ impl<'a> Matcher<'a> {
             meter::spend(4)?;
             match (self.at(pattern), self.at(pattern + 1)) {
                 (0, _) => return Ok(Some(text)),
-                (b'(', b')') => return self.open(text, pattern + 2, Length::Place),
+                (b'(', b')') => return self.open(text, pattern + 2, Length::Position),
                 (b'(', _) => return self.open(text, pattern + 1, Length::Open),
                 (b')', _) => return self.close(text, pattern + 1),
                 (b'$', 0) => return Ok((text == self.text.len()).then_some(text)),
@@ -143,7 +143,7 @@ impl<'a> Matcher<'a> {
         }
     }
 
-    /// The place behind a single item.
+    /// The position behind a single item.
     fn item_end(&self, mut pattern: usize) -> Result<usize> {
         pattern += 1;
         match self.at(pattern - 1) {
@@ -177,7 +177,7 @@ impl<'a> Matcher<'a> {
         }
     }
 
-    /// Whether a set has a byte. `end` is the place of its `]`.
+    /// Whether a set has a byte. `end` is the position of its `]`.
     fn in_set(&self, byte: u8, mut pattern: usize, end: usize) -> bool {
         let is_negative = self.at(pattern + 1) == b'^';
         pattern += usize::from(is_negative) + 1;
@@ -211,12 +211,12 @@ impl<'a> Matcher<'a> {
             return Ok(None);
         }
         let mut count = 1;
-        for (place, byte) in self.text.iter().enumerate().skip(text + 1) {
+        for (position, byte) in self.text.iter().enumerate().skip(text + 1) {
             meter::spend(1)?;
             if *byte == close {
                 count -= 1;
                 if count == 0 {
-                    return Ok(Some(place + 1));
+                    return Ok(Some(position + 1));
                 }
             } else if *byte == open {
                 count += 1;
@@ -275,12 +275,13 @@ impl<'a> Matcher<'a> {
 
     /// `%1` and the like: the text of a capture again.
     fn repeated(&self, text: usize, digit: u8) -> Result<Option<usize>> {
-        let capture = usize::from(digit).checked_sub(usize::from(b'1')).filter(|place| *place < self.level);
+        let capture =
+            usize::from(digit).checked_sub(usize::from(b'1')).filter(|position| *position < self.level);
         let (start, length) = self.captures[capture.ok_or("invalid capture index")?];
         let length = match length {
             Length::Open => return Err("invalid capture index".into()),
             // In Lua its length is that of no text.
-            Length::Place => return Ok(None),
+            Length::Position => return Ok(None),
             Length::Bytes(length) => length,
         };
         meter::spend(length)?;
@@ -289,24 +290,24 @@ impl<'a> Matcher<'a> {
     }
 
     /// A capture of the match from `start` to `end`; the first one is all of it if there is none.
-    fn capture(&self, lua: &Lua, place: usize, start: usize, end: usize) -> Result<Value> {
+    fn capture(&self, lua: &Lua, position: usize, start: usize, end: usize) -> Result<Value> {
         let text = |start: usize, end: usize| {
             meter::spend(end - start)?;
             meter::string(lua, &self.text[start..end])
         };
-        if place >= self.level {
-            return if place == 0 { Ok(text(start, end)?) } else { Err("invalid capture index".into()) };
+        if position >= self.level {
+            return if position == 0 { Ok(text(start, end)?) } else { Err("invalid capture index".into()) };
         }
-        let (start, length) = self.captures[place];
+        let (start, length) = self.captures[position];
         match length {
             Length::Open => Err("unfinished capture".into()),
-            Length::Place => Ok(Value::Number((start + 1) as f64)),
+            Length::Position => Ok(Value::Number((start + 1) as f64)),
             Length::Bytes(length) => Ok(text(start, start + length)?),
         }
     }
 
     fn captures(&self, lua: &Lua, start: usize, end: usize) -> Result {
-        (0..self.level.max(1)).map(|place| self.capture(lua, place, start, end)).collect()
+        (0..self.level.max(1)).map(|position| self.capture(lua, position, start, end)).collect()
     }
 }
 
@@ -327,7 +328,7 @@ fn in_class(byte: u8, class: u8) -> bool {
     is_in == class.is_ascii_lowercase()
 }
 
-fn place(index: usize) -> Value {
+fn position(index: usize) -> Value {
     Value::Number(index as f64)
 }
 
@@ -348,21 +349,21 @@ fn find(call: &Arguments<'_>, is_find: bool) -> Result {
     };
     if is_find && is_plain() {
         let found = plain(&text[from..], pattern)?.map(|found| from + found);
-        return Ok(found.map_or(vec![Value::Nil], |at| vec![place(at + 1), place(at + pattern.len())]));
+        return Ok(found.map_or(vec![Value::Nil], |at| vec![position(at + 1), position(at + pattern.len())]));
     }
     let mut matcher = Matcher::new(text, pattern, true);
     let Some((start, end)) = matcher.first(from)? else { return Ok(vec![Value::Nil]) };
     if !is_find {
         return matcher.captures(call.lua, start, end);
     }
-    let mut values = vec![place(start + 1), place(end)];
+    let mut values = vec![position(start + 1), position(end)];
     if matcher.level > 0 {
         values.extend(matcher.captures(call.lua, start, end)?);
     }
     Ok(values)
 }
 
-/// The place of a text in another.
+/// The position of a text in another.
 fn plain(text: &[u8], wanted: &[u8]) -> Result<Option<usize>> {
     let Some(first) = wanted.first() else { return Ok(Some(0)) };
     let mut next = 0;
@@ -390,7 +391,7 @@ fn search(call: &Arguments<'_>) -> Result {
     let mut matcher = Matcher::new(text, pattern, matches!(call.get(4), Value::Boolean(true)));
     let found = if from > text.len() { None } else { matcher.first(from)? };
     let Some((start, end)) = found else { return Ok(vec![Value::Nil]) };
-    let mut values = vec![place(start + 1), place(end)];
+    let mut values = vec![position(start + 1), position(end)];
     values.extend(matcher.captures(call.lua, start, end)?);
     Ok(values)
 }
@@ -448,7 +449,7 @@ fn put_replacement(
             }
             digit @ b'1'..=b'9' => {
                 let value = matcher.capture(lua, usize::from(digit - b'1'), start, end)?;
-                let value = lua.coerce_string(value)?.ok_or(Failure::from("invalid capture index"))?;
+                let value = lua.coerce_string(value)?.ok_or(LibraryError::from("invalid capture index"))?;
                 meter::room(out.len() + value.as_bytes().len())?;
                 out.extend_from_slice(&value.as_bytes());
             }

@@ -138,34 +138,34 @@ fn pack(call: &Arguments<'_>) -> Result {
     let format = call.string(1)?;
     let mut format = Format::new(call, &format);
     let mut out = Vec::with_capacity(128);
-    let mut place = 1;
+    let mut index = 1;
     while let Some((item, padding)) = format.next(out.len())? {
         meter::room(out.len())?;
         if padding > 0 {
             out.resize(out.len() + padding, 0);
         }
         if !matches!(item, Item::Padding) {
-            place += 1;
+            index += 1;
         }
         match item {
             Item::Integer { bytes, .. } => {
-                let number = call.number(place)?;
+                let number = call.number(index)?;
                 let number = if number < 0.0 { truncated(number) } else { truncated_unsigned(number) as i64 };
                 format.put(&mut out, number as u64, bytes);
             }
-            Item::Float => format.put(&mut out, (call.number(place)? as f32).to_bits().into(), 4),
-            Item::Double => format.put(&mut out, call.number(place)?.to_bits(), 8),
+            Item::Float => format.put(&mut out, (call.number(index)? as f32).to_bits().into(), 4),
+            Item::Double => format.put(&mut out, call.number(index)?.to_bits(), 8),
             Item::Text => {
-                let text = call.string(place)?;
+                let text = call.string(index)?;
                 meter::room(out.len() + text.len())?;
                 out.extend_from_slice(&text);
                 out.push(0);
             }
             Item::Bytes(length) => {
-                let text = call.string(place)?;
+                let text = call.string(index)?;
                 let length = if length == 0 { text.len() } else { length };
                 meter::room(out.len().saturating_add(length))?;
-                out.extend_from_slice(text.get(..length).ok_or_else(|| call.bad(place, "string too short"))?);
+                out.extend_from_slice(text.get(..length).ok_or_else(|| call.bad(index, "string too short"))?);
             }
             Item::Padding => out.push(0),
         }
@@ -193,7 +193,7 @@ fn unpack(call: &Arguments<'_>) -> Result {
             Item::Double => (Some(Value::Number(f64::from_bits(format.bits(take(8)?)))), 8),
             Item::Text => {
                 let length = rest.iter().position(|byte| *byte == 0);
-                let length = length.ok_or_else(|| super::Failure::from("unfinished string in data"))?;
+                let length = length.ok_or_else(|| super::LibraryError::from("unfinished string in data"))?;
                 (Some(meter::string(call.lua, &rest[..length])?), length + 1)
             }
             Item::Bytes(mut length) => {

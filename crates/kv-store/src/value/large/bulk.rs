@@ -3,7 +3,7 @@
 
 use kv_protocol::command::edit::Edit;
 
-use super::{Large, Share, hash, key, ordinal, pair_hash, place};
+use super::{Large, Share, hash, key, ordinal, pair_hash, sort_key};
 use crate::value::record::{self, Record};
 use crate::value::tree::Leaves;
 use crate::value::{Kind, Pace};
@@ -56,7 +56,7 @@ impl<'a> Additions<'a> {
         let mut entries = Vec::new();
         for (offset, edit) in Edit::with_offsets(self.edits) {
             pace.step()?;
-            entries.push((if is_hashed { place(self.record(&edit).0).into() } else { 0 }, offset));
+            entries.push((if is_hashed { sort_key(self.record(&edit).0).into() } else { 0 }, offset));
         }
         pace.sort(&mut entries, |one, other| self.compare(one, other))?;
 
@@ -65,9 +65,9 @@ impl<'a> Additions<'a> {
         for same in entries.chunk_by(|one, other| self.compare(one, other).is_eq()) {
             pace.step()?;
             // The last edit of a field counts.
-            let (place, offset) = same[same.len() - 1];
+            let (sort_key, offset) = same[same.len() - 1];
             let (field, value) = self.record_at(offset);
-            let own = if is_hashed { key(&(place as u32).to_be_bytes(), field) } else { key(&[], field) };
+            let own = if is_hashed { key(&(sort_key as u32).to_be_bytes(), field) } else { key(&[], field) };
             fields.push((&own, value));
             large.bytes += record::size((&own, value));
             large.sum = large.sum.wrapping_add(hash((field, value)));

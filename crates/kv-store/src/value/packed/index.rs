@@ -26,7 +26,7 @@ pub(super) struct Index(Vec<Slot>);
 #[derive(Clone, Copy)]
 struct Slot(u16);
 
-/// Where adjacent records are. The place for a new record is empty.
+/// Where adjacent records are. The position for a new record is empty.
 #[derive(Clone, Debug)]
 pub(in crate::value) struct Span {
     /// The rank of the first record. A search in an intset, which has no index, leaves it 0.
@@ -48,7 +48,7 @@ impl Index {
         allocation_bytes(size_of_val(&self.0[..]))
     }
 
-    /// Returns the place of the bytes of the records with these ranks.
+    /// Returns the position of the bytes of the records with these ranks.
     pub(super) fn span(&self, ranks: Range<usize>) -> Range<usize> {
         let start = bytes(&self.0[..ranks.start]);
         start..start + bytes(&self.0[ranks])
@@ -72,8 +72,8 @@ impl Index {
         }
     }
 
-    /// Returns the place before the first record that `is_after`, by a binary search.
-    pub(super) fn place(&self, packed: &[u8], is_after: impl Fn(Record<'_>) -> bool) -> Span {
+    /// Returns the position before the first record that `is_after`, by a binary search.
+    pub(super) fn position(&self, packed: &[u8], is_after: impl Fn(Record<'_>) -> bool) -> Span {
         let mut ranks = 0..self.0.len();
         let mut start = 0;
         while !ranks.is_empty() {

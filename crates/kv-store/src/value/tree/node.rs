@@ -133,12 +133,12 @@ impl Node {
             }
             Body::Branch(children) => {
                 let children = Arc::make_mut(children);
-                let place = usize::from(path[0]);
-                let old_bytes = children[place].memory_bytes;
-                let edited = children[place].splice(&path[1..], splice);
-                let new_bytes = children[place].memory_bytes;
+                let index = usize::from(path[0]);
+                let old_bytes = children[index].memory_bytes;
+                let edited = children[index].splice(&path[1..], splice);
+                let new_bytes = children[index].memory_bytes;
                 if let Edited::Replaced(parts) = edited {
-                    let all = joined(&[&children[..place], &parts, &children[place + 1..]]);
+                    let all = joined(&[&children[..index], &parts, &children[index + 1..]]);
                     return self.replace(parents(all));
                 }
                 if new_bytes < old_bytes && children.windows(2).any(|pair| pair[0].can_join(&pair[1])) {

@@ -8,7 +8,7 @@ use fiber_runtime::JoinHandle;
 use fiber_runtime::sync::Spin;
 use kv_client::{ClerkError, Operation, Transaction, Watch, WatchError};
 use kv_protocol::command::{Change, Condition, Event};
-use kv_protocol::slots::{Elsewhere, ReshardRequest, SHARD_BIT, ShardId, slot};
+use kv_protocol::slots::{Redirect, ReshardRequest, SHARD_BIT, ShardId, slot};
 use kv_protocol::wire::proto::{KvWatchClient, WatchRequest};
 use kv_protocol::wire::shards;
 use kv_store::keyspace::Totals;
@@ -258,7 +258,7 @@ fn a_repeated_write_has_its_first_outcome_wherever_its_slot_is() {
         };
         let add = |sequence| send(sequence, Write::Increment { key: "n".into(), delta: 1 });
         let sum = |sum| Ok(Response::Written(Outcome::Integer(sum)));
-        let is_in = |shard| Err(Elsewhere { slot: slot(b"n"), owner: Some(shard) }.error());
+        let is_in = |shard| Err(Redirect { slot: slot(b"n"), owner: Some(shard) }.error());
         send(0, Write::OpenSession).unwrap();
         assert_eq!(add(1), sum(1));
         sharded.move_key("n", 1);

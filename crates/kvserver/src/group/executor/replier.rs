@@ -17,7 +17,7 @@ pub(super) struct Executed {
     /// Their entries, if they have any.
     pub(super) appending: Option<Appending<Outcome>>,
     /// Their changes count against the budget until they are applied.
-    pub(super) drafts: Charge,
+    pub(super) write_batches: Charge,
     /// Batches with the same number build on each other.
     pub(super) pipeline: u64,
     pub(super) term: Term,
@@ -26,7 +26,7 @@ pub(super) struct Executed {
 /// Answers the jobs of each batch when its entries are applied, in order, until the executor ends.
 pub(super) fn answer_batches(batches: &Receiver<Executed>, has_failed: &AtomicBool) {
     let mut failed_pipeline = None;
-    while let Ok(Executed { jobs, appending, drafts, pipeline, term }) = batches.recv() {
+    while let Ok(Executed { jobs, appending, write_batches, pipeline, term }) = batches.recv() {
         #[cfg(test)]
         if crate::group::tests::REPLIES_EARLY.get() {
             jobs.into_iter().for_each(|job| job.finish(Ok(End::Committed(&[]))));
@@ -34,7 +34,7 @@ pub(super) fn answer_batches(batches: &Receiver<Executed>, has_failed: &AtomicBo
         }
         assert!(failed_pipeline <= Some(pipeline), "pipeline {pipeline} follows {failed_pipeline:?}");
         let outcomes = appending.map(Appending::wait);
-        drop(drafts);
+        drop(write_batches);
         let end = match &outcomes {
             Some(Ok(outcomes)) => Ok(End::Committed(outcomes)),
             Some(Err(ProposeError::Overloaded)) => Err(JobError::Again),

@@ -60,13 +60,13 @@ impl JobBatch<'_> {
     /// Evicts one entry of keys if there is no room for a further key. If that is not enough, the
     /// next operation may use half of what was freed: it neither waits for the rest nor gets `OOM`.
     pub(super) fn evict_excess(&mut self) {
-        self.draft.set_memory_limit(self.room.limit);
+        self.write_batch.set_memory_limit(self.room.limit);
         let before = self.missing_bytes(DatabaseCounts::KEY_BYTES);
         let has_more = before > 0 && self.evict(DatabaseCounts::KEY_BYTES).is_some_and(|it| it.is_cut_short);
         let after = if has_more { self.missing_bytes(DatabaseCounts::KEY_BYTES) } else { 0 };
         self.room.is_behind = after > 0;
         if self.room.is_behind {
-            self.draft.set_memory_limit(self.room.limit + before.midpoint(after));
+            self.write_batch.set_memory_limit(self.room.limit + before.midpoint(after));
         }
     }
 
@@ -90,14 +90,14 @@ impl JobBatch<'_> {
 
     /// Begins an entry, and returns how many of `bytes` have no room.
     fn missing_bytes(&mut self, bytes: u64) -> u64 {
-        self.draft.begin(self.output.next_index());
-        self.draft.excess_bytes(bytes)
+        self.write_batch.begin(self.output.next_index());
+        self.write_batch.excess_bytes(bytes)
     }
 
     /// Fills the entry with evictions that make room for `bytes`. `None` if there are none.
     fn evict(&mut self, bytes: u64) -> Option<Evicted> {
-        let evicted = self.room.pool.as_mut()?.evict(&mut self.draft, bytes);
-        if evicted.keys == 0 || self.draft.stopped().is_some() {
+        let evicted = self.room.pool.as_mut()?.evict(&mut self.write_batch, bytes);
+        if evicted.keys == 0 || self.write_batch.stopped().is_some() {
             return None;
         }
         self.group.evicted.fetch_add(evicted.keys as u64, Ordering::Relaxed);

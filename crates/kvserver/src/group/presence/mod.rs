@@ -5,12 +5,12 @@
 //! ```text
 //!   node                                        leader
 //!   PRESENCE OPEN node former-id base      ──►  ends the former registration ──► new id, index
-//!   AWAIT id ticket since BLPOP ...        ──►  the reply, or "blocked"
+//!   AWAIT id req-id since BLPOP ...        ──►  the reply, or "blocked"
 //!        ◄── log: "ask again" (an offer)   ──   after a push; the element stays in its list
 //!   AWAIT ... (the claim)                  ──►  takes the element, and keeps the reply
-//!   PRESENCE POLL id index ticket...       ──►  removes these replies ──► the news after the index
-//!   PRESENCE CANCEL id ticket              ──►  the reply, if it has taken something
-//!   GIVEBACK id ticket reply BLPOP ...     ──►  puts the element back
+//!   PRESENCE POLL id index req-id...       ──►  removes these replies ──► the news after the index
+//!   PRESENCE CANCEL id req-id              ──►  the reply, if it has taken something
+//!   GIVEBACK id req-id reply BLPOP ...     ──►  puts the element back
 //! ```
 //!
 //! An element is taken only for a node that has shown itself alive since the element has arrived.
@@ -37,7 +37,7 @@ use kv_protocol::command::events::Topic;
 use kv_protocol::command::stop::Stop;
 use kv_protocol::command::write::MAX_VALUE_BYTES;
 use kv_protocol::command::{Call, Reply};
-use kv_store::keyspace::Draft;
+use kv_store::keyspace::WriteBatch;
 use kv_store::keyspace::reserved::{RESERVED_DATABASE, reply_key};
 use kv_store::redis::blocking::{self, AWAIT, GIVE_BACK, PRESENCE, decode_reply, encode_reply};
 use kv_store::redis::{self, Words, give_back};
@@ -81,14 +81,14 @@ impl BlockedClients {
     }
 
     /// Executes a request of a node. Null says that its registration has ended.
-    pub(super) fn execute(&mut self, draft: &mut Draft<'_>, call: &Call) -> redis::Result {
+    pub(super) fn execute(&mut self, write_batch: &mut WriteBatch<'_>, call: &Call) -> redis::Result {
         let words = Words(&call.words);
         if words.len() < 4 {
             return Err(redis::SYNTAX);
         }
         let is_presence = words.get(0) == PRESENCE;
         if is_presence && words.is(1, "open") {
-            return self.open(draft, words);
+            return self.open(write_batch, words);
         }
         let registration = number(words, if is_presence { 2 } else { 1 })?;
         if !self.registrations.has(registration) {
@@ -96,72 +96,83 @@ impl BlockedClients {
         }
         self.registrations.renew(registration);
         if !is_presence {
-            draft.within(call.database, |draft| self.execute_once(draft, registration, words))
+            write_batch
+                .within(call.database, |write_batch| self.execute_once(write_batch, registration, words))
         } else if words.is(1, "cancel") {
-            let ticket = number(words, 3)?;
-            let was_blocked = self.queues.remove(ticket).is_some();
-            Ok(kept_answer(draft, ticket).unwrap_or(redis::flag(was_blocked)))
+            let request_id = number(words, 3)?;
+            let was_blocked = self.queues.remove(request_id).is_some();
+            Ok(kept_answer(write_batch, request_id).unwrap_or(redis::flag(was_blocked)))
         } else if words.is(1, "poll") {
-            self.poll(draft, registration, words)
+            self.poll(write_batch, registration, words)
         } else {
-            count_subscribers(draft, registration, words)
+            count_subscribers(write_batch, registration, words)
         }
     }
 
     /// Returns the registration and the index, and a third number if replies are kept. A node of
     /// 0.3.0 sends no base.
-    fn open(&mut self, draft: &mut Draft<'_>, words: Words<'_>) -> redis::Result {
+    fn open(&mut self, write_batch: &mut WriteBatch<'_>, words: Words<'_>) -> redis::Result {
         let node = NodeId(number(words, 2)?);
         let base = (words.len() > 4).then(|| number(words, 4)).transpose()?;
-        self.end_registration(draft, number(words, 3)?);
+        self.end_registration(write_batch, number(words, 3)?);
         let registration = self.registrations.open(node, base);
-        let mut parts = vec![integer(registration), integer(draft.seen_revision())];
+        let mut parts = vec![integer(registration), integer(write_batch.seen_revision())];
         if self.registrations.keeps_replies(registration) {
             parts.push(Reply::Integer(1));
         }
         Ok(Reply::Array(parts))
     }
 
-    /// Returns the index, and then the index and the ticket of each notice that the node lacks.
-    fn poll(&mut self, draft: &mut Draft<'_>, registration: u64, words: Words<'_>) -> redis::Result {
+    /// Returns the index, and then the index and the request ID of each event that the node lacks.
+    fn poll(
+        &mut self,
+        write_batch: &mut WriteBatch<'_>,
+        registration: u64,
+        words: Words<'_>,
+    ) -> redis::Result {
         for index in 4..words.len() {
             let key = reply_key(number(words, index)?);
-            if draft.get_from(RESERVED_DATABASE, &key).is_some() {
-                draft.apply(Effect::Remove { database: RESERVED_DATABASE, key });
+            if write_batch.get_from(RESERVED_DATABASE, &key).is_some() {
+                write_batch.apply(Effect::Remove { database: RESERVED_DATABASE, key });
             }
         }
         let news = self.registrations.news_after(registration, number(words, 3)?).flatten();
-        Ok(Reply::Array([draft.seen_revision()].into_iter().chain(news).map(integer).collect()))
+        Ok(Reply::Array([write_batch.seen_revision()].into_iter().chain(news).map(integer).collect()))
     }
 
-    /// Executes `AWAIT` or `GIVEBACK`, unless its ticket has a reply already.
-    fn execute_once(&mut self, draft: &mut Draft<'_>, registration: u64, words: Words<'_>) -> redis::Result {
-        let ticket = number(words, 2)?;
-        if let Some(answer) = kept_answer(draft, ticket) {
+    /// Executes `AWAIT` or `GIVEBACK`, unless its request ID has a reply already.
+    fn execute_once(
+        &mut self,
+        write_batch: &mut WriteBatch<'_>,
+        registration: u64,
+        words: Words<'_>,
+    ) -> redis::Result {
+        let request_id = number(words, 2)?;
+        if let Some(answer) = kept_answer(write_batch, request_id) {
             tracing::debug!("a kept reply is returned again");
             return Ok(answer);
         }
         if words.get(0) == AWAIT {
-            return self.begin(draft, registration, ticket, number(words, 3)?, words.tail(4));
+            return self.begin(write_batch, registration, request_id, number(words, 3)?, words.tail(4));
         }
         let undelivered = decode_reply(words.get(3).clone()).ok_or(redis::SYNTAX)?;
-        let reply = give_back::execute(draft, words.tail(4), &undelivered);
-        Ok(self.answer(draft, registration, ticket, reply))
+        let reply = give_back::execute(write_batch, words.tail(4), &undelivered);
+        Ok(self.answer(write_batch, registration, request_id, reply))
     }
 
     /// Returns `[reply]`, or `[index, since, words]` if the client is blocked.
     fn begin(
         &mut self,
-        draft: &mut Draft<'_>,
+        write_batch: &mut WriteBatch<'_>,
         registration: u64,
-        ticket: u64,
+        request_id: u64,
         since: u64,
         words: &[Bytes],
     ) -> redis::Result {
         // The words may be part of a large buffer.
         let pinned: Vec<Bytes> =
-            blocking::pinned(draft, words).iter().map(|it| Bytes::copy_from_slice(it)).collect();
-        let database = draft.database();
+            blocking::pinned(write_batch, words).iter().map(|it| Bytes::copy_from_slice(it)).collect();
+        let database = write_batch.database();
         let needs = blocking::needs(&pinned).ok_or(redis::SYNTAX)?;
         let queues: Vec<_> = needs
             .into_iter()
@@ -169,116 +180,122 @@ impl BlockedClients {
             .collect();
         assert!(
             self.registrations.has(registration),
-            "request {ticket} waits without its registration {registration}"
+            "request {request_id} waits without its registration {registration}"
         );
         self.turns += 1;
-        let (turn, former) = match self.queues.remove(ticket) {
+        let (turn, former) = match self.queues.remove(request_id) {
             Some(former) => (former.turn, former.state),
-            None => ((if since == 0 { draft.time() } else { since }, self.turns), State::Asleep),
+            None => ((if since == 0 { write_batch.time() } else { since }, self.turns), State::Asleep),
         };
         let state = match former.offer() {
             Some(queue) if self.queues.has_offer_before(queue, turn) => {
                 State::Claimed { queue: queue.clone(), tick: self.registrations.now() }
             }
             offer => {
-                let must_queue = offer.is_none() && self.queues.has_offered_all(draft, &queues);
-                match attempt(draft, database, words) {
+                let must_queue = offer.is_none() && self.queues.has_offered_all(write_batch, &queues);
+                match attempt(write_batch, database, words) {
                     None => {}
-                    Some(reply) if must_queue && has_succeeded(draft, &reply) => draft.undo(),
-                    Some(reply) => return Ok(self.answer(draft, registration, ticket, reply)),
+                    Some(reply) if must_queue && has_succeeded(write_batch, &reply) => write_batch.undo(),
+                    Some(reply) => return Ok(self.answer(write_batch, registration, request_id, reply)),
                 }
                 State::Asleep
             }
         };
         let shown = Reply::Array(pinned.iter().cloned().map(Reply::Bulk).collect());
         self.queues.insert(
-            ticket,
+            request_id,
             Waiter { registration, turn, call: Call { database, words: pinned }, queues, state },
         );
-        Ok(Reply::Array(vec![integer(draft.seen_revision()), integer(turn.0), shown]))
+        Ok(Reply::Array(vec![integer(write_batch.seen_revision()), integer(turn.0), shown]))
     }
 
     /// Returns `[reply]`, and logs the reply if its command has changed something.
-    fn answer(&self, draft: &mut Draft<'_>, registration: u64, ticket: u64, reply: Reply) -> Reply {
-        if draft.effect_bytes() > 0 {
-            self.log_reply(draft, registration, ticket, &reply);
+    fn answer(
+        &self,
+        write_batch: &mut WriteBatch<'_>,
+        registration: u64,
+        request_id: u64,
+        reply: Reply,
+    ) -> Reply {
+        if write_batch.effect_bytes() > 0 {
+            self.log_reply(write_batch, registration, request_id, &reply);
         }
         Reply::Array(vec![reply])
     }
 
     /// Adds the reply to the entry that has the effects of its command.
-    fn log_reply(&self, draft: &mut Draft<'_>, registration: u64, ticket: u64, reply: &Reply) {
+    fn log_reply(&self, write_batch: &mut WriteBatch<'_>, registration: u64, request_id: u64, reply: &Reply) {
         let reply = encode_reply(reply);
         if !self.registrations.keeps_replies(registration) {
-            draft.apply(Effect::Served { ticket, reply });
+            write_batch.apply(Effect::Served { request_id, reply });
         } else if reply.len() > MAX_VALUE_BYTES {
-            draft.stop(Stop::Effects);
+            write_batch.stop(Stop::Effects);
         } else {
-            let deadline = draft.time() + REPLY_TTL.as_millis() as u64;
-            draft.apply(Effect::Kept { ticket, reply, deadline });
+            let deadline = write_batch.time() + REPLY_TTL.as_millis() as u64;
+            write_batch.apply(Effect::Kept { request_id, reply, deadline });
         }
     }
 
-    fn end_registration(&mut self, draft: &mut Draft<'_>, registration: u64) {
+    fn end_registration(&mut self, write_batch: &mut WriteBatch<'_>, registration: u64) {
         if !self.registrations.has(registration) {
             return;
         }
         self.registrations.remove(registration);
         self.queues.remove_registration(registration);
-        if let Some(audience) = draft.audience_mut() {
-            audience.forget(registration);
+        if let Some(subscriber_counts) = write_batch.subscriber_counts_mut() {
+            subscriber_counts.forget(registration);
         }
     }
 
     /// Ends the registrations and the offers that have timed out, and notes the streams that have
     /// expired.
-    pub(super) fn tick(&mut self, draft: &mut Draft<'_>, round_trip: Duration, lost: &[NodeId]) {
+    pub(super) fn tick(&mut self, write_batch: &mut WriteBatch<'_>, round_trip: Duration, lost: &[NodeId]) {
         for registration in self.registrations.tick(round_trip, lost) {
             tracing::debug!("the lease of a node has expired");
-            self.end_registration(draft, registration);
+            self.end_registration(write_batch, registration);
         }
-        while let Some((tick, ticket)) = self.queues.oldest_offer()
+        while let Some((tick, request_id)) = self.queues.oldest_offer()
             && self.registrations.has_offer_expired(tick)
         {
             tracing::debug!("an offer to a blocked client has expired");
             // The offer has asked its node to ask again.
-            let waiter = self.queues.remove(ticket).expect("an offer has its waiter");
+            let waiter = self.queues.remove(request_id).expect("an offer has its waiter");
             self.registrations.note_missed_offer(waiter.registration, tick);
         }
-        self.queues.note_time(draft.time());
+        self.queues.note_time(write_batch.time());
     }
 }
 
 /// `PRESENCE RENEW registration 0 (topic name count)...` has the subscribers that have changed.
-fn count_subscribers(draft: &mut Draft<'_>, registration: u64, words: Words<'_>) -> redis::Result {
+fn count_subscribers(write_batch: &mut WriteBatch<'_>, registration: u64, words: Words<'_>) -> redis::Result {
     for index in (4..words.len().saturating_sub(2)).step_by(3) {
         let topic = Topic::ALL.get(number(words, index)? as usize).ok_or(redis::SYNTAX)?;
         let count = number(words, index + 2)?;
-        if let Some(audience) = draft.audience_mut() {
-            audience.set(registration, *topic, words.get(index + 1), count);
+        if let Some(subscriber_counts) = write_batch.subscriber_counts_mut() {
+            subscriber_counts.set(registration, *topic, words.get(index + 1), count);
         }
     }
-    Ok(integer(draft.seen_revision()))
+    Ok(integer(write_batch.seen_revision()))
 }
 
-/// Returns `[reply]` if the state has a reply for the ticket.
-fn kept_answer(draft: &Draft<'_>, ticket: u64) -> Option<Reply> {
-    let kept = draft.get_from(RESERVED_DATABASE, &reply_key(ticket))?;
+/// Returns `[reply]` if the state has a reply for the request ID.
+fn kept_answer(write_batch: &WriteBatch<'_>, request_id: u64) -> Option<Reply> {
+    let kept = write_batch.get_from(RESERVED_DATABASE, &reply_key(request_id))?;
     Some(Reply::Array(vec![decode_reply(kept.value.into_string()?)?]))
 }
 
 /// Executes a blocking command. `None` if it finds nothing.
-fn attempt(draft: &mut Draft<'_>, database: u8, words: &[Bytes]) -> Option<Reply> {
-    let reply = draft.within(database, |draft| redis::execute(draft, words));
-    if matches!(reply, Reply::Null | Reply::NullArray) && draft.stopped().is_none() {
+fn attempt(write_batch: &mut WriteBatch<'_>, database: u8, words: &[Bytes]) -> Option<Reply> {
+    let reply = write_batch.within(database, |write_batch| redis::execute(write_batch, words));
+    if matches!(reply, Reply::Null | Reply::NullArray) && write_batch.stopped().is_none() {
         tracing::debug!("a blocking command finds nothing");
         return None;
     }
     Some(reply)
 }
 
-fn has_succeeded(draft: &Draft<'_>, reply: &Reply) -> bool {
-    draft.stopped().is_none() && !matches!(reply, Reply::Error(_))
+fn has_succeeded(write_batch: &WriteBatch<'_>, reply: &Reply) -> bool {
+    write_batch.stopped().is_none() && !matches!(reply, Reply::Error(_))
 }
 
 fn number(words: Words<'_>, index: usize) -> redis::Result<u64> {

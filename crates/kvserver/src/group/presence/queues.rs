@@ -11,7 +11,7 @@ use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use bytes::Bytes;
 use kv_protocol::command::Call;
 use kv_protocol::slots::slot;
-use kv_store::keyspace::Draft;
+use kv_store::keyspace::WriteBatch;
 use kv_store::keyspace::reserved::OWNERSHIP;
 use kv_store::redis::blocking::{Supply, Wanted};
 use kv_store::value::stream::Id;
@@ -59,7 +59,7 @@ pub(super) struct Queues {
     queues: BTreeMap<QueueName, Queue>,
     /// The queues in which a client may have to be served, each once.
     ready: VecDeque<QueueName>,
-    /// The tick and the ticket of each waiter in [`State::Offered`].
+    /// The tick and the request ID of each waiter in [`State::Offered`].
     offers: BTreeSet<(u64, u64)>,
     /// When the streams of consumer groups expire.
     deadlines: BTreeSet<(u64, QueueName)>,
@@ -76,13 +76,13 @@ pub(super) struct Queue {
 }
 
 impl QueueName {
-    pub(super) fn supply(&self, draft: &Draft<'_>, after: Id) -> Supply {
-        self.wanted.supply(draft.get_from(self.database, &self.key).as_ref(), after)
+    pub(super) fn supply(&self, write_batch: &WriteBatch<'_>, after: Id) -> Supply {
+        self.wanted.supply(write_batch.get_from(self.database, &self.key).as_ref(), after)
     }
 
     /// Whether the slot of its key is frozen, or in another shard.
-    pub(super) fn has_moved(&self, draft: &Draft<'_>) -> bool {
-        draft.ownership().is_some_and(|own| !own.serves(slot(&self.key)))
+    pub(super) fn has_moved(&self, write_batch: &WriteBatch<'_>) -> bool {
+        write_batch.ownership().is_some_and(|own| !own.serves(slot(&self.key)))
     }
 }
 
@@ -110,8 +110,8 @@ impl Queues {
         self.waiters.len()
     }
 
-    pub(super) fn waiter(&self, ticket: u64) -> &Waiter {
-        &self.waiters[&ticket]
+    pub(super) fn waiter(&self, request_id: u64) -> &Waiter {
+        &self.waiters[&request_id]
     }
 
     /// Returns a queue that is about to change.
@@ -121,66 +121,66 @@ impl Queues {
         queue
     }
 
-    pub(super) fn insert(&mut self, ticket: u64, waiter: Waiter) {
+    pub(super) fn insert(&mut self, request_id: u64, waiter: Waiter) {
         if let Some(name) = waiter.state.offer() {
-            let other = self.change(name).offers.insert(waiter.turn, ticket);
+            let other = self.change(name).offers.insert(waiter.turn, request_id);
             assert_eq!(other, None, "turn {:?} has another offer", waiter.turn);
         } else {
             for (name, after) in &waiter.queues {
-                let other = self.change(name).asleep.insert((*after, waiter.turn), ticket);
+                let other = self.change(name).asleep.insert((*after, waiter.turn), request_id);
                 assert_eq!(other, None, "turn {:?} has another waiter", waiter.turn);
             }
         }
         if let State::Offered { tick, .. } = waiter.state {
-            let is_new = self.offers.insert((tick, ticket));
-            assert!(is_new, "request {ticket} has two offers of tick {tick}");
+            let is_new = self.offers.insert((tick, request_id));
+            assert!(is_new, "request {request_id} has two offers of tick {tick}");
         }
-        let former = self.waiters.insert(ticket, waiter);
-        assert!(former.is_none(), "ticket {ticket} waits twice");
+        let former = self.waiters.insert(request_id, waiter);
+        assert!(former.is_none(), "ticket {request_id} waits twice");
     }
 
-    pub(super) fn remove(&mut self, ticket: u64) -> Option<Waiter> {
-        let waiter = self.waiters.remove(&ticket)?;
+    pub(super) fn remove(&mut self, request_id: u64) -> Option<Waiter> {
+        let waiter = self.waiters.remove(&request_id)?;
         if let Some(name) = waiter.state.offer() {
             let removed = self.change(name).offers.remove(&waiter.turn);
-            assert_eq!(removed, Some(ticket), "turn {:?} has another offer", waiter.turn);
+            assert_eq!(removed, Some(request_id), "turn {:?} has another offer", waiter.turn);
         } else {
             for (name, after) in &waiter.queues {
                 let removed = self.change(name).asleep.remove(&(*after, waiter.turn));
-                assert_eq!(removed, Some(ticket), "turn {:?} has another waiter", waiter.turn);
+                assert_eq!(removed, Some(request_id), "turn {:?} has another waiter", waiter.turn);
             }
         }
         if let State::Offered { tick, .. } = waiter.state {
-            let was_listed = self.offers.remove(&(tick, ticket));
-            assert!(was_listed, "request {ticket} has no offer of tick {tick}");
+            let was_listed = self.offers.remove(&(tick, request_id));
+            assert!(was_listed, "request {request_id} has no offer of tick {tick}");
         }
         Some(waiter)
     }
 
-    pub(super) fn set_state(&mut self, ticket: u64, state: State) {
-        let waiter = self.remove(ticket).expect("only a waiter has a state");
-        self.insert(ticket, Waiter { state, ..waiter });
+    pub(super) fn set_state(&mut self, request_id: u64, state: State) {
+        let waiter = self.remove(request_id).expect("only a waiter has a state");
+        self.insert(request_id, Waiter { state, ..waiter });
     }
 
     pub(super) fn remove_registration(&mut self, registration: u64) {
         let own = self.waiters.iter().filter(|(_, waiter)| waiter.registration == registration);
-        for ticket in own.map(|(ticket, _)| *ticket).collect::<Vec<_>>() {
-            self.remove(ticket);
+        for request_id in own.map(|(request_id, _)| *request_id).collect::<Vec<_>>() {
+            self.remove(request_id);
         }
     }
 
-    /// The tick and the ticket of the oldest offer without a claim.
+    /// The tick and the request ID of the oldest offer without a claim.
     pub(super) fn oldest_offer(&self) -> Option<(u64, u64)> {
         self.offers.first().copied()
     }
 
-    /// The queues with offers whose keys the entry of a draft changes.
-    pub(super) fn changed_offers(&self, draft: &Draft<'_>) -> Vec<(&QueueName, &Queue)> {
+    /// The queues with offers whose keys the entry of a write batch changes.
+    pub(super) fn changed_offers(&self, write_batch: &WriteBatch<'_>) -> Vec<(&QueueName, &Queue)> {
         let mut changed = Vec::new();
-        for database in draft.changes().emptied() {
+        for database in write_batch.changes().emptied() {
             changed.extend(self.queues.iter().filter(|(name, _)| name.database == database));
         }
-        for (database, key, _) in draft.changes().keys.iter() {
+        for (database, key, _) in write_batch.changes().keys.iter() {
             let first = QueueName { database: *database, key: key.clone(), wanted: Wanted::Element };
             let later = self.queues.range(first..);
             changed.extend(later.take_while(|(name, _)| name.database == *database && name.key == key));
@@ -194,24 +194,24 @@ impl Queues {
     }
 
     /// Whether some queues have offers, and no element beyond them.
-    pub(super) fn has_offered_all(&self, draft: &Draft<'_>, queues: &[(QueueName, Id)]) -> bool {
+    pub(super) fn has_offered_all(&self, write_batch: &WriteBatch<'_>, queues: &[(QueueName, Id)]) -> bool {
         let offers = |name| self.queues.get(name).map_or(0, |queue: &Queue| queue.offers.len());
         queues.iter().any(|(name, _)| offers(name) > 0)
             && queues.iter().all(|(name, after)| {
-                matches!(name.supply(draft, *after), Supply::Elements(count) if count <= offers(name))
+                matches!(name.supply(write_batch, *after), Supply::Elements(count) if count <= offers(name))
             })
     }
 
-    /// Notes the keys that the entry of a draft changes. With `only_consumes`, it gives the readers
-    /// of streams nothing new.
-    pub(super) fn note_changes(&mut self, draft: &Draft<'_>, only_consumes: bool) {
-        let changes = draft.changes();
+    /// Notes the keys that the entry of a write batch changes. With `only_consumes`, it gives the
+    /// readers of streams nothing new.
+    pub(super) fn note_changes(&mut self, write_batch: &WriteBatch<'_>, only_consumes: bool) {
+        let changes = write_batch.changes();
         for database in changes.emptied() {
             self.note_all(|name| name.database == database);
         }
         for (database, key, _) in changes.keys.iter() {
             if key == OWNERSHIP {
-                self.note_all(|name| name.has_moved(draft));
+                self.note_all(|name| name.has_moved(write_batch));
             }
             let first = QueueName { database: *database, key: key.clone(), wanted: Wanted::Element };
             for (name, queue) in self.queues.range_mut(first..) {
@@ -248,7 +248,7 @@ impl Queues {
     }
 
     /// Notes that the first ready queue has nobody to serve.
-    pub(super) fn finish_ready(&mut self, draft: &Draft<'_>) {
+    pub(super) fn finish_ready(&mut self, write_batch: &WriteBatch<'_>) {
         let name = self.ready.pop_front().expect("a queue is ready");
         let queue = self.queues.get_mut(&name).expect("a ready queue exists");
         assert!(queue.is_ready, "{name:?} is listed as ready, and is not");
@@ -257,7 +257,7 @@ impl Queues {
         if queue.asleep.is_empty() && queue.offers.is_empty() {
             self.queues.remove(&name);
         } else if let Wanted::Group(_) = name.wanted {
-            queue.deadline = draft.get_from(name.database, &name.key).map_or(0, |item| item.deadline);
+            queue.deadline = write_batch.get_from(name.database, &name.key).map_or(0, |item| item.deadline);
             if queue.deadline != 0 {
                 self.deadlines.insert((queue.deadline, name));
             }

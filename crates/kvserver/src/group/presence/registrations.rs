@@ -49,7 +49,7 @@ struct Registration {
     renewed: u64,
     /// It has missed an offer, and sent nothing since.
     is_unresponsive: bool,
-    /// The index and the ticket of each notice that the node may lack, until its next poll.
+    /// The index and the request ID of each event that the node may lack, until its next poll.
     news: VecDeque<[u64; 2]>,
 }
 
@@ -99,7 +99,7 @@ impl Registrations {
         self.can_keep_replies && self.all[&id].base.is_some()
     }
 
-    /// Whether its node is the leader, or has forwarded the batch with the ticket `forwarded`.
+    /// Whether its node is the leader, or has forwarded the batch with the request ID `forwarded`.
     pub(super) fn is_alive(&self, id: u64, forwarded: u64) -> bool {
         let Some(base) = self.all[&id].base else { return false };
         base == self.own_base || (self.can_keep_replies && Receipts::has_issued(base, forwarded))
@@ -116,9 +116,9 @@ impl Registrations {
         registration.is_unresponsive = !polls || registration.renewed <= offered + OFFER_TICKS / 2;
     }
 
-    pub(super) fn note_news(&mut self, id: u64, index: u64, ticket: u64) {
+    pub(super) fn note_news(&mut self, id: u64, index: u64, request_id: u64) {
         if self.keeps_replies(id) {
-            self.get_mut(id).news.push_back([index, ticket]);
+            self.get_mut(id).news.push_back([index, request_id]);
         }
     }
 

@@ -6,14 +6,14 @@
 use bytes::Bytes;
 use kv_protocol::command::effect::Effect;
 use kv_protocol::command::{Call, Reply};
-use kv_store::keyspace::Draft;
+use kv_store::keyspace::WriteBatch;
 use kv_store::redis::blocking::{Supply, Wanted, encode_reply, only_consumes, only_discards};
 use kv_store::value::stream::Id;
 
 use super::queues::{Queue, QueueName, State};
 use super::{BlockedClients, Sockets, attempt, takes};
 
-/// Notices that change no key share an entry, up to about so many bytes.
+/// Events that change no key share an entry, up to about so many bytes.
 const SHARED_ENTRY_BYTES: usize = 16 << 10;
 
 /// If the replies to the readers of a stream are longer together, their nodes ask again instead.
@@ -44,103 +44,105 @@ impl BlockedClients {
     }
 
     /// See [`Queues::note_changes`](super::Queues::note_changes).
-    pub(in crate::group) fn note_changes(&mut self, draft: &Draft<'_>, only_consumes: bool) {
-        self.queues.note_changes(draft, only_consumes);
+    pub(in crate::group) fn note_changes(&mut self, write_batch: &WriteBatch<'_>, only_consumes: bool) {
+        self.queues.note_changes(write_batch, only_consumes);
     }
 
-    /// Looks whether `calls`, which have made the entry of a draft, discard an element that is on
-    /// offer. Redis would have served its client first, and without that nobody gets the element.
-    /// So such offers count as claimed. Returns whether there are any.
-    pub(in crate::group) fn claim_discarded(&mut self, draft: &Draft<'_>, calls: &[Call]) -> bool {
+    /// Looks whether `calls`, which have made the entry of a write batch, discard an element that
+    /// is on offer. Redis would have served its client first, and without that nobody gets the
+    /// element. So such offers count as claimed. Returns whether there are any.
+    pub(in crate::group) fn claim_discarded(&mut self, write_batch: &WriteBatch<'_>, calls: &[Call]) -> bool {
         if self.queues.oldest_offer().is_none()
             || calls.iter().any(|it| takes(it) || only_consumes(&it.words))
         {
             return false;
         }
         let mut claims = Vec::new();
-        for (name, queue) in self.queues.changed_offers(draft) {
+        for (name, queue) in self.queues.changed_offers(write_batch) {
             let is_group = matches!(name.wanted, Wanted::Group(_));
             // With `MAXLEN`, new entries may have taken the place of those on offer.
             let adds = |call: &&Call| matches!(&call.words[..], [command, key, ..] if command.eq_ignore_ascii_case(b"xadd") && *key == name.key);
             let needed = queue.offers.len() + calls.iter().filter(adds).count();
             let has_enough =
-                matches!(name.supply(draft, Id::ZERO), Supply::Elements(count) if count >= needed);
+                matches!(name.supply(write_batch, Id::ZERO), Supply::Elements(count) if count >= needed);
             if !has_enough && (is_group || calls.iter().all(|call| only_discards(&call.words))) {
-                claims.extend(queue.offers.values().map(|ticket| (*ticket, name.clone())));
+                claims.extend(queue.offers.values().map(|request_id| (*request_id, name.clone())));
             }
         }
         // Without a kept reply, the node's own claim would take a second element.
-        if !claims
-            .iter()
-            .all(|(ticket, _)| self.registrations.keeps_replies(self.queues.waiter(*ticket).registration))
-        {
+        if !claims.iter().all(|(request_id, _)| {
+            self.registrations.keeps_replies(self.queues.waiter(*request_id).registration)
+        }) {
             return false;
         }
-        for (ticket, queue) in &claims {
+        for (request_id, queue) in &claims {
             tracing::debug!("an element on offer is served before it is discarded");
-            self.queues
-                .set_state(*ticket, State::Claimed { queue: queue.clone(), tick: self.registrations.now() });
+            self.queues.set_state(
+                *request_id,
+                State::Claimed { queue: queue.clone(), tick: self.registrations.now() },
+            );
         }
         !claims.is_empty()
     }
 
-    /// Serves the next clients in the entry of a new draft, which may stay empty. `forwarded` is
-    /// the ticket of the batch that is being executed. `fits` says whether the log takes an entry.
+    /// Serves the next clients in the entry of a new write batch, which may stay empty. `forwarded`
+    /// is the request ID of the batch that is being executed. `fits` says whether the log takes an
+    /// entry.
     pub(in crate::group) fn serve_some(
         &mut self,
-        draft: &mut Draft<'_>,
+        write_batch: &mut WriteBatch<'_>,
         forwarded: u64,
         sockets: &Sockets,
-        fits: impl Fn(&Draft<'_>) -> bool,
+        fits: impl Fn(&WriteBatch<'_>) -> bool,
     ) {
-        while draft.effect_bytes() < SHARED_ENTRY_BYTES
+        while write_batch.effect_bytes() < SHARED_ENTRY_BYTES
             && let Some((name, queue)) = self.queues.first_ready()
         {
-            draft.pass_key();
-            draft.restart_meter();
-            let Some((ticket, step)) = self.next_step(draft, name, queue, forwarded) else {
-                self.queues.finish_ready(draft);
+            write_batch.pass_key();
+            write_batch.restart_meter();
+            let Some((request_id, step)) = self.next_step(write_batch, name, queue, forwarded) else {
+                self.queues.finish_ready(write_batch);
                 continue;
             };
             let queue = name.clone();
             let tick = self.registrations.now();
             match step {
-                Step::Take if draft.effect_bytes() > 0 => return,
-                Step::Take if sockets.has_left(ticket) => self.dismiss(draft, ticket),
-                Step::Take => return self.take(draft, ticket, fits),
-                Step::Read(readers) => self.read(draft, ticket, readers),
+                Step::Take if write_batch.effect_bytes() > 0 => return,
+                Step::Take if sockets.has_left(request_id) => self.dismiss(write_batch, request_id),
+                Step::Take => return self.take(write_batch, request_id, fits),
+                Step::Read(readers) => self.read(write_batch, request_id, readers),
                 Step::Offer => {
-                    self.notify(draft, ticket, Bytes::new());
-                    self.queues.set_state(ticket, State::Offered { queue, tick });
+                    self.notify(write_batch, request_id, Bytes::new());
+                    self.queues.set_state(request_id, State::Offered { queue, tick });
                 }
-                Step::Claim => self.queues.set_state(ticket, State::Claimed { queue, tick }),
-                Step::Dismiss => self.dismiss(draft, ticket),
+                Step::Claim => self.queues.set_state(request_id, State::Claimed { queue, tick }),
+                Step::Dismiss => self.dismiss(write_batch, request_id),
             }
         }
     }
 
     fn next_step(
         &self,
-        draft: &Draft<'_>,
+        write_batch: &WriteBatch<'_>,
         name: &QueueName,
         queue: &Queue,
         forwarded: u64,
     ) -> Option<(u64, Step)> {
-        if let Some(&ticket) = queue.offers.values().next()
-            && let waiter = self.queues.waiter(ticket)
+        if let Some(&request_id) = queue.offers.values().next()
+            && let waiter = self.queues.waiter(request_id)
             && let State::Claimed { tick, .. } = waiter.state
         {
             let is_alive = self.registrations.is_alive(waiter.registration, forwarded)
                 || !self.registrations.has_claim_expired(tick);
-            return Some((ticket, if is_alive { Step::Take } else { Step::Offer }));
+            return Some((request_id, if is_alive { Step::Take } else { Step::Offer }));
         }
-        let (&(after, _), &ticket) = queue.asleep.first_key_value()?;
-        if name.has_moved(draft) {
-            return Some((ticket, Step::Dismiss));
+        let (&(after, _), &request_id) = queue.asleep.first_key_value()?;
+        if name.has_moved(write_batch) {
+            return Some((request_id, Step::Dismiss));
         }
-        let registration = self.queues.waiter(ticket).registration;
+        let registration = self.queues.waiter(request_id).registration;
         let is_alive = self.registrations.is_alive(registration, forwarded);
-        let step = match name.supply(draft, after) {
+        let step = match name.supply(write_batch, after) {
             Supply::Reply => Step::Read(queue.asleep.len()),
             Supply::Elements(count) if count <= queue.offers.len() => return None,
             Supply::Elements(_) if is_alive && queue.offers.is_empty() => Step::Take,
@@ -148,58 +150,70 @@ impl BlockedClients {
             Supply::Elements(_) if self.registrations.is_unresponsive(registration) => Step::Dismiss,
             Supply::Elements(_) => Step::Offer,
         };
-        Some((ticket, step))
+        Some((request_id, step))
     }
 
-    fn take(&mut self, draft: &mut Draft<'_>, ticket: u64, fits: impl Fn(&Draft<'_>) -> bool) {
-        let waiter = self.queues.waiter(ticket);
-        let reply = attempt(draft, waiter.call.database, &waiter.call.words);
+    fn take(
+        &mut self,
+        write_batch: &mut WriteBatch<'_>,
+        request_id: u64,
+        fits: impl Fn(&WriteBatch<'_>) -> bool,
+    ) {
+        let waiter = self.queues.waiter(request_id);
+        let reply = attempt(write_batch, waiter.call.database, &waiter.call.words);
         // A command that was stopped may seem to have found nothing.
-        let Some(reply) = reply.or(draft.stopped().map(|_| Reply::Null)) else {
-            assert!(waiter.state.offer().is_some(), "ticket {ticket} finds nothing in a key with elements");
-            draft.undo();
-            return self.queues.set_state(ticket, State::Asleep);
+        let Some(reply) = reply.or(write_batch.stopped().map(|_| Reply::Null)) else {
+            assert!(
+                waiter.state.offer().is_some(),
+                "ticket {request_id} finds nothing in a key with elements"
+            );
+            write_batch.undo();
+            return self.queues.set_state(request_id, State::Asleep);
         };
-        self.log_reply(draft, waiter.registration, ticket, &reply);
-        if draft.stopped().is_some() || !fits(draft) {
+        self.log_reply(write_batch, waiter.registration, request_id, &reply);
+        if write_batch.stopped().is_some() || !fits(write_batch) {
             // Its own request gets the error, or has keys evicted.
-            draft.undo();
-            draft.restart_meter();
-            return self.dismiss(draft, ticket);
+            write_batch.undo();
+            write_batch.restart_meter();
+            return self.dismiss(write_batch, request_id);
         }
-        self.registrations.note_news(waiter.registration, draft.claim_revision(), ticket);
-        self.remove_waiter(ticket);
+        self.registrations.note_news(waiter.registration, write_batch.claim_revision(), request_id);
+        self.remove_waiter(request_id);
     }
 
-    fn read(&mut self, draft: &mut Draft<'_>, ticket: u64, readers: usize) {
-        let call = &self.queues.waiter(ticket).call;
-        let reply = attempt(draft, call.database, &call.words);
-        assert_eq!(draft.changes().keys.len(), 0, "ticket {ticket} has changed keys");
-        let limit = (FAN_OUT_BYTES / readers).min(draft.bounds().effect_bytes / 2);
-        let stop = draft.take_stop();
+    fn read(&mut self, write_batch: &mut WriteBatch<'_>, request_id: u64, readers: usize) {
+        let call = &self.queues.waiter(request_id).call;
+        let reply = attempt(write_batch, call.database, &call.words);
+        assert_eq!(write_batch.changes().keys.len(), 0, "ticket {request_id} has changed keys");
+        let limit = (FAN_OUT_BYTES / readers).min(write_batch.bounds().effect_bytes / 2);
+        let stop = write_batch.take_stop();
         match reply {
             Some(reply) if stop.is_none() && reply.bytes() <= limit => {
-                self.notify(draft, ticket, encode_reply(&reply));
-                self.remove_waiter(ticket);
+                self.notify(write_batch, request_id, encode_reply(&reply));
+                self.remove_waiter(request_id);
             }
-            _ => self.dismiss(draft, ticket),
+            _ => self.dismiss(write_batch, request_id),
         }
     }
 
-    fn dismiss(&mut self, draft: &mut Draft<'_>, ticket: u64) {
+    fn dismiss(&mut self, write_batch: &mut WriteBatch<'_>, request_id: u64) {
         tracing::debug!("a blocked client has to register again");
-        self.notify(draft, ticket, Bytes::new());
-        self.remove_waiter(ticket);
+        self.notify(write_batch, request_id, Bytes::new());
+        self.remove_waiter(request_id);
     }
 
-    fn remove_waiter(&mut self, ticket: u64) {
-        let removed = self.queues.remove(ticket);
-        assert!(removed.is_some(), "request {ticket} is answered, and does not wait");
+    fn remove_waiter(&mut self, request_id: u64) {
+        let removed = self.queues.remove(request_id);
+        assert!(removed.is_some(), "request {request_id} is answered, and does not wait");
     }
 
     /// Logs a reply that has taken nothing. An empty one has the node ask again.
-    fn notify(&mut self, draft: &mut Draft<'_>, ticket: u64, reply: Bytes) {
-        draft.annotate(&Effect::Served { ticket, reply });
-        self.registrations.note_news(self.queues.waiter(ticket).registration, draft.claim_revision(), ticket);
+    fn notify(&mut self, write_batch: &mut WriteBatch<'_>, request_id: u64, reply: Bytes) {
+        write_batch.annotate(&Effect::Served { request_id, reply });
+        self.registrations.note_news(
+            self.queues.waiter(request_id).registration,
+            write_batch.claim_revision(),
+            request_id,
+        );
     }
 }

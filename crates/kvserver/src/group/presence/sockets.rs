@@ -1,4 +1,4 @@
-//! `Sockets`: the connections of this node's own blocked clients, by their tickets.
+//! `Sockets`: the connections of this node's own blocked clients, by their request IDs.
 //!
 //! The leader serves these clients without an offer. So it looks at the socket itself: a push may
 //! reach the executor before the fiber of a connection has noticed its end.
@@ -14,17 +14,17 @@ use crate::stream::Stream;
 pub(crate) struct Sockets(Spin<BTreeMap<u64, Weak<Stream>>>);
 
 impl Sockets {
-    pub(crate) fn insert(&self, ticket: u64, socket: Weak<Stream>) {
-        self.0.lock(|all| all.insert(ticket, socket));
+    pub(crate) fn insert(&self, request_id: u64, socket: Weak<Stream>) {
+        self.0.lock(|all| all.insert(request_id, socket));
     }
 
-    pub(crate) fn remove(&self, ticket: u64) {
-        self.0.lock(|all| all.remove(&ticket));
+    pub(crate) fn remove(&self, request_id: u64) {
+        self.0.lock(|all| all.remove(&request_id));
     }
 
-    /// Whether the ticket is of this node, and its client has left.
-    pub(crate) fn has_left(&self, ticket: u64) -> bool {
-        let Some(socket) = self.0.lock(|all| all.get(&ticket).map(Weak::upgrade)) else { return false };
+    /// Whether the request ID is of this node, and its client has left.
+    pub(crate) fn has_left(&self, request_id: u64) -> bool {
+        let Some(socket) = self.0.lock(|all| all.get(&request_id).map(Weak::upgrade)) else { return false };
         socket.is_none_or(|socket| socket.is_peer_closed())
     }
 }

@@ -11,7 +11,7 @@ use kv_protocol::command::{Error, Program, ReadMode, Reply};
 use kv_store::budget::{Charge, SMALL_BYTES};
 use kv_store::legacy;
 use kv_store::redis::monitor::Line;
-use kv_store::redis::spec::{BLOCKING, CUT, LOOKUP, NOT_QUEUED};
+use kv_store::redis::spec::{BLOCKING, LOOKUP, MULTI_SHARD, NOT_QUEUED};
 use kv_store::redis::{self, Local, Run, Spec, blocking};
 
 use super::permit::find;
@@ -439,12 +439,12 @@ impl Serving<'_> {
             Run::Read(_) | Run::Write(_) => {
                 self.session.note_reads(self.server, self.connection.id, spec, words);
                 let program = Program::Single(local::call(database, words));
-                let has_one_key = spec.has_one_key() || (spec.has(CUT) && words.len() == 2);
+                let has_one_key = spec.has_one_key() || (spec.has(MULTI_SHARD) && words.len() == 2);
                 if !has_one_key {
                     self.note_hazard(&program);
                 }
                 if spec.has(BLOCKING)
-                    && let Some(timeout) = blocking::patience(spec, &program.calls()[0].words)
+                    && let Some(timeout) = blocking::timeout_of(spec, &program.calls()[0].words)
                 {
                     return Next::Block(spec, timeout);
                 }

@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use fiber_runtime::time;
 use kv_protocol::command::{Call, Error, Health, Program, Refusal, Reply, Role};
-use kv_protocol::slots::{Elsewhere, FIRST_SHARD, SLOTS, slot};
+use kv_protocol::slots::{FIRST_SHARD, Redirect, SLOTS, slot};
 use kv_store::redis::{self, Cluster};
 
 use super::Context;
@@ -224,7 +224,7 @@ fn keys_in_slot(context: &mut Context<'_>, words: Arguments<'_>) {
     let answer = context.ask_cluster(|server, deadline| {
         loop {
             let answer = server.node.run_in(shard, Program::Single(call.clone()), deadline);
-            match Elsewhere::of(&answer).map(|elsewhere| elsewhere.owner) {
+            match Redirect::of(&answer).map(|redirect| redirect.owner) {
                 Some(Some(_)) if !is_plain => {
                     break Ok(Reply::Array(vec![Reply::Integer(0), Reply::Array(Vec::new())]));
                 }

@@ -30,7 +30,7 @@ use std::time::Instant;
 
 use kv_protocol::command::events::Topic;
 use kv_protocol::command::{Error, ReadMode};
-use kv_store::redis::{Failure, Local, Run, Spec, Words};
+use kv_store::redis::{ErrorReply, Local, Run, Spec, Words};
 
 use super::access::Login;
 use super::client::Client;
@@ -188,7 +188,7 @@ impl Context<'_> {
         self.session.pipeline.run(&self.server.timeouts, |deadline| request(self.server, deadline))
     }
 
-    fn fail(&mut self, failure: Failure) {
+    fn fail(&mut self, failure: ErrorReply) {
         self.out.error(&failure.0);
     }
 }

@@ -1,4 +1,4 @@
-//! `Blocked`: the clients of this node that wait in a blocking command, by their tickets.
+//! `Blocked`: the clients of this node that wait in a blocking command, by their request IDs.
 
 use std::collections::BTreeMap;
 use std::sync::atomic::{AtomicU64, AtomicUsize, Ordering};
@@ -26,10 +26,10 @@ pub(in crate::resp) enum End {
 pub(in crate::resp) struct Blocked {
     mailboxes: Spin<BTreeMap<u64, Arc<Mailbox>>>,
     pub(in crate::resp) sockets: Arc<Sockets>,
-    /// It begins at random, so the tickets of all nodes and all their starts differ.
+    /// It begins at random, so the request IDs of all nodes and all their starts differ.
     next: AtomicU64,
-    /// Other shards recognise the tickets of this process by it. It is not 0.
-    pub(in crate::resp) first_ticket: u64,
+    /// Other shards recognise the request IDs of this process by it. It is not 0.
+    pub(in crate::resp) first_request_id: u64,
     /// Clients that the leader has confirmed as blocked, and those that `CLIENT PAUSE` holds.
     pub(in crate::resp) count: AtomicUsize,
 }
@@ -46,10 +46,10 @@ pub(in crate::resp) struct Mailbox {
 pub(in crate::resp) struct Mail {
     /// Set while the connection waits.
     pub(in crate::resp) connection: Option<u64>,
-    /// The newest notice, with the index of its entry: a reply, or empty for "ask again".
-    pub(in crate::resp) notice: Option<(u64, Bytes)>,
+    /// The newest event, with the index of its entry: a reply, or empty for "ask again".
+    pub(in crate::resp) event: Option<(u64, Bytes)>,
     pub(in crate::resp) end: Option<End>,
-    /// The reply may have been among notices that this node has missed.
+    /// The reply may have been among events that this node has missed.
     pub(in crate::resp) has_gap: bool,
 }
 
@@ -70,42 +70,42 @@ impl Mailbox {
 
 impl Blocked {
     pub(in crate::resp) fn new(sockets: Arc<Sockets>) -> Blocked {
-        let first_ticket = (random::any() >> 2) + 1;
+        let first_request_id = (random::any() >> 2) + 1;
         Blocked {
             mailboxes: Spin::default(),
             sockets,
-            first_ticket,
-            next: AtomicU64::new(first_ticket),
+            first_request_id,
+            next: AtomicU64::new(first_request_id),
             count: AtomicUsize::new(0),
         }
     }
 }
 
 impl Blocked {
-    /// Returns a new ticket, whose notices go to `mailbox`.
+    /// Returns a new request ID, whose events go to `mailbox`.
     pub(in crate::resp) fn register(&self, mailbox: &Arc<Mailbox>) -> u64 {
-        let ticket = self.next.fetch_add(1, Ordering::Relaxed);
-        let former = self.mailboxes.lock(|all| all.insert(ticket, Arc::clone(mailbox)));
-        assert!(former.is_none(), "request {ticket} is registered twice");
-        self.sockets.insert(ticket, mailbox.socket.clone());
-        ticket
+        let request_id = self.next.fetch_add(1, Ordering::Relaxed);
+        let former = self.mailboxes.lock(|all| all.insert(request_id, Arc::clone(mailbox)));
+        assert!(former.is_none(), "request {request_id} is registered twice");
+        self.sockets.insert(request_id, mailbox.socket.clone());
+        request_id
     }
 
-    pub(in crate::resp) fn unregister(&self, ticket: u64) {
-        self.sockets.remove(ticket);
-        let removed = self.mailboxes.lock(|all| all.remove(&ticket));
-        assert!(removed.is_some(), "ticket {ticket} is not registered");
+    pub(in crate::resp) fn unregister(&self, request_id: u64) {
+        self.sockets.remove(request_id);
+        let removed = self.mailboxes.lock(|all| all.remove(&request_id));
+        assert!(removed.is_some(), "ticket {request_id} is not registered");
     }
 
     fn all(&self) -> Vec<Arc<Mailbox>> {
         self.mailboxes.lock(|all| all.values().cloned().collect())
     }
 
-    pub(in crate::resp) fn deliver(&self, ticket: u64, index: u64, reply: Bytes) {
-        // Under the lock, so that no notice reaches a mailbox which has another ticket by now.
+    pub(in crate::resp) fn deliver(&self, request_id: u64, index: u64, reply: Bytes) {
+        // Under the lock, so that no event reaches a mailbox which has another request ID by now.
         let mailbox = self.mailboxes.lock(|all| {
-            let mailbox = all.get(&ticket)?;
-            mailbox.mail.lock(|mail| mail.notice = mail.notice.take().max(Some((index, reply))));
+            let mailbox = all.get(&request_id)?;
+            mailbox.mail.lock(|mail| mail.event = mail.event.take().max(Some((index, reply))));
             Some(Arc::clone(mailbox))
         });
         if let Some(mailbox) = mailbox {

@@ -1,4 +1,4 @@
-//! The fiber that gives the notices of applied entries to the clients of this node, in their order.
+//! The fiber that gives the events of applied entries to the clients of this node, in their order.
 //!
 //! Subscribers and caches depend on the log. While that is not current, they are sent away.
 
@@ -8,7 +8,7 @@ use std::time::Duration;
 
 use fiber_runtime::time;
 use kv_protocol::command::events::{EVENTS_SETTING, Events};
-use kv_store::keyspace::notices::Notice;
+use kv_store::keyspace::apply_events::ApplyEvent;
 
 use super::blocked::Blocked;
 use super::registration::Registration;
@@ -20,8 +20,8 @@ use crate::resp::client::Client;
 use crate::runtime::spawn_for;
 use crate::stop::Stop;
 
-/// Other fibers of the worker get their turn after so many notices.
-const TURN_NOTICES: usize = 64;
+/// Other fibers of the worker get their turn after so many events.
+const TURN_EVENTS: usize = 64;
 
 /// Pause between two looks whether the log is current.
 const LAG_PERIOD: Duration = Duration::from_millis(500);
@@ -64,18 +64,18 @@ impl Delivery {
     }
 
     pub(in crate::resp) fn start(self: &Arc<Self>) {
-        spawn_for(self, "deliver-notices", |it| it.deliver_notices());
+        spawn_for(self, "deliver-notices", |it| it.deliver_events());
         spawn_for(self, "watch-lag", |it| it.watch_lag());
     }
 
     /// Returns when the server stops.
-    pub(in crate::resp) fn deliver_notices(&self) {
+    pub(in crate::resp) fn deliver_events(&self) {
         let Some(group) = self.node.raft_group() else { return };
         // Blocked clients need their replies until they have ended.
         while !self.stop.has_begun() {
-            group.store.notices.deliver(|notices| {
-                notices.last().into_iter().for_each(|(index, _)| self.node.announce(*index));
-                self.deliver(&self.own, notices);
+            group.store.apply_events.deliver(|apply_events| {
+                apply_events.last().into_iter().for_each(|(index, _)| self.node.announce(*index));
+                self.deliver(&self.own, apply_events);
             });
         }
     }
@@ -105,33 +105,35 @@ impl Delivery {
         }
     }
 
-    /// Delivers notices of the shard of `registration`.
-    pub(in crate::resp) fn deliver(&self, registration: &Registration, notices: Vec<(u64, Notice)>) {
+    /// Delivers events of the shard of `registration`.
+    pub(in crate::resp) fn deliver(&self, registration: &Registration, apply_events: Vec<(u64, ApplyEvent)>) {
         let mut changed = BTreeMap::new();
         let mut events = None;
-        for (count, (index, notice)) in notices.into_iter().enumerate() {
-            if count % TURN_NOTICES == TURN_NOTICES - 1 {
+        for (count, (index, event)) in apply_events.into_iter().enumerate() {
+            if count % TURN_EVENTS == TURN_EVENTS - 1 {
                 fiber_runtime::yield_now();
             }
-            match notice {
-                Notice::Message(message) => self.subscriptions.deliver((registration.shard, index), &message),
-                Notice::Served { ticket, reply } => self.blocked.deliver(ticket, index, reply),
-                Notice::Expired { .. } => {
+            match event {
+                ApplyEvent::Message(message) => {
+                    self.subscriptions.deliver((registration.shard, index), &message)
+                }
+                ApplyEvent::Served { request_id, reply } => self.blocked.deliver(request_id, index, reply),
+                ApplyEvent::Expired { .. } => {
                     let events = *events
                         .get_or_insert_with(|| Events(self.node.setting(EVENTS_SETTING).unwrap_or(0) as u16));
-                    let messages = notice.expiry_messages(events).into_iter();
+                    let messages = event.expiry_messages(events).into_iter();
                     messages.for_each(|message| {
                         self.subscriptions.deliver((registration.shard, index), &message)
                     });
                 }
-                Notice::Changed { key, author } => {
+                ApplyEvent::Changed { key, author } => {
                     changed
                         .entry(key)
                         .and_modify(|first| *first = if *first == author { author } else { 0 })
                         .or_insert(author);
                 }
-                Notice::Flushed => self.tracking_table.invalidate_all(),
-                Notice::Gap => {
+                ApplyEvent::Flushed => self.tracking_table.invalidate_all(),
+                ApplyEvent::Gap => {
                     self.subscriptions
                         .disconnect("this node has fallen behind the log, and messages are missing");
                     self.tracking_table.invalidate_all();

@@ -27,7 +27,7 @@ use crate::resp::metrics::Metrics;
 use crate::runtime::{at_once, spawn_for};
 use crate::stop::Stop;
 
-/// If the log has not brought a notice so long after the leader has reported it, its client asks.
+/// If the log has not brought an event so long after the leader has reported it, its client asks.
 const LOG_TIME: Duration = Duration::from_millis(100);
 
 /// Most replies that one request confirms.
@@ -167,8 +167,8 @@ impl Registrar {
         self.node.run_in(registration.shard, Program::Single(call), deadline)
     }
 
-    /// The same for a request about a ticket. If it may still be executed, the grant ends, so that
-    /// the next one refuses it.
+    /// The same for a request about a blocked client. If it may still be executed, the grant ends,
+    /// so that the next one refuses it.
     pub(in crate::resp) fn ask_under(
         &self,
         registration: &Registration,
@@ -214,7 +214,7 @@ impl Registrar {
             return Ok(grant);
         }
         let group = self.node.raft_group().ok_or_else(not_replicated)?;
-        group.store.notices.want();
+        group.store.apply_events.want();
         let _turn = registration.turn.acquire_until(deadline).ok_or_else(late)?;
         let former = match registration.state() {
             State::Open(grant) => return Ok(grant),
@@ -248,7 +248,7 @@ impl Registrar {
         let registrations = self.all();
         self.wake_all();
         let is_busy = || {
-            self.metrics.tickets.get() > 0
+            self.metrics.blocking_requests.get() > 0
                 || registrations.iter().any(|registration| registration.unconfirmed() > 0)
         };
         while is_busy() && time::now() < deadline {
@@ -306,7 +306,7 @@ impl Registrar {
         }
     }
 
-    /// Renews a registration, confirms replies, and wakes the clients whose notices are overdue.
+    /// Renews a registration, confirms replies, and wakes the clients whose events are overdue.
     /// They have those up to the entry `known`. Returns the next such index.
     fn poll(&self, registration: &Registration, known: u64, deadline: Instant) -> Result<u64, Error> {
         let grant = self.open(registration, deadline)?;
@@ -316,25 +316,25 @@ impl Registrar {
         let delivered = registration
             .delivered
             .lock()
-            .unwrap_or(self.node.raft_group().ok_or_else(not_replicated)?.store.notices.published());
-        let tickets = registration.received.lock(|all| all[..all.len().min(CONFIRMATIONS)].to_vec());
-        let arguments = [grant.id, known.max(delivered)].into_iter().chain(tickets.iter().copied());
+            .unwrap_or(self.node.raft_group().ok_or_else(not_replicated)?.store.apply_events.published());
+        let request_ids = registration.received.lock(|all| all[..all.len().min(CONFIRMATIONS)].to_vec());
+        let arguments = [grant.id, known.max(delivered)].into_iter().chain(request_ids.iter().copied());
         let reply = self.ask_idempotent(registration, presence("poll", arguments.map(number)), deadline)?;
         let [index, ref news @ ..] = numbers(&reply)[..] else {
             registration.end(Some(grant));
             return Ok(known);
         };
         registration.received.lock(|all| {
-            assert!(all.starts_with(&tickets), "another fiber has confirmed some of {tickets:?}");
-            all.drain(..tickets.len());
+            assert!(all.starts_with(&request_ids), "another fiber has confirmed some of {request_ids:?}");
+            all.drain(..request_ids.len());
         });
         let (news, _) = news.as_chunks();
         if let Some([last, _]) = news.last()
             && self.relay.await_delivery(registration, *last, time::now() + LOG_TIME).is_err()
         {
             tracing::debug!("blocked clients are woken without the log");
-            for [index, ticket] in news {
-                self.blocked.deliver(*ticket, *index, Bytes::new());
+            for [index, request_id] in news {
+                self.blocked.deliver(*request_id, *index, Bytes::new());
             }
         }
         Ok(index)
@@ -379,7 +379,7 @@ impl Registrar {
     pub(in crate::resp) fn await_invalidations(&self, deadline: Instant) {
         if let Some(group) = self.node.raft_group() {
             // They are sent all the same, only later.
-            let _ = self.relay.await_delivery(&self.own, group.store.notices.published(), deadline);
+            let _ = self.relay.await_delivery(&self.own, group.store.apply_events.published(), deadline);
         }
     }
 

@@ -2,7 +2,7 @@
 //! Blocked clients and the counts of subscribers belong to it. A fiber renews it while there are
 //! any.
 //!
-//! With shards, the node has a registration in each. `relay` gets the notices of the others.
+//! With shards, the node has a registration in each. `relay` gets the events of the others.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
@@ -28,19 +28,19 @@ pub(in crate::resp) struct Registration {
     pub(in crate::resp) shard: Option<ShardId>,
     /// Blocked clients whose keys are in its shard. Relaxed: each of them calls `need`.
     pub(in crate::resp) waiters: AtomicUsize,
-    /// In another shard: the last entry whose notices are delivered, from the first registration
+    /// In another shard: the last entry whose events are delivered, from the first registration
     /// on.
     pub(in crate::resp) delivered: Mutex<Option<u64>>,
     pub(in crate::resp) relayed: Spin<Relayed>,
     state: Spin<State>,
-    /// Tickets whose replies this node has, and the shard still keeps.
+    /// Request IDs whose replies this node has, and the shard still keeps.
     pub(in crate::resp) received: Spin<Vec<u64>>,
     /// One fiber at a time opens a registration or reports subscribers.
     pub(in crate::resp) turn: Semaphore,
     /// For the fiber that renews: a client needs the registration, and the registration has ended.
     pub(in crate::resp) needed: Notify,
     pub(in crate::resp) ended: Notify,
-    /// For the fiber that fetches the notices of another shard.
+    /// For the fiber that fetches the events of another shard.
     pub(in crate::resp) opened: Notify,
     /// Its shard has left the cluster. Relaxed: `wake` follows.
     is_removed: AtomicBool,
@@ -51,7 +51,7 @@ pub(in crate::resp) struct Registration {
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(in crate::resp) struct Grant {
     pub(in crate::resp) id: u64,
-    /// No later entry serves a ticket under an earlier grant.
+    /// No later entry serves a request under an earlier grant.
     pub(in crate::resp) index: u64,
     /// False beside a member of 0.3.0.
     pub(in crate::resp) keeps_replies: bool,
@@ -108,9 +108,9 @@ impl Registration {
         if let State::Open(grant) = self.state() { Some(grant) } else { None }
     }
 
-    /// Has the next renewal remove the reply that the shard keeps for a ticket.
-    pub(in crate::resp) fn confirm(&self, ticket: u64) {
-        self.received.lock(|received| received.push(ticket));
+    /// Has the next renewal remove the reply that the shard keeps for a request ID.
+    pub(in crate::resp) fn confirm(&self, request_id: u64) {
+        self.received.lock(|received| received.push(request_id));
         self.need();
     }
 

@@ -1,4 +1,4 @@
-//! The notices of other shards. This node fetches them from their leaders, see
+//! The events of other shards. This node fetches them from their leaders, see
 //! [`Relay`](kv_store::keyspace::relay::Relay).
 //!
 //! A leader leaves out the messages without a subscriber here. So an answer that is in flight may
@@ -10,7 +10,7 @@ use std::time::{Duration, Instant};
 use fiber_runtime::time;
 use kv_protocol::command::Error;
 use kv_protocol::wire::proto::RelayRequest;
-use kv_store::keyspace::notices::Notice;
+use kv_store::keyspace::apply_events::ApplyEvent;
 
 use super::blocked::Blocked;
 use super::delivery::Delivery;
@@ -59,7 +59,7 @@ impl Relay {
         })
     }
 
-    /// Delivers the notices of another shard after `index` from now on, unless it does already.
+    /// Delivers the events of another shard after `index` from now on, unless it does already.
     pub(in crate::resp) fn begin_relay(&self, registration: &Registration, index: u64) {
         let mut delivered = registration.delivered.lock();
         if delivered.is_none() {
@@ -70,7 +70,7 @@ impl Relay {
         }
     }
 
-    /// Delivers the next notices of another shard, and returns the last entry that is delivered.
+    /// Delivers the next events of another shard, and returns the last entry that is delivered.
     pub(in crate::resp) fn fetch(
         &self,
         registration: &Registration,
@@ -85,11 +85,11 @@ impl Relay {
             after,
             wants_changes: self.tracking_table.clients() > 0,
             wait_ms: wait.as_millis() as u64,
-            reader: self.blocked.first_ticket,
+            reader: self.blocked.first_request_id,
             interest: self.subscriptions.interest_since(known),
             cluster,
         };
-        let (mut notices, response) = self.node.relayed(shard, &request, deadline)?;
+        let (mut apply_events, response) = self.node.relayed(shard, &request, deadline)?;
         let until = response.until;
         let mut delivered = registration.delivered.lock();
         let version = self.subscriptions.interest_version();
@@ -100,16 +100,16 @@ impl Relay {
         if until < after || (cluster != 0 && ![0, cluster].contains(&response.cluster)) {
             // The log of the shard has gone back, or is another one.
             *delivered = Some(until);
-            self.delivery.deliver(registration, vec![(until, Notice::Gap)]);
+            self.delivery.deliver(registration, vec![(until, ApplyEvent::Gap)]);
             return Ok(until);
         }
         // Another fiber may have fetched some of them meanwhile.
-        notices.retain(|(index, _)| Some(*index) > *delivered);
+        apply_events.retain(|(index, _)| Some(*index) > *delivered);
         if !request.wants_changes && until > after && self.tracking_table.clients() > 0 {
             // A client has begun to cache meanwhile.
-            notices.push((until, Notice::Flushed));
+            apply_events.push((until, ApplyEvent::Flushed));
         }
-        self.delivery.deliver(registration, notices);
+        self.delivery.deliver(registration, apply_events);
         *delivered = delivered.max(Some(until));
         Ok(delivered.unwrap_or(until))
     }
@@ -124,7 +124,7 @@ impl Relay {
         }
     }
 
-    /// Delivers the notices of another shard, from its first registration on.
+    /// Delivers the events of another shard, from its first registration on.
     ///
     /// While the shard is not reached, caches are emptied again and again. Subscribers are sent
     /// away once, and may return: a shard that is down must not end pub/sub in all others.
@@ -168,9 +168,9 @@ impl Relay {
         index: u64,
         deadline: Instant,
     ) -> Result<(), Error> {
-        let notices = &self.node.raft_group().ok_or_else(not_replicated)?.store.notices;
+        let apply_events = &self.node.raft_group().ok_or_else(not_replicated)?.store.apply_events;
         let is_delivered = || match registration.shard {
-            None => Ok(notices.has_delivered(index)),
+            None => Ok(apply_events.has_delivered(index)),
             Some(_) if registration.delivered.lock().is_none_or(|delivered| delivered >= index) => Ok(true),
             Some(_) => self.fetch(registration, Duration::ZERO, deadline).map(|delivered| delivered >= index),
         };

@@ -14,7 +14,7 @@ use std::time::{Duration, Instant};
 use bytes::Bytes;
 use fiber_runtime::time;
 use kv_protocol::command::{Call, Error, Program, Refusal, Reply};
-use kv_protocol::slots::{Elsewhere, ShardId};
+use kv_protocol::slots::{Redirect, ShardId};
 use kv_store::redis::blocking::{self, AWAIT, GIVE_BACK, decode_reply, encode_reply};
 use kv_store::redis::{Needs, give_back};
 
@@ -40,7 +40,7 @@ enum State {
     InDoubt(Grant),
     /// It has waited after the entry with this index.
     Blocked(Grant, u64),
-    /// A leader that keeps no replies has served it, so the log will have a notice.
+    /// A leader that keeps no replies has served it, so the log will have an event.
     Served(Grant),
 }
 
@@ -95,7 +95,7 @@ impl BlockingRequest {
         let registration =
             registrar.registration_in(slot.and_then(|slot| registrar.node.routes()?.owner(slot)));
         registration.add_waiter();
-        registrar.metrics.tickets.add(1);
+        registrar.metrics.blocking_requests.add(1);
         BlockingRequest {
             registrar: Arc::clone(registrar),
             number: registrar.blocked.register(&mailbox),
@@ -147,7 +147,7 @@ impl BlockingRequest {
         let mut pause = FROZEN_PAUSE;
         let mut refusal = Error::refused(Refusal::NoLeader);
         loop {
-            if let Some(reply) = self.read_notice() {
+            if let Some(reply) = self.read_event() {
                 return Ok(Ok(reply));
             }
             if self.registrar.stop.has_begun() {
@@ -245,16 +245,16 @@ impl BlockingRequest {
     }
 
     /// Returns the reply, if the log has brought it.
-    fn read_notice(&mut self) -> Option<Reply> {
-        let (index, notice) = self.mailbox.mail.lock(|mail| mail.notice.take())?;
+    fn read_event(&mut self) -> Option<Reply> {
+        let (index, event) = self.mailbox.mail.lock(|mail| mail.event.take())?;
         let grant = self.state.grant()?;
         match self.state {
             State::Blocked(_, after) if index <= after => return None,
-            // The notice may be older than the request. The leader knows the outcome.
+            // The event may be older than the request. The leader knows the outcome.
             State::InDoubt(_) if grant.keeps_replies => return None,
             _ => {}
         }
-        if let Some(reply) = decode_reply(notice) {
+        if let Some(reply) = decode_reply(event) {
             return Some(self.finish(grant, reply));
         }
         self.must_ask = true;
@@ -346,7 +346,7 @@ impl BlockingRequest {
             Err(error @ Error::NotExecuted { .. }) => return Err(error),
             refused => {
                 // Otherwise the entry may have been refused after the request was registered.
-                if name == GIVE_BACK || Elsewhere::of(&refused).is_some() {
+                if name == GIVE_BACK || Redirect::of(&refused).is_some() {
                     self.state = State::Free;
                     self.must_ask = true;
                 }
@@ -392,8 +392,8 @@ impl BlockingRequest {
     /// Finds out what a leader that keeps no replies has done under an earlier registration.
     fn search_log(&mut self, grant: Grant, deadline: Instant) -> Result<(), Error> {
         self.registrar.relay.await_delivery(&self.registration, grant.index, deadline)?;
-        let (has_notice, has_gap) = self.mailbox.mail.lock(|mail| (mail.notice.is_some(), mail.has_gap));
-        if has_notice {
+        let (has_event, has_gap) = self.mailbox.mail.lock(|mail| (mail.event.is_some(), mail.has_gap));
+        if has_event {
             return Ok(());
         }
         self.state = State::Free;
@@ -432,7 +432,7 @@ impl BlockingRequest {
         Ok(())
     }
 
-    /// Goes on in a shard, with a new number: notices for the former one may still arrive.
+    /// Goes on in a shard, with a new number: events for the former one may still arrive.
     fn turn_to(&mut self, shard: Option<ShardId>) {
         assert_eq!(self.state, State::Free, "ticket {} leaves a leader that may serve it", self.number);
         let former = std::mem::replace(&mut self.registration, self.registrar.registration_in(shard));
@@ -440,7 +440,7 @@ impl BlockingRequest {
         former.remove_waiter();
         let former = std::mem::replace(&mut self.number, self.registrar.blocked.register(&self.mailbox));
         self.registrar.blocked.unregister(former);
-        self.mailbox.mail.lock(|mail| mail.notice = None);
+        self.mailbox.mail.lock(|mail| mail.event = None);
         self.must_ask = true;
     }
 }
@@ -450,7 +450,7 @@ impl Drop for BlockingRequest {
         self.set_since(None);
         self.registration.remove_waiter();
         self.registrar.blocked.unregister(self.number);
-        self.registrar.metrics.tickets.add(-1);
+        self.registrar.metrics.blocking_requests.add(-1);
     }
 }
 

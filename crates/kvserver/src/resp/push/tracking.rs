@@ -92,14 +92,14 @@ impl TrackingTable {
     /// Turns the tracking of a connection on or off.
     pub(in crate::resp) fn track(&self, connection: u64, tracking: Option<&Arc<Tracking>>) {
         let Some(group) = self.node.raft_group() else { return };
-        group.store.notices.want();
+        group.store.apply_events.want();
         let forgotten = self.table.lock(|table| {
             table.clients.remove(&connection);
             table.broadcasts.remove(&connection);
             let own = tracking.map(|tracking| (connection, Arc::clone(tracking)));
             table.broadcasts.extend(own.clone().filter(|(_, tracking)| tracking.prefixes.is_some()));
             table.clients.extend(own);
-            group.store.notices.caches.store(table.clients.len(), Ordering::SeqCst);
+            group.store.apply_events.caches.store(table.clients.len(), Ordering::SeqCst);
             table.clients.is_empty().then(|| table.take_keys())
         });
         drop(forgotten);

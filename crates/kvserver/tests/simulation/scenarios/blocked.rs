@@ -336,7 +336,7 @@ fn a_kept_reply_evicts_no_key() {
     });
 }
 
-/// The log of shard 0 is the longer one, so its index would skip the notices of shard 1.
+/// The log of shard 0 is the longer one, so its index would skip the events of shard 1.
 #[test]
 fn a_node_that_does_not_know_its_shard_yet_wakes_a_client_of_another() {
     scenario(Layout { shards: 2, ..Layout::default() }, |cluster| {

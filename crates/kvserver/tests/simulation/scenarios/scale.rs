@@ -13,7 +13,7 @@ use crate::simulate::concurrently;
 
 const SERVED_CALLS: &str = "fiber_rpc_server_calls_total{service=\"moon.kv.";
 
-/// The bytes of the requests for notices that a node has served, and of its responses.
+/// The bytes of the requests for events that a node has served, and of its responses.
 fn relayed_bytes(node: &Machine) -> [f64; 2] {
     ["request", "response"]
         .map(|way| node.metric(&format!("fiber_rpc_server_{way}_bytes_total{{service=\"moon.kv.KvRelay")))

@@ -1,13 +1,13 @@
-//! `Holding`: the slots of a shard from one entry of its log on. Watches follow moves by it.
+//! `SlotEpoch`: the slots of a shard from one entry of its log on. Watches follow moves by it.
 
 use serde::{Deserialize, Serialize};
 
 use super::{FIRST_SHARD, Ownership, ShardId, Slots, slot};
 use crate::command::change::Scope;
 
-/// The changes of these slots pass this shard's log, until its next holding.
+/// The changes of these slots pass this shard's log, until its next epoch.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Holding {
+pub struct SlotEpoch {
     /// The index of the first entry that it holds for.
     pub index: u64,
     pub shard: ShardId,
@@ -18,10 +18,10 @@ pub struct Holding {
     pub last: Option<(u64, ShardId)>,
 }
 
-impl Holding {
+impl SlotEpoch {
     /// A cluster without shards counts as shard 0 with all slots.
-    pub fn of(index: u64, own: Option<&Ownership>) -> Holding {
-        Holding {
+    pub fn of(index: u64, own: Option<&Ownership>) -> SlotEpoch {
+        SlotEpoch {
             index,
             shard: own.map_or(FIRST_SHARD, |own| own.shard),
             slots: own.map_or_else(Slots::all, |own| own.slots.clone()),

@@ -10,7 +10,7 @@ use kv_protocol::command::position::position;
 use kv_protocol::command::program::{DATABASES, Rules};
 use kv_protocol::command::read::{KeyPageBuilder, MAX_SCAN_KEYS};
 
-use super::{CHANGE_WORK, Draft, KEY_WORK, MAX_REPLY_BYTES, Role};
+use super::{CHANGE_WORK, KEY_WORK, MAX_REPLY_BYTES, Role, WriteBatch};
 use crate::keyspace::item::Item;
 use crate::keyspace::pending::Pending;
 use crate::keyspace::reserved::{RESERVED, RESERVED_DATABASE, is_hidden};
@@ -26,7 +26,7 @@ impl ByPosition {
     }
 }
 
-impl Draft<'_> {
+impl WriteBatch<'_> {
     /// The keys of a database that differ from the store, with what they hold, in no order.
     pub fn unstored(&self, database: u8) -> impl Iterator<Item = (&Bytes, Option<&Item>)> {
         let pending = if self.changes.has_emptied(database) { None } else { self.pending() };

@@ -5,19 +5,19 @@ use kv_protocol::command::DatabaseCounts;
 use kv_protocol::command::stop::Stop;
 use kv_protocol::slots::limits::Memory;
 
-use super::Draft;
+use super::WriteBatch;
 use crate::keyspace::database::Database;
 use crate::keyspace::footprint::Footprint;
 use crate::keyspace::item::Item;
 use crate::keyspace::reserved::is_hidden;
 
-/// What a draft takes for a changed key, beside the key and its value.
+/// What a write batch takes for a changed key, beside the key and its value.
 const CHANGE_BYTES: usize = 256;
 
 /// What the changes of one entry may always take, whatever `max_memory` is.
 const MIN_CHANGES_BYTES: u64 = 64 << 20;
 
-impl<'a> Draft<'a> {
+impl<'a> WriteBatch<'a> {
     /// Stops the entry if the keys and values take more than `max_memory` with it.
     pub(crate) fn check_memory(&self) {
         if self.excess_bytes(0) > 0 && !self.may_exceed_memory() {

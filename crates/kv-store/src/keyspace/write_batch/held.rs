@@ -6,7 +6,7 @@ use std::sync::Arc;
 
 use kv_protocol::command::stop::Stop;
 
-use super::{Draft, MAX_REPLY_BYTES};
+use super::{MAX_REPLY_BYTES, WriteBatch};
 use crate::budget::{Budget, Part, SMALL_BYTES, Scratch};
 
 #[derive(Default)]
@@ -17,8 +17,8 @@ pub(super) struct Held<'a> {
     scratch: RefCell<Scratch>,
 }
 
-impl<'a> Draft<'a> {
-    pub fn with_budget(mut self, budget: &'a Arc<Budget>) -> Draft<'a> {
+impl<'a> WriteBatch<'a> {
+    pub fn with_budget(mut self, budget: &'a Arc<Budget>) -> WriteBatch<'a> {
         self.held.budget = Some(budget);
         self
     }

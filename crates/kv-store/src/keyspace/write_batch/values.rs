@@ -1,4 +1,5 @@
-//! The changes of a draft that depend on what a key holds: edits, patches, and swapped databases.
+//! The changes of a write batch that depend on what a key holds: edits, patches, and swapped
+//! databases.
 
 use std::ops::Bound;
 
@@ -6,12 +7,12 @@ use bytes::{Bytes, BytesMut};
 use kv_protocol::command::edit::Edit;
 use kv_protocol::command::effect::Effect;
 
-use super::{CHANGE_WORK, Draft, KEY_WORK};
+use super::{CHANGE_WORK, KEY_WORK, WriteBatch};
 use crate::keyspace::contents::Item;
 use crate::keyspace::reserved::{RESERVED_DATABASE, is_hidden};
 use crate::value::{Collection, Editor, Kind, Pace, Value};
 
-impl Draft<'_> {
+impl WriteBatch<'_> {
     /// Makes the edits of a command that has begun with what `key` holds now, and keeps `deadline`.
     /// It equals [`Effect::Edit`], whose result the editor has already.
     pub(crate) fn save(&mut self, key: &Bytes, Editor { collection, edits, .. }: Editor, deadline: u64) {

@@ -1,6 +1,7 @@
-//! `Tap`: tells the export of a move which keys of its slots change. It is no part of the state.
+//! `ChangeCapture`: shows the export of a move which keys of its slots change. It is no part of the
+//! state.
 //!
-//! With each publication the state machine hands over the changes and a pin of that revision. So
+//! With each publication the state machine passes on the changes and a pin of that revision. So
 //! the export gets a state, and exactly the changes since the state that it took before.
 
 use std::sync::Arc;
@@ -31,12 +32,12 @@ pub struct Changed {
 }
 
 #[derive(Debug, Default)]
-pub struct Tap {
-    /// SeqCst: an export opens the tap, and then makes an entry.
+pub struct ChangeCapture {
+    /// SeqCst: an export opens the capture, and then makes an entry.
     is_open: AtomicBool,
     open: Spin<Option<Open>>,
-    /// See [`Tap::brake`], in microseconds. Relaxed: no other data depends on it.
-    brake_us: AtomicU64,
+    /// See [`ChangeCapture::throttle`], in microseconds. Relaxed: no other data depends on it.
+    throttle_us: AtomicU64,
 }
 
 #[derive(Debug)]
@@ -51,16 +52,16 @@ struct Open {
 
 /// The state machine's end: the changes since the last publication.
 #[derive(Debug)]
-pub(crate) struct Tapped {
+pub(crate) struct Captured {
     slots: Arc<Slots>,
     effects: Vec<Effect>,
     is_broken: bool,
 }
 
-/// The export's end. The tap closes when it is dropped.
-pub struct Listener<'a>(&'a Tap);
+/// The export's end. The capture closes when it is dropped.
+pub struct Listener<'a>(&'a ChangeCapture);
 
-impl Tap {
+impl ChangeCapture {
     /// Whether an export runs on this node.
     pub fn is_open(&self) -> bool {
         self.is_open.load(Ordering::SeqCst)
@@ -84,9 +85,10 @@ impl Tap {
         Some(Listener(self))
     }
 
-    /// Takes over what `tapped` has, and leaves in it what the next entries are to be followed for.
-    pub(crate) fn publish(&self, tapped: &mut Option<Tapped>, pin: impl FnOnce() -> Pin) {
-        let former = tapped.take();
+    /// Takes over what `captured` has, and leaves in it what the next entries are to be followed
+    /// for.
+    pub(crate) fn publish(&self, captured: &mut Option<Captured>, pin: impl FnOnce() -> Pin) {
+        let former = captured.take();
         if !self.is_open() {
             return;
         }
@@ -94,7 +96,7 @@ impl Tap {
         self.open.lock(|open| {
             let Some(open) = open else { return };
             match former.filter(|former| Arc::ptr_eq(&former.slots, &open.slots)) {
-                Some(Tapped { effects, is_broken, .. }) => {
+                Some(Captured { effects, is_broken, .. }) => {
                     open.is_broken |= is_broken;
                     effects.into_iter().for_each(|effect| open.changed.add(effect));
                 }
@@ -102,13 +104,14 @@ impl Tap {
                 None => open.is_broken |= open.pin.is_some(),
             }
             std::mem::swap(&mut open.pin, &mut pin);
-            *tapped = Some(Tapped { slots: Arc::clone(&open.slots), effects: Vec::new(), is_broken: false });
+            *captured =
+                Some(Captured { slots: Arc::clone(&open.slots), effects: Vec::new(), is_broken: false });
         });
     }
 
     /// While the export does not catch up: the slots whose writers are to wait, and how long.
-    pub fn brake(&self) -> Option<(Arc<Slots>, Duration)> {
-        let pause = Some(self.brake_us.load(Ordering::Relaxed)).filter(|pause| *pause > 0)?;
+    pub fn throttle(&self) -> Option<(Arc<Slots>, Duration)> {
+        let pause = Some(self.throttle_us.load(Ordering::Relaxed)).filter(|pause| *pause > 0)?;
         Some((self.open.lock(|open| Some(Arc::clone(&open.as_ref()?.slots)))?, Duration::from_micros(pause)))
     }
 }
@@ -150,7 +153,7 @@ impl Changed {
     }
 }
 
-impl Tapped {
+impl Captured {
     /// The time of the log was set back. Keys that have expired here would exist at the target.
     pub(crate) fn note_set_back(&mut self) {
         self.is_broken = true;
@@ -198,14 +201,14 @@ impl Listener<'_> {
         })
     }
 
-    pub fn set_brake(&self, pause: Duration) {
-        self.0.brake_us.store(pause.as_micros() as u64, Ordering::Relaxed);
+    pub fn set_throttle(&self, pause: Duration) {
+        self.0.throttle_us.store(pause.as_micros() as u64, Ordering::Relaxed);
     }
 }
 
 impl Drop for Listener<'_> {
     fn drop(&mut self) {
-        self.set_brake(Duration::ZERO);
+        self.set_throttle(Duration::ZERO);
         self.0.is_open.store(false, Ordering::SeqCst);
         drop(self.0.open.lock(Option::take));
     }

@@ -1,5 +1,6 @@
-//! The slots that a draft serves. A command for another one is stopped, and the keys of other slots
-//! are not listed. The executor's draft has the [`Ownership`] at the place of its entry in the log.
+//! The slots that a write batch serves. A command for another one is stopped, and the keys of other
+//! slots are not listed. The executor's write batch has the [`Ownership`] at the place of its entry
+//! in the log.
 
 use std::cell::RefCell;
 use std::sync::Arc;
@@ -7,9 +8,9 @@ use std::sync::Arc;
 use bytes::Bytes;
 use kv_protocol::command::effect::{self, Effect};
 use kv_protocol::command::stop::Stop;
-use kv_protocol::slots::{self, Elsewhere, Map, Ownership, Permit, Phase, Routes, SHARD_BIT, slot};
+use kv_protocol::slots::{self, Map, Ownership, Permit, Phase, Redirect, Routes, SHARD_BIT, slot};
 
-use super::{Bounds, Draft};
+use super::{Bounds, WriteBatch};
 use crate::keyspace::census::Census;
 use crate::keyspace::pin::Pin;
 use crate::keyspace::reserved::{MAP, OWNERSHIP, RESERVED_DATABASE, is_hidden};
@@ -27,7 +28,7 @@ macro_rules! parsed {
     }};
 }
 
-impl Draft<'_> {
+impl WriteBatch<'_> {
     fn record(&self, key: &'static [u8]) -> Option<Bytes> {
         self.get_from(RESERVED_DATABASE, &Bytes::from_static(key))?.value.into_string()
     }
@@ -74,22 +75,22 @@ impl Draft<'_> {
             return true;
         }
         let slot = slot(key);
-        let elsewhere = self.elsewhere(slot);
-        match elsewhere {
-            Some(elsewhere) => self.stop(Stop::Elsewhere(elsewhere)),
+        let redirect = self.redirect(slot);
+        match redirect {
+            Some(redirect) => self.stop(Stop::Redirect(redirect)),
             None => self.last_slot.set(Some(slot)),
         }
-        elsewhere.is_none()
+        redirect.is_none()
     }
 
     /// Where a slot is, unless it is served here.
-    pub fn elsewhere(&self, slot: u16) -> Option<Elsewhere> {
+    pub fn redirect(&self, slot: u16) -> Option<Redirect> {
         let own = self.ownership.as_ref()?;
         if own.serves(slot) && self.permit.as_ref().is_none_or(|permit| permit.allows(own, slot)) {
             return None;
         }
         let owner = self.routes().and_then(|routes| routes.owner(slot)).filter(|owner| *owner != own.shard);
-        Some(Elsewhere { slot, owner })
+        Some(Redirect { slot, owner })
     }
 
     /// The same for a command on all keys: it waits while some of its slots are not served.
@@ -101,7 +102,7 @@ impl Draft<'_> {
             None => self.permit.as_ref().and_then(|permit| permit.objection(own)),
         };
         if let Some(slot) = stopped {
-            self.stop(Stop::Elsewhere(Elsewhere { slot, owner: None }));
+            self.stop(Stop::Redirect(Redirect { slot, owner: None }));
         }
         stopped.is_none()
     }
@@ -150,6 +151,6 @@ impl Draft<'_> {
 impl Pin {
     /// What this revision knows of the shards; `None` if the cluster has none.
     pub fn routes(&self) -> Option<Routes> {
-        Draft::for_reads(self, &Default::default(), 0, Bounds::WIDEST).routes()
+        WriteBatch::for_reads(self, &Default::default(), 0, Bounds::WIDEST).routes()
     }
 }

@@ -7,12 +7,12 @@
 //!
 //! An equal token proves that the key is unchanged. Nodes of 0.3.0 look no further, so the form of
 //! tokens is fixed. A token also differs because of other keys and of moves, and
-//! [`Draft::verdict`] then looks at the key itself.
+//! [`WriteBatch::verdict`] then looks at the key itself.
 
 use bytes::Bytes;
 use kv_protocol::slots::slot;
 
-use super::Draft;
+use super::WriteBatch;
 use crate::keyspace::arrivals::Arrival;
 use crate::keyspace::departed::Verdict;
 use crate::keyspace::reserved::is_hidden;
@@ -22,7 +22,7 @@ const ABSENT: u64 = 1 << 62;
 
 const MOVED: Verdict = Verdict::Unknown("its slot has moved to another shard");
 
-impl Draft<'_> {
+impl WriteBatch<'_> {
     /// Returns the token of a key.
     pub(crate) fn watch_token(&self, database: u8, key: &Bytes) -> u64 {
         if self.logged_time == 0 {

@@ -1,15 +1,15 @@
-//! `Notice`: what an applied entry reports to clients. [`notices`](super::notices) queues it for
-//! this node, and [`relay`](super::relay) for other shards.
+//! `ApplyEvent`: what an applied entry reports to clients. [`apply_events`](super::apply_events)
+//! queues it for this node, and [`relay`](super::relay) for other shards.
 
 use bytes::Bytes;
 use kv_protocol::command::events::{Events, Message};
 
 #[derive(Clone, Debug)]
-pub enum Notice {
+pub enum ApplyEvent {
     Message(Message),
     /// See [`Effect::Served`](kv_protocol::command::effect::Effect::Served).
     Served {
-        ticket: u64,
+        request_id: u64,
         reply: Bytes,
     },
     /// A key has expired, or some of its fields have. `is_gone` if the key does not exist any more.
@@ -28,14 +28,14 @@ pub enum Notice {
     },
     /// A database was emptied. The same.
     Flushed,
-    /// Notices are missing, because a snapshot has replaced their entries or they were too many.
+    /// Events are missing, because a snapshot has replaced their entries or they were too many.
     Gap,
 }
 
-impl Notice {
-    /// The keyspace notifications of [`Notice::Expired`], if these `events` are on.
+impl ApplyEvent {
+    /// The keyspace notifications of [`ApplyEvent::Expired`], if these `events` are on.
     pub fn expiry_messages(&self, events: Events) -> Vec<Message> {
-        let Notice::Expired { database, ref key, has_fields, is_gone } = *self else { return Vec::new() };
+        let ApplyEvent::Expired { database, ref key, has_fields, is_gone } = *self else { return Vec::new() };
         let all = [
             (!has_fields, b'x', "expired"),
             (has_fields, b'h', "hexpired"),

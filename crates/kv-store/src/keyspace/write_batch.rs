@@ -1,13 +1,13 @@
 //! The keys as commands see them: a state, and the changes of the entry that is being made.
 //!
 //! ```text
-//!   leader      command ──► Draft::apply(effect) ──► changes ──► Pending
+//!   leader      command ──► WriteBatch::apply(effect) ──► changes ──► Pending
 //!                                   └──► bytes of the entry ──► log
-//!   all nodes   entry ──► Draft::apply(effect) ──► changes ──► store
+//!   all nodes   entry ──► WriteBatch::apply(effect) ──► changes ──► store
 //! ```
 //!
-//! A command changes data only through [`Draft::apply`], and so does the state machine. A read gets
-//! a draft of a past revision, and makes no changes.
+//! A command changes data only through [`WriteBatch::apply`], and so does the state machine. A read
+//! gets a write batch of a past revision, and makes no changes.
 
 mod held;
 mod listing;
@@ -28,16 +28,16 @@ use kv_protocol::command::write::{MAX_KEY_BYTES, MAX_VALUE_BYTES};
 use kv_protocol::command::{CommandError, DatabaseCounts};
 use kv_protocol::slots::{Ownership, Permit};
 
-use super::audience::Audience;
+use super::apply_event::ApplyEvent;
 use super::changed::Changes;
 use super::contents::Contents;
 use super::item::Item;
-use super::notice::Notice;
 use super::page::own;
 use super::pending::{Growth, Pending};
 use super::pin::Pin;
 use super::reserved::{MAP, OWNERSHIP, RESERVED_DATABASE, is_hidden, reply_key};
 use super::sessions::SessionRecord;
+use super::subscriber_counts::SubscriberCounts;
 use super::summary::Counts;
 use super::usage::Usage;
 use crate::value::Value;
@@ -45,7 +45,7 @@ pub(crate) use meter::{CHANGE_WORK, KEY_WORK};
 pub use meter::{MAX_REPLY_BYTES, MAX_WORK};
 
 /// See the module's documentation.
-pub struct Draft<'a> {
+pub struct WriteBatch<'a> {
     contents: &'a Contents,
     /// The revision of the store that it reads; `u64::MAX` in the state machine.
     revision: u64,
@@ -69,15 +69,15 @@ pub struct Draft<'a> {
     by_position: RefCell<Option<listing::ByPosition>>,
     meter: meter::Meter,
     held: held::Held<'a>,
-    /// See [`Draft::needs_time`].
+    /// See [`WriteBatch::needs_time`].
     needs_time: Cell<bool>,
-    /// See [`Draft::has_looked_up`].
+    /// See [`WriteBatch::has_looked_up`].
     has_looked_up: Cell<bool>,
     /// Set in a shard, but not in the state machine: it applies what the leader has decided.
     ownership: Option<Arc<Ownership>>,
     has_changed_ownership: bool,
     permit: Option<Arc<Permit>>,
-    /// See [`Draft::last_slot`].
+    /// See [`WriteBatch::last_slot`].
     last_slot: Cell<Option<u16>>,
 }
 
@@ -104,7 +104,7 @@ impl Bounds {
     };
 }
 
-/// What a draft is used for.
+/// What a write batch is used for.
 enum Role<'a> {
     /// A read, or the effects of a committed entry.
     Plain,
@@ -128,10 +128,10 @@ impl<'a> Role<'a> {
     }
 }
 
-/// The executor's side of a draft.
+/// The executor's side of a write batch.
 struct Writer<'a> {
     pending: &'a mut Pending,
-    audience: Option<&'a mut Audience>,
+    subscriber_counts: Option<&'a mut SubscriberCounts>,
     /// The entry so far.
     entry: &'a mut Vec<u8>,
     /// Where its effects begin.
@@ -140,15 +140,21 @@ struct Writer<'a> {
     stored_bytes: i64,
     /// What the entry adds to the memory of the store. Counted only with a limit on memory.
     growth: Growth,
-    /// See [`Draft::adds_data`].
+    /// See [`WriteBatch::adds_data`].
     adds_data: bool,
-    /// See [`Draft::claim_revision`].
+    /// See [`WriteBatch::claim_revision`].
     is_claimed: bool,
 }
 
-impl<'a> Draft<'a> {
-    fn new(contents: &'a Contents, revision: u64, counts: &'a Counts, index: u64, time: u64) -> Draft<'a> {
-        Draft {
+impl<'a> WriteBatch<'a> {
+    fn new(
+        contents: &'a Contents,
+        revision: u64,
+        counts: &'a Counts,
+        index: u64,
+        time: u64,
+    ) -> WriteBatch<'a> {
+        WriteBatch {
             contents,
             revision,
             counts,
@@ -174,31 +180,41 @@ impl<'a> Draft<'a> {
     }
 
     /// The newest state, for the effects of entry `index`.
-    pub(crate) fn for_entry(contents: &'a Contents, counts: &'a Counts, index: u64, time: u64) -> Draft<'a> {
-        Draft::new(contents, u64::MAX, counts, index, time)
+    pub(crate) fn for_entry(
+        contents: &'a Contents,
+        counts: &'a Counts,
+        index: u64,
+        time: u64,
+    ) -> WriteBatch<'a> {
+        WriteBatch::new(contents, u64::MAX, counts, index, time)
     }
 
     /// The same for the commands in an entry of an older release.
-    pub(crate) fn with_old_rules(self, rules: Rules, value_bytes: usize) -> Draft<'a> {
+    pub(crate) fn with_old_rules(self, rules: Rules, value_bytes: usize) -> WriteBatch<'a> {
         let bounds = Bounds { value_bytes: value_bytes.min(MAX_VALUE_BYTES), ..self.bounds };
-        Draft { role: Role::OldEntry(rules), bounds, ..self }
+        WriteBatch { role: Role::OldEntry(rules), bounds, ..self }
     }
 
     /// A pinned state, for reads at a leader whose clock shows `now`.
-    pub fn for_reads(pin: &'a Pin, counts: &'a Counts, now: u64, bounds: Bounds) -> Draft<'a> {
-        let draft = Draft::new(&pin.contents, pin.revision(), counts, pin.revision(), pin.time());
-        let mut draft = Draft { now: now.max(draft.time), bounds, ..draft };
-        draft.load_ownership();
-        draft
+    pub fn for_reads(pin: &'a Pin, counts: &'a Counts, now: u64, bounds: Bounds) -> WriteBatch<'a> {
+        let write_batch = WriteBatch::new(&pin.contents, pin.revision(), counts, pin.revision(), pin.time());
+        let mut write_batch = WriteBatch { now: now.max(write_batch.time), bounds, ..write_batch };
+        write_batch.load_ownership();
+        write_batch
     }
 
-    /// Turns a draft for reads into the executor's: it sees `pending`, too, and writes entries to
-    /// `entry`. The last pending entry leaves the log at `logged_time`.
-    pub fn for_writes(self, pending: &'a mut Pending, entry: &'a mut Vec<u8>, logged_time: u64) -> Draft<'a> {
+    /// Turns a write batch for reads into the executor's: it sees `pending`, too, and writes
+    /// entries to `entry`. The last pending entry leaves the log at `logged_time`.
+    pub fn for_writes(
+        self,
+        pending: &'a mut Pending,
+        entry: &'a mut Vec<u8>,
+        logged_time: u64,
+    ) -> WriteBatch<'a> {
         pending.advance(self.revision);
         let writer = Writer {
             pending,
-            audience: None,
+            subscriber_counts: None,
             entry,
             start: 0,
             stored_bytes: self.counts.iter().map(DatabaseCounts::memory_bytes).sum::<u64>().cast_signed(),
@@ -207,43 +223,45 @@ impl<'a> Draft<'a> {
             is_claimed: false,
         };
         let time = self.now.max(logged_time);
-        let mut draft = Draft { time, now: time, logged_time, role: Role::Executor(writer), ..self };
-        draft.load_ownership();
-        draft
+        let mut write_batch =
+            WriteBatch { time, now: time, logged_time, role: Role::Executor(writer), ..self };
+        write_batch.load_ownership();
+        write_batch
     }
 
     /// Lets the executor's commands see the subscribers, and publish notifications.
-    pub fn with_audience(mut self, audience: &'a mut Audience) -> Draft<'a> {
-        self.role.writer_mut().expect("only the executor has them").audience = Some(audience);
+    pub fn with_subscriber_counts(mut self, subscriber_counts: &'a mut SubscriberCounts) -> WriteBatch<'a> {
+        self.role.writer_mut().expect("only the executor has them").subscriber_counts =
+            Some(subscriber_counts);
         self
     }
 
-    pub(crate) fn audience(&self) -> Option<&Audience> {
-        self.role.writer()?.audience.as_deref()
+    pub(crate) fn subscriber_counts(&self) -> Option<&SubscriberCounts> {
+        self.role.writer()?.subscriber_counts.as_deref()
     }
 
-    pub fn audience_mut(&mut self) -> Option<&mut Audience> {
-        self.role.writer_mut()?.audience.as_deref_mut()
+    pub fn subscriber_counts_mut(&mut self) -> Option<&mut SubscriberCounts> {
+        self.role.writer_mut()?.subscriber_counts.as_deref_mut()
     }
 
     /// Whether keyspace notifications of the class with this letter are on.
     pub fn notifies(&self, class: u8) -> bool {
-        self.audience().is_some_and(|audience| audience.events.has(class))
+        self.subscriber_counts().is_some_and(|subscriber_counts| subscriber_counts.events.has(class))
     }
 
     /// Publishes a keyspace notification, if its class is on.
     pub fn notify(&mut self, class: u8, event: &'static str, key: &Bytes) {
-        if let Some(audience) =
-            self.audience().filter(|it| it.events.has(class) && !is_hidden(self.database, key))
+        if let Some(subscriber_counts) =
+            self.subscriber_counts().filter(|it| it.events.has(class) && !is_hidden(self.database, key))
         {
-            let messages = audience.events.messages(class, event, self.database, key);
+            let messages = subscriber_counts.events.messages(class, event, self.database, key);
             messages.into_iter().for_each(|message| self.apply(Effect::Message(message)));
         }
     }
 
     /// Lets commands note which keys they use.
-    pub fn with_usage(self, usage: Option<&'a Usage>) -> Draft<'a> {
-        Draft { usage, ..self }
+    pub fn with_usage(self, usage: Option<&'a Usage>) -> WriteBatch<'a> {
+        WriteBatch { usage, ..self }
     }
 
     pub fn usage(&self) -> Option<&'a Usage> {
@@ -260,7 +278,7 @@ impl<'a> Draft<'a> {
         self.counts
     }
 
-    /// Begins entry `index`, in place of one that was not [sealed](Draft::seal).
+    /// Begins entry `index`, in place of one that was not [sealed](WriteBatch::seal).
     pub fn begin(&mut self, index: u64) {
         /// An entry with a time also removes some expired keys.
         const ENTRIES_PER_TIME: u64 = 64;
@@ -519,14 +537,16 @@ impl<'a> Draft<'a> {
             Effect::Swap { one, other } => self.swap(one, other),
             Effect::Message(_) | Effect::Served { .. } if self.role.is_executor() => {}
             Effect::Receipt { .. } | Effect::Author(_) => {}
-            Effect::Message(message) => self.changes.notices.push(Notice::Message(message)),
-            Effect::Served { ticket, reply } => self.changes.notices.push(Notice::Served { ticket, reply }),
-            Effect::Kept { ticket, reply, deadline } => {
-                let key = reply_key(ticket);
+            Effect::Message(message) => self.changes.apply_events.push(ApplyEvent::Message(message)),
+            Effect::Served { request_id, reply } => {
+                self.changes.apply_events.push(ApplyEvent::Served { request_id, reply })
+            }
+            Effect::Kept { request_id, reply, deadline } => {
+                let key = reply_key(request_id);
                 let value = Value::String(own(&key, reply.clone()));
                 self.put(RESERVED_DATABASE, key, Some(Item { value, deadline }));
                 if !self.role.is_executor() {
-                    self.changes.notices.push(Notice::Served { ticket, reply });
+                    self.changes.apply_events.push(ApplyEvent::Served { request_id, reply });
                 }
             }
             Effect::Remember(remembered) => {

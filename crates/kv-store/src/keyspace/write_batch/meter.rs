@@ -6,7 +6,7 @@ use std::time::{Duration, Instant};
 
 use kv_protocol::command::stop::Stop;
 
-use super::Draft;
+use super::WriteBatch;
 use crate::clock::Clock;
 
 /// Most work, in bytes that are copied or looked at. Old entries depend on this number and the next
@@ -30,18 +30,18 @@ pub(super) struct Meter {
     work: Cell<usize>,
     /// Work since other fibers had their turn.
     turn: Cell<usize>,
-    /// See [`Draft::limit_time`].
+    /// See [`WriteBatch::limit_time`].
     time_limit: Option<(Clock, Duration, Stop)>,
     /// The time of the first turn. So short commands read no clock.
     began: Cell<Option<Instant>>,
     stop: Cell<Option<Stop>>,
-    /// See [`Draft::allow_memory`].
+    /// See [`WriteBatch::allow_memory`].
     allows_memory: bool,
-    /// See [`Draft::allow_effects`].
+    /// See [`WriteBatch::allow_effects`].
     allows_effects: bool,
 }
 
-impl Draft<'_> {
+impl WriteBatch<'_> {
     /// Begins to count anew.
     pub fn restart_meter(&mut self) {
         self.set_held(0);
@@ -80,7 +80,7 @@ impl Draft<'_> {
     }
 
     /// Stops the entry with `stop` at the first turn after it has worked for `limit`. Long loops
-    /// learn that from [`Draft::affords`].
+    /// learn that from [`WriteBatch::affords`].
     pub fn limit_time(&mut self, clock: Clock, limit: Duration, stop: Stop) {
         self.meter.time_limit = Some((clock, limit, stop));
     }
@@ -132,7 +132,7 @@ impl Draft<'_> {
         self.effect_bytes() > self.bounds.effect_bytes && !self.meter.allows_effects
     }
 
-    /// See [`Draft::allow_memory`].
+    /// See [`WriteBatch::allow_memory`].
     pub(super) fn may_exceed_memory(&self) -> bool {
         self.meter.allows_memory && self.growth_bytes() <= self.bounds.effect_bytes as i64
     }

@@ -1,4 +1,5 @@
-//! `Audience`: what the leader knows of the subscribers of all nodes. It is no part of the state.
+//! `SubscriberCounts`: what the leader knows of the subscribers of all nodes. It is no part of the
+//! state.
 
 use std::collections::BTreeMap;
 
@@ -8,21 +9,21 @@ use kv_protocol::command::events::{Events, Topic};
 use crate::hash::HashMap;
 
 #[derive(Default)]
-pub struct Audience {
+pub struct SubscriberCounts {
     /// The keyspace notifications that are on.
     pub events: Events,
-    /// For each topic and name: the subscribers of each node, by its lease.
+    /// For each topic and name: the subscribers of each node, by its registration.
     subscribers: [HashMap<Bytes, BTreeMap<u64, u64>>; Topic::ALL.len()],
 }
 
-impl Audience {
-    pub fn set(&mut self, lease: u64, topic: Topic, name: &[u8], count: u64) {
+impl SubscriberCounts {
+    pub fn set(&mut self, registration: u64, topic: Topic, name: &[u8], count: u64) {
         let names = &mut self.subscribers[topic as usize];
         let nodes = names.entry(Bytes::copy_from_slice(name)).or_default();
         if count > 0 {
-            nodes.insert(lease, count)
+            nodes.insert(registration, count)
         } else {
-            nodes.remove(&lease)
+            nodes.remove(&registration)
         };
         if nodes.is_empty() {
             names.remove(name);
@@ -30,10 +31,10 @@ impl Audience {
     }
 
     /// Removes the subscribers of a node.
-    pub fn forget(&mut self, lease: u64) {
+    pub fn forget(&mut self, registration: u64) {
         for names in &mut self.subscribers {
             names.retain(|_, nodes| {
-                nodes.remove(&lease);
+                nodes.remove(&registration);
                 !nodes.is_empty()
             });
         }
