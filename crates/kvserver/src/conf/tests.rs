@@ -494,9 +494,10 @@ fn tls_needs_all_its_files_and_a_name_for_nodes_with_names() {
 #[test]
 #[rustfmt::skip]
 fn settings_have_the_fields_of_their_release_and_a_new_password_keeps_the_later_keys() {
-    let mut settings = parse(&format!("{NODES}password=old\ncluster_secret=secret\n")).unwrap().settings;
+    let text = format!("{NODES}password=old\ncluster_secret=secret\n");
+    let mut settings = crate::config::Config::parse("test.conf".as_ref(), &text, [], []).unwrap().0.settings;
     // A new field breaks programs with such a pattern: give its row the mark `+`.
-    let Settings {
+    let crate::config::Settings {
         data: _, cluster: _, sync: _, unsafe_no_sync: _, rpc_plaintext: _, tls_cert: _, tls_key: _,
         tls_ca: _, tls_client_ca: _, tls_name: _, tls_clients: _, password: _, password_file: _,
         protected_mode: _, tick_ms: _, heartbeat_ms: _, election_ms: _, read_mode: _, forward: _,
@@ -508,7 +509,7 @@ fn settings_have_the_fields_of_their_release_and_a_new_password_keeps_the_later_
         max_value_bytes: _, max_command_keys: _, max_command_bytes: _, log_level: _, log_file: _,
         log_format: _, traces_endpoint: _, traces_share: _, traces_ca: _, advertised: _
     } = settings;
-    settings.password = Password::new("new");
+    settings.set_password(&Password::new("new"));
     assert_eq!(settings.client_password().unwrap(), Password::new("new"));
     assert_eq!(settings.read_cluster_secret().unwrap().reveal(), ["secret"]);
 }

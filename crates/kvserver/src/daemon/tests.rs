@@ -40,8 +40,8 @@ use fiber_runtime::sim::{self, Host, Sim};
 use fiber_runtime::{Runtime, time};
 use kv_client::{Clerk, ClerkConfig};
 use kv_protocol::command::{
-    Backend, Call, Command, CommandError, KvError, NodeStatus, Outcome, Program, Read, ReadMode, ReadOutcome,
-    Refusal, Request, Response, Role, Session, Write, decode_answers, encode_requests,
+    Call, Command, CommandError, NodeStatus, Outcome, Program, Read, ReadMode, ReadOutcome, Refusal, Request,
+    Response, Role, Session, Write, encode_requests,
 };
 use kv_protocol::wire::proto::{ChangeMemberRequest, ExecuteRequest, KvClient, MemberChange, MemberEntry};
 use raft_core::core::NodeId;
@@ -51,6 +51,7 @@ use tempfile::TempDir;
 use super::options::Options;
 use super::running::Running;
 use super::startup::{start, start_with};
+use crate::command::{Backend, KvError, decode_answers};
 use crate::conf::{Config, NodeAddresses, Settings};
 use crate::error::NodeError;
 

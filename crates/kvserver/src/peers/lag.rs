@@ -46,7 +46,7 @@ mod tests {
         let mut lags = |second: u64, own| {
             let now = start + Duration::from_secs(second);
             lag.note(own, 100 * second, now);
-            lag.exceeds(ALLOWED, now)
+            lag.exceeds(Duration::from_secs(4), now)
         };
         assert!(!(1..=10).any(|second| lags(second, 100 * second - 50)));
         assert_eq!([11, 13, 14].map(|second| lags(second, 950)), [false, false, true]);

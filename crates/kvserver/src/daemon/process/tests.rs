@@ -16,6 +16,7 @@ use tempfile::TempDir;
 
 use super::*;
 use crate::daemon::tests::free_address;
+use crate::daemon::tests::turn::take_turn;
 use crate::group::testing::Network;
 use crate::panics::{EXIT_STATUS, is_thread_of_node};
 

@@ -4,6 +4,7 @@ use std::path::PathBuf;
 
 use super::*;
 use crate::daemon::Node;
+use crate::daemon::repair::repair;
 
 fn metric(node: &Node, name: &str) -> u64 {
     let mut text = String::new();
