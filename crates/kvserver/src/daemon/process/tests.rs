@@ -10,6 +10,7 @@ use std::{env, fs, panic, thread};
 
 use fiber_runtime::sim::Sim;
 use fiber_runtime::{spawn, time};
+use kv_protocol::command::APPLICATION_VERSION;
 use kv_store::contain::{FATAL_WORD, contain};
 use rustix::process::{Pid, Signal, kill_process};
 use tempfile::TempDir;
