@@ -1,5 +1,6 @@
 //! A replicated, linearizable key-value store: the state machine on `raft-core`, its client
 //! protocols, its programs.
+//!
 //! [`node::run`] runs a node. `docs/architecture.md` follows a request through the code.
 #![deny(unsafe_code)]
 
@@ -48,4 +49,5 @@ pub mod internal {
     #[cfg(feature = "sim")]
     pub use crate::daemon::sim;
     pub use crate::daemon::{Recovery, check, run_node, warnings};
+    pub use crate::members::Undone;
 }

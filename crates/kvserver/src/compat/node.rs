@@ -1,9 +1,8 @@
 //! Runs one node of a cluster.
 
 pub use crate::daemon::{Node, Options, stop_signals};
-
 pub use crate::error::NodeError;
-pub use crate::members::{Occasion, RecoverError, Survivor, Undone, VOTE_FLAG};
+pub use crate::members::{Occasion, RecoverError, Survivor, VOTE_FLAG};
 
 use std::collections::BTreeMap;
 use std::sync::Arc;

@@ -96,7 +96,7 @@ mod tests {
     const INTRODUCTION: &str = "\
 # Redis settings
 
-<!-- Made from crates/kvserver/src/config/redis.rs. Run: MOON_WRITE_DOCS=1 cargo test -p kvserver --lib manual -->
+<!-- Made from crates/kvserver/src/conf/redis.rs. Run: MOON_WRITE_DOCS=1 cargo test -p kvserver --lib manual -->
 
 Moon does not read a `redis.conf`. Its conf files have `key=value` lines, and `kvserver reference` prints all keys with their defaults. On
 the command line a key is `--set key=value`.

@@ -2,8 +2,7 @@
 //! the node a cluster of its own. `--undo` reverts that.
 
 use clap::Args;
-use kvserver::internal::{Config, Recovery};
-use kvserver::node::Undone;
+use kvserver::internal::{Config, Recovery, Undone};
 use rustix::fs::Mode;
 
 use super::{SettingArguments, show};

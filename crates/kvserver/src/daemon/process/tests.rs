@@ -171,7 +171,7 @@ fn all_threads_of_a_node_are_known_by_their_names() {
     assert_eq!(node.call("EVAL 'return 1' 0"), ":1");
     let threads = fs::read_dir(format!("/proc/{}/task", node.child.id())).unwrap();
     let names = threads.filter_map(|thread| fs::read_to_string(thread.ok()?.path().join("comm")).ok());
-    let is_of_test = |name: &str| name.starts_with("kvserver-") || name.starts_with("node::");
+    let is_of_test = |name: &str| name.starts_with("kvserver-") || name.starts_with("daemon::");
     let unknown: Vec<_> = names.filter(|name| !is_thread_of_node(name.trim()) && !is_of_test(name)).collect();
     assert!(unknown.is_empty(), "{unknown:?}");
 }
