@@ -41,6 +41,7 @@ use super::subscriber_counts::SubscriberCounts;
 use super::summary::Counts;
 use super::usage::Usage;
 use crate::value::Value;
+pub(crate) use memory::CHANGE_BYTES;
 pub(crate) use meter::{CHANGE_WORK, KEY_WORK};
 pub use meter::{MAX_REPLY_BYTES, MAX_WORK};
 

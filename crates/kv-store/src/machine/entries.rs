@@ -13,6 +13,7 @@ use super::blind::BlindEntry;
 use super::garbage::Version;
 use crate::keyspace::changed::Changes;
 use crate::keyspace::summary::Counts;
+use crate::keyspace::write_batch::CHANGE_BYTES;
 use crate::keyspace::{WriteBatch, hashes};
 
 /// Other fibers of the worker get their turn after an entry has changed so many keys.
@@ -47,6 +48,8 @@ impl KvMachine {
             if let Some(author) = entry.author {
                 machine.author = machine.store.receipts.connection(author);
             }
+            // As in a write batch: the sweep after a flush keeps pace with this count.
+            machine.allocated += CHANGE_BYTES * entry.writes.len();
             for write in &entry.writes {
                 let key = write.key(bytes);
                 match write.value {

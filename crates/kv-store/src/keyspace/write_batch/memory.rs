@@ -12,7 +12,7 @@ use crate::keyspace::item::Item;
 use crate::keyspace::reserved::is_hidden;
 
 /// What a write batch takes for a changed key, beside the key and its value.
-const CHANGE_BYTES: usize = 256;
+pub(crate) const CHANGE_BYTES: usize = 256;
 
 /// What the changes of one entry may always take, whatever `max_memory` is.
 const MIN_CHANGES_BYTES: u64 = 64 << 20;

@@ -1,7 +1,7 @@
 //! What entries allocate, and what they leave in memory.
 
 use kv_protocol::command::Program;
-use raft_core::core::EntryId;
+use raft_core::core::{Entry, EntryId, EntryKind};
 use raft_core::replica::StateMachine;
 
 use super::programs::{START, call};
@@ -86,5 +86,25 @@ fn a_packed_hash_with_an_index_is_discounted_as_it_was_counted() {
         driver.effects(START, "HSET hash other 1");
         driver.effects(START, "DEL hash");
         assert_eq!(driver.machine.store().view().memory_bytes(), 0);
+    }
+}
+
+#[test]
+fn flushed_keys_leave_memory_as_fast_as_short_keys_arrive() {
+    const KEYS: u64 = 6000;
+    let mut leader = Driver::new();
+    let mut follower = KvMachine::new();
+    for generation in 0..4 {
+        let pairs = |part| String::from_iter((0..500).map(|key| format!(" {generation}{part:x}{key} 1")));
+        let writes = (0..KEYS / 500).map(|part| format!("MSET{}", pairs(part)));
+        for line in ["FLUSHDB".to_owned()].into_iter().chain(writes) {
+            let data = leader.effects(START, &line);
+            let id = EntryId { term: 1, index: leader.index };
+            follower.look_ahead(&[Entry { id, kind: EntryKind::Command, data: data.clone() }]);
+            follower.try_apply(id, data).unwrap();
+        }
+        follower.publish(leader.index);
+        let versions = follower.summary().versions;
+        assert!(versions <= 2 * KEYS, "generation {generation}: {versions}");
     }
 }
