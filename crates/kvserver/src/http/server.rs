@@ -9,7 +9,7 @@ use fiber_rpc::tls::ServerTls;
 use fiber_runtime::net::TcpListener;
 use fiber_runtime::time;
 
-use super::config::Config;
+pub use super::config::Config;
 use super::connection;
 use super::routes::Pages;
 use crate::api::NodeApi;
