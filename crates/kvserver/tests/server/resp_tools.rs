@@ -2,7 +2,7 @@
 
 use std::collections::HashMap;
 
-use crate::support::{Node, Value, request, wait_until};
+use crate::support::{Node, Value, request};
 
 fn bulk(text: &str) -> Value {
     Value::bulk(text)
@@ -107,15 +107,16 @@ fn client_kill_ends_the_connections_that_it_names() {
         assert_eq!(client.call(command).error(), expected, "{command}");
     }
     assert_eq!(client.call("CLIENT KILL ID 99999"), Value::Integer(0));
-    assert_eq!(client.call(&format!("CLIENT KILL ID {id}")), Value::Integer(1));
+    // The second one comes before the fiber of that connection has ended.
+    client.send_raw(format!("CLIENT KILL ID {id}\r\n").repeat(2).as_bytes());
+    assert_eq!([client.reply(), client.reply()], [Value::Integer(1), Value::Integer(0)]);
     assert!(other.is_at_end());
     // The server lists a connection only after it has accepted it.
     third.call("PING");
     let address = third.stream.get_ref().local_addr().unwrap();
     assert_eq!(client.call(&format!("CLIENT KILL {address}")), Value::Simple("OK".into()));
     assert!(third.is_at_end());
-    // A connection leaves the list just after its socket is closed.
-    wait_until("a list with one client", || client.call("CLIENT LIST").text().lines().count() == 1);
+    assert_eq!(client.call("CLIENT LIST").text().lines().count(), 1);
     assert_eq!(client.call("CLIENT KILL TYPE normal SKIPME no"), Value::Integer(1));
     assert!(client.is_at_end(), "after its reply");
 }

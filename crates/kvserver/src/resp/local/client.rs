@@ -354,7 +354,8 @@ fn kill(context: &mut Context<'_>, words: Arguments<'_>) {
     let own = context.connection.id;
     let mut killed = 0;
     for connection in context.server.listener.list() {
-        if !filter.fits(&connection) || (filter.skips_caller && connection.id == own) {
+        if connection.has_left() || !filter.fits(&connection) || (filter.skips_caller && connection.id == own)
+        {
             continue;
         }
         killed += 1;
