@@ -8,7 +8,7 @@ use crate::value::{Collection, Value};
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Item {
     pub value: Value,
-    /// The time at which the key expires, in milliseconds since 1970; 0 if it does not end.
+    /// The time at which the key expires, in milliseconds since 1970; 0 for no expiry.
     pub deadline: u64,
 }
 

@@ -310,7 +310,7 @@ fn is_intset(set: &[u8]) -> bool {
 }
 
 /// A binary search in an intset. It needs no index: the first byte of a record is at most 40, which
-/// is below the minus sign and all digits. For a missing integer it returns its empty position.
+/// is below the minus sign and all digits. For a missing integer it returns an empty range.
 fn find_integer(intset: &[u8], wanted: &[u8]) -> Range<usize> {
     let mut rest = 0..intset.len();
     while !rest.is_empty() {

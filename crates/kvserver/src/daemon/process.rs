@@ -102,7 +102,9 @@ pub fn run_node(
         read,
         settings: settings.clone(),
         log,
-        node: Arc::clone(&running.node),
+        failures: running.node.group.failures.clone(),
+        auth: Arc::clone(&running.node.auth),
+        certificates: Arc::clone(&running.node.certificates),
         resp: running.resp.as_ref().map(|(handle, _)| handle.clone()),
     });
     let reload = reload.map(|reload| Arc::new(Mutex::new(reload)));

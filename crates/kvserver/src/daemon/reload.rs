@@ -5,9 +5,10 @@ use std::sync::Arc;
 
 use fiber_runtime::offload;
 
-use super::Node;
 use super::running::Running;
-use crate::background::Job;
+use crate::auth::certificates::Certificates;
+use crate::auth::users::Auth;
+use crate::background::{Failures, Job};
 use crate::conf::{Config, Settings};
 use crate::{logging, resp};
 
@@ -20,21 +21,25 @@ pub(crate) struct Reload {
     /// The settings of the start, with the password that was read last.
     pub(crate) settings: Settings,
     pub(crate) log: logging::Control,
-    pub(crate) node: Arc<Node>,
+    pub(crate) failures: Failures,
+    pub(crate) auth: Arc<Auth>,
+    pub(crate) certificates: Arc<Certificates>,
     pub(crate) resp: Option<resp::ServerHandle>,
 }
 
 impl Reload {
     /// Takes the parts of a node that has started again in this process.
     pub(crate) fn follow(&mut self, running: &Running) {
-        self.node = Arc::clone(&running.node);
+        self.failures = running.node.group.failures.clone();
+        self.auth = Arc::clone(&running.node.auth);
+        self.certificates = Arc::clone(&running.node.certificates);
         self.resp = running.resp.as_ref().map(|(handle, _)| handle.clone());
     }
 
     /// Reads everything again. What cannot be read stays as it was. Called in a fiber.
     pub(crate) fn run(&mut self) {
         self.log.reopen();
-        self.node.group.failures.clear(Job::Reload);
+        self.failures.clear(Job::Reload);
         let read = &mut self.read;
         let settings = match offload(read) {
             Ok(config) => config.settings,
@@ -47,16 +52,16 @@ impl Reload {
             Ok(password) => {
                 self.settings.password.clone_from(&settings.password);
                 self.settings.password_file.clone_from(&settings.password_file);
-                self.node.auth.note_password(&password);
+                self.auth.note_password(&password);
                 if let Some(resp) = &self.resp {
                     resp.set_password(password);
                 }
             }
             Err(error) => self.fail("the password", error),
         }
-        self.node.certificates.reload_certificates();
+        self.certificates.reload_certificates();
         tracing::info!("reloaded the log level, the password and the certificates");
-        if offload(|| settings.read_cluster_secret()).ok().as_ref() != Some(self.node.auth.cluster_secret()) {
+        if offload(|| settings.read_cluster_secret()).ok().as_ref() != Some(self.auth.cluster_secret()) {
             tracing::warn!("the cluster secret has changed: it takes effect after a restart");
         }
         let others = Settings {
@@ -73,9 +78,6 @@ impl Reload {
 
     fn fail(&self, what: &str, error: impl Display) {
         tracing::error!(%error, "cannot reload {what}; the old one stays in use");
-        self.node
-            .group
-            .failures
-            .set(Job::Reload, Some(format!("{what} cannot be used, and the log says why")));
+        self.failures.set(Job::Reload, Some(format!("{what} cannot be used, and the log says why")));
     }
 }

@@ -84,9 +84,11 @@ struct Executor<'a> {
     room: Room,
     /// Memory for the entry that is being made.
     entry: Vec<u8>,
-    /// The blocked clients and the subscribers of all nodes, and the term and the version of the
-    /// application for which they hold.
-    clients: (BlockedClients, SubscriberCounts, Option<(Term, u16)>),
+    /// Those of all nodes.
+    blocked_clients: BlockedClients,
+    subscriber_counts: SubscriberCounts,
+    /// The term and the version of the application for which both hold.
+    epoch: Option<(Term, u16)>,
 }
 
 /// Executes jobs until the queue is closed.
@@ -102,7 +104,9 @@ pub(super) fn run(group: &Group) {
         pipelines: 0,
         room: Room::default(),
         entry: Vec::new(),
-        clients: Default::default(),
+        blocked_clients: BlockedClients::default(),
+        subscriber_counts: SubscriberCounts::default(),
+        epoch: None,
     };
     let mut taken = Vec::new();
     loop {
@@ -157,13 +161,15 @@ impl Executor<'_> {
         }
         let epoch = Some((pipeline.appender.next().term, version));
         let has_failed = group.has_failed.swap(false, Ordering::Relaxed);
-        if has_failed || self.clients.2 != epoch {
-            let blocked_clients =
+        if has_failed || self.epoch != epoch {
+            self.blocked_clients =
                 BlockedClients::new(group.store.receipts.base(), version >= KEPT_REPLIES_SINCE);
-            self.clients = (blocked_clients, SubscriberCounts::default(), epoch);
+            self.subscriber_counts = SubscriberCounts::default();
+            self.epoch = epoch;
         }
         let result = now.map(|now| {
-            let (blocked_clients, subscriber_counts, _) = &mut self.clients;
+            let blocked_clients = &mut self.blocked_clients;
+            let subscriber_counts = &mut self.subscriber_counts;
             let events =
                 if version >= TYPES_SINCE { group.store.view().setting(EVENTS_SETTING) } else { None };
             subscriber_counts.events = Events(events.unwrap_or(0) as u16);
@@ -213,7 +219,7 @@ impl Executor<'_> {
                 };
             if needs_lua { offload(execute) } else { execute() }
         });
-        group.blocked_clients.lock(|counts| *counts = self.clients.0.counts());
+        group.blocked_clients.lock(|counts| *counts = self.blocked_clients.counts());
         self.entry.clear();
         self.entry.shrink_to(BATCH_BYTES);
         assert_eq!(pipeline.number, self.pipelines, "only the newest pipeline goes on");
@@ -234,7 +240,7 @@ impl Executor<'_> {
                 Some(pipeline) => {
                     pipeline.is_speculative = pipeline.is_speculative
                         && store.summary().applied_index + 1 < pipeline.appender.next().index;
-                    let serving_bytes = if self.clients.0.has_ready() { SERVING_BYTES } else { 0 };
+                    let serving_bytes = if self.blocked_clients.has_ready() { SERVING_BYTES } else { 0 };
                     if pipeline.pending.allocated_bytes() >= most_pending {
                         pipeline.pending.advance(store.view().published());
                     }

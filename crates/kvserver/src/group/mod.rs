@@ -247,7 +247,7 @@ impl Group {
         self.leading_term().is_ok()
     }
 
-    /// The leases and the blocked clients that this node holds as the leader.
+    /// The registrations and the blocked clients that this node holds as the leader.
     pub(crate) fn blocked_clients(&self) -> presence::Counts {
         if self.leads() { self.blocked_clients.lock(|counts| *counts) } else { presence::Counts::default() }
     }

@@ -13,7 +13,7 @@ const SLICE: Duration = Duration::from_millis(25);
 /// So many bytes are sent at once, however slow the shard is.
 const MIN_BYTES: usize = 64 << 10;
 
-/// Most weight in flight. The write batches of a batch take up to three times as much, and what
+/// Most weight in flight. At the target its changes take up to three times as much, and what
 /// passes their share of the budget, 16 MiB or more by default, must be sent again.
 const MAX_WINDOW: Tunable = Tunable::new(5 << 20, &[5 << 20, 1 << 10]);
 

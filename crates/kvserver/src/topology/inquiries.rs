@@ -121,7 +121,7 @@ impl Inquiries {
         let confirm = || self.group.confirm(self.group.call_deadline(ANSWER_TIME), ReadMode::Quorum);
         let leader = self.address_as_leader().filter(|_| !inquiry.is_linearizable || confirm().is_ok());
         let routes = self.group.store.routes();
-        // The map of a recovered shard 0 is a write batch until it names that incarnation.
+        // The map of a recovered shard 0 is provisional until it names that incarnation.
         let has_news = |Routes { own, map }: &&Routes| {
             (own.shard != FIRST_SHARD || map.recognises(own))
                 && inquiry.map_after.is_some_and(|it| map.rank() > it)

@@ -26,7 +26,7 @@ pub(super) struct Index(Vec<Slot>);
 #[derive(Clone, Copy)]
 struct Slot(u16);
 
-/// Where adjacent records are. The position for a new record is empty.
+/// Where adjacent records are. The span for a new record is empty.
 #[derive(Clone, Debug)]
 pub(in crate::value) struct Span {
     /// The rank of the first record. A search in an intset, which has no index, leaves it 0.

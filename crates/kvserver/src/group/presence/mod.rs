@@ -258,7 +258,7 @@ impl BlockedClients {
             && self.registrations.has_offer_expired(tick)
         {
             tracing::debug!("an offer to a blocked client has expired");
-            // The offer has asked its node to ask again.
+            // The offer makes its node send the command again.
             let waiter = self.queues.remove(request_id).expect("an offer has its waiter");
             self.registrations.note_missed_offer(waiter.registration, tick);
         }

@@ -38,7 +38,7 @@ pub(super) struct Waiter {
 #[derive(Debug)]
 pub(super) enum State {
     Asleep,
-    /// An element of the queue is reserved for it, and its node was asked to ask again.
+    /// An element of the queue is reserved for it, and its node is to claim that.
     Offered {
         queue: QueueName,
         tick: u64,

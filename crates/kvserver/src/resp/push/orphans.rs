@@ -88,9 +88,9 @@ impl Drop for Wait {
 }
 
 /// Drops all present and later orphans when their fiber ends or is cancelled.
-struct Recovering<'a>(&'a Orphans);
+struct Adopting<'a>(&'a Orphans);
 
-impl Drop for Recovering<'_> {
+impl Drop for Adopting<'_> {
     fn drop(&mut self) {
         drop(self.0.waiting.lock(Option::take));
     }
@@ -102,7 +102,7 @@ pub(in crate::resp) struct Orphans {
     stop: Arc<Stop>,
     registrar: Arc<Registrar>,
     /// Those that have no fiber yet. A connection whose fiber is cancelled starts none. `None` when
-    /// nobody recovers their replies any more: a request here would keep the node in memory.
+    /// nobody cancels them any more: a request here would keep the node in memory.
     waiting: Spin<Option<Vec<BlockingRequest>>>,
     has_orphans: Notify,
 }
@@ -125,7 +125,7 @@ impl Orphans {
     }
 
     pub(in crate::resp) fn start(self: &Arc<Self>) {
-        spawn_for(self, "orphans", Self::recover_replies);
+        spawn_for(self, "orphans", Self::adopt_all);
     }
 
     /// Ends the fiber, once the registrations have stopped.
@@ -135,19 +135,19 @@ impl Orphans {
 
     /// Gives each orphan a fiber, until the server has stopped. A request needs an open
     /// registration to become one, so a node without a leader has about as many as it had clients.
-    pub(in crate::resp) fn recover_replies(self: &Arc<Self>) {
-        let _recovering = Recovering(self);
+    pub(in crate::resp) fn adopt_all(self: &Arc<Self>) {
+        let _adopting = Adopting(self);
         while !self.stop.has_begun() {
             self.has_orphans.wait();
             let orphans = self.waiting.lock(|orphans| orphans.replace(Vec::new()));
             for request in orphans.into_iter().flatten() {
                 let this = Arc::clone(self);
-                FiberBuilder::new().name("orphan").spawn(move || this.recover_reply(request)).detach();
+                FiberBuilder::new().name("orphan").spawn(move || this.cancel(request)).detach();
             }
         }
     }
 
-    fn recover_reply(&self, mut request: BlockingRequest) {
+    fn cancel(&self, mut request: BlockingRequest) {
         request.abandon();
         let Some(reply) = request.taken.take() else { return };
         self.metrics.undelivered.increment();

@@ -36,7 +36,7 @@ const FULL_PAUSE: Duration = Duration::from_millis(500);
 enum State {
     /// Nothing, and it takes nothing.
     Free,
-    /// A request has no answer. The request may wait, or be served.
+    /// A call has no answer, so the command may wait, or be served.
     InDoubt(Grant),
     /// It has waited after the entry with this index.
     Blocked(Grant, u64),
