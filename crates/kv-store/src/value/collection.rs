@@ -250,6 +250,11 @@ impl Collection {
         Some(collection)
     }
 
+    /// Returns the long string that has these pieces.
+    pub(super) fn of_pieces<'a>(pieces: impl Iterator<Item = &'a [u8]>) -> Collection {
+        Collection { kind: Kind::Pieces, form: Form::Large(Arc::new(Large::of_pieces(pieces))) }
+    }
+
     /// Makes a change. One that does not fit the type or the length does less, or nothing.
     pub fn apply(&mut self, edit: &Edit<'_>) {
         match (edit, self.kind) {

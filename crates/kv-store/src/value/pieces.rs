@@ -82,9 +82,7 @@ impl Value {
                 if stays_whole || length.max(end) <= WHOLE_BYTES {
                     return Value::String(overwritten(old.into(), offset, bytes).into());
                 }
-                let mut pieces = Collection::new(Kind::Pieces);
-                old.chunks(PIECE_BYTES).enumerate().for_each(|(rank, piece)| put(&mut pieces, rank, piece));
-                pieces
+                Collection::of_pieces(old.chunks(PIECE_BYTES))
             }
         };
         for rank in offset.min(length) / PIECE_BYTES..end.div_ceil(PIECE_BYTES) {

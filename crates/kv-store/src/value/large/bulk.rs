@@ -107,3 +107,20 @@ impl<'a> Additions<'a> {
         }
     }
 }
+
+impl Large {
+    /// Loads the pieces of a long string. The field of a piece is its rank.
+    pub(in crate::value) fn of_pieces<'a>(pieces: impl Iterator<Item = &'a [u8]>) -> Large {
+        let mut leaves = Leaves::default();
+        let mut all = Share::default();
+        for (rank, piece) in (0u32..).zip(pieces) {
+            let record = (&rank.to_be_bytes()[..], piece);
+            all.add(hash(record), record::size(record));
+            leaves.push(record);
+        }
+        let mut large = Large { ordered: leaves.into_tree(), ..Large::new(Kind::Pieces) };
+        large.count(Share::default(), all);
+        large
+    }
+}
+
