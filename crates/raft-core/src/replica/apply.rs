@@ -7,7 +7,7 @@ use std::sync::{Arc, Weak};
 
 use fiber_runtime::sync::Spin;
 use fiber_runtime::sync::channel::{Receiver, Sender};
-use fiber_runtime::{FiberBuilder, offload, time};
+use fiber_runtime::{offload, time};
 
 use crate::core::{Entry, EntryId, EntryKind, Index, Membership, SnapshotMeta};
 use crate::snapshot::SnapshotStore;
@@ -265,7 +265,7 @@ impl<S: StateMachine, D: Disk> Apply<S, D> {
         let (is_saving, is_missing) = (self.is_saving.clone(), self.is_missing.clone());
         let (sizes, is_late) = (self.sizes.clone(), self.is_late.clone());
         let shared = self.shared.clone();
-        drop(FiberBuilder::new().name("snapshot-save").spawn(move || {
+        self.shared.spawn("snapshot-save", move || {
             let written = {
                 let meta = meta.clone();
                 offload(move || snapshots::save_aside(store, meta, members, frozen, is_late))
@@ -288,6 +288,6 @@ impl<S: StateMachine, D: Disk> Apply<S, D> {
                 // Not fatal: the log still has everything. The next snapshot may succeed.
                 Err(error) => tracing::warn!(%error, index = meta.last.index, "cannot save a snapshot"),
             }
-        }));
+        });
     }
 }

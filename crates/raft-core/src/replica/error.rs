@@ -37,7 +37,8 @@ pub enum ReplicaError {
     /// An invariant of the protocol does not hold. Continuing could lose data.
     #[error("an invariant is broken: {}", .0.message)]
     Invariant(Invariant),
-    /// A fiber of the replica panicked.
+    /// This part of the replica panicked, or code of the application that it called.
+    /// [`ReplicaStatus::stopped`](super::ReplicaStatus::stopped) has the message of the panic.
     #[error("the {0} fiber panicked")]
     Panicked(&'static str),
 }

@@ -5,13 +5,14 @@
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
+use fiber_runtime::offload;
 use fiber_runtime::sync::channel::Sender;
-use fiber_runtime::{FiberBuilder, offload};
 
 use crate::core::{Core, Entry, Index, Marks, NodeId};
 use crate::wal::{Disk, LogReader, WalError};
 
 use super::event::ReplicaEvent;
+use super::shared::Shared;
 
 /// The most memory of applied entries. Older ones are evicted.
 pub(super) const LOG_MEMORY_BYTES: u64 = 8 << 20;
@@ -26,23 +27,24 @@ pub(super) struct Loaded {
 /// The reads for followers, one at a time for each.
 pub(super) struct Loads<D> {
     pub(super) reader: Arc<LogReader<D>>,
+    shared: Arc<Shared>,
     loading: BTreeSet<NodeId>,
 }
 
 impl<D: Disk> Loads<D> {
-    pub(super) fn new(reader: Arc<LogReader<D>>) -> Loads<D> {
-        Loads { reader, loading: BTreeSet::new() }
+    pub(super) fn new(reader: Arc<LogReader<D>>, shared: Arc<Shared>) -> Loads<D> {
+        Loads { reader, shared, loading: BTreeSet::new() }
     }
 
     /// Starts the reads that the core wants.
     pub(super) fn start<O: Send + 'static>(&mut self, core: &Core, events: &Sender<ReplicaEvent<O>>) {
         for (to, first) in core.wanted_entries().filter(|(to, _)| self.loading.insert(*to)) {
             let (reader, events) = (Arc::clone(&self.reader), events.clone());
-            drop(FiberBuilder::new().name("log-reader").spawn(move || {
+            self.shared.spawn("log-reader", move || {
                 let result = offload(move || reader.read(first));
                 // The owner may have ended; then the event is not needed.
                 let _ = events.send(ReplicaEvent::Loaded(Loaded { to, first, result }));
-            }));
+            });
         }
     }
 

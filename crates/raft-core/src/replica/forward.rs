@@ -108,7 +108,7 @@ impl<S: StateMachine> Replica<S> {
         })?;
         let request = Forwarded { from: self.id(), to: leader, commands: commands.to_vec() };
         let not_leader = ProposeError::NotLeader { leader: Some(leader) };
-        let first = self.transport.forward(request, deadline).map_err(|error| match error {
+        let first = self.forward(request, deadline).map_err(|error| match error {
             ForwardError::Unreachable | ForwardError::TimedOut => Failed::Retry(not_leader),
             ForwardError::Unsupported => Failed::Final(not_leader),
             ForwardError::Overloaded => Failed::Final(ProposeError::Overloaded),
@@ -123,6 +123,10 @@ impl<S: StateMachine> Replica<S> {
         // If it is not queued, the dropped reply makes the outcome unknown.
         drop(self.events.send_until(ReplicaEvent::Apply(ApplyJob::Claim(claim)), deadline));
         await_results(&client, deadline).map_err(Failed::Final)
+    }
+
+    fn forward(&self, request: Forwarded, deadline: Instant) -> Result<Index, ForwardError> {
+        self.shared.stop_on_panic("forward", || self.transport.forward(request, deadline))
     }
 
     pub(super) fn read_anywhere(&self, deadline: Instant) -> Result<Index, ReadError> {
@@ -147,7 +151,7 @@ impl<S: StateMachine> Replica<S> {
         let election_timeout = self.config.tick * self.config.core.election_ticks;
         let patience = (election_timeout + self.longest_round_trip()) * READ_PATIENCE;
         let request = Forwarded { from: self.id(), to: leader, commands: Vec::new() };
-        let answer = self.transport.forward(request, deadline.min(time::now() + patience));
+        let answer = self.forward(request, deadline.min(time::now() + patience));
         let index = answer.map_err(|error| match error {
             ForwardError::Unsupported => Failed::Final(ReadError::NotLeader { leader: Some(leader) }),
             ForwardError::Overloaded => Failed::Final(ReadError::Overloaded),

@@ -324,7 +324,7 @@ impl<S: StateMachine> Replica<S> {
 
     /// Receives a piece of a snapshot from a leader and stores it. Blocks the calling fiber only.
     pub fn deliver_chunk(&self, chunk: SnapshotChunk) -> SnapshotAck {
-        self.snapshots.receive(chunk)
+        self.shared.stop_on_panic("snapshot-receive", || self.snapshots.receive(chunk))
     }
 
     /// Returns the status of the node now. Works after the node has stopped, too.
@@ -444,7 +444,7 @@ impl<S: StateMachine> Replica<S> {
         let members = self.members();
         let mut target = Membership::clone(&members);
         if !target.is_joint() {
-            edit(&mut target);
+            self.shared.stop_on_panic("change-members", || edit(&mut target));
         }
         let removed = members.members().iter().filter(|member| target.get(member.id).is_none());
         let needed = target.needed_protocol();
@@ -454,11 +454,13 @@ impl<S: StateMachine> Replica<S> {
         let (id, deadline) = (self.id(), deadline.min(time::now() + timeout));
         let ask = |member: Member| {
             let transport = self.transport.clone();
+            let shared = self.shared.clone();
             FiberBuilder::new().name("ask-protocol").spawn(move || {
                 let protocol = match member.id {
                     own if own == id => PROTOCOL,
                     _ => loop {
-                        match transport.protocol(id, &member, deadline) {
+                        let ask = || transport.protocol(id, &member, deadline);
+                        match shared.stop_on_panic("ask-protocol", ask) {
                             Ok(protocol) => break protocol,
                             // The node may be about to start.
                             Err(_) if time::now() + ASK_PAUSE < deadline => time::sleep(ASK_PAUSE),

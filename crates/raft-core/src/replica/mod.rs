@@ -52,6 +52,7 @@ mod transfer;
 mod observer;
 mod origin;
 mod outbox;
+mod panics;
 mod published;
 mod repair;
 mod sender;

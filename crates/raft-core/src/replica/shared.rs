@@ -6,7 +6,7 @@ use std::sync::atomic::{AtomicBool, AtomicU64, AtomicUsize, Ordering};
 use std::time::{Duration, Instant};
 
 use fiber_runtime::sync::{Notify, Spin, WaitGroup, oneshot};
-use fiber_runtime::time;
+use fiber_runtime::{Handle, time};
 
 use crate::core::{Body, EntryId, Index, Membership, Message, NodeId, Role, Term, Ticket};
 use crate::wal::WalStats;
@@ -68,6 +68,7 @@ pub(super) struct Shared {
     /// The snapshot that the next start needs; zero if there is none. Written by the owner.
     pub(super) newest_snapshot: Spin<EntryId>,
     pub(super) gauge: Arc<Gauge>,
+    pub(super) runtime: Handle,
     /// The parts that still run.
     pub(super) running: WaitGroup,
     status: Spin<ReplicaStatus>,
@@ -87,6 +88,8 @@ pub(super) struct Shared {
 #[derive(Default)]
 struct Ending {
     error: Option<Arc<ReplicaError>>,
+    /// The text of `error`, with the message of a panic.
+    reason: Option<String>,
     waiters: Vec<oneshot::Sender<()>>,
     is_over: bool,
 }
@@ -144,6 +147,7 @@ impl Shared {
             snapshot_failures: Spin::default(),
             newest_snapshot: Spin::default(),
             gauge: Arc::new(gauge),
+            runtime: Handle::current(),
             running: WaitGroup::new(),
             status: Spin::new(status),
             leader_changed: Notify::new(),
@@ -336,7 +340,7 @@ impl Shared {
         status.counters.refused = self.refused.load(Ordering::Relaxed);
         status.counters.snapshots_sent = self.snapshots_sent.load(Ordering::Relaxed);
         status.counters.snapshots_installed = self.snapshots_installed.load(Ordering::Relaxed);
-        status.stopped = self.error().map(|error| error.to_string());
+        status.stopped = self.ending.lock(|ending| ending.reason.clone());
         if status.stopped.is_none() && self.is_stopping() {
             status.stopped = Some("it was asked to".to_owned());
         }
@@ -372,14 +376,26 @@ impl Shared {
 
     /// Ends the replica because of an error. The first one counts.
     pub(super) fn fail(&self, error: ReplicaError) {
+        let reason = error.to_string();
+        self.fail_with_reason(error, &reason);
+    }
+
+    pub(super) fn fail_by_panic(&self, part: &'static str, message: Option<&str>) {
+        let error = ReplicaError::Panicked(part);
+        let reason = message.map_or_else(|| error.to_string(), |message| format!("{error}: {message}"));
+        self.fail_with_reason(error, &reason);
+    }
+
+    fn fail_with_reason(&self, error: ReplicaError, reason: &str) {
         let error = Arc::new(error);
         let is_first = self.ending.lock(|ending| {
             let is_first = ending.error.is_none();
             ending.error.get_or_insert_with(|| error.clone());
+            ending.reason.get_or_insert_with(|| reason.to_owned());
             is_first
         });
         if is_first {
-            tracing::error!(%error, "the replica stops");
+            tracing::error!(error = %reason, "the replica stops");
         }
         self.stop();
         self.end();
@@ -414,19 +430,5 @@ impl Shared {
             let _ = woken.recv();
         }
         self.error()
-    }
-}
-
-/// Stops the replica if the fiber or thread that holds it panics.
-pub(super) struct StopOnPanic {
-    pub(super) shared: Arc<Shared>,
-    pub(super) part: &'static str,
-}
-
-impl Drop for StopOnPanic {
-    fn drop(&mut self) {
-        if std::thread::panicking() {
-            self.shared.fail(ReplicaError::Panicked(self.part));
-        }
     }
 }

@@ -66,7 +66,7 @@ impl<S: StateMachine> Replica<S> {
         if id.index == 0 {
             return Ok(());
         }
-        let result = self.snapshots.check(id, check);
+        let result = self.shared.stop_on_panic("snapshot-check", || self.snapshots.check(id, check));
         if newest() != id {
             // The file may have been pruned meanwhile.
             return Ok(());

@@ -5,7 +5,7 @@ use std::sync::atomic::AtomicBool;
 
 use fiber_rpc::trace::SpanSink;
 use fiber_runtime::sync::channel::{self, Receiver, Sender};
-use fiber_runtime::sync::{Mutex, Spin, WaitToken};
+use fiber_runtime::sync::{Mutex, Spin};
 use fiber_runtime::{FiberBuilder, Handle, sim};
 
 use crate::core::{Effect, EntryId, Membership, Restored};
@@ -24,7 +24,7 @@ use super::owner::{Owner, Parts};
 use super::pending::{Gauge, Readers, Waiting};
 use super::results::Results;
 use super::schedule::Sizes;
-use super::shared::{Shared, StopOnPanic};
+use super::shared::Shared;
 use super::snapshots::Receiving;
 use super::state_machine::StateMachine;
 use super::storage::{self, Storage};
@@ -244,8 +244,7 @@ impl<S: StateMachine, D: Disk> Prepared<S, D> {
         }
         let owner = Owner::new(parts, restored)?;
 
-        let stop_on_panic = |part| StopOnPanic { shared: shared.clone(), part };
-        start_log(wal, wal_inbox, events.clone(), stop_on_panic("log"), shared.running.enter())?;
+        start_log(wal, wal_inbox, events.clone(), &shared)?;
         let apply = Apply {
             config: config.clone(),
             shared: shared.clone(),
@@ -266,22 +265,13 @@ impl<S: StateMachine, D: Disk> Prepared<S, D> {
             is_late: Arc::new(AtomicBool::new(false)),
             is_missing: Arc::new(AtomicBool::new(false)),
         };
-        let (guard, token) = (stop_on_panic("apply"), shared.running.enter());
         let mut builder = FiberBuilder::new().name("raft-apply").stack_size(STACK_BYTES);
         if Handle::current().workers() >= MANY_WORKERS {
             builder = builder.worker(APPLY_WORKER);
         }
-        drop(builder.spawn(move || {
-            let _guards = (guard, token);
-            apply.run(machine, backlog, &apply_inbox);
-        }));
-        let (guard, token) = (stop_on_panic("owner"), shared.running.enter());
-        drop(FiberBuilder::new().name("raft-owner").worker(WORKER).stack_size(STACK_BYTES).spawn(
-            move || {
-                let _guards = (guard, token);
-                owner.run();
-            },
-        ));
+        drop(builder.spawn(part(&shared, "apply", move || apply.run(machine, backlog, &apply_inbox))));
+        let builder = FiberBuilder::new().name("raft-owner").worker(WORKER).stack_size(STACK_BYTES);
+        drop(builder.spawn(part(&shared, "owner", move || owner.run())));
         let snapshots = Arc::new(Receiving {
             shared: shared.clone(),
             store: store.clone(),
@@ -325,19 +315,27 @@ fn show_start<D: Disk>(
     Ok(())
 }
 
+/// Returns the body of a part that runs as long as the replica. A stop waits for it.
+fn part<F: FnOnce()>(shared: &Arc<Shared>, name: &'static str, work: F) -> impl FnOnce() + use<F> {
+    let shared = shared.clone();
+    let token = shared.running.enter();
+    move || {
+        let _token = token;
+        shared.run_part(name, work);
+    }
+}
+
 /// Runs the log on a thread of its own, because a sync blocks its caller. In a simulation, runs it
 /// on a fiber.
 fn start_log<D: Disk, O: Send + 'static>(
     wal: Wal<D>,
     jobs: Receiver<WalJob>,
     events: Sender<ReplicaEvent<O>>,
-    guard: StopOnPanic,
-    token: WaitToken,
+    shared: &Arc<Shared>,
 ) -> Result<(), ReplicaError> {
-    let work = move || {
-        let _token = token;
-        let guard = guard;
-        let shared = guard.shared.clone();
+    let reported = shared.clone();
+    let work = part(shared, "log", move || {
+        let shared = reported;
         wal::run(wal, &jobs, |event| match event {
             WalEvent::Persisted { ticket, stats } => {
                 shared.set_wal_stats(stats);
@@ -350,7 +348,7 @@ fn start_log<D: Disk, O: Send + 'static>(
             }
             WalEvent::Failed(error) => shared.fail(ReplicaError::Wal(error)),
         });
-    };
+    });
     if sim::is_simulated() {
         drop(FiberBuilder::new().name("raft-log").stack_size(STACK_BYTES).spawn(work));
         return Ok(());

@@ -10,7 +10,7 @@ use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use fiber_runtime::sync::channel;
-use fiber_runtime::{FiberBuilder, offload, time};
+use fiber_runtime::{offload, time};
 
 use crate::core::{EntryId, NodeId, SnapshotMeta, Term};
 use crate::snapshot::{
@@ -200,12 +200,12 @@ impl<D: Disk> Transfer<D> {
             while is_following && next < end && in_flight < window.chunks {
                 let (chunk, answer) = (self.chunk(file, next)?, answer.clone());
                 let (transport, timeout) = (self.transport.clone(), self.config.chunk_timeout);
-                drop(FiberBuilder::new().name("snapshot-chunk").spawn(move || {
+                self.shared.spawn("snapshot-chunk", move || {
                     let sent = time::now();
                     let result = transport.snapshot_chunk(chunk, sent + timeout);
                     // The burst may have ended.
                     let _ = answer.send((result, time::now().saturating_duration_since(sent)));
-                }));
+                });
                 (next, in_flight) = (file.bytes().min(next + length), in_flight + 1);
             }
             if in_flight == 0 {

@@ -4,10 +4,11 @@
 //! writes those zeros while a batch waits. The filler makes a spare beforehand. It is another file
 //! than the current one, so that the sync of a batch never includes its zeros.
 
-use std::io;
+use std::panic::{AssertUnwindSafe, catch_unwind, resume_unwind};
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
+use std::{io, thread};
 
 use fiber_runtime::sync::channel::TryRecvError;
 use fiber_runtime::sync::oneshot;
@@ -25,7 +26,7 @@ const STEP_BYTES: u64 = 256 << 10;
 #[derive(Default)]
 pub(super) struct Filler {
     /// The file that is being made.
-    making: Option<oneshot::Receiver<Option<Spare>>>,
+    making: Option<oneshot::Receiver<thread::Result<Option<Spare>>>>,
     /// The segment during which the last file was begun. There is one attempt for each.
     segment: u64,
     is_stopped: Arc<AtomicBool>,
@@ -41,21 +42,22 @@ impl Filler {
         let (disk, is_stopped) = (Arc::clone(disk), Arc::clone(&self.is_stopped));
         let (made, making) = oneshot::channel();
         (self.making, self.segment) = (Some(making), segment);
-        let work = move || drop(made.send(make(&*disk, path, bytes, &is_stopped)));
+        let fill = AssertUnwindSafe(move || make(&*disk, path, bytes, &is_stopped));
+        let work = move || drop(made.send(catch_unwind(fill)));
         if sim::is_simulated() {
             drop(FiberBuilder::new().name("raft-filler").spawn(work));
-        } else if let Err(error) = std::thread::Builder::new().name("raft-filler".to_owned()).spawn(work) {
+        } else if let Err(error) = thread::Builder::new().name("raft-filler".to_owned()).spawn(work) {
             tracing::warn!(%error, "the log fills its next file itself");
         }
     }
 
-    /// Returns the file once it is complete. Never waits.
+    /// Returns the file once it is complete. Never waits. A panic of the disk goes on here.
     pub(super) fn take(&mut self) -> Option<Spare> {
         match self.making.as_ref()?.try_recv() {
             Err(TryRecvError::Empty) => None,
             ended => {
                 self.making = None;
-                ended.ok().flatten()
+                ended.ok()?.unwrap_or_else(|panic| resume_unwind(panic))
             }
         }
     }

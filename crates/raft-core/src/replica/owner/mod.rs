@@ -140,7 +140,7 @@ impl<O: Send + 'static, D: Disk> Owner<O, D> {
                 parts.transport.clone(),
                 parts.newest,
             ),
-            loads: Loads::new(parts.reader),
+            loads: Loads::new(parts.reader, parts.shared.clone()),
             ticker: Ticker::new(parts.config.tick, time::now()),
             max_planned_ticks: heartbeat.saturating_mul(2).min(election / 2).max(1),
             config: parts.config,

@@ -3,8 +3,8 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
+use fiber_runtime::offload;
 use fiber_runtime::sync::channel::Sender;
-use fiber_runtime::{FiberBuilder, offload};
 
 use crate::core::{Core, EntryId, Index, NodeId, SnapshotMeta, Term};
 use crate::replica::apply::ApplyJob;
@@ -120,11 +120,11 @@ impl<D: Disk> Snapshots<D> {
             snapshot,
         };
         let sender = sender.clone();
-        drop(FiberBuilder::new().name(format!("snapshot-to-{to}")).spawn(move || {
+        self.shared.spawn("snapshot-send", move || {
             let end = transfer.run();
             // The owner may have ended; then the event is not needed.
             let _ = sender.send(ReplicaEvent::SnapshotSent { to, end });
-        }));
+        });
     }
 
     /// Called when a transfer has ended. `part` is the snapshot that a later one may continue.
@@ -147,14 +147,14 @@ impl<D: Disk> Snapshots<D> {
             self.parts.iter().filter(|(to, part)| self.transfers.contains(to) || is_continued(core, part));
         let needed: Vec<EntryId> = parts.map(|(_, part)| part.last).collect();
         let shared = self.shared.clone();
-        drop(FiberBuilder::new().name("snapshot-prune").spawn(move || {
+        self.shared.spawn("snapshot-prune", move || {
             let result = offload(move || store.prune_except(named, applied, &needed));
             let reason = result.err().map(|error| error.to_string());
             if let Some(error) = &reason {
                 tracing::warn!(error, "cannot remove old snapshots");
             }
             shared.snapshot_failures.lock(|failures| failures.prune = reason);
-        }));
+        });
     }
 }
 

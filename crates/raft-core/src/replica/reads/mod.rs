@@ -87,7 +87,10 @@ impl<S: StateMachine> Replica<S> {
     pub fn read_point_by_lease(&self, deadline: Instant) -> Result<ReadPoint, ReadError> {
         let asked = time::now();
         let point = match self.leased_index() {
-            Some(index) => ReadPoint { index, stamp: self.shared.stamp.take(), asked },
+            Some(index) => {
+                let stamp = self.shared.stop_on_panic("read", || self.shared.stamp.take());
+                ReadPoint { index, stamp, asked }
+            }
             None => self.ask_point(true, deadline)?,
         };
         self.wait_applied(point.index, deadline).map(|()| point)

@@ -46,6 +46,10 @@ impl<S: StateMachine> RaftService<S> {
         self,
         filter: impl Fn(u64, &Message) -> bool + Send + Sync + 'static,
     ) -> RaftService<S> {
+        let shared = self.replica.shared.clone();
+        let filter = move |incarnation, message: &Message| {
+            shared.stop_on_panic("message-filter", || filter(incarnation, message))
+        };
         RaftService { filter: Some(Box::new(filter)), ..self }
     }
 
