@@ -96,6 +96,8 @@ impl Host for NodeHost {
             took_ms = took.as_millis() as u64,
             "recovered"
         );
+        // The store is in memory, yields within large batches, and freezes without a copy.
+        let prepared = prepared.applies_in_fiber();
         let prepared = match config.settings.read_mode {
             LeaseUse::Never => prepared,
             LeaseUse::OnRequest | LeaseUse::Always => prepared.with_lease(),

@@ -1,5 +1,5 @@
 //! The apply fiber: owns the state machine, applies committed entries, and wakes the clients that
-//! wait for them.
+//! wait for them. It is a thread, unless the application asks for a fiber or runs in a simulation.
 
 use std::io;
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -120,7 +120,7 @@ impl<S: StateMachine, D: Disk> Apply<S, D> {
             }
             self.results.answer(self.last.index);
             self.readers.wake(self.last.index);
-            fiber_runtime::yield_now();
+            yield_worker();
             if self.shared.apply_is_full.swap(false, Ordering::SeqCst) {
                 self.shared.nudge();
             }
@@ -154,7 +154,7 @@ impl<S: StateMachine, D: Disk> Apply<S, D> {
                 // The owner may run on this worker. Thousands of entries at once, as after a
                 // restart, would keep it from its ticks, and the cluster could lose its leader.
                 if position > 0 {
-                    fiber_runtime::yield_now();
+                    yield_worker();
                 }
                 machine.look_ahead(&entries.as_slice()[..ENTRIES_PER_SLICE.min(entries.len())]);
             }
@@ -289,5 +289,12 @@ impl<S: StateMachine, D: Disk> Apply<S, D> {
                 Err(error) => tracing::warn!(%error, index = meta.last.index, "cannot save a snapshot"),
             }
         });
+    }
+}
+
+/// Lets the other fibers of the worker run. A thread keeps its time slice.
+fn yield_worker() {
+    if fiber_runtime::in_fiber() {
+        fiber_runtime::yield_now();
     }
 }

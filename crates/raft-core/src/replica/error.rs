@@ -32,7 +32,7 @@ pub enum ReplicaError {
         source: io::Error,
     },
     /// A thread could not be started.
-    #[error("cannot start the thread of the log: {0}")]
+    #[error("cannot start a thread of the replica: {0}")]
     Thread(io::Error),
     /// An invariant of the protocol does not hold. Continuing could lose data.
     #[error("an invariant is broken: {}", .0.message)]

@@ -1,4 +1,4 @@
-//! Starts a replica: opens its storage, then starts the thread of its log and its fibers.
+//! Starts a replica: opens its storage, then starts its threads and fibers.
 
 use std::sync::Arc;
 use std::sync::atomic::AtomicBool;
@@ -45,6 +45,7 @@ pub struct Prepared<S: StateMachine, D: Disk> {
     log_memory: u64,
     asks_for_lease: bool,
     is_guarded: bool,
+    applies_in_fiber: bool,
     incarnations: (Vec<u64>, u16),
     spans: Option<Arc<dyn SpanSink>>,
 }
@@ -142,6 +143,7 @@ impl<S: StateMachine> Replica<S> {
             log_memory,
             asks_for_lease: false,
             is_guarded: false,
+            applies_in_fiber: false,
             incarnations: (Vec::new(), 0),
             spans: None,
         })
@@ -153,6 +155,16 @@ impl<S: StateMachine, D: Disk> Prepared<S, D> {
     /// need not do so.
     pub fn with_lease(mut self) -> Prepared<S, D> {
         self.asks_for_lease = true;
+        self
+    }
+
+    /// Runs the state machine in a fiber of the caller's runtime, and not on a thread of its own.
+    /// With four or more workers, that fiber is on worker 1.
+    ///
+    /// That can save two thread switches for each batch. But a method that holds its worker for an
+    /// election timeout can delay heartbeats and cause an election.
+    pub fn applies_in_fiber(mut self) -> Prepared<S, D> {
+        self.applies_in_fiber = true;
         self
     }
 
@@ -187,7 +199,16 @@ impl<S: StateMachine, D: Disk> Prepared<S, D> {
     /// # Errors
     /// As [`Replica::start`].
     pub fn start(self, transport: Arc<dyn Transport>) -> Result<Replica<S>, ReplicaError> {
-        let Prepared { config, storage, log_memory, asks_for_lease, is_guarded, incarnations, spans } = self;
+        let Prepared {
+            config,
+            storage,
+            log_memory,
+            asks_for_lease,
+            is_guarded,
+            applies_in_fiber,
+            incarnations,
+            spans,
+        } = self;
         let Storage { wal, recovered, evicted, store, machine, durable, members, snapshot_bytes } = storage;
         let (mut identity, incarnation) = (wal.identity().cloned().unwrap_or_default(), wal.incarnation());
         let latest = storage::members_after(&evicted, &members)?;
@@ -265,11 +286,8 @@ impl<S: StateMachine, D: Disk> Prepared<S, D> {
             is_late: Arc::new(AtomicBool::new(false)),
             is_missing: Arc::new(AtomicBool::new(false)),
         };
-        let mut builder = FiberBuilder::new().name("raft-apply").stack_size(STACK_BYTES);
-        if Handle::current().workers() >= MANY_WORKERS {
-            builder = builder.worker(APPLY_WORKER);
-        }
-        drop(builder.spawn(part(&shared, "apply", move || apply.run(machine, backlog, &apply_inbox))));
+        let work = part(&shared, "apply", move || apply.run(machine, backlog, &apply_inbox));
+        start_apply(work, applies_in_fiber)?;
         let builder = FiberBuilder::new().name("raft-owner").worker(WORKER).stack_size(STACK_BYTES);
         drop(builder.spawn(part(&shared, "owner", move || owner.run())));
         let snapshots = Arc::new(Receiving {
@@ -325,8 +343,7 @@ fn part<F: FnOnce()>(shared: &Arc<Shared>, name: &'static str, work: F) -> impl 
     }
 }
 
-/// Runs the log on a thread of its own, because a sync blocks its caller. In a simulation, runs it
-/// on a fiber.
+/// Runs the log on a thread of its own, because a sync blocks its caller.
 fn start_log<D: Disk, O: Send + 'static>(
     wal: Wal<D>,
     jobs: Receiver<WalJob>,
@@ -349,13 +366,28 @@ fn start_log<D: Disk, O: Send + 'static>(
             WalEvent::Failed(error) => shared.fail(ReplicaError::Wal(error)),
         });
     });
+    start_thread("raft-log", work)
+}
+
+/// Runs the state machine on a thread of its own, unless it is `in_fiber`. A worker other than the
+/// owner's is not enough: the connections that bring the heartbeats of peers may be on any worker.
+fn start_apply(work: impl FnOnce() + Send + 'static, in_fiber: bool) -> Result<(), ReplicaError> {
+    if !in_fiber {
+        return start_thread("raft-apply", work);
+    }
+    let mut builder = FiberBuilder::new().name("raft-apply").stack_size(STACK_BYTES);
+    if Handle::current().workers() >= MANY_WORKERS {
+        builder = builder.worker(APPLY_WORKER);
+    }
+    drop(builder.spawn(work));
+    Ok(())
+}
+
+/// Starts a thread; in a simulation, a fiber.
+fn start_thread(name: &'static str, work: impl FnOnce() + Send + 'static) -> Result<(), ReplicaError> {
     if sim::is_simulated() {
-        drop(FiberBuilder::new().name("raft-log").stack_size(STACK_BYTES).spawn(work));
+        drop(FiberBuilder::new().name(name).stack_size(STACK_BYTES).spawn(work));
         return Ok(());
     }
-    std::thread::Builder::new()
-        .name("raft-log".to_owned())
-        .spawn(work)
-        .map(drop)
-        .map_err(ReplicaError::Thread)
+    std::thread::Builder::new().name(name.to_owned()).spawn(work).map(drop).map_err(ReplicaError::Thread)
 }

@@ -6,7 +6,9 @@ use bytes::Bytes;
 
 use crate::core::{Entry, EntryId, Index};
 
-/// A deterministic state machine (paper §2). One fiber, the apply fiber, owns it and calls it.
+/// A deterministic state machine (paper §2). The replica calls it on a thread of its own, so a
+/// slow method delays no heartbeat. To start fibers there, keep a [`fiber_runtime::Handle`], or see
+/// [`Prepared::applies_in_fiber`](super::Prepared::applies_in_fiber). A panic stops the replica.
 ///
 /// Equal commands in equal order must give equal states on every node, byte for byte: no clock, no
 /// randomness, no order of a hash map.
@@ -29,7 +31,7 @@ pub trait StateMachine: Send + 'static {
         0
     }
 
-    /// Applies one committed command. Must not block.
+    /// Applies one committed command. All later commands and reads of this node wait for it.
     fn apply(&mut self, id: EntryId, command: Bytes) -> Self::Output;
 
     /// As [`apply`](StateMachine::apply), but may refuse a command that this program does not know,

@@ -122,6 +122,7 @@ fn a_panic_of_the_state_machine_stops_the_node() {
         let result = replica.propose(vec![Bytes::from_static(b"panic")], soon());
         assert!(matches!(result, Err(ProposeError::OutcomeUnknown { .. })), "{result:?}");
         assert!(matches!(*replica.wait_fatal().unwrap(), ReplicaError::Panicked("apply")));
+        assert!(replica.status().stopped.unwrap().contains("asked to"));
     });
 }
 
@@ -532,13 +533,29 @@ impl StateMachine for Whereabouts {
 }
 
 #[test]
-fn with_four_workers_the_state_machine_runs_on_the_second() {
+fn the_state_machine_shares_no_thread_with_a_worker() {
+    let runtime = crate::testing::start(Runtime::builder().workers(2)).unwrap();
+    let workers =
+        [0, 1].map(|worker| runtime.spawn_on(worker, || std::thread::current().id()).join().unwrap());
+    runtime.block_on(|| {
+        let config = ReplicaConfig::new(NodeId(0), vec![NodeId(0)], "/data");
+        let replica =
+            Replica::start(config, Whereabouts, Arc::new(SimDisk::new(1)), Arc::new(Nowhere)).unwrap();
+        let threads = replica.clone().with_forwarding().propose(vec![command(1)], soon()).unwrap();
+        assert!(!workers.contains(&threads[0]));
+        replica.stop();
+    });
+}
+
+#[test]
+fn with_four_workers_a_state_machine_in_a_fiber_runs_on_the_second() {
     let runtime = crate::testing::start(Runtime::builder().workers(4)).unwrap();
     let second = runtime.spawn_on(1, || std::thread::current().id()).join().unwrap();
     let applies = runtime.spawn_on(3, || {
         let config = ReplicaConfig::new(NodeId(0), vec![NodeId(0)], "/data");
-        let replica =
-            Replica::start(config, Whereabouts, Arc::new(SimDisk::new(1)), Arc::new(Nowhere)).unwrap();
+        let origin = Origin::new(crate::core::Membership::of_voters(&config.core.voters));
+        let prepared = Replica::prepare(origin, config, Whereabouts, Arc::new(SimDisk::new(1))).unwrap();
+        let replica = prepared.applies_in_fiber().start(Arc::new(Nowhere)).unwrap();
         let deadline = soon();
         let threads = replica.clone().with_forwarding().propose(vec![command(1)], deadline).unwrap();
         replica.stop();
