@@ -3,7 +3,7 @@
 use std::io;
 use std::path::PathBuf;
 use std::sync::Arc;
-use std::time::Instant;
+use std::time::{Duration, Instant};
 
 use fiber_runtime::time;
 use kv_protocol::wire::proto::{EndTermRequest, KvPeerClient, ReplaceRequest};
@@ -26,6 +26,10 @@ use crate::service::peers::{LateRaftService, START_METADATA};
 use crate::storage::directory;
 use crate::storage::disk::NodeDisk;
 use crate::storage::space::Space;
+
+/// A leader that applies nothing for this time transfers the leadership. The store waits for no
+/// disk, so a shorter pause is a large command or a busy machine.
+const STALL_TIMEOUT: Duration = Duration::from_secs(30);
 
 /// What the agent of the member code works with.
 pub(crate) struct NodeHost {
@@ -97,7 +101,7 @@ impl Host for NodeHost {
             "recovered"
         );
         // The store is in memory, yields within large batches, and freezes without a copy.
-        let prepared = prepared.applies_in_fiber();
+        let prepared = prepared.applies_in_fiber().with_stall_timeout(STALL_TIMEOUT);
         let prepared = match config.settings.read_mode {
             LeaseUse::Never => prepared,
             LeaseUse::OnRequest | LeaseUse::Always => prepared.with_lease(),

@@ -131,6 +131,12 @@ pub enum TransferRefused {
         /// The node that should lead.
         to: NodeId,
     },
+    /// The state machine of the node has work and makes no progress.
+    #[error("the state machine of node {to} makes no progress")]
+    Stalled {
+        /// The node that should lead.
+        to: NodeId,
+    },
 }
 
 /// Why the core refused a proposal or a read. Nothing was appended: the client may retry.

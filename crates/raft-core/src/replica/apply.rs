@@ -4,6 +4,7 @@
 use std::io;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Weak};
+use std::time::Duration;
 
 use fiber_runtime::sync::Spin;
 use fiber_runtime::sync::channel::{Receiver, Sender};
@@ -17,12 +18,13 @@ use super::config::ReplicaConfig;
 use super::error::ReplicaError;
 use super::event::{ReadReply, ReplicaEvent};
 use super::evicted::Backlog;
+use super::failures::Activity;
 use super::pending::{Admission, Expectation, Readers, Waiting};
 use super::results::{Claim, Results};
 use super::schedule::{Since, Sizes};
 use super::shared::Shared;
 use super::snapshots;
-use super::state_machine::StateMachine;
+use super::state_machine::{FrozenState, StateMachine};
 
 /// A job of the apply fiber, in the order of the core's effects.
 pub(super) enum ApplyJob<O> {
@@ -40,6 +42,18 @@ pub(super) enum ApplyJob<O> {
     Restore(SnapshotMeta),
     /// Take a snapshot now; with `is_needed` even if nothing was applied since the last one.
     Snapshot { is_needed: bool },
+}
+
+impl<O> ApplyJob<O> {
+    /// Whether the job only serves clients that have given up.
+    pub(super) fn is_abandoned(&self) -> bool {
+        match self {
+            ApplyJob::KeepResults(client) => client.strong_count() == 0,
+            ApplyJob::Claim(claim) => claim.reply.is_closed(),
+            ApplyJob::Read { replies, .. } => replies.iter().all(ReadReply::is_closed),
+            _ => false,
+        }
+    }
 }
 
 /// Entries applied before other fibers of the worker may run.
@@ -74,8 +88,8 @@ pub(super) struct Apply<S: StateMachine, D: Disk> {
     /// The value of [`Shared::wal_written`] at the last snapshot.
     pub(super) wal_mark: u64,
     pub(super) sizes: Arc<Spin<Sizes>>,
-    /// A snapshot is being written.
-    pub(super) is_saving: Arc<AtomicBool>,
+    /// How long the last freeze took.
+    pub(super) freeze_took: Duration,
     /// Much was written since the snapshot began that is being written.
     pub(super) is_late: Arc<AtomicBool>,
     /// Whether the last snapshot could not be written.
@@ -215,12 +229,14 @@ impl<S: StateMachine, D: Disk> Apply<S, D> {
         }
         let (store, id, sizes) = (self.store.clone(), meta.last, self.sizes.clone());
         let durable = self.durable;
+        self.set_activity(Activity::Restore);
         let (restored, result) = snapshots::load_aside(move || {
             let result = snapshots::restore(&store, id, &mut machine, durable);
             let bytes = store.file(id).map_or(0, |file| file.bytes());
             sizes.lock(|sizes| *sizes = Sizes::new(bytes));
             (machine, result)
         });
+        self.set_activity(Activity::Apply);
         machine = restored;
         self.members = result?;
         self.shared.set_cluster(self.members.cluster());
@@ -240,7 +256,7 @@ impl<S: StateMachine, D: Disk> Apply<S, D> {
         let since = Since { entries: self.entries_since, command_bytes: self.bytes_since, wal_bytes };
         let sizes = self.sizes.lock(|sizes| *sizes);
         // The log cannot be shortened before the snapshot is complete that is being written.
-        let is_late = self.is_saving.load(Ordering::SeqCst) && sizes.is_late(&self.config, since);
+        let is_late = self.shared.is_saving.load(Ordering::SeqCst) && sizes.is_late(&self.config, since);
         self.is_late.store(is_late, Ordering::Relaxed);
         if sizes.is_due(&self.config, since) || sizes.is_quicker_than_replay(machine.replay_bytes()) {
             self.snapshot(machine);
@@ -252,17 +268,17 @@ impl<S: StateMachine, D: Disk> Apply<S, D> {
         let is_new = self.entries_since > 0 || self.is_missing.load(Ordering::SeqCst);
         // The file names the members and the last entry of its state.
         let is_described = !self.members.is_empty() && self.last.index >= self.durable;
-        if !is_new || !is_described || self.is_saving.swap(true, Ordering::SeqCst) {
+        if !is_new || !is_described || self.shared.is_saving.swap(true, Ordering::SeqCst) {
             return;
         }
         self.entries_since = 0;
         self.bytes_since = 0;
         self.wal_mark = self.shared.wal_written();
-        let frozen = machine.freeze();
+        let frozen = snapshots::counting_steps(self.freeze(machine), self.shared.clone());
         let members = self.members.clone();
         let meta = SnapshotMeta { last: self.last, conf: members.conf_state() };
         let (store, events) = (self.store.clone(), self.events.clone());
-        let (is_saving, is_missing) = (self.is_saving.clone(), self.is_missing.clone());
+        let is_missing = self.is_missing.clone();
         let (sizes, is_late) = (self.sizes.clone(), self.is_late.clone());
         let shared = self.shared.clone();
         self.shared.spawn("snapshot-save", move || {
@@ -278,7 +294,7 @@ impl<S: StateMachine, D: Disk> Apply<S, D> {
                 failures.save = reason;
             });
             is_missing.store(written.is_err(), Ordering::SeqCst);
-            is_saving.store(false, Ordering::SeqCst);
+            shared.is_saving.store(false, Ordering::SeqCst);
             match written {
                 Ok(bytes) => {
                     tracing::info!(index = meta.last.index, bytes, "saved a snapshot");
@@ -289,6 +305,19 @@ impl<S: StateMachine, D: Disk> Apply<S, D> {
                 Err(error) => tracing::warn!(%error, index = meta.last.index, "cannot save a snapshot"),
             }
         });
+    }
+
+    fn freeze(&mut self, machine: &mut S) -> Box<dyn FrozenState> {
+        self.set_activity(Activity::Freeze { last_took: self.freeze_took });
+        let began = time::now();
+        let frozen = machine.freeze();
+        self.freeze_took = time::now().saturating_duration_since(began);
+        self.set_activity(Activity::Apply);
+        frozen
+    }
+
+    fn set_activity(&self, next: Activity) {
+        self.shared.activity.lock(|activity| *activity = next);
     }
 }
 

@@ -57,12 +57,13 @@ impl<D: Disk> Loads<D> {
             // The disk was full, and the log has removed all that the snapshot covers.
             Ok(None) => return core.drop_evicted(snapshot.max(first)),
             Ok(Some(entries)) => match core.entries_loaded(to, entries) {
-                true => return,
+                true => return self.shared.log_read_failure.lock(|failure| *failure = None),
                 false => "the log on disk has an entry of another term".to_owned(),
             },
             Err(error) => error.to_string(),
         };
         tracing::error!(%to, index = first, reason, "cannot read old entries; a snapshot replaces them");
+        self.shared.log_read_failure.lock(|failure| *failure = Some(reason));
         core.drop_evicted(Index::MAX);
     }
 }

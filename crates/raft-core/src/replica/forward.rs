@@ -98,6 +98,11 @@ impl<S: StateMachine> Replica<S> {
     }
 
     fn propose_at(&self, leader: NodeId, commands: &[Bytes], deadline: Instant) -> Proposed<S::Output> {
+        let not_leader = ProposeError::NotLeader { leader: Some(leader) };
+        if self.shared.apply_hangs() {
+            // The results come from the own state machine, so the outcome would be unknown.
+            return Err(Failed::Retry(not_leader));
+        }
         let admission = Arc::new(self.admit(commands).map_err(Failed::Final)?);
         // The entries may be applied here before the leader's answer arrives. They reach the apply
         // fiber through the same queue, after this job.
@@ -107,7 +112,6 @@ impl<S: StateMachine> Replica<S> {
             SendTimeoutError::Closed(_) => Failed::Final(ProposeError::Stopped),
         })?;
         let request = Forwarded { from: self.id(), to: leader, commands: commands.to_vec() };
-        let not_leader = ProposeError::NotLeader { leader: Some(leader) };
         let first = self.forward(request, deadline).map_err(|error| match error {
             ForwardError::Unreachable | ForwardError::TimedOut => Failed::Retry(not_leader),
             ForwardError::Unsupported => Failed::Final(not_leader),

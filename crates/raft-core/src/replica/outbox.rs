@@ -21,6 +21,11 @@ impl<T> Outbox<T> {
         self.waiting.push_back(value);
     }
 
+    /// Drops the queued items for which `is_needless` returns true.
+    pub(super) fn discard(&mut self, is_needless: impl Fn(&T) -> bool) {
+        self.waiting.retain(|value| !is_needless(value));
+    }
+
     /// Moves queued items into the channel while it has room. True if some still wait. If the
     /// receiver has ended, all items are dropped.
     pub(super) fn flush(&mut self) -> bool {

@@ -12,6 +12,7 @@ use crate::core::{Body, EntryId, Index, Membership, Message, NodeId, Role, Term,
 use crate::wal::WalStats;
 
 use super::error::ReplicaError;
+use super::failures::{Activity, Hangs};
 use super::pending::Gauge;
 use super::published::{Copies, Numbers};
 use super::reads::{Freshness, Stamp};
@@ -65,6 +66,15 @@ pub(super) struct Shared {
     pub(super) snapshots_sent: AtomicU64,
     pub(super) snapshots_installed: AtomicU64,
     pub(super) snapshot_failures: Spin<SnapshotFailures>,
+    /// Written by the owner, as is `log_read_failure`.
+    pub(super) hangs: Spin<Hangs>,
+    pub(super) log_read_failure: Spin<Option<String>>,
+    /// Written by the apply fiber.
+    pub(super) activity: Spin<Activity>,
+    /// A snapshot is being frozen or written.
+    pub(super) is_saving: AtomicBool,
+    /// Grows with each write of a frozen state. Relaxed: it publishes nothing.
+    pub(super) save_steps: AtomicU64,
     /// The snapshot that the next start needs; zero if there is none. Written by the owner.
     pub(super) newest_snapshot: Spin<EntryId>,
     pub(super) gauge: Arc<Gauge>,
@@ -145,6 +155,11 @@ impl Shared {
             snapshots_sent: AtomicU64::new(0),
             snapshots_installed: AtomicU64::new(0),
             snapshot_failures: Spin::default(),
+            hangs: Spin::default(),
+            log_read_failure: Spin::default(),
+            activity: Spin::default(),
+            is_saving: AtomicBool::new(false),
+            save_steps: AtomicU64::new(0),
             newest_snapshot: Spin::default(),
             gauge: Arc::new(gauge),
             runtime: Handle::current(),
@@ -361,6 +376,10 @@ impl Shared {
 
     pub(super) fn is_caught_up(&self) -> bool {
         self.caught_up.load(Ordering::Relaxed) && !self.is_stopping()
+    }
+
+    pub(super) fn apply_hangs(&self) -> bool {
+        self.hangs.lock(|hangs| hangs.apply.is_some())
     }
 
     pub(super) fn is_stopping(&self) -> bool {

@@ -5,7 +5,7 @@
 
 use std::collections::BTreeMap;
 
-use crate::core::{Index, NodeId, ReplicationState};
+use crate::core::{Index, NodeId};
 use crate::snapshot::SnapshotError;
 
 use super::event::ReplicaEvent;
@@ -19,7 +19,7 @@ use super::state_machine::StateMachine;
 pub struct SnapshotFailures {
     /// Own snapshots that could not be saved since the start.
     pub failed_saves: u64,
-    /// Why the last own snapshot was not saved.
+    /// Why the last own snapshot was not saved, or that its saving hangs.
     pub save: Option<String>,
     /// Why the snapshot of the leader was not stored.
     pub receive: Option<String>,
@@ -43,16 +43,12 @@ pub enum SnapshotCheck {
 impl<S: StateMachine> Replica<S> {
     /// Returns what fails about the snapshots now.
     pub fn snapshot_failures(&self) -> SnapshotFailures {
-        let status = self.status();
-        self.shared.snapshot_failures.lock(|failures| {
-            if status.applied_index >= failures.receive_index {
-                failures.receive = None;
-            }
-            for peer in status.peers.iter().filter(|peer| peer.state == ReplicationState::Replicate) {
-                failures.send.remove(&peer.id);
-            }
-            failures.clone()
-        })
+        let mut failures = self.shared.snapshot_failures.lock(|failures| failures.clone());
+        if self.shared.applied() >= failures.receive_index {
+            failures.receive = None;
+        }
+        failures.save = self.shared.hangs.lock(|hangs| hangs.save.clone()).or(failures.save);
+        failures
     }
 
     /// Checks the snapshot that the next start needs, if there is one. If it is missing or damaged,

@@ -3,7 +3,7 @@
 use std::io::Write;
 use std::panic::resume_unwind;
 use std::sync::Arc;
-use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::time::{Duration, Instant};
 use std::{io, thread};
 
@@ -94,6 +94,27 @@ impl<W: Write> Write for Paced<W> {
 
     fn flush(&mut self) -> io::Result<()> {
         self.writer.flush()
+    }
+}
+
+/// Counts the writes of a frozen state in [`Shared::save_steps`].
+pub(super) fn counting_steps(frozen: Box<dyn FrozenState>, shared: Arc<Shared>) -> Box<dyn FrozenState> {
+    Box::new(move |sink: &mut dyn Write| frozen.write_to(&mut Counted { sink, steps: &shared.save_steps }))
+}
+
+struct Counted<'a> {
+    sink: &'a mut dyn Write,
+    steps: &'a AtomicU64,
+}
+
+impl Write for Counted<'_> {
+    fn write(&mut self, bytes: &[u8]) -> io::Result<usize> {
+        self.steps.fetch_add(1, Ordering::Relaxed);
+        self.sink.write(bytes)
+    }
+
+    fn flush(&mut self) -> io::Result<()> {
+        self.sink.flush()
     }
 }
 

@@ -2,6 +2,7 @@
 
 use std::sync::Arc;
 use std::sync::atomic::AtomicBool;
+use std::time::Duration;
 
 use fiber_rpc::trace::SpanSink;
 use fiber_runtime::sync::channel::{self, Receiver, Sender};
@@ -38,6 +39,9 @@ const MAX_QUEUED_JOBS: usize = 1024;
 /// Stack size of the fibers that run the core and the application's state machine.
 const STACK_BYTES: usize = 256 << 10;
 
+/// See [`Prepared::with_stall_timeout`].
+const STALL_TIMEOUT: Duration = Duration::from_secs(5);
+
 /// A node whose storage is open, and that does not take part in the cluster yet.
 pub struct Prepared<S: StateMachine, D: Disk> {
     config: Arc<ReplicaConfig>,
@@ -46,6 +50,7 @@ pub struct Prepared<S: StateMachine, D: Disk> {
     asks_for_lease: bool,
     is_guarded: bool,
     applies_in_fiber: bool,
+    stall_timeout: Duration,
     incarnations: (Vec<u64>, u16),
     spans: Option<Arc<dyn SpanSink>>,
 }
@@ -144,6 +149,7 @@ impl<S: StateMachine> Replica<S> {
             asks_for_lease: false,
             is_guarded: false,
             applies_in_fiber: false,
+            stall_timeout: STALL_TIMEOUT,
             incarnations: (Vec::new(), 0),
             spans: None,
         })
@@ -165,6 +171,14 @@ impl<S: StateMachine, D: Disk> Prepared<S, D> {
     /// election timeout can delay heartbeats and cause an election.
     pub fn applies_in_fiber(mut self) -> Prepared<S, D> {
         self.applies_in_fiber = true;
+        self
+    }
+
+    /// Sets how long a job may make no progress before [`Replica::failures`] reports that it hangs.
+    /// A leader whose state machine hangs transfers the leadership to a voter that has been ahead
+    /// for this time. The default is 5 seconds. The timeout is at least ten election timeouts.
+    pub fn with_stall_timeout(mut self, timeout: Duration) -> Prepared<S, D> {
+        self.stall_timeout = timeout;
         self
     }
 
@@ -206,6 +220,7 @@ impl<S: StateMachine, D: Disk> Prepared<S, D> {
             asks_for_lease,
             is_guarded,
             applies_in_fiber,
+            stall_timeout,
             incarnations,
             spans,
         } = self;
@@ -255,6 +270,7 @@ impl<S: StateMachine, D: Disk> Prepared<S, D> {
             reader: backlog.reader.clone(),
             log_memory,
             identity: identity.clone(),
+            stall_timeout,
             asks_for_lease,
             is_guarded,
             incarnations,
@@ -282,7 +298,7 @@ impl<S: StateMachine, D: Disk> Prepared<S, D> {
             bytes_since: 0,
             wal_mark: 0,
             sizes: Arc::new(Spin::new(Sizes::new(snapshot_bytes))),
-            is_saving: Arc::new(AtomicBool::new(false)),
+            freeze_took: Duration::ZERO,
             is_late: Arc::new(AtomicBool::new(false)),
             is_missing: Arc::new(AtomicBool::new(false)),
         };

@@ -4,6 +4,7 @@ use crate::core::{Index, NodeId, PeerStatus, Role, Term};
 use crate::wal::WalStats;
 
 /// A replica at one moment, for status pages and metrics.
+/// [`Replica::failures`](super::Replica::failures) has the failures of its background jobs.
 #[derive(Clone, Debug)]
 pub struct ReplicaStatus {
     /// This node.

@@ -62,7 +62,7 @@ impl Core {
         }
     }
 
-    fn may_campaign(&self) -> bool {
+    pub(super) fn may_campaign(&self) -> bool {
         self.remembers() && self.is_listed_directory() && self.members.may_campaign(self.config.id)
     }
 

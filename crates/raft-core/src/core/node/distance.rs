@@ -82,7 +82,7 @@ impl Core {
 
     /// Ticks until this node campaigns, unless it hears a leader before.
     pub(super) fn ticks_until_campaign(&self) -> u32 {
-        let mut timeout = self.election_timeout;
+        let mut timeout = self.election_timeout.saturating_add(self.campaign_delay());
         if self.leader.is_none() {
             // The random part of the timeout is stretched, too.
             let shortest = u64::from(self.config.election_ticks);

@@ -17,7 +17,7 @@ use crate::core::message::{
 use crate::core::types::{Entry, EntryId, EntryKind, Index, NodeId, SnapshotMeta, Tag, Term};
 
 use super::forced::OVERRULED;
-use super::{Core, RoleState};
+use super::{Core, RoleState, stalls};
 
 /// A follower's state within one term.
 ///
@@ -186,11 +186,15 @@ impl Core {
     /// least `commit_index`.
     pub(super) fn handle_heartbeat(&mut self, heartbeat: Heartbeat) {
         let Some(leader) = self.leader else { return };
+        if stalls::is_about_apply(heartbeat.read_token) {
+            return self.answer_about_apply(leader, heartbeat.commit_index);
+        }
         self.catch_up.heard_heartbeat(heartbeat.commit_index, self.patience());
         let shared = self.shared_with_leader();
         self.commit_to(heartbeat.commit_index.min(shared));
         let response = HeartbeatResponse { read_token: self.answer_token(heartbeat.read_token) };
         self.send(leader, Body::HeartbeatResponse(response));
+        self.report_if_stalled(leader);
         if heartbeat.commit_index > shared {
             // This node has lost those entries, or does not know that it has them.
             self.reject_append(EntryId { term: self.term, index: heartbeat.commit_index });
@@ -244,7 +248,7 @@ impl Core {
 
     /// Handles the leader's request to take over the leadership (thesis §3.10).
     pub(super) fn handle_timeout_now(&mut self, from: NodeId) {
-        if matches!(self.role, RoleState::Follower(_)) && self.leader == Some(from) {
+        if matches!(self.role, RoleState::Follower(_)) && self.leader == Some(from) && !self.is_stalled() {
             self.campaign(true);
         }
     }

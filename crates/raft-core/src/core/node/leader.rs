@@ -25,6 +25,7 @@ use crate::core::types::{Entry, EntryId, EntryKind, Index, NodeId, SnapshotMeta,
 
 use super::appends::Sender;
 use super::lease::{self, Lease};
+use super::stalls::Stalls;
 use super::{Core, RoleState};
 
 /// A leader's state within its term.
@@ -40,6 +41,7 @@ pub(super) struct Leader {
     pub(super) first_index: Index,
     heartbeat_elapsed: u32,
     disk_check: DiskCheck,
+    pub(super) stalls: Stalls,
     transfer: Option<Transfer>,
     /// A transfer in this term has failed.
     pub(super) transfer_failed: bool,
@@ -129,11 +131,15 @@ impl Leader {
     }
 
     /// Returns the best next leader: the voter with the longest log, preferably one that was heard
-    /// recently.
+    /// recently and is not stalled.
     pub(super) fn heir(&self, members: &Membership) -> Option<NodeId> {
         let votes = |id: NodeId| members.get(id).is_some_and(Member::votes);
         let heirs = self.peers.iter().filter(|(id, _)| votes(*id));
-        heirs.max_by_key(|(_, progress)| (progress.recent_active, progress.match_index)).map(|(id, _)| *id)
+        heirs
+            .max_by_key(|(id, progress)| {
+                (!self.stalls.is_stalled(*id), progress.recent_active, progress.match_index)
+            })
+            .map(|(id, _)| *id)
     }
 
     /// Returns the index after which entries are needed by peers that were sent a snapshot. The log
@@ -201,6 +207,7 @@ impl Core {
             first_index: next_index,
             heartbeat_elapsed: 0,
             disk_check: DiskCheck::default(),
+            stalls: Stalls::default(),
             transfer: None,
             transfer_failed: false,
             questions: 0,
@@ -261,8 +268,8 @@ impl Core {
         }
     }
 
-    /// Handles a tick: heartbeats, CheckQuorum, the check of the own disk, and the timeout of a
-    /// transfer.
+    /// Handles a tick: heartbeats, CheckQuorum, the checks of the own disk and state machine, and
+    /// the timeout of a transfer.
     pub(super) fn tick_leader(&mut self) {
         let patience = self.patience();
         if self.election_elapsed >= patience {
@@ -273,6 +280,7 @@ impl Core {
         }
         self.tick_transfer();
         self.step_aside_for_faster_disks();
+        self.step_aside_for_working_machines();
         let RoleState::Leader(leader) = &mut self.role else { return };
         if self.log.commit() >= self.members.index() {
             leader.tick_removed(patience);
@@ -289,6 +297,7 @@ impl Core {
             }
             self.broadcast_heartbeat(|_| true);
             self.ask_peers_in_doubt();
+            self.ask_about_apply();
             self.repeat_transfer();
             // In a cluster of one no answer will confirm the reads.
             self.confirm_reads();
@@ -537,6 +546,7 @@ impl Core {
             Some(progress) if progress.state == ReplicationState::Snapshot => {
                 Err(TransferRefused::Behind { to })
             }
+            Some(_) if leader.stalls.is_stalled(to) => Err(TransferRefused::Stalled { to }),
             Some(_) if votes => {
                 self.transfer_leadership(to);
                 Ok(())

@@ -30,7 +30,8 @@
 //! ```text
 //!   bit 63       the promise is given (answers only)
 //!   bits 45..63  length of the promise in milliseconds, 0 if none is asked for
-//!   bits 0..45   number of the round; at 50,000 rounds a second a term could last 22 years
+//!   bit 44       no round, but a question or report about the state machine, see `stalls`
+//!   bits 0..44   number of the round; at 50,000 rounds a second a term could last 11 years
 //! ```
 
 use std::collections::VecDeque;

@@ -21,6 +21,7 @@ mod leader;
 mod lease;
 mod members;
 mod output;
+mod stalls;
 
 pub use forced::FORCED_TERM_GAP;
 
@@ -127,6 +128,7 @@ pub struct Core {
     incarnations: (Vec<u64>, u16),
     promise: lease::Promise,
     distance: distance::Distance,
+    apply_watch: stalls::ApplyWatch,
     effects: Vec<Effect>,
     failed: bool,
 }
@@ -240,6 +242,7 @@ impl Core {
             incarnations: (Vec::new(), 0),
             promise: lease::Promise::default(),
             distance: distance::Distance::default(),
+            apply_watch: stalls::ApplyWatch::default(),
             effects: Vec::new(),
             failed: false,
             config,
@@ -437,6 +440,7 @@ impl Core {
         self.commit_write_due = true;
         self.election_elapsed += 1;
         self.distance.holds_back = self.distance.holds_back.saturating_sub(1);
+        self.tick_apply_watch();
         self.catch_up.tick(self.leader.is_some());
         if matches!(self.role, RoleState::Leader(_)) {
             self.tick_leader();
@@ -479,6 +483,9 @@ impl Core {
             Body::Heartbeat(heartbeat) if self.follow(from) => self.handle_heartbeat(heartbeat),
             Body::AppendEntries(_) | Body::Heartbeat(_) => {}
             Body::AppendResponse(response) => self.handle_append_response(from, response),
+            Body::HeartbeatResponse(response) if stalls::is_about_apply(response.read_token) => {
+                self.handle_apply_report(from, response.read_token);
+            }
             Body::HeartbeatResponse(response) => self.handle_heartbeat_response(from, response.read_token),
             Body::TimeoutNow => self.handle_timeout_now(from),
         }
@@ -616,6 +623,9 @@ impl Core {
         if index > self.log.applying() {
             let applying = self.log.applying();
             return self.fatal(format!("{index} is reported as applied, but only {applying} was handed out"));
+        }
+        if index > self.log.applied() {
+            self.note_apply_progress();
         }
         self.log.applied_to(index);
     }

@@ -10,15 +10,18 @@
 //! | `effects` | carries out the effects of the core |
 //! | `requests` | the proposals and reads of clients, until the core has answered them |
 //! | `snapshots` | which snapshots are sent, and which are kept |
+//! | `watchdog` | reports the jobs that hang |
 
 mod effects;
 mod requests;
 mod round;
 mod snapshots;
+mod watchdog;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
+use std::time::Duration;
 
 use fiber_runtime::sync::channel::{Receiver, Sender};
 use fiber_runtime::time;
@@ -44,6 +47,7 @@ use crate::wal::{Disk, Identity, LogReader, WalJob};
 
 use requests::Requests;
 use snapshots::Snapshots;
+use watchdog::Watchdog;
 
 /// The parts of an owner.
 pub(super) struct Parts<O, D: Disk> {
@@ -66,6 +70,7 @@ pub(super) struct Parts<O, D: Disk> {
     /// The most memory of applied entries.
     pub(super) log_memory: u64,
     pub(super) identity: Arc<Identity>,
+    pub(super) stall_timeout: Duration,
     /// Whether this node asks for a lease when it leads.
     pub(super) asks_for_lease: bool,
     /// See [`Core::guard_against_forced_leaders`].
@@ -90,6 +95,7 @@ pub(super) struct Owner<O, D: Disk> {
     requests: Requests<O>,
     snapshots: Snapshots<D>,
     ticker: Ticker,
+    watchdog: Watchdog,
     /// See [`Ticker`]. A tick does not wake a follower that hears its leader in time.
     max_planned_ticks: u32,
     persisted: Ticket,
@@ -129,7 +135,10 @@ impl<O: Send + 'static, D: Disk> Owner<O, D> {
         let election_timeout = parts.config.tick * election;
         core.set_time(time::since_boot());
         core.use_leases(election_timeout, parts.asks_for_lease);
+        let watchdog = Watchdog::new(&parts.config, parts.stall_timeout);
+        core.watch_apply(watchdog.timeout_ticks);
         let mut owner = Owner {
+            watchdog,
             steward: Steward::new(parts.config.core.id, election_timeout),
             points: Points::new(&parts.config, parts.shared.clone(), parts.transport.clone(), time::now()),
             requests: Requests::new(parts.config.max_merged_bytes),

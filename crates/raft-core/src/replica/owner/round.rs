@@ -49,6 +49,7 @@ impl<O: Send + 'static, D: Disk> Owner<O, D> {
             }
             if ticks > 0 {
                 self.measure_distance();
+                self.watch_jobs(ticks);
                 self.core.step(Event::Tick);
             }
             let now = time::now();
@@ -98,6 +99,14 @@ impl<O: Send + 'static, D: Disk> Owner<O, D> {
         let others = self.core.membership().quorum().voters().filter(|id| *id != self.config.core.id);
         let farthest = others.filter_map(|id| self.transport.round_trip(id)).max();
         self.core.set_round_trip(farthest.unwrap_or_default(), self.config.tick);
+    }
+
+    fn watch_jobs(&mut self, ticks: u32) {
+        self.watchdog.look(ticks, &mut self.core, &self.shared);
+        if self.shared.apply_hangs() {
+            // No window of the core limits these jobs.
+            self.apply.discard(ApplyJob::is_abandoned);
+        }
     }
 
     /// Reports the progress of storage and state machine to the core.

@@ -1,0 +1,202 @@
+//! A leader whose state machine hangs transfers the leadership to a voter whose state machine
+//! works. The cluster commits without it, but clients wait until the leader has applied.
+//!
+//! ```text
+//!   leader     applies nothing ──► asks with each heartbeat ──► waits ──► transfers
+//!                                   │ "have you applied 9?"  ▲
+//!   follower                        └──────► after W: "yes" ─┘
+//! ```
+//!
+//! The leader waits for the timeout and for 2 W more, and any progress ends the wait. So a command
+//! that is slow on all nodes causes no election. Without a "yes" the leader stays.
+//!
+//! After a fifth of the timeout without progress, a node is *stalled*. It reports that to its
+//! leader, accepts no transfer, and campaigns later than the others. It still campaigns, because it
+//! may have the only log that can win. None of this affects safety.
+//!
+//! # The token
+//!
+//! Questions are heartbeats whose commit index is the entry in question, and reports are answers to
+//! heartbeats. Their token names a round that no leader reaches, see `lease`. So leaders of earlier
+//! releases ignore a report. Their followers echo a question, which is no report.
+//!
+//! ```text
+//!   bit 44       set
+//!   bits 42..44  0 question, 1 applied, 2 stalled
+//!   bits 0..42   the low bits of the index in question
+//! ```
+
+use std::collections::BTreeMap;
+
+use crate::core::membership::Member;
+use crate::core::message::{Body, Heartbeat, HeartbeatResponse, ReadToken};
+use crate::core::types::{Index, NodeId};
+
+use super::{Core, RoleState};
+
+const INDEX: ReadToken = (1 << 42) - 1;
+const QUESTION: ReadToken = 0b100 << 42;
+const APPLIED: ReadToken = 0b101 << 42;
+const STALLED: ReadToken = 0b110 << 42;
+
+/// A node is stalled after the timeout divided by this.
+const STALL_DIVISOR: u32 = 5;
+
+/// Most timeouts that a leader waits longer for work that is known to be slow.
+const MAX_EXTRA_TIMEOUTS: u32 = 10;
+
+/// Election timeouts for which a stalled node leaves the election to others.
+const CAMPAIGN_DELAY_TIMEOUTS: u32 = 4;
+
+/// The progress of the own state machine, in any role.
+#[derive(Debug, Default)]
+pub(super) struct ApplyWatch {
+    /// See [`Core::watch_apply`].
+    timeout: Option<u32>,
+    /// Ticks for which the state machine has had work and made no progress.
+    ticks: u32,
+    /// While the state machine freezes: the ticks that it took the last time.
+    freezing: Option<u32>,
+}
+
+/// What a leader knows about the state machines of its peers.
+#[derive(Debug, Default)]
+pub(super) struct Stalls {
+    /// The newest report of each peer, and the ticks until it expires.
+    reports: BTreeMap<NodeId, (ReadToken, u32)>,
+    check: Option<ApplyCheck>,
+}
+
+/// Compares the own state machine with those of the peers, while it makes no progress.
+#[derive(Debug, Default)]
+struct ApplyCheck {
+    /// The end of the own batches. Each node cuts its own, so a peer may report an earlier entry
+    /// without being faster.
+    index: Index,
+    /// Ticks since the check began.
+    ticks: u32,
+    /// The number of ticks after which a voter had applied `index`.
+    applied_after: Option<u32>,
+    /// Transfers that were begun. Each tries the next voter.
+    attempts: usize,
+}
+
+impl Stalls {
+    pub(super) fn is_stalled(&self, peer: NodeId) -> bool {
+        self.reports.get(&peer).is_some_and(|(token, _)| *token == STALLED)
+    }
+
+    fn expire_reports(&mut self) {
+        self.reports.retain(|_, (_, ticks)| {
+            *ticks -= 1;
+            *ticks > 0
+        });
+    }
+}
+
+/// Whether a token belongs to this module, and not to a round of reads.
+pub(super) fn is_about_apply(token: ReadToken) -> bool {
+    matches!(token & !INDEX, QUESTION | APPLIED | STALLED)
+}
+
+impl Core {
+    /// Lets this node transfer its leadership if its state machine makes no progress for
+    /// `timeout_ticks` after another voter has applied the same entries. After a fifth of that time
+    /// without progress, it accepts no transfer and campaigns late. Off by default.
+    pub fn watch_apply(&mut self, timeout_ticks: u32) {
+        self.apply_watch.timeout = Some(timeout_ticks);
+    }
+
+    /// Sets whether the state machine freezes, with the ticks that it took the last time. Each node
+    /// freezes at its own time, so the peers show nothing about that.
+    #[cfg(feature = "replica")]
+    pub(crate) fn set_freezing(&mut self, last_ticks: Option<u32>) {
+        self.apply_watch.freezing = last_ticks;
+    }
+
+    /// Ticks for which the state machine has had work and made no progress.
+    #[cfg(feature = "replica")]
+    pub(crate) fn ticks_without_apply(&self) -> u32 {
+        self.apply_watch.ticks
+    }
+
+    pub(super) fn is_stalled(&self) -> bool {
+        self.apply_watch.timeout.is_some_and(|timeout| self.apply_watch.ticks > timeout / STALL_DIVISOR)
+    }
+
+    /// Ticks that this node waits longer before it campaigns.
+    pub(super) fn campaign_delay(&self) -> u32 {
+        if self.is_stalled() { self.patience().saturating_mul(CAMPAIGN_DELAY_TIMEOUTS) } else { 0 }
+    }
+
+    pub(super) fn tick_apply_watch(&mut self) {
+        let watch = &mut self.apply_watch;
+        let has_work = self.log.applied() < self.log.applying() || watch.freezing.is_some();
+        watch.ticks = if has_work { watch.ticks.saturating_add(1) } else { 0 };
+    }
+
+    pub(super) fn note_apply_progress(&mut self) {
+        self.apply_watch.ticks = 0;
+    }
+
+    /// Handles a tick of a leader: advances the check, and begins a transfer when it is due.
+    pub(super) fn step_aside_for_working_machines(&mut self) {
+        let RoleState::Leader(leader) = &mut self.role else { return };
+        leader.stalls.expire_reports();
+        let Some(timeout) = self.apply_watch.timeout else { return };
+        if self.apply_watch.ticks < self.config.election_ticks || self.log.applied() == self.log.applying() {
+            leader.stalls.check = None;
+            return;
+        }
+        let is_transferring = leader.transferring().is_some();
+        let Stalls { reports, check } = &mut leader.stalls;
+        let check = check.get_or_insert(ApplyCheck { index: self.log.applying(), ..ApplyCheck::default() });
+        check.ticks = check.ticks.saturating_add(1);
+
+        let votes = |id: &NodeId| self.members.current().get(*id).is_some_and(Member::votes);
+        let ahead = reports.iter().filter(|(_, (token, _))| *token == APPLIED | (check.index & INDEX));
+        let ahead: Vec<NodeId> = ahead.map(|(id, _)| *id).filter(votes).collect();
+        if ahead.is_empty() {
+            return;
+        }
+        let applied_after = *check.applied_after.get_or_insert(check.ticks);
+        let usual = applied_after.max(self.apply_watch.freezing.unwrap_or(0));
+        let extra = usual.saturating_mul(2).min(timeout.saturating_mul(MAX_EXTRA_TIMEOUTS));
+        if check.ticks - applied_after >= timeout.saturating_add(extra) && !is_transferring {
+            let transferee = ahead[check.attempts % ahead.len()];
+            check.attempts += 1;
+            self.transfer_leadership(transferee);
+        }
+    }
+
+    /// During a check, asks the peers that have the entry whether they have applied it.
+    pub(super) fn ask_about_apply(&mut self) {
+        let RoleState::Leader(leader) = &self.role else { return };
+        let Some(ApplyCheck { index, .. }) = leader.stalls.check else { return };
+        let question = Heartbeat { commit_index: index, read_token: QUESTION | (index & INDEX) };
+        let peers = leader.peers.iter().filter(|(_, progress)| progress.match_index >= index);
+        for peer in peers.map(|(id, _)| *id).collect::<Vec<_>>() {
+            self.send(peer, Body::Heartbeat(question));
+        }
+    }
+
+    pub(super) fn answer_about_apply(&mut self, leader: NodeId, index: Index) {
+        if self.log.applied() >= index && !self.is_stalled() && self.may_campaign() {
+            let report = HeartbeatResponse { read_token: APPLIED | (index & INDEX) };
+            self.send(leader, Body::HeartbeatResponse(report));
+        }
+    }
+
+    pub(super) fn report_if_stalled(&mut self, leader: NodeId) {
+        if self.is_stalled() {
+            self.send(leader, Body::HeartbeatResponse(HeartbeatResponse { read_token: STALLED }));
+        }
+    }
+
+    pub(super) fn handle_apply_report(&mut self, from: NodeId, token: ReadToken) {
+        let ticks = self.patience();
+        if let RoleState::Leader(leader) = &mut self.role {
+            leader.stalls.reports.insert(from, (token, ticks));
+        }
+    }
+}

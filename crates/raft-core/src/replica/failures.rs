@@ -1,0 +1,52 @@
+//! Shows which background jobs of a replica fail or hang. `owner/watchdog` finds those that hang.
+
+use std::time::Duration;
+
+use super::handle::Replica;
+use super::snapshot_health::SnapshotFailures;
+use super::state_machine::StateMachine;
+
+/// The last failure of each background job. A success of the job clears it. A job hangs if it has
+/// work and makes no progress for the [stall timeout](super::Prepared::with_stall_timeout).
+#[derive(Clone, Debug, Default)]
+#[non_exhaustive]
+pub struct Failures {
+    /// The state machine hangs; the text names the method.
+    pub apply: Option<String>,
+    /// A write to the log hangs.
+    pub log: Option<String>,
+    /// Why old entries were not read for a follower.
+    pub log_read: Option<String>,
+    /// The failures of snapshots.
+    pub snapshots: SnapshotFailures,
+}
+
+impl<S: StateMachine> Replica<S> {
+    /// Returns what fails or hangs while the replica runs. If it has stopped,
+    /// [`ReplicaStatus::stopped`](super::ReplicaStatus::stopped) has the reason.
+    pub fn failures(&self) -> Failures {
+        let Hangs { apply, log, .. } = self.shared.hangs.lock(|hangs| hangs.clone());
+        let log_read = self.shared.log_read_failure.lock(|failure| failure.clone());
+        Failures { apply, log, log_read, snapshots: self.snapshot_failures() }
+    }
+}
+
+/// The jobs that hang, each with a description.
+#[derive(Clone, Default)]
+pub(super) struct Hangs {
+    pub(super) apply: Option<String>,
+    pub(super) log: Option<String>,
+    pub(super) save: Option<String>,
+}
+
+/// What the state machine does.
+#[derive(Clone, Copy, Default)]
+pub(super) enum Activity {
+    /// It applies entries, or waits for them.
+    #[default]
+    Apply,
+    Freeze {
+        last_took: Duration,
+    },
+    Restore,
+}
