@@ -7,6 +7,9 @@ use std::io;
 
 use fiber_runtime::{Builder, Runtime};
 
+/// A panic with this message stops a replica. Unlike any other, it does not fail a simulation.
+pub(crate) const PLANTED_PANIC: &str = "a planted panic";
+
 /// Starts a runtime for replicas on the real clock, when it is the test's turn.
 pub(crate) fn start(builder: Builder) -> io::Result<Runtime> {
     turn::take_turn();

@@ -26,6 +26,10 @@ impl Shared {
     pub(super) fn run_part(&self, part: &'static str, work: impl FnOnce()) {
         let Err(payload) = catch_unwind(AssertUnwindSafe(work)) else { return };
         self.fail_by_panic(part, message(&*payload));
+        #[cfg(test)]
+        if message(&*payload) == Some(crate::testing::PLANTED_PANIC) {
+            return;
+        }
         resume_unwind(payload);
     }
 

@@ -54,6 +54,14 @@ impl<M: SimMachine> StateMachine for Watched<M> {
         (id, self.machine.apply(id, command))
     }
 
+    fn try_apply(&mut self, id: EntryId, command: Bytes) -> io::Result<Self::Output> {
+        Ok((id, self.machine.try_apply(id, command)?))
+    }
+
+    fn replay_bytes(&self) -> u64 {
+        self.machine.replay_bytes()
+    }
+
     fn durable_index(&self) -> Index {
         self.machine.durable_index()
     }

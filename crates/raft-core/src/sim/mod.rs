@@ -29,6 +29,8 @@ pub mod oracle;
 pub mod rng;
 pub mod seeds;
 pub mod swarm;
+#[cfg(test)]
+mod unreliable;
 pub mod zones;
 
 pub use disk::{CrashChoice, Shortage, SimDisk, SimFile, SimLock};

@@ -18,4 +18,5 @@ mod read;
 mod replication;
 mod slow_disks;
 mod snapshot;
+mod stalls;
 mod storage;

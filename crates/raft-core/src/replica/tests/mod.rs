@@ -5,6 +5,7 @@ mod appender;
 mod cluster;
 mod durable;
 mod evicted;
+mod failures;
 mod far;
 mod faults;
 mod forwarding;
@@ -115,6 +116,7 @@ struct Net {
     /// Drops this share of the messages, in percent.
     loss: Spin<u64>,
     chunks: Spin<u64>,
+    chunks_panic: Spin<bool>,
     /// A node that never receives the request to take over.
     deaf: Spin<Option<NodeId>>,
     /// Nodes that know no changes of the members, no forwarded requests and no read points.
@@ -194,6 +196,7 @@ impl Transport for End {
     }
 
     fn snapshot_chunk(&self, chunk: SnapshotChunk, _: Instant) -> Result<SnapshotAck, TransportError> {
+        assert!(!self.0.chunks_panic.lock(|panics| *panics), "{}", crate::testing::PLANTED_PANIC);
         let is_far = !self.0.distance.lock(|distance| distance.is_zero());
         time::sleep(if is_far { self.0.delay() * 2 } else { Duration::from_micros(500) });
         let lost = |reason: &str| TransportError { to: chunk.to, reason: reason.to_owned() };
