@@ -50,6 +50,11 @@ impl Running {
         self.open.contains_key(&call_id)
     }
 
+    /// Whether a call runs that is neither one-way nor cancelled.
+    pub(super) fn has_caller(&self) -> bool {
+        self.open.values().any(|open| !open.cancelled)
+    }
+
     pub(super) fn insert(&mut self, call_id: u64, stream: Option<Arc<OpenStream>>) {
         self.open.insert(call_id, Open { stream, ..Open::default() });
     }

@@ -1,17 +1,22 @@
 //! Handlers whose caller has cancelled the call, missed its deadline, or vanished.
 
+use std::net::Shutdown;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
 
+use crate::certificates::{Authority, client_tls, server_tls};
 use crate::support::*;
 use bytes::Bytes;
 use fiber_rpc::frame::{HeaderRef, Kind};
 use fiber_rpc::handshake::Windows;
+use fiber_rpc::tls::Plaintext;
 use fiber_rpc::{
     CallContext, CallOptions, Caller, Channel, ChannelConfig, Code, Incoming, MethodKind, Outgoing, Request,
     Server, ServerHandle, ServerLimits, Service, Status,
 };
+use fiber_runtime::sim::{Host, network};
 use fiber_runtime::sync::Semaphore;
+use fiber_runtime::time;
 
 mod echo {
     #![allow(missing_docs)]
@@ -169,5 +174,88 @@ fn stream_fails_when_its_caller_has_gone_although_another_holds_the_window_of_th
         reaches(&steps.started, 2);
         drop(second);
         reaches(&steps.ended, 1);
+    });
+}
+
+/// Starts a call and a stream over a link of 50 ms each way, and lets their caller `leave`.
+fn handlers_are_told_after_a_round_trip(is_encrypted: bool, leave: fn(&Host, &Channel)) {
+    simulate(|| {
+        network::set_latency(millis(50)..=millis(50));
+        let slow = Slow::new();
+        let mut server = Server::builder().service(slow.clone()).plaintext(Plaintext::Anywhere);
+        let mut config = patient();
+        if is_encrypted {
+            let authority = Authority::new();
+            server = server.tls(server_tls(&authority.server("db.test")));
+            config.tls = Some(client_tls(&authority));
+        }
+        let serve = move || server.bind("0.0.0.0:70".parse().unwrap()).unwrap().spawn();
+        let _server = Host::new("server").spawn(serve).join().unwrap();
+        let client = Host::new("client");
+        let calling = client.spawn(move || {
+            let channel = Channel::to("server:70".parse().unwrap(), config);
+            let request = |method| Request::new("test.Slow", method, Bytes::new(), CallOptions::unlimited());
+            let calls = (channel.open(request("flood")).unwrap(), channel.call_async(request("any")));
+            (channel, calls)
+        });
+        let (channel, _calls) = calling.join().unwrap();
+        // The stream uses up its window, so that no bytes are in flight.
+        time::sleep(millis(5000));
+        let seen = || [&slow.0.started, &slow.0.told, &slow.0.ended].map(|it| it.load(Ordering::SeqCst));
+        assert_eq!(seen(), [2, 0, 0]);
+        leave(&client, &channel);
+        time::sleep(millis(50 + 130));
+        assert_eq!(seen(), [2, 1, 1], "TLS: {is_encrypted}");
+    });
+}
+
+#[test]
+fn handlers_are_told_when_their_channel_is_closed() {
+    for is_encrypted in [false, true] {
+        handlers_are_told_after_a_round_trip(is_encrypted, |_, channel| channel.close());
+    }
+}
+
+#[test]
+fn handlers_are_told_when_the_process_of_their_caller_is_killed() {
+    for is_encrypted in [false, true] {
+        handlers_are_told_after_a_round_trip(is_encrypted, |host, _| host.kill());
+    }
+}
+
+fn call_raw(server: &ServerHandle) -> RawPeer {
+    let mut peer = RawPeer::connect(server.local_addr());
+    let header =
+        HeaderRef { service_name: b"test.Slow", method_name: b"any", ..HeaderRef::new(Kind::Request, 1) };
+    peer.send(&frame(&header, b""));
+    peer
+}
+
+#[test]
+fn handler_is_told_when_a_socket_of_the_kernel_is_closed() {
+    run(1, || {
+        let limits = ServerLimits { write_timeout: millis(3_600_000), ..ServerLimits::default() };
+        let (server, steps) = serve_slow(limits);
+        let peer = call_raw(&server);
+        reaches(&steps.started, 1);
+        drop(peer);
+        reaches(&steps.told, 1);
+    });
+}
+
+#[test]
+fn handler_is_told_of_a_close_that_follows_a_half_close_and_not_before() {
+    simulate(|| {
+        let (server, steps) = serve_slow(ServerLimits::default());
+        let peer = call_raw(&server);
+        peer.stream.shutdown(Shutdown::Write).unwrap();
+        time::sleep(millis(10_000));
+        assert_eq!(steps.told.load(Ordering::SeqCst), 0);
+        // Unread padding would turn the close into a reset.
+        peer.stream.read_append(&mut Vec::new(), 4096).unwrap();
+        drop(peer);
+        time::sleep(millis(510));
+        assert_eq!(steps.told.load(Ordering::SeqCst), 1);
+        assert_eq!(server.shutdown(time::now() + millis(1000)).abandoned_calls, 1, "it is waited for");
     });
 }

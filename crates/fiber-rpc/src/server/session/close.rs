@@ -8,6 +8,7 @@ use fiber_runtime::time;
 
 use super::{Connection, Outbound};
 use crate::server::Shared;
+use crate::server::running::Running;
 use crate::status::{Code, Status};
 
 /// After a go-away for a malformed frame the server reads and drops the peer's bytes, for this time
@@ -15,6 +16,10 @@ use crate::status::{Code, Status};
 /// arrives.
 const DRAIN_TIME: Duration = Duration::from_secs(1);
 const DRAINED_BYTES: usize = 1 << 20;
+
+/// The pause before a probe is a quarter of the time since the end of input, within these bounds.
+const MIN_PROBE_PAUSE: Duration = Duration::from_millis(1);
+const MAX_PROBE_PAUSE: Duration = Duration::from_millis(250);
 
 impl Connection {
     /// Called when the peer sends no more messages in any stream, and may be gone.
@@ -46,13 +51,32 @@ impl Connection {
     pub(super) fn drain(&self, shared: &Shared) {
         self.running.update(|running| running.draining = true);
         let deadline = time::now() + shared.limits.write_timeout;
+        self.probe_peer(deadline);
         self.wait_calls(deadline);
         self.outbox().finish();
     }
 
-    fn wait_calls(&self, deadline: Instant) {
+    /// Sends padding while a caller may wait for a reply, because only a write tells a closed
+    /// socket from a half-closed one. A closed socket answers with a reset. Then the calls are
+    /// cancelled, and a graceful shutdown still waits for their handlers.
+    fn probe_peer(&self, deadline: Instant) {
+        let began = time::now();
+        while self.running.read(Running::has_caller) {
+            let now = time::now();
+            let probe_at = now + ((now - began) / 4).clamp(MIN_PROBE_PAUSE, MAX_PROBE_PAUSE);
+            if probe_at >= deadline || self.wait_calls(probe_at) {
+                return;
+            }
+            let Ok(None) = self.stream.tcp().take_error() else { return self.cancel_calls() };
+            self.push(Outbound::Probe);
+        }
+    }
+
+    /// Waits until no call runs or the connection has ended. Returns `false` at the deadline.
+    fn wait_calls(&self, deadline: Instant) -> bool {
         self.running
-            .wait(Some(deadline), |running| (running.calls == 0 || self.outbox().is_closed()).then_some(()));
+            .wait(Some(deadline), |running| (running.calls == 0 || self.outbox().is_closed()).then_some(()))
+            .is_some()
     }
 
     /// Reads and drops the peer's bytes for a while, so that the go-away can arrive before the
@@ -72,6 +96,10 @@ impl Connection {
     /// Called when the server stops: tells the peer, and refuses new calls from here on.
     pub(in crate::server) fn go_away(&self) {
         self.running.update(|running| running.stopping = true);
+        // Such a peer sends no more calls, and a failed write would end the wait for its handlers.
+        if self.running.read(|running| running.draining) {
+            return;
+        }
         self.push(Outbound::GoAway(Status::new(Code::Unavailable, "the server is shutting down")));
     }
 

@@ -39,6 +39,8 @@ pub(in crate::server) enum Outbound {
     Pong {
         call_id: u64,
     },
+    /// Empty padding, which a closed socket answers with a reset.
+    Probe,
     Hello,
     GoAway(Status),
 }
@@ -68,7 +70,11 @@ impl Outbound {
         32 + match self {
             Outbound::Response { message, .. } | Outbound::Message { message, .. } => message.payload.len(),
             Outbound::Failure { status, .. } | Outbound::GoAway(status) => status.message().len(),
-            Outbound::Window { .. } | Outbound::Stop { .. } | Outbound::Pong { .. } | Outbound::Hello => 0,
+            Outbound::Window { .. }
+            | Outbound::Stop { .. }
+            | Outbound::Pong { .. }
+            | Outbound::Probe
+            | Outbound::Hello => 0,
         }
     }
 }
@@ -117,6 +123,7 @@ impl Connection {
                 }
             }
             Outbound::Pong { call_id } => queue.push(header(Kind::Pong, call_id), Bytes::new()),
+            Outbound::Probe => queue.push(header(Kind::Padding, 0), Bytes::new()),
             Outbound::Hello => {
                 queue.push(handshake::header(), handshake::greeting(self.frame_limits, self.windows));
             }
