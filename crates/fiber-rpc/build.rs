@@ -6,7 +6,8 @@
 fn main() -> Result<(), fiber_rpc_build::Error> {
     let examples = ["proto/chat.proto", "proto/echo.proto", "proto/files.proto", "proto/friend.proto"];
     let built_in = ["proto/diagnostics.proto", "proto/reflection.proto"];
-    fiber_rpc_build::compile(&[&examples[..], &built_in].concat(), &["proto"])
+    let tests = ["proto/collisions.proto", "proto/collisions_more.proto"];
+    fiber_rpc_build::compile(&[&examples[..], &built_in, &tests].concat(), &["proto"])
 }
 
 #[cfg(not(feature = "example-protos"))]

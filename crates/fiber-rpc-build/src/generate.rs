@@ -1,52 +1,28 @@
 //! The text of a client, a server trait and its adapter, for one service.
 
-use std::cell::RefCell;
+use std::collections::BTreeMap;
 use std::fmt::Write;
-use std::rc::Rc;
 
 use prost_build::{Comments, Method, Service, ServiceGenerator};
 
+use crate::names::{self, Added, Types};
 use crate::schema;
 
-/// Methods that the generated types have themselves.
-const RESERVED: [&str; 4] = ["dispatch", "new", "caller", "channel"];
-
-/// Suffix of the methods that do not wait.
-const ASYNC_SUFFIX: &str = "_async";
-
-/// prost-build calls it once per service. It cannot fail, so unsupported services are collected for
-/// the caller.
+/// prost-build calls it once per service.
 pub(crate) struct Generator {
-    refused: Rc<RefCell<Vec<String>>>,
-}
-
-impl Generator {
-    pub(crate) fn new(refused: Rc<RefCell<Vec<String>>>) -> Generator {
-        Generator { refused }
-    }
-
-    fn refuse(&self, service: &str, method: &Method, why: &str) {
-        self.refused.borrow_mut().push(format!("rpc {service}.{}: {why}", method.proto_name));
-    }
+    /// The types of each service, by its full name.
+    pub(crate) types: BTreeMap<String, Types>,
 }
 
 impl ServiceGenerator for Generator {
-    fn generate(&mut self, service: Service, buf: &mut String) {
+    fn generate(&mut self, mut service: Service, buf: &mut String) {
         let full_name = schema::full_name(&service.package, &service.proto_name);
-        for method in &service.methods {
-            if RESERVED.contains(&method.name.as_str()) {
-                self.refuse(&full_name, method, "the generated types have a method of that name themselves");
-            }
-            let waiting = method.name.strip_suffix(ASYNC_SUFFIX);
-            if waiting.is_some_and(|name| {
-                service.methods.iter().any(|other| other.name == name && !is_streaming(other))
-            }) {
-                self.refuse(&full_name, method, "the client has a variant of another method under that name");
-            }
-        }
-        client(&service, &full_name, buf);
-        server_trait(&service, &full_name, buf);
-        adapter(&service, &full_name, buf);
+        let types = &self.types[&full_name];
+        service.name.clone_from(&types.server_trait);
+        let added = names::methods(&mut service.methods);
+        client(&service, &full_name, types, &added, buf);
+        server_trait(&service, &full_name, types, &added, buf);
+        adapter(&service, &full_name, types, &added, buf);
     }
 }
 
@@ -66,39 +42,40 @@ fn docs(comments: &Comments, indent: u8, otherwise: &str, out: &mut String) {
     }
 }
 
-fn client(service: &Service, full_name: &str, out: &mut String) {
-    let name = &service.name;
+fn client(service: &Service, full_name: &str, types: &Types, added: &Added, out: &mut String) {
+    let Types { client, caller_type, .. } = types;
+    let Added { new, caller, channel, .. } = added;
     emit!(
         out,
         "/// Client of the service `{full_name}`, over a channel or any other [`Caller`](::fiber_rpc::Caller)."
     );
     emit!(out, "#[derive(Clone, Debug)]");
     emit!(out, "#[allow(unreachable_pub)]");
-    emit!(out, "pub struct {name}Client<C = ::fiber_rpc::Channel> {{");
-    emit!(out, "    caller: C,");
+    emit!(out, "pub struct {client}<{caller_type} = ::fiber_rpc::Channel> {{");
+    emit!(out, "    caller: {caller_type},");
     emit!(out, "}}");
     emit!(out, "#[allow(unreachable_pub, dead_code, clippy::result_large_err)]");
-    emit!(out, "impl {name}Client {{");
+    emit!(out, "impl {client} {{");
     emit!(out, "    /// The channel that calls go over.");
-    emit!(out, "    pub fn channel(&self) -> &::fiber_rpc::Channel {{");
+    emit!(out, "    pub fn {channel}(&self) -> &::fiber_rpc::Channel {{");
     emit!(out, "        &self.caller");
     emit!(out, "    }}");
     emit!(out, "}}");
     emit!(out, "#[allow(unreachable_pub, dead_code, clippy::result_large_err)]");
-    emit!(out, "impl<C: ::fiber_rpc::Caller> {name}Client<C> {{");
+    emit!(out, "impl<{caller_type}: ::fiber_rpc::Caller> {client}<{caller_type}> {{");
     emit!(out, "    /// Calls go through this caller.");
-    emit!(out, "    pub fn new(caller: C) -> Self {{");
+    emit!(out, "    pub fn {new}(caller: {caller_type}) -> Self {{");
     emit!(out, "        Self {{ caller }}");
     emit!(out, "    }}");
     emit!(out, "    /// What calls go through.");
-    emit!(out, "    pub fn caller(&self) -> &C {{");
+    emit!(out, "    pub fn {caller}(&self) -> &{caller_type} {{");
     emit!(out, "        &self.caller");
     emit!(out, "    }}");
-    for method in &service.methods {
+    for (method, variant) in service.methods.iter().zip(&added.asynchronous) {
         match (method.client_streaming, method.server_streaming) {
             (false, false) => {
                 client_unary(method, full_name, out);
-                client_async(method, full_name, out);
+                client_async(method, full_name, variant, caller_type, out);
             }
             (false, true) => client_server_streaming(method, full_name, out),
             (true, server_streaming) => client_streaming(method, full_name, server_streaming, out),
@@ -167,19 +144,19 @@ fn client_streaming(method: &Method, full_name: &str, server_streaming: bool, ou
 }
 
 /// Writes the variant that does not wait.
-fn client_async(method: &Method, full_name: &str, out: &mut String) {
+fn client_async(method: &Method, full_name: &str, variant: &str, caller_type: &str, out: &mut String) {
     let (name, proto) = (&method.name, &method.proto_name);
     emit!(
         out,
         "    /// As [`{name}`](Self::{name}), without waiting: the reply is waited for on what it returns."
     );
-    emit!(out, "    pub fn {}{ASYNC_SUFFIX}(", method.name);
+    emit!(out, "    pub fn {variant}(");
     emit!(out, "        &self,");
     emit!(out, "        request: &{},", method.input_type);
     emit!(out, "        options: impl ::core::convert::Into<::fiber_rpc::CallOptions>,");
     emit!(out, "    ) -> ::fiber_rpc::client::PendingMessage<{}>", method.output_type);
     emit!(out, "    where");
-    emit!(out, "        C: ::core::clone::Clone,");
+    emit!(out, "        {caller_type}: ::core::clone::Clone,");
     emit!(out, "    {{");
     emit!(out, "        let options = {};", options(method));
     emit!(
@@ -204,11 +181,11 @@ fn is_idempotent(method: &Method) -> bool {
     matches!(method.options.idempotency_level, Some(1 | 2))
 }
 
-fn server_trait(service: &Service, full_name: &str, out: &mut String) {
+fn server_trait(service: &Service, full_name: &str, types: &Types, added: &Added, out: &mut String) {
     docs(
         &service.comments,
         0,
-        &format!("The service `{full_name}`, to be served by [`{}Server`].", service.name),
+        &format!("The service `{full_name}`, to be served by [`{}`].", types.adapter),
         out,
     );
     emit!(out, "#[allow(unreachable_pub)]");
@@ -236,59 +213,47 @@ fn server_trait(service: &Service, full_name: &str, out: &mut String) {
         out,
         "    /// Where a method runs; a fiber of its own unless overridden. `method` is its name in the .proto file."
     );
-    emit!(out, "    fn dispatch(&self, method: &str) -> ::fiber_rpc::Dispatch {{");
+    emit!(out, "    fn {}(&self, method: &str) -> ::fiber_rpc::Dispatch {{", added.dispatch);
     emit!(out, "        let _ = method;");
     emit!(out, "        ::fiber_rpc::Dispatch::Fiber");
     emit!(out, "    }}");
-    if may_choose_interruption(service) {
-        emit!(
-            out,
-            "    /// Whether a method is interrupted when its caller has gone; it runs to its end unless"
-        );
-        emit!(
-            out,
-            "    /// overridden. See [`Service::is_interruptible`](::fiber_rpc::Service::is_interruptible)."
-        );
-        emit!(out, "    fn is_interruptible(&self, method: &str) -> bool {{");
-        emit!(out, "        let _ = method;");
-        emit!(out, "        false");
-        emit!(out, "    }}");
-    }
+    emit!(out, "    /// Whether a method is interrupted when its caller has gone; it runs to its end unless");
+    emit!(
+        out,
+        "    /// overridden. See [`Service::is_interruptible`](::fiber_rpc::Service::is_interruptible)."
+    );
+    emit!(out, "    fn {}(&self, method: &str) -> bool {{", added.is_interruptible);
+    emit!(out, "        let _ = method;");
+    emit!(out, "        false");
+    emit!(out, "    }}");
     emit!(out, "}}");
 }
 
-/// Whether the trait gets `is_interruptible`. An rpc of that name keeps the name.
-fn may_choose_interruption(service: &Service) -> bool {
-    service.methods.iter().all(|method| method.name != "is_interruptible")
-}
-
-fn adapter(service: &Service, full_name: &str, out: &mut String) {
-    let name = &service.name;
+fn adapter(service: &Service, full_name: &str, types: &Types, added: &Added, out: &mut String) {
+    let Types { server_trait: name, adapter, implementation_type: inner, .. } = types;
     emit!(out, "/// Makes a [`{name}`] a [`Service`](::fiber_rpc::Service) that a server can take.");
     emit!(out, "#[derive(Clone, Debug)]");
     emit!(out, "#[allow(unreachable_pub)]");
-    emit!(out, "pub struct {name}Server<T>(T);");
+    emit!(out, "pub struct {adapter}<{inner}>({inner});");
     emit!(out, "#[allow(unreachable_pub, dead_code)]");
-    emit!(out, "impl<T: {name}> {name}Server<T> {{");
+    emit!(out, "impl<{inner}: {name}> {adapter}<{inner}> {{");
     emit!(out, "    /// Serves with this implementation.");
-    emit!(out, "    pub fn new(implementation: T) -> Self {{");
+    emit!(out, "    pub fn new(implementation: {inner}) -> Self {{");
     emit!(out, "        Self(implementation)");
     emit!(out, "    }}");
     emit!(out, "}}");
     // If all methods stream, or none does, one of the two matches has only its last arm.
     emit!(out, "#[allow(clippy::match_single_binding)]");
-    emit!(out, "impl<T: {name}> ::fiber_rpc::Service for {name}Server<T> {{");
+    emit!(out, "impl<{inner}: {name}> ::fiber_rpc::Service for {adapter}<{inner}> {{");
     emit!(out, "    fn name(&self) -> &str {{");
     emit!(out, "        \"{full_name}\"");
     emit!(out, "    }}");
     emit!(out, "    fn dispatch(&self, method: &str) -> ::fiber_rpc::Dispatch {{");
-    emit!(out, "        {name}::dispatch(&self.0, method)");
+    emit!(out, "        {name}::{}(&self.0, method)", added.dispatch);
     emit!(out, "    }}");
-    if may_choose_interruption(service) {
-        emit!(out, "    fn is_interruptible(&self, method: &str) -> bool {{");
-        emit!(out, "        {name}::is_interruptible(&self.0, method)");
-        emit!(out, "    }}");
-    }
+    emit!(out, "    fn is_interruptible(&self, method: &str) -> bool {{");
+    emit!(out, "        {name}::{}(&self.0, method)", added.is_interruptible);
+    emit!(out, "    }}");
     descriptor(service, full_name, out);
     emit!(out, "    fn call(");
     emit!(out, "        &self,");

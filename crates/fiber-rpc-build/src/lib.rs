@@ -27,15 +27,35 @@
 //! instead of messages.
 //!
 //! Fields of type `bytes` become `bytes::Bytes`, so that a payload is not copied out of its frame.
+//! [`Builder`] sets this and the other options of prost.
+//!
+//! # Names that collide
+//!
+//! A name changes only if Rust would otherwise have it twice. Calls and reflection always use the
+//! names of the schema.
+//!
+//! | schema | Rust |
+//! |---|---|
+//! | `rpc New` | `new` is the rpc, and `new_` makes the client |
+//! | `rpc Get`, `rpc GetAsync` | `get_async` is the rpc, and `get_async_` the variant of `get` |
+//! | `rpc GetURL`, `rpc GetUrl` | `get_url`, `get_url_` |
+//! | `service Game`, `message GameServer` | the adapter is `GameServer_` |
+//! | `message HTTPHeader`, `message HttpHeader` | `HttpHeader`, `HttpHeader2` |
+//! | fields `ID`, `id`; enum values `Mb`, `MB` | `id`, `id_2`; `Mb`, `Mb2` |
+//!
+//! prost knows a numbered item as `HttpHeader_2` or `MB_2`: in the paths of its options, in
+//! `as_str_name` and in `prost::Name`.
 #![forbid(unsafe_code)]
 
 mod generate;
+mod messages;
+mod names;
 mod schema;
 
-use std::cell::RefCell;
 use std::io;
-use std::path::Path;
-use std::rc::Rc;
+use std::path::{Path, PathBuf};
+
+pub use prost_build;
 
 /// The error of generating stubs.
 #[derive(Debug, thiserror::Error)]
@@ -47,7 +67,7 @@ pub enum Error {
     /// The Rust code or a schema cannot be written.
     #[error("writing generated code failed: {0}")]
     Write(#[from] io::Error),
-    /// A service uses a feature that is not supported.
+    /// A service uses a feature that is not supported. There is no such feature at present.
     #[error("{0}")]
     Unsupported(String),
 }
@@ -59,18 +79,9 @@ pub enum Error {
 /// them.
 ///
 /// # Errors
-/// A file that cannot be found or parsed, or a method whose name the generated trait needs itself.
+/// A file that cannot be found or parsed, or code that cannot be written.
 pub fn compile(protos: &[impl AsRef<Path>], includes: &[impl AsRef<Path>]) -> Result<(), Error> {
-    for path in protos {
-        println!("cargo:rerun-if-changed={}", path.as_ref().display());
-    }
-    for path in includes {
-        println!("cargo:rerun-if-changed={}", path.as_ref().display());
-    }
-    let out_dir = std::env::var_os("OUT_DIR").ok_or_else(|| {
-        io::Error::new(io::ErrorKind::NotFound, "OUT_DIR is not set: compile is called by a build script")
-    })?;
-    compile_to(out_dir, protos, includes)
+    Builder::new().compile(protos, includes)
 }
 
 /// As [`compile`], into `out_dir`: for tests and for build scripts that are not run by cargo.
@@ -79,18 +90,81 @@ pub fn compile_to(
     protos: &[impl AsRef<Path>],
     includes: &[impl AsRef<Path>],
 ) -> Result<(), Error> {
-    let out_dir = out_dir.as_ref();
-    let descriptors = protox::compile(protos, includes)?;
-    schema::write(&descriptors.file, out_dir)?;
-    let refused = Rc::new(RefCell::new(Vec::new()));
-    prost_build::Config::new()
-        .out_dir(out_dir)
-        .bytes(["."])
+    Builder::new().out_dir(out_dir.as_ref()).compile(protos, includes)
+}
+
+/// [`compile`] with options.
+///
+/// ```no_run
+/// fiber_rpc_build::Builder::new()
+///     .prost(|config| config.type_attribute(".", "#[derive(serde::Serialize)]").btree_map(["."]))
+///     .compile(&["proto/echo.proto"], &["proto"])?;
+/// # Ok::<(), fiber_rpc_build::Error>(())
+/// ```
+#[derive(Debug)]
+#[must_use]
+pub struct Builder {
+    config: prost_build::Config,
+    out_dir: Option<PathBuf>,
+}
+
+impl Builder {
+    /// Starts with the options of [`compile`].
+    pub fn new() -> Builder {
+        let mut config = prost_build::Config::new();
+        config.bytes(["."]);
         // Messages are documented in their .proto file or not at all, and may be in a private
         // module.
-        .type_attribute(".", "#[allow(missing_docs, unreachable_pub)]")
-        .service_generator(Box::new(generate::Generator::new(Rc::clone(&refused))))
-        .compile_fds(descriptors)?;
-    let refused = refused.take();
-    if refused.is_empty() { Ok(()) } else { Err(Error::Unsupported(refused.join("; "))) }
+        config.type_attribute(".", "#[allow(missing_docs, unreachable_pub)]");
+        Builder { config, out_dir: None }
+    }
+
+    /// Changes the options of prost. Its `out_dir` and `service_generator` have no effect, and
+    /// neither have its options for protoc, such as `file_descriptor_set_path`.
+    pub fn prost(
+        mut self,
+        change: impl FnOnce(&mut prost_build::Config) -> &mut prost_build::Config,
+    ) -> Builder {
+        change(&mut self.config);
+        self
+    }
+
+    /// Writes into `out_dir` instead of `OUT_DIR`, and prints no instructions for cargo.
+    pub fn out_dir(self, out_dir: impl Into<PathBuf>) -> Builder {
+        Builder { out_dir: Some(out_dir.into()), ..self }
+    }
+
+    /// Generates the code.
+    ///
+    /// # Errors
+    /// As [`compile`].
+    pub fn compile(
+        mut self,
+        protos: &[impl AsRef<Path>],
+        includes: &[impl AsRef<Path>],
+    ) -> Result<(), Error> {
+        if self.out_dir.is_none() {
+            for path in protos.iter().map(AsRef::as_ref).chain(includes.iter().map(AsRef::as_ref)) {
+                println!("cargo:rerun-if-changed={}", path.display());
+            }
+        }
+        let out_dir =
+            self.out_dir.or_else(|| std::env::var_os("OUT_DIR").map(PathBuf::from)).ok_or_else(|| {
+                io::Error::new(
+                    io::ErrorKind::NotFound,
+                    "OUT_DIR is not set: compile is called by a build script",
+                )
+            })?;
+        let mut descriptors = protox::compile(protos, includes)?;
+        schema::write(&descriptors.file, &out_dir)?;
+        messages::make_distinct(&mut descriptors.file);
+        let generator = generate::Generator { types: names::types(&descriptors.file) };
+        Ok(self.config.out_dir(out_dir).service_generator(Box::new(generator)).compile_fds(descriptors)?)
+    }
+}
+
+impl Default for Builder {
+    fn default() -> Builder {
+        Builder::new()
+    }
 }

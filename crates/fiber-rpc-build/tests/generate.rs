@@ -1,10 +1,10 @@
-//! The output and the refusals of the generator, from `.proto` text to Rust text.
+//! The output and the errors of the generator, from `.proto` text to Rust text.
 // The helper unwraps as tests do.
 #![allow(clippy::unwrap_used)]
 
 use std::fs;
 
-use fiber_rpc_build::{Error, compile_to};
+use fiber_rpc_build::{Builder, Error, compile_to};
 use protox::prost_reflect::prost::Message;
 use protox::prost_reflect::prost_types::FileDescriptorSet;
 
@@ -76,9 +76,18 @@ fn streams_of_each_direction_have_their_types_on_both_sides() {
 }
 
 #[test]
-fn method_that_collides_with_the_generated_trait_is_refused_by_name() {
-    let error = generate(&with_service("rpc Dispatch(M) returns (M);")).unwrap_err();
-    assert!(error.to_string().starts_with("rpc p.S.Dispatch: "), "{error}");
+fn options_of_prost_add_to_the_defaults_or_replace_them() {
+    let dir = tempfile::tempdir().unwrap();
+    fs::write(dir.path().join("a.proto"), with_service("")).unwrap();
+    Builder::new()
+        .out_dir(dir.path())
+        .prost(|config| config.type_attribute(".p.M", "#[derive(Mine)]").bytes([".other"]))
+        .compile(&[dir.path().join("a.proto")], &[dir.path()])
+        .unwrap();
+    let code = fs::read_to_string(dir.path().join("p.rs")).unwrap();
+    for expected in ["#[derive(Mine)]", "allow(missing_docs", "Vec<u8>", "pub trait S:"] {
+        assert!(code.contains(expected), "no {expected} in:\n{code}");
+    }
 }
 
 #[test]
@@ -103,10 +112,17 @@ fn schema_of_a_service_holds_its_file_and_what_that_imports() {
 }
 
 #[test]
-fn method_that_collides_with_the_variant_of_another_is_refused_by_name() {
-    let error = generate(&with_service("rpc Get(M) returns (M); rpc GetAsync(M) returns (M);")).unwrap_err();
-    assert!(error.to_string().starts_with("rpc p.S.GetAsync: "), "{error}");
-    generate(&with_service("rpc GetAsync(M) returns (M);")).unwrap();
+fn names_that_are_distinct_in_rust_get_no_number() {
+    let code = generate(
+        "syntax = 'proto3'; package p; enum E { option allow_alias = true; A = 0; a = 0; }
+        message M {
+            optional E kind = 1; bool set_kind = 3;
+            message Choice {} oneof choice { bool url = 5; }
+            map<string, M> ab = 6; message ABEntry {}
+        }",
+    );
+    let code = code.unwrap().replace("32", "");
+    assert!(!code.contains('2'), "{code}");
 }
 
 #[test]
@@ -119,5 +135,5 @@ fn broken_proto_file_is_an_error_with_its_name() {
 #[test]
 fn rpc_may_have_the_name_of_the_choice_of_interruption() {
     let code = generate(&with_service("rpc IsInterruptible(M) returns (M);")).unwrap();
-    assert!(!code.contains("fn is_interruptible(&self, method"), "{code}");
+    assert!(code.contains("S::is_interruptible_(&self.0, method)"), "{code}");
 }

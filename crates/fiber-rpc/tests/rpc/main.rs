@@ -12,6 +12,7 @@ mod budgets;
 mod call_async;
 mod calls;
 mod channel;
+mod collisions;
 mod defects;
 mod examples;
 mod futures;
