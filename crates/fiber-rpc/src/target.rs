@@ -12,7 +12,7 @@ const MAX_HOST_BYTES: usize = 254;
 /// One or more places of the same peer, each `host:port` with a name or an IP address.
 ///
 /// At each reconnect a channel tries the places in order, and looks up their names again. For
-/// several peers that share the load, use [`Balanced`](crate::Balanced). Cheap to clone.
+/// several peers that share the load, use [`Balanced::to`](crate::Balanced::to). Cheap to clone.
 ///
 /// ```
 /// use fiber_rpc::Target;
@@ -34,7 +34,15 @@ pub struct Target {
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub(crate) enum Place {
     Address(SocketAddr),
-    Name { host: Arc<str>, port: u16 },
+    Name {
+        host: Arc<str>,
+        port: u16,
+    },
+    /// One address of a name. TLS checks the name.
+    Resolved {
+        host: Arc<str>,
+        address: SocketAddr,
+    },
 }
 
 /// The error of parsing a [`Target`].
@@ -137,16 +145,22 @@ impl Place {
 
     fn address(&self) -> Option<SocketAddr> {
         match self {
-            Place::Address(address) => Some(*address),
+            Place::Address(address) | Place::Resolved { address, .. } => Some(*address),
             Place::Name { .. } => None,
         }
+    }
+
+    /// Returns the target for one address of this place.
+    pub(crate) fn at(&self, address: SocketAddr) -> Target {
+        let Some(host) = self.host() else { return address.into() };
+        Target { first: Place::Resolved { host: host.into(), address }, further: None, refresh: None }
     }
 
     /// The host name, if the place has one.
     pub(crate) fn host(&self) -> Option<&str> {
         match self {
             Place::Address(_) => None,
-            Place::Name { host, .. } => Some(host),
+            Place::Name { host, .. } | Place::Resolved { host, .. } => Some(host),
         }
     }
 }
@@ -154,7 +168,7 @@ impl Place {
 impl fmt::Display for Place {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
-            Place::Address(address) => address.fmt(f),
+            Place::Address(address) | Place::Resolved { address, .. } => address.fmt(f),
             Place::Name { host, port } => write!(f, "{host}:{port}"),
         }
     }

@@ -15,9 +15,10 @@
 //! connect, peers that have had the call, ejected peers, disconnected peers. The error of a
 //! disconnected peer gives the cause.
 //!
-//! A `Balanced` has no fiber of its own. The first call after each interval compares the peers, and
-//! makes those without a connection connect.
+//! The first call after each interval compares the peers, and makes those without a connection
+//! connect. Only [`Balanced::to`] starts a fiber, which looks up host names.
 
+mod discovery;
 mod ewma;
 mod outlier;
 mod peer;
@@ -28,7 +29,7 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::{Duration, Instant};
 
-use fiber_runtime::sync::Spin;
+use fiber_runtime::sync::{Spin, oneshot};
 use fiber_runtime::{Handle, time};
 
 pub use self::outlier::OutlierConfig;
@@ -145,6 +146,8 @@ struct State<C> {
     /// Calls so far, for round robin.
     turn: usize,
     compare_at: Instant,
+    /// Its drop ends the fiber that looks up names.
+    discovery: Option<oneshot::Sender<()>>,
 }
 
 impl Balanced<Channel> {
@@ -176,6 +179,7 @@ impl<C: Caller> Balanced<C> {
             random: SplitMix64::new(config.seed.unwrap_or_else(fiber_runtime::random)),
             turn: 0,
             compare_at: now + config.outliers.interval,
+            discovery: None,
         };
         let balanced =
             Balanced { inner: Arc::new(Inner { config, state: Spin::new(state), ejecting: Spin::new(()) }) };

@@ -19,7 +19,7 @@ mod config;
 mod driver;
 pub(crate) mod future;
 mod login;
-mod names;
+pub(crate) mod names;
 pub(crate) mod pending;
 mod ping;
 mod queued;

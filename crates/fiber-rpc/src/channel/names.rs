@@ -15,12 +15,12 @@ use crate::target::{Place, Target};
 /// Least time that a lookup may take: name servers may be slower than the peers.
 const LOOKUP_TIMEOUT: Duration = Duration::from_secs(2);
 
-type Addresses = io::Result<Vec<SocketAddr>>;
+pub(crate) type Addresses = io::Result<Vec<SocketAddr>>;
 
 /// Asks the system's resolver. The result has at least one address.
-pub(super) fn look_up(place: &Place, connect_timeout: Duration) -> Addresses {
+pub(crate) fn look_up(place: &Place, connect_timeout: Duration) -> Addresses {
     let found = match place {
-        Place::Address(address) => vec![*address],
+        Place::Address(address) | Place::Resolved { address, .. } => vec![*address],
         Place::Name { host, port } => {
             net::lookup_until(host, *port, time::now().checked_add(connect_timeout.max(LOOKUP_TIMEOUT)))?
         }
@@ -31,7 +31,7 @@ pub(super) fn look_up(place: &Place, connect_timeout: Duration) -> Addresses {
 /// `Names` remembers the last answer for each place, so that a channel reconnects while the name
 /// server is down.
 #[derive(Default)]
-pub(super) struct Names(FxHashMap<Place, Known>);
+pub(crate) struct Names(FxHashMap<Place, Known>);
 
 #[derive(Default)]
 struct Known {
@@ -47,7 +47,7 @@ impl Names {
     }
 
     /// Returns the addresses to try after a lookup of `place` has given `answer`.
-    pub(super) fn addresses(&mut self, place: &Place, answer: Addresses) -> Addresses {
+    pub(crate) fn addresses(&mut self, place: &Place, answer: Addresses) -> Addresses {
         let known = self.0.entry(place.clone()).or_default();
         let was_failing = std::mem::replace(&mut known.is_failing, answer.is_err());
         match answer {

@@ -1,11 +1,18 @@
-//! Channels and pools to host names, and to several places of one peer.
+//! Channels, pools and balancers to host names, and to several places of one peer.
 
 use std::net::SocketAddr;
 
+use crate::certificates::{Authority, server_tls};
 use crate::support::*;
 use bytes::Bytes;
-use fiber_rpc::{Caller, Channel, Pool, PoolConfig, Request, Server, ServerHandle, Target};
+use fiber_rpc::tls::ClientTls;
+use fiber_rpc::{
+    BalanceConfig, Balanced, Caller, Channel, ChannelConfig, Pool, PoolConfig, Request, Server, ServerHandle,
+    Target,
+};
 use fiber_runtime::net::TcpListener;
+use fiber_runtime::sim::Host;
+use fiber_runtime::time;
 
 fn serve_locally() -> ServerHandle {
     Server::builder().service(Any::default()).bind(localhost()).unwrap().spawn()
@@ -73,5 +80,41 @@ fn pool_shares_the_connections_of_equal_targets() {
         assert_eq!(pool.stats().channels, 1);
         pool.remove_target(&named(&server));
         assert_eq!(pool.stats().channels, 0);
+    });
+}
+
+#[test]
+fn balancer_follows_its_name_and_checks_certificates_against_it() {
+    simulate(|| {
+        let authority = Authority::new();
+        let start = || {
+            let server = Server::builder().service(Any::default()).tls(server_tls(&authority.server("db")));
+            let host = Host::new("db");
+            let address = SocketAddr::new(host.ip(), 70);
+            host.spawn(move || server.bind(address).unwrap().spawn()).join().unwrap()
+        };
+        let tls = Some(ClientTls::builder().root_pem(&authority.root).build().unwrap());
+        let config = ChannelConfig { tls, ..patient() };
+        let balanced = Balanced::to("db:70".parse().unwrap(), config, BalanceConfig::default());
+        assert_eq!(answering(&balanced), None);
+
+        let first = start();
+        time::sleep(millis(1100));
+        assert_eq!(answering(&balanced), Some(first.local_addr()));
+
+        let in_flight = balanced.call_async(Request::new(ANY, "sleep", Bytes::from("15000"), soon()));
+        let second = start();
+        time::sleep(millis(10_100));
+        assert_eq!(balanced.peers().len(), 1);
+        assert_eq!(answering(&balanced), Some(second.local_addr()));
+        assert_eq!(in_flight.wait().unwrap().peer, first.local_addr());
+
+        second.shutdown(soon());
+        let third = start();
+        time::sleep(millis(1100));
+        assert_eq!(answering(&balanced), Some(third.local_addr()));
+
+        drop(balanced);
+        eventually("the connections end", || first.stats().connections + third.stats().connections == 0);
     });
 }
