@@ -1,4 +1,5 @@
-//! Which node to ask: the leader while it is known and answers, else one after the other.
+//! Which node to ask: the leader while it is known and answers, else one after the other. A read
+//! first goes to the [nearest node](super::nearest), if there is one.
 //!
 //! In a cluster with shards, each shard has its own leader to ask. Any node sends a request on to
 //! the right shard, so the map only saves a redirect.
@@ -14,6 +15,7 @@ use fiber_rpc::trace::PassContext;
 use fiber_rpc::{CallError, Channel, ChannelConfig, Pool, PoolConfig, Target};
 use fiber_runtime::sync::Spin;
 use fiber_runtime::time;
+use kv_protocol::command::backend::answer_bytes;
 use kv_protocol::command::{Error, Health, Program, ReadMode, Refusal, Request, Response};
 use kv_protocol::slots::{FIRST_SHARD, Map, ShardId, Slots};
 use kv_protocol::table::Route;
@@ -24,6 +26,7 @@ use kv_protocol::wire::shards::{self, SHARD};
 use kv_protocol::wire::{Tagged, ask_health, programs};
 use serde::de::DeserializeOwned;
 
+use super::nearest::{Choice, Nearest};
 use super::{ClerkError, Credentials, classify, is_refusal};
 
 /// The default of `max_frame_bytes`: the size of the largest frame that nodes take and send.
@@ -31,6 +34,9 @@ const FRAME_BYTES: usize = 64 << 20;
 
 /// The map is asked for at most once in this time.
 const MAP_AGE: Duration = Duration::from_millis(20);
+
+/// A survey repeats no read with a larger answer.
+const MAX_SAMPLE_BYTES: usize = 64 << 10;
 
 /// How one attempt ended.
 #[derive(Debug)]
@@ -52,6 +58,7 @@ pub(super) struct Endpoints {
     /// Those that the clerk was given.
     nodes: Vec<Target>,
     known: Spin<Known>,
+    nearest: Nearest,
 }
 
 #[derive(Debug, Default)]
@@ -82,7 +89,7 @@ impl Endpoints {
                 .with_login(login.clone())
         };
         let nodes = nodes.into_iter().map(Target::from).collect();
-        Endpoints { pool: pool(), watching: pool(), nodes, known: Spin::default() }
+        Endpoints { pool: pool(), watching: pool(), nodes, known: Spin::default(), nearest: Nearest::new() }
     }
 
     pub(super) fn count(&self) -> usize {
@@ -151,8 +158,72 @@ impl Endpoints {
         });
     }
 
-    /// Sends a batch of one request to the node that seems best for a shard, and notes what the
-    /// answer says about the leader.
+    /// Makes one attempt at a batch of one read: at the nearest node, and else at the leader.
+    /// `timeout` applies to each of the two, and `deadline` to both together.
+    pub(super) fn read(
+        &self,
+        batch: &[Request; 1],
+        timeout: Duration,
+        deadline: Instant,
+        read_mode: ReadMode,
+    ) -> Attempt {
+        let route = Route::of_request(&batch[0]);
+        let shard = self.owner(route);
+        let choice = self.nearest.choice(shard, read_mode);
+        // It is chosen first, because a node that is cut off reports that there is no leader.
+        let leader = self.choose(shard);
+        let at_nearest = choice.node().map(|(node, late)| {
+            let now = time::now();
+            let timeout = timeout.min(late).min(deadline.saturating_duration_since(now) / 2);
+            self.execute_at(&node, shard, batch, options(now + timeout, read_mode))
+        });
+        let at_leader = || {
+            self.execute_at(&leader, shard, batch, options(deadline.min(time::now() + timeout), read_mode))
+        };
+        let attempt = match at_nearest {
+            None => at_leader(),
+            Some(answered @ Attempt::Answered(Ok(_))) => answered,
+            // The request is probably at fault, and not the node.
+            Some(Attempt::Answered(Err(error))) if !error.is_transient() => at_leader(),
+            Some(_) => {
+                choice.forget();
+                at_leader()
+            }
+        };
+        // Other reads may ask all shards, so their latency says little about this one.
+        if let (Route::Slot(_), Attempt::Answered(answer @ Ok(_))) = (route, &attempt)
+            && answer_bytes(answer) <= MAX_SAMPLE_BYTES
+        {
+            self.survey_if_due(&choice, shard, batch, timeout, read_mode);
+        }
+        attempt
+    }
+
+    fn survey_if_due(
+        &self,
+        choice: &Arc<Choice>,
+        shard: Option<ShardId>,
+        batch: &[Request],
+        timeout: Duration,
+        read_mode: ReadMode,
+    ) {
+        let is_due = choice.count_read();
+        if !is_due {
+            return;
+        }
+        let leader = self.choose(shard);
+        let mut others = shard.map_or_else(|| self.nodes.clone(), |shard| self.members(shard));
+        others.retain(|node| *node != leader);
+        let pool = self.pool.clone();
+        let batch = batch.to_vec();
+        choice.survey(leader, others, move |node| {
+            let caller = Tagged::on(pool.channel_to(node), SHARD, shard);
+            requests::execute(&caller, &batch, options(time::now() + timeout, read_mode))
+                .is_ok_and(|reply| reply.answers[0].is_ok())
+        });
+    }
+
+    /// Sends a batch of one request to the node that seems best for a shard.
     pub(super) fn execute(
         &self,
         shard: Option<ShardId>,
@@ -160,16 +231,19 @@ impl Endpoints {
         deadline: Instant,
         read_mode: ReadMode,
     ) -> Attempt {
+        self.execute_at(&self.choose(shard), shard, batch, options(deadline, read_mode))
+    }
+
+    /// Sends a batch of one request to `node`, and notes what the answer says about the leader.
+    fn execute_at(
+        &self,
+        node: &Target,
+        shard: Option<ShardId>,
+        batch: &[Request],
+        options: Options,
+    ) -> Attempt {
         assert_eq!(batch.len(), 1, "a clerk sends one request at a time");
-        let node = self.choose(shard);
-        let options = Options {
-            no_forward: false,
-            read_mode,
-            reply_bytes: FRAME_BYTES,
-            frame_bytes: FRAME_BYTES,
-            deadline,
-        };
-        let attempt = match requests::execute(&Tagged::on(self.in_trace(&node), SHARD, shard), batch, options)
+        let attempt = match requests::execute(&Tagged::on(self.in_trace(node), SHARD, shard), batch, options)
         {
             Ok(Answers { mut answers, leader }) => {
                 let answer = answers.remove(0);
@@ -187,7 +261,7 @@ impl Endpoints {
             Err(ExecuteError::BadReply(reason)) => Attempt::Lost(reason),
             Err(ExecuteError::Call(error)) => classify(error),
         };
-        self.pass_over(shard, &node);
+        self.pass_over(shard, node);
         attempt
     }
 
@@ -256,4 +330,8 @@ impl Endpoints {
     fn client(&self, node: SocketAddr) -> KvClient {
         KvClient::new(self.pool.channel(node))
     }
+}
+
+fn options(deadline: Instant, read_mode: ReadMode) -> Options {
+    Options { no_forward: false, read_mode, reply_bytes: FRAME_BYTES, frame_bytes: FRAME_BYTES, deadline }
 }

@@ -6,6 +6,8 @@
 //! answers a repetition with the first outcome. If the clerk does not learn the outcome before the
 //! deadline, it returns [`ClerkError::OutcomeUnknown`], never success and never failure.
 //!
+//! Reads go to the known node that answers them soonest. They are linearizable at every node.
+//!
 //! In a cluster with shards, the addresses of any shard are enough. A write or a transaction must
 //! keep to one slot there, and a read of several keys is linearizable for each key, not as a whole.
 //! Revisions of different shards have no order.
@@ -30,6 +32,7 @@ mod coverage;
 
 mod endpoints;
 mod members;
+mod nearest;
 
 mod runtime;
 
@@ -64,7 +67,6 @@ use kv_protocol::command::{Error, Refusal, Request, Response};
 pub use kv_protocol::password::Password;
 pub use kv_protocol::secret::ClusterSecret;
 use kv_protocol::slots::ShardId;
-use kv_protocol::table::Route;
 pub use kv_protocol::wire::login::Credentials;
 pub use kv_protocol::wire::proto::{ChangeMemberRequest, MemberChange, MemberEntry};
 
@@ -305,10 +307,10 @@ impl Clerk {
     /// [`ClerkError::NotAppended`] when the deadline passed, [`ClerkError::Invalid`].
     pub fn read(&self, read: Read) -> Result<ReadOutcome, ClerkError> {
         let batch = [Request::Read(read)];
-        let route = Route::of_request(&batch[0]);
+        let timeout = self.shared.config.attempt_timeout;
         let mut attempts = self.attempts();
         loop {
-            match self.attempt(self.shared.endpoints.owner(route), &batch, &attempts) {
+            match self.shared.endpoints.read(&batch, timeout, attempts.deadline, self.read_mode) {
                 Attempt::Answered(Ok(Response::Read(outcome))) => return Ok(outcome),
                 Attempt::Answered(Ok(other)) => return Err(unexpected(&other)),
                 Attempt::Answered(Err(error)) if !error.is_transient() => {
