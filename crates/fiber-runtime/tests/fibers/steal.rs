@@ -6,7 +6,7 @@ use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
 use std::thread::{self, ThreadId};
 
 use crate::common::{on_fibers, runtime, wait_for};
-use fiber_runtime::sync::Spin;
+use fiber_runtime::sync::{Spin, channel};
 use fiber_runtime::{Runtime, hook, spawn, spawn_local, spawn_on, yield_now};
 
 fn stolen(runtime: &Runtime) -> u64 {
@@ -151,4 +151,32 @@ fn every_fiber_of_a_recursive_tree_runs_once() {
     }
 
     assert_eq!(on_fibers(4, || tree(6)), 4_u64.pow(6));
+}
+
+#[test]
+fn a_local_fiber_starts_although_woken_and_stealable_fibers_never_run_out() {
+    let runtime = runtime(2);
+    // The other worker steals nothing while it waits at the barrier.
+    let barrier = Arc::new(std::sync::Barrier::new(2));
+    let other = Arc::clone(&barrier);
+    runtime.spawn_on(1, move || hook::disabled(|| [other.wait(), other.wait()])).detach();
+    barrier.wait();
+    let busy = runtime.spawn_on(0, || {
+        let (ask, asked) = channel::bounded(1);
+        let (answer, answered) = channel::bounded(1);
+        spawn_local(move || while asked.recv().is_ok() && answer.send(()).is_ok() {}).detach();
+        let round = || {
+            spawn(|| ()).detach();
+            ask.send(()).unwrap();
+            answered.recv().unwrap();
+        };
+        (0..20).all(|_| {
+            let local = spawn_local(|| ());
+            (0..32).for_each(|_| round());
+            local.is_finished()
+        })
+    });
+    let all_started = busy.join().unwrap();
+    barrier.wait();
+    assert!(all_started);
 }

@@ -66,7 +66,7 @@ impl Worker {
     /// reference.
     #[inline(always)]
     pub(super) fn next_alone(&self) -> Option<NonNull<Header>> {
-        if self.queues.unstarted.is_empty() { self.queues.started.pop() } else { self.next_or_unstarted() }
+        if self.queues.unstarted.is_empty() { self.queues.started.pop() } else { self.next_or_unstarted(0) }
     }
 
     /// Takes the next fiber of a worker with others beside it. The caller gets the runtime's
@@ -82,7 +82,8 @@ impl Worker {
         let next = if self.queues.unstarted.is_empty() {
             self.queues.started.pop()
         } else {
-            self.next_or_unstarted()
+            // Turn 0 is that of `stealable`, which may never run out.
+            self.next_or_unstarted(START_SHARE - 1)
         };
         next.or_else(|| self.queues.stealable.pop().map(|fiber| fiber.0))
     }
@@ -97,10 +98,11 @@ impl Worker {
         oldest.or_else(|| self.queues.stealable.pop()).map(|fiber| fiber.0)
     }
 
-    /// Takes a started fiber, or a new one if there is none or if its share is due.
+    /// Takes a started fiber, or a new one if there is none or if its share is due: at `turn` of
+    /// each [`START_SHARE`] resumes.
     #[cold]
-    fn next_or_unstarted(&self) -> Option<NonNull<Header>> {
-        if self.budget.get().is_multiple_of(START_SHARE) {
+    fn next_or_unstarted(&self, turn: u32) -> Option<NonNull<Header>> {
+        if self.budget.get() % START_SHARE == turn {
             return self.pop_unstarted();
         }
         self.queues.started.pop().or_else(|| self.pop_unstarted())
