@@ -14,6 +14,7 @@ use super::blocking_mode::BlockingMode;
 use super::several::Wanted;
 use super::socket_buffer::SocketBuffer;
 use super::{Interest, table};
+use crate::engine::cache::fetch;
 use crate::engine::fiber::header::Header;
 use crate::engine::fiber::park;
 use crate::engine::fiber::plain_calls::disabled;
@@ -24,6 +25,9 @@ use crate::sys;
 
 /// Events taken from the kernel at a time.
 const EVENTS: usize = 512;
+
+/// With more events than this, their waiters have probably left the cache.
+const FEW_EVENTS: usize = 4;
 
 /// Tokens of the worker's own descriptors; those of sources have a generation, hence a bit, above
 /// the number.
@@ -128,6 +132,21 @@ impl Poller {
         })
     }
 
+    /// Loads the readers that `events` will wake into the cache. Each waiter is on another stack.
+    /// These short loops wait for many of them at once, and `dispatch` for one after the other.
+    fn prefetch_readers(&self, events: &Events) {
+        let sources = self.sources.borrow();
+        let reader =
+            |event: &Event| sources.get(event.token().0 as u32 as usize)?.as_ref()?.read.waiters.first();
+        for waiter in events.iter().filter_map(reader) {
+            fetch(waiter.as_ptr().cast());
+        }
+        for waiter in events.iter().filter_map(reader) {
+            // SAFETY: as in `finish_waits`.
+            fetch(unsafe { waiter.as_ref() }.fiber.get().as_ptr().cast());
+        }
+    }
+
     /// Sees to it that a blocking poll ends by `deadline`. A timer armed for earlier is left alone:
     /// it ends one poll for nothing, which is cheaper than a system call whenever the earliest
     /// deadline moves.
@@ -158,6 +177,9 @@ impl Worker {
             Ok(()) => {}
             Err(error) if error.kind() == io::ErrorKind::Interrupted => return 0,
             Err(error) => panic!("waiting for events in worker {}: {error}", self.index()),
+        }
+        if events.iter().count() > FEW_EVENTS {
+            poller.prefetch_readers(&events);
         }
         let mut count = 0;
         for event in events.iter() {
