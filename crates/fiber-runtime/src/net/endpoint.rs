@@ -283,26 +283,34 @@ impl Endpoint {
     }
 
     pub(crate) fn send_vectored(&self, buffers: &[IoSlice<'_>]) -> io::Result<usize> {
-        if let Some(socket) = self.simulated() {
-            return socket.send_vectored(buffers, || self.find_deadline(&self.write_limit));
-        }
-        let count = buffers.len().min(MAX_BUFFERS);
-        let message = op::plain_message(buffers.as_ptr().cast::<iovec>().cast_mut(), count);
-        let find_deadline = || self.find_deadline(&self.write_limit);
-        // SAFETY: an IoSlice is laid out as an iovec, the kernel only reads, the buffers are
-        // borrowed through the call.
-        native(unsafe { op::sendmsg(self.fd(), &raw const message, libc::MSG_NOSIGNAL, find_deadline) })
+        self.send_buffers(buffers, || self.find_deadline(&self.write_limit))
     }
 
     /// As [`send_vectored`](Self::send_vectored), without waiting.
     pub(crate) fn try_send_vectored(&self, buffers: &[IoSlice<'_>]) -> io::Result<usize> {
+        self.send_buffers(buffers, || Err(Stop::Errno(libc::EAGAIN)))
+    }
+
+    fn send_buffers(
+        &self,
+        buffers: &[IoSlice<'_>],
+        find_deadline: impl op::FindDeadline,
+    ) -> io::Result<usize> {
         if let Some(socket) = self.simulated() {
-            return socket.send_vectored(buffers, || Err(Stop::Errno(libc::EAGAIN)));
+            return socket.send_vectored(buffers, find_deadline);
+        }
+        // `sendto` saves the kernel two copies: of the message header, and of the list of buffers.
+        if let [only] = buffers {
+            let raw = (only.as_ptr().cast(), only.len());
+            // SAFETY: as in `send`.
+            return native(unsafe {
+                op::sendto(self.fd(), raw, libc::MSG_NOSIGNAL, (ptr::null(), 0), find_deadline)
+            });
         }
         let count = buffers.len().min(MAX_BUFFERS);
         let message = op::plain_message(buffers.as_ptr().cast::<iovec>().cast_mut(), count);
-        let find_deadline = || Err(op::Stop::Errno(libc::EAGAIN));
-        // SAFETY: as in `send_vectored`.
+        // SAFETY: an IoSlice is laid out as an iovec, the kernel only reads, the buffers are
+        // borrowed through the call.
         native(unsafe { op::sendmsg(self.fd(), &raw const message, libc::MSG_NOSIGNAL, find_deadline) })
     }
 
