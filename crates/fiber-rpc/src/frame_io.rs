@@ -4,11 +4,12 @@
 //! that is ready in its buffer before the writer runs, and one send takes all of it.
 
 use std::io;
+use std::mem::MaybeUninit;
 use std::net::Shutdown;
 use std::time::{Duration, Instant};
 
 use fiber_runtime::sync::Mutex;
-use fiber_runtime::{time, yield_last, yield_now};
+use fiber_runtime::{cache, time, yield_last, yield_now};
 
 use crate::disconnect::Disconnect;
 use crate::frame::{Decoded, Decoder, FrameLimits, SendQueue};
@@ -167,6 +168,8 @@ impl FrameReader {
         };
         stream.set_read_deadline(deadline);
         let read = self.decoder.read_from_source(&mut &*stream);
+        cache::prefetch(self);
+        prefetch_stack();
         if self.first.is_empty() {
             let seen = self.decoder.buffered();
             self.first.extend_from_slice(&seen[..seen.len().min(FIRST)]);
@@ -228,6 +231,11 @@ impl FrameReader {
         self.parts_since = self.parts_since.map(|(since, before)| (since + time, before));
     }
 
+    /// See [`Decoder::is_quiet`].
+    pub(crate) fn is_quiet(&self) -> bool {
+        self.decoder.is_quiet()
+    }
+
     /// Returns the first bytes of the connection.
     pub(crate) fn first_bytes(&self) -> &[u8] {
         &self.first
@@ -257,6 +265,13 @@ impl FrameReader {
         };
         self.frame_deadline = Some(deadline.checked_add(extension).unwrap_or(deadline));
     }
+}
+
+/// Prefetches the stack below the caller, as much as the handling of a frame uses. With many
+/// connections it leaves the cache during each wait, and would come back one line at a time.
+#[inline(never)]
+fn prefetch_stack() {
+    cache::prefetch(&MaybeUninit::<[u8; 4000]>::uninit());
 }
 
 fn earlier(one: Option<Instant>, other: Option<Instant>) -> Option<Instant> {

@@ -84,6 +84,10 @@ struct Room {
 }
 
 impl Room {
+    fn is_empty(&self) -> bool {
+        self.late.is_empty() && self.short.is_empty() && self.long.is_empty()
+    }
+
     fn late(&mut self) -> &mut Line {
         &mut self.late
     }
@@ -301,11 +305,11 @@ impl<T> Outbox<T> {
     pub(crate) fn take(&self, items: &mut Vec<T>, max_bytes: usize) -> Taken {
         let (taken, waiters) = self.state.lock(|state| {
             if state.closed {
-                return (Taken::Closed, Room::default());
+                return (Taken::Closed, None);
             }
             if state.queue.is_empty() {
                 let taken = if state.finishing { Taken::Finished } else { Taken::Nothing };
-                return (taken, Room::default());
+                return (taken, None);
             }
             let mut taken = 0;
             while let Some((item, size)) = state.queue.pop_front() {
@@ -315,6 +319,10 @@ impl<T> Outbox<T> {
                 if taken >= max_bytes {
                     break;
                 }
+            }
+            if state.queue.is_empty() {
+                // The ring starts again at its first slot, so single items use one place in memory.
+                state.queue.clear();
             }
             (Taken::Some, self.waiters_if_roomy(state))
         });
@@ -351,7 +359,7 @@ impl<T> Outbox<T> {
     pub(crate) fn set_sending(&self, bytes: usize) {
         let waiters = self.state.lock(|state| {
             if state.sending == bytes {
-                return Room::default();
+                return None;
             }
             state.sending = bytes;
             self.waiters_if_roomy(state)
@@ -360,11 +368,11 @@ impl<T> Outbox<T> {
     }
 
     /// Many waiters may return at once, so they are woken only when half of the room is free again.
-    fn waiters_if_roomy(&self, state: &mut State<T>) -> Room {
-        let mut waiters = Room::default();
-        if state.queue.len() > self.max_frames / 2 {
-            return waiters;
+    fn waiters_if_roomy(&self, state: &mut State<T>) -> Option<Room> {
+        if state.room.is_empty() || state.queue.len() > self.max_frames / 2 {
+            return None;
         }
+        let mut waiters = Room::default();
         if state.short <= self.max_bytes / 2 {
             waiters.late = std::mem::take(&mut state.room.late);
             waiters.short = std::mem::take(&mut state.room.short);
@@ -372,7 +380,7 @@ impl<T> Outbox<T> {
         if state.long + state.sending <= self.max_bytes / 2 {
             waiters.long = std::mem::take(&mut state.room.long);
         }
-        waiters
+        Some(waiters)
     }
 
     /// Refuses further pushes; waiting items are still sent.

@@ -140,6 +140,9 @@ enum Parts {
 #[derive(Debug)]
 pub struct Decoder {
     buffer: BytesMut,
+    /// Reads of [`MIN_READ`] bytes go here first. Copying a short frame touches fewer cache lines
+    /// than zeroing room for the whole read in `buffer`.
+    scratch: Vec<u8>,
     limits: FrameLimits,
     state: State,
     /// Messages of which some parts have arrived, by call.
@@ -154,6 +157,7 @@ impl Decoder {
     pub fn new(limits: FrameLimits) -> Decoder {
         Decoder {
             buffer: BytesMut::new(),
+            scratch: Vec::new(),
             limits,
             state: State::Head,
             parts: FxHashMap::default(),
@@ -187,14 +191,10 @@ impl Decoder {
                 return result;
             }
         }
-        let filled = self.buffer.len();
         // The next bytes are the header of a part; its payload is better read straight into the
         // message.
         let room = if self.parts.is_empty() { self.read_size } else { AFTER_PART };
-        self.buffer.resize(filled + room, 0);
-        let result = source.read(&mut self.buffer[filled..]);
-        let read = *result.as_ref().unwrap_or(&0);
-        self.buffer.truncate(filled + read);
+        let read = self.fill(source, room)?;
         if self.parts.is_empty() {
             if read == room {
                 self.read_size = (room * 2).min(MAX_READ);
@@ -202,6 +202,21 @@ impl Decoder {
                 self.read_size = (room / 2).max(MIN_READ);
             }
         }
+        Ok(read)
+    }
+
+    /// Reads up to `room` bytes to the end of the buffer.
+    fn fill(&mut self, source: &mut impl Read, room: usize) -> io::Result<usize> {
+        if room == MIN_READ {
+            self.scratch.resize(room, 0);
+            let read = source.read(&mut self.scratch)?;
+            self.buffer.extend_from_slice(&self.scratch[..read]);
+            return Ok(read);
+        }
+        let filled = self.buffer.len();
+        self.buffer.resize(filled + room, 0);
+        let result = source.read(&mut self.buffer[filled..]);
+        self.buffer.truncate(filled + *result.as_ref().unwrap_or(&0));
         result
     }
 
@@ -213,6 +228,9 @@ impl Decoder {
     /// Returns the next whole frame, `None` if more bytes are needed. After an error the decoder
     /// cannot be used any more.
     pub fn next_frame(&mut self) -> Result<Option<Decoded>, FrameError> {
+        if !self.is_partial() {
+            return Ok(None);
+        }
         loop {
             match std::mem::replace(&mut self.state, State::Head) {
                 State::Head => {
@@ -395,6 +413,11 @@ impl Decoder {
         self.is_partial() || !self.parts.is_empty()
     }
 
+    /// Whether the peer sends little: the last read was short, and ended with a whole message.
+    pub(crate) fn is_quiet(&self) -> bool {
+        self.read_size == MIN_READ && !self.is_in_message()
+    }
+
     /// Whether a message is between two of its parts.
     pub fn has_parts(&self) -> bool {
         !self.parts.is_empty()
@@ -428,7 +451,7 @@ impl Decoder {
             Parts::Gathered(message) => message.body.capacity(),
             Parts::Refused { .. } => 0,
         });
-        self.buffer.capacity() + body + parts.sum::<usize>()
+        self.buffer.capacity() + self.scratch.capacity() + body + parts.sum::<usize>()
     }
 }
 

@@ -129,9 +129,7 @@ impl Batch {
     pub(crate) fn write_to(&mut self, out: &mut impl Write) -> io::Result<()> {
         let mut first = 0;
         while first < self.segments.len() {
-            let mut slices = [IoSlice::new(&[]); MAX_SLICES];
-            let count = self.fill(first, &mut slices);
-            let written = match out.write_vectored(&slices[..count]) {
+            let written = match self.with_slices(first, |slices| out.write_vectored(slices)) {
                 Ok(0) => return Err(io::ErrorKind::WriteZero.into()),
                 Ok(written) => written,
                 Err(error) if error.kind() == io::ErrorKind::Interrupted => continue,
@@ -145,9 +143,7 @@ impl Batch {
 
     /// Writes once, as much as fits. Unsent bytes stay, also after an error.
     pub(super) fn try_write(&mut self, write: impl FnOnce(&[IoSlice<'_>]) -> io::Result<usize>) {
-        let mut slices = [IoSlice::new(&[]); MAX_SLICES];
-        let count = self.fill(0, &mut slices);
-        let Ok(written) = write(&slices[..count]) else { return };
+        let Ok(written) = self.with_slices(0, write) else { return };
         let first = self.advance(0, written);
         if first == self.segments.len() {
             self.clear();
@@ -156,16 +152,20 @@ impl Batch {
         }
     }
 
-    /// Points `slices` at the segments from `first` on; returns how many there are.
-    fn fill<'a>(&'a self, first: usize, slices: &mut [IoSlice<'a>]) -> usize {
-        let segments = &self.segments[first..];
-        for (slice, segment) in slices.iter_mut().zip(segments) {
-            *slice = IoSlice::new(match segment {
-                Segment::Copied(range) => &self.buffer[range.clone()],
-                Segment::Shared(bytes) => bytes,
-            });
+    /// Calls `write` with the segments from `first` on, at most [`MAX_SLICES`] of them.
+    fn with_slices<T>(&self, first: usize, write: impl FnOnce(&[IoSlice<'_>]) -> T) -> T {
+        match &self.segments[first..] {
+            // Small frames make one segment, and need no list.
+            [only] => write(&[self.slice(only)]),
+            several => write(&several.iter().take(MAX_SLICES).map(|it| self.slice(it)).collect::<Vec<_>>()),
         }
-        segments.len().min(slices.len())
+    }
+
+    fn slice<'a>(&'a self, segment: &'a Segment) -> IoSlice<'a> {
+        IoSlice::new(match segment {
+            Segment::Copied(range) => &self.buffer[range.clone()],
+            Segment::Shared(bytes) => bytes,
+        })
     }
 
     /// Drops `written` bytes from the segment at `first` on; returns the first segment that has

@@ -4,7 +4,7 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::{Duration, Instant};
 
-use fiber_runtime::{time, yield_now};
+use fiber_runtime::{cache, time, yield_now};
 
 use super::{Connection, Outbound};
 use crate::disconnect::{self, Disconnect};
@@ -48,44 +48,63 @@ impl Connection {
                 }
                 Err(cause) => return cause,
             }
+            // With many connections, this one has left the cache during the wait.
+            cache::prefetch(&**self);
             let now = time::now();
-            let mut frames = 0;
-            self.outbox().hold_writer();
-            loop {
-                let handled = match reader.next_frame() {
-                    Ok(None) => break,
-                    Ok(Some(decoded)) if self.client.get().is_some() => {
-                        self.handle(shared, decoded, &mut reader, &mut reserved, now)
-                    }
-                    Ok(Some(Decoded::Frame(frame))) => self.greet(&frame),
-                    Ok(Some(_)) => Err(Rejection::NoGreeting.into()),
-                    Err(Disconnect::Frame(error)) if self.client.get().is_none() => {
-                        Err(disconnect::not_a_frame(error, reader.first_bytes()))
-                    }
-                    Err(cause) => Err(cause),
-                };
-                if let Err(cause) = handled {
-                    return cause;
-                }
-                frames += 1;
-                if self.outbox().is_over() {
-                    let Some(waited) = self.wait_for_room() else { return Disconnect::Closed };
-                    reader.add_pause(waited);
-                    self.outbox().hold_writer();
-                }
-            }
+            let frames = match self.handle_all(shared, &mut reader, &mut reserved, now) {
+                Ok(frames) => frames,
+                Err(cause) => return cause,
+            };
             if frames > 0 {
                 idle = limits.idle_timeout;
                 idle_since = now;
             }
             // Lets the writer and the calls run even if the socket always has more bytes, also
-            // within one long message.
-            if shared.turns.are_taken() {
-                // It may take long until this fiber runs again.
-                self.outbox().release_writer();
+            // within one long message. Inline replies to a quiet peer leave at once, while the
+            // connection is still in the CPU's cache.
+            if !reader.is_quiet() || self.calls_running() > 0 {
+                if shared.turns.are_taken() {
+                    // It may take long until this fiber runs again.
+                    self.outbox().release_writer();
+                }
+                yield_now();
             }
-            yield_now();
             self.sending.flush(&self.stream, &mut replies, |reply, queue, _| self.encode(reply, queue));
+        }
+    }
+
+    /// Handles the frames that have arrived, and returns their number. It is not inlined, so that
+    /// its variables lie in the part of the stack that the read has prefetched.
+    #[inline(never)]
+    fn handle_all(
+        self: &Arc<Self>,
+        shared: &Arc<Shared>,
+        reader: &mut FrameReader,
+        reserved: &mut Reserved,
+        now: Instant,
+    ) -> Result<usize, Disconnect> {
+        let mut frames = 0;
+        self.outbox().hold_writer();
+        loop {
+            let handled = match reader.next_frame() {
+                Ok(None) => return Ok(frames),
+                Ok(Some(decoded)) if self.client.get().is_some() => {
+                    self.handle(shared, decoded, reader, reserved, now)
+                }
+                Ok(Some(Decoded::Frame(frame))) => self.greet(&frame),
+                Ok(Some(_)) => Err(Rejection::NoGreeting.into()),
+                Err(Disconnect::Frame(error)) if self.client.get().is_none() => {
+                    Err(disconnect::not_a_frame(error, reader.first_bytes()))
+                }
+                Err(cause) => Err(cause),
+            };
+            handled?;
+            frames += 1;
+            if self.outbox().is_over() {
+                let waited = self.wait_for_room().ok_or(Disconnect::Closed)?;
+                reader.add_pause(waited);
+                self.outbox().hold_writer();
+            }
         }
     }
 
@@ -194,10 +213,10 @@ impl Connection {
     /// Stops reading from a peer that does not read its replies; the write timeout ends this wait.
     /// Returns how long it took, `None` if the connection has ended.
     fn wait_for_room(&self) -> Option<Duration> {
-        self.outbox().release_writer();
         if !self.outbox().is_over() {
             return Some(Duration::ZERO);
         }
+        self.outbox().release_writer();
         let begin = time::now();
         self.outbox().wait_crowd();
         (!self.outbox().is_closed()).then(|| time::now().saturating_duration_since(begin))
