@@ -16,7 +16,7 @@ use crate::engine::scheduler::shared::Shared;
 use crate::engine::scheduler::worker::Worker;
 use crate::engine::stack::{self, overflow};
 use crate::profile;
-use crate::spawning::CancelToken;
+use crate::spawning::{CancelToken, Handle};
 
 /// Settings for a [`Runtime`].
 #[derive(Clone, Debug)]
@@ -186,7 +186,7 @@ impl Builder {
     pub unsafe fn start(self) -> io::Result<Runtime> {
         self.validate()?;
         profile::check(&self.config)?;
-        self.start_workers()
+        self.start_workers(CancelToken::new())
     }
 
     /// As [`start`](Builder::start), whose condition holds here, too. Where that refuses a program,
@@ -199,7 +199,16 @@ impl Builder {
     pub fn build(self) -> io::Result<Runtime> {
         self.validate()?;
         profile::warn(&self.config);
-        self.start_workers()
+        self.start_workers(CancelToken::new())
+    }
+
+    /// Starts one worker with the settings of `outer`. Its fibers count as those of `outer`, so the
+    /// caller of [`start`](Builder::start) has vouched for them.
+    pub(super) fn start_inner(outer: &Handle, name: &str) -> io::Result<Runtime> {
+        let mut builder = Builder::new();
+        builder.config =
+            Config { hog_limit: Duration::ZERO, dump_on_signal: false, ..outer.shared.config().clone() };
+        builder.workers(1).use_caller(false).name(name).start_workers(outer.stop_token())
     }
 
     fn validate(&self) -> io::Result<()> {
@@ -208,7 +217,7 @@ impl Builder {
         crate::sys::eventfd().map(drop)
     }
 
-    fn start_workers(self) -> io::Result<Runtime> {
+    fn start_workers(self, stop_token: CancelToken) -> io::Result<Runtime> {
         let config = self.config;
         overflow::install();
         crate::panic_hook::install();
@@ -227,7 +236,7 @@ impl Builder {
         let ports: Box<[&'static Port]> = (0..count).map(|_| Port::acquire()).collect();
         let deques: Vec<Deque<Unstarted>> = (0..count).map(|_| Deque::new_lifo()).collect();
         let stealers = deques.iter().map(Deque::stealer).collect();
-        let shared = Arc::new(Shared::new(config, ports, stealers, Box::new(CancelToken::new())));
+        let shared = Arc::new(Shared::new(config, ports, stealers, Box::new(stop_token)));
         #[cfg(feature = "diagnostics")]
         crate::diagnostics::dump::register(&shared);
         // From here on dropping `runtime` ends the workers started so far.

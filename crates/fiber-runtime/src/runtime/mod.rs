@@ -1,10 +1,11 @@
 //! The runtime: starts workers, spawns on them, and ends them.
 //!
 //! - [`builder`]: settings and start; [`caller`]: the worker of the thread that built the runtime;
-//!   [`stop`]: the end.
+//!   [`dedicated`]: a fiber with its own thread; [`stop`]: the end.
 
 mod builder;
 mod caller;
+mod dedicated;
 mod stop;
 
 use std::fmt;

@@ -479,3 +479,43 @@ fn metrics_count_fibers() {
     assert_eq!(metrics.workers.iter().map(|worker| worker.ended).sum::<u64>(), 11);
     assert_eq!(metrics.spawned_outside, 1);
 }
+
+#[test]
+fn a_dedicated_fiber_holds_no_worker_and_its_children_outlive_it() {
+    in_runtime(1, || {
+        let (go, gone) = crate::sync::oneshot::channel();
+        let step = Arc::new(AtomicUsize::new(0));
+        let seen = Arc::clone(&step);
+        let body = move || {
+            seen.store(1, Ordering::SeqCst);
+            while seen.load(Ordering::SeqCst) == 1 {
+                std::hint::spin_loop();
+            }
+            spawn(move || gone.recv().unwrap())
+        };
+        let fiber = FiberBuilder::new().spawn_dedicated("own", body).unwrap();
+        eventually(|| step.load(Ordering::SeqCst) == 1);
+        step.store(2, Ordering::SeqCst);
+        let child = fiber.join().unwrap();
+        // A runtime that is dropped too early would cancel the child by then.
+        time::sleep(2 * DROP_DEADLINE);
+        go.send(7).unwrap();
+        assert_eq!(child.join().unwrap(), 7);
+    });
+}
+
+#[test]
+fn dedicated_fibers_stop_with_their_runtime() {
+    let start = |runtime: &Runtime, body: fn()| {
+        runtime.block_on(|| FiberBuilder::new().spawn_dedicated("own", body).unwrap())
+    };
+    let outer = runtime(1);
+    let obedient = start(&outer, || Handle::current().stop_token().cancelled());
+    assert!(outer.stop(Duration::from_secs(60)).is_clean());
+    obedient.join().unwrap();
+
+    let outer = runtime(1);
+    let sleeper = start(&outer, || time::sleep(Duration::from_secs(3600)));
+    assert!(outer.stop(Duration::ZERO).cancelled > 0);
+    assert!(matches!(sleeper.join(), Err(JoinError::Cancelled)));
+}

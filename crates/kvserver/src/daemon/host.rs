@@ -101,7 +101,7 @@ impl Host for NodeHost {
             "recovered"
         );
         // The store is in memory, yields within large batches, and freezes without a copy.
-        let prepared = prepared.applies_in_fiber().with_stall_timeout(STALL_TIMEOUT);
+        let prepared = prepared.applies_on_workers().with_stall_timeout(STALL_TIMEOUT);
         let prepared = match config.settings.read_mode {
             LeaseUse::Never => prepared,
             LeaseUse::OnRequest | LeaseUse::Always => prepared.with_lease(),

@@ -1,5 +1,5 @@
 //! The apply fiber: owns the state machine, applies committed entries, and wakes the clients that
-//! wait for them. It is a thread, unless the application asks for a fiber or runs in a simulation.
+//! wait for them.
 
 use std::io;
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -134,7 +134,7 @@ impl<S: StateMachine, D: Disk> Apply<S, D> {
             }
             self.results.answer(self.last.index);
             self.readers.wake(self.last.index);
-            yield_worker();
+            fiber_runtime::yield_now();
             if self.shared.apply_is_full.swap(false, Ordering::SeqCst) {
                 self.shared.nudge();
             }
@@ -168,7 +168,7 @@ impl<S: StateMachine, D: Disk> Apply<S, D> {
                 // The owner may run on this worker. Thousands of entries at once, as after a
                 // restart, would keep it from its ticks, and the cluster could lose its leader.
                 if position > 0 {
-                    yield_worker();
+                    fiber_runtime::yield_now();
                 }
                 machine.look_ahead(&entries.as_slice()[..ENTRIES_PER_SLICE.min(entries.len())]);
             }
@@ -318,12 +318,5 @@ impl<S: StateMachine, D: Disk> Apply<S, D> {
 
     fn set_activity(&self, next: Activity) {
         self.shared.activity.lock(|activity| *activity = next);
-    }
-}
-
-/// Lets the other fibers of the worker run. A thread keeps its time slice.
-fn yield_worker() {
-    if fiber_runtime::in_fiber() {
-        fiber_runtime::yield_now();
     }
 }

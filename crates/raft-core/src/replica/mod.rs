@@ -14,7 +14,7 @@
 //! waits for any of them, or a slow disk would stop the heartbeats: items that a full channel does
 //! not accept stay in a queue, whose length is bounded by the windows of the core.
 //!
-//! The apply fiber is a thread of its own by default, see [`Prepared::applies_in_fiber`].
+//! The apply fiber has a thread of its own by default, see [`Prepared::applies_on_workers`].
 //!
 //! Only the end of the log is in memory. Older entries are read from disk when they are needed
 //! (`evicted`).

@@ -13,12 +13,7 @@ impl Shared {
     pub(super) fn spawn(self: &Arc<Self>, part: &'static str, work: impl FnOnce() + Send + 'static) {
         let shared = self.clone();
         let body = move || shared.run_part(part, work);
-        let builder = FiberBuilder::new().name(part);
-        drop(if fiber_runtime::in_fiber() {
-            builder.spawn(body)
-        } else {
-            self.runtime.spawn_with(builder, body)
-        });
+        self.runtime.spawn_with(FiberBuilder::new().name(part), body).detach();
     }
 
     /// Runs the body of a fiber or thread of the replica. If it unwinds, for whatever reason, the

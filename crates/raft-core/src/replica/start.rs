@@ -49,7 +49,7 @@ pub struct Prepared<S: StateMachine, D: Disk> {
     log_memory: u64,
     asks_for_lease: bool,
     is_guarded: bool,
-    applies_in_fiber: bool,
+    applies_on_workers: bool,
     stall_timeout: Duration,
     incarnations: (Vec<u64>, u16),
     spans: Option<Arc<dyn SpanSink>>,
@@ -148,7 +148,7 @@ impl<S: StateMachine> Replica<S> {
             log_memory,
             asks_for_lease: false,
             is_guarded: false,
-            applies_in_fiber: false,
+            applies_on_workers: false,
             stall_timeout: STALL_TIMEOUT,
             incarnations: (Vec::new(), 0),
             spans: None,
@@ -164,13 +164,13 @@ impl<S: StateMachine, D: Disk> Prepared<S, D> {
         self
     }
 
-    /// Runs the state machine in a fiber of the caller's runtime, and not on a thread of its own.
-    /// With four or more workers, that fiber is on worker 1.
+    /// Runs the state machine on a worker of the caller's runtime, and not on a thread of its own.
+    /// With four or more workers, that is worker 1.
     ///
     /// That can save two thread switches for each batch. But a method that holds its worker for an
     /// election timeout can delay heartbeats and cause an election.
-    pub fn applies_in_fiber(mut self) -> Prepared<S, D> {
-        self.applies_in_fiber = true;
+    pub fn applies_on_workers(mut self) -> Prepared<S, D> {
+        self.applies_on_workers = true;
         self
     }
 
@@ -219,7 +219,7 @@ impl<S: StateMachine, D: Disk> Prepared<S, D> {
             log_memory,
             asks_for_lease,
             is_guarded,
-            applies_in_fiber,
+            applies_on_workers,
             stall_timeout,
             incarnations,
             spans,
@@ -303,7 +303,7 @@ impl<S: StateMachine, D: Disk> Prepared<S, D> {
             is_missing: Arc::new(AtomicBool::new(false)),
         };
         let work = part(&shared, "apply", move || apply.run(machine, backlog, &apply_inbox));
-        start_apply(work, applies_in_fiber)?;
+        start_apply(work, applies_on_workers)?;
         let builder = FiberBuilder::new().name("raft-owner").worker(WORKER).stack_size(STACK_BYTES);
         drop(builder.spawn(part(&shared, "owner", move || owner.run())));
         let snapshots = Arc::new(Receiving {
@@ -359,7 +359,8 @@ fn part<F: FnOnce()>(shared: &Arc<Shared>, name: &'static str, work: F) -> impl 
     }
 }
 
-/// Runs the log on a thread of its own, because a sync blocks its caller.
+/// Runs the log on a thread of its own, because a sync blocks its caller. In a simulation, runs it
+/// on a fiber.
 fn start_log<D: Disk, O: Send + 'static>(
     wal: Wal<D>,
     jobs: Receiver<WalJob>,
@@ -382,28 +383,27 @@ fn start_log<D: Disk, O: Send + 'static>(
             WalEvent::Failed(error) => shared.fail(ReplicaError::Wal(error)),
         });
     });
-    start_thread("raft-log", work)
+    if sim::is_simulated() {
+        drop(FiberBuilder::new().name("raft-log").stack_size(STACK_BYTES).spawn(work));
+        return Ok(());
+    }
+    std::thread::Builder::new()
+        .name("raft-log".to_owned())
+        .spawn(work)
+        .map(drop)
+        .map_err(ReplicaError::Thread)
 }
 
-/// Runs the state machine on a thread of its own, unless it is `in_fiber`. A worker other than the
+/// Gives the apply fiber a thread of its own, unless it runs `on_workers`. A worker other than the
 /// owner's is not enough: the connections that bring the heartbeats of peers may be on any worker.
-fn start_apply(work: impl FnOnce() + Send + 'static, in_fiber: bool) -> Result<(), ReplicaError> {
-    if !in_fiber {
-        return start_thread("raft-apply", work);
-    }
+fn start_apply(work: impl FnOnce() + Send + 'static, on_workers: bool) -> Result<(), ReplicaError> {
     let mut builder = FiberBuilder::new().name("raft-apply").stack_size(STACK_BYTES);
+    if !on_workers {
+        return builder.spawn_dedicated("raft-apply", work).map(drop).map_err(ReplicaError::Thread);
+    }
     if Handle::current().workers() >= MANY_WORKERS {
         builder = builder.worker(APPLY_WORKER);
     }
     drop(builder.spawn(work));
     Ok(())
-}
-
-/// Starts a thread; in a simulation, a fiber.
-fn start_thread(name: &'static str, work: impl FnOnce() + Send + 'static) -> Result<(), ReplicaError> {
-    if sim::is_simulated() {
-        drop(FiberBuilder::new().name(name).stack_size(STACK_BYTES).spawn(work));
-        return Ok(());
-    }
-    std::thread::Builder::new().name(name.to_owned()).spawn(work).map(drop).map_err(ReplicaError::Thread)
 }

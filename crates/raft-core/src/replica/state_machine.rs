@@ -6,9 +6,8 @@ use bytes::Bytes;
 
 use crate::core::{Entry, EntryId, Index};
 
-/// A deterministic state machine (paper §2). The replica calls it on a thread of its own, so a
-/// slow method delays no heartbeat. To start fibers there, keep a [`fiber_runtime::Handle`], or see
-/// [`Prepared::applies_in_fiber`](super::Prepared::applies_in_fiber). A panic stops the replica.
+/// A deterministic state machine (paper §2). The replica calls it in a fiber that has a thread of
+/// its own, so a slow method delays no heartbeat. A panic stops the replica.
 ///
 /// Equal commands in equal order must give equal states on every node, byte for byte: no clock, no
 /// randomness, no order of a hash map.

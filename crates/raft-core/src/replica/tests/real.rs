@@ -520,7 +520,8 @@ impl StateMachine for Whereabouts {
     type Output = std::thread::ThreadId;
 
     fn apply(&mut self, _: EntryId, _: Bytes) -> std::thread::ThreadId {
-        std::thread::current().id()
+        // A state machine may start fibers, wherever it runs.
+        fiber_runtime::spawn_local(|| std::thread::current().id()).join().unwrap()
     }
 
     fn freeze(&mut self) -> Box<dyn FrozenState> {
@@ -548,14 +549,14 @@ fn the_state_machine_shares_no_thread_with_a_worker() {
 }
 
 #[test]
-fn with_four_workers_a_state_machine_in_a_fiber_runs_on_the_second() {
+fn with_four_workers_a_state_machine_on_workers_runs_on_the_second() {
     let runtime = crate::testing::start(Runtime::builder().workers(4)).unwrap();
     let second = runtime.spawn_on(1, || std::thread::current().id()).join().unwrap();
     let applies = runtime.spawn_on(3, || {
         let config = ReplicaConfig::new(NodeId(0), vec![NodeId(0)], "/data");
         let origin = Origin::new(crate::core::Membership::of_voters(&config.core.voters));
         let prepared = Replica::prepare(origin, config, Whereabouts, Arc::new(SimDisk::new(1))).unwrap();
-        let replica = prepared.applies_in_fiber().start(Arc::new(Nowhere)).unwrap();
+        let replica = prepared.applies_on_workers().start(Arc::new(Nowhere)).unwrap();
         let deadline = soon();
         let threads = replica.clone().with_forwarding().propose(vec![command(1)], deadline).unwrap();
         replica.stop();
