@@ -263,7 +263,7 @@ impl SymbolTable {
             let length = left.min(PIECE_BYTES as u64) as usize / SYMBOL_BYTES * SYMBOL_BYTES;
             self.file.read_exact_at(&mut piece[..length], at)?;
             for symbol in piece[..length].as_chunks::<SYMBOL_BYTES>().0 {
-                let is_defined = number(symbol, 6, 2) != 0;
+                let is_defined = symbol[6] != 0 || symbol[7] != 0;
                 if symbol[4] & 0xf == wanted && is_defined {
                     look(symbol)?;
                 }

@@ -17,9 +17,12 @@ const MOST_BYTES_BEFORE: usize = 1024;
 /// between addresses in memory and in the file.
 pub(super) fn functions(table: &SymbolTable, part: &[u8], base: usize) -> io::Result<Vec<Range<usize>>> {
     let names = names_with(table, part)?;
+    let (Some(&first), Some(&last)) = (names.first(), names.last()) else { return Ok(Vec::new()) };
     let mut found = Vec::new();
     table.for_each(FUNCTION_TYPE, |symbol| {
-        if names.binary_search(&number(symbol, 0, 4)).is_ok() {
+        // This runs for each function of the program, at each start, also without optimisation.
+        let name = u32::from_le_bytes([symbol[0], symbol[1], symbol[2], symbol[3]]) as u64;
+        if first <= name && name <= last && names.binary_search(&name).is_ok() {
             let start = base.wrapping_add(number(symbol, 8, 8) as usize);
             found.push(start..start.saturating_add(number(symbol, 16, 8) as usize));
         }
