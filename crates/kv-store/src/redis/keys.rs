@@ -207,6 +207,11 @@ fn randomkey(batch: &WriteBatch<'_>, _: Words<'_>) -> Result {
             }
         }
     }
+    if has_wrapped && !batch.is_old() {
+        // The second pass may have met the keys of the first.
+        keys.sort_unstable();
+        keys.dedup();
+    }
     Ok((index as usize)
         .checked_rem(keys.len())
         .map_or(Reply::Null, |chosen| Reply::Bulk(keys.swap_remove(chosen))))
