@@ -165,10 +165,11 @@ fn stop_does_not_wait_for_a_timer_of_each_worker() {
     assert!(report.leftover.is_empty(), "{report}");
 }
 
-/// Resident memory of this process in bytes.
+/// The resident bytes of this process without its code, which the kernel loads and drops at will.
 fn resident() -> usize {
-    let pages = std::fs::read_to_string("/proc/self/statm").unwrap();
-    pages.split_whitespace().nth(1).unwrap().parse::<usize>().unwrap() * 4096
+    let status = std::fs::read_to_string("/proc/self/status").unwrap();
+    let (_, rest) = status.split_once("RssAnon:").unwrap();
+    rest.split_whitespace().next().unwrap().parse::<usize>().unwrap() * 1024
 }
 
 #[test]

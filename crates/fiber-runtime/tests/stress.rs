@@ -64,7 +64,7 @@ impl Holdings {
             line.split_whitespace().nth(1).unwrap().parse().unwrap()
         };
         Holdings {
-            resident: field("VmRSS:") * 1024,
+            resident: field("RssAnon:") * 1024,
             maps: fs::read_to_string("/proc/self/maps").unwrap().lines().count(),
             descriptors: fs::read_dir("/proc/self/fd").unwrap().count(),
             threads: field("Threads:") as usize,

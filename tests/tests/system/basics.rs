@@ -119,11 +119,11 @@ fn memory_does_not_grow_with_what_is_written() {
         };
         assert_eq!(keys.len(), KEYS);
         if round == ROUNDS / 4 {
-            after_warm_up = cluster.process(0).status_field("VmRSS");
+            after_warm_up = cluster.process(0).status_field("RssAnon");
         }
     }
     assert!(cluster.status(0).unwrap().number("snapshot_index") > 0, "no snapshot was taken");
-    let grown = cluster.process(0).status_field("VmRSS").saturating_sub(after_warm_up);
+    let grown = cluster.process(0).status_field("RssAnon").saturating_sub(after_warm_up);
     let written = KEYS * value.len() * (ROUNDS - ROUNDS / 4) / 1000;
     println!("{after_warm_up} KiB resident, {grown} KiB more after {written} kB of overwrites");
     assert!(grown < 30_000, "{written} kB of overwrites took {grown} KiB of memory");

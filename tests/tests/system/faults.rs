@@ -124,7 +124,7 @@ fn paused_follower_catches_up_by_snapshot_and_costs_the_leader_nothing() {
     cluster.process(sleeper).pause();
     let asleep_at = cluster.status(leader).unwrap().number("applied_index");
     let threads = cluster.process(leader).status_field("Threads");
-    let memory = cluster.process(leader).status_field("VmRSS");
+    let memory = cluster.process(leader).status_field("RssAnon");
     let load = Load::start(&cluster, &others, 4, "asleep", 500);
     let paused = Instant::now();
     wait_until("more writes than the log keeps", PATIENCE, || {
@@ -132,7 +132,7 @@ fn paused_follower_catches_up_by_snapshot_and_costs_the_leader_nothing() {
         paused.elapsed() > 4 * SECOND && snapshot > asleep_at + 200 && load.acknowledged() > 1000
     });
     let report = load.stop();
-    let grown = cluster.process(leader).status_field("VmRSS").saturating_sub(memory);
+    let grown = cluster.process(leader).status_field("RssAnon").saturating_sub(memory);
     let data =
         report.acknowledged.iter().map(|(key, value)| key.len() + value.len()).sum::<usize>() as u64 >> 10;
     println!(

@@ -60,7 +60,7 @@ fn garbage_at_every_port_does_no_harm() {
     let options = Options::nodes(3).set("log_level", "info,fiber_runtime=error");
     let mut cluster = Cluster::start(&options);
     let leader = cluster.wait_for_leader();
-    let memory: Vec<u64> = (0..3).map(|node| cluster.process(node).status_field("VmRSS")).collect();
+    let memory: Vec<u64> = (0..3).map(|node| cluster.process(node).status_field("RssAnon")).collect();
     let term = cluster.status(leader).unwrap().number("term");
     std::thread::scope(|scope| {
         for node in [leader, (leader + 1) % 3] {
@@ -74,7 +74,7 @@ fn garbage_at_every_port_does_no_harm() {
     for (node, memory) in memory.into_iter().enumerate() {
         let reply = cluster.client(node).call(&["SET", "after", "garbage"]).unwrap();
         assert!(reply.is_ok(), "node {node}: {reply:?}");
-        let grown = cluster.process(node).status_field("VmRSS").saturating_sub(memory);
+        let grown = cluster.process(node).status_field("RssAnon").saturating_sub(memory);
         println!("node {node} grew by {grown} KiB");
         assert!(grown < 8 << 10, "node {node} grew by {grown} KiB");
     }

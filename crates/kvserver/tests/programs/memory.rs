@@ -90,10 +90,9 @@ impl Writer {
 
     fn memory(&mut self) -> Memory {
         let info: InfoDict = cmd("INFO").arg("memory").query(&mut self.connection).unwrap();
-        let [used, others, resident, peak] =
-            ["used_memory", "mem_not_counted_for_evict", "used_memory_rss", "used_memory_peak"]
-                .map(|name| info.get::<u64>(name).unwrap());
-        Memory { used, data: used - others, resident, peak }
+        let [used, others, peak] = ["used_memory", "mem_not_counted_for_evict", "used_memory_peak"]
+            .map(|name| info.get::<u64>(name).unwrap());
+        Memory { used, data: used - others, peak }
     }
 
     /// Writes a shape until the data has `bytes`, in pipelines of about 128 KiB.
@@ -111,8 +110,14 @@ impl Writer {
 struct Memory {
     used: u64,
     data: u64,
-    resident: u64,
     peak: u64,
+}
+
+/// The resident size of a node without its code, which the kernel loads and drops at will.
+fn anonymous_bytes(node: &Guard) -> u64 {
+    let status = std::fs::read_to_string(format!("/proc/{}/status", node.0.id())).unwrap();
+    let (_, rest) = status.split_once("RssAnon:").unwrap();
+    rest.split_whitespace().next().unwrap().parse::<u64>().unwrap() * 1024
 }
 
 /// With `--nocapture` it prints a table.
@@ -124,14 +129,15 @@ fn used_memory_grows_as_the_resident_size_for_each_shape() {
     let mut missed = Vec::new();
     for &(name, commands, repeats) in SHAPES.iter().chain(slow) {
         let (fixture, ports) = Fixture::with_listeners(&format!("{PATIENT}watch_history_bytes=0\n"));
-        let _node = Guard::start(&mut fixture.kvserver(&["--id", "0"]));
+        let node = Guard::start(&mut fixture.kvserver(&["--id", "0"]));
         fixture.wait_until_served();
         let mut writer = Writer::connect(ports.resp);
         // The first keys also fill buffers.
         let first = writer.fill(commands, repeats, range.start);
+        let first_resident = anonymous_bytes(&node);
         let last = writer.fill(commands, repeats, range.end);
-        let [used, resident] =
-            [last.used - first.used, last.resident - first.resident].map(|it| it as f64 / MIB as f64);
+        let [used, resident] = [last.used - first.used, anonymous_bytes(&node) - first_resident]
+            .map(|it| it as f64 / MIB as f64);
         println!("| {name} | {used:.1} | {resident:.1} | {:.2} |", used / resident);
         missed.extend((!(0.8..=1.2).contains(&(used / resident))).then_some(name));
     }

@@ -45,6 +45,11 @@ fn a_command_through_a_follower_is_one_trace_over_three_nodes() {
         let leader = cluster.leader();
         let follower = cluster.follower();
         let other = 3 - leader - follower;
+        // A follower that the leader still probes may get the entry after its trace has ended.
+        wait("the leader has the acknowledgements of all", || {
+            let members = cluster.running().nth(leader)?.api().health().members;
+            members.iter().all(|member| member.lag == 0).then_some(())
+        });
 
         let mut client = TcpStream::connect(("127.0.0.1", ports[follower])).unwrap();
         client.write_all(b"SET my-key my-value\r\n").unwrap();
