@@ -177,8 +177,8 @@ fn stream_fails_when_its_caller_has_gone_although_another_holds_the_window_of_th
     });
 }
 
-/// Starts a call and a stream over a link of 50 ms each way, and lets their caller `leave`.
-fn handlers_are_told_after_a_round_trip(is_encrypted: bool, leave: fn(&Host, &Channel)) {
+/// Starts a call or a stream over a link of 50 ms each way, and lets its caller `leave`.
+fn handlers_are_told_after_a_round_trip(is_encrypted: bool, is_stream: bool, leave: fn(&Host, &Channel)) {
     simulate(|| {
         network::set_latency(millis(50)..=millis(50));
         let slow = Slow::new();
@@ -195,31 +195,32 @@ fn handlers_are_told_after_a_round_trip(is_encrypted: bool, leave: fn(&Host, &Ch
         let calling = client.spawn(move || {
             let channel = Channel::to("server:70".parse().unwrap(), config);
             let request = |method| Request::new("test.Slow", method, Bytes::new(), CallOptions::unlimited());
-            let calls = (channel.open(request("flood")).unwrap(), channel.call_async(request("any")));
-            (channel, calls)
+            let stream = is_stream.then(|| channel.open(request("flood")).unwrap());
+            let call = (!is_stream).then(|| channel.call_async(request("any")));
+            (channel, (stream, call))
         });
         let (channel, _calls) = calling.join().unwrap();
         // The stream uses up its window, so that no bytes are in flight.
         time::sleep(millis(5000));
         let seen = || [&slow.0.started, &slow.0.told, &slow.0.ended].map(|it| it.load(Ordering::SeqCst));
-        assert_eq!(seen(), [2, 0, 0]);
+        assert_eq!(seen(), [1, 0, 0]);
         leave(&client, &channel);
         time::sleep(millis(50 + 130));
-        assert_eq!(seen(), [2, 1, 1], "TLS: {is_encrypted}");
+        assert_eq!(seen(), if is_stream { [1, 0, 1] } else { [1, 1, 0] }, "TLS: {is_encrypted}");
     });
 }
 
 #[test]
 fn handlers_are_told_when_their_channel_is_closed() {
-    for is_encrypted in [false, true] {
-        handlers_are_told_after_a_round_trip(is_encrypted, |_, channel| channel.close());
+    for (is_encrypted, is_stream) in [(false, false), (false, true), (true, false), (true, true)] {
+        handlers_are_told_after_a_round_trip(is_encrypted, is_stream, |_, channel| channel.close());
     }
 }
 
 #[test]
 fn handlers_are_told_when_the_process_of_their_caller_is_killed() {
-    for is_encrypted in [false, true] {
-        handlers_are_told_after_a_round_trip(is_encrypted, |host, _| host.kill());
+    for (is_encrypted, is_stream) in [(false, false), (false, true), (true, false), (true, true)] {
+        handlers_are_told_after_a_round_trip(is_encrypted, is_stream, |host, _| host.kill());
     }
 }
 
