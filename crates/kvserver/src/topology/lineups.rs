@@ -119,7 +119,13 @@ impl Topology {
 
     /// The same for all shards of a map.
     pub(super) fn describe_all(&self, map: &Map, age: Duration) -> Vec<(ShardId, Option<Arc<Description>>)> {
-        at_once(map.shards.keys(), |shard| (*shard, self.describe_shard(*shard, age)))
+        at_once(&map.shards, |(id, listed)| {
+            let cached = self.describe_shard(*id, age);
+            let ownership = cached.as_ref().and_then(|it| it.ownership.as_ref());
+            // It may be from before a move that the map has recorded.
+            let is_outdated = ownership.is_some_and(|it| it.slots != listed.slots);
+            (*id, if is_outdated { self.describe_shard(*id, Duration::ZERO) } else { cached })
+        })
     }
 
     /// See [`NodeApi::describe`](crate::api::NodeApi::describe).
