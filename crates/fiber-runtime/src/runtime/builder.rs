@@ -12,7 +12,7 @@ use crate::diagnostics::monitor::{HogReport, OnHog};
 use crate::engine::config::Config;
 use crate::engine::fiber::header::Unstarted;
 use crate::engine::scheduler::port::{Port, State};
-use crate::engine::scheduler::shared::Shared;
+use crate::engine::scheduler::shared::{Shared, SharedRef};
 use crate::engine::scheduler::worker::Worker;
 use crate::engine::stack::{self, overflow};
 use crate::profile;
@@ -186,7 +186,7 @@ impl Builder {
     pub unsafe fn start(self) -> io::Result<Runtime> {
         self.validate()?;
         profile::check(&self.config)?;
-        self.start_workers(CancelToken::new())
+        self.start_workers(None)
     }
 
     /// As [`start`](Builder::start), whose condition holds here, too. Where that refuses a program,
@@ -199,7 +199,7 @@ impl Builder {
     pub fn build(self) -> io::Result<Runtime> {
         self.validate()?;
         profile::warn(&self.config);
-        self.start_workers(CancelToken::new())
+        self.start_workers(None)
     }
 
     /// Starts one worker with the settings of `outer`. Its fibers count as those of `outer`, so the
@@ -208,7 +208,7 @@ impl Builder {
         let mut builder = Builder::new();
         builder.config =
             Config { hog_limit: Duration::ZERO, dump_on_signal: false, ..outer.shared.config().clone() };
-        builder.workers(1).use_caller(false).name(name).start_workers(outer.stop_token())
+        builder.workers(1).use_caller(false).name(name).start_workers(Some(outer.shared.clone()))
     }
 
     fn validate(&self) -> io::Result<()> {
@@ -217,7 +217,7 @@ impl Builder {
         crate::sys::eventfd().map(drop)
     }
 
-    fn start_workers(self, stop_token: CancelToken) -> io::Result<Runtime> {
+    fn start_workers(self, outer: Option<SharedRef>) -> io::Result<Runtime> {
         let config = self.config;
         overflow::install();
         crate::panic_hook::install();
@@ -236,7 +236,9 @@ impl Builder {
         let ports: Box<[&'static Port]> = (0..count).map(|_| Port::acquire()).collect();
         let deques: Vec<Deque<Unstarted>> = (0..count).map(|_| Deque::new_lifo()).collect();
         let stealers = deques.iter().map(Deque::stealer).collect();
-        let shared = Arc::new(Shared::new(config, ports, stealers, Box::new(stop_token)));
+        let mut shared = Shared::new(config, ports, stealers, Box::new(CancelToken::new()));
+        shared.outer = outer;
+        let shared = Arc::new(shared);
         #[cfg(feature = "diagnostics")]
         crate::diagnostics::dump::register(&shared);
         // From here on dropping `runtime` ends the workers started so far.

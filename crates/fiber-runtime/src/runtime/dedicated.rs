@@ -19,8 +19,8 @@ impl FiberBuilder {
     /// Spawns the fiber on a new thread, where it may compute or block without delaying the fibers
     /// of any worker. In a simulation it is an ordinary fiber.
     ///
-    /// The fibers that it spawns share that thread: for them, [`Handle::current`] is a runtime with
-    /// one worker. The thread ends with the last of them. They stop with the caller's runtime.
+    /// The fibers that it spawns share that thread, unless it names a worker or uses a [`Handle`].
+    /// The thread ends with the last of them. They stop with the caller's runtime.
     ///
     /// # Errors
     /// The system gives no more threads or descriptors.

@@ -519,3 +519,18 @@ fn dedicated_fibers_stop_with_their_runtime() {
     assert!(outer.stop(Duration::ZERO).cancelled > 0);
     assert!(matches!(sleeper.join(), Err(JoinError::Cancelled)));
 }
+
+#[test]
+fn a_dedicated_fiber_reaches_the_workers_of_its_runtime() {
+    in_runtime(2, || {
+        let thread = || std::thread::current().id();
+        let second = spawn_on(1, thread).join().unwrap();
+        let body = move || {
+            assert_eq!(Handle::current().workers(), 2);
+            assert_eq!(spawn_on(1, thread).join().unwrap(), second);
+            let builder = FiberBuilder::new().worker(1);
+            assert_eq!(crate::scope(|scope| scope.spawn_with(builder, thread).join().unwrap()), second);
+        };
+        FiberBuilder::new().spawn_dedicated("own", body).unwrap().join().unwrap();
+    });
+}

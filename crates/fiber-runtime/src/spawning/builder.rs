@@ -8,7 +8,7 @@ use super::CancelToken;
 use crate::engine::fiber::{
     JoinHandle, Placement, Priority, SpawnOptions, Spawner, Tracker, spawn_unchecked,
 };
-use crate::engine::scheduler::shared::Shared;
+use crate::engine::scheduler::shared::{Shared, SharedRef};
 use crate::engine::scheduler::worker::Worker;
 
 /// Settings for one fiber.
@@ -142,8 +142,14 @@ impl FiberBuilder {
         F: FnOnce() -> T + Send + 'static,
         T: Send + 'static,
     {
-        Worker::with_current(|worker| self.spawn_by(&Spawner::Worker(worker), body))
-            .expect("a fiber is spawned from a fiber, or with Runtime::spawn or Handle::spawn from elsewhere")
+        Worker::with_current(|worker| {
+            let spawner = match self.outer_of(worker.shared()) {
+                Some(outer) => Spawner::Outside(outer),
+                None => Spawner::Worker(worker),
+            };
+            self.spawn_by(&spawner, body)
+        })
+        .expect("a fiber is spawned from a fiber, or with Runtime::spawn or Handle::spawn from elsewhere")
     }
 
     /// Spawns on the calling worker. So neither the closure nor its result need be `Send`.
@@ -187,6 +193,12 @@ impl FiberBuilder {
         });
         // SAFETY: the bounds of this function.
         unsafe { spawn_unchecked(spawner, self.options, placement, body) }
+    }
+
+    /// Returns the outer runtime if a dedicated fiber names workers, because it means those.
+    #[inline(always)]
+    pub(super) fn outer_of<'a>(&self, shared: &'a Shared) -> Option<&'a SharedRef> {
+        if self.worker.is_some() || self.balanced.is_some() { shared.outer.as_ref() } else { None }
     }
 
     pub(crate) fn into_parts(self) -> (SpawnOptions, Placement) {

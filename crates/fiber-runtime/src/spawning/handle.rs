@@ -28,7 +28,9 @@ impl Handle {
 
     /// The runtime of the calling fiber, if the caller is in one.
     pub fn try_current() -> Option<Handle> {
-        Worker::with_current(|worker| Handle { shared: worker.shared_ref().clone() })
+        Worker::with_current(|worker| Handle {
+            shared: worker.shared().outer.as_ref().unwrap_or(worker.shared_ref()).clone(),
+        })
     }
 
     /// Spawns a fiber: from a fiber of this runtime as [`spawn`](crate::spawn) does, from elsewhere

@@ -157,9 +157,10 @@ impl<'scope> Scope<'scope, '_> {
         F: FnOnce() -> T + Send + 'scope,
         T: Send + 'scope,
     {
+        let shared = builder.outer_of(&self.shared).unwrap_or(&self.shared);
         let (options, placement) = builder.into_parts();
-        self.shared.check_placement(placement);
-        let here = Worker::with_current(|worker| Arc::ptr_eq(worker.shared_ref(), &self.shared));
+        shared.check_placement(placement);
+        let here = Worker::with_current(|worker| Arc::ptr_eq(worker.shared_ref(), shared));
         if here == Some(true) {
             Worker::with_current(|worker| {
                 // SAFETY: the bounds of this function; the scope waits for the fiber's end before
@@ -169,7 +170,7 @@ impl<'scope> Scope<'scope, '_> {
             .expect("the worker was there just now")
         } else {
             // SAFETY: as above.
-            unsafe { self.spawn_unchecked(&Spawner::Outside(&self.shared), options, placement, body) }
+            unsafe { self.spawn_unchecked(&Spawner::Outside(shared), options, placement, body) }
         }
     }
 

@@ -47,6 +47,8 @@ pub(crate) struct Shared {
     pub(crate) pool: Pool,
     /// Measures how deep stacks are used, if that was asked for.
     pub(crate) probe: Option<Probe>,
+    /// On the thread of a dedicated fiber: the runtime that the program knows.
+    pub(crate) outer: Option<SharedRef>,
 }
 
 impl Shared {
@@ -76,6 +78,7 @@ impl Shared {
             spawned_outside: AtomicU64::new(0),
             pool,
             probe,
+            outer: None,
         }
     }
 
