@@ -192,6 +192,7 @@ impl<S: StateMachine, D: Disk> Apply<S, D> {
                 EntryKind::Noop => None,
             };
             self.last = entry.id;
+            self.shared.apply_position.store(entry.id.index, Ordering::Relaxed);
             self.entries_since += 1;
             self.bytes_since += size;
             unshown += size;

@@ -257,7 +257,7 @@ impl<S: StateMachine> Replica<S> {
     /// measurement, and if the [`Transport`] measures none. It keeps its last value while the
     /// member does not answer.
     pub fn round_trip(&self, to: NodeId) -> Option<Duration> {
-        self.transport.round_trip(to).filter(|_| to != self.id())
+        self.shared.stop_on_panic("transport", || self.transport.round_trip(to)).filter(|_| to != self.id())
     }
 
     /// The longest round-trip time to a member; zero if none is known.
@@ -498,7 +498,7 @@ impl<S: StateMachine> Replica<S> {
         self.shared.stop();
         let is_closed = self.shared.running.wait_until(deadline);
         if !is_closed {
-            tracing::warn!(id = %self.id(), "the disk does not answer; the replica stops without it");
+            tracing::warn!(id = %self.id(), "the disk does not answer, or the state machine hangs; the replica stops without it");
         }
         is_closed
     }

@@ -20,7 +20,10 @@ impl Shared {
     /// replica stops: other parts would wait for it for ever.
     pub(super) fn run_part(&self, part: &'static str, work: impl FnOnce()) {
         let Err(payload) = catch_unwind(AssertUnwindSafe(work)) else { return };
-        self.fail_by_panic(part, message(&*payload));
+        // After the stop of the replica, that of the runtime may cancel what is left.
+        if message(&*payload).is_some() || !self.is_stopping() {
+            self.fail_by_panic(part, message(&*payload));
+        }
         #[cfg(test)]
         if message(&*payload) == Some(crate::testing::PLANTED_PANIC) {
             return;

@@ -75,6 +75,8 @@ pub(super) struct Shared {
     pub(super) is_saving: AtomicBool,
     /// Grows with each write of a frozen state. Relaxed: it publishes nothing.
     pub(super) save_steps: AtomicU64,
+    /// The last entry that the state machine has taken, also within a batch. Relaxed, too.
+    pub(super) apply_position: AtomicU64,
     /// The snapshot that the next start needs; zero if there is none. Written by the owner.
     pub(super) newest_snapshot: Spin<EntryId>,
     pub(super) gauge: Arc<Gauge>,
@@ -160,6 +162,7 @@ impl Shared {
             activity: Spin::default(),
             is_saving: AtomicBool::new(false),
             save_steps: AtomicU64::new(0),
+            apply_position: AtomicU64::new(0),
             newest_snapshot: Spin::default(),
             gauge: Arc::new(gauge),
             runtime: Handle::current(),

@@ -6,8 +6,8 @@ use bytes::Bytes;
 
 use crate::core::{Entry, EntryId, Index};
 
-/// A deterministic state machine (paper §2). The replica calls it in a fiber that has a thread of
-/// its own, so a slow method delays no heartbeat. A panic stops the replica.
+/// A deterministic state machine (paper §2). The replica calls it on threads of its own, so a
+/// slow method delays no heartbeat. A panic stops the replica.
 ///
 /// Equal commands in equal order must give equal states on every node, byte for byte: no clock, no
 /// randomness, no order of a hash map.

@@ -519,11 +519,15 @@ impl Core {
     }
 
     /// Transfers the leadership (thesis §3.10). Does nothing if this node does not lead, or `to` is
-    /// not another voter.
+    /// stalled or not another voter.
     pub(super) fn transfer_leadership(&mut self, to: NodeId) {
         let votes = self.membership().get(to).is_some_and(Member::votes);
         let RoleState::Leader(leader) = &mut self.role else { return };
-        if !votes || leader.find(to).is_none() || leader.transferring() == Some(to) {
+        if !votes
+            || leader.find(to).is_none()
+            || leader.transferring() == Some(to)
+            || leader.stalls.is_stalled(to)
+        {
             return;
         }
         leader.transfer = Some(Transfer { to, elapsed: 0, asked: false });

@@ -109,7 +109,9 @@ impl Core {
             && let Ok(next) = members.leave()
         {
             let stays = next.get(self.config.id).is_some_and(Member::votes);
-            let heir = leader.heir(members).filter(|_| !stays && !leader.transfer_failed);
+            let heir = leader
+                .heir(members)
+                .filter(|heir| !stays && !leader.transfer_failed && !leader.stalls.is_stalled(*heir));
             match heir {
                 Some(heir) => self.transfer_leadership(heir),
                 None => self.append(EntryKind::ConfChange, next.encode()),

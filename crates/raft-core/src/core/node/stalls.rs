@@ -111,6 +111,9 @@ impl Core {
     /// freezes at its own time, so the peers show nothing about that.
     #[cfg(feature = "replica")]
     pub(crate) fn set_freezing(&mut self, last_ticks: Option<u32>) {
+        if self.apply_watch.freezing.is_some() && last_ticks.is_none() {
+            self.note_apply_progress();
+        }
         self.apply_watch.freezing = last_ticks;
     }
 
@@ -135,7 +138,7 @@ impl Core {
         watch.ticks = if has_work { watch.ticks.saturating_add(1) } else { 0 };
     }
 
-    pub(super) fn note_apply_progress(&mut self) {
+    pub(crate) fn note_apply_progress(&mut self) {
         self.apply_watch.ticks = 0;
     }
 

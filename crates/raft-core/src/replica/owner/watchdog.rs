@@ -16,6 +16,8 @@ pub(super) struct Watchdog {
     id: NodeId,
     tick: Duration,
     pub(super) timeout_ticks: u32,
+    /// [`Shared::apply_position`] at the last look.
+    apply_position: u64,
     log: Job,
     save: Job,
 }
@@ -36,6 +38,7 @@ impl Watchdog {
             id: config.core.id,
             tick: config.tick,
             timeout_ticks: in_ticks(timeout, config.tick).max(shortest),
+            apply_position: 0,
             log: Job::default(),
             save: Job::default(),
         }
@@ -49,6 +52,11 @@ impl Watchdog {
             Activity::Restore => ("`restore`", None),
         };
         core.set_freezing(freezing);
+        let position = shared.apply_position.load(Ordering::Relaxed);
+        if position != self.apply_position {
+            self.apply_position = position;
+            core.note_apply_progress();
+        }
         let durable = core.persisted_index();
         self.log.advance(ticks, (durable < core.last().index).then_some(durable));
         let is_saving = shared.is_saving.load(Ordering::SeqCst) && freezing.is_none();

@@ -92,7 +92,22 @@ fn a_freeze_that_is_as_slow_as_the_last_causes_no_election() {
         time::sleep(10 * SECOND);
         run.write(leader, SECOND).unwrap();
         run.replica(leader).trigger_snapshot();
+        time::sleep(SECOND / 10);
+        // Some ticks pass between the end of the freeze and the next applied entry.
+        run.faults.plant(leader, Method::Apply, Fault::Slow(SECOND / 5));
         run.write(leader, 10 * SECOND).unwrap();
+        assert_eq!(run.term(), term);
+    });
+}
+
+#[test]
+fn a_long_batch_of_quick_commands_is_no_hang() {
+    simulate(5, 3, |run| {
+        let leader = run.leader();
+        let term = run.term();
+        run.faults.plant(leader, Method::Apply, Fault::Slow(SECOND / 10));
+        let commands = (0..100).map(|number| ListMachine::command(number, 0)).collect();
+        run.replica(leader).propose(commands, time::now() + 11 * SECOND).unwrap();
         assert_eq!(run.term(), term);
     });
 }
@@ -135,6 +150,11 @@ fn a_follower_that_hangs_gets_no_leadership_and_forwards_nothing() {
             let refused = run.replica(leader).transfer_to(hung, time::now() + SECOND);
             assert_eq!(refused, Err(TransferError::Refused(TransferRefused::Stalled { to: hung })));
             run.replica(leader).transfer_leadership(hung);
+            run.cluster
+                .replica(leader)
+                .unwrap()
+                .propose(vec![ListMachine::command(1, 0)], time::now() + SECOND)
+                .unwrap();
             assert_eq!(run.write(hung, SECOND), Err(ProposeError::NotLeader { leader: Some(leader) }));
             assert_eq!(run.term(), term);
 
