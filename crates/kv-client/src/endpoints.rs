@@ -174,7 +174,9 @@ impl Endpoints {
         let leader = self.choose(shard);
         let at_nearest = choice.node().map(|(node, late)| {
             let now = time::now();
-            let timeout = timeout.min(late).min(deadline.saturating_duration_since(now) / 2);
+            // A scan may take much longer than the reads that were measured.
+            let timeout = if let Route::Slot(_) = route { timeout.min(late) } else { timeout };
+            let timeout = timeout.min(deadline.saturating_duration_since(now) / 2);
             self.execute_at(&node, shard, batch, options(now + timeout, read_mode))
         });
         let at_leader = || {
