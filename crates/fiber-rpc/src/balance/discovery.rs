@@ -18,6 +18,8 @@ use crate::target::{Place, Target};
 
 /// Time between two lookups, unless the target sets another.
 const REFRESH: Duration = Duration::from_secs(10);
+/// The shortest interval, whatever the target asks for.
+const MIN_REFRESH: Duration = Duration::from_millis(10);
 /// Longest time between two lookups while there is no peer, or one is not connected.
 const URGENT_REFRESH: Duration = Duration::from_secs(1);
 
@@ -72,7 +74,7 @@ impl Discovery {
 
     /// Body of the fiber. It ends when the balancer is dropped.
     fn run(mut self, inner: &Weak<Inner<Channel>>, end: &oneshot::Receiver<()>) {
-        let interval = self.target.refresh().unwrap_or(REFRESH);
+        let interval = self.target.refresh().unwrap_or(REFRESH).max(MIN_REFRESH);
         let mut refreshed = time::now();
         while let Err(RecvTimeoutError::Timeout) = end.recv_until(time::now() + interval.min(URGENT_REFRESH))
             && let Some(inner) = inner.upgrade()

@@ -58,7 +58,7 @@ impl Connection {
 
     /// Sends padding while a caller may wait for a reply, because only a write tells a closed
     /// socket from a half-closed one. A closed socket answers with a reset. Then the calls are
-    /// cancelled, and a graceful shutdown still waits for their handlers.
+    /// cancelled. A graceful shutdown waits for their handlers until the write of a reply fails.
     fn probe_peer(&self, deadline: Instant) {
         let began = time::now();
         while self.running.read(Running::has_caller) {
