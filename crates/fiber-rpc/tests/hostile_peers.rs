@@ -35,8 +35,11 @@ fn resident_bytes() -> usize {
     rest.split_whitespace().next().unwrap().parse::<usize>().unwrap() * 1024
 }
 
+/// The open descriptors, without the files in `/proc` that the runtime's monitor opens at any time.
 fn descriptors() -> usize {
-    std::fs::read_dir("/proc/self/fd").unwrap().count()
+    let entries = std::fs::read_dir("/proc/self/fd").unwrap();
+    let targets = entries.filter_map(|entry| std::fs::read_link(entry.unwrap().path()).ok());
+    targets.filter(|target| !target.starts_with("/proc")).count()
 }
 
 /// How many more descriptors this process may have, less a reserve.

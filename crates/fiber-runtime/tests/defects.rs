@@ -213,11 +213,16 @@ fn thread_times() -> (Duration, Duration) {
 fn a_switch_makes_no_system_call() {
     on_fibers(1, || {
         const YIELDS: u32 = 200_000;
-        let other = spawn_local(|| (0..YIELDS).for_each(|_| yield_now()));
-        let (user, system) = thread_times();
-        (0..YIELDS).for_each(|_| yield_now());
-        let (user, system) = (thread_times().0 - user, thread_times().1 - system);
-        other.join().unwrap();
+        // The kernel samples both times at its ticks, and a ratio needs hundreds of samples.
+        let (user, system) = loop {
+            let other = spawn_local(|| (0..YIELDS).for_each(|_| yield_now()));
+            (0..YIELDS).for_each(|_| yield_now());
+            other.join().unwrap();
+            let (user, system) = thread_times();
+            if user + system >= Duration::from_secs(1) {
+                break (user, system);
+            }
+        };
         // With a call in each switch, the kernel has more than half.
         assert!(system < (user + system) / 4, "{user:?} in fibers, {system:?} in the kernel");
     });

@@ -256,7 +256,10 @@ fn serve(role: &str) {
         }
         let attempts = match role {
             // It does not count; each attempt and each pause resumes its fiber.
-            "acceptor" => runtime.metrics().workers[0].switches - TICKS.load(Ordering::Relaxed),
+            // On the worker, no tick comes between the two readings.
+            "acceptor" => {
+                runtime.block_on(|| runtime.metrics().workers[0].switches - TICKS.load(Ordering::Relaxed))
+            }
             _ => ATTEMPTS.load(Ordering::Relaxed),
         };
         println!("report {attempts} {}", TICKS.load(Ordering::Relaxed));

@@ -79,7 +79,7 @@ fn calls_under_faults() -> usize {
 }
 
 fn trace(seed: u64) -> u64 {
-    let sim = Sim::new(seed);
+    let sim = Sim::new(seed).hooks(false);
     sim.run(calls_under_faults);
     sim.trace_hash()
 }

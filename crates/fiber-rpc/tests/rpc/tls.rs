@@ -34,6 +34,8 @@ impl Service for Who {
 }
 
 fn serve_tls(tls: ServerTls, limits: ServerLimits) -> ServerHandle {
+    // The subscriber must exist before `tracing` first meets a line that another test awaits.
+    log();
     let server = Server::builder().service(Any::default()).service(Who).limits(limits).tls(tls);
     server.bind(any_address()).unwrap().spawn()
 }
@@ -107,6 +109,8 @@ fn calls_work_over_tls() {
 
 #[test]
 fn certificate_must_have_the_host_name_of_the_target() {
+    // The subscriber must exist before `tracing` first meets a line that another test awaits.
+    log();
     run(1, || {
         let authority = Authority::new();
         for (name, is_accepted) in [("localhost", true), ("db.test", false)] {

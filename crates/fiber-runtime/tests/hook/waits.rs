@@ -73,8 +73,11 @@ fn children_are_waited_for_side_by_side() {
 fn a_childs_output_and_status_are_collected() {
     on_fibers(1, || {
         let (output, ticks) = beside_a_ticker(|| {
-            let script = "echo out; sleep 0.1; echo err >&2; kill -9 $$";
-            Command::new("sh").args(["-c", script]).output().unwrap()
+            // The child goes on when this fiber waits.
+            let (input, writer) = std::io::pipe().unwrap();
+            fiber_runtime::spawn_local(move || drop(writer)).detach();
+            let script = "echo out; read line; echo err >&2; kill -9 $$";
+            Command::new("sh").args(["-c", script]).stdin(input).output().unwrap()
         });
         assert_eq!((&output.stdout[..], &output.stderr[..]), (&b"out\n"[..], &b"err\n"[..]));
         assert_eq!(output.status.signal(), Some(libc::SIGKILL));

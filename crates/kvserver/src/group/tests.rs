@@ -145,7 +145,7 @@ fn history(seed: u64) -> Vec<Record> {
 
 /// Returns the verdict on a seed, and how many operations were answered.
 fn run(seed: u64) -> Result<usize, String> {
-    let history = Sim::new(seed).run(move || history(seed));
+    let history = Sim::new(seed).hooks(false).run(move || history(seed));
     check(&history).map(|()| history.iter().filter(|record| record.seen.is_some()).count())
 }
 

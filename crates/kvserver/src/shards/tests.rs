@@ -361,7 +361,7 @@ fn verify(world: &Arc<World>) -> Result<Covered, String> {
 fn slots_have_one_owner_and_keys_are_linearizable_with_faults_at_every_step() {
     let mut all = Covered::default();
     let runs = raft_core::sim::seeds::for_each_seed(10, |seed| {
-        let Covered { answered, moves, disturbed } = Sim::new(seed).run(move || run(seed))?;
+        let Covered { answered, moves, disturbed } = Sim::new(seed).hooks(false).run(move || run(seed))?;
         all.answered += answered;
         all.moves += moves;
         all.disturbed.extend(disturbed);
@@ -379,5 +379,7 @@ fn slots_have_one_owner_and_keys_are_linearizable_with_faults_at_every_step() {
 #[test]
 fn a_source_that_thaws_by_a_timer_is_found() {
     THAWS_BY_TIMER.set(true);
-    assert!((0..8).any(|seed| Sim::new(seed).run(move || run(seed)).is_err_and(|it| it.contains(" serve "))));
+    assert!((0..8).any(|seed| {
+        Sim::new(seed).hooks(false).run(move || run(seed)).is_err_and(|it| it.contains(" serve "))
+    }));
 }

@@ -3,9 +3,10 @@
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
 
-use raft_core::wal::{RealDisk, Wal, WalConfig};
+use raft_core::wal::{Wal, WalConfig};
 
 use super::*;
+use crate::storage::volume::Volume;
 
 impl Cluster {
     pub(super) fn directory(&self, id: usize) -> PathBuf {
@@ -313,7 +314,7 @@ fn clusters_of_the_last_release_get_numbers_and_refuse_each_other() {
             let mut cluster = Cluster::prepare(3, &[]);
             for id in 0..3 {
                 let log = WalConfig::new(NodeId(id as u64), 1 + id as u64);
-                Wal::open(Arc::new(RealDisk), cluster.directory(id).join("wal"), log).unwrap();
+                Wal::open(Arc::new(Volume::REAL), cluster.directory(id).join("wal"), log).unwrap();
             }
             (0..3).for_each(|id| cluster.restart(id));
             let numbers =

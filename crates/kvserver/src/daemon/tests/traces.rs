@@ -66,6 +66,17 @@ fn a_command_through_a_follower_is_one_trace_over_three_nodes() {
         let clerk = Clerk::new(vec![cluster.endpoints()[leader]], one_attempt).unwrap();
         context.in_scope(|| clerk.get("my-key")).unwrap();
         cluster.assert_equal_states();
+        // A node that stops has only a second for its last spans.
+        wait("spans of all nodes", || {
+            let spans = collector.spans();
+            let has = |node: usize, is_it: fn(&Span) -> bool| {
+                spans.iter().any(|(id, span)| *id == node.to_string() && is_it(span))
+            };
+            let has_all = has(follower, |span| span.status.is_some())
+                && has(leader, |span| span.name == "moon.kv.Kv/Execute")
+                && has(other, |span| span.name == "raft append");
+            has_all.then_some(())
+        });
         drop(cluster);
 
         let spans = collector.spans();
