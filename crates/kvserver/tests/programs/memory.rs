@@ -8,7 +8,7 @@ use super::*;
 const MIB: u64 = 1 << 20;
 
 /// The settings for a busy machine and a slow build.
-const PATIENT: &str = "request_timeout_ms=60000\nworkers=2\n";
+const PATIENT: &str = "request_timeout_ms=60000\n";
 
 /// Each shape has a name and the commands that add one unit of it. `N` is the number of the unit,
 /// `*7` are seven random characters, and `=7` seven equal ones. What follows `|` is repeated.
@@ -125,14 +125,17 @@ fn anonymous_bytes(node: &Guard) -> u64 {
 fn used_memory_grows_as_the_resident_size_for_each_shape() {
     let slow = if std::env::var_os("MOON_ALL_SHAPES").is_some() { SLOW_SHAPES } else { &[] };
     // The copies of a large set that is being changed stop growing only in the larger range.
-    let range = if slow.is_empty() { 2 * MIB..14 * MIB } else { 24 * MIB..72 * MIB };
+    let range = if slow.is_empty() { 12 * MIB..26 * MIB } else { 24 * MIB..72 * MIB };
     let mut missed = Vec::new();
     for &(name, commands, repeats) in SHAPES.iter().chain(slow) {
-        let (fixture, ports) = Fixture::with_listeners(&format!("{PATIENT}watch_history_bytes=0\n"));
+        // Each worker has its own heap, and chance decides which of them frees what.
+        let (fixture, ports) =
+            Fixture::with_listeners(&format!("{PATIENT}workers=1\nwatch_history_bytes=0\n"));
         let node = Guard::start(&mut fixture.kvserver(&["--id", "0"]));
         fixture.wait_until_served();
         let mut writer = Writer::connect(ports.resp);
-        // The first keys also fill buffers.
+        // The first keys also pay the fixed base: the end of the log, and the thread and buffers of
+        // the first snapshot, which begins at 8 MiB.
         let first = writer.fill(commands, repeats, range.start);
         let first_resident = anonymous_bytes(&node);
         let last = writer.fill(commands, repeats, range.end);
@@ -152,7 +155,7 @@ fn the_leader_a_restart_and_a_catch_up_stay_within_the_formula() {
     let ports = free_ports(3);
     let listeners = [0, 1, 2].map(|id| format!("node{id}resp={}\n", ports[id])).concat();
     let limits = format!("max_memory={MAX_MEMORY}\nmemory_budget={BUDGET}\n");
-    let fixture = Fixture::new(3, &format!("{PATIENT}{listeners}{limits}election_ms=2000\n"));
+    let fixture = Fixture::new(3, &format!("{PATIENT}workers=2\n{listeners}{limits}election_ms=2000\n"));
     let start = |id: usize| Guard::start(fixture.kvserver(&["--id", &id.to_string()]).stderr(Stdio::null()));
     let applied = |id: usize| {
         let info: InfoDict =
