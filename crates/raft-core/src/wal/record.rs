@@ -48,17 +48,27 @@ pub(super) enum Record {
 
 /// Bytes that an entry of `payload` bytes takes.
 pub(super) const fn record_bytes(payload: usize) -> usize {
-    (RECORD_HEAD + payload).next_multiple_of(RECORD_ALIGN)
+    aligned(RECORD_HEAD + payload)
 }
 
+/// Rounds up to [`RECORD_ALIGN`] without a branch.
+const fn aligned(bytes: usize) -> usize {
+    (bytes + RECORD_ALIGN - 1) & !(RECORD_ALIGN - 1)
+}
+
+#[inline]
 fn push_head(out: &mut Vec<u8>, kind: u8, detail: u8, length: usize, id: EntryId) {
     let length = u32::try_from(length).expect("payload lengths are checked before encoding");
     let first = u64::from(kind) | u64::from(detail) << 8 | u64::from(length) << 32;
     out.extend_from_slice([first, id.term, id.index].map(u64::to_le_bytes).as_flattened());
 }
 
+#[inline]
 fn pad(out: &mut Vec<u8>) {
-    out.resize(out.len().next_multiple_of(RECORD_ALIGN), 0);
+    let end = aligned(out.len());
+    // A fixed number of zeros is one store, and no call of `memset`.
+    out.extend_from_slice(&[0; RECORD_ALIGN]);
+    out.truncate(end);
 }
 
 /// Returns the byte for a kind of entry, in the log and on the wire.
@@ -80,11 +90,13 @@ pub(crate) fn entry_kind(byte: u8) -> Option<EntryKind> {
     }
 }
 
-/// Appends an entry. `out` is a multiple of [`RECORD_ALIGN`] long before and after.
-pub(super) fn push_entry(out: &mut Vec<u8>, entry: &Entry) {
-    push_head(out, KIND_ENTRY, entry_kind_byte(entry.kind), entry.data.len(), entry.id);
-    out.extend_from_slice(&entry.data);
-    pad(out);
+/// Appends entries. `out` is a multiple of [`RECORD_ALIGN`] long before and after.
+pub(super) fn push_entries(out: &mut Vec<u8>, entries: &[Entry]) {
+    for entry in entries {
+        push_head(out, KIND_ENTRY, entry_kind_byte(entry.kind), entry.data.len(), entry.id);
+        out.extend_from_slice(&entry.data);
+        pad(out);
+    }
 }
 
 /// Appends the hard state.

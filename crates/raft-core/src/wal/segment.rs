@@ -246,17 +246,25 @@ impl Salt {
     fn whiten(self, offset: u64, bytes: &mut [u8]) {
         debug_assert!(offset.is_multiple_of(8));
         let mut keys = SplitMix64::new(self.0.wrapping_add((offset / 8).wrapping_mul(SplitMix64::STEP)));
-        let (words, rest) = bytes.as_chunks_mut::<8>();
-        for word in words {
+        let mut whiten_word = |word: &mut [u8; 8]| {
             *word = (u64::from_le_bytes(*word) ^ keys.next()).to_le_bytes();
+            // Prevents vectorisation: SSE2 has no 64-bit multiplication, and emulates it.
+            std::hint::black_box(());
+        };
+        let (words, rest) = bytes.as_chunks_mut::<8>();
+        // The compiler unrolls a loop of a fixed length.
+        let (lines, words) = words.as_chunks_mut::<8>();
+        for line in lines {
+            line.iter_mut().for_each(&mut whiten_word);
         }
+        words.iter_mut().for_each(whiten_word);
         if !rest.is_empty() {
             rest.iter_mut().zip(keys.next().to_le_bytes()).for_each(|(byte, key)| *byte ^= key);
         }
     }
 
     fn crc(self, offset: u64, bytes: &[u8]) -> u32 {
-        let place = crc32c::crc32c_append(crc32c::crc32c(&self.0.to_le_bytes()), &offset.to_le_bytes());
+        let place = crc32c::crc32c([self.0, offset].map(u64::to_le_bytes).as_flattened());
         crc32c::crc32c_append(place, bytes)
     }
 }
@@ -397,4 +405,22 @@ pub(super) fn read_batch(rest: &[u8], header: &SegmentHeader, offset: u64) -> Fr
         bytes,
     };
     Framed::Batch(batch)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_key_stream_and_the_checksum_follow_the_format_at_every_length() {
+        let mut keys = SplitMix64::new(77);
+        let stream: Vec<u8> = (0..100).flat_map(|_| keys.next().to_le_bytes()).collect();
+        for length in 0..200 {
+            let mut bytes = vec![0; length];
+            Salt(77).whiten(512, &mut bytes);
+            assert_eq!(bytes, stream[512..512 + length]);
+            let salted = [&77_u64.to_le_bytes()[..], &512_u64.to_le_bytes(), &bytes].concat();
+            assert_eq!(Salt(77).crc(512, &bytes), crc32c::crc32c(&salted));
+        }
+    }
 }

@@ -29,8 +29,9 @@ impl<D: Disk> Wal<D> {
         if self.failed {
             return Err(WalError::Failed);
         }
-        self.check(writes)?;
-        let result = self.make_room(writes).and_then(|()| self.append_or_undo(writes));
+        let bytes = batch_bytes(writes);
+        self.check(writes, bytes)?;
+        let result = self.make_room(bytes).and_then(|()| self.append_or_undo(writes, bytes));
         self.failed = matches!(result, Err(NotWritten::Failed(_)));
         if matches!(result, Err(NotWritten::NoRoom(_))) {
             self.spares.clear(&*self.disk);
@@ -45,11 +46,10 @@ impl<D: Disk> Wal<D> {
     }
 
     /// Refuses writes that a later recovery would report as damage.
-    fn check(&self, writes: &[Write]) -> Result<(), WalError> {
+    fn check(&self, writes: &[Write], bytes: u64) -> Result<(), WalError> {
         let mut term = self.hard_state.term;
         let mut floor = self.snapshot_index();
         let mut last = self.terms.last_index();
-        let mut bytes = 0;
         for write in writes {
             if let Some(hard_state) = &write.hard_state {
                 if hard_state.term < term {
@@ -80,21 +80,20 @@ impl<D: Disk> Wal<D> {
             if let Some(entry) = write.entries.last() {
                 last = entry.id.index;
             }
-            bytes += write.entries.iter().map(|entry| record_bytes(entry.data.len())).sum::<usize>();
         }
-        if bytes > MAX_BATCH_BYTES / 2 {
+        if bytes > MAX_BATCH_BYTES as u64 / 2 {
             let message = format!("a batch of {bytes} bytes, at most {} fit", MAX_BATCH_BYTES / 2);
             return Err(WalError::Refused(message));
         }
         Ok(())
     }
 
-    /// Ensures that a batch of `writes` fits into the free space of the current segment, with a
+    /// Ensures that a batch of `bytes` fits into the free space of the current segment, with a
     /// block after it.
-    fn make_room(&mut self, writes: &[Write]) -> Result<(), NotWritten> {
+    fn make_room(&mut self, bytes: u64) -> Result<(), NotWritten> {
         self.catch_up()?;
         let block = u64::from(self.config.block_bytes);
-        let room = batch_bytes(writes).next_multiple_of(block) + block;
+        let room = bytes.next_multiple_of(block) + block;
         let is_full = self.current.position + room > self.config.segment_bytes;
         let prefers_spare = self.prepare_spare(room);
         if (prefers_spare || is_full) && !self.current.is_fresh {
@@ -105,12 +104,12 @@ impl<D: Disk> Wal<D> {
         Ok(())
     }
 
-    fn append_or_undo(&mut self, writes: &[Write]) -> Result<(), NotWritten> {
+    fn append_or_undo(&mut self, writes: &[Write], bytes: u64) -> Result<(), NotWritten> {
         let terms = self.terms.clone();
         let snapshot = self.snapshot.clone();
         let max_index = self.current.max_index;
         let Wal { hard_state, deferred, stats, .. } = *self;
-        let result = self.append_checked(writes);
+        let result = self.append_checked(writes, bytes);
         if result.is_err() {
             self.terms = terms;
             self.snapshot = snapshot;
@@ -122,9 +121,9 @@ impl<D: Disk> Wal<D> {
         result
     }
 
-    fn append_checked(&mut self, writes: &[Write]) -> Result<(), NotWritten> {
+    fn append_checked(&mut self, writes: &[Write], bytes: u64) -> Result<(), NotWritten> {
         segment::begin_batch(&mut self.buffer);
-        self.buffer.reserve_exact(batch_bytes(writes).next_multiple_of(BUFFER_STEP) as usize);
+        self.buffer.reserve_exact(bytes.next_multiple_of(BUFFER_STEP) as usize);
         let mut records = 0;
         for write in writes {
             if let Some(hard_state) = write.hard_state {
@@ -145,9 +144,9 @@ impl<D: Disk> Wal<D> {
                 }
                 self.snapshot = Some(meta.clone());
             }
-            for entry in &write.entries {
-                record::push_entry(&mut self.buffer, entry);
-                self.terms.append(entry.id);
+            record::push_entries(&mut self.buffer, &write.entries);
+            self.terms.extend(&write.entries);
+            if let Some(entry) = write.entries.last() {
                 self.current.max_index = self.current.max_index.max(entry.id.index);
             }
             records += write.entries.len() as u32;
