@@ -72,9 +72,7 @@ impl Log {
             persisted: edge,
             issued: edge,
         };
-        for entry in entries {
-            log.push(entry);
-        }
+        log.extend(entries.into_iter());
         log.issued = log.last().index;
         log.persisted = log.issued;
         assert!(
@@ -180,6 +178,9 @@ impl Log {
 
     /// Bytes of the entries in `(after, up_to]` that are in the log; an estimate for evicted ones.
     pub(super) fn bytes_between(&self, after: Index, up_to: Index) -> u64 {
+        if after >= up_to {
+            return 0;
+        }
         self.end_of(up_to).saturating_sub(self.end_of(after))
     }
 
@@ -207,21 +208,23 @@ impl Log {
         let start = (first - edge - 1) as usize;
         let stop = (last - edge) as usize;
         let limit = self.end_of(first - 1).saturating_add(max_bytes as u64);
-        let fitting = self.slots.partition_point(|slot| slot.end <= limit);
+        let fits = |slot: &Slot| slot.end <= limit;
+        let fitting =
+            if self.slots.back().is_some_and(fits) { stop } else { self.slots.partition_point(fits) };
         let stop = fitting.clamp(start + 1, stop);
         self.slots.entries(start, stop)
     }
 
-    /// Appends one entry.
-    pub(super) fn push(&mut self, entry: Entry) {
-        let last = self.last();
-        assert!(
-            entry.id.index == last.index + 1 && entry.id.term >= last.term,
-            "entry {:?} does not follow {last:?}",
-            entry.id
-        );
-        let end = self.end_of(last.index) + entry.size() as u64;
-        self.slots.push_back(Slot { entry, end });
+    /// Appends a run of entries.
+    pub(super) fn extend(&mut self, entries: impl ExactSizeIterator<Item = Entry>) {
+        let mut last = self.last();
+        let mut end = self.end_of(last.index);
+        self.slots.extend(entries.map(move |entry| {
+            assert_follows(entry.id, last);
+            last = entry.id;
+            end += entry.size() as u64;
+            Slot { entry, end }
+        }));
     }
 
     /// Cuts off all entries from `from` on, and resets the marks of storage to the cut: the next
@@ -362,4 +365,9 @@ impl Log {
             self.slots.remove_first(in_memory as usize);
         }
     }
+}
+
+#[inline]
+fn assert_follows(id: EntryId, last: EntryId) {
+    assert!(id.index == last.index + 1 && id.term >= last.term, "entry {id:?} does not follow {last:?}");
 }

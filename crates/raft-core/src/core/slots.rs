@@ -43,19 +43,22 @@ impl Slots {
     }
 
     pub(super) fn back(&self) -> Option<&Slot> {
+        let last = self.blocks.back()?;
         // All of the only block may be removed.
-        self.len().checked_sub(1).and_then(|last| self.get(last))
+        last.last().filter(|_| self.blocks.len() > 1 || last.len() > self.removed)
     }
 
-    pub(super) fn push_back(&mut self, slot: Slot) {
-        match self.blocks.back_mut().filter(|block| block.len() < BLOCK) {
-            Some(block) => block.push(slot),
-            None => {
+    /// Appends `slots`, a block at a time.
+    #[inline]
+    pub(super) fn extend(&mut self, mut slots: impl ExactSizeIterator<Item = Slot>) {
+        while slots.len() > 0 {
+            if self.blocks.back().is_none_or(|block| block.len() == BLOCK) {
                 self.free_some();
-                let mut block = Vec::with_capacity(BLOCK);
-                block.push(slot);
-                self.blocks.push_back(block);
+                self.blocks.push_back(Vec::with_capacity(BLOCK));
             }
+            let block = self.blocks.back_mut().expect("there is a block with room");
+            let count = slots.len().min(BLOCK - block.len());
+            block.extend((0..count).map(|_| slots.next().expect("the length is exact")));
         }
     }
 
@@ -140,10 +143,10 @@ mod tests {
     fn many_removed_entries_are_freed_in_steps() {
         let mut slots = Slots::default();
         let count = 3 * FREED_BLOCKS * BLOCK;
-        (0..count as u64).for_each(|number| slots.push_back(slot(number)));
+        slots.extend((0..count).map(|number| slot(number as u64)));
         slots.remove_first(count);
         assert_eq!((slots.len(), slots.obsolete.len()), (0, 2 * FREED_BLOCKS));
-        slots.push_back(slot(count as u64));
+        slots.extend([slot(count as u64)].into_iter());
         assert_eq!(slots.obsolete.len(), FREED_BLOCKS, "a growing log frees more than it takes");
         slots.free_some();
         assert!(slots.obsolete.is_empty());
@@ -170,11 +173,11 @@ mod tests {
                     model.truncate(length);
                 }
                 _ => {
-                    for _ in 0..below([10, BLOCK, 3 * BLOCK][step % 3]) {
+                    slots.extend((0..below([10, BLOCK, 3 * BLOCK][step % 3])).map(|_| {
                         next += 1 + below(3) as u64;
-                        slots.push_back(slot(next));
                         model.push_back(next);
-                    }
+                        slot(next)
+                    }));
                 }
             }
             assert_eq!(slots.len(), model.len(), "step {step}");
@@ -201,7 +204,7 @@ mod tests {
         for number in 0..3 {
             let mut slot = slot(number);
             slot.entry.data = data.clone();
-            slots.push_back(slot);
+            slots.extend([slot].into_iter());
         }
         slots.remove_first(1);
         slots.remove_first(2);

@@ -28,7 +28,7 @@
 //! All numbers are little-endian, u64 where nothing is said. Entries and data are slices of the
 //! frame, not copies.
 
-use bytes::{Buf, BufMut, Bytes, BytesMut};
+use bytes::{Buf, BufMut, Bytes};
 
 use crate::core::{
     AppendEntries, AppendRejection, AppendResponse, Body, ConfState, Entry, EntryId, Heartbeat,
@@ -47,6 +47,9 @@ const CRC_END: usize = CRC_AT + 4;
 /// Bytes of a frame before its body.
 const HEAD_BYTES: usize = CRC_END + 8 * 3;
 const _: () = assert!(HEAD_BYTES == 32, "the byte map above says 32");
+
+/// Bytes of an entry before its data: kind, length and term.
+const ENTRY_HEAD: usize = 1 + 4 + 8;
 
 const KIND_MESSAGES: u8 = 1;
 const KIND_CHUNK: u8 = 2;
@@ -314,8 +317,8 @@ struct Head {
     to: NodeId,
 }
 
-fn begin(kind: u8, count: u16, cluster: u64, from: NodeId, to: NodeId, body: usize) -> BytesMut {
-    let mut out = BytesMut::with_capacity(HEAD_BYTES + body);
+fn begin(kind: u8, count: u16, cluster: u64, from: NodeId, to: NodeId, body: usize) -> Vec<u8> {
+    let mut out = Vec::with_capacity(HEAD_BYTES + body);
     out.put_u8(VERSION);
     out.put_u8(kind);
     out.put_u16_le(count);
@@ -330,10 +333,10 @@ fn frame_crc(frame: &[u8]) -> u32 {
     crc32c::crc32c_append(crc32c::crc32c(&frame[..CRC_AT]), &frame[CRC_END..])
 }
 
-fn finish(mut out: BytesMut) -> Bytes {
+fn finish(mut out: Vec<u8>) -> Bytes {
     let crc = frame_crc(&out);
     out[CRC_AT..CRC_END].copy_from_slice(&crc.to_le_bytes());
-    out.freeze()
+    Bytes::from(out)
 }
 
 fn open(cluster: u64, kind: u8, mut frame: Bytes) -> Result<(Head, Bytes), CodecError> {
@@ -370,13 +373,13 @@ fn finished(body: &Bytes) -> Result<(), CodecError> {
 fn message_bytes(message: &Message) -> usize {
     match &message.body {
         Body::AppendEntries(append) => {
-            40 + append.entries.iter().map(|entry| 13 + entry.data.len()).sum::<usize>()
+            40 + append.entries.iter().map(|entry| ENTRY_HEAD + entry.data.len()).sum::<usize>()
         }
         _ => 40,
     }
 }
 
-fn put_message(out: &mut BytesMut, message: &Message) {
+fn put_message(out: &mut Vec<u8>, message: &Message) {
     let mut head = |tag: u8, flags: u8| {
         out.put_u8(tag);
         out.put_u8(flags);
@@ -396,10 +399,12 @@ fn put_message(out: &mut BytesMut, message: &Message) {
             out.put_u32_le(append.entries.len() as u32);
             for (position, entry) in append.entries.iter().enumerate() {
                 debug_assert_eq!(entry.id.index, append.prev.index + 1 + position as u64);
-                out.put_u8(entry_kind_byte(entry.kind));
-                out.put_u32_le(entry.data.len() as u32);
-                out.put_u64_le(entry.id.term);
-                out.put_slice(&entry.data);
+                let mut head = [0; ENTRY_HEAD];
+                head[0] = entry_kind_byte(entry.kind);
+                head[1..5].copy_from_slice(&(entry.data.len() as u32).to_le_bytes());
+                head[5..].copy_from_slice(&entry.id.term.to_le_bytes());
+                out.extend_from_slice(&head);
+                out.extend_from_slice(&entry.data);
             }
         }
         Body::AppendResponse(AppendResponse::Accepted { match_index }) => {
@@ -448,7 +453,6 @@ fn get_message(body: &mut Bytes, head: &Head) -> Result<Message, CodecError> {
 }
 
 fn get_append(body: &mut Bytes) -> Result<AppendEntries, CodecError> {
-    const ENTRY_HEAD: usize = 1 + 4 + 8;
     let prev = get_id(body)?;
     let commit_index = get_u64(body)?;
     let count = get_u32(body)? as usize;
@@ -475,12 +479,12 @@ fn get_append(body: &mut Bytes) -> Result<AppendEntries, CodecError> {
     Ok(AppendEntries { prev, entries, commit_index })
 }
 
-fn put_id(out: &mut BytesMut, id: EntryId) {
+fn put_id(out: &mut Vec<u8>, id: EntryId) {
     out.put_u64_le(id.term);
     out.put_u64_le(id.index);
 }
 
-fn put_meta(out: &mut BytesMut, meta: &SnapshotMeta) {
+fn put_meta(out: &mut Vec<u8>, meta: &SnapshotMeta) {
     put_id(out, meta.last);
     out.put_u32_le(meta.conf.voters.len() as u32);
     for voter in &meta.conf.voters {

@@ -139,9 +139,8 @@ impl Core {
                 }
                 self.truncate(first.id.index);
             }
-            for entry in entries.drain(matching..) {
-                self.push(entry);
-            }
+            entries.drain(..matching);
+            self.extend(entries);
             self.note_agreement();
         }
         let RoleState::Follower(follower) = &mut self.role else { return };

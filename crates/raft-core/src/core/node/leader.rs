@@ -220,7 +220,7 @@ impl Core {
 
     pub(super) fn append(&mut self, kind: EntryKind, data: Bytes) {
         let id = EntryId { term: self.term, index: self.log.last().index + 1 };
-        self.push(Entry { id, kind, data });
+        self.extend(vec![Entry { id, kind, data }]);
     }
 
     /// Appends a client's commands, or rejects them with a reason.
@@ -236,9 +236,10 @@ impl Core {
         }
         let first = EntryId { term: self.term, index: self.log.last().index + 1 };
         let count = commands.len() as u64;
-        for command in commands {
-            self.append(EntryKind::Command, command);
-        }
+        self.log.extend(commands.into_iter().enumerate().map(move |(place, data)| {
+            let id = EntryId { index: first.index + place as Index, ..first };
+            Entry { id, kind: EntryKind::Command, data }
+        }));
         self.effects.push(Effect::Appended { tag, first, count });
     }
 

@@ -46,16 +46,20 @@ impl Core {
         Ok(self.log.last())
     }
 
-    /// Appends an entry to the log, and applies the list of members in it.
-    pub(super) fn push(&mut self, entry: Entry) {
-        let EntryId { index, .. } = entry.id;
-        let next = match entry.kind {
-            EntryKind::ConfChange => Membership::decode(&entry.data).map(Some),
-            EntryKind::Command | EntryKind::Noop => Ok(None),
-        };
-        self.log.push(entry);
-        match next {
-            Ok(Some(next)) if next.may_follow(self.membership()) => {
+    /// Appends entries to the log, and applies the lists of members in them.
+    pub(super) fn extend(&mut self, entries: Vec<Entry>) {
+        let changes: Vec<Entry> =
+            entries.iter().filter(|entry| entry.kind == EntryKind::ConfChange).cloned().collect();
+        self.log.extend(entries.into_iter());
+        for change in changes {
+            self.adopt_members(change.id.index, &change.data);
+        }
+    }
+
+    /// Applies the `list` of members in the entry at `index`.
+    fn adopt_members(&mut self, index: Index, list: &[u8]) {
+        match Membership::decode(list) {
+            Ok(next) if next.may_follow(self.membership()) => {
                 self.members.append(index, next);
                 if let RoleState::Leader(leader) = &mut self.role {
                     leader.follow_members(&self.members, self.config.id, index);
@@ -63,8 +67,7 @@ impl Core {
                     self.confirm_reads();
                 }
             }
-            Ok(Some(next)) => self.fatal(format!("entry {index} makes {next} of {}", self.membership())),
-            Ok(None) => {}
+            Ok(next) => self.fatal(format!("entry {index} makes {next} of {}", self.membership())),
             Err(error) => self.fatal(format!("entry {index} changes the members, but {error}")),
         }
     }
