@@ -10,7 +10,7 @@ use fiber_runtime::sync::Spin;
 use fiber_runtime::sync::channel::{Receiver, Sender};
 use fiber_runtime::{offload, time};
 
-use crate::core::{Entry, EntryId, EntryKind, Index, Membership, SnapshotMeta};
+use crate::core::{Entry, EntryId, EntryKind, Index, Membership, NodeId, SnapshotMeta};
 use crate::snapshot::SnapshotStore;
 use crate::wal::{Disk, WalError};
 
@@ -31,7 +31,7 @@ pub(super) enum ApplyJob<O> {
     /// Apply these.
     Entries(Vec<Entry>),
     /// These commands were appended by this node; their clients wait for the results.
-    Expect(Expectation<O>),
+    Expect(Vec<Expectation<O>>),
     /// A client forwards commands: keep results for it.
     KeepResults(Weak<Admission>),
     /// The leader has committed the commands of such a client.
@@ -118,7 +118,9 @@ impl<S: StateMachine, D: Disk> Apply<S, D> {
                         Ok(()) => self.snapshot_if_due(&mut machine),
                         Err(error) => return self.shared.fail(error),
                     },
-                    ApplyJob::Expect(expectation) => self.waiting.expect(expectation),
+                    ApplyJob::Expect(batches) => {
+                        batches.into_iter().for_each(|batch| self.waiting.expect(batch))
+                    }
                     ApplyJob::KeepResults(client) => self.results.keep_for(client, self.last.index),
                     ApplyJob::Claim(claim) => self.results.claim(claim),
                     ApplyJob::Read { index, replies } => self.readers.add(index, replies),
@@ -157,53 +159,61 @@ impl<S: StateMachine, D: Disk> Apply<S, D> {
         if self.has_traces {
             self.waiting.begin(time::now());
         }
-        let mut result = Ok(());
-        let (mut entries, mut unshown) = (entries.into_iter(), 0);
-        for position in 0..entries.len() {
-            if position % ENTRIES_PER_SLICE == 0 {
-                if unshown >= BYTES_PER_SHOW {
-                    unshown = 0;
-                    self.show(machine);
-                }
-                // The owner may run on this worker. Thousands of entries at once, as after a
-                // restart, would keep it from its ticks, and the cluster could lose its leader.
-                if position > 0 {
-                    fiber_runtime::yield_now();
-                }
-                machine.look_ahead(&entries.as_slice()[..ENTRIES_PER_SLICE.min(entries.len())]);
+        let mut entries = entries.into_iter();
+        let mut shown_bytes = self.bytes_since;
+        loop {
+            let result = self.apply_slice(machine, &mut entries, leader);
+            if result.is_err() || entries.as_slice().is_empty() {
+                self.show(machine);
+                return result;
             }
-            let entry = entries.next().expect("each position has an entry");
-            assert_eq!(entry.id.index, self.last.index + 1, "entries are applied in order");
+            if self.bytes_since - shown_bytes >= BYTES_PER_SHOW {
+                shown_bytes = self.bytes_since;
+                self.show(machine);
+            }
+            // The owner may run on this worker. Thousands of entries at once, as after a restart,
+            // would keep it from its ticks, and the cluster could lose its leader.
+            fiber_runtime::yield_now();
+        }
+    }
+
+    /// Applies up to [`ENTRIES_PER_SLICE`] of `entries`.
+    fn apply_slice(
+        &mut self,
+        machine: &mut S,
+        entries: &mut std::vec::IntoIter<Entry>,
+        leader: Option<NodeId>,
+    ) -> Result<(), ReplicaError> {
+        let count = ENTRIES_PER_SLICE.min(entries.len());
+        machine.look_ahead(&entries.as_slice()[..count]);
+        for entry in entries.take(count) {
             let size = entry.size() as u64;
-            let output = match entry.kind {
-                EntryKind::Command if entry.id.index <= self.durable => None,
-                EntryKind::Command => match machine.try_apply(entry.id, entry.data) {
-                    Ok(output) => Some(output),
-                    Err(source) => {
-                        result = Err(self.unknown_command(entry.id, source));
-                        break;
-                    }
-                },
+            let Entry { id, kind, data } = entry;
+            assert_eq!(id.index, self.last.index + 1, "entries are applied in order");
+            let output = match kind {
+                EntryKind::Command if id.index <= self.durable => None,
+                EntryKind::Command => {
+                    Some(machine.try_apply(id, data).map_err(|source| self.unknown_command(id, source))?)
+                }
                 EntryKind::ConfChange => {
-                    self.members = Membership::decode(&entry.data).expect("the core has read it");
+                    self.members = Membership::decode(&data).expect("the core has read it");
                     self.shared.set_cluster(self.members.cluster());
                     None
                 }
                 EntryKind::Noop => None,
             };
-            self.last = entry.id;
-            self.shared.apply_position.store(entry.id.index, Ordering::Relaxed);
+            self.last = id;
+            self.shared.apply_position.store(id.index, Ordering::Relaxed);
             self.entries_since += 1;
             self.bytes_since += size;
-            unshown += size;
-            if let Some(output) = self.waiting.applied(entry.id, output, leader) {
-                self.results.applied(entry.id.index, output);
+            if let Some(output) = self.waiting.applied(id, output, leader) {
+                self.results.applied(id.index, output);
             }
         }
-        self.show(machine);
-        result
+        Ok(())
     }
 
+    #[cold]
     fn unknown_command(&self, id: EntryId, source: io::Error) -> ReplicaError {
         let reason =
             format!("entry {} (term {}) is no command that this program knows: {source}", id.index, id.term);

@@ -80,7 +80,7 @@ pub(super) struct Proposal<O> {
 
 impl<O> Proposal<O> {
     pub(super) fn bytes(&self) -> usize {
-        self.commands.iter().map(Bytes::len).sum()
+        self.admission.bytes()
     }
 }
 

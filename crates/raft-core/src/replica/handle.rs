@@ -180,10 +180,12 @@ impl<S: StateMachine> Replica<S> {
     /// Checks the commands against the limits, and counts them as pending.
     pub(super) fn admit(&self, commands: &[Bytes]) -> Result<Admission, ProposeError> {
         let limit = self.config.max_command_bytes;
-        if let Some(bytes) = commands.iter().map(Bytes::len).find(|&bytes| bytes > limit) {
+        let bytes = commands.iter().map(Bytes::len).sum();
+        if bytes > limit
+            && let Some(bytes) = commands.iter().map(Bytes::len).find(|&bytes| bytes > limit)
+        {
             return Err(ProposeError::TooLarge { bytes, limit });
         }
-        let bytes = commands.iter().map(Bytes::len).sum();
         self.shared.gauge.admit(commands.len(), bytes).ok_or(ProposeError::Overloaded)
     }
 

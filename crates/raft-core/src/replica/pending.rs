@@ -61,6 +61,10 @@ impl Admission {
     pub(super) fn commands(&self) -> usize {
         self.commands
     }
+
+    pub(super) fn bytes(&self) -> usize {
+        self.bytes
+    }
 }
 
 impl Drop for Admission {
@@ -127,26 +131,17 @@ impl<O> Waiting<O> {
 
     /// Called when the entry `id` was applied, with this output if it was a command. Returns the
     /// output if no batch waits for it.
+    #[inline(always)]
     pub(super) fn applied(&mut self, id: EntryId, output: Option<O>, leader: Option<NodeId>) -> Option<O> {
         if let Some(front) = self.current.front_mut()
             && front.next().index == id.index
         {
             if front.first.term != id.term {
-                // Another leader's entry is committed here. A log that has it cannot have any later
-                // entry of this node's term either: the term's entries are contiguous (log
-                // matching, paper §5.3).
-                for lost in self.current.drain(..) {
-                    self.due.push(lose(lost, leader));
-                }
+                self.lose_current(leader);
             } else if let Some(output) = output {
                 front.outputs.push(output);
                 if front.outputs.len() as u64 == front.count {
-                    let done = self.current.pop_front().expect("it is the front");
-                    if let (Some(span), Some(began)) = (&done.span, self.began) {
-                        span.child("raft apply", SpanKind::Internal).began(began);
-                    }
-                    self.due.push((done.reply, Ok((done.first.index, done.outputs))));
-                    drop(done.admission);
+                    self.complete_front();
                 }
                 return None;
             }
@@ -154,6 +149,26 @@ impl<O> Waiting<O> {
         if self.earlier.is_empty() { output } else { self.applied_earlier(id, output, leader) }
     }
 
+    /// Called when the oldest batch has all its outputs.
+    #[inline(never)]
+    fn complete_front(&mut self) {
+        let done = self.current.pop_front().expect("a batch has its outputs");
+        if let (Some(span), Some(began)) = (&done.span, self.began) {
+            span.child("raft apply", SpanKind::Internal).began(began);
+        }
+        self.due.push((done.reply, Ok((done.first.index, done.outputs))));
+        drop(done.admission);
+    }
+
+    /// Called when another leader's entry is committed in the place of the oldest batch. A log that
+    /// has it cannot have any later entry of this node's term either: the term's entries are
+    /// contiguous (log matching, paper §5.3).
+    #[cold]
+    fn lose_current(&mut self, leader: Option<NodeId>) {
+        self.due.extend(self.current.drain(..).map(|lost| lose(lost, leader)));
+    }
+
+    #[cold]
     fn applied_earlier(&mut self, id: EntryId, mut output: Option<O>, leader: Option<NodeId>) -> Option<O> {
         let mut position = 0;
         while position < self.earlier.len() {

@@ -40,8 +40,8 @@ impl<O: Send + 'static, D: Disk> Owner<O, D> {
                     }
                 }
                 Effect::Send(message) => self.outgoing.entry(message.to).or_default().push(message),
-                Effect::Apply { entries } => self.apply.push(ApplyJob::Entries(entries)),
-                Effect::Restore { meta } => self.apply.push(ApplyJob::Restore(meta)),
+                Effect::Apply { entries } => self.advance_state(ApplyJob::Entries(entries)),
+                Effect::Restore { meta } => self.advance_state(ApplyJob::Restore(meta)),
                 Effect::SendSnapshot { to, term } => {
                     self.snapshots.send(to, term, &self.core, &mut self.apply, &self.sender)
                 }
@@ -84,9 +84,16 @@ impl<O: Send + 'static, D: Disk> Owner<O, D> {
             if let Some(span) = &mut span {
                 self.traces.appended(span, next.index - 1);
             }
-            let expectation = Expectation { first, count, outputs, reply, admission, span };
-            self.apply.push(ApplyJob::Expect(expectation));
+            self.expected.push(Expectation { first, count, outputs, reply, admission, span });
         }
+    }
+
+    /// Queues a job that decides proposals, after the clients that wait for them.
+    fn advance_state(&mut self, job: ApplyJob<O>) {
+        if !self.expected.is_empty() {
+            self.apply.push(ApplyJob::Expect(std::mem::take(&mut self.expected)));
+        }
+        self.apply.push(job);
     }
 
     fn rejected(&mut self, tag: Tag, reason: RejectReason) {

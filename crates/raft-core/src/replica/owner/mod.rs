@@ -36,6 +36,7 @@ use crate::replica::event::ReplicaEvent;
 use crate::replica::evicted::Loads;
 use crate::replica::members::Steward;
 use crate::replica::outbox::Outbox;
+use crate::replica::pending::Expectation;
 use crate::replica::reads::Points;
 use crate::replica::shared::Shared;
 use crate::replica::status::ReplicaCounters;
@@ -93,6 +94,8 @@ pub(super) struct Owner<O, D: Disk> {
     wal: Outbox<WalJob>,
     apply: Outbox<ApplyJob<O>>,
     requests: Requests<O>,
+    /// Appended proposals. The apply fiber gets them with its next entries, so it is woken once.
+    expected: Vec<Expectation<O>>,
     snapshots: Snapshots<D>,
     ticker: Ticker,
     watchdog: Watchdog,
@@ -161,6 +164,7 @@ impl<O: Send + 'static, D: Disk> Owner<O, D> {
             sender: parts.sender,
             wal: Outbox::new(parts.wal),
             apply: Outbox::new(parts.apply),
+            expected: Vec::new(),
             persisted: 0,
             writing: 0,
             outgoing: BTreeMap::new(),

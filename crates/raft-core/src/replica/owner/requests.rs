@@ -1,9 +1,7 @@
 //! The proposals and reads of clients, from their arrival until the core has answered them.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, VecDeque};
 use std::time::Instant;
-
-use fiber_runtime::time;
 
 use crate::core::{Core, EntryId, Event, RejectReason, Role, Tag};
 use crate::replica::appender::Place;
@@ -21,8 +19,8 @@ const MAX_HELD_BYTES: usize = 256 << 10;
 pub(super) struct Requests<O> {
     max_merged_bytes: usize,
     last_tag: Tag,
-    /// Proposals that the core has and has not answered yet: it answers within the round.
-    proposed: BTreeMap<Tag, Vec<Client<O>>>,
+    /// Proposals that the core has and has not answered yet: it answers in order, within the round.
+    proposed: VecDeque<(Tag, Vec<Client<O>>)>,
     /// Reads that the core has; they wait for a majority.
     reading: BTreeMap<Tag, Vec<ReadRequest>>,
     /// Proposals that the core does not have yet, see [`Requests::propose`].
@@ -36,7 +34,7 @@ impl<O> Requests<O> {
         Requests {
             max_merged_bytes,
             last_tag: 1,
-            proposed: BTreeMap::new(),
+            proposed: VecDeque::new(),
             reading: BTreeMap::new(),
             proposals: Vec::new(),
             reads: Vec::new(),
@@ -62,14 +60,17 @@ impl<O> Requests<O> {
     /// the log nor the followers could start with them earlier. They then share one write, one
     /// frame to each peer and one answer. Large entries do not wait: sending them takes longer than
     /// a sync.
-    pub(super) fn propose(&mut self, core: &mut Core, is_writing: bool) {
+    pub(super) fn propose(&mut self, core: &mut Core, is_writing: bool, now: Instant) {
+        if self.proposals.is_empty() {
+            return;
+        }
         let may_hold = is_writing && core.role() == Role::Leader;
         if may_hold && self.proposals.iter().map(Proposal::bytes).sum::<usize>() < MAX_HELD_BYTES {
             return;
         }
-        let now = time::now();
         let mut group = Group::default();
-        for mut proposal in std::mem::take(&mut self.proposals) {
+        let mut proposals = std::mem::take(&mut self.proposals);
+        for mut proposal in proposals.drain(..) {
             if let Some(place) = proposal.place.take() {
                 self.propose_group(core, std::mem::take(&mut group));
                 self.propose_at(core, &place, proposal, now);
@@ -86,6 +87,7 @@ impl<O> Requests<O> {
             }
         }
         self.propose_group(core, group);
+        self.proposals = proposals;
     }
 
     /// Passes a proposal to the core if it is appended at `place` or not at all.
@@ -111,17 +113,15 @@ impl<O> Requests<O> {
             return;
         }
         let tag = self.tag();
-        let replaced = self.proposed.insert(tag, group.clients);
-        assert!(replaced.is_none(), "two proposals have the tag {tag}");
+        self.proposed.push_back((tag, group.clients));
         core.step(Event::Propose { tag, commands: group.commands });
     }
 
     /// Passes the reads of this round to the core, as one read.
-    pub(super) fn read(&mut self, core: &mut Core) {
-        let now = time::now();
-        let mut reads = std::mem::take(&mut self.reads);
-        reads.retain(|read| read.deadline > now);
-        if !reads.is_empty() {
+    pub(super) fn read(&mut self, core: &mut Core, now: Instant) {
+        self.reads.retain(|read| read.deadline > now);
+        if !self.reads.is_empty() {
+            let reads = self.reads.drain(..).collect();
             let tag = self.tag();
             let replaced = self.reading.insert(tag, reads);
             assert!(replaced.is_none(), "two reads have the tag {tag}");
@@ -136,7 +136,7 @@ impl<O> Requests<O> {
 
     /// Answers the clients of a rejected proposal or read. Returns the reason as that of a read.
     pub(super) fn reject(&mut self, tag: Tag, reason: RejectReason) -> ReadError {
-        for mut client in self.proposed.remove(&tag).unwrap_or_default() {
+        for mut client in self.take_proposed(tag).unwrap_or_default() {
             if let Some(span) = &mut client.span {
                 span.fail("not_appended");
             }
@@ -160,7 +160,11 @@ impl<O> Requests<O> {
 
     /// Returns the clients of a proposal that the core has appended.
     pub(super) fn take_clients(&mut self, tag: Tag) -> Vec<Client<O>> {
-        self.proposed.remove(&tag).unwrap_or_else(|| panic!("no proposal has the tag {tag}"))
+        self.take_proposed(tag).unwrap_or_else(|| panic!("the oldest proposal does not have the tag {tag}"))
+    }
+
+    fn take_proposed(&mut self, tag: Tag) -> Option<Vec<Client<O>>> {
+        self.proposed.pop_front_if(|(oldest, _)| *oldest == tag).map(|(_, clients)| clients)
     }
 
     /// Returns the reads that the core has confirmed. `None` for the tag of a read point.

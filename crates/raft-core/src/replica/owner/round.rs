@@ -31,7 +31,8 @@ impl<O: Send + 'static, D: Disk> Owner<O, D> {
                 self.events.try_recv_many(&mut gathered, MAX_GATHERED_EVENTS);
             }
             self.core.set_time(time::since_boot());
-            let ticks = self.ticker.take_due(time::now());
+            let now = time::now();
+            let ticks = self.ticker.take_due(now);
             // All but the last tick passed before the events arrived.
             for _ in 1..ticks {
                 self.core.step(Event::Tick);
@@ -42,9 +43,9 @@ impl<O: Send + 'static, D: Disk> Owner<O, D> {
             for event in gathered.drain(..) {
                 self.handle(event);
             }
-            self.requests.propose(&mut self.core, self.writing > self.persisted);
-            self.requests.read(&mut self.core);
-            for peer in std::mem::take(&mut self.unreachable) {
+            self.requests.propose(&mut self.core, self.writing > self.persisted, now);
+            self.requests.read(&mut self.core, now);
+            while let Some(peer) = self.unreachable.pop_first() {
                 self.core.step(Event::Unreachable { peer });
             }
             if ticks > 0 {
@@ -52,7 +53,6 @@ impl<O: Send + 'static, D: Disk> Owner<O, D> {
                 self.watch_jobs(ticks);
                 self.core.step(Event::Tick);
             }
-            let now = time::now();
             self.points.work(&mut self.core, now);
             self.steward.work(&mut self.core, &self.shared, &*self.transport, now);
             self.carry_out();

@@ -39,3 +39,19 @@ fn nothing_is_appended_in_another_term_or_at_a_follower() {
         cluster.end();
     });
 }
+
+#[test]
+fn the_state_machine_of_the_leader_gets_the_very_bytes_that_were_appended() {
+    simulate(43, plain, |cluster| {
+        let leader = cluster.leader();
+        let index = cluster.propose(leader, &[1]).unwrap()[0] + 1;
+        let Process { replica, shown, .. } = cluster.machines[leader].process.as_ref().unwrap();
+        let buffer = Bytes::from(vec![7; 300 * 8]);
+        let commands = buffer.chunks(8).map(|command| buffer.slice_ref(command)).collect();
+        let mut appender = replica.append_at(EntryId { term: replica.standing().1, index });
+        appender.append(commands, soon()).wait().unwrap();
+        let lines = shown.lock(|lines| lines.clone());
+        assert!(lines[1..].iter().map(|(_, line)| line.as_ptr()).eq(buffer.chunks(8).map(<[u8]>::as_ptr)));
+        cluster.end();
+    });
+}
