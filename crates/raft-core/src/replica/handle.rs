@@ -219,6 +219,9 @@ impl<S: StateMachine> Replica<S> {
     /// has applied all entries. This node must lead, unless the handle is
     /// [`Replica::with_forwarding`].
     ///
+    /// If this node is the only voter and has applied what is committed, the call returns at once,
+    /// and does not yield.
+    ///
     /// # Errors
     /// A read may always be retried.
     pub fn read_barrier(&self, deadline: Instant) -> Result<Index, ReadError> {
@@ -227,6 +230,10 @@ impl<S: StateMachine> Replica<S> {
 
     pub(super) fn read_here(&self, deadline: Instant) -> Result<Index, ReadError> {
         let _span = self.span("raft read");
+        if let Some(index) = self.shared.immediate_read_index() {
+            self.shared.count_reads(1);
+            return Ok(index);
+        }
         let (reply, client) = oneshot::channel();
         let read = ReplicaEvent::Read(ReadRequest { deadline, reply });
         await_read(self.events.send_until(read, deadline), &client, deadline)
@@ -251,6 +258,7 @@ impl<S: StateMachine> Replica<S> {
     }
 
     /// The role of this node, the term, and its leader. Cheaper than [`Replica::status`].
+    #[inline]
     pub fn standing(&self) -> (Role, Term, Option<NodeId>) {
         self.shared.standing()
     }

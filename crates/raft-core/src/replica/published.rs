@@ -44,6 +44,7 @@ impl<const N: usize> Numbers<N> {
     }
 
     /// Returns the numbers of one call of [`Numbers::set`].
+    #[inline]
     pub(super) fn get(&self) -> [u64; N] {
         loop {
             let before = self.sequence.load(Ordering::SeqCst);
@@ -56,6 +57,7 @@ impl<const N: usize> Numbers<N> {
         }
     }
 
+    #[inline]
     fn load(&self) -> [u64; N] {
         std::array::from_fn(|at| self.numbers[at].load(Ordering::Relaxed))
     }

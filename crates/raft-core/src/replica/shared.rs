@@ -14,7 +14,7 @@ use crate::wal::WalStats;
 use super::error::ReplicaError;
 use super::failures::{Activity, Hangs};
 use super::pending::Gauge;
-use super::published::{Copies, Numbers};
+use super::published::{Apart, Copies, Numbers};
 use super::reads::{Freshness, Stamp};
 use super::snapshot_health::SnapshotFailures;
 use super::status::{ReplicaCounters, ReplicaStatus};
@@ -37,6 +37,10 @@ pub(super) struct Shared {
     lease_until: Numbers<1>,
     /// Written by the owner, before it tells any other node.
     commit_index: Numbers<1>,
+    /// 1 if this node leads as the only voter. Written by the owner, after `commit_index`.
+    leads_alone: Numbers<1>,
+    /// Confirmed reads. Relaxed: it publishes nothing.
+    reads: Apart<AtomicU64>,
     /// The role's place in [`ROLES`], the term, whether a leader is known, and the leader. Written
     /// by the owner, as is `last_entry`.
     standing: Numbers<4>,
@@ -140,6 +144,8 @@ impl Shared {
             awaits_applied: AtomicBool::new(true),
             lease_until: Numbers::new(),
             commit_index: Numbers::new(),
+            leads_alone: Numbers::new(),
+            reads: Apart::default(),
             standing: Numbers::new(),
             last_entry: Numbers::new(),
             freshness: Freshness::new(),
@@ -262,6 +268,23 @@ impl Shared {
         self.commit_index.set([index]);
     }
 
+    pub(super) fn set_leads_alone(&self, leads_alone: bool) {
+        self.leads_alone.set([leads_alone.into()]);
+    }
+
+    /// Returns the index of a read that has nothing to wait for: this node leads as the only voter,
+    /// and has applied what is committed. A learner may have shown that much.
+    pub(super) fn immediate_read_index(&self) -> Option<Index> {
+        if self.leads_alone.get() == [0] || self.is_stopping() {
+            return None;
+        }
+        Some(self.commit_index()).filter(|index| *index <= self.applied())
+    }
+
+    pub(super) fn count_reads(&self, count: u64) {
+        self.reads.0.fetch_add(count, Ordering::Relaxed);
+    }
+
     /// Whether this node leads, and no other leader could have acknowledged anything before this
     /// call.
     pub(super) fn has_lease(&self) -> bool {
@@ -293,6 +316,7 @@ impl Shared {
         }
     }
 
+    #[inline]
     pub(super) fn standing(&self) -> (Role, Term, Option<NodeId>) {
         let [role, term, has_leader, leader] = self.standing.get();
         (ROLES[role as usize], term, (has_leader != 0).then_some(NodeId(leader)))
@@ -355,6 +379,7 @@ impl Shared {
         status.wal_bytes = wal.bytes;
         status.wal = wal;
         status.pending_commands = self.gauge.commands();
+        status.counters.reads = self.reads.0.load(Ordering::Relaxed);
         status.counters.refused = self.refused.load(Ordering::Relaxed);
         status.counters.snapshots_sent = self.snapshots_sent.load(Ordering::Relaxed);
         status.counters.snapshots_installed = self.snapshots_installed.load(Ordering::Relaxed);

@@ -257,6 +257,15 @@ impl Core {
         matches!(&self.role, RoleState::Leader(leader) if leader.term_committed).then(|| self.log.commit())
     }
 
+    /// Whether [`Core::read_index`] needs no confirmation, because this leader is the only voter of
+    /// committed members. Another node can lead only after this one has appended a change of them.
+    #[cfg(feature = "replica")]
+    pub(crate) fn leads_alone(&self) -> bool {
+        !self.failed
+            && self.read_index().is_some_and(|commit| commit >= self.members.index())
+            && self.membership().quorum().voters().eq([self.config.id])
+    }
+
     /// Queues a read, see [`ReadQueue`].
     pub(super) fn read(&mut self, tag: Tag) {
         let RoleState::Leader(leader) = &mut self.role else { return self.reject_not_leader(tag) };

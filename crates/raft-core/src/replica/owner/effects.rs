@@ -21,6 +21,8 @@ impl<O: Send + 'static, D: Disk> Owner<O, D> {
         self.shared.set_lease(self.core.lease_until());
         // Must happen before any other node can show what is committed.
         self.shared.set_commit_index(self.core.commit_index());
+        // Must happen after that, and before any message is sent that names another voter.
+        self.shared.set_leads_alone(self.core.leads_alone());
         if let Some(observer) = &self.config.observer {
             observer.stepped(&effects);
         }
@@ -105,7 +107,7 @@ impl<O: Send + 'static, D: Disk> Owner<O, D> {
         let Some(reads) = self.requests.take_reads(tag) else {
             return self.points.confirmed(tag, self.core.term(), Ok(index));
         };
-        self.counters.reads += reads.len() as u64;
+        self.shared.count_reads(reads.len() as u64);
         let replies = reads.into_iter().map(|read| read.reply);
         if index <= self.shared.applied() {
             for reply in replies {

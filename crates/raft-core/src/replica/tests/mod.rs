@@ -35,6 +35,9 @@ type Lines = Arc<Vec<(EntryId, Bytes)>>;
 /// A command that only a newer [`Ledger`] knows.
 const NEWER: u64 = u64::MAX;
 
+/// A command that takes half a second.
+const SLOW: u64 = u64::MAX - 1;
+
 /// A state machine that keeps every command, with its position.
 #[derive(Clone, Default)]
 struct Ledger {
@@ -54,6 +57,10 @@ impl StateMachine for Ledger {
     fn try_apply(&mut self, id: EntryId, command: Bytes) -> io::Result<Index> {
         match u64::from_le_bytes(command[..].try_into().unwrap_or_default()) {
             NEWER if !self.is_newer => Err(io::Error::other("only a newer release knows it")),
+            SLOW => {
+                time::sleep(Duration::from_millis(500));
+                Ok(self.apply(id, command))
+            }
             _ => Ok(self.apply(id, command)),
         }
     }

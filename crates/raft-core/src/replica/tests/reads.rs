@@ -227,3 +227,85 @@ fn a_leader_with_a_lease_shows_no_less_than_a_follower_has_shown() {
         writer.join().unwrap().unwrap();
     });
 }
+
+/// Runs `body` on node 0 as the only voter, with node 1 as a learner.
+fn alone(seed: u64, body: impl FnOnce(&mut Cluster, Replica<Ledger>) + Send + 'static) {
+    far(seed, 1, 2, |cluster, leader, _| {
+        let replica = cluster.replica(leader).clone();
+        body(cluster, replica);
+    });
+}
+
+fn shortly() -> Instant {
+    time::now() + Duration::from_millis(20)
+}
+
+#[test]
+fn the_only_voter_reads_without_its_owner_even_while_its_disk_hangs() {
+    alone(13, |cluster, replica| {
+        let applied = replica.applied_index();
+        cluster.machines[0].disk.set_hanging(true);
+        assert!(replica.propose(vec![command(1)], shortly()).is_err());
+        // The owner would drop a read with this deadline.
+        assert_eq!(replica.read_barrier(time::now()), Ok(applied));
+        assert_eq!(replica.status().counters.reads, 1);
+        assert!(matches!(cluster.replica(1).read_barrier(soon()), Err(ReadError::NotLeader { .. })));
+        cluster.machines[0].disk.set_hanging(false);
+    });
+}
+
+#[test]
+fn the_only_voter_waits_for_its_state_machine() {
+    alone(14, |cluster, replica| {
+        assert!(replica.propose(vec![command(SLOW)], shortly()).is_err());
+        assert_eq!(replica.read_barrier(shortly()), Err(ReadError::TimedOut));
+        replica.read_barrier(soon()).unwrap();
+        assert_eq!(cluster.lines(0), [0, SLOW]);
+    });
+}
+
+#[test]
+fn a_read_needs_the_second_voter_as_soon_as_its_promotion_is_appended() {
+    alone(15, |cluster, replica| {
+        cluster.net.starved.lock(|starved| *starved = Some(NodeId(1)));
+        let promote = |members: &mut Membership| {
+            members.set(members.get(NodeId(1)).unwrap().clone().with(crate::core::Standing::Voter));
+        };
+        let result = replica.change_members(promote, shortly());
+        assert!(matches!(result, Err(ChangeError::OutcomeUnknown { .. })), "{result:?}");
+        assert_eq!(replica.read_barrier(shortly()), Err(ReadError::TimedOut));
+    });
+}
+
+#[test]
+fn the_only_voter_reads_in_a_new_term_only_after_its_first_commit() {
+    alone(16, |cluster, _| {
+        cluster.crash(0);
+        cluster.start(0);
+        let slow = Duration::from_millis(60);
+        cluster.machines[0].disk.set_sync_latency(slow, slow);
+        let replica = cluster.replica(0);
+        assert_eq!(replica.wait_leader(soon()), Some(NodeId(0)));
+        assert_eq!(replica.read_barrier(shortly()), Err(ReadError::TimedOut));
+        replica.read_barrier(soon()).unwrap();
+        assert_eq!(cluster.lines(0), [0]);
+    });
+}
+
+#[test]
+fn the_only_voter_refuses_reads_after_a_stop_a_kill_or_a_failed_fsync() {
+    let ends: [fn(&mut Cluster); 3] = [
+        |cluster| cluster.replica(0).clone().stop(),
+        |cluster| cluster.kill(0),
+        |cluster| {
+            cluster.machines[0].disk.fail_sync_after(0);
+            cluster.propose(0, &[1]).unwrap_err();
+        },
+    ];
+    for end in ends {
+        alone(17, move |cluster, replica| {
+            end(cluster);
+            assert_eq!(replica.read_barrier(soon()), Err(ReadError::Stopped));
+        });
+    }
+}
