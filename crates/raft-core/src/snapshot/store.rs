@@ -20,6 +20,9 @@ const BUFFER_BYTES: usize = 256 << 10;
 /// another. The last chunk of a transfer would wait, too.
 pub(super) const SYNC_BYTES: u64 = 256 << 10;
 
+/// Bytes that are read for a header at first. Only very long lists of members need more.
+const USUAL_HEADER_BYTES: usize = 4 << 10;
+
 /// Suffix of the names of files that are being received.
 pub(super) const PART: &str = ".part";
 
@@ -373,9 +376,14 @@ impl<D: Disk> SnapshotFile<D> {
         if bytes > limit {
             return Err(SnapshotError::TooLarge { bytes, limit });
         }
-        let mut start = vec![0; format::MAX_HEADER_BYTES.min(bytes as usize)];
-        twice(|| file.read_exact_at(&mut start, 0)).map_err(SnapshotError::read("read", &path))?;
-        let format::Header { meta, members, bytes: header } = format::decode_header(&path, &start)?;
+        let read_start = |length: usize| {
+            let mut start = vec![0; length.min(bytes as usize)];
+            twice(|| file.read_exact_at(&mut start, 0)).map_err(SnapshotError::read("read", &path))?;
+            Ok::<_, SnapshotError>(start)
+        };
+        let format::Header { meta, members, bytes: header } =
+            format::decode_header(&path, &read_start(USUAL_HEADER_BYTES)?)
+                .or_else(|_| format::decode_header(&path, &read_start(format::MAX_HEADER_BYTES)?))?;
         let header = header as u64;
         if header + (format::TRAILER_BYTES as u64) > bytes {
             return Err(SnapshotError::corrupt(&path, "a header and a trailer", format!("{bytes} bytes")));

@@ -462,6 +462,19 @@ fn a_snapshot_names_all_members_and_damage_is_noticed() {
 }
 
 #[test]
+fn a_long_list_of_members_is_read_whole() {
+    let store = store(&SimDisk::new(1));
+    let member = |id| {
+        let mut member = Member::new(NodeId(id)).with(Standing::Voter);
+        member.addresses = vec!["a".repeat(500); 16];
+        member
+    };
+    let members = Membership::new(5, [0, 2].map(member));
+    store.create_with(&meta(1, 5), &members).unwrap().finish().unwrap();
+    assert_eq!(store.reader(meta(1, 5).last).unwrap().members(), &members);
+}
+
+#[test]
 fn a_snapshot_of_plain_voters_can_be_read_by_earlier_releases() {
     let disk = SimDisk::new(1);
     let store = store(&disk);
