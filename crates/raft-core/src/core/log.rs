@@ -15,19 +15,23 @@
 //! may be past `persisted`. The state machine gets only entries that are both committed and
 //! durable. This module also finds conflicts (paper §5.3).
 //!
-//! With a limit of memory, the oldest applied entries are *evicted*: only their terms and sizes
-//! stay (`marks`), and the driver reads them back for a follower that lags. Without a limit the
-//! edge is the base.
+//! With a limit of memory, applied entries are *evicted* once the live followers have them, or at
+//! the limit: only their terms and sizes stay (`marks`), and the driver reads them back for a
+//! follower that lags. Without a limit the edge is the base.
 //!
 //! Left out: applying entries that are committed but not yet durable here. It would save a slow
 //! leader some latency, but would let snapshots run ahead of the log.
 
-use super::marks::Marks;
+use super::marks::{MARK_BYTES, Marks};
 use super::slots::{Slot, Slots};
 use super::types::{Entry, EntryId, Index, Term};
 
 /// Memory of an entry besides [`Entry::size`], whose fixed part stands for the allocation.
 const SLOT_BYTES: u64 = size_of::<Slot>() as u64;
+
+/// The *tail* takes up to the limit of memory divided by this. It stays even if no follower lacks
+/// it: so a new leader seldom reads its disk, and entries are evicted many at a time.
+const TAIL_DIVISOR: u64 = 32;
 
 /// See the module's documentation.
 ///
@@ -283,23 +287,46 @@ impl Log {
     pub(super) fn applied_to(&mut self, index: Index) {
         assert!(index <= self.applying, "applied up to {index}, but only {} was handed out", self.applying);
         self.applied = self.applied.max(index);
-        self.evict();
     }
 
-    /// Evicts the oldest entries if the applied ones take too much memory. It frees an eighth of
-    /// the limit in addition, so that it is seldom needed.
-    fn evict(&mut self) {
+    /// Evicts applied entries: those before the tail up to `replicated`, and others at the limit of
+    /// memory. It frees more than it must, so that it is seldom needed.
+    pub(super) fn evict(&mut self, replicated: Index) {
+        let Some(limit) = self.memory_limit else { return };
         let done = self.applied.min(self.persisted);
-        let Some(limit) = self.memory_limit.filter(|limit| self.memory_between(0, done) > *limit) else {
-            return;
-        };
-        let edge = self.edge();
-        let target = self.last_where(|index| self.memory_between(index, done) > limit / 8 * 7).max(edge) + 1;
-        let count = (target - edge) as usize;
-        for place in 0..count {
-            self.evicted.push(&self.slots.get(place).expect("applied entries are in the log").entry);
+        let memory = self.memory_between(0, done);
+        if memory > limit {
+            self.evict_to(self.edge_for(limit / 8 * 7, done));
         }
-        self.slots.remove_first(count);
+        let tail = limit / TAIL_DIVISOR;
+        if memory > tail && replicated > self.edge() {
+            self.evict_to(self.edge_for(tail / 2, done).min(replicated));
+        }
+    }
+
+    /// Returns the first entry in memory after which those up to `done` take at most `bytes`.
+    fn edge_for(&self, bytes: u64, done: Index) -> Index {
+        let end = self.end_of(done);
+        let leaves_more = |slot: &Slot| {
+            let index = slot.entry.id.index;
+            index < done && end - slot.end + (done - index) * SLOT_BYTES > bytes
+        };
+        done.min(self.edge() + self.slots.partition_point(leaves_more) as Index + 1)
+    }
+
+    /// Replaces the entries up to `target` by marks, a run of one term at a time.
+    fn evict_to(&mut self, target: Index) {
+        while self.edge() < target {
+            let first = self.slots.get(0).expect("applied entries are in the log");
+            let count = self.slots.partition_point(|Slot { entry, end }| {
+                entry.id.index <= target
+                    && entry.id.term <= first.entry.id.term
+                    && *end <= first.end + MARK_BYTES
+            });
+            let last = self.slots.get(count - 1).expect("the run has the first entry");
+            self.evicted.push_run(last.entry.id, last.end);
+            self.slots.remove_first(count);
+        }
         self.drop_to(self.stored_after.min(target));
     }
 
@@ -324,7 +351,7 @@ impl Log {
         self.drop_to(trailing.min(needed).min(snapshot).min(self.applied).min(self.persisted));
         self.snapshot = self.snapshot.max(snapshot);
         // A short tail stays in memory only, so that a small log takes little disk.
-        let is_short = |limit| self.memory_between(0, self.last().index) <= limit / 2;
+        let is_short = |limit| self.memory_between(0, self.last().index) <= limit / TAIL_DIVISOR;
         if self.base().index == self.edge() && needed >= snapshot && self.memory_limit.is_none_or(is_short) {
             self.stored_after = self.snapshot;
         }
@@ -370,4 +397,27 @@ impl Log {
 #[inline]
 fn assert_follows(id: EntryId, last: EntryId) {
     assert!(id.index == last.index + 1 && id.term >= last.term, "entry {id:?} does not follow {last:?}");
+}
+
+#[cfg(all(test, feature = "replica"))]
+mod tests {
+    use super::*;
+    use crate::core::types::EntryKind;
+
+    #[test]
+    fn eviction_follows_the_followers_within_the_limit_and_keeps_terms_and_unapplied_entries() {
+        let id = |index| EntryId { term: 1 + index / 70, index };
+        // Each entry takes 1,000 bytes of memory.
+        let data = bytes::Bytes::from(vec![0; 1000 - 32 - SLOT_BYTES as usize]);
+        let entry = |index| Entry { id: id(index), kind: EntryKind::Command, data: data.clone() };
+        let mut log = Log::new(Marks::new(id(0)), (1..=1000).map(entry).collect(), 1000, 900);
+        log.limit_memory(640_000);
+        for (replicated, edge) in [(0, 340), (300, 340), (500, 500), (0, 500), (Index::MAX, 890)] {
+            log.evict(replicated);
+            assert_eq!(log.edge(), edge);
+            assert!((0..=1000).all(|index| log.contains(id(index))));
+            assert_eq!(log.bytes_between(0, edge), edge * entry(1).size() as u64);
+            assert!(log.slice(edge + 1, 1000, usize::MAX).into_iter().eq((edge + 1..=1000).map(entry)));
+        }
+    }
 }

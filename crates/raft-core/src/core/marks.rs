@@ -2,10 +2,10 @@
 
 use std::collections::VecDeque;
 
-use super::types::{Entry, EntryId, Index, Term};
+use super::types::{EntryId, Index, Term};
 
 /// A mark stands for about so many bytes of entries, unless their term ends before.
-const MARK_BYTES: u64 = 1 << 20;
+pub(super) const MARK_BYTES: u64 = 1 << 20;
 
 /// The last of some entries of one term, with the bytes of the log up to its end.
 #[derive(Clone, Copy, Debug)]
@@ -64,14 +64,23 @@ impl Marks {
     }
 
     /// Adds the entry after the edge.
-    pub(crate) fn push(&mut self, entry: &Entry) {
+    #[cfg(any(test, feature = "replica"))]
+    pub(crate) fn push(&mut self, entry: &super::types::Entry) {
         let last = self.last();
         assert_eq!(entry.id.index, last.id.index + 1, "marked entries are contiguous");
+        self.push_run(entry.id, last.end + entry.size() as u64);
+    }
+
+    /// Adds the entries after the edge up to `id`, which all have its term. `end` are the bytes of
+    /// the log up to it.
+    pub(super) fn push_run(&mut self, id: EntryId, end: u64) {
+        let last = self.last();
+        assert!(id.index > last.id.index, "a run up to {id:?} follows {:?}", last.id);
         let before = self.0.len().checked_sub(2).map(|place| self.0[place]);
-        if last.id.term == entry.id.term && before.is_some_and(|before| last.end - before.end < MARK_BYTES) {
+        if last.id.term == id.term && before.is_some_and(|before| last.end - before.end < MARK_BYTES) {
             self.0.pop_back();
         }
-        self.0.push_back(Mark { id: entry.id, end: last.end + entry.size() as u64 });
+        self.0.push_back(Mark { id, end });
     }
 
     /// Makes `base` the base. It is the present one, or one of the entries.
@@ -102,7 +111,7 @@ mod tests {
     use bytes::Bytes;
 
     use super::*;
-    use crate::core::types::EntryKind;
+    use crate::core::types::{Entry, EntryKind};
 
     #[test]
     fn few_marks_know_every_term_and_about_every_size() {

@@ -5,11 +5,11 @@ use std::collections::VecDeque;
 use super::types::Entry;
 
 /// Entries in a block.
-const BLOCK: usize = 1024;
+const BLOCK: usize = 128;
 
 /// Blocks that are freed at once. Freeing a million entries would stop a node for tens of
 /// milliseconds.
-const FREED_BLOCKS: usize = 8;
+const FREED_BLOCKS: usize = 64;
 
 /// An entry, with the bytes of the log up to its end: the size of any range is a subtraction.
 #[derive(Debug)]

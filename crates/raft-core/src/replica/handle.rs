@@ -281,8 +281,9 @@ impl<S: StateMachine> Replica<S> {
         self.shared.applied()
     }
 
-    /// Bytes that the entries of the log take in memory, their bookkeeping included: up to 8 MiB of
-    /// applied entries, and all that are not applied yet. Older entries are only on disk.
+    /// Bytes that the entries of the log take in memory, their bookkeeping included: all that are
+    /// not applied yet, and up to 256 KiB of applied entries, or 8 MiB while a live follower lacks
+    /// them. Older entries are only on disk.
     pub fn log_memory_bytes(&self) -> u64 {
         self.shared.log_memory_bytes.load(Ordering::Relaxed)
     }

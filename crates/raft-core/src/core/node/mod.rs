@@ -34,6 +34,7 @@ use super::log::Log;
 use super::marks::Marks;
 use super::membership::{Membership, Tracker};
 use super::message::{AppendRejection, AppendResponse, Body, HeartbeatResponse, Message, VoteResponse};
+use super::progress::ReplicationState;
 use super::random::Random;
 use super::status::{PeerStatus, Status};
 use super::types::{
@@ -437,6 +438,7 @@ impl Core {
 
     fn tick(&mut self) {
         self.log.free_some();
+        self.evict();
         self.commit_write_due = true;
         self.election_elapsed += 1;
         self.distance.holds_back = self.distance.holds_back.saturating_sub(1);
@@ -628,6 +630,14 @@ impl Core {
             self.note_apply_progress();
         }
         self.log.applied_to(index);
+        self.evict();
+    }
+
+    /// Evicts the applied entries that no live follower lacks.
+    fn evict(&mut self) {
+        let is_live = |peer: &PeerStatus| peer.recent_active || peer.state == ReplicationState::Replicate;
+        let replicated = self.peers().filter(is_live).map(|peer| peer.match_index).min();
+        self.log.evict(replicated.unwrap_or(Index::MAX));
     }
 
     fn snapshot_saved(&mut self, meta: &SnapshotMeta) {
@@ -643,6 +653,10 @@ impl Core {
             };
             // A leader may hold this much in any case.
             let needed = needed.map(|after| (after, self.config.max_uncommitted_bytes));
+            if needed.is_none() && self.membership().members().len() == 1 {
+                // No follower will ask for trailing entries, so they take no room on disk.
+                self.log.drop_to(index.min(self.log.edge()));
+            }
             self.log.compact(index, self.config.trailing_entries, self.config.trailing_bytes, needed);
         }
     }
