@@ -20,7 +20,7 @@ use std::path::{Path, PathBuf};
 const MOST_LINES: usize = 900;
 
 /// The crates of the key-value store.
-const KV_CRATES: [&str; 4] = ["kv-protocol", "kv-client", "kv-store", "kvserver"];
+const KV_CRATES: [&str; 5] = ["kv-protocol", "kv-client", "kv-lua", "kv-store", "kvserver"];
 
 /// One source file or document of the workspace.
 struct Source {
@@ -151,11 +151,12 @@ const START_A_RUNTIME: [&str; 5] =
     ["crates/kv-client", "crates/kvserver", "bench", "tests/libraries", "tests/heavy-libraries"];
 
 #[test]
-fn unsafe_code_outside_the_runtime_only_starts_one() {
+fn unsafe_code_outside_its_two_crates_only_starts_a_runtime() {
     let forms =
         ["unsafe {", "unsafe{", "unsafe fn", "unsafe impl", "unsafe trait", "unsafe extern", "#[unsafe("];
     let mut complaints = Vec::new();
-    let outside = |source: &Source| !source.path.starts_with("crates/fiber-runtime/");
+    let allowed = ["crates/fiber-runtime/", "crates/kv-lua/"];
+    let outside = |source: &Source| !allowed.iter().any(|folder| source.path.starts_with(folder));
     for source in sources().into_iter().filter(outside).filter(|source| source.path != "tests/tests/tidy.rs")
     {
         for (number, line) in source.code() {
@@ -211,8 +212,8 @@ fn raft_core_is_pure() {
     assert_none(&complaints);
 }
 
-const STORE_CRATES: [&str; 4] =
-    ["crates/kv-protocol", "crates/kv-client", "crates/kv-store", "crates/kvserver"];
+const STORE_CRATES: [&str; 5] =
+    ["crates/kv-protocol", "crates/kv-client", "crates/kv-lua", "crates/kv-store", "crates/kvserver"];
 
 #[test]
 fn the_store_has_no_socket_file_clock_or_thread() {
@@ -265,6 +266,7 @@ fn edges(manifest: &str) -> BTreeMap<String, Vec<String>> {
         "raft-core",
         "kv-protocol",
         "kv-client",
+        "kv-lua",
         "kv-store",
         "kvserver",
         "rpcctl",
@@ -287,14 +289,15 @@ fn edges(manifest: &str) -> BTreeMap<String, Vec<String>> {
 
 #[test]
 fn crates_know_only_those_below_them() {
-    let law: [(&str, &[&str]); 9] = [
+    let law: [(&str, &[&str]); 10] = [
         ("fiber-runtime", &[]),
         ("fiber-rpc-build", &[]),
         ("fiber-rpc", &["fiber-runtime"]),
         ("raft-core", &["fiber-rpc", "fiber-runtime"]),
         ("kv-protocol", &["raft-core", "fiber-rpc", "fiber-runtime"]),
         ("kv-client", &["kv-protocol", "fiber-rpc", "fiber-runtime"]),
-        ("kv-store", &["kv-protocol", "raft-core", "fiber-runtime"]),
+        ("kv-lua", &["kv-protocol"]),
+        ("kv-store", &["kv-lua", "kv-protocol", "raft-core", "fiber-runtime"]),
         ("kvserver", &["kv-client", "kv-store", "kv-protocol", "raft-core", "fiber-rpc", "fiber-runtime"]),
         ("rpcctl", &["fiber-rpc", "fiber-runtime"]),
     ];

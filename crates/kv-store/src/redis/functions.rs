@@ -152,7 +152,7 @@ fn fcall(batch: &mut WriteBatch<'_>, words: Words<'_>, only_reads: bool) -> Resu
         return Err("ERR Can not execute a script with write flag using *_ro command.".into());
     }
     let code = kept(batch, &reserved::key(LIBRARY, library.as_bytes())).ok_or(NOT_FOUND)?;
-    let code = Code::Function { digest, text: &code, name: &name };
+    let code = Code::Function { digest, text: &code, name: &name.to_ascii_lowercase() };
     scripts::run(batch, &session, &Invocation { name: &name, code, keys, arguments }, rights)
 }
 

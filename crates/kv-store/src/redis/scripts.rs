@@ -248,7 +248,8 @@ struct Calls<'a, 'b> {
 }
 
 impl Commands for Calls<'_, '_> {
-    fn call(&mut self, words: &[Bytes]) -> Reply {
+    fn call(&mut self, words: &[&[u8]]) -> Reply {
+        let words = &owned(words)[..];
         self.note_caught_error();
         let reply = match self.execute(words) {
             Ok(reply) => reply,
@@ -264,7 +265,8 @@ impl Commands for Calls<'_, '_> {
         reply
     }
 
-    fn permits(&self, words: &[Bytes]) -> Option<bool> {
+    fn permits(&self, words: &[&[u8]]) -> Option<bool> {
+        let words = &owned(words)[..];
         find(&words)
             .filter(|spec| !spec.has(INTERNAL) && !spec.lacks_subcommand(&words))
             .map(|_| self.permit.as_ref().is_none_or(|permit| permit(words).is_ok()))
@@ -273,6 +275,11 @@ impl Commands for Calls<'_, '_> {
     fn stopped(&self) -> Option<Stop> {
         self.batch.stopped()
     }
+}
+
+/// Copies the words of a script, because commands may keep theirs.
+fn owned(words: &[&[u8]]) -> Vec<Bytes> {
+    words.iter().map(|word| Bytes::copy_from_slice(word)).collect()
 }
 
 impl Calls<'_, '_> {

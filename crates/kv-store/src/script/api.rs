@@ -1,91 +1,104 @@
 //! The table `redis` of scripts.
-//!
-//! Its functions last as long as the virtual machine, and [`Commands`] only for one script. `mlua`
-//! lends such a value only to a scoped function. So `redis.call` leaves its request in [`Link`],
-//! and calls the scoped function of the running script, which leaves the answer there.
 
-use std::cell::{Cell, RefCell};
+use std::cell::Cell;
 use std::rc::Rc;
 
-use bytes::Bytes;
+use kv_lua::{Answer, Argument, Gateway, Host, Request};
 use kv_protocol::command::Reply;
 use kv_protocol::command::since::COMPATIBLE_REDIS;
-use mlua::{Function, Lua, MultiValue, Table, Value};
+use mlua::{IntoLua, Lua, MultiValue, Table, Value};
+use smallvec::SmallVec;
 
 use super::message::Message;
-use super::values::{c_string, from_reply, named, number, trim_line_ends};
+use super::values::{c_string, number, trim_line_ends};
 use super::{Commands, digest, meter, numbers};
 
-/// Connects the table `redis` with the running script.
+/// Borrowed words. Only a long list needs an allocation.
+pub(super) type WordList<'a> = SmallVec<[&'a [u8]; 16]>;
+
+/// What a script sets through the table.
 #[derive(Default)]
-pub(super) struct Link {
+pub(super) struct Settings {
     /// Set by `redis.setresp`.
     pub(super) is_resp3: Cell<bool>,
-    /// The scoped function that calls [`Link::serve`].
-    pub(super) server: RefCell<Option<Function>>,
-    request: Cell<Option<(Request, Vec<Bytes>)>>,
-    answer: Cell<Option<Reply>>,
 }
 
-#[derive(Clone, Copy)]
-enum Request {
-    Execute,
-    CheckRights,
+/// Connects `redis.call` and its relatives with the commands of the running script.
+pub(super) struct Link<'a> {
+    pub(super) commands: &'a mut dyn Commands,
+    pub(super) settings: &'a Settings,
+    /// A buffer for the arguments that are numbers.
+    pub(super) digits: &'a mut Vec<u8>,
 }
 
-impl Link {
-    /// Answers the request that waits.
-    pub(super) fn serve(&self, commands: &mut dyn Commands) -> mlua::Result<()> {
-        self.answer.set(self.request.take().map(|(request, words)| match request {
-            Request::Execute => commands.call(&words),
-            Request::CheckRights => match commands.permits(&words) {
+impl Host for Link<'_> {
+    fn answer(&mut self, request: Request, arguments: &[Argument<'_>]) -> mlua::Result<Answer> {
+        let is_resp3 = request == Request::CheckRights || self.settings.is_resp3.get();
+        match self.reply(request, arguments)? {
+            Reply::Error(text) if request != Request::ProtectedCall => Err(Message::of_command(text)),
+            reply => Ok(Answer { reply, is_resp3 }),
+        }
+    }
+}
+
+impl Link<'_> {
+    fn reply(&mut self, request: Request, arguments: &[Argument<'_>]) -> mlua::Result<Reply> {
+        let mut words = WordList::new();
+        if let Err(text) = put_words(&mut words, arguments, self.digits) {
+            return Ok(Reply::Error(text.into()));
+        }
+        meter::check()?;
+        let reply = match request {
+            Request::Call | Request::ProtectedCall => self.commands.call(&words),
+            Request::CheckRights => match self.commands.permits(&words) {
                 Some(is_permitted) => Reply::Boolean(is_permitted),
                 None => Reply::Error("ERR Invalid command passed to redis.acl_check_cmd()".into()),
             },
-        }));
-        commands.stopped().map_or(Ok(()), |stop| Err(meter::stop(stop)))
-    }
-
-    fn ask(&self, request: Request, arguments: &[Value]) -> mlua::Result<Reply> {
-        match words_of(arguments) {
-            Ok(words) => self.request.set(Some((request, words))),
-            Err(text) => return Ok(Reply::Error(text.into())),
-        }
-        meter::check()?;
-        self.server.borrow().as_ref().map_or(Ok(()), |server| server.call(()))?;
-        self.answer.take().ok_or_else(|| refusal("no script is running"))
-    }
-
-    /// As [`Link::ask`], but an error reply is raised.
-    fn demand(&self, request: Request, arguments: &[Value]) -> mlua::Result<Reply> {
-        match self.ask(request, arguments)? {
-            Reply::Error(text) => Err(Message::of_command(text)),
-            reply => Ok(reply),
+        };
+        match self.commands.stopped() {
+            Some(stop) => Err(meter::stop(stop)),
+            None => Ok(reply),
         }
     }
 }
 
-/// The words of a command from the arguments of `redis.call`.
-fn words_of(values: &[Value]) -> Result<Vec<Bytes>, &'static str> {
-    if values.is_empty() {
+/// Makes the words of a command from the arguments of `redis.call`.
+fn put_words<'a>(
+    words: &mut WordList<'a>,
+    arguments: &[Argument<'a>],
+    digits: &'a mut Vec<u8>,
+) -> Result<(), &'static str> {
+    if arguments.is_empty() {
         return Err("ERR Please specify at least one argument for this redis lib call");
     }
-    let mut words = Vec::with_capacity(values.len());
+    digits.clear();
     let mut room = meter::MAX_BYTES;
-    for value in values {
-        words.push(match value {
-            Value::String(text) => {
-                let text = text.as_bytes();
+    for argument in arguments {
+        match argument {
+            Argument::String(text) => {
                 room = room.checked_sub(text.len()).ok_or("ERR the command is too long")?;
                 meter::room(meter::MAX_BYTES - room).map_err(|_| "ERR the script was stopped")?;
-                Bytes::copy_from_slice(&text)
             }
-            Value::Integer(number) => numbers::text(*number as f64).into(),
-            Value::Number(number) => numbers::text(*number).into(),
-            _ => return Err("ERR Lua redis lib command arguments must be strings or integers"),
+            Argument::Number(number) => {
+                numbers::put_general(digits, *number, numbers::EXACT_DIGITS);
+                digits.push(b' ');
+            }
+            Argument::Other => return Err("ERR Lua redis lib command arguments must be strings or integers"),
+        }
+    }
+    let mut numbers = digits.split(|byte| *byte == b' ');
+    for argument in arguments {
+        words.push(match argument {
+            Argument::String(text) => text,
+            _ => numbers.next().expect("each other argument is a number"),
         });
     }
-    Ok(words)
+    Ok(())
+}
+
+/// A table with one field.
+fn named(lua: &Lua, name: &str, value: impl IntoLua) -> mlua::Result<Value> {
+    lua.create_table_from([(name, value)]).map(Value::Table)
 }
 
 /// An error with the code `ERR`, and without a location in the script.
@@ -93,12 +106,12 @@ pub(super) fn refusal(text: &str) -> mlua::Error {
     Message::of_command(format!("ERR {text}"))
 }
 
-type Api = fn(&Lua, &Link, &[Value]) -> mlua::Result<Value>;
+const REQUESTS: [(&str, Request); 3] =
+    [("call", Request::Call), ("pcall", Request::ProtectedCall), ("acl_check_cmd", Request::CheckRights)];
+
+type Api = fn(&Lua, &Settings, &[Value]) -> mlua::Result<Value>;
 
 const FUNCTIONS: &[(&str, Api)] = &[
-    ("call", |lua, link, words| from_reply(lua, &link.demand(Request::Execute, words)?, link.is_resp3.get())),
-    ("pcall", |lua, link, words| from_reply(lua, &link.ask(Request::Execute, words)?, link.is_resp3.get())),
-    ("acl_check_cmd", |lua, link, words| from_reply(lua, &link.demand(Request::CheckRights, words)?, true)),
     ("error_reply", error_reply),
     ("status_reply", |lua, _, arguments| match arguments {
         [text @ Value::String(_)] => named(lua, "ok", text),
@@ -128,21 +141,24 @@ const CONSTANTS: &[(&str, i64)] = &[
 const WRONG_ARGUMENTS: &str = "ERR wrong number or type of arguments";
 
 /// Returns the table `redis`.
-pub(super) fn table(lua: &Lua, link: &Rc<Link>) -> mlua::Result<Table> {
+pub(super) fn table(lua: &Lua, gateway: &Gateway, settings: &Rc<Settings>) -> mlua::Result<Table> {
     let redis = lua.create_table_from(CONSTANTS.iter().copied())?;
     redis.set("REDIS_VERSION", COMPATIBLE_REDIS)?;
     let parts = COMPATIBLE_REDIS.split('.').map(|part| part.parse::<i64>().unwrap_or(0));
     redis.set("REDIS_VERSION_NUM", parts.fold(0, |number, part| number << 8 | part))?;
+    for (name, request) in REQUESTS {
+        redis.set(name, gateway.function(request)?)?;
+    }
     for (name, function) in FUNCTIONS {
-        let link = Rc::clone(link);
+        let settings = Rc::clone(settings);
         let call =
-            move |lua: &Lua, mut arguments: MultiValue| function(lua, &link, arguments.make_contiguous());
+            move |lua: &Lua, mut arguments: MultiValue| function(lua, &settings, arguments.make_contiguous());
         redis.set(*name, lua.create_function(call)?)?;
     }
     Ok(redis)
 }
 
-fn error_reply(lua: &Lua, _: &Link, arguments: &[Value]) -> mlua::Result<Value> {
+fn error_reply(lua: &Lua, _: &Settings, arguments: &[Value]) -> mlua::Result<Value> {
     let [Value::String(text)] = arguments else { return named(lua, "err", WRONG_ARGUMENTS) };
     let text = text.as_bytes();
     meter::spend(text.len())?;
@@ -154,7 +170,7 @@ fn error_reply(lua: &Lua, _: &Link, arguments: &[Value]) -> mlua::Result<Value> 
     named(lua, "err", lua.create_string([code, trim_line_ends(message)].concat())?)
 }
 
-fn sha1hex(lua: &Lua, _: &Link, arguments: &[Value]) -> mlua::Result<Value> {
+fn sha1hex(lua: &Lua, _: &Settings, arguments: &[Value]) -> mlua::Result<Value> {
     let [value] = arguments else { return Err(refusal("wrong number of arguments")) };
     // Other values than strings and numbers are empty strings to Redis.
     let text = lua.coerce_string(value.clone())?.map(|text| text.as_bytes());
@@ -163,7 +179,7 @@ fn sha1hex(lua: &Lua, _: &Link, arguments: &[Value]) -> mlua::Result<Value> {
     meter::string(lua, digest(text).as_bytes())
 }
 
-fn log(lua: &Lua, _: &Link, arguments: &[Value]) -> mlua::Result<Value> {
+fn log(lua: &Lua, _: &Settings, arguments: &[Value]) -> mlua::Result<Value> {
     let [level, _, ..] = arguments else {
         return Err(refusal("redis.log() requires two arguments or more."));
     };
@@ -187,17 +203,17 @@ fn log(lua: &Lua, _: &Link, arguments: &[Value]) -> mlua::Result<Value> {
     Ok(Value::Nil)
 }
 
-fn setresp(lua: &Lua, link: &Link, arguments: &[Value]) -> mlua::Result<Value> {
+fn setresp(lua: &Lua, settings: &Settings, arguments: &[Value]) -> mlua::Result<Value> {
     let [version] = arguments else { return Err(refusal("redis.setresp() requires one argument.")) };
     match number(lua, version).map(numbers::truncated) {
-        Some(version @ (2 | 3)) => link.is_resp3.set(version == 3),
+        Some(version @ (2 | 3)) => settings.is_resp3.set(version == 3),
         _ => return Err(refusal("RESP version must be 2 or 3.")),
     }
     Ok(Value::Nil)
 }
 
 /// Checks its argument only: the log holds all effects of a script.
-fn set_repl(lua: &Lua, _: &Link, arguments: &[Value]) -> mlua::Result<Value> {
+fn set_repl(lua: &Lua, _: &Settings, arguments: &[Value]) -> mlua::Result<Value> {
     let [flags] = arguments else { return Err(refusal("redis.set_repl() requires two arguments.")) };
     match number(lua, flags).map_or(0, numbers::truncated) {
         0..=3 => Ok(Value::Nil),

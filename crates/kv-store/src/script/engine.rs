@@ -3,12 +3,13 @@
 use std::rc::Rc;
 
 use bytes::Bytes;
+use kv_lua::{Gateway, Job, Outcome, Runner};
 use kv_protocol::command::Reply;
 use mlua::chunk::ChunkMode;
-use mlua::{Function, HookTriggers, Lua, LuaOptions, LuaString, StdLib, Table, Value, VmState};
+use mlua::{Function, HookTriggers, Lua, LuaOptions, LuaString, RegistryKey, StdLib, Table, Value, VmState};
 use rustc_hash::FxHashMap;
 
-use super::api::{self, Link};
+use super::api::{self, Link, Settings, WordList};
 use super::message::Message;
 use super::values::{self, c_string, into_reply};
 use super::{Code, Commands, Invocation, ScriptLimits, libraries, meter, registry};
@@ -25,38 +26,52 @@ const CHECK_INSTRUCTIONS: u32 = 200;
 /// See the module's documentation.
 pub(super) struct Engine {
     lua: Lua,
-    /// `run` of `prelude.lua`.
-    run: Function,
+    runner: Runner,
     /// `load` of `prelude.lua`.
     load: Function,
     /// The environment of scripts.
     world: Table,
-    compiled: FxHashMap<String, Function>,
-    /// The functions of libraries, by the digest of the library.
-    libraries: FxHashMap<String, Table>,
-    link: Rc<Link>,
+    compiled: Bodies,
+    /// By their digests.
+    libraries: FxHashMap<String, Library>,
+    settings: Rc<Settings>,
+    /// See [`Link::digits`].
+    digits: Vec<u8>,
     state: libraries::State,
+}
+
+/// Scripts by their digests, or functions by their names in lower case.
+type Bodies = FxHashMap<String, Rc<RegistryKey>>;
+
+struct Library {
+    /// What it has registered.
+    functions: Table,
+    /// The functions that have been called.
+    called: Bodies,
 }
 
 impl Engine {
     pub(super) fn new() -> mlua::Result<Engine> {
         let libraries = StdLib::TABLE | StdLib::STRING | StdLib::MATH;
         let lua = Lua::new_with(libraries, LuaOptions::new().catch_rust_panics(false))?;
-        let (link, state) = Default::default();
-        let native = native(&lua, &link, &state)?;
+        let (settings, state) = Default::default();
+        let gateway = Gateway::new(&lua)?;
+        let native = native(&lua, &gateway, &settings, &state)?;
         let prelude = lua.load(include_str!("prelude.lua")).set_name("=prelude");
-        let (run, load, world) = prelude.call::<(Function, Function, Table)>(native)?;
+        let (load, describe, globals, world) = prelude.call(native)?;
+        let runner = Runner::new(gateway, &globals, &describe)?;
         let triggers = HookTriggers::new().every_nth_instruction(CHECK_INSTRUCTIONS);
         lua.set_global_hook(triggers, |lua, _| meter::check_machine(lua).map(|()| VmState::Continue))?;
         lua.set_memory_limit(meter::MEMORY_BYTES)?;
         Ok(Engine {
             lua,
-            run,
+            runner,
             load,
             world,
             compiled: FxHashMap::default(),
             libraries: FxHashMap::default(),
-            link,
+            settings,
+            digits: Vec::new(),
             state,
         })
     }
@@ -73,14 +88,18 @@ impl Engine {
     ///
     /// # Errors
     /// What the compiler says.
-    pub(super) fn compile(&mut self, digest: &str, text: &Bytes) -> Result<Function, String> {
+    pub(super) fn compile(&mut self, digest: &str, text: &Bytes) -> Result<Rc<RegistryKey>, String> {
         if let Some(function) = self.compiled.get(digest) {
             return Ok(function.clone());
         }
         let function = compile(&self.lua, body(text), "@user_script", &self.world)
+            .and_then(|function| {
+                self.lua.create_registry_value(function).map(Rc::new).map_err(|error| error.to_string())
+            })
             .map_err(|error| format!("ERR Error compiling script (new function): {}", one_line(&error)))?;
         if self.compiled.len() >= KEPT_SCRIPTS {
             self.compiled.clear();
+            self.lua.expire_registry_values();
         }
         self.compiled.insert(digest.to_owned(), function.clone());
         Ok(function)
@@ -88,8 +107,8 @@ impl Engine {
 
     /// Loads a library, unless it was loaded before.
     fn library(&mut self, digest: &str, code: &Bytes, limits: &ScriptLimits) -> Result<Table, String> {
-        if let Some(functions) = self.libraries.get(digest) {
-            return Ok(functions.clone());
+        if let Some(library) = self.libraries.get(digest) {
+            return Ok(library.functions.clone());
         }
         let body = compile(&self.lua, body(code), "@user_function", &self.world)
             .map_err(|error| format!("ERR Error compiling function: {}", one_line(&error)))?;
@@ -106,8 +125,10 @@ impl Engine {
         }
         if self.libraries.len() >= KEPT_SCRIPTS {
             self.libraries.clear();
+            self.lua.expire_registry_values();
         }
-        self.libraries.insert(digest.to_owned(), result.clone());
+        self.libraries
+            .insert(digest.to_owned(), Library { functions: result.clone(), called: Bodies::default() });
         Ok(result)
     }
 
@@ -131,6 +152,25 @@ impl Engine {
         Ok(all)
     }
 
+    /// Finds a function of a library, which it loads if necessary.
+    fn function(
+        &mut self,
+        digest: &str,
+        code: &Bytes,
+        name: &str,
+        limits: &ScriptLimits,
+    ) -> Result<Rc<RegistryKey>, String> {
+        if let Some(body) = self.libraries.get(digest).and_then(|library| library.called.get(name)) {
+            return Ok(Rc::clone(body));
+        }
+        let found = self.library(digest, code, limits)?.raw_get::<Table>(name);
+        let body = found.and_then(|found| found.raw_get("callback"));
+        let body = Rc::new(body.map_err(|_| "ERR Function not found")?);
+        let library = self.libraries.get_mut(digest).expect("it has just been loaded");
+        library.called.insert(name.to_owned(), Rc::clone(&body));
+        Ok(body)
+    }
+
     /// Runs a script.
     ///
     /// # Errors
@@ -145,31 +185,22 @@ impl Engine {
         let Invocation { name, code, keys, arguments } = invocation;
         let (body, is_function) = match code {
             Code::Script { digest, text } => (self.compile(digest, text)?, false),
-            Code::Function { digest, text, name } => {
-                let functions = self.library(digest, text, limits)?;
-                let found = functions.raw_get::<Table>(name.to_ascii_lowercase());
-                let callback = found.and_then(|found| found.raw_get("callback"));
-                (callback.map_err(|_| "ERR Function not found".to_owned())?, true)
-            }
+            Code::Function { digest, text, name } => (self.function(digest, text, name, limits)?, true),
         };
         meter::begin(&self.lua, limits);
         self.state.reset();
-        let lua = &self.lua;
-        let link = &*self.link;
-        link.is_resp3.set(false);
-        let result = lua.scope(|scope| {
-            let bytes = keys.iter().chain(*arguments).map(|word| word.len() + meter::VALUE_BYTES);
-            let reservation = meter::reserve(lua, bytes.sum::<usize>() + 4 * meter::VALUE_BYTES);
-            link.server.replace(Some(scope.create_function_mut(|_, ()| link.serve(commands))?));
-            let list = |words: &[Bytes]| values::list(lua, words, |word| lua.create_string(word));
-            let keys = list(keys)?;
-            let arguments = list(arguments)?;
-            drop(reservation);
-            let (is_done, result): (bool, Value) = self.run.call((body, is_function, keys, arguments))?;
-            if is_done { into_reply(lua, &result, link.is_resp3.get()) } else { Ok(describe(&result, name)) }
-        });
-        link.server.take();
-        result.map_err(|error| format!("ERR {} script: {name}", one_line(&error.to_string())))
+        let settings = &*self.settings;
+        settings.is_resp3.set(false);
+        let mut words = WordList::new();
+        keys.iter().chain(*arguments).for_each(|word| words.push(word));
+        let (keys, arguments) = words.split_at(keys.len());
+        let job = Job { body: &body, is_function, keys, arguments };
+        let mut link = Link { commands, settings, digits: &mut self.digits };
+        match self.runner.run(&job, &mut link, |result| into_reply(result, settings.is_resp3.get())) {
+            Ok(Outcome::Returned(reply)) => Ok(reply),
+            Ok(Outcome::Failed(error)) => Ok(describe(&error, name)),
+            Err(error) => Err(format!("ERR {} script: {name}", one_line(&error.to_string()))),
+        }
     }
 }
 
@@ -216,7 +247,12 @@ fn compile(lua: &Lua, text: &[u8], name: &str, world: &Table) -> Result<Function
 }
 
 /// The functions of Rust that `prelude.lua` uses.
-fn native(lua: &Lua, link: &Rc<Link>, state: &libraries::State) -> mlua::Result<Table> {
+fn native(
+    lua: &Lua,
+    gateway: &Gateway,
+    settings: &Rc<Settings>,
+    state: &libraries::State,
+) -> mlua::Result<Table> {
     let native = lua.create_table()?;
     native.set("is_stopped", lua.create_function(|_, ()| Ok(meter::check().is_err()))?)?;
     native.set("text", lua.create_function(|lua, caught: Value| Message::of(lua, &caught))?)?;
@@ -228,7 +264,7 @@ fn native(lua: &Lua, link: &Rc<Link>, state: &libraries::State) -> mlua::Result<
     native.set("register", lua.create_function(registry::register)?)?;
     native.set("libraries", libraries::all(lua, state)?)?;
     native.set("replacements", libraries::replacements(lua, state)?)?;
-    native.set("redis", api::table(lua, link)?)?;
+    native.set("redis", api::table(lua, gateway, settings)?)?;
     Ok(native)
 }
 

@@ -93,12 +93,18 @@ pub(super) fn check_machine(lua: &Lua) -> mlua::Result<()> {
 #[inline]
 pub(super) fn hold(bytes: usize) -> mlua::Result<()> {
     let bytes = GROWTH.get() + bytes;
+    if bytes < SMALL_BYTES { Ok(()) } else { charge(bytes) }
+}
+
+#[cold]
+fn charge(bytes: usize) -> mlua::Result<()> {
     let charge = |it: &ScriptLimits| SCRATCH.with_borrow_mut(|own| own.set(&it.budget, Part::Scripts, bytes));
-    let fits = bytes < SMALL_BYTES || LIMITS.with_borrow(|limits| limits.as_ref().is_none_or(charge));
+    let fits = LIMITS.with_borrow(|limits| limits.as_ref().is_none_or(charge));
     if fits { Ok(()) } else { Err(stop(Stop::Budget)) }
 }
 
 /// Ends the script. It has had no effect.
+#[cold]
 pub(super) fn stop(stop: Stop) -> mlua::Error {
     STOP.set(STOP.get().or(Some(stop)));
     mlua::Error::runtime(STOPPED)
@@ -110,6 +116,7 @@ pub fn stopped() -> Option<Stop> {
 }
 
 /// Fails if the script has to end.
+#[inline(never)]
 pub(super) fn check() -> mlua::Result<()> {
     let over = || LIMITS.with_borrow(|limits| limits.as_ref().and_then(ScriptLimits::over));
     match stopped().or_else(over) {
@@ -134,11 +141,16 @@ pub(super) fn spend(work: usize) -> mlua::Result<()> {
 #[inline]
 pub(super) fn room(bytes: usize) -> mlua::Result<()> {
     spend(16)?;
+    if bytes < SMALL_BYTES { Ok(()) } else { large_room(bytes) }
+}
+
+#[inline(never)]
+fn large_room(bytes: usize) -> mlua::Result<()> {
     if bytes > MAX_BYTES {
         return Err(mlua::Error::MemoryError("not enough memory".to_owned()));
     }
     // The result is copied to a string of Lua.
-    if bytes < SMALL_BYTES { Ok(()) } else { hold(2 * bytes) }
+    hold(2 * bytes)
 }
 
 /// Fails if a function has more results than it can return.

@@ -4,7 +4,7 @@
 //! reach the log, so it need not be deterministic.
 //!
 //! ```text
-//!   redis ──► run ──► Engine ──► Lua ──► api ──► Commands::call
+//!   redis ──► run ──► Engine ──► kv_lua ──► Lua ──► kv_lua ──► api ──► Commands::call
 //! ```
 
 mod engine;
@@ -48,10 +48,10 @@ pub use meter::{now, stopped};
 /// What a script asks of the store. `words` begin with the name of a command.
 pub trait Commands {
     /// Executes a command.
-    fn call(&mut self, words: &[Bytes]) -> Reply;
+    fn call(&mut self, words: &[&[u8]]) -> Reply;
 
     /// Whether the user of the script may execute a command; `None` if there is no such command.
-    fn permits(&self, words: &[Bytes]) -> Option<bool>;
+    fn permits(&self, words: &[&[u8]]) -> Option<bool>;
 
     /// Why the script has to end, if a command was too much for it.
     fn stopped(&self) -> Option<Stop>;
@@ -61,7 +61,7 @@ pub trait Commands {
 pub(crate) enum Code<'a> {
     /// A text with its SHA-1.
     Script { digest: &'a str, text: &'a Bytes },
-    /// A function of a library.
+    /// A function of a library, with its name in lower case.
     Function { digest: &'a str, text: &'a Bytes, name: &'a str },
 }
 

@@ -2,10 +2,13 @@
 
 use std::io::Write as _;
 
-/// A number as an argument of a command, with up to 17 digits.
+/// Digits of a number in a command or a reply, at most.
+pub(super) const EXACT_DIGITS: usize = 17;
+
+/// A number with so many digits.
 pub(super) fn text(number: f64) -> Vec<u8> {
     let mut out = Vec::with_capacity(24);
-    put_general(&mut out, number, 17);
+    put_general(&mut out, number, EXACT_DIGITS);
     out
 }
 

@@ -274,19 +274,4 @@ local function load(body)
   return done, done and functions or result
 end
 
-local function bind(body, keys, arguments)
-  return function() return body(keys, arguments) end
-end
-
--- Runs a script or a function. Gives true and its first result, or false and what `describe` gives.
-local function run(body, is_function, keys, arguments)
-  if is_function then
-    body, keys, arguments = bind(body, keys, arguments), nil, nil
-  end
-  globals.KEYS, globals.ARGV = keys, arguments
-  local done, result = raw_xpcall(body, describe)
-  globals.KEYS, globals.ARGV = nil, nil
-  return done, result
-end
-
-return run, load, world
+return load, describe, globals, world

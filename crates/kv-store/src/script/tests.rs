@@ -4,15 +4,16 @@ use std::time::Duration;
 
 use super::*;
 
-/// Answers each command with its first and its last word.
+/// Answers each command with its first and its last word. `panic` panics.
 struct Echo;
 
 impl Commands for Echo {
-    fn call(&mut self, words: &[Bytes]) -> Reply {
-        Reply::Bulk([&words[0][..], &words[words.len() - 1]].concat().into())
+    fn call(&mut self, words: &[&[u8]]) -> Reply {
+        assert_ne!(words[0], b"panic");
+        Reply::Bulk([words[0], words[words.len() - 1]].concat().into())
     }
 
-    fn permits(&self, _: &[Bytes]) -> Option<bool> {
+    fn permits(&self, _: &[&[u8]]) -> Option<bool> {
         Some(true)
     }
 
@@ -166,4 +167,104 @@ fn an_error_table_without_a_text_is_reported() {
 fn a_command_takes_thousands_of_arguments() {
     let script = "local t = {} for n = 1, 7000 do t[n] = 'k' .. n end return redis.pcall('del', unpack(t))";
     assert_eq!(eval(script), Reply::Bulk("delk7000".into()));
+}
+
+#[test]
+fn each_number_becomes_its_own_word() {
+    assert_eq!(eval("return redis.call(-1.5, 'a b', 7, '', 1e100)"), Reply::Bulk("-1.51e+100".into()));
+}
+
+#[test]
+fn a_coroutine_calls_commands() {
+    let script =
+        "local step = coroutine.wrap(function() coroutine.yield(redis.call('a', 1)) redis.call() end)
+        return {step(), (pcall(step)), redis.call('b', 2)}";
+    assert_eq!(eval(script), Reply::Array(vec![Reply::text("a1"), Reply::Null, Reply::text("b2")]));
+}
+
+#[test]
+fn no_script_catches_a_panic() {
+    for script in [
+        "redis.call('panic')",
+        "pcall(redis.pcall, 'panic')",
+        "xpcall(function() redis.call('panic') end, function() end)",
+        "coroutine.resume(coroutine.create(function() redis.call('panic') end))",
+        // The deepest call has no stack to raise the panic.
+        "local function deeper() pcall(deeper) redis.call('panic') end deeper()",
+    ] {
+        eval(script);
+        assert_eq!(stopped(), Some(Stop::Values), "{script}");
+        assert_eq!(eval("return redis.call('a', 'b')"), Reply::text("ab"));
+    }
+}
+
+#[test]
+fn a_result_is_read_up_to_its_deepest_level() {
+    let mut expected = Reply::Error("ERR reached lua stack limit".into());
+    for _ in 0..24 {
+        expected = Reply::Map(vec![(Reply::text("key"), expected)]);
+    }
+    assert_eq!(eval("local t = {ok = 1} t.map = {key = t} return t"), expected);
+}
+
+/// Answers each request with a copy of a reply.
+struct Constant(Reply);
+
+impl kv_lua::Host for Constant {
+    fn answer(&mut self, _: kv_lua::Request, _: &[kv_lua::Argument<'_>]) -> mlua::Result<kv_lua::Answer> {
+        Ok(kv_lua::Answer { reply: self.0.clone(), is_resp3: true })
+    }
+}
+
+#[test]
+fn memory_may_end_at_any_allocation_between_rust_and_lua() {
+    use kv_lua::{Gateway, Job, Outcome, Request, Runner};
+    let lua = mlua::Lua::new();
+    let gateway = Gateway::new(&lua).unwrap();
+    let call = gateway.function(Request::Call).unwrap();
+    lua.globals().set("call", &call).unwrap();
+    let describe = lua.load("return ...").into_function().unwrap();
+    let mut runner = Runner::new(gateway, &lua.globals(), &describe).unwrap();
+    let body = lua.load("return function() return call(KEYS[1], ARGV[1]) end").eval().unwrap();
+    let job = Job { body: &body, is_function: false, keys: &[b"key"], arguments: &[b"", b"argument"] };
+    let text = Bytes::from(b"text".to_vec());
+    let parts = vec![
+        Reply::OK,
+        Reply::Double("1.5".into()),
+        Reply::Verbatim { format: *b"txt", text: text.clone() },
+        Reply::Map(vec![(Reply::text("field"), Reply::Set(vec![Reply::text("member")]))]),
+    ];
+    let mut host = Constant((0..20).fold(Reply::Array(parts), |inner, _| Reply::Array(vec![inner])));
+    let mut outcomes = [0; 3];
+    for room in (0..8000).step_by(8) {
+        lua.gc_collect().unwrap();
+        lua.set_memory_limit(lua.used_memory() + room).unwrap();
+        let outcome = runner.run(&job, &mut host, |result| values::into_reply(result, true));
+        lua.set_memory_limit(0).unwrap();
+        match outcome {
+            Err(_) => outcomes[0] += 1,
+            Ok(Outcome::Failed(_)) => outcomes[1] += 1,
+            Ok(Outcome::Returned(reply)) => {
+                assert_eq!(reply, host.0);
+                outcomes[2] += 1;
+            }
+        }
+    }
+    assert!(!outcomes.contains(&0), "{outcomes:?}");
+    drop(host);
+    assert!(text.is_unique(), "an error of Lua has skipped the destructor of a reply");
+    assert!(call.call::<()>(()).unwrap_err().to_string().contains("no script is running"));
+}
+
+#[test]
+fn scripts_that_are_no_longer_compiled_free_their_memory() {
+    let used = || match eval("collectgarbage() return collectgarbage('count')") {
+        Reply::Integer(kib) => kib,
+        reply => panic!("{reply:?}"),
+    };
+    let before = used();
+    for number in 0..1010 {
+        assert_eq!(eval(&format!("return {number}")), Reply::Integer(number));
+    }
+    assert!(used() < before + 100, "{} KiB after {before}", used());
 }

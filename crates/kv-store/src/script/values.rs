@@ -1,8 +1,9 @@
-//! Converts replies to values of Lua, and back, by the rules of Redis.
+//! Converts the result of a script to a reply, by the rules of Redis.
 
 use bytes::Bytes;
+use kv_lua::{Field, Table, Value};
 use kv_protocol::command::Reply;
-use mlua::{IntoLua, Lua, LuaString, Table, Value};
+use mlua::Lua;
 
 use super::numbers::{self, truncated};
 use super::{Stop, meter};
@@ -10,87 +11,22 @@ use super::{Stop, meter};
 /// Arrays in arrays that a script may return. Fewer than the decoder of replies follows.
 const MAX_DEPTH: usize = 24;
 
+/// The fields that name the type of a reply, in the order in which Redis looks for them.
+const TYPES: [Field; 7] =
+    [Field::Err, Field::Ok, Field::Double, Field::BigNumber, Field::VerbatimString, Field::Map, Field::Set];
+
 /// The number in a value. As everywhere in Lua, a string with a number counts.
 #[inline]
-pub(super) fn number(lua: &Lua, value: &Value) -> Option<f64> {
+pub(super) fn number(lua: &Lua, value: &mlua::Value) -> Option<f64> {
     match value {
-        Value::Integer(number) => Some(*number as f64),
-        Value::Number(number) => Some(*number),
+        mlua::Value::Integer(number) => Some(*number as f64),
+        mlua::Value::Number(number) => Some(*number),
         _ => lua.coerce_number(value.clone()).ok()?,
     }
 }
 
-/// A reply as `redis.call` returns it. `is_resp3` is set by `redis.setresp(3)`.
-pub(super) fn from_reply(lua: &Lua, reply: &Reply, is_resp3: bool) -> mlua::Result<Value> {
-    // `Reply::bytes` counts 16 for each value.
-    let _reservation = meter::reserve(lua, reply.bytes().saturating_mul(meter::VALUE_BYTES / 8));
-    value(lua, reply, is_resp3)
-}
-
-fn value(lua: &Lua, reply: &Reply, is_resp3: bool) -> mlua::Result<Value> {
-    let string = |bytes: &[u8]| lua.create_string(bytes).map(Value::String);
-    let inner = |reply: &Reply| value(lua, reply, is_resp3);
-    #[deny(clippy::wildcard_enum_match_arm)]
-    match reply {
-        Reply::Status(text) => named(lua, "ok", &**text),
-        Reply::Error(text) => named(lua, "err", &**text),
-        Reply::Line { is_error, text } => named(lua, if *is_error { "err" } else { "ok" }, string(text)?),
-        Reply::Integer(number) => Ok(Value::Number(*number as f64)),
-        Reply::Null | Reply::NullArray if is_resp3 => Ok(Value::Nil),
-        Reply::Null | Reply::NullArray => Ok(Value::Boolean(false)),
-        Reply::Boolean(is_true) if is_resp3 => Ok(Value::Boolean(*is_true)),
-        Reply::Boolean(is_true) => Ok(Value::Integer((*is_true).into())),
-        Reply::Double(text) if is_resp3 => named(lua, "double", lua.coerce_number(string(text)?)?),
-        Reply::BigNumber(text) if is_resp3 => named(lua, "big_number", string(text)?),
-        Reply::Verbatim { format, text } if is_resp3 => {
-            let fields = [("string", string(text)?), ("format", string(format)?)];
-            named(lua, "verbatim_string", lua.create_table_from(fields)?)
-        }
-        Reply::Map(pairs) | Reply::Table(pairs) if is_resp3 => {
-            let map = lua.create_table()?;
-            pairs.iter().try_for_each(|(key, value)| map.raw_set(inner(key)?, inner(value)?))?;
-            named(lua, "map", map)
-        }
-        Reply::Set(members) if is_resp3 => {
-            let set = lua.create_table()?;
-            members.iter().try_for_each(|member| set.raw_set(inner(member)?, true))?;
-            named(lua, "set", set)
-        }
-        Reply::Pairs(pairs) | Reply::Table(pairs) if is_resp3 || matches!(reply, Reply::Table(_)) => {
-            list(lua, pairs, |(first, second)| list(lua, [first, second], inner))
-        }
-        Reply::Bulk(text) | Reply::Double(text) | Reply::BigNumber(text) | Reply::Verbatim { text, .. } => {
-            string(text)
-        }
-        Reply::Array(replies) | Reply::Set(replies) => list(lua, replies, inner),
-        Reply::Map(pairs) | Reply::Pairs(pairs) | Reply::Table(pairs) => {
-            list(lua, pairs.iter().flat_map(|(first, second)| [first, second]), inner)
-        }
-        _ => kv_protocol::unknown_variant(),
-    }
-}
-
-/// A table with one field.
-pub(super) fn named(lua: &Lua, name: &str, value: impl IntoLua) -> mlua::Result<Value> {
-    lua.create_table_from([(name, value)]).map(Value::Table)
-}
-
-/// An array of converted items.
-pub(super) fn list<T, V: IntoLua>(
-    lua: &Lua,
-    items: impl IntoIterator<Item = T>,
-    convert: impl Fn(T) -> mlua::Result<V>,
-) -> mlua::Result<Value> {
-    let items = items.into_iter();
-    let list = lua.create_table_with_capacity(items.size_hint().0, 0)?;
-    (1_i64..).zip(items).try_for_each(|(index, item)| list.raw_set(index, convert(item)?))?;
-    Ok(Value::Table(list))
-}
-
 /// What a script returns, as the reply to its client. After `redis.setresp(3)` a boolean stays one.
-pub(super) fn into_reply(lua: &Lua, value: &Value, is_resp3: bool) -> mlua::Result<Reply> {
-    // Only the names of fields become strings.
-    let _reservation = meter::reserve(lua, 16 * meter::VALUE_BYTES);
+pub(super) fn into_reply(value: Value<'_>, is_resp3: bool) -> mlua::Result<Reply> {
     Converter { is_resp3, bytes: 0, elements: 0 }.reply(value, MAX_DEPTH)
 }
 
@@ -102,26 +38,28 @@ struct Converter {
 }
 
 impl Converter {
+    #[inline]
     fn count(&mut self, bytes: usize) -> mlua::Result<()> {
         self.bytes += bytes;
         meter::hold(self.bytes + self.elements * Reply::ELEMENT_BYTES)?;
         if self.bytes > meter::MAX_BYTES { Err(meter::stop(Stop::Replies)) } else { meter::spend(bytes) }
     }
 
-    fn copy(&mut self, text: &LuaString) -> mlua::Result<Bytes> {
-        let text = text.as_bytes();
-        self.count(text.len())?;
-        Ok(Bytes::copy_from_slice(&text))
+    fn counted<'a>(&mut self, text: &'a [u8]) -> mlua::Result<&'a [u8]> {
+        self.count(text.len()).map(|()| text)
     }
 
-    fn reply(&mut self, value: &Value, depth: usize) -> mlua::Result<Reply> {
+    fn copy(&mut self, text: &[u8]) -> mlua::Result<Bytes> {
+        self.counted(text).map(Bytes::copy_from_slice)
+    }
+
+    fn reply(&mut self, value: Value<'_>, depth: usize) -> mlua::Result<Reply> {
         self.elements += 1;
         self.count(16)?;
         Ok(match value {
             Value::String(text) => Reply::Bulk(self.copy(text)?),
-            Value::Integer(number) => Reply::Integer(*number),
-            Value::Number(number) => Reply::Integer(truncated(*number)),
-            Value::Boolean(is_true) if self.is_resp3 => Reply::Boolean(*is_true),
+            Value::Number(number) => Reply::Integer(truncated(number)),
+            Value::Boolean(is_true) if self.is_resp3 => Reply::Boolean(is_true),
             Value::Boolean(true) => Reply::Integer(1),
             // As in Redis, the reply has the error at this place, and the script has succeeded.
             Value::Table(_) if depth == 0 => Reply::Error("ERR reached lua stack limit".into()),
@@ -131,43 +69,53 @@ impl Converter {
     }
 
     /// The first field that names a type decides. A table without one is an array.
-    fn table(&mut self, table: &Table, depth: usize) -> mlua::Result<Reply> {
-        if let Value::String(text) = table.raw_get("err")? {
-            return Ok(error(trim_line_ends(c_string(&self.copy(&text)?))));
+    fn table(&mut self, table: Table<'_>, depth: usize) -> mlua::Result<Reply> {
+        if table.names_a_type()? {
+            for field in TYPES {
+                if let Some(reply) = table.field(field, |value| self.typed(field, value, depth))? {
+                    return Ok(reply);
+                }
+            }
         }
-        if let Value::String(text) = table.raw_get("ok")? {
-            return Ok(Reply::line(false, one_line(c_string(&self.copy(&text)?))));
-        }
-        match table.raw_get("double")? {
-            Value::Integer(number) => return Ok(Reply::Double(numbers::text(number as f64).into())),
-            Value::Number(number) => return Ok(Reply::Double(numbers::text(number).into())),
-            _ => {}
-        }
-        if let Value::String(number) = table.raw_get("big_number")? {
-            return Ok(Reply::BigNumber(one_line(&self.copy(&number)?).into()));
-        }
-        if let Value::Table(fields) = table.raw_get("verbatim_string")?
-            && let (Value::String(name), Value::String(text)) =
-                (fields.raw_get("format")?, fields.raw_get("string")?)
-        {
-            let name = name.as_bytes();
-            let name = c_string(&name[..name.len().min(3)]);
-            let format = std::array::from_fn(|index| name.get(index).copied().unwrap_or(b' '));
-            return Ok(Reply::Verbatim { format, text: self.copy(&text)? });
-        }
-        if let Value::Table(map) = table.raw_get("map")? {
-            let pair = |pair: mlua::Result<(Value, Value)>| {
-                let (key, value) = pair?;
-                Ok((self.reply(&key, depth)?, self.reply(&value, depth)?))
-            };
-            return map.pairs().map(pair).collect::<mlua::Result<_>>().map(Reply::Map);
-        }
-        if let Value::Table(set) = table.raw_get("set")? {
-            let members = set.pairs::<Value, bool>().map(|pair| self.reply(&pair?.0, depth));
-            return members.collect::<mlua::Result<_>>().map(Reply::Set);
-        }
-        let replies = table.sequence_values().map(|value| self.reply(&value?, depth));
-        replies.collect::<mlua::Result<_>>().map(Reply::Array)
+        let mut replies = Vec::new();
+        table.for_each_element(|value| self.reply(value, depth).map(|reply| replies.push(reply)))?;
+        Ok(Reply::Array(replies))
+    }
+
+    /// The reply that a field stands for, if its value has the right type.
+    fn typed(&mut self, field: Field, value: Value<'_>, depth: usize) -> mlua::Result<Option<Reply>> {
+        Ok(Some(match (field, value) {
+            (Field::Err, Value::String(text)) => error(trim_line_ends(c_string(self.counted(text)?))),
+            (Field::Ok, Value::String(text)) => Reply::line(false, one_line(c_string(self.counted(text)?))),
+            (Field::Double, Value::Number(number)) => Reply::Double(numbers::text(number).into()),
+            (Field::BigNumber, Value::String(text)) => Reply::BigNumber(one_line(self.counted(text)?).into()),
+            (Field::VerbatimString, Value::Table(fields)) => {
+                return fields.field(Field::Format, |name| {
+                    fields.field(Field::String, |text| self.verbatim(name, text))
+                });
+            }
+            (Field::Map, Value::Table(map)) => {
+                let mut pairs = Vec::new();
+                map.for_each_pair(|key, value| {
+                    pairs.push((self.reply(key, depth)?, self.reply(value, depth)?));
+                    Ok(())
+                })?;
+                Reply::Map(pairs)
+            }
+            (Field::Set, Value::Table(set)) => {
+                let mut members = Vec::new();
+                set.for_each_pair(|key, _| self.reply(key, depth).map(|member| members.push(member)))?;
+                Reply::Set(members)
+            }
+            _ => return Ok(None),
+        }))
+    }
+
+    fn verbatim(&mut self, name: Value<'_>, text: Value<'_>) -> mlua::Result<Option<Reply>> {
+        let (Value::String(name), Value::String(text)) = (name, text) else { return Ok(None) };
+        let name = c_string(&name[..name.len().min(3)]);
+        let format = std::array::from_fn(|index| name.get(index).copied().unwrap_or(b' '));
+        Ok(Some(Reply::Verbatim { format, text: self.copy(text)? }))
     }
 }
 
