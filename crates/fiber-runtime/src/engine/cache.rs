@@ -1,7 +1,7 @@
 //! Hints for the processor's cache, for code without `unsafe`. They never change a result.
 
 /// Bytes of a cache line on the supported processors, at least.
-const LINE_BYTES: usize = 64;
+pub(crate) const LINE_BYTES: usize = 64;
 
 /// Starts to load `value` into the cache, and returns without waiting.
 ///

@@ -14,7 +14,7 @@ use socket2::{Domain, SockAddr, SockRef, Socket, Type};
 use super::op::{self, Stop};
 use super::options::inet;
 use super::simulated::SimSocket;
-use crate::engine::reactor;
+use crate::engine::{cache, reactor};
 use crate::spin::Spin;
 use crate::{sys, time};
 
@@ -209,9 +209,11 @@ impl Endpoint {
         let find_deadline = || self.find_deadline(&self.read_limit);
         // SAFETY: the kernel writes to at most the length of the buffer, which is borrowed through
         // the call.
-        native(unsafe {
-            op::recvfrom(self.fd(), raw, flags, (ptr::null_mut(), ptr::null_mut()), find_deadline)
-        })
+        let received =
+            unsafe { op::recvfrom(self.fd(), raw, flags, (ptr::null_mut(), ptr::null_mut()), find_deadline) };
+        // After a wait, the reply and the next receive would each miss the cache.
+        cache::prefetch(self);
+        native(received)
     }
 
     /// Receives up to `max` bytes behind the end of `buffer`, whose memory need not be written

@@ -49,6 +49,7 @@ pub(crate) fn stop_of(error: std::io::Error) -> Stop {
     }
 }
 
+#[cold]
 fn wait_on_thread(fd: RawFd, interest: Interest, deadline: Option<Instant>) -> Result<(), Stop> {
     let (deadline, _) = scope::bound(deadline);
     let events = match interest {

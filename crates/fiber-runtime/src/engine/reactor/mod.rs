@@ -11,8 +11,9 @@
 //!
 //! - [`table`]: the process-wide generations by which a closed and reused descriptor number is told
 //!   from the old one.
-//! - [`poller`]: the worker's own part; [`socket_buffer`]: which receives need not be tried;
-//!   [`blocking_mode`]: whether and how long calls on a descriptor wait.
+//! - [`poller`]: the worker's own part; [`source`]: its state of each descriptor.
+//! - [`socket_buffer`]: which receives need not be tried; [`blocking_mode`]: whether and how long
+//!   calls on a descriptor wait.
 //! - [`several`]: several descriptors at once; [`block`]: waits of fibers and threads that do not
 //!   unwind.
 
@@ -25,6 +26,7 @@ pub(crate) mod blocking_mode;
 pub(crate) mod poller;
 pub(crate) mod several;
 pub(crate) mod socket_buffer;
+mod source;
 pub(crate) mod table;
 
 use std::io;
@@ -53,6 +55,7 @@ pub enum Interest {
 /// - `ECANCELED` when the descriptor is being closed ([`closing`]) or the fiber was cancelled.
 /// - `Unsupported` outside a fiber and in a simulation, which has no descriptors.
 /// - What `epoll_ctl` says: `EPERM` for files that are always ready, `EBADF`.
+#[inline]
 pub(crate) fn wait(fd: RawFd, interest: Interest, deadline: Option<Instant>) -> io::Result<()> {
     Worker::with_current_fiber(|worker, fiber| worker.wait_for_descriptor(fiber, fd, interest, deadline))
         .unwrap_or_else(|| {
@@ -64,7 +67,7 @@ pub(crate) fn wait(fd: RawFd, interest: Interest, deadline: Option<Instant>) -> 
 /// watches it.
 #[cold]
 pub(crate) fn remember_edge(fd: RawFd) {
-    Worker::with_current_fiber(|worker, _| worker.with_readable_source(fd, poller::Source::remember_edge));
+    Worker::with_current_fiber(|worker, _| worker.with_readable_source(fd, source::Source::remember_edge));
 }
 
 /// Says that `fd` is about to be closed: fibers that wait for it, on any worker, end with

@@ -13,8 +13,9 @@ use mio::{Events, Poll, Token};
 use super::blocking_mode::BlockingMode;
 use super::several::Wanted;
 use super::socket_buffer::SocketBuffer;
+use super::source::{Direction, Source, Sources};
 use super::{Interest, table};
-use crate::engine::cache::fetch;
+use crate::engine::cache::{LINE_BYTES, fetch};
 use crate::engine::fiber::header::Header;
 use crate::engine::fiber::park;
 use crate::engine::fiber::plain_calls::disabled;
@@ -34,81 +35,31 @@ const FEW_EVENTS: usize = 4;
 const WAKE: Token = Token(1);
 const TIMER: Token = Token(2);
 
-/// A fiber waiting for one direction of one descriptor. Lives on the fiber's stack.
+/// The place of a fiber among the waiters for one direction of one descriptor.
+#[derive(Clone, Copy)]
 pub(crate) struct IoWaiter {
-    fiber: Cell<NonNull<Header>>,
-    outcome: Cell<Outcome>,
+    fiber: NonNull<Header>,
+    fd: RawFd,
+    interest: Interest,
+    /// The round of the waiters, and the closes of the source, when the wait began.
+    round: u64,
+    closes: u32,
 }
 
-impl IoWaiter {
-    pub(crate) fn new(fiber: &Header) -> Self {
-        IoWaiter { fiber: Cell::new(NonNull::from(fiber)), outcome: Cell::new(Outcome::Waiting) }
-    }
-
-    /// `fiber` waits with it from now on. It is in no list at the moment.
-    pub(crate) fn set_fiber(&self, fiber: &Header) {
-        self.fiber.set(NonNull::from(fiber));
-    }
-
-    /// Whether an edge, or the descriptor's end, has taken it out.
-    pub(crate) fn is_woken(&self) -> bool {
-        self.outcome.get() != Outcome::Waiting
-    }
-}
-
+/// The state of a wait.
 #[derive(Clone, Copy, PartialEq, Eq)]
-enum Outcome {
+pub(crate) enum Outcome {
     Waiting,
     Ready,
+    /// The descriptor was closed, before or after an edge.
     Closed,
-}
-
-/// One direction of a descriptor.
-#[derive(Default)]
-struct Direction {
-    registered: bool,
-    /// An edge came while no fiber waited.
-    ready: bool,
-    /// How blocking calls wait for it.
-    blocking_mode: BlockingMode,
-    /// All are woken by an edge: the kernel does not say for how many it is enough.
-    waiters: Vec<NonNull<IoWaiter>>,
-}
-
-/// The state that this worker has of a descriptor.
-#[derive(Default)]
-pub(super) struct Source {
-    generation: u32,
-    /// The number's count of renewals at the last registration.
-    renewals: u32,
-    read: Direction,
-    write: Direction,
-    pub(super) socket_buffer: SocketBuffer,
-}
-
-impl Source {
-    fn direction(&mut self, interest: Interest) -> &mut Direction {
-        match interest {
-            Interest::Read => &mut self.read,
-            Interest::Write => &mut self.write,
-        }
-    }
-
-    pub(super) fn remember_edge(&mut self) {
-        self.read.ready = true;
-    }
-
-    fn token(&self, fd: RawFd) -> Token {
-        Token((self.generation as usize) << 32 | fd as usize)
-    }
 }
 
 /// See the module's documentation.
 pub(crate) struct Poller {
     poll: RefCell<Poll>,
     events: RefCell<Events>,
-    /// Indexed by descriptor number.
-    sources: RefCell<Vec<Option<Box<Source>>>>,
+    sources: RefCell<Sources>,
     timer: OwnedFd,
     /// When the timerfd will expire, in the worker's nanoseconds; `u64::MAX` when it will not.
     armed: Cell<u64>,
@@ -126,24 +77,43 @@ impl Poller {
         Ok(Poller {
             poll: RefCell::new(poll),
             events: RefCell::new(Events::with_capacity(EVENTS)),
-            sources: RefCell::new(Vec::new()),
+            sources: RefCell::default(),
             timer,
             armed: Cell::new(u64::MAX),
         })
     }
 
-    /// Loads the readers that `events` will wake into the cache. Each waiter is on another stack.
-    /// These short loops wait for many of them at once, and `dispatch` for one after the other.
+    /// Loads the readers that `events` will wake into the cache. This short loop waits for many of
+    /// them at once, and `dispatch` for one after the other.
     fn prefetch_readers(&self, events: &Events) {
-        let sources = self.sources.borrow();
-        let reader =
-            |event: &Event| sources.get(event.token().0 as u32 as usize)?.as_ref()?.read.waiters.first();
-        for waiter in events.iter().filter_map(reader) {
-            fetch(waiter.as_ptr().cast());
+        let mut sources = self.sources.borrow_mut();
+        let reader = |event: &Event| sources.get(event.token().0 as RawFd)?.read.waiters.first();
+        for fiber in events.iter().filter_map(reader) {
+            fetch(fiber.as_ptr().cast());
         }
-        for waiter in events.iter().filter_map(reader) {
-            // SAFETY: as in `finish_waits`.
-            fetch(unsafe { waiter.as_ref() }.fiber.get().as_ptr().cast());
+    }
+
+    /// Returns the state of a wait that began on this worker.
+    #[inline]
+    pub(crate) fn outcome(&self, waiter: &IoWaiter) -> Outcome {
+        let mut sources = self.sources.borrow_mut();
+        let source = sources.get(waiter.fd).expect("a source is never removed");
+        if source.closes != waiter.closes {
+            Outcome::Closed
+        } else if source.direction(waiter.interest).waiters.round() != waiter.round {
+            Outcome::Ready
+        } else {
+            Outcome::Waiting
+        }
+    }
+
+    /// Takes a waiter out, unless an edge or a close has done so.
+    pub(crate) fn remove_waiter(&self, waiter: &IoWaiter) {
+        let mut sources = self.sources.borrow_mut();
+        let source = sources.get(waiter.fd).expect("a source is never removed");
+        let waiters = &mut source.direction(waiter.interest).waiters;
+        if waiters.round() == waiter.round {
+            waiters.remove(waiter.fiber);
         }
     }
 
@@ -196,10 +166,10 @@ impl Worker {
     }
 
     fn dispatch(&self, poller: &Poller, token: Token, event: &Event) {
-        let fd = token.0 as u32 as usize;
+        let fd = token.0 as RawFd;
         let generation = (token.0 >> 32) as u32;
         let mut sources = poller.sources.borrow_mut();
-        let Some(Some(source)) = sources.get_mut(fd) else { return };
+        let Some(source) = sources.get(fd) else { return };
         // An event of the number's previous file.
         if source.generation != generation {
             return;
@@ -215,21 +185,18 @@ impl Worker {
     }
 
     fn edge(&self, direction: &mut Direction) {
-        direction.ready = direction.waiters.is_empty();
-        self.finish_waits(direction, Outcome::Ready);
+        direction.ready = direction.waiters.first().is_none();
+        self.finish_waits(direction);
     }
 
-    fn finish_waits(&self, direction: &mut Direction, outcome: Outcome) {
-        for waiter in direction.waiters.drain(..) {
-            // SAFETY: a waiter in the list is on the stack of a fiber that waits in
-            // `wait_for_descriptor`, which takes it out of the list before it returns.
-            let waiter = unsafe { waiter.as_ref() };
-            waiter.outcome.set(outcome);
-            self.deliver(waiter.fiber.get(), Signals::EVENT);
-        }
+    #[inline]
+    fn finish_waits(&self, direction: &mut Direction) {
+        // The callers of `add_waiter` promise that these fibers are alive.
+        direction.waiters.take_all(|fiber| self.deliver(fiber, Signals::EVENT));
     }
 
     /// The worker's side of [`super::wait`].
+    #[inline(always)]
     pub(crate) fn wait_for_descriptor(
         &self,
         fiber: &Header,
@@ -243,31 +210,24 @@ impl Worker {
         if fiber.must_end() {
             return Err(cancelled());
         }
-        let waiter = IoWaiter::new(fiber);
-        // SAFETY: `waiter` stays in this frame until it was taken out, by an edge or below.
-        if !unsafe { self.add_waiter(poller, &waiter, fd, interest) }? {
-            return Ok(());
-        }
+        // SAFETY: the loop ends only when the waiter was taken out, and does not unwind.
+        let Some(waiter) = unsafe { self.add_waiter(poller, fiber, fd, interest) }? else { return Ok(()) };
         let label = match interest {
             Interest::Read => "readable descriptor",
             Interest::Write => "writable descriptor",
         };
-        let mut result = Ok(());
-        while waiter.outcome.get() == Outcome::Waiting {
-            result = end_of_wait(fiber, park::wait(self, fiber, Signals::EVENT, label, deadline));
-            if result.is_err() {
-                break;
+        loop {
+            let woken = park::wait(self, fiber, Signals::EVENT, label, deadline);
+            prefetch_callers(fiber);
+            match poller.outcome(&waiter) {
+                Outcome::Waiting => {
+                    end_of_wait(fiber, woken).inspect_err(|_| poller.remove_waiter(&waiter))?
+                }
+                // A cancelled fiber must not go on to use what became ready at the same moment.
+                Outcome::Ready if fiber.must_end() => return Err(cancelled()),
+                Outcome::Ready => return Ok(()),
+                Outcome::Closed => return Err(cancelled()),
             }
-        }
-        match waiter.outcome.get() {
-            Outcome::Waiting => {
-                self.remove_waiter(&waiter, fd, interest);
-                result
-            }
-            // A cancelled fiber must not go on to use what became ready at the same moment.
-            Outcome::Ready if fiber.must_end() => Err(cancelled()),
-            Outcome::Ready => Ok(()),
-            Outcome::Closed => Err(cancelled()),
         }
     }
 
@@ -285,72 +245,62 @@ impl Worker {
         if fiber.must_end() {
             return Err(cancelled());
         }
-        let waiters = wanted.iter().map(|_| IoWaiter::new(fiber)).collect();
-        let standing = Registered { worker: self, wanted, waiters };
-        for (waiter, &(fd, interest)) in standing.waiters.iter().zip(wanted) {
-            // SAFETY: the waiters stay in their allocation until `standing` has taken them out, at
-            // the latest when it is dropped.
-            match unsafe { self.add_waiter(poller, waiter, fd, interest) } {
-                Ok(true) => {}
-                Ok(false) => return Ok(()),
+        let mut standing = Registered { poller, waiters: Vec::with_capacity(wanted.len()) };
+        for &(fd, interest) in wanted {
+            // SAFETY: `standing` takes the waiters out when it is dropped.
+            match unsafe { self.add_waiter(poller, fiber, fd, interest) } {
+                Ok(Some(waiter)) => standing.waiters.push(waiter),
+                Ok(None) => return Ok(()),
                 Err(error) if error.raw_os_error() == Some(libc::EPERM) => {}
                 Err(error) => return Err(error),
             }
         }
         let mut result = Ok(());
-        while !standing.waiters.iter().any(IoWaiter::is_woken) {
+        while standing.waiters.iter().all(|waiter| poller.outcome(waiter) == Outcome::Waiting) {
             result =
                 end_of_wait(fiber, park::wait(self, fiber, Signals::EVENT, "several descriptors", deadline));
             if result.is_err() {
                 break;
             }
         }
-        let has = |outcome| standing.waiters.iter().any(|waiter| waiter.outcome.get() == outcome);
+        let has = |outcome| standing.waiters.iter().any(|waiter| poller.outcome(waiter) == outcome);
         if has(Outcome::Closed) || (has(Outcome::Ready) && fiber.must_end()) {
             return Err(cancelled());
         }
         if has(Outcome::Ready) { Ok(()) } else { result }
     }
 
-    /// Makes `waiter` wait for an edge; false if one has come before, so that the caller looks
+    /// Makes `fiber` wait for an edge; `None` if one has come before, so that the caller looks
     /// again.
     ///
     /// # Safety
-    /// The waiter stays where it is, alive, until an edge has come or [`Worker::remove_waiter`] was
-    /// called.
+    /// The fiber is of this worker. It does not end while the outcome is [`Outcome::Waiting`],
+    /// unless [`Poller::remove_waiter`] was called.
+    #[inline]
     pub(crate) unsafe fn add_waiter(
         &self,
         poller: &Poller,
-        waiter: &IoWaiter,
+        fiber: &Header,
         fd: RawFd,
         interest: Interest,
-    ) -> io::Result<bool> {
+    ) -> io::Result<Option<IoWaiter>> {
         let mut sources = poller.sources.borrow_mut();
         let source = self.source(poller, &mut sources, fd, interest)?;
         let direction = source.direction(interest);
         if std::mem::take(&mut direction.ready) {
-            return Ok(false);
+            return Ok(None);
         }
-        waiter.outcome.set(Outcome::Waiting);
-        direction.waiters.push(NonNull::from(waiter));
-        Ok(true)
-    }
-
-    /// Takes a waiter out that no edge has taken out.
-    pub(crate) fn remove_waiter(&self, waiter: &IoWaiter, fd: RawFd, interest: Interest) {
-        let Some(poller) = self.poller() else { return };
-        let mut sources = poller.sources.borrow_mut();
-        if let Some(Some(source)) = sources.get_mut(fd as usize) {
-            let waiters = &mut source.direction(interest).waiters;
-            waiters.retain(|&other| other != NonNull::from(waiter));
-        }
+        let fiber = NonNull::from(fiber);
+        direction.waiters.push(fiber);
+        Ok(Some(IoWaiter { fiber, fd, interest, round: direction.waiters.round(), closes: source.closes }))
     }
 
     /// The source for `fd`, registered for `interest` in its current generation.
+    #[inline]
     fn source<'a>(
         &self,
         poller: &Poller,
-        sources: &'a mut Vec<Option<Box<Source>>>,
+        sources: &'a mut Sources,
         fd: RawFd,
         interest: Interest,
     ) -> io::Result<&'a mut Source> {
@@ -375,17 +325,10 @@ impl Worker {
     }
 
     /// The source for `fd` in its current generation; `None` for numbers beyond the table.
-    fn current_source<'a>(
-        &self,
-        sources: &'a mut Vec<Option<Box<Source>>>,
-        fd: RawFd,
-    ) -> Option<&'a mut Source> {
+    #[inline]
+    fn current_source<'a>(&self, sources: &'a mut Sources, fd: RawFd) -> Option<&'a mut Source> {
         let entry = table::entry(fd)?;
-        let at = fd as usize;
-        if sources.len() <= at {
-            sources.resize_with((at + 1).next_power_of_two(), || None);
-        }
-        let source = sources[at].get_or_insert_default();
+        let source = sources.get_or_add(fd);
         if source.generation != entry.generation() {
             // The file this worker knew is closed; a message about it may be on its way, and will
             // find nothing to do.
@@ -395,10 +338,11 @@ impl Worker {
         Some(source)
     }
 
+    #[cold]
     fn forget_source(&self, source: &mut Source) {
-        self.finish_waits(&mut source.read, Outcome::Closed);
-        self.finish_waits(&mut source.write, Outcome::Closed);
+        source.closes = source.closes.wrapping_add(1);
         for direction in [&mut source.read, &mut source.write] {
+            self.finish_waits(direction);
             direction.registered = false;
             direction.ready = false;
             direction.blocking_mode = BlockingMode::default();
@@ -415,7 +359,7 @@ impl Worker {
         body: impl FnOnce(&mut Source) -> T,
     ) -> Option<T> {
         let mut sources = self.poller()?.sources.borrow_mut();
-        let source = sources.get_mut(usize::try_from(fd).ok()?)?.as_mut()?;
+        let source = sources.get(fd)?;
         let generation = table::existing(fd)?.generation();
         (source.read.registered && source.generation == generation).then(|| body(source))
     }
@@ -424,7 +368,7 @@ impl Worker {
     /// interrupts the fiber while it looks at the sources itself.
     pub(super) fn blocking_mode(&self, fd: RawFd, interest: Interest) -> Option<BlockingMode> {
         let mut sources = self.poller()?.sources.try_borrow_mut().ok()?;
-        let source = sources.get_mut(usize::try_from(fd).ok()?)?.as_mut()?;
+        let source = sources.get(fd)?;
         let generation = table::existing(fd)?.generation();
         (source.generation == generation).then(|| source.direction(interest).blocking_mode)
     }
@@ -449,7 +393,7 @@ impl Worker {
     pub(crate) fn close_descriptor(&self, fd: RawFd) {
         let Some(poller) = self.poller() else { return };
         let mut sources = poller.sources.borrow_mut();
-        let Some(Some(source)) = sources.get_mut(fd as usize) else { return };
+        let Some(source) = sources.get(fd) else { return };
         // Registered anew already: the message is about a file that is forgotten.
         if table::entry(fd).is_some_and(|entry| entry.generation() == source.generation) {
             return;
@@ -467,19 +411,26 @@ impl Worker {
 /// A fiber's places in the lists of several descriptors. Those in which it has not been woken are
 /// given up with it.
 struct Registered<'a> {
-    worker: &'a Worker,
-    wanted: &'a [Wanted],
-    waiters: Box<[IoWaiter]>,
+    poller: &'a Poller,
+    waiters: Vec<IoWaiter>,
 }
 
 impl Drop for Registered<'_> {
     fn drop(&mut self) {
-        for (waiter, &(fd, interest)) in self.waiters.iter().zip(self.wanted) {
-            if !waiter.is_woken() {
-                self.worker.remove_waiter(waiter, fd, interest);
-            }
-        }
+        self.waiters.iter().for_each(|waiter| self.poller.remove_waiter(waiter));
     }
+}
+
+/// Loads the frames that a resumed fiber returns through, and what its next wait writes. Otherwise
+/// each return would wait for a cache line of its own.
+#[inline(always)]
+fn prefetch_callers(fiber: &Header) {
+    const LINES: usize = 8;
+
+    for line in 0..LINES {
+        fetch(fiber.resume_at.get().wrapping_add(line * LINE_BYTES));
+    }
+    fetch(fiber.label.as_ptr().cast());
 }
 
 /// Returns the result of a wait that ended as `woken` says.
@@ -494,6 +445,7 @@ fn end_of_wait(fiber: &Header, woken: Woken) -> io::Result<()> {
 }
 
 /// Registers the directions that are wanted, edge-triggered.
+#[cold]
 fn register(poll: &Poll, source: &Source, fd: RawFd) -> io::Result<()> {
     // Urgent data is asked for because a receive stops at it: see `socket_buffer`.
     let read = mio::Interest::READABLE | mio::Interest::PRIORITY;
@@ -502,7 +454,7 @@ fn register(poll: &Poll, source: &Source, fd: RawFd) -> io::Result<()> {
         (true, false) => read,
         (false, _) => mio::Interest::WRITABLE,
     };
-    let token = source.token(fd);
+    let token = Token((source.generation as usize) << 32 | fd as usize);
     let registry = poll.registry();
     match registry.register(&mut SourceFd(&fd), token, interest) {
         // Known to this epoll: the other direction, or a registration that outlived a close by a

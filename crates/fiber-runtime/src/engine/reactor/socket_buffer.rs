@@ -43,7 +43,7 @@ use std::sync::atomic::{AtomicBool, Ordering};
 
 use libc::c_int;
 
-use super::poller::Source;
+use super::source::Source;
 use crate::engine::scheduler::worker::Worker;
 use crate::sys;
 
@@ -118,6 +118,7 @@ fn with_source<T>(fd: RawFd, body: impl FnOnce(&mut Source) -> T) -> Option<T> {
     Worker::with_current_fiber(|worker, _| worker.with_readable_source(fd, body)).flatten()
 }
 
+#[cold]
 fn is_tcp(fd: RawFd) -> bool {
     sys::socket_option(fd, libc::SO_PROTOCOL).is_ok_and(|protocol| protocol == libc::IPPROTO_TCP)
 }

@@ -182,6 +182,43 @@ fn a_number_whose_file_was_closed_unseen_is_registered_again_and_waits_go_on() {
 }
 
 #[test]
+fn a_close_between_the_edge_and_the_resume_ends_the_wait() {
+    in_runtime(1, || {
+        let (left, mut right) = pair();
+        let fd = left.as_raw_fd();
+        // One edge wakes both. The number may be another file's when the second one runs.
+        let waiters =
+            [(); 2].map(|()| spawn_local(move || wait(fd, Interest::Read, soon()).map(|()| closing(fd))));
+        yield_now();
+        right.write_all(b"x").unwrap();
+        let mut ends = waiters.map(|waiter| waiter.join().unwrap().map_err(|error| error.raw_os_error()));
+        ends.sort();
+        assert_eq!(ends, [Ok(()), Err(Some(libc::ECANCELED))]);
+    });
+}
+
+#[test]
+fn a_waiter_that_leaves_takes_no_other_one_with_it() {
+    in_runtime(1, || {
+        for leaving in 0..3 {
+            let (left, mut right) = pair();
+            let fd = left.as_raw_fd();
+            let mut waiters =
+                Vec::from([(); 3].map(|()| spawn_local(move || wait(fd, Interest::Read, soon()))));
+            yield_now();
+            let gone = waiters.remove(leaving);
+            gone.fiber().cancel();
+            assert!(!matches!(gone.join(), Ok(Ok(()))));
+            right.write_all(b"x").unwrap();
+            for waiter in waiters {
+                waiter.join().unwrap().unwrap();
+            }
+            closing(fd);
+        }
+    });
+}
+
+#[test]
 fn closing_wakes_waiters_on_every_worker() {
     in_runtime(3, || {
         let (left, _right) = pair();

@@ -11,7 +11,7 @@ use crate::engine::fiber;
 use crate::engine::network::socket::Socket;
 use crate::engine::reactor::Interest;
 use crate::engine::reactor::block::{self, Stop};
-use crate::engine::reactor::poller::IoWaiter;
+use crate::engine::reactor::poller::{IoWaiter, Outcome};
 use crate::engine::scheduler::simulated::SimState;
 use crate::engine::scheduler::worker::Worker;
 
@@ -33,24 +33,14 @@ pub fn writable(socket: &impl AsFd) -> impl Operation<Outcome = io::Result<()>> 
 pub(super) struct Readiness<'a> {
     fd: BorrowedFd<'a>,
     interest: Interest,
-    /// The reactor's record of the fiber that waits. Made at the first wait and in place from then
-    /// on; only the worker of that fiber looks at it. An arm may be used again by another fiber,
-    /// so each wait names its own.
-    waiter: std::cell::OnceCell<IoWaiter>,
-    /// The reactor may look at the waiter.
-    enlisted: Cell<bool>,
+    /// The place of the fiber in the reactor, between `enter` and `leave`.
+    waiter: Cell<Option<IoWaiter>>,
     outcome: Cell<Option<io::Result<()>>>,
 }
 
 impl<'a> Readiness<'a> {
     pub(super) fn new(fd: BorrowedFd<'a>, interest: Interest) -> Self {
-        Self {
-            fd,
-            interest,
-            waiter: std::cell::OnceCell::new(),
-            enlisted: Cell::new(false),
-            outcome: Cell::new(None),
-        }
+        Self { fd, interest, waiter: Cell::new(None), outcome: Cell::new(None) }
     }
 
     fn events(&self) -> libc::c_short {
@@ -124,41 +114,35 @@ impl super::Arm for Readiness<'_> {
                         "a simulation has no descriptors",
                     ));
                 };
-                let waiter = self.waiter.get_or_init(|| IoWaiter::new(fiber));
-                waiter.set_fiber(fiber);
-                // SAFETY: the caller keeps the arm, and with it the waiter, in place until `leave`.
-                unsafe { worker.add_waiter(poller, waiter, self.fd.as_raw_fd(), self.interest) }
+                // SAFETY: the fiber is the calling one, which promises to call `leave`.
+                unsafe { worker.add_waiter(poller, fiber, self.fd.as_raw_fd(), self.interest) }
             });
             match enlisted {
                 // A plain thread polls the descriptor itself.
                 None => return false,
-                Some(Ok(true)) => {
-                    self.enlisted.set(true);
+                Some(Ok(Some(waiter))) => {
+                    self.waiter.set(Some(waiter));
                     return false;
                 }
-                Some(Ok(false)) => {}
+                Some(Ok(None)) => {}
                 Some(Err(error)) => return self.fail(error),
             }
         }
     }
 
     fn is_woken(&self) -> bool {
-        match self.waiter.get().filter(|_| self.enlisted.get()) {
-            Some(waiter) => waiter.is_woken(),
-            // A plain thread has polled, or the socket is simulated.
-            None => true,
-        }
+        // Without a waiter a plain thread has polled, or the socket is simulated.
+        let Some(waiter) = self.waiter.get() else { return true };
+        let outcome = Worker::with_current(|worker| worker.poller().map(|poller| poller.outcome(&waiter)));
+        outcome.flatten() != Some(Outcome::Waiting)
     }
 
     fn leave(&self) {
         if self.is_simulated() {
             self.with_simulated(|socket| socket.remove_waiter(&fiber::current()));
         }
-        if !self.enlisted.replace(false) {
-            return;
-        }
-        if let Some(waiter) = self.waiter.get().filter(|waiter| !waiter.is_woken()) {
-            Worker::with_current(|worker| worker.remove_waiter(waiter, self.fd.as_raw_fd(), self.interest));
+        if let Some(waiter) = self.waiter.take() {
+            Worker::with_current(|worker| worker.poller().map(|poller| poller.remove_waiter(&waiter)));
         }
     }
 

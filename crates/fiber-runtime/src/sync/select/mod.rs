@@ -171,7 +171,7 @@ mod arm {
         /// look. Called again for another look.
         ///
         /// # Safety
-        /// The arm stays where it is, alive, until `leave`.
+        /// The arm stays where it is, alive, until the same fiber or thread calls `leave`.
         unsafe fn enter(&self, caller: &Caller) -> bool;
 
         /// After `enter`: whether it is worth another look.
