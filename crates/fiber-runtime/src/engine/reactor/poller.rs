@@ -160,6 +160,7 @@ impl Worker {
                 token => self.dispatch(poller, token, event),
             }
         }
+        self.poll_pace.note_poll(count);
         self.counters().polls.add(1);
         self.counters().events.add(count);
         count

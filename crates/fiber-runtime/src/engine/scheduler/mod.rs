@@ -10,7 +10,7 @@
 //!
 //! - [`worker`]: the state of a worker. [`run_loop`]: takes a fiber, resumes it, and puts it back.
 //! - [`run_queues`]: which fiber is next. [`idle`]: steals fibers or sleeps. [`random`]: choices
-//!   among workers.
+//!   among workers. [`poll_pace`]: when a busy worker asks for events.
 //! - [`port`]: the part of a worker that other threads may use. [`inbox`]: fibers that they have
 //!   woken. [`running`]: the fiber that runs. [`alarm`]: wakes the monitor.
 //! - [`shared`]: what the workers of a runtime have in common. [`balance`]: places fibers by load.
@@ -25,6 +25,7 @@ mod gauges;
 pub(crate) mod idle;
 pub(crate) mod ids;
 pub(crate) mod inbox;
+mod poll_pace;
 pub(crate) mod port;
 pub(crate) mod random;
 pub(crate) mod run_loop;

@@ -2,8 +2,8 @@
 //!
 //! Every so many resumes (at most [`MAX_INTERVAL`], fewer when resumes are long, so that it happens
 //! about every [`LOOK_NANOS`]) the worker looks at the clock, fires timers, empties its inbox, and,
-//! every [`POLL_NANOS`], asks the kernel for events: a worker that is never idle still learns of
-//! sockets and deadlines.
+//! when [`PollPace`](super::poll_pace::PollPace) says so, asks the kernel for events: a worker that
+//! is never idle still learns of sockets and deadlines.
 
 use std::mem::ManuallyDrop;
 use std::ptr::{NonNull, null};
@@ -20,12 +20,9 @@ use crate::engine::fiber::{Completed, content};
 pub(super) const MAX_INTERVAL: u32 = 61;
 /// How long resumes between two looks should take together, at most.
 const LOOK_NANOS: u64 = 100_000;
-/// How long a busy worker goes without asking for events.
-const POLL_NANOS: u64 = 100_000;
-/// How many places ahead of its turn a fiber's header is fetched into the cache, and then what it
-/// leads to.
-const FETCH_HEADER: usize = 4;
-const FETCH_STACK: usize = 2;
+/// Fibers that are fetched into the cache together. Each stack is on another page, and the CPU
+/// translates the addresses of a group at the same time.
+const FETCH_GROUP: usize = 4;
 
 impl Worker {
     /// Runs fibers until `until` holds. It is asked between resumes, and before and after sleeping;
@@ -121,19 +118,24 @@ impl Worker {
         }
     }
 
-    /// Fetches what the next fibers will touch while the current one runs: the header of the one
-    /// after the next, and the stack of the next, whose header was fetched a resume ago.
+    /// Fetches what the next fibers will touch, once for each group: the stacks of the next group,
+    /// and the headers of the group after it.
     #[inline(always)]
     fn prefetch(&self) {
-        let Some(later) = self.queues.started.peek(FETCH_HEADER) else { return };
-        fetch(later.as_ptr().cast_const().cast());
-        let sooner = self.queues.started.peek(FETCH_STACK).expect("the queue is longer than that");
-        // SAFETY: the queue owns a reference to each of its fibers.
-        let sooner = unsafe { sooner.as_ref() };
-        let stack = sooner.resume_at.get();
-        fetch(stack);
-        fetch(stack.wrapping_add(64));
-        fetch(sooner.yielder.get().cast());
+        let started = &self.queues.started;
+        if started.len() < 2 * FETCH_GROUP || !started.taken().is_multiple_of(FETCH_GROUP) {
+            return;
+        }
+        let peek = |ahead| started.peek(ahead).expect("the queue has two groups");
+        for ahead in 0..FETCH_GROUP {
+            // SAFETY: the queue owns a reference to each of its fibers.
+            let sooner = unsafe { peek(ahead).as_ref() };
+            let stack = sooner.resume_at.get();
+            fetch(stack);
+            fetch(stack.wrapping_add(64));
+            fetch(sooner.yielder.get().cast());
+            fetch(peek(FETCH_GROUP + ahead).as_ptr().cast_const().cast());
+        }
     }
 
     /// Binds an un-started fiber to this worker and gives it a stack. False: there is none, and the
@@ -263,7 +265,7 @@ impl Worker {
         self.budget.set(self.interval.get());
         self.fire_timers(now);
         self.read_inbox();
-        if now.saturating_sub(self.last_poll.get()) >= POLL_NANOS {
+        if self.poll_pace.is_due(now.saturating_sub(self.last_poll.get()), self.queues.started.len()) {
             self.last_poll.set(now);
             self.poll(false, now, None);
         }

@@ -14,6 +14,7 @@ use crossbeam_deque::Worker as Deque;
 use slab::Slab;
 
 use super::ids::IdBlock;
+use super::poll_pace::PollPace;
 use super::port::Port;
 use super::run_queues::RunQueues;
 use super::shared::{Shared, SharedRef};
@@ -69,6 +70,7 @@ pub(crate) struct Worker {
     pub(super) operation_budget: Cell<u32>,
     pub(super) last_look: Cell<u64>,
     pub(super) last_poll: Cell<u64>,
+    pub(crate) poll_pace: PollPace,
     /// Whether this worker has cancelled its fibers because the runtime cancels.
     pub(super) has_cancelled: Cell<bool>,
     /// Whether the thread that drives the worker ends: fibers that would start are cancelled.
@@ -126,6 +128,7 @@ impl Worker {
             operation_budget: Cell::new(OPERATION_BUDGET),
             last_look: Cell::new(now),
             last_poll: Cell::new(now),
+            poll_pace: PollPace::new(),
             has_cancelled: Cell::new(false),
             ending: Cell::new(false),
             ids: IdBlock::new(),

@@ -45,6 +45,12 @@ impl FiberRing {
         self.tail.get() == self.head.get()
     }
 
+    /// A wrapping count of the fibers that were taken. It starts again when the ring grows.
+    #[inline]
+    pub(crate) fn taken(&self) -> usize {
+        self.head.get()
+    }
+
     /// Appends a fiber.
     #[inline(always)]
     pub(crate) fn push(&self, fiber: NonNull<Header>) {
