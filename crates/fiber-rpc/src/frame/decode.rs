@@ -3,13 +3,15 @@
 use std::io::{self, Read};
 
 use bytes::{Buf, Bytes, BytesMut};
+use fiber_runtime::cache;
+use prost::Message as _;
 use rustc_hash::FxHashMap;
 
-use super::header::{Header, Kind, flags};
+use super::header::{Header, Kind, PlainHeader, flags};
 use super::placement::{PAGE, gap_before_payload};
-use super::{Frame, FrameError, FrameLimits};
+use super::{Frame, FrameError, FrameLimits, spare};
 
-/// Bytes that the first read of a connection asks for: the memory of an idle connection.
+/// Bytes that the first read of a connection asks for, and each read of a quiet one.
 const MIN_READ: usize = 1 << 10;
 /// Bytes that a read asks for when the peer keeps filling the buffer.
 const MAX_READ: usize = 64 << 10;
@@ -140,9 +142,8 @@ enum Parts {
 #[derive(Debug)]
 pub struct Decoder {
     buffer: BytesMut,
-    /// Reads of [`MIN_READ`] bytes go here first. Copying a short frame touches fewer cache lines
-    /// than zeroing room for the whole read in `buffer`.
-    scratch: Vec<u8>,
+    /// Whether the memory of `buffer` went to [`spare`] since the last short read.
+    gave_buffer: bool,
     limits: FrameLimits,
     state: State,
     /// Messages of which some parts have arrived, by call.
@@ -157,7 +158,7 @@ impl Decoder {
     pub fn new(limits: FrameLimits) -> Decoder {
         Decoder {
             buffer: BytesMut::new(),
-            scratch: Vec::new(),
+            gave_buffer: false,
             limits,
             state: State::Head,
             parts: FxHashMap::default(),
@@ -208,16 +209,27 @@ impl Decoder {
     /// Reads up to `room` bytes to the end of the buffer.
     fn fill(&mut self, source: &mut impl Read, room: usize) -> io::Result<usize> {
         if room == MIN_READ {
-            self.scratch.resize(room, 0);
-            let read = source.read(&mut self.scratch)?;
-            self.buffer.extend_from_slice(&self.scratch[..read]);
-            return Ok(read);
+            return self.fill_short(source);
         }
         let filled = self.buffer.len();
         self.buffer.resize(filled + room, 0);
         let result = source.read(&mut self.buffer[filled..]);
         self.buffer.truncate(filled + *result.as_ref().unwrap_or(&0));
         result
+    }
+
+    /// Reads by way of the stack, so that a quiet connection needs no buffer while it waits.
+    #[inline(never)]
+    fn fill_short(&mut self, source: &mut impl Read) -> io::Result<usize> {
+        let mut bytes = [0; MIN_READ];
+        let read = source.read(&mut bytes)?;
+        cache::prefetch(self);
+        if self.gave_buffer && self.buffer.is_empty() {
+            self.buffer = spare::take();
+        }
+        self.gave_buffer = false;
+        self.buffer.extend_from_slice(&bytes[..read]);
+        Ok(read)
     }
 
     /// Appends bytes that were received in another way.
@@ -229,8 +241,42 @@ impl Decoder {
     /// cannot be used any more.
     pub fn next_frame(&mut self) -> Result<Option<Decoded>, FrameError> {
         if !self.is_partial() {
+            self.release_buffer();
             return Ok(None);
         }
+        let Some((header, size)) = self.plain_frame() else { return self.next_in_steps() };
+        self.buffer.advance(1);
+        let bytes = self.buffer.split_to(size + header.args_size as usize).freeze();
+        Ok(Some(Decoded::Frame(header.into_frame(bytes, size))))
+    }
+
+    /// Gives the empty buffer of a quiet connection away, unless a frame still shares its memory.
+    fn release_buffer(&mut self) {
+        if self.is_quiet() && self.buffer.try_reclaim(self.buffer.capacity() + 1) {
+            self.gave_buffer = spare::give(&mut self.buffer);
+        }
+    }
+
+    /// Returns the next header and its size if the frame needs no state: it is whole, short and
+    /// plain, the size takes one byte, and no message is arriving in parts.
+    fn plain_frame(&self) -> Option<(PlainHeader, usize)> {
+        if !matches!(self.state, State::Head) || !self.parts.is_empty() {
+            return None;
+        }
+        let (&size, rest) = self.buffer.split_first()?;
+        let size = usize::from(size);
+        if size == 0 || size > self.limits.max_header.min(0x7f) {
+            return None;
+        }
+        let (header, rest) = rest.split_at_checked(size)?;
+        let header = PlainHeader::parse(header)?;
+        let longest = rest.len().min(LARGE_PAYLOAD).min(self.limits.max_payload);
+        (header.args_size <= longest as u64).then_some((header, size))
+    }
+
+    /// Decodes any frame, as far as its bytes have arrived.
+    #[inline(never)]
+    fn next_in_steps(&mut self) -> Result<Option<Decoded>, FrameError> {
         loop {
             match std::mem::replace(&mut self.state, State::Head) {
                 State::Head => {
@@ -400,7 +446,7 @@ impl Decoder {
             return Ok(None);
         }
         self.buffer.advance(prefix);
-        Ok(Some(Header::parse(self.buffer.split_to(size).freeze())?))
+        Ok(Some(Header::decode(self.buffer.split_to(size).freeze())?))
     }
 
     /// Whether part of a frame has arrived.
@@ -451,7 +497,7 @@ impl Decoder {
             Parts::Gathered(message) => message.body.capacity(),
             Parts::Refused { .. } => 0,
         });
-        self.buffer.capacity() + self.scratch.capacity() + body + parts.sum::<usize>()
+        self.buffer.capacity() + body + parts.sum::<usize>()
     }
 }
 

@@ -1,13 +1,13 @@
 //! Encodes frames into bytes, and gathers many frames into one vectored send.
 
+use std::collections::VecDeque;
 use std::io::{self, IoSlice, Write};
-use std::ops::Range;
 
 use bytes::{Buf, Bytes, BytesMut};
 use prost::encoding::{encode_varint, encoded_len_varint};
 
 use super::header::{HeaderRef, Kind, PLAIN_ROOM};
-use super::placement;
+use super::{placement, spare};
 
 /// Payloads up to this size are copied behind their header; larger ones are sent from their own
 /// memory.
@@ -20,14 +20,19 @@ const KEEP_CAPACITY: usize = 256 << 10;
 /// copy.
 const PLACED: usize = 32 << 10;
 
-/// Segments passed to one `writev`.
-const MAX_SLICES: usize = 64;
+/// Payloads with memory of their own that are passed to one `writev`.
+const MAX_SHARED: usize = 32;
 
 pub(super) fn encode_head(header: &HeaderRef<'_>, out: &mut BytesMut) {
     let mut room = [0; PLAIN_ROOM];
     if let Some(plain) = header.encode_plain(&mut room) {
         return out.extend_from_slice(plain);
     }
+    encode_any_head(header, out);
+}
+
+#[inline(never)]
+fn encode_any_head(header: &HeaderRef<'_>, out: &mut BytesMut) {
     let len = header.encoded_len();
     out.reserve(encoded_len_varint(len as u64) + len);
     encode_varint(len as u64, out);
@@ -52,40 +57,36 @@ pub fn encode(header: &HeaderRef<'_>, payload: &[u8], out: &mut BytesMut) {
     out.extend_from_slice(payload);
 }
 
-/// A part of a [`Batch`]: a range of its buffer, or a payload of its own.
-#[derive(Debug)]
-enum Segment {
-    Copied(Range<usize>),
-    Shared(Bytes),
-}
-
 /// Encoded frames that are sent together.
 ///
 /// # Invariants
-/// - `segments` in order are the bytes to send; the last `Copied` range, if it is the last segment,
-///   ends where `buffer` ends.
+/// - The bytes to send are those of `buffer` from `sent` on, with each payload of `shared` inserted
+///   at its position. The positions ascend, and none is below `sent`.
 #[derive(Debug, Default)]
 pub(crate) struct Batch {
+    /// Headers, and short payloads.
     buffer: BytesMut,
-    segments: Vec<Segment>,
+    sent: usize,
+    shared: VecDeque<(usize, Bytes)>,
     /// Bytes that were added since it was empty.
     len: usize,
 }
 
 impl Batch {
     /// Adds one frame. `args_size` is set from the payload.
-    pub(crate) fn push(&mut self, header: HeaderRef<'_>, payload: Bytes) {
-        let header = HeaderRef { args_size: payload.len() as u64, ..header };
+    pub(crate) fn push(&mut self, mut header: HeaderRef<'_>, payload: Bytes) {
+        header.args_size = payload.len() as u64;
         if payload.len() >= PLACED {
             self.place(self.len + header.encoded_len(), &payload);
         }
-        let start = self.buffer.len();
+        let start = self.begin_frame();
         encode_head(&header, &mut self.buffer);
         self.push_payload(start, payload);
     }
 
     /// Adds a padding frame if that lets the kernel copy a large payload faster. `position` is
     /// where the payload would lie without it.
+    #[cold]
     fn place(&mut self, position: usize, payload: &[u8]) {
         let padding = placement::padding(position, payload);
         if padding > 0 {
@@ -96,109 +97,109 @@ impl Batch {
         }
     }
 
+    /// Returns where the next frame begins in the buffer.
+    fn begin_frame(&mut self) -> usize {
+        if self.buffer.capacity() == 0 {
+            self.buffer = spare::take();
+        }
+        self.buffer.len()
+    }
+
     /// Adds the payload of the frame whose header begins at `start`.
+    #[inline]
     fn push_payload(&mut self, start: usize, payload: Bytes) {
-        let copied = payload.len() <= COPY_LIMIT;
-        if copied {
+        self.len += self.buffer.len() - start + payload.len();
+        if payload.len() <= COPY_LIMIT {
             self.buffer.extend_from_slice(&payload);
-        }
-        let end = self.buffer.len();
-        self.len += end - start + if copied { 0 } else { payload.len() };
-        match self.segments.last_mut() {
-            Some(Segment::Copied(range)) => range.end = end,
-            _ => self.segments.push(Segment::Copied(start..end)),
-        }
-        if !copied {
-            self.segments.push(Segment::Shared(payload));
+        } else {
+            self.shared.push_back((self.buffer.len(), payload));
         }
     }
 
     /// Adds a frame whose header is encoded already.
     pub(super) fn push_encoded(&mut self, head: &[u8], payload: Bytes) {
-        let start = self.buffer.len();
+        let start = self.begin_frame();
         self.buffer.extend_from_slice(head);
         self.push_payload(start, payload);
     }
 
     pub(crate) fn is_empty(&self) -> bool {
-        self.segments.is_empty()
+        self.sent == self.buffer.len() && self.shared.is_empty()
     }
 
     /// Sends everything. After an error the batch is unusable: part of a frame may have been sent,
     /// so the connection must end.
     pub(crate) fn write_to(&mut self, out: &mut impl Write) -> io::Result<()> {
-        let mut first = 0;
-        while first < self.segments.len() {
-            let written = match self.with_slices(first, |slices| out.write_vectored(slices)) {
+        while !self.is_empty() {
+            match self.with_slices(|slices| out.write_vectored(slices)) {
                 Ok(0) => return Err(io::ErrorKind::WriteZero.into()),
-                Ok(written) => written,
-                Err(error) if error.kind() == io::ErrorKind::Interrupted => continue,
+                Ok(written) => self.advance(written),
+                Err(error) if error.kind() == io::ErrorKind::Interrupted => {}
                 Err(error) => return Err(error),
-            };
-            first = self.advance(first, written);
+            }
         }
-        self.clear();
         Ok(())
     }
 
     /// Writes once, as much as fits. Unsent bytes stay, also after an error.
     pub(super) fn try_write(&mut self, write: impl FnOnce(&[IoSlice<'_>]) -> io::Result<usize>) {
-        let Ok(written) = self.with_slices(0, write) else { return };
-        let first = self.advance(0, written);
-        if first == self.segments.len() {
-            self.clear();
+        if let Ok(written) = self.with_slices(write) {
+            self.advance(written);
+        }
+    }
+
+    /// Calls `write` with the next bytes to send.
+    fn with_slices<T>(&self, write: impl FnOnce(&[IoSlice<'_>]) -> T) -> T {
+        // Short frames need no list.
+        if self.shared.is_empty() {
+            write(&[IoSlice::new(&self.buffer[self.sent..])])
         } else {
-            self.segments.drain(..first);
+            write(&self.slices())
         }
     }
 
-    /// Calls `write` with the segments from `first` on, at most [`MAX_SLICES`] of them.
-    fn with_slices<T>(&self, first: usize, write: impl FnOnce(&[IoSlice<'_>]) -> T) -> T {
-        match &self.segments[first..] {
-            // Small frames make one segment, and need no list.
-            [only] => write(&[self.slice(only)]),
-            several => write(&several.iter().take(MAX_SLICES).map(|it| self.slice(it)).collect::<Vec<_>>()),
+    /// Returns the next bytes to send, with at most [`MAX_SHARED`] payloads. No slice is empty.
+    fn slices(&self) -> Vec<IoSlice<'_>> {
+        let mut slices = Vec::with_capacity(2 * self.shared.len().min(MAX_SHARED) + 1);
+        let mut start = self.sent;
+        for (position, payload) in self.shared.iter().take(MAX_SHARED) {
+            slices.extend([IoSlice::new(&self.buffer[start..*position]), IoSlice::new(payload)]);
+            start = *position;
         }
+        if self.shared.len() <= MAX_SHARED {
+            slices.push(IoSlice::new(&self.buffer[start..]));
+        }
+        slices.retain(|slice| !slice.is_empty());
+        slices
     }
 
-    fn slice<'a>(&'a self, segment: &'a Segment) -> IoSlice<'a> {
-        IoSlice::new(match segment {
-            Segment::Copied(range) => &self.buffer[range.clone()],
-            Segment::Shared(bytes) => bytes,
-        })
-    }
-
-    /// Drops `written` bytes from the segment at `first` on; returns the first segment that has
-    /// bytes left.
-    fn advance(&mut self, mut first: usize, mut written: usize) -> usize {
-        while first < self.segments.len() {
-            let segment = &mut self.segments[first];
-            let len = match segment {
-                Segment::Copied(range) => range.len(),
-                Segment::Shared(bytes) => bytes.len(),
-            };
-            if written < len {
-                match segment {
-                    Segment::Copied(range) => range.start += written,
-                    Segment::Shared(bytes) => bytes.advance(written),
-                }
-                break;
+    /// Drops the first `written` bytes. A payload is freed as soon as it is sent.
+    fn advance(&mut self, mut written: usize) {
+        while let Some((position, payload)) = self.shared.front_mut()
+            && written > *position - self.sent
+        {
+            written -= *position - self.sent;
+            self.sent = *position;
+            if written < payload.len() {
+                return payload.advance(written);
             }
-            written -= len;
-            // A large payload that was sent is freed at once, not when the rest has been sent.
-            *segment = Segment::Copied(0..0);
-            first += 1;
+            written -= payload.len();
+            self.shared.pop_front();
         }
-        first
+        self.sent += written;
+        if self.is_empty() {
+            self.clear();
+        }
     }
 
     fn clear(&mut self) {
-        self.segments.clear();
+        self.sent = 0;
         self.len = 0;
         if self.buffer.capacity() > KEEP_CAPACITY {
             self.buffer = BytesMut::new();
         } else {
             self.buffer.clear();
+            spare::give(&mut self.buffer);
         }
     }
 }

@@ -25,10 +25,13 @@
 //! A deadline is sent as the time left, not as a point in time, because the clocks of two machines
 //! differ.
 
-use bytes::{BufMut, Bytes};
+use std::ops::Range;
+
+use bytes::{Buf, BufMut, Bytes};
 use prost::Message;
 use prost::encoding::{WireType, encode_key, encode_varint, encoded_len_varint, key_len};
 
+use super::Frame;
 use crate::metadata::{self, MetadataEntry};
 
 /// Bits of the field `flags`.
@@ -369,19 +372,24 @@ const PLAIN_NAMES: usize = 127 - 45 - 4;
 /// Room for a plain header: its length, names with their tags and lengths, and numbers.
 pub(super) const PLAIN_ROOM: usize = 128;
 
-impl Header {
-    /// Decodes a header: with a fast path if it has only the fields that almost every header has,
-    /// else with prost.
-    pub(super) fn parse(bytes: Bytes) -> Result<Header, prost::DecodeError> {
-        match Header::parse_plain(&bytes) {
-            Some(header) => Ok(header),
-            None => Header::decode(bytes),
-        }
-    }
+/// A received header that has only the fields that almost every header has. prost decodes all
+/// others.
+#[derive(Default)]
+pub(super) struct PlainHeader {
+    /// Where the names are in the encoded header.
+    service_name: Range<usize>,
+    method_name: Range<usize>,
+    pub(super) args_size: u64,
+    call_id: u64,
+    kind_number: u32,
+    deadline_us: u64,
+}
 
+impl PlainHeader {
     /// Returns `None` for every unusual header, malformed bytes included.
-    fn parse_plain(bytes: &Bytes) -> Option<Header> {
-        let mut header = Header::default();
+    #[inline]
+    pub(super) fn parse(bytes: &[u8]) -> Option<PlainHeader> {
+        let mut header = PlainHeader::default();
         let mut at = 0;
         while at < bytes.len() {
             let tag = bytes[at];
@@ -407,20 +415,48 @@ impl Header {
                     if end > bytes.len() {
                         return None;
                     }
-                    let name = bytes.slice(at..end);
+                    if tag == NAME_1 {
+                        header.service_name = at..end;
+                    } else {
+                        header.method_name = at..end;
+                    }
                     at = end;
-                    *(if tag == NAME_1 { &mut header.service_name } else { &mut header.method_name }) = name;
                 }
                 NUMBER_3 => header.args_size = value,
                 NUMBER_7 => header.call_id = value,
                 NUMBER_8 => header.kind_number = value as u32,
                 NUMBER_9 => header.deadline_us = value,
-                NUMBER_14 => header.flags = value as u32,
-                NUMBER_15 => header.message_size = value,
                 _ => return None,
             }
         }
         Some(header)
+    }
+
+    /// Makes the frame of `bytes`: the `size` bytes that were parsed, and then the payload.
+    #[inline(always)]
+    pub(super) fn into_frame(self, mut bytes: Bytes, size: usize) -> Frame {
+        let service_name = bytes.slice(self.service_name);
+        let method_name = bytes.slice(self.method_name);
+        bytes.advance(size);
+        let header = Header {
+            service_name,
+            method_name,
+            args_size: self.args_size,
+            original_size: 0,
+            compression: 0,
+            call_id: self.call_id,
+            kind_number: self.kind_number,
+            deadline_us: self.deadline_us,
+            status_code: 0,
+            status_message: Bytes::new(),
+            trace_context: Bytes::new(),
+            not_started: false,
+            flags: 0,
+            message_size: 0,
+            credit: 0,
+            metadata: Vec::new(),
+        };
+        Frame { header, payload: bytes }
     }
 }
 
@@ -431,8 +467,6 @@ const NUMBER_3: u8 = 3 << 3;
 const NUMBER_7: u8 = 7 << 3;
 const NUMBER_8: u8 = 8 << 3;
 const NUMBER_9: u8 = 9 << 3;
-const NUMBER_14: u8 = 14 << 3;
-const NUMBER_15: u8 = 15 << 3;
 
 /// The value of a field; a zero and empty bytes are not written.
 enum Value<'a> {

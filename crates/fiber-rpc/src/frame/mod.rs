@@ -27,6 +27,7 @@ mod encode;
 mod header;
 mod placement;
 mod send_queue;
+mod spare;
 
 pub(crate) use decode::Source;
 #[cfg(feature = "tls")]

@@ -408,12 +408,57 @@ fn headers() -> Vec<Header> {
     headers
 }
 
+/// Decodes a header by hand if it is plain, and with prost otherwise.
+fn parse(bytes: Bytes) -> Result<Header, prost::DecodeError> {
+    match header::PlainHeader::parse(&bytes) {
+        Some(plain) => Ok(plain.into_frame(bytes.clone(), bytes.len()).header),
+        None => Header::decode(bytes),
+    }
+}
+
+#[test]
+fn whole_frame_meets_the_limits_as_one_that_arrives_byte_by_byte() {
+    let bytes = wire(&request(b"hello"), b"hello");
+    let header = usize::from(bytes[0]);
+    for (max_header, max_payload) in [(header, 5), (header - 1, 5), (header, 4)] {
+        let first_outcome = |step| {
+            let mut decoder = Decoder::new(FrameLimits { max_header, max_payload });
+            bytes.chunks(step).find_map(|chunk| {
+                decoder.extend(chunk);
+                decoder.next_frame().transpose()
+            })
+        };
+        assert_eq!(first_outcome(bytes.len()).unwrap(), first_outcome(1).unwrap());
+    }
+}
+
+#[test]
+fn quiet_decoders_use_one_buffer_in_turn_and_leave_a_kept_payload_alone() {
+    let receive = |decoder: &mut Decoder, payload: &[u8]| {
+        decoder.read_from(&mut &wire(&request(payload), payload)[..]).unwrap();
+        let Ok(Some(Decoded::Frame(frame))) = decoder.next_frame() else { panic!("the frame is whole") };
+        frame.payload
+    };
+    let mut decoders = [Decoder::new(LIMITS), Decoder::new(LIMITS)];
+    let places = [0, 1, 0, 1].map(|index| {
+        let place = receive(&mut decoders[index], b"lent").as_ptr();
+        assert_eq!(decoders[index].next_frame(), Ok(None));
+        assert_eq!(decoders[index].capacity(), 0);
+        place
+    });
+    assert_eq!(places[2], places[3]);
+    let kept = receive(&mut decoders[0], b"kept");
+    assert_eq!(decoders[0].next_frame(), Ok(None));
+    assert_eq!(receive(&mut decoders[1], b"next"), "next");
+    assert_eq!(kept, "kept");
+}
+
 #[test]
 fn short_ways_of_the_codec_agree_with_prost() {
     use prost::Message;
     for header in headers() {
         let expected = header.encode_to_vec();
-        assert_eq!(Header::parse(expected.clone().into()), Ok(header.clone()), "decoding");
+        assert_eq!(parse(expected.clone().into()), Ok(header.clone()), "decoding");
         let Some(kind) = header.kind() else { continue };
         let borrowed = HeaderRef {
             service_name: &header.service_name,
@@ -441,13 +486,13 @@ fn hand_written_decoder_refuses_and_accepts_what_prost_does() {
         let bytes = header.encode_to_vec();
         for end in 0..bytes.len() {
             let cut = Bytes::copy_from_slice(&bytes[..end]);
-            assert_eq!(Header::parse(cut.clone()).ok(), Header::decode(cut).ok());
+            assert_eq!(parse(cut.clone()).ok(), Header::decode(cut).ok());
         }
         for bit in 0..bytes.len() * 8 {
             let mut flipped = bytes.clone();
             flipped[bit / 8] ^= 1 << (bit % 8);
             let flipped = Bytes::from(flipped);
-            assert_eq!(Header::parse(flipped.clone()).ok(), Header::decode(flipped).ok(), "bit {bit}");
+            assert_eq!(parse(flipped.clone()).ok(), Header::decode(flipped).ok(), "bit {bit}");
         }
     }
 }
