@@ -3,6 +3,7 @@
 //! Each end has two fibers on one socket. Both run on one worker, so the reader handles everything
 //! that is ready in its buffer before the writer runs, and one send takes all of it.
 
+use std::cell::LazyCell;
 use std::io;
 use std::mem::MaybeUninit;
 use std::net::Shutdown;
@@ -12,13 +13,16 @@ use fiber_runtime::sync::Mutex;
 use fiber_runtime::{cache, time, yield_last, yield_now};
 
 use crate::disconnect::Disconnect;
-use crate::frame::{Decoded, Decoder, FrameLimits, SendQueue};
-use crate::outbox::{Outbox, Taken};
+use crate::frame::{Decoded, Decoder, FrameError, FrameLimits, SendQueue};
+use crate::outbox::{Items, Outbox, Taken};
 use crate::transport::Transport;
 
 /// Bytes the writer takes from the outbox at once. More would only delay a ping that is queued
 /// meanwhile.
 const MAX_BATCH: usize = 1 << 20;
+
+/// The time at which a batch is encoded. The clock is read when the first item asks for it.
+pub(crate) type BatchTime = LazyCell<Instant>;
 
 /// The sending side of a connection: the queued frames and those being sent. The writer fiber sends
 /// them. The reader sends, too, when it has handled what arrived and the socket has room.
@@ -39,9 +43,9 @@ impl<T> Sending<T> {
     pub(crate) fn write_loop(
         &self,
         stream: &Transport,
-        mut encode: impl FnMut(T, &mut SendQueue, Instant),
+        mut encode: impl FnMut(T, &mut SendQueue, &BatchTime),
     ) -> Result<(), Disconnect> {
-        let mut items = Vec::new();
+        let mut items = Items::new();
         let mut idle = true;
         loop {
             // While long messages are being sent the writer does not wait: new frames are sent
@@ -78,8 +82,8 @@ impl<T> Sending<T> {
     pub(crate) fn flush(
         &self,
         stream: &Transport,
-        items: &mut Vec<T>,
-        mut encode: impl FnMut(T, &mut SendQueue, Instant),
+        items: &mut Items<T>,
+        mut encode: impl FnMut(T, &mut SendQueue, &BatchTime),
     ) {
         if let Some(mut queue) = self.queue.try_lock()
             && queue.is_idle()
@@ -96,15 +100,15 @@ impl<T> Sending<T> {
     }
 }
 
-/// Encodes all items; the clock is read once for all of them.
+#[inline(never)]
 fn encode_all<T>(
-    items: &mut Vec<T>,
+    items: &mut Items<T>,
     queue: &mut SendQueue,
-    encode: &mut impl FnMut(T, &mut SendQueue, Instant),
+    encode: &mut impl FnMut(T, &mut SendQueue, &BatchTime),
 ) {
-    if !items.is_empty() {
-        let now = time::now();
-        items.drain(..).for_each(|item| encode(item, queue, now));
+    let now = BatchTime::new(time::now);
+    while let Some((item, _)) = items.pop_front() {
+        encode(item, queue, &now);
     }
 }
 
@@ -190,28 +194,29 @@ impl FrameReader {
 
     /// Returns the next frame of the received bytes. Call it until it returns `None` before the
     /// next [`read`](Self::read).
-    pub(crate) fn next_frame(&mut self) -> Result<Option<Decoded>, Disconnect> {
-        let decoded = self.decoder.next_frame()?;
-        match &decoded {
+    #[inline(always)]
+    pub(crate) fn next_frame(&mut self) -> Result<Option<Decoded>, FrameError> {
+        let decoded = self.decoder.next_frame();
+        self.note_progress(matches!(decoded, Ok(Some(_))));
+        decoded
+    }
+
+    /// Starts and ends the deadlines of frames and of messages in parts.
+    fn note_progress(&mut self, has_frame: bool) {
+        self.greeting &= !has_frame;
+        if has_frame || !self.decoder.is_partial() {
             // The next frame has a deadline of its own. The skipped payload of an oversize frame
             // counts as one.
-            Some(_) => {
-                self.greeting = false;
-                self.frame_deadline = None;
-                self.size_known = false;
-            }
-            None if self.decoder.is_partial() => self.run_clock(),
-            None => {
-                self.frame_deadline = None;
-                self.size_known = false;
-            }
+            self.frame_deadline = None;
+            self.size_known = false;
+        } else {
+            self.run_clock();
         }
         if !self.decoder.has_parts() {
             self.parts_since = None;
         } else if self.parts_since.is_none() {
             self.parts_since = Some((time::now(), self.decoder.part_bytes()));
         }
-        Ok(decoded)
     }
 
     /// The deadline by which messages that arrive in parts must have made progress: together they
@@ -248,6 +253,7 @@ impl FrameReader {
 
     /// Called when a frame is incomplete: starts its deadline, and extends it once when the size
     /// becomes known.
+    #[cold]
     fn run_clock(&mut self) {
         let deadline = match self.frame_deadline {
             Some(deadline) => deadline,
@@ -271,7 +277,7 @@ impl FrameReader {
 /// connections it leaves the cache during each wait, and would come back one line at a time.
 #[inline(never)]
 fn prefetch_stack() {
-    cache::prefetch(&MaybeUninit::<[u8; 4000]>::uninit());
+    cache::prefetch(&MaybeUninit::<[u8; 2800]>::uninit());
 }
 
 fn earlier(one: Option<Instant>, other: Option<Instant>) -> Option<Instant> {

@@ -36,6 +36,7 @@ impl Message {
     }
 
     /// Compresses `payload` if `wanted` asks for it and it becomes smaller.
+    #[inline]
     pub(crate) fn packed(payload: Bytes, wanted: Compression) -> Message {
         let compression = wanted.to_wire();
         match compress::pack(wanted, &payload) {
@@ -50,6 +51,7 @@ impl Message {
     }
 
     /// Returns the decompressed payload, of at most `limit` bytes.
+    #[inline]
     pub(crate) fn unpacked(self, limit: usize) -> Result<Bytes, compress::UnpackError> {
         if self.original_size == 0 {
             return Ok(self.payload);

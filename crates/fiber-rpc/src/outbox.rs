@@ -12,11 +12,14 @@
 //! Long items have a bound of bytes of their own, because the writer sends them in parts beside
 //! everything else: a transfer that takes a minute must not use up the room of small items.
 
-use std::collections::VecDeque;
+mod items;
+
 use std::time::Instant;
 
 use fiber_runtime::Fiber;
 use fiber_runtime::sync::{Spin, oneshot};
+
+pub(crate) use self::items::Items;
 
 use crate::signalled;
 
@@ -53,7 +56,7 @@ pub(crate) struct Outbox<T> {
 }
 
 struct State<T> {
-    queue: VecDeque<(T, usize)>,
+    queue: Items<T>,
     short: usize,
     long: usize,
     /// Bytes of long items that the writer has taken and not yet sent.
@@ -105,7 +108,7 @@ impl<T> Outbox<T> {
     /// Makes an outbox; items of `long` bytes and more are long.
     pub(crate) fn new(max_frames: usize, max_bytes: usize, long: usize) -> Outbox<T> {
         let state = State {
-            queue: VecDeque::new(),
+            queue: Items::new(),
             short: 0,
             long: 0,
             sending: 0,
@@ -301,33 +304,43 @@ impl<T> Outbox<T> {
     }
 
     /// For the fiber that sends: moves up to `max_bytes` of items (at least one, if there is one)
-    /// into `items`.
-    pub(crate) fn take(&self, items: &mut Vec<T>, max_bytes: usize) -> Taken {
-        let (taken, waiters) = self.state.lock(|state| {
+    /// into `items`, which is empty.
+    pub(crate) fn take(&self, items: &mut Items<T>, max_bytes: usize) -> Taken {
+        assert!(items.is_empty(), "{} items were taken and not sent", items.len());
+        let mut waiters = None;
+        let taken = self.state.lock(|state| {
             if state.closed {
-                return (Taken::Closed, None);
+                return Taken::Closed;
             }
             if state.queue.is_empty() {
-                let taken = if state.finishing { Taken::Finished } else { Taken::Nothing };
-                return (taken, None);
+                return if state.finishing { Taken::Finished } else { Taken::Nothing };
             }
-            let mut taken = 0;
-            while let Some((item, size)) = state.queue.pop_front() {
-                items.push(item);
-                *(if size < self.long { &mut state.short } else { &mut state.long }) -= size;
-                taken += size;
-                if taken >= max_bytes {
-                    break;
-                }
+            if state.short + state.long < max_bytes {
+                std::mem::swap(items, &mut state.queue);
+                state.short = 0;
+                state.long = 0;
+            } else {
+                self.take_first(state, items, max_bytes);
             }
-            if state.queue.is_empty() {
-                // The ring starts again at its first slot, so single items use one place in memory.
-                state.queue.clear();
-            }
-            (Taken::Some, self.waiters_if_roomy(state))
+            waiters = self.waiters_if_roomy(state);
+            Taken::Some
         });
         drop(waiters);
         taken
+    }
+
+    /// Moves items until they have `max_bytes` together.
+    #[cold]
+    fn take_first(&self, state: &mut State<T>, items: &mut Items<T>, max_bytes: usize) {
+        let mut taken = 0;
+        while let Some((item, size)) = state.queue.pop_front() {
+            items.push_back((item, size));
+            *(if size < self.long { &mut state.short } else { &mut state.long }) -= size;
+            taken += size;
+            if taken >= max_bytes {
+                break;
+            }
+        }
     }
 
     /// Pushes do not wake the writer from now on. The caller soon sends the items itself, or calls
@@ -368,6 +381,7 @@ impl<T> Outbox<T> {
     }
 
     /// Many waiters may return at once, so they are woken only when half of the room is free again.
+    #[inline]
     fn waiters_if_roomy(&self, state: &mut State<T>) -> Option<Room> {
         if state.room.is_empty() || state.queue.len() > self.max_frames / 2 {
             return None;
@@ -399,7 +413,7 @@ impl<T> Outbox<T> {
             state.closed = true;
             (state.short, state.long) = (0, 0);
             let waiters = (std::mem::take(&mut state.room), std::mem::take(&mut state.flushed));
-            (std::mem::take(&mut state.queue), state.sleeper.take(), waiters)
+            (std::mem::replace(&mut state.queue, Items::new()), state.sleeper.take(), waiters)
         });
         wake(sleeper);
         drop((queue, waiters));
@@ -431,6 +445,7 @@ impl<T> State<T> {
     }
 }
 
+#[inline]
 fn wake(sleeper: Option<Fiber>) {
     if let Some(fiber) = sleeper {
         fiber.unpark();

@@ -117,10 +117,7 @@ fn greet(
             }
             Ok(Some(Decoded::Frame(frame))) => return Ok(handshake::accept(&frame)?),
             Ok(Some(_)) => return Err(handshake::Rejection::NoGreeting.into()),
-            Err(Disconnect::Frame(error)) => {
-                return Err(disconnect::not_a_frame(error, reader.first_bytes()));
-            }
-            Err(cause) => return Err(cause),
+            Err(error) => return Err(disconnect::not_a_frame(error, reader.first_bytes())),
         }
         if time::now() >= deadline {
             return Err(Disconnect::Idle(config.connect_timeout));

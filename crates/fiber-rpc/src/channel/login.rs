@@ -67,7 +67,7 @@ impl LoginCalls<'_> {
         queue.write_to(&mut self.stream).map_err(|error| lost(Disconnect::Write(error)))?;
         let deadline = time::now() + self.timeout;
         while time::now() < deadline {
-            match self.reader.next_frame().map_err(lost)? {
+            match self.reader.next_frame().map_err(|error| lost(error.into()))? {
                 Some(Decoded::Frame(frame)) => {
                     match (frame.header.kind(), Status::from_wire(&frame.header)) {
                         (Some(Kind::Response), status) if frame.header.call_id == self.call_id => {

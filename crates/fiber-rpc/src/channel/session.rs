@@ -21,7 +21,7 @@ use crate::frame::{Decoded, Frame, Header, HeaderRef, Kind, LONG, SendQueue, fla
 use crate::frame_io::{FrameReader, Sending};
 use crate::handshake::Peer;
 use crate::message::Message;
-use crate::outbox::Outbox;
+use crate::outbox::{Items, Outbox};
 use crate::signalled::Signalled;
 use crate::status::Status;
 use crate::target::Place;
@@ -203,7 +203,7 @@ impl Connection {
     /// Body of the writer fiber.
     pub(super) fn write(&self) {
         if let Err(cause) =
-            self.sending.write_loop(&self.stream, |item, queue, now| self.encode(item, queue, now))
+            self.sending.write_loop(&self.stream, |item, queue, now| self.encode(item, queue, **now))
         {
             self.report(cause);
         }
@@ -258,7 +258,7 @@ impl Connection {
 
     fn read_frames(&self, shared: &Shared, mut reader: FrameReader) -> Disconnect {
         let mut away = None;
-        let mut items = Vec::new();
+        let mut items = Items::new();
         loop {
             self.outbox().hold_writer();
             let mut handled = 0;
@@ -268,7 +268,7 @@ impl Connection {
                     yield_now();
                 }
                 match reader.next_frame() {
-                    Err(cause) => return cause,
+                    Err(error) => return error.into(),
                     Ok(None) => break,
                     Ok(Some(Decoded::Frame(frame))) => match self.handle(frame, shared) {
                         Ok(None) => {}
@@ -297,7 +297,7 @@ impl Connection {
             }
             // The callers that were woken run first, so that their next calls leave in one send.
             yield_now();
-            self.sending.flush(&self.stream, &mut items, |item, queue, now| self.encode(item, queue, now));
+            self.sending.flush(&self.stream, &mut items, |item, queue, now| self.encode(item, queue, **now));
             // Between frames there is no deadline: pings detect a silent peer.
             match (reader.read(&self.stream, None, Duration::ZERO), away) {
                 (Ok(()), before) => away = before,

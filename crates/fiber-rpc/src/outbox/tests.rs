@@ -16,9 +16,10 @@ fn later(millis: u64) -> Option<Instant> {
 }
 
 fn take(outbox: &Outbox<u32>, max_bytes: usize) -> Option<Vec<u32>> {
-    let mut items = Vec::new();
+    let mut items = Items::new();
     outbox.wait();
-    (outbox.take(&mut items, max_bytes) == Taken::Some).then_some(items)
+    (outbox.take(&mut items, max_bytes) == Taken::Some)
+        .then(|| std::iter::from_fn(|| items.pop_front()).map(|(item, _)| item).collect())
 }
 
 #[test]
@@ -170,7 +171,7 @@ fn what_waits_behind_long_items_has_a_bound() {
     outbox.push(1, 1500).unwrap();
     outbox.check_behind(500).unwrap();
     assert!(matches!(outbox.check_behind(501), Err(Refused::Full { .. })));
-    outbox.take(&mut Vec::new(), 5000);
+    outbox.take(&mut Items::new(), 5000);
     outbox.set_sending(1900);
     outbox.check_behind(100).unwrap();
     assert!(matches!(outbox.check_behind(101), Err(Refused::Full { .. })));

@@ -81,14 +81,14 @@ impl Call {
     pub(super) fn handle(
         shared: &Arc<Shared>,
         connection: &Arc<Connection>,
-        frame: Frame,
+        frame: &mut Frame,
         one_way: bool,
         since: Instant,
     ) -> Result<(), Disconnect> {
         shared.counters.calls.fetch_add(1, Ordering::Relaxed);
-        let Frame { mut header, payload } = frame;
+        let Frame { header, payload } = frame;
         let call_id = header.call_id;
-        match Call::begin(shared, connection, &mut header, payload, one_way, since) {
+        match Call::begin(shared, connection, header, take(payload), one_way, since) {
             Ok(()) => {}
             // The client would take an answer for that of the other call.
             Err(Refused::NumberInUse) => return Err(Disconnect::NumberInUse { call_id }),
@@ -138,7 +138,7 @@ impl Call {
         let mut cx = CallContext {
             peer: connection.peer,
             peer_identity: connection.peer_identity(),
-            connection_state: Arc::clone(&connection.state),
+            connection_state: connection.clone(),
             deadline: deadline::from_wire(header.deadline_us, since),
             one_way,
             trace_context: take(&mut header.trace_context),
@@ -162,23 +162,39 @@ impl Call {
                     connection.outbox().release_writer();
                     connection.outbox().wait_room(long.len(), None);
                 }
-                connection.push(Outbound::result(call_id, result, wanted, &cx));
+                connection.push(Outbound::result(call_id, result, wanted, &mut cx));
             }
             return Ok(());
         }
-        let stream = streaming
-            .then(|| OpenStream::new(shared, connection, call_id, cx.deadline, limit, message.wanted()));
-        // The call will hold the decompressed arguments, so `size` covers them, too.
-        let bytes = size + cx.metadata.memory();
-        let call = Call::admit(shared, connection, call_id, one_way, bytes, stream.as_ref())?;
         // The call may take long, and borrowed names would hold their read buffer.
-        let (service, method) = (Arc::clone(service), Bytes::copy_from_slice(&header.method_name));
+        let method = Bytes::copy_from_slice(&header.method_name);
+        let job = Job { service: Arc::clone(service), method, cx, message, limit, stream: None };
+        Call::spawn(shared, connection, job, call_id, size, streaming, dispatch)
+    }
+
+    /// Admits a call and starts its fiber. `size` covers the decompressed arguments, because the
+    /// call will hold them. Not inlined, to keep the stack of inline methods short.
+    #[inline(never)]
+    fn spawn(
+        shared: &Arc<Shared>,
+        connection: &Arc<Connection>,
+        mut job: Job,
+        call_id: u64,
+        size: usize,
+        streaming: bool,
+        dispatch: Dispatch,
+    ) -> Result<(), Refused> {
+        let cx = &mut job.cx;
+        job.stream = streaming.then(|| {
+            OpenStream::new(shared, connection, call_id, cx.deadline, job.limit, job.message.wanted())
+        });
+        let bytes = size + cx.metadata.memory();
+        let call = Call::admit(shared, connection, call_id, cx.one_way, bytes, job.stream.as_ref())?;
         cx.trace_context = Bytes::copy_from_slice(&cx.trace_context);
         cx.metadata.compact();
-        if !one_way {
+        if !cx.one_way {
             cx.cancellation.follow(connection.clone(), call_id);
         }
-        let job = Job { service, method, cx, message, limit, stream };
         // The reply comes back through the outbox, wherever the call runs.
         let builder = FiberBuilder::new().name("rpc call");
         drop(match dispatch {
@@ -285,7 +301,7 @@ impl Call {
             let result = fit(&self.shared, &self.connection, result);
             self.wait_for_room(result.as_ref().map_or(0, Bytes::len));
             self.answered = true;
-            self.connection.push(Outbound::result(self.call_id, result, compression, &cx));
+            self.connection.push(Outbound::result(self.call_id, result, compression, &mut cx));
         }
         if let Some(stream) = job.stream {
             // Fibers that still hold an end of the stream find the call ended.
@@ -420,6 +436,7 @@ fn run_inline(
 }
 
 /// Checks that the reply is not larger than either side allows.
+#[inline]
 fn fit(shared: &Shared, connection: &Connection, result: Result<Bytes, Status>) -> Result<Bytes, Status> {
     let limit = shared.limits.frame.max_payload.min(connection.client().max_message);
     match result {

@@ -26,8 +26,8 @@ use crate::frame::{FrameLimits, LONG};
 use crate::frame_io::Sending;
 use crate::handshake::{Peer, Windows};
 use crate::outbox::Outbox;
-use crate::service::ConnectionState;
 use crate::service::cancellation::OpenCalls;
+use crate::service::{ConnectionState, StateOwner};
 use crate::signalled::Signalled;
 use crate::status::Status;
 use crate::tls::PeerIdentity;
@@ -47,7 +47,7 @@ pub(super) struct Connection {
     stream: Transport,
     /// The peer's identity, known after the TLS handshake.
     identity: OnceCell<Arc<PeerIdentity>>,
-    pub(super) state: ConnectionState,
+    state: ConnectionState,
     frame_limits: FrameLimits,
     pub(super) windows: Windows,
     /// The content of the client's greeting, after it has arrived.
@@ -241,6 +241,12 @@ impl Connection {
     /// Calls that have no answer yet, wherever they run.
     pub(super) fn calls_unfinished(&self) -> usize {
         self.calls_running() + usize::from(self.runs_inline.load(Ordering::Relaxed))
+    }
+}
+
+impl StateOwner for Connection {
+    fn state(&self) -> &ConnectionState {
+        &self.state
     }
 }
 

@@ -4,6 +4,7 @@ pub(crate) mod cancellation;
 pub(crate) mod streams;
 
 use std::any::Any;
+use std::fmt;
 use std::net::SocketAddr;
 use std::sync::{Arc, OnceLock};
 use std::time::{Duration, Instant};
@@ -127,7 +128,25 @@ pub trait Service: Send + Sync + 'static {
 }
 
 /// See [`CallContext::connection_state`].
-pub(crate) type ConnectionState = Arc<OnceLock<Box<dyn Any + Send + Sync>>>;
+pub(crate) type ConnectionState = OnceLock<Box<dyn Any + Send + Sync>>;
+
+/// The owner of a [`ConnectionState`]. On a server it is the connection itself, whose reference
+/// count is in the CPU's cache when a call begins.
+pub(crate) trait StateOwner: Send + Sync {
+    fn state(&self) -> &ConnectionState;
+}
+
+impl StateOwner for ConnectionState {
+    fn state(&self) -> &ConnectionState {
+        self
+    }
+}
+
+impl fmt::Debug for dyn StateOwner {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        self.state().fmt(f)
+    }
+}
 
 /// The properties of a call that its service can see.
 #[derive(Debug)]
@@ -135,7 +154,7 @@ pub struct CallContext {
     pub(crate) peer: SocketAddr,
     pub(crate) deadline: Option<Instant>,
     pub(crate) one_way: bool,
-    pub(crate) connection_state: ConnectionState,
+    pub(crate) connection_state: Arc<dyn StateOwner>,
     pub(crate) trace_context: Bytes,
     pub(crate) metadata: Metadata,
     pub(crate) peer_identity: Option<Arc<PeerIdentity>>,
@@ -155,7 +174,7 @@ impl CallContext {
             peer,
             deadline,
             one_way: false,
-            connection_state: ConnectionState::default(),
+            connection_state: Arc::new(ConnectionState::new()),
             trace_context: Bytes::new(),
             metadata: Metadata::new(),
             peer_identity: None,
@@ -181,10 +200,10 @@ impl CallContext {
     /// # Panics
     /// If another type was asked for on this connection: a server has one.
     pub fn connection_state<T: Any + Default + Send + Sync>(&self) -> &T {
-        let state = self.connection_state.get().unwrap_or_else(|| {
+        let state = self.connection_state.state().get().unwrap_or_else(|| {
             // Made before, so that no fiber waits inside the lock.
             let new = Box::<T>::default();
-            self.connection_state.get_or_init(|| new)
+            self.connection_state.state().get_or_init(|| new)
         });
         state.downcast_ref().expect("the connections of a server have one type of state")
     }

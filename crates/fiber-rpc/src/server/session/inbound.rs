@@ -14,6 +14,7 @@ use crate::frame::{Decoded, Frame, Header, Kind, flags};
 use crate::frame_io::{FrameReader, ReadPace};
 use crate::handshake::{self, Rejection};
 use crate::message::Message;
+use crate::outbox::Items;
 use crate::server::Shared;
 use crate::server::dispatch::Call;
 use crate::server::reserved::Reserved;
@@ -32,13 +33,15 @@ impl Connection {
         };
         let mut reader = FrameReader::new(limits.frame, pace);
         let mut reserved = Reserved::new(shared, self);
-        let mut replies = Vec::new();
+        let mut replies = Items::new();
         let mut idle = limits.handshake_timeout;
         let mut idle_since = time::now();
         loop {
-            let Some(waited) = self.wait_for_room() else { return Disconnect::Closed };
-            reader.add_pause(waited);
-            idle_since += waited;
+            if self.outbox().is_over() {
+                let Some(waited) = self.wait_for_room() else { return Disconnect::Closed };
+                reader.add_pause(waited);
+                idle_since += waited;
+            }
             match reader.read(&self.stream, Some(idle_since + idle), idle) {
                 Ok(()) => {}
                 // A connection with running calls is not closed as idle.
@@ -86,17 +89,17 @@ impl Connection {
         let mut frames = 0;
         self.outbox().hold_writer();
         loop {
-            let handled = match reader.next_frame() {
+            let handled = match &mut reader.next_frame() {
                 Ok(None) => return Ok(frames),
                 Ok(Some(decoded)) if self.client.get().is_some() => {
                     self.handle(shared, decoded, reader, reserved, now)
                 }
-                Ok(Some(Decoded::Frame(frame))) => self.greet(&frame),
+                Ok(Some(Decoded::Frame(frame))) => self.greet(frame),
                 Ok(Some(_)) => Err(Rejection::NoGreeting.into()),
-                Err(Disconnect::Frame(error)) if self.client.get().is_none() => {
-                    Err(disconnect::not_a_frame(error, reader.first_bytes()))
+                Err(error) if self.client.get().is_none() => {
+                    Err(disconnect::not_a_frame(error.clone(), reader.first_bytes()))
                 }
-                Err(cause) => Err(cause),
+                Err(error) => Err(error.clone().into()),
             };
             handled?;
             frames += 1;
@@ -109,6 +112,7 @@ impl Connection {
     }
 
     /// Handles the first frame: it must be a greeting, and is answered with the server's greeting.
+    #[cold]
     fn greet(&self, frame: &Frame) -> Result<(), Disconnect> {
         let client = handshake::accept(frame)?;
         let flow = ConnectionFlow::new(self.windows, client.windows);
@@ -121,52 +125,69 @@ impl Connection {
     fn handle(
         self: &Arc<Self>,
         shared: &Arc<Shared>,
-        decoded: Decoded,
+        decoded: &mut Decoded,
         reader: &mut FrameReader,
         reserved: &mut Reserved,
         now: Instant,
     ) -> Result<(), Disconnect> {
         let frame = match decoded {
             Decoded::Frame(frame) => frame,
-            Decoded::Begin(header) => {
-                self.charge_credit(&header)?;
-                let wanted = match header.kind() {
-                    Some(Kind::Request | Kind::OneWay) => reserved.reserve(&header, now),
-                    Some(Kind::Data) => self.check_stream(&header),
-                    // No other kind of frame needs so many bytes.
-                    _ => Err(Status::invalid_argument("a frame of this kind has no long payload")),
-                };
-                if let Err(status) = wanted {
-                    reader.refuse(header.call_id);
-                    self.refuse(&header, status);
-                }
-                return Ok(());
-            }
+            Decoded::Begin(header) => return self.begin_long(header, reader, reserved, now),
             Decoded::Skipped { size, .. } => {
-                self.return_credit(cost_of(size));
+                self.return_credit(cost_of(*size));
                 return Ok(());
             }
             Decoded::Oversize(header) => {
-                self.charge_credit(&header)?;
-                return self.refuse_oversize(shared, &header);
+                self.charge_credit(header)?;
+                return self.refuse_oversize(shared, header);
             }
         };
+        let Some(kind @ (Kind::Request | Kind::OneWay)) = frame.header.kind() else {
+            return self.handle_other(shared, frame, reserved);
+        };
+        let since = reserved.release(frame.header.call_id).unwrap_or(now);
+        Call::handle(shared, self, frame, kind == Kind::OneWay, since)
+    }
+
+    /// Handles the header of a long message: reserves room for the message, or refuses it.
+    #[inline(never)]
+    fn begin_long(
+        &self,
+        header: &Header,
+        reader: &mut FrameReader,
+        reserved: &mut Reserved,
+        now: Instant,
+    ) -> Result<(), Disconnect> {
+        self.charge_credit(header)?;
+        let wanted = match header.kind() {
+            Some(Kind::Request | Kind::OneWay) => reserved.reserve(header, now),
+            Some(Kind::Data) => self.check_stream(header),
+            // No other kind of frame needs so many bytes.
+            _ => Err(Status::invalid_argument("a frame of this kind has no long payload")),
+        };
+        if let Err(status) = wanted {
+            reader.refuse(header.call_id);
+            self.refuse(header, status);
+        }
+        Ok(())
+    }
+
+    /// Handles a frame that begins no call.
+    #[inline(never)]
+    fn handle_other(
+        &self,
+        shared: &Shared,
+        frame: &mut Frame,
+        reserved: &mut Reserved,
+    ) -> Result<(), Disconnect> {
         let call_id = frame.header.call_id;
         match frame.header.kind() {
-            Some(Kind::Request) => {
-                let since = reserved.release(call_id).unwrap_or(now);
-                Call::handle(shared, self, frame, false, since)?;
-            }
-            Some(Kind::OneWay) => {
-                let since = reserved.release(call_id).unwrap_or(now);
-                Call::handle(shared, self, frame, true, since)?;
-            }
             Some(Kind::Ping) => self.push(Outbound::Pong { call_id }),
             Some(Kind::Data) => {
                 if !frame.header.is_announced() {
                     self.charge_credit(&frame.header)?;
                 }
-                let message = Message::of(&frame.header, frame.payload);
+                let message = Message::of(&frame.header, std::mem::take(&mut frame.payload));
                 match self.running.read(|running| running.stream(call_id)) {
                     Some(stream) => {
                         if !stream.deliver(message) {
@@ -212,10 +233,8 @@ impl Connection {
 
     /// Stops reading from a peer that does not read its replies; the write timeout ends this wait.
     /// Returns how long it took, `None` if the connection has ended.
+    #[cold]
     fn wait_for_room(&self) -> Option<Duration> {
-        if !self.outbox().is_over() {
-            return Some(Duration::ZERO);
-        }
         self.outbox().release_writer();
         let begin = time::now();
         self.outbox().wait_crowd();
@@ -224,6 +243,7 @@ impl Connection {
 
     /// Refuses a message that is too large: answers its request, or ends its stream. Its bytes are
     /// skipped, unless they are so many that the connection must be closed.
+    #[cold]
     fn refuse_oversize(&self, shared: &Shared, header: &Header) -> Result<(), Disconnect> {
         let (size, limit) = (header.total_size(), shared.limits.frame.max_payload);
         let message = format!("a message of {size} bytes exceeds the limit of {limit}");
@@ -236,6 +256,7 @@ impl Connection {
     }
 
     /// Sends the reason why a message is refused.
+    #[cold]
     fn refuse(&self, header: &Header, status: Status) {
         let call_id = header.call_id;
         match header.kind() {

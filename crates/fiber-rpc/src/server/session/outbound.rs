@@ -51,15 +51,16 @@ impl Outbound {
     }
 
     /// Makes the answer to a call, compressed as wanted if that makes it smaller.
+    #[inline]
     pub(in crate::server) fn result(
         call_id: u64,
         result: Result<Bytes, Status>,
         wanted: Compression,
-        cx: &CallContext,
+        cx: &mut CallContext,
     ) -> Outbound {
         match result {
             Ok(payload) => {
-                let metadata = cx.reply.lock(std::mem::take);
+                let metadata = std::mem::take(cx.reply.get_mut());
                 Outbound::Response { call_id, message: Message::packed(payload, wanted), metadata }
             }
             Err(status) => Outbound::Failure { call_id, status },
@@ -139,6 +140,7 @@ fn push_message(queue: &mut SendQueue, header: HeaderRef<'_>, message: Message) 
     queue.push(HeaderRef { compression, original_size, ..header }, payload);
 }
 
+#[cold]
 fn push_status(queue: &mut SendQueue, header: HeaderRef<'_>, status: &Status) {
     let leader = status.wire_leader();
     let header = HeaderRef {
