@@ -204,14 +204,15 @@ fn a_waiter_that_leaves_takes_no_other_one_with_it() {
             let (left, mut right) = pair();
             let fd = left.as_raw_fd();
             let mut waiters =
-                Vec::from([(); 3].map(|()| spawn_local(move || wait(fd, Interest::Read, soon()))));
+                Vec::from([(); 3].map(|()| spawn_local(move || wait(fd, Interest::Read, None))));
             yield_now();
             let gone = waiters.remove(leaving);
             gone.fiber().cancel();
             assert!(!matches!(gone.join(), Ok(Ok(()))));
             right.write_all(b"x").unwrap();
             for waiter in waiters {
-                waiter.join().unwrap().unwrap();
+                let joined = crate::with_deadline(soon().unwrap(), || waiter.join());
+                assert!(matches!(joined, Ok(Ok(Ok(())))), "a wake is lost when waiter {leaving} leaves");
             }
             closing(fd);
         }
