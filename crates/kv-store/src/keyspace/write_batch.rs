@@ -14,6 +14,7 @@ mod listing;
 mod memory;
 mod meter;
 mod slots;
+mod stamp;
 mod values;
 mod watch;
 
@@ -44,6 +45,7 @@ use crate::value::Value;
 pub(crate) use memory::CHANGE_BYTES;
 pub(crate) use meter::{CHANGE_WORK, KEY_WORK};
 pub use meter::{MAX_REPLY_BYTES, MAX_WORK};
+pub(crate) use stamp::ScriptStamp;
 
 /// See the module's documentation.
 pub struct WriteBatch<'a> {
@@ -80,6 +82,7 @@ pub struct WriteBatch<'a> {
     permit: Option<Arc<Permit>>,
     /// See [`WriteBatch::last_slot`].
     last_slot: Cell<Option<u16>>,
+    stamping: stamp::Stamping,
 }
 
 /// The limits of a node for one command, transaction or script.
@@ -177,6 +180,7 @@ impl<'a> WriteBatch<'a> {
             has_changed_ownership: false,
             permit: None,
             last_slot: Cell::new(None),
+            stamping: stamp::Stamping::default(),
         }
     }
 
@@ -571,6 +575,7 @@ impl<'a> WriteBatch<'a> {
             by_position.insert(database, &key);
         }
         let mut item = item.and_then(|item| item.at(self.time));
+        self.stamping.note_change(database, &key);
         self.count_change(database, &key, item.as_mut());
         self.changes.keys.insert(database, key, item);
     }

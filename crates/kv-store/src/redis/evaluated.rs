@@ -14,6 +14,9 @@ use crate::keyspace::{RESERVED_DATABASE, WriteBatch};
 const GENERATION_TEXTS: u64 = 500;
 const GENERATION_BYTES: u64 = 4 << 20;
 
+/// The key of the [`Ledger`]: that of the empty name.
+const LEDGER: &[u8] = b"\xffmoon\xffevaluated\xff";
+
 /// The number of the newest generation, and its texts and their bytes.
 type Ledger = [u64; 3];
 
@@ -24,7 +27,7 @@ fn numbers(value: &[u8]) -> Ledger {
 }
 
 fn ledger(batch: &WriteBatch<'_>) -> Ledger {
-    numbers(&kept(batch, &reserved::key(EVALUATED, b"")).unwrap_or_default())
+    numbers(&kept(batch, &Bytes::from_static(LEDGER)).unwrap_or_default())
 }
 
 /// Returns a text, and whether it is in the newest generation.

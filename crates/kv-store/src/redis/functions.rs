@@ -2,18 +2,20 @@
 //! They are [reserved keys](crate::keyspace::reserved).
 
 use std::collections::BTreeSet;
+use std::rc::Rc;
 
 use bytes::Bytes;
 use kv_protocol::command::inline::split_line;
 
 use super::reserved_keys::{keep, kept, names};
-use super::scripts::{self, Rights, kill, runner};
+use super::routines::{FUNCTIONS, Rights, Routine};
+use super::scripts::{self, kill, runner};
 use super::session::{Session, session};
 use super::spec::*;
 use super::{Reply, Result, Words, WriteBatch, count, too_many_arguments};
 use crate::keyspace::reserved::{self, FUNCTION, LIBRARY};
 use crate::rdb;
-use crate::script::{self, Code, Function, Invocation};
+use crate::script::{self, Function};
 
 #[rustfmt::skip]
 pub(super) fn rows() -> Vec<Spec> {
@@ -133,10 +135,21 @@ fn library_name(code: &[u8]) -> Result<String> {
 
 fn fcall(batch: &mut WriteBatch<'_>, words: Words<'_>, only_reads: bool) -> Result {
     let session = session(batch)?;
-    let name = words.text(1);
-    let entry = kept(batch, &function_key(&name)).ok_or("ERR Function not found")?;
+    let routine = find_function(batch, words.get(1))?;
     words.integer(2).map_err(|_| "ERR Bad number of keys provided")?;
-    let (keys, arguments) = scripts::arguments(words)?;
+    let key_count = scripts::key_count(words)?;
+    if only_reads && !routine.rights.only_reads {
+        return Err("ERR Can not execute a script with write flag using *_ro command.".into());
+    }
+    scripts::run(batch, &session, &routine, words, key_count, only_reads)
+}
+
+fn find_function(batch: &WriteBatch<'_>, name: &[u8]) -> Result<Rc<Routine>> {
+    if let Some(routine) = FUNCTIONS.with_borrow(|cache| cache.get(batch, name)) {
+        return Ok(routine);
+    }
+    let function = String::from_utf8_lossy(name);
+    let entry = kept(batch, &function_key(&function)).ok_or("ERR Function not found")?;
     let entry = String::from_utf8_lossy(&entry);
     let mut parts = entry.splitn(3, ' ');
     let mut part = || parts.next().unwrap_or_default();
@@ -148,12 +161,12 @@ fn fcall(batch: &mut WriteBatch<'_>, words: Words<'_>, only_reads: bool) -> Resu
         ignores_memory: rights == MAY_EXCEED_MEMORY,
         has_no_flags: false,
     };
-    if only_reads && !rights.only_reads {
-        return Err("ERR Can not execute a script with write flag using *_ro command.".into());
-    }
-    let code = kept(batch, &reserved::key(LIBRARY, library.as_bytes())).ok_or(NOT_FOUND)?;
-    let code = Code::Function { digest, text: &code, name: &name.to_ascii_lowercase() };
-    scripts::run(batch, &session, &Invocation { name: &name, code, keys, arguments }, rights)
+    let is_same = |own: &Routine| own.digest == digest && own.rights == rights;
+    let build = || {
+        let text = kept(batch, &reserved::key(LIBRARY, library.as_bytes())).ok_or(NOT_FOUND)?;
+        Ok(Routine { digest: digest.to_owned(), text, function: Some(function.to_ascii_lowercase()), rights })
+    };
+    FUNCTIONS.with_borrow_mut(|cache| cache.confirm(batch, name, is_same, build))
 }
 
 fn delete(batch: &mut WriteBatch<'_>, words: Words<'_>) -> Result {

@@ -24,6 +24,7 @@ mod manual;
 pub mod monitor;
 mod programs;
 mod reserved_keys;
+mod routines;
 pub mod session;
 mod syntax;
 mod tips;

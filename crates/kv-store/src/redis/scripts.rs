@@ -1,16 +1,19 @@
 //! Scripts: `EVAL` and its relatives, and what `redis.call` reaches.
 
 use std::borrow::Cow;
+use std::rc::Rc;
 
 use bytes::Bytes;
 use kv_protocol::command::inline::split_line;
 use kv_protocol::command::stop::{OUT_OF_MEMORY, Stop};
 use kv_protocol::slots::FIRST_SHARD;
+use kv_protocol::table::keys::{KeySpec, Positions};
 
 use super::reserved_keys::{keep, kept, names};
+use super::routines::{Rights, Routine, SCRIPTS};
 use super::session::{Permit, Session, session};
 use super::spec::*;
-use super::{Local, NOT_AN_INTEGER, Reply, Result, Words, WriteBatch, evaluated, find, flag};
+use super::{Local, NOT_AN_INTEGER, Reach, Reply, Result, Route, Words, WriteBatch, evaluated, find, flag};
 use crate::keyspace::reserved::{self, EVALUATED, SCRIPT};
 use crate::script::{self, Code, Commands, Invocation};
 
@@ -47,45 +50,55 @@ pub(super) fn runner(
 
 const NO_SCRIPT: &str = "NOSCRIPT No matching script. Please use EVAL.";
 
+/// The key of a command is compared with so many keys of its script. Then its slot is computed.
+const COMPARED_KEYS: usize = 16;
+
 fn eval(batch: &mut WriteBatch<'_>, words: Words<'_>, only_reads: bool) -> Result {
     let session = session(batch)?;
-    let (keys, arguments) = arguments(words)?;
+    let key_count = key_count(words)?;
     let text = words.get(1);
     let digest = script::cached_digest(text);
-    let rights = header(text)?.only_reading(only_reads);
-    if known(batch, &session, &digest).is_none() {
-        script::check(&digest, text)?;
-        session.note(&digest, text);
-    }
-    run(
-        batch,
-        &session,
-        &Invocation { name: &digest, code: Code::Script { digest: &digest, text }, keys, arguments },
-        rights,
-    )
+    let routine = match find_script(batch, &session, digest.as_bytes())? {
+        Some(routine) => routine,
+        None => {
+            let routine = new_script(&digest, text.clone())?;
+            script::check(&digest, text)?;
+            session.note(&digest, text);
+            Rc::new(routine)
+        }
+    };
+    run(batch, &session, &routine, words, key_count, only_reads)
 }
 
 fn evalsha(batch: &mut WriteBatch<'_>, words: Words<'_>, only_reads: bool) -> Result {
     let session = session(batch)?;
-    if words.get(1).len() != 40 {
-        return Err(NO_SCRIPT.into());
-    }
-    let (keys, arguments) = arguments(words)?;
-    let mut digest = [0; 40];
-    digest.copy_from_slice(words.get(1));
+    let mut digest: [u8; 40] = words.get(1)[..].try_into().map_err(|_| NO_SCRIPT)?;
+    let key_count = key_count(words)?;
     digest.make_ascii_lowercase();
-    let digest = str::from_utf8(&digest).map_err(|_| NO_SCRIPT)?;
-    let text = known(batch, &session, digest).ok_or_else(|| {
+    let Some(routine) = find_script(batch, &session, &digest)? else {
         session.notes.borrow_mut().has_missed = true;
-        NO_SCRIPT
-    })?;
-    let rights = header(&text)?.only_reading(only_reads);
-    run(
-        batch,
-        &session,
-        &Invocation { name: digest, code: Code::Script { digest, text: &text }, keys, arguments },
-        rights,
-    )
+        return Err(NO_SCRIPT.into());
+    };
+    run(batch, &session, &routine, words, key_count, only_reads)
+}
+
+/// Returns a script that is [known].
+fn find_script(batch: &WriteBatch<'_>, session: &Session, name: &[u8]) -> Result<Option<Rc<Routine>>> {
+    if let Some(routine) = SCRIPTS.with_borrow(|cache| cache.get(batch, name)) {
+        return Ok(Some(routine));
+    }
+    let digest = str::from_utf8(name).map_err(|_| NO_SCRIPT)?;
+    let Some(text) = known(batch, session, digest) else { return Ok(None) };
+    let build = || new_script(digest, text);
+    // A noted text is yet to be written, and that may not happen.
+    if session.noted(digest).is_some() {
+        return Ok(Some(Rc::new(build()?)));
+    }
+    SCRIPTS.with_borrow_mut(|cache| cache.confirm(batch, name, |_| true, build)).map(Some)
+}
+
+fn new_script(digest: &str, text: Bytes) -> Result<Routine> {
+    Ok(Routine { rights: header(&text)?, digest: digest.to_owned(), text, function: None })
 }
 
 fn load(batch: &mut WriteBatch<'_>, words: Words<'_>) -> Result {
@@ -153,31 +166,14 @@ fn flush(batch: &mut WriteBatch<'_>, words: Words<'_>) -> Result {
     Ok(Reply::OK)
 }
 
-/// The keys and the other arguments behind their number.
-pub(super) fn arguments(words: Words<'_>) -> Result<(&[Bytes], &[Bytes])> {
+/// The number of keys, which the third word has. The other arguments follow the keys.
+pub(super) fn key_count(words: Words<'_>) -> Result<usize> {
     let keys = words.integer(2).map_err(|_| NOT_AN_INTEGER)?;
     let keys = usize::try_from(keys).map_err(|_| "ERR Number of keys can't be negative")?;
-    let rest = words.tail(3);
-    rest.split_at_checked(keys).ok_or("ERR Number of keys can't be greater than number of args".into())
-}
-
-/// What a script or function may do, as its flags say.
-#[derive(Clone, Copy, Debug, Default)]
-pub(super) struct Rights {
-    /// `no-writes`.
-    pub(super) only_reads: bool,
-    /// `allow-oom`: it may add data though `max_memory` is reached.
-    pub(super) ignores_memory: bool,
-    /// There are no flags. Only commands that add data are refused when `max_memory` is reached,
-    /// and not the script.
-    pub(super) has_no_flags: bool,
-}
-
-impl Rights {
-    /// The same, but of a command such as `EVAL_RO`.
-    fn only_reading(self, only_reads: bool) -> Rights {
-        Rights { only_reads: self.only_reads || only_reads, ..self }
+    if keys > words.tail(3).len() {
+        return Err("ERR Number of keys can't be greater than number of args".into());
     }
+    Ok(keys)
 }
 
 /// Checks the first line of a script, if it begins with `#!`. Gives what the script may do.
@@ -209,20 +205,41 @@ fn header(text: &[u8]) -> Result<Rights> {
     Ok(rights)
 }
 
+/// Runs the routine that `words` name. `only_reads` is set by a command such as `EVAL_RO`.
 pub(super) fn run(
     batch: &mut WriteBatch<'_>,
     session: &Session,
-    invocation: &Invocation<'_>,
-    rights: Rights,
+    routine: &Routine,
+    words: Words<'_>,
+    key_count: usize,
+    only_reads: bool,
 ) -> Result {
-    let Rights { only_reads, ignores_memory, has_no_flags } = rights;
+    let Routine { digest, text, function, rights } = routine;
+    let Rights { ignores_memory, has_no_flags, .. } = *rights;
+    let only_reads = only_reads || rights.only_reads;
     if !(only_reads || ignores_memory || has_no_flags) && batch.is_full() {
         return Err(OUT_OF_MEMORY.into());
     }
+    let (keys, arguments) = words.tail(3).split_at(key_count);
+    let (name, code) = match function {
+        Some(name) => (words.text(1), Code::Function { digest, text, name }),
+        None => (Cow::from(digest), Code::Script { digest, text }),
+    };
+    let invocation = &Invocation { name: &name, code, keys, arguments };
     let database = batch.database();
     let permit = session.rights.as_ref().map(|rights| rights(batch));
     batch.allow_memory(ignores_memory);
-    let mut calls = Calls { batch, session, permit, only_reads, database, has_changed: false, error: None };
+    let mut calls = Calls {
+        batch,
+        session,
+        request: words,
+        keys,
+        permit,
+        only_reads,
+        database,
+        has_changed: false,
+        error: None,
+    };
     let reply = script::run(&session.limits, invocation, &mut calls);
     if !matches!(reply, Reply::Error(_)) {
         calls.note_caught_error();
@@ -236,6 +253,9 @@ pub(super) fn run(
 struct Calls<'a, 'b> {
     batch: &'a mut WriteBatch<'b>,
     session: &'a Session,
+    /// The command that runs the script, and its keys.
+    request: Words<'a>,
+    keys: &'a [Bytes],
     /// `None` if the script may do everything.
     permit: Option<Permit>,
     only_reads: bool,
@@ -310,7 +330,7 @@ impl Calls<'_, '_> {
         if self.only_reads && spec.writes() {
             return Err("ERR Write commands are not allowed from read-only scripts.".into());
         }
-        self.session.reach.update(|reach| reach.with(spec, self.database, words));
+        self.note_reach(spec, words);
         let now = self.batch.now();
         match spec.run {
             Run::Local(Local::Time) => Ok(Reply::Array(
@@ -336,6 +356,21 @@ impl Calls<'_, '_> {
                 Ok(reply)
             }
         }
+    }
+
+    /// Adds a command to [`Session::reach`]. A key that the script has declared adds nothing.
+    fn note_reach(&self, spec: &Spec, words: &[Bytes]) {
+        if let [KeySpec { positions: Positions::Range { first, .. }, .. }] = spec.key_specs[..]
+            && spec.has_one_key()
+            && self.keys.iter().take(COMPARED_KEYS).any(|key| words.get(first) == Some(key))
+        {
+            return;
+        }
+        let reach = self.session.reach.get().unwrap_or_else(|| {
+            let request = &self.request.0;
+            Reach::Within(find(request).map_or(Route::Any, |own| own.route(self.batch.database(), request)))
+        });
+        self.session.reach.set(Some(reach.with(spec, self.database, words)));
     }
 
     /// As in Redis, a script whose first change needs no memory may go on beyond `max_memory`. So a

@@ -45,7 +45,8 @@ pub struct Session {
     pub limits: ScriptLimits,
     /// Whether all nodes understand the keys of functions.
     pub keeps: bool,
-    pub reach: Cell<Reach>,
+    /// `None` while the program is one script that has used only its own keys.
+    pub reach: Cell<Option<Reach>>,
     pub environment: Arc<Environment>,
     /// The rights of the client's user; `None` if it may do everything.
     pub rights: Option<FindPermit>,
@@ -85,7 +86,11 @@ impl Session {
         let result = body();
         (
             result,
-            Notes { stop: script::stopped(), hazard: session.reach.get().hazard(), ..session.notes.take() },
+            Notes {
+                stop: script::stopped(),
+                hazard: session.reach.get().and_then(Reach::hazard),
+                ..session.notes.take()
+            },
         )
     }
 

@@ -76,23 +76,25 @@ impl Scripts {
         let began = time::now();
         let killed = Arc::<AtomicBool>::default();
         // The last tenth of the time is for the reply.
-        let until = began + context.deadline.saturating_duration_since(began) * 9 / 10;
-        write_batch.limit_time(CLOCK, until - began, Stop::Late);
+        let limit = context.deadline.saturating_duration_since(began) * 9 / 10;
+        write_batch.limit_time(CLOCK, limit, Stop::Late);
+        let name = redis::name_of_program(program);
+        let is_function = name.starts_with("fcall");
+        let is_one_script = is_function || name.starts_with("eval");
         let session = Session {
             limits: ScriptLimits {
                 clock: CLOCK,
-                until,
+                until: began + limit,
                 killed: Arc::clone(&killed),
                 is_reader: context.blocked_clients.is_none(),
                 budget: write_batch.budget().cloned().unwrap_or_default(),
             },
-            reach: Reach::Within(Route::of(program, false)).into(),
+            reach: (!is_one_script).then(|| Reach::Within(Route::of(program, false))).into(),
             keeps: context.version >= RESERVED_SINCE,
             environment: Arc::clone(&self.environment),
             rights: if let Program::Limited { user, .. } = program { Some(self.rights(user)) } else { None },
             notes: Default::default(),
         };
-        let is_function = redis::name_of_program(program).starts_with("fcall");
         self.running.lock(|running| running.push((began, Arc::clone(&killed), is_function)));
         // The state of a script is in thread-locals, and all simulated nodes share one thread.
         let (reply, notes) = no_yield(|| session.run(|| redis::run(write_batch, program)));

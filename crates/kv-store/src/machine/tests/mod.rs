@@ -32,6 +32,8 @@ mod rules;
 
 mod scan;
 
+mod scripts;
+
 mod sessions;
 
 mod shards;
