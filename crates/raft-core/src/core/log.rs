@@ -15,9 +15,9 @@
 //! may be past `persisted`. The state machine gets only entries that are both committed and
 //! durable. This module also finds conflicts (paper §5.3).
 //!
-//! With a limit of memory, applied entries are *evicted* once the live followers have them, or at
-//! the limit: only their terms and sizes stay (`marks`), and the driver reads them back for a
-//! follower that lags. Without a limit the edge is the base.
+//! With a limit of memory, the oldest applied entries are *evicted*: only their terms and sizes
+//! stay (`marks`), and the driver reads them back for a follower that lags. Without a limit the
+//! edge is the base.
 //!
 //! Left out: applying entries that are committed but not yet durable here. It would save a slow
 //! leader some latency, but would let snapshots run ahead of the log.
@@ -29,9 +29,9 @@ use super::types::{Entry, EntryId, Index, Term};
 /// Memory of an entry besides [`Entry::size`], whose fixed part stands for the allocation.
 const SLOT_BYTES: u64 = size_of::<Slot>() as u64;
 
-/// The *tail* takes up to the limit of memory divided by this. It stays even if no follower lacks
-/// it: so a new leader seldom reads its disk, and entries are evicted many at a time.
-const TAIL_DIVISOR: u64 = 32;
+/// The only member of a cluster has its limit of memory divided by this. Others need theirs for the
+/// trailing entries, which would otherwise keep many segments on disk.
+const ALONE_DIVISOR: u64 = 32;
 
 /// See the module's documentation.
 ///
@@ -289,18 +289,14 @@ impl Log {
         self.applied = self.applied.max(index);
     }
 
-    /// Evicts applied entries: those before the tail up to `replicated`, and others at the limit of
-    /// memory. It frees more than it must, so that it is seldom needed.
-    pub(super) fn evict(&mut self, replicated: Index) {
+    /// Evicts the oldest entries if the applied ones take too much memory. It frees an eighth of
+    /// the limit in addition, so that it is seldom needed.
+    pub(super) fn evict(&mut self, is_alone: bool) {
         let Some(limit) = self.memory_limit else { return };
+        let limit = if is_alone { limit / ALONE_DIVISOR } else { limit };
         let done = self.applied.min(self.persisted);
-        let memory = self.memory_between(0, done);
-        if memory > limit {
+        if self.memory_between(0, done) > limit {
             self.evict_to(self.edge_for(limit / 8 * 7, done));
-        }
-        let tail = limit / TAIL_DIVISOR;
-        if memory > tail && replicated > self.edge() {
-            self.evict_to(self.edge_for(tail / 2, done).min(replicated));
         }
     }
 
@@ -351,7 +347,7 @@ impl Log {
         self.drop_to(trailing.min(needed).min(snapshot).min(self.applied).min(self.persisted));
         self.snapshot = self.snapshot.max(snapshot);
         // A short tail stays in memory only, so that a small log takes little disk.
-        let is_short = |limit| self.memory_between(0, self.last().index) <= limit / TAIL_DIVISOR;
+        let is_short = |limit| self.memory_between(0, self.last().index) <= limit / 2;
         if self.base().index == self.edge() && needed >= snapshot && self.memory_limit.is_none_or(is_short) {
             self.stored_after = self.snapshot;
         }
@@ -405,15 +401,15 @@ mod tests {
     use crate::core::types::EntryKind;
 
     #[test]
-    fn eviction_follows_the_followers_within_the_limit_and_keeps_terms_and_unapplied_entries() {
+    fn eviction_keeps_terms_and_unapplied_entries() {
         let id = |index| EntryId { term: 1 + index / 70, index };
         // Each entry takes 1,000 bytes of memory.
         let data = bytes::Bytes::from(vec![0; 1000 - 32 - SLOT_BYTES as usize]);
         let entry = |index| Entry { id: id(index), kind: EntryKind::Command, data: data.clone() };
         let mut log = Log::new(Marks::new(id(0)), (1..=1000).map(entry).collect(), 1000, 900);
         log.limit_memory(640_000);
-        for (replicated, edge) in [(0, 340), (300, 340), (500, 500), (0, 500), (Index::MAX, 890)] {
-            log.evict(replicated);
+        for (is_alone, edge) in [(false, 340), (true, 883), (false, 883)] {
+            log.evict(is_alone);
             assert_eq!(log.edge(), edge);
             assert!((0..=1000).all(|index| log.contains(id(index))));
             assert_eq!(log.bytes_between(0, edge), edge * entry(1).size() as u64);

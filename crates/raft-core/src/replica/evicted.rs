@@ -14,7 +14,7 @@ use crate::wal::{Disk, LogReader, WalError};
 use super::event::ReplicaEvent;
 use super::shared::Shared;
 
-/// The most memory of applied entries, while a live follower lacks them. Older ones are evicted.
+/// The most memory of applied entries. Older ones are evicted.
 pub(super) const LOG_MEMORY_BYTES: u64 = 8 << 20;
 
 /// The end of a read for a follower.

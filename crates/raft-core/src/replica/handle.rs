@@ -282,8 +282,8 @@ impl<S: StateMachine> Replica<S> {
     }
 
     /// Bytes that the entries of the log take in memory, their bookkeeping included: all that are
-    /// not applied yet, and up to 256 KiB of applied entries, or 8 MiB while a live follower lacks
-    /// them. Older entries are only on disk.
+    /// not applied yet, and up to 8 MiB of applied entries, or 256 KiB in a cluster of one
+    /// member. Older entries are only on disk.
     pub fn log_memory_bytes(&self) -> u64 {
         self.shared.log_memory_bytes.load(Ordering::Relaxed)
     }

@@ -340,6 +340,10 @@ impl<D: Disk> Write for SnapshotWriter<'_, D> {
                 SnapshotError::TooLarge { bytes: size, limit },
             ));
         }
+        if bytes.len() >= BUFFER_BYTES {
+            self.flush()?;
+            return self.write_out(bytes).map(|()| bytes.len());
+        }
         self.buffer.extend_from_slice(bytes);
         if self.buffer.len() >= BUFFER_BYTES {
             self.flush()?;
@@ -348,11 +352,19 @@ impl<D: Disk> Write for SnapshotWriter<'_, D> {
     }
 
     fn flush(&mut self) -> io::Result<()> {
-        self.file.write_at(&self.buffer, self.written)?;
-        self.crc = crc32c::crc32c_append(self.crc, &self.buffer);
+        let buffer = std::mem::take(&mut self.buffer);
+        let result = self.write_out(&buffer);
+        self.buffer = buffer;
+        result.map(|()| self.buffer.clear())
+    }
+}
+
+impl<D: Disk> SnapshotWriter<'_, D> {
+    fn write_out(&mut self, bytes: &[u8]) -> io::Result<()> {
+        self.file.write_at(bytes, self.written)?;
+        self.crc = crc32c::crc32c_append(self.crc, bytes);
         let before = self.written;
-        self.written += self.buffer.len() as u64;
-        self.buffer.clear();
+        self.written += bytes.len() as u64;
         if before / SYNC_BYTES != self.written / SYNC_BYTES {
             self.file.sync_data()?;
         }

@@ -34,7 +34,6 @@ use super::log::Log;
 use super::marks::Marks;
 use super::membership::{Membership, Tracker};
 use super::message::{AppendRejection, AppendResponse, Body, HeartbeatResponse, Message, VoteResponse};
-use super::progress::ReplicationState;
 use super::random::Random;
 use super::status::{PeerStatus, Status};
 use super::types::{
@@ -438,7 +437,6 @@ impl Core {
 
     fn tick(&mut self) {
         self.log.free_some();
-        self.evict();
         self.commit_write_due = true;
         self.election_elapsed += 1;
         self.distance.holds_back = self.distance.holds_back.saturating_sub(1);
@@ -630,14 +628,7 @@ impl Core {
             self.note_apply_progress();
         }
         self.log.applied_to(index);
-        self.evict();
-    }
-
-    /// Evicts the applied entries that no live follower lacks.
-    fn evict(&mut self) {
-        let is_live = |peer: &PeerStatus| peer.recent_active || peer.state == ReplicationState::Replicate;
-        let replicated = self.peers().filter(is_live).map(|peer| peer.match_index).min();
-        self.log.evict(replicated.unwrap_or(Index::MAX));
+        self.log.evict(self.membership().members().len() == 1);
     }
 
     fn snapshot_saved(&mut self, meta: &SnapshotMeta) {

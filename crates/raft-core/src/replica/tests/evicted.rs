@@ -175,50 +175,16 @@ fn a_snapshot_of_the_leader_may_replace_the_log_that_a_restart_is_applying() {
     });
 }
 
-/// The most memory of applied entries that no live follower lacks.
+/// The most memory of applied entries in a cluster of one member.
 const TAIL: u64 = 256 << 10;
 
 /// Commits more than the tail, and less than the trailing entries and the limit of memory.
-fn exceed_tail(cluster: &Cluster, leader: usize) -> Vec<u64> {
+fn exceed_tail(cluster: &Cluster, leader: usize) {
     let lines: Vec<u64> = (0..6000).collect();
     for values in lines.chunks(1000) {
         cluster.propose(leader, values).unwrap();
     }
     time::sleep(Duration::from_secs(1));
-    lines
-}
-
-#[test]
-fn only_the_leader_keeps_entries_in_memory_and_only_until_a_slow_follower_has_them() {
-    simulate(8, plain, |cluster| {
-        let leader = cluster.leader();
-        time::sleep(Duration::from_millis(100));
-        let slow = &cluster.machines[(leader + 1) % 3].disk;
-        slow.set_hanging(true);
-        exceed_tail(&cluster, leader);
-        let memory = |node| cluster.replica(node).log_memory_bytes();
-        assert!(memory(leader) > 2 * TAIL);
-        assert!(memory((leader + 2) % 3) <= TAIL);
-        slow.set_hanging(false);
-        cluster.wait("little memory", |_| (0..3).all(|node| memory(node) <= TAIL).then_some(()));
-        cluster.end();
-    });
-}
-
-#[test]
-fn a_follower_that_is_down_holds_no_memory_and_needs_no_snapshot() {
-    simulate(9, plain, |mut cluster| {
-        let leader = cluster.leader();
-        let away = (leader + 1) % 3;
-        cluster.crash(away);
-        let lines = exceed_tail(&cluster, leader);
-        assert!(cluster.replica(leader).log_memory_bytes() <= TAIL);
-        take_snapshot(&cluster, leader);
-        cluster.start(away);
-        cluster.wait_equal(Some(&lines));
-        assert_eq!(installed(&cluster, away), 0);
-        cluster.end();
-    });
 }
 
 #[test]
