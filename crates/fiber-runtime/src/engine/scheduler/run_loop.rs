@@ -118,14 +118,23 @@ impl Worker {
         }
     }
 
-    /// Fetches what the next fibers will touch, once for each group: the stacks of the next group,
-    /// and the headers of the group after it.
+    /// Fetches what the next fibers will touch, once for each group.
     #[inline(always)]
     fn prefetch(&self) {
         let started = &self.queues.started;
-        if started.len() < 2 * FETCH_GROUP || !started.taken().is_multiple_of(FETCH_GROUP) {
-            return;
+        if started.len() >= 2 * FETCH_GROUP {
+            // A switch among few fibers is so short that one more jump shows.
+            std::hint::cold_path();
+            if started.taken().is_multiple_of(FETCH_GROUP) {
+                self.prefetch_groups();
+            }
         }
+    }
+
+    /// Fetches the stacks of the next group, and the headers of the group after it.
+    #[inline(never)]
+    fn prefetch_groups(&self) {
+        let started = &self.queues.started;
         let peek = |ahead| started.peek(ahead).expect("the queue has two groups");
         for ahead in 0..FETCH_GROUP {
             // SAFETY: the queue owns a reference to each of its fibers.
