@@ -1,35 +1,51 @@
 //! A panic in a command's function is an error for its client. Any other panic ends the node.
 
 use std::any::Any;
-use std::cell::Cell;
+use std::cell::{Cell, OnceCell};
 use std::panic::{self, AssertUnwindSafe};
+use std::rc::Rc;
 
 use fiber_runtime::fiber_local;
 use fiber_runtime::sim::is_simulated;
 
 fiber_local! {
     /// Not a thread-local, because a long command lets other fibers run.
-    static IS_IN_COMMAND: Cell<bool> = Cell::new(false);
+    static IS_IN_COMMAND: Rc<Cell<bool>> = Rc::default();
+}
+
+/// Contains many commands of one fiber, with one lookup of its flag.
+#[derive(Default)]
+pub(crate) struct Container(OnceCell<Rc<Cell<bool>>>);
+
+impl Container {
+    /// Returns the flag for [`contain_with`].
+    #[inline]
+    pub(crate) fn flag(&self) -> Rc<Cell<bool>> {
+        Rc::clone(self.0.get_or_init(|| IS_IN_COMMAND.with(Rc::clone)))
+    }
 }
 
 /// Runs a command's function. Returns `None` if it panics; the caller then undoes its changes.
 #[inline]
 pub fn contain<T>(function: impl FnOnce() -> T) -> Option<T> {
-    IS_IN_COMMAND.with(|is_in_command| {
-        let outer = is_in_command.replace(true);
-        let result = panic::catch_unwind(AssertUnwindSafe(function));
-        is_in_command.set(outer);
-        match result {
-            Ok(value) => Some(value),
-            Err(payload) if message(&*payload).is_some() && !is_simulated() => None,
-            Err(payload) => panic::resume_unwind(payload),
-        }
-    })
+    IS_IN_COMMAND.with(|flag| contain_with(flag, function))
+}
+
+#[inline]
+pub(crate) fn contain_with<T>(is_in_command: &Cell<bool>, function: impl FnOnce() -> T) -> Option<T> {
+    let outer = is_in_command.replace(true);
+    let result = panic::catch_unwind(AssertUnwindSafe(function));
+    is_in_command.set(outer);
+    match result {
+        Ok(value) => Some(value),
+        Err(payload) if message(&*payload).is_some() && !is_simulated() => None,
+        Err(payload) => panic::resume_unwind(payload),
+    }
 }
 
 /// For a panic hook: whether [`contain`] will catch this panic.
 pub fn is_contained(payload: &(dyn Any + Send)) -> bool {
-    IS_IN_COMMAND.try_with(Cell::get) == Ok(true) && message(payload).is_some()
+    IS_IN_COMMAND.try_with(|flag| flag.get()) == Ok(true) && message(payload).is_some()
 }
 
 /// The text of a panic. A cancellation has none.

@@ -58,7 +58,7 @@ pub struct DatabaseCounts {
     /// The memory of the records and values; 0 unless a store has counted it.
     #[doc(hidden)]
     pub record_bytes: u64,
-    /// The memory of the indices of names and deadlines.
+    /// The memory of the index of deadlines.
     #[doc(hidden)]
     pub index_bytes: u64,
 }

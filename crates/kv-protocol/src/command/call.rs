@@ -30,13 +30,11 @@ pub struct Call {
 impl Call {
     /// Returns the size of the command, for the limits of queues and of the log.
     pub fn payload_bytes(&self) -> usize {
-        self.words.iter().map(|word| word.len() + 4).sum::<usize>() + 4
+        payload_bytes(self.words.iter().map(Bytes::len))
     }
 
     pub(super) fn put(&self, out: &mut Vec<u8>) {
-        out.push(self.database);
-        put_varint(out, self.words.len() as u64);
-        self.words.iter().for_each(|word| put_bytes(out, word));
+        put_words(out, self.database, self.words.iter().map(|word| &word[..]));
     }
 
     pub(super) fn take(reader: &mut Reader) -> Result<Call, DecodeError> {
@@ -79,8 +77,25 @@ pub(super) fn check_calls(calls: &[Call], payload_bytes: usize, limits: &Limits)
 }
 
 pub(super) fn take_database(reader: &mut Reader) -> Result<u8, DecodeError> {
-    match reader.byte()? {
+    database(reader.byte()?)
+}
+
+#[inline]
+pub(super) fn database(number: u8) -> Result<u8, DecodeError> {
+    match number {
         database if database < DATABASES => Ok(database),
         tag => Err(DecodeError::Tag { what: "database", tag }),
     }
+}
+
+/// The size of a command whose words have these lengths.
+#[inline]
+pub(super) fn payload_bytes(lengths: impl Iterator<Item = usize>) -> usize {
+    lengths.map(|length| length + 4).sum::<usize>() + 4
+}
+
+pub(super) fn put_words<'a>(out: &mut Vec<u8>, database: u8, words: impl ExactSizeIterator<Item = &'a [u8]>) {
+    out.push(database);
+    put_varint(out, words.len() as u64);
+    words.for_each(|word| put_bytes(out, word));
 }

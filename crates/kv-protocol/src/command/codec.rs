@@ -55,6 +55,7 @@ pub enum DecodeError {
 
 /// Appends a varint: seven bits a byte, least significant first, the top bit set on all but the
 /// last.
+#[inline]
 pub fn put_varint(out: &mut Vec<u8>, mut value: u64) {
     while value >= 0x80 {
         out.push(value as u8 | 0x80);
@@ -69,6 +70,7 @@ pub fn put_signed(out: &mut Vec<u8>, value: i64) {
 }
 
 /// Appends a length and the bytes.
+#[inline]
 pub fn put_bytes(out: &mut Vec<u8>, bytes: &[u8]) {
     put_varint(out, bytes.len() as u64);
     out.extend_from_slice(bytes);
@@ -94,6 +96,16 @@ pub fn take_byte(rest: &mut &[u8]) -> Result<u8, DecodeError> {
 /// As [`Reader::varint`], from a slice.
 #[inline]
 pub fn take_varint(rest: &mut &[u8]) -> Result<u64, DecodeError> {
+    match **rest {
+        [byte @ ..0x80, ref after @ ..] => {
+            *rest = after;
+            Ok(byte.into())
+        }
+        _ => take_long_varint(rest),
+    }
+}
+
+fn take_long_varint(rest: &mut &[u8]) -> Result<u64, DecodeError> {
     let mut value = 0_u64;
     for shift in (0..64).step_by(7) {
         let byte = take_byte(rest)?;
@@ -123,7 +135,7 @@ pub fn take_bytes<'a>(
 }
 
 #[inline]
-fn take_length(rest: &mut &[u8], what: &'static str, limit: usize) -> Result<usize, DecodeError> {
+pub(super) fn take_length(rest: &mut &[u8], what: &'static str, limit: usize) -> Result<usize, DecodeError> {
     let value = take_varint(rest)?;
     match usize::try_from(value) {
         Ok(length) if length <= limit => Ok(length),
@@ -266,7 +278,7 @@ impl Reader {
         &self.bytes
     }
 
-    pub(super) fn length(&mut self, what: &'static str, limit: usize) -> Result<usize, DecodeError> {
+    fn length(&mut self, what: &'static str, limit: usize) -> Result<usize, DecodeError> {
         self.advance(|rest| take_length(rest, what, limit))
     }
 

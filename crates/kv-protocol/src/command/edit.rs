@@ -86,6 +86,7 @@ impl<'a> Edit<'a> {
         }
     }
 
+    #[inline]
     fn take(rest: &mut &'a [u8], element_bytes: usize) -> Result<Edit<'a>, DecodeError> {
         let bytes = |rest: &mut &'a [u8]| take_bytes(rest, "element", element_bytes);
         let number = |rest: &mut &[u8]| take_varint(rest).map(|number| number as usize);
@@ -99,6 +100,17 @@ impl<'a> Edit<'a> {
             }
             tag => return Err(DecodeError::Tag { what: "edit", tag }),
         })
+    }
+
+    /// Whether one of the edits in `bytes` is a `Put` or an `Insert`.
+    #[inline]
+    pub fn any_adds(mut bytes: &'a [u8]) -> bool {
+        while !matches!(bytes, [1 | 3, ..]) {
+            if Edit::take(&mut bytes, MAX_VALUE_BYTES).is_err() {
+                return false;
+            }
+        }
+        true
     }
 
     /// Reads edits that stand one after the other.

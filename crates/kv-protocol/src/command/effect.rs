@@ -10,50 +10,54 @@
 use bytes::Bytes;
 use smallvec::SmallVec;
 
-use super::call::take_database;
-use super::codec::{DecodeError, Reader, put_bytes, put_optional, put_varint};
+use super::call::database;
+use super::codec::{
+    DecodeError, Reader, put_bytes, put_optional, put_varint, take_byte, take_bytes, take_length, take_varint,
+};
 use super::edit::{Edit, Kind};
 use super::events::Message;
 use super::limits::{MAX_KEY_BYTES, MAX_VALUE_BYTES};
 use super::write::{Outcome, Session};
 
 /// First byte of an entry with effects.
-pub(super) const EFFECTS: u8 = 3;
+const EFFECTS: u8 = 3;
 
 /// The effects of one entry, in order. Most have one, and a receipt if they were forwarded.
 pub type Effects = SmallVec<[Effect; 2]>;
 
 /// One change of the state. A `deadline` is a time in milliseconds since 1970, or 0 for no expiry.
+///
+/// Commands and the state machine borrow its bytes: then `B` is `&[u8]`.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub enum Effect {
+pub enum Effect<B = Bytes> {
     /// Sets a string.
-    Set { database: u8, key: Bytes, value: Bytes, deadline: u64 },
+    Set { database: u8, key: B, value: B, deadline: u64 },
     /// Overwrites a part of a string, which is first filled with zeros up to `offset`.
-    Patch { database: u8, key: Bytes, offset: usize, bytes: Bytes },
+    Patch { database: u8, key: B, offset: usize, bytes: B },
     /// Changes the deadline of a key that exists.
-    Expire { database: u8, key: Bytes, deadline: u64 },
+    Expire { database: u8, key: B, deadline: u64 },
     /// Sets a key to what another one holds, with its deadline.
-    Copy { database: u8, key: Bytes, from_database: u8, from: Bytes },
+    Copy { database: u8, key: B, from_database: u8, from: B },
     /// Removes a key.
-    Remove { database: u8, key: Bytes },
+    Remove { database: u8, key: B },
     /// Removes all keys of a database that clients see.
     Flush { database: u8 },
     /// Notes the outcome of a clerk's write.
     Remember(Box<Remembered>),
     /// Makes [edits](Edit) to a collection. An empty one does not exist.
-    Edit { database: u8, key: Bytes, kind: Kind, edits: Bytes },
+    Edit { database: u8, key: B, kind: Kind, edits: B },
     /// Exchanges the keys of two databases that clients see.
     Swap { one: u8, other: u8 },
     /// Gives a message to the subscribers of all nodes.
     Message(Message),
     /// Gives a blocked client its encoded reply. An empty one has it ask again.
-    Served { request_id: u64, reply: Bytes },
+    Served { request_id: u64, reply: B },
     /// The same for a reply that has taken something, since version 8. A
     /// [reserved key](super::reserved::reply_key) holds it until the deadline.
-    Kept { request_id: u64, reply: Bytes, deadline: u64 },
+    Kept { request_id: u64, reply: B, deadline: u64 },
     /// Gives the node that has forwarded a batch the encoded answers since its last receipt.
     /// Only an author follows it.
-    Receipt { request_id: u64, answers: Bytes },
+    Receipt { request_id: u64, answers: B },
     /// Names the connection that has made the entry and wants no invalidations for it. It is last.
     Author(u64),
 }
@@ -68,34 +72,66 @@ pub struct Remembered {
 }
 
 /// Begins an entry. Its effects follow until its end.
+#[inline]
 pub fn put_header(out: &mut Vec<u8>, time: Option<u64>) {
     out.push(EFFECTS);
     put_varint(out, time.unwrap_or(0));
 }
 
-/// Reads an entry after its first byte.
-pub(super) fn take_entry(mut reader: Reader) -> Result<(Option<u64>, Effects), DecodeError> {
-    let time = Some(reader.varint()?).filter(|time| *time > 0);
-    Ok((time, take_rest(reader)?))
+/// Returns the time of an entry and a reader of its effects. `None` for another kind of entry.
+#[inline]
+pub fn read_entry(entry: &Bytes) -> Result<Option<(Option<u64>, EffectReader<'_>)>, DecodeError> {
+    let Some(mut rest) = entry.strip_prefix(&[EFFECTS]) else { return Ok(None) };
+    let time = Some(take_varint(&mut rest)?).filter(|time| *time > 0);
+    Ok(Some((time, EffectReader { source: entry, rest })))
 }
 
 /// Reads effects that stand one after the other.
 pub fn take_all(bytes: Bytes) -> Result<Effects, DecodeError> {
-    take_rest(Reader::new(bytes))
+    EffectReader { source: &bytes, rest: &bytes }.into_owned()
 }
 
-#[inline]
-fn take_rest(mut reader: Reader) -> Result<Effects, DecodeError> {
-    let mut effects = Effects::new();
-    while reader.remaining() > 0 {
-        effects.push(Effect::take(&mut reader)?);
+impl<B: AsRef<[u8]>> Effect<B> {
+    pub fn borrowed(&self) -> Effect<&[u8]> {
+        self.map(AsRef::as_ref)
     }
-    Ok(effects)
-}
 
-impl Effect {
+    /// Returns the same effect with its bytes in another form.
+    pub fn map<'a, C>(&'a self, to: impl Fn(&'a B) -> C) -> Effect<C> {
+        match *self {
+            Effect::Set { database, ref key, ref value, deadline } => {
+                Effect::Set { database, key: to(key), value: to(value), deadline }
+            }
+            Effect::Patch { database, ref key, offset, ref bytes } => {
+                Effect::Patch { database, key: to(key), offset, bytes: to(bytes) }
+            }
+            Effect::Expire { database, ref key, deadline } => {
+                Effect::Expire { database, key: to(key), deadline }
+            }
+            Effect::Copy { database, ref key, from_database, ref from } => {
+                Effect::Copy { database, key: to(key), from_database, from: to(from) }
+            }
+            Effect::Remove { database, ref key } => Effect::Remove { database, key: to(key) },
+            Effect::Flush { database } => Effect::Flush { database },
+            Effect::Remember(ref remembered) => Effect::Remember(remembered.clone()),
+            Effect::Edit { database, ref key, kind, ref edits } => {
+                Effect::Edit { database, key: to(key), kind, edits: to(edits) }
+            }
+            Effect::Swap { one, other } => Effect::Swap { one, other },
+            Effect::Message(ref message) => Effect::Message(message.clone()),
+            Effect::Served { request_id, ref reply } => Effect::Served { request_id, reply: to(reply) },
+            Effect::Kept { request_id, ref reply, deadline } => {
+                Effect::Kept { request_id, reply: to(reply), deadline }
+            }
+            Effect::Receipt { request_id, ref answers } => {
+                Effect::Receipt { request_id, answers: to(answers) }
+            }
+            Effect::Author(author) => Effect::Author(author),
+        }
+    }
+
     /// The key that it changes, with its database.
-    pub fn key(&self) -> Option<(u8, &Bytes)> {
+    pub fn key(&self) -> Option<(u8, &B)> {
         match self {
             Effect::Set { database, key, .. }
             | Effect::Patch { database, key, .. }
@@ -111,38 +147,37 @@ impl Effect {
     pub fn adds_data(&self) -> bool {
         match self {
             Effect::Set { .. } | Effect::Patch { .. } | Effect::Expire { .. } | Effect::Copy { .. } => true,
-            Effect::Edit { edits, .. } => {
-                Edit::all(edits).any(|edit| matches!(edit, Ok(Edit::Put { .. } | Edit::Insert { .. })))
-            }
+            Effect::Edit { edits, .. } => Edit::any_adds(edits.as_ref()),
             _ => false,
         }
     }
 
     pub fn put(&self, out: &mut Vec<u8>) {
-        let mut begin = |tag: u8, database: &u8, key: &Bytes, more: usize| {
+        let mut begin = |tag: u8, database: &u8, key: &B, more: usize| {
+            let key = key.as_ref();
             out.reserve(key.len() + more + 32);
             out.extend_from_slice(&[tag, *database]);
             put_bytes(out, key);
         };
         match self {
             Effect::Set { database, key, value, deadline } => {
-                begin(1, database, key, value.len());
+                begin(1, database, key, value.as_ref().len());
                 put_varint(out, *deadline);
-                put_bytes(out, value);
+                put_bytes(out, value.as_ref());
             }
             Effect::Patch { database, key, offset, bytes } => {
-                begin(2, database, key, bytes.len());
+                begin(2, database, key, bytes.as_ref().len());
                 put_varint(out, *offset as u64);
-                put_bytes(out, bytes);
+                put_bytes(out, bytes.as_ref());
             }
             Effect::Expire { database, key, deadline } => {
                 begin(3, database, key, 0);
                 put_varint(out, *deadline);
             }
             Effect::Copy { database, key, from_database, from } => {
-                begin(4, database, key, from.len());
+                begin(4, database, key, from.as_ref().len());
                 out.push(*from_database);
-                put_bytes(out, from);
+                put_bytes(out, from.as_ref());
             }
             Effect::Remove { database, key } => begin(5, database, key, 0),
             Effect::Flush { database } => out.extend_from_slice(&[6, *database]),
@@ -155,9 +190,9 @@ impl Effect {
                 put_optional(out, value_of.as_ref());
             }
             Effect::Edit { database, key, kind, edits } => {
-                begin(8, database, key, edits.len());
+                begin(8, database, key, edits.as_ref().len());
                 out.push(*kind as u8);
-                put_bytes(out, edits);
+                put_bytes(out, edits.as_ref());
             }
             Effect::Swap { one, other } => out.extend_from_slice(&[9, *one, *other]),
             Effect::Message(Message { is_sharded, channel, payload }) => {
@@ -168,18 +203,18 @@ impl Effect {
             Effect::Served { request_id, reply } => {
                 out.push(11);
                 put_varint(out, *request_id);
-                put_bytes(out, reply);
+                put_bytes(out, reply.as_ref());
             }
             Effect::Receipt { request_id, answers } => {
                 out.push(12);
                 put_varint(out, *request_id);
-                put_bytes(out, answers);
+                put_bytes(out, answers.as_ref());
             }
             Effect::Kept { request_id, reply, deadline } => {
                 out.push(14);
                 put_varint(out, *request_id);
                 put_varint(out, *deadline);
-                put_bytes(out, reply);
+                put_bytes(out, reply.as_ref());
             }
             Effect::Author(author) => {
                 out.push(13);
@@ -187,73 +222,133 @@ impl Effect {
             }
         }
     }
+}
 
-    fn take(reader: &mut Reader) -> Result<Effect, DecodeError> {
-        let key = |reader: &mut Reader| reader.bytes("key", MAX_KEY_BYTES);
-        Ok(match reader.byte()? {
+/// Reads effects where they lie.
+#[derive(Clone)]
+pub struct EffectReader<'a> {
+    source: &'a Bytes,
+    /// The end of `source` that is not read yet.
+    rest: &'a [u8],
+}
+
+impl<'a> EffectReader<'a> {
+    #[inline]
+    pub fn is_empty(&self) -> bool {
+        self.rest.is_empty()
+    }
+
+    /// Reads the remaining effects. They share the memory of the source.
+    pub fn into_owned(mut self) -> Result<Effects, DecodeError> {
+        let mut effects = Effects::new();
+        while !self.is_empty() {
+            effects.push(self.take()?.map(|bytes| self.source.slice_ref(bytes)));
+        }
+        Ok(effects)
+    }
+
+    /// Returns the key of the next effect, if its result depends on what that key holds.
+    #[inline]
+    pub fn next_lookup(mut self) -> Option<(u8, &'a [u8])> {
+        let (2 | 3 | 8) = self.byte().ok()? else { return None };
+        Some((self.database().ok()?, self.key().ok()?))
+    }
+
+    #[inline]
+    pub fn take(&mut self) -> Result<Effect<&'a [u8]>, DecodeError> {
+        Ok(match self.byte()? {
             1 => Effect::Set {
-                database: take_database(reader)?,
-                key: key(reader)?,
-                deadline: reader.varint()?,
-                value: reader.bytes("value", MAX_VALUE_BYTES)?,
+                database: self.database()?,
+                key: self.key()?,
+                deadline: self.number()?,
+                value: self.bytes("value", MAX_VALUE_BYTES)?,
             },
             2 => {
-                let database = take_database(reader)?;
-                let key = key(reader)?;
-                let offset = reader.length("offset", MAX_VALUE_BYTES)?;
-                Effect::Patch {
-                    database,
-                    key,
-                    offset,
-                    bytes: reader.bytes("patch", MAX_VALUE_BYTES - offset)?,
-                }
+                let database = self.database()?;
+                let key = self.key()?;
+                let offset = take_length(&mut self.rest, "offset", MAX_VALUE_BYTES)?;
+                Effect::Patch { database, key, offset, bytes: self.bytes("patch", MAX_VALUE_BYTES - offset)? }
             }
-            3 => Effect::Expire {
-                database: take_database(reader)?,
-                key: key(reader)?,
-                deadline: reader.varint()?,
-            },
+            3 => Effect::Expire { database: self.database()?, key: self.key()?, deadline: self.number()? },
             4 => Effect::Copy {
-                database: take_database(reader)?,
-                key: key(reader)?,
-                from_database: take_database(reader)?,
-                from: key(reader)?,
+                database: self.database()?,
+                key: self.key()?,
+                from_database: self.database()?,
+                from: self.key()?,
             },
-            5 => Effect::Remove { database: take_database(reader)?, key: key(reader)? },
-            6 => Effect::Flush { database: take_database(reader)? },
-            7 => Effect::Remember(Box::new(Remembered {
-                session: Session { client_id: reader.wide()?, sequence: reader.varint()? },
-                outcome: Outcome::take(reader)?,
-                value_of: reader.optional("key", MAX_KEY_BYTES)?,
-            })),
+            5 => Effect::Remove { database: self.database()?, key: self.key()? },
+            6 => Effect::Flush { database: self.database()? },
+            7 => Effect::Remember(self.shared(take_remembered)?),
             8 => {
-                let database = take_database(reader)?;
-                let key = key(reader)?;
-                let kind = Kind::of(reader.byte()?)?;
-                let edits = reader.bytes("edits", usize::MAX)?;
-                Edit::all(&edits).try_for_each(|edit| edit.map(drop))?;
+                let database = self.database()?;
+                let key = self.key()?;
+                let kind = Kind::of(self.byte()?)?;
+                let edits = self.bytes("edits", usize::MAX)?;
+                Edit::all(edits).try_for_each(|edit| edit.map(drop))?;
                 Effect::Edit { database, key, kind, edits }
             }
-            9 => Effect::Swap { one: take_database(reader)?, other: take_database(reader)? },
-            10 => Effect::Message(Message {
-                is_sharded: reader.flag()?,
-                channel: reader.bytes("channel", usize::MAX)?,
-                payload: reader.bytes("message", usize::MAX)?,
-            }),
-            11 => Effect::Served { request_id: reader.varint()?, reply: reader.bytes("reply", usize::MAX)? },
-            12 => Effect::Receipt {
-                request_id: reader.varint()?,
-                answers: reader.bytes("answers", usize::MAX)?,
-            },
-            13 => Effect::Author(reader.varint()?),
+            9 => Effect::Swap { one: self.database()?, other: self.database()? },
+            10 => Effect::Message(self.shared(take_message)?),
+            11 => Effect::Served { request_id: self.number()?, reply: self.bytes("reply", usize::MAX)? },
+            12 => Effect::Receipt { request_id: self.number()?, answers: self.bytes("answers", usize::MAX)? },
+            13 => Effect::Author(self.number()?),
             14 => Effect::Kept {
-                request_id: reader.varint()?,
-                deadline: reader.varint()?,
-                reply: reader.bytes("reply", MAX_VALUE_BYTES)?,
+                request_id: self.number()?,
+                deadline: self.number()?,
+                reply: self.bytes("reply", MAX_VALUE_BYTES)?,
             },
             tag => return Err(DecodeError::Tag { what: "effect", tag }),
         })
     }
+
+    #[inline]
+    fn byte(&mut self) -> Result<u8, DecodeError> {
+        take_byte(&mut self.rest)
+    }
+
+    #[inline]
+    fn number(&mut self) -> Result<u64, DecodeError> {
+        take_varint(&mut self.rest)
+    }
+
+    #[inline]
+    fn database(&mut self) -> Result<u8, DecodeError> {
+        database(self.byte()?)
+    }
+
+    #[inline]
+    fn key(&mut self) -> Result<&'a [u8], DecodeError> {
+        self.bytes("key", MAX_KEY_BYTES)
+    }
+
+    #[inline]
+    fn bytes(&mut self, what: &'static str, limit: usize) -> Result<&'a [u8], DecodeError> {
+        take_bytes(&mut self.rest, what, limit)
+    }
+
+    /// Reads something that shares the memory of the source.
+    fn shared<T>(&mut self, take: fn(&mut Reader) -> Result<T, DecodeError>) -> Result<T, DecodeError> {
+        let mut reader = Reader::new(self.source.slice_ref(self.rest));
+        let taken = take(&mut reader)?;
+        self.rest = &self.rest[self.rest.len() - reader.remaining()..];
+        Ok(taken)
+    }
+}
+
+fn take_remembered(reader: &mut Reader) -> Result<Box<Remembered>, DecodeError> {
+    Ok(Box::new(Remembered {
+        session: Session { client_id: reader.wide()?, sequence: reader.varint()? },
+        outcome: Outcome::take(reader)?,
+        value_of: reader.optional("key", MAX_KEY_BYTES)?,
+    }))
+}
+
+fn take_message(reader: &mut Reader) -> Result<Message, DecodeError> {
+    Ok(Message {
+        is_sharded: reader.flag()?,
+        channel: reader.bytes("channel", usize::MAX)?,
+        payload: reader.bytes("message", usize::MAX)?,
+    })
 }
 
 #[cfg(test)]

@@ -51,6 +51,7 @@ impl Events {
         has_all.then_some('A').into_iter().chain(single).collect()
     }
 
+    #[inline]
     pub fn has(self, letter: u8) -> bool {
         self.0 != 0 && bit(letter).is_some_and(|bit| self.0 & bit != 0)
     }

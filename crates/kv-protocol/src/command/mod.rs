@@ -24,6 +24,8 @@ pub mod position;
 
 pub mod program;
 
+pub mod received;
+
 pub mod reply;
 
 pub mod choice;

@@ -4,8 +4,6 @@
 //! and the cursor is a position in that order. The hash is part of the protocol between nodes: it
 //! is the same on every node and in every release, so that any of them continues a scan.
 
-use std::hash::Hasher;
-
 use siphasher::sip::SipHasher13;
 
 /// Bits of a position. One more fits into a cursor, which clients may hold as a double.
@@ -14,9 +12,7 @@ pub const POSITION_BITS: u32 = 52;
 /// The hash that orders the keys. Its key is fixed. Keys with equal hashes are hard to make on
 /// purpose.
 pub fn hash(key: &[u8]) -> u64 {
-    let mut hasher = SipHasher13::new_with_keys(0x6d6f_6f6e_2d73_6361, 0x6e2d_6f72_6465_7231);
-    hasher.write(key);
-    hasher.finish()
+    SipHasher13::new_with_keys(0x6d6f_6f6e_2d73_6361, 0x6e2d_6f72_6465_7231).hash(key)
 }
 
 /// The position of a key: the first [`POSITION_BITS`] bits of its hash. Few keys share one.

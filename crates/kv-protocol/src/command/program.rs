@@ -22,16 +22,18 @@
 
 pub use super::reply::Reply;
 
+pub use super::call::{Call, DATABASES, MAX_CALLS, MAX_SHORT_CALLS, is_payload};
+
 use bytes::Bytes;
 
 use super::binary_form::{put_answer, take_answer};
-pub use super::call::{Call, DATABASES, MAX_CALLS, MAX_SHORT_CALLS, is_payload};
-use super::call::{check_calls, take_database};
+use super::call::{check_calls, put_words, take_database};
 use super::choice::Choice;
 use super::codec::{DecodeError, Reader, VERSION, put_bytes, put_varint};
 use super::effect::{self, Effects};
 use super::error::Error;
 use super::limits::{CommandError, Limits, MAX_KEY_BYTES, MAX_VALUE_BYTES};
+use super::received::Received;
 use super::reply::Types;
 use super::since::CORRECTED_SINCE;
 use super::write::Command;
@@ -88,6 +90,9 @@ pub enum Program {
         /// One of the other kinds.
         program: Box<Program>,
     },
+    /// The form that [`Program::Single`] has inside a node. No backend gets it.
+    #[doc(hidden)]
+    Received(Received),
 }
 
 impl Program {
@@ -100,9 +105,28 @@ impl Program {
     pub fn calls(&self) -> &[Call] {
         match self {
             Program::Single(call) => std::slice::from_ref(call),
+            Program::Received(received) => std::slice::from_ref(received.call()),
             Program::Transaction { calls, .. } => calls,
             Program::Choice(choice) => choice.calls(),
             Program::Limited { program, .. } => program.calls(),
+        }
+    }
+
+    /// The command, if it is only that.
+    #[doc(hidden)]
+    pub fn single(&self) -> Option<&Call> {
+        matches!(self, Program::Single(_) | Program::Received(_)).then(|| &self.calls()[0])
+    }
+
+    /// Returns a copy without a [`Program::Received`].
+    #[doc(hidden)]
+    pub fn to_public(&self) -> Program {
+        match self {
+            Program::Received(received) => Program::Single(received.call().clone()),
+            Program::Limited { user, program } => {
+                Program::Limited { user: user.clone(), program: Box::new(program.to_public()) }
+            }
+            other => other.clone(),
         }
     }
 
@@ -110,7 +134,7 @@ impl Program {
     #[doc(hidden)]
     pub fn watched(&self) -> &[Watched] {
         match self {
-            Program::Single(_) => &[],
+            Program::Single(_) | Program::Received(_) => &[],
             Program::Transaction { watched, .. } => watched,
             Program::Choice(_) => &[],
             Program::Limited { program, .. } => program.watched(),
@@ -118,12 +142,16 @@ impl Program {
     }
 
     /// Returns the size of the program, for the limits of queues and of the log.
+    #[inline]
     pub fn payload_bytes(&self) -> usize {
         match self {
-            Program::Single(call) => return call.payload_bytes(),
-            Program::Choice(choice) => return choice.payload_bytes(),
-            _ => {}
+            Program::Received(received) => received.payload_bytes(),
+            Program::Choice(choice) => choice.payload_bytes(),
+            _ => self.sum_bytes(),
         }
+    }
+
+    fn sum_bytes(&self) -> usize {
         let watched = self.watched().iter().map(|watched| watched.key.len() + 16).sum::<usize>();
         watched + self.calls().iter().map(Call::payload_bytes).sum::<usize>()
     }
@@ -133,7 +161,15 @@ impl Program {
     ///
     /// # Errors
     /// The first limit that is exceeded.
+    #[inline]
     pub fn check(&self, limits: &Limits) -> Result<(), CommandError> {
+        match self {
+            Program::Received(received) if received.is_short(limits) => Ok(()),
+            _ => self.check_words(limits),
+        }
+    }
+
+    fn check_words(&self, limits: &Limits) -> Result<(), CommandError> {
         // No node could read the entry.
         if self.watched().iter().any(|watched| watched.key.len() > MAX_KEY_BYTES) {
             return Err(CommandError::KeyTooLarge);
@@ -152,6 +188,10 @@ impl Program {
             Program::Single(call) => {
                 out.push(1);
                 call.put(out);
+            }
+            Program::Received(received) => {
+                out.push(1);
+                put_words(out, received.database(), received.words());
             }
             Program::Transaction { watched, calls } => {
                 out.push(2);
@@ -348,11 +388,8 @@ pub enum Body {
 
 impl Entry {
     pub fn decode(bytes: Bytes) -> Result<Entry, DecodeError> {
-        if bytes.first() == Some(&effect::EFFECTS) {
-            let mut reader = Reader::new(bytes);
-            reader.byte()?;
-            let (time, effects) = effect::take_entry(reader)?;
-            return Ok(Entry { time, body: Body::Effects(effects) });
+        if let Some((time, effects)) = effect::read_entry(&bytes)? {
+            return Ok(Entry { time, body: Body::Effects(effects.into_owned()?) });
         }
         if bytes.first() != Some(&STAMPED) {
             return Ok(Entry { time: None, body: Body::Command(Command::decode(bytes)?) });

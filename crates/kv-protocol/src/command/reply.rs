@@ -101,8 +101,18 @@ impl Reply {
     }
 
     /// About how many bytes the reply takes when it is sent. It is the same for its flat form.
+    #[inline]
     pub fn bytes(&self) -> usize {
         16 + match self {
+            Reply::Status(text) | Reply::Error(text) => text.len(),
+            Reply::Bulk(text) => text.len(),
+            Reply::Integer(_) | Reply::Null => 0,
+            _ => self.content_bytes(),
+        }
+    }
+
+    fn content_bytes(&self) -> usize {
+        match self {
             Reply::Status(text) | Reply::Error(text) => text.len(),
             Reply::Bulk(text) | Reply::Double(text) | Reply::BigNumber(text) => text.len(),
             Reply::Verbatim { text, .. } => text.len(),

@@ -63,6 +63,7 @@ pub fn name<'a>(kind: &str, key: &'a [u8]) -> Option<&'a [u8]> {
 }
 
 /// Whether a key is one of these.
+#[inline]
 pub fn is_hidden(database: u8, key: &[u8]) -> bool {
     database == RESERVED_DATABASE && key.starts_with(RESERVED)
 }

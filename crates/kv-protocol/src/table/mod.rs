@@ -24,6 +24,7 @@ pub(crate) use words::Behind;
 pub use words::{AsWords, parse_integer};
 
 /// Returns all signatures, also those of missing commands. Each is at its `id`.
+#[inline]
 pub fn signatures() -> &'static [Signature] {
     TABLE.rows
 }

@@ -1,10 +1,9 @@
 //! What a program needs of the node that executes it, whatever the state.
 
-use bytes::Bytes;
-
 use super::flags::LUA;
-use super::{AsWords, Signature, find};
+use super::{AsWords, Signature, find, signatures};
 use crate::command::program::{Call, MAX_SHORT_CALLS, Program};
+use crate::command::received::Received;
 use crate::command::since::{CHOICE_SINCE, LONG_TRANSACTIONS_SINCE, USERS_SINCE};
 
 /// What commands need, whatever the state.
@@ -18,8 +17,21 @@ pub struct Needs {
 
 impl Needs {
     /// What one command needs.
-    pub fn of(words: &[Bytes]) -> Needs {
-        find(&words).map_or(Needs::default(), |spec| Needs { writes: spec.writes(), lua: spec.has(LUA) })
+    pub fn of(words: &[impl AsRef<[u8]>]) -> Needs {
+        find(&words).map_or(Needs::default(), Needs::of_row)
+    }
+
+    #[inline]
+    pub fn of_program(program: &Program) -> Needs {
+        match program {
+            Program::Received(received) => Needs::of_row(received.signature()),
+            _ => needs(program.calls()),
+        }
+    }
+
+    #[inline]
+    fn of_row(row: &Signature) -> Needs {
+        Needs { writes: row.writes(), lua: row.has(LUA) }
     }
 
     /// What both need together.
@@ -35,12 +47,22 @@ pub fn needs(calls: &[Call]) -> Needs {
 /// Whether a program runs scripts, whose commands are not known before.
 pub fn runs_scripts(program: &Program) -> bool {
     let runs = |spec: &Signature| spec.has(LUA) && !spec.key_specs.is_empty();
-    program.calls().iter().filter_map(|call| find(&&call.words[..])).any(runs)
+    match program {
+        Program::Received(received) => runs(received.signature()),
+        _ => program.calls().iter().filter_map(|call| find(&&call.words[..])).any(runs),
+    }
 }
 
 /// Whether a program changes nothing, whatever the state.
 pub fn only_reads(program: &Program) -> bool {
-    !needs(program.calls()).writes
+    !Needs::of_program(program).writes
+}
+
+impl Received {
+    #[inline]
+    pub fn signature(&self) -> &'static Signature {
+        &signatures()[self.row()]
+    }
 }
 
 impl Program {
@@ -50,7 +72,7 @@ impl Program {
             _ if self.calls().len() > MAX_SHORT_CALLS => LONG_TRANSACTIONS_SINCE,
             Program::Choice(_) => CHOICE_SINCE,
             Program::Limited { .. } => USERS_SINCE,
-            Program::Single(_) | Program::Transaction { .. } => Program::SINCE,
+            Program::Single(_) | Program::Received(_) | Program::Transaction { .. } => Program::SINCE,
         };
         self.calls().iter().map(|call| since(&&call.words[..])).fold(form, u16::max)
     }

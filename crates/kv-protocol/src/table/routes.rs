@@ -26,10 +26,13 @@ pub enum Route {
 impl Route {
     /// With `is_whole`, a command about all keys means those of all shards.
     pub fn of(program: &Program, is_whole: bool) -> Route {
+        if let Program::Received(received) = program {
+            return Route::of_command(received.signature(), received.database(), received, true, is_whole);
+        }
         let calls = program.calls();
         let watched = program.watched();
         let is_single = match program {
-            Program::Limited { program, .. } => matches!(**program, Program::Single(_)),
+            Program::Limited { program, .. } => program.single().is_some(),
             other => matches!(other, Program::Single(_)),
         };
         let compares = if let Program::Choice(choice) = program { choice.compares() } else { &[] };
@@ -39,19 +42,30 @@ impl Route {
         let compares = compares.iter().map(|it| Route::of_key(it.database, &it.key));
         let calls = calls.iter().map(|call| {
             let words = &call.words[..];
-            match find(&words).map_or(Route::Any, |spec| spec.route(call.database, &words)) {
-                Route::All if !is_whole => Route::Any,
-                Route::MultiShard if !is_whole => Route::Refused,
-                Route::All | Route::MultiShard if !is_single => Route::Refused,
-                // Each shard has a copy.
-                Route::Shared if is_single && words[0].eq_ignore_ascii_case(b"get") => Route::Any,
-                route => route,
-            }
+            find(&words)
+                .map_or(Route::Any, |row| Route::of_command(row, call.database, &words, is_single, is_whole))
         });
         calls.chain(watched).chain(compares).fold(Route::Any, Route::with)
     }
 
-    /// The same for the request of a clerk.
+    fn of_command(
+        row: &Signature,
+        database: u8,
+        words: &impl AsWords,
+        is_single: bool,
+        is_whole: bool,
+    ) -> Route {
+        match row.route(database, words) {
+            Route::All if !is_whole => Route::Any,
+            Route::MultiShard if !is_whole => Route::Refused,
+            Route::All | Route::MultiShard if !is_single => Route::Refused,
+            // Each shard has a copy.
+            Route::Shared if is_single && row.name == "get" => Route::Any,
+            route => route,
+        }
+    }
+
+    /// Where the request of a clerk is executed.
     pub fn of_request(request: &Request) -> Route {
         let keys = |keys: &mut dyn Iterator<Item = &bytes::Bytes>| {
             keys.map(|key| Route::Slot(slot(key))).fold(Route::Any, Route::with)
@@ -117,17 +131,29 @@ impl Signature {
         if self.has(SHARED | ALL_SHARDS) {
             return if self.has(SHARED) { Route::Shared } else { Route::All };
         }
-        if self.inner(words).and_then(|inner| find(&inner)).is_some_and(|inner| inner.has(ALL_SHARDS)) {
-            return Route::Refused;
-        }
-        let keys = self.all_keys_of(words).map(|(index, _)| Route::of_key(database, words.word(index)));
-        let mut route = Route::Any;
-        for key in keys {
-            route = route.with(key);
-            if route == Route::Refused {
-                break;
-            }
+        let mut route = self.route_of_keys(database, words);
+        if let Some(words) = self.inner(words)
+            && let Some(inner) = find(&words)
+        {
+            route = if inner.has(ALL_SHARDS) {
+                Route::Refused
+            } else {
+                route.with(inner.route_of_keys(database, &words))
+            };
         }
         if self.has(MULTI_SHARD) && self.fits(words.count()) { route.multi_shard() } else { route }
+    }
+
+    fn route_of_keys(&self, database: u8, words: &impl AsWords) -> Route {
+        let mut route = Route::Any;
+        for keys in self.key_specs {
+            for index in keys.positions.of(words) {
+                route = route.with(Route::of_key(database, words.word(index)));
+                if route == Route::Refused {
+                    return route;
+                }
+            }
+        }
+        route
     }
 }

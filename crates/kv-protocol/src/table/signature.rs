@@ -112,6 +112,12 @@ impl Signature {
         self.keys_of(words).chain(inner.unwrap_or_default())
     }
 
+    /// Whether the first argument of each request of this row is a key.
+    pub fn begins_with_key(&self) -> bool {
+        matches!(self.key_specs, [KeySpec { positions: Positions::Range { first: 1, .. }, .. }, ..])
+            && !self.fits(1)
+    }
+
     /// Whether each request of this row has exactly one key.
     pub fn has_one_key(&self) -> bool {
         match self.key_specs[..] {

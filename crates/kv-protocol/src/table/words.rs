@@ -1,6 +1,6 @@
 //! The words of a request.
 
-use bytes::Bytes;
+use crate::command::received::Received;
 
 /// The words of a request, wherever they are stored.
 pub trait AsWords {
@@ -8,7 +8,19 @@ pub trait AsWords {
     fn word(&self, index: usize) -> &[u8];
 }
 
-impl AsWords for &[Bytes] {
+impl AsWords for Received {
+    #[inline]
+    fn count(&self) -> usize {
+        self.words().len()
+    }
+
+    #[inline]
+    fn word(&self, index: usize) -> &[u8] {
+        self.get(index)
+    }
+}
+
+impl<W: AsRef<[u8]>> AsWords for &[W] {
     #[inline]
     fn count(&self) -> usize {
         self.len()
@@ -16,7 +28,7 @@ impl AsWords for &[Bytes] {
 
     #[inline]
     fn word(&self, index: usize) -> &[u8] {
-        &self[index]
+        self[index].as_ref()
     }
 }
 

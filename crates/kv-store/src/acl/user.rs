@@ -286,10 +286,12 @@ impl User {
     ///
     /// # Errors
     /// What the user may not do.
+    #[inline]
     pub fn check(&self, words: &impl AsWords) -> Result<(), Denied> {
-        if self.is_free() {
-            return Ok(());
-        }
+        if self.is_free() { Ok(()) } else { self.check_rights(words) }
+    }
+
+    fn check_rights(&self, words: &impl AsWords) -> Result<(), Denied> {
         // The set that allows most of the request reports why it is denied.
         let (mut furthest, mut denied) = match self.rights.check(words) {
             Ok(()) => return Ok(()),

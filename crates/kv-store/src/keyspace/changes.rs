@@ -15,7 +15,7 @@
 
 use std::collections::VecDeque;
 use std::sync::Arc;
-use std::sync::atomic::{AtomicUsize, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
 
 use bytes::Bytes;
 use fiber_runtime::sync::{Notified, Notify, Semaphore, Spin};
@@ -29,6 +29,10 @@ use crate::value::Value;
 /// Bytes of changes that are kept unless the node says otherwise.
 const DEFAULT_LIMIT: usize = 32 << 20;
 
+/// Redis clients cannot read the history. So until its first watch, a node whose limit was not
+/// raised keeps only this part of the size of its data, and at least so many bytes.
+const UNWATCHED_SHARE: u64 = 16;
+const MIN_UNWATCHED_BYTES: usize = 2 << 20;
 /// Values from here on are shared with the store, not copied.
 const LARGE_BYTES: usize = 1 << 10;
 
@@ -236,8 +240,12 @@ impl Fresh {
                 self.batch.push_large(revision, key, held.deadline, value)
             }
             _ if held.kind.is_none() => self.batch.push(revision, Kind::Set, key, held.deadline, held.value),
-            _ => self.batch.push(revision, Kind::Changed, key, 0, &[]),
+            _ => self.note_changed(revision, key),
         }
+    }
+
+    pub(crate) fn note_changed(&mut self, revision: u64, key: &[u8]) {
+        self.batch.push(revision, Kind::Changed, key, 0, &[]);
     }
 
     pub(crate) fn note_removed(&mut self, revision: u64, key: &[u8]) {
@@ -288,6 +296,8 @@ pub struct Changes {
     budget: Arc<Budget>,
     charge: Spin<Charge>,
     watches: AtomicUsize,
+    /// Relaxed: no other data depends on it.
+    was_watched: AtomicBool,
     /// From the writer to the fiber that calls [`Changes::relay`].
     news: Notify,
     /// From there to the watches.
@@ -364,6 +374,7 @@ impl Changes {
             limit: AtomicUsize::new(DEFAULT_LIMIT),
             kept: Spin::new(Kept::after(SlotEpoch::of(0, None))),
             watches: AtomicUsize::new(0),
+            was_watched: AtomicBool::new(false),
             news: Notify::new(),
             notifier: Notify::new(),
             large_parts: Semaphore::new(MAX_LARGE_PARTS),
@@ -390,10 +401,13 @@ impl Changes {
     }
 
     /// Everything until entry `index` is applied, and `fresh` has the changes since the last call.
-    pub(crate) fn publish(&self, index: u64, fresh: &mut Fresh) {
+    pub(crate) fn publish(&self, index: u64, fresh: &mut Fresh, data_bytes: u64) {
         let lost = std::mem::take(&mut fresh.lost);
         let has_news = !fresh.batch.records.is_empty() || lost > 0 || !fresh.epochs.is_empty();
-        let limit = self.limit();
+        let mut limit = self.limit();
+        if self.limit.load(Ordering::Relaxed) <= DEFAULT_LIMIT && !self.was_watched.load(Ordering::Relaxed) {
+            limit = limit.min(MIN_UNWATCHED_BYTES.max((data_bytes / UNWATCHED_SHARE) as usize));
+        }
         let joined = JOINED_BYTES.min(limit / MIN_BATCHES);
         // Freed behind the lock.
         let mut gone = Vec::new();
@@ -451,6 +465,7 @@ impl Changes {
 
     /// Begins a watch. `None` if there are `most` already.
     pub fn begin_watch(&self, most: usize) -> Option<Watching<'_>> {
+        self.was_watched.store(true, Ordering::Relaxed);
         let watching = Watching(self);
         // Dropped if it is one too many.
         (self.watches.fetch_add(1, Ordering::SeqCst) < most).then_some(watching)

@@ -16,7 +16,10 @@
 //! removed finds a floor past its own revision and does not believe what it saw. What was
 //! superseded up to the horizon, the smaller of `published` and the oldest pin of all, no pin sees.
 
-use std::sync::atomic::{AtomicU64, Ordering};
+pub use super::item::{Datum, Item};
+
+use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 
 use bytes::Bytes;
 use kv_protocol::command::DatabaseCounts;
@@ -28,12 +31,12 @@ use super::database::Database;
 use super::departed::Departed;
 use super::hashes::Hashes;
 use super::horizon::{Horizon, Pins, Reach};
-pub use super::item::{Datum, Item};
 use super::removals::Removals;
 use super::sessions::SessionRecord;
 use super::summary::Summary;
 use super::versions::Versions;
 use crate::per_thread::PerThread;
+
 pub use crate::value::Value;
 
 /// One state: everything since the last restore.
@@ -53,7 +56,7 @@ pub(crate) struct Contents {
     pub(crate) hashes: Hashes,
     /// Tests make the state differ: the next entry is not applied.
     #[cfg(feature = "sim")]
-    pub(crate) skips_entry: std::sync::atomic::AtomicBool,
+    pub(crate) skips_entry: AtomicBool,
     /// [`Summary::next_deadline`], for a quick look.
     pub(super) next_deadline: AtomicU64,
     /// The sum over all databases, for a quick look.
@@ -67,18 +70,18 @@ pub(crate) struct Contents {
     horizon: AtomicU64,
     /// Revisions before it are readable only if they are pinned.
     pub(super) floor: AtomicU64,
-    /// The newest revision that was pinned before it was published.
-    pub(super) pinned_early: AtomicU64,
     /// Only the writer publishes and moves the horizon, so a pin that it has missed is of the
     /// published revision, or in the slot of an older pin.
     pub(super) pins: PerThread<Pins>,
-    summary: PerThread<Summary>,
+    summary: PerThread<Arc<Summary>>,
+    /// Set before a revision of a shard is published. Relaxed: the publication orders it.
+    pub(crate) is_shard: AtomicBool,
 }
 
 impl Contents {
     pub(crate) fn new() -> Contents {
         Contents {
-            databases: std::array::from_fn(|_| Database::new()),
+            databases: std::array::from_fn(|number| Database::new(number as u8)),
             sessions: Versions::new(),
             clock: Versions::new(),
             removals: Removals::new(),
@@ -94,9 +97,10 @@ impl Contents {
             published: AtomicU64::new(0),
             horizon: AtomicU64::new(0),
             floor: AtomicU64::new(0),
-            pinned_early: AtomicU64::new(0),
+
             pins: PerThread::default(),
             summary: PerThread::default(),
+            is_shard: AtomicBool::new(false),
         }
     }
 
@@ -105,7 +109,7 @@ impl Contents {
     }
 
     /// The counts at the published revision.
-    pub(crate) fn summary(&self) -> Summary {
+    pub(crate) fn summary(&self) -> Arc<Summary> {
         self.summary.get()
     }
 
@@ -128,7 +132,7 @@ impl Contents {
             "{} is published after {published}",
             summary.applied_index
         );
-        self.summary.set(&summary);
+        self.summary.set(&Arc::new(summary));
         self.hashes.note(summary.applied_index, summary.state_hash);
         self.next_deadline.store(summary.next_deadline, Ordering::Relaxed);
         let memory_bytes = summary.databases.iter().map(DatabaseCounts::memory_bytes).sum();
@@ -160,12 +164,6 @@ impl Contents {
         let mut horizon = Horizon::from(self.published.load(Ordering::Acquire));
         self.pins.for_each(|pins| pins.hold_back(&mut horizon));
         horizon
-    }
-
-    /// Whether [`Frozen`](crate::machine::Frozen) holds this unpublished revision or a later one.
-    pub(crate) fn is_pinned_early(&self, revision: u64) -> bool {
-        // Relaxed: the writer takes such pins.
-        self.pinned_early.load(Ordering::Relaxed) >= revision
     }
 
     /// Removes all keys of a database at a revision.

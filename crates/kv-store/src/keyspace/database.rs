@@ -21,13 +21,15 @@ use fiber_runtime::sync::Spin;
 use kv_protocol::command::KeyPage;
 use kv_protocol::command::position::{POSITION_BITS, hash};
 use kv_protocol::command::read::KeyPageBuilder;
+use kv_protocol::command::reserved::RESERVED_DATABASE;
 
 use super::due::{self, Due};
 use super::footprint::Footprint;
 use super::horizon::Horizon;
 use super::item::{Datum, Item};
 use super::key::HashedKey;
-use super::keyset::{KeySet, Sorter};
+use super::keyset::KeySet;
+use super::names::Names;
 use super::page::{Held, HeldValue};
 use super::past::Past;
 use super::recent::{Moved, Recent};
@@ -43,14 +45,10 @@ const MAX_PREFETCHED_KEYS: usize = 512;
 /// The last walk of a pin reports its progress after so many keys.
 const PASS_KEYS: usize = 128;
 
-/// The revision of a record whose value is [withdrawn](Database::withdraw).
-const WITHDRAWN: u64 = u64::MAX;
-
 /// The keys of one database.
 ///
 /// # Invariants
-/// - `newest` and `keys` have the same keys: all that exist at a revision which can be read, and
-///   maybe others.
+/// - `newest` has all keys that exist at a revision which can be read, and maybe others.
 /// - The version of a key in `newest` is newer than those in `recent`, and these are newer than
 ///   those in `past`.
 pub struct Database {
@@ -59,8 +57,7 @@ pub struct Database {
     recent: Recent,
     /// Versions that were replaced before.
     past: Past,
-    /// All keys in ascending order.
-    keys: KeySet,
+    names: Names,
     /// The entries that the [expiry index](super::deadlines) has for the keys with a TTL.
     volatile: Spin<Arc<KeySet>>,
     /// The newest revision that has removed all keys at once. Versions before it are removed later,
@@ -113,10 +110,6 @@ pub(crate) struct Swept {
     pub(crate) freed_bytes: u64,
 }
 
-/// The keys that [`Database::load`] has added, until [`Database::end_load`].
-#[derive(Default)]
-pub(crate) struct Load(Sorter);
-
 /// The next keys of a walk, which are prefetched together.
 #[derive(Default)]
 struct Gathered {
@@ -143,12 +136,12 @@ impl Gathered {
 }
 
 impl Database {
-    pub(crate) fn new() -> Database {
+    pub(crate) fn new(number: u8) -> Database {
         Database {
             newest: Table::new(),
             recent: Recent::new(),
             past: Past::new(),
-            keys: KeySet::new(),
+            names: Names::new(number == RESERVED_DATABASE),
             volatile: Spin::new(Arc::new(KeySet::new())),
             emptied: AtomicU64::new(0),
             emptied_before: Spin::new(Vec::new()),
@@ -159,12 +152,6 @@ impl Database {
     /// Versions in memory.
     pub(crate) fn versions(&self) -> usize {
         self.newest.len() + self.recent.len() + self.past.len()
-    }
-
-    /// The share that `live` keys have in the index of names. It also has removed ones for a while.
-    pub(crate) fn index_bytes(&self, live: u64) -> u64 {
-        let all = (self.newest.len() as u64).max(live).max(1);
-        (u128::from(self.keys.memory_bytes()) * u128::from(live) / u128::from(all)) as u64
     }
 
     /// The memory of the replaced versions that readers still need.
@@ -180,7 +167,7 @@ impl Database {
     /// The caller has a pin, so that the index is not discarded.
     pub fn sample(&self, needs_ttl: bool) -> Option<Bytes> {
         if !needs_ttl {
-            return self.keys.sample().map(Bytes::from);
+            return self.newest.sample().map(Bytes::from);
         }
         let entry = self.volatile.lock(|entries| Arc::clone(entries)).sample()?;
         Some(Bytes::copy_from_slice(due::parts(&entry).1))
@@ -189,7 +176,7 @@ impl Database {
     /// Calls `visit` for each key that [`Database::sample`] may return, until it returns false.
     pub fn visit_names(&self, needs_ttl: bool, mut visit: impl FnMut(&[u8]) -> bool) {
         if !needs_ttl {
-            return self.keys.visit(Bound::Unbounded, visit);
+            return self.newest.visit(0, |_, key, _| visit(key));
         }
         let entries = self.volatile.lock(|entries| Arc::clone(entries));
         entries.visit(Bound::Unbounded, |entry| visit(due::parts(entry).1));
@@ -251,7 +238,7 @@ impl Database {
     }
 
     /// The sizes of what a key holds at a revision, without a copy of it.
-    pub(crate) fn footprint(&self, key: &[u8], at: u64) -> Option<Footprint> {
+    pub(crate) fn footprint<'k>(&self, key: impl Into<HashedKey<'k>>, at: u64) -> Option<Footprint> {
         self.read(key.into(), at, |_, held| held.footprint())
     }
 
@@ -262,18 +249,21 @@ impl Database {
     }
 
     /// Loads the records of keys into the cache, which are about to be read or changed.
-    pub(crate) fn prefetch<'a>(&self, mut keys: impl Iterator<Item = &'a Bytes>) {
+    pub(crate) fn prefetch(&self, mut keys: impl Iterator<Item = impl AsRef<[u8]>>) {
         if !self.newest.exceeds_cache() {
             return;
         }
         // The waits of a single key cannot overlap, so it is not worth its hash.
         if let [Some(first), Some(second)] = [keys.next(), keys.next()] {
-            self.prefetch_hashes([first, second].into_iter().chain(keys).map(|key| hash(key)));
+            self.prefetch_hashes([first, second].into_iter().chain(keys).map(|key| hash(key.as_ref())));
         }
     }
 
     /// The same for the hashes of keys.
     pub(crate) fn prefetch_hashes(&self, hashes: impl Iterator<Item = u64>) {
+        if !self.newest.exceeds_cache() {
+            return;
+        }
         let mut group = [0; PREFETCH_KEYS];
         let mut count = 0;
         for hash in hashes.take(MAX_PREFETCHED_KEYS) {
@@ -287,10 +277,32 @@ impl Database {
         self.newest.prefetch(&group[..count]);
     }
 
-    /// Calls `visit` for the keys of a revision in ascending order, until it returns false.
+    /// Calls `visit` for the keys of a revision in ascending order, until it returns false. It may
+    /// have to [sort](super::names) all keys first.
     pub(crate) fn visit(
         &self,
-        from: Bound<&Bytes>,
+        from: Bound<&[u8]>,
+        at: u64,
+        visit: impl FnMut(&[u8], u64, HeldValue<'_>) -> bool,
+    ) {
+        self.visit_sorted(&self.names.of(&self.newest), from, at, visit);
+    }
+
+    /// The same in any order, for the keys with a prefix and maybe others.
+    pub(crate) fn visit_prefix(&self, prefix: &[u8], at: u64, mut visit: impl FnMut(&[u8]) -> bool) {
+        let sorted = if prefix.is_empty() { None } else { self.names.for_search(&self.newest) };
+        match sorted {
+            Some(keys) => self.visit_sorted(&keys, Bound::Included(prefix), at, |key, _, _| {
+                key.starts_with(prefix) && visit(key)
+            }),
+            None => self.visit_stored(at, None, |key, _, _| visit(key)),
+        }
+    }
+
+    fn visit_sorted(
+        &self,
+        keys: &KeySet,
+        from: Bound<&[u8]>,
         at: u64,
         mut visit: impl FnMut(&[u8], u64, HeldValue<'_>) -> bool,
     ) {
@@ -303,7 +315,7 @@ impl Database {
         };
         let mut gathered = Gathered::default();
         let mut visited = 0_usize;
-        self.keys.visit(from.map(|key| &key[..]), |key| {
+        keys.visit(from, |key| {
             visited += 1;
             if visited.is_multiple_of(TURN_KEYS) {
                 fiber_runtime::yield_now();
@@ -352,25 +364,29 @@ impl Database {
         });
     }
 
-    /// Calls `visit` for the newest versions of about `limit` keys, from a hash on. Returns the
-    /// hash to go on from; `None` at the end.
+    /// Calls `visit` for the keys of a revision from a hash on. `is_enough` gets the number of
+    /// records so far. Returns the hash to go on from; `None` at the end.
     pub(crate) fn visit_from(
         &self,
         from: u64,
-        limit: usize,
+        at: u64,
+        is_enough: impl Fn(usize) -> bool,
         mut visit: impl FnMut(&[u8], u64, HeldValue<'_>),
     ) -> Option<u64> {
         let mut visited = 0;
         let mut last = from;
         let mut next = None;
         self.newest.visit(from, |hash, key, newest| {
-            if visited >= limit && hash > last {
+            if is_enough(visited) && hash > last {
                 next = Some(hash);
                 return false;
             }
             visited += 1;
             last = hash;
-            self.resolve(key, newest, u64::MAX, |revision, held| visit(key, revision, held));
+            if visited.is_multiple_of(2 * TURN_KEYS) {
+                fiber_runtime::yield_now();
+            }
+            self.resolve(key, newest, at, |revision, held| visit(key, revision, held));
             true
         });
         next
@@ -378,13 +394,6 @@ impl Database {
 
     pub(crate) fn end_pass(&self) {
         self.pass.lock(|pass| *pass = None);
-    }
-
-    /// Drops the newest version of a key, which no reader can see. [`Database::put`] must follow
-    /// before the next publication.
-    pub(crate) fn withdraw<'k>(&self, key: impl Into<HashedKey<'k>>) {
-        let key = key.into();
-        self.newest.put(key.hash, key.bytes, &Held { revision: WITHDRAWN, string: None }, |_| ());
     }
 
     /// Sets what a key holds since a revision, or marks it as removed. `share` computes the share
@@ -399,9 +408,7 @@ impl Database {
         let revision = new.revision;
         let found = self.newest.put(hash, key, new, |held| {
             let below = held.revision;
-            if below == WITHDRAWN {
-                return Replaced { share: None, must_settle: false };
-            }
+
             assert!(below < revision, "entry {revision} finds its key at revision {below}");
             let must_settle = !self.recent.push(hash, key, held, revision);
             let is_flushed = below < self.emptied(revision);
@@ -410,8 +417,7 @@ impl Database {
         });
         found.unwrap_or_else(|| {
             // No reader can see this version before it is published.
-            let is_new = self.keys.insert(key);
-            assert!(is_new, "entry {revision} adds key {hash:x}, which the index of names has");
+            self.names.note(key, true);
             Replaced { share: None, must_settle: false }
         })
     }
@@ -449,13 +455,9 @@ impl Database {
 
     /// Adds a key of a snapshot to a database that has no other keys. False if it comes twice. Keys
     /// in the order of their hashes fill one page after the other.
-    pub(crate) fn load(&self, load: &mut Load, key: &[u8], revision: u64, value: HeldValue<'_>) -> bool {
-        load.0.push(key);
+    pub(crate) fn load(&self, key: &[u8], revision: u64, value: HeldValue<'_>) -> bool {
+        self.names.note(key, true);
         self.newest.put(hash(key), key, &Held { revision, string: Some(value) }, |_| ()).is_none()
-    }
-
-    pub(crate) fn end_load(&self, Load(keys): Load) {
-        self.keys.fill(keys.finish());
     }
 
     /// Removes a version that was replaced and that no reader can see any more.
@@ -468,15 +470,10 @@ impl Database {
         let hash = hash(key);
         let was_newest = self.newest.remove(hash, key, revision);
         if was_newest {
-            self.remove_name(key, revision);
+            self.names.note(key, false);
         } else {
             self.past.remove(hash, key, revision);
         }
-    }
-
-    fn remove_name(&self, key: &[u8], revision: u64) {
-        let was_there = self.keys.remove(key);
-        assert!(was_there, "the index of names lacks key {:x} of revision {revision}", hash(key));
     }
 
     /// Removes all keys at a revision, in constant time. Readers of earlier revisions still see
@@ -498,7 +495,7 @@ impl Database {
         for (key, revision) in old {
             let is_removed = self.newest.remove(hash(&key), &key, revision);
             assert!(is_removed, "a key of revision {revision} has changed during the sweep of {before}");
-            self.remove_name(&key, revision);
+            self.names.note(&key, false);
         }
         swept
     }

@@ -17,6 +17,7 @@ use std::io::{self, Read, Seek, SeekFrom};
 
 use bytes::Bytes;
 use kv_protocol::command::program::DATABASES;
+use kv_protocol::command::reserved::RESERVED_DATABASE;
 use kv_protocol::slots::{FIRST_SHARD, Ownership, Slots, slot};
 
 use super::item::Item;
@@ -57,6 +58,8 @@ pub struct Dump {
     /// Whether it has the users, the functions and the scripts.
     has_shared: bool,
     database: u8,
+    /// The next hash in the database, or the last key in that of the reserved keys.
+    from: Option<u64>,
     after: Option<Bytes>,
     /// The next keys, and the next rank of the first one.
     gathered: VecDeque<(Bytes, u64, Item)>,
@@ -144,6 +147,7 @@ impl Dump {
             has_shared: true,
             pin,
             database: 0,
+            from: Some(0),
             after: None,
             gathered: VecDeque::new(),
             rank: 0,
@@ -167,6 +171,23 @@ impl Dump {
         Box::new(self.map(|commands| Ok(commands.into())))
     }
 
+    /// Gathers the next keys, or goes on to the next database.
+    fn gather(&mut self) {
+        if self.database == RESERVED_DATABASE {
+            // The users come last: they may take rights from the client that restores the file.
+            self.gathered = self.pin.data_after(self.database, self.after.as_ref(), PART_BYTES).into();
+            self.after = self.gathered.back().map(|(last, ..)| last.clone());
+        } else if let Some(from) = self.from {
+            let (keys, next) = self.pin.data_from(self.database, from, PART_BYTES);
+            self.gathered = keys.into();
+            self.from = next;
+        }
+        if self.gathered.is_empty() {
+            self.database += 1;
+            self.from = Some(0);
+        }
+    }
+
     fn includes(&self, key: &[u8]) -> bool {
         if is_hidden(self.database, key) {
             self.has_shared && is_data(self.database, key)
@@ -188,9 +209,7 @@ impl Iterator for Dump {
         let mut commands = Vec::new();
         while self.database < DATABASES && commands.len() < PART_BYTES {
             let Some((key, _, item)) = self.gathered.front() else {
-                self.gathered = self.pin.data_after(self.database, self.after.as_ref(), PART_BYTES).into();
-                self.after = self.gathered.back().map(|(last, ..)| last.clone());
-                self.database += u8::from(self.after.is_none());
+                self.gather();
                 continue;
             };
             if !item.has_expired(self.pin.time()) && self.includes(key) {

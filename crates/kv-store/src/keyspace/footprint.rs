@@ -5,7 +5,7 @@
 //! | the record in its [page](super::page) | from the lengths, with the average unused room |
 //! | a long value | from its length and the size classes of the allocator |
 //! | a large collection | its trees count their nodes |
-//! | the indices of names and of deadlines | each [`KeySet`](super::keyset::KeySet) counts its blocks |
+//! | the index of deadlines | its [`KeySet`](super::keyset::KeySet) counts its blocks |
 //!
 //! The shapes of trees and blocks depend on a node's history, so the sums differ a little between
 //! nodes. Only the leader decides by them, and applying an entry never does.
@@ -13,7 +13,7 @@
 use super::item::Item;
 use super::page::{HeldValue, Large, MAX_PACKED_BYTES};
 use super::reserved::counted_bytes;
-use crate::value::allocation_bytes;
+use crate::value::{Collection, allocation_bytes};
 
 /// The head of a record, its kind, length and revision, and its share of the page itself.
 const RECORD_BYTES: usize = 19;
@@ -41,6 +41,14 @@ pub struct Footprint {
 }
 
 impl Footprint {
+    pub(super) fn of(collection: &Collection, deadline: u64) -> Footprint {
+        Footprint {
+            value_bytes: collection.bytes(),
+            tree_bytes: collection.memory_bytes(),
+            has_ttl: deadline != 0,
+        }
+    }
+
     /// The memory of the record and the value.
     #[inline]
     pub fn bytes(self, database: u8, key: &[u8]) -> u64 {
@@ -52,9 +60,9 @@ impl Footprint {
         (with_slack(RECORD_BYTES + size_of::<Large>()) + allocation_bytes(key.len()) + value) as u64
     }
 
-    /// What a key takes in the indices if it shares no prefix with its neighbours.
+    /// What a key takes in the index of deadlines if it shares no prefix with its neighbours.
     pub fn max_index_bytes(self, key: &[u8]) -> u64 {
-        (with_slack(INDEX_BYTES + key.len()) << u8::from(self.has_ttl)) as u64
+        if self.has_ttl { with_slack(INDEX_BYTES + key.len()) as u64 } else { 0 }
     }
 }
 
@@ -79,15 +87,16 @@ impl Item {
 }
 
 impl HeldValue<'_> {
-    #[inline]
+    #[inline(always)]
     pub(crate) fn footprint(&self) -> Footprint {
-        match self.datum {
-            Some(datum) if self.kind.is_some() => datum.item.footprint(),
-            // It comes from a snapshot, and may get an index.
-            None if self.kind.is_some() && self.value.len() > MAX_PACKED_BYTES => {
-                self.datum().item.footprint()
-            }
-            _ => Footprint { value_bytes: self.value.len(), tree_bytes: None, has_ttl: self.deadline != 0 },
+        // A long packed one without a datum comes from a snapshot, and may get an index.
+        if self.kind.is_some() && (self.datum.is_some() || self.value.len() > MAX_PACKED_BYTES) {
+            return self.footprint_of_item();
         }
+        Footprint { value_bytes: self.value.len(), tree_bytes: None, has_ttl: self.deadline != 0 }
+    }
+
+    fn footprint_of_item(self) -> Footprint {
+        self.datum.map_or_else(|| self.datum().item.footprint(), |datum| datum.item.footprint())
     }
 }

@@ -7,8 +7,11 @@ use std::collections::VecDeque;
 
 use fiber_runtime::sync::Spin;
 
-/// All nodes note the hash at the multiples of this index.
+/// A node notes the hash at the multiples of this index, unless it skips a version of a collection
+/// there: see [`edit_run`](super::edit_run).
 pub(crate) const STEP: u64 = 64;
+/// No node skips one at the multiples of this index.
+const LONG_STEP: u64 = 16 * STEP;
 
 /// Hashes that are kept: some seconds under the heaviest load. Beyond it the oldest is dropped.
 const KEPT: usize = 16 << 10;
@@ -35,10 +38,18 @@ impl Hashes {
     }
 
     /// Returns the indices and hashes that other nodes are likely to note, too: the last, which
-    /// they reach when the cluster is idle, and the multiple of [`STEP`] before it.
+    /// they reach when the cluster is idle, and the multiple of each step before it.
     pub(crate) fn newest(&self) -> Vec<(u64, u64)> {
         let Some(last @ (index, _)) = self.0.lock(|hashes| hashes.back().copied()) else { return Vec::new() };
-        let step = index.saturating_sub(1) / STEP * STEP;
-        [last].into_iter().chain(self.at(step).map(|hash| (step, hash))).collect()
+        let steps = [STEP, LONG_STEP].map(|step| index.saturating_sub(1) / step * step);
+        let mut newest = vec![last];
+        newest.extend(steps.into_iter().filter_map(|step| Some((step, self.at(step)?))));
+        newest.dedup();
+        newest
     }
+}
+
+/// Whether all nodes note the hash at one of these indices.
+pub(super) fn is_compared(indices: std::ops::Range<u64>) -> bool {
+    indices.start.next_multiple_of(LONG_STEP) < indices.end
 }

@@ -2,8 +2,6 @@
 //!
 //! `contents` has the protocol between readers and the writer.
 
-use std::collections::BTreeMap;
-
 /// The revisions that a pin keeps readable.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Reach {
@@ -13,15 +11,15 @@ pub(crate) enum Reach {
     AllLater,
 }
 
-/// How many pins hold each revision.
+/// How many pins hold each revision, in ascending order.
 #[derive(Debug, Default)]
 pub(crate) struct Pins {
-    one: BTreeMap<u64, usize>,
-    all_later: BTreeMap<u64, usize>,
+    one: Vec<(u64, usize)>,
+    all_later: Vec<(u64, usize)>,
 }
 
 impl Pins {
-    fn of(&mut self, reach: Reach) -> &mut BTreeMap<u64, usize> {
+    fn of(&mut self, reach: Reach) -> &mut Vec<(u64, usize)> {
         match reach {
             Reach::One => &mut self.one,
             Reach::AllLater => &mut self.all_later,
@@ -30,28 +28,31 @@ impl Pins {
 
     /// Adds a pin of a revision.
     pub(crate) fn add(&mut self, revision: u64, reach: Reach) {
-        *self.of(reach).entry(revision).or_insert(0) += 1;
+        let pins = self.of(reach);
+        match pins.binary_search_by_key(&revision, |(own, _)| *own) {
+            Ok(index) => pins[index].1 += 1,
+            Err(index) => pins.insert(index, (revision, 1)),
+        }
     }
 
     /// Removes a pin that was added.
     pub(crate) fn remove(&mut self, revision: u64, reach: Reach) {
         let pins = self.of(reach);
-        let Some(count) = pins.get_mut(&revision) else {
+        let Ok(index) = pins.binary_search_by_key(&revision, |(own, _)| *own) else {
             panic!("revision {revision} has no pin of {reach:?} to remove")
         };
-        *count -= 1;
-        if *count == 0 {
-            pins.remove(&revision);
+        pins[index].1 -= 1;
+        if pins[index].1 == 0 {
+            pins.remove(index);
         }
     }
 
     /// Adds the revisions that these pins need to a horizon.
     pub(crate) fn hold_back(&self, horizon: &mut Horizon) {
-        let oldest =
-            |pins: &BTreeMap<u64, usize>| pins.first_key_value().map_or(u64::MAX, |(oldest, _)| *oldest);
+        let oldest = |pins: &[(u64, usize)]| pins.first().map_or(u64::MAX, |(oldest, _)| *oldest);
         horizon.floor = horizon.floor.min(oldest(&self.all_later));
         horizon.revision = horizon.revision.min(horizon.floor).min(oldest(&self.one));
-        for (revision, count) in self.one.range(..horizon.floor) {
+        for (revision, count) in self.one.iter().take_while(|(revision, _)| *revision < horizon.floor) {
             horizon.pinned.extend(std::iter::repeat_n(*revision, *count.min(&2)));
         }
         horizon.pinned.sort_unstable();

@@ -18,10 +18,10 @@ impl Item {
         Item { value: Value::String(value), deadline: 0 }
     }
 
-    /// False for a string without a TTL, which is the same at all times.
+    /// False if it is the same at all times.
     #[inline]
     pub(crate) fn may_expire(&self) -> bool {
-        self.deadline != 0 || matches!(self.value, Value::Collection(_))
+        self.deadline != 0 || self.value.next_expiry() != 0
     }
 
     pub(crate) fn has_expired(&self, time: u64) -> bool {

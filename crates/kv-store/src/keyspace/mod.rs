@@ -24,6 +24,7 @@ pub(crate) mod horizon;
 pub(crate) mod item;
 pub(crate) mod key;
 mod keyset;
+mod names;
 pub mod page;
 mod past;
 mod recent;
@@ -44,6 +45,12 @@ mod versions;
 pub(crate) mod pin;
 mod view;
 
+// The changes of entries that are not stored yet.
+mod chains;
+pub(crate) mod change_set;
+mod edit_run;
+pub(crate) mod offers;
+
 // What applied entries report to a node.
 mod apply_event;
 pub mod apply_events;
@@ -55,15 +62,16 @@ pub mod relay;
 pub(crate) mod store;
 
 // Commands and backups.
-pub(crate) mod changed;
+
 pub mod dump;
-mod pending;
+pub(crate) mod pending;
 mod subscriber_counts;
 mod usage;
 pub mod write_batch;
 
 pub use kv_protocol::command::reserved::{self, RESERVED_DATABASE, USERS, is_hidden};
 
+pub use change_set::ChangeSet;
 pub use changes::{Compacted, WatchCursor};
 pub use dump::{Dump, Totals};
 pub use item::Item;

@@ -126,9 +126,12 @@ impl<'a> HeldValue<'a> {
     }
 
     /// The first deadline of the key and its fields; 0 if there is none.
-    #[inline]
+    #[inline(always)]
     pub(crate) fn due(&self) -> u64 {
-        let Some(kind) = self.kind else { return self.deadline };
+        self.kind.map_or(self.deadline, |kind| self.due_as(kind))
+    }
+
+    fn due_as(self, kind: Kind) -> u64 {
         let fields = match self.datum {
             Some(datum) => datum.item.value.next_expiry(),
             None => self.outline_as(kind).next_expiry(self.value),

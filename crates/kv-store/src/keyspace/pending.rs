@@ -1,24 +1,28 @@
-//! The changes of entries that the leader has executed and not applied yet.
+//! `Pending`: the changes of the entries that the store does not have yet.
 //!
 //! ```text
-//!   a command sees:   its own changes  ►  Pending: entries after R  ►  the store at revision R
+//!   a command sees:   the open entry  ►  sealed entries after R  ►  the store at revision R
 //! ```
 //!
-//! Each change has the index of its entry. Once the store has reached that index, the change is
-//! ignored, and later it is removed.
+//! The newest entries are in the open [`ChangeSet`]. Closed sets wait until they are stored.
+
+mod edits;
 
 use std::collections::VecDeque;
+use std::sync::Arc;
 
 use bytes::Bytes;
 use kv_protocol::command::program::DATABASES;
 
-use super::changed::Changes;
-use super::item::Item;
+use super::chains::Chains;
+use super::change_set::{Change, ChangeSet, Changed, Content, EntryChanges, Note};
+use super::item::{Datum, Item};
+use super::key::HashedKey;
 use super::sessions::SessionRecord;
 use crate::hash::HashMap;
+use crate::value::Value;
 
-/// A table keeps memory for so many keys while it is empty.
-const KEPT_KEYS: usize = 4096;
+pub(crate) use edits::Loan;
 
 /// The bytes that an entry adds to each database that it changes.
 pub(super) type Growth = Vec<(u8, i64)>;
@@ -26,137 +30,189 @@ pub(super) type Growth = Vec<(u8, i64)>;
 /// See the module's documentation.
 ///
 /// # Invariants
-/// - Entries are added in ascending order, and before they are applied.
-/// - `freed_bytes <= applied_bytes <= allocated`.
-#[derive(Default)]
+/// - Entries are sealed in ascending order, and before they are applied.
+/// - `chains` has the changes of `closed` and then those of `open`.
+#[derive(Debug, Default)]
 pub struct Pending {
     /// The store has all entries up to this one.
     applied: u64,
-    /// The newest entry.
+    /// The newest sealed entry.
     last: u64,
-    /// The newest change of each key; `None` for a removal. A later flush hides it.
-    keys: [HashMap<Bytes, (u64, Option<Item>)>; DATABASES as usize],
-    /// The newest entry that has emptied each database.
+    closed: VecDeque<Closed>,
+    open: ChangeSet,
+    entry: OpenEntry,
+    chains: Chains,
+    /// The newest sealed entry that has emptied each database.
     emptied: [u64; DATABASES as usize],
     sessions: HashMap<u128, SessionRecord>,
     /// What entries add to the memory of the store, oldest first, and the sum for each database.
     growth: VecDeque<(u64, u8, i64)>,
     total_growth: [i64; DATABASES as usize],
-    /// Bytes that all entries so far have allocated.
+    /// Bytes that all entries so far have allocated, and the part of the sets that are stored.
     allocated: usize,
-    /// The last entry of each batch that is not applied, with `allocated` after it.
-    rounds: VecDeque<(u64, usize)>,
-    /// The part of `allocated` that belongs to applied batches, and the part whose changes are
-    /// gone.
     applied_bytes: usize,
-    freed_bytes: usize,
-    /// Changes that were added since applied ones were last removed.
-    added: usize,
 }
 
+#[derive(Debug)]
+struct Closed {
+    set: Arc<ChangeSet>,
+    /// That of its first change in [`Chains`].
+    position: usize,
+    /// [`Pending::last`] and [`Pending::allocated`] after it.
+    last: u64,
+    allocated: usize,
+}
+
+/// The entry that is being made.
+#[derive(Debug, Default)]
+struct OpenEntry {
+    index: u64,
+    /// See [`EntryChanges`].
+    emptied: u16,
+    allocated: usize,
+    /// Where it begins in the lists of the open set.
+    changes: usize,
+    notes: usize,
+    bytes: usize,
+    runs: usize,
+    /// The changes of earlier entries whose versions it has edited in place.
+    replaced: Vec<usize>,
+}
+
+/// Entries and sets.
 impl Pending {
     /// Notes that the store has all entries up to `applied`.
     pub fn advance(&mut self, applied: u64) {
+        self.close();
         self.applied = applied;
         while let Some((_, database, bytes)) = self.growth.pop_front_if(|(index, ..)| *index <= applied) {
             self.total_growth[usize::from(database)] -= bytes;
         }
-        if self.rounds.back().is_none_or(|(last, _)| *last < self.last) {
-            self.rounds.push_back((self.last, self.allocated));
-        }
-        while let Some((_, bytes)) = self.rounds.pop_front_if(|(last, _)| *last <= applied) {
-            assert!(bytes >= self.applied_bytes, "a round ends at {bytes}, before {}", self.applied_bytes);
-            self.applied_bytes = bytes;
-        }
-        // Removing looks at all changes, so it waits until many of them are new, or large.
-        let is_due = applied >= self.last
-            || self.added > self.len() / 2 + 256
-            || self.applied_bytes - self.freed_bytes > 1 << 20;
-        if !is_due {
-            return;
-        }
-        self.added = 0;
-        self.freed_bytes = self.applied_bytes;
-        self.sessions.retain(|_, record| record.used > applied);
-        for keys in self.keys.iter_mut().filter(|keys| !keys.is_empty()) {
-            if applied >= self.last {
-                keys.clear();
-            } else {
-                keys.retain(|_, (index, _)| *index > applied);
+        while let Some(Closed { set, allocated, .. }) = self.closed.pop_front_if(|it| it.last <= applied) {
+            self.applied_bytes = allocated;
+            self.chains.forget(set.changes.len());
+            for note in &set.notes {
+                if let Note::Remember(session, _) = note
+                    && self.session(session.client_id).is_none()
+                {
+                    self.sessions.remove(&session.client_id);
+                }
             }
-            keys.shrink_to(KEPT_KEYS.max(2 * keys.len()));
         }
     }
 
-    /// Bytes that the entries which are not applied have allocated, with the entries themselves.
-    /// Each node allocates as much again to apply them.
-    pub fn allocated_bytes(&self) -> usize {
-        self.allocated - self.applied_bytes
+    /// Opens entry `index`, in place of one that was not sealed.
+    #[inline]
+    pub(super) fn begin(&mut self, index: u64) {
+        self.undo();
+        self.entry.index = index;
     }
 
-    /// Changes of keys and sessions in memory.
-    pub(crate) fn len(&self) -> usize {
-        self.keys.iter().map(HashMap::len).sum::<usize>() + self.sessions.len()
+    /// Drops all changes of the open entry.
+    #[inline]
+    pub(super) fn undo(&mut self) {
+        self.entry.emptied = 0;
+        self.entry.allocated = 0;
+        if self.open.changes.len() > self.entry.changes || self.open.notes.len() > self.entry.notes {
+            self.truncate();
+        }
     }
 
-    /// Adds the changes of entry `index`.
-    pub(super) fn add(&mut self, index: u64, changes: &mut Changes, growth: &Growth) {
-        assert!(index > self.last, "entry {index} is sealed after entry {}", self.last);
-        assert!(index > self.applied, "entry {index} is sealed when {} is applied", self.applied);
+    #[cold]
+    fn truncate(&mut self) {
+        self.open.changes.drain(self.entry.changes..).for_each(|_| self.chains.pop());
+        self.open.notes.truncate(self.entry.notes);
+        self.open.bytes.truncate(self.entry.bytes);
+        self.open.runs.truncate(self.entry.runs);
+        self.entry.replaced.clear();
+    }
+
+    /// Ends the open entry, which has `entry_bytes` in the log. Returns what it has allocated.
+    pub(super) fn seal(&mut self, time: u64, entry_bytes: usize, growth: &[(u8, i64)]) -> usize {
+        let OpenEntry { index, emptied, allocated, changes, notes, .. } = self.entry;
+        assert!(
+            index > self.last.max(self.applied),
+            "entry {index} follows {} or {}",
+            self.last,
+            self.applied
+        );
         self.last = index;
-        self.allocated += changes.allocated;
-        for database in changes.emptied().map(usize::from) {
-            self.emptied[database] = index;
+        self.allocated += allocated + entry_bytes;
+        let sealed = EntryChanges {
+            index,
+            time,
+            changes: changes..self.open.changes.len(),
+            notes: notes..self.open.notes.len(),
+            emptied,
+            allocated,
+        };
+        for database in sealed.emptied() {
+            self.emptied[usize::from(database)] = index;
         }
-        while let Some((database, key, item)) = changes.keys.pop() {
-            self.added += 1;
-            self.keys[usize::from(database)].insert(key, (index, item));
+        self.open.entries.push(sealed);
+        while let Some(number) = self.entry.replaced.pop() {
+            if let Content::Edited(step) = &mut self.open.changes[number].content {
+                step.replaced_at = index;
+            }
         }
-        if let Some((session, outcome)) = changes.remembered.take().map(|boxed| *boxed) {
-            self.added += 1;
-            self.allocated += outcome.payload_bytes();
-            self.sessions.insert(
-                session.client_id,
-                SessionRecord { sequence: session.sequence, used: index, outcome },
-            );
+        for note in &self.open.notes[notes..] {
+            if let Note::Remember(session, outcome) = note {
+                self.allocated += outcome.payload_bytes();
+                let record =
+                    SessionRecord { sequence: session.sequence, used: index, outcome: outcome.clone() };
+                self.sessions.insert(session.client_id, record);
+            }
         }
         for &(database, bytes) in growth {
             self.growth.push_back((index, database, bytes));
             self.total_growth[usize::from(database)] += bytes;
         }
+        self.mark_end();
+        allocated
     }
 
-    /// The entry that has changed a key last, and what the key holds since. `None` if the store
-    /// has the answer.
-    pub(super) fn get(&self, database: u8, key: &[u8]) -> Option<(u64, Option<&Item>)> {
-        let database = usize::from(database);
-        let (index, item) = self.keys[database]
-            .get(key)
-            .filter(|(index, _)| *index >= self.emptied[database])
-            .map_or((self.emptied[database], None), |(index, item)| (*index, item.as_ref()));
-        (index > self.applied).then_some((index, item))
+    /// Returns the entries that were sealed since the last call, if there are any.
+    pub(crate) fn close(&mut self) -> Option<Arc<ChangeSet>> {
+        self.undo();
+        if self.open.entries.is_empty() {
+            return None;
+        }
+        let position = self.open_position();
+        let next = self.open.as_large();
+        let set = Arc::new(std::mem::replace(&mut self.open, next));
+        self.closed.push_back(Closed {
+            set: Arc::clone(&set),
+            position,
+            last: self.last,
+            allocated: self.allocated,
+        });
+        self.mark_end();
+        Some(set)
     }
 
-    /// The pending entry that has set or removed this very key last. A flush does not count.
-    pub(super) fn last_change(&self, database: u8, key: &[u8]) -> Option<u64> {
-        let (index, _) = self.keys[usize::from(database)].get(key)?;
-        (*index > self.applied).then_some(*index)
+    #[inline]
+    fn mark_end(&mut self) {
+        self.entry.emptied = 0;
+        self.entry.allocated = 0;
+        self.entry.changes = self.open.changes.len();
+        self.entry.notes = self.open.notes.len();
+        self.entry.bytes = self.open.bytes.len();
+        self.entry.runs = self.open.runs.len();
     }
 
-    /// The changed keys of a database, in no order.
-    pub(super) fn changes(&self, database: u8) -> impl Iterator<Item = (&Bytes, Option<&Item>)> {
-        let all = self.keys[usize::from(database)].iter();
-        let first = self.emptied[usize::from(database)].max(self.applied + 1);
-        all.filter(move |(_, (index, _))| *index >= first).map(|(key, (_, item))| (key, item.as_ref()))
+    /// Whether there are sealed entries that no closed set has.
+    pub(crate) fn has_sealed(&self) -> bool {
+        !self.open.entries.is_empty()
     }
 
-    /// Whether the keys that the store has in a database are gone.
-    pub(super) fn has_emptied(&self, database: u8) -> bool {
-        self.emptied[usize::from(database)] > self.applied
+    /// Bytes that the entries which are not applied have allocated, with the entries themselves.
+    pub fn allocated_bytes(&self) -> usize {
+        self.allocated - self.applied_bytes
     }
 
-    pub(super) fn session(&self, client_id: u128) -> Option<&SessionRecord> {
-        self.sessions.get(&client_id).filter(|record| record.used > self.applied)
+    /// Changes in memory.
+    pub(super) fn len(&self) -> usize {
+        self.chains.len()
     }
 
     /// Bytes that all entries add to the memory of the store.
@@ -167,5 +223,165 @@ impl Pending {
     /// Bytes that all entries add to the memory of a database.
     pub(super) fn growth(&self, database: u8) -> i64 {
         self.total_growth[usize::from(database)]
+    }
+}
+
+/// The open entry.
+impl Pending {
+    /// Sets what a key holds, or removes it.
+    pub(super) fn put(&mut self, database: u8, key: HashedKey<'_>, item: Option<Item>) {
+        self.set(database, key, item.into());
+    }
+
+    /// Sets a key to a copy of a short string.
+    #[inline]
+    pub(super) fn put_short(&mut self, database: u8, key: HashedKey<'_>, value: &[u8], deadline: u64) {
+        let value = self.open.keep(value);
+        self.set(database, key, Content::Short { value, deadline });
+    }
+
+    #[inline]
+    fn set(&mut self, database: u8, key: HashedKey<'_>, content: Content) {
+        if self.open.changes.len() > self.entry.changes
+            && let Some(number) = self.in_open_set(database, key, self.entry.changes)
+        {
+            return self.replace(number, content);
+        }
+        let change = Change {
+            index: self.entry.index,
+            database,
+            hash: key.hash,
+            key: self.open.keep(key.bytes),
+            content,
+        };
+        self.open.changes.push(change);
+        self.chains.push(database, key.hash);
+    }
+
+    /// Gives a change of the open entry another content, and frees a run that only it has needed.
+    fn replace(&mut self, number: usize, content: Content) {
+        let run = |content: &Content| if let Content::Edited(step) = content { Some(step.run) } else { None };
+        let own = &mut self.open.changes[number].content;
+        if let Some(old) = run(own).filter(|old| *old >= self.entry.runs && run(&content) != Some(*old)) {
+            self.open.runs[old] = None;
+        }
+        *own = content;
+    }
+
+    /// Removes all keys of a database. The entry's changes of it become removals, or with `forgets`
+    /// no changes.
+    pub(super) fn empty(&mut self, database: u8, forgets: bool) {
+        self.entry.emptied |= 1 << database;
+        let changes = self.open.changes.split_off(self.entry.changes);
+        changes.iter().for_each(|_| self.chains.pop());
+        for change in changes.into_iter().filter(|it| it.database != database || !forgets) {
+            let is_emptied = change.database == database;
+            self.chains.push(change.database, change.hash);
+            self.open.changes.push(change);
+            if is_emptied {
+                self.replace(self.open.changes.len() - 1, Content::Removed);
+            }
+        }
+    }
+
+    /// The string that the open entry has given a key, if that has its own allocation.
+    pub(super) fn string_mut(&mut self, database: u8, key: HashedKey<'_>) -> Option<&mut Bytes> {
+        let number = self.in_open_set(database, key, self.entry.changes)?;
+        match &mut self.open.changes[number].content {
+            Content::Whole(Datum { item: Item { value: Value::String(value), .. }, .. }) => Some(value),
+            _ => None,
+        }
+    }
+
+    pub(super) fn note(&mut self, note: Note) {
+        self.open.notes.push(note);
+    }
+
+    pub(super) fn count_allocated(&mut self, bytes: usize) {
+        self.entry.allocated += bytes;
+    }
+
+    pub(super) fn entry_changes(&self) -> impl ExactSizeIterator<Item = Changed<'_>> {
+        self.open.changes(self.entry.changes..self.open.changes.len())
+    }
+
+    pub(super) fn entry_notes(&self) -> &[Note] {
+        &self.open.notes[self.entry.notes..]
+    }
+
+    pub(super) fn entry_empties(&self, database: u8) -> bool {
+        self.entry.emptied & 1 << database != 0
+    }
+
+    pub(super) fn is_in_entry(&self, change: Changed<'_>) -> bool {
+        change.index() > self.last
+    }
+}
+
+/// Lookups.
+impl Pending {
+    /// The newest change of a key. A flush may have come after it.
+    #[inline]
+    pub(super) fn newest(&self, database: u8, key: HashedKey<'_>) -> Option<Changed<'_>> {
+        self.find(database, key, u64::MAX)
+    }
+
+    /// The same without the open entry.
+    pub(super) fn newest_sealed(&self, database: u8, key: HashedKey<'_>) -> Option<Changed<'_>> {
+        self.find(database, key, self.last)
+    }
+
+    #[inline]
+    fn find(&self, database: u8, key: HashedKey<'_>, last: u64) -> Option<Changed<'_>> {
+        let found = self.chains.find(database, key.hash, 0, |position| {
+            Some(self.at(position))
+                .filter(|it| it.index() <= last && it.database() == database && it.key() == key.bytes)
+        });
+        found.filter(|change| change.index() > self.applied)
+    }
+
+    /// The number of the newest change of a key in the open set, unless it is before `first`.
+    fn in_open_set(&self, database: u8, key: HashedKey<'_>, first: usize) -> Option<usize> {
+        let start = self.open_position();
+        self.chains.find(database, key.hash, start + first, |position| {
+            let change = self.open.change(position - start);
+            (change.database() == database && change.key() == key.bytes).then_some(position - start)
+        })
+    }
+
+    fn open_position(&self) -> usize {
+        self.chains.next() - self.open.changes.len()
+    }
+
+    fn at(&self, position: usize) -> Changed<'_> {
+        if let Some(number) = position.checked_sub(self.open_position()) {
+            return self.open.change(number);
+        }
+        let closed = &self.closed[self.closed.partition_point(|it| it.position <= position) - 1];
+        closed.set.change(position - closed.position)
+    }
+
+    /// The newest entry that empties a database; 0 if none does. Changes before it do not count.
+    #[inline]
+    pub(super) fn emptied_at(&self, database: u8) -> u64 {
+        match self.emptied[usize::from(database)] {
+            _ if self.entry_empties(database) => self.entry.index,
+            index if index > self.applied => index,
+            _ => 0,
+        }
+    }
+
+    /// The newest change of each key of a database that differs from the store.
+    pub(super) fn changes(&self, database: u8) -> impl Iterator<Item = Changed<'_>> {
+        let sets = self.closed.iter().map(|closed| &*closed.set).chain([&self.open]);
+        sets.flat_map(|set| set.changes(0..set.changes.len())).filter(move |it| {
+            it.database() == database
+                && it.index() >= self.emptied_at(database)
+                && self.newest(database, it.hashed_key()).map(Changed::index) == Some(it.index())
+        })
+    }
+
+    pub(super) fn session(&self, client_id: u128) -> Option<&SessionRecord> {
+        self.sessions.get(&client_id).filter(|record| record.used > self.applied)
     }
 }

@@ -1,5 +1,6 @@
 //! `Pin`: reads of one revision, which stays readable while the writer goes on.
 
+use std::cell::Cell;
 use std::ops::Bound;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
@@ -35,13 +36,12 @@ impl Pin {
 
     /// Pins only a revision that the writer has applied, published or not.
     pub(crate) fn at(contents: &Arc<Contents>, revision: u64) -> Pin {
-        contents.pinned_early.fetch_max(revision, Ordering::Relaxed);
         Pin::new(contents, per_thread::slot(), Some(revision), Reach::One)
     }
 
     /// A pin of the same state at a later revision, which must have been published. Every revision
-    /// since a pin of `View::pin` can be read. A large collection may be missing at one that was
-    /// published only together with later ones.
+    /// since a pin of `View::pin` can be read. A collection may be older at one that
+    /// was published only together with later ones.
     pub fn later(&self, revision: u64) -> Pin {
         assert!(revision >= self.revision, "revision {revision} is before the pinned {}", self.revision);
         assert_eq!(self.reach, Reach::AllLater, "revision {revision} may be gone");
@@ -113,7 +113,7 @@ impl Pin {
         let mut page = ScanPage::default();
         let mut bytes = 0;
         let time = self.contents.time(self.revision);
-        self.contents.database(0).visit(from, self.revision, |key, _, string| {
+        self.contents.database(0).visit(from.map(|key| &key[..]), self.revision, |key, _, string| {
             if !key.starts_with(prefix) {
                 return false;
             }
@@ -156,6 +156,29 @@ impl Pin {
         found
     }
 
+    /// The same from a hash on, which needs no order of all keys. The result is sorted.
+    /// Also returns the hash to go on from; `None` at the end.
+    pub(super) fn data_from(
+        &self,
+        database: u8,
+        from: u64,
+        bytes: usize,
+    ) -> (Vec<(Bytes, u64, Item)>, Option<u64>) {
+        let mut found = Vec::new();
+        let gathered = Cell::new(0);
+        let next = self.contents.database(database).visit_from(
+            from,
+            self.revision,
+            |_| gathered.get() >= bytes,
+            |key, revision, held| {
+                gathered.update(|sum| sum + key.len() + held.bytes() + 32);
+                found.push((Bytes::copy_from_slice(key), revision, held.datum().item));
+            },
+        );
+        found.sort_unstable_by(|one, other| one.0.cmp(&other.0));
+        (found, next)
+    }
+
     /// As [`Pin::data_after`] without copies: calls `visit` for each key until it returns false.
     pub(crate) fn visit_after(
         &self,
@@ -164,7 +187,7 @@ impl Pin {
         visit: impl FnMut(&[u8], u64, HeldValue<'_>) -> bool,
     ) {
         let from = after.map_or(Bound::Unbounded, Bound::Excluded);
-        self.contents.database(database).visit(from, self.revision, visit);
+        self.contents.database(database).visit(from.map(|key| &key[..]), self.revision, visit);
     }
 
     /// As [`Pin::visit_after`] for all keys, in the order in which they are stored. If this

@@ -9,6 +9,7 @@ use super::apply_events::ApplyEvents;
 use super::capture::ChangeCapture;
 use super::changes::Changes;
 use super::contents::Contents;
+use super::offers::Offers;
 use super::pin::Pin;
 use super::receipts::Receipts;
 use super::summary::Summary;
@@ -26,6 +27,7 @@ pub struct Store {
     pub apply_events: Arc<ApplyEvents>,
     pub receipts: Arc<Receipts>,
     pub capture: Arc<ChangeCapture>,
+    pub offers: Arc<Offers>,
     /// `None` outside a node.
     pub(crate) clock: Option<Clock>,
     routes: Arc<PerThread<Option<Arc<Routes>>>>,
@@ -40,6 +42,7 @@ impl Store {
             apply_events: Arc::new(ApplyEvents::new(&budget)),
             receipts: Arc::new(Receipts::new(clock)),
             capture: Arc::default(),
+            offers: Arc::default(),
             routes: Arc::default(),
             budget,
             clock,

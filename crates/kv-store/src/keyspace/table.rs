@@ -15,6 +15,7 @@ use std::sync::atomic::{AtomicUsize, Ordering};
 
 use fiber_runtime::cache::prefetch;
 use fiber_runtime::sync::Spin;
+use kv_protocol::command::random;
 
 use super::page::{Held, Page, insert_tightly};
 use crate::tunable::Tunable;
@@ -103,6 +104,21 @@ impl Table {
             .lock(|shard| (!shard.is_empty()).then(|| Arc::clone(&shard[page_index(shard, sort_key)].1)))?;
         let index = page.find(sort_key, key).ok()?;
         Some(read(page.held(index)))
+    }
+
+    /// Returns a key at random. It skips some records after a random hash, so that a key after a
+    /// wide gap is hardly more likely than others.
+    pub(super) fn sample(&self) -> Option<Vec<u8>> {
+        let mut skipped = random::below(self.len().clamp(1, 32));
+        [random::any(), 0].into_iter().find_map(|from| {
+            let mut found = None;
+            self.visit(from, |_, key, _| {
+                found = (skipped == 0).then(|| key.to_vec());
+                skipped = skipped.saturating_sub(1);
+                found.is_none()
+            });
+            found
+        })
     }
 
     /// Whether [`Table::prefetch`] is worth its time.

@@ -30,7 +30,7 @@ pub struct View {
 impl View {
     /// The counts at the published revision.
     pub fn summary(&self) -> Summary {
-        self.contents.summary()
+        *self.contents.summary()
     }
 
     /// The last entry that readers see.
@@ -195,10 +195,10 @@ impl View {
     }
 
     /// Pins the published revision, and returns its counts.
-    pub fn pin_with_summary(&self) -> (Pin, Summary) {
+    pub fn pin_with_summary(&self) -> (Pin, Arc<Summary>) {
         loop {
             let pin = self.pin_one();
-            let summary = self.summary();
+            let summary = self.contents.summary();
             if summary.applied_index == pin.revision() {
                 return (pin, summary);
             }

@@ -1,16 +1,18 @@
 //! The keys as commands see them: a state, and the changes of the entry that is being made.
 //!
 //! ```text
-//!   leader      command ──► WriteBatch::apply(effect) ──► changes ──► Pending
+//!   leader      command ──► WriteBatch::apply(effect) ──► Pending
 //!                                   └──► bytes of the entry ──► log
-//!   all nodes   entry ──► WriteBatch::apply(effect) ──► changes ──► store
+//!   follower    entry ────► WriteBatch::apply(effect) ──► Pending
 //! ```
 //!
 //! A command changes data only through [`WriteBatch::apply`], and so does the state machine. A read
 //! gets a write batch of a past revision, and makes no changes.
 
+mod effects;
 mod held;
 mod listing;
+mod lookup;
 mod memory;
 mod meter;
 mod slots;
@@ -20,29 +22,25 @@ mod watch;
 
 use std::cell::{Cell, RefCell};
 use std::sync::Arc;
+use std::sync::atomic::Ordering;
 
 use bytes::Bytes;
-use kv_protocol::command::effect::{self, Effect, Remembered};
+use kv_protocol::command::effect::{self, Effect};
 use kv_protocol::command::program::Rules;
-use kv_protocol::command::stop::Stop;
 use kv_protocol::command::write::{MAX_KEY_BYTES, MAX_VALUE_BYTES};
 use kv_protocol::command::{CommandError, DatabaseCounts};
 use kv_protocol::slots::{Ownership, Permit};
 
-use super::apply_event::ApplyEvent;
-use super::changed::Changes;
+use super::change_set::ChangeSet;
 use super::contents::Contents;
-use super::item::Item;
-use super::page::own;
 use super::pending::{Growth, Pending};
 use super::pin::Pin;
-use super::reserved::{MAP, OWNERSHIP, RESERVED_DATABASE, is_hidden, reply_key};
-use super::sessions::SessionRecord;
+use super::reserved::is_hidden;
 use super::subscriber_counts::SubscriberCounts;
-use super::summary::Counts;
+use super::summary::{Counts, Summary};
 use super::usage::Usage;
-use crate::value::Value;
-pub(crate) use memory::CHANGE_BYTES;
+use crate::contain::Container;
+
 pub(crate) use meter::{CHANGE_WORK, KEY_WORK};
 pub use meter::{MAX_REPLY_BYTES, MAX_WORK};
 pub(crate) use stamp::ScriptStamp;
@@ -63,7 +61,12 @@ pub struct WriteBatch<'a> {
     /// The time of the log before this entry.
     logged_time: u64,
     database: u8,
-    changes: Changes,
+    /// `None` for a read.
+    pending: Option<&'a mut Pending>,
+    /// The time in the header of the entry; 0 if it has none.
+    entry_time: u64,
+    first_key: lookup::FirstKey,
+    pub(crate) container: Container,
     bounds: Bounds,
     role: Role<'a>,
     /// Set if eviction needs it.
@@ -134,7 +137,6 @@ impl<'a> Role<'a> {
 
 /// The executor's side of a write batch.
 struct Writer<'a> {
-    pending: &'a mut Pending,
     subscriber_counts: Option<&'a mut SubscriberCounts>,
     /// The entry so far.
     entry: &'a mut Vec<u8>,
@@ -151,6 +153,7 @@ struct Writer<'a> {
 }
 
 impl<'a> WriteBatch<'a> {
+    #[inline]
     fn new(
         contents: &'a Contents,
         revision: u64,
@@ -167,7 +170,10 @@ impl<'a> WriteBatch<'a> {
             now: time,
             logged_time: time,
             database: 0,
-            changes: Changes::default(),
+            pending: None,
+            entry_time: 0,
+            first_key: lookup::FirstKey::default(),
+            container: Container::default(),
             bounds: Bounds::WIDEST,
             role: Role::Plain,
             usage: None,
@@ -194,17 +200,30 @@ impl<'a> WriteBatch<'a> {
         WriteBatch::new(contents, u64::MAX, counts, index, time)
     }
 
-    /// The same for the commands in an entry of an older release.
+    /// Lets it make changes in `pending`. The entry has `entry_time` in its header, or 0.
+    #[inline]
+    pub(crate) fn open_entry(&mut self, pending: &'a mut Pending, entry_time: u64) {
+        pending.begin(self.index);
+        self.pending = Some(pending);
+        self.entry_time = entry_time;
+    }
+
+    /// For the commands in an entry of an older release.
     pub(crate) fn with_old_rules(self, rules: Rules, value_bytes: usize) -> WriteBatch<'a> {
         let bounds = Bounds { value_bytes: value_bytes.min(MAX_VALUE_BYTES), ..self.bounds };
         WriteBatch { role: Role::OldEntry(rules), bounds, ..self }
     }
 
-    /// A pinned state, for reads at a leader whose clock shows `now`.
-    pub fn for_reads(pin: &'a Pin, counts: &'a Counts, now: u64, bounds: Bounds) -> WriteBatch<'a> {
-        let write_batch = WriteBatch::new(&pin.contents, pin.revision(), counts, pin.revision(), pin.time());
-        let mut write_batch = WriteBatch { now: now.max(write_batch.time), bounds, ..write_batch };
-        write_batch.load_ownership();
+    /// A pinned state with its summary, for reads at a leader whose clock shows `now`.
+    #[inline]
+    pub fn for_reads(pin: &'a Pin, summary: &'a Summary, now: u64, bounds: Bounds) -> WriteBatch<'a> {
+        let mut write_batch =
+            WriteBatch::new(&pin.contents, pin.revision(), &summary.databases, pin.revision(), summary.time);
+        write_batch.now = now.max(summary.time);
+        write_batch.bounds = bounds;
+        if pin.contents.is_shard.load(Ordering::Relaxed) {
+            write_batch.load_ownership();
+        }
         write_batch
     }
 
@@ -218,7 +237,6 @@ impl<'a> WriteBatch<'a> {
     ) -> WriteBatch<'a> {
         pending.advance(self.revision);
         let writer = Writer {
-            pending,
             subscriber_counts: None,
             entry,
             start: 0,
@@ -228,8 +246,14 @@ impl<'a> WriteBatch<'a> {
             is_claimed: false,
         };
         let time = self.now.max(logged_time);
-        let mut write_batch =
-            WriteBatch { time, now: time, logged_time, role: Role::Executor(writer), ..self };
+        let mut write_batch = WriteBatch {
+            time,
+            now: time,
+            logged_time,
+            pending: Some(pending),
+            role: Role::Executor(writer),
+            ..self
+        };
         write_batch.load_ownership();
         write_batch
     }
@@ -250,23 +274,32 @@ impl<'a> WriteBatch<'a> {
     }
 
     /// Whether keyspace notifications of the class with this letter are on.
+    #[inline]
     pub fn notifies(&self, class: u8) -> bool {
         self.subscriber_counts().is_some_and(|subscriber_counts| subscriber_counts.events.has(class))
     }
 
     /// Publishes a keyspace notification, if its class is on.
-    pub fn notify(&mut self, class: u8, event: &'static str, key: &Bytes) {
-        if let Some(subscriber_counts) =
-            self.subscriber_counts().filter(|it| it.events.has(class) && !is_hidden(self.database, key))
+    #[inline]
+    pub fn notify(&mut self, class: u8, event: &'static str, key: &[u8]) {
+        if self.notifies(class) {
+            self.publish(class, event, key);
+        }
+    }
+
+    fn publish(&mut self, class: u8, event: &'static str, key: &[u8]) {
+        if let Some(subscriber_counts) = self.subscriber_counts()
+            && !is_hidden(self.database, key)
         {
-            let messages = subscriber_counts.events.messages(class, event, self.database, key);
+            let messages =
+                subscriber_counts.events.messages(class, event, self.database, &Bytes::copy_from_slice(key));
             messages.into_iter().for_each(|message| self.apply(Effect::Message(message)));
         }
     }
 
     /// Lets commands note which keys they use.
-    pub fn with_usage(self, usage: Option<&'a Usage>) -> WriteBatch<'a> {
-        WriteBatch { usage, ..self }
+    pub fn set_usage(&mut self, usage: Option<&'a Usage>) {
+        self.usage = usage;
     }
 
     pub fn usage(&self) -> Option<&'a Usage> {
@@ -289,24 +322,35 @@ impl<'a> WriteBatch<'a> {
         const ENTRIES_PER_TIME: u64 = 64;
         assert!(index > self.revision, "entry {index} begins on revision {}", self.revision);
         let has_time = self.time > self.logged_time || index.is_multiple_of(ENTRIES_PER_TIME);
-        let writer = self.role.writer_mut().expect("only the executor makes entries");
-        writer.entry.clear();
-        effect::put_header(writer.entry, has_time.then_some(self.time));
-        writer.start = writer.entry.len();
+        self.put_header(if has_time { self.time } else { 0 });
         self.index = index;
+        self.pending_mut().begin(index);
         self.needs_time.set(false);
         self.has_looked_up.set(false);
         self.last_slot.set(None);
-        self.undo();
+        self.drop_effects();
         self.restart_meter();
+    }
+
+    #[inline]
+    fn put_header(&mut self, time: u64) {
+        let writer = self.role.writer_mut().expect("only the executor makes entries");
+        writer.entry.clear();
+        effect::put_header(writer.entry, Some(time));
+        writer.start = writer.entry.len();
+        self.entry_time = time;
     }
 
     /// Drops all changes of the entry.
     pub fn undo(&mut self) {
-        self.changes.keys.clear();
-        self.changes.allocated = 0;
-        self.changes.emptied = 0;
-        self.changes.remembered = None;
+        if let Some(pending) = &mut self.pending {
+            pending.undo();
+        }
+        self.drop_effects();
+    }
+
+    #[inline]
+    fn drop_effects(&mut self) {
         *self.by_position.get_mut() = None;
         if let Some(writer) = self.role.writer_mut() {
             writer.entry.truncate(writer.start);
@@ -320,23 +364,34 @@ impl<'a> WriteBatch<'a> {
     }
 
     /// The entry so far. `None` if the log does not need it.
+    #[inline]
     pub fn entry(&self) -> Option<&[u8]> {
         let writer = self.role.writer()?;
         (self.effect_bytes() > 0 || writer.is_claimed || self.needs_time()).then_some(writer.entry)
     }
 
-    /// Adds an effect that changes no data, whatever the limits on effects are.
-    pub fn annotate(&mut self, effect: &Effect) {
-        effect.put(self.role.writer_mut().expect("only the executor makes entries").entry);
-    }
-
-    /// Ends the entry: later ones see its changes.
-    pub fn seal(&mut self) {
-        let writer = self.role.writer_mut().expect("only the executor makes entries");
-        self.changes.allocated += writer.entry.len();
-        writer.pending.add(self.index, &mut self.changes, &writer.growth);
+    /// Ends the entry: later ones see its changes. Returns about the bytes that it has allocated.
+    #[inline]
+    pub fn seal(&mut self) -> usize {
         assert!(self.time >= self.logged_time, "time {} follows {}", self.time, self.logged_time);
         self.logged_time = self.time;
+        let (bytes, growth) = self.role.writer().map_or((0, &[][..]), |it| (it.entry.len(), &it.growth));
+        self.pending.as_mut().expect("a read makes no entry").seal(self.entry_time, bytes, growth)
+    }
+
+    /// Returns the changes of the entries that were sealed since the last call. Drops all others.
+    pub fn close(&mut self) -> Option<Arc<ChangeSet>> {
+        self.pending_mut().close()
+    }
+
+    #[inline]
+    fn pending(&self) -> Option<&Pending> {
+        self.pending.as_deref()
+    }
+
+    #[inline]
+    fn pending_mut(&mut self) -> &mut Pending {
+        self.pending.as_mut().expect("a read changes nothing")
     }
 
     /// Returns the revision of the state after this entry, which is then appended even without
@@ -359,6 +414,7 @@ impl<'a> WriteBatch<'a> {
     }
 
     /// Bytes of the effects so far.
+    #[inline]
     pub fn effect_bytes(&self) -> usize {
         self.role.writer().map_or(0, |writer| writer.entry.len() - writer.start)
     }
@@ -379,17 +435,6 @@ impl<'a> WriteBatch<'a> {
     pub fn log_time(&mut self) {
         self.advance_time(self.time);
         self.claim_revision();
-    }
-
-    /// The changes so far.
-    pub fn changes(&self) -> &Changes {
-        &self.changes
-    }
-
-    /// Replaces the changes. Only old entries undo a part of them.
-    pub(crate) fn replace_changes(&mut self, changes: Changes) -> Changes {
-        self.by_position.take();
-        std::mem::replace(&mut self.changes, changes)
     }
 
     /// The time of the log, in milliseconds since 1970. Relative deadlines begin here.
@@ -419,189 +464,12 @@ impl<'a> WriteBatch<'a> {
         result
     }
 
-    /// What a key holds.
-    pub(crate) fn get(&self, key: &Bytes) -> Option<Item> {
-        self.get_from(self.database, key)
-    }
-
-    /// The same in any database.
-    pub fn get_from(&self, database: u8, key: &Bytes) -> Option<Item> {
-        match self.changed(database, key) {
-            Some(changed) => changed.clone(),
-            None => self.before(database, key).map(|(_, item)| item),
-        }
-    }
-
-    /// Whether this entry has set a key.
-    pub(crate) fn has_set(&self, key: &Bytes) -> bool {
-        matches!(self.changed(self.database, key), Some(Some(_)))
-    }
-
-    fn changed(&self, database: u8, key: &Bytes) -> Option<&Option<Item>> {
-        self.changes.keys.get(database, key)
-    }
-
-    /// What a key held before this entry, and since which revision.
-    #[inline]
-    fn before(&self, database: u8, key: &Bytes) -> Option<(u64, Item)> {
-        if self.changes.has_emptied(database) {
-            return None;
-        }
-        let (revision, item) = match self.pending().and_then(|pending| pending.get(database, key)) {
-            Some((index, item)) => (index, item?.clone()),
-            None => self.stored(database, key)?,
-        };
-        if !item.may_expire() {
-            return Some((revision, item));
-        }
-        if item.expires_within(self.logged_time, self.now) {
-            self.needs_time.set(true);
-        }
-        Some((revision, item.at(self.time)?))
-    }
-
-    /// The same in the store, whether it has expired or not.
-    #[inline]
-    fn stored(&self, database: u8, key: &[u8]) -> Option<(u64, Item)> {
-        self.has_looked_up.set(true);
-        let keys = self.contents.database(database);
-        keys.read(key.into(), self.revision, |revision, held| (revision, held.datum().item))
-    }
-
-    fn pending(&self) -> Option<&Pending> {
-        self.role.writer().map(|writer| &*writer.pending)
-    }
-
-    /// What is remembered of a session.
-    pub fn session(&self, client_id: u128) -> Option<SessionRecord> {
-        let pending = self.pending().and_then(|pending| pending.session(client_id)).cloned();
-        pending.or_else(|| self.contents.sessions.get(client_id, self.revision))
-    }
-
-    /// Whether the entry has read a key of the store. A plain `SET` does not.
-    pub fn has_looked_up(&self) -> bool {
-        self.has_looked_up.get()
-    }
-
-    /// Loads keys into the cache, which are about to be read.
-    pub fn prefetch<'k>(&self, database: u8, keys: impl Iterator<Item = &'k Bytes>) {
-        self.contents.database(database).prefetch(keys);
-    }
-
     /// Checks the lengths of a key and a value before anything is changed.
-    pub(crate) fn check(&self, key: &Bytes, value_bytes: usize) -> Result<(), CommandError> {
+    pub(crate) fn check(&self, key: &[u8], value_bytes: usize) -> Result<(), CommandError> {
         if key.len() > self.bounds.key_bytes && (key.len() > MAX_KEY_BYTES || !is_hidden(self.database, key))
         {
             return Err(CommandError::KeyTooLarge);
         }
         if value_bytes > self.bounds.value_bytes { Err(CommandError::ValueTooLarge) } else { Ok(()) }
-    }
-
-    /// Adds an effect to the entry. Returns false if that is stopped already: effects may be far
-    /// longer than the words of their command.
-    fn log(&mut self, effect: &Effect) -> bool {
-        if self.exceeds_effects() {
-            return false;
-        }
-        if let Some(writer) = self.role.writer_mut() {
-            effect.put(writer.entry);
-            // A move must end on a full disk, too.
-            writer.adds_data |=
-                effect.adds_data() && effect.key().is_none_or(|(_, key)| key != OWNERSHIP && key != MAP);
-            if self.exceeds_effects() {
-                self.stop(Stop::Effects);
-            }
-        }
-        true
-    }
-
-    /// Makes a change. A deadline that has passed removes the key.
-    pub fn apply(&mut self, effect: Effect) {
-        let is_logged = self.log(&effect);
-        if !is_logged {
-            return;
-        }
-        match effect {
-            Effect::Set { database, key, value, deadline } => {
-                // The store keeps the value for long, the executor only until it is applied.
-                let value = if self.role.is_executor() { value } else { own(&key, value) };
-                self.put(database, key, Some(Item { value: Value::String(value), deadline }));
-            }
-            Effect::Patch { database, key, offset, bytes } => self.patch(database, key, offset, &bytes),
-            Effect::Expire { database, key, deadline } => {
-                let item = self.get_from(database, &key).map(|item| Item { deadline, ..item });
-                self.put(database, key, item);
-            }
-            Effect::Copy { database, key, from_database, from } => {
-                let item = self.get_from(from_database, &from);
-                self.put(database, key, item);
-            }
-            Effect::Remove { database, key } => self.put(database, key, None),
-            Effect::Flush { database } => self.empty(database),
-            Effect::Edit { database, key, kind, edits } => self.edit(database, key, kind, &edits),
-            Effect::Swap { one, other } => self.swap(one, other),
-            Effect::Message(_) | Effect::Served { .. } if self.role.is_executor() => {}
-            Effect::Receipt { .. } | Effect::Author(_) => {}
-            Effect::Message(message) => self.changes.apply_events.push(ApplyEvent::Message(message)),
-            Effect::Served { request_id, reply } => {
-                self.changes.apply_events.push(ApplyEvent::Served { request_id, reply })
-            }
-            Effect::Kept { request_id, reply, deadline } => {
-                let key = reply_key(request_id);
-                let value = Value::String(own(&key, reply.clone()));
-                self.put(RESERVED_DATABASE, key, Some(Item { value, deadline }));
-                if !self.role.is_executor() {
-                    self.changes.apply_events.push(ApplyEvent::Served { request_id, reply });
-                }
-            }
-            Effect::Remember(remembered) => {
-                let Remembered { session, mut outcome, value_of } = *remembered;
-                if let Some(value) = outcome.value_mut() {
-                    *value = match value_of {
-                        Some(key) => self.before(0, &key).and_then(|(_, item)| item.value.into_string()),
-                        // A slice would keep the whole frame of its entry in memory.
-                        None => value.as_deref().map(Bytes::copy_from_slice),
-                    };
-                }
-                self.changes.remembered = Some(Box::new((session, outcome)));
-            }
-        }
-    }
-
-    fn put(&mut self, database: u8, key: Bytes, item: Option<Item>) {
-        if let Some(by_position) = self.by_position.get_mut()
-            && item.is_some()
-        {
-            by_position.insert(database, &key);
-        }
-        let mut item = item.and_then(|item| item.at(self.time));
-        self.stamping.note_change(database, &key);
-        self.count_change(database, &key, item.as_mut());
-        self.changes.keys.insert(database, key, item);
-    }
-
-    fn empty(&mut self, database: u8) {
-        self.count_work(self.changes.keys.len() * CHANGE_WORK);
-        let kept = self.reserved(database);
-        self.count_flush(database, &kept);
-        // They stay as removals, for clients that watch them.
-        self.changes.keys.empty(database, self.is_old());
-        self.changes.emptied |= 1 << database;
-        kept.into_iter().for_each(|(key, item)| self.changes.keys.insert(database, key, Some(item)));
-    }
-
-    /// Whether the keys that the store has in a database are gone.
-    fn is_emptied(&self, database: u8) -> bool {
-        self.changes.has_emptied(database)
-            || self.pending().is_some_and(|pending| pending.has_emptied(database))
-    }
-
-    /// The revision that has set a key last, as clients see it; 0 if it does not exist.
-    pub(crate) fn set_at(&self, key: &Bytes) -> u64 {
-        match self.changed(self.database, key) {
-            Some(Some(_)) => self.shown_revision(self.index),
-            Some(None) => 0,
-            None => self.before(self.database, key).map_or(0, |(revision, _)| self.shown_revision(revision)),
-        }
     }
 }

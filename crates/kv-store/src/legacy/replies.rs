@@ -1,23 +1,25 @@
 //! Restores the types of RESP3 in flat replies: those of a leader that runs 0.2.0, or of a
 //! `Backend` that was written for that release.
 
-use bytes::Bytes;
 use kv_protocol::command::{Program, Reply};
+use kv_protocol::table::AsWords;
 
 /// Gives a reply the types that this release returns. One that has them stays as it is.
 pub fn restore_types(program: &Program, reply: &mut Reply) {
     match (program, reply) {
-        (Program::Single(call), reply) => restore(&call.words, reply),
+        (Program::Received(received), reply) => restore(received, reply),
+        (Program::Single(call), reply) => restore(&&call.words[..], reply),
         (Program::Transaction { calls, .. }, Reply::Array(replies)) => {
-            calls.iter().zip(replies).for_each(|(call, reply)| restore(&call.words, reply));
+            calls.iter().zip(replies).for_each(|(call, reply)| restore(&&call.words[..], reply));
         }
         (Program::Limited { program, .. }, reply) => restore_types(program, reply),
         _ => {}
     }
 }
 
-fn restore(words: &[Bytes], reply: &mut Reply) {
-    let is = |index: usize, word: &[u8]| words.get(index).is_some_and(|own| own.eq_ignore_ascii_case(word));
+fn restore(words: &impl AsWords, reply: &mut Reply) {
+    let is =
+        |index: usize, word: &[u8]| index < words.count() && words.word(index).eq_ignore_ascii_case(word);
     match reply {
         Reply::Array(_) if is(0, b"lcs") || is(0, b"function") && is(1, b"stats") => into_map(reply),
         Reply::Array(libraries) if is(0, b"function") && is(1, b"list") => {
@@ -69,7 +71,7 @@ mod tests {
         .into_iter()
         .unzip();
         let call =
-            |line: &'static str| Call { database: 0, words: line.split(' ').map(Bytes::from).collect() };
+            |line: &'static str| Call { database: 0, words: line.split(' ').map(Into::into).collect() };
         let calls = lines.into_iter().map(call).collect();
         let program = Program::Transaction { watched: Vec::new(), calls };
         let typed = Reply::Array(replies);

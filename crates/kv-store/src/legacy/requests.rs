@@ -80,11 +80,12 @@ pub fn run(
 }
 
 fn plan(program: &Program) -> Result<Plan> {
-    let Program::Single(Call { database: 0, words }) = program else { return Ok(Plan::Program) };
+    let Some(Call { database: 0, words }) = program.single() else { return Ok(Plan::Program) };
     let name = redis::find(&&words[..]).map_or("", |spec| spec.name);
-    let words = Words(words);
-    let word = |index| words.get(index).clone();
-    let keys = || words.tail(1).to_vec();
+    let words = redis::borrow(words);
+    let words = Words(&words);
+    let word = |index| Bytes::copy_from_slice(words.get(index));
+    let keys = || Words(words.tail(1)).to_vec();
     let read = |read, shape| Ok(Plan::Request(Request::Read(read), shape));
     let put_if = |condition, return_old| Write::PutIf { key: word(1), value: word(2), condition, return_old };
     let add = |delta| (Write::Increment { key: word(1), delta }, Shape::Plain);
@@ -142,8 +143,8 @@ fn scan(words: Words<'_>) -> Result<Plan> {
     let mut is_string = true;
     let mut options = Options::new(words, 2);
     while let Some(option) = options.next() {
-        match &*option {
-            "match" => pattern = Some(words.get(options.value()?).clone()),
+        match option.as_str() {
+            "match" => pattern = Some(Bytes::copy_from_slice(words.get(options.value()?))),
             "count" => match words.integer(options.value()?)? {
                 ..1 => return Err(SYNTAX),
                 count => limit = count.min(MAX_SCAN_KEYS.into()) as u32,
@@ -157,8 +158,8 @@ fn scan(words: Words<'_>) -> Result<Plan> {
 
 /// `SET key value [NX | XX | IFEQ expected] [GET] [KEEPTTL]`
 fn set(words: Words<'_>) -> Result<(Write, Shape)> {
-    let key = words.get(1).clone();
-    let value = words.get(2).clone();
+    let key = Bytes::copy_from_slice(words.get(1));
+    let value = Bytes::copy_from_slice(words.get(2));
     if words.len() == 3 {
         return Ok((Write::Put { key, value }, Shape::Plain));
     }
@@ -170,10 +171,10 @@ fn set(words: Words<'_>) -> Result<(Write, Shape)> {
     let mut options = Options::new(words, 3);
     while let Some(option) = options.next() {
         let is_free = condition == Condition::Always && expected.is_none();
-        match &*option {
+        match option.as_str() {
             "nx" if is_free || condition == Condition::IfAbsent => condition = Condition::IfAbsent,
             "xx" if is_free || condition == Condition::IfPresent => condition = Condition::IfPresent,
-            "ifeq" if is_free => expected = Some(words.get(options.value()?).clone()),
+            "ifeq" if is_free => expected = Some(Bytes::copy_from_slice(words.get(options.value()?))),
             "get" => return_old = true,
             // Without expiry there is nothing to keep.
             "keepttl" if expiry.is_none() => keeps_ttl = true,

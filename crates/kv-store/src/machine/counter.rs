@@ -51,9 +51,14 @@ impl Counter {
     pub(super) fn publish(&mut self, contents: &Contents, index: u64) {
         while !self.is_complete() {
             let (database, from) = self.next;
-            let rest = contents.database(database).visit_from(from, STEP_KEYS, |key, revision, held| {
-                self.add(database, key, &share(database, key, revision, held), 1);
-            });
+            let rest = contents.database(database).visit_from(
+                from,
+                u64::MAX,
+                |keys| keys >= STEP_KEYS,
+                |key, revision, held| {
+                    self.add(database, key, &share(database, key, revision, held), 1);
+                },
+            );
             self.next = rest.map_or((database + 1, 0), |from| (database, from));
             if rest.is_some() {
                 break;

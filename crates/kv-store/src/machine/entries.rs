@@ -1,23 +1,55 @@
-//! Applies one entry: its time, and then its effects. They end as [writes](super::writes) of keys.
+//! Turns committed entries into [change sets](crate::keyspace::change_set). A leader takes those of
+//! its executor, and any other node makes them from the effects.
+//!
+//! The entries of a set are stored together, before the next publication at the latest. The state
+//! does not depend on where the sets end, nor on who has made them.
 
-use std::sync::LazyLock;
+use std::sync::{Arc, LazyLock};
 
 use bytes::Bytes;
-use kv_protocol::command::effect::{Effect, Effects};
-use kv_protocol::command::program::{Body, DATABASES, Entry};
+use kv_protocol::command::effect::{self, Effect, EffectReader};
+use kv_protocol::command::program::{Body, Entry};
 use kv_protocol::command::write::MAX_VALUE_BYTES;
-use kv_protocol::command::{CommandError, Outcome, Session};
+use kv_protocol::command::{CommandError, DecodeError, Outcome};
+use raft_core::core::{self, EntryId, Term};
 
 use super::KvMachine;
-use super::blind::BlindEntry;
-use super::garbage::Version;
-use crate::keyspace::changed::Changes;
 use crate::keyspace::summary::Counts;
-use crate::keyspace::write_batch::CHANGE_BYTES;
-use crate::keyspace::{WriteBatch, hashes};
+use crate::keyspace::{ChangeSet, Pending, WriteBatch};
 
-/// Other fibers of the worker get their turn after an entry has changed so many keys.
-const TURN_KEYS: usize = 4096;
+/// Committed entries that the store does not have yet.
+///
+/// # Invariants
+/// While there is an adopted set, `pending` has no entries.
+#[derive(Debug, Default)]
+pub(super) struct Unstored {
+    pending: Pending,
+    /// The latest time of the entries in `pending`.
+    time: u64,
+    adopted: Option<Adopted>,
+}
+
+/// A set of the executor whose first entries are committed.
+#[derive(Debug)]
+struct Adopted {
+    set: Arc<ChangeSet>,
+    /// The log takes all entries of a set or none. Only a later leader replaces some of them.
+    term: Term,
+    /// Numbers of entries.
+    stored: usize,
+    committed: usize,
+}
+
+impl Unstored {
+    pub(super) fn is_empty(&self) -> bool {
+        !self.pending.has_sealed() && self.adopted.as_ref().is_none_or(|it| it.stored == it.committed)
+    }
+
+    /// The entries of the adopted set that are still to come.
+    pub(super) fn rest_of_set(&self) -> usize {
+        self.adopted.as_ref().map_or(0, |it| it.set.entries.len() - it.committed)
+    }
+}
 
 impl KvMachine {
     /// Applies the command of entry `index`. Readers see it after [`KvMachine::publish`].
@@ -25,154 +57,131 @@ impl KvMachine {
     /// # Panics
     /// If `index` is not above every one before it.
     pub fn apply_command(&mut self, index: u64, command: Bytes) -> Outcome {
-        match Entry::decode(command) {
-            Ok(entry) => self.apply_entry(index, entry),
-            Err(_) => {
-                self.index = index;
-                Outcome::Failed(CommandError::Malformed)
+        let outcome = self.take_entry(EntryId { term: 0, index }, &command);
+        self.store_entries();
+        self.index = index;
+        outcome.unwrap_or(Outcome::Failed(CommandError::Malformed))
+    }
+
+    /// Takes the next committed entry.
+    ///
+    /// # Errors
+    /// It cannot be read, and has changed nothing.
+    #[inline]
+    pub(super) fn take_entry(&mut self, id: EntryId, command: &Bytes) -> Result<Outcome, DecodeError> {
+        if let Some(captured) = &mut self.shard.captured
+            && let Some((_, effects)) = effect::read_entry(command)?
+        {
+            captured.note(&effects.into_owned()?);
+        }
+        let is_adopted = self.adopt(id, command);
+        if !is_adopted {
+            match effect::read_entry(command)? {
+                Some((time, effects)) => self.add_effects(id.index, time.unwrap_or(0), effects)?,
+                None => return Ok(self.apply_commands(id.index, Entry::decode(command.clone())?)),
             }
         }
+        Ok(Outcome::Done { revision: id.index })
     }
 
-    pub(super) fn apply_entry(&mut self, index: u64, Entry { time, body }: Entry) -> Outcome {
-        let may_set_back = matches!(body, Body::SetBack);
-        self.advance(index, time, may_set_back, |machine| machine.apply_body(index, body))
+    /// Returns whether the executor has the changes of an entry.
+    #[inline]
+    fn adopt(&mut self, id: EntryId, command: &Bytes) -> bool {
+        let is_next = |it: &Adopted| it.term == id.term && it.set.entries[it.committed].index == id.index;
+        if self.unstored.adopted.as_ref().is_some_and(|it| !is_next(it)) {
+            self.end_adopted();
+        }
+        if self.unstored.adopted.is_none()
+            && let Some(set) = self.store.offers.take(id.index, command)
+        {
+            self.store_entries();
+            self.unstored.adopted = Some(Adopted { set, term: id.term, stored: 0, committed: 0 });
+        }
+        let Some(adopted) = &mut self.unstored.adopted else { return false };
+        self.allocated += adopted.set.entries[adopted.committed].allocated;
+        adopted.committed += 1;
+        if adopted.committed == adopted.set.entries.len() {
+            self.end_adopted();
+        }
+        true
     }
 
-    /// Applies an entry that was read from `bytes`, with the same result as its decoded effects.
-    pub(super) fn apply_blind(&mut self, index: u64, entry: &BlindEntry, bytes: &Bytes) -> Outcome {
-        self.advance(index, entry.time, false, |machine| {
-            if let Some((request_id, answers)) = entry.receipt {
-                machine.store.receipts.note(index, request_id, bytes.slice_ref(answers.of(bytes)));
-            }
-            if let Some(author) = entry.author {
-                machine.author = machine.store.receipts.connection(author);
-            }
-            // As in a write batch: the sweep after a flush keeps pace with this count.
-            machine.allocated += CHANGE_BYTES * entry.writes.len();
-            for write in &entry.writes {
-                let key = write.key(bytes);
-                match write.value {
-                    Some(value) => {
-                        machine.store_string(index, write.database, key, value.of(bytes), write.deadline)
-                    }
-                    None => machine.store_key(index, write.database, key, None, true),
-                }
-            }
-            machine.end_effects(index);
-            Outcome::Done { revision: index }
-        })
+    fn end_adopted(&mut self) {
+        self.store_entries();
+        self.unstored.adopted = None;
     }
 
-    /// Goes on to entry `index` and its time, runs `body`, and removes some expired keys.
-    fn advance(
+    /// Adds the changes of an entry to the open set. A flush gets a set of its own: what it keeps
+    /// depends on which expired keys the entries before it have removed.
+    fn add_effects(
         &mut self,
         index: u64,
-        time: Option<u64>,
-        may_set_back: bool,
-        body: impl FnOnce(&mut KvMachine) -> Outcome,
-    ) -> Outcome {
-        assert!(index > self.index, "entry {index} comes after entry {} was applied", self.index);
-        self.fresh.bound(self.index, self.store.changes().limit());
-        if (index - 1).is_multiple_of(hashes::STEP) {
-            self.contents.hashes.note(index - 1, self.state_hash());
-        }
-        self.index = index;
-        #[cfg(feature = "sim")]
-        if self.contents.skips_entry.swap(false, std::sync::atomic::Ordering::Relaxed) {
-            return Outcome::Done { revision: index };
-        }
-        let Some(time) = time else { return body(self) };
-        // 0 stands for a log without a clock.
-        let time = time.max(1);
-        let sets_back = may_set_back && time < self.time;
-        if time > self.time || (sets_back && (0..DATABASES).all(|it| self.next_expired(it).is_none())) {
-            self.set_time(index, time);
-        }
-        let outcome = body(self);
-        self.remove_expired(index);
-        outcome
-    }
-
-    fn apply_body(&mut self, index: u64, body: Body) -> Outcome {
-        match body {
-            Body::Effects(mut effects) => {
-                self.take_annotations(&mut effects);
-                if let Some(captured) = &mut self.shard.captured {
-                    captured.note(&effects);
-                }
-                self.apply_effects(index, effects);
-                self.end_effects(index);
-            }
-            Body::SetBack => {}
-            Body::Command(command) => return self.write(index, command, MAX_VALUE_BYTES),
-            Body::Bounded { value_bytes, command } => return self.write(index, command, value_bytes),
-            Body::Programs(batch) => return self.run(index, &batch),
-        }
-        Outcome::Done { revision: index }
-    }
-
-    fn end_effects(&mut self, index: u64) {
-        self.has_effects = true;
-        if self.shard.has_changed {
-            self.follow_routes(index);
-        }
-        self.author = 0;
-    }
-
-    /// Takes the effects from the end that are meant for the node which the write came from.
-    fn take_annotations(&mut self, effects: &mut Effects) {
-        while let Some(Effect::Author(_) | Effect::Receipt { .. }) = effects.last() {
-            match effects.pop() {
-                Some(Effect::Author(author)) => self.author = self.store.receipts.connection(author),
-                Some(Effect::Receipt { request_id, answers }) => {
-                    self.store.receipts.note(self.index, request_id, answers)
-                }
-                _ => {}
-            }
-        }
-    }
-
-    fn apply_effects(&mut self, index: u64, effects: Effects) {
+        entry_time: u64,
+        effects: EffectReader<'_>,
+    ) -> Result<(), DecodeError> {
         /// No effect asks for them.
         static COUNTS: LazyLock<Counts> = LazyLock::new(Counts::default);
-        if let [Effect::Edit { database, key, kind, edits }] = &effects[..] {
-            let is_applied = self.edit_collection(index, *database, key, *kind, edits);
-            if is_applied {
-                return;
+        let time = self.time.max(self.unstored.time).max(entry_time);
+        let is_first = !self.unstored.pending.has_sealed();
+        let mut write_batch = WriteBatch::for_entry(&self.contents, &COUNTS, index, time);
+        write_batch.open_entry(&mut self.unstored.pending, entry_time);
+        let mut flushes = false;
+        let mut rest = effects.clone();
+        while !rest.is_empty() {
+            let effect = rest.take()?;
+            flushes |= matches!(effect, Effect::Flush { .. } | Effect::Swap { .. });
+            if flushes && !is_first {
+                self.store_entries();
+                return self.add_effects(index, entry_time, effects);
             }
+            write_batch.apply(effect);
         }
-        let mut write_batch = WriteBatch::for_entry(&self.contents, &COUNTS, index, self.time);
-        effects.into_iter().for_each(|effect| write_batch.apply(effect));
-        let changes = write_batch.replace_changes(Changes::default());
-        self.commit(index, changes, true);
+        self.allocated += write_batch.seal();
+        self.unstored.time = time;
+        if flushes {
+            self.store_entries();
+        }
+        Ok(())
     }
 
-    /// Stores the changes of an entry. Old entries do not note the keys that [may
-    /// vanish](KvMachine::write_key).
-    pub(super) fn commit(&mut self, index: u64, mut changes: Changes, notes_vanishing: bool) {
-        // The write batch has counted its values, also those that it has replaced again.
-        let allocated = self.allocated + changes.allocated;
-        for database in changes.emptied() {
-            self.empty(index, database);
-        }
-        for (position, (database, key, item)) in changes.keys.drain_sorted().enumerate() {
-            // The owner of the log may run on this worker, and has to send heartbeats.
-            if position % TURN_KEYS == TURN_KEYS - 1 {
-                fiber_runtime::yield_now();
-            }
-            self.store_key(index, database, &key, item, notes_vanishing);
-        }
-        self.allocated = allocated;
-        if let Some((session, outcome)) = changes.remembered.map(|boxed| *boxed) {
-            self.remember(index, session, outcome);
-        }
-        self.apply_events.extend(changes.apply_events.into_iter().map(|event| (index, event)));
-    }
-
-    pub(super) fn remember(&mut self, index: u64, session: Session, outcome: Outcome) {
-        self.sessions.remember(&self.contents.sessions, session, index, outcome, &mut |old| {
-            self.garbage.push(index, Version::Session(old.client_id, old.revision));
+    /// Applies an entry of a kind without effects.
+    fn apply_commands(&mut self, index: u64, Entry { time, body }: Entry) -> Outcome {
+        self.store_entries();
+        self.note_hash(index);
+        let outcome = self.advance(index, time, body == Body::SetBack, |machine| match body {
+            Body::Command(command) => machine.write(index, command, MAX_VALUE_BYTES),
+            Body::Bounded { value_bytes, command } => machine.write(index, command, value_bytes),
+            Body::Programs(batch) => machine.run(index, &batch),
+            Body::SetBack => Outcome::Done { revision: index },
+            Body::Effects(_) => unreachable!("entry {index} was read as one without effects"),
         });
+        outcome.unwrap_or(Outcome::Done { revision: index })
+    }
+
+    /// Gives the store all entries so far. Readers see them after [`KvMachine::publish`].
+    pub fn store_entries(&mut self) {
+        if let Some(adopted) = &mut self.unstored.adopted {
+            let set = Arc::clone(&adopted.set);
+            let entries = &set.entries[adopted.stored..adopted.committed];
+            adopted.stored = adopted.committed;
+            self.store_set(&set, entries);
+        } else if let Some(set) = self.unstored.pending.close() {
+            self.store_set(&set, &set.entries);
+            self.unstored.pending.advance(self.index);
+            self.unstored.time = 0;
+        }
+    }
+
+    /// Loads the keys into the cache that the next entries edit. Their waits for memory overlap.
+    pub(super) fn prefetch_lookups(&self, entries: &[core::Entry]) {
+        if self.unstored.adopted.is_some() || !self.store.offers.is_empty() {
+            return;
+        }
+        let mut keys: Vec<_> =
+            entries.iter().filter_map(|it| effect::read_entry(&it.data).ok()??.1.next_lookup()).collect();
+        keys.dedup();
+        for run in keys.chunk_by(|one, next| one.0 == next.0) {
+            self.contents.database(run[0].0).prefetch(run.iter().map(|(_, key)| key));
+        }
     }
 }

@@ -19,8 +19,14 @@ const EXPIRY_STEP: usize = 256;
 
 impl KvMachine {
     /// The first key of a database that has expired and waits to be removed.
+    #[inline]
     pub(super) fn next_expired(&mut self, database: u8) -> Option<Bytes> {
-        self.databases[usize::from(database)].deadlines.reached(self.time, self.contents.database(database))
+        let deadlines = &mut self.databases[usize::from(database)].deadlines;
+        if deadlines.first() > self.time {
+            None
+        } else {
+            deadlines.reached(self.time, self.contents.database(database))
+        }
     }
 
     pub(super) fn set_time(&mut self, index: u64, time: u64) {

@@ -3,11 +3,11 @@
 //! give equal states.
 //!
 //! ```text
-//!   log ──► ahead ──► entries ──► writes, flush, expiry ──► publication ──► garbage, sweeps
+//!   log ──► entries ──► change_sets ──► writes, flush, expiry ──► publication ──► garbage, sweeps
 //! ```
 
 // The steps of `KvMachine`.
-mod edits;
+mod change_sets;
 mod entries;
 mod expiry;
 mod flush;
@@ -19,8 +19,7 @@ mod shard;
 mod writes;
 
 // Its parts, which do not know it.
-mod ahead;
-mod blind;
+
 mod counter;
 mod garbage;
 mod share;
@@ -29,6 +28,8 @@ mod sweeps;
 
 #[cfg(test)]
 pub mod tests;
+
+pub use snapshot::{Frozen, SnapshotError};
 
 use std::io;
 use std::sync::Arc;
@@ -50,11 +51,9 @@ use crate::keyspace::database::Database;
 use crate::keyspace::deadlines::Deadlines;
 use crate::keyspace::sessions::SessionTable;
 use crate::keyspace::{Pin, Store};
-use ahead::Ahead;
+use entries::Unstored;
 use garbage::Garbage;
 use shard::Shard;
-use share::share;
-pub use snapshot::{Frozen, SnapshotError};
 use sweeps::Sweeps;
 
 /// Replaced values stay in memory until the next publication. When entries have allocated so many
@@ -103,11 +102,9 @@ pub struct KvMachine {
     author: u64,
     /// The users may have changed since the last publication.
     has_changed_users: bool,
-    /// The unpublished entries that have only edited a large collection, in ascending order.
-    edits: Vec<u64>,
     /// An entry with effects was applied, so all members read the newest snapshots.
     has_effects: bool,
-    ahead: Ahead,
+    unstored: Unstored,
     shard: Shard,
 }
 
@@ -167,9 +164,9 @@ impl KvMachine {
             apply_events: Vec::new(),
             author: 0,
             has_changed_users: false,
-            edits: Vec::new(),
+
             has_effects: false,
-            ahead: Ahead::default(),
+            unstored: Unstored::default(),
             shard: Shard::default(),
         }
     }
@@ -205,6 +202,7 @@ impl KvMachine {
 
     /// The state as it is now, in constant time; it can be written out while entries are applied.
     pub fn frozen(&self) -> Frozen {
+        assert!(self.unstored.is_empty(), "entries after {} are not stored", self.index);
         Frozen::new(
             Pin::at(&self.contents, self.index),
             self.summary(),
@@ -231,14 +229,7 @@ impl StateMachine for KvMachine {
             fiber_runtime::yield_now();
         }
         let before = self.allocated;
-        let outcome = match self.ahead.take_blind(id) {
-            // An export of slots needs the decoded effects.
-            Some(entry) if self.shard.captured.is_none() => self.apply_blind(id.index, &entry, &command),
-            _ => {
-                let entry = self.ahead.decode(id, command).map_err(of_newer_release)?;
-                self.apply_entry(id.index, entry)
-            }
-        };
+        let outcome = self.take_entry(id, &command).map_err(of_newer_release)?;
         self.replay_bytes += (self.allocated - before).saturating_sub(ordinary) as u64;
         Ok(outcome)
     }
@@ -247,8 +238,12 @@ impl StateMachine for KvMachine {
         self.replay_bytes
     }
 
+    fn rest_of_group(&self) -> usize {
+        self.unstored.rest_of_set()
+    }
+
     fn look_ahead(&mut self, entries: &[raft_core::core::Entry]) {
-        self.ahead.look(entries, &self.contents);
+        self.prefetch_lookups(entries);
     }
 
     fn applied(&mut self, index: Index) {
@@ -256,6 +251,7 @@ impl StateMachine for KvMachine {
     }
 
     fn freeze(&mut self) -> Box<dyn FrozenState> {
+        self.store_entries();
         self.replay_bytes = 0;
         Box::new(self.frozen())
     }

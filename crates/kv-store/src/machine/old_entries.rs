@@ -12,7 +12,8 @@ use kv_protocol::command::write::{MAX_KEY_BYTES, MAX_KEYS_PER_COMMAND, MAX_VALUE
 use kv_protocol::command::{Command, CommandError, Condition, Limits, Outcome, Write};
 
 use super::KvMachine;
-use crate::keyspace::changed::Changes;
+use super::change_sets::Storing;
+use crate::keyspace::Pending;
 use crate::keyspace::item::Item;
 use crate::keyspace::page::own;
 use crate::keyspace::sessions::{self, Admission};
@@ -51,10 +52,14 @@ impl KvMachine {
     pub(super) fn run(&mut self, index: u64, batch: &Batch) -> Outcome {
         let contents = Arc::clone(&self.contents);
         let counts = self.counts();
+        let mut pending = Pending::default();
         let mut write_batch = WriteBatch::for_entry(&contents, &counts, index, self.time)
             .with_old_rules(batch.rules, batch.value_bytes);
+        write_batch.open_entry(&mut pending, 0);
         let replies = execute(&mut write_batch, batch);
-        self.commit(index, write_batch.replace_changes(Changes::default()), false);
+        self.allocated += write_batch.seal();
+        let set = write_batch.close().expect("an entry was sealed");
+        self.store_changes(&mut Storing::new(&set, index, false), &set.entries[0]);
         Outcome::Stored { stored: true, previous: Some(encode_replies(&replies)) }
     }
 

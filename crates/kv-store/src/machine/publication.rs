@@ -16,9 +16,10 @@ impl KvMachine {
     /// Shows readers everything applied so far; `index` is the last applied entry, whatever
     /// its kind. Then removes some of the versions that no reader can see any more.
     pub fn publish(&mut self, index: u64) {
+        self.store_entries();
         self.index = self.index.max(index);
         let allocated = std::mem::take(&mut self.allocated);
-        self.edits.clear();
+
         for database in 0..DATABASES {
             self.databases[usize::from(database)].deadlines.tidy(self.contents.database(database));
             // It makes `has_ended` exact.
@@ -27,13 +28,14 @@ impl KvMachine {
         if let Some(counter) = &mut self.shard.counter {
             counter.publish(&self.contents, self.index);
         }
-        self.contents.publish(self.summary());
+        let summary = self.summary();
+        self.contents.publish(summary);
         if self.has_changed_users {
             self.has_changed_users = false;
             self.store.apply_events.user_changes.fetch_add(1, Ordering::SeqCst);
         }
         self.publish_shard();
-        self.store.changes().publish(self.index, &mut self.fresh);
+        self.store.changes().publish(self.index, &mut self.fresh, summary.live_bytes);
         self.store.apply_events.publish(self.index, &mut self.apply_events);
         let horizon = self.contents.advance_horizon();
         (0..DATABASES).for_each(|database| self.settle(database, &horizon));
@@ -99,9 +101,9 @@ impl KvMachine {
             if counts.keys == 0 {
                 return *counts;
             }
-            let names = self.contents.database(database as u8).index_bytes(counts.keys);
+
             let mut counts = *counts;
-            counts.index_bytes = names + deadlines.memory_bytes();
+            counts.index_bytes = deadlines.memory_bytes();
             counts
         })
     }

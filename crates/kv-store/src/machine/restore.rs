@@ -7,7 +7,6 @@ use kv_protocol::command::program::DATABASES;
 use super::KvMachine;
 use super::share::share;
 use super::snapshot::{SnapshotError, SnapshotReader, StoredKey};
-use crate::keyspace::database::Load;
 use crate::keyspace::deadlines::Expiring;
 use crate::keyspace::page::HeldValue;
 
@@ -27,8 +26,8 @@ impl KvMachine {
         if header.time > 0 {
             fresh.set_time(fresh.index, header.time);
         }
-        let mut loads: [(Load, Expiring); DATABASES as usize] = Default::default();
-        while let Some(block) = reader.next_block(|stored| fresh.load(&mut loads, stored))? {
+        let mut expiring: [Expiring; DATABASES as usize] = Default::default();
+        while let Some(block) = reader.next_block(|stored| fresh.load(&mut expiring, stored))? {
             fresh.contents.removals.restore(&block.removals);
             fresh.contents.departed.unrecorded.restore(&block.removals);
             for (client_id, record) in block.sessions {
@@ -39,9 +38,8 @@ impl KvMachine {
                 fresh.contents.sessions.insert(client_id, record.used, Some(record));
             }
         }
-        for (database, (load, expiring)) in (0..).zip(loads) {
-            fresh.contents.database(database).end_load(load);
-            fresh.databases[usize::from(database)].deadlines.fill(expiring);
+        for (totals, expiring) in fresh.databases.iter_mut().zip(expiring) {
+            totals.deadlines.fill(expiring);
         }
         reader.verify(fresh.summary())?;
         fresh.contents.publish(fresh.summary());
@@ -54,20 +52,14 @@ impl KvMachine {
     /// Adds a key. False if it is there already.
     fn load(
         &mut self,
-        loads: &mut [(Load, Expiring)],
+        expiring: &mut [Expiring],
         StoredKey { database, key, revision, string }: StoredKey<'_>,
     ) -> bool {
-        let (load, expiring) = &mut loads[usize::from(database)];
         let share = share(database, key, revision, string);
         if share.due.time != 0 {
-            expiring.push(share.due, key);
+            expiring[usize::from(database)].push(share.due, key);
         }
         self.count(database, key, &share);
-        self.contents.database(database).load(
-            load,
-            key,
-            revision,
-            HeldValue { hash: Some(share.hash), ..string },
-        )
+        self.contents.database(database).load(key, revision, HeldValue { hash: Some(share.hash), ..string })
     }
 }

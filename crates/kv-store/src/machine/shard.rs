@@ -61,6 +61,7 @@ impl KvMachine {
         write_batch.load_ownership();
         self.shard.routes = write_batch.routes().map(Arc::new);
         if let Some(routes) = &self.shard.routes {
+            self.contents.is_shard.store(true, Ordering::Relaxed);
             self.contents.arrivals.note(self.index, &routes.own);
             self.shard.counter.get_or_insert_default().follow(&routes.own);
         }

@@ -197,8 +197,13 @@ impl Frozen {
             if has_time {
                 put_varint(&mut block, held.deadline);
             }
-            put_bytes(&mut block, held.value);
-            Ok(())
+            if held.value.len() < BLOCK_BYTES {
+                put_bytes(&mut block, held.value);
+                return Ok(());
+            }
+            // It ends the block, and needs no copy.
+            put_varint(&mut block, held.value.len() as u64);
+            write_joined(sink, &block, held.value).map(|()| block.truncate(empty))
         };
         let visit = |key: &[u8], revision, held: HeldValue<'_>| {
             result = write(key, revision, held);
@@ -218,7 +223,7 @@ fn write_parts(sink: &mut dyn io::Write, collection: &Collection) -> io::Result<
     while rank < collection.len() {
         let part;
         (part, rank) = collection.part(rank, BLOCK_BYTES);
-        write_block(sink, &[&[KIND_PART, collection.kind() as u8][..], &part].concat())?;
+        write_joined(sink, &[KIND_PART, collection.kind() as u8], &part)?;
     }
     Ok(())
 }
@@ -229,10 +234,17 @@ fn trailer(summary: &Summary) -> [u64; 4] {
 }
 
 fn write_block(sink: &mut dyn io::Write, payload: &[u8]) -> io::Result<()> {
-    let length = u32::try_from(payload.len()).expect("a block is bounded by one record beyond its target");
+    write_joined(sink, payload, &[])
+}
+
+/// Writes a block whose payload is in two parts.
+fn write_joined(sink: &mut dyn io::Write, first: &[u8], second: &[u8]) -> io::Result<()> {
+    let length = u32::try_from(first.len() + second.len())
+        .expect("a block is bounded by one record beyond its target");
     sink.write_all(&length.to_le_bytes())?;
-    sink.write_all(&crc32c::crc32c(payload).to_le_bytes())?;
-    sink.write_all(payload)
+    sink.write_all(&crc32c::crc32c_append(crc32c::crc32c(first), second).to_le_bytes())?;
+    sink.write_all(first)?;
+    sink.write_all(second)
 }
 
 /// What the first block states.

@@ -2,10 +2,10 @@
 //! for watches in step with it.
 //!
 //! ```text
-//!   store_string, store_key ──► write_key ──► set, remove ──► put ──► Database::put ──► its page
+//!   write_key ──► set, remove ──► put ──► Database::put ──► its page
 //! ```
 //!
-//! The value is borrowed all the way, and the page copies it from the entry.
+//! The value is borrowed all the way, and the page copies it from the change set.
 
 use bytes::Bytes;
 
@@ -16,70 +16,29 @@ use crate::keyspace::database::Share;
 use crate::keyspace::due::Due;
 use crate::keyspace::item::Datum;
 use crate::keyspace::key::HashedKey;
-use crate::keyspace::page::{Held, HeldValue, MAX_PACKED_BYTES};
+use crate::keyspace::page::{Held, HeldValue};
 use crate::keyspace::{Item, USERS, is_hidden};
-use crate::value::Value;
 
 impl KvMachine {
-    /// Sets a key to a string that lies in an entry. A deadline that has passed removes the key.
-    #[inline]
-    pub(super) fn store_string(
-        &mut self,
-        index: u64,
-        database: u8,
-        key: HashedKey<'_>,
-        value: &[u8],
-        deadline: u64,
-    ) {
-        let bytes = key.bytes.len() + value.len();
-        if (1..=self.time).contains(&deadline) {
-            self.write_key(index, database, key, None, true);
-        } else if bytes < MAX_PACKED_BYTES {
-            self.allocated += bytes;
-            self.write_key(index, database, key, Some(HeldValue::string(value, deadline)), true);
-        } else {
-            // The page and the history share this copy.
-            let value = Value::String(Bytes::copy_from_slice(value));
-            self.store_key(index, database, key, Some(Item { value, deadline }), true);
-        }
-    }
-
-    /// Sets a key to an item, or removes it. See [`KvMachine::write_key`] for `notes_vanishing`.
-    pub(super) fn store_key<'k>(
-        &mut self,
-        index: u64,
-        database: u8,
-        key: impl Into<HashedKey<'k>>,
-        item: Option<Item>,
-        notes_vanishing: bool,
-    ) {
-        let key = key.into();
-        let datum = item.map(|item| self.count_allocated(key, item));
-        self.write_key(index, database, key, datum.as_ref().map(HeldValue::of), notes_vanishing);
-    }
-
     /// Sets a key for an old entry or for expiry, which report nothing about its former value.
     pub(super) fn set_item<'k>(
         &mut self,
         index: u64,
         database: u8,
         key: impl Into<HashedKey<'k>>,
-        item: Item,
+        mut item: Item,
     ) {
         let key = key.into();
-        let datum = self.count_allocated(key, item);
-        self.set(index, database, key, HeldValue::of(&datum));
-    }
-
-    fn count_allocated(&mut self, key: HashedKey<'_>, mut item: Item) -> Datum {
         self.allocated += key.bytes.len() + item.value.take_allocated();
-        Datum { item, hash: None }
+        let datum = Datum { item, hash: None };
+        self.set(index, database, key, HeldValue::of(&datum));
     }
 
     /// With `notes_vanishing`, it notes a key that may be gone before a removal is noted for it:
     /// the entry has set and removed it, or it gets its first deadline. A key that has expired is
     /// removed only later.
-    fn write_key(
+    #[inline(always)]
+    pub(super) fn write_key(
         &mut self,
         index: u64,
         database: u8,
@@ -112,6 +71,7 @@ impl KvMachine {
     }
 
     /// Sets a key. An entry sets a key at most once. Returns the deadline that it had.
+    #[inline(always)]
     fn set(&mut self, index: u64, database: u8, key: HashedKey<'_>, value: HeldValue<'_>) -> u64 {
         if database == 0 && !self.shard.is_foreign(key.bytes) {
             if self.expired(0, key).is_some_and(|old| old.has_expired(self.time)) {
@@ -156,13 +116,7 @@ impl KvMachine {
     /// one out of the counts and the hash, and returns its deadline.
     fn put(&mut self, database: u8, hashed: HashedKey<'_>, new: &Held<'_>, due: Due) -> u64 {
         let key = hashed.bytes;
-        if is_hidden(database, key) {
-            self.has_changed_users |= key == USERS;
-            self.note_reserved(key);
-        } else if self.store.apply_events.wants_changes() && !self.shard.is_foreign(key) {
-            let event = ApplyEvent::Changed { key: Bytes::copy_from_slice(key), author: self.author };
-            self.apply_events.push((new.revision, event));
-        }
+        self.report_change(new.revision, database, key);
         let share = |revision, old: HeldValue<'_>| share(database, key, revision, old);
         let replaced = self.contents.database(database).put(hashed, new, share);
         let (old_deadline, old_due) =
@@ -175,6 +129,25 @@ impl KvMachine {
             self.settle(database, &self.contents.horizon());
         }
         old_deadline
+    }
+
+    /// Reports the edit of a collection whose result a later entry replaces before the publication.
+    pub(super) fn skip_edit(&mut self, index: u64, database: u8, key: &[u8]) {
+        if database == 0 && !self.shard.is_foreign(key) {
+            self.fresh.note_changed(index, key);
+        }
+        self.report_change(index, database, key);
+    }
+
+    #[inline]
+    fn report_change(&mut self, index: u64, database: u8, key: &[u8]) {
+        if is_hidden(database, key) {
+            self.has_changed_users |= key == USERS;
+            self.note_reserved(key);
+        } else if self.store.apply_events.wants_changes() && !self.shard.is_foreign(key) {
+            let event = ApplyEvent::Changed { key: Bytes::copy_from_slice(key), author: self.author };
+            self.apply_events.push((index, event));
+        }
     }
 
     /// Adds a version to the counts and the hash.
@@ -193,7 +166,7 @@ impl KvMachine {
 
     /// Takes a version that is not live any more out of the counts and the hash.
     #[inline]
-    pub(super) fn discount(&mut self, database: u8, key: &[u8], share: &Share) {
+    fn discount(&mut self, database: u8, key: &[u8], share: &Share) {
         if let Some(counter) = &mut self.shard.counter {
             counter.count(database, key, share, -1);
         }

@@ -1,7 +1,5 @@
 //! `BITFIELD`: a string as an array of integers of any width.
 
-use bytes::Bytes;
-
 use super::spec::*;
 use super::strings::{patch, window};
 use super::{Options, Reply, Result, SYNTAX, Words, WriteBatch, long_string, number};
@@ -120,7 +118,7 @@ fn parse(words: Words<'_>) -> Result<Vec<(Field, Action, Overflow)>> {
     let mut overflow = Overflow::Wrap;
     let mut options = Options::new(words, 2);
     while let Some(option) = options.next() {
-        if option == "overflow" {
+        if option.as_str() == "overflow" {
             overflow = match words.get(options.value()?).to_ascii_lowercase().as_slice() {
                 b"wrap" => Overflow::Wrap,
                 b"sat" => Overflow::Saturate,
@@ -129,7 +127,7 @@ fn parse(words: Words<'_>) -> Result<Vec<(Field, Action, Overflow)>> {
             };
             continue;
         }
-        let least = if option == "get" { 2 } else { 3 };
+        let least = if option.as_str() == "get" { 2 } else { 3 };
         if !matches!(option.as_str(), "get" | "set" | "incrby") || options.left() < least {
             return Err(SYNTAX);
         }
@@ -148,7 +146,7 @@ fn parse(words: Words<'_>) -> Result<Vec<(Field, Action, Overflow)>> {
 
 /// Returns the bytes that hold a field, and the field within them. `None` if the write batch is
 /// stopped.
-fn load(batch: &WriteBatch<'_>, key: &Bytes, field: Field) -> Result<Option<(Vec<u8>, Field)>> {
+fn load(batch: &WriteBatch<'_>, key: &[u8], field: Field) -> Result<Option<(Vec<u8>, Field)>> {
     // Each field looks its key up again.
     batch.count_work(if batch.is_old() { 0 } else { 8 * key.len() });
     if !batch.affords(0) {
@@ -184,7 +182,7 @@ fn bitfield(batch: &mut WriteBatch<'_>, words: Words<'_>) -> Result {
     let last = needed.map_or(0..0, |end| end - 1..end);
     let byte = window(batch, key, last.clone())?;
     if needed.is_some() {
-        patch(batch, key, last.start, byte.into())?;
+        patch(batch, key, last.start, &byte)?;
     }
     let mut replies = Vec::with_capacity(actions.len());
     for (field, action, overflow) in actions {
@@ -204,7 +202,7 @@ fn bitfield(batch: &mut WriteBatch<'_>, words: Words<'_>) -> Result {
         };
         if let Some(new) = new {
             field.set(&mut bytes, new);
-            patch(batch, key, first, bytes.into())?;
+            patch(batch, key, first, &bytes)?;
             batch.notify(b'$', "setbit", key);
         }
         replies.push(reply.map_or(Reply::Null, Reply::Integer));

@@ -37,7 +37,7 @@ fn offset(word: &[u8]) -> Result<usize> {
 
 fn setbit(batch: &mut WriteBatch<'_>, words: Words<'_>) -> Result {
     let offset = offset(words.get(2))?;
-    let is_set = match words.get(3).as_ref() {
+    let is_set = match words.get(3) {
         b"0" => false,
         b"1" => true,
         _ => return Err("ERR bit is not an integer or out of range".into()),
@@ -46,7 +46,7 @@ fn setbit(batch: &mut WriteBatch<'_>, words: Words<'_>) -> Result {
     let mask = 0x80 >> (offset % 8);
     let byte = window(batch, words.get(1), index..index + 1)?[0];
     let before = byte & mask != 0;
-    patch(batch, words.get(1), index, vec![if is_set { byte | mask } else { byte & !mask }].into())?;
+    patch(batch, words.get(1), index, &[if is_set { byte | mask } else { byte & !mask }])?;
     batch.notify(b'$', "setbit", words.get(1));
     Ok(flag(before))
 }
@@ -179,6 +179,6 @@ fn bitop(batch: &mut WriteBatch<'_>, words: Words<'_>) -> Result {
         batch.count_work(length);
         combine(&mut result, &source);
     }
-    put_as(batch, "set", words.get(2), &result.into(), 0)?;
+    put_as(batch, "set", words.get(2), &result, 0)?;
     Ok(count(length))
 }

@@ -97,24 +97,24 @@ pub(super) fn timeout(word: &[u8]) -> Result<Duration> {
 
 /// Returns how long the client of a checked request waits; [`Duration::ZERO`] is for ever. `None`
 /// if it does not wait.
-pub fn timeout_of(spec: &Spec, words: &[Bytes]) -> Option<Duration> {
+pub fn timeout_of(spec: &Spec, words: &[&[u8]]) -> Option<Duration> {
     let time = match spec.name {
         _ if spec.is_in("stream") => {
             Duration::from_millis(streams::Request::parse(Words(words)).ok()?.timeout?)
         }
-        "blmpop" | "bzmpop" => timeout(&words[1]).ok()?,
+        "blmpop" | "bzmpop" => timeout(words[1]).ok()?,
         _ => timeout(words.last()?).ok()?,
     };
     Some(if time > MAX_TIMEOUT { Duration::ZERO } else { time })
 }
 
 /// Returns the row of a blocking command with the right number of words.
-pub(super) fn find(words: &[Bytes]) -> Option<&'static Spec> {
+pub(super) fn find(words: &[&[u8]]) -> Option<&'static Spec> {
     super::find(&words).filter(|spec| spec.has(BLOCKING) && spec.check(&words).is_ok())
 }
 
 /// Returns what a [`pinned`] request waits for. `None` if its command never waits.
-pub fn needs(words: &[Bytes]) -> Option<Needed> {
+pub fn needs(words: &[&[u8]]) -> Option<Needed> {
     let spec = find(words)?;
     let wanted = match spec.group {
         "stream" => return Some(streams::Request::parse(Words(words)).ok()?.needs().unwrap_or_default()),
@@ -122,13 +122,13 @@ pub fn needs(words: &[Bytes]) -> Option<Needed> {
         _ => Wanted::Member,
     };
     let keys = spec.keys_of(&words).filter(|(_, uses)| uses & ACCESS != 0);
-    Some(keys.map(|(index, _)| ((words[index].clone(), wanted.clone()), Id::ZERO)).collect())
+    Some(keys.map(|(index, _)| ((Bytes::copy_from_slice(words[index]), wanted.clone()), Id::ZERO)).collect())
 }
 
 /// Whether a command is one with which consumers do their work. It gives no reader of a stream
 /// anything new, however many groups wait there.
-pub fn only_consumes(words: &[Bytes]) -> bool {
-    let is = |name: &str| words.first().is_some_and(|own| own.eq_ignore_ascii_case(name.as_bytes()));
+pub fn only_consumes(words: &[impl AsRef<[u8]>]) -> bool {
+    let is = |name: &str| words.first().is_some_and(|own| own.as_ref().eq_ignore_ascii_case(name.as_bytes()));
     [AWAIT, "xreadgroup", "xack", "xclaim", "xautoclaim"].into_iter().any(is)
 }
 
@@ -140,7 +140,10 @@ pub fn only_discards(words: &[Bytes]) -> bool {
 }
 
 /// Returns words that mean later what `words` mean now.
-pub fn pinned(batch: &WriteBatch<'_>, words: &[Bytes]) -> Vec<Bytes> {
+pub fn pinned(batch: &WriteBatch<'_>, words: &[&[u8]]) -> Vec<Bytes> {
     let is_read = words.first().is_some_and(|name| name.eq_ignore_ascii_case(b"xread"));
-    is_read.then(|| streams::pinned(batch, Words(words)).ok()).flatten().unwrap_or_else(|| words.to_vec())
+    is_read
+        .then(|| streams::pinned(batch, Words(words)).ok())
+        .flatten()
+        .unwrap_or_else(|| Words(words).to_vec())
 }

@@ -2,6 +2,7 @@
 
 use std::sync::LazyLock;
 
+use kv_protocol::command::received::Received;
 use kv_protocol::table::{self, Signature};
 
 use super::spec::{ALWAYS, INTERNAL, LOCAL, MISSING, Run, Spec, UNLISTED, plain};
@@ -106,6 +107,11 @@ pub fn command(name: &[u8]) -> Option<&'static Spec> {
 /// command. [`Spec::check`] says whether it can be executed.
 pub fn find(words: &impl AsWords) -> Option<&'static Spec> {
     table::find(words).map(|found| &CHECKED_ROWS[found.id])
+}
+
+#[inline]
+pub(super) fn row_of(received: &Received) -> &'static Spec {
+    &CHECKED_ROWS[received.row()]
 }
 
 impl Spec {

@@ -4,13 +4,13 @@
 use std::cmp::Ordering;
 use std::ops::{Deref, DerefMut, Range};
 
-use bytes::Bytes;
 use kv_protocol::command::random;
 use kv_protocol::command::stop::Stop;
 
 use super::keys::matches;
 use super::{Options, Reply, Result, SYNTAX, Words, WriteBatch, parse_integer, remove, wrong_type};
 use crate::keyspace::contents::Item;
+use crate::keyspace::pending::Loan;
 use crate::keyspace::write_batch::{CHANGE_WORK, KEY_WORK};
 use crate::value::record::{RECORD_BYTES, Record};
 use crate::value::{Builder, Collection, Editor, Kind, Pace, Value};
@@ -19,8 +19,9 @@ use crate::value::{Builder, Collection, Editor, Kind, Pace, Value};
 ///
 /// # Errors
 /// It has another type.
-fn typed(batch: &WriteBatch<'_>, key: &Bytes, kind: Kind) -> Result<(Collection, u64)> {
-    match batch.get(key) {
+#[inline]
+fn typed(item: Option<Item>, kind: Kind) -> Result<(Collection, u64)> {
+    match item {
         None => Ok((Collection::new(kind), 0)),
         Some(Item { value: Value::Collection(own), deadline }) if own.kind() == kind => Ok((own, deadline)),
         Some(_) => Err(wrong_type()),
@@ -28,22 +29,24 @@ fn typed(batch: &WriteBatch<'_>, key: &Bytes, kind: Kind) -> Result<(Collection,
 }
 
 /// Returns the collection of a key; an empty one if the key does not exist.
-pub(super) fn find(batch: &WriteBatch<'_>, key: &Bytes, kind: Kind) -> Result<Collection> {
-    Ok(typed(batch, key, kind)?.0)
+pub(super) fn find(batch: &WriteBatch<'_>, key: &[u8], kind: Kind) -> Result<Collection> {
+    Ok(typed(batch.get(key), kind)?.0)
 }
 
 /// The same for a command that changes it.
-pub(super) fn open<'a>(batch: &WriteBatch<'_>, key: &'a Bytes, kind: Kind) -> Result<Opened<'a>> {
-    let (collection, deadline) = typed(batch, key, kind)?;
-    Ok(Opened { key, is_new: collection.is_empty(), editor: Editor::new(collection), deadline })
+pub(super) fn open<'a>(batch: &mut WriteBatch<'_>, key: &'a [u8], kind: Kind) -> Result<Opened<'a>> {
+    let (item, loan) = batch.get_for_edit(key, kind);
+    let (collection, deadline) = typed(item, kind)?;
+    Ok(Opened { key, is_new: collection.is_empty(), editor: Editor::new(collection), deadline, loan })
 }
 
 /// A collection that a command is changing. Its key changes with [`Opened::save`].
 pub(super) struct Opened<'a> {
-    key: &'a Bytes,
+    key: &'a [u8],
     editor: Editor,
     deadline: u64,
     is_new: bool,
+    loan: Option<Loan>,
 }
 
 impl Opened<'_> {
@@ -55,6 +58,9 @@ impl Opened<'_> {
     /// Makes the changes, if there are any, and publishes `events` for them.
     pub(super) fn save(self, batch: &mut WriteBatch<'_>, events: &[&'static str]) -> Result<()> {
         if !self.has_changed() {
+            if let Some(loan) = self.loan {
+                batch.give_back(loan, self.editor.collection);
+            }
             return Ok(());
         }
         self.check(batch)?;
@@ -98,7 +104,7 @@ impl DerefMut for Opened<'_> {
 /// empty `event` is none.
 pub(super) fn store<F: AsRef<[u8]>, V: AsRef<[u8]>>(
     batch: &mut WriteBatch<'_>,
-    (key, kind): (&Bytes, Kind),
+    (key, kind): (&[u8], Kind),
     records: impl IntoIterator<Item = (F, V)>,
     event: &'static str,
 ) -> Result<usize> {
@@ -114,7 +120,7 @@ pub(super) fn store<F: AsRef<[u8]>, V: AsRef<[u8]>>(
     }
     let Some(editor) = builder.finish(&Pace::new(&|| change(batch))) else { return Ok(0) };
     let length = editor.len();
-    let mut opened = Opened { key, editor, deadline: 0, is_new: false };
+    let mut opened = Opened { key, editor, deadline: 0, is_new: false, loan: None };
     opened.check(batch)?;
     opened.is_new = !remove(batch, key);
     if length == 0 && !opened.is_new {
@@ -124,6 +130,7 @@ pub(super) fn store<F: AsRef<[u8]>, V: AsRef<[u8]>>(
 }
 
 /// Counts the change or the lookup of one element. Returns whether the command may go on.
+#[inline]
 pub(super) fn change(batch: &WriteBatch<'_>) -> bool {
     batch.take_turn(3 * KEY_WORK);
     batch.count_work(4 * CHANGE_WORK);
@@ -224,7 +231,7 @@ pub(super) fn several<'a>(
     words: Words<'a>,
     index: usize,
     ends: [&str; 2],
-) -> Result<(&'a [Bytes], bool, usize)> {
+) -> Result<(&'a [&'a [u8]], bool, usize)> {
     let keys = at_least(words.get(index), 1, "ERR numkeys should be greater than 0")?;
     let Some((keys, [end, options @ ..])) = words.tail(index + 1).split_at_checked(keys) else {
         return Err(SYNTAX);
@@ -323,7 +330,7 @@ pub(super) fn scan(
 }
 
 /// Removes fields, and counts those that were there. It ends early if the write batch is stopped.
-pub(super) fn delete_fields(batch: &WriteBatch<'_>, editor: &mut Editor, fields: &[Bytes]) -> usize {
+pub(super) fn delete_fields(batch: &WriteBatch<'_>, editor: &mut Editor, fields: &[&[u8]]) -> usize {
     let mut removed = 0;
     for field in fields.iter().take_while(|_| change(batch)) {
         removed += usize::from(editor.delete(field));

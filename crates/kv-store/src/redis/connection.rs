@@ -55,7 +55,7 @@ pub(super) fn rows() -> Vec<Spec> {
 fn ping(words: Words<'_>) -> Result {
     match words.tail(1) {
         [] => Ok(Reply::Status("PONG".into())),
-        [message] => Ok(Reply::Bulk(message.clone())),
+        [message] => Ok(Reply::text(message)),
         _ => Err(wrong_arguments("ping")),
     }
 }

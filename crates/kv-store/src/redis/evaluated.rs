@@ -27,7 +27,7 @@ fn numbers(value: &[u8]) -> Ledger {
 }
 
 fn ledger(batch: &WriteBatch<'_>) -> Ledger {
-    numbers(&kept(batch, &Bytes::from_static(LEDGER)).unwrap_or_default())
+    numbers(&kept(batch, LEDGER).unwrap_or_default())
 }
 
 /// Returns a text, and whether it is in the newest generation.
@@ -48,7 +48,7 @@ pub fn keep_scripts(batch: &mut WriteBatch<'_>, scripts: &[(String, Bytes)]) {
             for name in names(batch, EVALUATED).iter().filter(|name| !name.is_empty()) {
                 let key = reserved::key(EVALUATED, name);
                 if kept(batch, &key).is_some_and(|value| numbers(&value)[0] < generation) {
-                    batch.apply(Effect::Remove { database: RESERVED_DATABASE, key });
+                    batch.apply(Effect::Remove { database: RESERVED_DATABASE, key: &key });
                 }
             }
             generation += 1;
@@ -58,7 +58,7 @@ pub fn keep_scripts(batch: &mut WriteBatch<'_>, scripts: &[(String, Bytes)]) {
         let counts = [generation, texts + 1, bytes + text.len() as u64].map(u64::to_be_bytes).concat();
         for (name, value) in [(digest.as_bytes(), [&counts[..8], text].concat()), (b"", counts)] {
             let key = reserved::key(EVALUATED, name);
-            batch.apply(Effect::Set { database: RESERVED_DATABASE, key, value: value.into(), deadline: 0 });
+            batch.apply(Effect::Set { database: RESERVED_DATABASE, key: &key, value: &value, deadline: 0 });
         }
     }
 }

@@ -60,11 +60,11 @@ struct Library {
 }
 
 impl Library {
-    fn load(session: &Session, code: &Bytes) -> Result<Library> {
+    fn load(session: &Session, code: &[u8]) -> Result<Library> {
         let name = library_name(code)?;
         let digest = script::digest(code);
         let functions = script::load(&session.limits, &digest, code)?;
-        Ok(Library { name, code: code.clone(), digest, functions })
+        Ok(Library { name, code: Bytes::copy_from_slice(code), digest, functions })
     }
 
     fn kept(batch: &WriteBatch<'_>, session: &Session, name: &[u8]) -> Result<Option<Library>> {
@@ -282,7 +282,7 @@ fn restore(batch: &mut WriteBatch<'_>, words: Words<'_>) -> Result {
     let codes = rdb::functions::read(words.get(2))?;
     let mut libraries = Vec::with_capacity(codes.len());
     for code in codes {
-        libraries.push(Library::load(session, &code.into())?);
+        libraries.push(Library::load(session, &code)?);
     }
     if policy == "append" {
         for library in &libraries {

@@ -3,7 +3,6 @@
 
 use std::ops::Range;
 
-use bytes::Bytes;
 use kv_protocol::command::since::TYPES_SINCE;
 
 use super::collections::{metered, replies, sorted, store};
@@ -144,7 +143,7 @@ fn add(batch: &mut WriteBatch<'_>, words: Words<'_>) -> Result {
         return Err(SYNTAX);
     };
     let members = points.iter().map(|[longitude, latitude, member]| {
-        Ok((Point::parse(longitude, latitude)?.hash(MAX_LATITUDE) as f64, member))
+        Ok((Point::parse(longitude, latitude)?.hash(MAX_LATITUDE) as f64, *member))
     });
     how.apply(batch, words.get(1), &members.collect::<Result<Vec<_>>>()?)
 }
@@ -190,9 +189,9 @@ struct Shape {
 
 impl Shape {
     /// Reads `radius unit`, or `width height unit`.
-    fn parse(words: &[Bytes], is_box: bool) -> Result<Shape> {
+    fn parse(words: &[&[u8]], is_box: bool) -> Result<Shape> {
         let number = |index: usize, name: &str| {
-            parse_double(&words[index]).ok_or_else(|| format!("ERR need numeric {name}"))
+            parse_double(words[index]).ok_or_else(|| format!("ERR need numeric {name}"))
         };
         let (east, north) = if is_box {
             (number(0, "width")? / 2.0, number(1, "height")? / 2.0)
@@ -207,7 +206,7 @@ impl Shape {
             }
             .into());
         }
-        let unit = metres(&words[1 + usize::from(is_box)])?;
+        let unit = metres(words[1 + usize::from(is_box)])?;
         Ok(Shape { east: east * unit, north: north * unit, is_box, unit })
     }
 
@@ -261,7 +260,7 @@ struct Search<'a> {
     takes_any: bool,
     /// `WITHDIST`, `WITHHASH`, `WITHCOORD`.
     shown: [bool; 3],
-    destination: Option<&'a Bytes>,
+    destination: Option<&'a [u8]>,
     stores_distance: bool,
 }
 
@@ -296,7 +295,7 @@ impl<'a> Search<'a> {
                 ("withhash", _) => own.shown[1] = true,
                 ("withcoord", _) => own.shown[2] = true,
                 ("any", _) => own.takes_any = true,
-                ("asc" | "desc", _) => own.descends = Some(option == "desc"),
+                ("asc" | "desc", _) => own.descends = Some(option.as_str() == "desc"),
                 ("count", 1..) => {
                     own.most = Some(
                         usize::try_from(words.integer(options.value()?)?)
@@ -308,7 +307,7 @@ impl<'a> Search<'a> {
                 ("storedist", _) if form == Form::SearchStore => own.stores_distance = true,
                 ("store" | "storedist", 1..) if may_store && form != Form::SearchStore => {
                     own.destination = Some(words.get(options.value()?));
-                    own.stores_distance = option == "storedist";
+                    own.stores_distance = option.as_str() == "storedist";
                 }
                 ("frommember", 1..) if own.centre.is_none() => own.centre = Some(member(options.value()?)?),
                 ("fromlonlat", 2..) if own.centre.is_none() => {
@@ -316,8 +315,10 @@ impl<'a> Search<'a> {
                         Some(Point::parse(words.get(options.value()?), words.get(options.value()?))?);
                 }
                 ("byradius", left @ 2..) | ("bybox", left @ 3..) if own.shape.is_none() => {
-                    own.shape = Some(Shape::parse(words.tail(words.len() - left), option == "bybox")?);
-                    (0..2 + usize::from(option == "bybox")).try_for_each(|_| options.value().map(drop))?;
+                    own.shape =
+                        Some(Shape::parse(words.tail(words.len() - left), option.as_str() == "bybox")?);
+                    (0..2 + usize::from(option.as_str() == "bybox"))
+                        .try_for_each(|_| options.value().map(drop))?;
                 }
                 _ => return Err(SYNTAX),
             }

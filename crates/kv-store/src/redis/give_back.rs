@@ -14,7 +14,7 @@ use super::collections::several;
 use super::{Reply, SYNTAX, Words, WriteBatch, streams};
 
 /// Gives back the `reply` to the command with these `words`. Returns an error if it cannot.
-pub fn execute(batch: &mut WriteBatch<'_>, words: &[Bytes], reply: &Reply) -> Reply {
+pub fn execute(batch: &mut WriteBatch<'_>, words: &[&[u8]], reply: &Reply) -> Reply {
     let Some(spec) = find(words) else { return SYNTAX.into() };
     if !spec.is_admitted(batch, words) {
         return Reply::Null;
@@ -26,7 +26,8 @@ pub fn execute(batch: &mut WriteBatch<'_>, words: &[Bytes], reply: &Reply) -> Re
             streams::unread(batch, Words(words), found).unwrap_or_else(Reply::from)
         }
         ("blmove" | "brpoplpush", Reply::Bulk(element)) => move_back(batch, Words(words), element),
-        _ => push_command(words, reply).map_or(SYNTAX.into(), |push| super::execute(batch, &push)),
+        _ => push_command(words, reply)
+            .map_or(SYNTAX.into(), |push| super::execute(batch, &super::borrow(&push))),
     };
     if matches!(result, Reply::Error(_)) {
         batch.undo();
@@ -35,7 +36,7 @@ pub fn execute(batch: &mut WriteBatch<'_>, words: &[Bytes], reply: &Reply) -> Re
 }
 
 /// Returns the command that reverses a pop. `None` for the other blocking commands.
-pub fn push_command(words: &[Bytes], reply: &Reply) -> Option<Vec<Bytes>> {
+pub fn push_command(words: &[&[u8]], reply: &Reply) -> Option<Vec<Bytes>> {
     let spec = find(words)?;
     let mut strings = Vec::new();
     flatten(reply, &mut strings);
@@ -53,12 +54,12 @@ pub fn push_command(words: &[Bytes], reply: &Reply) -> Option<Vec<Bytes>> {
     Some(push)
 }
 
-fn move_back(batch: &mut WriteBatch<'_>, words: Words<'_>, element: &Bytes) -> Reply {
+fn move_back(batch: &mut WriteBatch<'_>, words: Words<'_>, element: &[u8]) -> Reply {
     let has_sides = words.is(0, "blmove");
     let push = if has_sides && words.is(3, "left") { "lpush" } else { "rpush" };
     let count = if has_sides && words.is(4, "right") { "-1" } else { "1" };
-    match super::execute(batch, &["lrem".into(), words.get(2).clone(), count.into(), element.clone()]) {
-        Reply::Integer(1) => super::execute(batch, &[push.into(), words.get(1).clone(), element.clone()]),
+    match super::execute(batch, &[b"lrem", words.get(2), count.as_bytes(), element]) {
+        Reply::Integer(1) => super::execute(batch, &[push.as_bytes(), words.get(1), element]),
         _ => Reply::Error("ERR the element has left the destination".into()),
     }
 }

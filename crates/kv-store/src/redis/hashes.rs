@@ -1,6 +1,5 @@
 //! Commands on hashes, and the expiry of their fields.
 
-use bytes::Bytes;
 use kv_protocol::command::CommandError;
 use kv_protocol::command::since::TYPES_SINCE;
 
@@ -157,7 +156,7 @@ fn getall(batch: &WriteBatch<'_>, words: Words<'_>) -> Result {
 }
 
 /// Reads `FIELDS numfields field...` from `index` on.
-fn named(words: Words<'_>, index: usize) -> Result<&[Bytes]> {
+fn named<'a>(words: Words<'a>, index: usize) -> Result<&'a [&'a [u8]]> {
     if !words.is(index, "fields") {
         return Err("ERR Mandatory argument FIELDS is missing or not at the right position".into());
     }
@@ -239,7 +238,7 @@ fn persist(batch: &mut WriteBatch<'_>, words: Words<'_>) -> Result {
 /// The time from `base` to the deadline of each field, in units of `unit` milliseconds.
 fn ttl(batch: &WriteBatch<'_>, words: Words<'_>, unit: u64, base: u64) -> Result {
     let hash = hash(batch, words)?;
-    let time = |name: &Bytes| match field(&hash, name) {
+    let time = |name: &&[u8]| match field(&hash, name) {
         None => -2,
         Some((0, _)) => -1,
         Some((deadline, _)) => deadline.saturating_sub(base).div_ceil(unit) as i64,

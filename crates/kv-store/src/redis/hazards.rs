@@ -2,12 +2,12 @@
 //!
 //! It follows from [`Route`] and from the checks of the commands, which also decide.
 
-use bytes::Bytes;
 use kv_protocol::command::Program;
 use kv_protocol::slots::slot;
+use kv_protocol::table::Signature;
 use kv_protocol::table::keys::sort_values;
 
-use super::{AsWords, Route, Spec, find, name_of_program};
+use super::{AsWords, Route, Spec, find, name_of_program, runs_scripts};
 
 /// What shards do to a request.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -38,7 +38,18 @@ impl Hazard {
 
     /// That of a program as its client has sent it. See [`Route::of`] for `is_whole`.
     pub fn of_program(program: &Program, is_whole: bool) -> Option<Hazard> {
-        if program.calls().iter().any(|call| is_refused_in_shard(&call.words)) {
+        // A script with one key at most has one slot, whichever it is.
+        if let Program::Received(script) = program
+            && runs_scripts(program)
+            && matches!(script.word(2), b"0" | b"1")
+        {
+            return None;
+        }
+        let is_refused = match program {
+            Program::Received(received) => row_refuses(received.signature(), received),
+            _ => program.calls().iter().any(|call| is_refused_in_shard(&&call.words[..])),
+        };
+        if is_refused {
             return Some(Hazard::Refused);
         }
         match Route::of(program, is_whole) {
@@ -59,13 +70,17 @@ impl Hazard {
 }
 
 /// Whether the function of a command refuses it in a shard, whatever its route is.
-fn is_refused_in_shard(words: &[Bytes]) -> bool {
-    let Some(spec) = find(&words).filter(|spec| spec.fits(words.len())) else { return false };
-    match spec.name {
+fn is_refused_in_shard(words: &impl AsWords) -> bool {
+    find(words).is_some_and(|spec| row_refuses(spec, words))
+}
+
+fn row_refuses(row: &Signature, words: &dyn AsWords) -> bool {
+    match row.name {
+        _ if !row.fits(words.count()) => false,
         "swapdb" => true,
-        "sort" | "sort_ro" => has_foreign_pattern(&words),
-        _ => spec.inner(&words).is_some_and(|inner| {
-            find(&inner).is_some_and(|it| it.inner.is_none()) && is_refused_in_shard(&words[inner.1..])
+        "sort" | "sort_ro" => has_foreign_pattern(words),
+        _ => row.inner(words).is_some_and(|inner| {
+            find(&inner).is_some_and(|it| it.inner.is_none() && row_refuses(it, &inner))
         }),
     }
 }
@@ -83,10 +98,10 @@ impl Reach {
     }
 
     /// Adds a command that a script calls.
-    pub(super) fn with(self, spec: &Spec, database: u8, words: &[Bytes]) -> Reach {
+    pub(super) fn with(self, spec: &Spec, database: u8, words: &[&[u8]]) -> Reach {
         // Other programs are counted already.
         let Reach::Within(own @ (Route::Any | Route::Slot(_))) = self else { return self };
-        if !spec.has_one_key() && is_refused_in_shard(words) {
+        if !spec.has_one_key() && row_refuses(spec, &words) {
             return Reach::Beyond(Hazard::Refused);
         }
         match spec.route(database, &words) {

@@ -73,7 +73,7 @@ fn pack(registers: &[u8]) -> [u8; 3] {
 }
 
 /// Returns the string of a key and its deadline, if it has the form of an estimate.
-fn sketch(batch: &WriteBatch<'_>, key: &Bytes) -> Result<Option<(Bytes, u64)>> {
+fn sketch(batch: &WriteBatch<'_>, key: &[u8]) -> Result<Option<(Bytes, u64)>> {
     let is_valid = |(value, _): &(Bytes, u64)| {
         value.len() >= HEADER_BYTES
             && value.starts_with(b"HYLL")
@@ -146,9 +146,9 @@ fn add(batch: &mut WriteBatch<'_>, words: Words<'_>) -> Result {
         has_changed = value > four[index % 4];
         if has_changed {
             four[index % 4] = value;
-            patch(batch, key, offset, Bytes::copy_from_slice(&pack(&four)))?;
+            patch(batch, key, offset, &pack(&four))?;
             if dense[HEADER_BYTES - 1] < 0x80 {
-                patch(batch, key, HEADER_BYTES - 1, Bytes::from_static(&[0x80]))?;
+                patch(batch, key, HEADER_BYTES - 1, &[0x80])?;
             }
         }
     } else {
@@ -171,7 +171,7 @@ fn add(batch: &mut WriteBatch<'_>, words: Words<'_>) -> Result {
 }
 
 /// Returns the registers of the union, and whether one of the sketches is dense.
-fn union(batch: &WriteBatch<'_>, keys: &[Bytes]) -> Result<(Vec<u8>, bool)> {
+fn union(batch: &WriteBatch<'_>, keys: &[&[u8]]) -> Result<(Vec<u8>, bool)> {
     let mut registers = vec![0; REGISTERS];
     let mut is_dense = false;
     if !batch.affords(keys.len() * DENSE_BYTES) {

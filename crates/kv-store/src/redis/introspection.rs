@@ -147,7 +147,7 @@ fn keys(words: Words<'_>, with_uses: bool) -> Result {
         return Err("ERR Invalid number of arguments specified for command".into());
     }
     let describe = |(index, uses): (usize, u8)| {
-        let key = Reply::Bulk(request[index].clone());
+        let key = Reply::text(request[index]);
         if with_uses { Reply::Array(vec![key, set(use_names(uses))]) } else { key }
     };
     let keys: Vec<Reply> = row.all_keys_of(&request).map(describe).collect();

@@ -125,7 +125,7 @@ fn del(batch: &mut WriteBatch<'_>, words: Words<'_>) -> Result {
 }
 
 fn exists(batch: &WriteBatch<'_>, words: Words<'_>) -> Result {
-    let exists = |key: &&Bytes| {
+    let exists = |key: &&&[u8]| {
         batch.pass_key();
         batch.get(key).is_some()
     };
@@ -174,7 +174,7 @@ fn scan(batch: &WriteBatch<'_>, words: Words<'_>) -> Result {
     }
     let page = batch.scan(position, limit);
     let chosen = page.keys.into_iter();
-    let is_wanted = |key: &Bytes| {
+    let is_wanted = |key: &[u8]| {
         kind.is_none_or(|kind| batch.get(key).is_some_and(|item| words.is(kind, item.value.type_name())))
     };
     let chosen =
@@ -237,19 +237,14 @@ fn renamenx(batch: &mut WriteBatch<'_>, words: Words<'_>) -> Result {
 }
 
 /// Sets a key to what `from` holds. The value may be longer than new values may be now.
-fn copy_to(batch: &mut WriteBatch<'_>, from: &Bytes, database: u8, key: &Bytes) -> Result<()> {
+fn copy_to(batch: &mut WriteBatch<'_>, from: &[u8], database: u8, key: &[u8]) -> Result<()> {
     batch.check(key, 0)?;
     if !batch.is_old() {
         // Members of 0.2.0 get a COPY, which counts this.
         batch.count_work(batch.get(from).map_or(0, |item| item.value.string_len().unwrap_or(0)));
     }
     batch.within(database, |batch| note_new(batch, key));
-    batch.apply(Effect::Copy {
-        database,
-        key: key.clone(),
-        from_database: batch.database(),
-        from: from.clone(),
-    });
+    batch.apply(Effect::Copy { database, key, from_database: batch.database(), from });
     Ok(())
 }
 

@@ -1,7 +1,5 @@
 //! `LCS`: the longest common subsequence of two strings.
 
-use bytes::Bytes;
-
 use super::spec::*;
 use super::{Options, Reply, Result, SYNTAX, Words, WriteBatch, count, string};
 
@@ -52,7 +50,7 @@ fn lcs(batch: &WriteBatch<'_>, words: Words<'_>) -> Result {
     if only_length && wants_matches {
         return Err("ERR If you want both the length and indexes, please just use IDX.".into());
     }
-    let value = |key: &Bytes| match string(batch, key) {
+    let value = |key: &[u8]| match string(batch, key) {
         Ok(item) => Ok(item.map(|(value, _)| value).unwrap_or_default()),
         Err(_) => Err("ERR The specified keys must contain string values"),
     };

@@ -79,7 +79,7 @@ fn push(batch: &mut WriteBatch<'_>, words: Words<'_>, side: bool, creates: bool)
 }
 
 /// Pops up to `count` elements. `None` if there is no list.
-fn take(batch: &mut WriteBatch<'_>, key: &Bytes, side: bool, count: usize) -> Result<Option<Vec<Reply>>> {
+fn take(batch: &mut WriteBatch<'_>, key: &[u8], side: bool, count: usize) -> Result<Option<Vec<Reply>>> {
     let mut list = open(batch, key, Kind::List)?;
     if list.is_empty() {
         return Ok(None);
@@ -104,7 +104,7 @@ fn bpop(batch: &mut WriteBatch<'_>, words: Words<'_>, side: bool) -> Result {
     timeout(words.get(words.len() - 1))?;
     for key in &words.0[1..words.len() - 1] {
         if let Some(elements) = take(batch, key, side, 1)? {
-            return Ok(Reply::Array([Reply::Bulk(key.clone())].into_iter().chain(elements).collect()));
+            return Ok(Reply::Array([Reply::text(key)].into_iter().chain(elements).collect()));
         }
     }
     Ok(Reply::NullArray)
@@ -116,7 +116,7 @@ fn mpop(batch: &mut WriteBatch<'_>, words: Words<'_>, index: usize) -> Result {
     words.0[1..index].iter().try_for_each(|word| timeout(word).map(drop))?;
     for key in keys {
         if let Some(elements) = take(batch, key, side, count)? {
-            return Ok(Reply::Array(vec![Reply::Bulk(key.clone()), Reply::Array(elements)]));
+            return Ok(Reply::Array(vec![Reply::text(key), Reply::Array(elements)]));
         }
     }
     Ok(Reply::NullArray)
@@ -133,9 +133,12 @@ fn transfer(batch: &mut WriteBatch<'_>, words: Words<'_>, from: bool, to: bool) 
     }
     let source = list(batch, words)?;
     let Some((element, _)) = source.at(end(source.len(), 1, from).start) else { return Ok(Reply::Null) };
+    let element = Bytes::copy_from_slice(element);
+    // A list that is shared cannot be edited in place.
+    drop(source);
     let mut destination = open(batch, words.get(2), Kind::List)?;
     let rank = if to == LEFT { 0 } else { destination.len() };
-    destination.insert(rank, element);
+    destination.insert(rank, &element);
     if words.get(1) == words.get(2) {
         // The list never becomes empty, so it keeps its deadline.
         let ranks = end(destination.len(), 1, from);
@@ -145,7 +148,7 @@ fn transfer(batch: &mut WriteBatch<'_>, words: Words<'_>, from: bool, to: bool) 
         destination.save(batch, &[push_event(to)])?;
         take(batch, words.get(1), from, 1)?;
     }
-    Ok(Reply::text(element))
+    Ok(Reply::Bulk(element))
 }
 
 /// The rank of the element with an index, which counts from the end if it is negative.

@@ -26,7 +26,7 @@ mod programs;
 mod reserved_keys;
 mod routines;
 pub mod session;
-mod syntax;
+pub(crate) mod syntax;
 mod tips;
 mod wanted;
 
@@ -59,6 +59,9 @@ mod streams;
 mod strings;
 mod transactions;
 
+pub(crate) use kv_protocol::table::MAX_ROWS;
+pub use kv_protocol::table::{AsWords, CROSS_SLOT, Needs, Route, needs, only_reads, runs_scripts};
+
 use std::borrow::Cow;
 
 use bytes::Bytes;
@@ -67,13 +70,13 @@ use kv_protocol::command::effect::Effect;
 use kv_protocol::command::program::Reply;
 use kv_protocol::command::since::EFFECTS_SINCE;
 use kv_protocol::command::stop::Stop;
-pub(crate) use kv_protocol::table::MAX_ROWS;
-pub use kv_protocol::table::{AsWords, CROSS_SLOT, Needs, Route, needs, only_reads, runs_scripts};
+use smallvec::SmallVec;
 
-use crate::contain::contain;
+use crate::contain::contain_with;
 use crate::keyspace::contents::Item;
 use crate::keyspace::{WriteBatch, is_hidden};
 use crate::value::Value;
+
 pub use catalog::{command, commands, find, rows};
 pub use evaluated::keep_scripts;
 pub use functions::NOT_FOUND as NO_LIBRARY;
@@ -130,14 +133,14 @@ impl From<String> for ErrorReply {
 pub type Result<T = Reply, E = ErrorReply> = std::result::Result<T, E>;
 
 /// Executes one command. Stops the write batch if the command passes a limit or panics.
-pub fn execute(batch: &mut WriteBatch<'_>, words: &[Bytes]) -> Reply {
+pub fn execute(batch: &mut WriteBatch<'_>, words: &[&[u8]]) -> Reply {
     // An old entry means what it meant to the release that wrote it.
     let is_new = |spec: &Spec| batch.is_old() && spec.since >= EFFECTS_SINCE;
     match find(&words).filter(|spec| !spec.has(spec::LOCAL) && !is_new(spec.command())) {
         Some(spec) if batch.is_old() && (is_new(spec) || spec.lacks_subcommand(&words)) => {
             spec.unknown_subcommand(&words, usize::MAX).into()
         }
-        Some(spec) => spec.check(&words).map_or_else(Reply::from, |()| spec.execute(batch, words)),
+        Some(spec) => spec.check(&words).map_or_else(Reply::from, |()| spec.execute(batch, words, None)),
         None => {
             let name = String::from_utf8_lossy(words.first().map_or(b"", |name| name));
             Reply::Error(format!("ERR unknown command '{name}'").into())
@@ -146,27 +149,33 @@ pub fn execute(batch: &mut WriteBatch<'_>, words: &[Bytes]) -> Reply {
 }
 
 impl Spec {
-    /// Executes a [checked](Spec::check) request that needs no connection.
-    fn execute(&self, batch: &mut WriteBatch<'_>, words: &[Bytes]) -> Reply {
+    /// Executes a [checked](Spec::check) request that needs no connection. `key_hash` is that of
+    /// its first argument.
+    fn execute(&self, batch: &mut WriteBatch<'_>, words: &[&[u8]], key_hash: Option<u64>) -> Reply {
         if !batch.affords(0) || (batch.ownership().is_some() && !self.is_admitted(batch, words)) {
             return Reply::Null;
         }
         let effect_bytes = batch.effect_bytes();
         // An old entry is committed. A node that cannot apply it must not go on without it.
-        let result =
-            if batch.is_old() { Some(self.call(batch, words)) } else { contain(|| self.call(batch, words)) };
+        let result = batch.with_first_key(words.get(1).unwrap_or(&words[0]), key_hash, |batch| {
+            if batch.is_old() {
+                Some(self.call(batch, words))
+            } else {
+                contain_with(&batch.container.flag(), || self.call(batch, words))
+            }
+        });
         let Some(result) = result else {
             batch.stop(Stop::Panic);
             return Reply::Null;
         };
         if let Some(usage) = batch.usage().filter(|_| !self.has(spec::NO_TOUCH)) {
             self.keys_of(&words)
-                .for_each(|(index, _)| usage.touch(batch.database(), &words[index], batch.now()));
+                .for_each(|(index, _)| usage.touch(batch.database(), words[index], batch.now()));
         }
         // Users and settings can be changed as long as the node can write.
         if self.has(spec::DENYOOM)
             && batch.effect_bytes() > effect_bytes
-            && !is_hidden(batch.database(), &words[1])
+            && !is_hidden(batch.database(), words[1])
         {
             batch.check_memory();
         }
@@ -175,7 +184,8 @@ impl Spec {
     }
 
     /// Calls the command's function.
-    fn call(&self, batch: &mut WriteBatch<'_>, words: &[Bytes]) -> Result {
+    #[inline(always)]
+    fn call(&self, batch: &mut WriteBatch<'_>, words: &[&[u8]]) -> Result {
         let result = match self.run {
             Run::Read(run) => run(batch, Words(words)),
             Run::Write(run) => run(batch, Words(words)),
@@ -189,11 +199,11 @@ impl Spec {
     }
 
     /// Whether a shard serves the keys of a request. Stops the write batch if not.
-    fn is_admitted(&self, batch: &WriteBatch<'_>, words: &[Bytes]) -> bool {
+    fn is_admitted(&self, batch: &WriteBatch<'_>, words: &[&[u8]]) -> bool {
         if self.has(spec::ALL_SHARDS) {
             return self.has(spec::LUA) || batch.admit_all();
         }
-        self.all_keys_of(&words).all(|(index, _)| batch.admit(batch.database(), &words[index]))
+        self.all_keys_of(&words).all(|(index, _)| batch.admit(batch.database(), words[index]))
     }
 }
 
@@ -215,34 +225,67 @@ pub fn too_many_arguments(words: &impl AsWords) -> ErrorReply {
         .into()
 }
 
+/// Returns the words of a command in the form that its function takes.
+#[inline]
+pub fn borrow(words: &[Bytes]) -> SmallVec<[&[u8]; 8]> {
+    words.iter().map(|word| &word[..]).collect()
+}
+
 /// The words of a command, as its function gets them. The arity was checked before.
 #[derive(Clone, Copy)]
-pub struct Words<'a>(pub &'a [Bytes]);
+pub struct Words<'a>(pub &'a [&'a [u8]]);
 
 impl<'a> Words<'a> {
     pub fn len(self) -> usize {
         self.0.len()
     }
 
-    pub fn get(self, index: usize) -> &'a Bytes {
-        &self.0[index]
+    pub fn get(self, index: usize) -> &'a [u8] {
+        self.0[index]
     }
 
     pub fn integer(self, index: usize) -> Result<i64> {
-        parse_integer(&self.0[index]).ok_or(NOT_AN_INTEGER)
+        parse_integer(self.0[index]).ok_or(NOT_AN_INTEGER)
     }
 
     /// A word for an error message.
     pub(crate) fn text(self, index: usize) -> Cow<'a, str> {
-        String::from_utf8_lossy(&self.0[index])
+        String::from_utf8_lossy(self.0[index])
     }
 
     pub fn is(self, index: usize, text: &str) -> bool {
         self.0[index].eq_ignore_ascii_case(text.as_bytes())
     }
 
-    pub fn tail(self, first: usize) -> &'a [Bytes] {
+    /// Returns a copy of the words.
+    pub fn to_vec(self) -> Vec<Bytes> {
+        self.0.iter().map(|word| Bytes::copy_from_slice(word)).collect()
+    }
+
+    pub fn tail(self, first: usize) -> &'a [&'a [u8]] {
         &self.0[first.min(self.0.len())..]
+    }
+}
+
+/// The name of an option in lower case; empty for a word that cannot be one.
+pub(crate) struct OptionName {
+    bytes: [u8; 16],
+    length: usize,
+}
+
+impl OptionName {
+    fn of(word: &[u8]) -> OptionName {
+        let mut name = OptionName { bytes: [0; 16], length: 0 };
+        if let Some(bytes) = name.bytes.get_mut(..word.len()) {
+            bytes.copy_from_slice(word);
+            name.length = word.len();
+        }
+        name.bytes.make_ascii_lowercase();
+        name
+    }
+
+    pub(crate) fn as_str(&self) -> &str {
+        str::from_utf8(&self.bytes[..self.length]).unwrap_or_default()
     }
 }
 
@@ -257,11 +300,11 @@ impl<'a> Options<'a> {
         Options { words, next: first }
     }
 
-    /// The next option in lower case; empty for one that is too long to be any.
-    pub(crate) fn next(&mut self) -> Option<String> {
+    /// The next option.
+    pub(crate) fn next(&mut self) -> Option<OptionName> {
         let word = self.words.0.get(self.next)?;
         self.next += 1;
-        Some(if word.len() > 16 { String::new() } else { String::from_utf8_lossy(word).to_ascii_lowercase() })
+        Some(OptionName::of(word))
     }
 
     /// Words behind the option just read.
@@ -280,7 +323,8 @@ impl<'a> Options<'a> {
 }
 
 /// The value of a key that must be a string if it exists, with its deadline.
-fn string(batch: &WriteBatch<'_>, key: &Bytes) -> Result<Option<(Bytes, u64)>> {
+#[inline]
+fn string(batch: &WriteBatch<'_>, key: &[u8]) -> Result<Option<(Bytes, u64)>> {
     let Some(Item { value, deadline }) = batch.get(key) else { return Ok(None) };
     if let Some(copied) = value.string_len().filter(|_| !matches!(value, Value::String(_))) {
         if !batch.affords(copied) || !batch.hold(copied) {
@@ -292,7 +336,7 @@ fn string(batch: &WriteBatch<'_>, key: &Bytes) -> Result<Option<(Bytes, u64)>> {
 }
 
 /// The same for a command that needs a part of it at most. An empty one if there is no key.
-fn long_string(batch: &WriteBatch<'_>, key: &Bytes) -> Result<(Value, usize)> {
+fn long_string(batch: &WriteBatch<'_>, key: &[u8]) -> Result<(Value, usize)> {
     let value = batch.get(key).map_or(Value::String(Bytes::new()), |item| item.value);
     let length = value.string_len().ok_or_else(wrong_type)?;
     Ok((value, length))
@@ -302,8 +346,8 @@ fn long_string(batch: &WriteBatch<'_>, key: &Bytes) -> Result<(Value, usize)> {
 /// of a short value. `bytes` is the length of a value.
 fn look_up_all<T>(
     batch: &WriteBatch<'_>,
-    keys: &[Bytes],
-    find: impl Fn(&Bytes) -> Result<T>,
+    keys: &[&[u8]],
+    find: impl Fn(&[u8]) -> Result<T>,
     bytes: impl Fn(&T) -> usize,
 ) -> Result<Vec<T>> {
     const COPIED_BYTES: usize = 1 << 10;
@@ -320,15 +364,16 @@ fn look_up_all<T>(
 }
 
 /// Sets a key to a string, if the lengths are within the limits.
-fn put(batch: &mut WriteBatch<'_>, key: &Bytes, value: &Bytes, deadline: u64) -> Result<()> {
+fn put(batch: &mut WriteBatch<'_>, key: &[u8], value: &[u8], deadline: u64) -> Result<()> {
     batch.check(key, value.len())?;
     note_new(batch, key);
-    batch.apply(Effect::Set { database: batch.database(), key: key.clone(), value: value.clone(), deadline });
+    batch.apply(Effect::Set { database: batch.database(), key, value, deadline });
     Ok(())
 }
 
 /// Publishes the notification for a key that is about to be set, if it does not exist.
-fn note_new(batch: &mut WriteBatch<'_>, key: &Bytes) {
+#[inline]
+fn note_new(batch: &mut WriteBatch<'_>, key: &[u8]) {
     if batch.notifies(b'n') && batch.get(key).is_none() {
         batch.notify(b'n', "new", key);
     }
@@ -338,15 +383,15 @@ fn note_new(batch: &mut WriteBatch<'_>, key: &Bytes) {
 fn put_as(
     batch: &mut WriteBatch<'_>,
     event: &'static str,
-    key: &Bytes,
-    value: &Bytes,
+    key: &[u8],
+    value: &[u8],
     deadline: u64,
 ) -> Result<()> {
     put(batch, key, value, deadline).map(|()| batch.notify(b'$', event, key))
 }
 
 /// The same as [`remove`], with its notification.
-fn delete(batch: &mut WriteBatch<'_>, key: &Bytes) -> bool {
+fn delete(batch: &mut WriteBatch<'_>, key: &[u8]) -> bool {
     let exists = remove(batch, key);
     if exists {
         batch.notify(b'g', "del", key);
@@ -355,7 +400,7 @@ fn delete(batch: &mut WriteBatch<'_>, key: &Bytes) -> bool {
 }
 
 /// The same as [`set_deadline`], with its notification.
-fn expire_at(batch: &mut WriteBatch<'_>, key: &Bytes, deadline: u64) {
+fn expire_at(batch: &mut WriteBatch<'_>, key: &[u8], deadline: u64) {
     set_deadline(batch, key, deadline);
     let event = if deadline == 0 {
         "persist"
@@ -368,15 +413,15 @@ fn expire_at(batch: &mut WriteBatch<'_>, key: &Bytes, deadline: u64) {
 }
 
 /// Changes the deadline of a key that exists.
-fn set_deadline(batch: &mut WriteBatch<'_>, key: &Bytes, deadline: u64) {
-    batch.apply(Effect::Expire { database: batch.database(), key: key.clone(), deadline });
+fn set_deadline(batch: &mut WriteBatch<'_>, key: &[u8], deadline: u64) {
+    batch.apply(Effect::Expire { database: batch.database(), key, deadline });
 }
 
 /// Removes a key. Returns whether it was there.
-fn remove(batch: &mut WriteBatch<'_>, key: &Bytes) -> bool {
+fn remove(batch: &mut WriteBatch<'_>, key: &[u8]) -> bool {
     let exists = batch.get(key).is_some();
     if exists {
-        batch.apply(Effect::Remove { database: batch.database(), key: key.clone() });
+        batch.apply(Effect::Remove { database: batch.database(), key });
     }
     exists
 }

@@ -36,6 +36,9 @@ pub(super) fn parse_bound(text: &[u8]) -> Option<f64> {
 
 /// The same for a score, which has no blanks and is within the range.
 pub(super) fn parse_double(text: &[u8]) -> Option<f64> {
+    if let Some(integer) = parse_integer(text) {
+        return Some(integer as f64);
+    }
     let mut digits = text.iter().take_while(|byte| !byte.eq_ignore_ascii_case(&b'e'));
     let number =
         parse_bound(text).filter(|_| text.first().is_some_and(|first| !first.is_ascii_whitespace()))?;
@@ -61,6 +64,22 @@ pub(super) fn text(number: f64) -> String {
 
 pub(super) fn double(number: f64) -> Reply {
     Reply::Double(text(number).into())
+}
+
+/// Writes an integer in decimal, and returns that part of `buffer`.
+pub(super) fn digits(number: i64, buffer: &mut [u8; 20]) -> &[u8] {
+    let mut rest = number.unsigned_abs();
+    let mut first = buffer.len();
+    while rest > 0 || first == buffer.len() {
+        first -= 1;
+        buffer[first] = b'0' + (rest % 10) as u8;
+        rest /= 10;
+    }
+    if number < 0 {
+        first -= 1;
+        buffer[first] = b'-';
+    }
+    &buffer[first..]
 }
 
 #[cfg(test)]

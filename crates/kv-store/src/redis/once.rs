@@ -37,7 +37,7 @@ fn once(batch: &mut WriteBatch<'_>, words: Words<'_>) -> Result {
     if !find(&command).is_some_and(|spec| spec.writes() && !spec.has(NOSCRIPT)) {
         return Err("ERR ONCE takes one command that changes keys, and no script".into());
     }
-    if command.contains(key) {
+    if command.contains(&key) {
         return Err("ERR the command of ONCE must not name the key that holds its reply".into());
     }
     let types = if batch.is_old() { Types::Flat } else { Types::All };
@@ -51,7 +51,7 @@ fn once(batch: &mut WriteBatch<'_>, words: Words<'_>) -> Result {
     if !matches!(reply, Reply::Error(_)) {
         let deadline = batch.time() + seconds as u64 * 1000;
         let value = kept(&reply, batch.bounds().value_bytes);
-        batch.apply(Effect::Set { database: batch.database(), key: key.clone(), value, deadline });
+        batch.apply(Effect::Set { database: batch.database(), key, value: &value, deadline });
     }
     Ok(reply)
 }
@@ -73,9 +73,9 @@ fn marked(reply: &Reply) -> Bytes {
     [MARK, &encode_replies_with(std::slice::from_ref(reply), Types::All)].concat().into()
 }
 
-fn unmarked(kept: &Bytes, types: Types) -> Option<Reply> {
-    let replies = kept.starts_with(MARK).then(|| kept.slice(MARK.len()..))?;
-    let reply = decode_replies_with(Bytes::copy_from_slice(&replies), types).ok()?.pop()?;
+fn unmarked(kept: &[u8], types: Types) -> Option<Reply> {
+    let replies = kept.strip_prefix(MARK)?;
+    let reply = decode_replies_with(Bytes::copy_from_slice(replies), types).ok()?.pop()?;
     is_sendable(&reply).then_some(reply)
 }
 

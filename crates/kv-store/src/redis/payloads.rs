@@ -2,7 +2,6 @@
 
 use std::cell::Cell;
 
-use bytes::Bytes;
 use kv_protocol::command::since::TYPES_SINCE;
 use kv_protocol::command::stop::Stop;
 use kv_protocol::command::write::MAX_VALUE_BYTES;
@@ -49,7 +48,7 @@ fn restore(batch: &mut WriteBatch<'_>, words: Words<'_>) -> Result {
             "replace" => replaces = true,
             "absttl" => is_absolute = true,
             "idletime" | "freq" if !std::mem::replace(&mut has_usage, true) => {
-                match (words.integer(options.value()?)?, option == "freq") {
+                match (words.integer(options.value()?)?, option.as_str() == "freq") {
                     (..0, false) => return Err("ERR Invalid IDLETIME value, must be >= 0".into()),
                     (..0 | 256.., true) => {
                         return Err("ERR Invalid FREQ value, must be >= 0 and <= 255".into());
@@ -95,7 +94,7 @@ fn restore(batch: &mut WriteBatch<'_>, words: Words<'_>) -> Result {
 fn records(batch: &mut WriteBatch<'_>, words: Words<'_>) -> Result {
     let kind = u8::try_from(words.integer(2)?).ok().and_then(|tag| Kind::of(tag).ok());
     let kind = kind.filter(|kind| *kind != Kind::Pieces).ok_or(SYNTAX)?;
-    let key: &Bytes = words.get(1);
+    let key: &[u8] = words.get(1);
     let rank = words.integer(3)? as usize;
     let records = Records(words.get(4));
     if rank == 0 {

@@ -4,7 +4,8 @@ use kv_protocol::command::choice::{Choice, Compare, MAX_CHOICE_REPLY_BYTES, Test
 use kv_protocol::command::program::{Call, Program, Reply, Watched};
 use kv_protocol::command::stop::Stop;
 
-use super::{Needs, command, execute, needs, parse_integer};
+use super::catalog::row_of;
+use super::{AsWords, Needs, borrow, command, execute, needs, parse_integer};
 use crate::keyspace::WriteBatch;
 use crate::keyspace::departed::Verdict;
 use crate::keyspace::write_batch::{CHANGE_WORK, KEY_WORK, MAX_REPLY_BYTES, MAX_WORK};
@@ -25,6 +26,7 @@ pub fn name_of_program(program: &Program) -> &'static str {
     #[deny(clippy::wildcard_enum_match_arm)]
     match program {
         Program::Single(call) => name_of(call.words.first().map(|word| &word[..])),
+        Program::Received(received) => row_of(received).command().name,
         Program::Transaction { .. } | Program::Choice(_) => "transaction",
         Program::Limited { program, .. } => name_of_program(program),
         _ => kv_protocol::unknown_variant(),
@@ -36,6 +38,23 @@ pub fn name_of_program(program: &Program) -> &'static str {
 pub fn run(batch: &mut WriteBatch<'_>, program: &Program) -> Reply {
     #[deny(clippy::wildcard_enum_match_arm)]
     match program {
+        Program::Received(received) => {
+            let mut few = [&[][..]; 8];
+            let many: Vec<_>;
+            let words = match few.get_mut(..received.count()) {
+                Some(few) => {
+                    few.iter_mut().zip(received.words()).for_each(|(own, word)| *own = word);
+                    &*few
+                }
+                None => {
+                    many = received.words().collect();
+                    &many
+                }
+            };
+            limit_reply(batch, received.database(), words, |batch| {
+                row_of(received).execute(batch, words, received.key_hash())
+            })
+        }
         Program::Single(one) => call(batch, one),
         Program::Transaction { watched, calls } => transact(batch, watched, calls),
         Program::Choice(choice) => choose(batch, choice),
@@ -46,8 +65,20 @@ pub fn run(batch: &mut WriteBatch<'_>, program: &Program) -> Reply {
 }
 
 fn call(batch: &mut WriteBatch<'_>, Call { database, words }: &Call) -> Reply {
+    let words = borrow(words);
+    limit_reply(batch, *database, &words, |batch| execute(batch, &words))
+}
+
+/// Runs a command in its database, and holds its reply if that is within the limits.
+#[inline]
+fn limit_reply(
+    batch: &mut WriteBatch<'_>,
+    database: u8,
+    words: &[&[u8]],
+    run: impl FnOnce(&mut WriteBatch<'_>) -> Reply,
+) -> Reply {
     let held = batch.held();
-    let reply = batch.within(*database, |batch| execute(batch, words));
+    let reply = batch.within(database, run);
     let bytes = reply.bytes();
     let limit = batch.bounds().reply_bytes;
     if bytes > MAX_REPLY_BYTES && Needs::of(words).lua {
@@ -109,8 +140,8 @@ pub fn choose(batch: &mut WriteBatch<'_>, choice: &Choice) -> Reply {
     }
     let holds = choice.compares().iter().all(|compare| holds(batch, compare));
     // Only an old entry has changes of other programs.
-    let before = batch.changes().clone();
-    batch.count_work(choice.compares().len() * KEY_WORK + before.keys.len() * CHANGE_WORK);
+    let before = batch.savepoint();
+    batch.count_work(choice.compares().len() * KEY_WORK + batch.change_count() * CHANGE_WORK);
     let mut replies = Vec::new();
     let mut bytes = 0;
     for one in choice.branch(holds) {
@@ -133,8 +164,7 @@ pub fn choose(batch: &mut WriteBatch<'_>, choice: &Choice) -> Reply {
             let name = shortened(&name);
             let problem = shortened(problem);
             let message = format!("ERR operation {number} ({name}) failed, nothing was changed: {problem}");
-            batch.undo();
-            batch.replace_changes(before);
+            batch.undo_to(before);
             return Reply::Error(message.into());
         }
         replies.push(reply);

@@ -1,6 +1,7 @@
 //! Publish and subscribe. A message is an effect, so all subscribers of all nodes see one order,
 //! and none sees a message that is not committed. `resp/` has the subscriptions.
 
+use bytes::Bytes;
 use kv_protocol::command::effect::Effect;
 use kv_protocol::command::events::{Message, Topic};
 use kv_protocol::command::since::TYPES_SINCE;
@@ -59,8 +60,8 @@ fn publish(batch: &mut WriteBatch<'_>, words: Words<'_>, is_sharded: bool) -> Re
     // Also without receivers: a new leader may not know all of them yet.
     batch.apply(Effect::Message(Message {
         is_sharded,
-        channel: channel.clone(),
-        payload: words.get(2).clone(),
+        channel: Bytes::copy_from_slice(channel),
+        payload: Bytes::copy_from_slice(words.get(2)),
     }));
     Ok(count(receivers as usize))
 }
@@ -77,8 +78,6 @@ fn channels(batch: &mut WriteBatch<'_>, words: Words<'_>, topic: Topic) -> Resul
 
 fn subscribers(batch: &mut WriteBatch<'_>, words: Words<'_>, topic: Topic) -> Result {
     let subscriber_counts = subscriber_counts(batch)?;
-    let counted = |name: &bytes::Bytes| {
-        [Reply::Bulk(name.clone()), count(subscriber_counts.count(topic, name) as usize)]
-    };
+    let counted = |name: &&[u8]| [Reply::text(name), count(subscriber_counts.count(topic, name) as usize)];
     Ok(Reply::Array(words.tail(2).iter().flat_map(counted).collect()))
 }

@@ -8,7 +8,7 @@ use super::{Result, WriteBatch};
 use crate::keyspace::{RESERVED_DATABASE, reserved};
 
 /// The value of a reserved key.
-pub(super) fn kept(batch: &WriteBatch<'_>, key: &Bytes) -> Option<Bytes> {
+pub(super) fn kept(batch: &WriteBatch<'_>, key: &[u8]) -> Option<Bytes> {
     batch.get_from(RESERVED_DATABASE, key)?.value.into_string()
 }
 
@@ -28,7 +28,7 @@ pub(super) fn keep(
     batch.within(RESERVED_DATABASE, |batch| match value {
         Some(value) => super::put(batch, &key, &value, 0),
         None => {
-            batch.apply(Effect::Remove { database: RESERVED_DATABASE, key });
+            batch.apply(Effect::Remove { database: RESERVED_DATABASE, key: &key });
             Ok(())
         }
     })

@@ -84,7 +84,7 @@ impl Cache {
         let routine = build()?;
         let bytes = ENTRY_BYTES + 2 * name.len() + routine.text.len();
         if self.bytes + bytes > MAX_BYTES {
-            self.refusals += 1;
+            self.refusals += usize::from(bytes <= MAX_BYTES);
             if self.refusals == MAX_REFUSALS {
                 *self = Cache::default();
             }

@@ -61,7 +61,7 @@ fn eval(batch: &mut WriteBatch<'_>, words: Words<'_>, only_reads: bool) -> Resul
     let routine = match find_script(batch, &session, digest.as_bytes())? {
         Some(routine) => routine,
         None => {
-            let routine = new_script(&digest, text.clone())?;
+            let routine = new_script(&digest, Bytes::copy_from_slice(text))?;
             script::check(&digest, text)?;
             session.note(&digest, text);
             Rc::new(routine)
@@ -114,7 +114,7 @@ fn load(batch: &mut WriteBatch<'_>, words: Words<'_>) -> Result {
             session.note(&digest, text);
         }
     } else if session.keeps && kept(batch, &key).is_none() {
-        keep(batch, &session, key, Some(text.clone()))?;
+        keep(batch, &session, key, Some(Bytes::copy_from_slice(text)))?;
     }
     Ok(Reply::Bulk(digest.into()))
 }
@@ -255,7 +255,7 @@ struct Calls<'a, 'b> {
     session: &'a Session,
     /// The command that runs the script, and its keys.
     request: Words<'a>,
-    keys: &'a [Bytes],
+    keys: &'a [&'a [u8]],
     /// `None` if the script may do everything.
     permit: Option<Permit>,
     only_reads: bool,
@@ -269,7 +269,6 @@ struct Calls<'a, 'b> {
 
 impl Commands for Calls<'_, '_> {
     fn call(&mut self, words: &[&[u8]]) -> Reply {
-        let words = &owned(words)[..];
         self.note_caught_error();
         let reply = match self.execute(words) {
             Ok(reply) => reply,
@@ -286,7 +285,6 @@ impl Commands for Calls<'_, '_> {
     }
 
     fn permits(&self, words: &[&[u8]]) -> Option<bool> {
-        let words = &owned(words)[..];
         find(&words)
             .filter(|spec| !spec.has(INTERNAL) && !spec.lacks_subcommand(&words))
             .map(|_| self.permit.as_ref().is_none_or(|permit| permit(words).is_ok()))
@@ -297,11 +295,6 @@ impl Commands for Calls<'_, '_> {
     }
 }
 
-/// Copies the words of a script, because commands may keep theirs.
-fn owned(words: &[&[u8]]) -> Vec<Bytes> {
-    words.iter().map(|word| Bytes::copy_from_slice(word)).collect()
-}
-
 impl Calls<'_, '_> {
     fn note_caught_error(&mut self) {
         if let Some((message, listener)) = self.error.take().zip(self.session.environment.listener.get()) {
@@ -310,7 +303,7 @@ impl Calls<'_, '_> {
     }
 
     /// Executes a command. An error means that it was refused. The texts are those of Redis.
-    fn execute(&mut self, words: &[Bytes]) -> Result {
+    fn execute(&mut self, words: &[&[u8]]) -> Result {
         const NOT_ALLOWED: &str = "ERR This Redis command is not allowed from script";
         // Clients do not have `REVISION`, so no rule of a user is about it.
         let spec = find(&words).filter(|spec| !spec.has(INTERNAL) && !spec.lacks_subcommand(&words));
@@ -338,7 +331,7 @@ impl Calls<'_, '_> {
             )),
             Run::Local(Local::Lastsave) => Ok(Reply::Integer((now / 1000) as i64)),
             Run::Local(Local::ReadOnly) if words.len() == 1 => Ok(Reply::OK),
-            Run::Local(Local::Select) => self.select(&words[1]),
+            Run::Local(Local::Select) => self.select(words[1]),
             Run::Local(Local::Info) => {
                 let sections: Vec<_> =
                     (1..words.len()).map(|index| Words(words).text(index).to_ascii_lowercase()).collect();
@@ -359,7 +352,7 @@ impl Calls<'_, '_> {
     }
 
     /// Adds a command to [`Session::reach`]. A key that the script has declared adds nothing.
-    fn note_reach(&self, spec: &Spec, words: &[Bytes]) {
+    fn note_reach(&self, spec: &Spec, words: &[&[u8]]) {
         if let [KeySpec { positions: Positions::Range { first, .. }, .. }] = spec.key_specs[..]
             && spec.has_one_key()
             && self.keys.iter().take(COMPARED_KEYS).any(|key| words.get(first) == Some(key))
@@ -375,10 +368,10 @@ impl Calls<'_, '_> {
 
     /// As in Redis, a script whose first change needs no memory may go on beyond `max_memory`. So a
     /// script that takes a job from a full queue can record its result.
-    fn on_keys(&mut self, spec: &Spec, words: &[Bytes]) -> Reply {
+    fn on_keys(&mut self, spec: &Spec, words: &[&[u8]]) -> Reply {
         let before = self.batch.effect_bytes();
         let held = self.batch.held();
-        let reply = self.batch.within(self.database, |batch| spec.execute(batch, words));
+        let reply = self.batch.within(self.database, |batch| spec.execute(batch, words, None));
         // The reply becomes memory of Lua.
         self.batch.set_held(held);
         if !self.has_changed && self.batch.effect_bytes() > before {

@@ -16,7 +16,7 @@ use super::{Hazard, Reach, Result, Spec, WriteBatch};
 use crate::script::{self, ScriptLimits};
 
 /// Checks whether a user may execute a command. The error is the one that a script gets.
-pub(crate) type Permit = Box<dyn Fn(&[Bytes]) -> std::result::Result<(), &'static str>>;
+pub(crate) type Permit = Box<dyn Fn(&[&[u8]]) -> std::result::Result<(), &'static str>>;
 
 /// Returns the [`Permit`] of a user, by the users that a write batch has.
 pub type FindPermit = Box<dyn Fn(&WriteBatch<'_>) -> Permit>;
@@ -95,8 +95,8 @@ impl Session {
     }
 
     /// Adds a text to [`Notes::texts`].
-    pub(super) fn note(&self, digest: &str, text: &Bytes) {
-        self.notes.borrow_mut().texts.push((digest.to_owned(), text.clone()));
+    pub(super) fn note(&self, digest: &str, text: &[u8]) {
+        self.notes.borrow_mut().texts.push((digest.to_owned(), Bytes::copy_from_slice(text)));
     }
 
     /// Finds a text among them.

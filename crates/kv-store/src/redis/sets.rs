@@ -1,6 +1,5 @@
 //! Commands on sets.
 
-use bytes::Bytes;
 use kv_protocol::command::since::TYPES_SINCE;
 
 use super::algebra::{Operation, intersection};
@@ -48,7 +47,7 @@ fn set(batch: &WriteBatch<'_>, words: Words<'_>) -> Result<Collection> {
     find(batch, words.get(1), Kind::Set)
 }
 
-fn sets(batch: &WriteBatch<'_>, keys: &[Bytes]) -> Result<Vec<Collection>> {
+fn sets(batch: &WriteBatch<'_>, keys: &[&[u8]]) -> Result<Vec<Collection>> {
     look_up_all(batch, keys, |key| find(batch, key, Kind::Set), Collection::bytes)
 }
 
@@ -87,23 +86,25 @@ fn pop(batch: &mut WriteBatch<'_>, words: Words<'_>) -> Result {
 }
 
 fn transfer(batch: &mut WriteBatch<'_>, words: Words<'_>) -> Result {
-    let mut source = open(batch, words.get(1), Kind::Set)?;
     let member = words.get(3);
+    if words.get(1) == words.get(2) {
+        return Ok(flag(set(batch, words)?.get(member).is_some()));
+    }
+    let mut source = open(batch, words.get(1), Kind::Set)?;
     if source.is_empty() {
         return Ok(flag(false));
     }
     let mut destination = open(batch, words.get(2), Kind::Set)?;
     let exists = source.delete(member);
-    if exists && words.get(1) != words.get(2) {
+    if exists {
         let member = destination.field(member);
         if member.value().is_none() {
             member.put(&[]);
         }
         destination.check(batch)?;
-        source.save(batch, &["srem"])?;
-        destination.save(batch, &["sadd"])?;
     }
-    Ok(flag(exists))
+    source.save(batch, &["srem"])?;
+    destination.save(batch, &["sadd"]).map(|()| flag(exists))
 }
 
 fn are_members(batch: &WriteBatch<'_>, words: Words<'_>) -> Result {
@@ -146,7 +147,7 @@ fn intercard(batch: &WriteBatch<'_>, words: Words<'_>) -> Result {
 }
 
 /// Reads `[LIMIT limit]`.
-pub(super) fn limit(options: &[Bytes]) -> Result<usize> {
+pub(super) fn limit(options: &[&[u8]]) -> Result<usize> {
     let mut limit = 0;
     for option in options.chunks(2) {
         match option {

@@ -216,7 +216,7 @@ fn change_foreign(
     for effect in effects {
         let (database, key) = effect.key().map(|(database, key)| (database, key.clone())).expect("it fits");
         let was_there = batch.get_from(database, &key).is_some();
-        batch.apply(effect);
+        batch.apply(effect.borrowed());
         let added = i64::from(batch.get_from(database, &key).is_some()) - i64::from(was_there);
         if let Some(keys) = own.foreign.as_mut().map(|keys| &mut keys[usize::from(database)]) {
             *keys = keys.saturating_add_signed(added);
@@ -245,9 +245,7 @@ fn map(batch: &mut WriteBatch<'_>, words: Words<'_>) -> Result {
     let [_, value] = words.0 else { return Ok(Reply::Bulk(slots::encode(&*batch.map()))) };
     let is_next = slots::decode::<Map>(value).map_err(failure)?.version == batch.map().version + 1;
     if is_next {
-        let key = Bytes::from_static(MAP);
-        let value = value.clone();
-        batch.apply(Effect::Set { database: RESERVED_DATABASE, key, value, deadline: 0 });
+        batch.apply(Effect::Set { database: RESERVED_DATABASE, key: MAP, value, deadline: 0 });
     }
     Ok(flag(is_next))
 }
@@ -264,7 +262,7 @@ fn keys_in_slot(batch: &WriteBatch<'_>, words: Words<'_>) -> Result {
     if let Some(keys) = batch.census().keys(batch.database(), wanted).filter(|keys| most == 0 || *keys == 0) {
         return Ok(Reply::Array(vec![count(keys as usize), Reply::Array(Vec::new())]));
     }
-    let keys = batch.keys(&Bytes::new(), |key| slot(key) == wanted);
+    let keys = batch.keys(b"", |key| slot(key) == wanted);
     let keys = keys.ok_or("ERR the shard has too many keys to look at, use SCAN")?;
     Ok(Reply::Array(vec![
         count(keys.len()),
@@ -274,7 +272,7 @@ fn keys_in_slot(batch: &WriteBatch<'_>, words: Words<'_>) -> Result {
 
 /// The shared keys with their values. The selected database is that of the reserved keys.
 fn shared(batch: &WriteBatch<'_>) -> impl Iterator<Item = (Bytes, Bytes)> {
-    let keys = batch.keys(&Bytes::from_static(RESERVED), |key| is_shared(key)).unwrap_or_default();
+    let keys = batch.keys(RESERVED, is_shared).unwrap_or_default();
     keys.into_iter().filter_map(|key| kept(batch, &key).map(|value| (key, value)))
 }
 
@@ -296,17 +294,18 @@ fn difference(batch: &WriteBatch<'_>, words: Words<'_>) -> Result {
         FIRST_SHARD => return Err("ERR shard 0 waits for a repair, or is fenced".into()),
         _ => own.copied,
     };
-    let mut copy: BTreeMap<_, _> = words.tail(1).chunks_exact(2).map(|pair| (&pair[0], &pair[1])).collect();
+    let mut copy: BTreeMap<_, _> = words.tail(1).chunks_exact(2).map(|pair| (pair[0], pair[1])).collect();
     let mut effects = Vec::new();
     let mut is_all = true;
     let database = RESERVED_DATABASE;
-    for (key, value) in shared(batch).filter(|(key, value)| copy.remove(key) != Some(&digest(value))) {
+    for (key, value) in shared(batch).filter(|(key, value)| copy.remove(&key[..]) != Some(&digest(value)[..]))
+    {
         is_all = is_all && effects.len() < COPY_BYTES;
         if is_all {
             Effect::Set { database, key, value, deadline: 0 }.put(&mut effects);
         }
     }
-    copy.into_keys().for_each(|key| Effect::Remove { database, key: key.clone() }.put(&mut effects));
+    copy.into_keys().for_each(|key| Effect::Remove { database, key }.put(&mut effects));
     Ok(Reply::Array(vec![Reply::Integer(revision as i64), Reply::Bulk(effects.into()), flag(is_all)]))
 }
 
@@ -332,7 +331,7 @@ fn copy(batch: &mut WriteBatch<'_>, words: Words<'_>) -> Result {
         return Err(failure(format!("shard {} has a newer map", own.shard)));
     }
     if is_same {
-        effects.into_iter().for_each(|effect| batch.apply(effect));
+        effects.into_iter().for_each(|effect| batch.apply(effect.borrowed()));
         batch.set_ownership(Ownership { copied: revision, ..own });
     }
     Ok(flag(is_same))
@@ -342,7 +341,7 @@ fn copy(batch: &mut WriteBatch<'_>, words: Words<'_>) -> Result {
 fn script(batch: &mut WriteBatch<'_>, words: Words<'_>) -> Result {
     let digest = words.text(1).into_owned();
     if let [_, _, text] = words.0 {
-        keep_scripts(batch, &[(digest, text.clone())]);
+        keep_scripts(batch, &[(digest, Bytes::copy_from_slice(text))]);
         return Ok(Reply::OK);
     }
     let loaded = kept(batch, &reserved::key(SCRIPT, digest.as_bytes()));

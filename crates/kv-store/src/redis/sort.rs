@@ -88,7 +88,7 @@ fn result<'a>(
     batch: &WriteBatch<'_>,
     words: Words<'a>,
     may_store: bool,
-) -> Result<(Vec<Reply>, Option<&'a Bytes>)> {
+) -> Result<(Vec<Reply>, Option<&'a [u8]>)> {
     let mut descends = false;
     let mut is_text = false;
     let mut limit = (0, -1);
@@ -98,13 +98,13 @@ fn result<'a>(
     let mut options = Options::new(words, 2);
     while let Some(option) = options.next() {
         match option.as_str() {
-            "asc" | "desc" => descends = option == "desc",
+            "asc" | "desc" => descends = option.as_str() == "desc",
             "alpha" => is_text = true,
             "limit" if options.left() >= 2 => {
                 limit = (words.integer(options.value()?)?, words.integer(options.value()?)?)
             }
-            "by" => by = Some(&words.get(options.value()?)[..]),
-            "get" => shown.push(&words.get(options.value()?)[..]),
+            "by" => by = Some(words.get(options.value()?)),
+            "get" => shown.push(words.get(options.value()?)),
             "store" if may_store => destination = Some(words.get(options.value()?)),
             _ => return Err(SYNTAX),
         }

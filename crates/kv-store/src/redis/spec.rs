@@ -45,8 +45,8 @@ pub struct Spec {
     pub(super) signature: Signature,
     pub run: Run,
     pub(super) multi_error: Option<&'static str>,
-    pub(super) syntax: &'static str,
-    pub(super) group: &'static str,
+    pub(crate) syntax: &'static str,
+    pub(crate) group: &'static str,
     pub(super) summary: &'static str,
     /// How it differs from Redis.
     #[cfg_attr(not(test), expect(dead_code, reason = "a test writes the manual"))]

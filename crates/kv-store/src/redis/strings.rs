@@ -71,7 +71,7 @@ enum Condition {
 }
 
 impl Condition {
-    fn holds(&self, words: Words<'_>, current: Option<&Bytes>) -> bool {
+    fn holds(&self, words: Words<'_>, current: Option<&[u8]>) -> bool {
         match self {
             Condition::Always => true,
             Condition::Absent => current.is_none(),
@@ -135,7 +135,7 @@ fn set(batch: &mut WriteBatch<'_>, words: Words<'_>) -> Result {
         _ => named,
     };
     let before = current.map(|(value, _)| value);
-    let is_set = condition.holds(words, before.as_ref());
+    let is_set = condition.holds(words, before.as_deref());
     if is_set {
         put_as(batch, "set", key, words.get(2), until)?;
         if matches!(deadline, Deadline::At { .. }) {
@@ -196,13 +196,13 @@ fn getex(batch: &mut WriteBatch<'_>, words: Words<'_>) -> Result {
 
 fn append(batch: &mut WriteBatch<'_>, words: Words<'_>) -> Result {
     let key = words.get(1);
-    let bytes = words.get(2).clone();
+    let bytes = words.get(2);
     let (value, offset) = long_string(batch, key)?;
     let length = offset + bytes.len();
     batch.count_work(value.patch_cost(length));
     batch.check(key, length)?;
     note_new(batch, key);
-    batch.apply(Effect::Patch { database: batch.database(), key: key.clone(), offset, bytes });
+    batch.apply(Effect::Patch { database: batch.database(), key, offset, bytes });
     batch.notify(b'$', "append", key);
     Ok(count(length))
 }
@@ -211,7 +211,7 @@ fn strlen(batch: &WriteBatch<'_>, words: Words<'_>) -> Result {
     Ok(count(length(batch, words.get(1))?))
 }
 
-fn length(batch: &WriteBatch<'_>, key: &Bytes) -> Result<usize> {
+fn length(batch: &WriteBatch<'_>, key: &[u8]) -> Result<usize> {
     Ok(long_string(batch, key)?.1)
 }
 
@@ -250,13 +250,13 @@ fn setrange(batch: &mut WriteBatch<'_>, words: Words<'_>) -> Result {
             if batch.is_old() || end > 512 << 20 { "proto-max-bulk-len" } else { "max_value_bytes" };
         return Err(format!("ERR string exceeds maximum allowed size ({setting})").into());
     }
-    let length = patch(batch, words.get(1), offset, part.clone())?;
+    let length = patch(batch, words.get(1), offset, part)?;
     batch.notify(b'$', "setrange", words.get(1));
     Ok(count(length))
 }
 
 /// Overwrites a part of a string, if it stays within the limits. Returns its length.
-pub(super) fn patch(batch: &mut WriteBatch<'_>, key: &Bytes, offset: usize, bytes: Bytes) -> Result<usize> {
+pub(super) fn patch(batch: &mut WriteBatch<'_>, key: &[u8], offset: usize, bytes: &[u8]) -> Result<usize> {
     let (value, before) = long_string(batch, key)?;
     let length = before.max(offset + bytes.len());
     if length > batch.bounds().value_bytes {
@@ -268,19 +268,19 @@ pub(super) fn patch(batch: &mut WriteBatch<'_>, key: &Bytes, offset: usize, byte
     }
     batch.check(key, length)?;
     note_new(batch, key);
-    batch.apply(Effect::Patch { database: batch.database(), key: key.clone(), offset, bytes });
+    batch.apply(Effect::Patch { database: batch.database(), key, offset, bytes });
     Ok(length)
 }
 
 /// Returns a copy of a part of a string. Bytes after its end are 0.
-pub(super) fn window(batch: &WriteBatch<'_>, key: &Bytes, part: std::ops::Range<usize>) -> Result<Vec<u8>> {
+pub(super) fn window(batch: &WriteBatch<'_>, key: &[u8], part: std::ops::Range<usize>) -> Result<Vec<u8>> {
     let mut window = long_string(batch, key)?.0.part(part.clone()).to_vec();
     window.resize(part.len(), 0);
     Ok(window)
 }
 
 fn mget(batch: &WriteBatch<'_>, words: Words<'_>) -> Result {
-    let value = |key: &Bytes| Ok(optional(string(batch, key).ok().flatten().map(|(value, _)| value)));
+    let value = |key: &[u8]| Ok(optional(string(batch, key).ok().flatten().map(|(value, _)| value)));
     look_up_all(batch, words.tail(1), value, Reply::bytes).map(Reply::Array)
 }
 
@@ -325,7 +325,7 @@ fn decrby(batch: &mut WriteBatch<'_>, words: Words<'_>) -> Result {
 }
 
 /// The text of a number, with its deadline. A string in pieces is too long for one.
-fn counter(batch: &WriteBatch<'_>, key: &Bytes, no_number: ErrorReply) -> Result<(Bytes, u64)> {
+fn counter(batch: &WriteBatch<'_>, key: &[u8], no_number: ErrorReply) -> Result<(Bytes, u64)> {
     match batch.get(key) {
         None => Ok((Bytes::from_static(b"0"), 0)),
         Some(Item { value: Value::String(text), deadline }) => Ok((text, deadline)),
@@ -338,7 +338,7 @@ fn add(batch: &mut WriteBatch<'_>, words: Words<'_>, delta: i64) -> Result {
     let (value, deadline) = counter(batch, words.get(1), NOT_AN_INTEGER)?;
     let current = number::parse_integer(&value).ok_or(NOT_AN_INTEGER)?;
     let sum = current.checked_add(delta).ok_or(CommandError::Overflow)?;
-    put_as(batch, "incrby", words.get(1), &sum.to_string().into(), deadline)?;
+    put_as(batch, "incrby", words.get(1), number::digits(sum, &mut [0; _]), deadline)?;
     Ok(Reply::Integer(sum))
 }
 
@@ -351,7 +351,7 @@ fn incrbyfloat(batch: &mut WriteBatch<'_>, words: Words<'_>) -> Result {
 
 fn cas(batch: &mut WriteBatch<'_>, words: Words<'_>) -> Result {
     let is_set =
-        Condition::Equal(2).holds(words, string(batch, words.get(1))?.as_ref().map(|(value, _)| value));
+        Condition::Equal(2).holds(words, string(batch, words.get(1))?.as_ref().map(|(value, _)| &value[..]));
     if is_set {
         put_as(batch, "set", words.get(1), words.get(3), 0)?;
     }
@@ -377,7 +377,7 @@ fn remove_if(batch: &mut WriteBatch<'_>, words: Words<'_>, condition: &Condition
         return Ok(flag(delete(batch, words.get(1))));
     }
     let current = string(batch, words.get(1))?.map(|(value, _)| value);
-    let is_removed = current.is_some() && condition.holds(words, current.as_ref());
+    let is_removed = current.is_some() && condition.holds(words, current.as_deref());
     if is_removed {
         delete(batch, words.get(1));
     }

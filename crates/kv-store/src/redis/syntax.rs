@@ -12,6 +12,9 @@ use kv_protocol::command::Reply;
 
 use super::{Options, Result, SYNTAX};
 
+#[cfg(test)]
+pub(crate) mod examples;
+
 impl Options<'_> {
     /// Returns the one of `names` that the next word is, in any case. The word is not copied.
     ///

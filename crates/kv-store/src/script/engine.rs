@@ -2,14 +2,13 @@
 
 use std::rc::Rc;
 
-use bytes::Bytes;
 use kv_lua::{Gateway, Job, Outcome, Runner};
 use kv_protocol::command::Reply;
 use mlua::chunk::ChunkMode;
 use mlua::{Function, HookTriggers, Lua, LuaOptions, LuaString, RegistryKey, StdLib, Table, Value, VmState};
 use rustc_hash::FxHashMap;
 
-use super::api::{self, Link, Settings, WordList};
+use super::api::{self, Link, Settings};
 use super::message::Message;
 use super::values::{self, c_string, into_reply};
 use super::{Code, Commands, Invocation, ScriptLimits, libraries, meter, registry};
@@ -88,7 +87,7 @@ impl Engine {
     ///
     /// # Errors
     /// What the compiler says.
-    pub(super) fn compile(&mut self, digest: &str, text: &Bytes) -> Result<Rc<RegistryKey>, String> {
+    pub(super) fn compile(&mut self, digest: &str, text: &[u8]) -> Result<Rc<RegistryKey>, String> {
         if let Some(function) = self.compiled.get(digest) {
             return Ok(function.clone());
         }
@@ -106,7 +105,7 @@ impl Engine {
     }
 
     /// Loads a library, unless it was loaded before.
-    fn library(&mut self, digest: &str, code: &Bytes, limits: &ScriptLimits) -> Result<Table, String> {
+    fn library(&mut self, digest: &str, code: &[u8], limits: &ScriptLimits) -> Result<Table, String> {
         if let Some(library) = self.libraries.get(digest) {
             return Ok(library.functions.clone());
         }
@@ -136,7 +135,7 @@ impl Engine {
     pub(super) fn load(
         &mut self,
         digest: &str,
-        code: &Bytes,
+        code: &[u8],
         limits: &ScriptLimits,
     ) -> Result<Vec<super::Function>, String> {
         let functions = self.library(digest, code, limits)?;
@@ -156,7 +155,7 @@ impl Engine {
     fn function(
         &mut self,
         digest: &str,
-        code: &Bytes,
+        code: &[u8],
         name: &str,
         limits: &ScriptLimits,
     ) -> Result<Rc<RegistryKey>, String> {
@@ -191,9 +190,7 @@ impl Engine {
         self.state.reset();
         let settings = &*self.settings;
         settings.is_resp3.set(false);
-        let mut words = WordList::new();
-        keys.iter().chain(*arguments).for_each(|word| words.push(word));
-        let (keys, arguments) = words.split_at(keys.len());
+
         let job = Job { body: &body, is_function, keys, arguments };
         let mut link = Link { commands, settings, digits: &mut self.digits };
         match self.runner.run(&job, &mut link, |result| into_reply(result, settings.is_resp3.get())) {

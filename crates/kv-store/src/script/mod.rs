@@ -33,7 +33,6 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Instant;
 
-use bytes::Bytes;
 use kv_protocol::command::Reply;
 use kv_protocol::command::stop::Stop;
 use sha1::{Digest as _, Sha1};
@@ -60,9 +59,9 @@ pub trait Commands {
 /// What is executed.
 pub(crate) enum Code<'a> {
     /// A text with its SHA-1.
-    Script { digest: &'a str, text: &'a Bytes },
+    Script { digest: &'a str, text: &'a [u8] },
     /// A function of a library, with its name in lower case.
-    Function { digest: &'a str, text: &'a Bytes, name: &'a str },
+    Function { digest: &'a str, text: &'a [u8], name: &'a str },
 }
 
 /// What a library reports about one of its functions.
@@ -84,8 +83,8 @@ pub struct Invocation<'a> {
     /// What errors name.
     pub(crate) name: &'a str,
     pub(crate) code: Code<'a>,
-    pub(crate) keys: &'a [Bytes],
-    pub(crate) arguments: &'a [Bytes],
+    pub(crate) keys: &'a [&'a [u8]],
+    pub(crate) arguments: &'a [&'a [u8]],
 }
 
 /// How long scripts may run, and how much memory they may take.
@@ -157,7 +156,7 @@ fn with_engine<T>(body: impl FnOnce(&mut Engine) -> Result<T, String>) -> Result
 ///
 /// # Errors
 /// What the compiler says.
-pub(crate) fn check(digest: &str, text: &Bytes) -> Result<(), String> {
+pub(crate) fn check(digest: &str, text: &[u8]) -> Result<(), String> {
     with_engine(|engine| engine.compile(digest, text).map(drop))
 }
 
@@ -165,7 +164,7 @@ pub(crate) fn check(digest: &str, text: &Bytes) -> Result<(), String> {
 ///
 /// # Errors
 /// The text of the error, with its code.
-pub(crate) fn load(limits: &ScriptLimits, digest: &str, code: &Bytes) -> Result<Vec<Function>, String> {
+pub(crate) fn load(limits: &ScriptLimits, digest: &str, code: &[u8]) -> Result<Vec<Function>, String> {
     with_engine(|engine| engine.load(digest, code, limits))
 }
 

@@ -25,7 +25,7 @@ impl Commands for Echo {
 fn eval_within(time: Duration, text: &str) -> Reply {
     begin_program();
     let digest = digest(text.as_bytes());
-    let text = Bytes::from(text.to_owned());
+    let text = bytes::Bytes::from(text.to_owned());
     let code = Code::Script { digest: &digest, text: &text };
     let limits = ScriptLimits {
         clock: Clock::new(Instant::now, Duration::default),
@@ -227,7 +227,7 @@ fn memory_may_end_at_any_allocation_between_rust_and_lua() {
     let mut runner = Runner::new(gateway, &lua.globals(), &describe).unwrap();
     let body = lua.load("return function() return call(KEYS[1], ARGV[1]) end").eval().unwrap();
     let job = Job { body: &body, is_function: false, keys: &[b"key"], arguments: &[b"", b"argument"] };
-    let text = Bytes::from(b"text".to_vec());
+    let text = bytes::Bytes::from(b"text".to_vec());
     let parts = vec![
         Reply::OK,
         Reply::Double("1.5".into()),

@@ -104,7 +104,7 @@ impl Collection {
     }
 
     /// See [`Value::memory_bytes`](super::Value::memory_bytes).
-    pub(super) fn memory_bytes(&self) -> Option<usize> {
+    pub(crate) fn memory_bytes(&self) -> Option<usize> {
         match &self.form {
             Form::Packed(packed) => packed.memory_bytes(),
             Form::Large(large) => Some(large.memory_bytes()),
@@ -227,7 +227,7 @@ impl Collection {
     pub(crate) fn next_expiry(&self) -> u64 {
         match &self.form {
             Form::Packed(packed) => packed.next_expiry(),
-            Form::Large(large) => large.expiring().next().map_or(0, |(deadline, _)| deadline),
+            Form::Large(large) => large.next_expiry(),
         }
     }
 }

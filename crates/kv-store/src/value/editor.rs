@@ -45,7 +45,9 @@ impl Editor {
         };
         self.longest = self.longest.max(longest);
         // Most commands then allocate once.
-        self.edits.reserve(longest + 32);
+        if self.edits.capacity() == 0 {
+            self.edits = Vec::with_capacity(longest + 64);
+        }
         edit.put(&mut self.edits);
     }
 

@@ -159,6 +159,14 @@ impl Large {
             .map(|(key, value)| ((record::ordinal_of(key) >> 32) as u32, (&key[HASH_BYTES..], value)))
     }
 
+    #[inline]
+    pub(super) fn next_expiry(&self) -> u64 {
+        if self.kind != Kind::Hash || self.ordered.len() == 0 {
+            return 0;
+        }
+        self.expiring().next().map_or(0, |(deadline, _)| deadline)
+    }
+
     /// The fields of a hash that expire, each after its deadline, the first one first.
     pub(super) fn expiring(&self) -> impl Iterator<Item = (u64, &[u8])> {
         let ranks = 0..if self.kind == Kind::Hash { self.ordered.len() } else { 0 };

@@ -93,6 +93,7 @@ impl Value {
     }
 
     /// The first deadline of a field; 0 if none has one.
+    #[inline]
     pub(crate) fn next_expiry(&self) -> u64 {
         match self {
             Value::String(_) => 0,

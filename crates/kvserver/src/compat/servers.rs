@@ -52,7 +52,8 @@ struct Adapter(Arc<dyn Backend>);
 
 impl NodeApi for Adapter {
     fn run(&self, programs: &[Program], options: RequestOptions, _: Port) -> Vec<Answer<Program>> {
-        convert(self.0.run(programs, options.deadline, options.reply_bytes, options.read_mode))
+        let programs: Vec<Program> = programs.iter().map(Program::to_public).collect();
+        convert(self.0.run(&programs, options.deadline, options.reply_bytes, options.read_mode))
     }
 
     fn execute(&self, batch: &[Request], options: RequestOptions) -> Vec<Answer<Request>> {

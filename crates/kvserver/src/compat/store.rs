@@ -154,7 +154,7 @@ pub struct Pin(keyspace::Pin);
 
 impl Pin {
     /// A pin of the same state at a later revision, which must have been published. Every revision
-    /// since a pin of [`View::pin`] can be read. A large collection may be missing at one that was
+    /// since a pin of [`View::pin`] can be read. A collection may be older at one that was
     /// published only together with later ones.
     pub fn later(&self, revision: u64) -> Pin {
         Pin(self.0.later(revision))
@@ -195,7 +195,14 @@ impl StateMachine for KvMachine {
     }
 
     fn try_apply(&mut self, id: EntryId, command: Bytes) -> io::Result<Outcome> {
-        self.0.try_apply(id, command)
+        let outcome = self.0.try_apply(id, command);
+        // `summary` and `frozen` may follow at once.
+        self.0.store_entries();
+        outcome
+    }
+
+    fn rest_of_group(&self) -> usize {
+        self.0.rest_of_group()
     }
 
     fn look_ahead(&mut self, entries: &[Entry]) {

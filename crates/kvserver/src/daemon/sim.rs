@@ -110,11 +110,12 @@ impl Model {
         let index = summary.applied_index + 1;
         let mut pending = Pending::default();
         let mut entry = Vec::new();
-        let write_batch = WriteBatch::for_reads(&pin, &summary.databases, date_ms, Bounds::WIDEST);
+        let write_batch = WriteBatch::for_reads(&pin, &summary, date_ms, Bounds::WIDEST);
         let mut write_batch = write_batch.for_writes(&mut pending, &mut entry, summary.time);
         write_batch.begin(index);
         write_batch.log_time();
-        let replies = commands.iter().map(|words| redis::execute(&mut write_batch, words)).collect();
+        let replies =
+            commands.iter().map(|words| redis::execute(&mut write_batch, &redis::borrow(words))).collect();
         write_batch.seal();
         drop(write_batch);
         if !entry.is_empty() {

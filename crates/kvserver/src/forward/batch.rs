@@ -113,6 +113,7 @@ impl Routed for Program {
 
     const FROM_RECEIPTS: Option<FromReceipts<Program>> = Some(|answers| answers);
 
+    #[inline]
     fn check(&self, limits: &Limits) -> Result<(), Error> {
         if let Program::Choice(choice) = self {
             check_choice(choice)?;

@@ -36,7 +36,9 @@ impl Clients {
 
     /// Whether a client has closed its connection while its batch has waited, from `since` on.
     pub(crate) fn has_left(&self, client: u64, since: Instant) -> bool {
-        if time::now() < since + SHORT_DELAY + self.group.round_trip() * 6 {
+        let now = time::now();
+        let short = since + SHORT_DELAY;
+        if now < short || now < short + self.group.round_trip() * 6 {
             return false;
         }
         let stream = self.sockets.lock(|all| all.get(&client).map(Stream::share));

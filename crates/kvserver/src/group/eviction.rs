@@ -130,7 +130,7 @@ impl Pool {
                 return Evicted { keys, is_cut_short: false };
             };
             let has_expired = write_batch.notifies(b'e') && write_batch.get_from(database, &key).is_none();
-            write_batch.apply(Effect::Remove { database, key: key.clone() });
+            write_batch.apply(Effect::Remove { database, key: &key });
             if !has_expired {
                 write_batch.within(database, |write_batch| write_batch.notify(b'e', "evicted", &key));
             }
@@ -178,8 +178,8 @@ impl<'a> Population<'a> {
             }
             let pending = write_batch.unstored(number);
             let pending =
-                pending.filter(|(_, item)| item.is_some_and(|it| it.deadline != 0 || !policy.needs_ttl));
-            population.listed.extend(pending.map(|(key, _)| (number, key.clone())));
+                pending.filter(|it| it.footprint().is_some_and(|it| it.has_ttl || !policy.needs_ttl));
+            population.listed.extend(pending.map(|it| (number, Bytes::copy_from_slice(it.key()))));
         }
         population
     }
@@ -198,8 +198,7 @@ impl<'a> Population<'a> {
             index -= keys;
         }
         let (number, key) = self.listed.get(index)?;
-        // The pool must not keep the request in memory that the key is a part of.
-        self.policy.rate(write_batch, *number, Bytes::copy_from_slice(key))
+        self.policy.rate(write_batch, *number, key.clone())
     }
 
     /// Finds a key that may be evicted, however rare they are. It lists enough of them for one

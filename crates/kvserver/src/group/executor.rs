@@ -5,7 +5,7 @@
 //! [`Pending`]. Batches that build on each other are a pipeline. The log takes a pipeline's entries
 //! only at the indices that the executor has assumed. If it refuses one, it refuses the rest, and a
 //! new pipeline begins on the applied state.
-//!
+//! Apply stores the changes that the executor has made, once their entries are committed.
 //! When the pending entries have allocated their share of the budget, the executor waits for apply.
 
 mod replier;
@@ -22,12 +22,13 @@ use fiber_runtime::sync::channel::{self, RecvTimeoutError, Sender};
 use fiber_runtime::{offload, time};
 use kv_protocol::command::effect::Effect;
 use kv_protocol::command::events::{EVENTS_SETTING, Events};
+use kv_protocol::command::program::MAX_PROGRAMS;
 use kv_protocol::command::since::{EFFECTS_SINCE, KEPT_REPLIES_SINCE, TYPES_SINCE};
 use kv_protocol::command::stop::Stop;
 use kv_protocol::command::{Error, Origin, Program, Refusal};
 use kv_store::budget::{Budget, Charge, Part};
 use kv_store::keyspace::write_batch::MAX_WORK;
-use kv_store::keyspace::{Bounds, Pending, SubscriberCounts, Usage, WriteBatch};
+use kv_store::keyspace::{Bounds, ChangeSet, Pending, Store, SubscriberCounts, Usage, WriteBatch};
 use kv_store::machine::KvMachine;
 use kv_store::tunable::Tunable;
 use kv_store::{legacy, redis};
@@ -51,7 +52,8 @@ const BATCH_JOBS: Tunable = Tunable::new(1024, &[1024, 2]);
 /// A batch ends when its entries have so many bytes.
 const BATCH_BYTES: usize = 256 << 10;
 
-/// A batch also ends after this time: all its commands have the time of its beginning.
+/// A batch also ends after this time: all its commands have the time of its beginning. The clock
+/// is read only after scripts or much work.
 const BATCH_TIME: Duration = Duration::from_millis(2);
 
 /// Pause between two looks whether entries are applied.
@@ -62,6 +64,9 @@ const IDLE: Duration = Duration::from_millis(200);
 
 /// The next blocked client is served if the log has room for so many bytes.
 const SERVING_BYTES: usize = 1 << 20;
+
+/// Entries of up to so many bytes share one allocation.
+const SHORT_BYTES: usize = 512;
 
 type Jobs = VecDeque<Box<dyn Task>>;
 
@@ -84,6 +89,8 @@ struct Executor<'a> {
     room: Room,
     /// Memory for the entry that is being made.
     entry: Vec<u8>,
+    /// Memory for [`Output::shared`].
+    shared: Vec<u8>,
     /// Those of all nodes.
     blocked_clients: BlockedClients,
     subscriber_counts: SubscriberCounts,
@@ -104,6 +111,7 @@ pub(super) fn run(group: &Group) {
         pipelines: 0,
         room: Room::default(),
         entry: Vec::new(),
+        shared: Vec::new(),
         blocked_clients: BlockedClients::default(),
         subscriber_counts: SubscriberCounts::default(),
         epoch: None,
@@ -182,46 +190,51 @@ impl Executor<'_> {
             let entry_bytes = group.replica().config().max_command_bytes;
             let needs_lua = jobs.iter().any(|job| job.head().needs_lua);
             let Pipeline { number, appender, pending, time, is_speculative } = &mut pipeline;
-            let mut execute =
-                || {
-                    let write_batch = WriteBatch::for_reads(&pin, &summary.databases, now, bounds)
-                        .for_writes(pending, &mut self.entry, *time);
-                    let mut write_batch = write_batch
-                        .with_subscriber_counts(subscriber_counts)
-                        .with_usage(group.usage.get())
-                        .with_budget(&group.store.budget);
-                    write_batch.obey(|| group.permits.present());
-                    let output = Output {
-                        appender,
-                        batches: &self.batches,
-                        pipeline: *number,
-                        jobs: Vec::new(),
-                        entries: Vec::new(),
-                        shared: Vec::new(),
-                        bytes: 0,
-                        budget: &group.store.budget,
-                        allocated: 0,
-                    };
-                    let full_disk = full_disk.as_deref();
-                    JobBatch {
-                        write_batch,
-                        output,
-                        group,
-                        blocked_clients,
-                        room: &mut self.room,
-                        version,
-                        full_disk,
-                        entry_bytes,
-                        time,
-                        is_speculative,
-                    }
-                    .run(jobs);
+            let mut execute = || {
+                let write_batch = WriteBatch::for_reads(&pin, &summary, now, bounds).for_writes(
+                    pending,
+                    &mut self.entry,
+                    *time,
+                );
+                let mut write_batch = write_batch.with_subscriber_counts(subscriber_counts);
+                write_batch.set_usage(group.usage.get());
+                write_batch.set_budget(&group.store.budget);
+                write_batch.obey(|| group.permits.present());
+                let output = Output {
+                    appender,
+                    batches: &self.batches,
+                    pipeline: *number,
+                    jobs: Vec::with_capacity(jobs.len()),
+                    entries: Vec::with_capacity(
+                        jobs.iter().map(|job| job.head().operations).sum::<usize>().min(MAX_PROGRAMS),
+                    ),
+                    long: VecDeque::new(),
+                    shared: &mut self.shared,
+                    bytes: 0,
+                    store: &group.store,
+                    allocated: 0,
                 };
+                let full_disk = full_disk.as_deref();
+                JobBatch {
+                    write_batch,
+                    output,
+                    group,
+                    blocked_clients,
+                    room: &mut self.room,
+                    version,
+                    full_disk,
+                    entry_bytes,
+                    time,
+                    is_speculative,
+                }
+                .run(jobs);
+            };
             if needs_lua { offload(execute) } else { execute() }
         });
         group.blocked_clients.lock(|counts| *counts = self.blocked_clients.counts());
         self.entry.clear();
         self.entry.shrink_to(BATCH_BYTES);
+        self.shared.shrink_to(BATCH_BYTES);
         assert_eq!(pipeline.number, self.pipelines, "only the newest pipeline goes on");
         self.pipeline = Some(pipeline);
         result
@@ -326,30 +339,38 @@ impl JobBatch<'_> {
         let end = time::now() + BATCH_TIME;
         while let Some(mut job) = jobs.pop_front() {
             let head = job.head();
+            let needs_lua = head.needs_lua;
             let is_awaited = head.take();
             if is_awaited {
                 // A script may take long, and the spans of a trace belong to one job.
                 let trace = head.trace.clone();
                 if head.needs_lua || trace.is_some() {
-                    self.output.flush();
+                    self.flush();
                 }
                 // The log may have had no room for some.
                 self.serve_clients(0);
                 job.run(&mut self);
                 self.output.jobs.push(job);
                 if let Some(trace) = trace {
-                    trace.in_scope(|| self.output.flush());
+                    trace.in_scope(|| self.flush());
                 }
             }
             let goes_on = |next: &Head| self.takes(next.is_opaque) && self.output.has_room(next);
             if self.output.bytes >= BATCH_BYTES
-                || time::now() >= end
+                || ((needs_lua || self.write_batch.has_taken_turn()) && time::now() >= end)
                 || !jobs.front().is_some_and(|next| goes_on(next.head()))
             {
                 break;
             }
         }
-        self.output.flush();
+        self.flush();
+    }
+
+    /// Queues the entries and the jobs so far.
+    fn flush(&mut self) {
+        // With older members the log has commands, which this node executes as they do.
+        let changes = self.write_batch.close().filter(|_| self.version >= EFFECTS_SINCE);
+        self.output.flush(changes);
     }
 
     /// Whether an operation may see the pending changes, overtakes no blocked client, and need not
@@ -445,8 +466,7 @@ impl JobBatch<'_> {
             self.blocked_clients.note_changes(&self.write_batch, only_consumes());
         }
         self.write_batch.last_slot().into_iter().for_each(|slot| self.group.load.note(slot));
-        self.output.allocated += self.write_batch.changes().allocated;
-        self.write_batch.seal();
+        self.output.allocated += self.write_batch.seal();
         *self.time = self.write_batch.time();
         position
     }
@@ -481,6 +501,7 @@ impl JobBatch<'_> {
         let texts = context.texts;
         // If clients are ready, the log has had no room to serve them.
         if self.blocked_clients.has_waiters()
+            && self.blocked_clients.has_offers()
             && !self.blocked_clients.has_ready()
             && write_batch.stopped().is_none()
             && self.blocked_clients.claim_discarded(write_batch, operation.commands())
@@ -497,7 +518,7 @@ impl JobBatch<'_> {
             answer = refusal;
             write_batch.undo();
         }
-        if self.full_disk.is_none() {
+        if self.full_disk.is_none() && !texts.is_empty() {
             // The client counts on them whatever has become of its script.
             redis::keep_scripts(write_batch, &texts);
         }
@@ -505,10 +526,10 @@ impl JobBatch<'_> {
         if (request_id != 0 || author != 0) && self.version >= EFFECTS_SINCE && write_batch.entry().is_some()
         {
             if request_id != 0 {
-                write_batch.annotate(&Effect::Receipt { request_id, answers: T::receipt(unlogged, &answer) });
+                write_batch.annotate(Effect::Receipt { request_id, answers: &T::receipt(unlogged, &answer) });
             }
             if author != 0 {
-                write_batch.annotate(&Effect::Author(author));
+                write_batch.annotate(Effect::Author(author));
             }
         }
         let mut old_entry = None;
@@ -525,7 +546,7 @@ impl JobBatch<'_> {
                     write_batch.bounds().value_bytes,
                     command,
                 )),
-                None if write_batch.changes().remembered.is_some() => return Ok((answer, Appended::Nothing)),
+                None if write_batch.remembers() => return Ok((answer, Appended::Nothing)),
                 None => match legacy::effects_entry(self.version, write_batch.time(), entry) {
                     Ok(entry) => Some(entry),
                     Err(stop) => return Ok((operation.stopped(stop), Appended::Nothing)),
@@ -555,11 +576,12 @@ struct Output<'a> {
     batches: &'a Sender<Executed>,
     pipeline: u64,
     jobs: Vec<Box<dyn Task>>,
-    /// A long entry, or the length of a short one in `shared`.
-    entries: Vec<Result<Bytes, usize>>,
-    shared: Vec<u8>,
+    /// The lengths of the entries. Short ones are in `shared`, and the others in `long`.
+    entries: Vec<usize>,
+    long: VecDeque<Bytes>,
+    shared: &'a mut Vec<u8>,
     bytes: usize,
-    budget: &'a Arc<Budget>,
+    store: &'a Store,
     /// What the write batches of the entries have allocated.
     allocated: usize,
 }
@@ -577,39 +599,45 @@ impl Output<'_> {
         self.appender.has_room(self.entries.len() + entries, self.bytes + bytes)
     }
 
-    /// Adds an entry, and returns its position. Short entries share one allocation.
+    /// Adds an entry, and returns its position.
     fn push(&mut self, entry: &[u8]) -> usize {
-        const SHORT_BYTES: usize = 512;
         self.bytes += entry.len();
-        self.entries.push(if entry.len() > SHORT_BYTES {
-            Ok(Bytes::copy_from_slice(entry))
+        self.entries.push(entry.len());
+        if entry.len() > SHORT_BYTES {
+            self.long.push_back(Bytes::copy_from_slice(entry));
         } else {
             self.shared.extend_from_slice(entry);
-            Err(entry.len())
-        });
+        }
         self.entries.len() - 1
     }
 
-    /// Queues the entries for the log, and the jobs for their answers.
-    fn flush(&mut self) {
+    /// Queues the entries for the log, their changes for apply, and the jobs for their answers.
+    fn flush(&mut self, changes: Option<Arc<ChangeSet>>) {
         let Some(deadline) = self.jobs.iter().map(|job| job.head().deadline).max() else {
             assert!(self.entries.is_empty(), "{} entries have no job", self.entries.len());
             return;
         };
         // Exactly as long as it must be, because the log keeps it.
-        let mut shared = Bytes::copy_from_slice(&self.shared);
-        let entries: Vec<Bytes> = self
-            .entries
-            .drain(..)
-            .map(|entry| entry.unwrap_or_else(|length| shared.split_to(length)))
-            .collect();
+        let mut shared = Bytes::copy_from_slice(self.shared);
+        let mut entries = Vec::with_capacity(self.entries.len());
+        for length in self.entries.drain(..) {
+            entries.push(if length > SHORT_BYTES {
+                self.long.pop_front().expect("it was pushed")
+            } else {
+                shared.split_to(length)
+            });
+        }
         assert!(shared.is_empty(), "{} bytes belong to no entry", shared.len());
         self.shared.clear();
         self.bytes = 0;
+        if let Some(changes) = changes {
+            self.store.offers.offer(changes, &entries);
+        }
         let appending = (!entries.is_empty()).then(|| self.appender.append(entries, deadline));
         let jobs = std::mem::take(&mut self.jobs);
         let term = self.appender.next().term;
-        let write_batches = self.budget.charge(Part::WriteBatches).of(std::mem::take(&mut self.allocated));
+        let write_batches =
+            self.store.budget.charge(Part::WriteBatches).of(std::mem::take(&mut self.allocated));
         // Without a replier the node stops, and the clients learn that.
         let _ = self.batches.send(Executed { jobs, appending, write_batches, pipeline: self.pipeline, term });
     }

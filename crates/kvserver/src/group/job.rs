@@ -150,6 +150,8 @@ impl<T: Operation> Task for Job<T> {
             Err(JobError::Final(Error::OutcomeUnknown { .. })) if !self.has_entries => Err(JobError::Again),
             Err(failure) => Err(failure),
         };
+        // Its connection uses their memory again.
+        drop(self.operations);
         // The client may have given up.
         let _ = self.reply.send(finished);
     }

@@ -9,7 +9,8 @@ use kv_protocol::command::reply::Types;
 use kv_protocol::command::stop::{OUT_OF_MEMORY, Stop};
 use kv_protocol::command::{Call, Command, Error, Outcome, Program, Refusal, Reply};
 use kv_store::keyspace::WriteBatch;
-use kv_store::redis::{self, Needs, Route};
+use kv_store::redis::blocking::only_consumes;
+use kv_store::redis::{self, AsWords, Needs, Route};
 use kv_store::tunable::Tunable;
 use raft_core::core::NodeId;
 
@@ -56,10 +57,9 @@ pub(crate) trait Operation: Clone + Send + Sync + 'static {
         &[]
     }
 
-    /// See [`only_consumes`](redis::blocking::only_consumes).
+    /// See [`only_consumes`].
     fn only_consumes(&self) -> bool {
-        let commands = self.commands();
-        !commands.is_empty() && commands.iter().all(|call| redis::blocking::only_consumes(&call.words))
+        false
     }
 
     /// Where a sharded cluster executes it.
@@ -125,8 +125,9 @@ pub(crate) trait Operation: Clone + Send + Sync + 'static {
 impl Operation for Program {
     type Output = Reply;
 
+    #[inline]
     fn needs(&self) -> Needs {
-        redis::needs(self.calls())
+        Needs::of_program(self)
     }
 
     fn payload_bytes(&self) -> usize {
@@ -157,6 +158,13 @@ impl Operation for Program {
         self.calls()
     }
 
+    fn only_consumes(&self) -> bool {
+        if let Program::Received(received) = self {
+            return only_consumes(&[received.word(0)]);
+        }
+        !self.calls().is_empty() && self.calls().iter().all(|call| only_consumes(&call.words))
+    }
+
     fn route(&self) -> Route {
         Route::of(self, true)
     }
@@ -168,14 +176,14 @@ impl Operation for Program {
         #[deny(clippy::wildcard_enum_match_arm)]
         let error = match self {
             Program::Limited { program, .. } => return program.stopped(stop),
-            Program::Single(call) if stop == Stop::Late && begins_with(call, &["function"], "load") => {
+            _ if stop == Stop::Late && is_one_of(self, &["function|load"]) => {
                 "ERR FUNCTION LOAD timeout: it took longer than request_timeout_ms".to_owned()
             }
-            Program::Single(_) if self.needs().lua => stop.error("script"),
+            Program::Single(_) | Program::Received(_) if self.needs().lua => stop.error("script"),
             _ if stop == Stop::Memory => {
                 return Err(Error::OutOfMemory { message: OUT_OF_MEMORY.to_owned() });
             }
-            Program::Single(_) => stop.error("command"),
+            Program::Single(_) | Program::Received(_) => stop.error("command"),
             Program::Choice(_) => stop.error("transaction"),
             Program::Transaction { .. } => stop.transaction_error(),
             _ => kv_protocol::unknown_variant(),
@@ -228,22 +236,25 @@ impl Operation for Program {
     }
 
     fn prefetch(write_batch: &WriteBatch<'_>, batch: &[Program]) {
-        // The first argument of most commands is their key, and most batches use one database.
-        let calls = batch.iter().flat_map(Program::calls);
-        write_batch.prefetch(
-            calls.clone().next().map_or(0, |call| call.database),
-            calls.filter_map(|call| call.words.get(1)),
-        );
+        write_batch.prefetch(batch);
     }
 }
 
+#[inline]
 fn is_kill(program: &Program) -> bool {
-    matches!(program, Program::Single(call) if call.words.len() == 2 && begins_with(call, &["script", "function"], "kill"))
+    program.needs().lua && is_one_of(program, &["script|kill", "function|kill"])
 }
 
-fn begins_with(call: &Call, commands: &[&str], subcommand: &str) -> bool {
-    let is = |word: &Bytes, text: &str| word.eq_ignore_ascii_case(text.as_bytes());
-    matches!(&call.words[..], [first, second, ..] if is(second, subcommand) && commands.iter().any(|name| is(first, name)))
+/// Whether a program is one valid request for one of these rows.
+#[inline]
+fn is_one_of(program: &Program, names: &[&str]) -> bool {
+    match program {
+        Program::Received(received) => names.contains(&received.signature().name),
+        Program::Single(Call { words, .. }) => {
+            redis::find(&&words[..]).is_some_and(|row| names.contains(&row.name) && row.fits(words.len()))
+        }
+        _ => false,
+    }
 }
 
 /// What the leader writes for itself.

@@ -82,9 +82,9 @@ impl Group {
         options: RequestOptions,
     ) -> Option<Vec<Answer<Program>>> {
         let (pin, summary) = self.store.view().pin_with_summary();
-        let mut write_batch = WriteBatch::for_reads(&pin, &summary.databases, now, self.config.bounds)
-            .with_usage(self.usage.get())
-            .with_budget(&self.store.budget);
+        let mut write_batch = WriteBatch::for_reads(&pin, &summary, now, self.config.bounds);
+        write_batch.set_usage(self.usage.get());
+        write_batch.set_budget(&self.store.budget);
         write_batch.obey(|| self.permits.present());
         let answers = execute(&mut write_batch, context, batch, &self.store.budget, options.reply_bytes);
         (!write_batch.needs_time()).then_some(answers)
@@ -170,7 +170,7 @@ fn execute(
     budget: &Arc<Budget>,
     reply_bytes: usize,
 ) -> Vec<Answer<Program>> {
-    Program::prefetch(write_batch, batch);
+    write_batch.prefetch(batch);
     let mut answers = Vec::with_capacity(batch.len());
     let mut bytes = 0;
     // The memory of the answers so far: other fibers may run during the next program.

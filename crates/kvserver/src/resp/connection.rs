@@ -14,6 +14,8 @@ mod failure;
 
 mod memory;
 
+mod plan;
+mod replies;
 mod send;
 
 mod subscribe;
@@ -72,6 +74,8 @@ pub(super) fn serve(server: &Arc<ServerState>, stream: &Stream, connection: &Con
         },
         buffer: BytesMut::new(),
         read_bytes: MIN_READ,
+        short_read: Vec::new(),
+        spare: plan::Planned::default(),
         partial: None,
         output: Output::new(),
         first_error: None,
@@ -103,6 +107,9 @@ struct Serving<'a> {
     decoder: Decoder,
     buffer: BytesMut,
     read_bytes: usize,
+    /// The memory of a read of [`MIN_READ`] bytes, and that of the last plan.
+    short_read: Vec<u8>,
+    spare: plan::Planned,
     /// When the request that is not complete began, and how many bytes of it have arrived.
     partial: Option<(Instant, usize)>,
     output: Output,
@@ -186,10 +193,15 @@ impl Serving<'_> {
                 self.send()?;
                 return self.end_after_replies();
             }
-            if batch.is_empty() {
+            let is_waiting = batch.is_empty() || self.buffer.is_empty();
+            if !batch.is_empty() {
+                self.forget(&mut batch);
+            }
+            if is_waiting && !self.memory.account.is_evicted() {
                 self.read()?;
             } else {
-                self.forget(&mut batch);
+                // Reads of a single node wait for nothing.
+                fiber_runtime::yield_now();
             }
         }
     }
@@ -241,8 +253,15 @@ impl Serving<'_> {
             Some(since + config.partial_timeout + config.at_lowest_rate(bytes))
         };
         self.stream.set_read_deadline(deadline);
-        // A read into a `Vec` needs no zeros there first. An unshared buffer keeps its memory.
-        let mut buffer = Vec::from(std::mem::take(&mut self.buffer));
+        // A read into a `Vec` needs no zeros there first. An unshared buffer keeps its memory when
+        // it becomes one, but for a short read that costs more than a copy.
+        let is_short =
+            self.buffer.is_empty() && self.read_bytes == MIN_READ && self.buffer.capacity() <= MIN_READ;
+        let mut buffer = if is_short {
+            std::mem::take(&mut self.short_read)
+        } else {
+            Vec::from(std::mem::take(&mut self.buffer))
+        };
         let before = buffer.len();
         let mut room = self.read_bytes;
         let announced = self.decoder.announced(before);
@@ -268,7 +287,13 @@ impl Serving<'_> {
         if let Some((_, bytes)) = &mut self.partial {
             *bytes += buffer.len() - before;
         }
-        self.buffer = Bytes::from(buffer).into();
+        if is_short && buffer.capacity() <= MIN_READ {
+            self.buffer.extend_from_slice(&buffer);
+            buffer.clear();
+            self.short_read = buffer;
+        } else {
+            self.buffer = Bytes::from(buffer).into();
+        }
         Ok(())
     }
 

@@ -21,13 +21,15 @@
 //! [`Limits`] first, and the buffer grows with the bytes that came.
 
 use std::ops::Range;
+use std::sync::Arc;
 
 use bytes::{Bytes, BytesMut};
-use kv_protocol::command::CommandError;
 use kv_protocol::command::inline::split_words;
 use kv_protocol::command::program::is_payload;
+use kv_protocol::command::received::{Input, Received};
 use kv_protocol::command::write::MAX_VALUE_BYTES;
-use kv_store::redis::AsWords;
+use kv_protocol::command::{CommandError, Program};
+use kv_store::redis::{AsWords, Spec};
 
 /// What one client may send.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -106,8 +108,8 @@ pub enum ProtocolError {
 /// for, and then only a reference count goes up.
 #[derive(Debug, Default)]
 pub struct Batch {
-    input: Bytes,
-    spans: Vec<Range<usize>>,
+    /// Shared with the [`Received`] commands that are being executed.
+    input: Arc<Input>,
     /// An empty range stands for a request that was not kept.
     requests: Vec<Range<usize>>,
     /// Why requests were not kept, by their index.
@@ -131,8 +133,21 @@ impl Batch {
     }
 
     /// Request `index`. Panics when there is none.
+    #[inline]
     pub(super) fn request(&self, index: usize) -> Arguments<'_> {
-        Arguments { input: &self.input, spans: &self.spans[self.requests[index].clone()] }
+        Arguments { input: &self.input.bytes, spans: &self.input.spans[self.requests[index].clone()] }
+    }
+
+    /// Request `index` for the node. It was checked against its row.
+    #[inline(always)]
+    pub(super) fn program(&self, index: usize, spec: &Spec, database: u8) -> Program {
+        Program::Received(Received::new(
+            &self.input,
+            self.requests[index].clone(),
+            database,
+            spec.id,
+            spec.begins_with_key(),
+        ))
     }
 
     /// Why request `index` was not kept, if it was not.
@@ -142,24 +157,33 @@ impl Batch {
 
     /// How many bytes the requests took on the wire.
     pub fn input_bytes(&self) -> usize {
-        self.input.len()
+        self.input.bytes.len()
     }
 
     /// The memory of the requests while they are executed.
     pub(super) fn memory_bytes(&self) -> usize {
-        self.input.len() + self.spans.len() * (size_of::<Range<usize>>() + size_of::<Bytes>())
+        self.input_bytes() + self.input.spans.len() * (size_of::<Range<usize>>() + size_of::<Bytes>())
     }
 
     /// Forgets the requests and lets go of the memory they arrived in.
     pub fn clear(&mut self) {
-        self.input = Bytes::new();
+        if self.input.bytes.is_empty() {
+            return;
+        }
         self.requests.clear();
         self.refusals.clear();
         // One pipeline of huge requests must not hold its bookkeeping for the life of the
         // connection.
-        self.spans.clear();
-        self.spans.shrink_to(4096);
         self.requests.shrink_to(1024);
+        match Arc::get_mut(&mut self.input) {
+            Some(Input { bytes, spans }) => {
+                *bytes = Bytes::new();
+                spans.clear();
+                spans.shrink_to(4096);
+            }
+            // A job that has timed out still has it.
+            None => self.input = Arc::default(),
+        }
     }
 }
 
@@ -196,6 +220,11 @@ impl<'a> Arguments<'a> {
     /// Word `index` for keeping: shares the memory the request arrived in.
     pub fn bytes(&self, index: usize) -> Bytes {
         self.input.slice(self.spans[index].clone())
+    }
+
+    /// The words as the function of a command takes them.
+    pub(super) fn borrowed(&self) -> Vec<&'a [u8]> {
+        self.tail(0).collect()
     }
 
     /// A copy that lasts longer than the batch, without the rest of it.
@@ -303,19 +332,33 @@ impl Decoder {
     /// their answers before the connection ends.
     pub fn decode(&mut self, buffer: &mut BytesMut, batch: &mut Batch) -> Result<(), ProtocolError> {
         batch.clear();
+        if buffer.is_empty() {
+            return Ok(());
+        }
+        let input = Arc::get_mut(&mut batch.input).expect("an empty batch shares nothing");
         let mut start = 0; // of the request in progress
         let mut outcome = Ok(());
-        while batch.requests.len() < self.limits.batch_requests {
+        while batch.requests.len() < self.limits.batch_requests && start < buffer.len() {
+            let first = input.spans.len();
+            if let State::Start = self.state
+                && let Some(end) = short_request(buffer, start, &self.kept, &mut input.spans)
+            {
+                batch.requests.push(first..input.spans.len());
+                self.cursor = end;
+                start = end;
+                continue;
+            }
+            input.spans.truncate(first);
             match self.request(buffer, start) {
                 Ok(true) => {
                     start = self.cursor;
-                    let first = batch.spans.len();
+
                     if let Some(error) = self.refusal.take() {
                         batch.refusals.push((batch.requests.len(), error));
                         batch.requests.push(first..first);
                     } else if !self.spans.is_empty() {
-                        batch.spans.append(&mut self.spans);
-                        batch.requests.push(first..batch.spans.len());
+                        input.spans.append(&mut self.spans);
+                        batch.requests.push(first..input.spans.len());
                     }
                 }
                 Ok(false) => {
@@ -333,7 +376,7 @@ impl Decoder {
         }
         // A buffer with one owner grows without being copied each time.
         if start > 0 {
-            batch.input = buffer.split_to(start).freeze();
+            input.bytes = buffer.split_to(start).freeze();
         }
         self.rebase(start);
         outcome
@@ -489,6 +532,45 @@ impl Decoder {
                 }
             }
         }
+    }
+}
+
+/// Adds the words of a complete array of short bulks within `limits`, and returns its end. That is
+/// nearly every request. `None` leaves it to [`Decoder::request`], which can resume and refuse.
+#[inline]
+fn short_request(
+    buffer: &[u8],
+    start: usize,
+    limits: &Limits,
+    spans: &mut Vec<Range<usize>>,
+) -> Option<usize> {
+    let (count, mut rest) = short_header(b'*', &buffer[start..])?;
+    let mut longest = 0;
+    for _ in 0..count {
+        let (length, word) = short_header(b'$', rest)?;
+        rest = word.get(length..)?.strip_prefix(b"\r\n")?;
+        let offset = buffer.len() - word.len();
+        spans.push(offset..offset + length);
+        longest = longest.max(length);
+    }
+    let end = buffer.len() - rest.len();
+    ((1..=limits.arguments).contains(&count)
+        && longest <= limits.bulk_bytes
+        && end - start <= limits.request_bytes)
+        .then_some(end)
+}
+
+/// Reads a line of `kind` with at most three digits. Returns its number and the bytes after it.
+#[inline(always)]
+fn short_header(kind: u8, bytes: &[u8]) -> Option<(usize, &[u8])> {
+    let digit = |byte: u8| byte.is_ascii_digit().then(|| usize::from(byte - b'0'));
+    let ([first, a, b, c, d, e], _) = bytes.split_first_chunk()?;
+    match [*b, *c, *d, *e] {
+        _ if *first != kind => None,
+        [b'\r', b'\n', ..] => Some((digit(*a)?, &bytes[4..])),
+        [b, b'\r', b'\n', _] => Some((10 * digit(*a)? + digit(b)?, &bytes[5..])),
+        [b, c, b'\r', b'\n'] => Some((100 * digit(*a)? + 10 * digit(b)? + digit(c)?, &bytes[6..])),
+        _ => None,
     }
 }
 

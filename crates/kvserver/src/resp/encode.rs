@@ -67,7 +67,7 @@ pub(super) fn known_code(code: &str) -> &'static str {
 ///
 /// # Invariants
 /// - The offsets in `large` never decrease and lie within `buffer`.
-#[derive(Debug, Default)]
+#[derive(Clone, Debug, Default)]
 pub struct Output {
     buffer: Vec<u8>,
     /// Values that were not copied, each with the offset in `buffer` that it goes in front of.
@@ -109,6 +109,7 @@ impl Output {
     }
 
     /// Appends bytes that are encoded already.
+    #[inline]
     pub fn raw(&mut self, bytes: &[u8]) {
         self.buffer.extend_from_slice(bytes);
     }
@@ -169,10 +170,10 @@ impl Output {
 
     /// An integer.
     pub fn integer(&mut self, value: i64) {
-        self.buffer.push(b':');
-        if value < 0 {
-            self.buffer.push(b'-');
+        if let Ok(positive) = usize::try_from(value) {
+            return self.header(b':', positive);
         }
+        self.raw(b":-");
         self.decimal(value.unsigned_abs());
         self.crlf();
     }
@@ -261,6 +262,7 @@ impl Output {
         let is_typed = version == Version::Three;
         #[deny(clippy::wildcard_enum_match_arm)]
         match reply {
+            Reply::Status(text) if text == "OK" => self.ok(),
             Reply::Status(text) => self.simple(text),
             Reply::Error(text) => self.error(text),
             Reply::Line { is_error, text } => {
@@ -365,9 +367,15 @@ impl Output {
     }
 
     fn header(&mut self, kind: u8, length: usize) {
-        self.buffer.push(kind);
-        self.decimal(length as u64);
-        self.crlf();
+        match length {
+            ..10 => self.raw(&[kind, b'0' + length as u8, b'\r', b'\n']),
+            10..100 => self.raw(&[kind, b'0' + length as u8 / 10, b'0' + length as u8 % 10, b'\r', b'\n']),
+            _ => {
+                self.buffer.push(kind);
+                self.decimal(length as u64);
+                self.crlf();
+            }
+        }
     }
 
     fn crlf(&mut self) {

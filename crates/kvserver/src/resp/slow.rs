@@ -11,6 +11,7 @@ use bytes::Bytes;
 use fiber_runtime::sync::Spin;
 
 use super::decode::Arguments;
+use super::encode::Output;
 use crate::date::unix_time;
 
 /// How many words of each are kept, and how many bytes of a word. The defaults of Redis.
@@ -27,7 +28,8 @@ pub(super) struct Entry {
     pub(super) took: Duration,
     /// The name of its row. Unlike the words, it is no data of the client.
     pub(super) command: &'static str,
-    pub(super) words: Vec<Bytes>,
+    /// The array of its words, as the client gets it.
+    pub(super) words: Output,
     pub(super) peer: SocketAddr,
     /// The name that the client has given itself.
     pub(super) name: Bytes,
@@ -41,31 +43,30 @@ pub(super) struct SlowLog {
 }
 
 impl SlowLog {
-    /// Removes the oldest commands beyond `most`.
-    pub(super) fn trim(&self, most: usize) {
-        drop(self.kept.lock(|(_, entries)| entries.split_off(most.min(entries.len()))));
-    }
-
-    /// Keeps a command. Its words from `secret` on are hidden.
+    /// Keeps a command, and at most `most` in all. Its words from `secret` on are hidden. While the
+    /// disk is slow every write comes here, so it takes the memory of the oldest one.
     pub(super) fn note(
         &self,
         (command, words, secret): (&'static str, Arguments<'_>, usize),
         took: Duration,
-        peer: SocketAddr,
-        name: Bytes,
+        (peer, name): (SocketAddr, Bytes),
+        most: usize,
     ) {
         let time = unix_time().as_secs();
-        let shown = if words.len() > WORDS { WORDS - 1 } else { words.len() };
-        let mut kept: Vec<Bytes> = words.tail(0).take(shown).map(cut).collect();
-        kept.iter_mut().skip(secret).for_each(|word| *word = "(redacted)".into());
-        if shown < words.len() {
-            kept.push(format!("... ({} more arguments)", words.len() - shown).into());
-        }
-        let entry = Entry { id: 0, time, took, command, words: kept, peer, name };
         self.kept.lock(|(next, entries)| {
-            entries.push_front(Entry { id: *next, ..entry });
+            let oldest = if entries.len() >= most { entries.pop_back() } else { None };
+            let mut out = oldest.map(|entry| entry.words).unwrap_or_default();
+            out.clear();
+            encode(&mut out, words, secret);
+            entries.push_front(Entry { id: *next, time, took, command, words: out, peer, name });
+            entries.truncate(most);
             *next += 1;
         });
+    }
+
+    /// Removes the oldest commands beyond `most`.
+    pub(super) fn trim(&self, most: usize) {
+        drop(self.kept.lock(|(_, entries)| entries.split_off(most.min(entries.len()))));
     }
 
     /// The newest ones, newest first.
@@ -83,10 +84,17 @@ impl SlowLog {
     }
 }
 
-fn cut(word: &[u8]) -> Bytes {
-    if word.len() <= WORD_BYTES {
-        return Bytes::copy_from_slice(word);
+fn encode(out: &mut Output, words: Arguments<'_>, secret: usize) {
+    let shown = if words.len() > WORDS { WORDS - 1 } else { words.len() };
+    out.array(words.len().min(WORDS));
+    for (index, word) in words.tail(0).take(shown).enumerate() {
+        match word.len().saturating_sub(WORD_BYTES) {
+            _ if index >= secret => out.bulk(b"(redacted)"),
+            0 => out.bulk(word),
+            more => out.bulk(&[&word[..WORD_BYTES], format!("... ({more} more bytes)").as_bytes()].concat()),
+        }
     }
-    let more = format!("... ({} more bytes)", word.len() - WORD_BYTES);
-    [&word[..WORD_BYTES], more.as_bytes()].concat().into()
+    if shown < words.len() {
+        out.bulk(format!("... ({} more arguments)", words.len() - shown).as_bytes());
+    }
 }

@@ -118,8 +118,12 @@ impl Statistics {
                 "acl|setuser" | "config|set" => 3,
                 _ => usize::MAX,
             };
-            self.slow.note((spec.name, words, secret), took, connection.peer, connection.data.name());
-            self.slow.trim(self.settings.get(Setting::SlowEntries) as usize);
+            self.slow.note(
+                (spec.name, words, secret),
+                took,
+                (connection.peer, connection.data.name()),
+                self.settings.get(Setting::SlowEntries) as usize,
+            );
         }
         let took = took.as_millis() as u64;
         if (1..=took).contains(&(self.settings.get(Setting::LatencyThreshold) as u64)) {

@@ -167,7 +167,7 @@ impl<S: StateMachine, D: Disk> Apply<S, D> {
                 self.show(machine);
                 return result;
             }
-            if self.bytes_since - shown_bytes >= BYTES_PER_SHOW {
+            if self.bytes_since - shown_bytes >= BYTES_PER_SHOW && machine.rest_of_group() == 0 {
                 shown_bytes = self.bytes_since;
                 self.show(machine);
             }
@@ -184,7 +184,11 @@ impl<S: StateMachine, D: Disk> Apply<S, D> {
         entries: &mut std::vec::IntoIter<Entry>,
         leader: Option<NodeId>,
     ) -> Result<(), ReplicaError> {
-        let count = ENTRIES_PER_SLICE.min(entries.len());
+        let count = match machine.rest_of_group() {
+            0 => ENTRIES_PER_SLICE,
+            rest => rest.min(ENTRIES_PER_SLICE),
+        }
+        .min(entries.len());
         machine.look_ahead(&entries.as_slice()[..count]);
         for entry in entries.take(count) {
             let size = entry.size() as u64;

@@ -51,6 +51,13 @@ pub trait StateMachine: Send + 'static {
         let _ = entries;
     }
 
+    /// Returns how many further entries belong together with the last applied one. As far as they
+    /// are committed, they are applied before the next call of [`StateMachine::applied`]. It is a
+    /// hint for a state that is cheaper to publish between groups of entries.
+    fn rest_of_group(&self) -> usize {
+        0
+    }
+
     /// Called after each batch and within long ones, before clients get their results: everything
     /// up to `index` is applied, entries that are not commands included. Also called after
     /// [`restore`](StateMachine::restore). Publish or store the changes here.

@@ -66,6 +66,10 @@ impl<M: SimMachine> StateMachine for Watched<M> {
         self.machine.durable_index()
     }
 
+    fn rest_of_group(&self) -> usize {
+        self.machine.rest_of_group()
+    }
+
     fn look_ahead(&mut self, entries: &[crate::core::Entry]) {
         self.machine.look_ahead(entries);
     }

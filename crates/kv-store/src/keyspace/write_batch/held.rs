@@ -18,9 +18,8 @@ pub(super) struct Held<'a> {
 }
 
 impl<'a> WriteBatch<'a> {
-    pub fn with_budget(mut self, budget: &'a Arc<Budget>) -> WriteBatch<'a> {
+    pub fn set_budget(&mut self, budget: &'a Arc<Budget>) {
         self.held.budget = Some(budget);
-        self
     }
 
     pub fn budget(&self) -> Option<&'a Arc<Budget>> {

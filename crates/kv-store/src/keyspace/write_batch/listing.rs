@@ -4,13 +4,13 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Bound;
 
 use bytes::Bytes;
-use kv_protocol::command::KeyPage;
-use kv_protocol::command::Reply;
 use kv_protocol::command::position::position;
 use kv_protocol::command::program::{DATABASES, Rules};
 use kv_protocol::command::read::{KeyPageBuilder, MAX_SCAN_KEYS};
+use kv_protocol::command::{KeyPage, Reply};
 
 use super::{CHANGE_WORK, KEY_WORK, MAX_REPLY_BYTES, Role, WriteBatch};
+use crate::keyspace::change_set::Changed;
 use crate::keyspace::item::Item;
 use crate::keyspace::pending::Pending;
 use crate::keyspace::reserved::{RESERVED, RESERVED_DATABASE, is_hidden};
@@ -21,25 +21,26 @@ use crate::keyspace::reserved::{RESERVED, RESERVED_DATABASE, is_hidden};
 pub(super) struct ByPosition(BTreeSet<(u8, u64, Bytes)>);
 
 impl ByPosition {
-    pub(super) fn insert(&mut self, database: u8, key: &Bytes) {
-        self.0.insert((database, position(key), key.clone()));
+    pub(super) fn insert(&mut self, database: u8, key: &[u8]) {
+        self.0.insert((database, position(key), Bytes::copy_from_slice(key)));
     }
 }
 
 impl WriteBatch<'_> {
     /// The keys of a database that differ from the store, with what they hold, in no order.
-    pub fn unstored(&self, database: u8) -> impl Iterator<Item = (&Bytes, Option<&Item>)> {
-        let pending = if self.changes.has_emptied(database) { None } else { self.pending() };
-        let pending = pending.into_iter().flat_map(move |pending| pending.changes(database));
-        self.changes
-            .keys
-            .of(database)
-            .chain(pending.filter(move |(key, _)| self.changed(database, key).is_none()))
+    pub fn unstored(&self, database: u8) -> impl Iterator<Item = Changed<'_>> {
+        self.pending().into_iter().flat_map(move |pending| pending.changes(database))
     }
 
     /// How many there are in all databases, at most.
     fn unstored_count(&self) -> usize {
-        self.changes.keys.len() + self.pending().map_or(0, Pending::len)
+        self.pending().map_or(0, Pending::len)
+    }
+
+    /// Counts the work of a pass over them. Pending entries may have many versions of one key.
+    fn count_unstored(&self) {
+        let own = self.change_count();
+        self.count_work(own * KEY_WORK + (self.unstored_count() - own) * CHANGE_WORK);
     }
 
     /// The [`RESERVED`] keys of a database.
@@ -50,7 +51,7 @@ impl WriteBatch<'_> {
         let mut found = BTreeMap::new();
         if !self.is_emptied(database) {
             let keys = self.contents.database(database);
-            keys.visit(Bound::Included(&Bytes::from_static(RESERVED)), self.revision, |key, _, string| {
+            keys.visit(Bound::Included(RESERVED), self.revision, |key, _, string| {
                 let is_reserved = key.starts_with(RESERVED);
                 if is_reserved {
                     found.insert(Bytes::copy_from_slice(key), Some(string.datum().item));
@@ -58,22 +59,23 @@ impl WriteBatch<'_> {
                 is_reserved
             });
         }
-        let changed = self.unstored(database).filter(|(key, _)| key.starts_with(RESERVED));
-        found.extend(changed.map(|(key, item)| (key.clone(), item.cloned())));
+        let changed = self.unstored(database).filter(|it| it.key().starts_with(RESERVED));
+        found.extend(changed.map(|it| (Bytes::copy_from_slice(it.key()), it.item())));
         found.into_iter().filter_map(|(key, item)| Some((key, item?))).collect()
     }
 
     /// How many keys the database has, with those that have expired and were not removed yet.
     pub(crate) fn len(&self) -> u64 {
-        self.count_work(self.unstored_count() * KEY_WORK);
+        self.count_unstored();
         let is_emptied = self.is_emptied(self.database);
         let stored = if is_emptied { 0 } else { self.counts[usize::from(self.database)].keys };
         let foreign = if is_emptied { 0 } else { self.foreign_keys() };
-        let own =
-            self.unstored(self.database).filter(|(key, _)| is_hidden(self.database, key) || self.serves(key));
-        let all = own.fold(stored, |count, (key, item)| {
-            let was_there = !is_emptied && self.stored(self.database, key).is_some();
-            count + u64::from(item.is_some()) - u64::from(was_there)
+        let own = self
+            .unstored(self.database)
+            .filter(|it| is_hidden(self.database, it.key()) || self.serves(it.key()));
+        let all = own.fold(stored, |count, change| {
+            let was_there = !is_emptied && self.stored(self.database, change.hashed_key()).is_some();
+            count + u64::from(!change.is_removal()) - u64::from(was_there)
         });
         (all - self.reserved(self.database).len() as u64).saturating_sub(foreign)
     }
@@ -83,30 +85,34 @@ impl WriteBatch<'_> {
     ///
     /// In an old entry all keys with the prefix count, and more than [`MAX_SCAN_KEYS`] are too
     /// many.
-    pub(crate) fn keys(&self, prefix: &Bytes, is_wanted: impl Fn(&Bytes) -> bool) -> Option<Vec<Bytes>> {
+    pub(crate) fn keys(&self, prefix: &[u8], is_wanted: impl Fn(&[u8]) -> bool) -> Option<Vec<Bytes>> {
         let is_too_much = |keys: usize, bytes: usize| match self.is_old() {
             true => keys > MAX_SCAN_KEYS as usize,
             false => bytes > MAX_REPLY_BYTES || self.stopped().is_some(),
         };
-        let is_candidate = |key: &Bytes| key.starts_with(prefix) && (self.is_old() || is_wanted(key));
+        let is_candidate = |key: &[u8]| key.starts_with(prefix) && (self.is_old() || is_wanted(key));
         let mut found = Vec::new();
         let mut bytes = 0;
         if !self.is_emptied(self.database) {
             let keys = self.contents.database(self.database);
-            keys.visit(Bound::Included(prefix), self.revision, |key, _, _| {
-                let key = Bytes::copy_from_slice(key);
-                if is_candidate(&key) {
+            keys.visit_prefix(prefix, self.revision, |key| {
+                if is_candidate(key) {
                     bytes += key.len() + 16;
                     self.hold(Reply::ELEMENT_BYTES + key.len());
-                    found.push(key.clone());
+                    found.push(Bytes::copy_from_slice(key));
+                } else if !key.starts_with(prefix) {
+                    self.take_turn(CHANGE_WORK);
                 } else if !self.is_old() {
                     self.count_work(CHANGE_WORK);
                 }
-                key.starts_with(prefix) && !is_too_much(found.len(), bytes)
+                !is_too_much(found.len(), bytes)
             });
         }
         found.extend(
-            self.unstored(self.database).map(|(key, _)| key).filter(|key| is_candidate(key)).cloned(),
+            self.unstored(self.database)
+                .map(Changed::key)
+                .filter(|key| is_candidate(key))
+                .map(Bytes::copy_from_slice),
         );
         self.count_work(found.len() * KEY_WORK + self.unstored_count() * CHANGE_WORK);
         if is_too_much(found.len(), bytes) {
@@ -149,10 +155,10 @@ impl WriteBatch<'_> {
     /// Returns a page of the keys with positions in `from..to` that exist and are not stored.
     fn added(&self, from: u64, to: u64, limit: u32) -> KeyPage {
         let mut by_position = self.by_position.take().unwrap_or_else(|| {
-            self.count_work(self.unstored_count() * KEY_WORK);
+            self.count_unstored();
             let mut all = ByPosition::default();
             for database in 0..DATABASES {
-                self.unstored(database).for_each(|(key, _)| all.insert(database, key));
+                self.unstored(database).for_each(|it| all.insert(database, it.key()));
             }
             all
         });
@@ -179,13 +185,13 @@ impl WriteBatch<'_> {
     }
 
     /// Whether the store has a key that has not expired.
-    fn is_stored(&self, key: &Bytes) -> bool {
+    fn is_stored(&self, key: &[u8]) -> bool {
         !self.is_emptied(self.database)
-            && self.stored(self.database, key).is_some_and(|(_, item)| item.lasts(self.time))
+            && self.stored(self.database, key.into()).is_some_and(|(_, item)| item.lasts(self.time))
     }
 
     /// Whether a key exists for clients.
-    fn is_shown(&self, key: &Bytes) -> bool {
+    fn is_shown(&self, key: &[u8]) -> bool {
         !is_hidden(self.database, key) && self.serves(key) && self.get(key).is_some()
     }
 }

@@ -6,13 +6,16 @@ use kv_protocol::command::stop::Stop;
 use kv_protocol::slots::limits::Memory;
 
 use super::WriteBatch;
+use super::lookup::Source;
 use crate::keyspace::database::Database;
 use crate::keyspace::footprint::Footprint;
 use crate::keyspace::item::Item;
+use crate::keyspace::key::HashedKey;
+use crate::keyspace::pending::Pending;
 use crate::keyspace::reserved::is_hidden;
 
 /// What a write batch takes for a changed key, beside the key and its value.
-pub(crate) const CHANGE_BYTES: usize = 256;
+const CHANGE_BYTES: usize = 256;
 
 /// What the changes of one entry may always take, whatever `max_memory` is.
 const MIN_CHANGES_BYTES: u64 = 64 << 20;
@@ -52,8 +55,10 @@ impl<'a> WriteBatch<'a> {
 
     /// What all databases take with all changes.
     fn used_bytes(&self) -> u64 {
-        let before =
-            self.role.writer().map_or(0, |writer| writer.stored_bytes + writer.pending.total_growth());
+        let before = self
+            .role
+            .writer()
+            .map_or(0, |writer| writer.stored_bytes + self.pending().map_or(0, Pending::total_growth));
         (before + self.growth_bytes()).max(0).cast_unsigned()
     }
 
@@ -62,7 +67,8 @@ impl<'a> WriteBatch<'a> {
         self.role.writer().map_or(0, |writer| writer.growth.iter().map(|(_, bytes)| bytes).sum())
     }
 
-    /// See [`Pending::allocated_bytes`](crate::keyspace::Pending::allocated_bytes).
+    /// See [`Pending::allocated_bytes`].
+    #[inline]
     pub fn pending_bytes(&self) -> usize {
         self.pending().map_or(0, |pending| pending.allocated_bytes())
     }
@@ -84,18 +90,31 @@ impl<'a> WriteBatch<'a> {
             || self.used_bytes() + needed - MIN_CHANGES_BYTES <= self.bounds.memory_bytes.saturating_mul(2)
     }
 
-    /// Counts that a key is about to hold `item`.
+    /// Counts that a key is about to hold a value for which `allocated` bytes were taken. `new`
+    /// returns its footprint.
     #[inline]
-    pub(super) fn count_change(&mut self, database: u8, key: &Bytes, mut item: Option<&mut Item>) {
-        let value_bytes = item.as_mut().map_or(0, |item| item.value.take_allocated());
-        self.changes.allocated += CHANGE_BYTES + key.len() + value_bytes;
+    pub(super) fn count_change(
+        &mut self,
+        database: u8,
+        key: HashedKey<'_>,
+        allocated: usize,
+        new: impl Fn() -> Option<Footprint>,
+    ) {
+        if let Some(by_position) = self.by_position.get_mut()
+            && new().is_some()
+        {
+            by_position.insert(database, key.bytes);
+        }
+        self.stamping.note_change(database, key.bytes);
+        self.pending_mut().count_allocated(CHANGE_BYTES + key.bytes.len() + allocated);
         if self.counts_memory() {
-            self.count_growth(database, key, item.map(|item| item.footprint()));
+            self.count_growth(database, key, new());
         }
     }
 
-    fn count_growth(&mut self, database: u8, key: &Bytes, new: Option<Footprint>) {
+    fn count_growth(&mut self, database: u8, key: HashedKey<'_>, new: Option<Footprint>) {
         let old = self.counted(database, key);
+        let key = key.bytes;
         let bytes = |footprint| self.key_bytes(database, key, footprint).cast_signed();
         self.grow(database, new.map_or(0, bytes) - old.map_or(0, bytes));
         if let Some(usage) = self.usage
@@ -103,7 +122,7 @@ impl<'a> WriteBatch<'a> {
         {
             usage.forget(database, key);
         }
-        if new.is_some() && !self.has_room_for_changes(self.changes.keys.len() as u64, 0) {
+        if new.is_some() && !self.has_room_for_changes(self.change_count() as u64, 0) {
             self.stop(Stop::Effects);
         }
     }
@@ -117,22 +136,22 @@ impl<'a> WriteBatch<'a> {
         let own = writer.growth.iter().find(|(other, _)| *other == database).map_or(0, |(_, bytes)| *bytes);
         let stored = self.counts[usize::from(database)].memory_bytes().cast_signed();
         let kept: u64 = kept.iter().map(|(key, item)| item.memory_bytes(database, key)).sum();
-        self.grow(database, kept.cast_signed() - stored - writer.pending.growth(database) - own);
+        self.grow(
+            database,
+            kept.cast_signed() - stored - self.pending().map_or(0, |it| it.growth(database)) - own,
+        );
     }
 
     /// What a key counts with at present. One that has expired counts until it is removed.
-    fn counted(&self, database: u8, key: &Bytes) -> Option<Footprint> {
-        if let Some(changed) = self.changed(database, key) {
-            return changed.as_ref().map(Item::footprint);
+    fn counted(&self, database: u8, key: HashedKey<'_>) -> Option<Footprint> {
+        match self.source(database, key) {
+            Source::Change(change) => change.footprint(),
+            Source::Flush(_) => None,
+            Source::Store => {
+                self.has_looked_up.set(true);
+                self.contents.database(database).footprint(key, self.revision)
+            }
         }
-        if self.changes.has_emptied(database) {
-            return None;
-        }
-        if let Some((_, item)) = self.pending().and_then(|pending| pending.get(database, key)) {
-            return item.map(Item::footprint);
-        }
-        self.has_looked_up.set(true);
-        self.contents.database(database).footprint(key, self.revision)
     }
 
     /// Counting costs a lookup of each key that is set.
@@ -149,10 +168,10 @@ impl<'a> WriteBatch<'a> {
     }
 
     /// Whether eviction may remove a key, and gains memory by that.
-    pub fn is_evictable(&self, database: u8, key: &Bytes, needs_ttl: bool) -> bool {
+    pub fn is_evictable(&self, database: u8, key: &[u8], needs_ttl: bool) -> bool {
         !is_hidden(database, key)
             && self.serves(key)
-            && self.counted(database, key).is_some_and(|footprint| footprint.has_ttl || !needs_ttl)
+            && self.counted(database, key.into()).is_some_and(|footprint| footprint.has_ttl || !needs_ttl)
     }
 
     /// A database of the store with its counts, unless a flush of it is pending.

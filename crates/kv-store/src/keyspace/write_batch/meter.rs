@@ -30,6 +30,7 @@ pub(super) struct Meter {
     work: Cell<usize>,
     /// Work since other fibers had their turn.
     turn: Cell<usize>,
+    has_taken_turn: Cell<bool>,
     /// See [`WriteBatch::limit_time`].
     time_limit: Option<(Clock, Duration, Stop)>,
     /// The time of the first turn. So short commands read no clock.
@@ -43,9 +44,14 @@ pub(super) struct Meter {
 
 impl WriteBatch<'_> {
     /// Begins to count anew.
+    #[inline]
     pub fn restart_meter(&mut self) {
         self.set_held(0);
-        self.meter = Meter { turn: self.meter.turn.clone(), ..Meter::default() };
+        self.meter = Meter {
+            turn: self.meter.turn.clone(),
+            has_taken_turn: self.meter.has_taken_turn.clone(),
+            ..Meter::default()
+        };
     }
 
     /// The work so far.
@@ -55,12 +61,14 @@ impl WriteBatch<'_> {
 
     /// Counts bytes that a command copies or looks at. In old entries the sum decides how many
     /// programs are executed, so there a command must count what it has always counted.
+    #[inline]
     pub(crate) fn count_work(&self, bytes: usize) {
         self.meter.work.set(self.work().saturating_add(bytes));
         self.take_turn(bytes);
     }
 
     /// Whether `bytes` of further work are within the limit. Stops the entry if they are not.
+    #[inline]
     pub(crate) fn affords(&self, bytes: usize) -> bool {
         if !self.is_old() && self.work().saturating_add(bytes) > MAX_WORK {
             self.stop(Stop::Work);
@@ -70,22 +78,34 @@ impl WriteBatch<'_> {
 
     /// Lets other fibers of the worker go on after enough work: one may be the owner of the log,
     /// whose heartbeats must not wait.
+    #[inline]
     pub(crate) fn take_turn(&self, work: usize) {
         let turn = self.meter.turn.get().saturating_add(work);
         self.meter.turn.set(if turn < TURN_WORK { turn } else { 0 });
         if turn >= TURN_WORK {
-            self.check_time();
-            fiber_runtime::yield_now();
+            self.end_turn();
         }
+    }
+
+    #[cold]
+    fn end_turn(&self) {
+        self.meter.has_taken_turn.set(true);
+        self.check_time();
+        fiber_runtime::yield_now();
+    }
+
+    /// Whether all its commands together have worked for a turn or longer.
+    pub fn has_taken_turn(&self) -> bool {
+        self.meter.has_taken_turn.get()
     }
 
     /// Stops the entry with `stop` at the first turn after it has worked for `limit`. Long loops
     /// learn that from [`WriteBatch::affords`].
+    #[inline]
     pub fn limit_time(&mut self, clock: Clock, limit: Duration, stop: Stop) {
         self.meter.time_limit = Some((clock, limit, stop));
     }
 
-    #[cold]
     fn check_time(&self) {
         let Some((clock, limit, stop)) = self.meter.time_limit else { return };
         let now = clock.now();
@@ -128,6 +148,7 @@ impl WriteBatch<'_> {
         self.meter.time_limit = None;
     }
 
+    #[inline]
     pub(super) fn exceeds_effects(&self) -> bool {
         self.effect_bytes() > self.bounds.effect_bytes && !self.meter.allows_effects
     }

@@ -6,7 +6,7 @@ use std::cell::RefCell;
 use std::sync::Arc;
 
 use bytes::Bytes;
-use kv_protocol::command::effect::{self, Effect};
+use kv_protocol::command::effect::Effect;
 use kv_protocol::command::stop::Stop;
 use kv_protocol::slots::{self, Map, Ownership, Permit, Phase, Redirect, Routes, SHARD_BIT, slot};
 
@@ -30,14 +30,12 @@ macro_rules! parsed {
 
 impl WriteBatch<'_> {
     fn record(&self, key: &'static [u8]) -> Option<Bytes> {
-        self.get_from(RESERVED_DATABASE, &Bytes::from_static(key))?.value.into_string()
+        self.get_from(RESERVED_DATABASE, key)?.value.into_string()
     }
 
     /// A record that cannot be read serves no slot.
     pub(crate) fn load_ownership(&mut self) {
-        let may_exist = self.role.is_executor() || self.contents.database(RESERVED_DATABASE).versions() > 0;
-        let record = may_exist.then(|| self.record(OWNERSHIP)).flatten();
-        self.ownership = record.map(|it| parsed!(Ownership, it));
+        self.ownership = self.record(OWNERSHIP).map(|it| parsed!(Ownership, it));
         self.has_changed_ownership = false;
     }
 
@@ -62,9 +60,8 @@ impl WriteBatch<'_> {
     }
 
     pub(crate) fn set_ownership(&mut self, ownership: Ownership) {
-        let key = Bytes::from_static(OWNERSHIP);
         let value = slots::encode(&ownership);
-        self.apply(Effect::Set { database: RESERVED_DATABASE, key, value, deadline: 0 });
+        self.apply(Effect::Set { database: RESERVED_DATABASE, key: OWNERSHIP, value: &value, deadline: 0 });
         self.ownership = Some(Arc::new(ownership));
         self.has_changed_ownership = true;
     }
@@ -137,14 +134,12 @@ impl WriteBatch<'_> {
         index | self.ownership.as_ref().map_or(0, |own| u64::from(own.shard) << SHARD_BIT)
     }
 
-    /// Begins the entry anew, with a time that is at least `time`.
+    /// Gives the entry a time that is at least `time`.
     pub(crate) fn advance_time(&mut self, time: u64) {
         self.time = self.time.max(time);
         self.now = self.now.max(time);
-        let writer = self.role.writer_mut().expect("only the executor makes entries");
-        writer.entry.clear();
-        effect::put_header(writer.entry, Some(self.time));
-        writer.start = writer.entry.len();
+        assert_eq!(self.effect_bytes(), 0, "the time of an entry comes before its effects");
+        self.put_header(self.time);
     }
 }
 

@@ -1,63 +1,94 @@
 //! The changes of a write batch that depend on what a key holds: edits, patches, and swapped
 //! databases.
 
-use std::ops::Bound;
-
 use bytes::{Bytes, BytesMut};
 use kv_protocol::command::edit::Edit;
 use kv_protocol::command::effect::Effect;
 
 use super::{CHANGE_WORK, KEY_WORK, WriteBatch};
 use crate::keyspace::contents::Item;
+use crate::keyspace::footprint::Footprint;
+use crate::keyspace::key::HashedKey;
+use crate::keyspace::pending::Loan;
 use crate::keyspace::reserved::{RESERVED_DATABASE, is_hidden};
 use crate::value::{Collection, Editor, Kind, Pace, Value};
 
 impl WriteBatch<'_> {
+    /// Returns what a key holds, for a command that is about to edit it as a `kind`. With a loan,
+    /// nothing shares the collection.
+    #[inline]
+    pub(crate) fn get_for_edit(&mut self, key: &[u8], kind: Kind) -> (Option<Item>, Option<Loan>) {
+        self.borrow(self.database, self.hashed(key), kind)
+    }
+
+    fn borrow(&mut self, database: u8, key: HashedKey<'_>, kind: Kind) -> (Option<Item>, Option<Loan>) {
+        match self.pending.as_mut().and_then(|pending| pending.lend(database, key, kind, self.time)) {
+            Some((own, deadline, loan)) => {
+                (Some(Item { value: Value::Collection(own), deadline }), Some(loan))
+            }
+            None => (self.item(database, key), None),
+        }
+    }
+
+    /// Takes back a collection that the command has not changed. That only saves work.
+    pub(crate) fn give_back(&mut self, loan: Loan, collection: Collection) {
+        self.pending_mut().give_back(loan, collection);
+    }
+
     /// Makes the edits of a command that has begun with what `key` holds now, and keeps `deadline`.
     /// It equals [`Effect::Edit`], whose result the editor has already.
-    pub(crate) fn save(&mut self, key: &Bytes, Editor { collection, edits, .. }: Editor, deadline: u64) {
+    pub(crate) fn save(&mut self, key: &[u8], Editor { collection, edits, .. }: Editor, deadline: u64) {
         let database = self.database;
-        let kind = collection.kind();
-        if self.log(&Effect::Edit { database, key: key.clone(), kind, edits: edits.into() }) {
-            self.put_collection(database, key.clone(), collection, deadline);
+        let is_logged = self.log(&Effect::Edit { database, key, kind: collection.kind(), edits: &edits });
+        if is_logged {
+            self.put_edited(database, self.hashed(key), (collection, deadline), &edits);
         }
     }
 
-    pub(super) fn edit(&mut self, database: u8, key: Bytes, kind: Kind, edits: &[u8]) {
-        let (mut collection, deadline) = match self.get_from(database, &key) {
-            Some(Item { value: Value::Collection(own), deadline }) if own.kind() == kind => (own, deadline),
-            _ => return self.create(database, key, kind, edits),
+    pub(super) fn edit(&mut self, database: u8, key: HashedKey<'_>, kind: Kind, edits: &[u8]) {
+        let edited = match self.borrow(database, key, kind).0 {
+            Some(Item { value: Value::Collection(mut own), deadline }) if own.kind() == kind => {
+                // They were checked when the entry was read.
+                for edit in Edit::all(edits).map_while(Result::ok) {
+                    self.take_turn(4 * KEY_WORK);
+                    own.apply(&edit);
+                }
+                (own, deadline)
+            }
+            _ => {
+                let pass = || {
+                    self.take_turn(4 * KEY_WORK);
+                    true
+                };
+                (Collection::of_edits(kind, edits, &Pace::new(&pass)).expect("nothing stops it"), 0)
+            }
         };
-        // They were checked when the entry was read.
-        for edit in Edit::all(edits).map_while(Result::ok) {
-            self.take_turn(4 * KEY_WORK);
-            collection.apply(&edit);
+        self.put_edited(database, key, edited, edits);
+    }
+
+    fn put_edited(
+        &mut self,
+        database: u8,
+        key: HashedKey<'_>,
+        (mut edited, deadline): (Collection, u64),
+        edits: &[u8],
+    ) {
+        if edited.is_empty() || edited.next_expiry() != 0 {
+            let item = (!edited.is_empty()).then_some(Item { value: Value::Collection(edited), deadline });
+            return self.put(database, key, item);
         }
-        self.put_collection(database, key, collection, deadline);
+        let allocated = edited.take_allocated();
+        self.count_change(database, key, allocated, || Some(Footprint::of(&edited, deadline)));
+        let time = self.time;
+        self.pending_mut().put_edited(database, key, (edited, deadline), edits, time);
     }
 
-    fn create(&mut self, database: u8, key: Bytes, kind: Kind, edits: &[u8]) {
-        let pass = || {
-            self.take_turn(4 * KEY_WORK);
-            true
-        };
-        let collection = Collection::of_edits(kind, edits, &Pace::new(&pass)).expect("nothing stops it");
-        self.put_collection(database, key, collection, 0);
-    }
-
-    fn put_collection(&mut self, database: u8, key: Bytes, collection: Collection, deadline: u64) {
-        let item =
-            (!collection.is_empty()).then_some(Item { value: Value::Collection(collection), deadline });
-        self.put(database, key, item);
-    }
-
-    pub(super) fn patch(&mut self, database: u8, key: Bytes, offset: usize, bytes: &[u8]) {
+    pub(super) fn patch(&mut self, database: u8, key: HashedKey<'_>, offset: usize, bytes: &[u8]) {
         let end = offset + bytes.len();
         let is_old = self.is_old();
         // The commands of an old entry that change the same long value copy it once.
-        if let Some(Some(Item { value: Value::String(value), .. })) =
-            self.changes.keys.get_mut(database, &key)
-            && is_old
+        if is_old
+            && let Some(value) = self.pending_mut().string_mut(database, key)
             && end <= value.len()
         {
             let mut own = BytesMut::from(std::mem::take(value));
@@ -65,7 +96,7 @@ impl WriteBatch<'_> {
             *value = own.freeze();
             return;
         }
-        let Item { value, deadline } = self.get_from(database, &key).unwrap_or(Item::lasting(Bytes::new()));
+        let Item { value, deadline } = self.item(database, key).unwrap_or(Item::lasting(Bytes::new()));
         self.put(database, key, Some(Item { value: value.patched(offset, bytes, is_old), deadline }));
     }
 
@@ -82,15 +113,16 @@ impl WriteBatch<'_> {
         for (database, items) in items {
             for (key, item) in items.into_iter().filter(|(key, _)| !is_hidden(database, key)) {
                 self.pass_key();
-                self.put(database, key, Some(item));
+                self.put(database, (&key).into(), Some(item));
             }
         }
     }
 
     /// The keys of a database that clients see. Some may come twice.
     fn items(&self, database: u8) -> Vec<(Bytes, Item)> {
-        let mut keys: Vec<Bytes> = self.unstored(database).map(|(key, _)| key.clone()).collect();
-        self.contents.database(database).visit(Bound::Unbounded, self.revision, |key, _, _| {
+        let mut keys: Vec<Bytes> =
+            self.unstored(database).map(|it| Bytes::copy_from_slice(it.key())).collect();
+        self.contents.database(database).visit_stored(self.revision, None, |key, _, _| {
             keys.push(Bytes::copy_from_slice(key));
             true
         });

@@ -9,10 +9,10 @@
 //! tokens is fixed. A token also differs because of other keys and of moves, and
 //! [`WriteBatch::verdict`] then looks at the key itself.
 
-use bytes::Bytes;
 use kv_protocol::slots::slot;
 
 use super::WriteBatch;
+use super::lookup::Source;
 use crate::keyspace::arrivals::Arrival;
 use crate::keyspace::departed::Verdict;
 use crate::keyspace::reserved::is_hidden;
@@ -24,30 +24,34 @@ const MOVED: Verdict = Verdict::Unknown("its slot has moved to another shard");
 
 impl WriteBatch<'_> {
     /// Returns the token of a key.
-    pub(crate) fn watch_token(&self, database: u8, key: &Bytes) -> u64 {
+    pub(crate) fn watch_token(&self, database: u8, key: &[u8]) -> u64 {
         if self.logged_time == 0 {
             // Removals are noted only in a log with a time.
             self.needs_time.set(true);
         }
-        if self.changes.has_emptied(database) || self.changed(database, key).is_some() {
+        if self.empties(database) || self.changed(database, key).is_some() {
             return u64::MAX;
         }
         if let Some((revision, item)) = self.before(database, key) {
             // A field that has expired is a change, also before it is removed.
             return self.shown_revision(revision) ^ (item.value.next_expiry() << 20 & (ABSENT - 1));
         }
-        let pending = self.pending().and_then(|pending| pending.get(database, key));
+        let pending = match self.source(database, key.into()) {
+            Source::Change(change) => Some(change.index()),
+            Source::Flush(index) => Some(index),
+            Source::Store => None,
+        };
         let applied = || {
             let removed = self.contents.removals.last(database, key, self.revision.min(ABSENT - 1));
-            let expired = if self.is_old() { None } else { self.stored(database, key) };
+            let expired = if self.is_old() { None } else { self.stored(database, key.into()) };
             expired.map_or(removed, |(written, _)| written.max(removed))
         };
         let gained = self.ownership.as_ref().map_or(0, |own| own.gained);
-        pending.map_or_else(applied, |(index, _)| index) ^ self.absent_mask(gained)
+        pending.unwrap_or_else(applied) ^ self.absent_mask(gained)
     }
 
     /// Returns what has become of a key since it had `token`.
-    pub(crate) fn verdict(&self, database: u8, key: &Bytes, token: u64) -> Verdict {
+    pub(crate) fn verdict(&self, database: u8, key: &[u8], token: u64) -> Verdict {
         if self.watch_token(database, key) == token {
             return Verdict::Unchanged;
         }
@@ -73,10 +77,13 @@ impl WriteBatch<'_> {
         }
     }
 
-    fn verdict_of_absent(&self, database: u8, key: &Bytes, since: u64) -> Verdict {
-        let pending = self.pending().and_then(|pending| pending.last_change(database, key));
+    fn verdict_of_absent(&self, database: u8, key: &[u8], since: u64) -> Verdict {
+        let pending = self
+            .pending()
+            .and_then(|pending| pending.newest_sealed(database, key.into()))
+            .map(|it| it.index());
         // It has expired, or a pending entry removes it.
-        let stored = self.stored(database, key).map(|(written, _)| written);
+        let stored = self.stored(database, key.into()).map(|(written, _)| written);
         if pending.max(stored).is_some_and(|written| written > since) {
             return Verdict::Changed;
         }

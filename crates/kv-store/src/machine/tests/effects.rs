@@ -13,7 +13,7 @@ use crate::{legacy, redis};
 /// Answers a read. `None` if the log must have the time first.
 pub(super) fn read(view: &View, program: &Program, now: u64) -> Option<Reply> {
     let (pin, summary) = view.pin_with_summary();
-    let mut write_batch = WriteBatch::for_reads(&pin, &summary.databases, now, Bounds::WIDEST);
+    let mut write_batch = WriteBatch::for_reads(&pin, &summary, now, Bounds::WIDEST);
     Some(redis::run(&mut write_batch, program)).filter(|_| !write_batch.needs_time())
 }
 
@@ -32,8 +32,11 @@ impl Driver {
     ) -> (Bytes, Vec<Reply>) {
         let (pin, summary) = self.machine.store().view().pin_with_summary();
         let mut entry = Vec::new();
-        let mut write_batch = WriteBatch::for_reads(&pin, &summary.databases, time, Bounds::WIDEST)
-            .for_writes(pending, &mut entry, summary.time);
+        let mut write_batch = WriteBatch::for_reads(&pin, &summary, time, Bounds::WIDEST).for_writes(
+            pending,
+            &mut entry,
+            summary.time,
+        );
         write_batch.begin(index);
         write_batch.log_time();
         let replies = programs.iter().map(|program| redis::run(&mut write_batch, program)).collect();
@@ -130,11 +133,8 @@ fn an_entry_does_not_grow_far_beyond_the_limit_on_effects() {
     let mut pending = Pending::default();
     let mut entry = Vec::new();
     let bounds = Bounds { effect_bytes: 10_000, ..Bounds::WIDEST };
-    let mut write_batch = WriteBatch::for_reads(&pin, &summary.databases, START, bounds).for_writes(
-        &mut pending,
-        &mut entry,
-        0,
-    );
+    let mut write_batch =
+        WriteBatch::for_reads(&pin, &summary, START, bounds).for_writes(&mut pending, &mut entry, 0);
     write_batch.begin(1);
     redis::run(
         &mut write_batch,

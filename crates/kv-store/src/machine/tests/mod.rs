@@ -1,6 +1,6 @@
 //! The state machine against a model, its snapshots, its sessions, and readers beside the writer.
 
-mod ahead;
+mod change_sets;
 
 mod changes;
 

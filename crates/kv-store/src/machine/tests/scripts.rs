@@ -21,7 +21,7 @@ fn commit(driver: &mut Driver, body: impl FnOnce(&mut WriteBatch<'_>)) {
     let (pin, summary) = driver.machine.store().view().pin_with_summary();
     let mut pending = Pending::default();
     let mut entry = Vec::new();
-    let batch = WriteBatch::for_reads(&pin, &summary.databases, START, Bounds::WIDEST);
+    let batch = WriteBatch::for_reads(&pin, &summary, START, Bounds::WIDEST);
     let mut batch = batch.for_writes(&mut pending, &mut entry, summary.time);
     batch.begin(driver.index + 1);
     batch.log_time();
@@ -46,7 +46,7 @@ fn execute(batch: &mut WriteBatch<'_>, words: &[&str]) -> (Reply, Notes) {
         notes: Default::default(),
     };
     let words: Vec<_> = words.iter().copied().map(bytes).collect();
-    session.run(|| redis::execute(batch, &words))
+    session.run(|| redis::execute(batch, &redis::borrow(&words)))
 }
 
 /// Executes a command and keeps its texts, as the executor does.

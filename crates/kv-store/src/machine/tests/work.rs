@@ -28,7 +28,7 @@ fn attempt(driver: &Driver, line: &str, time: Duration) -> (Option<Stop>, usize)
     let (pin, summary) = driver.machine.store().view().pin_with_summary();
     let mut pending = Pending::default();
     let mut entry = Vec::new();
-    let write_batch = WriteBatch::for_reads(&pin, &summary.databases, START, Bounds::WIDEST);
+    let write_batch = WriteBatch::for_reads(&pin, &summary, START, Bounds::WIDEST);
     let mut write_batch = write_batch.for_writes(&mut pending, &mut entry, summary.time);
     write_batch.begin(driver.index + 1);
     write_batch.limit_time(Clock::new(Instant::now, Duration::default), time, Stop::Time);
@@ -67,7 +67,7 @@ fn a_stopped_read_of_a_group_visits_no_further_stream() {
     let mut pending = Pending::default();
     let mut entry = Vec::new();
     let write_batch =
-        WriteBatch::for_reads(&pin, &summary.databases, START, Bounds { effect_bytes: 1, ..Bounds::WIDEST });
+        WriteBatch::for_reads(&pin, &summary, START, Bounds { effect_bytes: 1, ..Bounds::WIDEST });
     let mut write_batch = write_batch.for_writes(&mut pending, &mut entry, summary.time);
     write_batch.begin(driver.index + 1);
     let reply = redis::run(&mut write_batch, &single("XREADGROUP GROUP g c STREAMS s s s 0 0 0"));

@@ -1,7 +1,5 @@
 //! Unions, intersections and differences of sorted sets. A member of a plain set has the score 1.
 
-use bytes::Bytes;
-
 use crate::redis::algebra::{Operation, Scoring, intersection};
 use crate::redis::collections::{find, pairs, replies, sorted, store};
 use crate::redis::number::{self, parse_double};
@@ -18,7 +16,7 @@ fn sources(batch: &WriteBatch<'_>, words: Words<'_>, index: usize) -> Result<Vec
         )
         .into());
     };
-    let source = |key: &Bytes| find(batch, key, Kind::SortedSet).or_else(|_| find(batch, key, Kind::Set));
+    let source = |key: &[u8]| find(batch, key, Kind::SortedSet).or_else(|_| find(batch, key, Kind::Set));
     look_up_all(batch, words.tail(index + 1).get(..keys).ok_or(SYNTAX)?, source, Collection::bytes)
 }
 
@@ -69,7 +67,7 @@ fn parse(
                         parse_double(words.get(options.value()?)).ok_or("ERR weight value is not a float")?;
                 }
             }
-            "aggregate" => match options.next().as_deref() {
+            "aggregate" => match options.next().as_ref().map(|name| name.as_str()) {
                 Some("sum") => aggregate = |one, other| one + other,
                 Some("min") => aggregate = f64::min,
                 Some("max") => aggregate = f64::max,

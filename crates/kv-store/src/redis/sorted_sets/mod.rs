@@ -4,8 +4,8 @@
 mod combinations;
 mod ranges;
 
-use bytes::Bytes;
 use kv_protocol::command::since::TYPES_SINCE;
+use smallvec::SmallVec;
 
 use super::algebra::Operation::{Difference, Intersection, Union};
 use super::blocking::timeout;
@@ -93,7 +93,7 @@ pub(super) fn rows() -> Vec<Spec> {
     ])
 }
 
-pub(super) fn set(batch: &WriteBatch<'_>, key: &Bytes) -> Result<Collection> {
+pub(super) fn set(batch: &WriteBatch<'_>, key: &[u8]) -> Result<Collection> {
     find(batch, key, Kind::SortedSet)
 }
 
@@ -117,7 +117,7 @@ pub(super) struct Addition {
 }
 
 impl Addition {
-    pub(super) fn apply(self, batch: &mut WriteBatch<'_>, key: &Bytes, members: &[(f64, &Bytes)]) -> Result {
+    pub(super) fn apply(self, batch: &mut WriteBatch<'_>, key: &[u8], members: &[(f64, &[u8])]) -> Result {
         let mut set = open(batch, key, Kind::SortedSet)?;
         let mut counted = 0;
         let mut last = None;
@@ -173,8 +173,8 @@ fn zadd(batch: &mut WriteBatch<'_>, words: Words<'_>) -> Result {
         return Err("ERR INCR option supports a single increment-element pair".into());
     }
     let members =
-        pairs.iter().map(|[score, member]| Ok((parse_double(score).ok_or(number::NOT_A_FLOAT)?, member)));
-    how.apply(batch, words.get(1), &members.collect::<Result<Vec<_>>>()?)
+        pairs.iter().map(|[score, member]| Ok((parse_double(score).ok_or(number::NOT_A_FLOAT)?, *member)));
+    how.apply(batch, words.get(1), &members.collect::<Result<SmallVec<[_; 4]>>>()?)
 }
 
 fn incrby(batch: &mut WriteBatch<'_>, words: Words<'_>) -> Result {
@@ -222,7 +222,7 @@ fn scan(batch: &WriteBatch<'_>, words: Words<'_>) -> Result {
 }
 
 /// Pops up to `count` members, with their scores.
-fn take(batch: &mut WriteBatch<'_>, key: &Bytes, is_max: bool, count: usize) -> Result<Vec<(Reply, Reply)>> {
+fn take(batch: &mut WriteBatch<'_>, key: &[u8], is_max: bool, count: usize) -> Result<Vec<(Reply, Reply)>> {
     let mut set = open(batch, key, Kind::SortedSet)?;
     let ranks = end(set.len(), count, is_max);
     let members = pairs(batch, set.walk(ranks.clone(), is_max).map(scored));
@@ -244,7 +244,7 @@ fn bpop(batch: &mut WriteBatch<'_>, words: Words<'_>, is_max: bool) -> Result {
     timeout(words.get(words.len() - 1))?;
     for key in &words.0[1..words.len() - 1] {
         if let Some((member, score)) = take(batch, key, is_max, 1)?.pop() {
-            return Ok(Reply::Array(vec![Reply::Bulk(key.clone()), member, score]));
+            return Ok(Reply::Array(vec![Reply::text(key), member, score]));
         }
     }
     Ok(Reply::NullArray)
@@ -258,7 +258,7 @@ fn mpop(batch: &mut WriteBatch<'_>, words: Words<'_>, index: usize) -> Result {
         let members = take(batch, key, is_max, count)?;
         if !members.is_empty() {
             let members = members.into_iter().map(|(member, score)| Reply::Array(vec![member, score]));
-            return Ok(Reply::Array(vec![Reply::Bulk(key.clone()), Reply::Array(members.collect())]));
+            return Ok(Reply::Array(vec![Reply::text(key), Reply::Array(members.collect())]));
         }
     }
     Ok(Reply::NullArray)

@@ -1,7 +1,5 @@
 //! Consumer groups: `XGROUP`, and the commands on pending entries.
 
-use bytes::Bytes;
-
 use super::{at_least_zero, bound, edit, entry, id, stream, text};
 use crate::redis::collections::{Opened, at_least, change, open, replies, within};
 use crate::redis::{
@@ -39,7 +37,7 @@ pub(super) fn meet(
 }
 
 /// Opens the stream of a subcommand of `XGROUP`.
-fn existing<'a>(batch: &WriteBatch<'_>, words: Words<'a>, needs_group: bool) -> Result<Opened<'a>> {
+fn existing<'a>(batch: &mut WriteBatch<'_>, words: Words<'a>, needs_group: bool) -> Result<Opened<'a>> {
     match open(batch, words.get(2), Kind::Stream)? {
         opened if opened.is_empty() => Err(NO_STREAM.into()),
         opened if needs_group && Stream(&opened).group(words.get(3)).is_none() => Err(no_group(words)),
@@ -67,7 +65,7 @@ pub(super) fn set(batch: &mut WriteBatch<'_>, words: Words<'_>, creates: bool) -
     } else {
         existing(batch, words, !creates)?
     };
-    let last_delivered = match &words.get(4)[..] {
+    let last_delivered = match words.get(4) {
         b"$" => Stream(&opened).facts().last,
         word @ (b"-" | b"+") if !creates => bound(word, false)?,
         word => id(word, 0)?,
@@ -171,8 +169,8 @@ fn summary(batch: &WriteBatch<'_>, words: Words<'_>) -> Result {
 
 /// How pending entries change their consumer.
 struct Claim<'a> {
-    group: &'a Bytes,
-    consumer: &'a Bytes,
+    group: &'a [u8],
+    consumer: &'a [u8],
     least_idle: u64,
     now: u64,
     delivered: u64,

@@ -4,7 +4,6 @@ mod groups;
 mod information;
 mod reads;
 
-use bytes::Bytes;
 use kv_protocol::command::since::TYPES_SINCE;
 
 use super::collections::{Opened, at_least, change, find, open, remove_ranks, replies};
@@ -70,7 +69,7 @@ const BAD_ID: &str = "ERR Invalid stream ID specified as stream command argument
 /// Redis keeps so many entries in a node, and `~` removes whole nodes.
 const NODE_ENTRIES: usize = 100;
 
-fn stream(batch: &WriteBatch<'_>, key: &Bytes) -> Result<Collection> {
+fn stream(batch: &WriteBatch<'_>, key: &[u8]) -> Result<Collection> {
     find(batch, key, Kind::Stream)
 }
 
@@ -201,7 +200,7 @@ fn add(batch: &mut WriteBatch<'_>, words: Words<'_>) -> Result {
     let [word, pairs @ ..] = words.tail(index) else { return Err(wrong_arguments("xadd")) };
     // The milliseconds and the sequence number, as far as they are given.
     let given = match word.strip_suffix(b"-*") {
-        _ if word == "*" => None,
+        _ if word == b"*" => None,
         Some(milliseconds) if !milliseconds.contains(&b'-') => Some((id(milliseconds, 0)?, false)),
         _ => Some((id(word, 0)?, true)),
     };
@@ -303,7 +302,7 @@ fn range(batch: &WriteBatch<'_>, words: Words<'_>, descends: bool) -> Result {
     let mut most = usize::MAX;
     let mut options = Options::new(words, 4);
     while let Some(option) = options.next() {
-        let index = options.value().ok().filter(|_| option == "count").ok_or(SYNTAX)?;
+        let index = options.value().ok().filter(|_| option.as_str() == "count").ok_or(SYNTAX)?;
         most = words.integer(index)?.max(0) as usize;
     }
     let stream = stream(batch, words.get(1))?;

@@ -16,11 +16,11 @@ pub(in crate::redis) struct Request<'a> {
     /// `BLOCK`, in milliseconds.
     pub(in crate::redis) timeout: Option<u64>,
     /// The group and the consumer.
-    group: Option<(&'a Bytes, &'a Bytes)>,
+    group: Option<(&'a [u8], &'a [u8])>,
     most: usize,
     needs_ack: bool,
-    keys: &'a [Bytes],
-    ids: &'a [Bytes],
+    keys: &'a [&'a [u8]],
+    ids: &'a [&'a [u8]],
 }
 
 impl<'a> Request<'a> {
@@ -52,7 +52,7 @@ impl<'a> Request<'a> {
                     return Err(format!("ERR Unbalanced '{name}' list of streams: {problem}").into());
                 }
                 ("group", 2..) | ("noack", _) if name == "xread" => {
-                    let option = option.to_ascii_uppercase();
+                    let option = option.as_str().to_ascii_uppercase();
                     return Err(format!(
                         "ERR The {option} option is only supported by XREADGROUP. You called XREAD instead."
                     )
@@ -77,10 +77,10 @@ impl<'a> Request<'a> {
         for (key, word) in self.keys.iter().zip(self.ids) {
             let (wanted, after) = match self.group {
                 None => (Wanted::Entries, id(word, 0).ok()?),
-                Some((group, _)) if word == ">" => (Wanted::Group(group.clone()), Id::ZERO),
+                Some((group, _)) if word == b">" => (Wanted::Group(Bytes::copy_from_slice(group)), Id::ZERO),
                 Some(_) => return None,
             };
-            let first = needed.entry((key.clone(), wanted)).or_insert(after);
+            let first = needed.entry((Bytes::copy_from_slice(key), wanted)).or_insert(after);
             *first = after.min(*first);
         }
         Some(needed)
@@ -90,7 +90,7 @@ impl<'a> Request<'a> {
 /// Returns the words of `XREAD` with the IDs that `$` stands for now.
 pub(in crate::redis) fn pinned(batch: &WriteBatch<'_>, words: Words<'_>) -> Result<Vec<Bytes>> {
     let Request { keys, ids, .. } = Request::parse(words)?;
-    let mut pinned = words.0.to_vec();
+    let mut pinned = words.to_vec();
     for (key, id) in keys.iter().zip(&mut pinned[words.len() - ids.len()..]) {
         if id == "$" || id == "+" {
             *id = Stream(&stream(batch, key)?).facts().last.to_string().into();
@@ -153,7 +153,7 @@ pub(super) fn read(batch: &WriteBatch<'_>, words: Words<'_>) -> Result {
         let entries = first.into_iter().flat_map(|first| stream.entries(first, Id::MAX, false));
         let entries = replies(batch, entries.take(most).map(entry));
         if !entries.is_empty() {
-            found.push((Reply::Bulk(key.clone()), Reply::Array(entries)));
+            found.push((Reply::text(key), Reply::Array(entries)));
         }
     }
     Ok(table(found))
@@ -251,7 +251,7 @@ pub(super) fn read_group(batch: &mut WriteBatch<'_>, words: Words<'_>) -> Result
         let events = meet(&mut editor, group, consumer, now, after.is_none() && !entries.is_empty());
         opened.save(batch, events)?;
         if after.is_some() || !entries.is_empty() {
-            found.push((Reply::Bulk(key.clone()), Reply::Array(entries)));
+            found.push((Reply::text(key), Reply::Array(entries)));
         }
     }
     Ok(table(found))
@@ -271,7 +271,7 @@ pub(in crate::redis) fn unread(
     let (group, consumer) = request.group.ok_or(SYNTAX)?;
     let streams = request.keys.iter().zip(request.ids);
     let advanced: HashSet<&[u8]> =
-        streams.filter(|(_, word)| *word == ">").map(|(key, _)| &key[..]).collect();
+        streams.filter(|(_, word)| *word == b">").map(|(key, _)| &key[..]).collect();
     // A stream that the request names twice was read twice.
     for pair in found.iter().rev() {
         let (Reply::Bulk(key), Reply::Array(entries)) = pair else { return Err(SYNTAX) };

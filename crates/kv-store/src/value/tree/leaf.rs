@@ -119,6 +119,7 @@ impl Leaf {
 impl Leaf {
     /// Replaces the records in these slots. Returns false, with nothing changed, if that keeps no
     /// record or overfills the leaf.
+    #[inline(never)]
     pub(super) fn splice(&mut self, slots: Range<usize>, new: Option<Record<'_>>) -> bool {
         let old_len = self.len();
         assert!(slots.end <= old_len, "slots {slots:?} of {old_len}");

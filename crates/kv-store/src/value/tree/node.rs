@@ -141,7 +141,11 @@ impl Node {
                     let all = joined(&[&children[..index], &parts, &children[index + 1..]]);
                     return self.replace(parents(all));
                 }
-                if new_bytes < old_bytes && children.windows(2).any(|pair| pair[0].can_join(&pair[1])) {
+                if new_bytes < old_bytes
+                    && children[index.saturating_sub(1)..children.len().min(index + 2)]
+                        .windows(2)
+                        .any(|pair| pair[0].can_join(&pair[1]))
+                {
                     let all = joined(&[children]);
                     return self.replace(parents(all));
                 }
@@ -153,6 +157,7 @@ impl Node {
         Edited::InPlace
     }
 
+    #[cold]
     fn replace(&mut self, mut nodes: Vec<Node>) -> Edited {
         if nodes.len() != 1 {
             return Edited::Replaced(nodes);
@@ -202,6 +207,7 @@ fn branch_bytes(children: &[Node]) -> usize {
 }
 
 /// Splits a leaf at an edit, not in the middle. So pushes and appends leave full leaves behind.
+#[cold]
 fn split(leaf: &Leaf, splice: &Splice<'_>) -> Vec<Node> {
     let before = leaf.part(0..splice.slots.start);
     let new = Leaf::new(&record::spliced(&[], 0..0, splice.new));
@@ -211,6 +217,7 @@ fn split(leaf: &Leaf, splice: &Splice<'_>) -> Vec<Node> {
 }
 
 /// Returns the nodes of all runs, with small neighbours joined.
+#[inline(never)]
 fn joined(runs: &[&[Node]]) -> Vec<Node> {
     let mut nodes: Vec<Node> = Vec::with_capacity(FANOUT + 2);
     for node in runs.iter().copied().flatten() {

@@ -82,11 +82,12 @@ impl BlockedClients {
 
     /// Executes a request of a node. Null says that its registration has ended.
     pub(super) fn execute(&mut self, write_batch: &mut WriteBatch<'_>, call: &Call) -> redis::Result {
-        let words = Words(&call.words);
+        let words = redis::borrow(&call.words);
+        let words = Words(&words);
         if words.len() < 4 {
             return Err(redis::SYNTAX);
         }
-        let is_presence = words.get(0) == PRESENCE;
+        let is_presence = words.get(0) == PRESENCE.as_bytes();
         if is_presence && words.is(1, "open") {
             return self.open(write_batch, words);
         }
@@ -133,7 +134,7 @@ impl BlockedClients {
         for index in 4..words.len() {
             let key = reply_key(number(words, index)?);
             if write_batch.get_from(RESERVED_DATABASE, &key).is_some() {
-                write_batch.apply(Effect::Remove { database: RESERVED_DATABASE, key });
+                write_batch.apply(Effect::Remove { database: RESERVED_DATABASE, key: &key });
             }
         }
         let news = self.registrations.news_after(registration, number(words, 3)?).flatten();
@@ -152,10 +153,10 @@ impl BlockedClients {
             tracing::debug!("a kept reply is returned again");
             return Ok(answer);
         }
-        if words.get(0) == AWAIT {
+        if words.get(0) == AWAIT.as_bytes() {
             return self.begin(write_batch, registration, request_id, number(words, 3)?, words.tail(4));
         }
-        let undelivered = decode_reply(words.get(3).clone()).ok_or(redis::SYNTAX)?;
+        let undelivered = decode_reply(Bytes::copy_from_slice(words.get(3))).ok_or(redis::SYNTAX)?;
         let reply = give_back::execute(write_batch, words.tail(4), &undelivered);
         Ok(self.answer(write_batch, registration, request_id, reply))
     }
@@ -167,13 +168,11 @@ impl BlockedClients {
         registration: u64,
         request_id: u64,
         since: u64,
-        words: &[Bytes],
+        words: &[&[u8]],
     ) -> redis::Result {
-        // The words may be part of a large buffer.
-        let pinned: Vec<Bytes> =
-            blocking::pinned(write_batch, words).iter().map(|it| Bytes::copy_from_slice(it)).collect();
+        let pinned: Vec<Bytes> = blocking::pinned(write_batch, words);
         let database = write_batch.database();
-        let needs = blocking::needs(&pinned).ok_or(redis::SYNTAX)?;
+        let needs = blocking::needs(&redis::borrow(&pinned)).ok_or(redis::SYNTAX)?;
         let queues: Vec<_> = needs
             .into_iter()
             .map(|((key, wanted), after)| (QueueName { database, key, wanted }, after))
@@ -227,12 +226,12 @@ impl BlockedClients {
     fn log_reply(&self, write_batch: &mut WriteBatch<'_>, registration: u64, request_id: u64, reply: &Reply) {
         let reply = encode_reply(reply);
         if !self.registrations.keeps_replies(registration) {
-            write_batch.apply(Effect::Served { request_id, reply });
+            write_batch.apply(Effect::Served { request_id, reply: &reply });
         } else if reply.len() > MAX_VALUE_BYTES {
             write_batch.stop(Stop::Effects);
         } else {
             let deadline = write_batch.time() + REPLY_TTL.as_millis() as u64;
-            write_batch.apply(Effect::Kept { request_id, reply, deadline });
+            write_batch.apply(Effect::Kept { request_id, reply: &reply, deadline });
         }
     }
 
@@ -285,7 +284,7 @@ fn kept_answer(write_batch: &WriteBatch<'_>, request_id: u64) -> Option<Reply> {
 }
 
 /// Executes a blocking command. `None` if it finds nothing.
-fn attempt(write_batch: &mut WriteBatch<'_>, database: u8, words: &[Bytes]) -> Option<Reply> {
+fn attempt(write_batch: &mut WriteBatch<'_>, database: u8, words: &[&[u8]]) -> Option<Reply> {
     let reply = write_batch.within(database, |write_batch| redis::execute(write_batch, words));
     if matches!(reply, Reply::Null | Reply::NullArray) && write_batch.stopped().is_none() {
         tracing::debug!("a blocking command finds nothing");

@@ -177,13 +177,13 @@ impl Queues {
     /// The queues with offers whose keys the entry of a write batch changes.
     pub(super) fn changed_offers(&self, write_batch: &WriteBatch<'_>) -> Vec<(&QueueName, &Queue)> {
         let mut changed = Vec::new();
-        for database in write_batch.changes().emptied() {
+        for database in write_batch.emptied() {
             changed.extend(self.queues.iter().filter(|(name, _)| name.database == database));
         }
-        for (database, key, _) in write_batch.changes().keys.iter() {
-            let first = QueueName { database: *database, key: key.clone(), wanted: Wanted::Element };
+        for (database, key) in write_batch.changes().map(|it| (it.database(), it.key())) {
+            let first = QueueName { database, key: Bytes::copy_from_slice(key), wanted: Wanted::Element };
             let later = self.queues.range(first..);
-            changed.extend(later.take_while(|(name, _)| name.database == *database && name.key == key));
+            changed.extend(later.take_while(|(name, _)| name.database == database && name.key == key));
         }
         changed.retain(|(_, queue)| !queue.offers.is_empty());
         changed
@@ -205,17 +205,16 @@ impl Queues {
     /// Notes the keys that the entry of a write batch changes. With `only_consumes`, it gives the
     /// readers of streams nothing new.
     pub(super) fn note_changes(&mut self, write_batch: &WriteBatch<'_>, only_consumes: bool) {
-        let changes = write_batch.changes();
-        for database in changes.emptied() {
+        for database in write_batch.emptied() {
             self.note_all(|name| name.database == database);
         }
-        for (database, key, _) in changes.keys.iter() {
+        for (database, key) in write_batch.changes().map(|it| (it.database(), it.key())) {
             if key == OWNERSHIP {
                 self.note_all(|name| name.has_moved(write_batch));
             }
-            let first = QueueName { database: *database, key: key.clone(), wanted: Wanted::Element };
+            let first = QueueName { database, key: Bytes::copy_from_slice(key), wanted: Wanted::Element };
             for (name, queue) in self.queues.range_mut(first..) {
-                if name.database != *database
+                if name.database != database
                     || name.key != key
                     || (only_consumes && name.wanted >= Wanted::Entries)
                 {

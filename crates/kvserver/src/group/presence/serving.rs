@@ -8,6 +8,7 @@ use kv_protocol::command::effect::Effect;
 use kv_protocol::command::{Call, Reply};
 use kv_store::keyspace::WriteBatch;
 use kv_store::redis::blocking::{Supply, Wanted, encode_reply, only_consumes, only_discards};
+use kv_store::redis::borrow;
 use kv_store::value::stream::Id;
 
 use super::queues::{Queue, QueueName, State};
@@ -48,13 +49,15 @@ impl BlockedClients {
         self.queues.note_changes(write_batch, only_consumes);
     }
 
+    pub(in crate::group) fn has_offers(&self) -> bool {
+        self.queues.oldest_offer().is_some()
+    }
+
     /// Looks whether `calls`, which have made the entry of a write batch, discard an element that
     /// is on offer. Redis would have served its client first, and without that nobody gets the
     /// element. So such offers count as claimed. Returns whether there are any.
     pub(in crate::group) fn claim_discarded(&mut self, write_batch: &WriteBatch<'_>, calls: &[Call]) -> bool {
-        if self.queues.oldest_offer().is_none()
-            || calls.iter().any(|it| takes(it) || only_consumes(&it.words))
-        {
+        if calls.iter().any(|it| takes(it) || only_consumes(&it.words)) {
             return false;
         }
         let mut claims = Vec::new();
@@ -160,7 +163,7 @@ impl BlockedClients {
         fits: impl Fn(&WriteBatch<'_>) -> bool,
     ) {
         let waiter = self.queues.waiter(request_id);
-        let reply = attempt(write_batch, waiter.call.database, &waiter.call.words);
+        let reply = attempt(write_batch, waiter.call.database, &borrow(&waiter.call.words));
         // A command that was stopped may seem to have found nothing.
         let Some(reply) = reply.or(write_batch.stopped().map(|_| Reply::Null)) else {
             assert!(
@@ -183,8 +186,8 @@ impl BlockedClients {
 
     fn read(&mut self, write_batch: &mut WriteBatch<'_>, request_id: u64, readers: usize) {
         let call = &self.queues.waiter(request_id).call;
-        let reply = attempt(write_batch, call.database, &call.words);
-        assert_eq!(write_batch.changes().keys.len(), 0, "ticket {request_id} has changed keys");
+        let reply = attempt(write_batch, call.database, &borrow(&call.words));
+        assert_eq!(write_batch.change_count(), 0, "ticket {request_id} has changed keys");
         let limit = (FAN_OUT_BYTES / readers).min(write_batch.bounds().effect_bytes / 2);
         let stop = write_batch.take_stop();
         match reply {
@@ -209,7 +212,7 @@ impl BlockedClients {
 
     /// Logs a reply that has taken nothing. An empty one has the node ask again.
     fn notify(&mut self, write_batch: &mut WriteBatch<'_>, request_id: u64, reply: Bytes) {
-        write_batch.annotate(&Effect::Served { request_id, reply });
+        write_batch.annotate(Effect::Served { request_id, reply: &reply });
         self.registrations.note_news(
             self.queues.waiter(request_id).registration,
             write_batch.claim_revision(),

@@ -8,26 +8,23 @@ use std::time::{Duration, Instant};
 use fiber_runtime::time;
 use kv_protocol::command::events::Topic;
 use kv_protocol::command::{Error, Program, ReadMode, Reply};
-use kv_store::budget::{Charge, SMALL_BYTES};
+use kv_store::budget::SMALL_BYTES;
 use kv_store::legacy;
 use kv_store::redis::monitor::Line;
-use kv_store::redis::spec::{BLOCKING, LOOKUP, MULTI_SHARD, NOT_QUEUED};
+use kv_store::redis::spec::{BLOCKING, MULTI_SHARD, NOT_QUEUED};
 use kv_store::redis::{self, Local, Run, Spec, blocking};
 
 use super::permit::find;
+use super::plan::{Planned, Series, Step};
 use super::subscribe::shares_barrier;
 use super::{Gone, Serving};
 use crate::date::unix_time;
 use crate::group::RequestOptions;
 use crate::resp::decode::{Arguments, Batch};
-use crate::resp::encode::{Output, Version};
 use crate::resp::local::{self, Context, Replies, Taken};
-use crate::resp::reply::{self, Answer, Part, Transaction};
+use crate::resp::reply::{Answer, Transaction};
 use crate::shards::Port;
 use crate::traces::{Traces, names};
-
-/// Replies are sent when so many bytes of them wait, though the batch goes on.
-const SEND_BYTES: usize = 1024 * 1024;
 
 /// The node is asked for about so many bytes of replies at a time; the rest of the batch is
 /// executed when these are on their way.
@@ -36,54 +33,8 @@ const REPLY_BYTES: usize = 4 * 1024 * 1024;
 /// If answers have taken so long, the next requests start only if the client is still there.
 const STALL: Duration = Duration::from_secs(1);
 
-/// What the reply to one request will be made of.
-enum Step {
-    /// It is there: encoded behind requests that still have to be executed.
-    Local(Output),
-    /// The node's next answer.
-    Node {
-        transaction: Option<Box<Transaction>>,
-        version: Version,
-        /// Index of the request in the batch.
-        request: usize,
-        spec: &'static Spec,
-    },
-}
-
-/// Requests of a batch that the node executes together.
-#[derive(Default)]
-struct Planned {
-    steps: Vec<Step>,
-    programs: Vec<Program>,
-    /// The bytes of the replies that are there already.
-    local_bytes: usize,
-    /// For those within transactions.
-    charges: Vec<Charge>,
-}
-
-impl Planned {
-    fn with_capacity(requests: usize) -> Planned {
-        Planned {
-            steps: Vec::with_capacity(requests),
-            programs: Vec::with_capacity(requests),
-            ..Planned::default()
-        }
-    }
-
-    /// Writes the reply to a request that needs no answer of the node. Before the first request for
-    /// the node, it can go where it belongs at once.
-    fn reply(&mut self, output: &mut Output, write: impl FnOnce(&mut Output)) {
-        if self.steps.is_empty() {
-            return write(output);
-        }
-        let mut aside = Output::new();
-        write(&mut aside);
-        if !aside.is_empty() {
-            self.local_bytes += aside.len();
-            self.steps.push(Step::Local(aside));
-        }
-    }
-}
+/// A connection keeps the memory for a plan of so many requests.
+const KEPT_REQUESTS: usize = 32;
 
 /// What has to be done before the next request is planned.
 enum Next {
@@ -123,7 +74,8 @@ impl Serving<'_> {
         self.wait_for_turn()?;
         self.follow_users()?;
         self.connection.data.note_input(batch.input_bytes());
-        let mut planned = Planned::with_capacity(batch.len());
+        let mut planned = std::mem::take(&mut self.spare);
+        planned.programs.reserve(batch.len());
         let mut request = 0;
         if self.session.tracking.is_some()
             && let Ok(deadline) = self.session.pipeline.deadline(&self.server.timeouts)
@@ -139,11 +91,11 @@ impl Serving<'_> {
             if self.server.pause.may_be_on()
                 && let Some(writes) = self.is_paused(batch.request(request))
             {
-                self.execute_planned(batch, std::mem::take(&mut planned), read_mode)?;
+                self.execute_planned(batch, &mut planned, read_mode)?;
                 self.wait_for_pause(writes)?;
             }
             if !planned.programs.is_empty() && self.changes_execution(batch.request(request)) {
-                self.execute_planned(batch, std::mem::take(&mut planned), read_mode)?;
+                self.execute_planned(batch, &mut planned, read_mode)?;
             }
             let had_tracking = self.session.tracking.is_some();
             let mut next = self.plan(batch, request, &mut planned);
@@ -156,7 +108,7 @@ impl Serving<'_> {
             let changes_monitoring = self.session.is_monitor != self.is_monitoring;
             let changes_state = changes_replies || changes_reads || changes_monitoring;
             if changes_state || !matches!(next, Next::Request) {
-                self.execute_planned(batch, std::mem::take(&mut planned), read_mode)?;
+                self.execute_planned(batch, &mut planned, read_mode)?;
             }
             if !matches!(next, Next::Request | Next::Reply | Next::Send) {
                 self.session.note_leaders_reply();
@@ -190,9 +142,15 @@ impl Serving<'_> {
                 self.change_monitoring()?;
             }
             request += 1;
+            if request < batch.len() {
+                request = self.plan_series(batch, request, &mut planned);
+            }
         }
         self.end_subscribing();
-        self.execute_planned(batch, planned, self.session.read_mode)?;
+        self.execute_planned(batch, &mut planned, self.session.read_mode)?;
+        if planned.programs.capacity() <= KEPT_REQUESTS {
+            self.spare = planned;
+        }
         self.end_failure();
         self.send()?;
         self.hold_pushes(false);
@@ -267,9 +225,8 @@ impl Serving<'_> {
     }
 
     /// Has the node execute requests, and encodes their replies and those in between.
-    fn execute_planned(&mut self, batch: &Batch, planned: Planned, mode: ReadMode) -> Result<(), Gone> {
-        let Planned { steps, programs, charges: _charges, .. } = planned;
-        let mut steps = steps.into_iter().peekable();
+    fn execute_planned(&mut self, batch: &Batch, planned: &mut Planned, mode: ReadMode) -> Result<(), Gone> {
+        let Planned { steps, programs, charges, local_bytes } = planned;
         let mut left = &programs[..];
         while !left.is_empty() {
             self.wait_for_turn()?;
@@ -288,7 +245,9 @@ impl Serving<'_> {
                 left.len()
             );
             for (program, answer) in left.iter().zip(&mut answers) {
-                answer.iter_mut().for_each(|reply| legacy::restore_types(program, reply));
+                if let Ok(reply @ Reply::Array(_)) = answer {
+                    legacy::restore_types(program, reply);
+                }
                 self.note_answer(program, answer.as_ref().err());
             }
             let has_stalled = took >= STALL && !left[..answers.len()].iter().any(redis::runs_scripts);
@@ -296,8 +255,15 @@ impl Serving<'_> {
                 self.session.pipeline.fail();
             }
             left = &left[answers.len()..];
-            self.encode(batch, &mut steps, answers, took)?;
+            self.encode(batch, steps, &answers, took)?;
+            drop(answers);
+            if !left.is_empty() {
+                fiber_runtime::yield_now();
+            }
         }
+        programs.clear();
+        charges.clear();
+        *local_bytes = 0;
         Ok(())
     }
 
@@ -371,7 +337,7 @@ impl Serving<'_> {
             self.queue(spec, words, planned);
             return Next::Request;
         }
-        let next = self.plan_found(words, request, spec, planned);
+        let next = self.plan_found(batch, request, spec, planned);
         // `CLIENT CACHING` holds for the next command or transaction.
         self.session.has_opted &=
             self.session.is_in_transaction() || matches!(spec.run, Run::Local(Local::Client(_)));
@@ -380,6 +346,54 @@ impl Serving<'_> {
             self.show(Line::new(self.session.database, &self.connection.peer, &words));
         }
         next
+    }
+
+    /// Adds the requests from `first` on to the series before them, as long as they repeat its
+    /// command. Only their words need a check. Returns the index of the next request.
+    fn plan_series(&mut self, batch: &Batch, first: usize, planned: &mut Planned) -> usize {
+        let Some(Step::Node(Series { transaction: None, requests, spec, .. })) = planned.steps.back_mut()
+        else {
+            return first;
+        };
+        let is_watched = self.session.tracking.is_some()
+            || self.server.monitors.are_there()
+            || self.server.pause.may_be_on();
+        let is_ready = self.has_newest_users && self.session.pipeline.failure().is_none();
+        if requests.end != first
+            || is_watched
+            || !is_ready
+            || spec.has(BLOCKING)
+            || spec.id != spec.command_id
+        {
+            return first;
+        }
+        let name = batch.request(first - 1).get(0);
+        while requests.end < batch.len() {
+            let words = batch.request(requests.end);
+            let is_next = spec.fits(words.len())
+                && words.get(0) == name
+                && !spec.lacks_subcommand(&words)
+                && spec.check_reserved(self.session.database, &words).is_ok()
+                && self.session.login.check(&words).is_ok();
+            if !is_next {
+                break;
+            }
+            planned.programs.push(self.program(batch, requests.end, spec));
+            requests.end += 1;
+        }
+        self.server.metrics.requests[spec.command_id].add((requests.end - first) as u64);
+        requests.end
+    }
+
+    /// Returns a permitted request as the node gets it.
+    #[inline(always)]
+    fn program(&self, batch: &Batch, request: usize, spec: &Spec) -> Program {
+        let program = batch.program(request, spec, self.session.database);
+        if spec.has_one_key() || (spec.has(MULTI_SHARD) && batch.request(request).len() == 2) {
+            return program;
+        }
+        self.note_hazard(&program);
+        self.session.login.limit(program)
     }
 
     /// Answers a request that is not executed.
@@ -427,29 +441,27 @@ impl Serving<'_> {
     /// As [`Serving::plan`], for a request that is executed now.
     fn plan_found(
         &mut self,
-        words: Arguments<'_>,
+        batch: &Batch,
         request: usize,
         spec: &'static Spec,
         planned: &mut Planned,
     ) -> Next {
         let version = self.session.version;
         let database = self.session.database;
-        let step = |transaction| Step::Node { transaction, version, request, spec };
+        let words = batch.request(request);
+        let step =
+            |transaction| Step::Node(Series { transaction, version, requests: request..request + 1, spec });
         let error = match spec.run {
             Run::Read(_) | Run::Write(_) => {
                 self.session.note_reads(self.server, self.connection.id, spec, words);
-                let program = Program::Single(local::call(database, words));
-                let has_one_key = spec.has_one_key() || (spec.has(MULTI_SHARD) && words.len() == 2);
-                if !has_one_key {
-                    self.note_hazard(&program);
-                }
+                let program = self.program(batch, request, spec);
                 if spec.has(BLOCKING)
-                    && let Some(timeout) = blocking::timeout_of(spec, &program.calls()[0].words)
+                    && let Some(timeout) = blocking::timeout_of(spec, &words.borrowed())
                 {
                     return Next::Block(spec, timeout);
                 }
-                planned.programs.push(self.session.login.limit(program));
-                planned.steps.push(step(None));
+                planned.programs.push(program);
+                planned.steps.push_back(step(None));
                 return Next::Request;
             }
             Run::Local(Local::Subscribe(topic)) => return Next::Subscribe(spec, topic),
@@ -483,7 +495,7 @@ impl Serving<'_> {
                         } else if self.server.monitors.are_there() {
                             shown.extend(Line::new(self.session.database, &self.connection.peer, &words));
                         }
-                        planned.steps.push(step(Some(Box::new(Transaction { parts, database, shown }))));
+                        planned.steps.push_back(step(Some(Box::new(Transaction { parts, database, shown }))));
                         return if needs_reply { Next::Reply } else { Next::Request };
                     }
                     Err(error) => error,
@@ -503,7 +515,7 @@ impl Serving<'_> {
 
     /// Shows a command to the monitoring clients. If this is one of them, its own reply comes
     /// first.
-    fn show(&mut self, line: Option<Line>) {
+    pub(super) fn show(&mut self, line: Option<Line>) {
         let Some(line) = line else { return };
         if let Some(push_handle) = self.push_handle.as_ref()
             && self.is_monitoring
@@ -512,82 +524,5 @@ impl Serving<'_> {
             push_handle.push(&mut self.output);
         }
         self.server.monitors.publish(&line, unix_time());
-    }
-
-    /// Encodes the replies that `answers` complete, in the order of the requests, sending whenever
-    /// enough of them wait.
-    fn encode(
-        &mut self,
-        batch: &Batch,
-        steps: &mut std::iter::Peekable<impl Iterator<Item = Step>>,
-        answers: Vec<Answer>,
-        took: Duration,
-    ) -> Result<(), Gone> {
-        let server = self.server;
-        let count = |(spec, requests): (&Spec, u64)| {
-            server.metrics.times[spec.command_id].add(took.as_nanos() as u64 * requests);
-            server.statistics.latencies.count(spec, took, requests);
-        };
-        // All workers share the counters, and a pipeline mostly repeats one command.
-        let mut repeated: Option<(&Spec, u64)> = None;
-        let mut answers = answers.into_iter();
-        let mut is_first = true;
-        while let Some(step) = steps.next_if(|step| matches!(step, Step::Local(_)) || answers.len() > 0) {
-            match step {
-                Step::Local(reply) => self.output.append(reply),
-                Step::Node { transaction, version, request, spec } => {
-                    let answer = answers.next().expect("the step was taken because there is an answer");
-                    if is_first {
-                        is_first = false;
-                        server.statistics.note_if_slow(self.connection, spec, batch.request(request), took);
-                    }
-                    if reply::is_refusal(&answer) {
-                        server.metrics.times[spec.command_id].add(took.as_nanos() as u64);
-                        server.statistics.latencies.count_rejected(spec);
-                    } else {
-                        match &mut repeated {
-                            Some((last, requests)) if last.id == spec.id => *requests += 1,
-                            other => other.replace((spec, 1)).into_iter().for_each(count),
-                        }
-                        if matches!(answer, Ok(Reply::Error(_)) | Err(_)) {
-                            server.statistics.latencies.count_failed(spec);
-                        }
-                    }
-                    if spec.has(LOOKUP) {
-                        let (found, asked) = reply::lookups(&answer);
-                        self.server.metrics.hits.add(found);
-                        self.server.metrics.misses.add(asked - found);
-                    }
-                    let error = answer.as_ref().err().inspect(|error| self.server.metrics.note_error(error));
-                    match (error.and_then(|error| self.moved(batch.request(request), error)), transaction) {
-                        (Some(moved), _) => self.output.error(&moved),
-                        (None, None) => reply::encode(&mut self.output, version, &answer),
-                        (None, Some(transaction)) => {
-                            let Transaction { parts, database, mut shown } = *transaction;
-                            if let Ok(Reply::Array(replies)) = &answer {
-                                for (spec, reply) in parts.iter().filter_map(Part::command).zip(replies) {
-                                    server.statistics.latencies.count_call(
-                                        spec,
-                                        took,
-                                        matches!(reply, Reply::Error(_)),
-                                    );
-                                }
-                            }
-                            if !reply::encode_transaction(&mut self.output, version, &answer, parts) {
-                                self.session.database = database;
-                                // Only EXEC itself was executed.
-                                shown.drain(..shown.len().saturating_sub(1));
-                            }
-                            shown.into_iter().for_each(|line| self.show(Some(line)));
-                        }
-                    }
-                }
-            }
-            if self.output.len() >= SEND_BYTES {
-                self.send()?;
-            }
-        }
-        repeated.into_iter().for_each(count);
-        Ok(())
     }
 }

@@ -227,7 +227,7 @@ fn answer(context: &mut Context<'_>, spec: &Spec, words: Arguments<'_>) {
             return context.out.bulk(words.tail(1).next().unwrap_or_default());
         }
         Run::Plain(run) => {
-            let reply = run(Words(&call(0, words).words)).unwrap_or_else(Into::into);
+            let reply = run(Words(&words.borrowed())).unwrap_or_else(Into::into);
             return context.out.reply(&reply, context.session.version);
         }
         _ => unreachable!("{} is not for the connection", spec.name),

@@ -27,8 +27,7 @@ pub(super) fn slowlog(context: &mut Context<'_>, subcommand: Slowlog, words: Arg
                 context.out.count(entry.id);
                 context.out.count(entry.time);
                 context.out.count(entry.took.as_micros() as u64);
-                context.out.array(entry.words.len());
-                entry.words.iter().for_each(|word| context.out.bulk(word));
+                context.out.append(entry.words);
                 context.out.bulk(entry.peer.to_string().as_bytes());
                 context.out.bulk(&entry.name);
             }

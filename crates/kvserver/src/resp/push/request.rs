@@ -16,7 +16,7 @@ use fiber_runtime::time;
 use kv_protocol::command::{Call, Error, Program, Refusal, Reply};
 use kv_protocol::slots::{Redirect, ShardId};
 use kv_store::redis::blocking::{self, AWAIT, GIVE_BACK, decode_reply, encode_reply};
-use kv_store::redis::{Needs, give_back};
+use kv_store::redis::{Needs, borrow, give_back};
 
 use super::blocked::{End, Mailbox};
 use super::registrar::{Registrar, unexpected};
@@ -124,7 +124,7 @@ impl BlockingRequest {
 
     /// For logs.
     pub(in crate::resp) fn first_key(&self) -> Option<String> {
-        let (key, _) = blocking::needs(&self.call.words)?.into_keys().next()?;
+        let (key, _) = blocking::needs(&borrow(&self.call.words))?.into_keys().next()?;
         Some(key.escape_ascii().to_string())
     }
 
@@ -216,7 +216,7 @@ impl BlockingRequest {
 
     /// The same for a leader of 0.3.0. It is not safe to retry after an unknown outcome.
     fn push_back(&self, reply: &Reply) -> Answer {
-        let Some(words) = give_back::push_command(&self.call.words, reply) else {
+        let Some(words) = give_back::push_command(&borrow(&self.call.words), reply) else {
             return Ok(Reply::Error("ERR the leader runs an older release".into()));
         };
         let push = Program::Single(Call { database: self.call.database, words });

@@ -1,0 +1,93 @@
+//! When a collection is edited in place. The second edit of a key in a set begins an [`EditRun`],
+//! and further ones extend it. So a set copies each node of a tree about once.
+
+use super::Pending;
+use crate::keyspace::change_set::{Content, Step};
+use crate::keyspace::edit_run::EditRun;
+use crate::keyspace::hashes;
+use crate::keyspace::item::Item;
+use crate::keyspace::key::HashedKey;
+use crate::value::{Collection, Kind, Value};
+
+/// Names a version that a command has borrowed.
+pub(crate) struct Loan(Step);
+
+impl Pending {
+    /// Takes the collection of a key out of its run, with its deadline. `None` unless the key holds
+    /// the newest version of a run at `time`.
+    pub(in crate::keyspace) fn lend(
+        &mut self,
+        database: u8,
+        key: HashedKey<'_>,
+        kind: Kind,
+        time: u64,
+    ) -> Option<(Collection, u64, Loan)> {
+        let step = self.last_step(self.editable(database, key)?, kind, time)?;
+        let run = self.open.run_mut(&step);
+        Some((run.lend()?, run.deadline, Loan(step)))
+    }
+
+    /// Takes back a collection without changes.
+    pub(in crate::keyspace) fn give_back(&mut self, Loan(step): Loan, collection: Collection) {
+        if let Some(Some(run)) = self.open.runs.get_mut(step.run)
+            && run.goes_on(step.version, collection.kind())
+        {
+            run.push(&[], collection);
+        }
+    }
+
+    /// Sets a key to the collection that `edits` have made of what it has held at `time`. That is
+    /// not empty, and has no field that expires.
+    pub(in crate::keyspace) fn put_edited(
+        &mut self,
+        database: u8,
+        key: HashedKey<'_>,
+        (edited, deadline): (Collection, u64),
+        edits: &[u8],
+        time: u64,
+    ) {
+        let step =
+            self.editable(database, key).and_then(|number| self.next_step(number, edited.kind(), time));
+        let Some(mut step) = step else {
+            return self.put(database, key, Some(Item { value: Value::Collection(edited), deadline }));
+        };
+        let run = self.open.run_mut(&step);
+        assert_eq!(run.deadline, deadline, "an edit keeps the deadline");
+        step.version = run.push(edits, edited);
+        self.set(database, key, Content::Edited(step));
+    }
+
+    /// The number of the change in the open set that says what a key holds.
+    fn editable(&self, database: u8, key: HashedKey<'_>) -> Option<usize> {
+        self.in_open_set(database, key, 0)
+            .filter(|number| self.open.changes[*number].index >= self.emptied_at(database))
+    }
+
+    /// The step of a change, if the open entry may edit its version in place.
+    fn last_step(&self, number: usize, kind: Kind, time: u64) -> Option<Step> {
+        let change = &self.open.changes[number];
+        let Content::Edited(step) = change.content else { return None };
+        let is_needed = change.index < self.entry.index
+            && (!step.is_plain || hashes::is_compared(change.index..self.entry.index));
+        let run = self.open.run(&step);
+        (!is_needed && run.goes_on(step.version, kind) && !(1..=time).contains(&run.deadline)).then_some(step)
+    }
+
+    /// Returns the step that follows a change, in its run or in a new one. It lacks its version.
+    fn next_step(&mut self, number: usize, kind: Kind, time: u64) -> Option<Step> {
+        let is_sealed = number < self.entry.changes;
+        if let Some(step) = self.last_step(number, kind, time) {
+            if is_sealed {
+                self.entry.replaced.push(number);
+            }
+            return Some(step);
+        }
+        let item = self.open.change(number).item().filter(|item| !item.has_expired(time))?;
+        let Value::Collection(base) = item.value else { return None };
+        if base.kind() != kind || base.next_expiry() != 0 {
+            return None;
+        }
+        self.open.runs.push(Some(EditRun::new(base, item.deadline)));
+        Some(Step { run: self.open.runs.len() - 1, version: 0, is_plain: is_sealed, replaced_at: u64::MAX })
+    }
+}

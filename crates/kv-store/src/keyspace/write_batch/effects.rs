@@ -1,0 +1,151 @@
+//! What each effect makes of the keys. [`values`](super::values) has those that depend on what a
+//! key holds.
+
+use bytes::Bytes;
+use kv_protocol::command::effect::{Effect, Remembered};
+use kv_protocol::command::reserved::{MAP, OWNERSHIP, RESERVED_DATABASE, reply_key};
+use kv_protocol::command::stop::Stop;
+
+use super::{CHANGE_WORK, WriteBatch};
+use crate::keyspace::change_set::Note;
+use crate::keyspace::item::Item;
+use crate::keyspace::key::HashedKey;
+use crate::keyspace::page::{HeldValue, MAX_PACKED_BYTES};
+use crate::value::Value;
+
+/// The changes of an entry at one moment. Only an old entry undoes a part of its changes.
+pub(crate) struct Savepoint {
+    emptied: Vec<u8>,
+    keys: Vec<(u8, Bytes, Option<Item>)>,
+}
+
+impl WriteBatch<'_> {
+    /// Makes a change. A deadline that has passed removes the key.
+    #[inline]
+    pub fn apply(&mut self, effect: Effect<&[u8]>) {
+        let is_logged = self.log(&effect);
+        if is_logged {
+            self.change(effect);
+        }
+    }
+
+    /// Adds an effect that changes no data, whatever the limits on effects are.
+    pub fn annotate(&mut self, effect: Effect<&[u8]>) {
+        effect.put(self.role.writer_mut().expect("only the executor makes entries").entry);
+        self.change(effect);
+    }
+
+    /// Adds an effect to the entry. Returns false if that is stopped already: effects may be far
+    /// longer than the words of their command.
+    #[inline]
+    pub(super) fn log(&mut self, effect: &Effect<&[u8]>) -> bool {
+        if self.exceeds_effects() {
+            return false;
+        }
+        if let Some(writer) = self.role.writer_mut() {
+            effect.put(writer.entry);
+            // A move must end on a full disk, too.
+            writer.adds_data |=
+                effect.adds_data() && effect.key().is_none_or(|(_, key)| *key != OWNERSHIP && *key != MAP);
+            if self.exceeds_effects() {
+                self.stop(Stop::Effects);
+            }
+        }
+        true
+    }
+
+    fn change(&mut self, effect: Effect<&[u8]>) {
+        let copy = Bytes::copy_from_slice;
+        match effect {
+            Effect::Set { database, key, value, deadline } => self.put_string(database, key, value, deadline),
+            Effect::Patch { database, key, offset, bytes } => {
+                self.patch(database, self.hashed(key), offset, bytes)
+            }
+            Effect::Expire { database, key, deadline } => {
+                let key = self.hashed(key);
+                self.put(database, key, self.item(database, key).map(|item| Item { deadline, ..item }));
+            }
+            Effect::Copy { database, key, from_database, from } => {
+                self.put(database, self.hashed(key), self.get_from(from_database, from))
+            }
+            Effect::Remove { database, key } => self.put(database, self.hashed(key), None),
+            Effect::Flush { database } => self.empty(database),
+            Effect::Edit { database, key, kind, edits } => self.edit(database, self.hashed(key), kind, edits),
+            Effect::Swap { one, other } => self.swap(one, other),
+            Effect::Message(message) => self.note(Note::Message(message)),
+            Effect::Served { request_id, reply } => {
+                self.note(Note::Served { request_id, reply: copy(reply) })
+            }
+            Effect::Kept { request_id, reply, deadline } => {
+                self.put_string(RESERVED_DATABASE, &reply_key(request_id), reply, deadline);
+                self.note(Note::Served { request_id, reply: copy(reply) });
+            }
+            Effect::Receipt { request_id, answers } => {
+                self.note(Note::Receipt { request_id, answers: copy(answers) })
+            }
+            Effect::Author(author) => self.note(Note::Author(author)),
+            Effect::Remember(remembered) => self.remember(*remembered),
+        }
+    }
+
+    fn note(&mut self, note: Note) {
+        self.pending_mut().note(note);
+    }
+
+    fn remember(&mut self, Remembered { session, mut outcome, value_of }: Remembered) {
+        if let Some(value) = outcome.value_mut() {
+            *value = match value_of {
+                Some(key) => self.before(0, &key).and_then(|(_, item)| item.value.into_string()),
+                // A slice would keep the whole frame of its entry in memory.
+                None => value.as_deref().map(Bytes::copy_from_slice),
+            };
+        }
+        self.note(Note::Remember(session, outcome));
+    }
+
+    fn put_string(&mut self, database: u8, key: &[u8], value: &[u8], deadline: u64) {
+        let key = self.hashed(key);
+        if key.bytes.len() + value.len() >= MAX_PACKED_BYTES || (1..=self.time).contains(&deadline) {
+            // The store and the history for watches share this copy.
+            let value = Value::String(Bytes::copy_from_slice(value));
+            return self.put(database, key, Some(Item { value, deadline }));
+        }
+        self.count_change(database, key, value.len(), || {
+            Some(HeldValue::string(value, deadline).footprint())
+        });
+        self.pending_mut().put_short(database, key, value, deadline);
+    }
+
+    pub(super) fn put(&mut self, database: u8, key: HashedKey<'_>, item: Option<Item>) {
+        let mut item = item.and_then(|item| item.at(self.time));
+        let allocated = item.as_mut().map_or(0, |item| item.value.take_allocated());
+        self.count_change(database, key, allocated, || item.as_ref().map(Item::footprint));
+        self.pending_mut().put(database, key, item);
+    }
+
+    pub(super) fn empty(&mut self, database: u8) {
+        self.count_work(self.change_count() * CHANGE_WORK);
+        let kept = self.reserved(database);
+        self.count_flush(database, &kept);
+        // The changes stay as removals, for clients that watch them.
+        let forgets = self.is_old();
+        self.pending_mut().empty(database, forgets);
+        for (key, item) in kept {
+            self.pending_mut().put(database, (&key).into(), Some(item));
+        }
+    }
+
+    pub(crate) fn savepoint(&self) -> Savepoint {
+        let keys = self.changes().map(|it| (it.database(), Bytes::copy_from_slice(it.key()), it.item()));
+        Savepoint { emptied: self.emptied().collect(), keys: keys.collect() }
+    }
+
+    /// Drops the changes since a savepoint, and all effects.
+    pub(crate) fn undo_to(&mut self, Savepoint { emptied, keys }: Savepoint) {
+        self.undo();
+        emptied.into_iter().for_each(|database| self.pending_mut().empty(database, true));
+        for (database, key, item) in keys {
+            self.pending_mut().put(database, (&key).into(), item);
+        }
+    }
+}

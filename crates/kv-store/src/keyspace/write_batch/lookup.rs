@@ -1,0 +1,206 @@
+//! What a key holds for a command: its newest pending change, or else the version in the store.
+
+use std::cell::Cell;
+
+use kv_protocol::command::program::DATABASES;
+use kv_protocol::command::{Program, position};
+
+use super::WriteBatch;
+use crate::keyspace::change_set::{Changed, Note};
+use crate::keyspace::item::Item;
+use crate::keyspace::key::HashedKey;
+use crate::keyspace::pending::Pending;
+use crate::keyspace::sessions::SessionRecord;
+
+/// The first argument of the command that runs, so that it is hashed once. The command borrows that
+/// word, so a slice with the same address and length has the same bytes.
+#[derive(Default)]
+pub(super) struct FirstKey {
+    address: (usize, usize),
+    hash: Cell<Option<u64>>,
+}
+
+/// Where to find what a key holds.
+pub(super) enum Source<'a> {
+    Change(Changed<'a>),
+    /// This pending entry empties its database.
+    Flush(u64),
+    Store,
+}
+
+fn address(key: &[u8]) -> (usize, usize) {
+    (key.as_ptr().addr(), key.len())
+}
+
+impl WriteBatch<'_> {
+    /// Runs a command whose first argument is `key`, with the hash of that if it is known.
+    #[inline]
+    pub(crate) fn with_first_key<T>(
+        &mut self,
+        key: &[u8],
+        hash: Option<u64>,
+        run: impl FnOnce(&mut Self) -> T,
+    ) -> T {
+        self.first_key = FirstKey { address: address(key), hash: Cell::new(hash) };
+        let result = run(self);
+        self.first_key = FirstKey::default();
+        result
+    }
+
+    #[inline]
+    pub(super) fn hashed<'k>(&self, key: &'k [u8]) -> HashedKey<'k> {
+        if address(key) != self.first_key.address {
+            return key.into();
+        }
+        let hash = self.first_key.hash.get().unwrap_or_else(|| position::hash(key));
+        self.first_key.hash.set(Some(hash));
+        HashedKey { bytes: key, hash }
+    }
+
+    /// What a key holds.
+    #[inline]
+    pub(crate) fn get(&self, key: &[u8]) -> Option<Item> {
+        self.get_from(self.database, key)
+    }
+
+    /// The same in any database.
+    #[inline]
+    pub fn get_from(&self, database: u8, key: &[u8]) -> Option<Item> {
+        self.item(database, self.hashed(key))
+    }
+
+    pub(super) fn item(&self, database: u8, key: HashedKey<'_>) -> Option<Item> {
+        match self.source(database, key) {
+            Source::Change(change) if self.is_own(change) => change.item(),
+            source => self.read(source, database, key).map(|(_, item)| item),
+        }
+    }
+
+    /// What a key held before this entry, and since which revision.
+    pub(super) fn before(&self, database: u8, key: &[u8]) -> Option<(u64, Item)> {
+        let key = self.hashed(key);
+        self.read(self.source_by(database, |pending| pending.newest_sealed(database, key)), database, key)
+    }
+
+    #[inline]
+    pub(super) fn source(&self, database: u8, key: HashedKey<'_>) -> Source<'_> {
+        self.source_by(database, |pending| pending.newest(database, key))
+    }
+
+    #[inline]
+    fn source_by<'s>(
+        &'s self,
+        database: u8,
+        find: impl FnOnce(&'s Pending) -> Option<Changed<'s>>,
+    ) -> Source<'s> {
+        let Some(pending) = self.pending() else { return Source::Store };
+        match (find(pending), pending.emptied_at(database)) {
+            (Some(change), emptied) if change.index() >= emptied => Source::Change(change),
+            (_, 0) => Source::Store,
+            (_, emptied) => Source::Flush(emptied),
+        }
+    }
+
+    #[inline(always)]
+    fn read(&self, source: Source<'_>, database: u8, key: HashedKey<'_>) -> Option<(u64, Item)> {
+        let (revision, item) = match source {
+            Source::Change(change) => (change.index(), change.item()?),
+            Source::Flush(_) => return None,
+            Source::Store => self.stored(database, key)?,
+        };
+        if !item.may_expire() {
+            return Some((revision, item));
+        }
+        if item.expires_within(self.logged_time, self.now) {
+            self.needs_time.set(true);
+        }
+        Some((revision, item.at(self.time)?))
+    }
+
+    /// What a key holds in the store, whether it has expired or not, and since which revision.
+    #[inline]
+    pub(super) fn stored(&self, database: u8, key: HashedKey<'_>) -> Option<(u64, Item)> {
+        self.has_looked_up.set(true);
+        self.contents
+            .database(database)
+            .read(key, self.revision, |revision, held| (revision, held.datum().item))
+    }
+
+    fn is_own(&self, change: Changed<'_>) -> bool {
+        self.pending().is_some_and(|pending| pending.is_in_entry(change))
+    }
+
+    /// This entry's change of a key.
+    pub(super) fn changed(&self, database: u8, key: &[u8]) -> Option<Changed<'_>> {
+        self.pending()?.newest(database, self.hashed(key)).filter(|change| self.is_own(*change))
+    }
+
+    /// Whether this entry has set a key.
+    pub(crate) fn has_set(&self, key: &[u8]) -> bool {
+        self.changed(self.database, key).is_some_and(|change| !change.is_removal())
+    }
+
+    /// The revision that has set a key last, as clients see it; 0 if it does not exist.
+    pub(crate) fn set_at(&self, key: &[u8]) -> u64 {
+        match self.changed(self.database, key) {
+            Some(change) if change.is_removal() => 0,
+            Some(_) => self.shown_revision(self.index),
+            None => self.before(self.database, key).map_or(0, |(revision, _)| self.shown_revision(revision)),
+        }
+    }
+
+    /// The changes of this entry.
+    pub fn changes(&self) -> impl Iterator<Item = Changed<'_>> {
+        self.pending().into_iter().flat_map(Pending::entry_changes)
+    }
+
+    pub fn change_count(&self) -> usize {
+        self.pending().map_or(0, |pending| pending.entry_changes().len())
+    }
+
+    /// The databases that this entry empties.
+    pub fn emptied(&self) -> impl Iterator<Item = u8> {
+        (0..DATABASES).filter(|database| self.empties(*database))
+    }
+
+    pub(super) fn empties(&self, database: u8) -> bool {
+        self.pending().is_some_and(|pending| pending.entry_empties(database))
+    }
+
+    /// Whether the keys that the store has in a database are gone.
+    pub(super) fn is_emptied(&self, database: u8) -> bool {
+        self.pending().is_some_and(|pending| pending.emptied_at(database) > 0)
+    }
+
+    /// Whether this entry notes an outcome for a session.
+    pub fn remembers(&self) -> bool {
+        self.pending()
+            .is_some_and(|it| it.entry_notes().iter().any(|note| matches!(note, Note::Remember(..))))
+    }
+
+    /// What is remembered of a session.
+    pub fn session(&self, client_id: u128) -> Option<SessionRecord> {
+        let pending = self.pending().and_then(|pending| pending.session(client_id)).cloned();
+        pending.or_else(|| self.contents.sessions.get(client_id, self.revision))
+    }
+
+    /// Whether the entry has read a key of the store. A plain `SET` does not.
+    pub fn has_looked_up(&self) -> bool {
+        self.has_looked_up.get()
+    }
+
+    /// Loads the keys that programs are likely to read into the cache.
+    pub fn prefetch(&self, programs: &[Program]) {
+        // Most batches use one database, and the first argument of most commands is their key.
+        if let [Program::Received(first), rest @ ..] = programs {
+            let hash = |it: &Program| if let Program::Received(it) = it { it.key_hash() } else { None };
+            if !rest.is_empty() {
+                self.contents.database(first.database()).prefetch_hashes(programs.iter().filter_map(hash));
+            }
+            return;
+        }
+        let calls = programs.iter().flat_map(Program::calls);
+        let database = calls.clone().next().map_or(0, |call| call.database);
+        self.contents.database(database).prefetch(calls.filter_map(|call| call.words.get(1)));
+    }
+}

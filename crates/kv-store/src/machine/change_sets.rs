@@ -1,0 +1,166 @@
+//! Stores a [`ChangeSet`]: for each entry its time, and then its [writes](super::writes) of keys.
+
+use kv_protocol::command::program::DATABASES;
+use kv_protocol::command::{Outcome, Session};
+use smallvec::SmallVec;
+
+use super::KvMachine;
+use super::garbage::Version;
+use crate::keyspace::apply_events::ApplyEvent;
+use crate::keyspace::change_set::{Changed, EntryChanges, Note};
+use crate::keyspace::{ChangeSet, hashes};
+
+/// The keys of so many entries are prefetched together.
+const PREFETCHED_ENTRIES: usize = 32;
+/// Other fibers of the worker get their turn after so many keys. One may be the owner of the log,
+/// which has to send heartbeats.
+const TURN_KEYS: usize = 1024;
+
+/// The progress through the entries that are stored together.
+pub(super) struct Storing<'a> {
+    set: &'a ChangeSet,
+    /// The last of them. A version that is replaced until there is skipped.
+    last: u64,
+    /// The store lacks a skipped version until this entry. Its hash has no meaning meanwhile.
+    skips_until: u64,
+    keys: usize,
+    /// See [`KvMachine::write_key`]. Old entries do not.
+    notes_vanishing: bool,
+}
+
+impl Storing<'_> {
+    pub(super) fn new(set: &ChangeSet, last: u64, notes_vanishing: bool) -> Storing<'_> {
+        Storing { set, last, skips_until: 0, keys: 0, notes_vanishing }
+    }
+}
+
+impl KvMachine {
+    /// Stores the next entries of a set.
+    pub(super) fn store_set(&mut self, set: &ChangeSet, entries: &[EntryChanges]) {
+        let Some(last) = entries.last() else { return };
+        let mut storing = Storing::new(set, last.index, true);
+        self.has_effects = true;
+        for some in entries.chunks(PREFETCHED_ENTRIES) {
+            let changes = some[0].changes.start..some[some.len() - 1].changes.end;
+            if changes.len() > 1 {
+                // Most entries use one database.
+                let database = self.contents.database(set.change(changes.start).database());
+                database.prefetch_hashes(
+                    set.changes(changes).filter(|it| it.replaced_at() > last.index).map(Changed::hash),
+                );
+            }
+            for entry in some {
+                if entry.index > storing.skips_until {
+                    self.note_hash(entry.index);
+                }
+                self.advance(entry.index, (entry.time > 0).then_some(entry.time), false, |machine| {
+                    machine.store_changes(&mut storing, entry);
+                    if machine.shard.has_changed {
+                        machine.follow_routes(entry.index);
+                    }
+                });
+            }
+        }
+    }
+
+    /// Notes the state hash before entry `next`, if nodes compare it there.
+    #[inline]
+    pub(super) fn note_hash(&self, next: u64) {
+        if next % hashes::STEP == 1 {
+            self.contents.hashes.note(next - 1, self.state_hash());
+        }
+    }
+
+    /// Goes on to entry `index` and its time, runs `body`, and removes some expired keys. `None` if
+    /// a test has the entry skipped.
+    #[inline]
+    pub(super) fn advance<T>(
+        &mut self,
+        index: u64,
+        time: Option<u64>,
+        may_set_back: bool,
+        body: impl FnOnce(&mut KvMachine) -> T,
+    ) -> Option<T> {
+        assert!(index > self.index, "entry {index} comes after entry {} was applied", self.index);
+        self.fresh.bound(self.index, self.store.changes().limit());
+        self.index = index;
+        #[cfg(feature = "sim")]
+        if self.contents.skips_entry.load(std::sync::atomic::Ordering::Relaxed) {
+            self.contents.skips_entry.store(false, std::sync::atomic::Ordering::Relaxed);
+            return None;
+        }
+        if let Some(time) = time {
+            // 0 stands for a log without a clock.
+            let time = time.max(1);
+            let sets_back = may_set_back && time < self.time;
+            if time > self.time || (sets_back && (0..DATABASES).all(|it| self.next_expired(it).is_none())) {
+                self.set_time(index, time);
+            }
+        }
+        let result = body(self);
+        if time.is_some() {
+            self.remove_expired(index);
+        }
+        Some(result)
+    }
+
+    #[inline]
+    pub(super) fn store_changes(&mut self, storing: &mut Storing<'_>, entry: &EntryChanges) {
+        let set = storing.set;
+        let notes = &set.notes[entry.notes.clone()];
+        if let Some(Note::Author(author)) = notes.last() {
+            self.author = self.store.receipts.connection(*author);
+        }
+        for database in entry.emptied() {
+            self.empty(entry.index, database);
+        }
+        if entry.changes.len() == 1 {
+            self.store_change(storing, set.change(entry.changes.start));
+        } else {
+            // Watches report them in this order.
+            let mut changes: SmallVec<[_; 8]> = set.changes(entry.changes.clone()).collect();
+            changes.sort_unstable_by_key(|change| (change.database(), change.key()));
+            changes.iter().for_each(|change| self.store_change(storing, *change));
+        }
+        notes.iter().for_each(|note| self.take_note(entry.index, note));
+        self.author = 0;
+    }
+
+    fn store_change(&mut self, storing: &mut Storing<'_>, change: Changed<'_>) {
+        storing.keys += 1;
+        if storing.keys.is_multiple_of(TURN_KEYS) {
+            fiber_runtime::yield_now();
+        }
+        if change.replaced_at() <= storing.last {
+            storing.skips_until = storing.skips_until.max(change.replaced_at());
+            return self.skip_edit(change.index(), change.database(), change.key());
+        }
+        self.write_key(
+            change.index(),
+            change.database(),
+            change.hashed_key(),
+            change.value(&mut None),
+            storing.notes_vanishing,
+        );
+    }
+
+    fn take_note(&mut self, index: u64, note: &Note) {
+        match note {
+            Note::Remember(session, outcome) => self.remember(index, *session, outcome.clone()),
+            Note::Message(message) => self.apply_events.push((index, ApplyEvent::Message(message.clone()))),
+            Note::Served { request_id, reply } => self
+                .apply_events
+                .push((index, ApplyEvent::Served { request_id: *request_id, reply: reply.clone() })),
+            Note::Receipt { request_id, answers } => {
+                self.store.receipts.note(index, *request_id, answers.clone())
+            }
+            Note::Author(_) => {}
+        }
+    }
+
+    pub(super) fn remember(&mut self, index: u64, session: Session, outcome: Outcome) {
+        self.sessions.remember(&self.contents.sessions, session, index, outcome, &mut |old| {
+            self.garbage.push(index, Version::Session(old.client_id, old.revision));
+        });
+    }
+}

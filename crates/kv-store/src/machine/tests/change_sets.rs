@@ -1,0 +1,256 @@
+//! The state does not depend on who has made a change set, where it ends, or what was undone in it.
+
+use std::collections::{BTreeSet, VecDeque};
+use std::sync::Arc;
+use std::sync::atomic::Ordering;
+
+use bytes::Bytes;
+use kv_protocol::command::change::Scope;
+use kv_protocol::command::{Program, Reply};
+use raft_core::core::EntryId;
+use raft_core::replica::StateMachine;
+
+use super::programs::{START, single};
+use super::{Driver, Random};
+use crate::keyspace::apply_events::ApplyEvent;
+use crate::keyspace::{Bounds, ChangeSet, Dump, Pending, SubscriberCounts, WatchCursor, WriteBatch};
+use crate::machine::KvMachine;
+use crate::redis::spec::{INTERNAL, LUA, WRITE};
+use crate::redis::syntax::examples;
+use crate::redis::{self, Spec};
+
+/// A leader's executor and its state machine.
+#[derive(Default)]
+struct Leader {
+    machine: KvMachine,
+    pending: Pending,
+    term: u64,
+    committed: u64,
+    /// The entries that are not committed.
+    log: VecDeque<Executed>,
+}
+
+struct Executed {
+    entry: Bytes,
+    program: Program,
+    time: u64,
+    reply: Reply,
+    has_effects: bool,
+}
+
+impl Leader {
+    /// Executes programs as one set, and undoes those that are not to be kept.
+    fn execute(
+        &mut self,
+        time: u64,
+        programs: impl IntoIterator<Item = (Program, bool)>,
+    ) -> Option<Arc<ChangeSet>> {
+        let store = self.machine.store();
+        let (pin, summary) = store.view().pin_with_summary();
+        let mut entry = Vec::new();
+        let mut counts = SubscriberCounts::default();
+        let bounds = Bounds { memory_bytes: 1 << 40, ..Bounds::WIDEST };
+        let mut batch = WriteBatch::for_reads(&pin, &summary, time, bounds)
+            .for_writes(&mut self.pending, &mut entry, summary.time)
+            .with_subscriber_counts(&mut counts);
+        let mut entries = Vec::new();
+        for (program, is_kept) in programs {
+            batch.begin(self.committed + self.log.len() as u64 + 1);
+            batch.claim_revision();
+            let reply = redis::run(&mut batch, &program);
+            assert_eq!(batch.stopped(), None, "{program:?}");
+            if is_kept {
+                let entry = Bytes::copy_from_slice(batch.entry().unwrap());
+                entries.push(entry.clone());
+                self.log.push_back(Executed {
+                    entry,
+                    program,
+                    time,
+                    reply,
+                    has_effects: batch.effect_bytes() > 0,
+                });
+                batch.seal();
+            }
+        }
+        batch.close().inspect(|set| store.offers.offer(Arc::clone(set), &entries))
+    }
+
+    fn commit_next(&mut self) -> (EntryId, Executed) {
+        let executed = self.log.pop_front().unwrap();
+        self.committed += 1;
+        let id = EntryId { term: self.term, index: self.committed };
+        self.machine.try_apply(id, executed.entry.clone()).unwrap();
+        (id, executed)
+    }
+
+    /// The entries that are not committed are lost.
+    fn begin_term(&mut self) {
+        self.machine.publish(self.committed);
+        self.term += 1;
+        self.log.clear();
+        self.pending = Pending::default();
+    }
+}
+
+/// Gives the rows of a group something to work on.
+fn supply(group: &str) -> &'static [&'static str] {
+    match group {
+        "hash" => &["HSET hash0 0 1 1 1 2 2 3 3"],
+        "list" => &["RPUSH list0 0 1 2 3 0 1"],
+        "set" => &["SADD set0 0 1 2 3"],
+        "sorted-set" => &["ZADD sorted-set0 0 0 1 1 2 2 3 3"],
+        "stream" => {
+            &["XADD stream0 1-1 f v", "XGROUP CREATE stream0 0 0", "XREADGROUP GROUP 0 0 STREAMS stream0 >"]
+        }
+        "geo" => &[
+            "GEOADD geo0 0 0 0 1 1 1",
+            "GEORADIUS geo0 0 0 500 km STORE geo1",
+            "GEORADIUSBYMEMBER geo0 0 1 km STORE geo1",
+            "GEOSEARCHSTORE geo1 geo0 FROMMEMBER 0 BYRADIUS 500 km",
+        ],
+        _ => &["SET string0 1 PX 30"],
+    }
+}
+
+/// Publishes, and returns all that a client or another node can learn of the entries after `since`.
+fn seen(machine: &mut KvMachine, since: u64, index: u64) -> impl PartialEq + std::fmt::Debug + use<> {
+    machine.publish(index);
+    let store = machine.store();
+    let mut changes = Vec::new();
+    let mut cursor = WatchCursor::at(since + 1);
+    while cursor.revision <= index {
+        let (some, next) =
+            store.changes().after(cursor, &Scope { key: Bytes::new(), is_prefix: true }, usize::MAX).unwrap();
+        changes.extend(some);
+        cursor = next;
+    }
+    let mut events = String::new();
+    store.apply_events.wake();
+    store.apply_events.deliver(|mut all| {
+        // Flushes in a row are one event of a publication.
+        all.dedup_by(|next, one| matches!((&next.1, &one.1), (ApplyEvent::Flushed, ApplyEvent::Flushed)));
+        events = format!("{all:?}");
+    });
+    let summary = store.summary();
+    let dump = Bytes::from(Dump::new(store.view().pin_one()).flatten().collect::<Vec<u8>>());
+    (summary.state_hash, summary.revision, summary.live_bytes, summary.ended_keys, dump, changes, events)
+}
+
+/// The reference executes and stores each committed entry alone.
+#[test]
+fn every_row_leaves_one_state_whatever_is_undone_adopted_or_lost() {
+    let rows: Vec<&Spec> =
+        redis::rows().iter().filter(|it| it.writes() && it.has(WRITE) && !it.has(LUA | INTERNAL)).collect();
+    let mut unused: BTreeSet<_> = rows.iter().map(|row| row.name).collect();
+    let mut random = Random(48);
+    let mut leader = Leader::default();
+    let mut follower = KvMachine::new();
+    let mut reference = Driver::new();
+    for machine in [&leader.machine, &follower, &reference.machine] {
+        machine.store().apply_events.want();
+        machine.store().apply_events.caches.store(1, Ordering::SeqCst);
+    }
+    let mut compared = 0;
+    for (time, row) in (START..).step_by(4).zip(rows.iter().cycle().take(8 * rows.len())) {
+        let near: Vec<_> =
+            rows.iter().filter(|it| it.group == row.group || ["pexpire", "del"].contains(&it.name)).collect();
+        let mut programs: Vec<_> = supply(row.group)
+            .iter()
+            .map(|line| {
+                (Program::Transaction { watched: Vec::new(), calls: single(line).calls().to_vec() }, true)
+            })
+            .collect();
+        for _ in 0..16 {
+            let calls = (0..[1, 1, 1, 4][random.below(4) as usize]).map(|_| {
+                let chosen =
+                    if random.below(3) == 0 { row } else { near[random.below(near.len() as u64) as usize] };
+                examples::request([chosen.name, row.group, chosen.syntax], time, &mut |bound| {
+                    random.below(bound as u64) as usize
+                })
+            });
+            programs.push((
+                Program::Transaction { watched: Vec::new(), calls: calls.collect() },
+                random.below(5) > 0,
+            ));
+        }
+        leader.execute(time, programs);
+        for _ in 0..leader.log.len().saturating_sub(random.below(24) as usize) {
+            let (id, Executed { entry, program, time, reply, has_effects }) = leader.commit_next();
+            let names: Vec<_> =
+                program.calls().iter().map(|it| redis::find(&&it.words[..]).unwrap().name).collect();
+            let Reply::Array(replies) = &reply else { panic!("{reply:?}") };
+            for (name, _) in
+                names.iter().zip(replies).filter(|(_, it)| has_effects && !matches!(it, Reply::Error(_)))
+            {
+                unused.remove(name);
+            }
+            let (_, expected) = reference.entry_after(
+                &mut Pending::default(),
+                id.index,
+                time,
+                std::slice::from_ref(&program),
+            );
+            assert!(
+                names.contains(&"spop") || reply == expected[0],
+                "{program:?}: {reply:?}, not {expected:?}"
+            );
+            follower.try_apply(id, entry.clone()).unwrap();
+            reference.apply(entry);
+        }
+        if random.below(3) == 0 {
+            let expected = seen(&mut reference.machine, compared, leader.committed);
+            assert_eq!(seen(&mut leader.machine, compared, leader.committed), expected);
+            assert_eq!(seen(&mut follower, compared, leader.committed), expected);
+            for (index, machine) in
+                (compared + 1..=leader.committed).flat_map(|it| [(it, &leader.machine), (it, &follower)])
+            {
+                let hash = machine.store().hash_at(index);
+                assert!(
+                    hash == reference.machine.store().hash_at(index) || (hash.is_none() && index % 1024 != 0),
+                    "{index}"
+                );
+            }
+            compared = leader.committed;
+        }
+        if random.below(16) == 0 {
+            leader.begin_term();
+        }
+    }
+    assert_eq!(unused, BTreeSet::new(), "these have succeeded in no entry with effects");
+}
+
+#[test]
+fn a_leader_edits_in_place_and_stores_what_it_has_executed() {
+    let mut leader = Leader::default();
+    let set = leader.execute(START, (0..100).map(|_| (single("XADD stream * f v"), true))).unwrap();
+    assert_eq!(set.changes(0..100).filter(|it| it.replaced_at() == it.index() + 1).count(), 98);
+    for _ in 0..100 {
+        leader.commit_next();
+    }
+    assert_eq!(leader.machine.summary().versions, 2);
+}
+
+#[test]
+fn the_changes_of_a_refused_entry_are_not_taken_for_another_one() {
+    let mut leader = Leader::default();
+    leader.execute(START, [(single("SET key refused"), true)]);
+    leader.log[0].entry = Driver::new().entry(START, &[single("SET key other")]);
+    leader.commit_next();
+    leader.machine.publish(1);
+    assert_eq!(leader.machine.store().view().get(&"key".into()).unwrap(), "other");
+}
+
+#[test]
+fn an_entry_that_cannot_be_read_to_its_end_changes_nothing() {
+    let mut leader = Driver::new();
+    let mut follower = KvMachine::new();
+    for index in 1..=5 {
+        let entry = leader.effects(START, "RPUSH list element");
+        follower.try_apply(EntryId { term: 1, index }, entry.clone()).unwrap();
+        follower
+            .try_apply(EntryId { term: 1, index: index + 1 }, [&entry[..], b"\xff"].concat().into())
+            .unwrap_err();
+    }
+    follower.publish(5);
+    assert_eq!(follower.summary().state_hash, leader.machine.summary().state_hash);
+}
