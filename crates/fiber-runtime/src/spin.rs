@@ -41,6 +41,7 @@ unsafe impl<T: ?Sized + Send> Sync for Spin<T> {}
 struct Unlock<'a>(&'a AtomicBool);
 
 impl Drop for Unlock<'_> {
+    #[inline]
     fn drop(&mut self) {
         // Pairs with the acquiring exchange in `acquire`.
         self.0.store(false, Ordering::Release);

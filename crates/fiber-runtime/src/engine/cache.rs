@@ -3,6 +3,9 @@
 /// Bytes of a cache line on the supported processors, at least.
 pub(crate) const LINE_BYTES: usize = 64;
 
+/// Most values have a few lines. A loop of unknown length takes longer to begin than they take.
+const UNROLLED_LINES: usize = 8;
+
 /// Starts to load `value` into the cache, and returns without waiting.
 ///
 /// A lookup in a large table mostly waits for memory. If a caller prefetches for several lookups
@@ -19,9 +22,14 @@ pub(crate) const LINE_BYTES: usize = 64;
 pub fn prefetch<T: ?Sized>(value: &T) {
     let start = std::ptr::from_ref(value).cast::<u8>();
     let lines = (start.addr() % LINE_BYTES + size_of_val(value)).div_ceil(LINE_BYTES);
-    for line in 0..lines {
-        fetch(start.wrapping_add(line * LINE_BYTES));
+    let fetch_line = |line| fetch(start.wrapping_add(line * LINE_BYTES));
+    for line in 0..UNROLLED_LINES {
+        if line == lines {
+            return;
+        }
+        fetch_line(line);
     }
+    (UNROLLED_LINES..lines).for_each(fetch_line);
 }
 
 /// Asks for a cache line.

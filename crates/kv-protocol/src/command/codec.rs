@@ -56,7 +56,12 @@ pub enum DecodeError {
 /// Appends a varint: seven bits a byte, least significant first, the top bit set on all but the
 /// last.
 #[inline]
-pub fn put_varint(out: &mut Vec<u8>, mut value: u64) {
+pub fn put_varint(out: &mut Vec<u8>, value: u64) {
+    if value < 0x80 { out.push(value as u8) } else { put_long_varint(out, value) }
+}
+
+#[inline(never)]
+fn put_long_varint(out: &mut Vec<u8>, mut value: u64) {
     while value >= 0x80 {
         out.push(value as u8 | 0x80);
         value >>= 7;
@@ -70,7 +75,7 @@ pub fn put_signed(out: &mut Vec<u8>, value: i64) {
 }
 
 /// Appends a length and the bytes.
-#[inline]
+#[inline(always)]
 pub fn put_bytes(out: &mut Vec<u8>, bytes: &[u8]) {
     put_varint(out, bytes.len() as u64);
     out.extend_from_slice(bytes);
@@ -124,7 +129,7 @@ fn take_long_varint(rest: &mut &[u8]) -> Result<u64, DecodeError> {
 }
 
 /// As [`Reader::bytes`], from a slice. No reference is counted.
-#[inline]
+#[inline(always)]
 pub fn take_bytes<'a>(
     rest: &mut &'a [u8],
     what: &'static str,

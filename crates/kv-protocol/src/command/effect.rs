@@ -79,7 +79,7 @@ pub fn put_header(out: &mut Vec<u8>, time: Option<u64>) {
 }
 
 /// Returns the time of an entry and a reader of its effects. `None` for another kind of entry.
-#[inline]
+#[inline(always)]
 pub fn read_entry(entry: &Bytes) -> Result<Option<(Option<u64>, EffectReader<'_>)>, DecodeError> {
     let Some(mut rest) = entry.strip_prefix(&[EFFECTS]) else { return Ok(None) };
     let time = Some(take_varint(&mut rest)?).filter(|time| *time > 0);
@@ -131,6 +131,7 @@ impl<B: AsRef<[u8]>> Effect<B> {
     }
 
     /// The key that it changes, with its database.
+    #[inline]
     pub fn key(&self) -> Option<(u8, &B)> {
         match self {
             Effect::Set { database, key, .. }
@@ -144,6 +145,7 @@ impl<B: AsRef<[u8]>> Effect<B> {
     }
 
     /// Whether it may make the data larger.
+    #[inline]
     pub fn adds_data(&self) -> bool {
         match self {
             Effect::Set { .. } | Effect::Patch { .. } | Effect::Expire { .. } | Effect::Copy { .. } => true,
@@ -152,34 +154,30 @@ impl<B: AsRef<[u8]>> Effect<B> {
         }
     }
 
+    /// Appends its binary form. A caller that names the variant gets only the code of that.
+    #[cfg_attr(not(debug_assertions), inline(always))]
     pub fn put(&self, out: &mut Vec<u8>) {
-        let mut begin = |tag: u8, database: &u8, key: &B, more: usize| {
-            let key = key.as_ref();
-            out.reserve(key.len() + more + 32);
-            out.extend_from_slice(&[tag, *database]);
-            put_bytes(out, key);
-        };
         match self {
             Effect::Set { database, key, value, deadline } => {
-                begin(1, database, key, value.as_ref().len());
+                put_key(out, 1, *database, key.as_ref());
                 put_varint(out, *deadline);
                 put_bytes(out, value.as_ref());
             }
             Effect::Patch { database, key, offset, bytes } => {
-                begin(2, database, key, bytes.as_ref().len());
+                put_key(out, 2, *database, key.as_ref());
                 put_varint(out, *offset as u64);
                 put_bytes(out, bytes.as_ref());
             }
             Effect::Expire { database, key, deadline } => {
-                begin(3, database, key, 0);
+                put_key(out, 3, *database, key.as_ref());
                 put_varint(out, *deadline);
             }
             Effect::Copy { database, key, from_database, from } => {
-                begin(4, database, key, from.as_ref().len());
+                put_key(out, 4, *database, key.as_ref());
                 out.push(*from_database);
                 put_bytes(out, from.as_ref());
             }
-            Effect::Remove { database, key } => begin(5, database, key, 0),
+            Effect::Remove { database, key } => put_key(out, 5, *database, key.as_ref()),
             Effect::Flush { database } => out.extend_from_slice(&[6, *database]),
             Effect::Remember(remembered) => {
                 let Remembered { session, outcome, value_of } = &**remembered;
@@ -190,7 +188,7 @@ impl<B: AsRef<[u8]>> Effect<B> {
                 put_optional(out, value_of.as_ref());
             }
             Effect::Edit { database, key, kind, edits } => {
-                begin(8, database, key, edits.as_ref().len());
+                put_key(out, 8, *database, key.as_ref());
                 out.push(*kind as u8);
                 put_bytes(out, edits.as_ref());
             }
@@ -224,6 +222,13 @@ impl<B: AsRef<[u8]>> Effect<B> {
     }
 }
 
+/// Begins an effect that changes one key.
+#[inline(always)]
+fn put_key(out: &mut Vec<u8>, tag: u8, database: u8, key: &[u8]) {
+    out.extend_from_slice(&[tag, database]);
+    put_bytes(out, key);
+}
+
 /// Reads effects where they lie.
 #[derive(Clone)]
 pub struct EffectReader<'a> {
@@ -248,13 +253,13 @@ impl<'a> EffectReader<'a> {
     }
 
     /// Returns the key of the next effect, if its result depends on what that key holds.
-    #[inline]
+    #[inline(always)]
     pub fn next_lookup(mut self) -> Option<(u8, &'a [u8])> {
         let (2 | 3 | 8) = self.byte().ok()? else { return None };
         Some((self.database().ok()?, self.key().ok()?))
     }
 
-    #[inline]
+    #[cfg_attr(not(debug_assertions), inline(always))]
     pub fn take(&mut self) -> Result<Effect<&'a [u8]>, DecodeError> {
         Ok(match self.byte()? {
             1 => Effect::Set {
@@ -316,17 +321,18 @@ impl<'a> EffectReader<'a> {
         database(self.byte()?)
     }
 
-    #[inline]
+    #[inline(always)]
     fn key(&mut self) -> Result<&'a [u8], DecodeError> {
         self.bytes("key", MAX_KEY_BYTES)
     }
 
-    #[inline]
+    #[inline(always)]
     fn bytes(&mut self, what: &'static str, limit: usize) -> Result<&'a [u8], DecodeError> {
         take_bytes(&mut self.rest, what, limit)
     }
 
     /// Reads something that shares the memory of the source.
+    #[inline(never)]
     fn shared<T>(&mut self, take: fn(&mut Reader) -> Result<T, DecodeError>) -> Result<T, DecodeError> {
         let mut reader = Reader::new(self.source.slice_ref(self.rest));
         let taken = take(&mut reader)?;

@@ -34,7 +34,7 @@ pub struct Received {
 
 impl Received {
     /// `row` is the ID of its signature. With `has_key`, its first argument is a key.
-    #[inline]
+    #[inline(always)]
     pub fn new(input: &Arc<Input>, words: Range<usize>, database: u8, row: usize, has_key: bool) -> Received {
         let spans = &input.spans[words.clone()];
         let payload_bytes = call::payload_bytes(spans.iter().map(|span| span.end - span.start));

@@ -113,12 +113,14 @@ impl Signature {
     }
 
     /// Whether the first argument of each request of this row is a key.
+    #[inline]
     pub fn begins_with_key(&self) -> bool {
         matches!(self.key_specs, [KeySpec { positions: Positions::Range { first: 1, .. }, .. }, ..])
             && !self.fits(1)
     }
 
     /// Whether each request of this row has exactly one key.
+    #[inline]
     pub fn has_one_key(&self) -> bool {
         match self.key_specs[..] {
             [KeySpec { positions: Positions::Range { first, last, .. }, .. }] => {
@@ -135,6 +137,7 @@ impl Signature {
     }
 
     /// Refuses the keys in which the server keeps functions and users.
+    #[inline]
     pub fn check_reserved(&self, database: u8, words: &impl AsWords) -> Result<(), &'static str> {
         let reaches = database == RESERVED_DATABASE || self.has(OTHER_DATABASE);
         if reaches && (1..words.count()).any(|index| words.word(index).starts_with(RESERVED)) {

@@ -33,11 +33,19 @@ impl Chains {
         self.forgotten + self.links.len() + 1
     }
 
-    #[inline]
+    /// Makes room for `more` changes, as far as buckets are kept anyway.
+    pub(super) fn reserve(&mut self, more: usize) {
+        let wanted = (self.links.len() + more).min(KEPT_BUCKETS / 4);
+        if wanted > self.heads.len() {
+            self.resize(wanted);
+        }
+    }
+
+    #[inline(always)]
     pub(super) fn push(&mut self, database: u8, hash: u64) {
         let hash = hash ^ u64::from(database);
         if self.links.len() == self.heads.len() {
-            self.resize();
+            self.resize(self.links.len());
         }
         let position = self.next();
         let bucket = self.bucket(hash);
@@ -56,12 +64,12 @@ impl Chains {
         self.links.drain(..count);
         self.forgotten += count;
         if self.heads.len() > KEPT_BUCKETS.max(16 * self.links.len()) {
-            self.resize();
+            self.resize(self.links.len());
         }
     }
 
     /// Calls `accept` with the positions that have a hash, down to `oldest`, until it returns one.
-    #[inline]
+    #[inline(always)]
     pub(super) fn find<T>(
         &self,
         database: u8,
@@ -88,10 +96,12 @@ impl Chains {
         ((u128::from(hash.wrapping_mul(self.factor)) * self.heads.len() as u128) >> u64::BITS) as usize
     }
 
+    /// Makes the buckets anew, for about `changes`.
     #[cold]
-    fn resize(&mut self) {
+    fn resize(&mut self, changes: usize) {
         self.factor = Seed::default().hash_one(0) | 1;
-        self.heads = vec![0; MIN_BUCKETS.max(4 * self.links.len())];
-        std::mem::take(&mut self.links).into_iter().for_each(|(hash, _)| self.push(0, hash));
+        self.heads = vec![0; MIN_BUCKETS.max(4 * changes)];
+        let links = std::mem::replace(&mut self.links, VecDeque::with_capacity(changes));
+        links.into_iter().for_each(|(hash, _)| self.push(0, hash));
     }
 }

@@ -8,6 +8,7 @@
 //!
 //! [`Pending`](super::Pending) builds it. Keys and short strings lie in one buffer.
 
+use std::num::NonZero;
 use std::ops::Range;
 
 use bytes::Bytes;
@@ -20,7 +21,7 @@ use super::item::{Datum, Item};
 use super::key::HashedKey;
 use super::page::HeldValue;
 
-/// Most changes and bytes for which a new set takes memory in advance.
+/// Most changes and bytes for which a set takes memory in advance, or keeps it.
 const RESERVED_CHANGES: usize = 2048;
 const RESERVED_BYTES: usize = 256 << 10;
 
@@ -97,14 +98,30 @@ pub struct Changed<'a> {
 }
 
 impl ChangeSet {
-    /// An empty set with room for as much as this one has.
-    pub(super) fn as_large(&self) -> ChangeSet {
-        ChangeSet {
-            entries: Vec::with_capacity(self.entries.len().min(RESERVED_CHANGES)),
-            changes: Vec::with_capacity(self.changes.len().min(RESERVED_CHANGES)),
-            bytes: Vec::with_capacity(self.bytes.len().min(RESERVED_BYTES)),
-            ..ChangeSet::default()
+    /// Makes room in an empty set for `entries` with one change each, and `bytes` of keys and
+    /// strings. A set that grows in steps copies its contents each time.
+    pub(super) fn reserve(&mut self, entries: usize, bytes: usize) {
+        make_room(&mut self.entries, entries.min(RESERVED_CHANGES));
+        make_room(&mut self.changes, entries.min(RESERVED_CHANGES));
+        make_room(&mut self.bytes, bytes.min(RESERVED_BYTES));
+    }
+
+    /// Returns an empty set with its memory, unless that is unusually much.
+    pub(super) fn emptied(self) -> Option<ChangeSet> {
+        let ChangeSet { mut entries, mut changes, mut bytes, .. } = self;
+        if entries.capacity().max(changes.capacity()) > RESERVED_CHANGES || bytes.capacity() > RESERVED_BYTES
+        {
+            return None;
         }
+        entries.clear();
+        changes.clear();
+        bytes.clear();
+        Some(ChangeSet { entries, changes, bytes, ..ChangeSet::default() })
+    }
+
+    /// About the bytes of keys and short strings in `count` of its changes.
+    pub(crate) fn bytes_of(&self, count: usize) -> usize {
+        (self.bytes.len() * count).checked_div(self.changes.len()).unwrap_or(0)
     }
 
     #[inline]
@@ -134,9 +151,14 @@ impl ChangeSet {
 
 impl EntryChanges {
     /// The databases that it empties.
+    #[inline]
     pub(crate) fn emptied(&self) -> impl Iterator<Item = u8> + use<> {
-        let bits = self.emptied;
-        (0..(u16::BITS - bits.leading_zeros()) as u8).filter(move |database| bits & 1 << database != 0)
+        let mut bits = self.emptied;
+        std::iter::from_fn(move || {
+            let database = NonZero::new(bits)?.trailing_zeros();
+            bits &= bits - 1;
+            Some(database as u8)
+        })
     }
 }
 
@@ -179,14 +201,19 @@ impl<'a> Changed<'a> {
         if let Content::Edited(step) = &self.change.content { step.replaced_at } else { u64::MAX }
     }
 
+    /// What the key holds, if that is a string in the set's own buffer.
+    #[inline(always)]
+    pub(crate) fn short(self) -> Option<HeldValue<'a>> {
+        let Content::Short { value, deadline } = &self.change.content else { return None };
+        Some(HeldValue::string(&self.set.bytes[value.clone()], *deadline))
+    }
+
     /// What the key holds; `None` if it is removed. `own` keeps a version of a run meanwhile.
     #[inline(always)]
     pub(crate) fn value(self, own: &'a mut Option<Datum>) -> Option<HeldValue<'a>> {
         Some(match &self.change.content {
             Content::Removed => return None,
-            Content::Short { value, deadline } => {
-                HeldValue::string(&self.set.bytes[value.clone()], *deadline)
-            }
+            Content::Short { .. } => return self.short(),
             Content::Whole(datum) => HeldValue::of(datum),
             Content::Edited(step) => {
                 HeldValue::of(own.insert(Datum { item: self.set.run(step).item(step.version), hash: None }))
@@ -207,4 +234,12 @@ impl<'a> Changed<'a> {
             _ => self.value(&mut None).map(|value| value.footprint()),
         }
     }
+}
+
+/// Reserves room for `more` elements. An empty list gets new memory: `reserve` would copy the old.
+pub(super) fn make_room<T>(list: &mut Vec<T>, more: usize) {
+    if list.is_empty() && list.capacity() < more {
+        *list = Vec::new();
+    }
+    list.reserve(more);
 }

@@ -22,6 +22,7 @@ use fiber_runtime::sync::{Notified, Notify, Semaphore, Spin};
 use kv_protocol::command::change::{Change, Event, Scope};
 use kv_protocol::slots::SlotEpoch;
 
+use super::change_set::make_room;
 use super::page::HeldValue;
 use crate::budget::{Budget, Charge, Part};
 use crate::value::Value;
@@ -40,7 +41,7 @@ const LARGE_BYTES: usize = 1 << 10;
 /// while readers wait.
 const JOINED_BYTES: usize = 64 << 10;
 
-/// Most bytes that are reserved for a publication before it begins.
+/// Most bytes that are reserved for changes before they come.
 const MAX_RESERVED: usize = 1 << 20;
 
 /// At least so many batches fit into the limit, unless single publications are larger.
@@ -106,7 +107,7 @@ impl Batch {
         self.records.last().map_or(0, |record| record.revision)
     }
 
-    #[inline]
+    #[inline(always)]
     fn push(&mut self, revision: u64, kind: Kind, key: &[u8], deadline: u64, value: &[u8]) {
         let start = self.packed.len() as u32;
         let key_bytes = key.len() as u32;
@@ -116,6 +117,7 @@ impl Batch {
         self.records.push(Record { revision, deadline, start, key_bytes, value_bytes, kind });
     }
 
+    #[inline(never)]
     fn push_large(&mut self, revision: u64, key: &[u8], deadline: u64, value: &Value) {
         self.push(revision, Kind::SetLarge, key, deadline, &[]);
         if let Some(record) = self.records.last_mut() {
@@ -137,16 +139,6 @@ impl Batch {
         self.packed.append(&mut later.packed);
         self.large.append(&mut later.large);
         self.large_bytes += std::mem::take(&mut later.large_bytes);
-    }
-
-    /// An empty batch with room for as many changes, within limits.
-    fn as_large(&self) -> Batch {
-        let records = self.records.len().min(MAX_RESERVED / size_of::<Record>());
-        Batch {
-            records: Vec::with_capacity(records),
-            packed: Vec::with_capacity(self.packed.len().min(MAX_RESERVED)),
-            ..Batch::default()
-        }
     }
 
     /// Removes all changes, and keeps the memory for others.
@@ -233,6 +225,13 @@ impl Fresh {
         self.epochs.push(Arc::new(epoch));
     }
 
+    /// Makes room for so many changes, with `bytes` of keys and short strings.
+    pub(crate) fn reserve(&mut self, changes: usize, bytes: usize) {
+        make_room(&mut self.batch.records, changes.min(MAX_RESERVED / size_of::<Record>()));
+        make_room(&mut self.batch.packed, bytes.min(MAX_RESERVED));
+    }
+
+    #[inline(always)]
     pub(crate) fn note_set(&mut self, revision: u64, key: &[u8], held: &HeldValue<'_>) {
         let is_short_string = held.kind.is_none() && held.value.len() < LARGE_BYTES;
         match held.datum.map(|datum| &datum.item.value) {
@@ -352,9 +351,7 @@ impl Kept {
             return;
         }
         let new = if bytes > joined {
-            // The next publication is likely to be as large, and need not grow step by step.
-            let next = batch.as_large();
-            std::mem::replace(batch, next)
+            std::mem::take(batch)
         } else {
             // The memory is for a batch that others will join.
             let mut new = if has_room { Batch::default() } else { std::mem::take(&mut self.spare) };

@@ -187,15 +187,18 @@ impl Database {
     fn emptied(&self, at: u64) -> u64 {
         match self.emptied.load(Ordering::Acquire) {
             newest if newest <= at => newest,
-            _ => {
-                self.emptied_before.lock(|all| all.iter().rev().find(|one| **one <= at).copied().unwrap_or(0))
-            }
+            _ => self.emptied_earlier(at),
         }
+    }
+
+    #[cold]
+    fn emptied_earlier(&self, at: u64) -> u64 {
+        self.emptied_before.lock(|all| all.iter().rev().find(|one| **one <= at).copied().unwrap_or(0))
     }
 
     /// Calls `read` with the value of a key at a revision, if it has one, and with the revision
     /// that has set it.
-    #[inline]
+    #[inline(always)]
     pub(crate) fn read<T>(
         &self,
         key: HashedKey<'_>,
@@ -207,7 +210,7 @@ impl Database {
     }
 
     /// The same for a key whose record is at hand.
-    #[inline]
+    #[inline(always)]
     fn resolve<T>(
         &self,
         key: &[u8],
@@ -224,6 +227,7 @@ impl Database {
     }
 
     /// What a key held at a revision before its newest version, and since when.
+    #[inline(never)]
     fn replaced(&self, key: &[u8], at: u64) -> Option<(u64, Datum)> {
         let hash = hash(key);
         let (revision, datum) =
@@ -398,7 +402,7 @@ impl Database {
 
     /// Sets what a key holds since a revision, or marks it as removed. `share` computes the share
     /// of the value that this replaces.
-    #[inline]
+    #[inline(always)]
     pub(crate) fn put(
         &self,
         HashedKey { bytes: key, hash }: HashedKey<'_>,
@@ -406,14 +410,15 @@ impl Database {
         share: impl FnOnce(u64, HeldValue<'_>) -> Share,
     ) -> Replaced {
         let revision = new.revision;
-        let found = self.newest.put(hash, key, new, |held| {
+        let found = self.newest.put(hash, key, new, |record| {
+            let held = record.held();
             let below = held.revision;
-
             assert!(below < revision, "entry {revision} finds its key at revision {below}");
-            let must_settle = !self.recent.push(hash, key, held, revision);
+            let must_settle = !self.recent.push(hash, record, revision);
             let is_flushed = below < self.emptied(revision);
             let existing = if is_flushed { None } else { held.string };
-            Replaced { share: existing.map(|string| share(below, string)), must_settle }
+            let Some(string) = existing else { return Replaced { share: None, must_settle } };
+            Replaced { share: Some(share(below, string)), must_settle }
         });
         found.unwrap_or_else(|| {
             // No reader can see this version before it is published.
@@ -434,8 +439,8 @@ impl Database {
             Some((reached, others)) if hash < *reached => others,
             _ => horizon,
         };
-        for sort_key in self.recent.needed(horizon_of) {
-            let Moved { hash, key, version, replaced_at } = self.recent.copy(sort_key);
+        for index in self.recent.needed(horizon.revision, horizon_of) {
+            let Moved { hash, key, version, replaced_at } = self.recent.copy(index);
             let revision = version.0;
             let is_value = version.1.is_some();
             let bytes = version.1.as_ref().map_or(0, |old| self.unshared_bytes(&key, &old.item));

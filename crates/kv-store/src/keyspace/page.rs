@@ -15,7 +15,6 @@ mod body;
 #[cfg(test)]
 mod tests;
 
-use std::cmp::Ordering;
 use std::ops::Range;
 
 use bytes::Bytes;
@@ -71,8 +70,8 @@ pub struct HeldValue<'a> {
     pub(crate) datum: Option<&'a Datum>,
 }
 
-#[cfg(test)]
 impl<'a> Held<'a> {
+    #[cfg(test)]
     pub(crate) fn of((revision, datum): &'a Version) -> Held<'a> {
         Held { revision: *revision, string: datum.as_ref().map(HeldValue::of) }
     }
@@ -192,27 +191,58 @@ pub(crate) struct Large {
     datum: Option<Datum>,
 }
 
+/// A key with what it holds, where it lies.
+#[derive(Clone, Copy)]
+pub(crate) enum Record<'a> {
+    /// Its body.
+    Packed(&'a [u8]),
+    Large(&'a Large),
+}
+
+impl<'a> Record<'a> {
+    #[inline(always)]
+    pub(crate) fn key(self) -> &'a [u8] {
+        match self {
+            Record::Packed(body) => body::key(body),
+            Record::Large(large) => &large.key,
+        }
+    }
+
+    #[inline(always)]
+    pub(crate) fn held(self) -> Held<'a> {
+        match self {
+            Record::Packed(body) => body::read(body),
+            Record::Large(large) => large.held(),
+        }
+    }
+}
+
 /// Reading.
 impl Page {
-    /// Returns the index of a key's record, or else the one at which it would be inserted.
-    pub(crate) fn find(&self, sort_key: u64, key: &[u8]) -> Result<usize, usize> {
+    /// Returns a key's record with its index, or else the index at which it would be inserted.
+    #[inline(always)]
+    pub(crate) fn find(&self, sort_key: u64, key: &[u8]) -> Result<(usize, Record<'_>), usize> {
         let mut index = self.first_at(sort_key);
         while self.heads.get(index).is_some_and(|head| head.sort_key() == sort_key) {
-            match self.key(index).cmp(key) {
-                Ordering::Less => index += 1,
-                Ordering::Equal => return Ok(index),
-                Ordering::Greater => break,
+            let record = self.record(index);
+            if record.key() == key {
+                return Ok((index, record));
             }
+            // Few keys share a sort key.
+            std::hint::cold_path();
+            if record.key() > key {
+                break;
+            }
+            index += 1;
         }
         Err(index)
     }
 
-    /// What a record holds.
     #[inline(always)]
-    pub(crate) fn held(&self, index: usize) -> Held<'_> {
+    fn record(&self, index: usize) -> Record<'_> {
         match self.body(index) {
-            [] => self.large[self.large_before(index)].held(),
-            body => body::read(body),
+            [] => Record::Large(&self.large[self.large_before(index)]),
+            body => Record::Packed(body),
         }
     }
 
@@ -220,7 +250,10 @@ impl Page {
     /// in order, until it returns false.
     pub(crate) fn visit(&self, sort_key: u64, mut visit: impl FnMut(u64, &[u8], Held<'_>) -> bool) -> bool {
         let mut indices = self.first_at(sort_key)..self.heads.len();
-        indices.all(|index| visit(self.heads[index].sort_key(), self.key(index), self.held(index)))
+        indices.all(|index| {
+            let record = self.record(index);
+            visit(self.heads[index].sort_key(), record.key(), record.held())
+        })
     }
 
     #[inline]
@@ -229,48 +262,41 @@ impl Page {
     }
 
     /// Prefetches the first record that is not before `sort_key`. Reads the heads.
-    #[inline]
+    #[inline(always)]
     pub(crate) fn prefetch_record(&self, sort_key: u64) {
         let index = self.first_at(sort_key);
         if index < self.heads.len() {
-            match self.body(index) {
-                [] => prefetch(&self.large[self.large_before(index)]),
-                body => prefetch(body),
+            match self.record(index) {
+                Record::Packed(body) => prefetch(body),
+                Record::Large(large) => prefetch(large),
             }
         }
     }
 
     /// The first record that is not before `sort_key`.
-    #[inline]
+    #[inline(always)]
     fn first_at(&self, sort_key: u64) -> usize {
         let first = Head::new(sort_key, 0);
         self.heads.partition_point(|head| head.0 < first.0)
     }
 
-    #[inline]
-    fn key(&self, index: usize) -> &[u8] {
-        match self.body(index) {
-            [] => &self.large[self.large_before(index)].key,
-            body => body::key(body),
-        }
-    }
-
-    #[inline]
+    #[inline(always)]
     fn body(&self, index: usize) -> &[u8] {
         &self.bodies[self.span(index)]
     }
 
-    #[inline]
+    #[inline(always)]
     fn span(&self, index: usize) -> Range<usize> {
         self.start(index)..self.heads[index].end()
     }
 
-    #[inline]
+    #[inline(always)]
     fn start(&self, index: usize) -> usize {
-        self.heads[..index].last().map_or(0, |head| head.end())
+        if index == 0 { 0 } else { self.heads[index - 1].end() }
     }
 
     /// How many of the records before `index` have no body.
+    #[inline(never)]
     fn large_before(&self, index: usize) -> usize {
         if self.bodies.is_empty() {
             return index;
@@ -293,6 +319,7 @@ impl Page {
 /// Changing.
 impl Page {
     /// Adds a record where [`Page::find`] has missed it.
+    #[inline(never)]
     pub(crate) fn insert(&mut self, index: usize, sort_key: u64, key: &[u8], new: &Held<'_>) {
         let head = Head::new(sort_key, self.start(index));
         insert_tightly(&mut self.heads, index, head);
@@ -300,9 +327,9 @@ impl Page {
     }
 
     /// Replaces what the record of `key` holds.
-    #[inline]
+    #[inline(always)]
     pub(crate) fn replace(&mut self, index: usize, key: &[u8], new: &Held<'_>) {
-        let large = self.span(index).is_empty().then(|| self.large_before(index));
+        let large = if self.span(index).is_empty() { Some(self.large_before(index)) } else { None };
         self.write(index, key, new, large);
     }
 
@@ -319,6 +346,7 @@ impl Page {
     }
 
     /// Stores a record that has its head. `large` is its present index among the large ones.
+    #[inline(always)]
     fn write(&mut self, index: usize, key: &[u8], new: &Held<'_>, large: Option<usize>) {
         let old = self.span(index);
         let room = MAX_END - (self.bodies.len() - old.len());
@@ -331,9 +359,14 @@ impl Page {
         if length != old.len() {
             self.resize_body(index, length);
         }
-        body::write(&mut self.bodies[old.start..][..length], key, new);
+        let body = &mut self.bodies[old.start..][..length];
+        if old.is_empty() {
+            body::write_key(body, key);
+        }
+        body::write(body, key, new);
     }
 
+    #[inline(never)]
     fn write_large(&mut self, index: usize, key: &[u8], new: &Held<'_>, large: Option<usize>) {
         let datum = new.string.map(|value| Datum { hash: value.hash, ..value.datum() });
         if let Some(large) = large {
@@ -358,8 +391,9 @@ impl Page {
         self.bodies.resize(before.max(after), 0);
         self.bodies.copy_within(old.end..before, old.start + length);
         self.bodies.truncate(after);
+        let shift = (length as u64).wrapping_sub(old.len() as u64);
         for head in &mut self.heads[index..] {
-            head.0 = head.0 - old.len() as u64 + length as u64;
+            head.0 = head.0.wrapping_add(shift);
         }
         if after < self.bodies.capacity() / 2 || self.large.len() + 1 < self.large.capacity() / 2 {
             self.shrink();

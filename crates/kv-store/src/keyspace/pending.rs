@@ -40,6 +40,8 @@ pub struct Pending {
     last: u64,
     closed: VecDeque<Closed>,
     open: ChangeSet,
+    /// The memory of a set that is stored, for the next one.
+    spare: Option<ChangeSet>,
     entry: OpenEntry,
     chains: Chains,
     /// The newest sealed entry that has emptied each database.
@@ -98,7 +100,16 @@ impl Pending {
                     self.sessions.remove(&session.client_id);
                 }
             }
+            if self.spare.is_none() {
+                self.spare = Arc::into_inner(set).and_then(ChangeSet::emptied);
+            }
         }
+    }
+
+    /// Makes room for so many further entries, with `bytes` of keys and values.
+    pub(crate) fn reserve(&mut self, entries: usize, bytes: usize) {
+        self.open.reserve(entries, bytes);
+        self.chains.reserve(entries);
     }
 
     /// Opens entry `index`, in place of one that was not sealed.
@@ -128,6 +139,7 @@ impl Pending {
     }
 
     /// Ends the open entry, which has `entry_bytes` in the log. Returns what it has allocated.
+    #[inline]
     pub(super) fn seal(&mut self, time: u64, entry_bytes: usize, growth: &[(u8, i64)]) -> usize {
         let OpenEntry { index, emptied, allocated, changes, notes, .. } = self.entry;
         assert!(
@@ -155,13 +167,8 @@ impl Pending {
                 step.replaced_at = index;
             }
         }
-        for note in &self.open.notes[notes..] {
-            if let Note::Remember(session, outcome) = note {
-                self.allocated += outcome.payload_bytes();
-                let record =
-                    SessionRecord { sequence: session.sequence, used: index, outcome: outcome.clone() };
-                self.sessions.insert(session.client_id, record);
-            }
+        if self.open.notes.len() > notes {
+            self.remember_sessions();
         }
         for &(database, bytes) in growth {
             self.growth.push_back((index, database, bytes));
@@ -171,6 +178,19 @@ impl Pending {
         allocated
     }
 
+    /// Lets later entries see the outcomes that the open entry has noted.
+    #[inline(never)]
+    fn remember_sessions(&mut self) {
+        for note in &self.open.notes[self.entry.notes..] {
+            if let Note::Remember(session, outcome) = note {
+                self.allocated += outcome.payload_bytes();
+                let used = self.entry.index;
+                let record = SessionRecord { sequence: session.sequence, used, outcome: outcome.clone() };
+                self.sessions.insert(session.client_id, record);
+            }
+        }
+    }
+
     /// Returns the entries that were sealed since the last call, if there are any.
     pub(crate) fn close(&mut self) -> Option<Arc<ChangeSet>> {
         self.undo();
@@ -178,7 +198,7 @@ impl Pending {
             return None;
         }
         let position = self.open_position();
-        let next = self.open.as_large();
+        let next = self.spare.take().unwrap_or_default();
         let set = Arc::new(std::mem::replace(&mut self.open, next));
         self.closed.push_back(Closed {
             set: Arc::clone(&set),
@@ -234,13 +254,13 @@ impl Pending {
     }
 
     /// Sets a key to a copy of a short string.
-    #[inline]
+    #[inline(always)]
     pub(super) fn put_short(&mut self, database: u8, key: HashedKey<'_>, value: &[u8], deadline: u64) {
         let value = self.open.keep(value);
         self.set(database, key, Content::Short { value, deadline });
     }
 
-    #[inline]
+    #[inline(always)]
     fn set(&mut self, database: u8, key: HashedKey<'_>, content: Content) {
         if self.open.changes.len() > self.entry.changes
             && let Some(number) = self.in_open_set(database, key, self.entry.changes)
@@ -259,6 +279,7 @@ impl Pending {
     }
 
     /// Gives a change of the open entry another content, and frees a run that only it has needed.
+    #[inline(never)]
     fn replace(&mut self, number: usize, content: Content) {
         let run = |content: &Content| if let Content::Edited(step) = content { Some(step.run) } else { None };
         let own = &mut self.open.changes[number].content;

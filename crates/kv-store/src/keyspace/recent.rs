@@ -4,15 +4,14 @@
 //! they are only appended to a buffer, and a search compares the hashes of all. Those that a reader
 //! or a snapshot still needs move to [`Past`](super::past::Past).
 
+use std::ops::Range;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
 
 use fiber_runtime::sync::Spin;
 
 use super::horizon::Horizon;
-use super::item::Datum;
-use super::page::{Held, HeldValue, Version};
-use crate::value::Kind;
+use super::page::{Large, Record, Version};
 
 /// More versions than this are not searched one by one.
 const MAX_VERSIONS: usize = 4096;
@@ -32,27 +31,22 @@ struct Olds {
     /// Beside each other, for the search.
     hashes: Vec<u64>,
     olds: Vec<Old>,
-    /// Keys and small values.
-    bytes: Vec<u8>,
-    large: Vec<Datum>,
+    /// The bodies of packed records, as their pages had them.
+    bodies: Vec<u8>,
+    large: Vec<Large>,
+    /// The bytes of the keys in `large`.
+    key_bytes: usize,
 }
 
-/// A version. Its key stands in [`Olds::bytes`], and so does a small value behind it.
+/// A version.
 struct Old {
-    revision: u64,
     replaced_at: u64,
-    key: u32,
-    value: u32,
-    end: u32,
-    content: Content,
+    place: Place,
 }
 
-enum Content {
-    Removed,
-    Small {
-        kind: Option<Kind>,
-        deadline: u64,
-    },
+enum Place {
+    /// In [`Olds::bodies`].
+    Packed(Range<u32>),
     /// The index in [`Olds::large`].
     Large(u32),
 }
@@ -67,30 +61,18 @@ pub(super) struct Moved {
 }
 
 impl Olds {
-    fn key(&self, old: &Old) -> &[u8] {
-        &self.bytes[old.key as usize..old.value as usize]
+    fn record(&self, old: &Old) -> Record<'_> {
+        match &old.place {
+            Place::Packed(body) => Record::Packed(&self.bodies[body.start as usize..body.end as usize]),
+            Place::Large(index) => Record::Large(&self.large[*index as usize]),
+        }
     }
 
-    fn version(&self, old: &Old) -> Version {
-        let datum = match &old.content {
-            Content::Removed => None,
-            Content::Small { kind, deadline } => {
-                let value = &self.bytes[old.value as usize..old.end as usize];
-                Some(
-                    HeldValue {
-                        kind: *kind,
-                        value,
-                        outline: None,
-                        deadline: *deadline,
-                        hash: None,
-                        datum: None,
-                    }
-                    .datum(),
-                )
-            }
-            Content::Large(index) => Some(self.large[*index as usize].clone()),
-        };
-        (old.revision, datum)
+    #[inline(never)]
+    fn keep_large(&mut self, large: &Large) -> Place {
+        self.key_bytes += Record::Large(large).key().len();
+        self.large.push(large.clone());
+        Place::Large(self.large.len() as u32 - 1)
     }
 }
 
@@ -105,57 +87,59 @@ impl Recent {
 
     /// Adds what a key held until `replaced_at`. It is newer than all versions of the key that are
     /// here. False if there should not be more.
-    #[inline]
-    pub(super) fn push(&self, hash: u64, key: &[u8], held: Held<'_>, replaced_at: u64) -> bool {
+    #[inline(always)]
+    pub(super) fn push(&self, hash: u64, record: Record<'_>, replaced_at: u64) -> bool {
         let versions = self.len() + 1;
         self.versions.store(versions, Ordering::Relaxed);
-        self.olds.lock(|Olds { hashes, olds, bytes, large }| {
-            let start = bytes.len() as u32;
-            bytes.extend_from_slice(key);
-            let value = bytes.len() as u32;
-            let content = match held.string {
-                None => Content::Removed,
-                Some(string) => match string.datum {
-                    Some(datum) => {
-                        large.push(datum.clone());
-                        Content::Large(large.len() as u32 - 1)
-                    }
-                    None => {
-                        bytes.extend_from_slice(string.value);
-                        Content::Small { kind: string.kind, deadline: string.deadline }
-                    }
-                },
+        self.olds.lock(|all| {
+            let place = match record {
+                Record::Packed(body) => {
+                    let start = all.bodies.len();
+                    all.bodies.extend_from_slice(body);
+                    Place::Packed(start as u32..(start + body.len()) as u32)
+                }
+                Record::Large(large) => all.keep_large(large),
             };
-            let end = bytes.len() as u32;
-            hashes.push(hash);
-            olds.push(Old { revision: held.revision, replaced_at, key: start, value, end, content });
-            versions < MAX_VERSIONS && bytes.len() < MAX_BYTES
+            all.hashes.push(hash);
+            all.olds.push(Old { replaced_at, place });
+            versions < MAX_VERSIONS && all.bodies.len() + all.key_bytes < MAX_BYTES
         })
     }
 
     /// The newest version of a key that is not newer than `at`.
     pub(super) fn newest(&self, hash: u64, key: &[u8], at: u64) -> Option<Version> {
         self.olds.lock(|all| {
-            let mut found = all.hashes.iter().zip(&all.olds).rev().filter(|(other, _)| **other == hash);
-            let (_, old) = found.find(|(_, old)| old.revision <= at && all.key(old) == key)?;
-            Some(all.version(old))
+            let found = all.hashes.iter().zip(&all.olds).rev().filter(|(other, _)| **other == hash);
+            let mut records = found.map(|(_, old)| all.record(old));
+            Some(records.find(|it| it.held().revision <= at && it.key() == key)?.held().version())
         })
     }
 
-    /// The indices of the versions that a reader may need. `horizon` gives that of a key's hash.
-    pub(super) fn needed<'a>(&self, horizon: impl Fn(u64) -> &'a Horizon) -> Vec<usize> {
-        let is_needed = |hash, old: &Old| horizon(hash).sees(old.revision, old.replaced_at);
-        self.olds
-            .lock(|all| (0..all.olds.len()).filter(|at| is_needed(all.hashes[*at], &all.olds[*at])).collect())
+    /// The indices of the versions that a reader may need. No reader is before `oldest`, and
+    /// `horizon` gives the readers of a key's hash.
+    pub(super) fn needed<'a>(&self, oldest: u64, horizon: impl Fn(u64) -> &'a Horizon) -> Vec<usize> {
+        self.olds.lock(|all| {
+            let is_needed = |index: &usize| {
+                let old = &all.olds[*index];
+                horizon(all.hashes[*index]).sees(all.record(old).held().revision, old.replaced_at)
+            };
+            (all.olds.partition_point(|old| old.replaced_at <= oldest)..all.olds.len())
+                .filter(is_needed)
+                .collect()
+        })
     }
 
     /// The version at an index. It stays here, too.
     pub(super) fn copy(&self, index: usize) -> Moved {
         self.olds.lock(|all| {
             let old = &all.olds[index];
-            let hash = all.hashes[index];
-            let key = Arc::from(all.key(old));
-            Moved { hash, key, version: all.version(old), replaced_at: old.replaced_at }
+            let record = all.record(old);
+            Moved {
+                hash: all.hashes[index],
+                key: Arc::from(record.key()),
+                version: record.held().version(),
+                replaced_at: old.replaced_at,
+            }
         })
     }
 
@@ -163,10 +147,11 @@ impl Recent {
     pub(super) fn clear(&self) {
         self.versions.store(0, Ordering::Relaxed);
         // Freed behind the lock.
-        let large = self.olds.lock(|Olds { hashes, olds, bytes, large }| {
+        let large = self.olds.lock(|Olds { hashes, olds, bodies, large, key_bytes }| {
             hashes.clear();
             olds.clear();
-            bytes.clear();
+            bodies.clear();
+            *key_bytes = 0;
             std::mem::take(large)
         });
         drop(large);
@@ -178,9 +163,16 @@ mod tests {
     use bytes::Bytes;
 
     use super::*;
-    use crate::keyspace::item::Item;
+    use crate::keyspace::item::{Datum, Item};
+    use crate::keyspace::page::{Held, HeldValue, Page};
     use crate::machine::tests::Random;
     use crate::value::Value;
+
+    fn push(recent: &Recent, hash: u64, key: &[u8], held: Held<'_>, replaced_at: u64) -> bool {
+        let mut page = Page::default();
+        page.insert(0, 0, key, &held);
+        recent.push(hash, page.find(0, key).unwrap().1, replaced_at)
+    }
 
     /// Three keys have each hash, and some values have their own allocations.
     #[test]
@@ -192,12 +184,12 @@ mod tests {
             let number = random.below(30);
             let hash = number / 3;
             let key = number.to_string();
-            let value = Bytes::from(replaced_at.to_string());
+            let value =
+                Bytes::from(replaced_at.to_string().repeat(if replaced_at % 4 == 0 { 1024 } else { 1 }));
             let datum = Datum { item: Item { value: Value::String(value), deadline: number }, hash: Some(7) };
-            let mut string = HeldValue::of(&datum);
-            string.datum = string.datum.filter(|_| replaced_at % 4 == 0);
+            let string = HeldValue::of(&datum);
             let held = Held { revision: replaced_at - 1, string: (replaced_at % 5 > 0).then_some(string) };
-            assert!(recent.push(hash, key.as_bytes(), held, replaced_at));
+            assert!(push(&recent, hash, key.as_bytes(), held, replaced_at));
             model.push((hash, key, replaced_at, held.version()));
             assert_eq!(recent.len(), model.len());
 
@@ -212,7 +204,7 @@ mod tests {
             if random.below(300) == 0 {
                 let floor = replaced_at - random.below(4);
                 let horizon = Horizon::from(floor);
-                let moved = recent.needed(|_| &horizon).into_iter().map(|index| recent.copy(index));
+                let moved = recent.needed(floor, |_| &horizon).into_iter().map(|index| recent.copy(index));
                 let moved: Vec<_> = moved.map(|old| (old.hash, old.key, old.replaced_at)).collect();
                 let later = model.iter().filter(|old| old.2 > floor);
                 let expected: Vec<_> = later.map(|old| (old.0, old.1.as_bytes().into(), old.2)).collect();
@@ -231,10 +223,10 @@ mod tests {
     fn it_says_when_there_are_too_many() {
         let held = Held { revision: 1, string: None };
         let recent = Recent::new();
-        let pushed = (0..MAX_VERSIONS).take_while(|_| recent.push(0, b"key", held, 2)).count();
+        let pushed = (0..MAX_VERSIONS).take_while(|_| push(&recent, 0, b"key", held, 2)).count();
         assert_eq!(pushed, MAX_VERSIONS - 1);
         recent.clear();
         let long = vec![b'k'; MAX_BYTES / 4];
-        assert_eq!((0..9).take_while(|_| recent.push(0, &long, held, 2)).count(), 3);
+        assert_eq!((0..9).take_while(|_| push(&recent, 0, &long, held, 2)).count(), 3);
     }
 }

@@ -17,7 +17,7 @@ use fiber_runtime::cache::prefetch;
 use fiber_runtime::sync::Spin;
 use kv_protocol::command::random;
 
-use super::page::{Held, Page, insert_tightly};
+use super::page::{Held, Page, Record, insert_tightly};
 use crate::tunable::Tunable;
 
 const SHARD_BITS: u32 = 8;
@@ -35,7 +35,8 @@ pub(super) const PREFETCH_KEYS: usize = 32;
 /// A table with fewer records is likely to be in the cache.
 const MIN_PREFETCH_RECORDS: Tunable = Tunable::new(8192, &[0, 8192]);
 
-/// With so many times more records, the lists of pages leave the cache, too.
+/// With so many times more records, the lists of pages and the pages' own fields leave the cache,
+/// too.
 const UNCACHED_LISTS_FACTOR: usize = 16;
 
 /// Pages by their first sort keys. The first page begins at 0.
@@ -43,7 +44,7 @@ type Shard = Vec<(u64, Arc<Page>)>;
 
 /// The table.
 pub(super) struct Table {
-    shards: Box<[Spin<Shard>]>,
+    shards: Box<[Spin<Shard>; 1 << SHARD_BITS]>,
     /// Changed by the writer alone.
     records: AtomicUsize,
 }
@@ -62,7 +63,7 @@ fn likely_index(shard: &Shard, sort_key: u64) -> usize {
 }
 
 /// Returns the page of a sort key in a shard that is not empty.
-#[inline]
+#[inline(always)]
 fn page_index(shard: &Shard, sort_key: u64) -> usize {
     // Neighbours share a cache line, while most steps of a binary search wait for memory.
     let mut index = likely_index(shard, sort_key);
@@ -81,7 +82,7 @@ fn page_index(shard: &Shard, sort_key: u64) -> usize {
 impl Table {
     pub(super) fn new() -> Table {
         Table {
-            shards: (0..1 << SHARD_BITS).map(|_| Spin::new(Vec::new())).collect(),
+            shards: Box::new([const { Spin::new(Vec::new()) }; 1 << SHARD_BITS]),
             records: AtomicUsize::new(0),
         }
     }
@@ -96,14 +97,14 @@ impl Table {
     }
 
     /// Calls `read` with the record of a key, if it has one. No lock is held meanwhile.
-    #[inline]
+    #[inline(always)]
     pub(super) fn read<T>(&self, hash: u64, key: &[u8], read: impl FnOnce(Held<'_>) -> T) -> Option<T> {
         let sort_key = sort_key(hash);
-        let page = self
-            .shard(hash)
-            .lock(|shard| (!shard.is_empty()).then(|| Arc::clone(&shard[page_index(shard, sort_key)].1)))?;
-        let index = page.find(sort_key, key).ok()?;
-        Some(read(page.held(index)))
+        let page = self.shard(hash).lock(|shard| {
+            if shard.is_empty() { None } else { Some(Arc::clone(&shard[page_index(shard, sort_key)].1)) }
+        })?;
+        let (_, record) = page.find(sort_key, key).ok()?;
+        Some(read(record.held()))
     }
 
     /// Returns a key at random. It skips some records after a random hash, so that a key after a
@@ -141,19 +142,24 @@ impl Table {
                 let likely = likely_index(shard, sort_key);
                 prefetch(&shard[likely.saturating_sub(4)..shard.len().min(likely + 4)]);
             });
+            self.prefetch_step(hashes, &mut indices, |shard, sort_key, index| {
+                *index = page_index(shard, sort_key);
+                prefetch::<Page>(&shard[*index].1);
+            });
+            self.prefetch_step(hashes, &mut indices, |shard, _, index| shard[*index].1.prefetch_heads());
+        } else {
+            self.prefetch_step(hashes, &mut indices, |shard, sort_key, index| {
+                *index = page_index(shard, sort_key);
+                shard[*index].1.prefetch_heads();
+            });
         }
-        self.prefetch_step(hashes, &mut indices, |shard, sort_key, index| {
-            *index = page_index(shard, sort_key);
-            prefetch::<Page>(&shard[*index].1);
-        });
-        self.prefetch_step(hashes, &mut indices, |shard, _, index| shard[*index].1.prefetch_heads());
         self.prefetch_step(hashes, &mut indices, |shard, sort_key, index| {
             shard[*index].1.prefetch_record(sort_key)
         });
     }
 
     /// Calls `step` for each hash with its shard, its sort key, and the index of its page.
-    #[inline]
+    #[inline(always)]
     fn prefetch_step(&self, hashes: &[u64], indices: &mut [usize], step: impl Fn(&Shard, u64, &mut usize)) {
         for (hash, index) in hashes.iter().zip(indices) {
             self.shard(*hash).lock(|shard| {
@@ -166,13 +172,13 @@ impl Table {
     }
 
     /// Sets what a key holds. `keep` gets what it held, before readers can find the new version.
-    #[inline]
+    #[inline(always)]
     pub(super) fn put<T>(
         &self,
         hash: u64,
         key: &[u8],
         new: &Held<'_>,
-        keep: impl FnOnce(Held<'_>) -> T,
+        keep: impl FnOnce(Record<'_>) -> T,
     ) -> Option<T> {
         let sort_key = sort_key(hash);
         self.shard(hash).lock(|shard| {
@@ -182,13 +188,13 @@ impl Table {
             let index = page_index(shard, sort_key);
             let page = Arc::make_mut(&mut shard[index].1);
             let kept = match page.find(sort_key, key) {
-                Ok(record) => {
-                    let kept = keep(page.held(record));
-                    page.replace(record, key, new);
+                Ok((position, record)) => {
+                    let kept = keep(record);
+                    page.replace(position, key, new);
                     Some(kept)
                 }
-                Err(record) => {
-                    page.insert(record, sort_key, key, new);
+                Err(position) => {
+                    page.insert(position, sort_key, key, new);
                     self.records.store(self.len() + 1, Ordering::Relaxed);
                     None
                 }
@@ -205,12 +211,12 @@ impl Table {
         let sort_key = sort_key(hash);
         let old = self.shard(hash).lock(|shard| {
             let index = (!shard.is_empty()).then(|| page_index(shard, sort_key))?;
-            let record = shard[index].1.find(sort_key, key).ok()?;
-            if shard[index].1.held(record).revision != revision {
+            let (position, record) = shard[index].1.find(sort_key, key).ok()?;
+            if record.held().revision != revision {
                 return None;
             }
             let page = Arc::make_mut(&mut shard[index].1);
-            let old = page.remove(record);
+            let old = page.remove(position);
             if page.is_small() {
                 join(shard, index);
             }
@@ -248,6 +254,7 @@ impl Table {
 }
 
 /// Divides a page that has become too large.
+#[inline(never)]
 fn divide(shard: &mut Shard, index: usize) {
     let (from, page) = &mut shard[index];
     let Some((first, second)) = Arc::make_mut(page).divide() else { return };
@@ -286,7 +293,7 @@ mod tests {
 
     impl Table {
         fn set<T>(&self, hash: u64, key: &[u8], new: Version, keep: impl FnOnce(Held<'_>) -> T) -> Option<T> {
-            self.put(hash, key, &Held::of(&new), keep)
+            self.put(hash, key, &Held::of(&new), |record| keep(record.held()))
         }
 
         fn get(&self, hash: u64, key: &[u8]) -> Option<Version> {

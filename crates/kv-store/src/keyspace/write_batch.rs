@@ -287,6 +287,7 @@ impl<'a> WriteBatch<'a> {
         }
     }
 
+    #[inline(never)]
     fn publish(&mut self, class: u8, event: &'static str, key: &[u8]) {
         if let Some(subscriber_counts) = self.subscriber_counts()
             && !is_hidden(self.database, key)
@@ -316,7 +317,13 @@ impl<'a> WriteBatch<'a> {
         self.counts
     }
 
+    /// Makes room for so many further entries, with `bytes` of keys and values.
+    pub fn reserve(&mut self, entries: usize, bytes: usize) {
+        self.pending_mut().reserve(entries, bytes);
+    }
+
     /// Begins entry `index`, in place of one that was not [sealed](WriteBatch::seal).
+    #[inline]
     pub fn begin(&mut self, index: u64) {
         /// An entry with a time also removes some expired keys.
         const ENTRIES_PER_TIME: u64 = 64;
@@ -351,7 +358,9 @@ impl<'a> WriteBatch<'a> {
 
     #[inline]
     fn drop_effects(&mut self) {
-        *self.by_position.get_mut() = None;
+        if self.by_position.get_mut().is_some() {
+            self.by_position.take();
+        }
         if let Some(writer) = self.role.writer_mut() {
             writer.entry.truncate(writer.start);
             writer.growth.clear();
@@ -371,11 +380,14 @@ impl<'a> WriteBatch<'a> {
     }
 
     /// Ends the entry: later ones see its changes. Returns about the bytes that it has allocated.
-    #[inline]
+    #[inline(always)]
     pub fn seal(&mut self) -> usize {
         assert!(self.time >= self.logged_time, "time {} follows {}", self.time, self.logged_time);
         self.logged_time = self.time;
-        let (bytes, growth) = self.role.writer().map_or((0, &[][..]), |it| (it.entry.len(), &it.growth));
+        let (bytes, growth) = match self.role.writer() {
+            Some(writer) => (writer.entry.len(), &writer.growth[..]),
+            None => (0, &[][..]),
+        };
         self.pending.as_mut().expect("a read makes no entry").seal(self.entry_time, bytes, growth)
     }
 
@@ -416,7 +428,7 @@ impl<'a> WriteBatch<'a> {
     /// Bytes of the effects so far.
     #[inline]
     pub fn effect_bytes(&self) -> usize {
-        self.role.writer().map_or(0, |writer| writer.entry.len() - writer.start)
+        if let Role::Executor(writer) = &self.role { writer.entry.len() - writer.start } else { 0 }
     }
 
     /// Whether it belongs to an entry of an older release, whose commands every node executes.
@@ -457,6 +469,7 @@ impl<'a> WriteBatch<'a> {
     }
 
     /// Executes `body` with another database in place of this one.
+    #[inline(always)]
     pub fn within<T>(&mut self, database: u8, body: impl FnOnce(&mut Self) -> T) -> T {
         let own = std::mem::replace(&mut self.database, database);
         let result = body(self);
@@ -465,6 +478,7 @@ impl<'a> WriteBatch<'a> {
     }
 
     /// Checks the lengths of a key and a value before anything is changed.
+    #[inline]
     pub(crate) fn check(&self, key: &[u8], value_bytes: usize) -> Result<(), CommandError> {
         if key.len() > self.bounds.key_bytes && (key.len() > MAX_KEY_BYTES || !is_hidden(self.database, key))
         {

@@ -40,6 +40,8 @@ impl KvMachine {
         let Some(last) = entries.last() else { return };
         let mut storing = Storing::new(set, last.index, true);
         self.has_effects = true;
+        let changes = last.changes.end - entries[0].changes.start;
+        self.fresh.reserve(changes, set.bytes_of(changes));
         for some in entries.chunks(PREFETCHED_ENTRIES) {
             let changes = some[0].changes.start..some[some.len() - 1].changes.end;
             if changes.len() > 1 {
@@ -73,7 +75,7 @@ impl KvMachine {
 
     /// Goes on to entry `index` and its time, runs `body`, and removes some expired keys. `None` if
     /// a test has the entry skipped.
-    #[inline]
+    #[inline(always)]
     pub(super) fn advance<T>(
         &mut self,
         index: u64,
@@ -104,7 +106,7 @@ impl KvMachine {
         Some(result)
     }
 
-    #[inline]
+    #[inline(always)]
     pub(super) fn store_changes(&mut self, storing: &mut Storing<'_>, entry: &EntryChanges) {
         let set = storing.set;
         let notes = &set.notes[entry.notes.clone()];
@@ -117,13 +119,18 @@ impl KvMachine {
         if entry.changes.len() == 1 {
             self.store_change(storing, set.change(entry.changes.start));
         } else {
-            // Watches report them in this order.
-            let mut changes: SmallVec<[_; 8]> = set.changes(entry.changes.clone()).collect();
-            changes.sort_unstable_by_key(|change| (change.database(), change.key()));
-            changes.iter().for_each(|change| self.store_change(storing, *change));
+            self.store_sorted(storing, entry);
         }
         notes.iter().for_each(|note| self.take_note(entry.index, note));
         self.author = 0;
+    }
+
+    /// Stores the changes of an entry in the order in which watches report them.
+    #[inline(never)]
+    fn store_sorted(&mut self, storing: &mut Storing<'_>, entry: &EntryChanges) {
+        let mut changes: SmallVec<[_; 8]> = storing.set.changes(entry.changes.clone()).collect();
+        changes.sort_unstable_by_key(|change| (change.database(), change.key()));
+        changes.iter().for_each(|change| self.store_change(storing, *change));
     }
 
     fn store_change(&mut self, storing: &mut Storing<'_>, change: Changed<'_>) {
@@ -135,15 +142,15 @@ impl KvMachine {
             storing.skips_until = storing.skips_until.max(change.replaced_at());
             return self.skip_edit(change.index(), change.database(), change.key());
         }
-        self.write_key(
-            change.index(),
-            change.database(),
-            change.hashed_key(),
-            change.value(&mut None),
-            storing.notes_vanishing,
-        );
+        let (index, database, key) = (change.index(), change.database(), change.hashed_key());
+        // The first call is compiled for a short string, and lacks all that other values need.
+        match change.short() {
+            Some(value) => self.write_key(index, database, key, Some(value), storing.notes_vanishing),
+            None => self.write_key(index, database, key, change.value(&mut None), storing.notes_vanishing),
+        }
     }
 
+    #[inline(never)]
     fn take_note(&mut self, index: u64, note: &Note) {
         match note {
             Note::Remember(session, outcome) => self.remember(index, *session, outcome.clone()),

@@ -67,35 +67,41 @@ impl KvMachine {
     ///
     /// # Errors
     /// It cannot be read, and has changed nothing.
-    #[inline]
+    #[inline(always)]
     pub(super) fn take_entry(&mut self, id: EntryId, command: &Bytes) -> Result<Outcome, DecodeError> {
-        if let Some(captured) = &mut self.shard.captured
-            && let Some((_, effects)) = effect::read_entry(command)?
-        {
-            captured.note(&effects.into_owned()?);
+        if self.shard.captured.is_some() {
+            self.capture(command)?;
         }
         let is_adopted = self.adopt(id, command);
         if !is_adopted {
             match effect::read_entry(command)? {
                 Some((time, effects)) => self.add_effects(id.index, time.unwrap_or(0), effects)?,
-                None => return Ok(self.apply_commands(id.index, Entry::decode(command.clone())?)),
+                None => return self.apply_commands(id.index, command),
             }
         }
         Ok(Outcome::Done { revision: id.index })
     }
 
+    /// Notes the effects of an entry for a move of slots.
+    #[inline(never)]
+    fn capture(&mut self, command: &Bytes) -> Result<(), DecodeError> {
+        if let Some(captured) = &mut self.shard.captured
+            && let Some((_, effects)) = effect::read_entry(command)?
+        {
+            captured.note(&effects.into_owned()?);
+        }
+        Ok(())
+    }
+
     /// Returns whether the executor has the changes of an entry.
-    #[inline]
+    #[inline(always)]
     fn adopt(&mut self, id: EntryId, command: &Bytes) -> bool {
         let is_next = |it: &Adopted| it.term == id.term && it.set.entries[it.committed].index == id.index;
         if self.unstored.adopted.as_ref().is_some_and(|it| !is_next(it)) {
             self.end_adopted();
         }
-        if self.unstored.adopted.is_none()
-            && let Some(set) = self.store.offers.take(id.index, command)
-        {
-            self.store_entries();
-            self.unstored.adopted = Some(Adopted { set, term: id.term, stored: 0, committed: 0 });
+        if self.unstored.adopted.is_none() && !self.store.offers.is_empty() {
+            self.take_offer(id, command);
         }
         let Some(adopted) = &mut self.unstored.adopted else { return false };
         self.allocated += adopted.set.entries[adopted.committed].allocated;
@@ -106,6 +112,15 @@ impl KvMachine {
         true
     }
 
+    #[inline(never)]
+    fn take_offer(&mut self, id: EntryId, command: &Bytes) {
+        if let Some(set) = self.store.offers.take(id.index, command) {
+            self.store_entries();
+            self.unstored.adopted = Some(Adopted { set, term: id.term, stored: 0, committed: 0 });
+        }
+    }
+
+    #[inline(never)]
     fn end_adopted(&mut self) {
         self.store_entries();
         self.unstored.adopted = None;
@@ -145,7 +160,9 @@ impl KvMachine {
     }
 
     /// Applies an entry of a kind without effects.
-    fn apply_commands(&mut self, index: u64, Entry { time, body }: Entry) -> Outcome {
+    #[cold]
+    fn apply_commands(&mut self, index: u64, command: &Bytes) -> Result<Outcome, DecodeError> {
+        let Entry { time, body } = Entry::decode(command.clone())?;
         self.store_entries();
         self.note_hash(index);
         let outcome = self.advance(index, time, body == Body::SetBack, |machine| match body {
@@ -155,7 +172,7 @@ impl KvMachine {
             Body::SetBack => Outcome::Done { revision: index },
             Body::Effects(_) => unreachable!("entry {index} was read as one without effects"),
         });
-        outcome.unwrap_or(Outcome::Done { revision: index })
+        Ok(outcome.unwrap_or(Outcome::Done { revision: index }))
     }
 
     /// Gives the store all entries so far. Readers see them after [`KvMachine::publish`].
@@ -167,6 +184,8 @@ impl KvMachine {
             self.store_set(&set, entries);
         } else if let Some(set) = self.unstored.pending.close() {
             self.store_set(&set, &set.entries);
+            // Its memory is used again.
+            drop(set);
             self.unstored.pending.advance(self.index);
             self.unstored.time = 0;
         }
@@ -177,8 +196,14 @@ impl KvMachine {
         if self.unstored.adopted.is_some() || !self.store.offers.is_empty() {
             return;
         }
-        let mut keys: Vec<_> =
-            entries.iter().filter_map(|it| effect::read_entry(&it.data).ok()??.1.next_lookup()).collect();
+        let mut keys = Vec::new();
+        for entry in entries {
+            if let Ok(Some((_, effects))) = effect::read_entry(&entry.data)
+                && let Some(key) = effects.next_lookup()
+            {
+                keys.push(key);
+            }
+        }
         keys.dedup();
         for run in keys.chunk_by(|one, next| one.0 == next.0) {
             self.contents.database(run[0].0).prefetch(run.iter().map(|(_, key)| key));

@@ -21,12 +21,10 @@ impl KvMachine {
     /// The first key of a database that has expired and waits to be removed.
     #[inline]
     pub(super) fn next_expired(&mut self, database: u8) -> Option<Bytes> {
-        let deadlines = &mut self.databases[usize::from(database)].deadlines;
-        if deadlines.first() > self.time {
-            None
-        } else {
-            deadlines.reached(self.time, self.contents.database(database))
+        if !self.has_expired_keys(database) {
+            return None;
         }
+        self.databases[usize::from(database)].deadlines.reached(self.time, self.contents.database(database))
     }
 
     pub(super) fn set_time(&mut self, index: u64, time: u64) {
@@ -59,15 +57,15 @@ impl KvMachine {
         }
     }
 
-    /// What a key holds, if it or one of its fields has expired and was not removed yet.
+    /// Whether some keys or fields of a database may have expired, and were not removed yet.
     #[inline]
-    pub(super) fn expired(&self, database: u8, key: HashedKey<'_>) -> Option<Item> {
-        let has_expired_keys = self.databases[usize::from(database)].deadlines.first() <= self.time;
-        if has_expired_keys { self.look_up_expired(database, key) } else { None }
+    pub(super) fn has_expired_keys(&self, database: u8) -> bool {
+        self.databases[usize::from(database)].deadlines.first() <= self.time
     }
 
+    /// What a key holds, if it is one of them.
     #[inline(never)]
-    fn look_up_expired(&self, database: u8, key: HashedKey<'_>) -> Option<Item> {
+    pub(super) fn expired(&self, database: u8, key: HashedKey<'_>) -> Option<Item> {
         let if_due = |_, old: HeldValue<'_>| (1..=self.time).contains(&old.due()).then(|| old.datum().item);
         self.contents.database(database).read(key, u64::MAX, if_due)?
     }

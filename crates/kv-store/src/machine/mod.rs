@@ -221,6 +221,7 @@ impl StateMachine for KvMachine {
 
     /// To skip a command that another release knows would give this node another state than the
     /// others.
+    #[inline]
     fn try_apply(&mut self, id: EntryId, command: Bytes) -> io::Result<Outcome> {
         let ordinary = ORDINARY_BYTES + ORDINARY_FACTOR * command.len();
         if self.allocated >= MAX_UNPUBLISHED_BYTES.min(self.store.budget.share()) {
@@ -268,6 +269,7 @@ impl FrozenState for Frozen {
     }
 }
 
+#[cold]
 fn of_newer_release(error: DecodeError) -> io::Error {
     let advice = "A newer release wrote it. Start the node with that release: nothing is lost";
     io::Error::new(io::ErrorKind::Unsupported, format!("{error}. {advice}"))

@@ -17,19 +17,22 @@ pub(super) fn share(database: u8, key: &[u8], revision: u64, held: HeldValue<'_>
         memory_bytes: footprint.bytes(database, key),
         deadline: held.deadline,
         due: Due { time: held.due(), has_ttl: footprint.has_ttl },
-        hash: held.hash.unwrap_or_else(|| hash_key(database, key, revision, held)),
+        hash: match held.hash {
+            Some(hash) => hash,
+            None => hash_key(database, key, revision, held),
+        },
     }
 }
 
 /// The share of one key in the state hash.
-#[inline]
+#[inline(always)]
 fn hash_key(
     database: u8,
     key: &[u8],
     revision: u64,
     held @ HeldValue { deadline, .. }: HeldValue<'_>,
 ) -> u64 {
-    let mut hash = xxh3_64_with_seed(held.value, xxh3_64_with_seed(key, revision));
+    let mut hash = hash_pair(key, held.value, revision);
     if let Some(kind) = held.kind {
         hash = xxh3_64_with_seed(&[kind as u8], hash ^ held.large().map_or(0, |large| large.sum()));
     }
@@ -40,4 +43,9 @@ fn hash_key(
     let mut prefix = [database; 9];
     prefix[1..].copy_from_slice(&deadline.to_be_bytes());
     xxh3_64_with_seed(&prefix, hash)
+}
+
+#[inline(never)]
+fn hash_pair(key: &[u8], value: &[u8], revision: u64) -> u64 {
+    xxh3_64_with_seed(value, xxh3_64_with_seed(key, revision))
 }

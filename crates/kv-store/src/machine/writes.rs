@@ -46,10 +46,8 @@ impl KvMachine {
         value: Option<HeldValue<'_>>,
         notes_vanishing: bool,
     ) {
-        if let Some(expired) = self.expired(database, key)
-            && self.wants_expiry()
-        {
-            self.note_expiry(database, key.bytes, &expired);
+        if self.has_expired_keys(database) {
+            self.report_if_expired(database, key);
         }
         let may_vanish = match value {
             Some(value) => {
@@ -70,11 +68,21 @@ impl KvMachine {
         }
     }
 
+    #[inline(never)]
+    fn report_if_expired(&mut self, database: u8, key: HashedKey<'_>) {
+        if let Some(expired) = self.expired(database, key)
+            && self.wants_expiry()
+        {
+            self.note_expiry(database, key.bytes, &expired);
+        }
+    }
+
     /// Sets a key. An entry sets a key at most once. Returns the deadline that it had.
     #[inline(always)]
     fn set(&mut self, index: u64, database: u8, key: HashedKey<'_>, value: HeldValue<'_>) -> u64 {
         if database == 0 && !self.shard.is_foreign(key.bytes) {
-            if self.expired(0, key).is_some_and(|old| old.has_expired(self.time)) {
+            if self.has_expired_keys(0) && self.expired(0, key).is_some_and(|old| old.has_expired(self.time))
+            {
                 self.fresh.note_removed(index, key.bytes);
             }
             self.fresh.note_set(index, key.bytes, &value);
@@ -95,6 +103,7 @@ impl KvMachine {
     }
 
     /// Removes a key and returns what it held, whether that has expired or not.
+    #[inline(never)]
     pub(super) fn remove(&mut self, index: u64, database: u8, hashed: HashedKey<'_>) -> Option<Item> {
         let key = hashed.bytes;
         let (written, old) = self.contents.database(database).get(hashed, u64::MAX)?;
@@ -114,6 +123,7 @@ impl KvMachine {
 
     /// Replaces what a key holds by a version that is [`due`](HeldValue::due) then. Takes the old
     /// one out of the counts and the hash, and returns its deadline.
+    #[cfg_attr(not(debug_assertions), inline(always))]
     fn put(&mut self, database: u8, hashed: HashedKey<'_>, new: &Held<'_>, due: Due) -> u64 {
         let key = hashed.bytes;
         self.report_change(new.revision, database, key);
@@ -139,19 +149,26 @@ impl KvMachine {
         self.report_change(index, database, key);
     }
 
-    #[inline]
+    #[inline(always)]
     fn report_change(&mut self, index: u64, database: u8, key: &[u8]) {
         if is_hidden(database, key) {
             self.has_changed_users |= key == USERS;
             self.note_reserved(key);
-        } else if self.store.apply_events.wants_changes() && !self.shard.is_foreign(key) {
+        } else if self.store.apply_events.wants_changes() {
+            self.report_to_clients(index, key);
+        }
+    }
+
+    #[inline(never)]
+    fn report_to_clients(&mut self, index: u64, key: &[u8]) {
+        if !self.shard.is_foreign(key) {
             let event = ApplyEvent::Changed { key: Bytes::copy_from_slice(key), author: self.author };
             self.apply_events.push((index, event));
         }
     }
 
     /// Adds a version to the counts and the hash.
-    #[inline]
+    #[inline(always)]
     pub(super) fn count(&mut self, database: u8, key: &[u8], share: &Share) {
         if let Some(counter) = &mut self.shard.counter {
             counter.count(database, key, share, 1);
@@ -165,7 +182,7 @@ impl KvMachine {
     }
 
     /// Takes a version that is not live any more out of the counts and the hash.
-    #[inline]
+    #[inline(always)]
     fn discount(&mut self, database: u8, key: &[u8], share: &Share) {
         if let Some(counter) = &mut self.shard.counter {
             counter.count(database, key, share, -1);

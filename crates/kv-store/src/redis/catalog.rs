@@ -141,11 +141,13 @@ impl Spec {
     }
 
     /// Whether a request for which this row was [found](find) names no subcommand that is here.
+    #[inline]
     pub fn lacks_subcommand(&self, words: &impl AsWords) -> bool {
         self.has(MISSING) || (!self.subcommands.is_empty() && words.count() > 1)
     }
 
     /// Checks the subcommand and the number of words of a request for which this row was found.
+    #[inline]
     pub fn check(&self, words: &impl AsWords) -> Result<()> {
         if self.lacks_subcommand(words) {
             return Err(self.unknown_subcommand(words, SHOWN_BYTES));
@@ -153,6 +155,7 @@ impl Spec {
         if self.fits(words.count()) { Ok(()) } else { Err(wrong_arguments(self.name)) }
     }
 
+    #[cold]
     pub(super) fn unknown_subcommand(&self, words: &impl AsWords, most_bytes: usize) -> ErrorReply {
         let word = String::from_utf8_lossy(&words.word(1)[..words.word(1).len().min(most_bytes)]);
         format!("ERR unknown subcommand '{word}'. Try {} HELP.", self.command().name.to_ascii_uppercase())

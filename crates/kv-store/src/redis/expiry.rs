@@ -68,6 +68,7 @@ impl Deadline {
     }
 
     /// The deadline of a key that had `current`, 0 for none. `command` is named in errors.
+    #[inline]
     pub(super) fn resolve(self, words: Words<'_>, time: u64, current: u64, command: &str) -> Result<u64> {
         match self {
             Deadline::Unsaid | Deadline::Never => Ok(0),
@@ -85,6 +86,7 @@ impl Deadline {
     }
 }
 
+#[cold]
 fn invalid(command: &str) -> ErrorReply {
     format!("ERR invalid expire time in '{command}' command").into()
 }

@@ -151,26 +151,29 @@ pub fn execute(batch: &mut WriteBatch<'_>, words: &[&[u8]]) -> Reply {
 impl Spec {
     /// Executes a [checked](Spec::check) request that needs no connection. `key_hash` is that of
     /// its first argument.
+    #[cfg_attr(not(debug_assertions), inline(always))]
     fn execute(&self, batch: &mut WriteBatch<'_>, words: &[&[u8]], key_hash: Option<u64>) -> Reply {
         if !batch.affords(0) || (batch.ownership().is_some() && !self.is_admitted(batch, words)) {
             return Reply::Null;
         }
         let effect_bytes = batch.effect_bytes();
         // An old entry is committed. A node that cannot apply it must not go on without it.
-        let result = batch.with_first_key(words.get(1).unwrap_or(&words[0]), key_hash, |batch| {
+        let mut reply = Reply::Null;
+        let has_returned = batch.with_first_key(words.get(1).unwrap_or(&words[0]), key_hash, |batch| {
             if batch.is_old() {
-                Some(self.call(batch, words))
-            } else {
-                contain_with(&batch.container.flag(), || self.call(batch, words))
+                reply = self.call_as_of_old(batch, words);
+                return true;
             }
+            let flag = batch.container.flag();
+            let call = || reply = self.call(batch, words).unwrap_or_else(Reply::from);
+            contain_with(&flag, call).is_some()
         });
-        let Some(result) = result else {
+        if !has_returned {
             batch.stop(Stop::Panic);
-            return Reply::Null;
-        };
-        if let Some(usage) = batch.usage().filter(|_| !self.has(spec::NO_TOUCH)) {
-            self.keys_of(&words)
-                .for_each(|(index, _)| usage.touch(batch.database(), words[index], batch.now()));
+            return reply;
+        }
+        if batch.usage().is_some() && !self.has(spec::NO_TOUCH) {
+            self.touch_keys(batch, words);
         }
         // Users and settings can be changed as long as the node can write.
         if self.has(spec::DENYOOM)
@@ -180,7 +183,19 @@ impl Spec {
             batch.check_memory();
         }
         batch.take_turn(words.len() * crate::keyspace::write_batch::KEY_WORK);
-        result.unwrap_or_else(|failure| if batch.is_old() { failure.in_old_words() } else { failure }.into())
+        reply
+    }
+
+    #[cold]
+    fn call_as_of_old(&self, batch: &mut WriteBatch<'_>, words: &[&[u8]]) -> Reply {
+        self.call(batch, words).unwrap_or_else(|failure| failure.in_old_words().into())
+    }
+
+    /// Notes for eviction that a request has used its keys.
+    #[inline(never)]
+    fn touch_keys(&self, batch: &WriteBatch<'_>, words: &[&[u8]]) {
+        let Some(usage) = batch.usage() else { return };
+        self.keys_of(&words).for_each(|(index, _)| usage.touch(batch.database(), words[index], batch.now()));
     }
 
     /// Calls the command's function.
@@ -199,6 +214,7 @@ impl Spec {
     }
 
     /// Whether a shard serves the keys of a request. Stops the write batch if not.
+    #[inline(never)]
     fn is_admitted(&self, batch: &WriteBatch<'_>, words: &[&[u8]]) -> bool {
         if self.has(spec::ALL_SHARDS) {
             return self.has(spec::LUA) || batch.admit_all();
@@ -323,7 +339,7 @@ impl<'a> Options<'a> {
 }
 
 /// The value of a key that must be a string if it exists, with its deadline.
-#[inline]
+#[inline(always)]
 fn string(batch: &WriteBatch<'_>, key: &[u8]) -> Result<Option<(Bytes, u64)>> {
     let Some(Item { value, deadline }) = batch.get(key) else { return Ok(None) };
     if let Some(copied) = value.string_len().filter(|_| !matches!(value, Value::String(_))) {
@@ -364,6 +380,7 @@ fn look_up_all<T>(
 }
 
 /// Sets a key to a string, if the lengths are within the limits.
+#[inline(always)]
 fn put(batch: &mut WriteBatch<'_>, key: &[u8], value: &[u8], deadline: u64) -> Result<()> {
     batch.check(key, value.len())?;
     note_new(batch, key);
@@ -372,14 +389,22 @@ fn put(batch: &mut WriteBatch<'_>, key: &[u8], value: &[u8], deadline: u64) -> R
 }
 
 /// Publishes the notification for a key that is about to be set, if it does not exist.
-#[inline]
+#[inline(always)]
 fn note_new(batch: &mut WriteBatch<'_>, key: &[u8]) {
-    if batch.notifies(b'n') && batch.get(key).is_none() {
+    if batch.notifies(b'n') {
+        notify_if_new(batch, key);
+    }
+}
+
+#[inline(never)]
+fn notify_if_new(batch: &mut WriteBatch<'_>, key: &[u8]) {
+    if batch.get(key).is_none() {
         batch.notify(b'n', "new", key);
     }
 }
 
 /// The same as [`put`], with the notification `event`.
+#[inline(always)]
 fn put_as(
     batch: &mut WriteBatch<'_>,
     event: &'static str,

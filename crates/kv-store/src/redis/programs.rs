@@ -2,6 +2,7 @@
 
 use kv_protocol::command::choice::{Choice, Compare, MAX_CHOICE_REPLY_BYTES, Test};
 use kv_protocol::command::program::{Call, Program, Reply, Watched};
+use kv_protocol::command::received::Received;
 use kv_protocol::command::stop::Stop;
 
 use super::catalog::row_of;
@@ -35,26 +36,11 @@ pub fn name_of_program(program: &Program) -> &'static str {
 
 /// Executes a program. If the write batch is [stopped](WriteBatch::stopped) afterwards, the reply
 /// has no meaning.
+#[inline]
 pub fn run(batch: &mut WriteBatch<'_>, program: &Program) -> Reply {
     #[deny(clippy::wildcard_enum_match_arm)]
     match program {
-        Program::Received(received) => {
-            let mut few = [&[][..]; 8];
-            let many: Vec<_>;
-            let words = match few.get_mut(..received.count()) {
-                Some(few) => {
-                    few.iter_mut().zip(received.words()).for_each(|(own, word)| *own = word);
-                    &*few
-                }
-                None => {
-                    many = received.words().collect();
-                    &many
-                }
-            };
-            limit_reply(batch, received.database(), words, |batch| {
-                row_of(received).execute(batch, words, received.key_hash())
-            })
-        }
+        Program::Received(received) => run_received(batch, received),
         Program::Single(one) => call(batch, one),
         Program::Transaction { watched, calls } => transact(batch, watched, calls),
         Program::Choice(choice) => choose(batch, choice),
@@ -64,13 +50,32 @@ pub fn run(batch: &mut WriteBatch<'_>, program: &Program) -> Reply {
     }
 }
 
+fn run_received(batch: &mut WriteBatch<'_>, received: &Received) -> Reply {
+    let mut few = [&[][..]; 8];
+    let many: Vec<_>;
+    let words = match few.get_mut(..received.count()) {
+        Some(few) => {
+            few.iter_mut().zip(received.words()).for_each(|(own, word)| *own = word);
+            &*few
+        }
+        None => {
+            std::hint::cold_path();
+            many = received.words().collect();
+            &many
+        }
+    };
+    limit_reply(batch, received.database(), words, |batch| {
+        row_of(received).execute(batch, words, received.key_hash())
+    })
+}
+
 fn call(batch: &mut WriteBatch<'_>, Call { database, words }: &Call) -> Reply {
     let words = borrow(words);
     limit_reply(batch, *database, &words, |batch| execute(batch, &words))
 }
 
 /// Runs a command in its database, and holds its reply if that is within the limits.
-#[inline]
+#[inline(always)]
 fn limit_reply(
     batch: &mut WriteBatch<'_>,
     database: u8,
@@ -78,20 +83,33 @@ fn limit_reply(
     run: impl FnOnce(&mut WriteBatch<'_>) -> Reply,
 ) -> Reply {
     let held = batch.held();
-    let reply = batch.within(database, run);
+    let mut reply = batch.within(database, run);
+    let bytes = reply.bytes();
+    if bytes < SHORT_REPLY_BYTES && bytes <= batch.bounds().reply_bytes {
+        // All else that the command has held is free by now.
+        batch.set_held(held + bytes);
+    } else {
+        limit_long_reply(batch, words, held, &mut reply);
+    }
+    reply
+}
+
+/// `held` is what was held before the command.
+#[inline(never)]
+fn limit_long_reply(batch: &WriteBatch<'_>, words: &[&[u8]], held: usize, reply: &mut Reply) {
     let bytes = reply.bytes();
     let limit = batch.bounds().reply_bytes;
     if bytes > MAX_REPLY_BYTES && Needs::of(words).lua {
         batch.stop(Stop::Replies);
     } else if bytes > limit && reply.is_aggregate() && !Needs::of(words).writes {
-        return Reply::Error(match batch.is_old() {
-            true => "ERR the reply is too large: ask for less at a time".into(),
-            false => format!("ERR the reply of {bytes} bytes exceeds max_client_backlog_bytes ({limit}): ask for less at a time").into(),
-});
+        let problem = match batch.is_old() {
+            true => "the reply is too large".to_owned(),
+            false => format!("the reply of {bytes} bytes exceeds max_client_backlog_bytes ({limit})"),
+        };
+        *reply = Reply::Error(format!("ERR {problem}: ask for less at a time").into());
+        return;
     }
-    // All else that the command has held is free by now.
-    batch.set_held(held + if bytes < SHORT_REPLY_BYTES { bytes } else { reply.memory_bytes() });
-    reply
+    batch.set_held(held + reply.memory_bytes());
 }
 
 fn transact(batch: &mut WriteBatch<'_>, watched: &[Watched], calls: &[Call]) -> Reply {

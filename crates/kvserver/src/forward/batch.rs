@@ -145,14 +145,17 @@ impl Routed for Program {
 }
 
 /// Whether nodes make this command, so that the limits for clients do not apply.
+#[cold]
 fn is_between_nodes(words: &[Bytes]) -> bool {
     redis::is_between_shards(words) || words.first().is_some_and(|name| name == PRESENCE || name == GIVE_BACK)
 }
 
+#[cold]
 fn invalid(error: CommandError) -> Error {
     Error::Rejected { message: error.to_string() }
 }
 
+#[inline(never)]
 fn check_choice(choice: &Choice) -> Result<(), Error> {
     let message = || "scripts and functions cannot be part of such a transaction".to_owned();
     if redis::needs(choice.calls()).lua { Err(Error::Rejected { message: message() }) } else { Ok(()) }

@@ -17,7 +17,7 @@ use kv_protocol::command::Program;
 use kv_protocol::command::since::FOLLOWER_READS_SINCE;
 use kv_protocol::slots::Redirect;
 use kv_store::machine::KvMachine;
-use kv_store::redis::Route;
+use kv_store::redis::{Needs, Route};
 use raft_core::core::Role;
 use raft_core::replica::{ReadPoint, Replica};
 
@@ -102,7 +102,7 @@ impl FollowerReads {
             }
             return None;
         };
-        self.read_at(point, &batch[..T::together(batch)], options)
+        self.read_at(point, &batch[..T::together(batch, Needs::default())], options)
             .inspect(|_| self.follower_reads.increment())
     }
 

@@ -38,7 +38,7 @@ use raft_core::replica::Appender;
 use super::eviction::Policy;
 use super::operation::{Answer, Operation};
 use super::presence::BlockedClients;
-use super::scripts::Context;
+use super::scripts::{Context, Texts};
 use super::{Group, MAX_WAITING, from_read};
 use crate::date::CLOCK;
 use crate::runtime;
@@ -200,14 +200,17 @@ impl Executor<'_> {
                 write_batch.set_usage(group.usage.get());
                 write_batch.set_budget(&group.store.budget);
                 write_batch.obey(|| group.permits.present());
+                let heads = || jobs.iter().map(|job| job.head());
+                let operations = heads().map(|head| head.operations).sum::<usize>().min(MAX_PROGRAMS);
+                if !needs_lua {
+                    write_batch.reserve(operations, heads().map(|head| head.payload_bytes).sum());
+                }
                 let output = Output {
                     appender,
                     batches: &self.batches,
                     pipeline: *number,
                     jobs: Vec::with_capacity(jobs.len()),
-                    entries: Vec::with_capacity(
-                        jobs.iter().map(|job| job.head().operations).sum::<usize>().min(MAX_PROGRAMS),
-                    ),
+                    entries: Vec::with_capacity(operations),
                     long: VecDeque::new(),
                     shared: &mut self.shared,
                     bytes: 0,
@@ -346,9 +349,12 @@ impl JobBatch<'_> {
                 let trace = head.trace.clone();
                 if head.needs_lua || trace.is_some() {
                     self.flush();
+                    self.write_batch.reserve(head.operations, head.payload_bytes);
                 }
-                // The log may have had no room for some.
-                self.serve_clients(0);
+                if self.blocked_clients.has_ready() {
+                    // The log has had no room for them.
+                    self.serve_clients(0);
+                }
                 job.run(&mut self);
                 self.output.jobs.push(job);
                 if let Some(trace) = trace {
@@ -411,36 +417,42 @@ impl JobBatch<'_> {
     }
 
     /// Executes one operation: all of it, or nothing if it passes a limit. Keys are evicted before
-    /// it, and blocked clients are served after it, in entries of their own. `unlogged` are the
-    /// answers of its job since the last one with an entry.
+    /// it, and blocked clients are served after it, in entries of their own. Its answer is added to
+    /// those of its job, of which the first `logged` end with the last one that has an entry.
+    #[inline]
     pub(super) fn execute<T: Operation>(
         &mut self,
         operation: &T,
         head: &Head,
-        unlogged: &[Answer<T>],
-    ) -> (Answer<T>, Appended) {
+        answers: &mut Vec<Answer<T>>,
+        logged: usize,
+    ) -> Appended {
         let mut may_evict = self.room.policy().is_some();
         if may_evict {
             self.evict_excess();
         }
         let mut is_repeated = false;
-        let result = loop {
-            match self.attempt(operation, head, unlogged, may_evict) {
-                Ok(result) => break result,
-                Err(Postponed::ForMemory(bytes)) => {
+        let texts = loop {
+            let texts = self.attempt(operation, head, answers);
+            match self.postponement(operation, may_evict) {
+                None => break texts,
+                Some(Postponed::ForMemory(bytes)) => {
                     may_evict = self.make_room(bytes, is_repeated);
                     is_repeated = true;
                 }
-                Err(Postponed::ForClients) => self.serve_clients(head.origin.request_id),
+                Some(Postponed::ForClients) => self.serve_clients(head.origin.request_id),
             }
+            answers.pop();
         };
+        let appended = self.conclude(operation, head, &mut answers[logged..], texts);
         if self.blocked_clients.has_ready() {
             self.serve_clients(head.origin.request_id);
         }
-        result
+        appended
     }
 
     /// Serves the blocked clients whose keys have changed, as far as the log has room.
+    #[inline(never)]
     fn serve_clients(&mut self, forwarded: u64) {
         while self.blocked_clients.has_ready() && self.output.has_room_for(1, SERVING_BYTES) {
             self.write_batch.begin(self.output.next_index());
@@ -460,6 +472,7 @@ impl JobBatch<'_> {
     }
 
     /// Ends the write batch's entry, and queues it or `old_entry`. Returns its position.
+    #[inline(always)]
     fn append(&mut self, old_entry: Option<&[u8]>, only_consumes: impl FnOnce() -> bool) -> usize {
         let position = self.output.push(old_entry.or(self.write_batch.entry()).expect("it has effects"));
         if self.blocked_clients.has_waiters() {
@@ -471,19 +484,17 @@ impl JobBatch<'_> {
         position
     }
 
-    /// # Errors
-    /// It has changed nothing, and is to be executed again.
+    /// Begins an entry, runs an operation in it, and adds its answer to `answers`. Returns the texts
+    /// of its scripts that are to be kept.
+    #[inline(always)]
     fn attempt<T: Operation>(
         &mut self,
         operation: &T,
         head: &Head,
-        unlogged: &[Answer<T>],
-        may_evict: bool,
-    ) -> Result<(Answer<T>, Appended), Postponed> {
-        let write_batch = &mut self.write_batch;
-        let index = self.output.next_index();
-        write_batch.begin(index);
-        write_batch.limit_time(CLOCK, self.group.config.write_time, Stop::Time);
+        answers: &mut Vec<Answer<T>>,
+    ) -> Option<Texts> {
+        self.write_batch.begin(self.output.next_index());
+        self.write_batch.limit_time(CLOCK, self.group.config.write_time, Stop::Time);
         let mut context = Context {
             scripts: &self.group.scripts,
             blocked_clients: Some(self.blocked_clients),
@@ -491,82 +502,112 @@ impl JobBatch<'_> {
             deadline: head.deadline,
             version: self.version,
             has_lua: head.needs_lua,
-            texts: Vec::new(),
+            texts: None,
             has_missed: false,
         };
-        let mut answer = operation.execute(write_batch, &mut context);
+        answers.push(operation.execute(&mut self.write_batch, &mut context));
+        context.texts
+    }
+
+    /// Returns what must happen first, if the attempt is to be dropped and made again.
+    #[inline(always)]
+    fn postponement<T: Operation>(&mut self, operation: &T, may_evict: bool) -> Option<Postponed> {
+        let write_batch = &mut self.write_batch;
         if may_evict && write_batch.stopped() == Some(Stop::Memory) {
-            return Err(Postponed::ForMemory(write_batch.growth_bytes().max(1).cast_unsigned()));
+            return Some(Postponed::ForMemory(write_batch.growth_bytes().max(1).cast_unsigned()));
         }
-        let texts = context.texts;
         // If clients are ready, the log has had no room to serve them.
-        if self.blocked_clients.has_waiters()
+        let may_discard = self.blocked_clients.has_waiters()
             && self.blocked_clients.has_offers()
             && !self.blocked_clients.has_ready()
-            && write_batch.stopped().is_none()
-            && self.blocked_clients.claim_discarded(write_batch, operation.commands())
-        {
-            return Err(Postponed::ForClients);
-        }
-        let refusal = match (write_batch.take_stop(), self.full_disk) {
-            (Some(stop), _) => Some(operation.stopped(stop)),
-            (None, Some(message)) if write_batch.adds_data() => Some(Err(Error::from_reply(message))),
-            _ => None,
-        };
-        let mut is_executed = refusal.is_none() && answer.is_ok();
-        if let Some(refusal) = refusal {
-            answer = refusal;
+            && write_batch.stopped().is_none();
+        let has_claimed =
+            may_discard && self.blocked_clients.claim_discarded(write_batch, operation.commands());
+        has_claimed.then_some(Postponed::ForClients)
+    }
+
+    /// Queues the entry of an attempt, or replaces its answer by a refusal. `answers` are those of
+    /// its job since the last one with an entry, and end with its own.
+    #[inline(always)]
+    fn conclude<T: Operation>(
+        &mut self,
+        operation: &T,
+        head: &Head,
+        answers: &mut [Answer<T>],
+        texts: Option<Texts>,
+    ) -> Appended {
+        let (answer, unlogged) = answers.split_last_mut().expect("an attempt has an answer");
+        let write_batch = &mut self.write_batch;
+        let is_refused =
+            write_batch.stopped().is_some() || (self.full_disk.is_some() && write_batch.adds_data());
+        if is_refused {
+            *answer = match write_batch.take_stop() {
+                Some(stop) => operation.stopped(stop),
+                None => Err(Error::from_reply(self.full_disk.unwrap_or_default())),
+            };
             write_batch.undo();
         }
-        if self.full_disk.is_none() && !texts.is_empty() {
+        if let Some(texts) = texts
+            && self.full_disk.is_none()
+        {
             // The client counts on them whatever has become of its script.
             redis::keep_scripts(write_batch, &texts);
         }
-        let Origin { request_id, author, .. } = head.origin;
-        if (request_id != 0 || author != 0) && self.version >= EFFECTS_SINCE && write_batch.entry().is_some()
-        {
-            if request_id != 0 {
-                write_batch.annotate(Effect::Receipt { request_id, answers: &T::receipt(unlogged, &answer) });
-            }
-            if author != 0 {
-                write_batch.annotate(Effect::Author(author));
-            }
-        }
-        let mut old_entry = None;
-        let mut fits = write_batch.entry().is_none_or(|entry| entry.len() <= self.entry_bytes);
-        if let Some(entry) = write_batch.entry()
-            && self.version < EFFECTS_SINCE
-        {
-            let command = if is_executed { operation.old_command(&answer) } else { None };
-            is_executed = command.is_some();
-            old_entry = match command {
-                Some(command) => Some(legacy::write_entry(
-                    self.version,
-                    write_batch.time(),
-                    write_batch.bounds().value_bytes,
-                    command,
-                )),
-                None if write_batch.remembers() => return Ok((answer, Appended::Nothing)),
-                None => match legacy::effects_entry(self.version, write_batch.time(), entry) {
-                    Ok(entry) => Some(entry),
-                    Err(stop) => return Ok((operation.stopped(stop), Appended::Nothing)),
-                },
-            };
-            fits = old_entry.as_ref().is_some_and(|entry| entry.len() <= self.entry_bytes)
-                && write_batch.work() <= MAX_WORK;
-        }
-        if !fits {
-            return Ok((operation.stopped(Stop::Effects), Appended::Nothing));
-        }
         if write_batch.entry().is_none() {
-            return Ok((answer, Appended::Nothing));
+            return Appended::Nothing;
         }
-        let position = self.append(old_entry.as_deref(), || operation.only_consumes());
-        if old_entry.is_some() && is_executed && operation.is_opaque() {
-            *self.is_speculative = true;
-            return Ok((answer, Appended::Opaque(position)));
+        if self.version < EFFECTS_SINCE {
+            return self.append_old(operation, answer, is_refused);
         }
-        Ok((answer, Appended::Entry))
+        let Origin { request_id, author, .. } = head.origin;
+        if request_id != 0 {
+            write_batch.annotate(Effect::Receipt { request_id, answers: &T::receipt(unlogged, answer) });
+        }
+        if author != 0 {
+            write_batch.annotate(Effect::Author(author));
+        }
+        if write_batch.entry().is_some_and(|entry| entry.len() > self.entry_bytes) {
+            *answer = operation.stopped(Stop::Effects);
+            return Appended::Nothing;
+        }
+        self.append(None, || operation.only_consumes());
+        Appended::Entry
+    }
+
+    /// Queues an entry that members before 0.3.0 understand, in place of the write batch's.
+    #[cold]
+    fn append_old<T: Operation>(
+        &mut self,
+        operation: &T,
+        answer: &mut Answer<T>,
+        is_refused: bool,
+    ) -> Appended {
+        let write_batch = &self.write_batch;
+        let time = write_batch.time();
+        let command = if is_refused || answer.is_err() { None } else { operation.old_command(answer) };
+        let entry = match command {
+            Some(command) => {
+                Ok(legacy::write_entry(self.version, time, write_batch.bounds().value_bytes, command))
+            }
+            None if write_batch.remembers() => return Appended::Nothing,
+            None => legacy::effects_entry(self.version, time, write_batch.entry().expect("it has effects")),
+        };
+        let entry = entry.and_then(|entry| {
+            let fits = entry.len() <= self.entry_bytes && write_batch.work() <= MAX_WORK;
+            if fits { Ok(entry) } else { Err(Stop::Effects) }
+        });
+        let position = match entry {
+            Ok(entry) => self.append(Some(&entry), || operation.only_consumes()),
+            Err(stop) => {
+                *answer = operation.stopped(stop);
+                return Appended::Nothing;
+            }
+        };
+        if command.is_none() || !operation.is_opaque() {
+            return Appended::Entry;
+        }
+        *self.is_speculative = true;
+        Appended::Opaque(position)
     }
 }
 
@@ -600,6 +641,7 @@ impl Output<'_> {
     }
 
     /// Adds an entry, and returns its position.
+    #[inline(always)]
     fn push(&mut self, entry: &[u8]) -> usize {
         self.bytes += entry.len();
         self.entries.push(entry.len());

@@ -108,24 +108,22 @@ impl<T: Operation> Task for Job<T> {
             }
             let is_timed = self.head.needs_lua || work >= TIMED_WORK;
             let is_long = work >= TURN_WORK || (is_timed && time::now() >= began + TURN);
-            if !self.answers.is_empty()
-                && (bytes >= reply_bytes || is_long || !batch.takes(operation.is_opaque()))
-            {
+            if position > 0 && (bytes >= reply_bytes || is_long || !batch.takes(operation.is_opaque())) {
                 break;
             }
-            let (answer, appended) = batch.execute(operation, &self.head, &self.answers[logged..]);
+            let appended = batch.execute(operation, &self.head, &mut self.answers, logged);
             if let Appended::Opaque(entry) = appended {
-                self.from_log.push((self.answers.len(), entry));
+                self.from_log.push((position, entry));
             }
-            self.has_entries |= appended != Appended::Nothing;
-            bytes += T::answer_bytes(&answer);
-            work += batch.work();
-            self.answers.push(answer);
             if appended != Appended::Nothing {
-                logged = self.answers.len();
+                self.has_entries = true;
+                logged = position + 1;
             }
+            let answer = &self.answers[position];
+            bytes += T::answer_bytes(answer);
+            work += batch.work();
             // The client retries it, so nothing may overtake it.
-            if matches!(self.answers.last(), Some(Err(error)) if error.is_retried()) {
+            if matches!(answer, Err(error) if error.is_retried()) {
                 break;
             }
         }

@@ -311,14 +311,22 @@ impl Group {
     /// [`Error::OutcomeUnknown`] if any of the batch may take effect, otherwise why none does.
     pub(crate) fn execute<T: Operation>(
         &self,
-        batch: &[T],
+        mut batch: &[T],
         options: RequestOptions,
     ) -> Result<Vec<Answer<T>>, Error> {
-        if let Some(answer) = batch[0].answer_at_once(&self.scripts) {
+        let needs_of = |batch: &[T]| batch.iter().map(T::needs).fold(Needs::default(), Needs::with);
+        let mut needs = needs_of(batch);
+        if needs.lua
+            && let Some(answer) = batch[0].answer_at_once(&self.scripts)
+        {
             return Ok(vec![Ok(answer)]);
         }
-        let batch = &batch[..T::together(batch)];
-        let Needs { writes, lua } = batch.iter().map(T::needs).fold(Needs::default(), Needs::with);
+        let together = T::together(batch, needs);
+        if together < batch.len() {
+            batch = &batch[..together];
+            needs = needs_of(batch);
+        }
+        let Needs { writes, lua } = needs;
         if !writes && let Some(answers) = T::read(self, batch, lua, options)? {
             return Ok(answers);
         }

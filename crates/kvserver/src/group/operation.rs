@@ -14,7 +14,7 @@ use kv_store::redis::{self, AsWords, Needs, Route};
 use kv_store::tunable::Tunable;
 use raft_core::core::NodeId;
 
-use super::scripts::Context;
+use super::scripts::{Context, Texts};
 use super::{Group, RequestOptions, Scripts, presence};
 
 /// Most bytes of replies in one receipt.
@@ -92,12 +92,13 @@ pub(crate) trait Operation: Clone + Send + Sync + 'static {
         Bytes::new()
     }
 
-    /// How many of the first operations of a batch may take one way together; at least one.
-    fn together(batch: &[Self]) -> usize {
+    /// How many of the first operations of a batch with these needs may take one way together; at
+    /// least one.
+    fn together(batch: &[Self], _: Needs) -> usize {
         batch.len()
     }
 
-    /// The answer to one that needs no state, and must not wait for the executor.
+    /// The answer to one that is about scripts, and must not wait for the executor.
     fn answer_at_once(&self, _: &Scripts) -> Option<Self::Output> {
         None
     }
@@ -134,14 +135,16 @@ impl Operation for Program {
         Program::payload_bytes(self)
     }
 
+    #[inline(always)]
     fn answer_bytes(answer: &Answer<Program>) -> usize {
-        answer.as_ref().map_or(128, Reply::bytes)
+        if let Ok(reply) = answer { reply.bytes() } else { 128 }
     }
 
     fn answer_memory(answer: &Answer<Program>) -> usize {
         answer.as_ref().map_or(128, Reply::memory_bytes)
     }
 
+    #[inline(always)]
     fn execute(&self, write_batch: &mut WriteBatch<'_>, context: &mut Context<'_>) -> Answer<Program> {
         if context.has_lua && self.needs().lua {
             context.scripts.run(write_batch, self, context)
@@ -169,6 +172,7 @@ impl Operation for Program {
         Route::of(self, true)
     }
 
+    #[cold]
     fn stopped(&self, stop: Stop) -> Answer<Program> {
         if let Stop::Redirect(redirect) = stop {
             return Err(redirect.error());
@@ -227,8 +231,9 @@ impl Operation for Program {
         encode_answers(&answers, Types::All)
     }
 
-    fn together(batch: &[Program]) -> usize {
-        batch.iter().position(is_kill).unwrap_or(batch.len())
+    fn together(batch: &[Program], needs: Needs) -> usize {
+        let kill = if needs.lua { batch.iter().position(is_kill) } else { None };
+        kill.unwrap_or(batch.len())
     }
 
     fn answer_at_once(&self, scripts: &Scripts) -> Option<Reply> {
@@ -246,7 +251,7 @@ fn is_kill(program: &Program) -> bool {
 }
 
 /// Whether a program is one valid request for one of these rows.
-#[inline]
+#[inline(never)]
 fn is_one_of(program: &Program, names: &[&str]) -> bool {
     match program {
         Program::Received(received) => names.contains(&received.signature().name),
@@ -265,7 +270,7 @@ pub(super) enum BackgroundTask {
     /// Does nothing itself: keys are evicted before each operation.
     Evict,
     /// Keeps the texts of scripts that have only read.
-    Keep(Vec<(String, Bytes)>),
+    Keep(Texts),
     /// See [`tick`](presence::BlockedClients::tick). The connections to the `lost` members are
     /// broken.
     Tick { round_trip: Duration, lost: Vec<NodeId> },
@@ -293,7 +298,7 @@ impl Operation for BackgroundTask {
             }
             BackgroundTask::Time => write_batch.log_time(),
             BackgroundTask::Evict => {}
-            BackgroundTask::Keep(texts) => context.texts.clone_from(texts),
+            BackgroundTask::Keep(texts) => context.texts = Some(texts.clone()),
             BackgroundTask::Tick { round_trip, lost } => {
                 context.blocked_clients.as_mut().expect("a chore writes").tick(
                     write_batch,

@@ -51,10 +51,10 @@ impl Group {
             self.log_time(1, deadline)?;
             answers = attempt()?;
         }
-        if !context.texts.is_empty() {
+        if let Some(texts) = context.texts {
             // The client does not wait for a long script of another one. If the queue is full, it
             // gets NOSCRIPT later and sends the text again.
-            self.try_queue(BackgroundTask::Keep(context.texts), options);
+            self.try_queue(BackgroundTask::Keep(texts), options);
         }
         // The executor may know a text that is not applied yet.
         Ok(if context.has_missed { None } else { answers })
@@ -68,7 +68,7 @@ impl Group {
             deadline: options.deadline,
             version: if has_lua { self.version() } else { 0 },
             has_lua,
-            texts: Vec::new(),
+            texts: None,
             has_missed: false,
         }
     }
@@ -181,19 +181,13 @@ fn execute(
         if held >= SMALL_BYTES {
             charge.get_or_insert_with(|| budget.charge(Part::Replies)).set(held - held % SMALL_BYTES);
         }
-        let answer = program.execute(write_batch, context);
-        let answer = match write_batch.take_stop() {
-            Some(stop) => program.stopped(stop),
-            None => {
-                held += write_batch.held();
-                answer
-            }
-        };
-        bytes += Program::answer_bytes(&answer) + write_batch.work();
-        answers.push(answer);
-        if bytes >= budget.batch_bytes(reply_bytes)
-            || matches!(answers.last(), Some(Err(error)) if error.is_retried())
-        {
+        let answer = answers.push_mut(program.execute(write_batch, context));
+        match write_batch.take_stop() {
+            Some(stop) => *answer = program.stopped(stop),
+            None => held += write_batch.held(),
+        }
+        bytes += Program::answer_bytes(answer) + write_batch.work();
+        if bytes >= budget.batch_bytes(reply_bytes) || matches!(answer, Err(error) if error.is_retried()) {
             break;
         }
     }

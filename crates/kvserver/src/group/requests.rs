@@ -129,7 +129,7 @@ impl Operation for Request {
     }
 
     /// A page of keys in ascending order is read from the applied state only.
-    fn together(batch: &[Request]) -> usize {
+    fn together(batch: &[Request], _: Needs) -> usize {
         let first_write =
             batch.iter().position(|request| matches!(request, Request::Write(_))).unwrap_or(batch.len());
         match batch.iter().position(|request| matches!(request, Request::Read(Read::Scan { .. }))) {

@@ -67,6 +67,7 @@ impl Scripts {
     }
 
     /// Executes a program with scripts, on a thread that runs no fibers.
+    #[inline(never)]
     pub(super) fn run(
         &self,
         write_batch: &mut WriteBatch<'_>,
@@ -99,8 +100,8 @@ impl Scripts {
         // The state of a script is in thread-locals, and all simulated nodes share one thread.
         let (reply, notes) = no_yield(|| session.run(|| redis::run(write_batch, program)));
         self.running.lock(|running| running.retain(|(_, other, _)| !Arc::ptr_eq(other, &killed)));
-        if context.version >= RESERVED_SINCE {
-            context.texts.extend(notes.texts);
+        if context.version >= RESERVED_SINCE && !notes.texts.is_empty() {
+            context.texts.get_or_insert_default().extend(notes.texts);
         }
         if let Some(hazard) = notes.hazard {
             self.hazards.note_scripts(program, hazard, write_batch.ownership().is_some());
@@ -158,6 +159,9 @@ impl Scripts {
     }
 }
 
+/// Texts of scripts, with their digests.
+pub(super) type Texts = Vec<(String, Bytes)>;
+
 /// What an operation needs beside the write batch, and leaves beside its answer.
 pub(crate) struct Context<'a> {
     pub(super) scripts: &'a Scripts,
@@ -170,7 +174,7 @@ pub(crate) struct Context<'a> {
     pub(super) version: u16,
     /// Whether this thread may run scripts.
     pub(super) has_lua: bool,
-    /// See [`Notes`](kv_store::redis::session::Notes).
-    pub(super) texts: Vec<(String, Bytes)>,
+    /// See [`Notes`](kv_store::redis::session::Notes). Most operations leave none.
+    pub(super) texts: Option<Texts>,
     pub(super) has_missed: bool,
 }

@@ -213,6 +213,7 @@ impl<'a> Arguments<'a> {
     }
 
     /// Word `index` for looking at. Panics when there is none: arity is checked before.
+    #[inline]
     pub fn get(&self, index: usize) -> &'a [u8] {
         &self.input[self.spans[index].clone()]
     }
@@ -426,6 +427,7 @@ impl Decoder {
 
     /// Goes on with the request that starts at `start`. True when its end was reached; its words
     /// are then in `self.spans`, none for an empty line or an empty array.
+    #[inline(never)]
     fn request(&mut self, buffer: &mut BytesMut, start: usize) -> Result<bool, ProtocolError> {
         loop {
             match self.state {
@@ -545,33 +547,38 @@ fn short_request(
     spans: &mut Vec<Range<usize>>,
 ) -> Option<usize> {
     let (count, mut rest) = short_header(b'*', &buffer[start..])?;
-    let mut longest = 0;
     for _ in 0..count {
         let (length, word) = short_header(b'$', rest)?;
-        rest = word.get(length..)?.strip_prefix(b"\r\n")?;
+        let ([b'\r', b'\n'], after) = word.get(length..)?.split_first_chunk()? else { return None };
         let offset = buffer.len() - word.len();
         spans.push(offset..offset + length);
-        longest = longest.max(length);
+        rest = after;
     }
     let end = buffer.len() - rest.len();
-    ((1..=limits.arguments).contains(&count)
-        && longest <= limits.bulk_bytes
-        && end - start <= limits.request_bytes)
-        .then_some(end)
+    // No word is longer than its request.
+    let is_short = end - start <= limits.bulk_bytes.min(limits.request_bytes);
+    (is_short && (1..=limits.arguments).contains(&count)).then_some(end)
 }
 
 /// Reads a line of `kind` with at most three digits. Returns its number and the bytes after it.
 #[inline(always)]
 fn short_header(kind: u8, bytes: &[u8]) -> Option<(usize, &[u8])> {
-    let digit = |byte: u8| byte.is_ascii_digit().then(|| usize::from(byte - b'0'));
-    let ([first, a, b, c, d, e], _) = bytes.split_first_chunk()?;
-    match [*b, *c, *d, *e] {
-        _ if *first != kind => None,
-        [b'\r', b'\n', ..] => Some((digit(*a)?, &bytes[4..])),
-        [b, b'\r', b'\n', _] => Some((10 * digit(*a)? + digit(b)?, &bytes[5..])),
-        [b, c, b'\r', b'\n'] => Some((100 * digit(*a)? + 10 * digit(b)? + digit(c)?, &bytes[6..])),
-        _ => None,
+    let (line, _) = bytes.split_first_chunk::<6>()?;
+    if line[0] != kind {
+        return None;
     }
+    let mut number = 0;
+    for end in 2..5 {
+        let digit = usize::from(line[end - 1]).wrapping_sub(b'0'.into());
+        if digit > 9 {
+            return None;
+        }
+        number = 10 * number + digit;
+        if line[end..end + 2] == *b"\r\n" {
+            return Some((number, &bytes[end + 2..]));
+        }
+    }
+    None
 }
 
 enum Line {

@@ -147,6 +147,7 @@ impl Output {
     }
 
     /// `+OK`.
+    #[inline]
     pub fn ok(&mut self) {
         self.raw(b"+OK\r\n");
     }
@@ -185,6 +186,7 @@ impl Output {
     }
 
     /// A bulk string, copied.
+    #[inline]
     pub fn bulk(&mut self, value: &[u8]) {
         self.header(b'$', value.len());
         self.raw(value);
@@ -258,11 +260,21 @@ impl Output {
     }
 
     /// Appends the reply of a command.
+    #[inline]
     pub(crate) fn reply(&mut self, reply: &Reply, version: Version) {
+        // Most replies are one of these, and need no stack frame for the recursion.
+        match reply {
+            Reply::Status(text) if text == "OK" => self.ok(),
+            Reply::Bulk(value) => self.value(value),
+            Reply::Integer(number) => self.integer(*number),
+            _ => self.any_reply(reply, version),
+        }
+    }
+
+    fn any_reply(&mut self, reply: &Reply, version: Version) {
         let is_typed = version == Version::Three;
         #[deny(clippy::wildcard_enum_match_arm)]
         match reply {
-            Reply::Status(text) if text == "OK" => self.ok(),
             Reply::Status(text) => self.simple(text),
             Reply::Error(text) => self.error(text),
             Reply::Line { is_error, text } => {
@@ -366,6 +378,7 @@ impl Output {
         self.sent = 0;
     }
 
+    #[inline]
     fn header(&mut self, kind: u8, length: usize) {
         match length {
             ..10 => self.raw(&[kind, b'0' + length as u8, b'\r', b'\n']),
@@ -382,6 +395,7 @@ impl Output {
         self.raw(b"\r\n");
     }
 
+    #[inline(never)]
     fn decimal(&mut self, mut value: u64) {
         let mut digits = [0; 20];
         let mut first = digits.len();

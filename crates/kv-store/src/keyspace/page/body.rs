@@ -30,7 +30,7 @@ const REVISION_SHIFT: u32 = 16;
 const _: () = assert!(MAX_PACKED_BYTES < 1 << (REVISION_SHIFT - KEY_SHIFT));
 
 /// Returns the length of a record's body. `None` if it cannot be packed.
-#[inline]
+#[inline(always)]
 pub(super) fn length(key: &[u8], held: &Held<'_>) -> Option<usize> {
     let mut data = key.len();
     let mut numbers = WORD_BYTES;
@@ -47,12 +47,17 @@ pub(super) fn length(key: &[u8], held: &Held<'_>) -> Option<usize> {
     fits.then_some(numbers + data)
 }
 
-/// Fills a body, which has the record's [`length`].
+/// Gives a new body its key.
 #[inline]
+pub(super) fn write_key(body: &mut [u8], key: &[u8]) {
+    body[WORD_BYTES..][..key.len()].copy_from_slice(key);
+}
+
+/// Fills a body that has its key, and the record's [`length`].
+#[inline(always)]
 pub(super) fn write(body: &mut [u8], key: &[u8], held: &Held<'_>) {
-    let (first, mut rest) = body.split_at_mut(WORD_BYTES);
+    let (first, mut rest) = body.split_at_mut(WORD_BYTES + key.len());
     let mut header = held.revision << REVISION_SHIFT | (key.len() as u64) << KEY_SHIFT;
-    put(&mut rest, key);
     if let Some(value) = &held.string {
         let tag = value.kind.map_or(STRING, |kind| kind as u64);
         assert!(tag <= TYPE_MASK, "type {tag} does not fit into a header");
@@ -70,10 +75,10 @@ pub(super) fn write(body: &mut [u8], key: &[u8], held: &Held<'_>) {
         }
         rest.copy_from_slice(value.value);
     }
-    first.copy_from_slice(&header.to_le_bytes());
+    first[..WORD_BYTES].copy_from_slice(&header.to_le_bytes());
 }
 
-#[inline]
+#[inline(always)]
 pub(super) fn key(mut body: &[u8]) -> &[u8] {
     let header = u64::from_le_bytes(take(&mut body));
     &body[..key_length(header)]
@@ -105,7 +110,7 @@ fn kept_hash(value: &HeldValue<'_>) -> Option<u64> {
     if value.value.len() > MAX_REHASHED_BYTES { value.hash } else { None }
 }
 
-#[inline]
+#[inline(always)]
 fn put(rest: &mut &mut [u8], part: &[u8]) {
     rest.split_off_mut(..part.len()).expect("a body has room for its parts").copy_from_slice(part);
 }

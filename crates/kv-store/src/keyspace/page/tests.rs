@@ -27,7 +27,7 @@ fn random_version(random: &mut Random) -> Version {
 
 fn put(page: &mut Page, model: &mut Model, sort_key: u64, key: Vec<u8>, version: Version) {
     match page.find(sort_key, &key) {
-        Ok(index) => page.replace(index, &key, &Held::of(&version)),
+        Ok((index, _)) => page.replace(index, &key, &Held::of(&version)),
         Err(index) => page.insert(index, sort_key, &key, &Held::of(&version)),
     }
     model.insert((sort_key, key), version);
@@ -38,8 +38,9 @@ fn assert_equal(page: &Page, model: &Model) {
     assert_eq!(page.start(model.len()), page.bodies.len());
     assert_eq!(page.large_before(model.len()), page.large.len());
     for (index, ((sort_key, key), (revision, expected))) in model.iter().enumerate() {
-        assert_eq!(page.find(*sort_key, key), Ok(index));
-        let (since, found) = page.held(index).version();
+        let (position, record) = page.find(*sort_key, key).unwrap();
+        assert_eq!((position, record.key()), (index, &key[..]));
+        let (since, found) = record.held().version();
         assert_eq!(since, *revision);
         assert_eq!(found.as_ref().map(|it| &it.item), expected.as_ref().map(|it| &it.item));
         if let (Some(found), Some(expected)) = (found, expected)
@@ -60,7 +61,7 @@ fn a_page_agrees_with_a_model() {
         let key = vec![b'k'; [0, 1, 2, 1024, 1025][random.below(5) as usize]];
         if random.below(4) > 0 {
             put(&mut page, &mut model, sort_key, key, random_version(&mut random));
-        } else if let Ok(index) = page.find(sort_key, &key) {
+        } else if let Ok((index, _)) = page.find(sort_key, &key) {
             page.remove(index);
             model.remove(&(sort_key, key));
         } else if let Some((first, second)) = page.divide() {

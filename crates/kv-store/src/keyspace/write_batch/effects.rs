@@ -20,8 +20,9 @@ pub(crate) struct Savepoint {
 }
 
 impl WriteBatch<'_> {
-    /// Makes a change. A deadline that has passed removes the key.
-    #[inline]
+    /// Makes a change. A deadline that has passed removes the key. A caller that names the effect
+    /// gets only the code for that.
+    #[cfg_attr(not(debug_assertions), inline(always))]
     pub fn apply(&mut self, effect: Effect<&[u8]>) {
         let is_logged = self.log(&effect);
         if is_logged {
@@ -30,6 +31,7 @@ impl WriteBatch<'_> {
     }
 
     /// Adds an effect that changes no data, whatever the limits on effects are.
+    #[inline(never)]
     pub fn annotate(&mut self, effect: Effect<&[u8]>) {
         effect.put(self.role.writer_mut().expect("only the executor makes entries").entry);
         self.change(effect);
@@ -37,7 +39,7 @@ impl WriteBatch<'_> {
 
     /// Adds an effect to the entry. Returns false if that is stopped already: effects may be far
     /// longer than the words of their command.
-    #[inline]
+    #[cfg_attr(not(debug_assertions), inline(always))]
     pub(super) fn log(&mut self, effect: &Effect<&[u8]>) -> bool {
         if self.exceeds_effects() {
             return false;
@@ -54,6 +56,7 @@ impl WriteBatch<'_> {
         true
     }
 
+    #[cfg_attr(not(debug_assertions), inline(always))]
     fn change(&mut self, effect: Effect<&[u8]>) {
         let copy = Bytes::copy_from_slice;
         match effect {
@@ -88,10 +91,12 @@ impl WriteBatch<'_> {
         }
     }
 
+    #[inline(never)]
     fn note(&mut self, note: Note) {
         self.pending_mut().note(note);
     }
 
+    #[inline(never)]
     fn remember(&mut self, Remembered { session, mut outcome, value_of }: Remembered) {
         if let Some(value) = outcome.value_mut() {
             *value = match value_of {
@@ -106,14 +111,19 @@ impl WriteBatch<'_> {
     fn put_string(&mut self, database: u8, key: &[u8], value: &[u8], deadline: u64) {
         let key = self.hashed(key);
         if key.bytes.len() + value.len() >= MAX_PACKED_BYTES || (1..=self.time).contains(&deadline) {
-            // The store and the history for watches share this copy.
-            let value = Value::String(Bytes::copy_from_slice(value));
-            return self.put(database, key, Some(Item { value, deadline }));
+            return self.put_copy(database, key, value, deadline);
         }
         self.count_change(database, key, value.len(), || {
             Some(HeldValue::string(value, deadline).footprint())
         });
         self.pending_mut().put_short(database, key, value, deadline);
+    }
+
+    /// The store and the history for watches share this copy.
+    #[inline(never)]
+    fn put_copy(&mut self, database: u8, key: HashedKey<'_>, value: &[u8], deadline: u64) {
+        let value = Value::String(Bytes::copy_from_slice(value));
+        self.put(database, key, Some(Item { value, deadline }));
     }
 
     pub(super) fn put(&mut self, database: u8, key: HashedKey<'_>, item: Option<Item>) {

@@ -34,7 +34,7 @@ fn address(key: &[u8]) -> (usize, usize) {
 
 impl WriteBatch<'_> {
     /// Runs a command whose first argument is `key`, with the hash of that if it is known.
-    #[inline]
+    #[inline(always)]
     pub(crate) fn with_first_key<T>(
         &mut self,
         key: &[u8],
@@ -82,12 +82,12 @@ impl WriteBatch<'_> {
         self.read(self.source_by(database, |pending| pending.newest_sealed(database, key)), database, key)
     }
 
-    #[inline]
+    #[inline(always)]
     pub(super) fn source(&self, database: u8, key: HashedKey<'_>) -> Source<'_> {
         self.source_by(database, |pending| pending.newest(database, key))
     }
 
-    #[inline]
+    #[inline(always)]
     fn source_by<'s>(
         &'s self,
         database: u8,
@@ -118,7 +118,7 @@ impl WriteBatch<'_> {
     }
 
     /// What a key holds in the store, whether it has expired or not, and since which revision.
-    #[inline]
+    #[inline(always)]
     pub(super) fn stored(&self, database: u8, key: HashedKey<'_>) -> Option<(u64, Item)> {
         self.has_looked_up.set(true);
         self.contents

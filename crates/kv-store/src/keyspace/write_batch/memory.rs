@@ -92,7 +92,7 @@ impl<'a> WriteBatch<'a> {
 
     /// Counts that a key is about to hold a value for which `allocated` bytes were taken. `new`
     /// returns its footprint.
-    #[inline]
+    #[inline(always)]
     pub(super) fn count_change(
         &mut self,
         database: u8,
@@ -112,6 +112,7 @@ impl<'a> WriteBatch<'a> {
         }
     }
 
+    #[inline(never)]
     fn count_growth(&mut self, database: u8, key: HashedKey<'_>, new: Option<Footprint>) {
         let old = self.counted(database, key);
         let key = key.bytes;

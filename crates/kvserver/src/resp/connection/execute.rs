@@ -350,6 +350,7 @@ impl Serving<'_> {
 
     /// Adds the requests from `first` on to the series before them, as long as they repeat its
     /// command. Only their words need a check. Returns the index of the next request.
+    #[inline(never)]
     fn plan_series(&mut self, batch: &Batch, first: usize, planned: &mut Planned) -> usize {
         let Some(Step::Node(Series { transaction: None, requests, spec, .. })) = planned.steps.back_mut()
         else {
@@ -367,9 +368,11 @@ impl Serving<'_> {
         {
             return first;
         }
+        let spec = *spec;
         let name = batch.request(first - 1).get(0);
-        while requests.end < batch.len() {
-            let words = batch.request(requests.end);
+        let mut end = first;
+        while end < batch.len() {
+            let words = batch.request(end);
             let is_next = spec.fits(words.len())
                 && words.get(0) == name
                 && !spec.lacks_subcommand(&words)
@@ -378,11 +381,12 @@ impl Serving<'_> {
             if !is_next {
                 break;
             }
-            planned.programs.push(self.program(batch, requests.end, spec));
-            requests.end += 1;
+            planned.programs.push(self.program(batch, end, spec));
+            end += 1;
         }
-        self.server.metrics.requests[spec.command_id].add((requests.end - first) as u64);
-        requests.end
+        requests.end = end;
+        self.server.metrics.requests[spec.command_id].add((end - first) as u64);
+        end
     }
 
     /// Returns a permitted request as the node gets it.
