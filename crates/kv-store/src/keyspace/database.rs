@@ -2,14 +2,15 @@
 //! it.
 //!
 //! ```text
-//!   newest (by hash)      "a": 9 "x"      "b": 7 removed      "c": 5 "u"
-//!   recent, past          "a": 4 "w"      "b": 2 "v"
-//!   a read at revision 6: "a" holds "w"   "b" holds "v"       "c" holds "u"
+//!   newest (by hash)          "a": 9 "x"      "b": 7 removed      "c": 5 "u"
+//!   recent, past, preserved   "a": 4 "w"      "b": 2 "v"
+//!   a read at revision 6:     "a" holds "w"   "b" holds "v"       "c" holds "u"
 //! ```
 //!
-//! The writer copies a version to the recent ones before it replaces it, so a reader that finds a
+//! The writer copies a value to the recent ones before it replaces it, so a reader that finds a
 //! version which is too new always finds the one before. With the next publication most recent
-//! versions are useless. The others move to the past.
+//! values are useless. Those that a brief reader needs move to the past, and those that only long
+//! pins need are preserved. A value enters its next place before it leaves the former one.
 
 use std::fmt;
 use std::ops::{Bound, Range};
@@ -30,8 +31,9 @@ use super::item::{Datum, Item};
 use super::key::HashedKey;
 use super::keyset::KeySet;
 use super::names::Names;
-use super::page::{Held, HeldValue};
+use super::page::{Held, HeldValue, Version};
 use super::past::Past;
+use super::preserved::Preserved;
 use super::recent::{Moved, Recent};
 use super::table::{PREFETCH_KEYS, Table};
 
@@ -49,14 +51,15 @@ const PASS_KEYS: usize = 128;
 ///
 /// # Invariants
 /// - `newest` has all keys that exist at a revision which can be read, and maybe others.
-/// - The version of a key in `newest` is newer than those in `recent`, and these are newer than
-///   those in `past`.
+/// - A key that has a replaced value has a record in `newest`, if only a tombstone.
+/// - If no place has a value of a key for a revision that can be read, the key did not exist then.
 pub struct Database {
     newest: Table,
     /// Versions that were replaced since the last publication.
     recent: Recent,
-    /// Versions that were replaced before.
+    /// Values that were replaced before.
     past: Past,
+    preserved: Preserved,
     names: Names,
     /// The entries that the [expiry index](super::deadlines) has for the keys with a TTL.
     volatile: Spin<Arc<KeySet>>,
@@ -95,9 +98,10 @@ pub(crate) struct Share {
 }
 
 /// A replaced value that a reader may still need.
-#[derive(Clone, Debug)]
+#[derive(Debug)]
 pub(crate) struct Retained {
-    pub(crate) key: Arc<[u8]>,
+    hash: u64,
+    key: Arc<[u8]>,
     pub(crate) revision: u64,
     pub(crate) replaced_at: u64,
 }
@@ -141,6 +145,7 @@ impl Database {
             newest: Table::new(),
             recent: Recent::new(),
             past: Past::new(),
+            preserved: Preserved::default(),
             names: Names::new(number == RESERVED_DATABASE),
             volatile: Spin::new(Arc::new(KeySet::new())),
             emptied: AtomicU64::new(0),
@@ -151,12 +156,12 @@ impl Database {
 
     /// Versions in memory.
     pub(crate) fn versions(&self) -> usize {
-        self.newest.len() + self.recent.len() + self.past.len()
+        self.newest.len() + self.recent.len() + self.past.len() + self.preserved.len()
     }
 
     /// The memory of the replaced versions that readers still need.
     pub(crate) fn past_bytes(&self) -> u64 {
-        self.past.memory_bytes() as u64
+        self.past.memory_bytes() as u64 + self.preserved.memory_bytes()
     }
 
     pub(super) fn set_volatile(&self, entries: Arc<KeySet>) {
@@ -230,8 +235,11 @@ impl Database {
     #[inline(never)]
     fn replaced(&self, key: &[u8], at: u64) -> Option<(u64, Datum)> {
         let hash = hash(key);
-        let (revision, datum) =
-            self.recent.newest(hash, key, at).or_else(|| self.past.newest(hash, key, at))?;
+        let (revision, datum) = self
+            .recent
+            .get(hash, key, at)
+            .or_else(|| self.past.get(hash, key, at))
+            .or_else(|| self.preserved.get(at, HashedKey { bytes: key, hash }))?;
         (revision >= self.emptied(at)).then_some((revision, datum?))
     }
 
@@ -299,7 +307,7 @@ impl Database {
             Some(keys) => self.visit_sorted(&keys, Bound::Included(prefix), at, |key, _, _| {
                 key.starts_with(prefix) && visit(key)
             }),
-            None => self.visit_stored(at, None, |key, _, _| visit(key)),
+            None => self.visit_stored(at, false, |key, _, _| visit(key)),
         }
     }
 
@@ -334,37 +342,24 @@ impl Database {
 
     /// The same for all keys in the order of their hashes, which needs no lookups.
     ///
-    /// With `others` it is the last use of its pin: a version that only this pin needs is freed
-    /// once it is visited. `others` gives what the other readers need. [`Database::end_pass`] must
-    /// follow before the pin is dropped.
+    /// If it `is_last` use of a long pin, no value is preserved for the keys that it has visited.
+    /// [`Database::end_pass`] must follow before the pin is dropped.
     pub(crate) fn visit_stored(
         &self,
         at: u64,
-        others: Option<&dyn Fn() -> Horizon>,
+        is_last: bool,
         mut visit: impl FnMut(&[u8], u64, HeldValue<'_>) -> bool,
     ) {
         let mut visited = 0_usize;
-        let mut needed = None;
-        self.newest.visit(0, |sort_key, key, newest| {
-            if let Some(others) = others
-                && visited.is_multiple_of(PASS_KEYS)
-            {
-                self.pass.lock(|pass| *pass = Some(Pass { revision: at, reached: sort_key }));
-                needed = Some(others());
+        self.newest.visit(0, |hash, key, newest| {
+            if is_last && visited.is_multiple_of(PASS_KEYS) {
+                self.pass.lock(|pass| *pass = Some(Pass { revision: at, reached: hash }));
             }
             visited += 1;
             if visited.is_multiple_of(TURN_KEYS) {
                 fiber_runtime::yield_now();
             }
-            let Some((revision, goes_on)) =
-                self.resolve(key, newest, at, |revision, held| (revision, visit(key, revision, held)))
-            else {
-                return true;
-            };
-            if newest.revision > at && needed.as_ref().is_some_and(|it| !it.sees(revision, newest.revision)) {
-                self.remove(key, revision);
-            }
-            goes_on
+            self.resolve(key, newest, at, |revision, held| visit(key, revision, held)).unwrap_or(true)
         });
     }
 
@@ -414,11 +409,10 @@ impl Database {
             let held = record.held();
             let below = held.revision;
             assert!(below < revision, "entry {revision} finds its key at revision {below}");
+            let Some(old) = held.string else { return Replaced { share: None, must_settle: false } };
             let must_settle = !self.recent.push(hash, record, revision);
             let is_flushed = below < self.emptied(revision);
-            let existing = if is_flushed { None } else { held.string };
-            let Some(string) = existing else { return Replaced { share: None, must_settle } };
-            Replaced { share: Some(share(below, string)), must_settle }
+            Replaced { share: if is_flushed { None } else { Some(share(below, old)) }, must_settle }
         });
         found.unwrap_or_else(|| {
             // No reader can see this version before it is published.
@@ -427,29 +421,95 @@ impl Database {
         })
     }
 
-    /// Removes the recent versions. Those that a reader may need move to the past. `moved` is
-    /// called for each value among them.
+    /// Removes the recent values, and keeps those that a reader may need. `moved` is called for
+    /// each that enters the past.
     pub(crate) fn settle(&self, horizon: &Horizon, mut moved: impl FnMut(Retained)) {
         if self.recent.len() == 0 {
             return;
         }
-        let pass = self.pass.lock(|pass| *pass);
-        let passed = pass.map(|pass| (pass.reached, horizon.clone().without(pass.revision)));
-        let horizon_of = |hash| match &passed {
-            Some((reached, others)) if hash < *reached => others,
-            _ => horizon,
-        };
-        for index in self.recent.needed(horizon.revision, horizon_of) {
-            let Moved { hash, key, version, replaced_at } = self.recent.copy(index);
-            let revision = version.0;
-            let is_value = version.1.is_some();
-            let bytes = version.1.as_ref().map_or(0, |old| self.unshared_bytes(&key, &old.item));
-            self.past.insert(hash, Arc::clone(&key), version, bytes);
-            if is_value {
-                moved(Retained { key, revision, replaced_at });
+        for index in self.recent.needed(horizon) {
+            let old = self.recent.copy(index);
+            let Moved { hash, ref key, ref version, replaced_at } = old;
+            if horizon.sees_briefly(version.0, replaced_at) {
+                let bytes = version.1.as_ref().map_or(0, |datum| self.unshared_bytes(key, &datum.item));
+                moved(Retained { hash, key: Arc::clone(key), revision: version.0, replaced_at });
+                self.past.insert(old, bytes);
+            } else {
+                self.preserve(HashedKey { bytes: key, hash }, version, replaced_at, horizon);
             }
         }
         self.recent.clear();
+    }
+
+    /// Takes a value out of the past, which no brief reader can see any more.
+    pub(crate) fn retire(&self, value: &Retained, horizon: &Horizon) {
+        let Retained { hash, ref key, revision, replaced_at } = *value;
+        if horizon.sees(revision, replaced_at) {
+            let version = self.past.get(hash, key, revision).expect("a value is retired once");
+            self.preserve(HashedKey { bytes: key, hash }, &version, replaced_at, horizon);
+        }
+        self.past.remove(hash, key, revision);
+    }
+
+    /// Keeps a value for each long pin that still needs it.
+    fn preserve(&self, key: HashedKey<'_>, version: &Version, replaced_at: u64, horizon: &Horizon) {
+        let held = Held::of(version);
+        for at in horizon.long_pinned(held.revision, replaced_at) {
+            if self.needed_from(at, horizon).is_some_and(|first| key.hash >= first) {
+                let bytes = held.string.map_or(0, |value| self.preserved_bytes(key.bytes, value));
+                self.preserved.insert(at, key, &held, bytes);
+            }
+        }
+    }
+
+    /// The first hash that the long pins of a revision still need. `None` if there is no such pin.
+    fn needed_from(&self, revision: u64, horizon: &Horizon) -> Option<u64> {
+        let pass = self.pass.lock(|pass| *pass).filter(|pass| pass.revision == revision);
+        match (horizon.long_pins(revision), pass) {
+            (0, _) => None,
+            (1, Some(pass)) => Some(pass.reached),
+            _ => Some(0),
+        }
+    }
+
+    /// Frees up to `limit` of the preserved values that no pin needs any more, and the tombstones
+    /// that have stayed for them.
+    pub(crate) fn release(&self, horizon: &Horizon, limit: usize) {
+        if self.preserved.len() == 0 {
+            return;
+        }
+        let mut left = limit;
+        while left > 0 {
+            let step = left.min(TURN_KEYS);
+            let keys = self.preserved.release(
+                step,
+                |revision| self.needed_from(revision, horizon),
+                |key, value| self.preserved_bytes(key, value),
+            );
+            for key in &keys {
+                let removal = |newest: Held<'_>| newest.string.is_none().then_some(newest.revision);
+                // The garbage queue still has a later tombstone, and one that leads to the past.
+                if let Some(Some(revision)) = self.newest.read(hash(key), key, removal)
+                    && revision <= horizon.brief
+                {
+                    self.remove_tombstone(key, revision);
+                }
+            }
+            if keys.len() < step {
+                return;
+            }
+            left -= step;
+            fiber_runtime::yield_now();
+        }
+    }
+
+    /// The memory that a value takes while it is preserved.
+    fn preserved_bytes(&self, key: &[u8], value: HeldValue<'_>) -> u64 {
+        let mut footprint = value.footprint();
+        if let (Some(_), Some(datum)) = (footprint.tree_bytes, value.datum) {
+            footprint.tree_bytes = Some(self.unshared_bytes(key, &datum.item));
+        }
+        footprint.bytes(0, key)
     }
 
     /// The memory that a replaced value certainly does not share with the present one.
@@ -465,20 +525,21 @@ impl Database {
         self.newest.put(hash(key), key, &Held { revision, string: Some(value) }, |_| ()).is_none()
     }
 
-    /// Removes a version that was replaced and that no reader can see any more.
-    pub(crate) fn remove(&self, key: &[u8], revision: u64) {
-        self.past.remove(hash(key), key, revision);
-    }
-
-    /// Removes the mark of a removed key. No reader can see a version before it.
-    pub(crate) fn remove_tombstone(&self, key: &[u8], revision: u64) {
+    /// Removes the mark of a removed key. No brief reader can see a version before it. If a long
+    /// pin can, it stays until [`Database::release`]. Returns false if it must be tried again,
+    /// because the past has a value that is not retired yet.
+    pub(crate) fn remove_tombstone(&self, key: &[u8], revision: u64) -> bool {
         let hash = hash(key);
-        let was_newest = self.newest.remove(hash, key, revision);
-        if was_newest {
-            self.names.note(key, false);
-        } else {
-            self.past.remove(hash, key, revision);
+        if self.past.has(hash, key) {
+            return self.newest.read(hash, key, |newest| newest.revision) != Some(revision);
         }
+        if !self.preserved.has(HashedKey { bytes: key, hash }) {
+            let was_newest = self.newest.remove(hash, key, revision);
+            if was_newest {
+                self.names.note(key, false);
+            }
+        }
+        true
     }
 
     /// Removes all keys at a revision, in constant time. Readers of earlier revisions still see

@@ -7,6 +7,9 @@
 pub(crate) enum Reach {
     /// Its revision.
     One,
+    /// Its revision, for as long as a snapshot or a backup takes. The values that only such pins
+    /// need are [packed](super::preserved).
+    Long,
     /// Its revision and all later ones.
     AllLater,
 }
@@ -15,6 +18,7 @@ pub(crate) enum Reach {
 #[derive(Debug, Default)]
 pub(crate) struct Pins {
     one: Vec<(u64, usize)>,
+    long: Vec<(u64, usize)>,
     all_later: Vec<(u64, usize)>,
 }
 
@@ -22,6 +26,7 @@ impl Pins {
     fn of(&mut self, reach: Reach) -> &mut Vec<(u64, usize)> {
         match reach {
             Reach::One => &mut self.one,
+            Reach::Long => &mut self.long,
             Reach::AllLater => &mut self.all_later,
         }
     }
@@ -51,11 +56,17 @@ impl Pins {
     pub(crate) fn hold_back(&self, horizon: &mut Horizon) {
         let oldest = |pins: &[(u64, usize)]| pins.first().map_or(u64::MAX, |(oldest, _)| *oldest);
         horizon.floor = horizon.floor.min(oldest(&self.all_later));
-        horizon.revision = horizon.revision.min(horizon.floor).min(oldest(&self.one));
-        for (revision, count) in self.one.iter().take_while(|(revision, _)| *revision < horizon.floor) {
-            horizon.pinned.extend(std::iter::repeat_n(*revision, *count.min(&2)));
-        }
+        horizon.brief = horizon.brief.min(horizon.floor).min(oldest(&self.one));
+        horizon.revision = horizon.revision.min(horizon.brief).min(oldest(&self.long));
+        let floor = horizon.floor;
+        horizon.pinned.extend(self.one.iter().map(|(revision, _)| *revision).take_while(|it| *it < floor));
         horizon.pinned.sort_unstable();
+        for &(revision, count) in &self.long {
+            match horizon.long.iter_mut().find(|(other, _)| *other == revision) {
+                Some((_, all)) => *all += count,
+                None => horizon.long.push((revision, count)),
+            }
+        }
     }
 
     #[cfg(test)]
@@ -71,31 +82,41 @@ impl Pins {
 pub(crate) struct Horizon {
     /// The oldest revision that can be read.
     pub(crate) revision: u64,
+    /// The oldest one that can be read without a long pin.
+    pub(crate) brief: u64,
     /// All revisions from here on can be read.
     pub(crate) floor: u64,
-    /// The pinned ones before `floor`, and maybe others, in ascending order. One with
-    /// several pins comes more than once.
+    /// Those before `floor` with a pin of [`Reach::One`], and maybe others, in ascending order.
     pinned: Vec<u64>,
+    /// Those with long pins, and how many each has.
+    long: Vec<(u64, usize)>,
 }
 
 impl Horizon {
     /// All revisions from `floor` on.
     pub(crate) fn from(floor: u64) -> Horizon {
-        Horizon { revision: floor, floor, pinned: Vec::new() }
-    }
-
-    /// The same without one pin of a revision, for [`Horizon::sees`].
-    pub(crate) fn without(mut self, revision: u64) -> Horizon {
-        if let Ok(index) = self.pinned.binary_search(&revision) {
-            self.pinned.remove(index);
-        }
-        self
+        Horizon { revision: floor, brief: floor, floor, pinned: Vec::new(), long: Vec::new() }
     }
 
     /// Whether a reader may need what a key held from one revision until another one.
     pub(crate) fn sees(&self, since: u64, until: u64) -> bool {
+        self.sees_briefly(since, until) || self.long_pinned(since, until).next().is_some()
+    }
+
+    /// The same without the long pins.
+    pub(crate) fn sees_briefly(&self, since: u64, until: u64) -> bool {
         let next = self.pinned.partition_point(|pinned| *pinned < since);
         until > self.floor || self.pinned.get(next).is_some_and(|pinned| *pinned < until)
+    }
+
+    /// The revisions with long pins, from one revision until before another one.
+    pub(crate) fn long_pinned(&self, since: u64, until: u64) -> impl Iterator<Item = u64> {
+        self.long.iter().map(|(revision, _)| *revision).filter(move |it| (since..until).contains(it))
+    }
+
+    /// How many long pins a revision has.
+    pub(crate) fn long_pins(&self, revision: u64) -> usize {
+        self.long.iter().find(|(other, _)| *other == revision).map_or(0, |(_, count)| *count)
     }
 }
 
@@ -128,5 +149,9 @@ mod tests {
         pins.remove(4, Reach::AllLater);
         pins.remove(5, Reach::One);
         assert_eq!(visible(&pins, 10), expected(&[3, 5, 7, 8, 9, 10, 11]));
+        pins.add(1, Reach::Long);
+        assert_eq!(visible(&pins, 10), expected(&[1, 3, 5, 7, 8, 9, 10, 11]));
+        let horizon = pins.horizon(10);
+        assert_eq!((horizon.revision, horizon.brief, horizon.sees_briefly(1, 3)), (1, 3, false));
     }
 }

@@ -1,10 +1,10 @@
 //! The databases: one writer changes them, and any number of fibers read them.
 //!
 //! ```text
-//! log entry ──► KvMachine::apply ──► Database: newest, recent, past ◄── View::get / Pin::page ◄── reads
-//!                    │                              ▲                        │
-//!                    └── garbage queue ─────────────┘ removes past versions  │
-//!                          below the horizon ◄───────────────────────────────┘ pins hold it back
+//! log entry ──► KvMachine::apply ──► Database: newest, recent, past, preserved ◄── View / Pin ◄── reads
+//!                    │                                        ▲                          │
+//!                    └── garbage queue ── removes versions ───┘                          │
+//!                          outside the horizon ◄─────────────────── pins hold it back ───┘
 //! ```
 //!
 //! Commands and effects work on a [`WriteBatch`]: a view of the state with the changes of one
@@ -27,6 +27,7 @@ mod keyset;
 mod names;
 pub mod page;
 mod past;
+mod preserved;
 mod recent;
 mod table;
 

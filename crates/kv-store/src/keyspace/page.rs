@@ -71,7 +71,6 @@ pub struct HeldValue<'a> {
 }
 
 impl<'a> Held<'a> {
-    #[cfg(test)]
     pub(crate) fn of((revision, datum): &'a Version) -> Held<'a> {
         Held { revision: *revision, string: datum.as_ref().map(HeldValue::of) }
     }

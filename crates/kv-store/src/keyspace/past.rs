@@ -1,7 +1,7 @@
-//! Versions of keys that were replaced or removed, as long as a reader may ask for them.
+//! Values of keys that were replaced or removed, as long as a reader may ask for them.
 //!
 //! [`Recent`](super::recent::Recent) has the versions since the last publication. The table gets
-//! the ones that a reader or a snapshot needs for longer. A key with one version takes one place in
+//! the ones that a brief reader needs for longer. A key with one version takes one place in
 //! the hash table. A key that changes often may have many versions. They are in order, so that a
 //! search does not look at each of them.
 
@@ -15,6 +15,7 @@ use rustc_hash::FxHashMap;
 
 use super::item::Datum;
 use super::page::Version;
+use super::recent::Moved;
 
 const SHARD_BITS: u32 = 8;
 
@@ -35,6 +36,7 @@ pub(super) struct Past {
 struct Old {
     key: Arc<[u8]>,
     revision: u64,
+    replaced_at: u64,
     datum: Option<Datum>,
     /// The memory that only this version needs.
     bytes: usize,
@@ -96,11 +98,15 @@ impl Past {
     }
 
     /// Adds a version of a key that keeps `value_bytes` of memory in use. It is not there yet.
-    pub(super) fn insert(&self, hash: u64, key: Arc<[u8]>, (revision, datum): Version, value_bytes: usize) {
+    pub(super) fn insert(
+        &self,
+        Moved { hash, key, version: (revision, datum), replaced_at }: Moved,
+        value_bytes: usize,
+    ) {
         // The table is about half full.
         let bytes = 2 * size_of::<Chain>() + key.len() + value_bytes;
         self.bytes.fetch_add(bytes, Ordering::Relaxed);
-        let old = Old { key, revision, datum, bytes };
+        let old = Old { key, revision, replaced_at, datum, bytes };
         self.shard(hash).lock(|shard| match shard.entry(hash) {
             Entry::Vacant(index) => drop(index.insert(Chain::One(old))),
             Entry::Occupied(mut chain) => chain.get_mut().insert(old),
@@ -108,12 +114,20 @@ impl Past {
         self.versions.fetch_add(1, Ordering::Relaxed);
     }
 
-    /// The newest version of a key that is not newer than `at`.
-    pub(super) fn newest(&self, hash: u64, key: &[u8], at: u64) -> Option<Version> {
+    /// The version that a key had at revision `at`.
+    pub(super) fn get(&self, hash: u64, key: &[u8], at: u64) -> Option<Version> {
         self.shard(hash).lock(|shard| {
-            let old = shard.get(&hash)?.newest(key, at)?;
+            let old = shard.get(&hash)?.newest(key, at).filter(|old| at < old.replaced_at)?;
             Some((old.revision, old.datum.clone()))
         })
+    }
+
+    /// Whether it has any version of a key.
+    pub(super) fn has(&self, hash: u64, key: &[u8]) -> bool {
+        self.len() > 0
+            && self
+                .shard(hash)
+                .lock(|shard| shard.get(&hash).is_some_and(|it| it.newest(key, u64::MAX).is_some()))
     }
 
     /// Removes a version, if it is there.
@@ -157,6 +171,12 @@ mod tests {
         (!revision.is_multiple_of(5)).then_some(Datum { item, hash: None })
     }
 
+    /// Each version lasts for 100 revisions.
+    fn insert(past: &Past, hash: u64, key: &[u8], revision: u64) {
+        let version = (revision, datum(revision));
+        past.insert(Moved { hash, key: key.into(), version, replaced_at: revision + 100 }, 8);
+    }
+
     fn items(version: Option<Version>) -> Option<(u64, Option<Item>)> {
         version.map(|(revision, datum)| (revision, datum.map(|datum| datum.item)))
     }
@@ -172,7 +192,7 @@ mod tests {
             let hash = (number / 3) << 55;
             let key = Bytes::from(number.to_string());
             if random.below(10) < if revision < 3000 { 7 } else { 3 } {
-                past.insert(hash, key[..].into(), (revision, datum(revision)), 8);
+                insert(&past, hash, &key, revision);
                 model.insert((key, revision), hash);
             } else if let Some(((key, revision), hash)) = model.range((key, 0)..).next() {
                 let key = key.clone();
@@ -186,9 +206,9 @@ mod tests {
             let number = random.below(60);
             let at = random.below(revision + 2);
             let key = Bytes::from(number.to_string());
-            let expected = model.range((key.clone(), 0)..=(key.clone(), at)).next_back();
+            let expected = model.range((key.clone(), at.saturating_sub(99))..=(key.clone(), at)).next_back();
             let expected = expected.map(|((_, revision), _)| (*revision, datum(*revision)));
-            let found = past.newest((number / 3) << 55, &key, at);
+            let found = past.get((number / 3) << 55, &key, at);
             assert_eq!(items(found), items(expected), "key {number} at {at}");
         }
         for ((key, revision), hash) in model {
@@ -203,8 +223,7 @@ mod tests {
         let past = Past::new();
         let hash = |number: u64| number.wrapping_mul(0x9e37_79b9_7f4a_7c15) >> 8;
         let key = |number: u64| Bytes::from(number.to_string());
-        (1..20_000)
-            .for_each(|number| past.insert(hash(number), key(number)[..].into(), (number, datum(number)), 8));
+        (1..20_000).for_each(|number| insert(&past, hash(number), &key(number), number));
         let room = || past.shards[0].lock(|shard| shard.capacity());
         assert!(room() >= 20_000 - 1);
         (1..20_000).for_each(|number| past.remove(hash(number), &key(number), number));

@@ -3,7 +3,6 @@
 use std::cell::Cell;
 use std::ops::Bound;
 use std::sync::Arc;
-use std::sync::atomic::Ordering;
 
 use bytes::Bytes;
 use kv_protocol::command::read::{MAX_SCAN_BYTES, MAX_SCAN_KEYS};
@@ -12,7 +11,7 @@ use kv_protocol::slots::{Slots, slot};
 
 use super::contents::Contents;
 use super::database::Database;
-use super::horizon::{Horizon, Reach};
+use super::horizon::Reach;
 use super::item::Item;
 use super::page::HeldValue;
 use super::sessions::SessionRecord;
@@ -36,7 +35,7 @@ impl Pin {
 
     /// Pins only a revision that the writer has applied, published or not.
     pub(crate) fn at(contents: &Arc<Contents>, revision: u64) -> Pin {
-        Pin::new(contents, per_thread::slot(), Some(revision), Reach::One)
+        Pin::new(contents, per_thread::slot(), Some(revision), Reach::Long)
     }
 
     /// A pin of the same state at a later revision, which must have been published. Every revision
@@ -204,14 +203,8 @@ impl Pin {
                 self.0.end_pass();
             }
         }
-        let others = || {
-            // Readers without a pin rely on the floor that is stored.
-            let mut horizon = Horizon::from(self.contents.floor.load(Ordering::SeqCst));
-            self.contents.pins.for_each(|pins| pins.hold_back(&mut horizon));
-            horizon.without(self.revision)
-        };
         let pass = Pass(self.contents.database(database));
-        pass.0.visit_stored(self.revision, is_last.then_some(&others), visit);
+        pass.0.visit_stored(self.revision, is_last && self.reach == Reach::Long, visit);
     }
 
     /// Sessions after `after` at this revision, until `count` of them are gathered.

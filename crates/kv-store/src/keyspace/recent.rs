@@ -2,7 +2,7 @@
 //!
 //! Most of them are useless after the next publication, and few readers ask for them before. So
 //! they are only appended to a buffer, and a search compares the hashes of all. Those that a reader
-//! or a snapshot still needs move to [`Past`](super::past::Past).
+//! still needs move to [`Past`](super::past::Past) or [`Preserved`](super::preserved::Preserved).
 
 use std::ops::Range;
 use std::sync::Arc;
@@ -106,26 +106,26 @@ impl Recent {
         })
     }
 
-    /// The newest version of a key that is not newer than `at`.
-    pub(super) fn newest(&self, hash: u64, key: &[u8], at: u64) -> Option<Version> {
+    /// The version that a key had at revision `at`.
+    pub(super) fn get(&self, hash: u64, key: &[u8], at: u64) -> Option<Version> {
         self.olds.lock(|all| {
-            let found = all.hashes.iter().zip(&all.olds).rev().filter(|(other, _)| **other == hash);
-            let mut records = found.map(|(_, old)| all.record(old));
-            Some(records.find(|it| it.held().revision <= at && it.key() == key)?.held().version())
+            let first = all.olds.partition_point(|old| old.replaced_at <= at);
+            let found =
+                all.hashes[first..].iter().zip(&all.olds[first..]).filter(|(other, _)| **other == hash);
+            let held = found.map(|(_, old)| all.record(old)).find(|record| record.key() == key)?.held();
+            (held.revision <= at).then(|| held.version())
         })
     }
 
-    /// The indices of the versions that a reader may need. No reader is before `oldest`, and
-    /// `horizon` gives the readers of a key's hash.
-    pub(super) fn needed<'a>(&self, oldest: u64, horizon: impl Fn(u64) -> &'a Horizon) -> Vec<usize> {
+    /// The indices of the versions that a reader may need.
+    pub(super) fn needed(&self, horizon: &Horizon) -> Vec<usize> {
         self.olds.lock(|all| {
             let is_needed = |index: &usize| {
                 let old = &all.olds[*index];
-                horizon(all.hashes[*index]).sees(all.record(old).held().revision, old.replaced_at)
+                horizon.sees(all.record(old).held().revision, old.replaced_at)
             };
-            (all.olds.partition_point(|old| old.replaced_at <= oldest)..all.olds.len())
-                .filter(is_needed)
-                .collect()
+            let first = all.olds.partition_point(|old| old.replaced_at <= horizon.revision);
+            (first..all.olds.len()).filter(is_needed).collect()
         })
     }
 
@@ -194,17 +194,22 @@ mod tests {
             assert_eq!(recent.len(), model.len());
 
             let number = random.below(30);
-            let at = random.below(replaced_at);
+            let at = replaced_at.saturating_sub(random.below(8));
+            let number = model
+                .iter()
+                .find(|old| old.2 == at + 1)
+                .filter(|_| number < 20)
+                .map_or(number, |old| old.1.parse().unwrap());
             let hash = number / 3;
             let key = number.to_string();
-            let expected = model.iter().rev().find(|old| old.1 == key && old.3.0 <= at);
-            let found = recent.newest(hash, key.as_bytes(), at);
+            let expected = model.iter().rev().find(|old| old.1 == key && (old.3.0..old.2).contains(&at));
+            let found = recent.get(hash, key.as_bytes(), at);
             assert_eq!(plain(found), plain(expected.map(|old| old.3.clone())), "key {key} at {at}");
 
             if random.below(300) == 0 {
                 let floor = replaced_at - random.below(4);
                 let horizon = Horizon::from(floor);
-                let moved = recent.needed(floor, |_| &horizon).into_iter().map(|index| recent.copy(index));
+                let moved = recent.needed(&horizon).into_iter().map(|index| recent.copy(index));
                 let moved: Vec<_> = moved.map(|old| (old.hash, old.key, old.replaced_at)).collect();
                 let later = model.iter().filter(|old| old.2 > floor);
                 let expected: Vec<_> = later.map(|old| (old.0, old.1.as_bytes().into(), old.2)).collect();

@@ -139,9 +139,15 @@ impl View {
         Pin::new(&self.contents, per_thread::slot(), None, Reach::AllLater)
     }
 
-    /// Keeps only the published revision readable. That takes less memory if it takes long.
+    /// Keeps only the published revision readable.
     pub fn pin_one(&self) -> Pin {
         Pin::new(&self.contents, per_thread::slot(), None, Reach::One)
+    }
+
+    /// The same for a walk over all keys. However much is written meanwhile, the pin holds no more
+    /// memory than the keys take now.
+    pub fn pin_long(&self) -> Pin {
+        Pin::new(&self.contents, per_thread::slot(), None, Reach::Long)
     }
 
     /// A page of about `limit` keys in the order of their positions, from `position` on. A walk

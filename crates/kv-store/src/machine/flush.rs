@@ -46,7 +46,7 @@ impl KvMachine {
         if keys.versions() > MAX_RECORDED_FLUSH {
             return departed.unrecorded.note_all(database, index);
         }
-        keys.visit_stored(u64::MAX, None, |key, written, _| {
+        keys.visit_stored(u64::MAX, false, |key, written, _| {
             departed.note(database, key, written);
             true
         });

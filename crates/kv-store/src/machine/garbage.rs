@@ -1,120 +1,133 @@
-//! `Garbage`: the queue of replaced versions, which the writer removes when no reader needs them.
+//! `Garbage`: the replaced versions, which the writer removes when no reader needs them.
 //!
-//! While a snapshot is written, the queue may get millions of versions. It consists of blocks, so
-//! that no write waits for a copy of all of them.
+//! A [long pin](crate::keyspace::horizon::Reach::Long) holds only the versions that it sees. So no
+//! queue here grows with the writes during a snapshot or a backup.
 
 use std::collections::VecDeque;
 use std::sync::Arc;
+
+use kv_protocol::command::program::DATABASES;
 
 use crate::keyspace::contents::Contents;
 use crate::keyspace::database::Retained;
 use crate::keyspace::horizon::Horizon;
 
-/// Versions removed per published batch beyond four for each one the batch superseded: the queue
-/// shrinks faster than it grows, and no batch pays for a long pin all at once.
+/// Versions removed per published batch beyond four for each one the batch superseded: the queues
+/// shrink faster than they grow, and no batch pays for a long pin all at once.
 const COMPACTION_STEP: usize = 256;
 
 /// Other fibers of the worker get their turn after so many versions were removed.
 const TURN_VERSIONS: usize = 4096;
 
-/// Versions in a block.
-const BLOCK: usize = 1024;
-
-/// The name of a version. Its revision comes last.
-#[derive(Debug, PartialEq, Eq)]
+/// The name of a version that is no value of a key. Its revision comes last.
+#[derive(Debug)]
 pub(super) enum Version {
-    Datum(u8, Arc<[u8]>, u64),
     Tombstone(u8, Arc<[u8]>, u64),
     Session(u128, u64),
     Time(u64),
 }
 
-/// Versions with the revisions that have superseded them.
-///
-/// # Invariants
-/// A block is empty only if it is the only one.
 #[derive(Debug, Default)]
 pub(super) struct Garbage {
-    blocks: VecDeque<VecDeque<(u64, Version)>>,
-    /// The values among them that are newer than the oldest pin, with their databases. They need
-    /// not wait for the end of that pin.
-    young: VecDeque<(u8, Retained)>,
-    /// Versions that were added since [`Garbage::take_added`].
+    /// The values in the past of each database.
+    values: VecDeque<(u8, Retained)>,
+    /// The other versions, with the revisions that have superseded them.
+    versions: VecDeque<(u64, Version)>,
+    /// Those of them that wait for the end of a long pin.
+    held: VecDeque<(u64, Version)>,
+    /// Versions that were added since the last collection.
     added: usize,
 }
 
 impl Garbage {
     pub(super) fn push(&mut self, superseded_at: u64, version: Version) {
         self.added += 1;
-        match self.blocks.back_mut().filter(|block| block.len() < BLOCK) {
-            Some(block) => block.push_back((superseded_at, version)),
-            None => self.blocks.push_back(VecDeque::from([(superseded_at, version)])),
-        }
+        self.versions.push_back((superseded_at, version));
     }
 
-    /// Adds a value that one of the readers of `horizon` needs.
-    pub(super) fn retain(&mut self, database: u8, value: Retained, horizon: &Horizon) {
-        if value.revision > horizon.revision && horizon.revision < horizon.floor {
-            self.young.push_back((database, value.clone()));
-        }
-        self.push(value.replaced_at, Version::Datum(database, value.key, value.revision));
+    /// Adds a value that a reader still needs.
+    pub(super) fn retain(&mut self, database: u8, value: Retained) {
+        self.added += 1;
+        self.values.push_back((database, value));
+    }
+
+    /// Versions in all queues.
+    #[cfg(test)]
+    pub(super) fn len(&self) -> usize {
+        self.values.len() + self.versions.len() + self.held.len()
     }
 
     /// Removes some of the versions that no reader can see any more, and at least `least` of them.
     pub(super) fn collect(&mut self, contents: &Contents, horizon: &Horizon, least: usize) {
-        let step = COMPACTION_STEP + 4 * self.take_added();
-        for _ in 0..step.min(self.young.len()) {
-            let (database, value) = self.young.pop_front().expect("they were counted");
-            if horizon.sees(value.revision, value.replaced_at) {
-                self.young.push_back((database, value));
+        let step = least.max(COMPACTION_STEP + 4 * std::mem::take(&mut self.added));
+        for _ in in_turns(step.min(self.values.len())) {
+            let (database, value) = self.values.pop_front().expect("they were counted");
+            if horizon.sees_briefly(value.revision, value.replaced_at) {
+                self.values.push_back((database, value));
             } else {
-                contents.database(database).remove(&value.key, value.revision);
+                contents.database(database).retire(&value, horizon);
             }
         }
-        for count in 1..=step.max(least) {
-            let Some(version) = self.pop(horizon.revision) else { return };
-            if count.is_multiple_of(TURN_VERSIONS) {
-                fiber_runtime::yield_now();
+        for _ in in_turns(step) {
+            let Some((_, version)) = self.held.pop_front_if(|(at, _)| *at <= horizon.revision) else { break };
+            self.remove(contents, horizon, version);
+        }
+        for _ in in_turns(step) {
+            let Some((at, version)) = self.versions.pop_front_if(|(at, _)| *at <= horizon.brief) else {
+                break;
+            };
+            if is_held(contents, horizon, &version, at) {
+                self.held.push_back((at, version));
+            } else {
+                self.remove(contents, horizon, version);
             }
-            match version {
-                Version::Datum(database, key, revision) => contents.database(database).remove(&key, revision),
-                Version::Tombstone(database, key, revision) => {
-                    contents.database(database).remove_tombstone(&key, revision);
+        }
+        (0..DATABASES).for_each(|database| contents.database(database).release(horizon, step));
+        shrink(&mut self.values);
+        shrink(&mut self.versions);
+        shrink(&mut self.held);
+    }
+
+    fn remove(&mut self, contents: &Contents, horizon: &Horizon, version: Version) {
+        match version {
+            Version::Tombstone(database, ref key, revision) => {
+                let is_done = contents.database(database).remove_tombstone(key, revision);
+                if !is_done {
+                    // It comes again after the next publication.
+                    self.versions.push_back((horizon.brief + 1, version));
                 }
-                Version::Time(revision) => contents.clock.remove(0, revision),
-                Version::Session(client_id, revision) => contents.sessions.remove(client_id, revision),
             }
+            Version::Time(revision) => contents.clock.remove(0, revision),
+            Version::Session(client_id, revision) => contents.sessions.remove(client_id, revision),
         }
-    }
-
-    /// Takes the first version, unless it was superseded after `horizon`.
-    fn pop(&mut self, horizon: u64) -> Option<Version> {
-        let block = self.blocks.front_mut()?;
-        let (_, version) = block.pop_front_if(|(superseded_at, _)| *superseded_at <= horizon)?;
-        if block.is_empty() && self.blocks.len() > 1 {
-            self.blocks.pop_front();
-        }
-        Some(version)
-    }
-
-    /// Returns how many versions were added since the last call.
-    fn take_added(&mut self) -> usize {
-        std::mem::take(&mut self.added)
     }
 }
 
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn versions_leave_in_order_up_to_the_horizon() {
-        let mut garbage = Garbage::default();
-        for (added, due) in [(0..3000, 0..1024), (3000..3001, 1024..3001), (3001..5000, 3001..5000)] {
-            added.for_each(|revision| garbage.push(revision + 1, Version::Time(revision)));
-            let horizon = due.end;
-            assert!(std::iter::from_fn(|| garbage.pop(horizon)).eq(due.map(Version::Time)));
+/// Whether a version must stay until the long pins before `superseded_at` have ended.
+fn is_held(contents: &Contents, horizon: &Horizon, version: &Version, superseded_at: u64) -> bool {
+    match *version {
+        // Its database keeps it for as long as it leads to a value.
+        Version::Tombstone(..) => false,
+        // The mark of an evicted session hides the versions before it.
+        Version::Session(client_id, revision) if revision == superseded_at => {
+            contents.sessions.newest(client_id, revision - 1).is_some()
         }
-        assert_eq!((garbage.blocks.len(), garbage.take_added(), garbage.take_added()), (1, 5000, 0));
+        Version::Time(revision) | Version::Session(_, revision) => horizon.sees(revision, superseded_at),
+    }
+}
+
+/// Counts to `steps`, and lets other fibers run now and then.
+fn in_turns(steps: usize) -> impl Iterator<Item = usize> {
+    (1..steps + 1).inspect(|step| {
+        if step.is_multiple_of(TURN_VERSIONS) {
+            fiber_runtime::yield_now();
+        }
+    })
+}
+
+/// Gives back the memory of a queue that was long.
+fn shrink<T>(queue: &mut VecDeque<T>) {
+    if queue.capacity() > TURN_VERSIONS.max(8 * queue.len()) {
+        queue.shrink_to(2 * queue.len());
     }
 }

@@ -39,7 +39,6 @@ impl KvMachine {
         self.store.apply_events.publish(self.index, &mut self.apply_events);
         let horizon = self.contents.advance_horizon();
         (0..DATABASES).for_each(|database| self.settle(database, &horizon));
-        // Behind the versions that they hide.
         for (database, key, revision) in std::mem::take(&mut self.tombstones) {
             self.garbage.push(revision, Version::Tombstone(database, key, revision));
         }
@@ -53,9 +52,7 @@ impl KvMachine {
 
     /// Removes values that were replaced since the last publication and that no reader needs.
     pub(super) fn settle(&mut self, database: u8, horizon: &Horizon) {
-        self.contents
-            .database(database)
-            .settle(horizon, |value| self.garbage.retain(database, value, horizon));
+        self.contents.database(database).settle(horizon, |value| self.garbage.retain(database, value));
     }
 
     /// The memory of the values that were replaced or flushed, and are not freed yet.

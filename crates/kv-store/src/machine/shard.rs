@@ -122,7 +122,7 @@ impl KvMachine {
             store.set_routes(&self.shard.routes);
         }
         if self.shard.routes.is_some() {
-            store.capture.publish(&mut self.shard.captured, || store.view().pin_one());
+            store.capture.publish(&mut self.shard.captured, || store.view().pin_long());
             if let Some(clock) = store.clock {
                 store.apply_events.relay.expire_interest(clock.now());
             }

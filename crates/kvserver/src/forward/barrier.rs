@@ -87,13 +87,13 @@ impl ReadBarrier {
         } else {
             let leader = self.members.leader_now(status.leader).ok_or(Error::refused(Refusal::NoLeader))?;
             self.catch_up_with(leader, deadline)?;
-            let pin = self.group.store.view().pin_one();
+            let pin = self.group.store.view().pin_long();
             // A leader with a lease reads its own state, which must not be older than what was
             // shown here.
             self.await_applied_at(leader, pin.revision(), deadline)?;
             return Ok(pin);
         }
-        Ok(self.group.store.view().pin_one())
+        Ok(self.group.store.view().pin_long())
     }
 
     /// Returns the end of a wait that leaves time for the reply before `deadline`.

@@ -122,7 +122,7 @@ impl WriteBatch<'_> {
     fn items(&self, database: u8) -> Vec<(Bytes, Item)> {
         let mut keys: Vec<Bytes> =
             self.unstored(database).map(|it| Bytes::copy_from_slice(it.key())).collect();
-        self.contents.database(database).visit_stored(self.revision, None, |key, _, _| {
+        self.contents.database(database).visit_stored(self.revision, false, |key, _, _| {
             keys.push(Bytes::copy_from_slice(key));
             true
         });

@@ -60,7 +60,7 @@ fn a_long_pin_keeps_no_value_that_was_written_after_it() {
         let mut driver = Driver::new();
         driver.effects(START, "SET key0 old");
         let view = driver.machine.store().view();
-        let snapshot = view.pin_one();
+        let snapshot = view.pin_long();
         for number in 0..50 {
             driver.effects(START, &format!("SETRANGE key{number} 60000 x"));
             let reader = view.pin_one();

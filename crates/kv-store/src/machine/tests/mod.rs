@@ -22,6 +22,8 @@ mod memory;
 
 mod model;
 
+mod pins;
+
 mod programs;
 
 mod readers;
