@@ -79,6 +79,7 @@ impl Collection {
     }
 
     /// The number of records.
+    #[inline]
     pub fn len(&self) -> usize {
         match &self.form {
             Form::Packed(packed) => packed.len(),
@@ -86,11 +87,13 @@ impl Collection {
         }
     }
 
+    #[inline]
     pub fn is_empty(&self) -> bool {
         self.bytes() == 0
     }
 
     /// See [`Value::len`](super::Value::len).
+    #[inline]
     pub fn bytes(&self) -> usize {
         match &self.form {
             Form::Packed(packed) => packed.bytes().len(),
@@ -104,6 +107,7 @@ impl Collection {
     }
 
     /// See [`Value::memory_bytes`](super::Value::memory_bytes).
+    #[inline]
     pub(crate) fn memory_bytes(&self) -> Option<usize> {
         match &self.form {
             Form::Packed(packed) => packed.memory_bytes(),
@@ -113,6 +117,7 @@ impl Collection {
 
     /// See [`Value::take_allocated`](super::Value::take_allocated). A large one that is shared has
     /// not changed.
+    #[inline]
     pub(crate) fn take_allocated(&mut self) -> usize {
         let Form::Large(large) = &mut self.form else { return self.bytes() };
         Arc::get_mut(large).map_or(0, |large| std::mem::take(&mut large.allocated))
@@ -157,8 +162,9 @@ impl Collection {
     /// The records with these ranks, as far as they exist.
     pub(crate) fn range(&self, ranks: Range<usize>) -> impl Iterator<Item = Record<'_>> {
         let packed = self.as_packed().map_or(Records(&[]), |packed| packed.records_from(ranks.start));
+        let mut packed = packed.take(ranks.len());
         let mut large = self.as_large().map(|large| large.range(ranks.start..ranks.end.min(large.len())));
-        packed.take(ranks.len()).chain(std::iter::from_fn(move || large.as_mut()?.next()))
+        std::iter::from_fn(move || if let Some(large) = &mut large { large.next() } else { packed.next() })
     }
 
     /// The same in ascending or in descending order.
@@ -224,6 +230,7 @@ impl Collection {
     }
 
     /// The first deadline of a field; 0 if none has one.
+    #[inline]
     pub(crate) fn next_expiry(&self) -> u64 {
         match &self.form {
             Form::Packed(packed) => packed.next_expiry(),
@@ -259,8 +266,8 @@ impl Collection {
     pub fn apply(&mut self, edit: &Edit<'_>) {
         match (edit, self.kind) {
             (Edit::Put { .. } | Edit::Delete { .. }, Kind::List) => {}
-            (Edit::Put { field, value }, _) => self.put(self.find(field), field, value),
-            (Edit::Delete { field }, _) => self.delete(self.find(field), field),
+            (Edit::Put { field, value }, _) => self.put(&self.find(field), field, value),
+            (Edit::Delete { field }, _) => self.delete(&self.find(field), field),
             (Edit::Insert { rank, element }, Kind::List) => self.splice(*rank..*rank, Some(element)),
             (Edit::Insert { .. }, _) => {}
             (Edit::Remove { ranks }, _) => self.splice(ranks.clone(), None),
@@ -293,7 +300,7 @@ impl Collection {
         }
         let before = self.clone();
         for (count, field) in (1..).zip(before.expired(time)) {
-            self.delete(self.find(field), field);
+            self.delete(&self.find(field), field);
             if count % EXPIRY_TURN == 0 {
                 fiber_runtime::yield_now();
             }
@@ -301,26 +308,26 @@ impl Collection {
     }
 
     /// Sets the value of a field. `found` is the result of a search for it. Not for lists.
-    pub(super) fn put(&mut self, found: Found, field: &[u8], value: &[u8]) {
+    pub(super) fn put(&mut self, found: &Found, field: &[u8], value: &[u8]) {
         let value = if self.kind == Kind::SortedSet { record::trimmed(value) } else { value };
         match (&mut self.form, found) {
             (Form::Packed(packed), Found::Packed(span)) => {
-                let fits = packed.put(span, (field, value));
+                let fits = packed.put(span.clone(), (field, value));
                 if !fits {
                     let large = self.grown();
                     large.set(&large.find(field), field, Some(value));
                 }
             }
-            (Form::Large(large), Found::Large(found)) => Arc::make_mut(large).set(&found, field, Some(value)),
+            (Form::Large(large), Found::Large(found)) => Arc::make_mut(large).set(found, field, Some(value)),
             _ => unreachable!("{self:?} has changed since the search"),
         }
     }
 
     /// The same for its removal.
-    pub(super) fn delete(&mut self, found: Found, field: &[u8]) {
+    pub(super) fn delete(&mut self, found: &Found, field: &[u8]) {
         match (&mut self.form, found) {
-            (Form::Packed(packed), Found::Packed(span)) => packed.delete(span),
-            (Form::Large(large), Found::Large(found)) => Arc::make_mut(large).set(&found, field, None),
+            (Form::Packed(packed), Found::Packed(span)) => packed.delete(span.clone()),
+            (Form::Large(large), Found::Large(found)) => Arc::make_mut(large).set(found, field, None),
             _ => unreachable!("{self:?} has changed since the search"),
         }
     }

@@ -90,12 +90,12 @@ impl Field<'_> {
 
     pub(crate) fn put(self, value: &[u8]) {
         self.editor.log(&Edit::Put { field: self.name, value });
-        self.editor.collection.put(self.found, self.name, value);
+        self.editor.collection.put(&self.found, self.name, value);
     }
 
     pub(crate) fn delete(self) {
         self.editor.log(&Edit::Delete { field: self.name });
-        self.editor.collection.delete(self.found, self.name);
+        self.editor.collection.delete(&self.found, self.name);
     }
 }
 

@@ -27,7 +27,10 @@ pub(super) use bulk::Additions;
 const HASH_BYTES: usize = 4;
 const ORDER_BYTES: usize = 8;
 
-type Key = SmallVec<[u8; 64]>;
+/// A key of up to so many bytes needs no allocation.
+const KEY_BYTES: usize = 64;
+
+type Key = SmallVec<[u8; KEY_BYTES]>;
 
 #[derive(Clone)]
 pub(super) struct Large {
@@ -41,12 +44,15 @@ pub(super) struct Large {
     pub(super) sum: u64,
     /// Bytes that changes have copied or hashed, until a write batch or the store counts them.
     pub(super) allocated: usize,
+    /// The hashes of the first and the last element of a list. So a push reads no neighbour.
+    first_hash: u64,
+    last_hash: u64,
 }
 
 /// The result of a search for a field. Valid until the next change.
 pub(super) struct Found {
-    /// See [`sort_key`]; 0 for a type that is not hashed.
-    sort_key: u32,
+    /// The field as its tree has it.
+    key: Key,
     position: Position,
 }
 
@@ -64,9 +70,35 @@ impl Share {
     }
 }
 
-#[inline]
+/// The share of adjacent elements of a list. Each adds a hash of its own hash and the previous one.
+#[derive(Default)]
+struct Chain {
+    share: Share,
+    /// That of the last element; 0 before the first element of the list.
+    last_hash: u64,
+}
+
+impl Chain {
+    fn after(previous_hash: Option<u64>) -> Chain {
+        Chain { share: Share::default(), last_hash: previous_hash.unwrap_or(0) }
+    }
+
+    #[inline]
+    fn push(&mut self, hash: u64, bytes: usize) {
+        self.share.add(xxh3_64_with_seed(&hash.to_le_bytes(), self.last_hash), bytes);
+        self.last_hash = hash;
+    }
+}
+
+#[inline(always)]
 fn key(prefix: &[u8], field: &[u8]) -> Key {
-    let mut key = Key::from_elem(0, prefix.len() + field.len());
+    let bytes = prefix.len() + field.len();
+    // Zeros of a fixed length need no call of `memset`.
+    let mut key = if bytes <= KEY_BYTES {
+        Key::from_buf_and_len([0; KEY_BYTES], bytes)
+    } else {
+        Key::from_elem(0, bytes)
+    };
     let (first, second) = key.split_at_mut(prefix.len());
     first.copy_from_slice(prefix);
     second.copy_from_slice(field);
@@ -79,6 +111,7 @@ pub(super) fn sort_key(field: &[u8]) -> u32 {
 }
 
 /// Where a field of a hash or a sorted set stands in `ordered`, if it is there.
+#[inline]
 fn ordinal(kind: Kind, value: &[u8]) -> Option<u64> {
     match kind {
         Kind::Hash => Some(record::split_deadline(value).0).filter(|deadline| *deadline > 0),
@@ -88,18 +121,33 @@ fn ordinal(kind: Kind, value: &[u8]) -> Option<u64> {
 }
 
 fn hash((field, value): Record<'_>) -> u64 {
-    xxh3_64_with_seed(value, xxh3_64_with_seed(field, 0))
+    value_hash(field_hash(field), value)
 }
 
-/// The hash of two neighbours in a list, from theirs. `previous` is 0 for the first element.
-fn pair_hash(previous: u64, own: u64) -> u64 {
-    xxh3_64_with_seed(&own.to_le_bytes(), previous)
+#[inline]
+fn field_hash(field: &[u8]) -> u64 {
+    xxh3_64_with_seed(field, 0)
+}
+
+/// The hash of a record, from that of its field.
+#[inline]
+fn value_hash(field_hash: u64, value: &[u8]) -> u64 {
+    xxh3_64_with_seed(value, field_hash)
 }
 
 /// Reading.
 impl Large {
     pub(super) fn new(kind: Kind) -> Large {
-        Large { kind, by_hash: Tree::default(), ordered: Tree::default(), bytes: 0, sum: 0, allocated: 0 }
+        Large {
+            kind,
+            by_hash: Tree::default(),
+            ordered: Tree::default(),
+            bytes: 0,
+            sum: 0,
+            allocated: 0,
+            first_hash: 0,
+            last_hash: 0,
+        }
     }
 
     /// The memory of all its nodes, also of those that other versions share.
@@ -122,17 +170,20 @@ impl Large {
         self.ranked().len()
     }
 
-    pub(super) fn find(&self, field: &[u8]) -> Found {
-        if !self.is_hashed() {
-            return Found { sort_key: 0, position: self.ordered.find(field) };
-        }
-        let sort_key = sort_key(field);
-        Found { sort_key, position: self.by_hash.find(&key(&sort_key.to_be_bytes(), field)) }
+    /// The tree that finds fields.
+    fn fields(&self) -> &Tree {
+        if self.is_hashed() { &self.by_hash } else { &self.ordered }
     }
 
+    #[inline]
+    pub(super) fn find(&self, field: &[u8]) -> Found {
+        let key = if self.is_hashed() { key(&sort_key(field).to_be_bytes(), field) } else { key(&[], field) };
+        Found { position: self.fields().find(&key), key }
+    }
+
+    #[inline]
     pub(super) fn value(&self, found: &Found) -> Option<&[u8]> {
-        let tree = if self.is_hashed() { &self.by_hash } else { &self.ordered };
-        tree.value(&found.position)
+        self.fields().value(&found.position)
     }
 
     /// See [`Collection::rank`](super::Collection::rank).
@@ -182,9 +233,10 @@ impl Large {
         if old == value {
             return;
         }
-        let hashed = self.is_hashed().then(|| key(&found.sort_key.to_be_bytes(), field));
-        let own = hashed.as_deref().unwrap_or(field);
-        let share = |value: &[u8]| Share { sum: hash((field, value)), bytes: record::size((own, value)) };
+        let own = &found.key[..];
+        let field_hash = field_hash(field);
+        let share =
+            |value: &[u8]| Share { sum: value_hash(field_hash, value), bytes: record::size((own, value)) };
         let removed = old.map(share).unwrap_or_default();
         let added = value.map(share).unwrap_or_default();
         let old_ordinal = old.and_then(|old| ordinal(self.kind, old));
@@ -239,39 +291,48 @@ impl Large {
     }
 
     fn splice_list(&mut self, ranks: Range<usize>, new: Option<Record<'_>>) {
-        let mut removed = Share::default();
-        let mut added = Share::default();
-        // The hash of the previous element in the list before the change, and in the list after it.
-        let mut old_previous = 0;
-        let mut new_previous = 0;
-        let mut next = None;
-        let around = ranks.start.saturating_sub(1)..self.len().min(ranks.end + 1);
-        for (rank, record) in around.clone().zip(self.ordered.range(around)) {
-            let own = hash(record);
-            if ranks.contains(&rank) {
-                removed.add(pair_hash(old_previous, own), record::size(record));
-                old_previous = own;
-                continue;
-            }
-            self.allocated += record.0.len();
-            if rank < ranks.start {
-                old_previous = own;
-                new_previous = own;
-            } else {
-                next = Some(own);
-            }
+        let len = self.ordered.len();
+        let mut hashed_bytes = 0;
+        let mut around = self.ordered.range(ranks.start.saturating_sub(1)..len);
+        let mut read = || {
+            let record = around.next().expect("the rank is below the length");
+            let bytes = record::size(record);
+            hashed_bytes += bytes;
+            (hash(record), bytes)
+        };
+        let previous = match ranks.start {
+            0 => None,
+            start if start == len => Some(self.last_hash),
+            _ => Some(read().0),
+        };
+        let mut removed = Chain::after(previous);
+        for _ in ranks.clone() {
+            let (hash, bytes) = read();
+            removed.push(hash, bytes);
         }
+        let next = match ranks.end {
+            end if end == len => None,
+            0 => Some(self.first_hash),
+            _ => Some(read().0),
+        };
+        drop(around);
+
+        let mut added = Chain::after(previous);
         if let Some(new) = new {
-            let own = hash(new);
-            added.add(pair_hash(new_previous, own), record::size(new));
-            new_previous = own;
+            added.push(hash(new), record::size(new));
+        }
+        if previous.is_none() {
+            self.first_hash = if new.is_some() { added.last_hash } else { next.unwrap_or(0) };
         }
         if let Some(next) = next {
-            removed.add(pair_hash(old_previous, next), 0);
-            added.add(pair_hash(new_previous, next), 0);
+            removed.push(next, 0);
+            added.push(next, 0);
+        } else {
+            self.last_hash = added.last_hash;
         }
-        self.allocated += self.ordered.splice(ranks, new);
-        self.count(removed, added);
+        let neighbour_bytes = hashed_bytes - removed.share.bytes;
+        self.allocated += neighbour_bytes + self.ordered.splice(ranks, new);
+        self.count(removed.share, added.share);
     }
 
     fn count(&mut self, removed: Share, added: Share) {

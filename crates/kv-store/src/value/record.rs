@@ -11,6 +11,8 @@ use std::ops::Range;
 use kv_protocol::command::codec::{put_varint, take_varint};
 use smallvec::SmallVec;
 
+use super::allocation::allocation_bytes;
+
 /// What a field or a value has beside the element that a client has sent, at most.
 pub const RECORD_BYTES: usize = 16;
 
@@ -33,34 +35,35 @@ pub struct Records<'a>(pub &'a [u8]);
 impl<'a> Iterator for Records<'a> {
     type Item = Record<'a>;
 
-    #[inline]
+    #[inline(always)]
     fn next(&mut self) -> Option<Record<'a>> {
-        let (field_bytes, value_bytes, rest) = match *self.0 {
-            [field, ref rest @ ..] if field & 0x81 == 0 => (usize::from(field >> 1), 0, rest),
-            [field, value, ref rest @ ..] if (field | value) < 0x80 => {
-                (usize::from(field >> 1), usize::from(value), rest)
-            }
-            [] => return None,
-            _ => long_lengths(self.0)?,
-        };
-        let (field, rest) = rest.split_at_checked(field_bytes)?;
+        let (first, rest) = take_length(self.0)?;
+        let (value_bytes, rest) = if first & 1 == 1 { take_length(rest)? } else { (0, rest) };
+        let (field, rest) = rest.split_at_checked(first >> 1)?;
         let (value, rest) = rest.split_at_checked(value_bytes)?;
         self.0 = rest;
         Some((field, value))
     }
 }
 
-/// Returns the lengths of the first field and its value, and the bytes after these lengths.
-#[cold]
-#[inline(never)]
-fn long_lengths(mut packed: &[u8]) -> Option<(usize, usize, &[u8])> {
-    let field = take_varint(&mut packed).ok()?;
-    let value = if field & 1 == 1 { take_varint(&mut packed).ok()? } else { 0 };
-    Some(((field >> 1) as usize, value as usize, packed))
+/// Returns the first varint, and the bytes after it.
+#[inline(always)]
+fn take_length(packed: &[u8]) -> Option<(usize, &[u8])> {
+    match *packed {
+        [] => None,
+        [only @ ..0x80, ref rest @ ..] => Some((only.into(), rest)),
+        [low, high @ 1..0x80, ref rest @ ..] => {
+            Some((usize::from(low & 0x7f) | usize::from(high) << 7, rest))
+        }
+        _ => {
+            let mut rest = packed;
+            Some((take_varint(&mut rest).ok()? as usize, rest))
+        }
+    }
 }
 
 /// Returns each record with the position of its bytes.
-#[inline]
+#[inline(always)]
 pub(super) fn spans(packed: &[u8]) -> impl Iterator<Item = (Range<usize>, Record<'_>)> {
     let mut records = Records(packed);
     std::iter::from_fn(move || {
@@ -92,41 +95,47 @@ fn first_bytes(packed: &[u8], count: usize) -> usize {
 
 /// Returns a copy in which `new` replaces the bytes at `span`.
 pub(super) fn spliced(packed: &[u8], span: Range<usize>, new: Option<Record<'_>>) -> Vec<u8> {
-    let mut out = Vec::with_capacity(packed.len() - span.len() + new.map_or(0, size));
+    let mut out = Vec::with_capacity(allocation_bytes(packed.len() - span.len() + new.map_or(0, size)));
     out.extend_from_slice(&packed[..span.start]);
     new.into_iter().for_each(|record| put(&mut out, record));
     out.extend_from_slice(&packed[span.end..]);
     out
 }
 
-/// The same in place. It leaves no spare capacity, because the store may keep the bytes for long.
+/// The same in place. The store may keep the bytes for long, so their capacity stays within the
+/// size class of their length.
 pub(super) fn splice(packed: &mut Vec<u8>, span: Range<usize>, new: Option<Record<'_>>) {
     let old_bytes = packed.len();
     let end = span.start + new.map_or(0, size);
     let new_bytes = end + (old_bytes - span.end);
-    if new_bytes > old_bytes {
-        packed.reserve_exact(new_bytes - old_bytes);
-        packed.resize(new_bytes, 0);
+    if new_bytes > packed.capacity() {
+        packed.reserve_exact(allocation_bytes(new_bytes) - old_bytes);
     }
-    packed.copy_within(span.end..old_bytes, end);
+    if end != span.end {
+        packed.resize(old_bytes.max(new_bytes), 0);
+        packed.copy_within(span.end..old_bytes, end);
+        packed.truncate(new_bytes);
+        packed.shrink_to(allocation_bytes(new_bytes));
+    }
     if let Some(new) = new {
         write(&mut packed[span.start..end], new);
     }
-    packed.truncate(new_bytes);
-    packed.shrink_to_fit();
 }
 
 /// As [`put`], into a slice of the record's [size].
+#[inline(always)]
 pub(super) fn write(out: &mut [u8], (field, value): Record<'_>) {
-    let mut rest = write_varint(out, field.len() << 1 | usize::from(!value.is_empty()));
-    if !value.is_empty() {
-        rest = write_varint(rest, value.len());
+    let rest = write_varint(out, field.len() << 1 | usize::from(!value.is_empty()));
+    if value.is_empty() {
+        return rest.copy_from_slice(field);
     }
-    rest[..field.len()].copy_from_slice(field);
-    rest[field.len()..].copy_from_slice(value);
+    let (own_field, own_value) = write_varint(rest, value.len()).split_at_mut(field.len());
+    own_field.copy_from_slice(field);
+    own_value.copy_from_slice(value);
 }
 
 /// Returns the bytes after the number.
+#[inline]
 fn write_varint(mut out: &mut [u8], mut number: usize) -> &mut [u8] {
     while number >= 0x80 {
         out[0] = number as u8 | 0x80;
@@ -148,6 +157,7 @@ pub(super) fn size((field, value): Record<'_>) -> usize {
 }
 
 /// The value of a record of a hash. `deadline` is 0 for no expiry.
+#[inline]
 pub fn with_deadline(deadline: u64, value: &[u8]) -> Vec<u8> {
     let mut out = Vec::with_capacity(value.len() + 8);
     put_varint(&mut out, deadline);
@@ -156,6 +166,7 @@ pub fn with_deadline(deadline: u64, value: &[u8]) -> Vec<u8> {
 }
 
 /// Reads what [`with_deadline`] wrote.
+#[inline]
 pub(crate) fn split_deadline(mut value: &[u8]) -> (u64, &[u8]) {
     (take_varint(&mut value).unwrap_or(0), value)
 }
@@ -167,8 +178,10 @@ pub(crate) fn ordinal(score: f64) -> u64 {
 }
 
 /// The value of a record of a sorted set: the ordinal, without the zeros at its end.
+#[inline]
 pub(crate) fn from_score(score: f64) -> SmallVec<[u8; 8]> {
-    SmallVec::from_slice(trimmed(&ordinal(score).to_be_bytes()))
+    let ordinal = ordinal(score);
+    SmallVec::from_buf_and_len(ordinal.to_be_bytes(), 8 - ordinal.trailing_zeros() as usize / 8)
 }
 
 pub(super) fn trimmed(score: &[u8]) -> &[u8] {

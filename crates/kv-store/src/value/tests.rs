@@ -265,6 +265,10 @@ fn bulk_loading_equals_one_edit_at_a_time() {
             }
             let mut built = builder.finish(&Pace::new(&|| true)).unwrap().collection;
             for rank in [20, 0] {
+                for edit in [0, usize::MAX].map(|rank| Edit::Insert { rank, element: b"end" }) {
+                    built.apply(&edit);
+                    expected.apply(&edit);
+                }
                 assert_eq!(built, expected);
                 assert_eq!((built.sum(), built.bytes()), (expected.sum(), expected.bytes()), "{kind:?}");
                 assert_eq!(built.packed(), expected.packed());

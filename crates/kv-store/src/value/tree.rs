@@ -21,13 +21,19 @@ mod tests;
 use std::ops::Range;
 
 use super::reclaimer::{self, MAX_INLINE_BYTES};
-use super::record::{self, Record, Records};
+use super::record::{Record, Records};
 pub(super) use bulk::Leaves;
-use leaf::Leaf;
-use node::{Body, Edited, Node, Splice};
+use leaf::{Leaf, Splice};
+use node::{Body, Edited, Node};
 
 /// Each further level takes five times as many edits, so no tree reaches this depth.
-const MAX_DEPTH: usize = 30;
+const MAX_DEPTH: usize = 32;
+
+/// In a tree of more memory, the first and the last leaf [keep their room](Splice::keeps_room).
+const MAX_TIGHT_BYTES: usize = 32 << 10;
+
+/// The number of the child on each level, and then zeros.
+type Path = [u8; MAX_DEPTH];
 
 /// See the module's documentation.
 #[derive(Clone, Default)]
@@ -38,8 +44,7 @@ pub(super) struct Tree {
 /// Where a record is, or would be. Valid for a tree and its clones until their next edit.
 #[derive(Clone, Copy, Debug, Default)]
 pub(super) struct Position {
-    /// The number of the child on each level.
-    path: [u8; MAX_DEPTH],
+    path: Path,
     slot: usize,
     /// Whether a search has found its field.
     pub(super) is_found: bool,
@@ -65,7 +70,7 @@ impl Tree {
         let head = node::head(field);
         let mut path = [0; MAX_DEPTH];
         let leaf = self.descend(|level, children| {
-            let index = children[1..].partition_point(|child| child.begins_by(head, field));
+            let index = node::search(children, head, field);
             path[level] = index as u8;
             index
         });
@@ -76,6 +81,7 @@ impl Tree {
     }
 
     /// The value of the field that was found.
+    #[inline]
     pub(super) fn value(&self, position: &Position) -> Option<&[u8]> {
         if !position.is_found {
             return None;
@@ -110,14 +116,14 @@ impl Tree {
     }
 
     /// Returns the position of a rank, and its leaf. The end belongs to the last leaf.
+    #[inline(always)]
     fn locate(&self, mut rank: usize) -> (Position, Option<&Leaf>) {
         let mut path = [0; MAX_DEPTH];
+        let mut len = self.len();
         let leaf = self.descend(|level, children| {
-            let mut index = 0;
-            while index + 1 < children.len() && rank >= children[index].len {
-                rank -= children[index].len;
-                index += 1;
-            }
+            let (index, before) = node::locate(children, len, rank);
+            rank -= before;
+            len = children[index].len;
             path[level] = index as u8;
             index
         });
@@ -125,6 +131,7 @@ impl Tree {
     }
 
     /// Returns the leaf below the child that `choose` names on each level; `None` without records.
+    #[inline(always)]
     fn descend(&self, mut choose: impl FnMut(usize, &[Node]) -> usize) -> Option<&Leaf> {
         let mut node = self.root.as_ref()?;
         let mut level = 0;
@@ -153,43 +160,55 @@ impl Tree {
 impl Tree {
     /// Adds, replaces or removes the record of the field that has this [position](Tree::find).
     pub(super) fn set(&mut self, position: &Position, new: Option<Record<'_>>) -> usize {
-        self.edit_leaf(position, position.is_found.into(), new)
+        let slots = position.slot..position.slot + usize::from(position.is_found);
+        self.edit_leaf(&position.path, &Splice { slots, new, keeps_room: false })
     }
 
     /// Replaces the records with these ranks by one record, or by none.
     pub(super) fn splice(&mut self, ranks: Range<usize>, new: Option<Record<'_>>) -> usize {
         assert!(ranks.end <= self.len(), "{ranks:?} of {} records", self.len());
+        let is_at_end = ranks.start == 0 || ranks.end == self.len();
+        let keeps_room = is_at_end && self.memory_bytes() > MAX_TIGHT_BYTES;
         let mut left = ranks.len();
         let mut copied_bytes = 0;
         loop {
-            let (position, leaf) = self.locate(ranks.start);
-            let in_leaf = leaf.map_or(0, Leaf::len) - position.slot;
-            if left <= in_leaf {
-                return copied_bytes + self.edit_leaf(&position, left, new);
+            let (Position { path, slot, .. }, leaf) = self.locate(ranks.start);
+            let slots = slot..leaf.map_or(0, Leaf::len).min(slot + left);
+            left -= slots.len();
+            copied_bytes +=
+                self.edit_leaf(&path, &Splice { slots, new: new.filter(|_| left == 0), keeps_room });
+            if left == 0 {
+                return copied_bytes;
             }
-            copied_bytes += self.edit_leaf(&position, in_leaf, None);
-            left -= in_leaf;
         }
     }
 
-    fn edit_leaf(&mut self, position: &Position, removed: usize, new: Option<Record<'_>>) -> usize {
-        let expected_len = self.len() - removed + usize::from(new.is_some());
+    fn edit_leaf(&mut self, path: &Path, splice: &Splice<'_>) -> usize {
         let Some(root) = &mut self.root else {
-            self.root = Leaf::new(&record::spliced(&[], 0..0, new)).map(Node::leaf);
+            self.root = splice.new.map(|new| Node::leaf(Leaf::of_one(new)));
             return 0;
         };
-        let mut splice = Splice { slots: position.slot..position.slot + removed, new, copied_bytes: 0 };
-        match root.splice(&position.path, &mut splice) {
-            Edited::InPlace => {}
-            Edited::Replaced(nodes) => self.root = Node::root(nodes),
+        let mut copied_bytes = 0;
+        if let Some(edited) = root.splice(path, splice, &mut copied_bytes) {
+            self.repair(path, edited);
+        }
+        copied_bytes
+    }
+
+    /// See [`Node::repair`].
+    #[inline(never)]
+    fn repair(&mut self, path: &Path, leaf: Edited) {
+        let expected_len = self.len();
+        let root = self.root.as_mut().expect("a leaf was edited");
+        if let Edited::Replaced(nodes) = root.repair(path, leaf) {
+            self.root = Node::root(nodes);
         }
         while let Some(Node { body: Body::Branch(children), .. }) = &self.root
             && let [only] = &children[..]
         {
             self.root = Some(only.clone());
         }
-        assert_eq!(self.len(), expected_len, "{removed} records were replaced at {position:?}");
-        splice.copied_bytes
+        assert_eq!(self.len(), expected_len, "after an edit at {path:?}");
     }
 }
 

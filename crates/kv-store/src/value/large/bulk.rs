@@ -3,7 +3,7 @@
 
 use kv_protocol::command::edit::Edit;
 
-use super::{Large, Share, hash, key, ordinal, pair_hash, sort_key};
+use super::{Chain, Large, Share, hash, key, ordinal, sort_key};
 use crate::value::record::{self, Record};
 use crate::value::tree::Leaves;
 use crate::value::{Kind, Pace};
@@ -37,17 +37,17 @@ impl<'a> Additions<'a> {
 
     fn load_list(self, pace: &Pace<'_>) -> Option<Large> {
         let mut leaves = Leaves::default();
-        let mut all = Share::default();
-        let mut previous = 0;
+        let mut all = Chain::default();
         for (_, edit) in Edit::with_offsets(self.edits) {
             pace.step()?;
             let record = self.record(&edit);
-            let own = hash(record);
-            all.add(pair_hash(previous, own), record::size(record));
-            previous = own;
+            all.push(hash(record), record::size(record));
             leaves.push(record);
         }
-        Some(Large { ordered: leaves.into_tree(), sum: all.sum, bytes: all.bytes, ..Large::new(Kind::List) })
+        let ordered = leaves.into_tree();
+        let first_hash = ordered.range(0..ordered.len()).next().map_or(0, hash);
+        let Chain { share: Share { sum, bytes }, last_hash } = all;
+        Some(Large { ordered, sum, bytes, first_hash, last_hash, ..Large::new(Kind::List) })
     }
 
     fn load_fields(self, pace: &Pace<'_>) -> Option<Large> {

@@ -5,7 +5,8 @@
 //! ```
 //!
 //! The unused bytes are about those that the allocator's size class would waste. So a leaf takes
-//! the memory of its contents, and most edits need no allocation.
+//! the memory of its contents, and most edits need no allocation. Only the leaves at the ends of a
+//! long list [have more](Splice::keeps_room).
 
 use std::cmp::Ordering;
 use std::ops::Range;
@@ -30,6 +31,15 @@ pub(super) struct Leaf {
     len: u16,
 }
 
+/// An edit within one leaf: `new` replaces the records in `slots`.
+pub(super) struct Splice<'a> {
+    pub(super) slots: Range<usize>,
+    pub(super) new: Option<Record<'a>>,
+    /// The leaf grows to [`LEAF_BYTES`] at once, and does not shrink. So pushes and pops at an end
+    /// of a long list allocate once for each leaf.
+    pub(super) keeps_room: bool,
+}
+
 /// Reading.
 impl Leaf {
     /// `None` without records.
@@ -37,16 +47,36 @@ impl Leaf {
         if packed.is_empty() {
             return None;
         }
-        let mut starts = Vec::with_capacity(LEAF_BYTES);
-        for (span, _) in record::spans(packed) {
+        let len = Records(packed).count();
+        let mut leaf = Leaf::zeroed(packed.len(), len, packed.len() + len * START_BYTES);
+        let (records, starts) = leaf.parts_mut();
+        records.copy_from_slice(packed);
+        for (start, (span, _)) in starts.iter_mut().zip(record::spans(packed)) {
             assert!(span.start < LEAF_BYTES, "a record of a leaf is at {span:?}");
-            starts.extend_from_slice(&(span.start as u16).to_le_bytes());
+            *start = (span.start as u16).to_le_bytes();
         }
-        Some(Leaf {
-            buffer: allocate(packed, &starts, packed.len() + starts.len()),
-            record_bytes: packed.len().try_into().expect("no record has 4 GiB"),
-            len: (starts.len() / START_BYTES) as u16,
-        })
+        Some(leaf)
+    }
+
+    pub(super) fn of_one(record: Record<'_>) -> Leaf {
+        let bytes = record::size(record);
+        let mut leaf = Leaf::zeroed(bytes, 1, bytes + START_BYTES);
+        record::write(leaf.parts_mut().0, record);
+        leaf
+    }
+
+    /// A leaf that has room for `used_bytes`. The caller fills its [parts](Leaf::parts_mut).
+    fn zeroed(record_bytes: usize, len: usize, used_bytes: usize) -> Leaf {
+        let capacity = if used_bytes > LEAF_BYTES {
+            used_bytes
+        } else {
+            allocation_bytes(ARC_BYTES + used_bytes) - ARC_BYTES
+        };
+        Leaf {
+            buffer: std::iter::repeat_n(0, capacity).collect(),
+            record_bytes: record_bytes.try_into().expect("no record has 4 GiB"),
+            len: len as u16,
+        }
     }
 
     pub(super) fn len(&self) -> usize {
@@ -55,6 +85,16 @@ impl Leaf {
 
     pub(super) fn used_bytes(&self) -> usize {
         self.record_bytes as usize + self.len() * START_BYTES
+    }
+
+    pub(super) fn capacity(&self) -> usize {
+        self.buffer.len()
+    }
+
+    /// Whether a smaller buffer is worth a copy. A size class adds at most a quarter, so a push and
+    /// a pop in turns seldom resize.
+    fn is_oversized(&self) -> bool {
+        self.capacity() > self.used_bytes() + self.used_bytes() / 4 + 32
     }
 
     pub(super) fn memory_bytes(&self) -> usize {
@@ -75,19 +115,29 @@ impl Leaf {
     }
 
     /// Returns the slot of a field, or as the error the slot that it would get.
+    #[inline]
     pub(super) fn search(&self, field: &[u8]) -> Result<usize, usize> {
         let wanted = record::ordinal_of(field);
         let starts = self.starts();
         let mut slots = 0..starts.len();
         while !slots.is_empty() {
-            let middle = slots.start + (slots.end - slots.start) / 2;
+            let middle = (slots.start + slots.end) / 2;
             let start = usize::from(u16::from_le_bytes(starts[middle]));
             let (own, _) = Records(&self.buffer[start..]).next().expect("a slot has its record");
             // The first bytes mostly decide, without a call of `memcmp`.
-            match record::ordinal_of(own).cmp(&wanted).then_with(|| own.cmp(field)) {
-                Ordering::Less => slots.start = middle + 1,
-                Ordering::Equal => return Ok(middle),
-                Ordering::Greater => slots.end = middle,
+            let first = record::ordinal_of(own);
+            let is_before = if first != wanted {
+                first < wanted
+            } else {
+                match own.cmp(field) {
+                    Ordering::Equal => return Ok(middle),
+                    order => order.is_lt(),
+                }
+            };
+            if is_before {
+                slots.start = middle + 1;
+            } else {
+                slots.end = middle;
             }
         }
         Err(slots.start)
@@ -95,7 +145,7 @@ impl Leaf {
 
     /// A leaf of the records in these slots. A whole leaf is not copied: its record may be long.
     pub(super) fn part(&self, slots: Range<usize>) -> Option<Leaf> {
-        if slots.len() == self.len() {
+        if slots.len() == self.len() && !self.is_oversized() {
             Some(self.clone())
         } else {
             Leaf::new(&self.buffer[self.span(&slots)])
@@ -117,14 +167,13 @@ impl Leaf {
 
 /// Changes.
 impl Leaf {
-    /// Replaces the records in these slots. Returns false, with nothing changed, if that keeps no
-    /// record or overfills the leaf.
-    #[inline(never)]
-    pub(super) fn splice(&mut self, slots: Range<usize>, new: Option<Record<'_>>) -> bool {
+    /// Returns false, with nothing changed, if the edit keeps no record or overfills the leaf.
+    #[inline]
+    pub(super) fn splice(&mut self, &Splice { ref slots, new, keeps_room }: &Splice<'_>) -> bool {
         let old_len = self.len();
         assert!(slots.end <= old_len, "slots {slots:?} of {old_len}");
         let old_bytes = self.record_bytes as usize;
-        let span = self.span(&slots);
+        let span = self.span(slots);
         let end = span.start + new.map_or(0, record::size);
         let record_bytes = end + (old_bytes - span.end);
         let following = old_len - slots.end;
@@ -133,18 +182,18 @@ impl Leaf {
         if slots.len() == old_len || used_bytes > LEAF_BYTES {
             return false;
         }
-        if used_bytes > self.buffer.len() {
-            self.resize(used_bytes);
+        if used_bytes > self.capacity() {
+            self.resize(if keeps_room { LEAF_BYTES } else { used_bytes });
         }
 
         // The starts move first, because the records may need the room of removed ones.
         let buffer = Arc::make_mut(&mut self.buffer);
         let old_table = buffer.len() - old_len * START_BYTES;
         let table = buffer.len() - len * START_BYTES;
-        if table != old_table {
+        if table != old_table && slots.start > 0 {
             buffer.copy_within(old_table..old_table + slots.start * START_BYTES, table);
         }
-        if end != span.end {
+        if end != span.end && following > 0 {
             let shift = end.wrapping_sub(span.end) as u16;
             for start in &mut buffer[table..].as_chunks_mut().0[len - following..] {
                 *start = u16::from_le_bytes(*start).wrapping_add(shift).to_le_bytes();
@@ -157,29 +206,25 @@ impl Leaf {
         }
         self.record_bytes = record_bytes as u32;
         self.len = len as u16;
-
-        // A size class adds at most a quarter. So a push and a pop in turns seldom resize.
-        if self.buffer.len() > used_bytes + used_bytes / 4 + 32 {
+        if !keeps_room && self.is_oversized() {
             self.resize(used_bytes);
         }
         true
     }
 
+    #[inline(never)]
     fn resize(&mut self, used_bytes: usize) {
-        self.buffer = allocate(self.packed(), self.starts().as_flattened(), used_bytes);
+        let mut resized = Leaf::zeroed(self.packed().len(), self.len(), used_bytes);
+        let (records, starts) = resized.parts_mut();
+        records.copy_from_slice(self.packed());
+        starts.copy_from_slice(self.starts());
+        *self = resized;
     }
-}
 
-/// Returns a buffer that has room for `used_bytes`.
-fn allocate(packed: &[u8], starts: &[u8], used_bytes: usize) -> Arc<[u8]> {
-    let size = if used_bytes > LEAF_BYTES {
-        used_bytes
-    } else {
-        allocation_bytes(ARC_BYTES + used_bytes) - ARC_BYTES
-    };
-    let mut buffer = Vec::with_capacity(size);
-    buffer.extend_from_slice(packed);
-    buffer.resize(size - starts.len(), 0);
-    buffer.extend_from_slice(starts);
-    buffer.into()
+    /// The records and their starts.
+    fn parts_mut(&mut self) -> (&mut [u8], &mut [[u8; START_BYTES]]) {
+        let table = self.capacity() - self.len() * START_BYTES;
+        let (records, starts) = Arc::make_mut(&mut self.buffer).split_at_mut(table);
+        (&mut records[..self.record_bytes as usize], starts.as_chunks_mut().0)
+    }
 }

@@ -1,15 +1,16 @@
 //! `Node`: a subtree with its counts, and how an edit changes it.
 //!
-//! Most edits change one leaf in place and adjust the counts above it. If a node overflows, is
-//! emptied or can join a neighbour, its parent is built anew from its children.
+//! Most edits change one leaf in place, and adjust the counts of records on their way down. If the
+//! memory or the first field of the leaf changes, a second pass repairs the nodes above it. If a
+//! node overflows, is emptied or can join a neighbour, that pass builds its parent anew.
 
-use std::ops::Range;
 use std::sync::Arc;
 
-use super::leaf::{LEAF_BYTES, Leaf};
+use super::leaf::{LEAF_BYTES, Leaf, Splice};
+use super::{MAX_DEPTH, Path};
 use crate::value::allocation::{ARC_BYTES, allocation_bytes};
 use crate::value::reclaimer::Dropped;
-use crate::value::record::{self, Record};
+use crate::value::record;
 
 /// Most children of a branch. A copy of a path counts a reference to each child on each level.
 const FANOUT: usize = 16;
@@ -23,7 +24,8 @@ pub(super) struct Node {
     pub(super) len: usize,
     /// The memory of its body and of all nodes below it.
     pub(super) memory_bytes: usize,
-    /// That of its first field. Most searches need no more of the field.
+    /// That of its first field. Most searches need no more of the field. No search reads the head
+    /// of the first node of a level, so edits of the first leaf leave it out of date.
     head: Head,
 }
 
@@ -35,14 +37,6 @@ pub(super) enum Body {
 
 /// The first 16 bytes of a field, filled with zeros.
 pub(super) type Head = (u64, u64);
-
-/// An edit within one leaf: `new` replaces the records in `slots`.
-pub(super) struct Splice<'a> {
-    pub(super) slots: Range<usize>,
-    pub(super) new: Option<Record<'a>>,
-    /// The bytes of the shared nodes that the edit has copied.
-    pub(super) copied_bytes: usize,
-}
 
 /// What an edit has made of a node.
 pub(super) enum Edited {
@@ -79,8 +73,16 @@ impl Node {
 
     /// Whether its first field is not after `field`, which has this `head`.
     #[inline]
-    pub(super) fn begins_by(&self, head: Head, field: &[u8]) -> bool {
-        if self.head == head { self.first_field() <= field } else { self.head < head }
+    fn begins_by(&self, head: Head, field: &[u8]) -> bool {
+        if self.head.0 != head.0 {
+            return self.head.0 < head.0;
+        }
+        if self.head.1 != head.1 { self.head.1 < head.1 } else { self.first_field() <= field }
+    }
+
+    #[cfg(test)]
+    pub(super) fn has_exact_head(&self) -> bool {
+        self.head == head(self.first_field())
     }
 
     fn first_field(&self) -> &[u8] {
@@ -98,62 +100,79 @@ impl Node {
     }
 
     /// The memory that no other version shares. The count ends when it has passed `limit`.
+    #[inline]
     pub(super) fn unshared_bytes(&self, limit: usize) -> usize {
-        if self.is_shared() {
-            return 0;
+        match &self.body {
+            _ if self.is_shared() => 0,
+            Body::Leaf(_) => self.memory_bytes,
+            Body::Branch(children) => unshared_branch_bytes(children, limit),
         }
-        let Body::Branch(children) = &self.body else { return self.memory_bytes };
-        let mut bytes = branch_bytes(children);
-        for child in children.iter().filter(|child| !child.is_shared()) {
-            let Some(left) = limit.checked_sub(bytes) else { break };
-            bytes += child.unshared_bytes(left);
-        }
-        bytes
     }
 }
 
 /// Changes.
 impl Node {
-    /// Edits a leaf. `path` has the number of the child on each level.
-    pub(super) fn splice(&mut self, path: &[u8], splice: &mut Splice<'_>) -> Edited {
-        if self.is_shared() {
-            splice.copied_bytes += self.memory_bytes.min(LEAF_BYTES);
+    /// Edits the leaf at the end of `path`, and adds the bytes of the shared nodes that it copies
+    /// to `copied_bytes`. Returns what has become of the leaf, if the path needs a
+    /// [repair](Node::repair).
+    #[inline]
+    pub(super) fn splice(
+        &mut self,
+        path: &Path,
+        splice: &Splice<'_>,
+        copied_bytes: &mut usize,
+    ) -> Option<Edited> {
+        let added = isize::from(splice.new.is_some()) - splice.slots.len() as isize;
+        let mut node = self;
+        let mut level = 0;
+        let leaf = loop {
+            node.len = node.len.wrapping_add_signed(added);
+            if node.is_shared() {
+                *copied_bytes += node.memory_bytes.min(LEAF_BYTES);
+            }
+            match &mut node.body {
+                Body::Leaf(leaf) => break leaf,
+                Body::Branch(children) => node = &mut Arc::make_mut(children)[usize::from(path[level])],
+            }
+            level += 1;
+        };
+        let old_capacity = leaf.capacity();
+        let fits = leaf.splice(splice);
+        if !fits {
+            return Some(Edited::Replaced(split(leaf, splice)));
         }
-        match &mut self.body {
-            Body::Leaf(leaf) => {
-                let fits = leaf.splice(splice.slots.clone(), splice.new);
-                if !fits {
-                    let parts = split(leaf, splice);
+        let changes_head = splice.slots.start == 0 && *path != [0; MAX_DEPTH];
+        (changes_head || leaf.capacity() != old_capacity).then_some(Edited::InPlace)
+    }
+
+    /// Brings the memory, the heads and the children of the nodes on `path` up to date, after an
+    /// edit has made `leaf` of the last one. Returns what has become of this node.
+    pub(super) fn repair(&mut self, path: &[u8], leaf: Edited) -> Edited {
+        let children = match &mut self.body {
+            Body::Branch(children) => Arc::make_mut(children),
+            Body::Leaf(own) => {
+                if let Edited::Replaced(parts) = leaf {
                     return self.replace(parts);
                 }
-                self.memory_bytes = leaf.memory_bytes();
-                if splice.slots.start == 0 {
-                    self.head = head(first_field(leaf));
-                }
+                self.memory_bytes = own.memory_bytes();
+                self.head = head(first_field(own));
+                return Edited::InPlace;
             }
-            Body::Branch(children) => {
-                let children = Arc::make_mut(children);
-                let index = usize::from(path[0]);
-                let old_bytes = children[index].memory_bytes;
-                let edited = children[index].splice(&path[1..], splice);
-                let new_bytes = children[index].memory_bytes;
-                if let Edited::Replaced(parts) = edited {
-                    let all = joined(&[&children[..index], &parts, &children[index + 1..]]);
-                    return self.replace(parents(all));
-                }
-                if new_bytes < old_bytes
-                    && children[index.saturating_sub(1)..children.len().min(index + 2)]
-                        .windows(2)
-                        .any(|pair| pair[0].can_join(&pair[1]))
-                {
-                    let all = joined(&[children]);
-                    return self.replace(parents(all));
-                }
-                self.memory_bytes = self.memory_bytes - old_bytes + new_bytes;
-                self.head = children[0].head;
-            }
+        };
+        let index = usize::from(path[0]);
+        let old_bytes = children[index].memory_bytes;
+        if let Edited::Replaced(parts) = children[index].repair(&path[1..], leaf) {
+            let all = joined(&[&children[..index], &parts, &children[index + 1..]]);
+            return self.replace(parents(all));
         }
-        self.len = self.len - splice.slots.len() + usize::from(splice.new.is_some());
+        let new_bytes = children[index].memory_bytes;
+        let around = &children[index.saturating_sub(1)..children.len().min(index + 2)];
+        if new_bytes < old_bytes && around.windows(2).any(|pair| pair[0].can_join(&pair[1])) {
+            let all = joined(&[children]);
+            return self.replace(parents(all));
+        }
+        self.memory_bytes = self.memory_bytes - old_bytes + new_bytes;
+        self.head = children[0].head;
         Edited::InPlace
     }
 
@@ -167,6 +186,7 @@ impl Node {
     }
 
     /// Whether both fill at most three quarters of a node, so that no split follows at once.
+    #[inline]
     fn can_join(&self, next: &Node) -> bool {
         match (&self.body, &next.body) {
             (Body::Leaf(one), Body::Leaf(other)) => {
@@ -194,6 +214,45 @@ impl Dropped for Node {
     }
 }
 
+/// Returns the number of the child that has a field, or would get it.
+#[inline]
+pub(super) fn search(children: &[Node], head: Head, field: &[u8]) -> usize {
+    let mut first = 0;
+    let mut end = children.len();
+    while end - first > 1 {
+        let middle = (first + end) / 2;
+        if children[middle].begins_by(head, field) {
+            first = middle;
+        } else {
+            end = middle;
+        }
+    }
+    first
+}
+
+/// Returns the number of the child that has a rank, and the records before that child. It counts
+/// from the nearer end of the `len` records.
+#[inline]
+pub(super) fn locate(children: &[Node], len: usize, rank: usize) -> (usize, usize) {
+    if rank < len / 2 {
+        let mut index = 0;
+        let mut before = 0;
+        while before + children[index].len <= rank {
+            before += children[index].len;
+            index += 1;
+        }
+        return (index, before);
+    }
+    let mut index = children.len() - 1;
+    let mut before = len - children[index].len;
+    while before > rank {
+        index -= 1;
+        before -= children[index].len;
+    }
+    (index, before)
+}
+
+#[inline]
 pub(super) fn head(field: &[u8]) -> Head {
     (record::ordinal_of(field), record::ordinal_of(field.get(8..).unwrap_or_default()))
 }
@@ -206,11 +265,21 @@ fn branch_bytes(children: &[Node]) -> usize {
     allocation_bytes(ARC_BYTES + size_of_val(children))
 }
 
+#[inline(never)]
+fn unshared_branch_bytes(children: &[Node], limit: usize) -> usize {
+    let mut bytes = branch_bytes(children);
+    for child in children {
+        let Some(left) = limit.checked_sub(bytes) else { break };
+        bytes += child.unshared_bytes(left);
+    }
+    bytes
+}
+
 /// Splits a leaf at an edit, not in the middle. So pushes and appends leave full leaves behind.
 #[cold]
 fn split(leaf: &Leaf, splice: &Splice<'_>) -> Vec<Node> {
     let before = leaf.part(0..splice.slots.start);
-    let new = Leaf::new(&record::spliced(&[], 0..0, splice.new));
+    let new = splice.new.map(Leaf::of_one);
     let after = leaf.part(splice.slots.end..leaf.len());
     let parts: Vec<Node> = [before, new, after].into_iter().flatten().map(Node::leaf).collect();
     joined(&[&parts])
@@ -230,13 +299,12 @@ fn joined(runs: &[&[Node]]) -> Vec<Node> {
 }
 
 /// Divides nodes evenly among the fewest branches that hold them.
-fn parents(children: Vec<Node>) -> Vec<Node> {
+fn parents(mut children: Vec<Node>) -> Vec<Node> {
     let count = children.len().div_ceil(FANOUT);
-    let mut children = children.into_iter();
     let mut parents = Vec::with_capacity(count);
     for left in (1..=count).rev() {
         let taken = children.len().div_ceil(left);
-        parents.push(Node::branch(children.by_ref().take(taken).collect()));
+        parents.push(Node::branch(children.drain(..taken).collect()));
     }
     parents
 }

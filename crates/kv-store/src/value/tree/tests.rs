@@ -5,18 +5,23 @@ use super::*;
 use crate::machine::tests::Random;
 use crate::value::reclaimer::Dropped;
 
-/// Checks the counts and the sizes below a node, and returns its depth.
-fn checked_depth(node: &Node) -> usize {
+/// Checks the counts, the heads and the sizes below a node, and returns its depth. The node may be
+/// the first or the last one of its level.
+fn checked_depth(node: &Node, is_first: bool, is_last: bool) -> usize {
+    assert!(is_first || node.has_exact_head());
     match &node.body {
         Body::Leaf(leaf) => {
             assert_eq!((node.len, node.memory_bytes), (leaf.records_from(0).count(), leaf.memory_bytes()));
             assert!(leaf.len() == 1 || leaf.used_bytes() <= LEAF_BYTES);
-            assert!(leaf.memory_bytes() <= leaf.used_bytes() * 5 / 4 + 48);
+            assert!(is_first || is_last || leaf.memory_bytes() <= leaf.used_bytes() * 5 / 4 + 48);
             0
         }
         Body::Branch(children) => {
             assert_eq!(node.len, children.iter().map(|child| child.len).sum::<usize>());
-            let depths: Vec<usize> = children.iter().map(checked_depth).collect();
+            let depth = |(index, child)| {
+                checked_depth(child, is_first && index == 0, is_last && index + 1 == children.len())
+            };
+            let depths: Vec<usize> = children.iter().enumerate().map(depth).collect();
             assert!(depths.iter().all(|depth| *depth == depths[0]), "{depths:?}");
             depths[0] + 1
         }
@@ -59,13 +64,36 @@ fn edits_by_field_and_by_rank_agree_with_a_vector_and_old_versions_stay() {
             assert!(
                 tree.range(0..tree.len()).eq(model.iter().map(|(field, value)| (&field[..], &value[..])))
             );
-            assert_eq!(checked_depth(tree.root.as_ref().unwrap()), tree.depth());
+            assert_eq!(checked_depth(tree.root.as_ref().unwrap(), true, true), tree.depth());
         }
         // That also compares the counted memory with the sum over all nodes.
         assert!(tree.root.as_ref().unwrap().is_last_version());
         tree.splice(0..tree.len(), None);
         assert_eq!(tree.memory_bytes(), 0);
     }
+}
+
+#[test]
+fn pushes_and_pops_leave_spare_room_only_in_the_leaves_at_the_ends() {
+    let mut random = Random(5);
+    let mut tree = Tree::default();
+    let mut model = std::collections::VecDeque::new();
+    for step in 0..4000 {
+        let element = vec![step as u8; [3, 70, 70, 1000][random.below(4) as usize]];
+        let removed = if random.below(4) == 0 { model.len().min(2) } else { 0 };
+        let rank = if random.below(2) == 0 { 0 } else { model.len() - removed };
+        tree.splice(rank..rank + removed, (removed == 0).then_some((&element, &[])));
+        model.drain(rank..rank + removed);
+        if removed == 0 {
+            model.insert(rank, element);
+        }
+        if let Some(root) = tree.root.as_ref().filter(|_| step % 20 == 0) {
+            assert_eq!(checked_depth(root, true, true), tree.depth());
+            assert!(root.is_last_version());
+        }
+    }
+    assert!(tree.memory_bytes() > 4 * MAX_TIGHT_BYTES);
+    assert!(tree.range(0..tree.len()).map(|(element, _)| element).eq(&model));
 }
 
 #[test]
