@@ -114,15 +114,21 @@ impl Packed {
         }
         let found = match &self.index {
             Some(index) => index.find(&self.bytes, field),
-            // The last byte mostly decides, without a call of `memcmp`.
-            None => self.first_where(|(own, _)| {
-                own.len() == field.len() && own.last() == field.last() && own == field
-            }),
+            None => self.scan(field),
         };
         found.unwrap_or_else(|| self.end())
     }
 
+    /// Finds a field without an index.
+    #[inline(never)]
+    fn scan(&self, field: &[u8]) -> Option<Span> {
+        let Some(&last) = field.last() else { return self.first_where(|(own, _)| own.is_empty()) };
+        // The last byte mostly decides, without a call of `memcmp`.
+        self.first_where(|(own, _)| own.len() == field.len() && own[field.len() - 1] == last && own == field)
+    }
+
     /// The value of the record that was [found](Packed::find).
+    #[inline]
     pub(super) fn value(&self, found: &Span) -> Option<&[u8]> {
         Records(&self.bytes[found.bytes.clone()]).next().map(|(_, value)| value)
     }
@@ -158,6 +164,7 @@ impl Packed {
         Span { rank, bytes: bytes.start..bytes.start }
     }
 
+    #[inline]
     fn first_where(&self, is_wanted: impl Fn(Record<'_>) -> bool) -> Option<Span> {
         let mut records = Records(&self.bytes);
         let mut rank = 0;
@@ -189,11 +196,13 @@ impl Packed {
             return self.insert(self.position(|other| order(other) > own), new, MAX_RECORDS);
         }
         if !found.bytes.is_empty() {
-            self.replace(found, Some(new));
+            self.replace(found, 1, Some(new));
             return true;
         }
+        if self.kind == Kind::Hash {
+            return self.insert(self.end(), new, MAX_FIELDS);
+        }
         match parse_integer(field) {
-            _ if self.kind == Kind::Hash => self.insert(self.end(), new, MAX_FIELDS),
             Some(_) if self.is_intset => self.insert(found, new, MAX_FIELDS),
             Some(own) if self.has_only_integers() => {
                 self.insert(self.position(|(other, _)| parse_integer(other) > Some(own)), new, MAX_FIELDS)
@@ -205,14 +214,14 @@ impl Packed {
     fn insert(self: &mut Arc<Self>, position: Span, new: Record<'_>, max_len: usize) -> bool {
         let fits = self.len() < max_len;
         if fits {
-            self.replace(position, Some(new));
+            self.replace(position, 0, Some(new));
         }
         fits
     }
 
     pub(super) fn delete(self: &mut Arc<Self>, found: Span) {
         if !found.bytes.is_empty() {
-            self.replace(found, None);
+            self.replace(found, 1, None);
         }
     }
 
@@ -222,7 +231,8 @@ impl Packed {
             return false;
         }
         let span = self.span(ranks);
-        self.replace(span, element.map(|element| (element, &[][..])));
+        let removed = Records(&self.bytes[span.bytes.clone()]).count();
+        self.replace(span, removed, element.map(|element| (element, &[][..])));
         true
     }
 
@@ -237,19 +247,18 @@ impl Packed {
         Packed::new(self.kind, bytes, outline)
     }
 
-    /// Replaces the records at `span`.
-    fn replace(self: &mut Arc<Self>, span: Span, new: Option<Record<'_>>) {
-        let old = &self.bytes[span.bytes.clone()];
-        let removed = Records(old).count();
-        let removes_next_expiry = self.next_expiry != 0 && first_deadline(old) == self.next_expiry;
-        match Arc::get_mut(self) {
-            Some(own) => record::splice(&mut own.bytes, span.bytes.clone(), new),
-            None => {
-                let bytes = record::spliced(&self.bytes, span.bytes.clone(), new);
-                *self = Arc::new(Packed { bytes, index: self.index.clone(), ..**self });
-            }
-        }
-        let own = Arc::get_mut(self).expect("a shared one was copied");
+    /// Replaces the `removed` records at `span`.
+    fn replace(self: &mut Arc<Self>, span: Span, removed: usize, new: Option<Record<'_>>) {
+        let removes_next_expiry =
+            self.next_expiry != 0 && first_deadline(&self.bytes[span.bytes.clone()]) == self.next_expiry;
+        let own = if let Some(own) = Arc::get_mut(self) {
+            record::splice(&mut own.bytes, span.bytes.clone(), new);
+            own
+        } else {
+            let bytes = record::spliced(&self.bytes, span.bytes.clone(), new);
+            *self = Arc::new(Packed { bytes, index: self.index.clone(), ..**self });
+            Arc::get_mut(self).expect("nothing shares the copy")
+        };
         own.len = own.len.saturating_sub(removed as u32) + u32::from(new.is_some());
         if let Some(index) = &mut own.index {
             index.replace(&span, removed, new);
@@ -265,6 +274,7 @@ impl Packed {
     }
 
     /// Builds the index if it is needed now, and drops it if not.
+    #[inline]
     fn adjust_index(&mut self) {
         if self.bytes.len() <= MAX_UNINDEXED_BYTES || self.is_intset {
             self.index = None;

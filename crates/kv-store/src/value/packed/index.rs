@@ -16,7 +16,7 @@ use crate::value::allocation::allocation_bytes;
 use crate::value::record::{self, Record, Records};
 
 /// Tags that are compared at once.
-const GROUP: usize = 32;
+const GROUP: usize = 16;
 
 /// # Invariants
 /// The sizes add up to the bytes of the collection.
@@ -57,19 +57,26 @@ impl Index {
     /// Returns the record that has a field.
     pub(super) fn find(&self, packed: &[u8], field: &[u8]) -> Option<Span> {
         let wanted = tag(field);
-        let mut rank = 0;
-        let mut start = 0;
-        loop {
-            let skipped = position(&self.0[rank..], wanted)?;
-            start += bytes(&self.0[rank..rank + skipped]);
-            rank += skipped;
-            let end = start + self.0[rank].bytes();
-            if first(&packed[start..end]).0 == field {
-                return Some(Span { rank, bytes: start..end });
+        let (groups, last) = self.0.as_chunks::<GROUP>();
+        let find_in = |slots: &[Slot], first_rank: usize, mut start: usize| {
+            for (rank, slot) in (first_rank..).zip(slots) {
+                let end = start + slot.bytes();
+                if slot.tag() == wanted && first(&packed[start..end]).0 == field {
+                    return Some(Span { rank, bytes: start..end });
+                }
+                start = end;
             }
-            rank += 1;
-            start = end;
+            None
+        };
+        let mut start = 0;
+        for (number, group) in groups.iter().enumerate() {
+            let has_tag = group.iter().fold(false, |has, slot| has | (slot.tag() == wanted));
+            if has_tag && let Some(found) = find_in(group, number * GROUP, start) {
+                return Some(found);
+            }
+            start += short_sum(group);
         }
+        find_in(last, groups.len() * GROUP, start)
     }
 
     /// Returns the position before the first record that `is_after`, by a binary search.
@@ -127,16 +134,13 @@ fn tag(field: &[u8]) -> u16 {
 }
 
 fn bytes(slots: &[Slot]) -> usize {
-    // The sum of 256 sizes fits into 16 bits, and a vector holds many such sums.
-    let sum = |some: &[Slot]| some.iter().map(|slot| slot.bytes() as u16).sum::<u16>();
-    slots.chunks(256).map(|some| usize::from(sum(some))).sum()
+    if let [only] = slots { only.bytes() } else { slots.chunks(256).map(short_sum).sum() }
 }
 
-fn position(slots: &[Slot], tag: u16) -> Option<usize> {
-    let lacks_tag =
-        |group: &&[Slot; GROUP]| group.iter().fold(true, |lacks, slot| lacks & (slot.tag() != tag));
-    let skipped = GROUP * slots.as_chunks().0.iter().take_while(lacks_tag).count();
-    Some(skipped + slots[skipped..].iter().position(|slot| slot.tag() == tag)?)
+/// The bytes of up to 256 records. They fit into 16 bits, and a vector holds many such sums.
+#[inline]
+fn short_sum(slots: &[Slot]) -> usize {
+    slots.iter().map(|slot| slot.bytes() as u16).sum::<u16>().into()
 }
 
 fn first(packed: &[u8]) -> Record<'_> {
