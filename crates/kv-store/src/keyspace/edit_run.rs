@@ -43,15 +43,18 @@ impl EditRun {
     }
 
     /// Whether edits of `kind` can follow a version.
+    #[inline]
     pub(super) fn goes_on(&self, version: usize, kind: Kind) -> bool {
         version == self.edits.len() && version < MAX_EDIT_BYTES && kind == self.base.kind()
     }
 
+    #[inline]
     pub(super) fn lend(&mut self) -> Option<Collection> {
         self.newest.take()
     }
 
     /// Adds the version that `edits` have made of the newest one, and returns its name.
+    #[inline]
     pub(super) fn push(&mut self, edits: &[u8], edited: Collection) -> usize {
         self.edits.extend_from_slice(edits);
         self.footprint = Footprint::of(&edited, self.deadline);

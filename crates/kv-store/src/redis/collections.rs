@@ -34,6 +34,7 @@ pub(super) fn find(batch: &WriteBatch<'_>, key: &[u8], kind: Kind) -> Result<Col
 }
 
 /// The same for a command that changes it.
+#[inline]
 pub(super) fn open<'a>(batch: &mut WriteBatch<'_>, key: &'a [u8], kind: Kind) -> Result<Opened<'a>> {
     let (item, loan) = batch.get_for_edit(key, kind);
     let (collection, deadline) = typed(item, kind)?;
@@ -74,7 +75,7 @@ impl Opened<'_> {
             Kind::Stream => b't',
             Kind::Pieces => b'$',
         };
-        batch.save(key, self.editor, self.deadline);
+        batch.save(key, self.editor, self.deadline, self.loan);
         if self.is_new {
             batch.notify(b'n', "new", key);
         }

@@ -9,12 +9,14 @@ use crate::keyspace::item::Item;
 use crate::keyspace::key::HashedKey;
 use crate::value::{Collection, Kind, Value};
 
-/// Names a version that a command has borrowed.
-pub(crate) struct Loan(Step);
+/// The number of the change whose version a command has borrowed. Valid until that command changes
+/// the key.
+pub(crate) struct Loan(usize);
 
 impl Pending {
     /// Takes the collection of a key out of its run, with its deadline. `None` unless the key holds
     /// the newest version of a run at `time`.
+    #[inline]
     pub(in crate::keyspace) fn lend(
         &mut self,
         database: u8,
@@ -22,32 +24,35 @@ impl Pending {
         kind: Kind,
         time: u64,
     ) -> Option<(Collection, u64, Loan)> {
-        let step = self.last_step(self.editable(database, key)?, kind, time)?;
+        let number = self.editable(database, key)?;
+        let step = self.last_step(number, kind, time)?;
         let run = self.open.run_mut(&step);
-        Some((run.lend()?, run.deadline, Loan(step)))
+        Some((run.lend()?, run.deadline, Loan(number)))
     }
 
     /// Takes back a collection without changes.
-    pub(in crate::keyspace) fn give_back(&mut self, Loan(step): Loan, collection: Collection) {
-        if let Some(Some(run)) = self.open.runs.get_mut(step.run)
-            && run.goes_on(step.version, collection.kind())
-        {
-            run.push(&[], collection);
-        }
+    pub(in crate::keyspace) fn give_back(&mut self, Loan(number): Loan, collection: Collection) {
+        let step = self.lent_step(number, collection.kind());
+        self.open.run_mut(&step).push(&[], collection);
     }
 
     /// Sets a key to the collection that `edits` have made of what it has held at `time`. That is
-    /// not empty, and has no field that expires.
+    /// not empty, and has no field that expires. A `loan` saves the search for the key.
+    #[inline]
     pub(in crate::keyspace) fn put_edited(
         &mut self,
         database: u8,
         key: HashedKey<'_>,
-        (edited, deadline): (Collection, u64),
+        (edited, deadline, loan): (Collection, u64, Option<Loan>),
         edits: &[u8],
         time: u64,
     ) {
-        let step =
-            self.editable(database, key).and_then(|number| self.next_step(number, edited.kind(), time));
+        let step = match loan {
+            Some(Loan(number)) => Some(self.continue_run(number, self.lent_step(number, edited.kind()))),
+            None => {
+                self.editable(database, key).and_then(|number| self.next_step(number, edited.kind(), time))
+            }
+        };
         let Some(mut step) = step else {
             return self.put(database, key, Some(Item { value: Value::Collection(edited), deadline }));
         };
@@ -57,13 +62,33 @@ impl Pending {
         self.set(database, key, Content::Edited(step));
     }
 
+    /// The step of a change that has a [`Loan`].
+    #[inline]
+    fn lent_step(&self, number: usize, kind: Kind) -> Step {
+        match self.open.changes[number].content {
+            Content::Edited(step) if self.open.run(&step).goes_on(step.version, kind) => step,
+            _ => unreachable!("the key of change {number} has changed during a loan"),
+        }
+    }
+
+    /// Notes that the open entry edits the version of a change in place. Returns its `step`.
+    #[inline]
+    fn continue_run(&mut self, number: usize, step: Step) -> Step {
+        if number < self.entry.changes {
+            self.entry.replaced.push(number);
+        }
+        step
+    }
+
     /// The number of the change in the open set that says what a key holds.
+    #[inline]
     fn editable(&self, database: u8, key: HashedKey<'_>) -> Option<usize> {
         self.in_open_set(database, key, 0)
             .filter(|number| self.open.changes[*number].index >= self.emptied_at(database))
     }
 
     /// The step of a change, if the open entry may edit its version in place.
+    #[inline]
     fn last_step(&self, number: usize, kind: Kind, time: u64) -> Option<Step> {
         let change = &self.open.changes[number];
         let Content::Edited(step) = change.content else { return None };
@@ -75,18 +100,15 @@ impl Pending {
 
     /// Returns the step that follows a change, in its run or in a new one. It lacks its version.
     fn next_step(&mut self, number: usize, kind: Kind, time: u64) -> Option<Step> {
-        let is_sealed = number < self.entry.changes;
         if let Some(step) = self.last_step(number, kind, time) {
-            if is_sealed {
-                self.entry.replaced.push(number);
-            }
-            return Some(step);
+            return Some(self.continue_run(number, step));
         }
         let item = self.open.change(number).item().filter(|item| !item.has_expired(time))?;
         let Value::Collection(base) = item.value else { return None };
         if base.kind() != kind || base.next_expiry() != 0 {
             return None;
         }
+        let is_sealed = number < self.entry.changes;
         self.open.runs.push(Some(EditRun::new(base, item.deadline)));
         Some(Step { run: self.open.runs.len() - 1, version: 0, is_plain: is_sealed, replaced_at: u64::MAX })
     }

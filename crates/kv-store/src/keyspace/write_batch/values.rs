@@ -21,6 +21,7 @@ impl WriteBatch<'_> {
         self.borrow(self.database, self.hashed(key), kind)
     }
 
+    #[inline]
     fn borrow(&mut self, database: u8, key: HashedKey<'_>, kind: Kind) -> (Option<Item>, Option<Loan>) {
         match self.pending.as_mut().and_then(|pending| pending.lend(database, key, kind, self.time)) {
             Some((own, deadline, loan)) => {
@@ -37,30 +38,32 @@ impl WriteBatch<'_> {
 
     /// Makes the edits of a command that has begun with what `key` holds now, and keeps `deadline`.
     /// It equals [`Effect::Edit`], whose result the editor has already.
-    pub(crate) fn save(&mut self, key: &[u8], Editor { collection, edits, .. }: Editor, deadline: u64) {
+    #[inline]
+    pub(crate) fn save(&mut self, key: &[u8], editor: Editor, deadline: u64, loan: Option<Loan>) {
+        let Editor { collection, edits, .. } = editor;
         let database = self.database;
         let is_logged = self.log(&Effect::Edit { database, key, kind: collection.kind(), edits: &edits });
         if is_logged {
-            self.put_edited(database, self.hashed(key), (collection, deadline), &edits);
+            self.put_edited(database, self.hashed(key), (collection, deadline, loan), &edits);
         }
     }
 
     pub(super) fn edit(&mut self, database: u8, key: HashedKey<'_>, kind: Kind, edits: &[u8]) {
-        let edited = match self.borrow(database, key, kind).0 {
-            Some(Item { value: Value::Collection(mut own), deadline }) if own.kind() == kind => {
+        let edited = match self.borrow(database, key, kind) {
+            (Some(Item { value: Value::Collection(mut own), deadline }), loan) if own.kind() == kind => {
                 // They were checked when the entry was read.
                 for edit in Edit::all(edits).map_while(Result::ok) {
                     self.take_turn(4 * KEY_WORK);
                     own.apply(&edit);
                 }
-                (own, deadline)
+                (own, deadline, loan)
             }
             _ => {
                 let pass = || {
                     self.take_turn(4 * KEY_WORK);
                     true
                 };
-                (Collection::of_edits(kind, edits, &Pace::new(&pass)).expect("nothing stops it"), 0)
+                (Collection::of_edits(kind, edits, &Pace::new(&pass)).expect("nothing stops it"), 0, None)
             }
         };
         self.put_edited(database, key, edited, edits);
@@ -70,7 +73,7 @@ impl WriteBatch<'_> {
         &mut self,
         database: u8,
         key: HashedKey<'_>,
-        (mut edited, deadline): (Collection, u64),
+        (mut edited, deadline, loan): (Collection, u64, Option<Loan>),
         edits: &[u8],
     ) {
         if edited.is_empty() || edited.next_expiry() != 0 {
@@ -80,7 +83,7 @@ impl WriteBatch<'_> {
         let allocated = edited.take_allocated();
         self.count_change(database, key, allocated, || Some(Footprint::of(&edited, deadline)));
         let time = self.time;
-        self.pending_mut().put_edited(database, key, (edited, deadline), edits, time);
+        self.pending_mut().put_edited(database, key, (edited, deadline, loan), edits, time);
     }
 
     pub(super) fn patch(&mut self, database: u8, key: HashedKey<'_>, offset: usize, bytes: &[u8]) {
