@@ -77,10 +77,12 @@ fn pop(batch: &mut WriteBatch<'_>, words: Words<'_>) -> Result {
         _ => return Err(SYNTAX),
     };
     let mut set = open(batch, words.get(1), Kind::Set)?;
-    let before = set.collection.clone();
-    let chosen =
-        sample(&before, wanted.unwrap_or(1) as i64).filter(|(member, _)| change(batch) && set.delete(member));
-    let mut members = fields(batch, chosen);
+    // The members are chosen first, because a set that is shared cannot be edited in place.
+    let mut members = fields(batch, sample(&set, wanted.unwrap_or(1) as i64));
+    for member in members.iter().take_while(|_| change(batch)) {
+        let Reply::Bulk(member) = member else { unreachable!("{member:?} is no member") };
+        set.delete(member);
+    }
     set.save(batch, &["spop"])?;
     Ok(if wanted.is_some() { Reply::Set(members) } else { members.pop().unwrap_or(Reply::Null) })
 }
