@@ -31,48 +31,80 @@ pub(crate) fn first_pattern(words: &dyn AsWords) -> Option<usize> {
     sort_values(words, &["by", "get"]).find(|index| words.word(*index).contains(&b'*'))
 }
 
+/// The pattern that stands for the element itself.
+const ITSELF: &[u8] = b"#";
+
 /// What a pattern such as `weight_*` or `user_*->name` stands for.
 fn look_up(batch: &WriteBatch<'_>, pattern: &[u8], element: &[u8]) -> Option<Bytes> {
-    if pattern == b"#" {
+    if pattern == ITSELF {
         return Some(Bytes::copy_from_slice(element));
     }
+    let found = match named(batch, pattern, element)? {
+        (value, Some(name)) => field(&value, name).map(Bytes::copy_from_slice),
+        (value, None) => value.into_string(),
+    };
+    found.inspect(|value| batch.count_work(value.len()))
+}
+
+/// The length of that, without a copy. Not for [`ITSELF`].
+fn look_up_length(batch: &WriteBatch<'_>, pattern: &[u8], element: &[u8]) -> Option<usize> {
+    match named(batch, pattern, element)? {
+        (value, Some(name)) => field(&value, name).map(<[u8]>::len),
+        (value, None) => value.string_len(),
+    }
+}
+
+/// Returns the value of the key that a pattern names, and the name of the field if it has one.
+fn named<'a>(batch: &WriteBatch<'_>, pattern: &'a [u8], element: &[u8]) -> Option<(Value, Option<&'a [u8]>)> {
     batch.count_work(pattern.len());
     let star = pattern.iter().position(|byte| *byte == b'*').filter(|_| change(batch))?;
     let after = &pattern[star + 1..];
     let arrow = after.windows(2).position(|pair| pair == b"->").filter(|arrow| arrow + 2 < after.len());
-    let key = Bytes::from([&pattern[..star], element, &after[..arrow.unwrap_or(after.len())]].concat());
+    let key = [&pattern[..star], element, &after[..arrow.unwrap_or(after.len())]].concat();
     let value = batch.get(&key).filter(|_| !is_hidden(batch.database(), &key))?.value;
-    let found = match (value, arrow) {
-        (Value::Collection(hash), Some(arrow)) if hash.kind() == Kind::Hash => {
-            hash.get(&after[arrow + 2..]).map(|value| Bytes::copy_from_slice(split_deadline(value).1))
-        }
-        (value, None) => value.into_string(),
-        _ => None,
-    };
-    found.inspect(|value| batch.count_work(key.len() + value.len()))
+    batch.count_work(key.len());
+    Some((value, arrow.map(|arrow| &after[arrow + 2..])))
 }
 
-/// An element after the number or the text by which it is sorted.
+fn field<'a>(value: &'a Value, name: &[u8]) -> Option<&'a [u8]> {
+    match value {
+        Value::Collection(hash) if hash.kind() == Kind::Hash => {
+            hash.get(name).map(|own| split_deadline(own).1)
+        }
+        _ => None,
+    }
+}
+
+/// An element after the number or the text by which it is sorted. With neither, it is sorted by its
+/// own bytes.
 type Weighed<'a> = (u64, Option<Bytes>, &'a [u8]);
 
+/// Returns no elements if they or their weights are too large.
 fn weigh<'a>(
     batch: &WriteBatch<'_>,
     all: &'a Collection,
-    by: &[u8],
+    by: Option<&[u8]>,
     is_text: bool,
 ) -> Result<Vec<Weighed<'a>>> {
+    let elements = || metered(batch, all.iter()).map(|(element, _)| element);
     let mut weighed = Vec::new();
     if !batch.affords(all.len() * 5 * CHANGE_WORK) || !batch.hold(all.len() * 2 * size_of::<Weighed<'_>>()) {
         return Ok(weighed);
     }
+    if is_text && let Some(by) = by {
+        let text_bytes = elements().filter_map(|element| look_up_length(batch, by, element)).sum();
+        if !batch.affords(text_bytes) || !batch.hold(text_bytes) {
+            return Ok(weighed);
+        }
+    }
     weighed.reserve_exact(all.len());
-    for (element, _) in metered(batch, all.iter()) {
-        let text = look_up(batch, by, element);
+    for element in elements() {
+        let text = by.and_then(|by| look_up(batch, by, element));
         if is_text {
-            batch.hold(text.as_ref().map_or(0, Bytes::len));
             weighed.push((0, text, element));
         } else {
-            let number = text.map_or(Some(0.0), |text| parse_bound(&text));
+            let text = if by.is_some() { text.as_deref() } else { Some(element) };
+            let number = text.map_or(Some(0.0), parse_bound);
             let number = number.ok_or("ERR One or more scores can't be converted into double")?;
             weighed.push((ordinal(number), None, element));
         }
@@ -131,7 +163,7 @@ fn result<'a>(
     let first = (limit.0.max(0) as usize).min(length);
     let chosen = first..usize::try_from(limit.1).map_or(length, |count| length.min(first + count));
     let elements: Vec<&[u8]> = if sorts {
-        let weighed = weigh(batch, &collection, by.unwrap_or(b"#"), is_text)?;
+        let weighed = weigh(batch, &collection, by, is_text)?;
         let weighed =
             sorted(batch, weighed, |one, other| if descends { other.cmp(one) } else { one.cmp(other) });
         weighed.into_iter().take(chosen.end).skip(first).map(|(.., element)| element).collect()
@@ -141,7 +173,12 @@ fn result<'a>(
         batch.hold(ranks.len() * size_of::<&[u8]>());
         metered(batch, collection.walk(ranks, descends)).map(|(element, _)| element).collect()
     };
-    shown.extend(shown.is_empty().then_some(&b"#"[..]));
+    shown.extend(shown.is_empty().then_some(ITSELF));
+    // If the copies of the elements cannot fit, this stops the command before it makes them.
+    let copies = shown.iter().filter(|pattern| **pattern == ITSELF).count();
+    let held = batch.held();
+    batch.hold(copies.saturating_mul(elements.iter().map(|element| element.len()).sum()));
+    batch.set_held(held);
     let values = elements
         .into_iter()
         .flat_map(|element| shown.iter().map(move |pattern| optional(look_up(batch, pattern, element))));

@@ -1,5 +1,6 @@
 //! The limits on the work and the time of a command, and commands on parts of large values.
 
+use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use kv_protocol::command::stop::Stop;
@@ -7,6 +8,7 @@ use kv_protocol::command::{CommandError, Limits, Program, Reply};
 
 use super::programs::{START, call, single};
 use super::{Driver, bytes};
+use crate::budget::Budget;
 use crate::clock::Clock;
 use crate::keyspace::{Bounds, Pending, WriteBatch};
 use crate::redis;
@@ -81,6 +83,53 @@ fn a_union_that_is_too_large_is_refused_before_any_work() {
     commit(&mut driver, &format!("SADD s {}", each(2000, "#")));
     let line = format!("SUNIONSTORE d {}", each(10_000, "s"));
     assert_eq!(attempt(&driver, &line, Duration::MAX), (Some(Stop::Work), 0));
+}
+
+#[test]
+fn a_sort_of_texts_that_is_too_large_is_refused_before_any_copy() {
+    const TEXT_BYTES: usize = 40 * 100_000;
+    let text = "x".repeat(100_000);
+    let mut driver = Driver::new();
+    for number in 0..40 {
+        commit(&mut driver, &format!("RPUSH texts {text}"));
+        commit(&mut driver, &format!("RPUSH numbers {number}"));
+        commit(&mut driver, &format!("SET string{number} {text}"));
+        commit(&mut driver, &format!("HSET hash{number} field {text}"));
+    }
+    let budget = Arc::new(Budget::default());
+    budget.confine(0..=TEXT_BYTES / 2);
+    budget.follow(0);
+    let (pin, summary) = driver.machine.store().view().pin_with_summary();
+    // A walk counts the bytes of the elements as work.
+    for (line, stop, walked_bytes) in [
+        ("SORT_RO texts ALPHA LIMIT 0 1", None, TEXT_BYTES),
+        ("SORT_RO texts ALPHA", Some(Stop::Budget), TEXT_BYTES),
+        ("SORT_RO numbers BY string* ALPHA", Some(Stop::Budget), 0),
+        ("SORT_RO numbers BY hash*->field ALPHA", Some(Stop::Budget), 0),
+    ] {
+        let mut write_batch = WriteBatch::for_reads(&pin, &summary, START, Bounds::WIDEST);
+        write_batch.set_budget(&budget);
+        redis::run(&mut write_batch, &single(line));
+        assert_eq!(write_batch.stopped(), stop, "{line}");
+        assert!(write_batch.work() < walked_bytes + 2 * text.len(), "{line}: {}", write_batch.work());
+    }
+}
+
+#[test]
+fn a_sort_orders_by_elements_strings_and_fields() {
+    let mut driver = Driver::new();
+    for line in ["RPUSH l 10 9 2", "MSET w10 b w9 a", "HSET h10 f 1", "HSET h2 f -1"] {
+        commit(&mut driver, line);
+    }
+    for (line, expected) in [
+        ("SORT l", ["2", "9", "10"]),
+        ("SORT l ALPHA", ["10", "2", "9"]),
+        ("SORT l BY w* ALPHA DESC", ["10", "9", "2"]),
+        ("SORT l BY h*->f", ["2", "9", "10"]),
+        ("SORT l BY h*->f ALPHA", ["9", "2", "10"]),
+    ] {
+        assert_eq!(commit(&mut driver, line), Reply::Array(expected.map(Reply::text).into()), "{line}");
+    }
 }
 
 #[test]
