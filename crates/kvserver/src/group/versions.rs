@@ -53,12 +53,16 @@ impl Group {
     /// The error for a command of `version`. It names the older members.
     pub(crate) fn refusal_for_version(&self, version: u16) -> Error {
         let members = self.replica.get().map(Replica::members).unwrap_or_default();
-        let older = members.members().iter().filter(|member| member.application < version);
-        let older: Vec<String> = older.map(|member| format!("node {}", member.id)).collect();
-        let message = format!(
+        let older = || members.members().iter().filter(|member| member.application < version);
+        let names: Vec<String> = older().map(|member| format!("node {}", member.id)).collect();
+        let mut message = format!(
             "this command needs a newer release on all nodes, and {} runs an older one",
-            older.join(", ")
+            names.join(", ")
         );
+        // Neither a node of 0.1.0 nor one that has missed the bootstrap has reported a version.
+        if older().any(|member| member.application == 0) {
+            message += " or has not joined the cluster yet";
+        }
         Error::Rejected { message }
     }
 }

@@ -44,6 +44,23 @@ fn a_new_kind_of_command_is_refused_until_every_member_understands_it() {
 }
 
 #[test]
+fn a_refusal_names_a_node_that_has_missed_the_bootstrap() {
+    in_simulation(|| {
+        let mut cluster = Cluster::prepare(3, &[]);
+        cluster.restart(0);
+        let forced = Options { votes_without_data: true, ..Options::default() };
+        cluster.nodes[1] = Some(start_with(cluster.config.clone(), NodeId(1), forced).unwrap());
+        let leader = cluster.leader();
+        let choice = kv_protocol::command::Choice::new(Vec::new(), Vec::new(), Vec::new());
+        let batch = [Request::Write(Write::Choose(choice).into())];
+        let refusal = cluster.node(leader).dispatcher.understood(&batch).unwrap_err().to_string();
+        assert!(refusal.contains("node 2 runs an older one or has not joined the cluster yet"), "{refusal}");
+        cluster.restart(2);
+        wait("its version", || cluster.node(leader).dispatcher.understood(&batch).ok());
+    });
+}
+
+#[test]
 fn a_node_that_understands_less_than_the_cluster_is_not_added() {
     in_simulation(|| {
         let mut cluster = Cluster::prepare(2, &[]);
