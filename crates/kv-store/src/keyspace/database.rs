@@ -51,11 +51,11 @@ const PASS_KEYS: usize = 128;
 ///
 /// # Invariants
 /// - `newest` has all keys that exist at a revision which can be read, and maybe others.
-/// - A key that has a replaced value has a record in `newest`, if only a tombstone.
+/// - A key whose replaced value a reader can see has a record in `newest`, if only a tombstone.
 /// - If no place has a value of a key for a revision that can be read, the key did not exist then.
 pub struct Database {
     newest: Table,
-    /// Versions that were replaced since the last publication.
+    /// Values that were replaced a moment ago.
     recent: Recent,
     /// Values that were replaced before.
     past: Past,
@@ -211,7 +211,12 @@ impl Database {
         read: impl FnOnce(u64, HeldValue<'_>) -> T,
     ) -> Option<T> {
         // Without a record the key has no past either that could still be read.
-        self.newest.read(key.hash, key.bytes, |newest| self.resolve(key.bytes, newest, at, read))?
+        self.newest.read(
+            key.hash,
+            key.bytes,
+            #[inline(always)]
+            |newest| self.resolve(key.bytes, newest, at, read),
+        )?
     }
 
     /// The same for a key whose record is at hand.
@@ -225,14 +230,18 @@ impl Database {
     ) -> Option<T> {
         if newest.revision <= at {
             let value = newest.string?;
-            return (newest.revision >= self.emptied(at)).then(|| read(newest.revision, value));
+            return if newest.revision >= self.emptied(at) {
+                Some(read(newest.revision, value))
+            } else {
+                None
+            };
         }
         let (revision, datum) = self.replaced(key, at)?;
         Some(read(revision, HeldValue::of(&datum)))
     }
 
     /// What a key held at a revision before its newest version, and since when.
-    #[inline(never)]
+    #[cold]
     fn replaced(&self, key: &[u8], at: u64) -> Option<(u64, Datum)> {
         let hash = hash(key);
         let (revision, datum) = self
@@ -397,7 +406,7 @@ impl Database {
 
     /// Sets what a key holds since a revision, or marks it as removed. `share` computes the share
     /// of the value that this replaces.
-    #[inline(always)]
+    #[cfg_attr(not(debug_assertions), inline(always))]
     pub(crate) fn put(
         &self,
         HashedKey { bytes: key, hash }: HashedKey<'_>,
@@ -405,15 +414,21 @@ impl Database {
         share: impl FnOnce(u64, HeldValue<'_>) -> Share,
     ) -> Replaced {
         let revision = new.revision;
-        let found = self.newest.put(hash, key, new, |record| {
-            let held = record.held();
-            let below = held.revision;
-            assert!(below < revision, "entry {revision} finds its key at revision {below}");
-            let Some(old) = held.string else { return Replaced { share: None, must_settle: false } };
-            let must_settle = !self.recent.push(hash, record, revision);
-            let is_flushed = below < self.emptied(revision);
-            Replaced { share: if is_flushed { None } else { Some(share(below, old)) }, must_settle }
-        });
+        let found = self.newest.put(
+            hash,
+            key,
+            new,
+            #[inline(always)]
+            |record| {
+                let held = record.held();
+                let below = held.revision;
+                assert!(below < revision, "entry {revision} finds its key at revision {below}");
+                let Some(old) = held.string else { return Replaced { share: None, must_settle: false } };
+                let must_settle = !self.recent.push(hash, record, revision);
+                let is_flushed = below < self.emptied(revision);
+                Replaced { share: if is_flushed { None } else { Some(share(below, old)) }, must_settle }
+            },
+        );
         found.unwrap_or_else(|| {
             // No reader can see this version before it is published.
             self.names.note(key, true);
@@ -421,13 +436,14 @@ impl Database {
         })
     }
 
-    /// Removes the recent values, and keeps those that a reader may need. `moved` is called for
-    /// each that enters the past.
+    /// Removes recent values, and keeps those that a reader may need. `moved` is called for each
+    /// that enters the past. A few stay while a brief reader needs them: it ends soon.
     pub(crate) fn settle(&self, horizon: &Horizon, mut moved: impl FnMut(Retained)) {
         if self.recent.len() == 0 {
             return;
         }
-        for index in self.recent.needed(horizon) {
+        let count = self.recent.due(horizon);
+        for index in self.recent.needed(count, horizon) {
             let old = self.recent.copy(index);
             let Moved { hash, ref key, ref version, replaced_at } = old;
             if horizon.sees_briefly(version.0, replaced_at) {
@@ -438,7 +454,7 @@ impl Database {
                 self.preserve(HashedKey { bytes: key, hash }, version, replaced_at, horizon);
             }
         }
-        self.recent.clear();
+        self.recent.remove_first(count);
     }
 
     /// Takes a value out of the past, which no brief reader can see any more.
@@ -557,27 +573,39 @@ impl Database {
     /// Removes keys that were set before `before`, the revision that has emptied the database: no
     /// reader can see them any more. Looks at `limit` keys from a hash on.
     pub(crate) fn sweep(&self, from: u64, before: u64, limit: usize) -> Swept {
-        let (old, swept) = self.select(from, limit, |held| held.revision < before);
+        let (old, swept) = self.select(from, limit, |_, held| held.revision < before);
+        old.into_iter().for_each(|(key, revision)| self.remove_flushed(&key, revision));
+        swept
+    }
+
+    /// The same while a pin is older than the last flush: frees the flushed keys that no reader
+    /// sees. A record that leads to an older value stays, without its own value.
+    pub(crate) fn sweep_unseen(&self, from: u64, horizon: &Horizon, limit: usize) -> Swept {
+        let emptied = self.emptied(u64::MAX);
+        let is_needed = |key: &[u8], revision| {
+            let key = HashedKey::from(key);
+            revision > horizon.brief || self.past.has(key.hash, key.bytes) || self.preserved.has(key)
+        };
+        let (old, swept) = self.select(from, limit, |key, Held { revision, string }| {
+            revision < emptied
+                && !horizon.sees(revision, emptied)
+                && string.is_some_and(|it| it.bytes() > 0 || !is_needed(key, revision))
+        });
         for (key, revision) in old {
-            let is_removed = self.newest.remove(hash(&key), &key, revision);
-            assert!(is_removed, "a key of revision {revision} has changed during the sweep of {before}");
-            self.names.note(&key, false);
+            if is_needed(&key, revision) {
+                let empty = Held { revision, string: Some(HeldValue::string(&[], 0)) };
+                self.newest.put(hash(&key), &key, &empty, |_| ());
+            } else {
+                self.remove_flushed(&key, revision);
+            }
         }
         swept
     }
 
-    /// The same while a pin is older than the last flush: frees the flushed values that no reader
-    /// sees. Their records stay, because they lead to older versions.
-    pub(crate) fn sweep_values(&self, from: u64, horizon: &Horizon, limit: usize) -> Swept {
-        let emptied = self.emptied(u64::MAX);
-        let (old, swept) = self.select(from, limit, |Held { revision, string }| {
-            revision < emptied && !horizon.sees(revision, emptied) && string.is_some_and(|it| it.bytes() > 0)
-        });
-        for (key, revision) in old {
-            let empty = Held { revision, string: Some(HeldValue::string(&[], 0)) };
-            self.newest.put(hash(&key), &key, &empty, |_| ());
-        }
-        swept
+    fn remove_flushed(&self, key: &[u8], revision: u64) {
+        let is_removed = self.newest.remove(hash(key), key, revision);
+        assert!(is_removed, "a key of revision {revision} has changed during a sweep");
+        self.names.note(key, false);
     }
 
     /// Returns the keys and revisions that `is_dead` chooses among `limit` records from a hash on.
@@ -585,7 +613,7 @@ impl Database {
         &self,
         from: u64,
         limit: usize,
-        is_dead: impl Fn(Held<'_>) -> bool,
+        is_dead: impl Fn(&[u8], Held<'_>) -> bool,
     ) -> (Vec<(Bytes, u64)>, Swept) {
         let mut left = limit;
         let mut dead = Vec::new();
@@ -596,7 +624,7 @@ impl Database {
                 return false;
             }
             left -= 1;
-            if is_dead(held) {
+            if is_dead(key, held) {
                 swept.freed_bytes += held.string.map_or(0, |value| value.footprint().bytes(0, key));
                 dead.push((Bytes::copy_from_slice(key), held.revision));
             }

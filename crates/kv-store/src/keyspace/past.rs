@@ -1,6 +1,6 @@
 //! Values of keys that were replaced or removed, as long as a reader may ask for them.
 //!
-//! [`Recent`](super::recent::Recent) has the versions since the last publication. The table gets
+//! [`Recent`](super::recent::Recent) has the latest ones. The table gets
 //! the ones that a brief reader needs for longer. A key with one version takes one place in
 //! the hash table. A key that changes often may have many versions. They are in order, so that a
 //! search does not look at each of them.
@@ -181,7 +181,7 @@ mod tests {
         version.map(|(revision, datum)| (revision, datum.map(|datum| datum.item)))
     }
 
-    /// Three keys have each hash. Versions are removed in any order, as after a long pin.
+    /// Three keys have each hash. Versions are removed in any order.
     #[test]
     fn it_agrees_with_a_model() {
         let mut random = Random(7);
@@ -219,7 +219,7 @@ mod tests {
     }
 
     #[test]
-    fn memory_of_a_long_pin_is_given_back() {
+    fn the_memory_of_many_versions_is_given_back() {
         let past = Past::new();
         let hash = |number: u64| number.wrapping_mul(0x9e37_79b9_7f4a_7c15) >> 8;
         let key = |number: u64| Bytes::from(number.to_string());

@@ -190,7 +190,8 @@ impl Pin {
     }
 
     /// As [`Pin::visit_after`] for all keys, in the order in which they are stored. If this
-    /// `is_last` read of the database, no replaced versions are kept for the keys behind it.
+    /// `is_last` read of the database by a long pin, no replaced values are kept for the keys that
+    /// it has visited.
     pub fn visit_stored(
         &self,
         database: u8,

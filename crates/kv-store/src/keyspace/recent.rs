@@ -1,4 +1,4 @@
-//! Versions that were replaced since the last publication.
+//! Values that were replaced a moment ago.
 //!
 //! Most of them are useless after the next publication, and few readers ask for them before. So
 //! they are only appended to a buffer, and a search compares the hashes of all. Those that a reader
@@ -91,19 +91,22 @@ impl Recent {
     pub(super) fn push(&self, hash: u64, record: Record<'_>, replaced_at: u64) -> bool {
         let versions = self.len() + 1;
         self.versions.store(versions, Ordering::Relaxed);
-        self.olds.lock(|all| {
-            let place = match record {
-                Record::Packed(body) => {
-                    let start = all.bodies.len();
-                    all.bodies.extend_from_slice(body);
-                    Place::Packed(start as u32..(start + body.len()) as u32)
-                }
-                Record::Large(large) => all.keep_large(large),
-            };
-            all.hashes.push(hash);
-            all.olds.push(Old { replaced_at, place });
-            versions < MAX_VERSIONS && all.bodies.len() + all.key_bytes < MAX_BYTES
-        })
+        self.olds.lock(
+            #[inline(always)]
+            |all| {
+                let place = match record {
+                    Record::Packed(body) => {
+                        let start = all.bodies.len();
+                        all.bodies.extend_from_slice(body);
+                        Place::Packed(start as u32..(start + body.len()) as u32)
+                    }
+                    Record::Large(large) => all.keep_large(large),
+                };
+                all.hashes.push(hash);
+                all.olds.push(Old { replaced_at, place });
+                versions < MAX_VERSIONS && all.bodies.len() + all.key_bytes < MAX_BYTES
+            },
+        )
     }
 
     /// The version that a key had at revision `at`.
@@ -117,15 +120,28 @@ impl Recent {
         })
     }
 
-    /// The indices of the versions that a reader may need.
-    pub(super) fn needed(&self, horizon: &Horizon) -> Vec<usize> {
+    /// How many of the first versions are to leave. Those that brief readers may need stay, if they
+    /// are short and leave room for the next publication.
+    pub(super) fn due(&self, horizon: &Horizon) -> usize {
+        self.olds.lock(|all| {
+            let count = all.olds.partition_point(|old| old.replaced_at <= horizon.brief);
+            let rest = &all.olds[count..];
+            let bytes = |old: &Old| if let Place::Packed(body) = &old.place { body.len() } else { MAX_BYTES };
+            let may_stay =
+                rest.len() <= MAX_VERSIONS / 2 && rest.iter().map(bytes).sum::<usize>() <= MAX_BYTES / 2;
+            if may_stay { count } else { all.olds.len() }
+        })
+    }
+
+    /// The indices of those among the first `count` versions that a reader may need.
+    pub(super) fn needed(&self, count: usize, horizon: &Horizon) -> Vec<usize> {
         self.olds.lock(|all| {
             let is_needed = |index: &usize| {
                 let old = &all.olds[*index];
                 horizon.sees(all.record(old).held().revision, old.replaced_at)
             };
             let first = all.olds.partition_point(|old| old.replaced_at <= horizon.revision);
-            (first..all.olds.len()).filter(is_needed).collect()
+            (first..count).filter(is_needed).collect()
         })
     }
 
@@ -143,14 +159,29 @@ impl Recent {
         })
     }
 
-    /// Removes all versions.
-    pub(super) fn clear(&self) {
-        self.versions.store(0, Ordering::Relaxed);
+    /// Removes the versions that are [due](Recent::due).
+    pub(super) fn remove_first(&self, count: usize) {
+        if count == 0 {
+            return;
+        }
+        self.versions.store(self.len() - count, Ordering::Relaxed);
         // Freed behind the lock.
         let large = self.olds.lock(|Olds { hashes, olds, bodies, large, key_bytes }| {
-            hashes.clear();
-            olds.clear();
-            bodies.clear();
+            hashes.drain(..count);
+            olds.drain(..count);
+            let mut rest = olds.iter_mut().map(|old| match &mut old.place {
+                Place::Packed(body) => body,
+                Place::Large(_) => unreachable!("a large value of revision {} stays", old.replaced_at),
+            });
+            let mut removed = bodies.len() as u32;
+            if let Some(first) = rest.next() {
+                removed = first.start;
+                [first]
+                    .into_iter()
+                    .chain(rest)
+                    .for_each(|body| *body = body.start - removed..body.end - removed);
+            }
+            bodies.drain(..removed as usize);
             *key_bytes = 0;
             std::mem::take(large)
         });
@@ -180,6 +211,7 @@ mod tests {
         let mut random = Random(11);
         let recent = Recent::new();
         let mut model = Vec::new();
+        let mut stayed = 0;
         for replaced_at in 1..3000 {
             let number = random.below(30);
             let hash = number / 3;
@@ -206,18 +238,21 @@ mod tests {
             let found = recent.get(hash, key.as_bytes(), at);
             assert_eq!(plain(found), plain(expected.map(|old| old.3.clone())), "key {key} at {at}");
 
-            if random.below(300) == 0 {
-                let floor = replaced_at - random.below(4);
+            if random.below(30) == 0 {
+                let floor = replaced_at.saturating_sub(random.below(4));
                 let horizon = Horizon::from(floor);
-                let moved = recent.needed(&horizon).into_iter().map(|index| recent.copy(index));
+                let count = recent.due(&horizon);
+                let moved = recent.needed(count, &horizon).into_iter().map(|index| recent.copy(index));
                 let moved: Vec<_> = moved.map(|old| (old.hash, old.key, old.replaced_at)).collect();
-                let later = model.iter().filter(|old| old.2 > floor);
+                let later = model.drain(..count).filter(|old| old.2 > floor);
                 let expected: Vec<_> = later.map(|old| (old.0, old.1.as_bytes().into(), old.2)).collect();
                 assert_eq!(moved, expected);
-                recent.clear();
-                model.clear();
+                assert!(model.iter().all(|old| old.2 > floor), "a useless version stays");
+                stayed += model.len();
+                recent.remove_first(count);
             }
         }
+        assert!(stayed > 0);
     }
 
     fn plain(version: Option<Version>) -> Option<(u64, Option<Item>)> {
@@ -230,7 +265,7 @@ mod tests {
         let recent = Recent::new();
         let pushed = (0..MAX_VERSIONS).take_while(|_| push(&recent, 0, b"key", held, 2)).count();
         assert_eq!(pushed, MAX_VERSIONS - 1);
-        recent.clear();
+        recent.remove_first(MAX_VERSIONS);
         let long = vec![b'k'; MAX_BYTES / 4];
         assert_eq!((0..9).take_while(|_| push(&recent, 0, &long, held, 2)).count(), 3);
     }

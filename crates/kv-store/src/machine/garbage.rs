@@ -68,19 +68,15 @@ impl Garbage {
                 contents.database(database).retire(&value, horizon);
             }
         }
-        for _ in in_turns(step) {
-            let Some((_, version)) = self.held.pop_front_if(|(at, _)| *at <= horizon.revision) else { break };
-            self.remove(contents, horizon, version);
+        for _ in in_turns(step.min(self.held.len())) {
+            let (at, version) = self.held.pop_front().expect("they were counted");
+            self.remove_unless_held(contents, horizon, at, version);
         }
         for _ in in_turns(step) {
             let Some((at, version)) = self.versions.pop_front_if(|(at, _)| *at <= horizon.brief) else {
                 break;
             };
-            if is_held(contents, horizon, &version, at) {
-                self.held.push_back((at, version));
-            } else {
-                self.remove(contents, horizon, version);
-            }
+            self.remove_unless_held(contents, horizon, at, version);
         }
         (0..DATABASES).for_each(|database| contents.database(database).release(horizon, step));
         shrink(&mut self.values);
@@ -88,8 +84,17 @@ impl Garbage {
         shrink(&mut self.held);
     }
 
-    fn remove(&mut self, contents: &Contents, horizon: &Horizon, version: Version) {
+    fn remove_unless_held(
+        &mut self,
+        contents: &Contents,
+        horizon: &Horizon,
+        superseded_at: u64,
+        version: Version,
+    ) {
         match version {
+            _ if is_held(contents, horizon, &version, superseded_at) => {
+                self.held.push_back((superseded_at, version))
+            }
             Version::Tombstone(database, ref key, revision) => {
                 let is_done = contents.database(database).remove_tombstone(key, revision);
                 if !is_done {
@@ -103,7 +108,7 @@ impl Garbage {
     }
 }
 
-/// Whether a version must stay until the long pins before `superseded_at` have ended.
+/// Whether a version must stay for a long pin.
 fn is_held(contents: &Contents, horizon: &Horizon, version: &Version, superseded_at: u64) -> bool {
     match *version {
         // Its database keeps it for as long as it leads to a value.

@@ -14,7 +14,11 @@ const STEP: usize = 1024;
 #[derive(Debug, Default)]
 pub(super) struct Sweeps {
     queue: VecDeque<Sweep>,
-    /// For each database in the queue, the hash at which [`Sweeps::free_values`] goes on.
+    /// The expiry indices of the emptied databases, with the revisions that have emptied them.
+    indices: VecDeque<(u64, Deadlines)>,
+    /// Records that batches have asked for, and that make no whole step yet.
+    owed: usize,
+    /// For each database in the queue, the hash at which [`Sweeps::free_unseen`] goes on.
     cursors: [Option<u64>; DATABASES as usize],
     /// About the memory that is still to be freed.
     bytes: u64,
@@ -28,15 +32,15 @@ struct Sweep {
     before: u64,
     /// The hash to go on from; `None` at the end.
     next: Option<u64>,
-    /// `None` when their memory is free.
-    deadlines: Option<Box<Deadlines>>,
 }
 
 impl Sweeps {
     /// Notes that entry `index` has emptied a database whose records took `bytes`.
     pub(super) fn push(&mut self, database: u8, index: u64, deadlines: Deadlines, bytes: u64) {
-        let deadlines = (!deadlines.is_empty()).then(|| Box::new(deadlines));
-        self.queue.push_back(Sweep { database, before: index, next: Some(0), deadlines });
+        if !deadlines.is_empty() {
+            self.indices.push_back((index, deadlines));
+        }
+        self.queue.push_back(Sweep { database, before: index, next: Some(0) });
         self.cursors[usize::from(database)].get_or_insert(0);
         self.bytes += bytes;
     }
@@ -52,13 +56,19 @@ impl Sweeps {
 
     /// Takes one step, and further ones for `more` records.
     pub(super) fn run(&mut self, contents: &Contents, horizon: &Horizon, more: usize) {
-        let mut steps = more / STEP;
+        if self.queue.is_empty() {
+            return;
+        }
+        let mut steps = (self.owed + more) / STEP;
+        self.owed = (self.owed + more) % STEP;
         while let Some(sweep) = self.queue.front_mut() {
             if sweep.before > horizon.revision {
-                return self.free_values(contents, horizon, steps);
+                return self.free_unseen(contents, horizon, steps);
             }
             self.bytes = self.bytes.saturating_sub(sweep.step(contents));
-            if sweep.next.is_none() && sweep.deadlines.is_none() {
+            let Sweep { before, next, .. } = *sweep;
+            let has_index = self.discard_index(before);
+            if next.is_none() && !has_index {
                 // The last step does not count: a batch may empty a small database many times.
                 self.queue.pop_front();
             } else if steps == 0 {
@@ -74,13 +84,32 @@ impl Sweeps {
         }
     }
 
+    /// Frees a part of the expiry indices that were emptied until `revision`. Returns whether more
+    /// of them are left.
+    fn discard_index(&mut self, revision: u64) -> bool {
+        if let Some((_, deadlines)) = self.indices.front_mut().filter(|(before, _)| *before <= revision) {
+            let has_more = deadlines.discard(STEP);
+            if !has_more {
+                self.indices.pop_front();
+            }
+        }
+        self.indices.front().is_some_and(|(before, _)| *before <= revision)
+    }
+
     /// Frees what was written and flushed since the pin that holds the sweeps up. Otherwise memory
     /// would have no bound while a snapshot is written.
-    fn free_values(&mut self, contents: &Contents, horizon: &Horizon, steps: usize) {
+    fn free_unseen(&mut self, contents: &Contents, horizon: &Horizon, steps: usize) {
+        // Only the executor samples an index, and its pin is brief.
+        for _ in 0..steps {
+            let has_more = self.discard_index(horizon.brief);
+            if !has_more {
+                break;
+            }
+        }
         for (database, cursor) in (0..).zip(&mut self.cursors) {
             let Some(cursor) = cursor else { continue };
             for _ in 0..steps {
-                let swept = contents.database(database).sweep_values(*cursor, horizon, STEP);
+                let swept = contents.database(database).sweep_unseen(*cursor, horizon, STEP);
                 self.bytes = self.bytes.saturating_sub(swept.freed_bytes);
                 *cursor = swept.next.unwrap_or(0);
                 if swept.next.is_none() {
@@ -95,12 +124,6 @@ impl Sweeps {
 impl Sweep {
     /// Returns the bytes that it has freed.
     fn step(&mut self, contents: &Contents) -> u64 {
-        if let Some(deadlines) = &mut self.deadlines {
-            let has_more = deadlines.discard(STEP);
-            if !has_more {
-                self.deadlines = None;
-            }
-        }
         let Some(from) = self.next else { return 0 };
         let swept = contents.database(self.database).sweep(from, self.before, STEP);
         self.next = swept.next;

@@ -8,7 +8,7 @@ use std::time::{Duration, Instant};
 use fiber_runtime::time;
 use kv_protocol::command::{Error, Read, ReadMode, Refusal, Request};
 use kv_protocol::slots::Redirect;
-use kv_store::keyspace::Pin;
+use kv_store::keyspace::{Pin, View};
 use raft_core::core::{NodeId, Role};
 
 use super::batch::Batch;
@@ -75,8 +75,18 @@ impl ReadBarrier {
         }
     }
 
-    /// Returns a view that includes every write that was acknowledged before the call.
+    /// Returns a state that includes every write that was acknowledged before the call, for a walk
+    /// over all keys.
     pub(crate) fn state_now(&self, deadline: Instant) -> Result<Pin, Error> {
+        self.pin_now(deadline, View::pin_long)
+    }
+
+    /// Returns the revision of such a state.
+    pub(crate) fn revision_now(&self, deadline: Instant) -> Result<u64, Error> {
+        self.pin_now(deadline, View::pin_one).map(|pin| pin.revision())
+    }
+
+    fn pin_now(&self, deadline: Instant, pin: fn(&View) -> Pin) -> Result<Pin, Error> {
         if self.group.is_stopping() {
             return Err(Error::refused(Refusal::Stopping));
         }
@@ -87,13 +97,13 @@ impl ReadBarrier {
         } else {
             let leader = self.members.leader_now(status.leader).ok_or(Error::refused(Refusal::NoLeader))?;
             self.catch_up_with(leader, deadline)?;
-            let pin = self.group.store.view().pin_long();
+            let pin = pin(&self.group.store.view());
             // A leader with a lease reads its own state, which must not be older than what was
             // shown here.
             self.await_applied_at(leader, pin.revision(), deadline)?;
             return Ok(pin);
         }
-        Ok(self.group.store.view().pin_long())
+        Ok(pin(&self.group.store.view()))
     }
 
     /// Returns the end of a wait that leaves time for the reply before `deadline`.

@@ -53,10 +53,7 @@ impl KvService {
         {
             return Err(Status::invalid_argument(format!("the watch is for another shard than {shard}")));
         }
-        let applied = || {
-            let now = self.barrier.state_now(time::now() + DEFAULT_DEADLINE);
-            now.map(|now| now.revision()).map_err(unavailable)
-        };
+        let applied = || self.barrier.revision_now(time::now() + DEFAULT_DEADLINE).map_err(unavailable);
         let cursor = match (request.from, tag(cx, AFTER_MOVE)) {
             (0, None) => WatchCursor::at(applied()? + 1),
             (0, Some(number)) => {

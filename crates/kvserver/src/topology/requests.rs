@@ -155,7 +155,7 @@ impl Resharder {
     pub(crate) fn grant(&self, request: &ReshardRequest, dry_run: bool) -> Result<Report, Status> {
         if self.group.store.routes().is_none() {
             // This node may be behind the entry that has enabled the shards.
-            self.barrier.state_now(self.group.call_deadline(STEP_TIME)).map_err(unavailable)?;
+            self.barrier.revision_now(self.group.call_deadline(STEP_TIME)).map_err(unavailable)?;
         }
         let Some(routes) = self.group.store.routes() else {
             return match request {

@@ -122,3 +122,32 @@ fn a_long_pin_holds_nothing_of_what_comes_and_goes_after_it() {
     snapshot.write(&mut file).unwrap();
     assert_eq!(Driver::restored(&file).machine.summary().state_hash, hash);
 }
+
+#[test]
+fn a_long_pin_holds_no_keys_that_are_set_and_flushed_after_it() {
+    let mut driver = Driver::new();
+    driver.effects(START, "SET old 1");
+    let snapshot = driver.machine.store().view().pin_long();
+    driver.effects(START, "SET old 2");
+    for round in 0..30 {
+        (0..100).for_each(|key| drop(driver.effects(START, &format!("SET {round}:{key} 1 EX 100"))));
+        driver.effects(START, "FLUSHDB");
+        let versions = driver.machine.summary().versions;
+        assert!(versions <= 400, "{versions} versions in round {round}");
+    }
+    assert_eq!(snapshot.get(&bytes("old")), Some(bytes("1")));
+}
+
+#[test]
+fn a_long_pin_holds_nothing_for_later_ones() {
+    let mut driver = Driver::new();
+    let view = driver.machine.store().view();
+    driver.once(1, 0, Write::OpenSession);
+    let _backup = view.pin_long();
+    for number in 1..100 {
+        let _snapshot = view.pin_long();
+        driver.effects(START + number, "SET key 1");
+        driver.once(1, number, Write::Increment { key: bytes("count"), delta: 1 });
+        assert!(driver.machine.garbage.len() <= 4, "{:?}", driver.machine.garbage);
+    }
+}
