@@ -106,7 +106,7 @@ impl<'a> HeldValue<'a> {
     }
 
     /// The collection, if it is not packed.
-    #[inline]
+    #[inline(always)]
     pub(crate) fn large(&self) -> Option<&'a Collection> {
         match &self.datum?.item.value {
             Value::Collection(collection) if collection.packed().is_none() => Some(collection),
@@ -119,14 +119,14 @@ impl<'a> HeldValue<'a> {
         self.large().map_or(self.value.len(), Collection::bytes)
     }
 
-    fn outline_as(&self, kind: Kind) -> Outline {
+    fn outline_as(self, kind: Kind) -> Outline {
         self.outline.unwrap_or_else(|| Outline::of(kind, self.value))
     }
 
     /// The first deadline of the key and its fields; 0 if there is none.
     #[inline(always)]
     pub(crate) fn due(&self) -> u64 {
-        self.kind.map_or(self.deadline, |kind| self.due_as(kind))
+        if let Some(kind) = self.kind { self.due_as(kind) } else { self.deadline }
     }
 
     fn due_as(self, kind: Kind) -> u64 {
@@ -138,17 +138,16 @@ impl<'a> HeldValue<'a> {
     }
 
     /// A copy that lasts.
-    #[inline]
+    #[inline(always)]
     pub fn datum(&self) -> Datum {
-        self.datum.cloned().unwrap_or_else(|| {
-            let value = match self.kind {
-                None => Value::String(Bytes::copy_from_slice(self.value)),
-                Some(kind) => {
-                    Value::Collection(Collection::from_packed(kind, self.value, self.outline_as(kind)))
-                }
-            };
-            Datum { item: Item { value, deadline: self.deadline }, hash: self.hash }
-        })
+        let value = match (self.datum, self.kind) {
+            (Some(datum), _) => return datum.clone(),
+            (None, None) => Value::String(Bytes::copy_from_slice(self.value)),
+            (None, Some(kind)) => {
+                Value::Collection(Collection::from_packed(kind, self.value, self.outline_as(kind)))
+            }
+        };
+        Datum { item: Item { value, deadline: self.deadline }, hash: self.hash }
     }
 }
 
@@ -295,7 +294,7 @@ impl Page {
     }
 
     /// How many of the records before `index` have no body.
-    #[inline(never)]
+    #[cold]
     fn large_before(&self, index: usize) -> usize {
         if self.bodies.is_empty() {
             return index;
@@ -318,11 +317,16 @@ impl Page {
 /// Changing.
 impl Page {
     /// Adds a record where [`Page::find`] has missed it.
-    #[inline(never)]
+    #[inline(always)]
     pub(crate) fn insert(&mut self, index: usize, sort_key: u64, key: &[u8], new: &Held<'_>) {
+        self.insert_head(index, sort_key);
+        self.write(index, key, new, None);
+    }
+
+    #[inline(never)]
+    fn insert_head(&mut self, index: usize, sort_key: u64) {
         let head = Head::new(sort_key, self.start(index));
         insert_tightly(&mut self.heads, index, head);
-        self.write(index, key, new, None);
     }
 
     /// Replaces what the record of `key` holds.
@@ -350,7 +354,7 @@ impl Page {
         let old = self.span(index);
         let room = MAX_END - (self.bodies.len() - old.len());
         let Some(length) = body::length(key, new).filter(|length| *length <= room) else {
-            return self.write_large(index, key, new, large);
+            return self.write_large(index, key, *new, large);
         };
         if let Some(large) = large {
             self.large.remove(large);
@@ -366,7 +370,7 @@ impl Page {
     }
 
     #[inline(never)]
-    fn write_large(&mut self, index: usize, key: &[u8], new: &Held<'_>, large: Option<usize>) {
+    fn write_large(&mut self, index: usize, key: &[u8], new: Held<'_>, large: Option<usize>) {
         let datum = new.string.map(|value| Datum { hash: value.hash, ..value.datum() });
         if let Some(large) = large {
             self.large[large].revision = new.revision;

@@ -139,7 +139,7 @@ impl Pending {
     }
 
     /// Ends the open entry, which has `entry_bytes` in the log. Returns what it has allocated.
-    #[inline]
+    #[inline(always)]
     pub(super) fn seal(&mut self, time: u64, entry_bytes: usize, growth: &[(u8, i64)]) -> usize {
         let OpenEntry { index, emptied, allocated, changes, notes, .. } = self.entry;
         assert!(
@@ -179,7 +179,7 @@ impl Pending {
     }
 
     /// Lets later entries see the outcomes that the open entry has noted.
-    #[inline(never)]
+    #[cold]
     fn remember_sessions(&mut self) {
         for note in &self.open.notes[self.entry.notes..] {
             if let Note::Remember(session, outcome) = note {
@@ -279,7 +279,7 @@ impl Pending {
     }
 
     /// Gives a change of the open entry another content, and frees a run that only it has needed.
-    #[inline(never)]
+    #[cold]
     fn replace(&mut self, number: usize, content: Content) {
         let run = |content: &Content| if let Content::Edited(step) = content { Some(step.run) } else { None };
         let own = &mut self.open.changes[number].content;

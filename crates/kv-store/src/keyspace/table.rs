@@ -76,6 +76,7 @@ fn page_index(shard: &Shard, sort_key: u64) -> usize {
             return index;
         }
     }
+    std::hint::cold_path();
     shard.partition_point(|(first, _)| *first <= sort_key) - 1
 }
 
@@ -172,7 +173,7 @@ impl Table {
     }
 
     /// Sets what a key holds. `keep` gets what it held, before readers can find the new version.
-    #[inline(always)]
+    #[cfg_attr(not(debug_assertions), inline(always))]
     pub(super) fn put<T>(
         &self,
         hash: u64,
@@ -181,29 +182,33 @@ impl Table {
         keep: impl FnOnce(Record<'_>) -> T,
     ) -> Option<T> {
         let sort_key = sort_key(hash);
-        self.shard(hash).lock(|shard| {
-            if shard.is_empty() {
-                shard.push((0, Arc::default()));
-            }
-            let index = page_index(shard, sort_key);
-            let page = Arc::make_mut(&mut shard[index].1);
-            let kept = match page.find(sort_key, key) {
-                Ok((position, record)) => {
-                    let kept = keep(record);
-                    page.replace(position, key, new);
-                    Some(kept)
+        self.shard(hash).lock(
+            #[inline(always)]
+            |shard| {
+                if shard.is_empty() {
+                    std::hint::cold_path();
+                    shard.push((0, Arc::default()));
                 }
-                Err(position) => {
-                    page.insert(position, sort_key, key, new);
-                    self.records.store(self.len() + 1, Ordering::Relaxed);
-                    None
+                let index = page_index(shard, sort_key);
+                let page = Arc::make_mut(&mut shard[index].1);
+                let kept = match page.find(sort_key, key) {
+                    Ok((position, record)) => {
+                        let kept = keep(record);
+                        page.replace(position, key, new);
+                        Some(kept)
+                    }
+                    Err(position) => {
+                        page.insert(position, sort_key, key, new);
+                        self.records.store(self.len() + 1, Ordering::Relaxed);
+                        None
+                    }
+                };
+                if page.is_overfull() {
+                    divide(shard, index);
                 }
-            };
-            if page.is_overfull() {
-                divide(shard, index);
-            }
-            kept
-        })
+                kept
+            },
+        )
     }
 
     /// Removes the record of a key if it has this revision.
@@ -254,7 +259,7 @@ impl Table {
 }
 
 /// Divides a page that has become too large.
-#[inline(never)]
+#[cold]
 fn divide(shard: &mut Shard, index: usize) {
     let (from, page) = &mut shard[index];
     let Some((first, second)) = Arc::make_mut(page).divide() else { return };

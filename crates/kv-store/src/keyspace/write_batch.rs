@@ -287,7 +287,7 @@ impl<'a> WriteBatch<'a> {
         }
     }
 
-    #[inline(never)]
+    #[cold]
     fn publish(&mut self, class: u8, event: &'static str, key: &[u8]) {
         if let Some(subscriber_counts) = self.subscriber_counts()
             && !is_hidden(self.database, key)
@@ -323,7 +323,7 @@ impl<'a> WriteBatch<'a> {
     }
 
     /// Begins entry `index`, in place of one that was not [sealed](WriteBatch::seal).
-    #[inline]
+    #[inline(always)]
     pub fn begin(&mut self, index: u64) {
         /// An entry with a time also removes some expired keys.
         const ENTRIES_PER_TIME: u64 = 64;
@@ -373,7 +373,7 @@ impl<'a> WriteBatch<'a> {
     }
 
     /// The entry so far. `None` if the log does not need it.
-    #[inline]
+    #[inline(always)]
     pub fn entry(&self) -> Option<&[u8]> {
         let writer = self.role.writer()?;
         (self.effect_bytes() > 0 || writer.is_claimed || self.needs_time()).then_some(writer.entry)

@@ -55,20 +55,27 @@ impl KvMachine {
                 if entry.index > storing.skips_until {
                     self.note_hash(entry.index);
                 }
-                self.advance(entry.index, (entry.time > 0).then_some(entry.time), false, |machine| {
-                    machine.store_changes(&mut storing, entry);
-                    if machine.shard.has_changed {
-                        machine.follow_routes(entry.index);
-                    }
-                });
+                self.advance(
+                    entry.index,
+                    (entry.time > 0).then_some(entry.time),
+                    false,
+                    #[inline(always)]
+                    |machine| {
+                        machine.store_changes(&mut storing, entry);
+                        if machine.shard.has_changed {
+                            machine.follow_routes(entry.index);
+                        }
+                    },
+                );
             }
         }
     }
 
     /// Notes the state hash before entry `next`, if nodes compare it there.
-    #[inline]
+    #[inline(always)]
     pub(super) fn note_hash(&self, next: u64) {
         if next % hashes::STEP == 1 {
+            std::hint::cold_path();
             self.contents.hashes.note(next - 1, self.state_hash());
         }
     }
@@ -109,7 +116,7 @@ impl KvMachine {
     #[inline(always)]
     pub(super) fn store_changes(&mut self, storing: &mut Storing<'_>, entry: &EntryChanges) {
         let set = storing.set;
-        let notes = &set.notes[entry.notes.clone()];
+        let notes = if entry.notes.is_empty() { &[] } else { &set.notes[entry.notes.clone()] };
         if let Some(Note::Author(author)) = notes.last() {
             self.author = self.store.receipts.connection(*author);
         }
@@ -136,6 +143,7 @@ impl KvMachine {
     fn store_change(&mut self, storing: &mut Storing<'_>, change: Changed<'_>) {
         storing.keys += 1;
         if storing.keys.is_multiple_of(TURN_KEYS) {
+            std::hint::cold_path();
             fiber_runtime::yield_now();
         }
         if change.replaced_at() <= storing.last {
@@ -150,7 +158,7 @@ impl KvMachine {
         }
     }
 
-    #[inline(never)]
+    #[cold]
     fn take_note(&mut self, index: u64, note: &Note) {
         match note {
             Note::Remember(session, outcome) => self.remember(index, *session, outcome.clone()),

@@ -64,7 +64,7 @@ impl KvMachine {
     }
 
     /// What a key holds, if it is one of them.
-    #[inline(never)]
+    #[cold]
     pub(super) fn expired(&self, database: u8, key: HashedKey<'_>) -> Option<Item> {
         let if_due = |_, old: HeldValue<'_>| (1..=self.time).contains(&old.due()).then(|| old.datum().item);
         self.contents.database(database).read(key, u64::MAX, if_due)?

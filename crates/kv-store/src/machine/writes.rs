@@ -68,7 +68,7 @@ impl KvMachine {
         }
     }
 
-    #[inline(never)]
+    #[cold]
     fn report_if_expired(&mut self, database: u8, key: HashedKey<'_>) {
         if let Some(expired) = self.expired(database, key)
             && self.wants_expiry()
@@ -127,8 +127,12 @@ impl KvMachine {
     fn put(&mut self, database: u8, hashed: HashedKey<'_>, new: &Held<'_>, due: Due) -> u64 {
         let key = hashed.bytes;
         self.report_change(new.revision, database, key);
-        let share = |revision, old: HeldValue<'_>| share(database, key, revision, old);
-        let replaced = self.contents.database(database).put(hashed, new, share);
+        let replaced = self.contents.database(database).put(
+            hashed,
+            new,
+            #[inline(always)]
+            |revision, old| share(database, key, revision, old),
+        );
         let (old_deadline, old_due) =
             replaced.share.as_ref().map_or((0, Due::default()), |old| (old.deadline, old.due));
         self.databases[usize::from(database)].deadlines.change(key, old_due, due);
@@ -159,7 +163,7 @@ impl KvMachine {
         }
     }
 
-    #[inline(never)]
+    #[cold]
     fn report_to_clients(&mut self, index: u64, key: &[u8]) {
         if !self.shard.is_foreign(key) {
             let event = ApplyEvent::Changed { key: Bytes::copy_from_slice(key), author: self.author };

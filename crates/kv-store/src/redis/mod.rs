@@ -113,6 +113,7 @@ impl ErrorReply {
 }
 
 impl From<CommandError> for ErrorReply {
+    #[cold]
     fn from(error: CommandError) -> ErrorReply {
         ErrorReply(format!("ERR {error}").into())
     }
@@ -158,20 +159,22 @@ impl Spec {
         }
         let effect_bytes = batch.effect_bytes();
         // An old entry is committed. A node that cannot apply it must not go on without it.
-        let mut reply = Reply::Null;
-        let has_returned = batch.with_first_key(words.get(1).unwrap_or(&words[0]), key_hash, |batch| {
-            if batch.is_old() {
-                reply = self.call_as_of_old(batch, words);
-                return true;
-            }
-            let flag = batch.container.flag();
-            let call = || reply = self.call(batch, words).unwrap_or_else(Reply::from);
-            contain_with(&flag, call).is_some()
-        });
-        if !has_returned {
+        let key = words.get(1).unwrap_or(&words[0]);
+        let reply = batch.with_first_key(
+            key,
+            key_hash,
+            #[inline(always)]
+            |batch| {
+                if batch.is_old() {
+                    return Some(self.call_as_of_old(batch, words));
+                }
+                contain_with(&batch.container.flag(), || self.call(batch, words).unwrap_or_else(Reply::from))
+            },
+        );
+        let Some(reply) = reply else {
             batch.stop(Stop::Panic);
-            return reply;
-        }
+            return Reply::Null;
+        };
         if batch.usage().is_some() && !self.has(spec::NO_TOUCH) {
             self.touch_keys(batch, words);
         }
@@ -396,7 +399,7 @@ fn note_new(batch: &mut WriteBatch<'_>, key: &[u8]) {
     }
 }
 
-#[inline(never)]
+#[cold]
 fn notify_if_new(batch: &mut WriteBatch<'_>, key: &[u8]) {
     if batch.get(key).is_none() {
         batch.notify(b'n', "new", key);

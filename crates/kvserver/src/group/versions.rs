@@ -38,11 +38,14 @@ impl Group {
 
     /// Whether every member understands `version`. The lowest version among the members never
     /// falls, so a member remembers it. A node that does not take part may join older members.
+    #[inline]
     pub(crate) fn understands(&self, version: u16) -> bool {
         // Relaxed: no other data depends on it.
-        if self.known_version.load(Ordering::Relaxed) >= version {
-            return true;
-        }
+        self.known_version.load(Ordering::Relaxed) >= version || self.members_understand(version)
+    }
+
+    #[cold]
+    fn members_understand(&self, version: u16) -> bool {
         let members = self.replica.get().map(Replica::members).unwrap_or_default();
         if members.get(self.config.id).is_some() {
             self.known_version.fetch_max(lowest_version(&members), Ordering::Relaxed);

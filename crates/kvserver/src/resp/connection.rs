@@ -75,7 +75,7 @@ pub(super) fn serve(server: &Arc<ServerState>, stream: &Stream, connection: &Con
         buffer: BytesMut::new(),
         read_bytes: MIN_READ,
         short_read: Vec::new(),
-        spare: plan::Planned::default(),
+        spare: None,
         partial: None,
         output: Output::new(),
         first_error: None,
@@ -109,7 +109,7 @@ struct Serving<'a> {
     read_bytes: usize,
     /// The memory of a read of [`MIN_READ`] bytes, and that of the last plan.
     short_read: Vec<u8>,
-    spare: plan::Planned,
+    spare: Option<Box<plan::Planned>>,
     /// When the request that is not complete began, and how many bytes of it have arrived.
     partial: Option<(Instant, usize)>,
     output: Output,

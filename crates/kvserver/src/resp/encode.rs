@@ -260,7 +260,7 @@ impl Output {
     }
 
     /// Appends the reply of a command.
-    #[inline]
+    #[inline(always)]
     pub(crate) fn reply(&mut self, reply: &Reply, version: Version) {
         // Most replies are one of these, and need no stack frame for the recursion.
         match reply {

@@ -49,7 +49,7 @@ pub(super) fn lookups(answer: &Answer) -> (u64, u64) {
 }
 
 /// Appends the reply to one command.
-#[inline]
+#[inline(always)]
 pub(super) fn encode(out: &mut Output, version: Version, answer: &Answer) {
     match answer {
         Ok(reply) => out.reply(reply, version),

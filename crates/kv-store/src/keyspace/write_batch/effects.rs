@@ -42,6 +42,7 @@ impl WriteBatch<'_> {
     #[cfg_attr(not(debug_assertions), inline(always))]
     pub(super) fn log(&mut self, effect: &Effect<&[u8]>) -> bool {
         if self.exceeds_effects() {
+            std::hint::cold_path();
             return false;
         }
         if let Some(writer) = self.role.writer_mut() {

@@ -122,6 +122,7 @@ impl WriteBatch<'_> {
     }
 
     /// Marks the entry as stopped. The first cause counts.
+    #[cold]
     pub fn stop(&self, stop: Stop) {
         self.meter.stop.set(self.stopped().or(Some(stop)));
     }

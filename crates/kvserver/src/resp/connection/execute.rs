@@ -74,7 +74,7 @@ impl Serving<'_> {
         self.wait_for_turn()?;
         self.follow_users()?;
         self.connection.data.note_input(batch.input_bytes());
-        let mut planned = std::mem::take(&mut self.spare);
+        let mut planned = self.spare.take().unwrap_or_default();
         planned.programs.reserve(batch.len());
         let mut request = 0;
         if self.session.tracking.is_some()
@@ -149,7 +149,7 @@ impl Serving<'_> {
         self.end_subscribing();
         self.execute_planned(batch, &mut planned, self.session.read_mode)?;
         if planned.programs.capacity() <= KEPT_REQUESTS {
-            self.spare = planned;
+            self.spare = Some(planned);
         }
         self.end_failure();
         self.send()?;
