@@ -69,7 +69,7 @@ pub(crate) struct Contents {
     /// The oldest revision that can be read.
     horizon: AtomicU64,
     /// Revisions before it are readable only if they are pinned.
-    pub(super) floor: AtomicU64,
+    floor: AtomicU64,
     /// Only the writer publishes and moves the horizon, so a pin that it has missed is of the
     /// published revision, or in the slot of an older pin.
     pub(super) pins: PerThread<Pins>,
@@ -157,6 +157,12 @@ impl Contents {
         assert!(horizon.floor >= former, "the floor goes back from {former} to {horizon:?}");
         self.horizon.store(horizon.revision, Ordering::SeqCst);
         horizon
+    }
+
+    /// Whether no version was removed that a revision sees. A reader without a pin asks afterwards.
+    #[inline]
+    pub(crate) fn is_readable(&self, revision: u64) -> bool {
+        self.floor.load(Ordering::SeqCst) <= revision
     }
 
     /// What readers may need at the moment.

@@ -80,9 +80,12 @@ struct Pass {
 }
 
 /// What an insertion has replaced.
+#[derive(Default)]
 pub(crate) struct Replaced {
     /// The share of the value, if the key existed.
     pub(crate) share: Option<Share>,
+    /// The memory of the value, if it was flushed and not swept yet.
+    pub(crate) flushed_bytes: u64,
     /// Whether [`Database::settle`] is to be called before the next change.
     pub(crate) must_settle: bool,
 }
@@ -423,16 +426,23 @@ impl Database {
                 let held = record.held();
                 let below = held.revision;
                 assert!(below < revision, "entry {revision} finds its key at revision {below}");
-                let Some(old) = held.string else { return Replaced { share: None, must_settle: false } };
+                let Some(old) = held.string else { return Replaced::default() };
                 let must_settle = !self.recent.push(hash, record, revision);
-                let is_flushed = below < self.emptied(revision);
-                Replaced { share: if is_flushed { None } else { Some(share(below, old)) }, must_settle }
+                if below < self.emptied(revision) {
+                    std::hint::cold_path();
+                    return Replaced {
+                        share: None,
+                        flushed_bytes: old.footprint().bytes(0, key),
+                        must_settle,
+                    };
+                }
+                Replaced { share: Some(share(below, old)), flushed_bytes: 0, must_settle }
             },
         );
         found.unwrap_or_else(|| {
             // No reader can see this version before it is published.
             self.names.note(key, true);
-            Replaced { share: None, must_settle: false }
+            Replaced::default()
         })
     }
 

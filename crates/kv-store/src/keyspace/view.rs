@@ -121,7 +121,7 @@ impl View {
             let at = self.contents.published.load(Ordering::Acquire);
             let found = self.contents.item(database, key, at);
             fence(Ordering::Acquire);
-            if self.contents.floor.load(Ordering::SeqCst) <= at {
+            if self.contents.is_readable(at) {
                 return found.map(|item| item.value);
             }
         }

@@ -54,6 +54,16 @@ impl Sweeps {
         self.bytes
     }
 
+    /// Notes that a write has replaced a flushed value.
+    pub(super) fn note_freed(&mut self, bytes: u64) {
+        self.bytes = self.bytes.saturating_sub(bytes);
+    }
+
+    #[cfg(test)]
+    pub(super) fn indices(&self) -> usize {
+        self.indices.len()
+    }
+
     /// Takes one step, and further ones for `more` records.
     pub(super) fn run(&mut self, contents: &Contents, horizon: &Horizon, more: usize) {
         if self.queue.is_empty() {
@@ -67,7 +77,7 @@ impl Sweeps {
             }
             self.bytes = self.bytes.saturating_sub(sweep.step(contents));
             let Sweep { before, next, .. } = *sweep;
-            let has_index = self.discard_index(before);
+            let has_index = self.discard_indices(before);
             if next.is_none() && !has_index {
                 // The last step does not count: a batch may empty a small database many times.
                 self.queue.pop_front();
@@ -84,24 +94,25 @@ impl Sweeps {
         }
     }
 
-    /// Frees a part of the expiry indices that were emptied until `revision`. Returns whether more
-    /// of them are left.
-    fn discard_index(&mut self, revision: u64) -> bool {
-        if let Some((_, deadlines)) = self.indices.front_mut().filter(|(before, _)| *before <= revision) {
+    /// Frees the expiry indices that were emptied until `revision`, until one takes more than a step.
+    /// Returns whether some are left.
+    fn discard_indices(&mut self, revision: u64) -> bool {
+        while let Some((_, deadlines)) = self.indices.front_mut().filter(|(before, _)| *before <= revision) {
             let has_more = deadlines.discard(STEP);
-            if !has_more {
-                self.indices.pop_front();
+            if has_more {
+                return true;
             }
+            self.indices.pop_front();
         }
-        self.indices.front().is_some_and(|(before, _)| *before <= revision)
+        false
     }
 
     /// Frees what was written and flushed since the pin that holds the sweeps up. Otherwise memory
     /// would have no bound while a snapshot is written.
     fn free_unseen(&mut self, contents: &Contents, horizon: &Horizon, steps: usize) {
         // Only the executor samples an index, and its pin is brief.
-        for _ in 0..steps {
-            let has_more = self.discard_index(horizon.brief);
+        for _ in 0..=steps {
+            let has_more = self.discard_indices(horizon.brief);
             if !has_more {
                 break;
             }

@@ -139,8 +139,12 @@ impl KvMachine {
         if let Some(old) = replaced.share {
             self.discount(database, key, &old);
         }
+        if replaced.flushed_bytes > 0 {
+            self.sweeps.note_freed(replaced.flushed_bytes);
+        }
         if replaced.must_settle {
-            self.settle(database, &self.contents.horizon());
+            // The floor moves first: some recent values are older than the last publication.
+            self.settle(database, &self.contents.advance_horizon());
         }
         old_deadline
     }

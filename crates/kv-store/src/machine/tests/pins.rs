@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use bytes::Bytes;
 use kv_protocol::command::Write;
 
-use super::programs::START;
+use super::programs::{START, single};
 use super::{Driver, Random, bytes};
 use crate::keyspace::Pin;
 
@@ -135,6 +135,12 @@ fn a_long_pin_holds_no_keys_that_are_set_and_flushed_after_it() {
         let versions = driver.machine.summary().versions;
         assert!(versions <= 400, "{versions} versions in round {round}");
     }
+    for _ in 0..50 {
+        driver.effects(START, &format!("SET key {} EX 100", "v".repeat(2000)));
+        driver.effects(START, "FLUSHDB");
+    }
+    assert_eq!(driver.machine.sweeps.indices(), 0);
+    assert!(driver.machine.replaced_bytes() < 20_000, "{}", driver.machine.replaced_bytes());
     assert_eq!(snapshot.get(&bytes("old")), Some(bytes("1")));
 }
 
@@ -150,4 +156,21 @@ fn a_long_pin_holds_nothing_for_later_ones() {
         driver.once(1, number, Write::Increment { key: bytes("count"), delta: 1 });
         assert!(driver.machine.garbage.len() <= 4, "{:?}", driver.machine.garbage);
     }
+}
+
+/// A reader without a pin believes what it finds at a revision that is not below the floor.
+#[test]
+fn a_long_batch_drops_no_value_that_a_reader_without_a_pin_would_miss() {
+    let mut driver = Driver::new();
+    let pairs: String = (0..5000).map(|key| format!(" {key} 1")).collect();
+    driver.effects(START, &format!("MSET key old{pairs}"));
+    let pin = driver.machine.store().view().pin();
+    let at = pin.revision();
+    driver.effects(START, "SET key new");
+    drop(pin);
+    let entry = driver.entry(START, &[single(&format!("MSET{pairs}"))]);
+    driver.machine.apply_command(driver.index + 1, entry);
+    let contents = &driver.machine.contents;
+    assert!(contents.database(0).get(&bytes("key"), at).is_none(), "the value is still there");
+    assert!(!contents.is_readable(at));
 }
