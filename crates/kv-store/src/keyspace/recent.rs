@@ -41,10 +41,10 @@ struct Olds {
 /// A version.
 struct Old {
     replaced_at: u64,
-    place: Place,
+    address: Address,
 }
 
-enum Place {
+enum Address {
     /// In [`Olds::bodies`].
     Packed(Range<u32>),
     /// The index in [`Olds::large`].
@@ -62,17 +62,17 @@ pub(super) struct Moved {
 
 impl Olds {
     fn record(&self, old: &Old) -> Record<'_> {
-        match &old.place {
-            Place::Packed(body) => Record::Packed(&self.bodies[body.start as usize..body.end as usize]),
-            Place::Large(index) => Record::Large(&self.large[*index as usize]),
+        match &old.address {
+            Address::Packed(body) => Record::Packed(&self.bodies[body.start as usize..body.end as usize]),
+            Address::Large(index) => Record::Large(&self.large[*index as usize]),
         }
     }
 
     #[inline(never)]
-    fn keep_large(&mut self, large: &Large) -> Place {
+    fn keep_large(&mut self, large: &Large) -> Address {
         self.key_bytes += Record::Large(large).key().len();
         self.large.push(large.clone());
-        Place::Large(self.large.len() as u32 - 1)
+        Address::Large(self.large.len() as u32 - 1)
     }
 }
 
@@ -94,16 +94,16 @@ impl Recent {
         self.olds.lock(
             #[inline(always)]
             |all| {
-                let place = match record {
+                let address = match record {
                     Record::Packed(body) => {
                         let start = all.bodies.len();
                         all.bodies.extend_from_slice(body);
-                        Place::Packed(start as u32..(start + body.len()) as u32)
+                        Address::Packed(start as u32..(start + body.len()) as u32)
                     }
                     Record::Large(large) => all.keep_large(large),
                 };
                 all.hashes.push(hash);
-                all.olds.push(Old { replaced_at, place });
+                all.olds.push(Old { replaced_at, address });
                 versions < MAX_VERSIONS && all.bodies.len() + all.key_bytes < MAX_BYTES
             },
         )
@@ -126,7 +126,8 @@ impl Recent {
         self.olds.lock(|all| {
             let count = all.olds.partition_point(|old| old.replaced_at <= horizon.brief);
             let rest = &all.olds[count..];
-            let bytes = |old: &Old| if let Place::Packed(body) = &old.place { body.len() } else { MAX_BYTES };
+            let bytes =
+                |old: &Old| if let Address::Packed(body) = &old.address { body.len() } else { MAX_BYTES };
             let may_stay =
                 rest.len() <= MAX_VERSIONS / 2 && rest.iter().map(bytes).sum::<usize>() <= MAX_BYTES / 2;
             if may_stay { count } else { all.olds.len() }
@@ -169,9 +170,9 @@ impl Recent {
         let large = self.olds.lock(|Olds { hashes, olds, bodies, large, key_bytes }| {
             hashes.drain(..count);
             olds.drain(..count);
-            let mut rest = olds.iter_mut().map(|old| match &mut old.place {
-                Place::Packed(body) => body,
-                Place::Large(_) => unreachable!("a large value of revision {} stays", old.replaced_at),
+            let mut rest = olds.iter_mut().map(|old| match &mut old.address {
+                Address::Packed(body) => body,
+                Address::Large(_) => unreachable!("a large value of revision {} stays", old.replaced_at),
             });
             let mut removed = bodies.len() as u32;
             if let Some(first) = rest.next() {

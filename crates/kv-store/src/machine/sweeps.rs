@@ -94,8 +94,8 @@ impl Sweeps {
         }
     }
 
-    /// Frees the expiry indices that were emptied until `revision`, until one takes more than a step.
-    /// Returns whether some are left.
+    /// Frees the expiry indices that were emptied until `revision`, until one takes more than a
+    /// step. Returns whether some are left.
     fn discard_indices(&mut self, revision: u64) -> bool {
         while let Some((_, deadlines)) = self.indices.front_mut().filter(|(before, _)| *before <= revision) {
             let has_more = deadlines.discard(STEP);

@@ -484,8 +484,8 @@ impl JobBatch<'_> {
         position
     }
 
-    /// Begins an entry, runs an operation in it, and adds its answer to `answers`. Returns the texts
-    /// of its scripts that are to be kept.
+    /// Begins an entry, runs an operation in it, and adds its answer to `answers`. Returns the
+    /// texts of its scripts that are to be kept.
     #[inline(always)]
     fn attempt<T: Operation>(
         &mut self,
