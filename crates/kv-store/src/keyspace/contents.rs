@@ -45,7 +45,7 @@ pub use crate::value::Value;
 /// `horizon <= floor <= published`, and none of them goes back.
 #[derive(Debug)]
 pub(crate) struct Contents {
-    databases: [Database; DATABASES as usize],
+    databases: Box<[Database]>,
     pub(crate) sessions: Versions<SessionRecord>,
     /// The time of the log at each revision, as the only key's value.
     pub(crate) clock: Versions<u64>,
@@ -81,7 +81,7 @@ pub(crate) struct Contents {
 impl Contents {
     pub(crate) fn new() -> Contents {
         Contents {
-            databases: std::array::from_fn(|number| Database::new(number as u8)),
+            databases: (0..DATABASES).map(Database::new).collect(),
             sessions: Versions::new(),
             clock: Versions::new(),
             removals: Removals::new(),

@@ -82,10 +82,10 @@ fn page_index(shard: &Shard, sort_key: u64) -> usize {
 
 impl Table {
     pub(super) fn new() -> Table {
-        Table {
-            shards: Box::new([const { Spin::new(Vec::new()) }; 1 << SHARD_BITS]),
-            records: AtomicUsize::new(0),
-        }
+        // An array would pass through the stack of a fiber.
+        let shards: Box<[_]> = (0..1 << SHARD_BITS).map(|_| Spin::new(Vec::new())).collect();
+        let Ok(shards) = shards.try_into() else { unreachable!("the shards were counted") };
+        Table { shards, records: AtomicUsize::new(0) }
     }
 
     fn shard(&self, hash: u64) -> &Spin<Shard> {
