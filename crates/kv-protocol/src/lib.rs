@@ -10,6 +10,7 @@ pub mod command;
 pub mod password;
 pub mod secret;
 pub mod slots;
+pub mod source;
 pub mod table;
 pub mod text;
 pub mod throttle;

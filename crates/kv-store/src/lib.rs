@@ -24,6 +24,7 @@ pub mod machine;
 pub mod per_thread;
 pub mod rdb;
 pub mod redis;
+pub mod replication;
 pub mod script;
 pub mod tunable;
 pub mod value;

@@ -52,13 +52,14 @@ const LAYERS: [(&str, &[&[&str]]); 5] = [
     ),
     (
         "kv-protocol",
-        &[&["command", "password", "text", "throttle"], &["secret", "slots"], &["table", "wire"]],
+        &[&["command", "password", "text", "throttle"], &["secret", "slots"], &["source", "table", "wire"]],
     ),
     (
         "kv-store",
         &[
             &["budget", "clock", "contain", "hash", "per_thread", "tunable", "value"],
             &["keyspace", "rdb", "script"],
+            &["replication"],
             &["redis"],
             &["acl", "legacy", "machine"],
         ],
@@ -81,6 +82,7 @@ const LAYERS: [(&str, &[&[&str]]); 5] = [
             &["admin"],
             &["service"],
             &["ctl", "daemon"],
+            &["redis_server"],
             &["compat"],
         ],
     ),

@@ -10,6 +10,7 @@
 //!   evaluated   digest     generation, and the text of EVAL; without a name, the counts of all
 //!   setting     name       the number of CONFIG SET
 //!   shard       own, map   see `slots`
+//!   source                 the Redis server that the store follows, see `source`
 //!   reply       request ID what a blocked client has taken, until its node has it
 //! ```
 
@@ -30,6 +31,9 @@ pub const USERS: &[u8] = b"\xffmoon\xffusers";
 /// [`Map`](crate::slots::Map).
 pub const OWNERSHIP: &[u8] = b"\xffmoon\xffshard\xffown";
 pub const MAP: &[u8] = b"\xffmoon\xffshard\xffmap";
+
+/// The key that holds the [`Source`](crate::source::Source).
+pub const SOURCE: &[u8] = b"\xffmoon\xffsource";
 
 const SHARD: &str = "shard";
 pub const LIBRARY: &str = "library";
@@ -72,12 +76,13 @@ pub fn is_hidden(database: u8, key: &[u8]) -> bool {
 /// connections.
 pub fn is_data(database: u8, key: &[u8]) -> bool {
     !is_hidden(database, key)
-        || [EVALUATED, SETTING, SHARD, REPLY].iter().all(|kind| name(kind, key).is_none())
+        || (key != SOURCE && [EVALUATED, SETTING, SHARD, REPLY].iter().all(|kind| name(kind, key).is_none()))
 }
 
 /// Whether a key of the last database is one that all shards copy from shard 0.
 pub fn is_shared(key: &[u8]) -> bool {
     key.starts_with(RESERVED)
         && key != OWNERSHIP
+        && key != SOURCE
         && [EVALUATED, REPLY].iter().all(|kind| name(kind, key).is_none())
 }

@@ -61,6 +61,12 @@ pub const KEPT_REPLIES_SINCE: u16 = 8;
 /// The first version that knows recovered, fenced and lost shards.
 pub const REPAIRS_SINCE: u16 = 8;
 
+/// The first version that has commands of Redis 8, such as `HSETEX` and `XACKDEL`.
+pub const REDIS_8_SINCE: u16 = 8;
+
+/// The first version that can follow a [source](crate::source).
+pub const SOURCES_SINCE: u16 = 8;
+
 /// The version of the application that all members understand.
 pub fn lowest_version(members: &raft_core::core::Membership) -> u16 {
     members.application().max(FIRST_APPLICATION_VERSION)

@@ -5,6 +5,10 @@ use super::error::Redirect;
 /// The error at `max_memory`. Client libraries know it, because Redis sends the same.
 pub const OUT_OF_MEMORY: &str = "OOM command not allowed when used memory > 'maxmemory'.";
 
+/// The error for a write while the store follows a [source](crate::source). It begins as in Redis.
+pub const READ_ONLY: &str =
+    "READONLY You can't write against a read only replica. It follows Redis until kvctl import --take-over.";
+
 /// What errors say of a request that is refused at `memory_budget`.
 pub const OVER_BUDGET: &str =
     "needs more memory than memory_budget has left: ask for less at a time, or raise that setting";
@@ -34,6 +38,8 @@ pub enum Stop {
     Panic,
     /// A member could not read its effects.
     Version,
+    /// It writes, and the store follows a source.
+    ReadOnly,
     /// It has a key that this shard does not serve.
     Redirect(Redirect),
 }
@@ -43,6 +49,7 @@ impl Stop {
     pub fn error(self, what: &str) -> String {
         let cause = match self {
             Stop::Memory => return OUT_OF_MEMORY.to_owned(),
+            Stop::ReadOnly => return READ_ONLY.to_owned(),
             Stop::Killed => "Script killed by user with SCRIPT KILL".to_owned(),
             Stop::Late => "Script stopped: it took longer than request_timeout_ms".to_owned(),
             Stop::Work => format!("the {what} does too much at once: split it"),

@@ -36,8 +36,8 @@ pub struct KeySpec {
 pub enum Positions {
     /// A negative `last` counts from the end.
     Range { first: usize, last: isize, step: usize },
-    /// The number of keys is at `index`, and they follow it.
-    Counted { index: usize },
+    /// The number of keys is at `index`, and they follow it, one in `step` words.
+    Counted { index: usize, step: usize },
     /// `keyword` is only for `COMMAND INFO`: the word before the keys, and where to look for it.
     Found { keyword: (&'static str, usize), search: KeySearch },
 }
@@ -96,11 +96,11 @@ impl Positions {
                 let Range { start, end } = search.of(words);
                 (start, end, 1)
             }
-            Positions::Counted { index } => {
+            Positions::Counted { index, step } => {
                 let keys = if index < count { parse_integer(words.word(index)) } else { None };
                 let keys =
                     keys.and_then(|keys| usize::try_from(keys).ok()).filter(|keys| *keys < count - index);
-                (index + 1, index + 1 + keys.unwrap_or(0), 1)
+                (index + 1, index + 1 + step * keys.unwrap_or(0), step)
             }
         };
         (first..end.min(count)).step_by(step)

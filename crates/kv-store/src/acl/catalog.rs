@@ -4,6 +4,10 @@ use kv_protocol::table::{self, MAX_ROWS};
 
 pub(super) const UNKNOWN: &str = "Unknown command or category name in ACL";
 
+/// Categories of Redis 8 and its modules that have no command here.
+const EMPTY_CATEGORIES: [&str; 9] =
+    ["array", "bloom", "cms", "cuckoo", "json", "search", "tdigest", "timeseries", "topk"];
+
 /// What the name in a rule stands for.
 pub(super) enum Named {
     /// A command with its subcommands, one subcommand, or a category.
@@ -19,7 +23,9 @@ pub(super) enum Named {
 pub(super) fn find(name: &str) -> Result<Named, &'static str> {
     let mut rows = table::signatures().iter().filter(|row| !row.has(table::flags::INTERNAL));
     if let Some(category) = name.strip_prefix('@') {
-        table::flags::category(category).ok_or(UNKNOWN)?;
+        if table::flags::category(category).is_none() && !EMPTY_CATEGORIES.contains(&category) {
+            return Err(UNKNOWN);
+        }
         return Ok(Named::Rows(rows.filter(|row| row.is_in(category)).map(|row| row.id).collect()));
     }
     let mut parts = name.splitn(2, '|');

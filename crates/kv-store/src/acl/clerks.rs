@@ -135,7 +135,10 @@ impl Rights {
         const UNKNOWN: &str = "unknown command, or wrong number of arguments";
         // The rules pass what the Redis port refuses before it asks them.
         let spec = redis::find(&words).ok_or(UNKNOWN)?;
-        if spec.check_reserved(database, &words).is_err() || redis::is_between_shards(words) {
+        if spec.check_reserved(database, &words).is_err()
+            || redis::is_between_shards(words)
+            || redis::is_from_source(words)
+        {
             // The keys of the server hold the users. Who may change these can get any right.
             return self.check("acl setuser", [&Bytes::new()]);
         }

@@ -310,6 +310,11 @@ impl User {
         Err(denied)
     }
 
+    /// Whether the user may read all data at once: all keys, and the users.
+    pub fn may_back_up(&self) -> bool {
+        self.reads_all_with(b"") && self.check(&&[&b"acl"[..], b"list"][..]).is_ok()
+    }
+
     /// Whether the user may `GET` every key that begins with `prefix`.
     pub(super) fn reads_all_with(&self, prefix: &[u8]) -> bool {
         let get = [Bytes::from_static(b"get"), Bytes::copy_from_slice(prefix)];
@@ -386,6 +391,13 @@ impl Selector {
             }
             b"allcommands" | b"+@all" => self.allow_all(true),
             b"nocommands" | b"-@all" => self.allow_all(false),
+            // Valkey 9.1 has one of these three for each user.
+            b"alldbs" => {}
+            b"resetdbs" | [b'd', b'b', b'=', ..] => {
+                return Err(
+                    "Users cannot be limited to databases here. Without this rule, the user may select any of them",
+                );
+            }
             [b'~' | b'%', ..] => {
                 if self.has_all_keys {
                     return Err(

@@ -1,24 +1,31 @@
-//! `ChangeCapture`: shows the export of a move which keys of its slots change. It is no part of the
-//! state.
+//! `ChangeCapture`: shows its listeners which keys change. They are the export of a move, and the
+//! Redis replicas of this node. It is no part of the state.
 //!
-//! With each publication the state machine passes on the changes and a pin of that revision. So
-//! the export gets a state, and exactly the changes since the state that it took before.
+//! With each publication the state machine passes on the changes and a pin of that revision. So a
+//! listener gets a state, and exactly the changes since the state that it took before.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 use bytes::Bytes;
-use fiber_runtime::sync::Spin;
+use fiber_runtime::sync::{Notify, Spin};
 use kv_protocol::command::effect::Effect;
 use kv_protocol::slots::{Slots, slot};
 
 use super::pin::Pin;
-use super::reserved::is_hidden;
+use super::reserved::{self, LIBRARY, is_hidden};
+use crate::budget::{Budget, Charge, Part};
 use crate::hash::HashMap;
 
-/// Most bytes of edits that wait. Beyond it, changed values are sent whole.
+/// Most bytes of edits that wait for a listener. Beyond it, changed values are sent whole.
 const MAX_EDIT_BYTES: usize = 64 << 20;
+
+/// About the memory for a changed key, beside twice its name.
+const KEY_BYTES: usize = 64 + size_of::<Effect>();
+
+/// Most replicas of one node.
+pub const MAX_REPLICAS: usize = 16;
 
 /// What has changed between two states.
 #[derive(Debug, Default)]
@@ -26,93 +33,179 @@ pub struct Changed {
     /// The edits, patches and copies of the values of the first state, in order. `Remove` stands
     /// for all that gives a key another value.
     pub effects: Vec<Effect>,
+    /// The flushes and swaps, in order. Only for a replica.
+    pub(crate) databases: Vec<Effect>,
     edit_bytes: usize,
-    /// The keys with their databases, and whether their last effect is such a `Remove`.
+    key_bytes: usize,
+    /// The keys with their databases, and whether their last effect is such a `Remove`. For a
+    /// replica also those of libraries, and those that have expired.
     keys: HashMap<(u8, Bytes), bool>,
 }
 
 #[derive(Debug, Default)]
 pub struct ChangeCapture {
-    /// SeqCst: an export opens the capture, and then makes an entry.
-    is_open: AtomicBool,
-    open: Spin<Option<Open>>,
+    /// SeqCst: a listener opens the capture, and then makes an entry.
+    has_listeners: AtomicBool,
+    listeners: Spin<Vec<Open>>,
+    /// Relaxed: the numbers only have to differ.
+    next_id: AtomicU64,
     /// See [`ChangeCapture::throttle`], in microseconds. Relaxed: no other data depends on it.
     throttle_us: AtomicU64,
 }
 
 #[derive(Debug)]
 struct Open {
-    slots: Arc<Slots>,
+    id: u64,
+    scope: Scope,
     changed: Changed,
     /// The last publication, from the first one on that the state machine has followed.
     pin: Option<Pin>,
-    /// A change has no key: a database was emptied, or a snapshot has replaced the state.
-    is_broken: bool,
+    /// Why its changes are not known.
+    fault: Option<&'static str>,
+    published: Arc<Notify>,
+}
+
+#[derive(Debug)]
+enum Scope {
+    Move(Arc<Slots>),
+    /// Its changes may take `most_bytes`.
+    Replica {
+        charge: Charge,
+        most_bytes: usize,
+    },
 }
 
 /// The state machine's end: the changes since the last publication.
 #[derive(Debug)]
 pub(crate) struct Captured {
-    slots: Arc<Slots>,
+    /// The listeners at that publication.
+    ids: Vec<u64>,
+    /// Set if only a move listens.
+    slots: Option<Arc<Slots>>,
     effects: Vec<Effect>,
-    is_broken: bool,
+    expired: Vec<(u8, Bytes)>,
+    is_set_back: bool,
 }
 
-/// The export's end. The capture closes when it is dropped.
-pub struct Listener<'a>(&'a ChangeCapture);
+/// The other end. It stops listening when it is dropped.
+pub struct Listener<'a> {
+    capture: &'a ChangeCapture,
+    id: u64,
+    published: Arc<Notify>,
+}
 
 impl ChangeCapture {
     /// Whether an export runs on this node.
-    pub fn is_open(&self) -> bool {
-        self.is_open.load(Ordering::SeqCst)
+    pub fn is_exporting(&self) -> bool {
+        self.moving_slots().is_some()
     }
 
-    /// `None` if another export listens.
+    /// Listens for the export of a move. `None` if another export does.
     pub fn open(&self, slots: &Slots) -> Option<Listener<'_>> {
-        let slots = Arc::new(slots.clone());
-        let new = Open { slots, changed: Changed::default(), pin: None, is_broken: false };
-        let was_closed = self.open.lock(|open| {
-            let is_closed = open.is_none();
-            if is_closed {
-                *open = Some(new);
-            }
-            is_closed
+        self.listen(Scope::Move(Arc::new(slots.clone())), |all| all.iter().all(|open| open.slots().is_none()))
+    }
+
+    /// Listens for a replica, whose changes may take a share of the budget. `None` if there are
+    /// [`MAX_REPLICAS`].
+    pub fn open_for_replica(&self, budget: &Arc<Budget>) -> Option<Listener<'_>> {
+        let scope = Scope::Replica { charge: budget.charge(Part::History), most_bytes: budget.share() };
+        self.listen(scope, |all| all.iter().filter(|open| open.slots().is_none()).count() < MAX_REPLICAS)
+    }
+
+    fn listen(&self, scope: Scope, has_room: impl FnOnce(&[Open]) -> bool) -> Option<Listener<'_>> {
+        let id = self.next_id.fetch_add(1, Ordering::Relaxed);
+        let published = Arc::<Notify>::default();
+        let open = Open {
+            id,
+            scope,
+            changed: Changed::default(),
+            pin: None,
+            fault: None,
+            published: Arc::clone(&published),
+        };
+        let is_open = self.listeners.lock(|all| {
+            let has_room = has_room(all);
+            all.extend(has_room.then_some(open));
+            self.has_listeners.store(!all.is_empty(), Ordering::SeqCst);
+            has_room
         });
-        if !was_closed {
-            return None;
-        }
-        self.is_open.store(true, Ordering::SeqCst);
-        Some(Listener(self))
+        is_open.then(|| Listener { capture: self, id, published })
     }
 
     /// Takes over what `captured` has, and leaves in it what the next entries are to be followed
     /// for.
+    #[inline]
     pub(crate) fn publish(&self, captured: &mut Option<Captured>, pin: impl FnOnce() -> Pin) {
-        let former = captured.take();
-        if !self.is_open() {
-            return;
+        if self.has_listeners.load(Ordering::SeqCst) {
+            *captured = Some(self.pass_on(captured.take(), &pin()));
+        } else if captured.is_some() {
+            *captured = None;
         }
-        let mut pin = Some(pin());
-        self.open.lock(|open| {
-            let Some(open) = open else { return };
-            match former.filter(|former| Arc::ptr_eq(&former.slots, &open.slots)) {
-                Some(Captured { effects, is_broken, .. }) => {
-                    open.is_broken |= is_broken;
-                    effects.into_iter().for_each(|effect| open.changed.add(effect));
+    }
+
+    #[inline(never)]
+    fn pass_on(&self, former: Option<Captured>, pin: &Pin) -> Captured {
+        let mut replaced = Vec::new();
+        let next = self.listeners.lock(|all| {
+            for open in all.iter_mut().filter(|open| open.fault.is_none()) {
+                match former.as_ref().filter(|former| former.ids.contains(&open.id)) {
+                    Some(former) => open.add(former),
+                    // Another state machine has replaced the one that followed it.
+                    None if open.pin.is_some() => open.fault = Some("the node has got a snapshot"),
+                    None => {}
                 }
-                // Another state machine has taken the place of the one that followed it.
-                None => open.is_broken |= open.pin.is_some(),
+                replaced.push((open.pin.replace(pin.again()), Arc::clone(&open.published)));
             }
-            std::mem::swap(&mut open.pin, &mut pin);
-            *captured =
-                Some(Captured { slots: Arc::clone(&open.slots), effects: Vec::new(), is_broken: false });
+            let slots = if let [only] = &all[..] { only.slots().cloned() } else { None };
+            let ids = all.iter().map(|open| open.id).collect();
+            Captured { ids, slots, effects: Vec::new(), expired: Vec::new(), is_set_back: false }
         });
+        replaced.iter().for_each(|(_, published)| published.notify_one());
+        next
     }
 
     /// While the export does not catch up: the slots whose writers are to wait, and how long.
     pub fn throttle(&self) -> Option<(Arc<Slots>, Duration)> {
         let pause = Some(self.throttle_us.load(Ordering::Relaxed)).filter(|pause| *pause > 0)?;
-        Some((self.open.lock(|open| Some(Arc::clone(&open.as_ref()?.slots)))?, Duration::from_micros(pause)))
+        Some((self.moving_slots()?, Duration::from_micros(pause)))
+    }
+
+    fn moving_slots(&self) -> Option<Arc<Slots>> {
+        self.listeners.lock(|all| all.iter().find_map(|open| open.slots().cloned()))
+    }
+}
+
+impl Open {
+    fn slots(&self) -> Option<&Arc<Slots>> {
+        if let Scope::Move(slots) = &self.scope { Some(slots) } else { None }
+    }
+
+    fn add(&mut self, captured: &Captured) {
+        let changed = &mut self.changed;
+        match &mut self.scope {
+            Scope::Move(slots) => {
+                // Keys that have expired here would exist at the target.
+                if captured.is_set_back || captured.effects.iter().any(|effect| effect.key().is_none()) {
+                    self.fault = Some("the source has emptied a database, or set its clock back");
+                }
+                let is_moved =
+                    |(database, key): (u8, &Bytes)| !is_hidden(database, key) && slots.contains(slot(key));
+                let own = captured.effects.iter().filter(|effect| effect.key().is_some_and(is_moved));
+                own.for_each(|effect| changed.add(effect, MAX_EDIT_BYTES));
+            }
+            Scope::Replica { charge, most_bytes } => {
+                captured
+                    .effects
+                    .iter()
+                    .for_each(|effect| changed.add(effect, MAX_EDIT_BYTES.min(*most_bytes / 2)));
+                captured.expired.iter().for_each(|(database, key)| changed.note_key(*database, key));
+                let bytes = changed.edit_bytes + changed.key_bytes;
+                charge.set(bytes);
+                if bytes > *most_bytes {
+                    self.fault = Some("the changes that wait for it take an eighth of memory_budget");
+                }
+            }
+        }
     }
 }
 
@@ -124,17 +217,28 @@ impl Changed {
         keys
     }
 
-    fn add(&mut self, effect: Effect) {
-        let (database, key) = effect.key().expect("only effects with a key are noted");
-        let key = key.clone();
+    pub fn is_empty(&self) -> bool {
+        self.keys.is_empty() && self.databases.is_empty()
+    }
+
+    fn note_key(&mut self, database: u8, key: &Bytes) {
+        self.keys.entry((database, key.clone())).or_insert_with(|| {
+            self.key_bytes += KEY_BYTES + 2 * key.len();
+            false
+        });
+    }
+
+    fn add(&mut self, effect: &Effect, most_edit_bytes: usize) {
+        let Some((database, key)) = effect.key() else {
+            self.key_bytes += KEY_BYTES;
+            return self.databases.push(effect.clone());
+        };
+        self.note_key(database, key);
         let is_replaced = |database, key: &Bytes| self.keys.get(&(database, key.clone())) == Some(&true);
-        let was_replaced = is_replaced(database, &key);
-        let kept_bytes = match &effect {
-            Effect::Expire { .. } => {
-                self.keys.insert((database, key), was_replaced);
-                return;
-            }
-            _ if self.edit_bytes >= MAX_EDIT_BYTES => None,
+        let was_replaced = is_replaced(database, key);
+        let kept_bytes = match effect {
+            Effect::Expire { .. } => return,
+            _ if self.edit_bytes >= most_edit_bytes => None,
             Effect::Edit { edits: bytes, .. } | Effect::Patch { bytes, .. } if !was_replaced => {
                 Some(bytes.len())
             }
@@ -145,25 +249,38 @@ impl Changed {
         };
         if let Some(bytes) = kept_bytes {
             self.edit_bytes += key.len() + bytes + size_of::<Effect>();
-            self.effects.push(effect);
+            self.effects.push(effect.clone());
         } else if !was_replaced {
             self.effects.push(Effect::Remove { database, key: key.clone() });
         }
-        self.keys.insert((database, key), kept_bytes.is_none());
+        self.keys.insert((database, key.clone()), kept_bytes.is_none());
     }
 }
 
 impl Captured {
-    /// The time of the log was set back. Keys that have expired here would exist at the target.
+    /// The time of the log was set back.
     pub(crate) fn note_set_back(&mut self) {
-        self.is_broken = true;
+        self.is_set_back = true;
+    }
+
+    /// A key, or some of its fields, were removed because they had expired.
+    pub(crate) fn note_expiry(&mut self, database: u8, key: &[u8]) {
+        if self.slots.is_none() {
+            self.expired.push((database, Bytes::copy_from_slice(key)));
+        }
     }
 
     pub(crate) fn note(&mut self, effects: &[Effect]) {
         for effect in effects {
-            self.is_broken |= matches!(effect, Effect::Flush { .. } | Effect::Swap { .. });
+            if matches!(effect, Effect::Flush { .. } | Effect::Swap { .. }) {
+                self.effects.push(effect.clone());
+            }
             let Some((database, key)) = effect.key() else { continue };
-            if is_hidden(database, key) || !self.slots.contains(slot(key)) {
+            let is_wanted = match &self.slots {
+                Some(slots) => slots.contains(slot(key)),
+                None => !is_hidden(database, key) || reserved::name(LIBRARY, key).is_some(),
+            };
+            if !is_wanted {
                 continue;
             }
             // A slice would keep the whole frame of its entry in memory.
@@ -193,23 +310,36 @@ impl Listener<'_> {
     /// # Errors
     /// The changes are not known.
     pub fn take(&self) -> Result<Option<(Pin, Changed)>, &'static str> {
-        self.0.open.lock(|open| {
-            let open = open.as_mut().filter(|open| !open.is_broken);
-            let open =
-                open.ok_or("the source has emptied a database, set its clock back, or got a snapshot")?;
+        self.capture.listeners.lock(|all| {
+            let open = all.iter_mut().find(|open| open.id == self.id).expect("only its listener removes it");
+            open.fault.map_or(Ok(()), Err)?;
+            if let Scope::Replica { charge, .. } = &mut open.scope {
+                charge.set(0);
+            }
             Ok(open.pin.as_ref().map(|pin| (pin.again(), std::mem::take(&mut open.changed))))
         })
     }
 
+    /// Waits until there has been a publication since the last wait.
+    pub fn wait_until(&self, deadline: Instant) {
+        self.published.wait_until(deadline);
+    }
+
+    /// For the export.
     pub fn set_throttle(&self, pause: Duration) {
-        self.0.throttle_us.store(pause.as_micros() as u64, Ordering::Relaxed);
+        self.capture.throttle_us.store(pause.as_micros() as u64, Ordering::Relaxed);
     }
 }
 
 impl Drop for Listener<'_> {
     fn drop(&mut self) {
-        self.set_throttle(Duration::ZERO);
-        self.0.is_open.store(false, Ordering::SeqCst);
-        drop(self.0.open.lock(Option::take));
+        let own = self.capture.listeners.lock(|all| {
+            let own = all.extract_if(.., |open| open.id == self.id).next();
+            self.capture.has_listeners.store(!all.is_empty(), Ordering::SeqCst);
+            own
+        });
+        if own.is_some_and(|open| open.slots().is_some()) {
+            self.set_throttle(Duration::ZERO);
+        }
     }
 }

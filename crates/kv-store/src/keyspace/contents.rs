@@ -76,6 +76,8 @@ pub(crate) struct Contents {
     summary: PerThread<Arc<Summary>>,
     /// Set before a revision of a shard is published. Relaxed: the publication orders it.
     pub(crate) is_shard: AtomicBool,
+    /// The same for a revision that has a source. It is cleared after one without.
+    pub(crate) may_have_source: AtomicBool,
 }
 
 impl Contents {
@@ -101,6 +103,7 @@ impl Contents {
             pins: PerThread::default(),
             summary: PerThread::default(),
             is_shard: AtomicBool::new(false),
+            may_have_source: AtomicBool::new(false),
         }
     }
 

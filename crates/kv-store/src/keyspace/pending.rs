@@ -53,6 +53,8 @@ pub struct Pending {
     /// Bytes that all entries so far have allocated, and the part of the sets that are stored.
     allocated: usize,
     applied_bytes: usize,
+    /// Whether an entry since the last start may have written the record of a source.
+    pub(crate) has_changed_source: bool,
 }
 
 #[derive(Debug)]

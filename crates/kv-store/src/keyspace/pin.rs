@@ -58,6 +58,11 @@ impl Pin {
         self.contents.item(database, key, self.revision)
     }
 
+    /// The same with what has expired and is not removed yet.
+    pub(crate) fn stored(&self, database: u8, key: &[u8]) -> Option<Item> {
+        self.contents.database(database).get(key, self.revision).map(|(_, datum)| datum.item)
+    }
+
     /// The pinned revision.
     pub fn revision(&self) -> u64 {
         self.revision
@@ -157,7 +162,7 @@ impl Pin {
 
     /// The same from a hash on, which needs no order of all keys. The result is sorted.
     /// Also returns the hash to go on from; `None` at the end.
-    pub(super) fn data_from(
+    pub(crate) fn data_from(
         &self,
         database: u8,
         from: u64,

@@ -7,13 +7,15 @@ use std::sync::atomic::{Ordering, fence};
 
 use bytes::Bytes;
 use kv_protocol::command::{KeyPage, Read, ReadOutcome};
+use kv_protocol::slots;
+use kv_protocol::source::Source;
 
 use super::census::Keys;
 use super::contents::Contents;
 use super::horizon::Reach;
 use super::item::Datum;
 use super::pin::Pin;
-use super::reserved::{self, RESERVED, RESERVED_DATABASE, USERS};
+use super::reserved::{self, RESERVED, RESERVED_DATABASE, SOURCE, USERS};
 use super::summary::Summary;
 use crate::per_thread;
 use crate::value::Value;
@@ -67,6 +69,18 @@ impl View {
     /// The users that clients have made, in a binary form.
     pub fn users(&self) -> Option<Bytes> {
         self.get_from(RESERVED_DATABASE, &Bytes::from_static(USERS))
+    }
+
+    /// Whether the store follows a source. The time of the log stands still then.
+    pub fn has_source(&self) -> bool {
+        self.contents.may_have_source.load(Ordering::Relaxed)
+            && self.value(RESERVED_DATABASE, &Bytes::from_static(SOURCE)).is_some()
+    }
+
+    pub fn source(&self) -> Option<Source> {
+        let record =
+            self.has_source().then(|| self.get_from(RESERVED_DATABASE, &Bytes::from_static(SOURCE)))??;
+        slots::decode(&record).ok()
     }
 
     /// The value that `CONFIG SET` has given a setting.
@@ -183,7 +197,7 @@ impl View {
     /// Whether a key that `read` asks for ends at `now` and is still there: [`Summary::time`] is
     /// before its deadline.
     pub fn has_expiring(&self, read: &Read, now: u64) -> bool {
-        if self.contents.next_deadline.load(Ordering::Relaxed) > now {
+        if self.contents.next_deadline.load(Ordering::Relaxed) > now || self.has_source() {
             return false;
         }
         // The writer may have removed it already, unseen by readers.

@@ -16,6 +16,7 @@ mod lookup;
 mod memory;
 mod meter;
 mod slots;
+mod source;
 mod stamp;
 mod values;
 mod watch;
@@ -56,7 +57,7 @@ pub struct WriteBatch<'a> {
     index: u64,
     /// Keys whose deadline this has reached do not exist.
     time: u64,
-    /// The clock of the leader. For a read it may be ahead of `time`.
+    /// The clock of the leader. It may be ahead of `time`.
     now: u64,
     /// The time of the log before this entry.
     logged_time: u64,
@@ -81,7 +82,9 @@ pub struct WriteBatch<'a> {
     has_looked_up: Cell<bool>,
     /// Set in a shard, but not in the state machine: it applies what the leader has decided.
     ownership: Option<Arc<Ownership>>,
-    has_changed_ownership: bool,
+    following: source::Following,
+    /// Whether this entry may have changed `ownership` or `following`.
+    has_changed_records: bool,
     permit: Option<Arc<Permit>>,
     /// See [`WriteBatch::last_slot`].
     last_slot: Cell<Option<u16>>,
@@ -183,7 +186,8 @@ impl<'a> WriteBatch<'a> {
             needs_time: Cell::new(false),
             has_looked_up: Cell::new(false),
             ownership: None,
-            has_changed_ownership: false,
+            following: source::Following::No,
+            has_changed_records: false,
             permit: None,
             last_slot: Cell::new(None),
             stamping: stamp::Stamping::default(),
@@ -224,6 +228,7 @@ impl<'a> WriteBatch<'a> {
         if pin.contents.is_shard.load(Ordering::Relaxed) {
             write_batch.load_ownership();
         }
+        write_batch.load_source();
         write_batch
     }
 
@@ -255,6 +260,10 @@ impl<'a> WriteBatch<'a> {
             ..self
         };
         write_batch.load_ownership();
+        write_batch.load_source();
+        if write_batch.has_source() {
+            write_batch.time = logged_time;
+        }
         write_batch
     }
 
@@ -367,8 +376,9 @@ impl<'a> WriteBatch<'a> {
             writer.adds_data = false;
             writer.is_claimed = false;
         }
-        if self.has_changed_ownership {
+        if self.has_changed_records {
             self.load_ownership();
+            self.load_source();
         }
     }
 
@@ -440,7 +450,7 @@ impl<'a> WriteBatch<'a> {
     /// key that has expired by it and not by the time of the log, or watches a key while the log
     /// has no time at all.
     pub fn needs_time(&self) -> bool {
-        self.needs_time.get()
+        self.needs_time.get() && !self.has_source()
     }
 
     /// Makes the log get the leader's time, and remove some expired keys.
@@ -449,12 +459,13 @@ impl<'a> WriteBatch<'a> {
         self.claim_revision();
     }
 
-    /// The time of the log, in milliseconds since 1970. Relative deadlines begin here.
+    /// The time of the log, in milliseconds since 1970.
     pub fn time(&self) -> u64 {
         self.time
     }
 
-    /// The present time, for reads of a TTL.
+    /// The present time. Relative deadlines begin here. For a write it is the time of the log,
+    /// unless that stands still for a [source](kv_protocol::source).
     pub fn now(&self) -> u64 {
         self.now
     }

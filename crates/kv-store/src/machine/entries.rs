@@ -69,7 +69,7 @@ impl KvMachine {
     /// It cannot be read, and has changed nothing.
     #[inline(always)]
     pub(super) fn take_entry(&mut self, id: EntryId, command: &Bytes) -> Result<Outcome, DecodeError> {
-        if self.shard.captured.is_some() {
+        if self.captured.is_some() {
             self.capture(command)?;
         }
         let is_adopted = self.adopt(id, command);
@@ -82,10 +82,10 @@ impl KvMachine {
         Ok(Outcome::Done { revision: id.index })
     }
 
-    /// Notes the effects of an entry for a move of slots.
+    /// Notes the effects of an entry for a move of slots, and for Redis replicas.
     #[inline(never)]
     fn capture(&mut self, command: &Bytes) -> Result<(), DecodeError> {
-        if let Some(captured) = &mut self.shard.captured
+        if let Some(captured) = &mut self.captured
             && let Some((_, effects)) = effect::read_entry(command)?
         {
             captured.note(&effects.into_owned()?);

@@ -74,6 +74,7 @@ impl KvMachine {
     pub(super) fn note_expiry(&mut self, database: u8, key: &[u8], item: &Item) -> Option<Item> {
         let rest = item.clone().at(self.time);
         if self.wants_expiry() && !is_hidden(database, key) {
+            self.captured.iter_mut().for_each(|captured| captured.note_expiry(database, key));
             self.report_expiry(database, key, item, rest.is_none());
         }
         rest

@@ -45,6 +45,7 @@ use raft_core::replica::{FrozenState, StateMachine};
 use crate::budget::{Charge, Part};
 use crate::clock::Clock;
 use crate::keyspace::apply_events::ApplyEvent;
+use crate::keyspace::capture::Captured;
 use crate::keyspace::changes::Fresh;
 use crate::keyspace::contents::Contents;
 use crate::keyspace::database::Database;
@@ -105,6 +106,8 @@ pub struct KvMachine {
     /// An entry with effects was applied, so all members read the newest snapshots.
     has_effects: bool,
     unstored: Unstored,
+    /// Set while this node exports slots, or has a Redis replica.
+    captured: Option<Captured>,
     shard: Shard,
 }
 
@@ -167,6 +170,7 @@ impl KvMachine {
 
             has_effects: false,
             unstored: Unstored::default(),
+            captured: None,
             shard: Shard::default(),
         }
     }
@@ -182,6 +186,7 @@ impl KvMachine {
     /// Makes this state the one that its store shows, in place of another.
     fn take_over(&mut self) {
         self.load_routes();
+        self.note_source();
         self.complete_census();
         let store = &self.store;
         self.replaced = store.budget.charge(Part::Replaced);

@@ -11,6 +11,7 @@ use super::garbage::Version;
 use super::{KvMachine, Totals};
 use crate::keyspace::Summary;
 use crate::keyspace::horizon::Horizon;
+use crate::keyspace::reserved::{RESERVED_DATABASE, SOURCE};
 
 impl KvMachine {
     /// Shows readers everything applied so far; `index` is the last applied entry, whatever
@@ -34,6 +35,10 @@ impl KvMachine {
             self.has_changed_users = false;
             self.store.apply_events.user_changes.fetch_add(1, Ordering::SeqCst);
         }
+        if self.contents.may_have_source.load(Ordering::Relaxed) {
+            self.note_source();
+        }
+        self.store.capture.publish(&mut self.captured, || self.store.view().pin_long());
         self.publish_shard();
         self.store.changes().publish(self.index, &mut self.fresh, summary.live_bytes);
         self.store.apply_events.publish(self.index, &mut self.apply_events);
@@ -48,6 +53,12 @@ impl KvMachine {
         self.contents.note_sweep(self.sweeps.first());
         self.garbage.collect(&self.contents, &horizon, records);
         self.replaced.set(self.replaced_bytes() as usize);
+    }
+
+    /// Shows readers whether they must look for the record of a source.
+    pub(super) fn note_source(&self) {
+        let exists = self.contents.database(RESERVED_DATABASE).get(SOURCE, u64::MAX).is_some();
+        self.contents.may_have_source.store(exists, Ordering::Relaxed);
     }
 
     /// Removes values that were replaced since the last publication and that no reader needs.

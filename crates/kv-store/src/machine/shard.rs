@@ -13,7 +13,7 @@ use super::handover::Handover;
 use crate::keyspace::WriteBatch;
 use crate::keyspace::apply_events::ApplyEvent;
 use crate::keyspace::capture::Captured;
-use crate::keyspace::reserved::{MAP, OWNERSHIP, RESERVED_DATABASE, is_shared};
+use crate::keyspace::reserved::{MAP, OWNERSHIP, RESERVED_DATABASE, SOURCE, is_shared};
 
 #[derive(Debug, Default)]
 pub(super) struct Shard {
@@ -23,8 +23,6 @@ pub(super) struct Shard {
     pub(super) has_changed: bool,
     /// Readers do not have `routes` yet.
     is_unpublished: bool,
-    /// Set while this node exports slots.
-    pub(super) captured: Option<Captured>,
     /// `None` in a cluster without shards.
     pub(super) counter: Option<Box<Counter>>,
     pub(super) handover: Handover,
@@ -78,7 +76,7 @@ impl KvMachine {
     /// Makes a move fail during which the time of the log goes back: keys have expired in only one
     /// of its shards.
     pub(super) fn note_set_back(&mut self) {
-        self.shard.captured.iter_mut().for_each(Captured::note_set_back);
+        self.captured.iter_mut().for_each(Captured::note_set_back);
         if let Some(open) = self.shard.routes.as_ref().and_then(|it| it.own.moving(Phase::Importing)) {
             self.contents.arrivals.set_back_in.lock(|last| *last = Some(open.number));
         }
@@ -87,6 +85,7 @@ impl KvMachine {
     /// Notes that the present entry changes a reserved key.
     pub(super) fn note_reserved(&mut self, key: &[u8]) {
         self.shard.has_changed |= key == OWNERSHIP || key == MAP;
+        self.contents.may_have_source.fetch_or(key == SOURCE, Ordering::Relaxed);
         self.store.apply_events.shared_changes.fetch_add(u64::from(is_shared(key)), Ordering::SeqCst);
     }
 
@@ -111,7 +110,7 @@ impl KvMachine {
 
     /// Whether a client may want to know that a key has expired.
     pub(super) fn wants_expiry(&self) -> bool {
-        self.store.apply_events.is_wanted() || self.shard.routes.is_some()
+        self.store.apply_events.is_wanted() || self.shard.routes.is_some() || self.captured.is_some()
     }
 
     /// Follows a publication.
@@ -122,7 +121,6 @@ impl KvMachine {
             store.set_routes(&self.shard.routes);
         }
         if self.shard.routes.is_some() {
-            store.capture.publish(&mut self.shard.captured, || store.view().pin_long());
             if let Some(clock) = store.clock {
                 store.apply_events.relay.expire_interest(clock.now());
             }

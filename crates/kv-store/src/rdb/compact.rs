@@ -24,9 +24,19 @@ fn decimal(number: impl Into<i64>) -> Vec<u8> {
     number.into().to_string().into_bytes()
 }
 
+/// The bytes of the elements whose length Redis before 8.8 and Valkey before 9.1 repeat in one byte
+/// more than later ones. That byte is 0, and comes first. No server reads the form of the others.
+const DISPUTED_BYTES: [usize; 3] = [16_383, 2_097_151, 268_435_455];
+
+/// Whether a text becomes such an element.
+pub(super) fn is_disputed(text: &[u8]) -> bool {
+    DISPUTED_BYTES.contains(&(text.len() + 5))
+}
+
 /// Bytes in which a listpack repeats the length of an element, for walks from the end.
-fn back_bytes(length: usize) -> usize {
-    1 + [128, 16_383, 2_097_151, 268_435_455].into_iter().filter(|limit| length >= *limit).count()
+fn back_bytes(length: usize, is_padded: bool) -> usize {
+    let bytes = length.max(1).ilog2() as usize / 7 + 1;
+    bytes + usize::from(is_padded && DISPUTED_BYTES.contains(&length))
 }
 
 pub(super) fn listpack(bytes: &[u8]) -> Elements {
@@ -46,7 +56,7 @@ pub(super) fn listpack(bytes: &[u8]) -> Elements {
             0xf0 => signed(&mut rest, 4).and_then(|length| text(&mut rest, length as u32 as usize))?,
             first => decimal(signed(&mut rest, *[2, 3, 4, 8].get(usize::from(first - 0xf1))?)?),
         });
-        rest = rest.get(back_bytes(before - rest.len())..)?;
+        rest = rest.get(back_bytes(before - rest.len(), rest.first() == Some(&0))..)?;
     }
 }
 
@@ -103,13 +113,18 @@ pub(super) fn intset(mut rest: &[u8]) -> Elements {
 }
 
 /// Writes a listpack.
-#[derive(Default)]
 pub(super) struct Listpack {
+    /// See [`DISPUTED_BYTES`].
+    is_padded: bool,
     body: Vec<u8>,
     count: usize,
 }
 
 impl Listpack {
+    pub(super) fn new(is_padded: bool) -> Listpack {
+        Listpack { is_padded, body: Vec::new(), count: 0 }
+    }
+
     pub(super) fn text(&mut self, text: &[u8]) {
         match text.len() {
             length @ ..64 => self.push(&[0x80 | length as u8], text),
@@ -128,7 +143,7 @@ impl Listpack {
 
     fn push(&mut self, head: &[u8], rest: &[u8]) {
         let length = head.len() + rest.len();
-        let back = (0..back_bytes(length)).rev().enumerate();
+        let back = (0..back_bytes(length, self.is_padded)).rev().enumerate();
         self.body.extend(head.iter().chain(rest));
         self.body.extend(
             back.map(|(index, digit)| (length >> (7 * digit) & 127) as u8 | if index > 0 { 128 } else { 0 }),

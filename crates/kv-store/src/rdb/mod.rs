@@ -16,7 +16,7 @@
 //! ```
 //!
 //! The reader takes every version, and refuses a record that it does not know: a new version adds
-//! records and changes none. Redis and Valkey give the types from 22 on and the record 243
+//! records. Redis and Valkey give the types from 22 on and the record 243
 //! different meanings, so the first word of the file decides. Arrays and the values of modules
 //! are skipped and named.
 
@@ -36,6 +36,8 @@ mod compact;
 
 mod streams;
 
+mod target;
+
 mod write;
 
 pub mod functions;
@@ -49,8 +51,10 @@ use checksum::checksum;
 use lzf::expand;
 pub use read::Part;
 pub use source::{RdbError, Reader};
+pub use streams::is_disputed;
+pub use target::Target;
 pub use values::Found;
-pub use write::Writer;
+pub use write::{Report, Writer};
 
 /// The bytes that begin a record.
 mod mark {

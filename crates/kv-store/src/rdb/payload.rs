@@ -6,7 +6,7 @@
 
 use super::source::{Dialect, Pass};
 use super::write::{encoding, put_value};
-use super::{Reader, checksum, values};
+use super::{Reader, Target, checksum, values};
 use crate::value::Value;
 
 /// Valkey's own versions begin here.
@@ -35,9 +35,9 @@ pub(super) fn open(payload: &[u8]) -> Result<(&[u8], u16), &'static str> {
 /// Returns the payload of a value, with the oldest version that has its encoding. `pass` is called
 /// for each element.
 pub fn write(value: &Value, pass: &dyn Fn()) -> Vec<u8> {
-    let (encoding, version) = encoding(value);
+    let (encoding, version) = encoding(value, Target::default());
     let mut out = vec![encoding];
-    put_value(&mut out, value, pass);
+    put_value(&mut out, value, Target::default(), pass);
     seal(out, version)
 }
 

@@ -3,7 +3,7 @@
 use std::io::{BufRead, Read};
 
 use super::mark;
-use super::source::{Dialect, RdbError, Reader, Result};
+use super::source::{Dialect, RdbError, Reader, Result, number};
 use super::values::{self, Found};
 use crate::value::Value;
 
@@ -79,6 +79,7 @@ impl<R: BufRead> Reader<R> {
                 mark::LIBRARY => return self.string().map(|code| Some(Part::Library(code))),
                 mark::REMARK => match (&self.string()?[..], &self.string()?[..]) {
                     (b"aof-base", b"1") => return Ok(Some(Part::AofBase)),
+                    (b"repl-stream-db", database) => self.stream_database = number(database).unwrap_or(0),
                     // Valkey names its slots in remarks.
                     (b"slot-info", _) => return Ok(Some(Part::Slot)),
                     _ => {}

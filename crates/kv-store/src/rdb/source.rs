@@ -61,6 +61,8 @@ pub struct Reader<R> {
     pub(super) longest_bytes: u64,
     pub(super) database: u64,
     pub(super) deadline: Option<u64>,
+    /// The database that a master has selected in the stream which follows the file.
+    pub stream_database: u64,
 }
 
 pub(super) type Result<T, E = RdbError> = std::result::Result<T, E>;
@@ -82,6 +84,7 @@ impl<R: BufRead> Reader<R> {
             longest_bytes,
             database: 0,
             deadline: None,
+            stream_database: 0,
         }
     }
 

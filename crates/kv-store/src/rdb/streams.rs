@@ -6,19 +6,17 @@
 //! ```
 //!
 //! Each encoding adds to the one before: 19 counters, 21 the time when a consumer was active, 26
-//! idempotent producers, 27 entries that a group has released. The last two parts are not kept.
+//! idempotent producers, 27 entries that a group has released. Producers are not kept.
 
 use std::collections::BTreeMap;
 use std::io::BufRead;
 
-use super::compact::{Listpack, listpack};
+use super::Target;
+use super::compact::{self, Listpack, listpack};
 use super::sink::{put_length, put_string};
 use super::source::{Pass, Reader, Result, number};
 use crate::value::stream::{Consumer, Facts, Group, Id, Pending, Stream, StreamEditor};
-use crate::value::{Collection, Editor, Kind};
-
-/// The encoding that is written. Redis 7.0 and later, and Valkey, read it.
-pub(super) const ENCODING: u8 = 19;
+use crate::value::{Collection, Editor, Kind, Value};
 
 /// Flags of an entry. With the second it has the fields of its node.
 const DELETED: i64 = 1;
@@ -141,7 +139,15 @@ fn group<R: BufRead>(
     if encoding >= 27 { source.each(|it| raw_id(it).map(drop)) } else { Ok(()) }
 }
 
-pub(super) fn write(out: &mut Vec<u8>, stream: Stream<'_>, pass: &dyn Fn()) {
+/// Whether a value is a stream that no one file brings to all servers, because they differ in how
+/// they pack one of its fields or values.
+pub fn is_disputed(value: &Value) -> bool {
+    let Value::Collection(own) = value else { return false };
+    let texts = || Stream(own).entries(Id::ZERO, Id::MAX, false).flat_map(|(_, pairs)| pairs);
+    own.kind() == Kind::Stream && texts().flat_map(<[&[u8]; 2]>::from).any(compact::is_disputed)
+}
+
+pub(super) fn write(out: &mut Vec<u8>, stream: Stream<'_>, target: Target, pass: &dyn Fn()) {
     let mut entries = stream.entries(Id::ZERO, Id::MAX, false).peekable();
     let mut nodes = Vec::new();
     let mut count = 0;
@@ -152,7 +158,7 @@ pub(super) fn write(out: &mut Vec<u8>, stream: Stream<'_>, pass: &dyn Fn()) {
             bytes += pairs.0.len();
             own.push((id, pairs));
         }
-        let mut node = Listpack::default();
+        let mut node = Listpack::new(target.pads_listpacks());
         [own.len() as u64, 0, own[0].1.clone().count() as u64]
             .into_iter()
             .for_each(|number| node.integer(number));
@@ -178,25 +184,34 @@ pub(super) fn write(out: &mut Vec<u8>, stream: Stream<'_>, pass: &dyn Fn()) {
     put_length(out, count);
     out.append(&mut nodes);
     put_length(out, stream.len() as u64);
-    [facts.last, stream.first(), facts.last_deleted].into_iter().for_each(|id| put_id(out, id));
-    put_length(out, facts.added);
+    put_id(out, facts.last);
+    if target.has_functions() {
+        [stream.first(), facts.last_deleted].into_iter().for_each(|id| put_id(out, id));
+        put_length(out, facts.added);
+    }
     put_length(out, stream.groups().count() as u64);
     for (name, group) in stream.groups() {
         put_string(out, name);
         put_id(out, group.last_delivered);
-        put_length(out, group.read.unwrap_or(u64::MAX));
-        // Redis refuses a pending entry without a consumer.
+        if target.has_functions() {
+            put_length(out, group.read.unwrap_or(u64::MAX));
+        }
+        // Redis refuses a pending entry without a consumer, so those that are released get one.
         let own = |consumer| stream.pending_ranks(name, Some(consumer), Id::ZERO, Id::MAX);
-        put_length(out, stream.consumers(name).map(|(consumer, _)| own(consumer).len() as u64).sum());
-        for id in stream.consumers(name).flat_map(|(consumer, _)| stream.ids(own(consumer))) {
+        let mut consumers: Vec<_> = stream.consumers(name).collect();
+        if stream.consumer(name, b"").is_none() && !own(b"").is_empty() {
+            consumers.push((b"", Consumer { seen: 0, active: 0 }));
+        }
+        put_length(out, consumers.iter().map(|(consumer, _)| own(consumer).len() as u64).sum());
+        for id in consumers.iter().flat_map(|(consumer, _)| stream.ids(own(consumer))) {
             let (delivered, deliveries) =
                 stream.pending(name, id).map_or((0, 1), |it| (it.delivered, it.deliveries));
             out.extend(id.0.to_be_bytes().into_iter().chain(delivered.to_le_bytes()));
             put_length(out, deliveries);
             pass();
         }
-        put_length(out, stream.consumers(name).count() as u64);
-        for (consumer, times) in stream.consumers(name) {
+        put_length(out, consumers.len() as u64);
+        for (consumer, times) in consumers {
             put_string(out, consumer);
             out.extend(times.seen.to_le_bytes());
             put_length(out, own(consumer).len() as u64);

@@ -234,12 +234,12 @@ fn files_that_are_no_rdb_are_named() {
 
 #[test]
 fn a_written_file_is_read_again() {
-    let mut writer = Writer::new(Vec::new()).unwrap();
+    let mut writer = Writer::new(Vec::new(), Target::default()).unwrap();
     let long = vec![7; 70_000];
     writer.library(b"code").unwrap();
     writer.key(0, b"short", &string(b"\0\xff").unwrap(), None).unwrap();
     writer.key(15, b"long", &string(&long).unwrap(), Some(1)).unwrap();
-    let file = writer.finish().unwrap();
+    let (file, _) = writer.finish().unwrap();
     let expected = vec![
         Part::Library(b"code".to_vec()),
         key(0, b"short", string(b"\0\xff"), None),

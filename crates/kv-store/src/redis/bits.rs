@@ -19,9 +19,9 @@ pub(super) fn rows() -> Vec<Spec> {
         read("bitcount key [start end [BYTE|BIT]]", bitcount).key(1, RO | ACCESS).doc("Counts the bits that are set."),
         read("bitpos key bit [start [end [BYTE|BIT]]]", bitpos).key(1, RO | ACCESS)
             .doc("Returns the place of the first bit that is set, or is not."),
-        write("bitop (AND|OR|XOR|NOT) destkey key...", bitop).key(2, OW | UPDATE).keys(3, -1, 1, RO | ACCESS).flags(DENYOOM)
+        write("bitop (AND|OR|XOR|NOT|DIFF|DIFF1|ANDOR|ONE) destkey key...", bitop).key(2, OW | UPDATE).keys(3, -1, 1, RO | ACCESS).flags(DENYOOM)
             .doc("Combines strings bit by bit.")
-            .differs("Refused if the longest source times the number of sources exceeds 2 GiB."),
+            .differs("The last four as in Redis 8.2. Refused if the longest source times the number of sources exceeds 2 GiB."),
     ])
 }
 
@@ -141,20 +141,24 @@ fn bitpos(batch: &WriteBatch<'_>, words: Words<'_>) -> Result {
 }
 
 fn bitop(batch: &mut WriteBatch<'_>, words: Words<'_>) -> Result {
-    let combine: fn(&mut [u8], &[u8]) = match words.get(1).to_ascii_lowercase().as_slice() {
-        b"and" => |result, source| {
-            result.iter_mut().zip(source).for_each(|(byte, other)| *byte &= other);
-            result[source.len()..].fill(0);
-        },
-        b"or" => |result, source| result.iter_mut().zip(source).for_each(|(byte, other)| *byte |= other),
-        b"xor" => |result, source| result.iter_mut().zip(source).for_each(|(byte, other)| *byte ^= other),
+    // Of a byte of the first source, the bits that any other has, and those that several have.
+    let combine: fn(u8, u8, u8) -> u8 = match words.get(1).to_ascii_lowercase().as_slice() {
+        b"and" | b"or" | b"xor" => |first, _, _| first,
         b"not" if words.len() != 4 => {
             return Err("ERR BITOP NOT must be called with a single source key.".into());
         }
-        b"not" => |result, _| result.iter_mut().for_each(|byte| *byte = !*byte),
+        b"not" => |first, _, _| !first,
+        b"diff" | b"diff1" | b"andor" | b"one" if batch.is_old() => return Err(SYNTAX),
+        b"diff" | b"diff1" | b"andor" if words.len() == 4 => {
+            let name = words.text(1).to_ascii_uppercase();
+            return Err(format!("ERR BITOP {name} must be called with at least two source keys.").into());
+        }
+        b"diff" => |first, any, _| first & !any,
+        b"diff1" => |first, any, _| !first & any,
+        b"andor" => |first, any, _| first & any,
+        b"one" => |first, any, several| (first ^ any) & !several,
         _ => return Err(SYNTAX),
     };
-    let is_not = words.is(1, "not");
     let sources = look_up_all(batch, words.tail(3), |key| long_string(batch, key), |(_, length)| *length)?;
     let length = sources.iter().map(|(_, length)| *length).max().unwrap_or(0);
     if length == 0 {
@@ -172,13 +176,39 @@ fn bitop(batch: &mut WriteBatch<'_>, words: Words<'_>) -> Result {
     let mut sources = sources.into_iter().map(|(value, _)| value.into_string().unwrap_or_default());
     result.extend_from_slice(&sources.next().unwrap_or_default());
     result.resize(length, 0);
-    if is_not {
-        combine(&mut result, &[]);
-    }
+    let mut others = Others::default();
     for source in sources.take_while(|_| batch.affords(0)) {
         batch.count_work(length);
-        combine(&mut result, &source);
+        let bytes = result.iter_mut().zip(&source[..]);
+        if words.is(1, "and") {
+            bytes.for_each(|(byte, other)| *byte &= other);
+            result[source.len()..].fill(0);
+        } else if words.is(1, "or") {
+            bytes.for_each(|(byte, other)| *byte |= other);
+        } else if words.is(1, "xor") {
+            bytes.for_each(|(byte, other)| *byte ^= other);
+        } else {
+            others.add(&source);
+        }
+    }
+    if !["and", "or", "xor"].iter().any(|name| words.is(1, name)) {
+        let others = others.0.into_iter().chain(std::iter::repeat((0, 0)));
+        result.iter_mut().zip(others).for_each(|(byte, (any, several))| *byte = combine(*byte, any, several));
     }
     put_as(batch, "set", words.get(2), &result, 0)?;
     Ok(count(length))
+}
+
+/// For each byte, the bits that any of some strings has, and those that several have.
+#[derive(Default)]
+struct Others(Vec<(u8, u8)>);
+
+impl Others {
+    fn add(&mut self, source: &[u8]) {
+        self.0.resize(self.0.len().max(source.len()), (0, 0));
+        for ((any, several), byte) in self.0.iter_mut().zip(source) {
+            *several |= *any & byte;
+            *any |= byte;
+        }
+    }
 }

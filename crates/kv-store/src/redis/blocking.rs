@@ -108,6 +108,14 @@ pub fn timeout_of(spec: &Spec, words: &[&[u8]]) -> Option<Duration> {
     Some(if time > MAX_TIMEOUT { Duration::ZERO } else { time })
 }
 
+/// Returns after how long a blocked client must ask again though no key has changed: pending
+/// entries become idle enough for `XREADGROUP` with `CLAIM`.
+pub fn period_of(spec: &Spec, words: &[&[u8]]) -> Option<Duration> {
+    const PERIODS_MS: [u64; 2] = [50, 1000];
+    let request = spec.is_in("stream").then(|| streams::Request::parse(Words(words)).ok())??;
+    Some(Duration::from_millis((request.least_idle? / 4).clamp(PERIODS_MS[0], PERIODS_MS[1])))
+}
+
 /// Returns the row of a blocking command with the right number of words.
 pub(super) fn find(words: &[&[u8]]) -> Option<&'static Spec> {
     super::find(&words).filter(|spec| spec.has(BLOCKING) && spec.check(&words).is_ok())

@@ -35,6 +35,7 @@ const FAMILIES: &[fn() -> Vec<Spec>] = &[
     super::scripts::rows,
     super::functions::rows,
     super::shards::rows,
+    super::follow::rows,
     super::missing::rows,
 ];
 

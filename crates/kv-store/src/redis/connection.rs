@@ -30,19 +30,19 @@ pub(super) fn rows() -> Vec<Spec> {
         client("client|setname name", Client::SetName).doc("Names the connection."),
         client("client|setinfo (LIB-NAME name|LIB-VER version)", Client::SetInfo)
             .doc("Notes the library of the client.").differs("As in Redis 7.2."),
-        client("client|list [TYPE type|ID id...]", Client::List).flags(ADMIN).doc("Describes the connections of this node."),
-        client("client|kill (address|(filter value)...)", Client::Kill).flags(ADMIN).doc("Closes connections of this node."),
+        client("client|list [TYPE type|ID id...]", Client::List).flags(ADMIN).doc("Describes the connections of all nodes."),
+        client("client|kill (address|(filter value)...)", Client::Kill).flags(ADMIN).doc("Closes connections at all nodes."),
         client("client|read-mode (DEFAULT|QUORUM|LEASE)", Client::ReadMode).doc("Chooses how reads confirm the leader.")
             .differs("Not in Redis: see [Lease reads](reads.md#lease-reads)."),
         client("client|reply (ON|OFF|SKIP)", Client::Reply).not_in_multi("ERR CLIENT REPLY is not allowed in transactions")
             .doc("Turns replies on or off.").differs("Refused in transactions."),
         client("client|tracking (ON|OFF) [REDIRECT client-id] [PREFIX prefix...] [BCAST] [OPTIN] [OPTOUT] [NOLOOP]", Client::Tracking)
             .doc("Turns invalidations for client-side caching on or off. Writes at any node cause them.")
-            .differs("`REDIRECT` needs a connection to the same node. Of a script, the keys that it declares are tracked."),
+            .differs("Of a script, the keys that it declares are tracked."),
         client("client|caching (YES|NO)", Client::Caching).doc("Says whether the keys of the next command are tracked."),
         client("client|getredir", Client::GetRedir).doc("Returns the connection that gets the invalidations."),
         client("client|trackinginfo", Client::TrackingInfo).doc("Describes the tracking of the connection."),
-        client("client|unblock id [TIMEOUT|ERROR]", Client::Unblock).flags(ADMIN).doc("Unblocks a blocked client of this node."),
+        client("client|unblock id [TIMEOUT|ERROR]", Client::Unblock).flags(ADMIN).doc("Unblocks a blocked client of any node."),
         client("client|pause timeout [WRITE|ALL]", Client::Pause).flags(ADMIN).doc("Pauses the commands of this node's clients.")
             .differs("Other nodes keep serving, and keys expire."),
         client("client|unpause", Client::Unpause).flags(ADMIN).doc("Ends CLIENT PAUSE."),

@@ -115,7 +115,7 @@ fn expire(batch: &mut WriteBatch<'_>, words: Words<'_>, unit: i64, is_absolute: 
         return Err("ERR GT and LT options at the same time are not compatible".into());
     }
     let number = words.integer(2)?;
-    let base = if is_absolute { 0 } else { batch.time() as i64 };
+    let base = if is_absolute { 0 } else { batch.now() as i64 };
     let when = number.checked_mul(unit).and_then(|when| when.checked_add(base));
     let when = when.ok_or_else(|| {
         let name = String::from_utf8_lossy(words.get(0)).to_ascii_lowercase();

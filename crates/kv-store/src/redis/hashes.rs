@@ -1,11 +1,11 @@
 //! Commands on hashes, and the expiry of their fields.
 
 use kv_protocol::command::CommandError;
-use kv_protocol::command::since::TYPES_SINCE;
+use kv_protocol::command::since::{REDIS_8_SINCE, TYPES_SINCE};
 
 use super::collections::{self, at_least, change, find, open, pairs, replies, within};
 use super::spec::*;
-use super::{Reply, Result, Words, WriteBatch, count, flag, number, parse_integer, wrong_arguments};
+use super::{Options, Reply, Result, Words, WriteBatch, count, flag, number, parse_integer, wrong_arguments};
 use crate::value::record::{split_deadline, with_deadline};
 use crate::value::{Collection, Kind};
 
@@ -59,6 +59,12 @@ pub(super) fn rows() -> Vec<Spec> {
             .flags(FAST).doc("Returns the expiry of fields, as a Unix time in seconds."),
         gets("hpexpiretime key FIELDS numfields field...", |batch, words| ttl(batch, words, 1, 0))
             .flags(FAST).doc("Returns the expiry of fields, as a Unix time in milliseconds."),
+        sets("hsetex key [NX|XX] [FNX|FXX] [EX seconds|PX milliseconds|EXAT unix-time-seconds|PXAT unix-time-milliseconds|KEEPTTL] FIELDS numfields (field value)...", setex)
+            .since(REDIS_8_SINCE).doc("Sets fields and their TTL, with optional conditions.").differs("As in Redis 8. `NX` and `XX` as in Valkey 9."),
+        write("hgetex key [EX seconds|PX milliseconds|EXAT unix-time-seconds|PXAT unix-time-milliseconds|PERSIST] FIELDS numfields field...", getex)
+            .key(1, RW | ACCESS | UPDATE).flags(FAST).since(REDIS_8_SINCE).doc("Returns the values of fields and sets their expiry.").differs("As in Redis 8."),
+        write("hgetdel key FIELDS numfields field...", getdel).key(1, RW | ACCESS | DELETE).flags(FAST).since(REDIS_8_SINCE)
+            .doc("Removes fields and returns their values.").differs("As in Redis 8."),
     ])
 }
 
@@ -170,17 +176,28 @@ fn named<'a>(words: Words<'a>, index: usize) -> Result<&'a [&'a [u8]]> {
     Some(words.tail(index + 2)).filter(|fields| fields.len() == count).ok_or(differs.into())
 }
 
+/// Reads the deadline of fields at `index`, in units of `unit` milliseconds.
+fn deadline(
+    batch: &WriteBatch<'_>,
+    words: Words<'_>,
+    index: usize,
+    unit: u64,
+    is_absolute: bool,
+) -> Result<u64> {
+    let time = u64::try_from(words.integer(index)?).map_err(|_| "ERR invalid expire time, must be >= 0")?;
+    let when = time.saturating_mul(unit).saturating_add(if is_absolute { 0 } else { batch.now() });
+    if when > MAX_DEADLINE {
+        let name = words.text(0).to_ascii_lowercase();
+        return Err(format!("ERR invalid expire time in '{name}' command").into());
+    }
+    Ok(when)
+}
+
 /// For each field: -2 if there is none, 0 if the condition fails, 1 if it is set, 2 if it is
 /// removed.
 fn expire(batch: &mut WriteBatch<'_>, words: Words<'_>, unit: u64, is_absolute: bool) -> Result {
     let mut hash = open(batch, words.get(1), Kind::Hash)?;
-    let time = u64::try_from(words.integer(2)?).map_err(|_| "ERR invalid expire time, must be >= 0")?;
-    let when = time.saturating_mul(unit).saturating_add(if is_absolute { 0 } else { batch.time() });
-    if when > MAX_DEADLINE {
-        return Err(
-            format!("ERR invalid expire time in '{}' command", words.text(0).to_ascii_lowercase()).into()
-        );
-    }
+    let when = deadline(batch, words, 2, unit, is_absolute)?;
     let condition = ["nx", "xx", "gt", "lt"].into_iter().find(|condition| words.is(3, condition));
     let mut replies = Vec::new();
     for name in named(words, 3 + usize::from(condition.is_some()))? {
@@ -244,4 +261,146 @@ fn ttl(batch: &WriteBatch<'_>, words: Words<'_>, unit: u64, base: u64) -> Result
         Some((deadline, _)) => deadline.saturating_sub(base).div_ceil(unit) as i64,
     };
     Ok(Reply::Array(replies(batch, named(words, 2)?.iter().map(time).map(Reply::Integer))))
+}
+
+/// What `HSETEX` and `HGETEX` do to the deadline of a field.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Expiry {
+    Kept,
+    Never,
+    At(u64),
+}
+
+/// The words of `HSETEX` or `HGETEX` after the key. Options may precede or follow the fields.
+#[derive(Default)]
+struct FieldOptions<'a> {
+    fields: &'a [&'a [u8]],
+    expiry: Option<Expiry>,
+    /// Whether the key must exist, and whether all fields must or none may.
+    needs_key: Option<bool>,
+    needs_fields: Option<bool>,
+}
+
+impl<'a> FieldOptions<'a> {
+    fn read(batch: &WriteBatch<'_>, words: Words<'a>, sets: bool) -> Result<FieldOptions<'a>> {
+        let mut own = FieldOptions::default();
+        let mut options = Options::new(words, 2);
+        while let Some(option) = options.next() {
+            let index = words.len() - options.left() - 1;
+            let mut at = |unit, is_absolute| deadline(batch, words, options.value()?, unit, is_absolute);
+            let expiry = match option.as_str() {
+                "ex" => Expiry::At(at(1000, false)?),
+                "px" => Expiry::At(at(1, false)?),
+                "exat" => Expiry::At(at(1000, true)?),
+                "pxat" => Expiry::At(at(1, true)?),
+                "keepttl" if sets => Expiry::Kept,
+                "persist" if !sets => Expiry::Never,
+                "fields" if !own.fields.is_empty() => {
+                    return Err("ERR FIELDS keyword specified multiple times".into());
+                }
+                "fields" => {
+                    let count = at_least(words.get(options.value()?), 1, "ERR invalid number of fields")?;
+                    let fields = options.values(count.saturating_mul(1 + usize::from(sets)));
+                    own.fields = fields.ok_or("ERR wrong number of arguments")?;
+                    continue;
+                }
+                "nx" | "xx" if sets && own.needs_key.is_none() => {
+                    own.needs_key = Some(option.as_str() == "xx");
+                    continue;
+                }
+                "fnx" | "fxx" if sets && own.needs_fields.is_none() => {
+                    own.needs_fields = Some(option.as_str() == "fxx");
+                    continue;
+                }
+                "fnx" | "fxx" if sets => {
+                    return Err("ERR Only one of FXX or FNX arguments can be specified".into());
+                }
+                _ => return Err(format!("ERR unknown argument: {:.128}", words.text(index)).into()),
+            };
+            if own.expiry.is_some() {
+                let last = if sets { "KEEPTTL" } else { "PERSIST" };
+                return Err(format!(
+                    "ERR Only one of EX, PX, EXAT, PXAT or {last} arguments can be specified"
+                )
+                .into());
+            }
+            own.expiry = Some(expiry);
+        }
+        if own.fields.is_empty() { Err("ERR missing FIELDS argument".into()) } else { Ok(own) }
+    }
+}
+
+impl Expiry {
+    /// The deadline of a field that has had `current`. `None` if the field is to be removed.
+    fn resolve(self, batch: &WriteBatch<'_>, current: u64) -> Option<u64> {
+        match self {
+            Expiry::Kept => Some(current),
+            Expiry::Never => Some(0),
+            Expiry::At(when) => (when > batch.time()).then_some(when),
+        }
+    }
+
+    /// The event for a field that gets this deadline. An empty one is none.
+    fn event(self, batch: &WriteBatch<'_>) -> &'static str {
+        match self {
+            Expiry::At(when) if when <= batch.time() => "hdel",
+            Expiry::At(_) => "hexpire",
+            Expiry::Kept | Expiry::Never => "",
+        }
+    }
+}
+
+fn setex(batch: &mut WriteBatch<'_>, words: Words<'_>) -> Result {
+    let mut hash = open(batch, words.get(1), Kind::Hash)?;
+    let FieldOptions { fields, expiry, needs_key, needs_fields } = FieldOptions::read(batch, words, true)?;
+    let expiry = expiry.unwrap_or(Expiry::Never);
+    let (pairs, _) = fields.as_chunks();
+    let has_fields =
+        |exists| pairs.iter().all(|[name, _]| change(batch) && hash.get(name).is_some() == exists);
+    let is_set =
+        needs_key.is_none_or(|exists| exists != hash.is_empty()) && needs_fields.is_none_or(has_fields);
+    for [name, value] in pairs.iter().take_while(|_| is_set && change(batch)) {
+        match expiry.resolve(batch, field(&hash, name).map_or(0, |(deadline, _)| deadline)) {
+            Some(deadline) => hash.put(name, &with_deadline(deadline, value)),
+            None => drop(hash.delete(name)),
+        }
+    }
+    let events = ["hset", expiry.event(batch)];
+    hash.save(batch, &events).map(|()| flag(is_set))
+}
+
+fn getex(batch: &mut WriteBatch<'_>, words: Words<'_>) -> Result {
+    hash(batch, words)?;
+    let FieldOptions { fields, expiry, .. } = FieldOptions::read(batch, words, false)?;
+    read_and_expire(batch, words, fields, expiry.unwrap_or(Expiry::Kept))
+}
+
+fn getdel(batch: &mut WriteBatch<'_>, words: Words<'_>) -> Result {
+    hash(batch, words)?;
+    read_and_expire(batch, words, named(words, 2)?, Expiry::At(0))
+}
+
+/// Returns the values of fields, and gives each a deadline.
+fn read_and_expire(batch: &mut WriteBatch<'_>, words: Words<'_>, names: &[&[u8]], expiry: Expiry) -> Result {
+    let mut hash = open(batch, words.get(1), Kind::Hash)?;
+    let read = |name: &&[u8]| {
+        let goes_on = within(batch, hash.edits.len(), 0);
+        let field = hash.field(name);
+        let Some((current, value)) = field.value().map(split_deadline) else {
+            return goes_on.then_some(Reply::Null);
+        };
+        let reply = Reply::text(value);
+        match expiry.resolve(batch, current) {
+            Some(deadline) if deadline == current => {}
+            Some(deadline) => {
+                let record = with_deadline(deadline, value);
+                field.put(&record);
+            }
+            None => field.delete(),
+        }
+        goes_on.then_some(reply)
+    };
+    let values = replies(batch, names.iter().map_while(read));
+    let event = if expiry == Expiry::Never { "hpersist" } else { expiry.event(batch) };
+    hash.save(batch, &[event]).map(|()| Reply::Array(values))
 }

@@ -113,8 +113,8 @@ fn describe_keys(keys: &KeySpec) -> Reply {
             let last = if last < 0 { last } else { last - first as isize };
             (at(first), search("range", &[("lastkey", last), ("keystep", step as isize), ("limit", 0)]))
         }
-        Positions::Counted { index: position } => {
-            (at(position), search("keynum", &[("keynumidx", 0), ("firstkey", 1), ("keystep", 1)]))
+        Positions::Counted { index: position, step } => {
+            (at(position), search("keynum", &[("keynumidx", 0), ("firstkey", 1), ("keystep", step as isize)]))
         }
     };
     let flags = set(use_names(keys.uses).chain(keys.narrow.map(|_| "variable_flags")));

@@ -7,7 +7,7 @@ use kv_protocol::command::events::Topic;
 #[rustfmt::skip]
 pub enum Local {
     Auth, Hello, Quit, Reset, Select, Http, Multi, Discard, Unwatch, Info, Monitor, Role, Time, Lastsave, Wait,
-    MemoryStats,
+    MemoryStats, WaitAof, Save, Bgsave, Shutdown, Replconf, Sync,
     Subscribe(Topic), Unsubscribe(Topic), Client(Client), Acl(Acl), Cluster(Cluster), Config(Config), Slowlog(Slowlog),
     ReadOnly, Latency(Latency), Sentinel(Sentinel),
 }
@@ -41,4 +41,4 @@ pub enum Latency { Doctor, Graph, Histogram, History, Latest, Reset }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 #[rustfmt::skip]
-pub enum Sentinel { Address, CheckQuorum, Master, Masters, MyId, Replicas, Sentinels }
+pub enum Sentinel { Address, CheckQuorum, Failover, Master, Masters, MyId, Replicas, Sentinels }

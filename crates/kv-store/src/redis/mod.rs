@@ -36,6 +36,7 @@ mod connection;
 mod evaluated;
 mod expiry;
 mod float;
+mod follow;
 mod functions;
 mod geo;
 mod hashes;
@@ -79,6 +80,7 @@ use crate::value::Value;
 
 pub use catalog::{command, commands, find, rows};
 pub use evaluated::keep_scripts;
+pub use follow::is_from_source;
 pub use functions::NOT_FOUND as NO_LIBRARY;
 pub use hazards::{Hazard, Reach};
 pub use local::{Acl, Client, Cluster, Config, Latency, Local, Sentinel, Slowlog};
@@ -157,6 +159,10 @@ impl Spec {
         if !batch.affords(0) || (batch.ownership().is_some() && !self.is_admitted(batch, words)) {
             return Reply::Null;
         }
+        if batch.is_read_only() && self.changes_keys(batch, words) {
+            batch.stop(Stop::ReadOnly);
+            return Reply::Null;
+        }
         let effect_bytes = batch.effect_bytes();
         // An old entry is committed. A node that cannot apply it must not go on without it.
         let key = words.get(1).unwrap_or(&words[0]);
@@ -192,6 +198,14 @@ impl Spec {
     #[cold]
     fn call_as_of_old(&self, batch: &mut WriteBatch<'_>, words: &[&[u8]]) -> Reply {
         self.call(batch, words).unwrap_or_else(|failure| failure.in_old_words().into())
+    }
+
+    /// Whether a request may change keys that clients see, and is not one of the nodes' own.
+    #[cold]
+    fn changes_keys(&self, batch: &WriteBatch<'_>, words: &[&[u8]]) -> bool {
+        self.has(spec::WRITE)
+            && !self.has(spec::ADMIN | spec::LUA)
+            && !words.get(1).is_some_and(|key| is_hidden(batch.database(), key))
     }
 
     /// Notes for eviction that a request has used its keys.
@@ -329,6 +343,13 @@ impl<'a> Options<'a> {
     /// Words behind the option just read.
     fn left(&self) -> usize {
         self.words.len() - self.next
+    }
+
+    /// The next `count` words, if there are so many.
+    fn values(&mut self, count: usize) -> Option<&'a [&'a [u8]]> {
+        let values = self.words.tail(self.next).get(..count)?;
+        self.next += count;
+        Some(values)
     }
 
     /// The index of the word that belongs to the option just read.

@@ -63,7 +63,7 @@ fn restore(batch: &mut WriteBatch<'_>, words: Words<'_>) -> Result {
         return Err("BUSYKEY Target key name already exists.".into());
     }
     let ttl = u64::try_from(words.integer(2)?).map_err(|_| "ERR Invalid TTL value, must be >= 0")?;
-    let deadline = if ttl == 0 || is_absolute { ttl } else { (ttl + batch.time()).min(i64::MAX as u64) };
+    let deadline = if ttl == 0 || is_absolute { ttl } else { (ttl + batch.now()).min(i64::MAX as u64) };
     let held = batch.held();
     let total = Cell::new(0);
     let pass = |bytes| {

@@ -330,6 +330,9 @@ impl Calls<'_, '_> {
                 [now / 1000, now % 1000 * 1000].map(|part| Reply::text(part.to_string())).into(),
             )),
             Run::Local(Local::Lastsave) => Ok(Reply::Integer((now / 1000) as i64)),
+            // The writes of a script are committed after its end.
+            Run::Local(Local::Wait) => Ok(Reply::Integer(0)),
+            Run::Local(Local::WaitAof) => Ok(Reply::Array(vec![Reply::Integer(0); 2])),
             Run::Local(Local::ReadOnly) if words.len() == 1 => Ok(Reply::OK),
             Run::Local(Local::Select) => self.select(words[1]),
             Run::Local(Local::Info) => {

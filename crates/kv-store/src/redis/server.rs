@@ -2,14 +2,15 @@
 
 use super::local::{Acl, Cluster, Config, Latency, Local, Sentinel, Slowlog};
 use super::spec::*;
-use super::{Reply, Result, SYNTAX, Words, ok, too_many_arguments};
+use super::{Reply, Result, Words, ok, too_many_arguments};
 
 /// A change of the users could not be undone if a watched key has changed.
 const NO_USERS_IN_MULTI: &str = "ERR ACL SETUSER and ACL DELUSER are not allowed in transactions";
 const NO_ACL_FILE: &str =
     "ERR there is no ACL file: the users are kept with the data on all nodes. Change them with ACL SETUSER";
-const NO_SHUTDOWN: &str =
-    "ERR SHUTDOWN is not supported: stop the node with its service manager or with SIGTERM";
+
+const LOLWUT: &str = concat!("Moon ver. ", env!("CARGO_PKG_VERSION"), "\n");
+
 #[rustfmt::skip]
 pub(super) fn rows() -> Vec<Spec> {
     const OWN: u32 = NOSCRIPT | ALWAYS;
@@ -27,13 +28,21 @@ pub(super) fn rows() -> Vec<Spec> {
         local("monitor", Local::Monitor).flags(MANAGES)
             .doc("Shows the commands of all Redis clients of this node, until RESET or QUIT.")
             .differs("Shows a command when the node takes it, before its reply. The leader shows what scripts do. A command is truncated after 1 MiB."),
-        plain("save", ok).flags(FILES | NO_MULTI)
-            .doc("Accepted: every acknowledged write is on disk.").differs("`SAVE` and `BGSAVE` write no file. `kvctl backup` does."),
-        plain("bgsave [SCHEDULE]", bgsave).flags(FILES).doc("Accepted: every acknowledged write is on disk."),
+        local("save", Local::Save).flags(FILES | NO_MULTI).doc("Writes all keys to the RDB file of this node.")
+            .differs("Without `rdb_file`, `SAVE` and `BGSAVE` write no file: every acknowledged write is on disk."),
+        local("bgsave [SCHEDULE]", Local::Bgsave).flags(FILES).doc("Does the same in the background."),
         local("lastsave", Local::Lastsave).flags(ALWAYS | FAST).categories("admin dangerous")
-            .doc("Returns this node's clock: every acknowledged write is on disk."),
-        plain("shutdown [NOSAVE|SAVE] [NOW] [FORCE] [ABORT]", |_| Err(NO_SHUTDOWN.into()))
-            .flags(MANAGES | NO_MULTI | ALLOW_BUSY).doc("Refused: the service manager or a signal stops a node."),
+            .doc("Returns when the RDB file was written.").differs("Without `rdb_file` it returns this node's clock."),
+        plain("bgrewriteaof", |_| Ok(Reply::Status("Background append only file rewriting started".into()))).flags(FILES)
+            .doc("Accepted: the log is compacted automatically."),
+        local("shutdown [NOSAVE|SAVE] [NOW] [FORCE] [ABORT]", Local::Shutdown).flags(MANAGES | NO_MULTI | ALLOW_BUSY)
+            .doc("Stops a node that runs as redis-server.").differs("Otherwise refused: the service manager or a signal stops a node."),
+        plain("lolwut [VERSION version]", |_| Ok(Reply::Verbatim { format: *b"txt", text: LOLWUT.into() })).flags(READONLY | FAST)
+            .doc("Returns the version of the server."),
+        local("replconf [(option value)...]", Local::Replconf).flags(MANAGES | ALLOW_BUSY).doc("Describes a replica before PSYNC."),
+        local("psync replication-id offset", Local::Sync).arity(-3).flags(FILES | NO_MULTI).doc("Sends a replica all keys, and then their changes.")
+            .differs("Needs the [right to back up](migrating.md#keep-a-way-back). Each reconnect is a full copy."),
+        local("sync", Local::Sync).flags(FILES | NO_MULTI).doc("Sends an RDB file to redis-cli --rdb.").differs("Only after `REPLCONF rdb-only 1`."),
 
         container("config").doc("Shows settings, and changes some."),
         local("config|get pattern...", Local::Config(Config::Get)).flags(MANAGES)
@@ -91,6 +100,7 @@ pub(super) fn rows() -> Vec<Spec> {
         subcommand("cluster|getkeysinslot slot count", Cluster::GetKeys).doc("Returns keys of a slot."),
         subcommand("cluster|myshardid", Cluster::MyShardId).doc("Returns the ID of this node's shard."),
         subcommand("cluster|replicas node-id", Cluster::Replicas).flags(ADMIN).doc("Lists the other members of a leader's shard."),
+        subcommand("cluster|slaves node-id", Cluster::Replicas).flags(ADMIN).doc("The same as CLUSTER REPLICAS."),
         subcommand("cluster|info", Cluster::Info).doc("Reports whether the cluster has a leader."),
         subcommand("cluster|keyslot key", Cluster::KeySlot).doc("Returns the slot of a key."),
         subcommand("cluster|myid", Cluster::MyId).doc("Returns the ID of this node."),
@@ -106,15 +116,18 @@ pub(super) fn rows() -> Vec<Spec> {
         plain("asking", ok).flags(FAST).doc("Accepted: a slot is never in two shards, so there is no ASK."),
     ]);
     let wait = family("generic", "connection", 2, [
-        local("wait replicas timeout", Local::Wait).flags(NOSCRIPT)
+        local("wait replicas timeout", Local::Wait)
             .doc("Waits until so many other nodes have the acknowledged writes, and counts them.")
             .differs("Waits at most `request_timeout_ms`, and not for members that are down. With shards, the plain port counts only a majority of the node's shard."),
+        local("waitaof local replicas timeout", Local::WaitAof).doc("The same, and reports that this node has them on disk.")
+            .differs("Counts nodes of the cluster, and no Redis replicas."),
     ]);
     let subcommand = |line, variant| local(line, Local::Sentinel(variant)).flags(OWN | DIAGNOSTIC);
     let sentinel = family("cluster", "", 2, [
         container("sentinel").doc("Names the leader as the master of a Sentinel.")
             .differs("Every node answers on its Redis port: see [Sentinel clients](clients.md#sentinel-clients)."),
         subcommand("sentinel|ckquorum name", Sentinel::CheckQuorum).doc("Reports whether a majority of the voters is up."),
+        local("sentinel|failover name", Local::Sentinel(Sentinel::Failover)).flags(MANAGES).doc("Transfers the leadership to another voter."),
         subcommand("sentinel|get-master-addr-by-name name", Sentinel::Address).doc("Returns the address of the leader."),
         subcommand("sentinel|master name", Sentinel::Master).doc("Describes the leader."),
         subcommand("sentinel|masters", Sentinel::Masters).doc("Lists the one master."),
@@ -124,11 +137,6 @@ pub(super) fn rows() -> Vec<Spec> {
         subcommand("sentinel|slaves name", Sentinel::Replicas).doc("The same as SENTINEL REPLICAS."),
     ]);
     [server, cluster, routing, wait, sentinel].concat()
-}
-
-fn bgsave(words: Words<'_>) -> Result {
-    let is_known = words.len() == 1 || (words.len() == 2 && words.is(1, "schedule"));
-    if is_known { Ok(Reply::Status("Background saving started".into())) } else { Err(SYNTAX) }
 }
 
 fn categories(words: Words<'_>) -> Result {

@@ -52,6 +52,9 @@ const COPY_BYTES: usize = 256 << 10;
 /// `Own` may come so long after the freeze, whose time it has.
 const OWN_TRANSIT_MS: u64 = 3000;
 
+/// Each shard has its own position in the stream of a source.
+const FOLLOWS: &str = "ERR the store follows Redis: shards cannot change before kvctl import --take-over";
+
 fn ownership(batch: &WriteBatch<'_>) -> Result<Ownership> {
     Ok(Ownership::clone(batch.ownership().ok_or("ERR this cluster is no shard")?))
 }
@@ -70,6 +73,7 @@ fn join(batch: &mut WriteBatch<'_>, words: Words<'_>) -> Result {
     let (cluster, shard) = named_shard(words)?;
     match batch.ownership() {
         Some(own) if (own.cluster, own.shard) == (cluster, shard) => return Ok(Reply::OK),
+        _ if batch.has_source() => return Err(FOLLOWS.into()),
         // Another cluster has taken the id before this one was in the map.
         Some(own) if own.cluster == cluster && (1..shard).contains(&own.shard) && own.copied == 0 => {}
         Some(own) if own.cluster == cluster => {
@@ -91,7 +95,7 @@ fn named_shard(words: Words<'_>) -> Result<(u64, slots::ShardId)> {
     Ok((words.integer(1)? as u64, u16::try_from(words.integer(2)?).map_err(|_| SYNTAX)?))
 }
 
-fn require_no_keys(batch: &mut WriteBatch<'_>) -> Result<()> {
+pub(super) fn require_no_keys(batch: &mut WriteBatch<'_>) -> Result<()> {
     let keys: u64 = (0..DATABASES).map(|database| batch.within(database, |batch| batch.len())).sum();
     if keys > 0 { Err(failure(format!("it is not empty: it has {keys} keys"))) } else { Ok(()) }
 }
@@ -134,6 +138,7 @@ fn step(batch: &mut WriteBatch<'_>, words: Words<'_>) -> Result {
     let mut next = own.after(&step).map_err(failure)?;
     let effects = effects(words, 2)?;
     match step {
+        Step::Offer(_) | Step::Begin(_) if batch.has_source() => return Err(FOLLOWS.into()),
         Step::Own { time, .. } if next != own => {
             check_own(batch, &own, time).map_err(failure)?;
             batch.advance_time(time);

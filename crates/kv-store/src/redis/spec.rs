@@ -163,7 +163,12 @@ impl Spec {
 
     /// Adds the keys that follow their number, which is at `index`.
     pub(super) fn counted_keys(self, index: usize, uses: u8) -> Spec {
-        self.with_keys(Positions::Counted { index }, uses).flags(MOVABLEKEYS)
+        self.with_keys(Positions::Counted { index, step: 1 }, uses).flags(MOVABLEKEYS)
+    }
+
+    /// The same for keys that each have a value after them.
+    pub(super) fn counted_pairs(self, index: usize, uses: u8) -> Spec {
+        self.with_keys(Positions::Counted { index, step: 2 }, uses).flags(MOVABLEKEYS)
     }
 
     /// Adds the keys that a search finds. `keyword` is the word before them and where the search

@@ -3,7 +3,9 @@
 use bytes::Bytes;
 use kv_protocol::command::CommandError;
 use kv_protocol::command::effect::Effect;
+use kv_protocol::command::since::REDIS_8_SINCE;
 
+use super::collections::at_least;
 use super::expiry::Deadline;
 use super::spec::*;
 use super::{
@@ -42,6 +44,9 @@ pub(super) fn rows() -> Vec<Spec> {
         write("mset (key value)...", mset).keys(1, -1, 2, OW | UPDATE).flags(DENYOOM | MULTI_SHARD).doc("Sets several keys at once."),
         write("msetnx (key value)...", msetnx).keys(1, -1, 2, OW | INSERT).flags(DENYOOM)
             .doc("Sets several keys at once if none of them exists."),
+        write("msetex numkeys (key value)... [NX|XX] [EX seconds|PX milliseconds|EXAT unix-time-seconds|PXAT unix-time-milliseconds|KEEPTTL]", msetex)
+            .counted_pairs(1, OW | UPDATE).flags(DENYOOM).since(REDIS_8_SINCE)
+            .doc("Sets several keys and their TTL at once, with an optional condition.").differs("As in Redis 8.4."),
         write("incr key", |batch, words| add(batch, words, 1)).key(1, CHANGES).flags(DENYOOM | FAST)
             .doc("Adds one to the integer in a key."),
         write("decr key", |batch, words| add(batch, words, -1)).key(1, CHANGES).flags(DENYOOM | FAST)
@@ -121,7 +126,7 @@ fn get(batch: &WriteBatch<'_>, words: Words<'_>) -> Result {
 fn set(batch: &mut WriteBatch<'_>, words: Words<'_>) -> Result {
     let key = words.get(1);
     let SetOptions { condition, deadline, returns_old } = SetOptions::read(words)?;
-    let named = deadline.resolve(words, batch.time(), 0, "set")?;
+    let named = deadline.resolve(words, batch.now(), 0, "set")?;
     let current = if returns_old || matches!(condition, Condition::Equal(_) | Condition::Different(_)) {
         string(batch, key)?
     } else if !matches!(condition, Condition::Always) || deadline == Deadline::Kept {
@@ -159,7 +164,7 @@ fn setnx(batch: &mut WriteBatch<'_>, words: Words<'_>) -> Result {
 
 fn set_until(batch: &mut WriteBatch<'_>, words: Words<'_>, unit: i64, command: &str) -> Result {
     let deadline = Deadline::At { index: 2, unit, is_absolute: false };
-    let deadline = deadline.resolve(words, batch.time(), 0, command)?;
+    let deadline = deadline.resolve(words, batch.now(), 0, command)?;
     put_as(batch, "set", words.get(1), words.get(3), deadline)?;
     batch.notify(b'g', "expire", words.get(1));
     Ok(Reply::OK)
@@ -187,7 +192,7 @@ fn getex(batch: &mut WriteBatch<'_>, words: Words<'_>) -> Result {
         };
     }
     let Some((value, current)) = string(batch, words.get(1))? else { return Ok(Reply::Null) };
-    let until = deadline.resolve(words, batch.time(), current, "getex")?;
+    let until = deadline.resolve(words, batch.now(), current, "getex")?;
     if deadline != Deadline::Unsaid && until != current {
         expire_at(batch, words.get(1), until);
     }
@@ -301,6 +306,40 @@ fn msetnx(batch: &mut WriteBatch<'_>, words: Words<'_>) -> Result {
         put_pairs(batch, words)?;
     }
     Ok(flag(!exists))
+}
+
+fn msetex(batch: &mut WriteBatch<'_>, words: Words<'_>) -> Result {
+    let count = at_least(words.get(1), 1, "ERR invalid numkeys value")?;
+    let mut options = Options::new(words, 2);
+    let pairs = options.values(count.saturating_mul(2)).ok_or("ERR wrong number of key-value pairs")?;
+    let (pairs, _) = pairs.as_chunks();
+    let mut needs_keys = None;
+    let mut deadline = Deadline::Unsaid;
+    while let Some(option) = options.next_of(&["ex", "px", "nx", "xx", "keepttl", "exat", "pxat"])? {
+        match option {
+            "nx" | "xx" if needs_keys != Some(option == "nx") => needs_keys = Some(option == "xx"),
+            "keepttl" if matches!(deadline, Deadline::Unsaid | Deadline::Kept) => deadline = Deadline::Kept,
+            _ => deadline = deadline.take(option, &mut options)?.ok_or(SYNTAX)?,
+        }
+    }
+    let named = deadline.resolve(words, batch.now(), 0, "msetex")?;
+    for [key, value] in pairs {
+        batch.pass_key();
+        batch.check(key, value.len())?;
+        if needs_keys.is_some_and(|exists| exists != batch.get(key).is_some()) {
+            return Ok(flag(false));
+        }
+    }
+    for [key, value] in pairs {
+        batch.pass_key();
+        let kept = || batch.get(key).map_or(0, |item| item.deadline);
+        let until = if deadline == Deadline::Kept { kept() } else { named };
+        put_as(batch, "set", key, value, until)?;
+        if named != 0 {
+            batch.notify(b'g', "expire", key);
+        }
+    }
+    Ok(flag(true))
 }
 
 /// All of them or none.

@@ -5,10 +5,14 @@
 //!   e ID                  → the fields and values of an entry
 //!   f                     → Facts; so an empty stream has a record
 //!   g name                → Group
+//!   i producer message    → ID              what `XADD IDMP` remembers
+//!   j ID producer message →                 the same in the order in which it is forgotten
+//!   k                     → for how many seconds it remembers
 //!   o group consumer ID   →                 the pending entries of a consumer
 //!   p group ID            → Pending
 //! ```
 //!
+//! An entry that `XNACK` has released is pending for the empty name, since the time 0.
 //! A name that other parts follow begins with its length, in four bytes.
 
 use std::fmt;
@@ -56,7 +60,7 @@ impl fmt::Display for Id {
 }
 
 /// What a stream remembers beside its entries.
-#[derive(Clone, Copy, Debug, Default)]
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub(crate) struct Facts {
     pub(crate) last: Id,
     pub(crate) last_deleted: Id,
@@ -85,6 +89,48 @@ pub struct Pending {
     pub(crate) consumer: Vec<u8>,
     pub(crate) delivered: u64,
     pub(crate) deliveries: u64,
+}
+
+impl Pending {
+    /// That of an entry without a consumer, which any claim takes.
+    pub(crate) fn released(deliveries: u64) -> Pending {
+        Pending { consumer: Vec::new(), delivered: 0, deliveries }
+    }
+
+    pub(crate) fn is_released(&self) -> bool {
+        self.delivered == 0 && self.consumer.is_empty()
+    }
+
+    /// Whether a claim takes it that asks for so many milliseconds since the delivery.
+    pub(crate) fn is_idle(&self, now: u64, least: u64) -> bool {
+        self.is_released() || now.saturating_sub(self.delivered) >= least
+    }
+}
+
+/// What a record is about, for those that Redis has commands for.
+#[derive(Clone, Copy, Debug)]
+pub(crate) enum Subject<'a> {
+    Consumer { group: &'a [u8], name: &'a [u8] },
+    Entry(Id),
+    Group(&'a [u8]),
+    Pending { group: &'a [u8], id: Id },
+}
+
+impl<'a> Subject<'a> {
+    pub(crate) fn of(field: &'a [u8]) -> Option<Subject<'a>> {
+        let (section, rest) = field.split_first()?;
+        let after_group = || {
+            let (length, rest) = rest.split_first_chunk()?;
+            rest.split_at_checked(u32::from_be_bytes(*length) as usize)
+        };
+        match section {
+            b'c' => after_group().map(|(group, name)| Subject::Consumer { group, name }),
+            b'e' => Some(Subject::Entry(Id::of(field))),
+            b'g' => Some(Subject::Group(rest)),
+            b'p' => after_group().map(|(group, _)| Subject::Pending { group, id: Id::of(field) }),
+            _ => None,
+        }
+    }
 }
 
 /// Returns the start of the fields of a section.
@@ -118,6 +164,11 @@ fn value(numbers: &[u64], rest: &[u8]) -> Vec<u8> {
 fn group(value: &[u8]) -> Group {
     let ([milliseconds, sequence, read], _) = numbers(value);
     Group { last_delivered: Id::new(milliseconds, sequence), read: read.checked_sub(1) }
+}
+
+fn pending(value: &[u8]) -> Pending {
+    let ([delivered, deliveries], consumer) = numbers(value);
+    Pending { consumer: consumer.to_vec(), delivered, deliveries }
 }
 
 fn consumer(value: &[u8]) -> Consumer {
@@ -222,9 +273,23 @@ impl<'a> Stream<'a> {
     }
 
     pub(crate) fn pending(self, group: &[u8], id: Id) -> Option<Pending> {
-        let ([delivered, deliveries], consumer) =
-            numbers(self.0.get(&field(b'p', &[group], &id.0.to_be_bytes()))?);
-        Some(Pending { consumer: consumer.to_vec(), delivered, deliveries })
+        self.0.get(&field(b'p', &[group], &id.0.to_be_bytes())).map(pending)
+    }
+
+    /// The pending entries of a group, in the order of their IDs.
+    pub(crate) fn all_pending(self, group: &[u8]) -> impl Iterator<Item = (Id, Pending)> + use<'a> {
+        let records = self.0.range(self.pending_ranks(group, None, Id::ZERO, Id::MAX));
+        records.map(|(field, value)| (Id::of(field), pending(value)))
+    }
+
+    /// The entry that a producer has added for a message.
+    pub(crate) fn produced(self, producer: &[u8], message: &[u8]) -> Option<Id> {
+        self.0.get(&field(b'i', &[producer], message)).map(Id::of)
+    }
+
+    /// For how long the messages of producers are remembered, if that was set.
+    pub(crate) fn memory_seconds(self) -> Option<u64> {
+        self.0.get(b"k").map(|value| numbers::<1>(value).0[0])
     }
 
     /// The ranks of the pending entries of a group, or of one of its consumers.
@@ -309,6 +374,30 @@ impl StreamEditor<'_> {
         let id = id.0.to_be_bytes();
         self.0.put(&field(b'p', &[group], &id), &value(&[*delivered, *deliveries], consumer));
         self.0.put(&field(b'o', &[group, consumer], &id), &[]);
+    }
+
+    /// Remembers the entry for a message of a producer.
+    pub(crate) fn remember(&mut self, producer: &[u8], message: &[u8], id: Id) {
+        let field = field(b'i', &[producer], message);
+        let id = id.0.to_be_bytes();
+        self.0.put(&field, &id);
+        self.0.put(&[b"j", &id[..], &field].concat(), &[]);
+    }
+
+    /// Forgets the oldest message, if its entry is before `id`. Returns whether there was one.
+    pub(crate) fn forget_before(&mut self, id: Id) -> bool {
+        let oldest = self.0.at(self.0.rank(0, b"j")).map(|(field, _)| field.to_vec()).unwrap_or_default();
+        let parts = oldest.strip_prefix(b"j").and_then(<[u8]>::split_first_chunk::<16>);
+        let Some((own, field)) = parts.filter(|(own, _)| Id::of(*own) < id) else { return false };
+        // The message may have come again since.
+        if self.0.get(field) == Some(own) {
+            self.0.delete(field);
+        }
+        self.0.delete(&oldest)
+    }
+
+    pub(crate) fn set_memory_seconds(&mut self, seconds: u64) {
+        self.0.put(b"k", &value(&[seconds], &[]));
     }
 
     /// Returns whether the entry was pending.

@@ -278,6 +278,9 @@ pub(super) enum Command {
     Export {
         /// The file, or - for standard output. It has the functions as well, and no users
         file: PathBuf,
+        /// The server that is to load it, such as redis-7.0, redis-8.8 or valkey-9.1
+        #[arg(long = "for", value_name = "SERVER", default_value_t)]
+        target: kv_store::rdb::Target,
         /// With shards: leave out the slots that no shard serves, and name them
         #[arg(long)]
         partial: bool,

@@ -329,8 +329,9 @@ impl Session {
                 output.loaded(&imported.map_err(CtlError::Start)?);
                 Ok(OK)
             }
-            Command::Export { file, partial } => {
-                output.saved(file, export::export(clerk, file, extent(*partial)).map_err(CtlError::Start)?);
+            Command::Export { file, target, partial } => {
+                let keys = export::export(clerk, file, extent(*partial), *target);
+                output.saved(file, keys.map_err(CtlError::Start)?);
                 Ok(OK)
             }
             Command::Unlock { delete_unreadable } => {

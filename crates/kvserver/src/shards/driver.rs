@@ -274,7 +274,9 @@ impl Shards {
                 return self.step(frozen.from, &Step::End(frozen.clone(), Decision::Aborted)).is_ok();
             }
             let group = &*self.group;
-            if time::now() < since + FROZEN_TIME + group.round_trip() * 12 || group.store.capture.is_open() {
+            if time::now() < since + FROZEN_TIME + group.round_trip() * 12
+                || group.store.capture.is_exporting()
+            {
                 return false;
             }
             let settled = self.settle(frozen);

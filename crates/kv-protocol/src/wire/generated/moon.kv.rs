@@ -447,6 +447,23 @@ pub struct KeyChange {
     pub deadline: u64,
 }
 #[allow(missing_docs, unreachable_pub)]
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct ClientsRequest {
+    /// The name of the question, and its arguments.
+    #[prost(bytes = "bytes", repeated, tag = "1")]
+    pub words: ::prost::alloc::vec::Vec<::prost::bytes::Bytes>,
+}
+#[allow(missing_docs, unreachable_pub)]
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct ClientsResponse {
+    /// How many clients the question has concerned.
+    #[prost(uint64, tag = "1")]
+    pub count: u64,
+    /// Their lines of `CLIENT LIST`.
+    #[prost(string, tag = "2")]
+    pub lines: ::prost::alloc::string::String,
+}
+#[allow(missing_docs, unreachable_pub)]
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct DateRequest {
     /// The clock of the cluster, in milliseconds since 1970; 0 if the leader has not set it yet. Only for metrics.
@@ -2488,6 +2505,124 @@ impl<T: KvWatch> ::fiber_rpc::Service for KvWatchServer<T> {
             _ => {
                 let _ = (cx, incoming, outgoing);
                 ::core::result::Result::Err(::fiber_rpc::Status::unknown_method("moon.kv.KvWatch", method))
+            }
+        }
+    }
+}
+/// Client of the service `moon.kv.KvClients`, over a channel or any other [`Caller`](::fiber_rpc::Caller).
+#[derive(Clone, Debug)]
+#[allow(unreachable_pub)]
+pub struct KvClientsClient<C = ::fiber_rpc::Channel> {
+    caller: C,
+}
+#[allow(unreachable_pub, dead_code, clippy::result_large_err)]
+impl KvClientsClient {
+    /// The channel that calls go over.
+    pub fn channel(&self) -> &::fiber_rpc::Channel {
+        &self.caller
+    }
+}
+#[allow(unreachable_pub, dead_code, clippy::result_large_err)]
+impl<C: ::fiber_rpc::Caller> KvClientsClient<C> {
+    /// Calls go through this caller.
+    pub fn new(caller: C) -> Self {
+        Self { caller }
+    }
+    /// What calls go through.
+    pub fn caller(&self) -> &C {
+        &self.caller
+    }
+    /// Calls `moon.kv.KvClients.Ask` and waits for the reply.
+    pub fn ask(
+        &self,
+        request: &ClientsRequest,
+        options: impl ::core::convert::Into<::fiber_rpc::CallOptions>,
+    ) -> ::core::result::Result<ClientsResponse, ::fiber_rpc::CallError> {
+        let options = ::core::convert::Into::<::fiber_rpc::CallOptions>::into(options);
+        ::fiber_rpc::typed::call(&self.caller, "moon.kv.KvClients", "Ask", request, options)
+    }
+    /// As [`ask`](Self::ask), without waiting: the reply is waited for on what it returns.
+    pub fn ask_async(
+        &self,
+        request: &ClientsRequest,
+        options: impl ::core::convert::Into<::fiber_rpc::CallOptions>,
+    ) -> ::fiber_rpc::client::PendingMessage<ClientsResponse>
+    where
+        C: ::core::clone::Clone,
+    {
+        let options = ::core::convert::Into::<::fiber_rpc::CallOptions>::into(options);
+        ::fiber_rpc::typed::call_async(&self.caller, "moon.kv.KvClients", "Ask", request, options)
+    }
+}
+/// The Redis clients of a node, for `CLIENT` commands at another one. Nodes before 0.4.0 do not have it.
+#[allow(unreachable_pub)]
+pub trait KvClients: ::core::marker::Send + ::core::marker::Sync + 'static {
+    /// Serves `moon.kv.KvClients.Ask`.
+    fn ask(
+        &self,
+        cx: &::fiber_rpc::CallContext,
+        request: ClientsRequest,
+    ) -> ::core::result::Result<ClientsResponse, ::fiber_rpc::Status>;
+    /// Where a method runs; a fiber of its own unless overridden. `method` is its name in the .proto file.
+    fn dispatch(&self, method: &str) -> ::fiber_rpc::Dispatch {
+        let _ = method;
+        ::fiber_rpc::Dispatch::Fiber
+    }
+    /// Whether a method is interrupted when its caller has gone; it runs to its end unless
+    /// overridden. See [`Service::is_interruptible`](::fiber_rpc::Service::is_interruptible).
+    fn is_interruptible(&self, method: &str) -> bool {
+        let _ = method;
+        false
+    }
+}
+/// Makes a [`KvClients`] a [`Service`](::fiber_rpc::Service) that a server can take.
+#[derive(Clone, Debug)]
+#[allow(unreachable_pub)]
+pub struct KvClientsServer<T>(T);
+#[allow(unreachable_pub, dead_code)]
+impl<T: KvClients> KvClientsServer<T> {
+    /// Serves with this implementation.
+    pub fn new(implementation: T) -> Self {
+        Self(implementation)
+    }
+}
+#[allow(clippy::match_single_binding)]
+impl<T: KvClients> ::fiber_rpc::Service for KvClientsServer<T> {
+    fn name(&self) -> &str {
+        "moon.kv.KvClients"
+    }
+    fn dispatch(&self, method: &str) -> ::fiber_rpc::Dispatch {
+        KvClients::dispatch(&self.0, method)
+    }
+    fn is_interruptible(&self, method: &str) -> bool {
+        KvClients::is_interruptible(&self.0, method)
+    }
+    fn descriptor(&self) -> ::core::option::Option<&'static ::fiber_rpc::reflection::Descriptor> {
+        static DESCRIPTOR: ::fiber_rpc::reflection::Descriptor = ::fiber_rpc::reflection::Descriptor {
+            file_descriptor_set: ::core::include_bytes!("moon.kv.Kv.descriptors"),
+            methods: &[
+                ::fiber_rpc::reflection::MethodDescriptor {
+                    name: "Ask",
+                    kind: ::fiber_rpc::MethodKind::new(false, false),
+                    idempotent: false,
+                },
+            ],
+        };
+        ::core::option::Option::Some(&DESCRIPTOR)
+    }
+    fn call(
+        &self,
+        cx: &::fiber_rpc::CallContext,
+        method: &str,
+        payload: ::fiber_rpc::Bytes,
+    ) -> ::core::result::Result<::fiber_rpc::Bytes, ::fiber_rpc::Status> {
+        match method {
+            "Ask" => ::fiber_rpc::typed::serve(payload, |request| {
+                KvClients::ask(&self.0, cx, request)
+            }),
+            _ => {
+                let _ = (cx, payload);
+                ::core::result::Result::Err(::fiber_rpc::Status::unknown_method("moon.kv.KvClients", method))
             }
         }
     }

@@ -36,7 +36,7 @@ impl WriteBatch<'_> {
     /// A record that cannot be read serves no slot.
     pub(crate) fn load_ownership(&mut self) {
         self.ownership = self.record(OWNERSHIP).map(|it| parsed!(Ownership, it));
-        self.has_changed_ownership = false;
+        self.has_changed_records = false;
     }
 
     /// In a shard, admits only the slots of the node's permit.
@@ -63,7 +63,7 @@ impl WriteBatch<'_> {
         let value = slots::encode(&ownership);
         self.apply(Effect::Set { database: RESERVED_DATABASE, key: OWNERSHIP, value: &value, deadline: 0 });
         self.ownership = Some(Arc::new(ownership));
-        self.has_changed_ownership = true;
+        self.has_changed_records = true;
     }
 
     /// Whether a command may use a key. Stops the entry if not.

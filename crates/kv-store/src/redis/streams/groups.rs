@@ -16,7 +16,7 @@ pub(super) fn no_group(words: Words<'_>) -> ErrorReply {
 }
 
 /// Returns the group in the second argument.
-fn group(stream: &Collection, words: Words<'_>) -> Result<Group> {
+pub(super) fn group(stream: &Collection, words: Words<'_>) -> Result<Group> {
     let error =
         || format!("NOGROUP No such key '{}' or consumer group '{}'", words.text(1), words.text(2)).into();
     Stream(stream).group(words.get(2)).ok_or_else(error)
@@ -91,7 +91,7 @@ pub(super) fn create_consumer(batch: &mut WriteBatch<'_>, words: Words<'_>) -> R
     if Stream(&opened).consumer(words.get(3), words.get(4)).is_some() {
         return Ok(flag(false));
     }
-    let events = meet(&mut edit(&mut opened), words.get(3), words.get(4), batch.time(), false);
+    let events = meet(&mut edit(&mut opened), words.get(3), words.get(4), batch.now(), false);
     opened.save(batch, events).map(|()| flag(true))
 }
 
@@ -139,11 +139,12 @@ pub(super) fn pending(batch: &WriteBatch<'_>, words: Words<'_>) -> Result {
     group(&collection, words)?;
     let ids = stream.ids(stream.pending_ranks(name, consumer.first().map(|name| &name[..]), first, last));
     let described = ids.take_while(|_| change(batch)).filter_map(|id| {
-        let Pending { consumer, delivered, deliveries } = stream.pending(name, id)?;
-        let idle = batch.now().saturating_sub(delivered);
-        let numbers = [idle, deliveries].map(|number| count(number as usize));
-        (idle >= least_idle)
-            .then(|| Reply::Array([text(id), Reply::text(consumer)].into_iter().chain(numbers).collect()))
+        let own = stream.pending(name, id)?;
+        let idle = batch.now().saturating_sub(own.delivered);
+        let shown = if own.is_released() { Reply::Integer(-1) } else { count(idle as usize) };
+        (idle >= least_idle || own.is_released()).then(|| {
+            Reply::Array(vec![text(id), Reply::text(&own.consumer), shown, count(own.deliveries as usize)])
+        })
     });
     Ok(Reply::Array(replies(batch, described.take(most))))
 }
@@ -184,7 +185,7 @@ impl<'a> Claim<'a> {
     fn new(batch: &WriteBatch<'_>, words: Words<'a>, least_idle: u64) -> Claim<'a> {
         let group = words.get(2);
         let consumer = words.get(3);
-        let now = batch.time();
+        let now = batch.now();
         Claim {
             group,
             consumer,
@@ -204,9 +205,7 @@ impl<'a> Claim<'a> {
             return if editor.release(self.group, id) { Err(id) } else { Ok(None) };
         };
         let before = match editor.read().pending(self.group, id) {
-            Some(pending) if self.now.saturating_sub(pending.delivered) >= self.least_idle => {
-                pending.deliveries
-            }
+            Some(pending) if pending.is_idle(self.now, self.least_idle) => pending.deliveries,
             None if self.forces => 1,
             _ => return Ok(None),
         };

@@ -1,10 +1,13 @@
-//! Commands on streams: entries here, then `reads`, `groups` and `information`.
+//! Commands on streams: entries here, then `reads`, `groups`, `references`, `producers` and
+//! `information`.
 
 mod groups;
 mod information;
+mod producers;
 mod reads;
+mod references;
 
-use kv_protocol::command::since::TYPES_SINCE;
+use kv_protocol::command::since::{REDIS_8_SINCE, TYPES_SINCE};
 
 use super::collections::{Opened, at_least, change, find, open, remove_ranks, replies};
 use super::spec::*;
@@ -12,16 +15,23 @@ use super::{Options, Reply, Result, SYNTAX, Words, WriteBatch, count, wrong_argu
 use crate::value::record::Records;
 use crate::value::stream::{Facts, Id, Stream, StreamEditor};
 use crate::value::{Collection, Kind};
+use producers::Message;
 pub(super) use reads::{Request, pinned, unread};
+use references::References;
 
 #[rustfmt::skip]
 pub(super) fn rows() -> Vec<Spec> {
     family("stream", "stream", TYPES_SINCE, [
-        write("xadd key [NOMKSTREAM] [(MAXLEN|MINID) [=|~] threshold [LIMIT count]] entry-id (field value)...", add)
+        write("xadd key [NOMKSTREAM] [KEEPREF|DELREF|ACKED] [IDMPAUTO producer|IDMP producer message] [(MAXLEN|MINID) [=|~] threshold [LIMIT count]] entry-id (field value)...", add)
             .key(1, RW | UPDATE).flags(DENYOOM | FAST).doc("Appends an entry, and optionally trims the stream.")
-            .differs("An entry has at most `max_value_bytes`. `~` removes entries in steps of 100."),
+            .differs("An entry has at most `max_value_bytes`. `~` removes entries in steps of 100. `ACKED` and `IDMP` as in Redis 8.6."),
         write("xdel key entry-id...", del).key(1, RW | DELETE).flags(FAST).doc("Removes entries and counts those that were there."),
-        write("xtrim key (MAXLEN|MINID) [=|~] threshold [LIMIT count]", trim).key(1, RW | DELETE).doc("Removes the oldest entries."),
+        write("xdelex key [KEEPREF|DELREF|ACKED] IDS numids entry-id...", references::delete).key(1, RW | DELETE).flags(FAST).since(REDIS_8_SINCE)
+            .doc("Removes entries, with regard to the groups that need them.").differs("As in Redis 8.2."),
+        write("xtrim key (MAXLEN|MINID) [=|~] threshold [LIMIT count] [KEEPREF|DELREF|ACKED]", trim).key(1, RW | DELETE).doc("Removes the oldest entries."),
+        write("xcfgset key [IDMP-DURATION seconds] [IDMP-MAXSIZE count]", producers::configure).key(1, RW | UPDATE).flags(FAST).since(REDIS_8_SINCE)
+            .doc("Sets for how long XADD recognises a message that is sent again.")
+            .differs("As in Redis 8.6, but all messages of that time are remembered: `IDMP-MAXSIZE` has no effect."),
         write("xsetid key last-id [ENTRIESADDED entries-added] [MAXDELETEDID max-deleted-id]", setid)
             .key(1, RW | UPDATE).flags(DENYOOM | FAST).doc("Sets the last ID of a stream."),
         read("xlen key", |batch, words| Ok(count(Stream(&stream(batch, words.get(1))?).len()))).key(1, RO).flags(FAST)
@@ -32,12 +42,16 @@ pub(super) fn rows() -> Vec<Spec> {
             .doc("Returns a range of entries, the newest first."),
         read("xread [COUNT count] [BLOCK milliseconds] STREAMS key... entry-id...", reads::read)
             .found_keys(("STREAMS", 1), KeySearch::Streams, RO | ACCESS).flags(BLOCKING).doc("Returns the entries after an ID, or waits for some."),
-        write("xreadgroup GROUP group consumer [COUNT count] [BLOCK milliseconds] [NOACK] STREAMS key... entry-id...", reads::read_group)
+        write("xreadgroup GROUP group consumer [COUNT count] [BLOCK milliseconds] [CLAIM min-idle-time] [NOACK] STREAMS key... entry-id...", reads::read_group)
             .found_keys(("STREAMS", 4), KeySearch::Streams, RO | ACCESS).flags(BLOCKING)
             .doc("Delivers new entries to a consumer, or waits for some, or returns its pending ones.")
-            .differs("A consumer far behind gets fewer entries than it asks for: at most 50,000, and what fits into one write."),
+            .differs("A consumer far behind gets fewer entries than it asks for: at most 50,000, and what fits into one write. `CLAIM` looks at the first 10,000 pending entries, and a blocked client looks again at least once a second."),
 
         write("xack key group entry-id...", groups::ack).key(1, RW | UPDATE).flags(FAST).doc("Acknowledges pending entries."),
+        write("xackdel key group [KEEPREF|DELREF|ACKED] IDS numids entry-id...", references::ack_and_delete).key(1, RW | UPDATE | DELETE).flags(FAST)
+            .since(REDIS_8_SINCE).doc("Acknowledges pending entries and removes them.").differs("As in Redis 8.2."),
+        write("xnack key group (SILENT|FAIL|FATAL) IDS numids entry-id... [RETRYCOUNT count] [FORCE]", references::release).key(1, RW | UPDATE).flags(FAST)
+            .since(REDIS_8_SINCE).doc("Releases pending entries, so that any consumer can claim them at once.").differs("As in Redis 8.8."),
         read("xpending key group [[IDLE min-idle-time] first last count [consumer]]", groups::pending).key(1, RO | ACCESS)
             .doc("Describes the pending entries of a group."),
         write("xclaim key group consumer min-idle-time entry-id... [IDLE ms] [TIME unix-time-milliseconds] [RETRYCOUNT count] [FORCE] [JUSTID] [LASTID last-id]", groups::claim)
@@ -115,17 +129,19 @@ fn entry((id, pairs): (Id, Records<'_>)) -> Reply {
 
 /// The options of `XADD` and `XTRIM`.
 #[derive(Default)]
-struct Trimming {
+struct Trimming<'a> {
     /// The entries to keep: so many, or those from an ID on.
     kept: Option<Result<usize, Id>>,
     is_approximate: bool,
     limit: Option<usize>,
     needs_stream: bool,
+    references: Option<References>,
+    message: Option<Message<'a>>,
 }
 
-impl Trimming {
+impl<'a> Trimming<'a> {
     /// Also returns the index of the first word that is no option.
-    fn parse(words: Words<'_>, is_add: bool) -> Result<(Trimming, usize)> {
+    fn parse(batch: &WriteBatch<'_>, words: Words<'a>, is_add: bool) -> Result<(Trimming<'a>, usize)> {
         let mut own = Trimming::default();
         let mut index = 2;
         while index < words.len() {
@@ -153,10 +169,18 @@ impl Trimming {
                     usize::try_from(words.integer(index)?)
                         .map_err(|_| "ERR The LIMIT argument must be >= 0.")?,
                 );
+            } else if let (None, Some(references)) = (own.references, References::of(words.get(index))) {
+                own.references = Some(references);
             } else if !is_add {
                 return Err(SYNTAX);
             } else if words.is(index, "nomkstream") {
                 own.needs_stream = true;
+            } else if let Some((message, length)) = Message::parse(words.tail(index))? {
+                if own.message.is_some() {
+                    return Err("ERR syntax error, IDMP/IDMPAUTO specified multiple times".into());
+                }
+                own.message = Some(message);
+                index += length - 1;
             } else {
                 break;
             }
@@ -169,7 +193,8 @@ impl Trimming {
             Trimming { kept: None, .. } if !is_add => {
                 Err("ERR syntax error, XTRIM must be called with a trimming strategy".into())
             }
-            Trimming { is_approximate: false, limit: Some(_), .. } => {
+            // A master replaces `~` by `=` for its replicas, and leaves the limit.
+            Trimming { is_approximate: false, limit: Some(_), .. } if !batch.has_source() => {
                 Err("ERR syntax error, LIMIT cannot be used without the special ~ option".into())
             }
             _ => Ok((own, index)),
@@ -190,13 +215,20 @@ impl Trimming {
             removed = removed.min(limit);
             removed -= if removed == all.len() { 0 } else { removed % NODE_ENTRIES };
         }
+        match self.references {
+            Some(References::Acknowledged) => {
+                return references::trim_acknowledged(batch, opened, removed, kept.err());
+            }
+            Some(References::Deleted) => references::release_first(batch, opened, removed),
+            Some(References::Kept) | None => {}
+        }
         remove_ranks(batch, opened, all.start..all.start + removed);
         removed
     }
 }
 
 fn add(batch: &mut WriteBatch<'_>, words: Words<'_>) -> Result {
-    let (trimming, index) = Trimming::parse(words, true)?;
+    let (trimming, index) = Trimming::parse(batch, words, true)?;
     let [word, pairs @ ..] = words.tail(index) else { return Err(wrong_arguments("xadd")) };
     // The milliseconds and the sequence number, as far as they are given.
     let given = match word.strip_suffix(b"-*") {
@@ -208,9 +240,19 @@ fn add(batch: &mut WriteBatch<'_>, words: Words<'_>) -> Result {
     if given == Some((Id::ZERO, true)) {
         return Err("ERR The ID specified in XADD must be greater than 0-0".into());
     }
+    // A master sends its replicas the ID that it has chosen.
+    if trimming.message.is_some() && given.is_some() && !batch.has_source() {
+        return Err("ERR syntax error, IDMP/IDMPAUTO can be used only with auto-generated IDs".into());
+    }
     let mut opened = open(batch, words.get(1), Kind::Stream)?;
     if opened.is_empty() && trimming.needs_stream {
         return Ok(Reply::Null);
+    }
+    let message = trimming.message.map(|message| message.identify(pairs));
+    if let Some(id) =
+        message.as_ref().filter(|_| given.is_none()).and_then(|it| it.entry(batch, Stream(&opened)))
+    {
+        return opened.save(batch, &[]).map(|()| text(id));
     }
     let facts = Stream(&opened).facts();
     let next = facts
@@ -229,12 +271,13 @@ fn add(batch: &mut WriteBatch<'_>, words: Words<'_>) -> Result {
     };
     edit(&mut opened).add(id, pairs.iter().map(|[field, value]| (&field[..], &value[..])));
     edit(&mut opened).set_facts(Facts { last: id, added: facts.added.saturating_add(1), ..facts });
+    message.into_iter().for_each(|message| message.remember(batch, &mut edit(&mut opened), id));
     let has_trimmed = trimming.apply(batch, &mut opened) > 0;
     opened.save(batch, &["xadd", "xtrim"][..1 + usize::from(has_trimmed)]).map(|()| text(id))
 }
 
 fn trim(batch: &mut WriteBatch<'_>, words: Words<'_>) -> Result {
-    let (trimming, _) = Trimming::parse(words, false)?;
+    let (trimming, _) = Trimming::parse(batch, words, false)?;
     let mut opened = open(batch, words.get(1), Kind::Stream)?;
     let removed = trimming.apply(batch, &mut opened);
     opened.save(batch, &["xtrim"]).map(|()| count(removed))
@@ -247,11 +290,15 @@ fn del(batch: &mut WriteBatch<'_>, words: Words<'_>) -> Result {
     }
     let mut ids = words.tail(2).iter().map(|word| id(word, 0)).collect::<Result<Vec<Id>>>()?;
     ids.retain(|id| change(batch) && edit(&mut opened).delete(*id));
-    if let Some(last) = ids.iter().max() {
-        let facts = Stream(&opened).facts();
-        edit(&mut opened).set_facts(Facts { last_deleted: facts.last_deleted.max(*last), ..facts });
-    }
-    opened.save(batch, &["xdel"]).map(|()| count(ids.len()))
+    save_deletion(batch, opened, ids.iter().copied().max()).map(|()| count(ids.len()))
+}
+
+/// Saves a stream from which entries up to `last` were deleted, if any.
+fn save_deletion(batch: &mut WriteBatch<'_>, mut opened: Opened<'_>, last: Option<Id>) -> Result<()> {
+    let Some(last) = last else { return opened.save(batch, &[]) };
+    let facts = Stream(&opened).facts();
+    edit(&mut opened).set_facts(Facts { last_deleted: facts.last_deleted.max(last), ..facts });
+    opened.save(batch, &["xdel"])
 }
 
 fn setid(batch: &mut WriteBatch<'_>, words: Words<'_>) -> Result {

@@ -7,7 +7,7 @@ use super::{edit, entry, id, stream, text};
 use crate::hash::HashSet;
 use crate::redis::collections::{change, open, replies};
 use crate::redis::wanted::{Needed, Wanted};
-use crate::redis::{Options, Reply, Result, SYNTAX, Words, WriteBatch, parse_integer};
+use crate::redis::{Options, Reply, Result, SYNTAX, Words, WriteBatch, count, parse_integer};
 use crate::value::Kind;
 use crate::value::stream::{Group, Id, Pending, Stream};
 
@@ -15,6 +15,8 @@ use crate::value::stream::{Group, Id, Pending, Stream};
 pub(in crate::redis) struct Request<'a> {
     /// `BLOCK`, in milliseconds.
     pub(in crate::redis) timeout: Option<u64>,
+    /// `CLAIM`, in milliseconds.
+    pub(in crate::redis) least_idle: Option<u64>,
     /// The group and the consumer.
     group: Option<(&'a [u8], &'a [u8])>,
     most: usize,
@@ -26,8 +28,15 @@ pub(in crate::redis) struct Request<'a> {
 impl<'a> Request<'a> {
     pub(in crate::redis) fn parse(words: Words<'a>) -> Result<Request<'a>> {
         let name = if words.is(0, "xread") { "xread" } else { "xreadgroup" };
-        let mut own =
-            Request { timeout: None, group: None, most: usize::MAX, needs_ack: true, keys: &[], ids: &[] };
+        let mut own = Request {
+            timeout: None,
+            least_idle: None,
+            group: None,
+            most: usize::MAX,
+            needs_ack: true,
+            keys: &[],
+            ids: &[],
+        };
         let mut options = Options::new(words, 1);
         while own.keys.is_empty() {
             let option = options.next().ok_or(SYNTAX)?;
@@ -51,7 +60,7 @@ impl<'a> Request<'a> {
                     let problem = format!("for each stream key an ID or '{mark}' must be specified.");
                     return Err(format!("ERR Unbalanced '{name}' list of streams: {problem}").into());
                 }
-                ("group", 2..) | ("noack", _) if name == "xread" => {
+                ("group", 2..) | ("noack", _) | ("claim", 1..) if name == "xread" => {
                     let option = option.as_str().to_ascii_uppercase();
                     return Err(format!(
                         "ERR The {option} option is only supported by XREADGROUP. You called XREAD instead."
@@ -60,6 +69,13 @@ impl<'a> Request<'a> {
                 }
                 ("group", 2..) => {
                     own.group = Some((words.get(options.value()?), words.get(options.value()?)))
+                }
+                ("claim", 1..) => {
+                    let time = parse_integer(words.get(options.value()?))
+                        .ok_or("ERR min-idle-time is not an integer or out of range")?;
+                    let time =
+                        u64::try_from(time).map_err(|_| "ERR min-idle-time must be a positive integer")?;
+                    own.least_idle = Some(time);
                 }
                 ("noack", _) => own.needs_ack = false,
                 _ => return Err(SYNTAX),
@@ -194,7 +210,7 @@ pub(super) fn read_group(batch: &mut WriteBatch<'_>, words: Words<'_>) -> Result
         let mut portion = Portion::new(batch, request.keys.len());
         let mut opened = open(batch, key, Kind::Stream)?;
         let before = opened.collection.clone();
-        let now = batch.time();
+        let now = batch.now();
         let stream = Stream(&before);
         let mut editor = edit(&mut opened);
         let mut entries = Vec::new();
@@ -222,14 +238,34 @@ pub(super) fn read_group(batch: &mut WriteBatch<'_>, words: Words<'_>) -> Result
                 );
             }
         } else {
+            // With `CLAIM`, each entry has its idle time and its earlier deliveries.
+            let described = |reply: Reply, idle: u64, deliveries: u64| match reply {
+                Reply::Array(mut parts) if request.least_idle.is_some() => {
+                    parts.extend([idle, deliveries].map(|number| count(number as usize)));
+                    Reply::Array(parts)
+                }
+                reply => reply,
+            };
+            let idle = request.least_idle.map(|least| idle_entries(batch, stream, group, least));
+            for (id, before) in idle.into_iter().flatten() {
+                let Some(pairs) = stream.entry(id) else { continue };
+                let reply =
+                    described(entry((id, pairs)), now.saturating_sub(before.delivered), before.deliveries);
+                let fits = entries.len() < request.most && portion.take(batch, &reply, effect_bytes);
+                if !fits {
+                    break;
+                }
+                editor.assign(group, id, &pending(before.deliveries.saturating_add(1)));
+                entries.push(reply);
+            }
             let mut state = stream.group(group).expect("it was found before");
             let new = state
                 .last_delivered
                 .next()
                 .into_iter()
                 .flat_map(|first| stream.entries(first, Id::MAX, false));
-            for (id, pairs) in new.take(request.most) {
-                let reply = entry((id, pairs));
+            for (id, pairs) in new.take(request.most - entries.len()) {
+                let reply = described(entry((id, pairs)), 0, 0);
                 let fits = portion.take(batch, &reply, effect_bytes);
                 if !fits {
                     break;
@@ -257,6 +293,21 @@ pub(super) fn read_group(batch: &mut WriteBatch<'_>, words: Words<'_>) -> Result
     Ok(table(found))
 }
 
+/// The pending entries that `CLAIM` may take, the longest idle first.
+fn idle_entries(
+    batch: &WriteBatch<'_>,
+    stream: Stream<'_>,
+    group: &[u8],
+    least_idle: u64,
+) -> Vec<(Id, Pending)> {
+    /// No index has the pending entries by their time, so only the first ones are looked at.
+    const LOOKED_AT: usize = 10_000;
+    let all = stream.all_pending(group).take(LOOKED_AT).take_while(|_| change(batch));
+    let mut idle: Vec<_> = all.filter(|(_, pending)| pending.is_idle(batch.now(), least_idle)).collect();
+    idle.sort_by_key(|(_, pending)| pending.delivered);
+    idle
+}
+
 /// Makes the entries that `XREADGROUP` has `found` new again for its group.
 ///
 /// # Errors
@@ -269,6 +320,9 @@ pub(in crate::redis) fn unread(
     const TOO_LATE: &str = "ERR the consumer group has changed since";
     let request = Request::parse(words)?;
     let (group, consumer) = request.group.ok_or(SYNTAX)?;
+    if request.least_idle.is_some() {
+        return Err("ERR the entries stay pending until they are claimed again".into());
+    }
     let streams = request.keys.iter().zip(request.ids);
     let advanced: HashSet<&[u8]> =
         streams.filter(|(_, word)| *word == b">").map(|(key, _)| &key[..]).collect();

@@ -74,6 +74,7 @@ pub(super) fn sentinel(context: &mut Context<'_>, subcommand: Sentinel, words: A
             let others = master.nodes.iter().filter(|node| node.id != master.status.id);
             write_all(out, version, others.map(|it| master.node(it, node_name(it.id), "sentinel")).collect());
         }
+        Sentinel::Failover => out.error("ERR SENTINEL FAILOVER is not supported"),
         Sentinel::CheckQuorum => {
             let up = master.health.members.iter().filter(|it| it.votes && it.is_up).count();
             match up >= master.quorum() {

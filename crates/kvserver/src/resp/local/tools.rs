@@ -6,6 +6,16 @@ use super::Context;
 use crate::date::unix_time;
 use crate::resp::decode::Arguments;
 
+pub(super) const NO_SHUTDOWN: &str =
+    "ERR SHUTDOWN is not supported: stop the node with its service manager or with SIGTERM";
+
+pub(super) fn bgsave(context: &mut Context<'_>, words: Arguments<'_>) {
+    match words.len() == 1 || (words.len() == 2 && super::lower(words, 1) == "schedule") {
+        true => context.out.simple("Background saving started"),
+        false => context.out.error("ERR syntax error"),
+    }
+}
+
 pub(super) fn slowlog(context: &mut Context<'_>, subcommand: Slowlog, words: Arguments<'_>) {
     let slow = &context.server.statistics.slow;
     match subcommand {

@@ -1,0 +1,140 @@
+//! `Source`: the Redis server or Redis Cluster that a store follows, and how far it has come.
+//!
+//! ```text
+//!            Begin              Stream              Offer                TakeOver
+//!   none ──────────► Copying ──────────► Streaming ◄──────► Offered ──────────────► none
+//!                                          Apply    Withdraw   Apply       End, from any phase
+//! ```
+//!
+//! While the record exists, only the source changes keys: clients get `READONLY`, nothing is
+//! evicted, and the time of the log stands still. So no key expires here whose TTL the source
+//! renews in a part of its stream that is still to come. Each shard has a record of its own.
+
+use std::fmt;
+
+use bytes::Bytes;
+use serde::{Deserialize, Serialize};
+
+use crate::command::{Call, Program, Reply};
+use crate::slots::{self, Slots};
+
+/// The command that takes a [`Step`], and the one that wraps a command of the first copy.
+pub const FOLLOW: &str = "follow";
+pub const FOLLOW_LOAD: &str = "followload";
+
+/// The record in a [reserved key](crate::command::reserved::SOURCE).
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Source {
+    /// A random number for each full copy. A step for another copy is refused.
+    pub copy: u64,
+    /// For people.
+    pub address: String,
+    pub phase: Phase,
+    /// One for each master. There are none during the copy.
+    pub links: Vec<Link>,
+    /// The time at which the log stands still, in milliseconds since 1970.
+    pub frozen_ms: u64,
+    /// The leader's clock at the last progress.
+    pub progress_ms: u64,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub enum Phase {
+    Copying,
+    Streaming,
+    /// The source is about to become a replica of the store. Its `PSYNC` ends the record.
+    Offered,
+}
+
+/// The position in the replication stream of one master.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Link {
+    /// `None` unless it is a master of a Redis Cluster.
+    pub slots: Option<Slots>,
+    /// Its replication ID.
+    pub id: String,
+    /// The bytes of the stream that are applied. They never end inside a transaction.
+    pub offset: u64,
+    /// The last `SELECT`. A master does not repeat it when it continues a stream.
+    pub database: u64,
+}
+
+/// A change of the record. Each may be sent again.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub enum Step {
+    /// Changes nothing.
+    Look,
+    /// Changes nothing, but makes an entry of the log.
+    Mark,
+    /// Begins a copy in an empty store, or removes all keys of the `former` copy.
+    Begin {
+        copy: u64,
+        former: Option<u64>,
+        address: String,
+    },
+    /// Ends the copy.
+    Stream {
+        copy: u64,
+        links: Vec<Link>,
+    },
+    /// Applies some of the bytes that follow `offset`, as far as they are new.
+    Apply {
+        copy: u64,
+        link: usize,
+        id: String,
+        offset: u64,
+    },
+    Offer {
+        copy: u64,
+    },
+    Withdraw {
+        copy: u64,
+    },
+    /// Removes an offered record that has come to this position.
+    TakeOver {
+        id: String,
+        offset: u64,
+    },
+    /// Removes the record.
+    End {
+        copy: u64,
+    },
+}
+
+impl Step {
+    /// Returns its command. With shards, `arguments` begin with any key of the shard that is meant.
+    /// The bytes of `Apply` follow a key in any case.
+    pub fn program(&self, arguments: impl IntoIterator<Item = Bytes>) -> Program {
+        let words = [FOLLOW.into(), slots::encode(self)].into_iter().chain(arguments).collect();
+        Program::Single(Call { database: 0, words })
+    }
+}
+
+impl Source {
+    /// Reads the reply to a step: the record after it.
+    ///
+    /// # Errors
+    /// The step was refused.
+    pub fn of_reply(reply: &Reply) -> Result<Option<Source>, String> {
+        match reply {
+            Reply::Null => Ok(None),
+            Reply::Bulk(record) => slots::decode(record).map(Some),
+            Reply::Error(error) => Err(error.trim_start_matches("ERR ").to_owned()),
+            _ => Err("a step has an unexpected reply".to_owned()),
+        }
+    }
+
+    /// The bytes of all streams that are applied.
+    pub fn offset(&self) -> u64 {
+        self.links.iter().map(|link| link.offset).sum()
+    }
+}
+
+impl fmt::Display for Source {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self.phase {
+            Phase::Copying => write!(f, "read-only: copies Redis at {}", self.address),
+            _ => write!(f, "read-only: follows Redis at {}, offset {}", self.address, self.offset()),
+        }
+    }
+}

@@ -1,0 +1,195 @@
+//! The commands with which `kvctl import --follow` changes the [`Source`], and applies what the
+//! source sends. Commands and the position after them are one entry, so each is applied once.
+
+use bytes::Bytes;
+use kv_protocol::command::effect::Effect;
+use kv_protocol::command::program::DATABASES;
+use kv_protocol::command::since::SOURCES_SINCE;
+use kv_protocol::command::stop::Stop;
+use kv_protocol::slots::{self, FIRST_SHARD};
+use kv_protocol::source::{FOLLOW, FOLLOW_LOAD, Link, Phase, Source, Step};
+
+use super::shards::require_no_keys;
+use super::spec::*;
+use super::{ErrorReply, Reply, Result, Route, Words, WriteBatch, execute, find, optional, parse_integer};
+use crate::replication::stream::take_unit;
+
+#[rustfmt::skip]
+pub(super) fn rows() -> Vec<Spec> {
+    let own = |row: Spec| row.flags(INTERNAL | NOSCRIPT | ADMIN);
+    family("server", "", SOURCES_SINCE, [
+        own(write("follow step [key [stream]]", follow)).key(2, RW),
+        own(write("followload copy command [arg...]", load)).executes(2),
+    ])
+}
+
+/// An entry ends after the command with which it has so many bytes of effects, or so much work.
+const ENTRY_BYTES: usize = 512 << 10;
+const ENTRY_WORK: usize = 16 << 20;
+
+const ENDED: &str = "ERR the store does not follow this copy any more";
+
+/// Whether a request is one of these commands. Its words are within the limits of frames, and not
+/// of clients.
+pub fn is_from_source(words: &[Bytes]) -> bool {
+    words
+        .first()
+        .is_some_and(|own| [FOLLOW, FOLLOW_LOAD].iter().any(|it| own.eq_ignore_ascii_case(it.as_bytes())))
+}
+
+fn failure(problem: impl std::fmt::Display) -> ErrorReply {
+    format!("ERR {problem}").into()
+}
+
+/// Takes a [`Step`], and returns the record after it.
+fn follow(batch: &mut WriteBatch<'_>, words: Words<'_>) -> Result {
+    let step = slots::decode(words.get(1)).map_err(failure)?;
+    let before = batch.source_record().map_err(failure)?;
+    let mut after = take(batch, step, before.clone(), words.tail(3).first().copied().unwrap_or_default())?;
+    if after != before {
+        after.iter_mut().for_each(|source| source.progress_ms = batch.now());
+        batch.set_source(after.as_ref());
+    }
+    Ok(optional(after.as_ref().map(slots::encode)))
+}
+
+fn take(
+    batch: &mut WriteBatch<'_>,
+    step: Step,
+    current: Option<Source>,
+    stream: &[u8],
+) -> Result<Option<Source>> {
+    let number = current.as_ref().map(|source| source.copy);
+    let of_copy = |copy| current.clone().filter(|source| source.copy == copy).ok_or(ENDED);
+    let streaming =
+        |copy| of_copy(copy).and_then(|it| if it.phase == Phase::Copying { Err(ENDED) } else { Ok(it) });
+    Ok(Some(match step {
+        Step::Look => return Ok(current),
+        Step::Mark => {
+            batch.claim_revision();
+            return Ok(current);
+        }
+        Step::Begin { copy, .. } if number == Some(copy) => return Ok(current),
+        Step::Begin { former, .. } if number != former => return Err("ERR another import has begun".into()),
+        Step::Begin { copy, former, address } => {
+            if batch.ownership().is_some_and(|own| own.is_moving()) {
+                return Err("ERR slots are being moved".into());
+            }
+            match former {
+                None => require_no_keys(batch)?,
+                Some(_) => (0..DATABASES).for_each(|database| batch.apply(Effect::Flush { database })),
+            }
+            Source {
+                copy,
+                address,
+                phase: Phase::Copying,
+                links: Vec::new(),
+                frozen_ms: batch.time(),
+                progress_ms: 0,
+            }
+        }
+        Step::Stream { copy, links } => match of_copy(copy)? {
+            source if source.phase == Phase::Copying => Source { phase: Phase::Streaming, links, ..source },
+            source => source,
+        },
+        Step::Apply { copy, link, id, offset } => {
+            let mut source = streaming(copy)?;
+            let link = source.links.get_mut(link).ok_or(ENDED)?;
+            let applied = link.offset.checked_sub(offset).ok_or("ERR a part of the stream is missing")?;
+            if let Some(rest) = stream.get(applied as usize..) {
+                apply(batch, link, rest)?;
+                link.id = id;
+            }
+            source
+        }
+        Step::Offer { copy } => Source { phase: Phase::Offered, ..streaming(copy)? },
+        Step::Withdraw { .. } | Step::TakeOver { .. } | Step::End { .. } if current.is_none() => {
+            return Ok(None);
+        }
+        Step::Withdraw { copy } => Source { phase: Phase::Streaming, ..streaming(copy)? },
+        Step::TakeOver { id, offset } => {
+            let is_there =
+                |it: &Source| matches!(&it.links[..], [link] if link.id == id && link.offset == offset);
+            return Ok(current.filter(|source| source.phase != Phase::Offered || !is_there(source)));
+        }
+        Step::End { copy } => return of_copy(copy).map(|_| None).map_err(ErrorReply::from),
+    }))
+}
+
+/// Executes a command of the first copy.
+fn load(batch: &mut WriteBatch<'_>, words: Words<'_>) -> Result {
+    let copy = words.integer(1)? as u64;
+    let source = batch.source_record().map_err(failure)?;
+    source.filter(|source| source.copy == copy && source.phase == Phase::Copying).ok_or(ENDED)?;
+    batch.obey_source();
+    Ok(execute(batch, words.tail(2)))
+}
+
+/// Applies the first commands of a stream. One that fails is an error only if it is the first, so
+/// that the position comes to rest right before it.
+fn apply(batch: &mut WriteBatch<'_>, link: &mut Link, stream: &[u8]) -> Result<()> {
+    let before = link.clone();
+    let Err(problem) = apply_units(batch, link, stream) else { return Ok(()) };
+    let good = &stream[..(link.offset - before.offset) as usize];
+    *link = before;
+    batch.undo();
+    if good.is_empty() || matches!(batch.stopped(), Some(Stop::Redirect(_))) {
+        return Err(failure(format!("at offset {}, {problem}", link.offset)));
+    }
+    batch.restart_meter();
+    apply_units(batch, link, good).map_err(failure).inspect_err(|_| batch.undo())
+}
+
+/// After an error, the offset is that of the command or transaction that has failed.
+fn apply_units(batch: &mut WriteBatch<'_>, link: &mut Link, mut stream: &[u8]) -> Result<(), String> {
+    batch.obey_source();
+    // The source has acknowledged these writes.
+    batch.allow_effects();
+    while !stream.is_empty() && batch.effect_bytes() < ENTRY_BYTES && batch.work() < ENTRY_WORK {
+        let length = stream.len();
+        for words in take_unit(&mut stream)?.ok_or("the stream ends inside a command")? {
+            apply_command(batch, link, &words).map_err(|problem| {
+                let shown = |word: &&[u8]| word[..word.len().min(64)].escape_ascii().to_string();
+                format!("`{}` fails: {problem}", Vec::from_iter(words.iter().take(2).map(shown)).join(" "))
+            })?;
+        }
+        link.offset += (length - stream.len()) as u64;
+    }
+    Ok(())
+}
+
+fn apply_command(batch: &mut WriteBatch<'_>, link: &mut Link, words: &[&[u8]]) -> Result<(), String> {
+    let is_one_of = |names: &[&str]| names.iter().any(|name| Words(words).is(0, name));
+    // kvctl applies the changes of functions, because they need Lua and concern all shards.
+    if is_one_of(&["multi", "exec", "ping", "replconf", "function", "script"]) {
+        return Ok(());
+    } else if is_one_of(&["select"]) {
+        link.database =
+            words.get(1).and_then(|word| parse_integer(word)).ok_or("it names no database")? as u64;
+        return Ok(());
+    } else if link.slots.is_some() && is_one_of(&["restore-asking", "trimslots", "cluster"]) {
+        return Err("slots of the Redis Cluster move, and its streams have no common order".to_owned());
+    }
+    let database = u8::try_from(link.database).ok().filter(|database| *database < DATABASES);
+    let database = database.ok_or_else(|| format!("there is no database {}", link.database))?;
+    let spec = find(&words).filter(|spec| !spec.has(INTERNAL | LUA | LOCAL)).ok_or("unknown command")?;
+    spec.check_reserved(database, &words)?;
+    let own = batch.ownership();
+    let is_own = match spec.route(database, &words) {
+        _ if link.slots.is_none() => true,
+        Route::Slot(slot) => own.is_none_or(|own| own.slots.contains(slot)),
+        Route::Any => own.is_none_or(|own| own.shard == FIRST_SHARD),
+        _ => return Err("it concerns only the slots of one master of the Redis Cluster".to_owned()),
+    };
+    let reply = if is_own { batch.within(database, |batch| execute(batch, words)) } else { Reply::OK };
+    batch.set_held(0);
+    match (batch.stopped(), reply) {
+        (Some(Stop::Redirect(redirect)), _) => Err(redirect.to_string()),
+        (Some(stop), _) => {
+            batch.take_stop();
+            Err(stop.error("command"))
+        }
+        (None, Reply::Error(error)) => Err(error.into_owned()),
+        (None, _) => Ok(()),
+    }
+}

@@ -1,0 +1,97 @@
+//! Idempotent producers: `XADD` with `IDMP` adds a message only once, however often it is sent.
+
+use xxhash_rust::xxh3::{xxh3_64, xxh3_128_with_seed};
+
+use super::edit;
+use crate::redis::collections::open;
+use crate::redis::{Options, Reply, Result, SYNTAX, Words, WriteBatch};
+use crate::value::Kind;
+use crate::value::stream::{Id, Stream, StreamEditor};
+
+/// For how long a message is remembered, unless `XCFGSET` says otherwise. As in Redis.
+const DEFAULT_SECONDS: u64 = 100;
+
+/// Each new message makes room by forgetting up to so many old ones.
+const FORGOTTEN: usize = 8;
+
+/// The option `IDMP` or `IDMPAUTO`.
+#[derive(Clone, Copy)]
+pub(super) struct Message<'a> {
+    producer: &'a [u8],
+    /// `None` if the fields and values identify the message.
+    name: Option<&'a [u8]>,
+}
+
+/// A producer, and the name of its message.
+pub(super) struct Identity<'a>(&'a [u8], Vec<u8>);
+
+impl<'a> Message<'a> {
+    /// Reads the option that `words` begin with, and returns the number of its words, too.
+    pub(super) fn parse(words: &[&'a [u8]]) -> Result<Option<(Message<'a>, usize)>> {
+        let (producer, name) = match *words {
+            [option, producer, name, ..] if option.eq_ignore_ascii_case(b"idmp") => (producer, Some(name)),
+            [option, producer, ..] if option.eq_ignore_ascii_case(b"idmpauto") => (producer, None),
+            _ => return Ok(None),
+        };
+        if producer.is_empty() || name.is_some_and(<[u8]>::is_empty) {
+            return Err("ERR syntax error, the IDs of IDMP/IDMPAUTO must not be empty".into());
+        }
+        Ok(Some((Message { producer, name }, 2 + usize::from(name.is_some()))))
+    }
+
+    /// As in Redis, the order of the fields does not matter.
+    pub(super) fn identify(self, pairs: &[[&[u8]; 2]]) -> Identity<'a> {
+        let digest = || {
+            let hashes = pairs.iter().map(|[field, value]| xxh3_128_with_seed(value, xxh3_64(field)));
+            hashes.fold(0, u128::wrapping_add).to_be_bytes().to_vec()
+        };
+        Identity(self.producer, self.name.map_or_else(digest, <[u8]>::to_vec))
+    }
+}
+
+impl Identity<'_> {
+    /// The entry that was added for it recently.
+    pub(super) fn entry(&self, batch: &WriteBatch<'_>, stream: Stream<'_>) -> Option<Id> {
+        stream.produced(self.0, &self.1).filter(|id| *id >= oldest(batch, stream))
+    }
+
+    pub(super) fn remember(&self, batch: &WriteBatch<'_>, editor: &mut StreamEditor<'_>, id: Id) {
+        let oldest = oldest(batch, editor.read());
+        for _ in 0..FORGOTTEN {
+            let was_there = editor.forget_before(oldest);
+            if !was_there {
+                break;
+            }
+        }
+        editor.remember(self.0, &self.1, id);
+    }
+}
+
+/// The messages of earlier entries count as forgotten.
+fn oldest(batch: &WriteBatch<'_>, stream: Stream<'_>) -> Id {
+    let seconds = stream.memory_seconds().unwrap_or(DEFAULT_SECONDS);
+    Id::new(batch.now().saturating_sub(seconds.saturating_mul(1000)), 0)
+}
+
+/// `XCFGSET`.
+pub(super) fn configure(batch: &mut WriteBatch<'_>, words: Words<'_>) -> Result {
+    let mut opened = open(batch, words.get(1), Kind::Stream)?;
+    if opened.is_empty() {
+        return Err("ERR no such key".into());
+    } else if words.len() == 2 {
+        return Err("ERR At least one parameter must be specified".into());
+    }
+    let mut options = Options::new(words, 2);
+    while let Some(option) = options.next() {
+        match (option.as_str(), words.integer(options.value()?)?) {
+            ("idmp-duration", seconds @ 1..=86_400) => edit(&mut opened).set_memory_seconds(seconds as u64),
+            ("idmp-duration", _) => {
+                return Err("ERR IDMP-DURATION must be between 1 and 86400 seconds".into());
+            }
+            ("idmp-maxsize", 1..=10_000) => {}
+            ("idmp-maxsize", _) => return Err("ERR IDMP-MAXSIZE must be between 1 and 10000 entries".into()),
+            _ => return Err(SYNTAX),
+        }
+    }
+    opened.save(batch, &[]).map(|()| Reply::OK)
+}

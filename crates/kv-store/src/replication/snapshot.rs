@@ -1,0 +1,88 @@
+//! A state of the store as an RDB file.
+
+use std::io::{self, Write};
+
+use bytes::Bytes;
+use kv_protocol::command::program::DATABASES;
+use kv_protocol::slots::slot;
+
+use super::commands::Commands;
+use super::values::{self, Expiring, Key};
+use crate::keyspace::reserved::{self, LIBRARY};
+use crate::keyspace::{Item, Pin, is_hidden};
+use crate::rdb::{self, Report, Target, Writer};
+
+/// Bytes of keys and values that are gathered at a time.
+const PART_BYTES: usize = 256 << 10;
+
+/// What a replica gets as commands after its file, because no file brings it to all servers.
+#[derive(Default)]
+pub struct Remainder {
+    disputed: Vec<(Key, Item)>,
+    expiring: Vec<Expiring>,
+}
+
+impl Remainder {
+    /// # Errors
+    /// Those of `commands`.
+    pub fn write(self, commands: &mut Commands<impl Write>) -> io::Result<()> {
+        for (key, item) in self.disputed {
+            values::write(commands, key, None, Some(item), 0)?;
+        }
+        self.expiring.iter().try_for_each(|fields| fields.write(commands))
+    }
+}
+
+/// Writes the functions, and with `has_keys` the keys. In a shard they are those of its slots.
+///
+/// # Errors
+/// Those of `out`.
+pub fn write_snapshot(pin: &Pin, out: impl Write, target: Target, has_keys: bool) -> io::Result<Report> {
+    write(pin, Writer::new(out, target)?, |_, _, _| has_keys)
+}
+
+/// Writes a file that Redis 7.0, all later ones and Valkey load.
+///
+/// # Errors
+/// Those of `out`.
+pub fn write_for_replica(pin: &Pin, out: impl Write) -> io::Result<Remainder> {
+    let mut remainder = Remainder::default();
+    write(pin, Writer::new(out, Target::REDIS_7)?, |database, name, item| {
+        let key = Key { database, name: name.clone() };
+        let is_disputed = rdb::is_disputed(&item.value);
+        if is_disputed {
+            remainder.disputed.push((key, item.clone()));
+        } else {
+            remainder.expiring.extend(Expiring::of(key, item.value.clone()));
+        }
+        !is_disputed
+    })?;
+    Ok(remainder)
+}
+
+fn write(
+    pin: &Pin,
+    mut writer: Writer<impl Write>,
+    mut includes: impl FnMut(u8, &Bytes, &Item) -> bool,
+) -> io::Result<Report> {
+    let routes = pin.routes();
+    for database in 0..DATABASES {
+        let mut next = Some(0);
+        while let Some(from) = next {
+            let keys;
+            (keys, next) = pin.data_from(database, from, PART_BYTES);
+            for (name, _, item) in keys {
+                let Some(item) = item.at(pin.time()) else { continue };
+                if is_hidden(database, &name) {
+                    let code = reserved::name(LIBRARY, &name).and(item.value.string());
+                    code.map_or(Ok(()), |code| writer.library(&code))?;
+                } else if routes.as_ref().is_none_or(|it| it.own.slots.contains(slot(&name)))
+                    && includes(database, &name, &item)
+                {
+                    writer.key(database, &name, &item.value, Some(item.deadline).filter(|it| *it != 0))?;
+                }
+            }
+        }
+    }
+    writer.finish().map(|(_, report)| report)
+}
