@@ -1,9 +1,10 @@
 //! `Source`: the Redis server or Redis Cluster that a store follows, and how far it has come.
 //!
 //! ```text
-//!            Begin              Stream              Offer                TakeOver
-//!   none ──────────► Copying ──────────► Streaming ◄──────► Offered ──────────────► none
-//!                                          Apply    Withdraw   Apply       End, from any phase
+//!          Begin                  Stream              Offer              TakeOver
+//!   none ─┬────────► Copying ───┬───────► Streaming ◄──────► Offered ────────────► none
+//!         └────► FailingBack ───┘           Apply   Withdraw   Apply     End, from any phase
+//!        FailBack
 //! ```
 //!
 //! While the record exists, only the source changes keys: clients get `READONLY`, nothing is
@@ -22,6 +23,9 @@ use crate::slots::{self, Slots};
 pub const FOLLOW: &str = "follow";
 pub const FOLLOW_LOAD: &str = "followload";
 
+/// A replica gets the number of a failback on this channel, after the last write of the store.
+pub const FAILBACK_CHANNEL: &str = "__moon__:failback";
+
 /// The record in a [reserved key](crate::command::reserved::SOURCE).
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Source {
@@ -34,13 +38,13 @@ pub struct Source {
     pub links: Vec<Link>,
     /// The time at which the log stands still, in milliseconds since 1970.
     pub frozen_ms: u64,
-    /// The leader's clock at the last progress.
-    pub progress_ms: u64,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum Phase {
     Copying,
+    /// A replica of the store is about to become the source.
+    FailingBack,
     Streaming,
     /// The source is about to become a replica of the store. Its `PSYNC` ends the record.
     Offered,
@@ -72,7 +76,12 @@ pub enum Step {
         former: Option<u64>,
         address: String,
     },
-    /// Ends the copy.
+    /// Makes the store read-only with the keys that it has.
+    FailBack {
+        copy: u64,
+        address: String,
+    },
+    /// Ends the copy, or the failback.
     Stream {
         copy: u64,
         links: Vec<Link>,
@@ -124,6 +133,11 @@ impl Source {
         }
     }
 
+    /// Whether it has a position from which a stream can go on.
+    pub fn is_streaming(&self) -> bool {
+        matches!(self.phase, Phase::Streaming | Phase::Offered)
+    }
+
     /// The bytes of all streams that are applied.
     pub fn offset(&self) -> u64 {
         self.links.iter().map(|link| link.offset).sum()
@@ -134,6 +148,7 @@ impl fmt::Display for Source {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self.phase {
             Phase::Copying => write!(f, "read-only: copies Redis at {}", self.address),
+            Phase::FailingBack => write!(f, "read-only: fails back to Redis at {}", self.address),
             _ => write!(f, "read-only: follows Redis at {}, offset {}", self.address, self.offset()),
         }
     }

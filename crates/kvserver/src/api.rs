@@ -13,6 +13,7 @@ use kv_protocol::command::{DatabaseCounts, Error, Health, KeyPage, NodeStatus, P
 use kv_protocol::slots::{Lineup, Routes, ShardId, Slots};
 use kv_protocol::wire::proto::{RelayRequest, RelayResponse};
 use kv_protocol::wire::shards::Description;
+use kv_store::keyspace::Pin;
 use kv_store::keyspace::apply_events::ApplyEvent;
 
 use crate::conf::Settings;
@@ -146,6 +147,11 @@ pub(crate) trait NodeApi: Send + Sync + 'static {
     /// Whether its log has all that the leader had [`Group::max_lag`] ago.
     fn has_current_log(&self) -> bool {
         true
+    }
+
+    /// Returns a state with every write that was acknowledged before the call.
+    fn state_now(&self, _deadline: Instant) -> Result<Pin, Error> {
+        Err(not_replicated())
     }
 
     /// Waits until clients may learn of the entries up to this one.

@@ -57,6 +57,7 @@ jobs! {
     Backup: "backup", AT_ONCE, "the last backup has failed";
     BackupPrune: "backup_prune", AT_ONCE, "old backups cannot be removed";
     Expiry: "expiry", GRACE_PERIOD, "expired keys cannot be removed";
+    Follow: "follow", LONG_GRACE_PERIOD, "nothing arrives from the Redis server that the store follows";
     Clock: "clock", GRACE_PERIOD, "the clock of the cluster cannot be set";
     Members: "members", GRACE_PERIOD, "the list of members cannot be updated";
     ShardRepair: "shard_repair", GRACE_PERIOD, "the shards cannot be repaired";

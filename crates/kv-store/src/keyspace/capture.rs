@@ -100,6 +100,10 @@ impl ChangeCapture {
         self.moving_slots().is_some()
     }
 
+    pub fn replicas(&self) -> usize {
+        self.listeners.lock(|all| all.iter().filter(|open| open.slots().is_none()).count())
+    }
+
     /// Listens for the export of a move. `None` if another export does.
     pub fn open(&self, slots: &Slots) -> Option<Listener<'_>> {
         self.listen(Scope::Move(Arc::new(slots.clone())), |all| all.iter().all(|open| open.slots().is_none()))
@@ -318,6 +322,11 @@ impl Listener<'_> {
             }
             Ok(open.pin.as_ref().map(|pin| (pin.again(), std::mem::take(&mut open.changed))))
         })
+    }
+
+    /// Why [`Listener::take`] fails from now on.
+    pub fn fault(&self) -> Option<&'static str> {
+        self.capture.listeners.lock(|all| all.iter().find(|open| open.id == self.id)?.fault)
     }
 
     /// Waits until there has been a publication since the last wait.

@@ -45,9 +45,8 @@ fn failure(problem: impl std::fmt::Display) -> ErrorReply {
 fn follow(batch: &mut WriteBatch<'_>, words: Words<'_>) -> Result {
     let step = slots::decode(words.get(1)).map_err(failure)?;
     let before = batch.source_record().map_err(failure)?;
-    let mut after = take(batch, step, before.clone(), words.tail(3).first().copied().unwrap_or_default())?;
+    let after = take(batch, step, before.clone(), words.tail(3).first().copied().unwrap_or_default())?;
     if after != before {
-        after.iter_mut().for_each(|source| source.progress_ms = batch.now());
         batch.set_source(after.as_ref());
     }
     Ok(optional(after.as_ref().map(slots::encode)))
@@ -61,8 +60,14 @@ fn take(
 ) -> Result<Option<Source>> {
     let number = current.as_ref().map(|source| source.copy);
     let of_copy = |copy| current.clone().filter(|source| source.copy == copy).ok_or(ENDED);
-    let streaming =
-        |copy| of_copy(copy).and_then(|it| if it.phase == Phase::Copying { Err(ENDED) } else { Ok(it) });
+    let streaming = |copy| of_copy(copy).and_then(|it| if it.is_streaming() { Ok(it) } else { Err(ENDED) });
+    let first = |copy, address, phase, batch: &WriteBatch<'_>| Source {
+        copy,
+        address,
+        phase,
+        links: Vec::new(),
+        frozen_ms: batch.time(),
+    };
     Ok(Some(match step {
         Step::Look => return Ok(current),
         Step::Mark => {
@@ -79,17 +84,15 @@ fn take(
                 None => require_no_keys(batch)?,
                 Some(_) => (0..DATABASES).for_each(|database| batch.apply(Effect::Flush { database })),
             }
-            Source {
-                copy,
-                address,
-                phase: Phase::Copying,
-                links: Vec::new(),
-                frozen_ms: batch.time(),
-                progress_ms: 0,
-            }
+            first(copy, address, Phase::Copying, batch)
         }
+        Step::FailBack { copy, address } => match current {
+            Some(source) if source.copy == copy => source,
+            Some(source) if source.phase != Phase::FailingBack => return Err(failure(source)),
+            _ => first(copy, address, Phase::FailingBack, batch),
+        },
         Step::Stream { copy, links } => match of_copy(copy)? {
-            source if source.phase == Phase::Copying => Source { phase: Phase::Streaming, links, ..source },
+            source if !source.is_streaming() => Source { phase: Phase::Streaming, links, ..source },
             source => source,
         },
         Step::Apply { copy, link, id, offset } => {

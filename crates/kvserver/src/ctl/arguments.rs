@@ -261,8 +261,10 @@ pub(super) enum Command {
         /// redis://[[USER]:PASSWORD@]HOST[:PORT][/DATABASE], rediss:// for TLS. A URL without a
         /// password takes it from the variable REDISCLI_AUTH. A node of a Redis Cluster stands for
         /// all its masters
-        source: PathBuf,
-        /// Also into a cluster that has keys. Those of the same name are replaced
+        #[arg(required_unless_present = "detach", conflicts_with = "detach")]
+        source: Option<PathBuf>,
+        /// Also into a cluster that has keys. Those of the same name are replaced. With --follow:
+        /// remove the keys of the former copy, and begin a new one
         #[arg(long)]
         force: bool,
         /// Leave out the keys that the cluster cannot hold, and import the others
@@ -273,11 +275,20 @@ pub(super) enum Command {
         one_node: bool,
         #[command(flatten)]
         redis_tls: super::redis::TlsFiles,
+        #[command(flatten)]
+        live: super::follow::Live,
     },
     /// Write a consistent copy of all keys to a new RDB file, for Redis or Valkey
     Export {
         /// The file, or - for standard output. It has the functions as well, and no users
-        file: PathBuf,
+        #[arg(required_unless_present = "fail_back")]
+        file: Option<PathBuf>,
+        /// Write no file. Make the cluster read-only, and its Redis replica at this URL the master.
+        /// Prints for how many milliseconds neither took writes
+        #[arg(long, value_name = "URL", conflicts_with_all = ["file", "target", "partial"])]
+        fail_back: Option<String>,
+        #[command(flatten)]
+        redis_tls: super::redis::TlsFiles,
         /// The server that is to load it, such as redis-7.0, redis-8.8 or valkey-9.1
         #[arg(long = "for", value_name = "SERVER", default_value_t)]
         target: kv_store::rdb::Target,

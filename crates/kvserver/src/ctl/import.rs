@@ -4,7 +4,6 @@
 //! A source may say that it has only a part of the data. If another source has all of it, this one
 //! is refused. If the part may be what the operator wants, the import warns.
 
-use std::collections::HashSet;
 use std::fs::File;
 use std::io::{self, BufReader, Seek as _};
 use std::path::Path;
@@ -14,7 +13,6 @@ use fiber_runtime::FiberBuilder;
 use kv_client::{BlockingClerk, Clerk};
 use kv_protocol::command::Limits;
 use kv_protocol::command::write::{MAX_KEY_BYTES, MAX_VALUE_BYTES};
-use kv_protocol::slots::SLOTS;
 use kv_store::keyspace::Totals;
 use kv_store::rdb::{Found, Part, RdbError, Reader, payload};
 use kv_store::value::Value;
@@ -24,6 +22,7 @@ use super::files;
 use super::load::{Expiry, Loaded, Loader, Preflight, Size};
 use super::progress::Progress;
 use super::redis::{Connection, STACK_BYTES, ServerAddress, is_error, typed};
+use super::servers::{Info, Layout, ONE_SHARD};
 
 /// Bytes that are read from a file at a time.
 const READ_BYTES: usize = 1 << 20;
@@ -42,9 +41,6 @@ pub(super) const WIDEST: Limits = Limits {
 /// The advice for any part of an append-only file.
 const NO_AOF: &str =
     "Import from the running server (redis://HOST:PORT), or import the file that BGSAVE writes";
-
-const ONE_SHARD: &str = "the source has a part of the keys of a Redis Cluster: import from each of its \
-    masters, with --force, or all at once from the URL of one node";
 
 /// Writes the keys of an RDB file into a cluster, and its functions.
 ///
@@ -66,16 +62,13 @@ pub(super) fn import_file(
         let mut preflight = Preflight::begin(clerk, assumed)?;
         read(&file, |part| check_part(&mut preflight, part))?;
         let mut loader = preflight.admit(clerk, skips_others)?;
-        read(&file, |part| {
-            let Part::Key { database, key, value, deadline } = part else { return Ok(()) };
-            loader.key(database, key.into(), value, deadline.map_or(Expiry::Never, Expiry::At))
-        })?;
+        read(&file, |part| load_part(&mut loader, part))?;
         loader.finish()
     });
     result.map_err(|error| format!("{name}: {error}"))
 }
 
-fn check_part(preflight: &mut Preflight, part: Part) -> Result<(), String> {
+pub(super) fn check_part(preflight: &mut Preflight, part: Part) -> Result<(), String> {
     match part {
         Part::Key { database, key, value, deadline } => {
             let size = value.map(|value| Size::of(&value));
@@ -92,8 +85,13 @@ fn check_part(preflight: &mut Preflight, part: Part) -> Result<(), String> {
     Ok(())
 }
 
-/// Gives `take` all parts of a file.
-fn read(mut file: &File, mut take: impl FnMut(Part) -> Result<(), String>) -> Result<(), String> {
+pub(super) fn load_part(loader: &mut Loader<'_>, part: Part) -> Result<(), String> {
+    let Part::Key { database, key, value, deadline } = part else { return Ok(()) };
+    loader.key(database, key.into(), value, deadline.map_or(Expiry::Never, Expiry::At))
+}
+
+/// Gives `take` all parts of a file. Returns the database in which the stream of a master goes on.
+pub(super) fn read(mut file: &File, mut take: impl FnMut(Part) -> Result<(), String>) -> Result<u64, String> {
     let length = file.rewind().and_then(|()| file.metadata()).map_err(|error| error.to_string())?.len();
     let explain = |error: RdbError| match error {
         RdbError::Commands if matches!(Totals::of_file(file), Ok(Some(_))) => {
@@ -108,8 +106,9 @@ fn read(mut file: &File, mut take: impl FnMut(Part) -> Result<(), String>) -> Re
     while let Some(part) = reader.next().map_err(explain)? {
         progress.bytes(reader.position(), Some(length));
         take(part)?;
+        fiber_runtime::yield_now();
     }
-    Ok(())
+    Ok(reader.stream_database)
 }
 
 /// Writes the keys of a running Redis server into a cluster, and its functions. Keys that are
@@ -166,45 +165,6 @@ fn copy_servers(
             .push("the slots of the Redis Cluster have moved meanwhile: keys may be missing".to_owned());
     }
     Ok(loaded)
-}
-
-/// The slots of a Redis Cluster: the first and the last one of each range, and their master.
-#[derive(PartialEq)]
-struct Layout(Vec<(u16, u16, ServerAddress)>);
-
-impl Layout {
-    /// `None` if the server is no node of a cluster, or the user may not ask it for the slots.
-    fn ask(address: &ServerAddress) -> Result<Option<Layout>, String> {
-        let mut redis = Connection::open(address)?;
-        if !Info::ask(&mut redis)?.is_shard() {
-            return Ok(None);
-        }
-        let reply = redis.ask(cmd("CLUSTER").arg("SLOTS"))?;
-        if is_error(&reply, "NOPERM") {
-            return Ok(None);
-        }
-        let range = |range: Vec<Reply>| {
-            let [first, last, Reply::Array(master), ..] = &range[..] else { return None };
-            let [host, port, ..] = &master[..] else { return None };
-            let number = |reply: &Reply| typed::<u16>(reply.clone()).ok();
-            let host = typed::<Option<String>>(host.clone()).ok()?;
-            Some((number(first)?, number(last)?, address.neighbour(host, number(port)?)))
-        };
-        let ranges: Option<Vec<_>> = typed::<Vec<Vec<Reply>>>(reply)?.into_iter().map(range).collect();
-        let mut ranges =
-            ranges.ok_or_else(|| format!("{address} answers CLUSTER SLOTS in an unknown form"))?;
-        ranges.sort_by_key(|(first, ..)| *first);
-        Ok(Some(Layout(ranges)))
-    }
-
-    fn masters(&self) -> Vec<ServerAddress> {
-        let mut seen = HashSet::new();
-        self.0.iter().map(|(.., master)| master.clone()).filter(|it| seen.insert(it.to_string())).collect()
-    }
-
-    fn is_complete(&self) -> bool {
-        self.0.iter().map(|(first, last, _)| (*first..=*last).len()).sum::<usize>() >= SLOTS.into()
-    }
 }
 
 /// The first pass over a server. Returns its databases with the numbers of their keys.
@@ -321,53 +281,6 @@ fn copy_key(
     }
 }
 
-/// The reply to `INFO`.
-struct Info(String);
-
-impl Info {
-    fn ask(redis: &mut Connection) -> Result<Info, String> {
-        Ok(Info(String::from_utf8_lossy(&typed::<Vec<u8>>(redis.ask(&cmd("INFO"))?)?).into_owned()))
-    }
-
-    fn is_shard(&self) -> bool {
-        self.field("cluster_enabled") == Some("1")
-    }
-
-    fn field(&self, name: &str) -> Option<&str> {
-        self.0.lines().find_map(|line| line.trim().strip_prefix(name)?.strip_prefix(':'))
-    }
-
-    /// Returns why the server may have only a part of the data.
-    ///
-    /// # Errors
-    /// The server cannot list its keys.
-    fn warnings(&self) -> Result<Vec<&'static str>, &'static str> {
-        if self.field("loading") == Some("1") {
-            return Err("is loading its data: try again when it is done");
-        }
-        if !self.0.lines().any(|line| line.trim() == "# Keyspace") {
-            return Err(
-                "reports no databases in INFO: name a server that holds keys, not a sentinel or a proxy",
-            );
-        }
-        let is_cut_off = self.field("master_link_status").is_some_and(|status| status != "up");
-        let cut_off = "the source is a replica without a link to its master: its keys may be old or missing";
-        Ok([self.is_shard().then_some(ONE_SHARD), is_cut_off.then_some(cut_off)]
-            .into_iter()
-            .flatten()
-            .collect())
-    }
-
-    /// Returns the databases with the numbers of their keys.
-    fn databases(&self) -> Vec<(u64, u64)> {
-        let database = |line: &str| {
-            let (database, counts) = line.trim().strip_prefix("db")?.split_once(":keys=")?;
-            Some((database.parse().ok()?, counts.split(',').next()?.parse().ok()?))
-        };
-        self.0.lines().filter_map(database).collect()
-    }
-}
-
 /// Sends two commands for each key of the databases, and gives `take` the database, the key and
 /// both replies.
 fn each_key(
@@ -425,26 +338,4 @@ fn read_libraries(
         preflight.library(typed::<Vec<u8>>(code)?.into());
     }
     Ok(())
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn a_server_that_has_a_part_of_the_data_says_so_in_info() {
-        let verdict = |fields: &str| match Info(fields.replace(',', "\r\n")).warnings() {
-            Ok(warnings) => warnings.join("; "),
-            Err(problem) => format!("refused: {problem}"),
-        };
-        assert_eq!(verdict("loading:0,cluster_enabled:0,master_link_status:up,# Keyspace"), "");
-        for (fields, expected) in [
-            ("server_mode:cluster,cluster_enabled:1,# Keyspace", "each of its masters"),
-            ("role:slave,master_link_status:down,# Keyspace", "a replica without a link"),
-            ("async_loading:0,loading:1,# Keyspace", "refused: is loading"),
-            ("redis_mode:sentinel,# Sentinel", "refused: reports no databases"),
-        ] {
-            assert!(verdict(fields).contains(expected), "{fields}: {}", verdict(fields));
-        }
-    }
 }

@@ -14,6 +14,7 @@ use kv_protocol::command::backend::Capacity;
 use kv_protocol::command::program::{Call, DATABASES};
 use kv_protocol::command::{DatabaseCounts, Limits, Program};
 use kv_protocol::slots::slot;
+use kv_protocol::source::FOLLOW_LOAD;
 use kv_protocol::wire::shards::Listed;
 use kv_store::keyspace::footprint::Footprint;
 use kv_store::keyspace::{RESERVED_DATABASE, is_hidden};
@@ -112,6 +113,11 @@ impl Preflight {
         })
     }
 
+    /// Judges deadlines by the time at which the log stands still for a source.
+    pub(super) fn freeze_at(&mut self, time_ms: u64) {
+        self.capacity.time_ms = time_ms;
+    }
+
     /// Counts the keys that the shards have now, so that the new ones evict none of them.
     pub(super) fn count_present_keys(&mut self) {
         for (shard, counts) in &mut self.shards {
@@ -178,7 +184,7 @@ impl Preflight {
                 format!("no key is written, because the library \"{first_line:.80}\" is refused: {error}")
             })?;
         }
-        Ok(Loader { clerk, capacity, skips_others, programs: Vec::new(), bytes: 0, loaded })
+        Ok(Loader { clerk, capacity, skips_others, copy: None, programs: Vec::new(), bytes: 0, loaded })
     }
 }
 
@@ -187,6 +193,8 @@ pub(super) struct Loader<'a> {
     clerk: &'a Clerk,
     capacity: Capacity,
     skips_others: bool,
+    /// See [`Source::copy`](kv_protocol::source::Source::copy).
+    pub(super) copy: Option<u64>,
     programs: Vec<Program>,
     bytes: usize,
     loaded: Loaded,
@@ -262,7 +270,10 @@ impl Loader<'_> {
         self.send().map(|()| self.loaded)
     }
 
-    fn add(&mut self, call: Call) -> Result<(), String> {
+    fn add(&mut self, mut call: Call) -> Result<(), String> {
+        if let Some(copy) = self.copy {
+            call.words.splice(..0, [FOLLOW_LOAD.into(), copy.to_string().into()]);
+        }
         self.bytes += call.payload_bytes();
         self.programs.push(Program::Single(call));
         if self.programs.len() < COMMANDS && self.bytes < BYTES { Ok(()) } else { self.send() }

@@ -15,6 +15,7 @@ mod editor;
 mod endpoints;
 mod export;
 mod files;
+mod follow;
 mod import;
 mod load;
 mod members;
@@ -25,6 +26,7 @@ mod pages;
 mod progress;
 mod prompt;
 mod redis;
+mod servers;
 mod shards;
 mod states;
 mod survey;
@@ -315,10 +317,28 @@ impl Session {
                 output.loaded(&loaded);
                 Ok(OK)
             }
-            Command::Import { source, force, skip_others, one_node, redis_tls } => {
+            Command::Import { source, force, skip_others, one_node, redis_tls, live } => {
+                let Some(source) = source else {
+                    clerk.run(follow::detach).map_err(CtlError::Start)?;
+                    return Ok(OK);
+                };
                 let url = source.to_str().filter(|text| redis::ServerAddress::is_url(text));
                 let address = url.map(|url| redis::ServerAddress::read(url, redis_tls)).transpose();
                 let address = address.map_err(CtlError::Usage)?;
+                if live.follow || live.take_over {
+                    let address = address.ok_or_else(|| {
+                        CtlError::Usage("only a running server can be followed: name its URL".to_owned())
+                    })?;
+                    let import = follow::Import {
+                        address,
+                        force: *force,
+                        skips_others: *skip_others,
+                        is_one_node: *one_node,
+                        assumed: self.limits,
+                        live: live.clone(),
+                    };
+                    return self.follow(import, redis_tls);
+                }
                 may_fill(clerk, None, *force)?;
                 let imported = match address {
                     Some(address) => {
@@ -329,7 +349,14 @@ impl Session {
                 output.loaded(&imported.map_err(CtlError::Start)?);
                 Ok(OK)
             }
-            Command::Export { file, target, partial } => {
+            Command::Export { file: None, fail_back, redis_tls, .. } => {
+                let url = fail_back.as_ref().expect("clap demands one of them");
+                let address = redis::ServerAddress::read(url, redis_tls).map_err(CtlError::Usage)?;
+                let pause = clerk.run(move |clerk| follow::fail_back(clerk, &address));
+                output.count("pause_ms", pause.map_err(CtlError::Start)?.as_millis() as u64);
+                Ok(OK)
+            }
+            Command::Export { file: Some(file), target, partial, .. } => {
                 let keys = export::export(clerk, file, extent(*partial), *target);
                 output.saved(file, keys.map_err(CtlError::Start)?);
                 Ok(OK)
@@ -347,6 +374,24 @@ impl Session {
             Command::Prompt => prompt::run(self),
             Command::Pages(_) => Err(CtlError::Usage("this command is not for the prompt".to_owned())),
         }
+    }
+
+    /// `import --follow` and `import --take-over`.
+    fn follow(&self, import: follow::Import, tls: &redis::TlsFiles) -> Result<u8, CtlError> {
+        if import.live.follow {
+            self.clerk.run(move |clerk| follow::follow(clerk, &import)).map_err(CtlError::Start)?;
+            return Ok(OK);
+        }
+        let node = match &import.live.announce {
+            Some(url) => url.clone(),
+            None => survey::Survey::take(&self.clerk, &self.endpoints).redis_address().unwrap_or_default(),
+        };
+        let url = if redis::ServerAddress::is_url(&node) { node } else { format!("redis://{node}") };
+        let node = redis::ServerAddress::read(&url, tls)
+            .map(|node| if url.contains('@') { node } else { node.without_login() });
+        let pause = self.clerk.run(move |clerk| follow::take_over(clerk, &import, node));
+        self.output.count("pause_ms", pause.map_err(CtlError::Start)?.as_millis() as u64);
+        Ok(OK)
     }
 }
 

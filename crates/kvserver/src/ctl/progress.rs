@@ -6,7 +6,8 @@ use std::time::{Duration, Instant};
 /// Shows on a terminal how far the work is, once a second.
 pub(super) struct Progress {
     shown: Instant,
-    is_wanted: bool,
+    /// Whether there is a terminal.
+    pub(super) is_wanted: bool,
     has_shown: bool,
 }
 
@@ -38,7 +39,8 @@ impl Progress {
         }
     }
 
-    fn show(&mut self, text: impl FnOnce() -> String) {
+    /// Shows any text, when it is time for that.
+    pub(super) fn show(&mut self, text: impl FnOnce() -> String) {
         if self.is_wanted && self.shown.elapsed() >= Duration::from_secs(1) {
             self.shown = Instant::now();
             self.has_shown = true;

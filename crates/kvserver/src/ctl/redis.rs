@@ -4,7 +4,7 @@
 //! because the crate's own connection has no limit for the length of a reply.
 
 use std::fmt;
-use std::io::{self, BufReader, Read, Write as _};
+use std::io::{self, BufRead, BufReader, Read, Write as _};
 use std::path::PathBuf;
 use std::time::Duration;
 
@@ -77,6 +77,24 @@ impl ServerAddress {
     pub(super) fn neighbour(&self, host: Option<String>, port: u16) -> ServerAddress {
         let host = host.filter(|host| !host.is_empty() && host != "?").unwrap_or_else(|| self.host.clone());
         ServerAddress { host, port, ..self.clone() }
+    }
+
+    pub(super) fn without_login(&self) -> ServerAddress {
+        ServerAddress { user: None, password: None, ..self.clone() }
+    }
+
+    /// The host and the port.
+    pub(super) fn socket(&self) -> (&str, u16) {
+        (&self.host, self.port)
+    }
+
+    /// The settings with which a replica connects to this server.
+    pub(super) fn replica_settings(&self) -> [(&'static str, String); 3] {
+        [
+            ("masteruser", self.user.clone().unwrap_or_default()),
+            ("masterauth", self.password.clone().unwrap_or_default()),
+            ("tls-replication", if self.tls.is_some() { "yes" } else { "no" }.to_owned()),
+        ]
     }
 
     /// Reads `redis://[[USER]:PASSWORD@]HOST[:PORT][/DATABASE]`, or `rediss://` for TLS.
@@ -252,6 +270,12 @@ impl Connection {
         let reply = reply.map_err(|error| self.lost(&error))?;
         self.advice = "";
         Ok(reply)
+    }
+
+    /// Both directions, for a protocol that goes on without replies.
+    pub(super) fn into_halves(self) -> (impl BufRead + Send + use<>, Stream) {
+        let output = self.input.get_ref().0.share();
+        (self.input, output)
     }
 
     fn lost(&self, error: &dyn fmt::Display) -> String {

@@ -124,6 +124,18 @@ impl Survey {
             && self.split().is_none()
     }
 
+    /// Where other machines reach the Redis port of the leader.
+    pub(super) fn redis_address(&self) -> Option<String> {
+        let (_, status) = newest(&self.nodes)?;
+        let member = status.members.iter().find(|member| member.id == status.id)?;
+        match member.resp.parse::<std::net::SocketAddr>() {
+            Ok(any) if any.ip().is_unspecified() => {
+                Some(format!("{}:{}", member.rpc.rsplit_once(':')?.0, any.port()))
+            }
+            _ => Some(member.resp.clone()),
+        }
+    }
+
     /// Says so if the nodes have different cluster IDs.
     pub(super) fn split(&self) -> Option<String> {
         let mut clusters: BTreeMap<&str, Vec<&str>> = BTreeMap::new();

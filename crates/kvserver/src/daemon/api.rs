@@ -12,6 +12,7 @@ use kv_protocol::slots::{FIRST_SHARD, Lineup, Routes, ShardId, Slots};
 use kv_protocol::wire::programs::ProgramAnswer;
 use kv_protocol::wire::proto::{RelayRequest, RelayResponse};
 use kv_protocol::wire::shards::Description;
+use kv_store::keyspace::Pin;
 use kv_store::keyspace::apply_events::ApplyEvent;
 
 use crate::admin::settings::StoredSettings;
@@ -253,6 +254,10 @@ impl NodeApi for Api {
 
     fn has_current_log(&self) -> bool {
         self.detector.has_current_log()
+    }
+
+    fn state_now(&self, deadline: Instant) -> Result<Pin, Error> {
+        self.barrier.state_now(deadline)
     }
 
     fn announce(&self, index: u64) {

@@ -147,7 +147,9 @@ impl Routed for Program {
 /// Whether nodes make this command, so that the limits for clients do not apply.
 #[cold]
 fn is_between_nodes(words: &[Bytes]) -> bool {
-    redis::is_between_shards(words) || words.first().is_some_and(|name| name == PRESENCE || name == GIVE_BACK)
+    redis::is_between_shards(words)
+        || redis::is_from_source(words)
+        || words.first().is_some_and(|name| name == PRESENCE || name == GIVE_BACK)
 }
 
 #[cold]

@@ -18,6 +18,9 @@ const IDLE_PERIOD: Duration = Duration::from_secs(1);
 /// Entries that the leader appends at once to remove expired keys. Each removes some.
 const REMOVALS: usize = 8;
 
+/// Even an idle master sends a `PING` every ten seconds.
+const STALLED: &str = "run `kvctl import` with --follow, or with --detach";
+
 impl Group {
     /// Removes some expired keys, and what emptied databases have left in memory, if this node
     /// leads. Returns the time until there may be more of them.
@@ -28,7 +31,8 @@ impl Group {
             summary.has_ended || view.can_sweep() || view.is_counting()
         };
         let was_behind = is_behind(&summary);
-        if !was_behind && summary.next_deadline == u64::MAX {
+        // Only a source removes the keys that it has sent.
+        if !was_behind && (summary.next_deadline == u64::MAX || self.store.view().has_source()) {
             return Ok(IDLE_PERIOD);
         }
         let deadline = time::now() + PERIOD * 10;
@@ -43,9 +47,14 @@ impl Group {
     }
 }
 
-/// Removes expired keys whenever this node leads. Returns when the node stops.
+/// Removes expired keys whenever this node leads, and reports a source that keeps them from
+/// expiring. Returns when the node stops.
 pub(super) fn remove_keys(group: &Group) {
+    let mut revision = 0;
     while !group.stop.has_begun() {
+        let before = std::mem::replace(&mut revision, group.store.summary().revision);
+        let is_stalled = revision == before && group.store.view().has_source();
+        group.failures.set(Job::Follow, is_stalled.then(|| STALLED.to_owned()));
         let result = group.remove_some_keys();
         let error = match &result {
             Err(error) if group.leads() => Some(error),

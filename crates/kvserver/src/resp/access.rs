@@ -176,6 +176,10 @@ impl Login {
         self.user.check(words)
     }
 
+    pub(super) fn may_back_up(&self) -> bool {
+        self.user.may_back_up()
+    }
+
     /// The program with the rights of the user, if it runs scripts and the user may not do
     /// everything.
     pub(super) fn limit(&self, program: Program) -> Program {

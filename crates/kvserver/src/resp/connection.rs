@@ -15,6 +15,7 @@ mod failure;
 mod memory;
 
 mod plan;
+mod replicate;
 mod replies;
 mod send;
 

@@ -13,6 +13,8 @@
 //!
 //! `push` has blocked clients, subscribers and client-side caching.
 //!
+//! `replication` serves real Redis servers as replicas.
+//!
 //! `docs/redis-commands.md` lists the commands. Every node takes every command. `-MOVED` is sent
 //! only by a follower that does not forward (`forward=off`).
 
@@ -43,6 +45,8 @@ pub mod decode;
 mod local;
 
 mod reply;
+
+mod replication;
 
 mod slow;
 

@@ -123,7 +123,8 @@ impl StatusReporter {
         }
         let note = Some(self.check_result.add_note(status.note)).filter(|note| !note.is_empty());
         let failures = self.group.failures.lasting().into_iter().map(|failure| failure.to_string());
-        status.note = Vec::from_iter(note.into_iter().chain(failures)).join("; ");
+        let source = self.group.store.view().source().map(|source| source.to_string());
+        status.note = Vec::from_iter(note.into_iter().chain(source).chain(failures)).join("; ");
         if self.check_result.differs() {
             status.role = Role::Follower;
             status.leader_id = None;

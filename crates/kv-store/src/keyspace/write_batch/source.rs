@@ -8,6 +8,7 @@ use kv_protocol::slots;
 use kv_protocol::source::Source;
 
 use super::WriteBatch;
+use crate::keyspace::Pin;
 use crate::keyspace::reserved::{RESERVED_DATABASE, SOURCE};
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -65,5 +66,12 @@ impl WriteBatch<'_> {
     pub(crate) fn obey_source(&mut self) {
         self.following = Following::Applying;
         self.has_changed_records = true;
+    }
+}
+
+impl Pin {
+    /// The source that the store follows at this revision.
+    pub fn source(&self) -> Option<Source> {
+        slots::decode(&self.stored(RESERVED_DATABASE, SOURCE)?.value.into_string()?).ok()
     }
 }

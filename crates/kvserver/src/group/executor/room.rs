@@ -96,6 +96,9 @@ impl JobBatch<'_> {
 
     /// Fills the entry with evictions that make room for `bytes`. `None` if there are none.
     fn evict(&mut self, bytes: u64) -> Option<Evicted> {
+        if self.write_batch.has_source() {
+            return None;
+        }
         let evicted = self.room.pool.as_mut()?.evict(&mut self.write_batch, bytes);
         if evicted.keys == 0 || self.write_batch.stopped().is_some() {
             return None;

@@ -50,6 +50,7 @@ enum Next {
     Block(&'static Spec, Duration),
     Subscribe(&'static Spec, Topic),
     Unsubscribe(&'static Spec, Topic),
+    Replicate,
 }
 
 impl Serving<'_> {
@@ -126,6 +127,7 @@ impl Serving<'_> {
                     self.send()?;
                     self.wait_for_turn()?;
                 }
+                Next::Replicate => self.replicate(words)?,
                 Next::Watch(spec) => self.counted(spec, words, |it| it.watch(words))?,
                 Next::Block(spec, timeout) => self.block(spec, words, timeout)?,
                 Next::Subscribe(spec, topic) => {
@@ -470,6 +472,7 @@ impl Serving<'_> {
             }
             Run::Local(Local::Subscribe(topic)) => return Next::Subscribe(spec, topic),
             Run::Local(Local::Unsubscribe(topic)) => return Next::Unsubscribe(spec, topic),
+            Run::Local(Local::Sync) => return Next::Replicate,
             Run::Local(_) | Run::Plain(_) => {
                 let server = self.server;
                 let connection = self.connection;

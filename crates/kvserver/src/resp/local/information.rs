@@ -240,6 +240,13 @@ fn replication_section(source: &Source<'_>, put: Put<'_>) {
     }
     put("connected_slaves", &health.up_except(status.id).count());
     put("master_repl_offset", &status.commit_index);
+    let Some(store) = source.server.node.raft_group().map(|group| &group.store) else { return };
+    put("connected_redis_replicas", &store.capture.replicas());
+    if let Some(followed) = store.view().source() {
+        put("source_address", &followed.address);
+        put("source_phase", &format!("{:?}", followed.phase).to_lowercase());
+        put("source_offset", &followed.offset());
+    }
 }
 
 fn raft_section(source: &Source<'_>, put: Put<'_>) {

@@ -38,6 +38,7 @@ use super::decode::Arguments;
 use super::encode::{Output, Version};
 use super::pipeline::Pipeline;
 use super::push::tracking::Tracking;
+use super::replication::Handshake;
 use super::state::ServerState;
 use crate::forward::reads::LocalReads;
 use crate::listener::Connection;
@@ -117,6 +118,7 @@ pub(super) struct Session {
     /// Keys that must not have changed when EXEC comes.
     pub(super) watched: transaction::Watching,
     pub(super) pipeline: Pipeline,
+    pub(super) handshake: Handshake,
 }
 
 impl Session {
@@ -139,6 +141,7 @@ impl Session {
             transaction: None,
             watched: transaction::Watching::default(),
             pipeline: Pipeline::Ready,
+            handshake: Handshake::default(),
         }
     }
 
@@ -239,7 +242,8 @@ fn answer(context: &mut Context<'_>, spec: &Spec, words: Arguments<'_>) {
         Local::Reset => client::reset(context),
         Local::Select => client::select(context, words),
         Local::Monitor => client::monitor(context),
-        Local::Replconf | Local::Sync => context.out.error("ERR replicas are not supported"),
+        Local::Replconf => context.session.handshake.take(words, context.out),
+        Local::Sync => unreachable!("{} takes over the connection", spec.name),
         Local::Http => not_http(context),
         Local::Subscribe(_) | Local::Unsubscribe(_) => unreachable!("{} waits for the leader", spec.name),
         Local::Multi => transaction::multi(context),

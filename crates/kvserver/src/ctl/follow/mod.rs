@@ -1,0 +1,237 @@
+//! `kvctl import --follow` and `--take-over`: kvctl as the replica of a running Redis. And the way
+//! back, `kvctl export --fail-back`.
+//!
+//! ```text
+//!   master ──► receive ──► spool ──► apply ──► store, with the position in the same entry
+//!      ▲                               │
+//!      └──── what is committed ◄───────┘
+//! ```
+//!
+//! kvctl keeps nothing itself. The [record](kv_protocol::source) in the store says where the stream
+//! goes on, so kvctl may be killed at any time, and several may run at once.
+
+mod copy;
+mod fail_back;
+mod link;
+mod master;
+mod origin;
+mod spool;
+mod store;
+mod take_over;
+
+use std::time::Duration;
+
+use clap::Args;
+use fiber_runtime::{FiberBuilder, Scope, time};
+use kv_client::Clerk;
+use kv_protocol::command::Limits;
+use kv_protocol::source::{Source, Step};
+
+use super::progress::Progress;
+use super::redis::{STACK_BYTES, ServerAddress};
+pub(super) use fail_back::fail_back;
+use link::Relay;
+use origin::Origin;
+use store::Store;
+
+/// How often the state of the links is looked at, and after how many looks the store's record.
+const PERIOD: Duration = Duration::from_millis(100);
+const LOOKS: u32 = 10;
+
+/// The flags of `kvctl import` for a server that goes on serving.
+#[derive(Args, Clone)]
+#[command(next_help_heading = "Without downtime")]
+pub(super) struct Live {
+    /// Copy the server, and follow its writes until a take-over. The cluster is read-only
+    /// meanwhile. The URL may be that of a Sentinel
+    #[arg(long, group = "way")]
+    pub(super) follow: bool,
+    /// Make the cluster writable, and the followed server its replica. Prints for how many
+    /// milliseconds the writers were paused
+    #[arg(long, group = "way", conflicts_with_all = ["force", "skip_others"])]
+    pub(super) take_over: bool,
+    /// Make the cluster writable without asking the followed server, for when that is gone
+    #[arg(long, group = "way")]
+    detach: bool,
+    /// The node that the old server is to follow, as that server reaches it: HOST:PORT, or a URL
+    /// with a login [default: the leader]
+    #[arg(long, value_name = "NODE", requires = "take_over")]
+    pub(super) announce: Option<String>,
+    /// Leave the writers of the old server paused, and do not make it a replica. A Redis Cluster
+    /// is always left so
+    #[arg(long, requires = "take_over", conflicts_with = "announce")]
+    pause: bool,
+    /// The name of the master, if the Sentinel watches several
+    #[arg(long, value_name = "NAME", requires = "way")]
+    master: Option<String>,
+    /// The name of PSYNC, if the server has renamed it
+    #[arg(long, value_name = "COMMAND", default_value = "PSYNC", requires = "way")]
+    psync_command: String,
+}
+
+/// All that the command line says.
+pub(super) struct Import {
+    pub(super) address: ServerAddress,
+    pub(super) force: bool,
+    pub(super) skips_others: bool,
+    pub(super) is_one_node: bool,
+    /// See [`Preflight::begin`](super::load::Preflight::begin).
+    pub(super) assumed: Limits,
+    pub(super) live: Live,
+}
+
+/// Why a step with a server has failed.
+enum Fault {
+    /// A later attempt may work.
+    Lost(String),
+    Final(String),
+}
+
+impl Fault {
+    fn into_text(self) -> String {
+        let (Fault::Lost(text) | Fault::Final(text)) = self;
+        text
+    }
+}
+
+/// Follows a server until the store has taken over from it.
+///
+/// # Errors
+/// Why it cannot go on. The store keeps its keys.
+pub(super) fn follow(clerk: &Clerk, import: &Import) -> Result<(), String> {
+    with_large_stack(|| {
+        let origin = Origin::find(import)?;
+        let store = Store::open(clerk)?;
+        let records = store.look()?;
+        let resumed = common(&records).filter(|_| !import.force);
+        let relays = match &resumed {
+            Some(source) => Relay::resume_all(source),
+            None => copy::prepare(&origin, &store, &records, import)?,
+        };
+        beside_fibers(|scope| {
+            let source = match resumed {
+                Some(source) => {
+                    relays.iter().for_each(|relay| relay.begin_receiving(scope, &origin, None));
+                    source
+                }
+                None => copy::make(scope, &origin, &store, &relays, &records, import)?,
+            };
+            relays.iter().for_each(|relay| relay.begin_applying(scope, &store, source.copy));
+            say!("kvctl: following {}", import.address);
+            report(&store, &relays)
+        })
+    })
+}
+
+/// Shows the lag until the record is gone, or a link has failed.
+fn report(store: &Store<'_>, relays: &[Relay]) -> Result<(), String> {
+    let mut progress = Progress::new();
+    let mut is_current = false;
+    for look in 1.. {
+        time::sleep(PERIOD);
+        let problem = relays.iter().find_map(Relay::problem);
+        if (problem.is_some() || look % LOOKS == 0)
+            && store.look().is_ok_and(|all| all.iter().all(Option::is_none))
+        {
+            break;
+        } else if let Some(problem) = problem {
+            return Err(format!("{problem}. {KEPT}"));
+        }
+        let offset: u64 = relays.iter().map(Relay::applied).sum();
+        let lag: u64 = relays.iter().map(Relay::lag).sum();
+        let line = || format!("offset {offset}, {lag} bytes behind");
+        progress.show(line);
+        let has_caught_up = !is_current && relays.iter().all(Relay::has_caught_up);
+        // Where nobody watches, a line every ten seconds.
+        if has_caught_up || (look % (10 * LOOKS) == 0 && !progress.is_wanted) {
+            progress.end_line();
+            say!("kvctl: {}{}", line(), if has_caught_up { ": ready for --take-over" } else { "" });
+            is_current |= has_caught_up;
+        }
+    }
+    progress.end_line();
+    say!("kvctl: the cluster has taken over");
+    Ok(())
+}
+
+const KEPT: &str = "The cluster keeps its keys, and stays read-only. Go on with --follow, begin a new copy with \
+    --follow --force, or make it writable with --detach";
+
+/// Ends the following, and returns for how long the writers of the source were paused. `node` is
+/// the one that the source is to follow.
+///
+/// # Errors
+/// Why the source is still the one that takes writes.
+pub(super) fn take_over(
+    clerk: &Clerk,
+    import: &Import,
+    node: Result<ServerAddress, String>,
+) -> Result<Duration, String> {
+    with_large_stack(|| {
+        let origin = Origin::find(import)?;
+        let store = Store::open(clerk)?;
+        let source = common(&store.look()?)
+            .ok_or("the cluster has no complete copy that it follows: run `kvctl import --follow` first")?;
+        let node = if import.live.pause || origin.is_cluster() { None } else { Some(node?) };
+        let relays = Relay::resume_all(&source);
+        beside_fibers(|scope| {
+            for relay in &relays {
+                relay.begin_receiving(scope, &origin, None);
+                relay.begin_applying(scope, &store, source.copy);
+            }
+            take_over::TakeOver { origin: &origin, store: &store, relays: &relays, source: &source }
+                .run(node.as_ref())
+        })
+    })
+}
+
+/// Makes the store writable with the keys that it has.
+///
+/// # Errors
+/// It follows nothing, or does not answer.
+pub(super) fn detach(clerk: &Clerk) -> Result<(), String> {
+    let store = Store::open(clerk)?;
+    let records = store.look()?;
+    let source = records.iter().flatten().next().ok_or("the cluster follows no server")?;
+    store
+        .step_each(|shard| records[shard].as_ref().map_or(Step::Look, |own| Step::End { copy: own.copy }))?;
+    let is_partial =
+        records.iter().flatten().any(|record| record.phase == kv_protocol::source::Phase::Copying);
+    let extent = if is_partial { "may have only a part of the keys" } else { "lacks later writes" };
+    say!("kvctl: the cluster is writable. It {extent} of {}", source.address);
+    Ok(())
+}
+
+/// The record of a copy that all shards have completed, with the position of the slowest one.
+fn common(records: &[Option<Source>]) -> Option<Source> {
+    let mut common = records.first()?.clone()?;
+    for record in records {
+        let record = record.as_ref().filter(|it| it.copy == common.copy && it.is_streaming())?;
+        for (slowest, link) in common.links.iter_mut().zip(&record.links) {
+            if link.offset < slowest.offset {
+                *slowest = link.clone();
+            }
+        }
+    }
+    Some(common)
+}
+
+/// The settings of a fiber that reads replies.
+fn large_stack() -> FiberBuilder {
+    FiberBuilder::new().stack_size(STACK_BYTES)
+}
+
+fn with_large_stack<T: Send>(body: impl FnOnce() -> T + Send) -> T {
+    fiber_runtime::scope(|scope| {
+        scope.spawn_with(large_stack(), body).join().unwrap_or_else(|error| error.resume())
+    })
+}
+
+/// Runs `body`, and then cancels the fibers that it has spawned.
+fn beside_fibers<'env, T>(body: impl for<'scope> FnOnce(&'scope Scope<'scope, 'env>) -> T) -> T {
+    fiber_runtime::scope(|scope| {
+        let result = body(scope);
+        scope.cancel();
+        result
+    })
+}

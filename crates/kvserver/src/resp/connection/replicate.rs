@@ -1,0 +1,40 @@
+//! `SYNC` and `PSYNC`: the connection becomes that of a [replica](crate::resp::replication).
+
+use super::{Gone, Serving};
+use crate::resp::decode::Arguments;
+use crate::resp::replication::Master;
+
+impl Serving<'_> {
+    /// Refuses the request, or serves it until the connection ends.
+    #[inline(never)]
+    pub(super) fn replicate(&mut self, words: Arguments<'_>) -> Result<(), Gone> {
+        self.send()?;
+        self.end_backlog()?;
+        let master = Master {
+            server: self.server,
+            stream: self.stream,
+            login: self.session.login.clone(),
+            handshake: self.session.handshake,
+            port: self.port(),
+        };
+        let start = match self.push_handle {
+            Some(_) => Err("ERR a replica needs a connection without subscriptions and tracking".to_owned()),
+            None => master.admit(words),
+        };
+        let start = match start {
+            Ok(start) => start,
+            Err(refusal) => {
+                self.output.error(&refusal);
+                return Ok(());
+            }
+        };
+        // A node that stops does not wait for a replica.
+        self.connection.end();
+        let peer = self.connection.peer;
+        tracing::info!(%peer, user = %master.login.name.escape_ascii(), "a Redis replica or backup reads all keys");
+        if let Err(reason) = master.serve(start) {
+            tracing::warn!(%peer, reason, "Redis replica disconnected");
+        }
+        Err(Gone)
+    }
+}
