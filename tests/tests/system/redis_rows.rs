@@ -10,9 +10,9 @@ use crate::redis::Redis;
 
 /// Commands that Redis 7.0 does not have.
 const OWN: &str = "cas client|no-touch client|read-mode client|setinfo cluster|myshardid delex delifeq hexpire hexpireat hexpiretime \
-    hpersist hpexpire hpexpireat hpexpiretime hpttl httl once \
-    sentinel sentinel|ckquorum sentinel|get-master-addr-by-name sentinel|help sentinel|master sentinel|masters \
-    sentinel|myid sentinel|replicas sentinel|sentinels sentinel|slaves";
+    hgetdel hgetex hpersist hpexpire hpexpireat hpexpiretime hpttl hsetex httl msetex once \
+    sentinel sentinel|ckquorum sentinel|failover sentinel|get-master-addr-by-name sentinel|help sentinel|master \
+    sentinel|masters sentinel|myid sentinel|replicas sentinel|sentinels sentinel|slaves waitaof xackdel xcfgset xdelex xnack";
 
 /// The fields of `COMMAND INFO` that are compared, with their places.
 const FIELDS: [(usize, &str); 8] = [
@@ -30,7 +30,7 @@ const FIELDS: [(usize, &str); 8] = [
 const DIFFERENT: &[(&str, &[&str])] = &[
     // As in Redis 7.2: other arguments, and blocking commands in scripts.
     ("command|getkeys command|getkeysandflags zrank zrevrank", &["arity"]),
-    ("blmove blpop brpop brpoplpush bzpopmax bzpopmin", &["flags"]),
+    ("blmove blpop brpop brpoplpush bzpopmax bzpopmin wait", &["flags"]),
     // As in Redis 8: a client that splits it by shard breaks its condition.
     ("msetnx", &["tips"]),
     // One call changes all shards.

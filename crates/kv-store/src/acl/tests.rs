@@ -62,6 +62,19 @@ fn rules_are_shown_as_redis_shows_them() {
 }
 
 #[test]
+fn rules_of_redis_8_and_valkey_9_are_taken_unless_they_limit_databases() {
+    assert_eq!(after("alldbs +@all"), "user u off resetchannels +@all");
+    let newer = "+@all -hgetdel -vadd -commandlog|get -cluster|slot-stats -@json";
+    assert_eq!(after(newer), format!("user u off resetchannels {newer}"));
+    let users = initial().change(b"u", &rules(&format!("~* {newer}")), NOW).unwrap();
+    assert!(may(&users, "HGETEX h FIELDS 1 f") && !may(&users, "HGETDEL h FIELDS 1 f"));
+    for rule in ["db=0,1", "resetdbs"] {
+        let error = initial().change(b"u", &rules(rule), NOW).unwrap_err();
+        assert!(error.contains("cannot be limited to databases"), "{error}");
+    }
+}
+
+#[test]
 fn errors_do_not_show_passwords() {
     let error = initial().change(b"u", &rules("<secret"), NOW).unwrap_err();
     assert!(!error.contains("secret") && error.contains("does not exist"), "{error}");

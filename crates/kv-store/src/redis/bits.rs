@@ -46,8 +46,12 @@ fn setbit(batch: &mut WriteBatch<'_>, words: Words<'_>) -> Result {
     let mask = 0x80 >> (offset % 8);
     let byte = window(batch, words.get(1), index..index + 1)?[0];
     let before = byte & mask != 0;
+    let has_event =
+        batch.notifies(b'$') && (before != is_set || long_string(batch, words.get(1))?.1 <= index);
     patch(batch, words.get(1), index, &[if is_set { byte | mask } else { byte & !mask }])?;
-    batch.notify(b'$', "setbit", words.get(1));
+    if has_event {
+        batch.notify(b'$', "setbit", words.get(1));
+    }
     Ok(flag(before))
 }
 
@@ -140,25 +144,49 @@ fn bitpos(batch: &WriteBatch<'_>, words: Words<'_>) -> Result {
     Ok(if wanted || has_end { Reply::Integer(-1) } else { count(range.end) })
 }
 
+/// How `BITOP` makes its result from the first source.
+#[derive(Clone, Copy)]
+enum Operation {
+    /// Each further source changes the result.
+    Fold(fn(&mut [u8], &[u8])),
+    /// A byte of the result follows from that of the first source, the bits that any other source
+    /// has, and those that several others have.
+    Compare(fn(u8, u8, u8) -> u8),
+}
+
+impl Operation {
+    fn parse(batch: &WriteBatch<'_>, words: Words<'_>) -> Result<Operation> {
+        Ok(match words.get(1).to_ascii_lowercase().as_slice() {
+            b"and" => Operation::Fold(|result, source| {
+                result.iter_mut().zip(source).for_each(|(byte, other)| *byte &= other);
+                result[source.len()..].fill(0);
+            }),
+            b"or" => Operation::Fold(|result, source| {
+                result.iter_mut().zip(source).for_each(|(byte, other)| *byte |= other)
+            }),
+            b"xor" => Operation::Fold(|result, source| {
+                result.iter_mut().zip(source).for_each(|(byte, other)| *byte ^= other)
+            }),
+            b"not" if words.len() != 4 => {
+                return Err("ERR BITOP NOT must be called with a single source key.".into());
+            }
+            b"not" => Operation::Compare(|first, _, _| !first),
+            _ if batch.is_old() => return Err(SYNTAX),
+            b"diff" | b"diff1" | b"andor" if words.len() == 4 => {
+                let name = words.text(1).to_ascii_uppercase();
+                return Err(format!("ERR BITOP {name} must be called with at least two source keys.").into());
+            }
+            b"diff" => Operation::Compare(|first, any, _| first & !any),
+            b"diff1" => Operation::Compare(|first, any, _| !first & any),
+            b"andor" => Operation::Compare(|first, any, _| first & any),
+            b"one" => Operation::Compare(|first, any, several| (first ^ any) & !several),
+            _ => return Err(SYNTAX),
+        })
+    }
+}
+
 fn bitop(batch: &mut WriteBatch<'_>, words: Words<'_>) -> Result {
-    // Of a byte of the first source, the bits that any other has, and those that several have.
-    let combine: fn(u8, u8, u8) -> u8 = match words.get(1).to_ascii_lowercase().as_slice() {
-        b"and" | b"or" | b"xor" => |first, _, _| first,
-        b"not" if words.len() != 4 => {
-            return Err("ERR BITOP NOT must be called with a single source key.".into());
-        }
-        b"not" => |first, _, _| !first,
-        b"diff" | b"diff1" | b"andor" | b"one" if batch.is_old() => return Err(SYNTAX),
-        b"diff" | b"diff1" | b"andor" if words.len() == 4 => {
-            let name = words.text(1).to_ascii_uppercase();
-            return Err(format!("ERR BITOP {name} must be called with at least two source keys.").into());
-        }
-        b"diff" => |first, any, _| first & !any,
-        b"diff1" => |first, any, _| !first & any,
-        b"andor" => |first, any, _| first & any,
-        b"one" => |first, any, several| (first ^ any) & !several,
-        _ => return Err(SYNTAX),
-    };
+    let operation = Operation::parse(batch, words)?;
     let sources = look_up_all(batch, words.tail(3), |key| long_string(batch, key), |(_, length)| *length)?;
     let length = sources.iter().map(|(_, length)| *length).max().unwrap_or(0);
     if length == 0 {
@@ -168,7 +196,9 @@ fn bitop(batch: &mut WriteBatch<'_>, words: Words<'_>) -> Result {
     if length > batch.bounds().value_bytes {
         return Err(CommandError::ValueTooLarge.into());
     }
-    if !batch.affords(length.saturating_mul(sources.len())) || !batch.hold(2 * length) {
+    let has_others = matches!(operation, Operation::Compare(_)) && sources.len() > 1;
+    let copies = if has_others { 4 } else { 2 };
+    if !batch.affords(length.saturating_mul(sources.len())) || !batch.hold(copies * length) {
         return Ok(Reply::Null);
     }
     batch.count_work(length);
@@ -179,21 +209,14 @@ fn bitop(batch: &mut WriteBatch<'_>, words: Words<'_>) -> Result {
     let mut others = Others::default();
     for source in sources.take_while(|_| batch.affords(0)) {
         batch.count_work(length);
-        let bytes = result.iter_mut().zip(&source[..]);
-        if words.is(1, "and") {
-            bytes.for_each(|(byte, other)| *byte &= other);
-            result[source.len()..].fill(0);
-        } else if words.is(1, "or") {
-            bytes.for_each(|(byte, other)| *byte |= other);
-        } else if words.is(1, "xor") {
-            bytes.for_each(|(byte, other)| *byte ^= other);
-        } else {
-            others.add(&source);
+        match operation {
+            Operation::Fold(fold) => fold(&mut result, &source),
+            Operation::Compare(_) => others.add(&source),
         }
     }
-    if !["and", "or", "xor"].iter().any(|name| words.is(1, name)) {
+    if let Operation::Compare(compare) = operation {
         let others = others.0.into_iter().chain(std::iter::repeat((0, 0)));
-        result.iter_mut().zip(others).for_each(|(byte, (any, several))| *byte = combine(*byte, any, several));
+        result.iter_mut().zip(others).for_each(|(byte, (any, several))| *byte = compare(*byte, any, several));
     }
     put_as(batch, "set", words.get(2), &result, 0)?;
     Ok(count(length))

@@ -131,12 +131,13 @@ fn incrby(batch: &mut WriteBatch<'_>, words: Words<'_>) -> Result {
 }
 
 fn incrbyfloat(batch: &mut WriteBatch<'_>, words: Words<'_>) -> Result {
-    if !number::is_finite(words.get(3)).ok_or(number::NOT_A_FLOAT)? {
+    let increment = number::increment(batch, words.get(3));
+    if !number::is_finite(&increment).ok_or(number::NOT_A_FLOAT)? {
         return Err("ERR value is NaN or Infinity".into());
     }
     update(batch, words, "hincrbyfloat", |old| {
         number::is_finite(old).ok_or("ERR hash value is not a float")?;
-        number::add(old, words.get(3)).map(|sum| (sum.clone(), Reply::Bulk(sum.into())))
+        number::add(old, &increment).map(|sum| (sum.clone(), Reply::Bulk(sum.into())))
     })
 }
 

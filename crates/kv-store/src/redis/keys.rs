@@ -11,8 +11,8 @@ use kv_protocol::command::{cursor, glob, random};
 use super::shards::prepare_flush;
 use super::spec::*;
 use super::{
-    Local, NOT_AN_INTEGER, Options, Reply, Result, SYNTAX, Words, WriteBatch, count, delete, flag, note_new,
-    number, ok, remove,
+    Local, NOT_AN_INTEGER, Options, Reply, Result, SYNTAX, Words, WriteBatch, count, delete, flag, number,
+    ok, remove,
 };
 use crate::keyspace::is_hidden;
 use crate::keyspace::item::Item;
@@ -243,7 +243,7 @@ fn copy_to(batch: &mut WriteBatch<'_>, from: &[u8], database: u8, key: &[u8]) ->
         // Members of 0.2.0 get a COPY, which counts this.
         batch.count_work(batch.get(from).map_or(0, |item| item.value.string_len().unwrap_or(0)));
     }
-    batch.within(database, |batch| note_new(batch, key));
+    batch.within(database, |batch| batch.notify(b'n', "new", key));
     batch.apply(Effect::Copy { database, key, from_database: batch.database(), from });
     Ok(())
 }

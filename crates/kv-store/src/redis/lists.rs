@@ -255,5 +255,8 @@ fn trim(batch: &mut WriteBatch<'_>, words: Words<'_>) -> Result {
     let kept = ranks(list.len(), start, stop);
     remove_ranks(batch, &mut list, kept.end..length);
     remove_ranks(batch, &mut list, 0..kept.start);
+    if length > 0 && !list.has_changed() {
+        batch.notify(b'l', "ltrim", words.get(1));
+    }
     list.save(batch, &["ltrim"]).map(|()| Reply::OK)
 }

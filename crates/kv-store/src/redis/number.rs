@@ -1,7 +1,9 @@
 //! Numbers in words and values.
 
+use std::borrow::Cow;
+
 use super::float::{Float, Parsed};
-use super::{ErrorReply, Reply};
+use super::{ErrorReply, Reply, WriteBatch};
 pub use crate::value::parse_integer;
 
 pub(super) const NOT_A_FLOAT: &str = "ERR value is not a valid float";
@@ -15,6 +17,20 @@ pub(super) fn add(one: &[u8], other: &[u8]) -> Result<String, ErrorReply> {
     }
 }
 
+/// Returns the increment of `INCRBYFLOAT` in decimal digits. It may be a hexadecimal integer, except
+/// in old entries.
+pub(super) fn increment<'a>(batch: &WriteBatch<'_>, word: &'a [u8]) -> Cow<'a, [u8]> {
+    match str::from_utf8(word).ok().and_then(hexadecimal).filter(|_| !batch.is_old()) {
+        Some(number) => number.to_string().into_bytes().into(),
+        None => word.into(),
+    }
+}
+
+fn hexadecimal(text: &str) -> Option<i128> {
+    let (sign, digits) = text.strip_prefix('-').map_or((1, text), |digits| (-1, digits));
+    Some(sign * i128::from(u64::from_str_radix(digits.strip_prefix("0x")?, 16).ok()?))
+}
+
 /// Whether a number of `INCRBYFLOAT` is finite; `None` if the text is no number.
 pub(super) fn is_finite(text: &[u8]) -> Option<bool> {
     Float::parse(text).map(|parsed| matches!(parsed, Parsed::Finite(_)))
@@ -23,10 +39,7 @@ pub(super) fn is_finite(text: &[u8]) -> Option<bool> {
 /// A number as `strtod` of C reads it, but no NaN. One that is out of range is infinite or zero.
 pub(super) fn parse_bound(text: &[u8]) -> Option<f64> {
     let text = str::from_utf8(text).ok()?;
-    let hexadecimal = || {
-        let (sign, digits) = text.strip_prefix('-').map_or((1.0, text), |digits| (-1.0, digits));
-        Some(sign * u64::from_str_radix(digits.strip_prefix("0x")?, 16).ok()? as f64)
-    };
+    let hexadecimal = || hexadecimal(text).map(|number| number as f64);
     if text.is_empty() {
         Some(0.0)
     } else {

@@ -17,7 +17,7 @@ use crate::value::{Kind, Value};
 pub(super) fn rows() -> Vec<Spec> {
     family("generic", "keyspace", TYPES_SINCE, [
         read("dump key", dump).key(1, RO | ACCESS).doc("Serializes a value for RESTORE, here or in Redis.")
-            .differs("The payload is not compressed, and has at most 64 MiB."),
+            .differs("The payload is not compressed, and has at most 64 MiB. That of a hash whose fields expire is for Redis 7.4 and later, not for Valkey."),
         write("restore key ttl serialized-value [REPLACE] [ABSTTL] [IDLETIME seconds] [FREQ frequency]", restore)
             .key(1, OW | UPDATE).flags(DENYOOM).categories("dangerous").doc("Sets a key to what DUMP has returned, here or in Redis.")
             .differs("Takes any version whose encoding it knows. The payload must fit into `max_command_bytes`. `IDLETIME` and `FREQ` have no effect."),

@@ -237,7 +237,7 @@ pub(super) fn run(
         permit,
         only_reads,
         database,
-        has_changed: false,
+        has_written: false,
         error: None,
     };
     let reply = script::run(&session.limits, invocation, &mut calls);
@@ -262,7 +262,7 @@ struct Calls<'a, 'b> {
     /// The one that the script has selected.
     database: u8,
     /// Whether one of its commands has had an effect.
-    has_changed: bool,
+    has_written: bool,
     /// The error of its last command. It counts here only if the script catches it.
     error: Option<Cow<'static, str>>,
 }
@@ -369,7 +369,7 @@ impl Calls<'_, '_> {
         self.session.reach.set(Some(reach.with(spec, self.database, words)));
     }
 
-    /// As in Redis, a script whose first change needs no memory may go on beyond `max_memory`. So a
+    /// As in Redis, a script whose first write needs no memory may go on beyond `max_memory`. So a
     /// script that takes a job from a full queue can record its result.
     fn on_keys(&mut self, spec: &Spec, words: &[&[u8]]) -> Reply {
         let before = self.batch.effect_bytes();
@@ -377,8 +377,9 @@ impl Calls<'_, '_> {
         let reply = self.batch.within(self.database, |batch| spec.execute(batch, words, None));
         // The reply becomes memory of Lua.
         self.batch.set_held(held);
-        if !self.has_changed && self.batch.effect_bytes() > before {
-            self.has_changed = true;
+        let is_write = self.batch.effect_bytes() > before || (spec.has(WRITE) && !spec.has(DENYOOM));
+        if !self.has_written && is_write {
+            self.has_written = true;
             if !spec.has(DENYOOM) {
                 self.batch.allow_memory(true);
             }

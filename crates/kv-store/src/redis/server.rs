@@ -119,20 +119,21 @@ pub(super) fn rows() -> Vec<Spec> {
         local("wait replicas timeout", Local::Wait)
             .doc("Waits until so many other nodes have the acknowledged writes, and counts them.")
             .differs("Waits at most `request_timeout_ms`, and not for members that are down. With shards, the plain port counts only a majority of the node's shard."),
-        local("waitaof local replicas timeout", Local::WaitAof).doc("The same, and reports that this node has them on disk.")
-            .differs("Counts nodes of the cluster, and no Redis replicas."),
+        local("waitaof local replicas timeout", Local::WaitAof).doc("The same for copies on disk. The first copy counts as the local one.")
+            .differs("Counts nodes of the cluster, and no Redis replicas. With `sync=none` there are no copies on disk."),
     ]);
     let subcommand = |line, variant| local(line, Local::Sentinel(variant)).flags(OWN | DIAGNOSTIC);
     let sentinel = family("cluster", "", 2, [
         container("sentinel").doc("Names the leader as the master of a Sentinel.")
             .differs("Every node answers on its Redis port: see [Sentinel clients](clients.md#sentinel-clients)."),
         subcommand("sentinel|ckquorum name", Sentinel::CheckQuorum).doc("Reports whether a majority of the voters is up."),
-        local("sentinel|failover name", Local::Sentinel(Sentinel::Failover)).flags(MANAGES).doc("Transfers the leadership to another voter."),
+        local("sentinel|failover name", Local::Sentinel(Sentinel::Failover)).flags(MANAGES).doc("Transfers the leadership to another voter.")
+            .differs("Replies after the transfer."),
         subcommand("sentinel|get-master-addr-by-name name", Sentinel::Address).doc("Returns the address of the leader."),
         subcommand("sentinel|master name", Sentinel::Master).doc("Describes the leader."),
         subcommand("sentinel|masters", Sentinel::Masters).doc("Lists the one master."),
         subcommand("sentinel|myid", Sentinel::MyId).doc("Returns the ID of this node."),
-        subcommand("sentinel|replicas name", Sentinel::Replicas).doc("Lists the members that do not lead."),
+        subcommand("sentinel|replicas name", Sentinel::Replicas).doc("Lists the members that do not lead.").differs("Lists none without `replica_port_offset`."),
         subcommand("sentinel|sentinels name", Sentinel::Sentinels).doc("Lists the other members."),
         subcommand("sentinel|slaves name", Sentinel::Replicas).doc("The same as SENTINEL REPLICAS."),
     ]);

@@ -383,7 +383,7 @@ fn add(batch: &mut WriteBatch<'_>, words: Words<'_>, delta: i64) -> Result {
 
 fn incrbyfloat(batch: &mut WriteBatch<'_>, words: Words<'_>) -> Result {
     let (value, deadline) = counter(batch, words.get(1), number::NOT_A_FLOAT.into())?;
-    let sum = Bytes::from(number::add(&value, words.get(2))?);
+    let sum = Bytes::from(number::add(&value, &number::increment(batch, words.get(2)))?);
     put_as(batch, "incrbyfloat", words.get(1), &sum, deadline)?;
     Ok(Reply::Bulk(sum))
 }

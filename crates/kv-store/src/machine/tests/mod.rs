@@ -28,6 +28,8 @@ mod programs;
 
 mod readers;
 
+mod redis_8;
+
 mod released;
 
 mod rules;

@@ -91,6 +91,7 @@ fn keys_are_found_with_their_uses() {
         ("DELEX k", "1 RM delete"),
         ("DELEX k IFEQ v", "1 RW access delete"),
         ("MSET a 1 b 2", "1 OW update, 3 OW update"),
+        ("MSETEX 2 a 1 b 2 EX 9", "2 OW update, 4 OW update"),
         ("RENAME a b", "1 RW access delete, 2 OW update"),
         ("COPY a b DB 1", "1 RO access, 2 OW update"),
         ("BITOP AND a b c", "2 OW update, 3 RO access, 4 RO access"),

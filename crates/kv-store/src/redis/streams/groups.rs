@@ -76,6 +76,7 @@ pub(super) fn set(batch: &mut WriteBatch<'_>, words: Words<'_>, creates: bool) -
     if opened.is_empty() {
         edit(&mut opened).set_facts(Facts::default());
     }
+    let read = read.map(|read| read.min(Stream(&opened).facts().added));
     edit(&mut opened).set_group(words.get(3), Group { last_delivered, read });
     opened.save(batch, &[if creates { "xgroup-create" } else { "xgroup-setid" }]).map(|()| Reply::OK)
 }

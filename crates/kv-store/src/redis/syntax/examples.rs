@@ -54,7 +54,7 @@ impl Example<'_> {
 
     fn value(&mut self, name: &str) -> String {
         match name {
-            "numkeys" | "numfields" | "seconds" => "1".into(),
+            "numkeys" | "numfields" | "numids" | "seconds" => "1".into(),
             _ if name.ends_with("key") || name == "source" || name == "destination" => {
                 let group = if self.group == "generic" {
                     self.one_of("hash list set sorted-set stream string")

@@ -314,7 +314,7 @@ fn a_script_that_begins_with_a_removal_goes_on_at_the_limit_of_memory() {
         let finish = "redis.call('del', 'job') return redis.call('set', 'result', 1)";
         assert!(matches!(eval(node, &["SCRIPT", "LOAD", finish]), Reply::Bulk(_)));
         assert_eq!(eval(node, &["EVAL", finish, "0"]), Reply::OK);
-        assert!(error(eval(node, &["EVAL", finish, "0"])).starts_with("OOM "), "nothing was removed");
+        assert_eq!(eval(node, &["EVAL", finish, "0"]), Reply::OK, "also if nothing was removed");
         let reversed = "redis.call('set', 'next', 1) redis.call('del', 'other')";
         assert!(error(eval(node, &["EVAL", reversed, "0"])).starts_with("OOM "));
         assert_eq!(run(node, "EXISTS result other next"), Reply::Integer(2));

@@ -20,7 +20,7 @@ const MORE_EXTREMES: [&str; 3] = ["-9223372036854775808", "-9223372036854775807"
 #[rustfmt::skip]
 const NUMBERS: &[(&str, &str)] = &[
     ("0", "start offset cursor index min first min-idle-time ms ttl len limit num-matches slot index1 max-deleted-id \
-        xread:entry-id xgroup|create:entry-id xgroup|setid:entry-id"),
+        local xread:entry-id xgroup|create:entry-id xgroup|setid:entry-id"),
     ("-1", "end stop"),
     ("1", "increment decrement bit length rank score weight threshold timeout milliseconds replicas entries-read entry-id \
         frequency id client-id longitude latitude"),
@@ -36,7 +36,7 @@ const TEXTS: &[(&str, &str)] = &[
     ("k", "key key1 key2 source sourcekey arg"),
     ("d", "destination destkey newkey once:key restore:key"),
     ("1", "value field member member1 member2 element pivot expected other message channel shardchannel prefix clientname \
-        version password"),
+        version password producer"),
     ("*", "pattern xadd:entry-id"),
     ("#", "sort:pattern sort_ro:pattern"),
     ("-", "zrangebylex:min zrevrangebylex:min zlexcount:min zremrangebylex:min"),
@@ -47,8 +47,9 @@ const TEXTS: &[(&str, &str)] = &[
     ("mget", "command command|info:name command|docs:name"), ("del", "once:command"),
     ("all", "section"), ("command", "event"), ("slowlog-max-len", "config|set:name"),
     ("default", "username"), ("guest", "acl|setuser:username acl|deluser:username"), ("~k", "rule"),
+    ("capa", "replconf:option"), ("?", "replication-id"),
     ("addr", "filter"), ("nowhere:1", "address client|kill:value"),
-    ("moon", "name function node-id"), ("payload", "payload serialized-value"),
+    ("moon", "name function node-id"), ("other", "sentinel|failover:name"), ("payload", "payload serialized-value"),
     (SCRIPT, "script"), (SCRIPT_DIGEST, "sha1"), (LIBRARY, "code"),
 ];
 
@@ -63,7 +64,7 @@ pub(super) struct Row {
 enum Item {
     Text(String),
     Number(&'static str),
-    /// `numkeys` or `numfields`.
+    /// `numkeys`, `numfields` or `numids`.
     Count,
     Repeated(Vec<Item>),
 }
@@ -147,7 +148,7 @@ impl Row {
     }
 
     fn value(&self, name: &str) -> Item {
-        if matches!(name, "numkeys" | "numfields") {
+        if matches!(name, "numkeys" | "numfields" | "numids") {
             return Item::Count;
         }
         let find = |name: &str| {
