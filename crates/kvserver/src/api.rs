@@ -11,7 +11,7 @@ use bytes::Bytes;
 use kv_protocol::command::since::TYPES_SINCE;
 use kv_protocol::command::{DatabaseCounts, Error, Health, KeyPage, NodeStatus, Program, ReadMode, Request};
 use kv_protocol::slots::{Lineup, Routes, ShardId, Slots};
-use kv_protocol::wire::proto::{RelayRequest, RelayResponse};
+use kv_protocol::wire::proto::{ClientsResponse, RelayRequest, RelayResponse};
 use kv_protocol::wire::shards::Description;
 use kv_store::keyspace::Pin;
 use kv_store::keyspace::apply_events::ApplyEvent;
@@ -20,6 +20,7 @@ use crate::conf::Settings;
 use crate::forward::reads::LocalReads;
 use crate::group::{Answer, Forwarding, Group, RequestOptions};
 use crate::hazards::Hazards;
+use crate::peers::broadcast::Heard;
 use crate::shards::Port;
 use crate::stream::Stream;
 
@@ -180,6 +181,24 @@ pub(crate) trait NodeApi: Send + Sync + 'static {
     /// Whether a client has closed its connection during a wait that began at `since`.
     fn has_client_left(&self, _client: u64, _since: Instant) -> bool {
         false
+    }
+
+    /// Asks the node with a peer port at `address` about its Redis clients.
+    fn ask_about_clients(
+        &self,
+        _address: &str,
+        _words: Vec<Bytes>,
+        _deadline: Instant,
+    ) -> Heard<ClientsResponse> {
+        Heard::Nothing
+    }
+
+    /// Makes another member the leader.
+    ///
+    /// # Errors
+    /// The reason, for people.
+    fn move_leadership(&self, _to: u64, _deadline: Instant) -> Result<(), String> {
+        Err(not_replicated().to_string())
     }
 
     /// What a shard has just said about itself. It may wait for that, unless the shard is down.

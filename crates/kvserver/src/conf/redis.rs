@@ -74,6 +74,10 @@ const ROWS: &[(&str, &str)] = &[
 /// Letter case does not matter, and `_` counts as `-`.
 pub fn advice(name: &str) -> Option<&'static str> {
     let name = name.to_ascii_lowercase().replace('_', "-");
+    // It is a misspelt `replica_port_offset`.
+    if name.starts_with("replica-port") {
+        return None;
+    }
     let matches = |pattern: &str| glob::matches(pattern.as_bytes(), name.as_bytes());
     ROWS.iter().find(|(names, _)| names.split_ascii_whitespace().any(matches)).map(|(_, advice)| *advice)
 }

@@ -129,6 +129,10 @@ macro_rules! with_keys { ($make:ident) => { $make! {
         "What HELLO returns as the name of the server. Set it to redis for clients that check it, as redis-py does before it enables client-side caching.";
     + cluster_port_offset: u16 = "10000", "0 to 65535", |text| count(0, 65_535)(text).map(|offset| offset as u16),
         "In a cluster with shards, each node also listens for Redis Cluster clients: on the port of nodeNresp plus this. 0 opens no such listener. Equal on all nodes of a shard.";
+    + sentinel_port_offset: u16 = "0", "0 to 65535", |text| count(0, 65_535)(text).map(|offset| offset as u16),
+        "Each node also listens as a Sentinel: on the port of nodeNresp plus this. For clients that check the mode of a Sentinel, as StackExchange.Redis does. Other clients can ask the Redis port. 0 opens no such listener. Equal on all nodes of a shard.";
+    + replica_port_offset: u16 = "0", "0 to 65535", |text| count(0, 65_535)(text).map(|offset| offset as u16),
+        "Each node also listens as a replica: on the port of nodeNresp plus this. SENTINEL REPLICAS lists these ports, for clients that read from replicas. 0 opens no such listener, and lists no replicas. Equal on all nodes of a shard.";
     + preferred_zone: Option<String> = "", "the nodeNzone of some node, none for no preference", zone,
         "The zone whose voters lead whenever one of them is up and keeps up. Choose the one with the clients that write most. Equal on all nodes.";
     tick_ms: Duration = "10", "milliseconds, 1 to 1000", milliseconds(1, 1_000),

@@ -10,11 +10,14 @@ use kv_protocol::command::stop::OUT_OF_MEMORY;
 use kv_protocol::command::{DatabaseCounts, Error, Health, KeyPage, NodeStatus, Program, Refusal, Request};
 use kv_protocol::slots::{FIRST_SHARD, Lineup, Routes, ShardId, Slots};
 use kv_protocol::wire::programs::ProgramAnswer;
-use kv_protocol::wire::proto::{RelayRequest, RelayResponse};
+use kv_protocol::wire::proto::{
+    ClientsRequest, ClientsResponse, KvClientsClient, RelayRequest, RelayResponse, TransferRequest,
+};
 use kv_protocol::wire::shards::Description;
 use kv_store::keyspace::Pin;
 use kv_store::keyspace::apply_events::ApplyEvent;
 
+use crate::admin::members::MemberChanges;
 use crate::admin::settings::StoredSettings;
 use crate::api::NodeApi;
 use crate::auth::users::Auth;
@@ -28,6 +31,8 @@ use crate::forward::reads::{FollowerReads, LocalReads};
 use crate::forward::scan::Scanner;
 use crate::group::{Answer, Group, RequestOptions};
 use crate::hazards::Hazards;
+use crate::peers::broadcast::Heard;
+use crate::peers::connections::Peers;
 use crate::peers::health::FailureDetector;
 use crate::peers::view::MemberView;
 use crate::shards::clerks::ClerkRouter;
@@ -41,6 +46,7 @@ use crate::topology::requests::Resharder;
 pub(crate) struct Api {
     config: Arc<Config>,
     hazards: Arc<Hazards>,
+    peers: Arc<Peers>,
     group: Arc<Group>,
     shards: Arc<Shards>,
     clients: Arc<Clients>,
@@ -58,6 +64,7 @@ pub(crate) struct Api {
     resharder: Arc<Resharder>,
     reporter: Arc<StatusReporter>,
     dashboard: Arc<Dashboard>,
+    changes: Arc<MemberChanges>,
     stored_settings: Arc<StoredSettings>,
 }
 
@@ -66,6 +73,7 @@ impl Api {
     pub(crate) fn new(
         config: &Arc<Config>,
         hazards: &Arc<Hazards>,
+        peers: &Arc<Peers>,
         group: &Arc<Group>,
         shards: &Arc<Shards>,
         clients: &Arc<Clients>,
@@ -83,11 +91,13 @@ impl Api {
         resharder: &Arc<Resharder>,
         reporter: &Arc<StatusReporter>,
         dashboard: &Arc<Dashboard>,
+        changes: &Arc<MemberChanges>,
         stored_settings: &Arc<StoredSettings>,
     ) -> Arc<Api> {
         Arc::new(Api {
             config: Arc::clone(config),
             hazards: Arc::clone(hazards),
+            peers: Arc::clone(peers),
             group: Arc::clone(group),
             shards: Arc::clone(shards),
             clients: Arc::clone(clients),
@@ -105,6 +115,7 @@ impl Api {
             resharder: Arc::clone(resharder),
             reporter: Arc::clone(reporter),
             dashboard: Arc::clone(dashboard),
+            changes: Arc::clone(changes),
             stored_settings: Arc::clone(stored_settings),
         })
     }
@@ -294,6 +305,21 @@ impl NodeApi for Api {
 
     fn has_client_left(&self, client: u64, since: Instant) -> bool {
         self.clients.has_left(client, since)
+    }
+
+    fn ask_about_clients(
+        &self,
+        address: &str,
+        words: Vec<Bytes>,
+        deadline: Instant,
+    ) -> Heard<ClientsResponse> {
+        let Some(channel) = self.peers.pooled_channel(address) else { return Heard::Nothing };
+        Heard::of(KvClientsClient::new(self.peers.counted(channel)).ask(&ClientsRequest { words }, deadline))
+    }
+
+    fn move_leadership(&self, to: u64, deadline: Instant) -> Result<(), String> {
+        let request = TransferRequest { to, no_forward: false };
+        self.changes.move_leadership(&request, deadline).map_err(|status| status.message().to_owned())
     }
 
     fn describe(&self, shard: ShardId) -> Option<Arc<Description>> {

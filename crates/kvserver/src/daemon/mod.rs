@@ -262,6 +262,7 @@ impl Node {
         let api = Api::new(
             &config,
             &hazards,
+            &peers,
             &group,
             &shards,
             &clients,
@@ -279,6 +280,7 @@ impl Node {
             &resharder,
             &reporter,
             &dashboard,
+            &changes,
             &stored_settings,
         );
         let service = KvService::from_parts(

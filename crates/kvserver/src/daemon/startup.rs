@@ -24,6 +24,7 @@ use crate::auth::users::load_password;
 use crate::conf::{Config, NodeTls, Settings, SyncMode, TlsClients};
 use crate::error::NodeError;
 use crate::members::Agent;
+use crate::service::clients::ClientsService;
 use crate::service::gate::Gate;
 use crate::service::login::LoginService;
 use crate::storage::directory;
@@ -82,7 +83,8 @@ pub(super) fn start_on(
     let mut agent =
         Agent::open(Arc::clone(&node.host), has_data).map_err(|error| start_failure(&config, id, error))?;
 
-    let rpc = open_rpc(addresses.rpc, &node, limits, tls.as_ref());
+    let clients = ClientsService(resp.as_ref().map(|(handle, _)| handle.clone()));
+    let rpc = open_rpc(addresses.rpc, &node, clients, limits, tls.as_ref());
     let rpc = match rpc {
         Ok(handle) => handle,
         Err(error) => {
@@ -127,6 +129,7 @@ fn shows_certificates(settings: &Settings) -> bool {
 fn open_rpc(
     address: SocketAddr,
     node: &Node,
+    clients: ClientsService,
     limits: ConnectionLimits,
     tls: Option<&NodeTls>,
 ) -> Result<fiber_rpc::ServerHandle, NodeError> {
@@ -142,6 +145,7 @@ fn open_rpc(
         .service(proto::KvMeetingServer::new(node.peer_service.clone()))
         .service(proto::KvLineageServer::new(node.peer_service.clone()))
         .service(proto::KvClockServer::new(ClockService(Arc::clone(&node.group))))
+        .service(proto::KvClientsServer::new(clients))
         .service(proto::KvHistoryServer::new(HistoryService(Arc::clone(&node.dashboard))))
         .service(proto::KvStateServer::new(StateService(Arc::clone(&node.group))))
         .service(proto::KvServer::new(node.service.clone()))

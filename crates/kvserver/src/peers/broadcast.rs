@@ -17,6 +17,16 @@ pub(crate) enum Heard<T> {
     Nothing,
 }
 
+impl<T> Heard<T> {
+    pub(crate) fn of(result: Result<T, CallError>) -> Heard<T> {
+        match result {
+            Ok(answer) => Heard::Answer(answer),
+            Err(CallError::Remote(status)) if status.code() == Code::UnknownService => Heard::Older,
+            Err(_) => Heard::Nothing,
+        }
+    }
+}
+
 /// Calls `ask` for each of the other `members`, on fibers of their own. Returns the results as
 /// they come, until `deadline`. The caller may stop early.
 pub(crate) fn broadcast<T: Send + 'static, F>(
@@ -38,11 +48,7 @@ where
         let ask = ask.clone();
         let sender = sender.clone();
         let ask = move || {
-            let heard = match ask(channel) {
-                Ok(answer) => Heard::Answer(answer),
-                Err(CallError::Remote(status)) if status.code() == Code::UnknownService => Heard::Older,
-                Err(_) => Heard::Nothing,
-            };
+            let heard = Heard::of(ask(channel));
             // The caller may have heard enough.
             let _ = sender.try_send((id, heard));
         };

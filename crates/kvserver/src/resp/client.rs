@@ -6,6 +6,7 @@ use std::sync::atomic::{AtomicUsize, Ordering};
 use bytes::Bytes;
 use fiber_runtime::sync::Spin;
 use kv_protocol::command::events::Topic;
+use kv_store::redis::{blocking, borrow};
 
 use super::access::Login;
 
@@ -60,6 +61,18 @@ impl Client {
 
     pub(super) fn change_subscriptions<T>(&self, change: impl FnOnce(&mut Names) -> T) -> T {
         self.subscriptions.lock(change)
+    }
+
+    pub(super) fn is_subscriber(&self) -> bool {
+        self.subscriptions.lock(|all| all.iter().any(|names| !names.is_empty()))
+    }
+
+    /// The keys for which it is blocked, each with its database.
+    pub(super) fn awaited_keys(&self) -> Vec<(u8, Bytes)> {
+        let database = self.shown.lock(|shown| shown.database);
+        let words = self.blocked_in.lock(|words| words.clone());
+        let needed = words.and_then(|words| blocking::needs(&borrow(&words))).unwrap_or_default();
+        needed.into_keys().map(|(key, _)| (database, key)).collect()
     }
 
     pub(super) fn note_blocked(&self, words: Option<Vec<Bytes>>) {

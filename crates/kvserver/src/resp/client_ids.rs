@@ -7,8 +7,6 @@
 //!
 //! The random part separates the starts of a node, and the nodes of different shards.
 
-use std::ops::Range;
-
 use kv_protocol::command::random;
 
 const NODE_BIT: u32 = 46;
@@ -18,12 +16,7 @@ pub(super) fn first(node: u64) -> u64 {
     ((node + 1) << NODE_BIT) + random::any() % (1 << (NODE_BIT - 1))
 }
 
-/// # Errors
-/// Another node has given out the ID, so this one cannot say whether that client exists.
-pub(super) fn check(id: u64, own: Range<u64>) -> Result<(), String> {
-    let is_of_a_node = (1 << NODE_BIT..1 << 53).contains(&id);
-    if is_of_a_node && !own.contains(&id) {
-        return Err(format!("ERR client ID {id} is from another node, or from before a restart"));
-    }
-    Ok(())
+/// Returns the node that has given out an ID. Each shard may have a node with that number.
+pub(super) fn node(id: u64) -> Option<u64> {
+    (1 << NODE_BIT..1 << 53).contains(&id).then(|| (id >> NODE_BIT) - 1)
 }

@@ -1,6 +1,6 @@
 //! What clients were not allowed to do, for `ACL LOG`. Each node has its own list.
 
-use std::collections::VecDeque;
+use std::collections::{BTreeMap, VecDeque};
 use std::time::{Duration, Instant};
 
 use bytes::Bytes;
@@ -17,7 +17,7 @@ const OBJECT_BYTES: usize = 256;
 #[derive(Clone, Debug)]
 pub(super) struct Entry {
     pub(super) count: u64,
-    /// `command`, `key` or `auth`.
+    /// `command`, `key`, `channel` or `auth`.
     pub(super) reason: &'static str,
     /// `toplevel` or `multi`.
     pub(super) context: &'static str,
@@ -49,14 +49,19 @@ impl Entry {
     }
 }
 
-/// The newest denials.
+/// The newest denials, and the counts of all.
 #[derive(Debug, Default)]
-pub(super) struct Denials(Spin<VecDeque<Entry>>);
+pub(super) struct Denials {
+    entries: Spin<VecDeque<Entry>>,
+    /// By their reason.
+    counts: Spin<BTreeMap<&'static str, u64>>,
+}
 
 impl Denials {
     /// Adds one. The oldest go if there are more than `most`.
     pub(super) fn note(&self, new: Entry, most: usize) {
-        let oldest = self.0.lock(|entries| {
+        self.counts.lock(|counts| *counts.entry(new.reason).or_default() += new.count);
+        let oldest = self.entries.lock(|entries| {
             if let Some(known) = entries.iter_mut().find(|known| known.is_like(&new)) {
                 let count = known.count + new.count;
                 return Some(std::mem::replace(known, Entry { count, ..new }));
@@ -70,11 +75,16 @@ impl Denials {
 
     /// The newest ones, newest first.
     pub(super) fn newest(&self, count: usize) -> Vec<Entry> {
-        self.0.lock(|entries| entries.iter().take(count).cloned().collect())
+        self.entries.lock(|entries| entries.iter().take(count).cloned().collect())
+    }
+
+    /// How many there were for a reason, since the start of the node.
+    pub(super) fn count(&self, reason: &str) -> u64 {
+        self.counts.lock(|counts| counts.get(reason).copied().unwrap_or(0))
     }
 
     pub(super) fn clear(&self) {
-        let entries = self.0.lock(std::mem::take);
+        let entries = self.entries.lock(std::mem::take);
         drop(entries);
     }
 }

@@ -22,6 +22,8 @@ pub mod server;
 
 mod state;
 
+mod ports;
+
 mod config;
 
 mod metrics;
@@ -33,6 +35,8 @@ mod connection;
 mod pipeline;
 
 mod client_ids;
+
+mod other_nodes;
 
 mod access;
 

@@ -5,17 +5,20 @@ use std::net::SocketAddr;
 use std::sync::{Arc, Weak};
 use std::time::Duration;
 
+use bytes::Bytes;
 use fiber_rpc::tls::ServerTls;
 use fiber_runtime::net::TcpListener;
 use fiber_runtime::{FiberBuilder, time};
+use kv_protocol::wire::proto::ClientsResponse;
 use kv_store::redis::Spec;
 use kv_store::redis::monitor::Monitors;
 use kv_store::redis::session;
 
 use super::client::Client;
-use super::local::information;
 use super::local::sentinel::SentinelWatch;
+use super::local::{connections, information};
 use super::push::blocked::End;
+use super::push::redirects::INVALIDATE;
 use super::state::ServerState;
 use super::{Statistics, connection};
 use crate::api::NodeApi;
@@ -31,6 +34,8 @@ pub use super::config::Config;
 /// The Redis listener of one node.
 pub struct Server {
     socket: TcpListener,
+    /// The Sentinel port and the replica port.
+    further: Vec<TcpListener>,
     state: Arc<ServerState>,
 }
 
@@ -53,7 +58,8 @@ impl Server {
         };
         let listener = Listener::new(options, metrics);
         let state = ServerState::new(socket.local_addr()?, config, node, listener, metrics);
-        Ok(Server { socket, state: Arc::new(state) })
+        let further = state.ports.listen(state.address)?;
+        Ok(Server { socket, further, state: Arc::new(state) })
     }
 
     /// Serves clients that give the password, until `ACL SETUSER` gives the user `default` another
@@ -83,8 +89,7 @@ impl Server {
 
     /// Returns what scripts reach of it. Like a handle, it shares the server.
     pub(crate) fn for_scripts(&self) -> Box<dyn session::Listener> {
-        let port = self.socket.local_addr().map_or(0, |address| address.port());
-        Box::new(ForScripts { state: Arc::downgrade(&self.state), port })
+        Box::new(ForScripts { state: Arc::downgrade(&self.state) })
     }
 
     /// Where it listens.
@@ -122,6 +127,11 @@ impl Server {
         state.registrar.start();
         state.delivery.start();
         state.orphans.start();
+        state.redirects.start();
+        for socket in self.further {
+            let state = Arc::clone(state);
+            FiberBuilder::new().name("resp-sentinel").spawn(move || accept(&state, socket)).detach();
+        }
         accept(state, self.socket);
     }
 }
@@ -149,6 +159,7 @@ impl ServerHandle {
         state.listener.stop(deadline);
         state.registrar.stop_all(deadline.min(time::now() + state.timeouts.remote()));
         state.orphans.wake();
+        state.redirects.wake();
         if let Some(apply_events) = state.node.raft_group().map(|group| &group.store.apply_events) {
             apply_events.wake();
             apply_events.shards.notify_one();
@@ -159,12 +170,12 @@ impl ServerHandle {
 struct ForScripts {
     /// Weak: the listener holds the node, which holds this.
     state: Weak<ServerState>,
-    port: u16,
 }
 
 impl session::Listener for ForScripts {
     fn info(&self, sections: &[String]) -> Option<String> {
-        Some(information::text(&*self.state.upgrade()?, self.port, sections))
+        let state = self.state.upgrade()?;
+        Some(information::text(&state, state.address, sections))
     }
 
     fn note_call(&self, spec: &Spec, took: Duration, has_failed: bool) {
@@ -180,6 +191,17 @@ impl session::Listener for ForScripts {
 impl ServerHandle {
     pub(crate) fn statistics(&self) -> Arc<Statistics> {
         Arc::clone(&self.state.statistics)
+    }
+
+    /// Answers what another node asks about the clients of this one.
+    ///
+    /// # Errors
+    /// The question is not known.
+    pub(crate) fn answer_node(&self, words: &[Bytes]) -> Result<ClientsResponse, String> {
+        match words {
+            [name, rest @ ..] if name == INVALIDATE => self.state.redirects.receive(rest),
+            _ => connections::answer_node(&self.state, words),
+        }
     }
 }
 

@@ -13,11 +13,14 @@ use super::access::{Access, Login};
 use super::client::Client;
 use super::config::{Config, Timeouts};
 use super::metrics::Metrics;
+use super::other_nodes::OtherNodes;
 use super::pause::Pause;
+use super::ports::{PortKind, Ports};
 use super::push::blocked::Blocked;
 use super::push::delivery::Delivery;
 use super::push::orphans::Orphans;
 use super::push::queue::PushQueues;
+use super::push::redirects::Redirects;
 use super::push::registrar::Registrar;
 use super::push::registration::Registration;
 use super::push::relay::Relay;
@@ -51,6 +54,8 @@ pub(super) struct ServerState {
     pub(super) blocked: Arc<Blocked>,
     pub(super) subscriptions: Arc<Subscriptions>,
     pub(super) push_queues: Arc<PushQueues>,
+    pub(super) other_nodes: Arc<OtherNodes>,
+    pub(super) redirects: Arc<Redirects>,
     pub(super) tracking_table: Arc<TrackingTable>,
     pub(super) delivery: Arc<Delivery>,
     pub(super) relay: Arc<Relay>,
@@ -69,6 +74,7 @@ pub(super) struct ServerState {
     pub(super) run_id: u64,
     /// The listener for plain clients.
     pub(super) address: SocketAddr,
+    pub(super) ports: Ports,
     first_client_id: u64,
 }
 
@@ -97,7 +103,9 @@ impl ServerState {
         let subscriptions = Arc::<Subscriptions>::default();
         let own = Registration::new(None, &blocked);
         let push_queues = PushQueues::new(&config, &budget, &metrics);
-        let tracking_table = TrackingTable::new(&node, &settings, &budget, &listener, &push_queues);
+        let other_nodes = OtherNodes::new(&node, &timeouts);
+        let redirects = Redirects::new(&budget, &listener, &stop, &push_queues, &other_nodes);
+        let tracking_table = TrackingTable::new(&node, &settings, &budget, &push_queues, &redirects);
         let delivery =
             Delivery::new(&node, &listener, &stop, &blocked, &subscriptions, &own, &tracking_table);
         let relay = Relay::new(
@@ -123,6 +131,7 @@ impl ServerState {
             &relay,
         );
         let orphans = Orphans::new(&metrics, &listener, &stop, &registrar);
+        let ports = Ports::new(address.port(), node.settings());
         ServerState {
             node,
             config,
@@ -135,6 +144,8 @@ impl ServerState {
             blocked,
             subscriptions,
             push_queues,
+            other_nodes,
+            redirects,
             tracking_table,
             delivery,
             relay,
@@ -148,23 +159,28 @@ impl ServerState {
             startup_bytes: crate::metrics::process::kernel_bytes("/proc/self/status", "RssAnon:"),
             run_id: fiber_runtime::random(),
             address,
+            ports,
             first_client_id,
         }
     }
 
-    /// See [`client_ids::check`].
-    pub(super) fn check_client_id(&self, id: u64) -> Result<(), String> {
-        client_ids::check(id, self.first_client_id..self.listener.next_id())
+    /// Whether another node has given out a client ID, or this one before a restart.
+    pub(super) fn is_foreign(&self, id: u64) -> bool {
+        client_ids::node(id).is_some() && !(self.first_client_id..self.listener.next_id()).contains(&id)
     }
 
     /// What `INFO` and `HELLO` call the mode of the listener with a port.
     pub(super) fn mode_of(&self, port: u16) -> &'static str {
-        if self.port_of(port) == Port::Cluster { "cluster" } else { "standalone" }
+        match self.ports.kind(port) {
+            PortKind::Plain | PortKind::Replica => "standalone",
+            PortKind::Cluster => "cluster",
+            PortKind::Sentinel => "sentinel",
+        }
     }
 
-    /// Which listener has a port.
+    /// How the commands of a port reach their shards.
     pub(super) fn port_of(&self, port: u16) -> Port {
-        if port == self.address.port() { Port::Plain } else { Port::Cluster }
+        if self.ports.kind(port) == PortKind::Cluster { Port::Cluster } else { Port::Plain }
     }
 
     /// The most bytes that keys and values may take; 0 is no limit.

@@ -183,8 +183,8 @@ impl Serving<'_> {
     /// asks the cluster while it is planned.
     fn changes_execution(&self, words: Arguments<'_>) -> bool {
         let is = |name: &[u8]| words.len() > 0 && words.get(0).eq_ignore_ascii_case(name);
-        let asks_cluster =
-            !self.has_newest_users || is(b"cluster") || is(b"config") || is(b"acl") || is(b"wait");
+        let waits = is(b"wait") || is(b"waitaof");
+        let asks_cluster = !self.has_newest_users || is(b"cluster") || is(b"config") || is(b"acl") || waits;
         asks_cluster || is(b"readonly") || (self.session.tracking.is_some() && is(b"client"))
     }
 

@@ -11,7 +11,7 @@ use fiber_runtime::sync::Notify;
 use fiber_runtime::{FiberBuilder, JoinHandle, time};
 use kv_protocol::command::{Program, Reply};
 use kv_store::budget::{Charge, Part};
-use kv_store::redis::{self, CROSS_SLOT, Route, Run, Spec};
+use kv_store::redis::{self, CROSS_SLOT, Route, Run, Spec, blocking};
 
 use super::{BATCH_BYTES, Gone, MIN_READ, Serving};
 use crate::resp::decode::Arguments;
@@ -112,6 +112,9 @@ impl Serving<'_> {
         let socket = Arc::new(self.stream.share());
         let mut wait =
             Wait::new(&self.server.orphans, (self.connection.id, self.port()), &socket, slot, call);
+        if spec.name == "xreadgroup" {
+            wait.set_period(blocking::period_of(spec, &words.borrowed()));
+        }
         let mailbox = Arc::clone(&wait.mailbox);
         let mut reader = None;
         let mut blocked_at = None;

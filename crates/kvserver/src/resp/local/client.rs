@@ -19,7 +19,7 @@ use crate::resp::access::Login;
 use crate::resp::client::{Client, Shown};
 use crate::resp::decode::Arguments;
 use crate::resp::encode::Version;
-use crate::resp::push::blocked::End;
+use crate::resp::ports::PortKind;
 
 /// Longest name a connection can be given.
 const NAME_BYTES: usize = 256;
@@ -168,9 +168,9 @@ pub(super) fn hello(context: &mut Context<'_>, words: Arguments<'_>) {
     out.bulk(b"id");
     out.count(context.connection.id);
     // Every node takes every command of its port, so to a client each of them is a master.
-    for (key, value) in
-        [("mode", context.server.mode_of(context.connection.local.port())), ("role", "master")]
-    {
+    let port = context.connection.local.port();
+    let role = if context.server.ports.kind(port) == PortKind::Replica { "replica" } else { "master" };
+    for (key, value) in [("mode", context.server.mode_of(port)), ("role", role)] {
         out.bulk(key.as_bytes());
         out.bulk(value.as_bytes());
     }
@@ -190,8 +190,6 @@ pub(super) fn client(context: &mut Context<'_>, subcommand: Subcommand, words: A
         Subcommand::SetName => context.out.error(BAD_NAME),
         Subcommand::SetInfo => set_info(context, words),
         Subcommand::Info => context.out.verbatim(&describe(connection), context.session.version),
-        Subcommand::List => list(context, words),
-        Subcommand::Kill => kill(context, words),
         Subcommand::ReadMode => {
             context.session.read_mode = match lower(words, 2).as_str() {
                 "default" => ReadMode::Configured,
@@ -214,27 +212,15 @@ pub(super) fn client(context: &mut Context<'_>, subcommand: Subcommand, words: A
         Subcommand::Caching => tracking::caching(context, words),
         Subcommand::GetRedir => context.out.integer(tracking::redirection(context.session)),
         Subcommand::TrackingInfo => tracking::information(context),
-        Subcommand::Unblock | Subcommand::Pause if words.len() > 4 => {
-            context.fail(kv_store::redis::too_many_arguments(&words))
+        Subcommand::Pause if words.len() > 4 => context.fail(kv_store::redis::too_many_arguments(&words)),
+        Subcommand::List | Subcommand::Kill | Subcommand::Unblock => {
+            unreachable!("{subcommand:?} is about others")
         }
-        Subcommand::Unblock => unblock(context, words),
         Subcommand::Pause => pause(context, words),
         Subcommand::Unpause => {
             context.server.pause.end();
             context.out.ok();
         }
-    }
-}
-
-fn unblock(context: &mut Context<'_>, words: Arguments<'_>) {
-    let end = match (words.len() > 3).then(|| lower(words, 3)).as_deref() {
-        None | Some("timeout") => End::Timeout,
-        Some("error") => End::Error,
-        _ => return context.out.error("ERR CLIENT UNBLOCK reason should be TIMEOUT or ERROR"),
-    };
-    match super::integer(words.get(2)).and_then(|id| context.server.check_client_id(id as u64).map(|()| id)) {
-        Ok(id) => context.out.integer(context.server.blocked.unblock(Some(id as u64), end).into()),
-        Err(error) => context.out.error(&error),
     }
 }
 
@@ -254,15 +240,6 @@ fn pause(context: &mut Context<'_>, words: Arguments<'_>) {
         Err(_) => return context.out.error("ERR timeout is not an integer or out of range"),
     }
     context.out.ok();
-}
-
-/// How many channels, patterns and sharded channels a connection subscribes to.
-fn subscriptions(connection: &Connection<Client>) -> [usize; 3] {
-    connection.data.change_subscriptions(|all| all.each_ref().map(BTreeSet::len))
-}
-
-fn is_subscriber(connection: &Connection<Client>) -> bool {
-    subscriptions(connection) != [0; 3]
 }
 
 /// `CLIENT SETINFO LIB-NAME name` and `LIB-VER version`: what libraries report about themselves.
@@ -292,155 +269,21 @@ fn set_info(context: &mut Context<'_>, words: Arguments<'_>) {
     }
 }
 
-/// `CLIENT LIST [TYPE type | ID id ...]`
-fn list(context: &mut Context<'_>, words: Arguments<'_>) {
-    let option = if words.len() > 2 { lower(words, 2) } else { String::new() };
-    // Replicas come in by another way.
-    let of_type = |subscribes| {
-        context
-            .server
-            .listener
-            .list()
-            .iter()
-            .filter(|it| is_subscriber(it) == subscribes)
-            .map(|it| it.id)
-            .collect()
-    };
-    let ids: Option<Vec<u64>> = match (option.as_str(), words.len()) {
-        ("", 2) => None,
-        ("type", 4) => match lower(words, 3).as_str() {
-            kind @ ("normal" | "pubsub") => Some(of_type(kind == "pubsub")),
-            "master" | "replica" | "slave" => Some(Vec::new()),
-            _ => {
-                let kind = String::from_utf8_lossy(words.get(3)).into_owned();
-                return context.out.error(&format!("ERR Unknown client type '{kind}'"));
-            }
-        },
-        ("id", 4..) => {
-            let ids: Result<Vec<i64>, String> = words.tail(3).map(super::integer).collect();
-            let Ok(ids) = ids else { return context.out.error("ERR Invalid client ID") };
-            Some(ids.into_iter().filter_map(|id| u64::try_from(id).ok()).collect())
-        }
-        _ => return context.out.error("ERR syntax error"),
-    };
-    if let Err(error) = ids.iter().flatten().try_for_each(|id| context.server.check_client_id(*id)) {
-        return context.out.error(&error);
-    }
-    let mut text = String::new();
-    for connection in context.server.listener.list() {
-        if !connection.has_left() && ids.as_ref().is_none_or(|ids| ids.contains(&connection.id)) {
-            text.push_str(&describe(&connection));
-        }
-    }
-    context.out.verbatim(&text, context.session.version);
-}
-
-/// `CLIENT KILL ip:port`, or `CLIENT KILL [ID id] [TYPE type] [USER user] [ADDR ip:port] [LADDR
-/// ip:port] [SKIPME yes | no]`
-fn kill(context: &mut Context<'_>, words: Arguments<'_>) {
-    let is_old_form = words.len() == 3;
-    let filter = if is_old_form {
-        Ok(Filter { address: Some(text(words, 2)), skips_caller: false, ..Filter::default() })
-    } else {
-        Filter::parse(words, |name| context.server.access.users().user(name).is_some())
-    };
-    let filter = match filter {
-        Ok(filter) => filter,
-        Err(error) => return context.out.error(&error),
-    };
-    if let Some(Err(error)) = filter.id.map(|id| context.server.check_client_id(id)) {
-        return context.out.error(&error);
-    }
-    let own = context.connection.id;
-    let mut killed = 0;
-    for connection in context.server.listener.list() {
-        if connection.has_left() || !filter.fits(&connection) || (filter.skips_caller && connection.id == own)
-        {
-            continue;
-        }
-        killed += 1;
-        if connection.id == own {
-            // Its reply comes first.
-            context.session.quit = true;
-        } else {
-            connection.kill();
-        }
-    }
-    match (is_old_form, killed) {
-        (true, 0) => context.out.error("ERR No such client"),
-        (true, _) => context.out.ok(),
-        (false, _) => context.out.integer(killed),
-    }
-}
-
-/// Which connections `CLIENT KILL` ends.
-#[derive(Default)]
-struct Filter {
-    id: Option<u64>,
-    address: Option<String>,
-    local_address: Option<String>,
-    user: Option<Bytes>,
-    /// A type was named that no connection has.
-    fits_none: bool,
-    subscribes: Option<bool>,
-    skips_caller: bool,
-}
-
-impl Filter {
-    fn parse(words: Arguments<'_>, is_user: impl Fn(&[u8]) -> bool) -> Result<Filter, String> {
-        let mut filter = Filter { skips_caller: true, ..Filter::default() };
-        for index in (2..words.len()).step_by(2) {
-            if index + 1 == words.len() {
-                return Err("ERR syntax error".into());
-            }
-            let value = lower(words, index + 1);
-            match (lower(words, index).as_str(), value.as_str()) {
-                ("id", id) => {
-                    let id = id.parse().ok().filter(|id| *id > 0);
-                    filter.id = Some(id.ok_or("ERR client-id should be greater than 0")?);
-                }
-                ("type", kind @ ("normal" | "pubsub")) => filter.subscribes = Some(kind == "pubsub"),
-                ("type", "master" | "replica" | "slave") => filter.fits_none = true,
-                ("type", _) => return Err(format!("ERR Unknown client type '{}'", text(words, index + 1))),
-                ("user", _) if is_user(words.get(index + 1)) => filter.user = Some(words.bytes(index + 1)),
-                ("user", _) => return Err(format!("ERR No such user '{}'", text(words, index + 1))),
-                ("addr", _) => filter.address = Some(text(words, index + 1)),
-                ("laddr", _) => filter.local_address = Some(text(words, index + 1)),
-                ("skipme", "yes") => filter.skips_caller = true,
-                ("skipme", "no") => filter.skips_caller = false,
-                _ => return Err("ERR syntax error".into()),
-            }
-        }
-        Ok(filter)
-    }
-
-    fn fits(&self, connection: &Connection<Client>) -> bool {
-        !self.fits_none
-            && self.subscribes.is_none_or(|subscribes| subscribes == is_subscriber(connection))
-            && self.id.is_none_or(|id| id == connection.id)
-            && self
-                .user
-                .as_ref()
-                .is_none_or(|user| connection.data.login().is_some_and(|login| login.name == *user))
-            && self.address.as_ref().is_none_or(|address| *address == connection.peer.to_string())
-            && self.local_address.as_ref().is_none_or(|address| *address == connection.local.to_string())
-    }
-}
-
-fn text(words: Arguments<'_>, index: usize) -> String {
-    String::from_utf8_lossy(words.get(index)).into_owned()
-}
-
 /// One line of `CLIENT LIST`, with the fields of Redis 7.0. What the server does not keep a count
 /// of is 0.
 pub(super) fn describe(connection: &Connection<Client>) -> String {
     let Shown { name, library, library_version, command, resp3, database, is_monitor, queued, redirect } =
         connection.data.shown.lock(|shown| shown.clone());
     let command = if command.is_empty() { "NULL" } else { command };
-    let [channels, patterns, shards] = subscriptions(connection);
+    let [channels, patterns, shards] =
+        connection.data.change_subscriptions(|all| all.each_ref().map(BTreeSet::len));
     let redirect = redirect.unwrap_or(-1);
-    let flags =
-        [(is_monitor, 'O'), (is_subscriber(connection), 'P'), (queued.is_some(), 'x'), (redirect >= 0, 't')];
+    let flags = [
+        (is_monitor, 'O'),
+        (connection.data.is_subscriber(), 'P'),
+        (queued.is_some(), 'x'),
+        (redirect >= 0, 't'),
+    ];
     let flags: String = flags.into_iter().filter_map(|(is_set, flag)| is_set.then_some(flag)).collect();
     let flags = if flags.is_empty() { "N" } else { &flags };
     let mut line = String::new();

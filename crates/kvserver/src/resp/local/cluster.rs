@@ -1,16 +1,18 @@
 //! Commands about the cluster, for clients that speak Redis Cluster. Both ports describe the same
-//! [layout](super::layout). Which nodes are up comes from [`Health`].
+//! [layout](super::layout). Which nodes are up comes from
+//! [`Health`](kv_protocol::command::Health).
 
 use std::fmt::Write as _;
 use std::time::Duration;
 
 use fiber_runtime::time;
-use kv_protocol::command::{Call, Error, Health, Program, Refusal, Reply, Role};
+use kv_protocol::command::{Call, Error, Program, Refusal, Reply, Role};
 use kv_protocol::slots::{FIRST_SHARD, Redirect, SLOTS, slot};
 use kv_store::redis::{self, Cluster};
 
 use super::Context;
 use super::layout::{Endpoint, Layout, name_in};
+use crate::conf::SyncMode;
 use crate::listener::Connection;
 use crate::resp::client::Client;
 use crate::resp::decode::Arguments;
@@ -22,17 +24,51 @@ use crate::shards::{Port, word};
 
 /// `WAIT replicas timeout`
 pub(super) fn wait(context: &mut Context<'_>, words: Arguments<'_>) {
-    let integer = super::integer;
-    let timeout = integer(words.get(2));
-    match (integer(words.get(1)), timeout) {
-        (Err(error), _) => context.out.error(&error),
-        (_, Err(_)) => context.out.error("ERR timeout is not an integer or out of range"),
-        (_, Ok(..0)) => context.out.error("ERR timeout is negative"),
-        (Ok(wanted), Ok(timeout)) => {
-            let timeout = (timeout > 0).then(|| Duration::from_millis(timeout as u64));
+    let arguments = super::integer(words.get(1)).and_then(|wanted| Ok((wanted, timeout(words.get(2))?)));
+    match arguments {
+        Ok((wanted, timeout)) => {
             let count = await_replicas(context, usize::try_from(wanted).unwrap_or(0), timeout);
             context.out.count(count as u64);
         }
+        Err(error) => context.out.error(&error),
+    }
+}
+
+/// `WAITAOF local replicas timeout`. A member counts for `WAIT` only after its fsync, so the two
+/// commands wait for the same.
+pub(super) fn wait_for_disks(context: &mut Context<'_>, words: Arguments<'_>) {
+    match count_disks(context, words) {
+        Ok(counts) => {
+            context.out.array(2);
+            counts.into_iter().for_each(|count| context.out.count(count as u64));
+        }
+        Err(error) => context.out.error(&error),
+    }
+}
+
+fn count_disks(context: &mut Context<'_>, words: Arguments<'_>) -> Result<[usize; 2], String> {
+    let local = super::integer(words.get(1))?;
+    if !(0..=1).contains(&local) {
+        return Err("ERR value is out of range, value must between 0 and 1".into());
+    }
+    let wanted = super::integer(words.get(2)).ok().and_then(|wanted| usize::try_from(wanted).ok());
+    let wanted = wanted.ok_or("ERR value is out of range, must be positive")?;
+    let timeout = timeout(words.get(3))?;
+    if context.server.node.settings().is_some_and(|settings| settings.sync == SyncMode::Full) {
+        return Ok([1, await_replicas(context, wanted, timeout)]);
+    }
+    match local {
+        0 => Ok([0, 0]),
+        _ => Err("ERR WAITAOF cannot be used when numlocal is set but fsync is disabled.".into()),
+    }
+}
+
+/// Reads milliseconds. 0 is no timeout.
+fn timeout(word: &[u8]) -> Result<Option<Duration>, String> {
+    match super::integer(word) {
+        Ok(..0) => Err("ERR timeout is negative".into()),
+        Ok(time) => Ok((time > 0).then(|| Duration::from_millis(time as u64))),
+        Err(_) => Err("ERR timeout is not an integer or out of range".into()),
     }
 }
 
@@ -240,39 +276,6 @@ fn keys_in_slot(context: &mut Context<'_>, words: Arguments<'_>) {
         }
         answer => crate::resp::reply::encode(context.out, context.session.version, &answer),
     }
-}
-
-/// `ROLE`: a node that takes commands is a master to its clients, and the other members that are up
-/// are its replicas. A node that is cut off answers as a replica that has lost its master.
-pub(super) fn role(context: &mut Context<'_>) {
-    let status = context.server.node.status();
-    let health = context.server.node.health();
-    let mut replicas = Endpoint::list(context.connection, &status);
-    replicas.retain(|node| node.id != status.id && !health.is_down(node.id));
-    let out = &mut *context.out;
-    if health.is_cut_off {
-        out.array(5);
-        out.bulk(b"slave");
-        out.bulk(b"?");
-        out.integer(0);
-        out.bulk(b"connect");
-        return out.integer(-1);
-    }
-    out.array(3);
-    out.bulk(b"master");
-    out.count(status.commit_index);
-    out.array(replicas.len());
-    for Endpoint { id, host, port } in replicas {
-        out.array(3);
-        out.bulk(host.as_bytes());
-        out.bulk(port.to_string().as_bytes());
-        out.bulk(offset(&health, id).to_string().as_bytes());
-    }
-}
-
-/// The replication offset of a node.
-fn offset(health: &Health, id: u64) -> u64 {
-    health.get(id).map_or(0, |member| member.match_index)
 }
 
 /// A better error than `error`, if there is one. A client of the cluster port is sent to the owner

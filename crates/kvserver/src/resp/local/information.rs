@@ -1,6 +1,8 @@
 //! Commands about the node: INFO, MEMORY STATS and TIME.
 
+use std::collections::BTreeSet;
 use std::fmt::Write as _;
+use std::net::SocketAddr;
 use std::sync::atomic::Ordering;
 
 use kv_protocol::command::events::Topic;
@@ -10,11 +12,14 @@ use kv_store::budget::{Budget, Part};
 use kv_store::redis;
 use kv_store::script::digest;
 
-use super::{Context, lower};
+use super::layout::Endpoint;
+use super::role::{self, Link};
+use super::{Context, lower, sentinel};
 use crate::background::Job;
 use crate::date::unix_time;
 use crate::metrics::process::{self, kernel_bytes};
 use crate::resp::decode::Arguments;
+use crate::resp::ports::PortKind;
 use crate::resp::state::ServerState;
 use crate::shards::Port;
 
@@ -28,23 +33,24 @@ pub(super) fn time(context: &mut Context<'_>) {
 /// `INFO [section ...]`
 pub(super) fn info(context: &mut Context<'_>, words: Arguments<'_>) {
     let wanted: Vec<String> = (1..words.len()).map(|index| lower(words, index)).collect();
-    let text = text(context.server, context.connection.local.port(), &wanted);
+    let text = text(context.server, context.connection.local, &wanted);
     context.out.verbatim(&text, context.session.version);
 }
 
 /// Returns the sections with these names, which are in lower case.
-pub(in crate::resp) fn text(server: &ServerState, port: u16, wanted: &[String]) -> String {
+pub(in crate::resp) fn text(server: &ServerState, local: SocketAddr, wanted: &[String]) -> String {
     let is_wanted = |names: &[&str]| wanted.iter().any(|wanted| names.contains(&wanted.as_str()));
     let every = is_wanted(&["all", "everything"]);
     let usual = every || wanted.is_empty() || is_wanted(&["default"]);
     let mut text = String::new();
-    for (title, section) in SECTIONS {
+    let is_sentinel = server.ports.kind(local.port()) == PortKind::Sentinel;
+    for (title, section) in SECTIONS.iter().filter(|(title, _)| is_sentinel || *title != "Sentinel") {
         // As in Redis, two sections are shown on request only.
         let is_usual = !matches!(*title, "Commandstats" | "Latencystats");
         if every || is_wanted(&[&title.to_ascii_lowercase()]) || (usual && is_usual) {
             write!(text, "{}# {title}\r\n", if text.is_empty() { "" } else { "\r\n" })
                 .expect("writing to a String does not fail");
-            section(&Source { server, port }, &mut |key, value| {
+            section(&Source { server, local }, &mut |key, value| {
                 write!(text, "{key}:{value}\r\n").expect("writing to a String does not fail");
             });
         }
@@ -55,7 +61,8 @@ pub(in crate::resp) fn text(server: &ServerState, port: u16, wanted: &[String]) 
 /// What a section describes.
 struct Source<'a> {
     server: &'a ServerState,
-    port: u16,
+    /// The address that the client has reached.
+    local: SocketAddr,
 }
 
 type Put<'a> = &'a mut dyn FnMut(&str, &dyn std::fmt::Display);
@@ -74,21 +81,24 @@ const SECTIONS: &[(&str, Section)] = &[
     ("Commandstats", commands_section),
     ("Errorstats", errors_section),
     ("Latencystats", latencies_section),
-    ("Cluster", |it, put| put("cluster_enabled", &u8::from(it.server.port_of(it.port) == Port::Cluster))),
+    ("Cluster", |it, put| {
+        put("cluster_enabled", &u8::from(it.server.port_of(it.local.port()) == Port::Cluster))
+    }),
     ("Keyspace", keyspace_section),
+    ("Sentinel", sentinel_section),
 ];
 
 fn server_section(source: &Source<'_>, put: Put<'_>) {
     let status = source.server.node.status();
     let uptime = status.uptime_ms / 1000;
     put("redis_version", &COMPATIBLE_REDIS);
-    put("redis_mode", &source.server.mode_of(source.port));
+    put("redis_mode", &source.server.mode_of(source.local.port()));
     put("moon_version", &env!("CARGO_PKG_VERSION"));
     put("os", &std::env::consts::OS);
     put("arch_bits", &usize::BITS);
     put("process_id", &process::id());
     put("run_id", &digest(&source.server.run_id.to_le_bytes()));
-    put("tcp_port", &source.port);
+    put("tcp_port", &source.local.port());
     put("uptime_in_seconds", &uptime);
     put("uptime_in_days", &(uptime / 86_400));
     let executable = std::env::current_exe().unwrap_or_default();
@@ -100,6 +110,10 @@ fn clients_section(source: &Source<'_>, put: Put<'_>) {
     put("maxclients", &source.server.config.max_clients);
     put("blocked_clients", &source.server.blocked.count.load(Ordering::Relaxed));
     put("tracking_clients", &source.server.tracking_table.clients());
+    let connections = source.server.listener.list();
+    put("pubsub_clients", &connections.iter().filter(|it| it.data.is_subscriber()).count());
+    let keys: BTreeSet<_> = connections.iter().flat_map(|it| it.data.awaited_keys()).collect();
+    put("total_blocking_keys", &keys.len());
 }
 
 fn memory_section(source: &Source<'_>, put: Put<'_>) {
@@ -155,7 +169,7 @@ pub(super) fn memory_stats(context: &mut Context<'_>) {
     ];
     let keys = context.server.node.status().keys;
     let mut figures = vec![(Reply::text("keys.count"), redis::count(keys as usize))];
-    let source = Source { server: context.server, port: context.connection.local.port() };
+    let source = Source { server: context.server, local: context.connection.local };
     memory_section(&source, &mut |key, value| {
         let name = match key.strip_prefix("mem_budget_") {
             Some(part) => Some(Reply::text(format!("budget.{part}"))),
@@ -224,22 +238,37 @@ fn stats_section(source: &Source<'_>, put: Put<'_>) {
         put(name, &count);
     }
     put("latest_fork_usec", &0);
+    for (name, reason) in [("auth", "auth"), ("cmd", "command"), ("key", "key"), ("channel", "channel")] {
+        put(&format!("acl_access_denied_{name}"), &source.server.access.denials.count(reason));
+    }
 }
 
+/// As `ROLE`. Who leads is the raft section's matter.
 fn replication_section(source: &Source<'_>, put: Put<'_>) {
-    let status = source.server.node.status();
-    let health = source.server.node.health();
-    // As `ROLE`. Who leads is the raft section's matter.
-    if health.is_cut_off {
-        put("role", &"slave");
-        put("master_host", &"?");
-        put("master_port", &0);
-        put("master_link_status", &"down");
-    } else {
-        put("role", &"master");
+    let role::Role { offset, follows, replicas } = role::Role::of(source.server, source.local);
+    put("role", if follows.is_some() { &"slave" } else { &"master" });
+    match follows {
+        None => {}
+        Some(Link::Up(master)) => {
+            put("master_host", &master.host);
+            put("master_port", &master.port);
+            put("master_link_status", &"up");
+            put("slave_repl_offset", &offset);
+        }
+        Some(Link::Down) => {
+            put("master_host", &"?");
+            put("master_port", &0);
+            put("master_link_status", &"down");
+        }
     }
-    put("connected_slaves", &health.up_except(status.id).count());
-    put("master_repl_offset", &status.commit_index);
+    put("connected_slaves", &replicas.len());
+    for (index, (Endpoint { host, port, .. }, offset)) in replicas.iter().enumerate() {
+        put(
+            &format!("slave{index}"),
+            &format_args!("ip={host},port={port},state=online,offset={offset},lag=0"),
+        );
+    }
+    put("master_repl_offset", &offset);
     let Some(store) = source.server.node.raft_group().map(|group| &group.store) else { return };
     put("connected_redis_replicas", &store.capture.replicas());
     if let Some(followed) = store.view().source() {
@@ -247,6 +276,13 @@ fn replication_section(source: &Source<'_>, put: Put<'_>) {
         put("source_phase", &format!("{:?}", followed.phase).to_lowercase());
         put("source_offset", &followed.offset());
     }
+}
+
+fn sentinel_section(source: &Source<'_>, put: Put<'_>) {
+    let master = sentinel::summary(source.server, source.local);
+    put("sentinel_masters", &u8::from(master.is_some()));
+    put("sentinel_tilt", &0);
+    master.iter().for_each(|master| put("master0", master));
 }
 
 fn raft_section(source: &Source<'_>, put: Put<'_>) {

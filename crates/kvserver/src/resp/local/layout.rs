@@ -9,6 +9,7 @@ use kv_protocol::wire::shards::Description;
 
 use crate::listener::Connection;
 use crate::resp::client::Client;
+use crate::resp::ports::{PortKind, Ports};
 use crate::resp::state::ServerState;
 use crate::runtime::at_once;
 
@@ -55,7 +56,8 @@ impl Layout {
 
     fn new(connection: &Connection<Client>, id: ShardId, lineup: Lineup, own: Option<u64>) -> Layout {
         let first_up = lineup.members.iter().map(|member| member.id).find(|id| !lineup.down.contains(id));
-        let mut nodes = Endpoint::of(connection, &lineup.members, own, lineup.leader.or(own).or(first_up));
+        let mut nodes =
+            Endpoint::of(connection.local.ip(), &lineup.members, own, lineup.leader.or(own).or(first_up));
         for node in &mut nodes {
             node.port = node.port.checked_add(lineup.port_offset).unwrap_or(node.port);
         }
@@ -102,7 +104,7 @@ pub(super) fn node_name(id: u64) -> String {
 }
 
 /// Where clients reach a node.
-#[derive(Debug)]
+#[derive(Clone, Debug)]
 pub(super) struct Endpoint {
     pub(super) id: u64,
     /// An IP address or a name.
@@ -115,23 +117,28 @@ impl Endpoint {
     /// leader is known it is this node, which answers with an error that clients repeat the command
     /// on.
     pub(super) fn list(connection: &Connection<Client>, status: &NodeStatus) -> Vec<Endpoint> {
-        Endpoint::of(connection, &status.members, Some(status.id), status.leader_id)
+        Endpoint::seen_from(connection.local.ip(), status)
+    }
+
+    /// The same for a client that has reached this node at an address.
+    pub(super) fn seen_from(reached: IpAddr, status: &NodeStatus) -> Vec<Endpoint> {
+        Endpoint::of(reached, &status.members, Some(status.id), status.leader_id)
+    }
+
+    /// The same node at its port of another kind, if nodes have that.
+    pub(super) fn at(&self, ports: &Ports, kind: PortKind) -> Option<Endpoint> {
+        Some(Endpoint { port: ports.beside(self.port, kind)?, ..self.clone() })
     }
 
     /// The same for the members of any shard, among which this node may be.
-    fn of(
-        connection: &Connection<Client>,
-        members: &[Member],
-        own: Option<u64>,
-        leader: Option<u64>,
-    ) -> Vec<Endpoint> {
+    fn of(reached: IpAddr, members: &[Member], own: Option<u64>, leader: Option<u64>) -> Vec<Endpoint> {
         let mut nodes: Vec<Endpoint> = members
             .iter()
             .filter_map(|member| {
                 let (host, port) = match member.resp.parse::<SocketAddr>() {
                     Ok(address) => {
                         let is_this_node = Some(member.id) == own;
-                        let host = advertised_host(address.ip(), member, is_this_node, connection.local.ip());
+                        let host = advertised_host(address.ip(), member, is_this_node, reached);
                         (host, address.port())
                     }
                     Err(_) => {

@@ -11,11 +11,15 @@ mod config;
 
 mod client;
 
+pub(super) mod connections;
+
 pub(super) mod information;
 
 mod latency;
 
 mod layout;
+
+mod role;
 
 pub(super) mod sentinel;
 
@@ -30,7 +34,7 @@ use std::time::Instant;
 
 use kv_protocol::command::events::Topic;
 use kv_protocol::command::{Error, ReadMode};
-use kv_store::redis::{ErrorReply, Local, Run, Spec, Words};
+use kv_store::redis::{Client as Subcommand, ErrorReply, Local, Run, Spec, Words};
 
 use super::access::Login;
 use super::client::Client;
@@ -256,9 +260,12 @@ fn answer(context: &mut Context<'_>, spec: &Spec, words: Arguments<'_>) {
         Local::Save => context.out.ok(),
         Local::Bgsave => tools::bgsave(context, words),
         Local::Shutdown => context.out.error(tools::NO_SHUTDOWN),
-        Local::Role => cluster::role(context),
+        Local::Role => role::role(context),
         Local::Wait => cluster::wait(context, words),
-        Local::WaitAof => context.out.error("ERR WAITAOF is not supported"),
+        Local::WaitAof => cluster::wait_for_disks(context, words),
+        Local::Client(Subcommand::List | Subcommand::Kill | Subcommand::Unblock) => {
+            connections::execute(context, words)
+        }
         Local::Client(subcommand) => client::client(context, subcommand, words),
         Local::Acl(subcommand) => acl::acl(context, subcommand, words),
         Local::Cluster(subcommand) => cluster::cluster(context, subcommand, words),

@@ -1,6 +1,10 @@
 //! `SENTINEL`: every node is a Sentinel of one master, which has the name of the cluster and the
 //! address of the leader. An old answer is harmless, because every node forwards.
+//!
+//! Clients check that a listed replica says so in `ROLE`. Only the [replica port](PortKind) does, so
+//! without that port no replicas are listed.
 
+use std::net::SocketAddr;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
@@ -14,12 +18,14 @@ use super::Context;
 use super::layout::{Endpoint, node_name};
 use crate::api::{NodeApi, not_replicated};
 use crate::listener::Listener;
-use crate::resp::client::{Client, Names};
+use crate::resp::client::Client;
 use crate::resp::config::Timeouts;
 use crate::resp::decode::Arguments;
 use crate::resp::encode::{Output, Version};
+use crate::resp::ports::PortKind;
 use crate::resp::push::subscriptions::Subscriptions;
 use crate::resp::reply::error_text;
+use crate::resp::state::ServerState;
 
 /// The setting which records that a client has asked any node for the master.
 const IN_USE: &str = "sentinel";
@@ -38,6 +44,9 @@ struct Master<'a> {
     health: Health,
     /// The master comes first.
     nodes: Vec<Endpoint>,
+    replicas: Vec<Endpoint>,
+    /// The other nodes, at the kind of port that the client has asked.
+    sentinels: Vec<Endpoint>,
 }
 
 type Fields = Vec<(&'static str, String)>;
@@ -46,13 +55,10 @@ pub(super) fn sentinel(context: &mut Context<'_>, subcommand: Sentinel, words: A
     let server = context.server;
     let version = context.session.version;
     let out = &mut *context.out;
-    let Some(name) = server.node.settings().map(|settings| &settings.cluster) else {
+    let Some(master) = Master::of(server, context.connection.local) else {
         return out.error(&error_text(&not_replicated()));
     };
-    let status = server.node.status();
-    let health = server.node.health();
-    let master = Master { name, nodes: Endpoint::list(context.connection, &status), status, health };
-    let is_known = !master.nodes.is_empty() && (words.len() == 2 || words.get(2) == name.as_bytes());
+    let is_known = !master.nodes.is_empty() && (words.len() == 2 || words.get(2) == master.name.as_bytes());
     // Relaxed: no other data depends on it.
     server.is_sentinel.fetch_or(is_known && subcommand != Sentinel::MyId, Ordering::Relaxed);
     match subcommand {
@@ -68,13 +74,16 @@ pub(super) fn sentinel(context: &mut Context<'_>, subcommand: Sentinel, words: A
         Sentinel::Master => write(out, version, &master.fields()),
         Sentinel::Masters => write_all(out, version, vec![master.fields()]),
         Sentinel::Replicas => {
-            write_all(out, version, master.nodes[1..].iter().map(|it| master.replica(it)).collect())
+            write_all(out, version, master.replicas.iter().map(|it| master.replica(it)).collect())
         }
         Sentinel::Sentinels => {
-            let others = master.nodes.iter().filter(|node| node.id != master.status.id);
+            let others = master.sentinels.iter();
             write_all(out, version, others.map(|it| master.node(it, node_name(it.id), "sentinel")).collect());
         }
-        Sentinel::Failover => out.error("ERR SENTINEL FAILOVER is not supported"),
+        Sentinel::Failover => match fail_over(server, &master) {
+            Ok(()) => out.ok(),
+            Err(error) => out.error(&error),
+        },
         Sentinel::CheckQuorum => {
             let up = master.health.members.iter().filter(|it| it.votes && it.is_up).count();
             match up >= master.quorum() {
@@ -89,7 +98,48 @@ pub(super) fn sentinel(context: &mut Context<'_>, subcommand: Sentinel, words: A
     }
 }
 
+/// Describes the master for `INFO sentinel`.
+pub(super) fn summary(server: &ServerState, local: SocketAddr) -> Option<String> {
+    let Master { name, status, nodes, replicas, .. } = Master::of(server, local)?;
+    let Endpoint { host, port, .. } = nodes.first()?;
+    let state = if status.leader_id.is_some() { "ok" } else { "sdown" };
+    Some(format!(
+        "name={name},status={state},address={host}:{port},slaves={},sentinels={}",
+        replicas.len(),
+        nodes.len()
+    ))
+}
+
+/// Transfers the leadership to the voter with the longest log, and waits for that.
+fn fail_over(server: &ServerState, master: &Master<'_>) -> Result<(), String> {
+    let leader = master.status.leader_id.ok_or("INPROG Failover already in progress")?;
+    let serves = |id| master.nodes.iter().any(|node| node.id == id);
+    let voters = master.health.up_except(leader).filter(|member| member.votes && serves(member.id));
+    let transferee = voters.max_by_key(|member| member.match_index);
+    let to = transferee.ok_or("NOGOODSLAVE No suitable replica to promote")?.id;
+    tracing::info!("SENTINEL FAILOVER transfers the leadership to node {to}");
+    let moved = server.node.move_leadership(to, time::now() + server.timeouts.request());
+    moved.map_err(|reason| format!("ERR cannot transfer the leadership to node {to}: {reason}"))
+}
+
 impl Master<'_> {
+    /// `local` is the address that the client has reached. `None` if the node has no cluster.
+    fn of(server: &ServerState, local: SocketAddr) -> Option<Master<'_>> {
+        let name = &server.node.settings()?.cluster;
+        let status = server.node.status();
+        let nodes = Endpoint::seen_from(local.ip(), &status);
+        let replicas =
+            nodes.iter().skip(1).filter_map(|node| node.at(&server.ports, PortKind::Replica)).collect();
+        let others = nodes.iter().filter(|node| node.id != status.id);
+        let sentinels = match server.ports.kind(local.port()) {
+            PortKind::Sentinel => {
+                others.filter_map(|node| node.at(&server.ports, PortKind::Sentinel)).collect()
+            }
+            _ => others.cloned().collect(),
+        };
+        Some(Master { name, status, health: server.node.health(), nodes, replicas, sentinels })
+    }
+
     fn quorum(&self) -> usize {
         self.health.members.iter().filter(|member| member.votes).count() / 2 + 1
     }
@@ -111,8 +161,8 @@ impl Master<'_> {
         fields.extend([
             ("role-reported", "master".to_owned()),
             ("config-epoch", self.status.term.to_string()),
-            ("num-slaves", (self.nodes.len() - 1).to_string()),
-            ("num-other-sentinels", (self.nodes.len() - 1).to_string()),
+            ("num-slaves", self.replicas.len().to_string()),
+            ("num-other-sentinels", self.sentinels.len().to_string()),
             ("quorum", self.quorum().to_string()),
         ]);
         fields
@@ -204,10 +254,7 @@ impl SentinelWatch {
     }
 
     fn announce_master(&self, name: &str, old_and_new: [u64; 2]) {
-        let subscribes = |names: &mut Names| names.iter().any(|names| !names.is_empty());
-        let Some(subscriber) =
-            self.listener.list().into_iter().find(|it| it.data.change_subscriptions(subscribes))
-        else {
+        let Some(subscriber) = self.listener.list().into_iter().find(|it| it.data.is_subscriber()) else {
             return;
         };
         let nodes = Endpoint::list(&subscriber, &self.node.status());

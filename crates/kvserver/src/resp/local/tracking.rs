@@ -6,7 +6,7 @@ use bytes::Bytes;
 use kv_store::redis::Spec;
 use kv_store::redis::spec::{LUA, READONLY};
 
-use super::{Context, Session, integer, lower};
+use super::{Context, Session, connections, integer, lower};
 use crate::api::not_replicated;
 use crate::resp::decode::Arguments;
 use crate::resp::push::tracking::Tracking;
@@ -61,9 +61,8 @@ fn read(context: &Context<'_>, words: Arguments<'_>) -> Result<Option<Tracking>,
             }
             "redirect" => {
                 let id = integer(words.get(indices.next().ok_or(SYNTAX)?))? as u64;
-                context.server.check_client_id(id)?;
-                let id = Some(id).filter(|id| context.server.listener.has(*id));
-                new.redirect = Some(id.ok_or("ERR The client ID you want redirect to does not exist")?);
+                let receiver = connections::find(context, id)?;
+                new.redirect = Some(receiver.ok_or("ERR The client ID you want redirect to does not exist")?);
             }
             "prefix" => prefixes.push(Bytes::copy_from_slice(words.get(indices.next().ok_or(SYNTAX)?))),
             "noloop" => new.no_loop = true,
@@ -144,13 +143,14 @@ pub(super) fn caching(context: &mut Context<'_>, words: Arguments<'_>) {
 
 /// The connection that gets the invalidations: 0 for this one, -1 without tracking.
 pub(super) fn redirection(session: &Session) -> i64 {
-    session.tracking.as_ref().map_or(-1, |tracking| tracking.redirect.unwrap_or(0) as i64)
+    session.tracking.as_ref().map_or(-1, |tracking| tracking.redirect.as_ref().map_or(0, |it| it.id as i64))
 }
 
 pub(super) fn information(context: &mut Context<'_>) {
+    let own = context.session.tracking.as_deref().cloned().unwrap_or_default();
+    let is_broken = own.redirect.is_some_and(|it| !matches!(connections::find(context, it.id), Ok(Some(_))));
     let session = &*context.session;
     let out = &mut *context.out;
-    let own = session.tracking.as_deref().cloned().unwrap_or_default();
     let flags = [
         (true, if session.tracking.is_some() { "on" } else { "off" }),
         (own.prefixes.is_some(), "bcast"),
@@ -159,7 +159,7 @@ pub(super) fn information(context: &mut Context<'_>) {
         (own.opts_in == Some(true) && session.has_opted, "caching-yes"),
         (own.opts_in == Some(false) && session.has_opted, "caching-no"),
         (own.no_loop, "noloop"),
-        (own.redirect.is_some_and(|id| !context.server.listener.has(id)), "broken_redirect"),
+        (is_broken, "broken_redirect"),
     ];
     let flags: Vec<&str> = flags.into_iter().filter_map(|(is_set, flag)| is_set.then_some(flag)).collect();
     out.map(3, session.version);

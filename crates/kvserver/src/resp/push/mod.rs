@@ -4,6 +4,7 @@
 //! ```text
 //!   delivery ──► blocked clients
 //!            └─► subscriptions, tracking ──► queue ──► socket
+//!                                   └─────► redirects ──► another node
 //! ```
 //!
 //! The `registrar` keeps a `registration` of such clients at each leader. A `request` follows one
@@ -13,6 +14,7 @@ pub(super) mod blocked;
 pub(super) mod delivery;
 pub(super) mod orphans;
 pub(super) mod queue;
+pub(super) mod redirects;
 pub(super) mod registrar;
 pub(super) mod registration;
 pub(super) mod relay;

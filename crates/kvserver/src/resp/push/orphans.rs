@@ -50,6 +50,11 @@ impl Wait {
         self.request.as_mut().expect("it is there until the wait is dropped")
     }
 
+    /// Has the command executed again after each `period`, also if no key has changed.
+    pub(in crate::resp) fn set_period(&mut self, period: Option<Duration>) {
+        self.request().period = period;
+    }
+
     /// Waits for the reply, through any number of failovers. A `timeout` of zero is for ever.
     /// `idle` is called before it sleeps.
     ///

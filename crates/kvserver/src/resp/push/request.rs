@@ -69,6 +69,8 @@ pub(in crate::resp) struct BlockingRequest {
     since: Option<u64>,
     /// The command is to be executed once more, even after its timeout.
     must_ask: bool,
+    /// The command is executed again after this time, also if no key has changed.
+    pub(in crate::resp) period: Option<Duration>,
     /// A request was not refused, so the client waits for its outcome beyond the timeout.
     is_accepted: bool,
     /// A reply that has taken something, until the client has it.
@@ -108,6 +110,7 @@ impl BlockingRequest {
             state: State::Free,
             since: None,
             must_ask: true,
+            period: None,
             is_accepted: false,
             taken: None,
         }
@@ -313,10 +316,14 @@ impl BlockingRequest {
             return self.cancel(grant, deadline);
         }
         idle();
-        match wake_at {
+        // A leader that keeps no replies would take a second request for another client.
+        let period = self.period.filter(|_| end.is_none() && grant.keeps_replies);
+        let ask_at = period.map(|period| time::now() + period);
+        match wake_at.into_iter().chain(ask_at).min() {
             Some(wake_at) => drop(self.mailbox.news.wait_until(wake_at)),
             None => self.mailbox.news.wait(),
         }
+        self.must_ask |= ask_at.is_some_and(|ask_at| time::now() >= ask_at);
         Ok(None)
     }
 

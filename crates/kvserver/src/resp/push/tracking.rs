@@ -13,11 +13,9 @@ use fiber_runtime::sync::Spin;
 use kv_store::budget::{Budget, Charge, Part};
 use smallvec::SmallVec;
 
-use super::queue::{Block, PushQueues};
+use super::queue::PushQueues;
+use super::redirects::{Receiver, Redirects};
 use crate::api::NodeApi;
-use crate::listener::Listener;
-use crate::resp::client::Client;
-use crate::resp::encode::{Output, Version};
 use crate::resp::settings::{Setting, Settings};
 
 /// About the memory of a key beside its bytes, and of one of its readers.
@@ -28,7 +26,7 @@ const READER_BYTES: usize = 16;
 #[derive(Clone, Debug, Default)]
 pub(in crate::resp) struct Tracking {
     /// The connection that gets the invalidations in place of this one.
-    pub(in crate::resp) redirect: Option<u64>,
+    pub(in crate::resp) redirect: Option<Receiver>,
     /// With `BCAST`: all changes of keys with these prefixes are reported, read or not.
     pub(in crate::resp) prefixes: Option<BTreeSet<Bytes>>,
     /// The length of the prefixes together.
@@ -54,8 +52,8 @@ pub(in crate::resp) struct TrackingTable {
     node: Arc<dyn NodeApi>,
     settings: Arc<Settings>,
     budget: Arc<Budget>,
-    listener: Arc<Listener<Client>>,
     push_queues: Arc<PushQueues>,
+    redirects: Arc<Redirects>,
     table: Spin<Table>,
 }
 
@@ -64,15 +62,15 @@ impl TrackingTable {
         node: &Arc<dyn NodeApi>,
         settings: &Arc<Settings>,
         budget: &Arc<Budget>,
-        listener: &Arc<Listener<Client>>,
         push_queues: &Arc<PushQueues>,
+        redirects: &Arc<Redirects>,
     ) -> Arc<TrackingTable> {
         Arc::new(TrackingTable {
             node: Arc::clone(node),
             settings: Arc::clone(settings),
             budget: Arc::clone(budget),
-            listener: Arc::clone(listener),
             push_queues: Arc::clone(push_queues),
+            redirects: Arc::clone(redirects),
             table: Spin::default(),
         })
     }
@@ -124,7 +122,7 @@ impl TrackingTable {
             Some((table.take_readers(&key, 0), key))
         };
         while let Some((readers, key)) = self.table.lock(surplus) {
-            readers.into_iter().for_each(|reader| self.send_invalidation(reader, Some(&[&key])));
+            readers.into_iter().for_each(|reader| self.send_invalidation(reader, &[&key]));
         }
     }
 
@@ -137,7 +135,7 @@ impl TrackingTable {
             let readers = self.table.lock(|table| table.take_readers(key, *author));
             // One that has changed to `BCAST` since its read hears of the key below, or not at all.
             let reads = |reader: &u64| !self.table.lock(|table| table.broadcasts.contains_key(reader));
-            readers.into_iter().filter(reads).for_each(|reader| self.send_invalidation(reader, Some(&[key])));
+            readers.into_iter().filter(reads).for_each(|reader| self.send_invalidation(reader, &[key]));
         }
         for (connection, tracking) in self.table.lock(|table| table.broadcasts.clone()) {
             for prefix in tracking.prefixes.iter().flatten() {
@@ -145,7 +143,7 @@ impl TrackingTable {
                 let own: Vec<&Bytes> =
                     all.filter(|(_, author)| **author != connection).map(|(key, _)| key).collect();
                 if !own.is_empty() {
-                    self.send_invalidation(connection, Some(&own));
+                    self.send_invalidation(connection, &own);
                 }
             }
         }
@@ -155,7 +153,7 @@ impl TrackingTable {
     pub(in crate::resp) fn invalidate_all(&self) {
         let (clients, keys) = self.table.lock(|table| (table.clients.clone(), table.take_keys()));
         drop(keys);
-        clients.into_keys().for_each(|connection| self.send_invalidation(connection, None));
+        clients.into_keys().for_each(|connection| self.send_invalidation(connection, &[]));
     }
 
     /// Ends the connections of all clients that cache.
@@ -167,41 +165,11 @@ impl TrackingTable {
             .for_each(|push_queue| push_queue.cut_off(reason));
     }
 
-    fn send_invalidation(&self, connection: u64, keys: Option<&[&Bytes]>) {
-        let Some(tracking) = self.table.lock(|table| table.clients.get(&connection).cloned()) else {
-            return;
-        };
-        let mut out = Output::new();
-        let receiver = tracking.redirect.unwrap_or(connection);
-        let push_queue = self.push_queues.push_queue(receiver);
-        if !self.listener.has(receiver) {
-            if let Some(own) = self.push_queues.push_queue(connection)
-                && own.version() == Version::Three
-            {
-                out.push(2, Version::Three);
-                out.bulk(b"tracking-redir-broken");
-                out.count(receiver);
-                own.push(&Block::Own(out.take()), || true);
-            }
-            return;
+    /// No keys stand for all keys.
+    fn send_invalidation(&self, connection: u64, keys: &[&Bytes]) {
+        if let Some(tracking) = self.table.lock(|table| table.clients.get(&connection).cloned()) {
+            self.redirects.send(connection, tracking.redirect.as_ref(), keys);
         }
-        let Some(push_queue) = push_queue else { return };
-        let version = push_queue.version();
-        let start: &[&[u8]] = match version {
-            Version::Three => &[b"invalidate"],
-            Version::Two if tracking.redirect.is_some() && push_queue.is_subscribed() => {
-                &[b"message", b"__redis__:invalidate"]
-            }
-            Version::Two => return,
-        };
-        out.push(start.len() + 1, version);
-        start.iter().for_each(|part| out.bulk(part));
-        match keys {
-            Some(keys) => out.array(keys.len()),
-            None => out.null(version),
-        }
-        keys.into_iter().flatten().for_each(|key| out.bulk(key));
-        push_queue.push(&Block::Own(out.take()), || true);
     }
 }
 

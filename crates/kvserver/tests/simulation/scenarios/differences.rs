@@ -40,20 +40,45 @@ fn wait_counts_the_replicas_that_have_the_write() {
 }
 
 #[test]
-fn a_client_id_names_nobody_at_another_node() {
-    scenario(Layout { shards: 2, ..Layout::default() }, |cluster| {
-        let machines = cluster.machines();
-        let mut client = machines[0].connect();
-        let id = client.call("CLIENT ID").number();
-        for mut other in machines[1..].iter().map(|machine| machine.connect()) {
-            for request in ["KILL ID", "UNBLOCK", "LIST ID", "TRACKING ON REDIRECT"] {
-                assert_eq!(
-                    other.call(&format!("CLIENT {request} {id}")).error_code(),
-                    Some("ERR"),
-                    "{request}"
-                );
-            }
+fn waitaof_counts_the_disks_that_have_the_write() {
+    scenario(Layout::default(), |cluster| {
+        let followers = cluster.followers(0);
+        let mut client = followers[0].connect();
+        assert_eq!(client.call("INCR k\nWAITAOF 1 2 100").items(), [1, 2].map(Value::Integer));
+        followers[1].disk().set_hanging(true);
+        assert_eq!(client.call("INCR k\nWAITAOF 1 2 100").items(), [1, 1].map(Value::Integer));
+        followers[1].repair_disk();
+        for wrong in ["2 0 0", "0 -1 0", "0 0 -1"] {
+            assert_eq!(client.call(&format!("WAITAOF {wrong}")).error_code(), Some("ERR"), "{wrong}");
         }
-        assert_eq!(machines[0].connect().call(&format!("CLIENT KILL ID {id}")), Value::Integer(1));
+    });
+}
+
+#[test]
+fn a_blocked_consumer_claims_an_entry_that_has_become_idle() {
+    scenario(Layout::default(), |cluster| {
+        for node in [cluster.leader(0), cluster.followers(0).remove(0)] {
+            let mut client = node.connect();
+            client.call("DEL s\nXADD s 1 f v\nXGROUP CREATE s g 0\nXREADGROUP GROUP g dead STREAMS s >");
+            let began = time::now();
+            let claimed = client.call("XREADGROUP GROUP g c BLOCK 0 CLAIM 2000 STREAMS s >");
+            assert_eq!(claimed.texts(), ["s", "1-0", "f", "v"]);
+            assert!((1900..2600).contains(&(time::now() - began).as_millis()));
+            assert_eq!(client.call("XREADGROUP GROUP g c BLOCK 1200 CLAIM 2000 STREAMS s >"), Value::Null);
+            assert_eq!(client.call("XPENDING s g - + 9").items()[0].items()[3], Value::Integer(2));
+        }
+    });
+}
+
+#[test]
+fn writes_that_change_little_have_the_events_of_redis() {
+    scenario(Layout::default(), |cluster| {
+        let [mut client, mut subscriber] = [(); 2].map(|()| cluster.leader(0).connect());
+        client.call("RPUSH list a\nMSET a 1 b 2\nSETBIT bits 1 1\nCONFIG SET notify-keyspace-events EAn");
+        subscriber.call("PSUBSCRIBE __keyevent@0__:*");
+        client.call("LTRIM none 0 -1\nLTRIM list 0 -1\nSETBIT bits 1 1\nCOPY a b REPLACE\nSETBIT bits 8 0");
+        for event in ["ltrim list", "new b", "copy_to b", "setbit bits"] {
+            assert_eq!(subscriber.reply().texts()[2..].join(" "), format!("__keyevent@0__:{event}"));
+        }
     });
 }

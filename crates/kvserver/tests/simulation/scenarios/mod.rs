@@ -1,6 +1,7 @@
 //! Scenarios: one fault at a chosen moment, on virtual time. So they may assert durations.
 
 mod blocked;
+mod connections;
 mod deadlines;
 mod differences;
 mod forwarding;
@@ -12,6 +13,7 @@ mod moves;
 mod owners;
 mod scale;
 mod scripts;
+mod sentinel;
 mod subscribers;
 
 use raft_core::sim::seeds::for_each_seed;

@@ -1,0 +1,129 @@
+//! `OtherNodes`: asks the other nodes of all shards about their clients. Behind a load balancer, the
+//! connections of one application are at several nodes.
+//!
+//! ```text
+//!   CLIENT LIST, KILL, UNBLOCK ──┐
+//!                                ├──► OtherNodes ──► KvClients.Ask ──► ServerHandle::answer_node
+//!   push::redirects ─────────────┘
+//! ```
+
+use std::fmt;
+use std::sync::Arc;
+
+use bytes::Bytes;
+use fiber_runtime::time;
+use kv_protocol::slots::{Lineup, ShardId};
+use kv_protocol::wire::proto::ClientsResponse;
+use kv_protocol::wire::shards::Description;
+
+use super::config::Timeouts;
+use crate::api::NodeApi;
+use crate::peers::broadcast::Heard;
+use crate::runtime::at_once;
+
+/// A node with a Redis listener.
+#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub(super) struct OtherNode {
+    /// `None` in a cluster without shards.
+    shard: Option<ShardId>,
+    pub(super) id: u64,
+    /// Its peer port.
+    address: String,
+}
+
+/// Why a node has not answered.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Silence {
+    /// It runs a release before 0.4.0.
+    Older,
+    /// It has not answered in time.
+    Unreachable,
+}
+
+/// Which nodes get a question.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Asked {
+    All,
+    /// Those that their leaders do not report as down.
+    Up,
+}
+
+pub(super) struct OtherNodes {
+    node: Arc<dyn NodeApi>,
+    timeouts: Arc<Timeouts>,
+}
+
+impl OtherNodes {
+    pub(super) fn new(node: &Arc<dyn NodeApi>, timeouts: &Arc<Timeouts>) -> Arc<OtherNodes> {
+        Arc::new(OtherNodes { node: Arc::clone(node), timeouts: Arc::clone(timeouts) })
+    }
+
+    /// Asks the nodes whose ID `is_meant`, all at the same time. A node that is down may only be
+    /// cut off from its leader, so it gets a short time.
+    pub(super) fn ask_all(
+        &self,
+        asked: Asked,
+        is_meant: impl Fn(u64) -> bool,
+        words: &[Bytes],
+    ) -> Vec<(OtherNode, Result<ClientsResponse, Silence>)> {
+        let mut nodes = self.list();
+        nodes.retain(|(node, is_up)| is_meant(node.id) && (*is_up || asked == Asked::All));
+        at_once(nodes, |(node, is_up)| {
+            let timeout = if is_up { self.timeouts.request() } else { self.timeouts.remote() };
+            let heard = self.node.ask_about_clients(&node.address, words.to_vec(), time::now() + timeout);
+            (node, answer(heard))
+        })
+    }
+
+    pub(super) fn ask(&self, node: &OtherNode, words: Vec<Bytes>) -> Result<ClientsResponse, Silence> {
+        answer(self.node.ask_about_clients(&node.address, words, time::now() + self.timeouts.request()))
+    }
+
+    /// Returns the nodes, each with whether it is up.
+    fn list(&self) -> Vec<(OtherNode, bool)> {
+        let Some(group) = self.node.raft_group() else { return Vec::new() };
+        let routes = self.node.routes();
+        let own = (routes.as_ref().map(|routes| routes.own.shard), group.id().0);
+        let lineups = match &routes {
+            None => vec![(None, Description::of(self.node.status(), &self.node.health()).lineup())],
+            Some(routes) => {
+                at_once(routes.map.shards.keys(), |id| (Some(*id), self.node.lineup(routes, *id)))
+            }
+        };
+        let mut nodes = Vec::new();
+        for (shard, Lineup { members, down, .. }) in lineups {
+            for member in members.into_iter().filter(|it| !it.resp.is_empty() && (shard, it.id) != own) {
+                nodes.push((
+                    OtherNode { shard, id: member.id, address: member.rpc },
+                    !down.contains(&member.id),
+                ));
+            }
+        }
+        nodes
+    }
+}
+
+fn answer(heard: Heard<ClientsResponse>) -> Result<ClientsResponse, Silence> {
+    match heard {
+        Heard::Answer(response) => Ok(response),
+        Heard::Older => Err(Silence::Older),
+        Heard::Nothing => Err(Silence::Unreachable),
+    }
+}
+
+impl OtherNode {
+    /// The error for a client whose command has needed an answer of this node.
+    pub(super) fn error(&self, silence: Silence) -> String {
+        match silence {
+            Silence::Older => format!("ERR {self} runs a release that does not share its clients"),
+            Silence::Unreachable => format!("ERR {self} does not answer"),
+        }
+    }
+}
+
+impl fmt::Display for OtherNode {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(f, "node {}", self.id)?;
+        self.shard.map_or(Ok(()), |shard| write!(f, " of shard {shard}"))
+    }
+}

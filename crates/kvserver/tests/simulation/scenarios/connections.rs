@@ -1,0 +1,185 @@
+//! `CLIENT` commands about the connections of other nodes, as behind a load balancer.
+
+use std::time::Duration;
+
+use fiber_runtime::time;
+
+use super::scenario;
+use crate::client::{Client, Silence, Value};
+use crate::cluster::{Cluster, Layout};
+use crate::machine::RESP_PORT;
+
+const SECOND: Duration = Duration::from_secs(1);
+
+fn two_shards() -> Layout {
+    Layout { shards: 2, ..Layout::default() }
+}
+
+fn with_id(mut client: Client) -> (Client, usize) {
+    let id = client.call("CLIENT ID").number();
+    (client, id)
+}
+
+fn listed(client: &mut Client, filter: &str) -> Vec<usize> {
+    let id = |line: &str| line.split([' ', '=']).nth(1).unwrap().parse().unwrap();
+    let mut ids: Vec<usize> = client.call(&format!("CLIENT LIST {filter}")).text().lines().map(id).collect();
+    ids.sort_unstable();
+    ids
+}
+
+#[test]
+fn a_client_id_names_the_same_client_at_every_node() {
+    scenario(two_shards(), |cluster| {
+        let machines = cluster.machines();
+        for machine in &machines {
+            let mut operator = machine.connect();
+            let (mut client, id) = with_id(machines[0].connect());
+            assert_eq!(listed(&mut operator, &format!("ID {id}")), [id]);
+            client.send("BLPOP queue 0");
+            time::sleep(SECOND);
+            assert_eq!(operator.call(&format!("CLIENT UNBLOCK {id} ERROR")), Value::Integer(1));
+            assert_eq!(client.reply().error_code(), Some("UNBLOCKED"));
+            assert_eq!(operator.call(&format!("CLIENT UNBLOCK {id}")), Value::Integer(0));
+            assert_eq!(operator.call(&format!("CLIENT KILL ID {id}")), Value::Integer(1));
+            assert_eq!(client.receive(SECOND), Err(Silence::Closed));
+            assert_eq!(operator.call(&format!("CLIENT KILL ID {id}")), Value::Integer(0));
+            assert_eq!(operator.call(&format!("CLIENT TRACKING ON REDIRECT {id}")).error_code(), Some("ERR"));
+        }
+    });
+}
+
+#[test]
+fn filters_apply_to_the_connections_of_all_shards() {
+    scenario(two_shards(), |cluster| {
+        let (mut clients, mut ids): (Vec<_>, Vec<_>) =
+            cluster.machines().iter().map(|it| with_id(it.connect())).unzip();
+        clients[4].call("SUBSCRIBE news");
+        assert_eq!(listed(&mut clients[0], "TYPE pubsub"), [ids[4]]);
+        ids.sort_unstable();
+        assert_eq!(listed(&mut clients[0], ""), ids);
+        time::sleep(10 * SECOND);
+        let mut young = cluster.machines()[5].connect();
+        assert_eq!(young.call("PING").text(), "PONG");
+        assert_eq!(clients[0].call("CLIENT KILL MAXAGE 10"), Value::Integer(5));
+        assert_eq!(listed(&mut young, "").len(), 2);
+    });
+}
+
+#[test]
+fn the_cluster_port_knows_only_the_clients_of_its_node() {
+    scenario(two_shards(), |cluster| {
+        let machines = cluster.machines();
+        let (mut other, other_id) = with_id(machines[1].connect());
+        let (mut client, id) = with_id(Client::connect_to(&machines[0], RESP_PORT + 10_000).unwrap());
+        assert_eq!(listed(&mut client, ""), [id]);
+        assert_eq!(client.call("CLIENT KILL TYPE normal"), Value::Integer(0));
+        for request in ["KILL ID", "UNBLOCK", "LIST ID", "TRACKING ON REDIRECT"] {
+            assert_eq!(
+                client.call(&format!("CLIENT {request} {other_id}")).error_code(),
+                Some("ERR"),
+                "{request}"
+            );
+        }
+        assert_eq!(other.call("PING").text(), "PONG");
+    });
+}
+
+#[test]
+fn a_node_that_is_down_is_left_out_of_a_list_and_named_by_a_kill() {
+    scenario(Layout::default(), |cluster| {
+        let followers = cluster.followers(0);
+        let (mut operator, own) = with_id(cluster.leader(0).connect());
+        let (_unreached, unreached) = with_id(followers[0].connect());
+        let (mut reached, _) = with_id(followers[1].connect());
+        cluster.isolate(&followers[0]);
+        let silence = format!("ERR node {} does not answer", followers[0].id);
+        assert_eq!(operator.call("CLIENT LIST"), Value::Error(silence.clone()), "it is not known to be down");
+        let closed = format!("{silence}. Connections closed at the other nodes: 1");
+        assert_eq!(operator.call("CLIENT KILL TYPE normal"), Value::Error(closed));
+        assert_eq!(reached.receive(SECOND), Err(Silence::Closed));
+        time::sleep(5 * SECOND);
+        assert_eq!(listed(&mut operator, ""), [own]);
+        assert_eq!(operator.call(&format!("CLIENT UNBLOCK {unreached}")), Value::Error(silence));
+    });
+}
+
+/// Returns a client of the first leader that has read `price`, and its receiver at another node.
+fn cache(cluster: &Cluster, receiver: Client) -> (Client, Client) {
+    let (mut receiver, id) = with_id(receiver);
+    receiver.call("SUBSCRIBE __redis__:invalidate");
+    let mut reader = cluster.leader(0).connect();
+    assert_eq!(reader.call(&format!("HELLO 3\nCLIENT TRACKING ON REDIRECT {id}")).text(), "OK");
+    reader.call("GET price");
+    (reader, receiver)
+}
+
+#[test]
+fn invalidations_reach_a_receiver_at_another_node_until_it_leaves() {
+    scenario(two_shards(), |cluster| {
+        let (mut reader, mut receiver) = cache(cluster, cluster.members(1)[0].connect());
+        let mut writer = cluster.followers(0)[0].connect();
+        writer.call("SET price 1");
+        assert_eq!(receiver.reply().texts(), ["message", "__redis__:invalidate", "price"]);
+        writer.call("FLUSHALL");
+        assert_eq!(receiver.reply().items()[2], Value::Null);
+        assert!(!reader.call("GET price\nCLIENT TRACKINGINFO").texts().contains(&"broken_redirect"));
+        time::sleep(SECOND);
+        drop(receiver);
+        time::sleep(SECOND);
+        reader.call("GET price");
+        writer.call("SET price 2");
+        assert_eq!(reader.reply().texts(), ["tracking-redir-broken"]);
+        assert!(reader.call("CLIENT TRACKINGINFO").texts().contains(&"broken_redirect"));
+    });
+}
+
+#[test]
+fn a_reader_is_disconnected_if_its_invalidation_cannot_be_delivered() {
+    scenario(Layout::default(), |cluster| {
+        let far = cluster.followers(0).remove(0);
+        let (mut reader, _receiver) = cache(cluster, far.connect());
+        cluster.isolate(&far);
+        assert_eq!(reader.receive(10 * SECOND), Err(Silence::TimedOut));
+        reader.machine.connect().call("SET price 1");
+        assert_eq!(reader.receive(6 * SECOND), Err(Silence::Closed));
+    });
+}
+
+#[test]
+fn a_reader_is_disconnected_if_too_many_invalidations_wait() {
+    scenario(Layout { settings: "request_timeout_ms=60000".into(), ..Layout::default() }, |cluster| {
+        let far = cluster.followers(0).remove(0);
+        let (_receiver, id) = with_id(far.connect());
+        let mut writer = cluster.leader(0).connect();
+        let mut readers = Vec::from_iter((0..100).map(|_| cluster.leader(0).connect()));
+        for reader in &mut readers {
+            assert_eq!(reader.call(&format!("CLIENT TRACKING ON BCAST REDIRECT {id}")).text(), "OK");
+        }
+        cluster.isolate(&far);
+        for number in 0..10 {
+            writer.call(&format!("SET {number:010000} 1"));
+        }
+        assert_eq!(readers[99].receive(SECOND), Err(Silence::Closed));
+    });
+}
+
+#[test]
+fn info_counts_subscribers_awaited_keys_and_denials() {
+    scenario(Layout::default(), |cluster| {
+        let mut clients = [(); 4].map(|()| cluster.leader(0).connect());
+        clients[0].call("PSUBSCRIBE a*");
+        clients[1].send("BLPOP a b 0");
+        clients[2].send("BLPOP b c 0");
+        clients[3].call("AUTH nobody secret\nACL LOG RESET");
+        time::sleep(SECOND);
+        let info = clients[3].call("INFO");
+        for line in [
+            "pubsub_clients:1",
+            "total_blocking_keys:3",
+            "acl_access_denied_auth:1",
+            "acl_access_denied_key:0",
+        ] {
+            assert!(info.text().lines().any(|own| own == line), "{line}");
+        }
+    });
+}
