@@ -4,13 +4,14 @@
 
 use std::io::{Read, Write};
 use std::net::{Shutdown, SocketAddr};
-use std::path::Path;
+use std::path::{Path, PathBuf};
 use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
 use fiber_runtime::Runtime;
 use fiber_runtime::net::TcpStream;
 use kvserver::config::{Config, quote};
+use kvserver::redis_server::{self, syntax};
 use kvserver::resp::decode::{Batch, Decoder};
 use kvserver::{http, resp};
 
@@ -91,6 +92,37 @@ pub fn conf(data: &[u8]) {
     let again = format!("node0ip=127.0.0.1\nnode0port=1\ncluster={}\n", quote(name));
     let (again, _) = Config::parse(Path::new("again.conf"), &again, [], []).expect("a quoted name is taken");
     assert_eq!(&again.settings.cluster, name);
+}
+
+/// The input is a `redis.conf`, which is also every file that it includes, and its lines are flags.
+/// What is accepted must be a conf file, and words in quotes must be read back as they are.
+pub fn redis_conf(data: &[u8]) {
+    struct OneFile<'a>(&'a [u8]);
+    impl syntax::Files for OneFile<'_> {
+        fn read(&self, _: &Path, limit: usize) -> std::io::Result<Vec<u8>> {
+            Ok(self.0[..self.0.len().min(limit)].to_vec())
+        }
+
+        fn list(&self, directory: &Path) -> Vec<PathBuf> {
+            vec![directory.join("a.conf"), directory.join("b")]
+        }
+    }
+    let files = OneFile(data);
+    for words in [vec![b"redis.conf".to_vec()], data.split(|byte| *byte == b'\n').map(Vec::from).collect()] {
+        let mut reader = syntax::Reader::new(&files);
+        let read = reader.command_line(&words, data);
+        let directives = reader.finish();
+        for directive in directives.iter().take(100) {
+            let quoted = directive.values.iter().map(|word| format!("\"{}\" ", word.escape_ascii()));
+            assert_eq!(syntax::split(String::from_iter(quoted).as_bytes()).as_ref(), Ok(&directive.values));
+        }
+        match read.and_then(|_| redis_server::check(&directives)) {
+            Ok(conf) => {
+                drop(Config::parse(Path::new("equal.conf"), &conf, [], []).expect("it is a conf file"))
+            }
+            Err(problem) => assert!(!problem.is_empty()),
+        }
+    }
 }
 
 /// Sends all bytes and no more, and returns the reply.

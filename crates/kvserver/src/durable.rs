@@ -30,6 +30,14 @@ impl NewFile {
         if path.symlink_metadata().is_ok() {
             return Err(io::Error::new(io::ErrorKind::AlreadyExists, "it exists"));
         }
+        NewFile::to_replace(path)
+    }
+
+    /// The same for a `path` that may exist.
+    ///
+    /// # Errors
+    /// As [`NewFile::at`].
+    pub(crate) fn to_replace(path: &Path) -> io::Result<NewFile> {
         let mut name = path.file_name().ok_or(io::ErrorKind::InvalidFilename)?.to_owned();
         name.push(".part");
         NewFile::at(path.with_file_name(name))
@@ -71,6 +79,17 @@ impl NewFile {
             }
             result => result?,
         }
+        self.part = None;
+        sync_name(path, &self.file)
+    }
+
+    /// As [`NewFile::finish`], but replaces a file of that name in one step.
+    ///
+    /// # Errors
+    /// Errors of the file system.
+    pub(crate) fn replace(mut self, path: &Path) -> io::Result<()> {
+        self.file.sync_all()?;
+        std::fs::rename(self.part.as_ref().expect("only this method takes the name"), path)?;
         self.part = None;
         sync_name(path, &self.file)
     }

@@ -19,12 +19,13 @@
 
 use std::io::{self, Read as _};
 use std::net::{Shutdown, SocketAddr};
+use std::os::fd::AsFd as _;
 use std::sync::atomic::{AtomicBool, AtomicU8, AtomicU64, AtomicUsize, Ordering};
 use std::sync::{Arc, OnceLock};
 use std::time::{Duration, Instant};
 
 use fiber_rpc::tls::ServerTls;
-use fiber_runtime::net::{TcpListener, TcpStream};
+use fiber_runtime::net::{TcpListener, TcpStream, UnixListener};
 use fiber_runtime::sync::Spin;
 use fiber_runtime::{Cancelled, Fiber, FiberBuilder, time};
 use rustc_hash::FxHashMap;
@@ -87,6 +88,48 @@ pub(crate) struct ListenerOptions {
 
 /// Probes that a client's machine may leave unanswered; the default of Linux.
 const KEEPALIVE_PROBES: u32 = 9;
+
+/// A socket that accepts connections.
+pub(crate) enum Socket {
+    Tcp(TcpListener),
+    /// With the address that its connections show as their local one. Their peer is 127.0.0.1:0.
+    Unix(UnixListener, SocketAddr),
+}
+
+impl From<TcpListener> for Socket {
+    fn from(socket: TcpListener) -> Socket {
+        Socket::Tcp(socket)
+    }
+}
+
+impl Socket {
+    pub(crate) fn local_addr(&self) -> io::Result<SocketAddr> {
+        match self {
+            Socket::Tcp(socket) => socket.local_addr(),
+            Socket::Unix(_, address) => Ok(*address),
+        }
+    }
+
+    /// Returns a connection and its peer.
+    fn accept(&self) -> io::Result<(TcpStream, SocketAddr)> {
+        match self {
+            Socket::Tcp(socket) => socket.accept(),
+            // The calls of a `TcpStream` that move bytes work on any stream socket.
+            Socket::Unix(socket, _) => {
+                let stream = socket.accept()?.as_fd().try_clone_to_owned()?;
+                Ok((stream.into(), SocketAddr::from(([127, 0, 0, 1], 0))))
+            }
+        }
+    }
+
+    /// Wakes the accepting fiber. An error means that it was awake already.
+    fn shutdown(&self) -> io::Result<()> {
+        match self {
+            Socket::Tcp(socket) => socket.shutdown(),
+            Socket::Unix(socket, _) => socket.shutdown(),
+        }
+    }
+}
 
 /// One connection. `T` is the state that the listener keeps for it.
 pub(crate) struct Connection<T> {
@@ -168,7 +211,7 @@ impl<T> Connection<T> {
 pub(crate) struct Listener<T> {
     connections: Spin<FxHashMap<u64, Arc<Connection<T>>>>,
     stop: Stop,
-    sockets: Spin<Vec<Arc<TcpListener>>>,
+    sockets: Spin<Vec<Arc<Socket>>>,
     /// Set before accepting begins, if clients must speak TLS.
     tls: OnceLock<ServerTls>,
     next_id: AtomicU64,
@@ -288,11 +331,11 @@ impl<T: Send + Sync + 'static> Listener<T> {
     /// Accepts until the server is stopped; runs `serve` on a fiber for each connection.
     pub(crate) fn accept(
         self: &Arc<Self>,
-        socket: TcpListener,
+        socket: impl Into<Socket>,
         make: impl Fn() -> T,
         serve: impl Fn(&Stream, &Connection<T>) + Send + Sync + 'static,
     ) {
-        let socket = Arc::new(socket);
+        let socket = Arc::new(socket.into());
         self.sockets.lock(|sockets| sockets.push(Arc::clone(&socket)));
         let serve = Arc::new(serve);
         let mut reported: Option<Instant> = None;
@@ -301,7 +344,7 @@ impl<T: Send + Sync + 'static> Listener<T> {
             match socket.accept() {
                 Ok((stream, peer)) => {
                     self.failures.set_for(Job::Accept, port, None);
-                    self.welcome(stream, peer, make(), &serve);
+                    self.welcome(&socket, stream, peer, make(), &serve);
                 }
                 Err(error) if is_passing(&error) => {}
                 Err(error) if self.is_stopping() || Cancelled::is_in(&error) => return,
@@ -352,14 +395,16 @@ impl<T: Send + Sync + 'static> Listener<T> {
 
     fn welcome(
         self: &Arc<Self>,
+        socket: &Socket,
         stream: TcpStream,
         peer: SocketAddr,
         data: T,
         serve: &Arc<impl Fn(&Stream, &Connection<T>) + Send + Sync + 'static>,
     ) {
+        let is_tcp = matches!(socket, Socket::Tcp(_));
         if self.is_full() && !(self.options.full == Full::CloseIdlest && self.make_room()) {
             self.refused.increment();
-            if self.tls.get().is_some() {
+            if is_tcp && self.tls.get().is_some() {
                 return; // a handshake only to say no costs too much
             }
             // A fresh socket takes this without waiting; the deadline is for the one that does not.
@@ -367,7 +412,7 @@ impl<T: Send + Sync + 'static> Listener<T> {
             let _ = io::Write::write_all(&mut &stream, self.options.refusal);
             return;
         }
-        let Ok(local) = stream.local_addr() else { return };
+        let Ok(local) = (if is_tcp { stream.local_addr() } else { socket.local_addr() }) else { return };
         let _ = stream.set_nodelay(true); // without it the connection works, only slower
         if let Some(idle) = self.options.keepalive {
             // The kernel counts whole seconds. A socket that refuses is at its end already.
@@ -405,7 +450,7 @@ impl<T: Send + Sync + 'static> Listener<T> {
                     }
                     match Stream::accept(
                         stream,
-                        listed.listener.tls.get(),
+                        listed.listener.tls.get().filter(|_| is_tcp),
                         Arc::clone(&listed.listener.traffic),
                     ) {
                         Ok(stream) => serve(&stream, &connection),
@@ -430,7 +475,6 @@ impl<T: Send + Sync + 'static> Listener<T> {
     pub(crate) fn stop(&self, deadline: Instant) {
         self.stop.begin();
         for socket in self.sockets.lock(|sockets| sockets.clone()) {
-            // Wakes the accepting fiber; an error means that it was awake already.
             let _ = socket.shutdown();
         }
         while self.len() > 0 && time::now() < deadline {

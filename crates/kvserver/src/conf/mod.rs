@@ -15,6 +15,8 @@ mod credentials;
 #[doc(hidden)]
 pub mod redis;
 
+pub(crate) mod redis_values;
+
 pub(crate) mod settings;
 
 pub(crate) mod share;

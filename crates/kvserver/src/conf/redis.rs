@@ -1,90 +1,137 @@
-//! The settings of Redis, and what replaces each in Moon. Messages about a `redis.conf` or a flag
-//! of `redis-server` come from this table, and so does `docs/redis-settings.md`.
+//! The settings of Redis: what `redis-server` does with each, and what replaces it in a conf file.
+//! Messages about a `redis.conf` or a flag come from this table, and so does
+//! `docs/redis-settings.md`.
 
 use kv_protocol::command::glob;
 
-/// Names of settings, separated by blanks, and the advice for them. A name may be a glob pattern.
-/// The first row that matches counts.
+use Action::{Ignore, Refuse, RefuseUnless, Translate};
+
+/// What the program does with a setting when it runs as `redis-server`.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Action {
+    Translate,
+    /// The log names it.
+    Ignore,
+    /// Without its effect the node would be less safe, or have other data.
+    Refuse,
+    /// The same, but for the value that turns it off.
+    RefuseUnless(&'static str),
+}
+
+/// Names of settings, separated by blanks, the action, and the advice for a conf file. A name may
+/// be a glob pattern. The first row that matches counts.
 #[rustfmt::skip]
-const ROWS: &[(&str, &str)] = &[
-    ("port tls-port", "Use `node0resp=PORT`, with the id of the node. `node0port` is the peer port."),
-    ("bind", "Use `node0ip=ADDRESS`, with the id of the node. `node0listen=0.0.0.0` listens on all addresses."),
-    ("protected-mode", "Use `protected_mode=on`."),
-    ("requirepass", "Use `password_file=FILE` or `password=PASSWORD`."),
-    ("user aclfile acl-pubsub-default", "Run `ACL SETUSER` once. Users are replicated and persistent."),
-    ("masterauth masteruser primaryauth primaryuser", "Use `cluster_secret=SECRET`: nodes authenticate each other with it."),
-    ("dir", "Use `data=DIRECTORY`."),
-    ("dbfilename", "Load an RDB file with `kvctl import`, and write one with `kvctl export`."),
-    ("save", "Remove it: snapshots are automatic. For scheduled backups use `backup_dir=DIRECTORY`."),
-    ("appendonly appendfsync no-appendfsync-on-rewrite", "Remove it: with the default `sync=full`, a majority has fsynced each write before its reply."),
-    ("auto-aof-rewrite-*", "Use `snapshot_log_bytes=SIZE`."),
-    ("append* aof-* rdb* stop-writes-on-bgsave-error sanitize-dump-payload", "Remove it: nodes store a Raft log and snapshots, not AOF or RDB files."),
-    ("maxmemory", "Use `max_memory=SIZE`, such as 2GiB."),
-    ("maxmemory-clients", "Use `memory_budget=SIZE`."),
-    ("client-output-buffer-limit client-query-buffer-limit", "Use `max_client_backlog_bytes=SIZE`."),
-    ("proto-max-bulk-len", "Use `max_value_bytes=SIZE` and `max_command_bytes=SIZE`."),
-    ("maxclients", "Use `max_connections=NUMBER`."),
-    ("timeout", "Use `idle_timeout_ms=TIME`, such as 300s. A number without a unit is milliseconds."),
-    ("tcp-keepalive", "Use `keepalive_ms=TIME`, such as 300s. A number without a unit is milliseconds."),
-    ("shutdown-timeout", "Use `stop_timeout_ms=TIME`, such as 10s. A number without a unit is milliseconds."),
-    ("io-threads io-threads-do-reads", "Use `workers=NUMBER`. The default is one thread for each core."),
-    ("loglevel", "Use `log_level=LEVEL`. It accepts the levels of Redis."),
-    ("logfile", "Use `log_file=FILE`. Without it, the log goes to standard error."),
-    ("syslog-*", "Remove it: the log goes to standard error or to `log_file=FILE`."),
-    ("tls-cert-file tls-client-cert-file", "Use `tls_cert=FILE`. All listeners of the node then use TLS."),
-    ("tls-key-file tls-client-key-file", "Use `tls_key=FILE`."),
-    ("tls-*-file-pass", "Not supported: use a key file without a passphrase."),
-    ("tls-ca-cert-file tls-ca-cert-dir", "Use `tls_ca=FILE`, one file with all CA certificates."),
-    ("tls-auth-clients", "Use `tls_clients=all` for mutual TLS with Redis clients."),
-    ("tls-auth-clients-user", "Not supported: clients log in with `AUTH`."),
-    ("tls-ciphers* tls-cluster tls-dh-params-file tls-prefer-server-ciphers tls-protocols tls-replication tls-session-*",
+const ROWS: &[(&str, Action, &str)] = &[
+    ("port", Translate, "Use `node0resp=PORT`, with the id of the node. `node0port` is the peer port."),
+    ("bind", Translate, "Use `node0ip=ADDRESS`, with the id of the node. `node0listen=0.0.0.0` listens on all addresses."),
+    ("unixsocket unixsocketperm", Translate, "Use `unix_socket=FILE` and `unix_socket_mode=MODE`."),
+    ("unixsocketgroup", Ignore, "Give the directory of the socket that group, and the setgid bit."),
+    ("protected-mode", Translate, "Use `protected_mode=on`."),
+    ("requirepass", Translate, "Use `password_file=FILE` or `password=PASSWORD`."),
+    ("user aclfile acl-pubsub-default", Translate, "Run `ACL SETUSER` once. Users are replicated and persistent."),
+    ("masterauth masteruser primaryauth primaryuser", Ignore, "Use `cluster_secret=SECRET`: nodes authenticate each other with it."),
+    ("dir", Translate, "Use `data=DIRECTORY`."),
+    ("dbfilename", Translate, "Load an RDB file with `kvctl import`. `SAVE` and `BGSAVE` write `rdb_file=FILE`."),
+    ("save", Translate, "Remove it: snapshots are automatic. For scheduled backups use `backup_dir=DIRECTORY`, or `rdb_save=POINTS` for an RDB file."),
+    ("appendonly", Translate, "Remove it: with the default `sync=full`, a majority has fsynced each write before its reply."),
+    ("appenddirname appendfilename", Translate, "Remove it: append-only files are neither read nor written."),
+    ("appendfsync no-appendfsync-on-rewrite", Ignore, "Remove it: with the default `sync=full`, each write is fsynced."),
+    ("auto-aof-rewrite-*", Ignore, "Use `snapshot_log_bytes=SIZE`."),
+    ("aof-* rdbchecksum rdbcompression rdb-del-sync-files rdb-key-save-delay rdb-save-incremental-fsync rdb-version-check \
+      stop-writes-on-bgsave-error sanitize-dump-payload", Ignore, "Remove it: nodes store a Raft log and snapshots, not AOF or RDB files."),
+    ("maxmemory", Translate, "Use `max_memory=SIZE`, such as 2GiB."),
+    ("maxmemory-clients", Ignore, "Use `memory_budget=SIZE`."),
+    ("client-output-buffer-limit client-query-buffer-limit", Ignore, "Use `max_client_backlog_bytes=SIZE`."),
+    ("proto-max-bulk-len", Translate, "Use `max_value_bytes=SIZE` and `max_command_bytes=SIZE`."),
+    ("maxclients", Translate, "Use `max_connections=NUMBER`."),
+    ("timeout", Translate, "Use `idle_timeout_ms=TIME`, such as 300s. A number without a unit is milliseconds."),
+    ("tcp-keepalive", Translate, "Use `keepalive_ms=TIME`, such as 300s. A number without a unit is milliseconds."),
+    ("shutdown-timeout", Ignore, "Use `stop_timeout_ms=TIME`, such as 10s. A number without a unit is milliseconds."),
+    ("io-threads io-threads-*", Ignore, "Use `workers=NUMBER`. The default is one thread for each core."),
+    ("loglevel", Translate, "Use `log_level=LEVEL`. It accepts the levels of Redis."),
+    ("logfile", Translate, "Use `log_file=FILE`. Without it, the log goes to standard error."),
+    ("log-format", Translate, "Use `log_format=json` or `log_format=text`."),
+    ("syslog-*", Ignore, "Remove it: the log goes to standard error or to `log_file=FILE`."),
+    ("tls-port", RefuseUnless("0"), "Run `kvserver` with `tls_cert=FILE` and `node0resp=PORT`. A node has no port without TLS then."),
+    ("tls-cert-file tls-client-cert-file", Ignore, "Use `tls_cert=FILE`. All listeners of the node then use TLS."),
+    ("tls-key-file tls-client-key-file", Ignore, "Use `tls_key=FILE`."),
+    ("tls-*-file-pass", Ignore, "Not supported: use a key file without a passphrase."),
+    ("tls-ca-cert-file tls-ca-cert-dir", Ignore, "Use `tls_ca=FILE`, one file with all CA certificates."),
+    ("tls-auth-clients", Ignore, "Use `tls_clients=all` for mutual TLS with Redis clients."),
+    ("tls-auth-clients-user", Ignore, "Not supported: clients log in with `AUTH`."),
+    ("tls-auto-reload-interval", Ignore, "Remove it: renewed certificates are used within a minute."),
+    ("tls-ciphers* tls-cluster tls-dh-params-file tls-prefer-server-ciphers tls-protocols tls-replication tls-session-*", Ignore,
         "Remove it: with `tls_cert=FILE`, all connections use TLS with fixed protocol versions and ciphers."),
-    ("replicaof slaveof", "List all nodes in the conf file: `kvserver reference -n 3` prints one. The nodes elect their leader."),
-    ("sentinel", "Remove it: failover is built in, and every node answers Sentinel clients."),
-    ("replica-priority slave-priority", "Run `kvctl member priority`, or use `preferred_zone=ZONE`."),
-    ("*-announce-ip *-announce-hostname", "Use `node0ip=ADDRESS` for the address that others use, and `node0listen=ADDRESS` for the local one."),
-    ("min-replicas-* min-slaves-*", "Remove it: every write needs a majority of the voters."),
-    ("repl-backlog-size", "Use `trailing_bytes=SIZE` and `trailing_entries=NUMBER`."),
-    ("cluster-node-timeout repl-timeout", "Use `election_ms=TIME`, the election timeout."),
-    ("repl-* replica-* slave-*", "Remove it: Raft replicates the data, and every node accepts reads and writes."),
-    ("cluster-enabled cluster-config-file cluster-port cluster-allow-* cluster-announce-* cluster-compatibility-* cluster-link-* \
-      cluster-migration-* cluster-preferred-* cluster-replica-* cluster-require-* cluster-slave-* cluster-slot-*",
+    ("replicaof slaveof", RefuseUnless("no one"),
+        "List all nodes in the conf file: `kvserver reference -n 3` prints one. The nodes elect their leader."),
+    ("sentinel", Refuse, "Remove it: failover is built in, and every node answers Sentinel clients."),
+    ("replica-priority slave-priority", Ignore, "Run `kvctl member priority`, or use `preferred_zone=ZONE`."),
+    ("availability-zone", Ignore, "Use `node0zone=ZONE`, with the id of the node."),
+    ("*-announce-ip *-announce-hostname", Ignore,
+        "Use `node0ip=ADDRESS` for the address that others use, and `node0listen=ADDRESS` for the local one."),
+    ("min-replicas-to-write min-slaves-to-write", RefuseUnless("0"),
+        "Remove it, and run three nodes: every write needs a majority of the voters."),
+    ("repl-backlog-size", Ignore, "Use `trailing_bytes=SIZE` and `trailing_entries=NUMBER`."),
+    ("cluster-node-timeout repl-timeout", Ignore, "Use `election_ms=TIME`, the election timeout."),
+    ("repl-* replica-* slave-* min-replicas-max-lag min-slaves-max-lag dual-channel-*", Ignore,
+        "Remove it: Raft replicates the data, and every node accepts reads and writes."),
+    ("cluster-enabled", RefuseUnless("no"),
         "Remove it: every node serves every key. Shards are added at run time, and Redis Cluster clients then use `cluster_port_offset=NUMBER`."),
+    ("cluster-allow-* cluster-announce-* cluster-blacklist-ttl cluster-compatibility-* cluster-config-* cluster-databases cluster-link-* \
+      cluster-manual-failover-timeout cluster-migration-* cluster-port cluster-preferred-* cluster-replica-* cluster-require-* \
+      cluster-slave-* cluster-slot-* slot-migration-*", Ignore, "Remove it: shards have no such setting."),
     ("maxmemory-policy notify-keyspace-events slowlog-log-slower-than slowlog-max-len latency-monitor-threshold \
-      busy-reply-threshold lua-time-limit tracking-table-max-keys acllog-max-len",
+      busy-reply-threshold lua-time-limit tracking-table-max-keys acllog-max-len", Translate,
         "Run `CONFIG SET` once. The value is replicated and persistent."),
-    ("databases", "Remove it: there are always 16 databases."),
-    ("daemonize pidfile supervised", "Remove it: a node runs in the foreground, and notifies systemd when it is ready."),
-    ("unixsocket unixsocketperm", "Not supported: clients connect over TCP."),
-    ("loadmodule enable-module-command", "Not supported: there are no modules."),
-    ("rename-command enable-debug-command enable-protected-configs", "Deny commands with `ACL SETUSER`."),
-    ("include", "Not supported: override keys with `--set` or with variables such as `KVSERVER_LOG_LEVEL`."),
-    ("*-max-listpack-* *-max-ziplist-* set-max-intset-entries list-compress-depth stream-* hll-sparse-max-bytes array-* vset-*",
+    ("commandlog-*", Ignore, "Set `slowlog-log-slower-than` and `slowlog-max-len`: there is only the slow log."),
+    ("databases", Translate, "Remove it: there are always 16 databases."),
+    ("daemonize pidfile supervised", Translate, "Remove it: a node runs in the foreground, and notifies systemd when it is ready."),
+    ("loadmodule", Refuse, "Not supported: there are no modules."),
+    ("rename-command", Refuse, "Deny commands with `ACL SETUSER`, or in a `user` line."),
+    ("enable-debug-command enable-module-command enable-protected-configs", Ignore,
+        "Remove it: no command loads code or chooses a file of the node."),
+    ("import-mode", RefuseUnless("no"), "Run `kvctl import`."),
+    ("include", Translate, "Not supported: override keys with `--set` or with variables such as `KVSERVER_LOG_LEVEL`."),
+    ("*-max-listpack-* *-max-ziplist-* set-max-intset-entries list-compress-depth stream-* hll-sparse-max-bytes array-* vset-*", Ignore,
         "Remove it: the encodings of values are fixed."),
     ("maxmemory-samples maxmemory-eviction-tenacity lfu-* lazyfree-* active* hz dynamic-hz jemalloc-bg-thread disable-thp \
-      oom-score-adj* *-cpulist tcp-backlog max-new-* bind-source-addr socket-mark-id lookahead",
+      oom-score-adj* *-cpulist tcp-backlog max-new-* bind-source-addr socket-mark-id lookahead prefetch-* hash-seed mptcp rdma-*", Ignore,
         "Remove it: Moon has no such tuning."),
-    ("latency-tracking*", "Run `CONFIG SET` on each node. The value holds until the node restarts."),
+    ("latency-tracking*", Ignore, "Run `CONFIG SET` on each node. The value holds until the node restarts."),
     ("always-show-logo set-proc-title proc-title-template locale-collate crash-* ignore-warnings hide-user-data-from-log \
-      slowlog-entry-* key-memory-histograms propagation-error-behavior shutdown-on-*",
-        "Remove it: Moon has no such option."),
+      log-timestamp-format extended-redis-compatibility slowlog-entry-* key-memory-histograms propagation-error-behavior shutdown-on-*",
+        Ignore, "Remove it: Moon has no such option."),
 ];
 
 /// Returns what to do instead of a setting of Redis or Valkey, or `None` if `name` is not one.
 /// Letter case does not matter, and `_` counts as `-`.
 pub fn advice(name: &str) -> Option<&'static str> {
-    let name = name.to_ascii_lowercase().replace('_', "-");
+    row(&name.to_ascii_lowercase().replace('_', "-")).map(|(_, advice)| advice)
+}
+
+/// Returns the action and the advice for a name in lower case.
+pub(crate) fn row(name: &str) -> Option<(Action, &'static str)> {
+    // These have `_` in Redis, and `-` in Valkey.
+    let name = if name.ends_with("_cpulist") { &name.replace('_', "-") } else { name };
     // It is a misspelt `replica_port_offset`.
     if name.starts_with("replica-port") {
         return None;
     }
     let matches = |pattern: &str| glob::matches(pattern.as_bytes(), name.as_bytes());
-    ROWS.iter().find(|(names, _)| names.split_ascii_whitespace().any(matches)).map(|(_, advice)| *advice)
+    let found = ROWS.iter().find(|(names, ..)| names.split_ascii_whitespace().any(matches));
+    found.map(|(_, action, advice)| (*action, *advice))
+}
+
+#[cfg(test)]
+pub(crate) fn translated() -> impl Iterator<Item = &'static str> {
+    ROWS.iter()
+        .filter(|(_, action, _)| *action == Translate)
+        .flat_map(|(names, ..)| names.split_ascii_whitespace())
 }
 
 /// Returns one indented line for each advice that applies to `names`, in the order of the table.
 pub fn advice_lines(names: &[&str]) -> String {
-    let line = |(_, row): &(&str, &str)| {
+    let line = |(.., row): &(&str, Action, &str)| {
         let mut own: Vec<&str> = names.iter().copied().filter(|name| advice(name) == Some(row)).collect();
         own.dedup();
         (!own.is_empty()).then(|| format!("\n  {}: {row}", own.join(", ")))
@@ -102,20 +149,31 @@ mod tests {
 
 <!-- Made from crates/kvserver/src/conf/redis.rs. Run: MOON_WRITE_DOCS=1 cargo test -p kvserver --lib manual -->
 
-Moon does not read a `redis.conf`. Its conf files have `key=value` lines, and `kvserver reference` prints all keys with their defaults. On
-the command line a key is `--set key=value`.
+Under the name [`redis-server`](redis-server.md), Moon reads a `redis.conf` and the flags of Redis. The second column says what it does with
+each setting. The log names the ignored ones. A setting that is refused or unknown stops the start.
 
-Give your `redis.conf` to `kvserver check`, and it prints the rows of this table that apply to it. A `*` stands for any text, and the first
-row that matches counts.
+`kvserver` reads conf files of `key=value` lines, and `kvserver reference` prints all keys with their defaults. On the command line a key is
+`--set key=value`. Give your `redis.conf` to `kvserver check`: it prints the advice of the third column, and the equal conf file.
 
-| in `redis.conf`, or as a flag of `redis-server` | in Moon |
-|---|---|
+A `*` stands for any text, and the first row that matches counts.
+
+| in `redis.conf`, or as a flag | `redis-server` | with `kvserver` |
+|---|---|---|
 ";
 
     #[test]
     fn the_page_of_the_manual_is_the_table() {
-        let row = |(names, advice): &(&str, &str)| {
-            format!("| `{}` | {advice} |\n", Vec::from_iter(names.split_ascii_whitespace()).join("`, `"))
+        let row = |(names, action, advice): &(&str, Action, &str)| {
+            let action = match action {
+                Translate => "translated".to_owned(),
+                Ignore => "ignored".to_owned(),
+                Refuse => "refused".to_owned(),
+                RefuseUnless(value) => format!("refused, but for `{value}`"),
+            };
+            format!(
+                "| `{}` | {action} | {advice} |\n",
+                Vec::from_iter(names.split_ascii_whitespace()).join("`, `")
+            )
         };
         let page = INTRODUCTION.to_owned() + &ROWS.iter().map(row).collect::<String>();
         let path = concat!(env!("CARGO_MANIFEST_DIR"), "/../../docs/redis-settings.md");
@@ -128,7 +186,7 @@ row that matches counts.
 
     #[test]
     fn every_advice_names_keys_that_exist_and_is_reached_by_its_names() {
-        for (names, row) in ROWS {
+        for (names, _, row) in ROWS {
             for (key, _) in row.split('`').skip(1).step_by(2).filter_map(|code| code.split_once('=')) {
                 assert!(settings::is_key(key) || nodes::is_key(key), "{row}");
             }
@@ -142,6 +200,9 @@ row that matches counts.
     #[test]
     fn no_pattern_matches_a_key_of_moon() {
         let names = settings::KEYS.iter().map(|key| key.name);
-        assert_eq!(Vec::from_iter(names.filter(|name| advice(name).is_some())), ["protected_mode"]);
+        assert_eq!(
+            Vec::from_iter(names.filter(|name| advice(name).is_some())),
+            ["protected_mode", "log_format"]
+        );
     }
 }

@@ -13,10 +13,12 @@ use kv_protocol::command::write::MAX_KEY_BYTES;
 use kv_protocol::password::Password;
 use kv_protocol::secret::{self, ClusterSecret};
 use kv_protocol::text::is_none;
+use kv_store::rdb::Target;
 
 use super::endpoint::Endpoint;
 use super::modes::{LeaseUse, LogFormat, SyncMode, TlsClients};
 use super::nodes::Advertised;
+use super::redis_values::{BindAddresses, FileMode, SavePoints};
 use super::share::Share;
 use super::shown::Shown as _;
 use super::values::{bytes, choice, count, milliseconds, switch, zone};
@@ -125,6 +127,12 @@ macro_rules! with_keys { ($make:ident) => { $make! {
         "A file with the cluster secret; one a line if there are several. It is read when the node starts.";
     protected_mode: bool = "off", "on or off", switch,
         "Whether a node without a password refuses Redis clients of other machines. Conf files of 0.1.0, which do not have this key, keep working as with off.";
+    + resp_addresses: BindAddresses = "", "IP addresses, separated by blanks", str::parse,
+        "Further addresses at which this node listens for Redis clients, on the port of nodeNresp. An address with - before it is skipped if the machine does not have it.";
+    + unix_socket: Option<PathBuf> = "", "file, none for no socket", file,
+        "A Unix socket for Redis clients of this machine. It has no TLS, and needs no nodeNresp. Passwords and users apply to it.";
+    + unix_socket_mode: FileMode = "700", "octal permissions", str::parse,
+        "Who may connect to unix_socket. 770 admits the group of the node's user.";
     + hello_server: String = "moon", "text", text,
         "What HELLO returns as the name of the server. Set it to redis for clients that check it, as redis-py does before it enables client-side caching.";
     + cluster_port_offset: u16 = "10000", "0 to 65535", |text| count(0, 65_535)(text).map(|offset| offset as u16),
@@ -167,6 +175,12 @@ macro_rules! with_keys { ($make:ident) => { $make! {
         "The interval of scheduled backups.";
     backup_keep: usize = "7", "files, 1 to 10000", count(1, 10_000),
         "Retention: how many backups stay in the directory. Older ones are removed when a new one is complete.";
+    + rdb_file: Option<PathBuf> = "", "file, none for no RDB file", file,
+        "The RDB file that SAVE and BGSAVE write, for backup scripts and as a way back to Redis. A graceful shutdown writes it if it exists or rdb_save is set. The node does not need it: every acknowledged write is in its log. With shards it has the keys of this node's shard.";
+    + rdb_save: SavePoints = "", "pairs of seconds and changes", str::parse,
+        "The save points. With 3600 1 60 10000, rdb_file is written after an hour if it lacks one change, and after a minute if it lacks 10000. A change is an entry of the log, which may have several writes.";
+    + rdb_format: Target = "redis-7.4", "a server such as redis-7.0, redis-8.8 or valkey-9.1", str::parse,
+        "The server that is to load rdb_file, as for kvctl export --for.";
     workers: usize = "0", "threads, 0 for one per core", count(0, 1_024),
         "Threads that run fibers. Lower it to leave cores to other programs. With 0, the nodes of `kvserver cluster` share the cores.";
     stack_bytes: usize = "256KiB", "bytes, 64KiB to 8MiB", bytes(64 << 10, 8 << 20),
@@ -276,6 +290,9 @@ impl Settings {
         let below_data = self.backup_dir.as_ref().and_then(|dir| dir.strip_prefix(&self.data).ok());
         if below_data.is_some_and(|dir| dir.to_string_lossy().starts_with("node-")) {
             return Err(("backup_dir", "must not be the directory of a node's data".to_owned()));
+        }
+        if self.rdb_file.is_none() && !self.rdb_save.is_empty() {
+            return Err(("rdb_save", "needs rdb_file".to_owned()));
         }
         if self.heartbeat_ms < self.tick_ms {
             let problem = format!("must not be shorter than tick_ms ({})", self.tick_ms.as_millis());

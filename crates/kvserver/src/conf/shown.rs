@@ -4,8 +4,10 @@ use std::path::PathBuf;
 use std::time::Duration;
 
 use fiber_rpc::tls::Plaintext;
+use kv_store::rdb::Target;
 
 use super::endpoint::Endpoint;
+use super::redis_values::{BindAddresses, FileMode, SavePoints};
 use super::share::Share;
 use super::values::Choice;
 use super::{ClusterSecret, LeaseUse, LogFormat, Password, SyncMode, TlsClients, quote};
@@ -31,7 +33,7 @@ macro_rules! shown {
 }
 
 shown! {
-    u16, Share: |value| value.to_string();
+    u16, Share, BindAddresses, FileMode, SavePoints, Target: |value| value.to_string();
     String, Endpoint: |text| quote(&text.to_string());
     PathBuf: |path| quote(&path.to_string_lossy());
     Duration: |time| time.as_millis().to_string();

@@ -47,7 +47,7 @@ const NO_AOF: &str =
 /// # Errors
 /// Why it stopped. Nothing is written if the file is damaged, or has keys that are not to be left
 /// out.
-pub(super) fn import_file(
+pub(crate) fn import_file(
     clerk: &BlockingClerk,
     path: &Path,
     assumed: Limits,

@@ -72,13 +72,13 @@ pub(super) enum Expiry {
 
 /// The result of a load.
 #[derive(Debug, Default)]
-pub(super) struct Loaded {
+pub(crate) struct Loaded {
     /// Keys that were written.
-    pub(super) keys: u64,
+    pub(crate) keys: u64,
     /// Keys that were left out, by reason.
-    pub(super) left_out: BTreeMap<String, u64>,
+    pub(crate) left_out: BTreeMap<String, u64>,
     /// Why the source may have only a part of the data.
-    pub(super) warnings: Vec<String>,
+    pub(crate) warnings: Vec<String>,
 }
 
 /// The first pass over a source.

@@ -12,6 +12,7 @@ mod api;
 mod descriptors;
 mod environment;
 mod host;
+mod loading;
 mod manager;
 mod names;
 mod options;
@@ -22,6 +23,7 @@ mod repair;
 mod running;
 mod signals;
 mod sizing;
+mod sockets;
 mod startup;
 mod supervisor;
 
@@ -32,7 +34,9 @@ pub mod sim;
 #[cfg(test)]
 mod tests;
 
+pub(crate) use loading::Loading;
 pub use options::Options;
+pub(crate) use process::run_process;
 pub use process::{check, run_node, warnings};
 pub use recovery::Recovery;
 pub use signals::stop_signals;
@@ -68,12 +72,14 @@ use crate::forward::receipts::ReplyRecovery;
 use crate::forward::scan::Scanner;
 use crate::group::{Group, Scripts};
 use crate::hazards::Hazards;
+use crate::lifecycle::Lifecycle;
 use crate::members::Roster;
 use crate::metrics::Registry;
 use crate::metrics::clerks::ClerkMetrics;
 use crate::peers::connections::Peers;
 use crate::peers::health::FailureDetector;
 use crate::peers::view::MemberView;
+use crate::rdb_file::RdbFile;
 use crate::service::KvService;
 use crate::service::peers::{LateRaftService, PeerService};
 use crate::service::shards::ShardsService;
@@ -122,6 +128,8 @@ pub struct Node {
     job_watch: Arc<JobWatch>,
     storage_check: Arc<StorageCheck>,
     backups: Arc<Backups>,
+    lifecycle: Arc<Lifecycle>,
+    rdb_file: Option<Arc<RdbFile>>,
     consistency: Arc<ConsistencyCheck>,
     api: Arc<Api>,
     host: Arc<NodeHost>,
@@ -252,6 +260,8 @@ impl Node {
         let space_watch = SpaceWatch::new(&config, &space, &group, &members, &journal);
         let storage_check = StorageCheck::new(&config, &space, &group);
         let backups = Backups::new(&config, &group, &dumper, &journal, &reporter);
+        let lifecycle = Arc::new(Lifecycle::new(options.is_redis_server, options.loads));
+        let rdb_file = RdbFile::new(&config, &group, &barrier, &lifecycle);
         let consistency =
             ConsistencyCheck::new(&config, &check_result, &space, &roster, &peers, &group, &reporter);
         let changes = MemberChanges::new(&config, &roster, &peers, &group, &members, &forwarder);
@@ -333,6 +343,8 @@ impl Node {
             job_watch,
             storage_check,
             backups,
+            lifecycle,
+            rdb_file,
             consistency,
             api,
             host,
@@ -357,6 +369,7 @@ impl Node {
         self.job_watch.start();
         self.storage_check.start();
         self.backups.start();
+        self.rdb_file.iter().for_each(RdbFile::start);
         self.leaders.start();
         self.shards.start();
         self.auditor.start();

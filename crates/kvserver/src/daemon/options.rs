@@ -17,6 +17,10 @@ pub struct Options {
     pub votes_without_data: bool,
     /// The only occasion on which `votes_without_data` acts.
     pub occasion: Option<Occasion>,
+    /// The node runs as `redis-server`.
+    pub(crate) is_redis_server: bool,
+    /// Clients get `LOADING` until the steps of [`Loading`](super::Loading) are done.
+    pub(crate) loads: bool,
     /// Tests have nodes pretend to be of another release.
     #[cfg(test)]
     pub(crate) application: Option<u16>,

@@ -12,6 +12,7 @@ use rustix::fs::Mode;
 use signal_hook::consts::{SIGHUP, SIGUSR1};
 use signal_hook::iterator::Signals;
 
+use super::loading::{self, Loading};
 use super::options::Options;
 use super::reload::{self, Reload};
 use super::signals::{Terminal, stop_signals};
@@ -58,11 +59,24 @@ pub fn warnings(config: &Config) -> Result<Vec<String>, NodeError> {
 /// # Errors
 /// The node did not start, or could not go on.
 pub fn run_node(
-    mut config: Config,
+    config: Config,
     id: u64,
     options: Options,
     read: Option<reload::Read>,
 ) -> Result<(), NodeError> {
+    run_process(config, id, options, read, None)
+}
+
+/// As [`run_node`]. With `loading` the node runs as `redis-server`.
+pub(crate) fn run_process(
+    mut config: Config,
+    id: u64,
+    mut options: Options,
+    read: Option<reload::Read>,
+    loading: Option<Loading>,
+) -> Result<(), NodeError> {
+    options.is_redis_server = loading.is_some();
+    options.loads = loading.is_some();
     if !config.nodes.contains_key(&id) {
         let last = *config.nodes.keys().last().expect("a configuration has at least one node");
         return Err(NodeError::UnknownNode { id, last });
@@ -76,6 +90,11 @@ pub fn run_node(
     };
     let (writer, log) = logging::init_with(format, &settings.log_level, settings.log_file.as_deref())?;
     let writer = Arc::new(writer);
+    let mut load = None;
+    if let Some(loading) = loading {
+        (loading.announce)();
+        load = Some(loading.load);
+    }
     let for_panics = Arc::clone(&writer);
     let exit_on_panic = ExitOnPanic::new(move || for_panics.flush());
     let (stop, stops) = fiber_runtime::sync::channel::bounded(MAX_EVENTS);
@@ -109,7 +128,10 @@ pub fn run_node(
     });
     let reload = reload.map(|reload| Arc::new(Mutex::new(reload)));
     let result = runtime.block_on(move || {
-        manager::notify(manager::READY);
+        match load {
+            None => manager::notify(manager::READY),
+            Some(load) => loading::spawn(Arc::clone(&running.node), load, stop.clone()),
+        }
         manager::keep_notifying();
         if let Some(reload) = reload.clone() {
             let follow = move || {
@@ -121,6 +143,9 @@ pub fn run_node(
         }
         supervise(running, options, &stop, &stops, reload.as_deref())
     });
+    if let Some(path) = &settings.unix_socket {
+        let _ = std::fs::remove_file(path); // the next start replaces it
+    }
     // The node has ended. The remaining fibers are cancelled in any order.
     drop(exit_on_panic);
     let report = runtime.stop(Duration::from_millis(100));

@@ -50,5 +50,5 @@ pub(crate) fn repair(
     tracing::warn!(kept = %aside.display(), report, "the state that differed is set aside. The node resyncs from the others");
     // The flag was given for the first start, and would let the empty node vote. Whatever its conf
     // file names, it must not found a cluster.
-    start_on(volume, config, id, Options { votes_without_data: false, joins: true, ..options })
+    start_on(volume, config, id, Options { votes_without_data: false, joins: true, loads: false, ..options })
 }

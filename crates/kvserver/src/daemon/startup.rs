@@ -18,11 +18,13 @@ use super::host::start_failure;
 use super::names::listen_addresses;
 use super::options::Options;
 use super::running::Running;
+use super::sockets;
 use crate::admin::comparison::StateService;
 use crate::auth::certificates;
 use crate::auth::users::load_password;
 use crate::conf::{Config, NodeTls, Settings, SyncMode, TlsClients};
 use crate::error::NodeError;
+use crate::listener::Socket;
 use crate::members::Agent;
 use crate::service::clients::ClientsService;
 use crate::service::gate::Gate;
@@ -59,6 +61,10 @@ pub(super) fn start_on(
     let has_data = directory::has_data(&volume, &path)
         .map_err(|source| NodeError::Data { path: path.clone(), source })?;
 
+    if !has_data && !options.joins && !options.is_redis_server {
+        directory::check_for_redis(&settings)?;
+    }
+
     let config = Arc::new(config);
     let node = Arc::new(Node::new(id, options, Arc::clone(&config), volume, addresses, tls.clone())?);
     let limits = limit_connections(&settings, config.nodes.len() - 1);
@@ -66,9 +72,10 @@ pub(super) fn start_on(
         None => None,
         Some(address) => Some(open_http(address, &node, &settings, limits, tls.as_ref())?),
     };
-    let resp = match addresses.resp {
-        None => None,
-        Some(address) => Some(open_resp(address, &node, &settings, limits, tls.as_ref())?),
+    let sockets = sockets::open(addresses.resp, &settings)?;
+    let resp = match sockets.is_empty() {
+        true => None,
+        false => Some(open_resp(sockets, &node, &settings, limits, tls.as_ref())?),
     };
 
     if let Some(warning) = node.auth.peer_port_warning() {
@@ -198,7 +205,7 @@ fn open_http(
 }
 
 fn open_resp(
-    address: SocketAddr,
+    sockets: Vec<Socket>,
     node: &Arc<Node>,
     settings: &Settings,
     limits: ConnectionLimits,
@@ -222,21 +229,23 @@ fn open_resp(
         ..resp::Config::default()
     };
 
-    let server = resp::Server::open(address, config, Arc::<Api>::clone(&node.api), &node.metrics)
-        .map_err(|source| NodeError::Listen { door: "resp", address, source })?;
+    let exposed = sockets.iter().flat_map(Socket::local_addr).find(|address| !address.ip().is_loopback());
+    let server = resp::Server::on(sockets, config, Arc::<Api>::clone(&node.api), &node.metrics)
+        .map_err(|source| NodeError::System { action: "listen for Redis clients", source })?;
 
     let password = load_password(settings)?;
     // A certificate that every client must show is as good as a password.
     let is_protected = settings.protected_mode && !shows_certificates(settings);
     if !is_protected
         && password.reveal().is_none()
-        && !address.ip().is_loopback()
+        && let Some(address) = exposed
         && !shows_certificates(settings)
     {
         tracing::warn!(%address, "any client that reaches the Redis port can read and write: set password_file");
     }
     let server = server.access(password, is_protected).traces(node.peers.traces().cloned());
     let server = server.monitors(Arc::clone(&node.monitors));
+    let server = server.saving(Arc::clone(&node.lifecycle), node.rdb_file.clone());
     let server = match tls {
         None => server,
         Some(tls) => server.tls(tls.clients.clone()),

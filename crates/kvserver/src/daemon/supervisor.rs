@@ -25,6 +25,8 @@ pub(super) const MAX_EVENTS: usize = 4;
 pub(crate) enum Stop {
     Signal(i32),
     InputClosed,
+    /// A client has sent `SHUTDOWN`.
+    Command,
     /// It has no place in its cluster.
     Refused(NodeError),
     Failed(Arc<ReplicaError>),
@@ -50,7 +52,7 @@ pub(super) fn supervise(
 ) -> Result<(), NodeError> {
     let id = running.node.id.0;
     let stop_timeout = running.node.config.settings.stop_timeout_ms;
-    let (running, reason) = loop {
+    let (mut running, reason) = loop {
         watch(&mut running, sender);
         let report = match events.recv().expect("the caller has a sender") {
             Event::Stop(reason) => break (Some(running), reason),
@@ -69,15 +71,18 @@ pub(super) fn supervise(
     match &reason {
         Stop::Signal(signal) => tracing::info!(signal, "stopping"),
         Stop::InputClosed => tracing::info!("stopping: the program that started this node has ended"),
+        Stop::Command => tracing::info!("stopping: a client has sent SHUTDOWN"),
         Stop::Refused(error) => tracing::error!(%error, "stopping"),
         Stop::Failed(error) => tracing::error!(%error, "stopping: the replica cannot go on"),
     }
+    let is_graceful = matches!(reason, Stop::Signal(_) | Stop::InputClosed | Stop::Command);
+    if let Some(running) = running.as_mut().filter(|_| is_graceful) {
+        running.save(stop_timeout / 2);
+    }
     let deadline =
         time::now() + if matches!(reason, Stop::Failed(_)) { Duration::ZERO } else { stop_timeout };
-    let secured = match (&running, &reason) {
-        (Some(running), Stop::Signal(_) | Stop::InputClosed) => {
-            running.node.storage_check.secure_snapshot(deadline)
-        }
+    let secured = match &running {
+        Some(running) if is_graceful => running.node.storage_check.secure_snapshot(deadline),
         _ => Ok(()),
     };
     if let Some(running) = running {
@@ -86,7 +91,7 @@ pub(super) fn supervise(
     match reason {
         Stop::Failed(source) => Err(NodeError::Failed { id, source }),
         Stop::Refused(error) => Err(error),
-        Stop::Signal(_) | Stop::InputClosed => secured,
+        Stop::Signal(_) | Stop::InputClosed | Stop::Command => secured,
     }
 }
 
@@ -106,6 +111,16 @@ fn watch(running: &mut Running, events: &Sender<Event>) {
     spawn("watch-cluster", Box::new(|| wait_for_refusal(agent?).map(Event::Stop)));
     spawn("watch-state", Box::new(|| comparing?.join().ok()?.map(Event::Differs)));
     spawn("watch", Box::new(move || wait_for_failure(&node)));
+    let lifecycle = Arc::clone(&running.node.lifecycle);
+    if lifecycle.is_redis_server {
+        let wait = move || {
+            while !lifecycle.shutdown.has_begun() {
+                lifecycle.shutdown.sleep(Duration::from_secs(3600));
+            }
+            Some(Event::Stop(Stop::Command))
+        };
+        spawn("watch-shutdown", Box::new(wait));
+    }
 }
 
 /// Waits until the member code finds no place for the node. `None` if the node was asked to stop.

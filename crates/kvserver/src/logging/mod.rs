@@ -113,6 +113,8 @@ pub fn init_with(format: Format, filter: &str, file: Option<&Path>) -> Result<(G
     let is_moved = Arc::new(AtomicBool::new(false));
     let to: Box<dyn Write + Send> = match file {
         None => Box::new(io::stderr()),
+        // A pipe of another user, or a socket, cannot be opened by this name.
+        Some(path) if path == Path::new("/dev/stdout") => Box::new(io::stdout()),
         Some(path) => Box::new(
             LogFile::open(path, Arc::clone(&is_moved))
                 .map_err(|source| LogError::File { path: path.to_owned(), source })?,

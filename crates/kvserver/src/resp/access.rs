@@ -30,6 +30,9 @@ const DENIED: &str = "DENIED kvserver is running in protected mode because no pa
 /// What it gets while the node does not know whether a password is set.
 const NOT_READY: &str = "LOADING kvserver is starting: this node does not know the users yet, and no other node reports them. Try again later.";
 
+/// What clients get until a node that runs as `redis-server` has its users and its keys.
+pub(super) const LOADING: &str = "LOADING Redis is loading the dataset in memory";
+
 pub(super) const NO_AUTH: &str = "NOAUTH Authentication required.";
 
 /// What a client may send before it has given the password. The limits are those of Redis.

@@ -62,6 +62,8 @@ struct Gone;
 
 /// Serves a client until it leaves, breaks the protocol or is cut off.
 pub(super) fn serve(server: &Arc<ServerState>, stream: &Stream, connection: &Connection<Client>) {
+    // Before the login: without its declared password, `default` would admit any client.
+    let has_users = server.lifecycle.await_users();
     let login = Login::new(&server.access);
     connection.data.note_login(&login);
     let mut client = Serving {
@@ -92,7 +94,8 @@ pub(super) fn serve(server: &Arc<ServerState>, stream: &Stream, connection: &Con
         memory: memory::Memory::new(server.budget.client()),
     };
     server.node.add_client(connection.id, stream.share());
-    if let Err(refusal) = server.access.admit(connection.peer.ip()) {
+    let admitted = if has_users { server.access.admit(connection.peer.ip()) } else { Err(access::LOADING) };
+    if let Err(refusal) = admitted {
         client.output.error(refusal);
         client.session.quit = true;
     }

@@ -24,8 +24,10 @@ use super::{Statistics, connection};
 use crate::api::NodeApi;
 use crate::background::Job;
 use crate::conf::Password;
-use crate::listener::{Full, Listener, ListenerOptions};
+use crate::lifecycle::Lifecycle;
+use crate::listener::{Full, Listener, ListenerOptions, Socket};
 use crate::metrics::Registry;
+use crate::rdb_file::RdbFile;
 use crate::runtime::spawn_for;
 use crate::traces::Traces;
 
@@ -33,9 +35,8 @@ pub use super::config::Config;
 
 /// The Redis listener of one node.
 pub struct Server {
-    socket: TcpListener,
-    /// The Sentinel port and the replica port.
-    further: Vec<TcpListener>,
+    /// At least one. The first has the address of the server.
+    sockets: Vec<Socket>,
     state: Arc<ServerState>,
 }
 
@@ -47,7 +48,16 @@ impl Server {
         node: Arc<dyn NodeApi>,
         metrics: &Registry,
     ) -> io::Result<Server> {
-        let socket = TcpListener::bind(address)?;
+        Server::on(vec![TcpListener::bind(address)?.into()], config, node, metrics)
+    }
+
+    /// Listens on sockets that are open.
+    pub(crate) fn on(
+        mut sockets: Vec<Socket>,
+        config: Config,
+        node: Arc<dyn NodeApi>,
+        metrics: &Registry,
+    ) -> io::Result<Server> {
         let refusal = b"-ERR max number of clients reached\r\n";
         let options = ListenerOptions {
             name: "resp",
@@ -57,9 +67,10 @@ impl Server {
             keepalive: config.keepalive,
         };
         let listener = Listener::new(options, metrics);
-        let state = ServerState::new(socket.local_addr()?, config, node, listener, metrics);
-        let further = state.ports.listen(state.address)?;
-        Ok(Server { socket, further, state: Arc::new(state) })
+        let state = ServerState::new(sockets[0].local_addr()?, config, node, listener, metrics);
+        // The Sentinel port and the replica port.
+        sockets.extend(state.ports.listen(state.address)?.into_iter().map(Socket::Tcp));
+        Ok(Server { sockets, state: Arc::new(state) })
     }
 
     /// Serves clients that give the password, until `ACL SETUSER` gives the user `default` another
@@ -87,6 +98,14 @@ impl Server {
         self
     }
 
+    /// Lets clients save the keys and stop the node. Called before [`Server::handle`].
+    pub(crate) fn saving(mut self, lifecycle: Arc<Lifecycle>, rdb_file: Option<Arc<RdbFile>>) -> Server {
+        let state = Arc::get_mut(&mut self.state).expect("nothing shares the server yet");
+        state.lifecycle = lifecycle;
+        state.rdb_file = rdb_file;
+        self
+    }
+
     /// Returns what scripts reach of it. Like a handle, it shares the server.
     pub(crate) fn for_scripts(&self) -> Box<dyn session::Listener> {
         Box::new(ForScripts { state: Arc::downgrade(&self.state) })
@@ -97,7 +116,7 @@ impl Server {
     /// # Errors
     /// That of the system call.
     pub fn local_addr(&self) -> io::Result<SocketAddr> {
-        self.socket.local_addr()
+        self.sockets[0].local_addr()
     }
 
     /// Serves clients that speak TLS, and no others.
@@ -128,11 +147,12 @@ impl Server {
         state.delivery.start();
         state.orphans.start();
         state.redirects.start();
-        for socket in self.further {
+        let mut sockets = self.sockets;
+        for socket in sockets.split_off(1) {
             let state = Arc::clone(state);
-            FiberBuilder::new().name("resp-sentinel").spawn(move || accept(&state, socket)).detach();
+            FiberBuilder::new().name("resp").spawn(move || accept(&state, socket)).detach();
         }
-        accept(state, self.socket);
+        accept(state, sockets.remove(0));
     }
 }
 
@@ -205,7 +225,7 @@ impl ServerHandle {
     }
 }
 
-fn accept(state: &Arc<ServerState>, socket: TcpListener) {
+fn accept(state: &Arc<ServerState>, socket: impl Into<Socket>) {
     let shared = Arc::clone(state);
     state.listener.accept(socket, Client::default, move |stream, it| connection::serve(&shared, stream, it));
 }

@@ -21,7 +21,7 @@ pub(super) enum Setting {
 pub(super) struct Row {
     /// It is kept under the first one.
     pub(super) names: &'static [&'static str],
-    default: i64,
+    pub(super) default: i64,
     pub(super) range: RangeInclusive<i64>,
 }
 

@@ -30,8 +30,10 @@ use super::settings::{ROWS, Row, Setting, Settings};
 use super::{Statistics, client_ids};
 use crate::api::NodeApi;
 use crate::group::{POLICIES, POLICY_SETTING};
+use crate::lifecycle::Lifecycle;
 use crate::listener::Listener;
 use crate::metrics::Registry;
+use crate::rdb_file::RdbFile;
 use crate::shards::Port;
 use crate::stop::Stop;
 use crate::traces::Traces;
@@ -63,6 +65,8 @@ pub(super) struct ServerState {
     pub(super) orphans: Arc<Orphans>,
     pub(super) access: Access,
     pub(super) pause: Pause,
+    pub(super) lifecycle: Arc<Lifecycle>,
+    pub(super) rdb_file: Option<Arc<RdbFile>>,
     pub(super) monitors: Arc<Monitors>,
     /// There if commands are traced.
     pub(super) traces: Option<Traces>,
@@ -153,6 +157,8 @@ impl ServerState {
             orphans,
             access,
             pause: Pause::default(),
+            lifecycle: Arc::default(),
+            rdb_file: None,
             monitors: Arc::default(),
             traces: None,
             is_sentinel: Arc::default(),

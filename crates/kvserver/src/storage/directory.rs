@@ -13,7 +13,7 @@ use raft_core::core::NodeId;
 use raft_core::wal::{Disk as _, is_damage};
 
 use super::volume::Volume;
-use crate::conf::is_quote;
+use crate::conf::{Settings, is_quote};
 use crate::error::NodeError;
 
 /// Opening quotes that a misnamed directory may begin with. The empty one is for names that only
@@ -73,6 +73,25 @@ pub(crate) fn has_data(volume: &Volume, path: &Path) -> io::Result<bool> {
         Err(error) if !is_damage(&error) => Err(error),
         _ => Ok(true),
     }
+}
+
+/// Refuses a new cluster beside the files of Redis: it would serve none of their keys, and a save
+/// would replace them.
+///
+/// # Errors
+/// Names the first such file, and what to do.
+pub(crate) fn check_for_redis(settings: &Settings) -> Result<(), NodeError> {
+    let usual = ["appendonlydir", "appendonly.aof", "dump.rdb"].map(|name| settings.data.join(name));
+    let Some(found) = usual.iter().chain(&settings.rdb_file).find(|path| path.exists()) else {
+        return Ok(());
+    };
+    let advice = format!(
+        "{} has data of Redis, and this node would start without it. Move it out of the directory, start the \
+         node, and load the keys with `kvctl import dump.rdb` or `kvctl import redis://HOST:PORT`. Or start this \
+         program under the name redis-server, which imports dump.rdb",
+        found.display()
+    );
+    Err(NodeError::System { action: "bootstrap a cluster", source: io::Error::other(advice) })
 }
 
 fn holds_log(path: &Path) -> bool {

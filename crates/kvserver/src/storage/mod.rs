@@ -3,5 +3,6 @@
 pub(crate) mod check;
 pub(crate) mod directory;
 pub(crate) mod disk;
+pub(crate) mod ledger;
 pub(crate) mod space;
 pub(crate) mod volume;

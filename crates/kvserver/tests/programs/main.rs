@@ -21,6 +21,7 @@ mod operator;
 #[path = "../../../../tests/src/ports.rs"]
 mod ports;
 mod prompt;
+mod redis_server;
 mod shards;
 #[path = "../../../../tests/src/turn.rs"]
 mod turn;

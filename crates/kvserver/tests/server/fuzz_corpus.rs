@@ -37,3 +37,8 @@ fn http_clients_may_send_anything() {
 fn conf_files_may_contain_anything() {
     replay("conf", store::conf);
 }
+
+#[test]
+fn files_and_flags_of_redis_may_contain_anything() {
+    replay("redis_conf", store::redis_conf);
+}

@@ -23,7 +23,7 @@ use clap::error::ErrorKind;
 use clap::{Arg, Args, CommandFactory, Parser, Subcommand};
 use kvserver::config::{ENVIRONMENT_PREFIX, MAX_NODE_ID, local_cluster, quote, reference_for};
 use kvserver::internal::{self, Config};
-use kvserver::{ctl, node};
+use kvserver::{ctl, node, redis_server};
 
 /// With the allocator of glibc, writes of many clients take a quarter more CPU time.
 #[global_allocator]
@@ -225,9 +225,15 @@ impl TypedValueParser for Assignment {
 
 fn main() -> ExitCode {
     let name = std::env::args_os().next().unwrap_or_default();
-    // Packages install kvctl as a link to this program.
-    if Path::new(&name).file_name().is_some_and(|name| name == "kvctl") {
-        return ctl::main(std::env::args_os());
+    // Packages and images install the other programs as links to this one.
+    match Path::new(&name).file_name().and_then(OsStr::to_str) {
+        Some("kvctl") => return ctl::main(std::env::args_os()),
+        Some("redis-cli" | "valkey-cli") => return redis_server::cli::main(std::env::args_os()),
+        Some("redis-server" | "valkey-server") => {
+            avoid_huge_pages();
+            return redis_server::main(std::env::args_os());
+        }
+        _ => {}
     }
     let program = Arguments::command();
     let words = habits::arranged(&program, std::env::args_os().collect());
@@ -263,10 +269,14 @@ fn main() -> ExitCode {
     }
 }
 
-fn run_node(arguments: &NodeArguments) -> Result<(), String> {
-    // mimalloc asks for huge pages. With them a node takes 30 MB more, and a request may wait while
-    // the kernel clears 2 MiB. A sandbox may refuse the call; the node works all the same.
+/// mimalloc asks for huge pages. With them a node takes 30 MB more, and a request may wait while
+/// the kernel clears 2 MiB. A sandbox may refuse the call; the node works all the same.
+fn avoid_huge_pages() {
     let _ = rustix::thread::disable_transparent_huge_pages(true);
+}
+
+fn run_node(arguments: &NodeArguments) -> Result<(), String> {
+    avoid_huge_pages();
     let config = arguments.settings.load()?;
     let id = match (arguments.id, &Vec::from_iter(config.nodes.keys())[..]) {
         (Some(id), _) | (None, &[&id]) => id,
@@ -296,7 +306,14 @@ fn run_node(arguments: &NodeArguments) -> Result<(), String> {
 }
 
 fn check(settings: &SettingArguments) -> Result<(), String> {
-    let config = settings.load()?;
+    let config = settings.load().map_err(|error| {
+        let is_of_redis = error.contains("is a setting of Redis");
+        let Some(equal) = redis_server::equal_conf(settings.conf_file()).filter(|_| is_of_redis) else {
+            return error;
+        };
+        show(&equal);
+        error + "\nStandard output has the equal conf file. Under the name redis-server, this program reads the file as it is."
+    })?;
     internal::check(&config).map_err(|error| error.to_string())?;
     for remark in internal::check_certificates(&config).map_err(|error| error.to_string())? {
         say!("kvserver: note: {remark}");

@@ -13,8 +13,10 @@ use std::time::Duration;
 use fiber_rpc::tls::{Plaintext, TlsError};
 use kv_protocol::command::Limits;
 use kv_protocol::password::{Attachment, Password};
+use kv_store::rdb::Target;
 
 use crate::conf::endpoint::Endpoint;
+use crate::conf::redis_values::{BindAddresses, FileMode, SavePoints};
 use crate::conf::settings::with_keys;
 use crate::conf::share::Share;
 use crate::conf::{self, Advertised, ClusterSecret, NodeTls, TlsClients};

@@ -35,7 +35,9 @@ impl Origin {
                 (Some(name), _) if names.contains(name) => name,
                 (None, [only]) => only,
                 _ => {
-                    return Err(format!("the Sentinel watches the masters {names:?}: name one with --master"));
+                    return Err(format!(
+                        "the Sentinel watches the masters {names:?}: name one with --master"
+                    ));
                 }
             };
             servers.extend(

@@ -6,7 +6,9 @@ use std::time::Duration;
 use fiber_runtime::time;
 use kv_protocol::command::{Error, Refusal};
 use kv_store::acl::Directory;
-use kv_store::redis::spec::{ALLOW_BUSY, DIAGNOSTIC, INTERNAL, NO_AUTH, READONLY, SKIP_MONITOR, WRITE};
+use kv_store::redis::spec::{
+    ALLOW_BUSY, DIAGNOSTIC, INTERNAL, LOADING, NO_AUTH, READONLY, SKIP_MONITOR, WRITE,
+};
 use kv_store::redis::{self, Local, Run, Spec};
 
 use super::{Gone, Serving};
@@ -47,6 +49,9 @@ impl Serving<'_> {
         }
         if self.is_stranger() {
             return Err(access::NO_AUTH.to_owned());
+        }
+        if self.server.lifecycle.is_loading() && !spec.has(LOADING) {
+            return Err(access::LOADING.to_owned());
         }
         let is_ready = self.has_newest_users && self.session.pipeline.failure().is_none();
         if !is_ready && self.needs_newest_users(spec) {

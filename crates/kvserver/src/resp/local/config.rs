@@ -59,7 +59,7 @@ fn all(context: &Context<'_>) -> Vec<(&'static str, String)> {
     let own = vec![
         (TRACKING, if latencies.is_tracking.load(Ordering::Relaxed) { "yes" } else { "no" }.into()),
         (PERCENTILES, percentiles.join(" ")),
-        ("save", String::new()),
+        ("save", context.server.node.settings().map(|it| it.rdb_save.to_string()).unwrap_or_default()),
         ("appendonly", "yes".into()),
         ("appendfsync", "always".into()),
         (MEMORY, context.server.max_memory().to_string()),
@@ -90,7 +90,22 @@ fn all(context: &Context<'_>) -> Vec<(&'static str, String)> {
         ("slaveof", String::new()),
     ];
     let numbers = settings.all().chain(ENCODINGS.iter().copied());
-    own.into_iter().chain(numbers.map(|(name, value)| (name, value.to_string()))).collect()
+    own.into_iter()
+        .chain(files(context.server))
+        .chain(numbers.map(|(name, value)| (name, value.to_string())))
+        .collect()
+}
+
+/// The settings by which backup scripts find the RDB file, and clients the Unix socket.
+fn files(server: &ServerState) -> Vec<(&'static str, String)> {
+    let mut files = Vec::new();
+    let path = server.rdb_file.as_ref().and_then(|file| std::path::absolute(file.path()).ok());
+    if let Some((directory, name)) = path.as_ref().and_then(|path| path.parent().zip(path.file_name())) {
+        files.extend([("dir", directory.display().to_string()), ("dbfilename", name.display().to_string())]);
+    }
+    let socket = server.node.settings().and_then(|settings| settings.unix_socket.as_ref());
+    files.extend(socket.map(|path| ("unixsocket", path.display().to_string())));
+    files
 }
 
 fn get(context: &mut Context<'_>, words: Arguments<'_>) {
@@ -204,6 +219,33 @@ fn read(server: &ServerState, name: &str, present: &str, value: &[u8]) -> Result
     }
 }
 
+/// Returns a setting as it is kept with the data: its first name, and `value` as a number. Without
+/// a value that is the default. A number above its range becomes the largest one.
+///
+/// # Errors
+/// No such setting is kept, or the value does not fit it.
+pub(crate) fn stored_setting(name: &str, value: Option<&str>) -> Result<(&'static str, i64), &'static str> {
+    match (name, settings::find(name)) {
+        (_, Some((_, row))) => {
+            let number = value.map_or(Some(row.default), |text| text.parse().ok());
+            let number =
+                number.filter(|number| number >= row.range.start()).ok_or("is not a number in its range")?;
+            Ok((row.names[0], number.min(*row.range.end())))
+        }
+        (POLICY_SETTING, _) => {
+            let index = |text: &str| POLICIES.iter().position(|(name, _)| text.eq_ignore_ascii_case(name));
+            let index =
+                value.map_or(Some(0), index).ok_or("is not a policy such as noeviction or allkeys-lru")?;
+            Ok((POLICY_SETTING, index as i64))
+        }
+        (EVENTS_SETTING, _) => {
+            let events = Events::parse(value.unwrap_or_default().as_bytes());
+            Ok((EVENTS_SETTING, events.ok_or("has other letters than Ag$lshzxeKEtmdn")?.0.into()))
+        }
+        _ => Err("is not kept with the data"),
+    }
+}
+
 fn yes_or_no(value: &[u8]) -> Result<bool, &'static str> {
     match &value.to_ascii_lowercase()[..] {
         b"yes" => Ok(true),
@@ -221,7 +263,7 @@ fn percents(value: &[u8]) -> Result<Vec<f64>, &'static str> {
 }
 
 /// A number of bytes as Redis reads it: `k` is 1000, and `kb` is 1024.
-fn memory(value: &[u8]) -> Option<u64> {
+pub(crate) fn memory(value: &[u8]) -> Option<u64> {
     let text = std::str::from_utf8(value).ok()?.to_ascii_lowercase();
     let digits = text.trim_end_matches(|c: char| c.is_ascii_alphabetic());
     let factor = match &text[digits.len()..] {

@@ -194,14 +194,23 @@ fn persistence_section(source: &Source<'_>, put: Put<'_>) {
     let failing = source.server.node.failing_jobs();
     let verdict =
         |jobs: [Job; 2]| if jobs.iter().any(|job| failing.contains_key(job.name())) { "err" } else { "ok" };
-    put("loading", &u8::from(status.role == Role::Starting));
+    put("loading", &u8::from(status.role == Role::Starting || source.server.lifecycle.is_loading()));
     put("aof_enabled", &1);
     put("aof_last_write_status", &verdict([Job::Log, Job::LogFiles]));
-    put("rdb_bgsave_in_progress", &0);
-    put("rdb_changes_since_last_save", &status.applied_index.saturating_sub(status.snapshot_index));
-    // As `LASTSAVE`: every acknowledged write is on disk.
-    put("rdb_last_save_time", &unix_time().as_secs());
-    put("rdb_last_bgsave_status", &verdict([Job::SnapshotSave, Job::SnapshotFile]));
+    if let Some(file) = &source.server.rdb_file {
+        let save = file.status();
+        put("rdb_bgsave_in_progress", &u8::from(save.is_saving));
+        put("rdb_changes_since_last_save", &file.changes());
+        put("rdb_last_save_time", &save.saved_at);
+        put("rdb_last_bgsave_status", &if save.has_failed { "err" } else { "ok" });
+        put("rdb_saves", &save.saves);
+    } else {
+        put("rdb_bgsave_in_progress", &0);
+        put("rdb_changes_since_last_save", &status.applied_index.saturating_sub(status.snapshot_index));
+        // As `LASTSAVE`: every acknowledged write is on disk.
+        put("rdb_last_save_time", &unix_time().as_secs());
+        put("rdb_last_bgsave_status", &verdict([Job::SnapshotSave, Job::SnapshotFile]));
+    }
     put("failing_jobs", &Vec::from_iter(failing.keys().copied()).join(","));
     put("wal_fsyncs", &status.fsyncs);
     put("wal_bytes", &status.wal_bytes);

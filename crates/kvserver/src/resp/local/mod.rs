@@ -21,6 +21,8 @@ mod layout;
 
 mod role;
 
+mod saving;
+
 pub(super) mod sentinel;
 
 mod tools;
@@ -49,6 +51,7 @@ use crate::listener::Connection;
 
 pub(super) use acl::note_refusal;
 pub(super) use cluster::moved;
+pub(crate) use config::{memory, stored_setting};
 pub(super) use transaction::{Taken, call};
 
 impl Client {
@@ -256,10 +259,10 @@ fn answer(context: &mut Context<'_>, spec: &Spec, words: Arguments<'_>) {
         Local::Info => information::info(context, words),
         Local::MemoryStats => information::memory_stats(context),
         Local::Time => information::time(context),
-        Local::Lastsave => tools::lastsave(context),
-        Local::Save => context.out.ok(),
-        Local::Bgsave => tools::bgsave(context, words),
-        Local::Shutdown => context.out.error(tools::NO_SHUTDOWN),
+        Local::Lastsave => saving::lastsave(context),
+        Local::Save => saving::save(context),
+        Local::Bgsave => saving::bgsave(context, words),
+        Local::Shutdown => saving::shutdown(context, words),
         Local::Role => role::role(context),
         Local::Wait => cluster::wait(context, words),
         Local::WaitAof => cluster::wait_for_disks(context, words),

@@ -1,20 +1,9 @@
-//! `SLOWLOG` and `LASTSAVE`: what tools ask of a server beside its data.
+//! `SLOWLOG`: the commands that took long.
 
 use kv_store::redis::{Slowlog, too_many_arguments};
 
 use super::Context;
-use crate::date::unix_time;
 use crate::resp::decode::Arguments;
-
-pub(super) const NO_SHUTDOWN: &str =
-    "ERR SHUTDOWN is not supported: stop the node with its service manager or with SIGTERM";
-
-pub(super) fn bgsave(context: &mut Context<'_>, words: Arguments<'_>) {
-    match words.len() == 1 || (words.len() == 2 && super::lower(words, 1) == "schedule") {
-        true => context.out.simple("Background saving started"),
-        false => context.out.error("ERR syntax error"),
-    }
-}
 
 pub(super) fn slowlog(context: &mut Context<'_>, subcommand: Slowlog, words: Arguments<'_>) {
     let slow = &context.server.statistics.slow;
@@ -43,9 +32,4 @@ pub(super) fn slowlog(context: &mut Context<'_>, subcommand: Slowlog, words: Arg
             }
         }
     }
-}
-
-/// `LASTSAVE`: now, because the log has every acknowledged write on disk.
-pub(super) fn lastsave(context: &mut Context<'_>) {
-    context.out.count(unix_time().as_secs());
 }

@@ -1,0 +1,49 @@
+//! What a node that runs as `redis-server` does between its start and its first client. The node
+//! runs meanwhile, so a signal stops it as at any other time.
+
+use std::io;
+use std::sync::Arc;
+use std::time::Duration;
+
+use fiber_runtime::sync::channel::Sender;
+use fiber_runtime::{FiberBuilder, time};
+
+use super::supervisor::{Event, Stop};
+use super::{Node, manager};
+use crate::api::NodeApi;
+use crate::error::NodeError;
+use crate::lifecycle::Lifecycle;
+
+/// Pause between two looks at a node that recovers.
+const POLL: Duration = Duration::from_millis(2);
+
+/// The steps that `redis-server` adds to a start.
+pub(crate) struct Loading {
+    /// Writes the first lines of the log.
+    pub(crate) announce: Box<dyn FnOnce()>,
+    /// Called in a fiber once the node serves its peer port. An error stops the node.
+    pub(crate) load: Load,
+}
+
+pub(crate) type Load = Box<dyn FnOnce(&dyn NodeApi, &Lifecycle) -> Result<(), String> + Send>;
+
+/// Runs `load` on a fiber of its own.
+pub(super) fn spawn(node: Arc<Node>, load: Load, events: Sender<Event>) {
+    let run = move || {
+        while !node.group.is_stopping() && (node.api().ready().is_err() || !node.api().has_types()) {
+            time::sleep(POLL);
+        }
+        if node.group.is_stopping() {
+            return;
+        }
+        match load(node.api(), &node.lifecycle) {
+            Ok(()) => manager::notify(manager::READY),
+            Err(problem) => {
+                let error = NodeError::System { action: "start", source: io::Error::other(problem) };
+                // Full or closed: the node is stopping already.
+                let _ = events.try_send(Event::Stop(Stop::Refused(error)));
+            }
+        }
+    };
+    FiberBuilder::new().name("load").spawn(run).detach();
+}

@@ -1,0 +1,68 @@
+//! `Lifecycle`: how far a node that runs as `redis-server` has come with its start, and whether a
+//! client has sent `SHUTDOWN`. Any other node serves from the beginning.
+//!
+//! ```text
+//!   Starting ──► users and settings are applied ──► Importing ──► Serving
+//! ```
+
+use std::sync::atomic::{AtomicBool, Ordering};
+use std::time::Duration;
+
+use crate::stop::Stop;
+
+/// How long a new connection waits for the users. A small node has them by then, so its first
+/// client needs no retry.
+const START_WAIT: Duration = Duration::from_secs(5);
+
+#[derive(Default)]
+pub(crate) struct Lifecycle {
+    /// Only such a node accepts `SHUTDOWN`.
+    pub(crate) is_redis_server: bool,
+    is_starting: AtomicBool,
+    is_loading: AtomicBool,
+    started: Stop,
+    /// Begins with `SHUTDOWN`.
+    pub(crate) shutdown: Stop,
+    /// The client has said `NOSAVE`.
+    pub(crate) skips_save: AtomicBool,
+}
+
+impl Lifecycle {
+    /// With `loads`, clients get `LOADING` until [`Lifecycle::serve`].
+    pub(crate) fn new(is_redis_server: bool, loads: bool) -> Lifecycle {
+        Lifecycle {
+            is_redis_server,
+            is_starting: AtomicBool::new(loads),
+            is_loading: AtomicBool::new(loads),
+            ..Lifecycle::default()
+        }
+    }
+
+    /// Whether the store may lack keys of the RDB file.
+    pub(crate) fn is_loading(&self) -> bool {
+        // Pairs with `serve`.
+        self.is_loading.load(Ordering::Acquire)
+    }
+
+    /// Returns whether the declared users are in force. Waits a short time for them.
+    pub(crate) fn await_users(&self) -> bool {
+        // Pairs with `admit`.
+        let is_starting = || self.is_starting.load(Ordering::Acquire);
+        if is_starting() {
+            self.started.sleep(START_WAIT);
+        }
+        !is_starting()
+    }
+
+    /// Lets clients connect and log in.
+    pub(crate) fn admit(&self) {
+        self.is_starting.store(false, Ordering::Release);
+        self.started.begin();
+    }
+
+    /// Lets clients use the keys.
+    pub(crate) fn serve(&self) {
+        self.is_loading.store(false, Ordering::Release);
+        self.admit();
+    }
+}

@@ -1,0 +1,154 @@
+//! The program under the names `redis-server` and `valkey-server`: one durable node that takes the
+//! flags and the `redis.conf` of Redis.
+//!
+//! ```text
+//!   redis.conf, flags ──► syntax ──► plan ──► process ──► the node starts ──► load ──► Ready
+//!                         directives  a conf file,  daemon, user,             users, settings,
+//!                                     users         directory                 dump.rdb
+//! ```
+//!
+//! `conf/redis.rs` says what becomes of each setting. `cli` is the program under the name
+//! `redis-cli`.
+
+pub mod syntax;
+
+mod plan;
+
+mod process;
+
+mod load;
+
+pub mod cli;
+
+use std::ffi::OsString;
+use std::io::{self, Write as _};
+use std::os::unix::ffi::OsStringExt as _;
+use std::path::{Path, PathBuf};
+use std::process::ExitCode;
+use std::sync::Arc;
+
+use kv_protocol::command::since::COMPATIBLE_REDIS;
+
+use crate::conf::Config;
+use crate::ctl::say;
+use crate::daemon::{Loading, Options, run_process};
+use crate::storage::ledger::Ledger;
+use load::Start;
+use plan::{Defaults, Plan};
+use process::PidFile;
+use syntax::{Directive, Reader};
+
+const HELP: &str = "\
+One durable node of Moon, with the flags and the configuration file of Redis.
+
+Usage: redis-server [FILE] [--SETTING VALUE...]...
+       redis-server -            reads the file from standard input
+       redis-server --version
+
+Examples:
+  redis-server                   port 6379, data in the working directory
+  redis-server /etc/redis/redis.conf --port 7000
+  redis-server --save 60 1 --requirepass secret --maxmemory 1gb
+
+Each setting is translated, ignored with a note in the log, or refused with the reason. The first
+start imports dump.rdb. Variables such as KVSERVER_WORKERS set the keys of `kvserver reference`.
+";
+
+/// Does what the arguments say, of which the first is the program's name, and returns its exit
+/// status.
+pub fn main(arguments: impl IntoIterator<Item = OsString>) -> ExitCode {
+    let mut arguments = arguments.into_iter();
+    let name = PathBuf::from(arguments.next().unwrap_or_default());
+    let name = name.file_name().unwrap_or_default().to_string_lossy();
+    let words: Vec<Vec<u8>> = arguments.map(OsString::into_vec).collect();
+    let result = match words.first().map(Vec::as_slice) {
+        Some(b"-h" | b"--help") => return show(HELP),
+        Some(b"-v" | b"--version") => {
+            let moon = env!("CARGO_PKG_VERSION");
+            return show(&format!("Redis server v={COMPATIBLE_REDIS} moon={moon} bits={}\n", usize::BITS));
+        }
+        _ => run(&words, name.starts_with("valkey")),
+    };
+    result.unwrap_or_else(|problem| {
+        say(&format!("{name}: {problem}"));
+        ExitCode::FAILURE
+    })
+}
+
+/// Returns the conf file that is equal to a `redis.conf`, without its password and without what
+/// only `redis-server` does. `None` if `redis-server` would not start with the file.
+pub fn equal_conf(file: &Path) -> Option<String> {
+    let mut reader = Reader::new(&syntax::RealFiles);
+    reader.file(file).ok()?;
+    check(&reader.finish()).ok()
+}
+
+/// Returns the conf file for these directives. It looks at no file and no port.
+///
+/// # Errors
+/// A setting is refused, or has a wrong value.
+pub fn check(directives: &[Directive]) -> Result<String, String> {
+    let mut plan = Plan::new(directives, Defaults::default())?;
+    plan.choose_ports(|port| port.unwrap_or(plan::PEER_PORT));
+    plan.config()?;
+    Ok(plan.shown_conf())
+}
+
+fn show(text: &str) -> ExitCode {
+    let _ = io::stdout().write_all(text.as_bytes()); // a reader such as `head` may have enough
+    ExitCode::SUCCESS
+}
+
+fn run(words: &[Vec<u8>], is_valkey: bool) -> Result<ExitCode, String> {
+    let mut reader = Reader::new(&syntax::RealFiles);
+    let input = reader.command_line(words, io::stdin())?;
+    let image_user = process::image_user()?;
+    let mut plan = Plan::new(&reader.finish(), Defaults { is_protected: image_user.is_none() })?;
+    plan.read_acl_file()?;
+    if plan.daemonizes && process::daemonize(&input)? {
+        return Ok(ExitCode::SUCCESS);
+    }
+    process::enter(&mut plan, image_user)?;
+    load::refuse_append_only_files(&plan)?;
+
+    let ledger = Ledger::read(&plan.node_directory()).map_err(|error| error.to_string())?.unwrap_or_default();
+    let format = load::writer_of(&plan.rdb_file()).or(ledger.format);
+    let usual = if is_valkey { "valkey".parse()? } else { Default::default() };
+    plan.set("rdb_format", &format.unwrap_or(usual).to_string());
+    plan.set("cluster_secret_file", &process::secret_file(&plan.directory)?.to_string_lossy());
+    plan.take_environment(std::env::vars_os());
+    plan.choose_ports(process::free_port);
+    let config = plan.config()?;
+
+    let pid_file = Arc::new(PidFile::new(plan.pid_file.clone()));
+    let notes = plan.notes();
+    let start = Start { plan, config: config.clone(), format, pid_file: Arc::clone(&pid_file) };
+    let loading = Loading {
+        announce: Box::new(move || announce(&notes, image_user.is_some())),
+        load: Box::new(move |node, lifecycle| start.load(node, lifecycle)),
+    };
+    // SIGHUP reopens the log file, and changes nothing else.
+    let same = config.clone();
+    let read = Box::new(move || Ok(Config::clone(&same)));
+    let result = run_process(config, 0, Options::default(), Some(read), Some(loading));
+    pid_file.remove();
+    result.map(|()| ExitCode::SUCCESS).map_err(|error| error.to_string())
+}
+
+fn announce(notes: &plan::Notes, is_image: bool) {
+    tracing::info!(
+        "Moon {} runs as redis-server: one node, durable but not replicated",
+        env!("CARGO_PKG_VERSION")
+    );
+    if notes.disables_append_only {
+        tracing::info!("appendonly no has no effect: every write is on disk before its reply");
+    }
+    if !notes.ignored.is_empty() {
+        tracing::info!("these settings are ignored: {}", notes.ignored.join(", "));
+    }
+    if is_image && notes.is_open {
+        tracing::warn!(
+            "protected mode is off in this image: without --requirepass, other containers need no password"
+        );
+    }
+}

@@ -1,0 +1,569 @@
+//! `Plan`: what the directives come to. That is a conf file of Moon, the users and settings that
+//! belong into the log, and what the process does before the node starts.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::ffi::OsString;
+use std::net::{IpAddr, SocketAddr};
+use std::path::{Path, PathBuf};
+use std::time::Duration;
+
+use kv_protocol::text;
+use kv_store::acl::{Directory, record};
+use raft_core::core::NodeId;
+
+use super::syntax::{self, Directive, Files as _, MAX_BYTES, RealFiles, path_of};
+use crate::conf::redis::{self, Action};
+use crate::conf::{self, Config, ENVIRONMENT_PREFIX, Origin, Password, quote};
+use crate::resp::{memory, stored_setting};
+use crate::storage::directory;
+
+/// The ports that go with port 6379: those of `kvserver` without a conf file.
+pub(super) const PEER_PORT: u16 = 21920;
+const HTTP_PORT: u16 = 21940;
+const REDIS_PORT: u16 = 6379;
+
+/// With another port, the peer port is so much above it, and the HTTP port twice as much.
+const PORT_OFFSET: u16 = 10_000;
+
+/// The save points of Redis without a `save`.
+const SAVE_POINTS: &str = "3600 1 300 100 60 10000";
+
+/// The largest command that fits the usual `max_frame_bytes`, and a value that leaves room in it
+/// for a key.
+const MAX_COMMAND_BYTES: u64 = 32 << 20;
+const MAX_VALUE_BYTES: u64 = 31 << 20;
+
+/// Most declared users. More is an error: the time to apply them grows with the square.
+const MAX_USERS: usize = 1000;
+
+/// The first line of a conf file that the next start may replace.
+pub(super) const HEADER: &str = "# Written by redis-server at each start. Change a copy of it.";
+
+/// The keys that other nodes of the cluster must not share. They end the conf file.
+const OWN_KEYS: [&str; 8] = [
+    "data",
+    "log_file",
+    "rdb_file",
+    "rdb_format",
+    "rdb_save",
+    "resp_addresses",
+    "unix_socket",
+    "unix_socket_mode",
+];
+
+/// The defaults that depend on where the program runs.
+#[derive(Clone, Copy)]
+pub(super) struct Defaults {
+    pub(super) is_protected: bool,
+}
+
+impl Default for Defaults {
+    fn default() -> Defaults {
+        Defaults { is_protected: true }
+    }
+}
+
+pub(super) struct Plan {
+    /// The keys of the conf file, with their values as they are written there.
+    keys: BTreeMap<String, String>,
+    /// The directive that has set each key.
+    origins: BTreeMap<String, String>,
+    port: u16,
+    /// The addresses of `bind`, each with whether the machine must have it.
+    addresses: Vec<(IpAddr, bool)>,
+    /// `None` before the first `save`.
+    save_points: Option<String>,
+    pub(super) directory: PathBuf,
+    rdb_name: PathBuf,
+    /// The names of the append-only directory, and of the append-only file of Redis 6.
+    pub(super) append_only_names: [PathBuf; 2],
+    pub(super) daemonizes: bool,
+    is_supervised: bool,
+    pub(super) pid_file: Option<PathBuf>,
+    acl_file: Option<PathBuf>,
+    /// The rules of each declared user.
+    pub(super) users: BTreeMap<Vec<u8>, Vec<Vec<u8>>>,
+    has_all_channels: bool,
+    /// The settings that are kept with the data.
+    pub(super) settings: BTreeMap<&'static str, i64>,
+    ignored: BTreeSet<String>,
+    disables_append_only: bool,
+}
+
+/// What the first lines of the log say.
+pub(super) struct Notes {
+    pub(super) ignored: Vec<String>,
+    pub(super) disables_append_only: bool,
+    /// Protected mode is off, and `default` has no password.
+    pub(super) is_open: bool,
+}
+
+impl Plan {
+    /// Applies the directives in order, so the last one of a name counts.
+    ///
+    /// # Errors
+    /// One line for each directive that is unknown, refused or wrong.
+    pub(super) fn new(directives: &[Directive], defaults: Defaults) -> Result<Plan, String> {
+        let mut plan = Plan {
+            keys: BTreeMap::new(),
+            origins: BTreeMap::new(),
+            port: REDIS_PORT,
+            addresses: addresses("* -::*")?,
+            save_points: None,
+            directory: PathBuf::from("."),
+            rdb_name: "dump.rdb".into(),
+            append_only_names: ["appendonlydir".into(), "appendonly.aof".into()],
+            daemonizes: false,
+            is_supervised: false,
+            pid_file: None,
+            acl_file: None,
+            users: BTreeMap::new(),
+            has_all_channels: false,
+            settings: BTreeMap::new(),
+            ignored: BTreeSet::new(),
+            disables_append_only: false,
+        };
+        plan.set("node0ip", "127.0.0.1");
+        plan.set("hello_server", "redis");
+        plan.set("log_file", "/dev/stdout");
+        plan.set("protected_mode", if defaults.is_protected { "on" } else { "off" });
+        let problems: Vec<String> = directives.iter().filter_map(|it| plan.apply(it).err()).collect();
+        if !problems.is_empty() {
+            return Err(problems.join("\n"));
+        }
+        if plan.acl_file.is_some() && !plan.users.is_empty() {
+            return Err("users are declared by `user` and by `aclfile`: use one of them".to_owned());
+        }
+        plan.daemonizes &= !plan.is_supervised;
+        plan.check_users()?;
+        plan.set_listeners()?;
+        plan.set("rdb_save", plan.save_points.clone().as_deref().unwrap_or(SAVE_POINTS).trim());
+        plan.set_directory(plan.directory.clone());
+        Ok(plan)
+    }
+
+    /// Sets a key of the conf file.
+    pub(super) fn set(&mut self, key: &str, value: &str) {
+        self.keys.insert(key.to_owned(), quote(value));
+    }
+
+    pub(super) fn set_directory(&mut self, directory: PathBuf) {
+        self.directory = directory;
+        self.set("data", &self.directory.clone().to_string_lossy());
+        self.set("rdb_file", &self.rdb_file().to_string_lossy());
+    }
+
+    pub(super) fn rdb_file(&self) -> PathBuf {
+        self.directory.join(&self.rdb_name)
+    }
+
+    pub(super) fn node_directory(&self) -> PathBuf {
+        directory::path(&self.directory, NodeId(0))
+    }
+
+    pub(super) fn has_password(&self) -> bool {
+        self.keys.contains_key("password") || self.keys.contains_key("password_file")
+    }
+
+    /// Sets the peer port and the HTTP port, unless variables have set them. `choose` gets the
+    /// usual one, if there is one.
+    pub(super) fn choose_ports(&mut self, choose: impl Fn(Option<u16>) -> u16) {
+        let port = self.port;
+        let chosen = |with_default: u16, offset: u16| match port {
+            0 | REDIS_PORT => choose(Some(with_default)),
+            port => choose(port.checked_add(offset)),
+        };
+        let peer =
+            self.keys.entry("node0port".into()).or_insert_with(|| chosen(PEER_PORT, PORT_OFFSET).to_string());
+        let peer = peer.clone();
+        if !self.keys.contains_key("node0http") {
+            let http = chosen(HTTP_PORT, 2 * PORT_OFFSET).to_string();
+            // Any free port may be the same one twice.
+            if http != peer {
+                self.set("node0http", &format!("127.0.0.1:{http}"));
+            }
+        }
+    }
+
+    /// Lets variables such as `KVSERVER_WORKERS` set keys.
+    pub(super) fn take_environment(&mut self, variables: impl Iterator<Item = (OsString, OsString)>) {
+        for (name, value) in variables {
+            let name = name.to_string_lossy();
+            let key = name.strip_prefix(ENVIRONMENT_PREFIX).unwrap_or_default().to_lowercase();
+            // The ledger and the import rely on these two.
+            if conf::is_key(&key) && key != "data" && key != "rdb_file" {
+                self.keys.remove(key.strip_suffix("_file").unwrap_or(&format!("{key}_file")));
+                self.keys.insert(key.clone(), value.to_string_lossy().into_owned());
+                self.origins.insert(key, format!("environment variable {name}"));
+            }
+        }
+    }
+
+    /// Adds the users of `aclfile`.
+    ///
+    /// # Errors
+    /// The file cannot be read, or has a wrong line.
+    pub(super) fn read_acl_file(&mut self) -> Result<(), String> {
+        let Some(path) = self.acl_file.as_ref().map(|path| self.directory.join(path)) else { return Ok(()) };
+        let bytes = RealFiles.read(&path, MAX_BYTES + 1);
+        let bytes = bytes.map_err(|error| format!("cannot read {}: {error}", path.display()))?;
+        if bytes.len() > MAX_BYTES {
+            return Err(format!("{} is larger than {} MiB", path.display(), MAX_BYTES >> 20));
+        }
+        for (index, line) in text::lines(&text::decode(&bytes)).enumerate() {
+            // Such a file has no quotes.
+            let words: Vec<Vec<u8>> = line.split_ascii_whitespace().map(Vec::from).collect();
+            let result = match &words[..] {
+                [] => Ok(()),
+                [first, ..] if first.starts_with(b"#") => Ok(()),
+                _ if line.contains(char::REPLACEMENT_CHARACTER) => {
+                    Err("the line is not UTF-8 text".to_owned())
+                }
+                [first, rest @ ..] if first == b"user" => self.declare(rest),
+                _ => Err("a line begins with `user`".to_owned()),
+            };
+            result.map_err(|problem| format!("{}:{}: {problem}", path.display(), index + 1))?;
+        }
+        self.check_users()
+    }
+
+    /// Returns `users` with the declared ones as they are declared.
+    ///
+    /// # Errors
+    /// A rule is wrong.
+    pub(super) fn with_users(&self, users: &Directory, now: Duration) -> Result<Directory, String> {
+        let first: &[&str] = if self.has_all_channels { &["reset", "allchannels"] } else { &["reset"] };
+        self.users.iter().try_fold(users.clone(), |users, (name, rules)| {
+            let rules = Vec::from_iter(first.iter().copied().map(Vec::from).chain(rules.iter().cloned()));
+            users
+                .change(name, &rules, now)
+                .map_err(|problem| format!("user {}: {problem}", name.escape_ascii()))
+        })
+    }
+
+    /// Returns the conf file.
+    pub(super) fn conf(&self) -> String {
+        format!("{HEADER}\n{}", lines(&self.keys))
+    }
+
+    /// Returns the conf file without its password.
+    pub(super) fn shown_conf(&self) -> String {
+        let mut keys = self.keys.clone();
+        let mut notes = String::new();
+        if keys.remove("password").is_some() {
+            keys.insert("password_file".to_owned(), "password".to_owned());
+            notes += "# Write the value of requirepass into the file `password`.\n";
+        }
+        if self.acl_file.is_some() || !self.users.is_empty() {
+            notes += "# Create the users once, with ACL SETUSER.\n";
+        }
+        let settings = self.settings.keys().filter(|name| **name != "maxmemory");
+        notes.extend(settings.map(|name| format!("# Set {name} once, with CONFIG SET.\n")));
+        notes + &lines(&keys)
+    }
+
+    /// Reads the conf file.
+    ///
+    /// # Errors
+    /// A value does not fit its key. The error names the directive.
+    pub(super) fn config(&self) -> Result<Config, String> {
+        let parsed = Config::parse(Path::new("kvserver.conf"), &self.conf(), [], []);
+        parsed.map(|(config, _)| config).map_err(|error| match error {
+            conf::ConfigError::Value { key, problem, .. } => {
+                format!("{}: {problem}", self.origins.get(&key).unwrap_or(&key))
+            }
+            other => other.to_string(),
+        })
+    }
+
+    pub(super) fn notes(&self) -> Notes {
+        let is_protected = self.keys["protected_mode"] != "off";
+        Notes {
+            ignored: self.ignored.iter().cloned().collect(),
+            disables_append_only: self.disables_append_only,
+            is_open: !is_protected && !self.has_password() && !self.users.contains_key(&b"default"[..]),
+        }
+    }
+
+    fn apply(&mut self, directive: &Directive) -> Result<(), String> {
+        let Directive { name, values, origin } = directive;
+        let is_flag = matches!(origin, Origin::Flag(_));
+        let Some((action, advice)) = redis::row(name) else {
+            // A word alone may be a password that an editor has moved to the next line.
+            let is_name = name.bytes().all(|byte| byte.is_ascii_lowercase() || b"-_.".contains(&byte));
+            let shown =
+                if !is_flag && is_name && !values.is_empty() { format!(" {name}") } else { String::new() };
+            return Err(format!("{origin}: unknown setting{shown}"));
+        };
+        let source = if is_flag { origin.to_string() } else { format!("{origin}: {name}") };
+        let joined = String::from_utf8_lossy(&values.join(&b' ')).into_owned();
+        match action {
+            Action::Translate => {
+                let before = self.keys.clone();
+                self.translate(name, values).map_err(|problem| format!("{source}: {problem}"))?;
+                let changed = self.keys.iter().filter(|(key, value)| before.get(*key) != Some(value));
+                self.origins.extend(changed.map(|(key, _)| (key.clone(), source.clone())));
+            }
+            Action::Ignore if values.is_empty() => return Err(format!("{source}: needs a value")),
+            Action::Ignore => _ = self.ignored.insert(name.replace('_', "-")),
+            Action::RefuseUnless(harmless) if joined.eq_ignore_ascii_case(harmless) => {}
+            Action::Refuse | Action::RefuseUnless(_) => return Err(format!("{source} is refused. {advice}")),
+        }
+        Ok(())
+    }
+
+    fn translate(&mut self, name: &str, values: &[Vec<u8>]) -> Result<(), String> {
+        if name == "user" {
+            return self.declare(values);
+        }
+        let has_several = matches!(name, "save" | "bind");
+        if values.is_empty() || (values.len() > 1 && !has_several) {
+            return Err("takes one value; put quotes around a value with blanks".to_owned());
+        }
+        let value = &String::from_utf8(values.join(&b' ')).map_err(|_| "is not UTF-8 text")?[..];
+        if value.contains(char::is_control) {
+            return Err("contains a control character".to_owned());
+        }
+        match name {
+            "port" => self.port = value.parse().map_err(|_| "is not a port from 0 to 65535")?,
+            "bind" => self.addresses = addresses(value)?,
+            "unixsocket" => self.set_file("unix_socket", value),
+            "unixsocketperm" if value == "0" => _ = self.keys.remove("unix_socket_mode"),
+            "unixsocketperm" => self.set("unix_socket_mode", value),
+            "protected-mode" => self.set("protected_mode", if yes_or_no(value)? { "on" } else { "off" }),
+            "requirepass" if value.is_empty() => _ = self.keys.remove("password"),
+            // In quotes, also `none` is a password.
+            "requirepass" => {
+                _ = self.keys.insert("password".into(), format!("'{}'", value.replace('\'', "''")))
+            }
+            "aclfile" => self.acl_file = optional_path(value),
+            "acl-pubsub-default" => {
+                self.has_all_channels = choice(value, ["allchannels", "resetchannels"])? == 0
+            }
+            "dir" => self.directory.push(value),
+            "dbfilename" => self.rdb_name = file_name(value)?,
+            "appenddirname" => self.append_only_names[0] = file_name(value)?,
+            "appendfilename" => self.append_only_names[1] = file_name(value)?,
+            "appendonly" => self.disables_append_only = !yes_or_no(value)?,
+            "save" if value.trim().is_empty() => self.save_points = Some(String::new()),
+            "save" => {
+                let points: conf::redis_values::SavePoints = value.parse()?;
+                self.save_points.get_or_insert_default().push_str(&format!(" {points}"));
+            }
+            "maxmemory" => {
+                let bytes = size(value)?;
+                self.set("max_memory", &bytes.to_string());
+                // It replaces what `CONFIG SET` has stored.
+                self.settings.insert("maxmemory", bytes.cast_signed());
+            }
+            "proto-max-bulk-len" => {
+                let bytes = size(value)?.min(MAX_VALUE_BYTES);
+                let command = (2 * bytes).clamp(16 << 20, MAX_COMMAND_BYTES);
+                self.set("max_value_bytes", &bytes.to_string());
+                self.set("max_command_bytes", &command.to_string());
+            }
+            "maxclients" => self.set("max_connections", &number(value)?.min(1_000_000).to_string()),
+            "timeout" => self.set("idle_timeout_ms", &format!("{}s", number(value)?.min(86_400))),
+            "tcp-keepalive" => self.set("keepalive_ms", &format!("{}s", number(value)?.min(32_767))),
+            "databases" if (1..=16).contains(&number(value)?) => {}
+            "databases" => return Err("must be from 1 to 16: there are always 16 databases".to_owned()),
+            "loglevel" => self.set("log_level", value),
+            "logfile" if value.is_empty() => self.set("log_file", "/dev/stdout"),
+            "logfile" => self.set_file("log_file", value),
+            "log-format" => {
+                let is_json = choice(value, ["json", "legacy", "logfmt"])? == 0;
+                self.set("log_format", if is_json { "json" } else { "text" });
+            }
+            "daemonize" => self.daemonizes = yes_or_no(value)?,
+            "pidfile" => self.pid_file = optional_path(value),
+            "supervised" => {
+                let is_wanted = choice(value, ["no", "auto", "systemd", "upstart"])? > 0;
+                self.is_supervised = is_wanted && std::env::var_os("NOTIFY_SOCKET").is_some();
+            }
+            _ => {
+                let (name, value) = stored_setting(name, Some(value))?;
+                self.settings.insert(name, value);
+            }
+        }
+        Ok(())
+    }
+
+    /// An empty value means no file. `./` keeps a name such as `none` a file.
+    fn set_file(&mut self, key: &str, value: &str) {
+        match optional_path(value) {
+            None => _ = self.keys.remove(key),
+            Some(path) => self.set(key, &Path::new(".").join(path).to_string_lossy()),
+        }
+    }
+
+    /// `words` are the name and the rules of a user. A flag may have all of them in one word.
+    fn declare(&mut self, words: &[Vec<u8>]) -> Result<(), String> {
+        let words = if let [line] = words { syntax::split(line)? } else { words.to_vec() };
+        let (name, rules) = words.split_first().ok_or("needs the name of a user")?;
+        if self.users.len() == MAX_USERS {
+            return Err(format!("at most {MAX_USERS} users can be declared; ACL SETUSER creates more"));
+        }
+        match self.users.insert(name.clone(), rules.to_vec()) {
+            None => Ok(()),
+            Some(_) => Err(format!("the user {} is declared twice", name.escape_ascii())),
+        }
+    }
+
+    fn check_users(&self) -> Result<(), String> {
+        let none = record::parse(None, &Password::default()).map_err(|error| error.to_string())?;
+        self.with_users(&none, Duration::ZERO).map(drop)
+    }
+
+    fn set_listeners(&mut self) -> Result<(), String> {
+        // The first address is one that the machine has. IPv4 goes first, because `nodeNresp` at
+        // `::` would take the clients of both families.
+        self.addresses.sort_by_key(|(ip, is_needed)| (ip.is_ipv6(), !is_needed));
+        match self.addresses.clone().split_first().filter(|_| self.port != 0) {
+            None if self.keys.contains_key("unix_socket") => {}
+            None => return Err("no client could connect: set port and bind, or unixsocket".to_owned()),
+            Some(((ip, _), others)) => {
+                self.set("node0resp", &SocketAddr::new(*ip, self.port).to_string());
+                self.set("resp_addresses", &conf::redis_values::BindAddresses(others.to_vec()).to_string());
+            }
+        }
+        Ok(())
+    }
+}
+
+/// Returns the lines of a conf file, without those that have no value.
+fn lines(keys: &BTreeMap<String, String>) -> String {
+    let part = |is_own: bool| {
+        let chosen = keys
+            .iter()
+            .filter(|(key, value)| OWN_KEYS.contains(&key.as_str()) == is_own && !value.is_empty());
+        String::from_iter(chosen.map(|(key, value)| format!("{key}={value}\n")))
+    };
+    format!("{}# Of this node only\n{}", part(false), part(true))
+}
+
+/// Reads the value of `bind`.
+fn addresses(value: &str) -> Result<Vec<(IpAddr, bool)>, String> {
+    let address = |word: &str| {
+        let ip = match word.strip_prefix('-').unwrap_or(word) {
+            "*" => "0.0.0.0",
+            "::*" => "::",
+            "localhost" => "127.0.0.1",
+            other => other,
+        };
+        let ip = ip.parse().map_err(|_| format!("{word:?} is not an IP address"))?;
+        Ok((ip, !word.starts_with('-')))
+    };
+    value.split_whitespace().map(address).collect()
+}
+
+fn choice<const COUNT: usize>(value: &str, words: [&str; COUNT]) -> Result<usize, String> {
+    let index = words.iter().position(|word| word.eq_ignore_ascii_case(value));
+    index.ok_or_else(|| format!("must be one of: {}", words.join(", ")))
+}
+
+fn yes_or_no(value: &str) -> Result<bool, String> {
+    choice(value, ["yes", "no"]).map(|index| index == 0)
+}
+
+fn number(value: &str) -> Result<u64, &'static str> {
+    value.parse().map_err(|_| "is not a whole number")
+}
+
+fn size(value: &str) -> Result<u64, &'static str> {
+    memory(value.as_bytes()).ok_or("is not a size such as 100mb or 1g")
+}
+
+fn optional_path(value: &str) -> Option<PathBuf> {
+    (!value.is_empty()).then(|| value.into())
+}
+
+fn file_name(value: &str) -> Result<PathBuf, &'static str> {
+    let path = path_of(value.as_bytes());
+    let is_name = path.file_name().is_some_and(|name| name == value);
+    if is_name { Ok(path.to_owned()) } else { Err("must be a name without a directory; `dir` sets that") }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::redis_server::syntax::tests::read;
+
+    fn plan(text: &str) -> Result<Plan, String> {
+        let mut plan = Plan::new(&read(&[("f", text.as_bytes())], &["f"])?, Defaults::default())?;
+        plan.choose_ports(|port| port.unwrap_or(1));
+        plan.config().map(|_| plan)
+    }
+
+    #[test]
+    fn settings_become_keys() {
+        for (text, expected) in [
+            ("", "node0http=127.0.0.1:21940 node0port=21920 node0resp=0.0.0.0:6379 resp_addresses=-::"),
+            (
+                "port 7000\nbind -::1 127.0.0.1",
+                "node0port=17000 node0resp=127.0.0.1:7000 resp_addresses=-::1",
+            ),
+            ("maxmemory 1g\ntimeout 5", "max_memory=1000000000 idle_timeout_ms=5s"),
+            ("maxmemory 100MB\nproto-max-bulk-len 512mb", "max_memory=104857600 max_value_bytes=32505856"),
+            (
+                "dir /a\ndir b\ndbfilename x.rdb\nlogfile none",
+                "data=/a/b rdb_file=/a/b/x.rdb log_file=./none",
+            ),
+            ("port 0\nunixsocket /s\nunixsocketperm 770", "unix_socket=/s unix_socket_mode=770"),
+        ] {
+            let conf = plan(text).unwrap().conf();
+            expected
+                .split(' ')
+                .for_each(|line| assert!(conf.lines().any(|it| it == line), "{line}:\n{conf}"));
+        }
+    }
+
+    #[test]
+    fn save_points_add_up_until_an_empty_one() {
+        let points = |text| plan(text).unwrap().config().unwrap().settings.rdb_save.to_string();
+        assert_eq!(points(""), SAVE_POINTS);
+        assert_eq!(points("save 900 1\nsave \"300 10\""), "900 1 300 10");
+        assert_eq!(points("save 900 1\nsave \"\""), "");
+    }
+
+    #[test]
+    fn a_password_stays_as_it_is_and_is_not_shown() {
+        for password in ["a#b$c", "it's # ${HOME} \"x\"", " x ", "none", "\u{201c}x\u{201d}"] {
+            let plan = plan(&format!("requirepass \"{}\"", password.replace('"', "\\\""))).unwrap();
+            assert_eq!(plan.config().unwrap().settings.password.reveal(), Some(password));
+            assert!(!plan.shown_conf().contains("password="), "{}", plan.shown_conf());
+        }
+    }
+
+    #[test]
+    fn what_would_be_less_safe_is_refused_with_its_line() {
+        plan("cluster-enabled no\ntls-port 0\nmin-replicas-to-write 0\nreplicaof NO ONE").unwrap();
+        for (text, expected) in [
+            ("\nrename-command FLUSHALL hunter2", "f:2: rename-command is refused. Deny"),
+            ("replicaof a 1\nloadmodule b", "\nf:2: loadmodule is refused"),
+            ("cluster-enabled yes", "is refused"),
+            ("tls-port 6380", "is refused"),
+            ("min-slaves-to-write 1", "is refused"),
+            ("requirpass hunter2", "f:1: unknown setting requirpass"),
+            ("hunter2", "f:1: unknown setting"),
+            ("requirepass hunter2 # main", "takes one value"),
+            ("user app on >hunter2 +nothing", "user app: "),
+            ("user a\nuser a", "declared twice"),
+            ("user a\naclfile b", "use one of them"),
+            ("maxmemory-policy lru", "f:1: maxmemory-policy: is not a policy"),
+            ("loglevel loud", "f:1: loglevel: "),
+            ("dbfilename ../a", "without a directory"),
+            ("port 0", "no client could connect"),
+        ] {
+            let error = plan(text).err().unwrap_or_else(|| panic!("{text} is taken"));
+            assert!(error.contains(expected) && !error.contains("hunter2"), "{text}: {error}");
+        }
+    }
+
+    #[test]
+    fn every_row_that_is_translated_has_a_translation() {
+        for name in redis::translated().filter(|name| *name != "include") {
+            let result = plan(&format!("{name} 1"));
+            assert!(!result.is_err_and(|error| error.contains("is not kept with the data")), "{name}");
+        }
+    }
+}

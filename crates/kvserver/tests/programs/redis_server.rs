@@ -1,0 +1,337 @@
+//! The program under the names `redis-server` and `redis-cli`.
+
+use std::os::unix::fs::{PermissionsExt as _, symlink};
+
+use super::*;
+
+/// A directory for the data, with the links to the program beside it.
+struct Volume {
+    folder: TempDir,
+    ports: Ports,
+}
+
+struct Server {
+    process: Guard,
+    log: Lines,
+}
+
+impl Volume {
+    fn new() -> Volume {
+        let folder = tempfile::tempdir().unwrap();
+        for name in ["redis-server", "redis-cli"] {
+            symlink(env!("CARGO_BIN_EXE_kvserver"), folder.path().join(name)).unwrap();
+        }
+        std::fs::create_dir(folder.path().join("data")).unwrap();
+        let free = free_ports(3);
+        Volume { folder, ports: Ports { rpc: free[0], resp: free[1], http: free[2] } }
+    }
+
+    fn path(&self, name: &str) -> PathBuf {
+        self.folder.path().join("data").join(name)
+    }
+
+    fn write(&self, name: &str, bytes: impl AsRef<[u8]>) {
+        std::fs::write(self.path(name), bytes).unwrap();
+    }
+
+    fn command(&self, program: impl AsRef<Path>, arguments: &[&str]) -> Command {
+        let mut command = Command::new(program.as_ref());
+        command.args(arguments).current_dir(self.path("")).env_remove("REDISCLI_AUTH");
+        command.stdin(Stdio::null()).stdout(Stdio::piped()).stderr(Stdio::piped());
+        command
+    }
+
+    fn server(&self, arguments: &[&str]) -> Command {
+        let mut command = self.command(self.folder.path().join("redis-server"), arguments);
+        if !arguments.contains(&"--port") {
+            command.args(["--port", &self.ports.resp.to_string()]);
+        }
+        command.env("KVSERVER_NODE0PORT", self.ports.rpc.to_string());
+        command.env("KVSERVER_NODE0HTTP", self.ports.http.to_string());
+        command
+    }
+
+    fn spawn(&self, arguments: &[&str]) -> Server {
+        Server::of(Guard::start(self.server(arguments).stderr(Stdio::inherit())))
+    }
+
+    #[track_caller]
+    fn start(&self, arguments: &[&str]) -> Server {
+        let mut server = self.spawn(arguments);
+        server.log.wait_for("Ready to accept connections");
+        server
+    }
+
+    /// The real Redis in the same directory. `None` if it is not installed.
+    fn start_redis(&self, arguments: &[&str]) -> Option<Server> {
+        let mut command = self.command("redis-server", arguments);
+        let Ok(process) =
+            command.args(["--bind", "127.0.0.1", "--port", &self.ports.resp.to_string()]).spawn()
+        else {
+            println!("skipped: redis-server is not installed");
+            return None;
+        };
+        let mut server = Server::of(Guard(process));
+        server.log.wait_for("Ready to accept connections");
+        Some(server)
+    }
+
+    fn client(&self, words: &str) -> Command {
+        let mut command =
+            self.command(self.folder.path().join("redis-cli"), &["-p", &self.ports.resp.to_string()]);
+        command.args(words.split(' '));
+        command
+    }
+
+    /// What `redis-cli` prints.
+    fn ask(&self, words: &str) -> String {
+        text(&self.client(words).output().unwrap()).trim_end().to_owned()
+    }
+
+    #[track_caller]
+    fn assert_refused(&self, arguments: &[&str], expected: &str) {
+        assert_fails(&self.server(arguments).output().unwrap(), 1, expected);
+    }
+}
+
+impl Server {
+    fn of(mut process: Guard) -> Server {
+        Server { log: Lines::of(process.0.stdout.take().unwrap()), process }
+    }
+
+    fn stop(mut self) {
+        self.process.signal("TERM");
+        assert!(self.process.wait_for_end().success());
+    }
+}
+
+/// An RDB file without a checksum, with the keys `PREFIX0`, `PREFIX1` and so on.
+fn dump(prefix: &str, keys: usize) -> Vec<u8> {
+    let mut bytes = b"REDIS0009\xfe\x00".to_vec();
+    for key in (0..keys).map(|number| format!("{prefix}{number}")) {
+        bytes.extend([&[0, key.len() as u8], key.as_bytes(), b"\x01v"].concat());
+    }
+    [&bytes[..], b"\xff", &[0; 8]].concat()
+}
+
+#[test]
+fn the_flags_of_compose_files_work_and_a_write_survives_a_crash() {
+    let volume = Volume::new();
+    let flags = "--appendonly no --save 60 1 --requirepass a#b$c --loglevel notice --maxmemory-policy allkeys-lru \
+        --maxmemory 1g --proto-max-bulk-len 512mb --hz 20 --tcp-backlog 511";
+    let server = volume.start(&Vec::from_iter(flags.split(' ')));
+    assert!(server.log.seen.lines().next().unwrap().contains("durable but not replicated"));
+    for note in ["appendonly no has no effect", "ignored: hz, tcp-backlog\n"] {
+        assert_eq!(server.log.seen.matches(note).count(), 1, "{}", server.log.seen);
+    }
+    assert_fails(&volume.client("ping").output().unwrap(), 0, "NOAUTH");
+    assert_fails(&volume.client("-e ping").output().unwrap(), 1, "NOAUTH");
+    assert_eq!(volume.client("set k v").env("REDISCLI_AUTH", "a#b$c").output().unwrap().stdout, b"OK\n");
+    assert_eq!(
+        volume.ask("-a a#b$c config get save maxmemory maxmemory-policy"),
+        "save\n60 1\nmaxmemory\n1000000000\nmaxmemory-policy\nallkeys-lru"
+    );
+    drop(server);
+    assert_fails(&volume.client("ping").output().unwrap(), 1, "Could not connect");
+
+    let server = volume.start(&["--appendonly", "yes", "--save", ""]);
+    assert_eq!(volume.ask("get k"), "v");
+    assert_eq!(
+        volume.ask("config get maxmemory maxmemory-policy"),
+        "maxmemory\n0\nmaxmemory-policy\nnoeviction"
+    );
+    server.stop();
+    assert!(!volume.path("dump.rdb").exists());
+}
+
+#[test]
+fn declared_users_are_those_of_the_last_start() {
+    let volume = Volume::new();
+    volume.write("redis.conf", "\u{feff}# users\r\ninclude users.conf\r\nuser default off\r\n");
+    volume.write("users.conf", "user app on \">p#w\" ~app:* +@all\n");
+    let server = volume.start(&["redis.conf"]);
+    assert!(volume.ask("ping").starts_with("NOAUTH"));
+    assert!(volume.ask("--user app -a p#w set other 1").starts_with("NOPERM"));
+    assert_eq!(volume.ask("--user app -a p#w acl setuser made on nopass"), "OK");
+    drop(server);
+    volume.write("users.acl", "user reader on >r ~* +@read\n");
+    let _server = volume.start(&["--aclfile", "users.acl", "--requirepass", "new"]);
+    assert_eq!(volume.ask("-a new acl users"), "default\nmade\nreader");
+    assert!(volume.ask("ping").starts_with("NOAUTH"));
+}
+
+#[test]
+fn redis_and_moon_load_each_others_files_and_two_truths_are_refused() {
+    let volume = Volume::new();
+    let Some(redis) = volume.start_redis(&[]) else { return };
+    assert_eq!(volume.ask("-n 3 rpush list a b"), "2");
+    redis.stop();
+
+    let server = volume.start(&[]);
+    assert_eq!(volume.ask("-n 3 rpush list c"), "3");
+    assert_eq!(volume.ask("bgsave"), "Background saving started");
+    wait_until("the save", || volume.ask("info persistence").contains("rdb_saves:1"));
+    drop(server);
+    // Neither the imported file nor its own one is another truth.
+    drop(volume.start(&[]));
+
+    let redis = volume.start_redis(&[]).unwrap();
+    assert_eq!(volume.ask("-n 3 lrange list 0 -1"), "a\nb\nc");
+    assert_eq!(volume.ask("set later 1"), "OK");
+    redis.stop();
+    let of_redis = std::fs::read(volume.path("dump.rdb")).unwrap();
+    volume.assert_refused(&[], "another program has written");
+    assert_eq!(std::fs::read(volume.path("dump.rdb")).unwrap(), of_redis);
+
+    std::fs::remove_dir_all(volume.path("node-0")).unwrap();
+    let server = volume.start(&[]);
+    assert_eq!(volume.ask("incr later"), "2");
+    server.stop();
+    let _redis = volume.start_redis(&[]).unwrap();
+    assert_eq!(volume.ask("get later"), "2");
+}
+
+#[test]
+fn append_only_files_are_refused_with_a_way_out_that_works() {
+    let volume = Volume::new();
+    let Some(mut redis) = volume.start_redis(&["--appendonly", "yes", "--save", ""]) else { return };
+    assert_eq!(volume.ask("set k v"), "OK");
+    assert_eq!(volume.ask("shutdown save"), "");
+    redis.process.wait_for_end();
+    volume.assert_refused(&["--appendonly", "yes"], "appendonlydir may have writes");
+    std::fs::remove_dir_all(volume.path("appendonlydir")).unwrap();
+    let _server = volume.start(&["--appendonly", "yes"]);
+    assert_eq!(volume.ask("get k"), "v");
+}
+
+#[test]
+fn clients_wait_for_an_import_and_an_interrupted_one_begins_again() {
+    let volume = Volume::new();
+    volume.write("dump.rdb", dump("old", 300_000));
+    let mut server = volume.spawn(&[]);
+    server.log.wait_for("importing");
+    assert!(redis(volume.ports.resp, "GET old0").starts_with("-LOADING"));
+    wait_until("the first keys", || volume.ask("info keyspace").contains("db0"));
+    drop(server);
+    std::fs::remove_file(volume.path("dump.rdb")).unwrap();
+    volume.assert_refused(&[], "was interrupted, and the file is gone");
+    volume.write("dump.rdb", dump("new", 3));
+    let _server = volume.start(&[]);
+    assert_eq!(volume.ask("dbsize"), "3");
+}
+
+#[test]
+fn a_save_that_fails_keeps_the_file_and_refuses_the_shutdown() {
+    let volume = Volume::new();
+    volume.write("dump.rdb", dump("k", 1));
+    let mut server = volume.start(&[]);
+    std::fs::create_dir(volume.path("dump.rdb.part")).unwrap();
+    assert!(volume.ask("save").starts_with("ERR cannot write"));
+    let info = volume.ask("info persistence");
+    assert!(info.contains("rdb_last_bgsave_status:err") && info.contains("rdb_saves:0"), "{info}");
+    assert!(volume.ask("shutdown").starts_with("ERR Errors trying"));
+    std::fs::remove_dir(volume.path("dump.rdb.part")).unwrap();
+    assert_eq!(volume.ask("shutdown nosave"), "");
+    assert!(server.process.wait_for_end().success());
+    assert_eq!(std::fs::read(volume.path("dump.rdb")).unwrap(), dump("k", 1));
+}
+
+#[test]
+fn a_daemon_serves_a_unix_socket_without_a_port_and_leaves_no_files() {
+    /// Ends the daemon of a test that fails.
+    struct Daemon<'a>(&'a Volume);
+    impl Drop for Daemon<'_> {
+        fn drop(&mut self) {
+            self.0.ask("-s socket shutdown nosave");
+        }
+    }
+    let volume = Volume::new();
+    let flags =
+        "--port 0 --unixsocket socket --unixsocketperm 770 --daemonize yes --pidfile pid --logfile log";
+    let flags = Vec::from_iter(flags.split(' '));
+    // As after a crash.
+    drop(std::os::unix::net::UnixListener::bind(volume.path("socket")).unwrap());
+    let _daemon = Daemon(&volume);
+    assert_fails(&volume.server(&flags).output().unwrap(), 0, "");
+    assert_eq!(volume.path("socket").metadata().unwrap().permissions().mode() & 0o777, 0o770);
+    volume.assert_refused(&flags, "cannot listen");
+    let pid = std::fs::read_to_string(volume.path("pid")).unwrap();
+    assert!(volume.ask("-s socket info server").contains(&format!("process_id:{}\r", pid.trim())));
+    assert_eq!(volume.ask("-s socket set k v"), "OK");
+    assert_eq!(volume.ask("-s socket shutdown"), "");
+    assert!(volume.path("dump.rdb").exists());
+    wait_until("the end", || !volume.path("pid").exists());
+    assert!(!volume.path("socket").exists());
+    assert!(std::fs::read_to_string(volume.path("log")).unwrap().contains("Ready to accept connections"));
+}
+
+#[test]
+fn every_address_of_bind_has_a_listener() {
+    let volume = Volume::new();
+    let _server = volume.start(&["--bind", "127.0.0.2", "127.0.0.3", "-192.0.2.99"]);
+    assert_eq!([volume.ask("-h 127.0.0.2 ping"), volume.ask("-h 127.0.0.3 ping")], ["PONG"; 2]);
+    assert!(volume.ask("ping").starts_with("Could not connect"));
+}
+
+#[test]
+fn the_node_grows_to_three_without_a_copy() {
+    let volume = Volume::new();
+    volume.write("dump.rdb", dump("k", 10));
+    let server = volume.start(&["--requirepass", "p"]);
+    let written = std::fs::read_to_string(volume.path("kvserver.conf")).unwrap();
+    let mut conf = written.split("# Of this node only").next().unwrap().to_owned();
+    let free = free_ports(4);
+    for (id, ports) in [(1, &free[..2]), (2, &free[2..])] {
+        conf += &format!("node{id}ip=127.0.0.1\nnode{id}port={}\nnode{id}resp={}\n", ports[0], ports[1]);
+    }
+    volume.write("kv.conf", conf);
+    let _others = [("1", free[0]), ("2", free[2])].map(|(id, port)| {
+        let mut node =
+            volume.command(env!("CARGO_BIN_EXE_kvserver"), &["--id", id, "--join", "-f", "kv.conf"]);
+        let mut node = Guard::start(&mut node);
+        Lines::of(node.0.stderr.take().unwrap()).wait_for("listening");
+        let add =
+            ["-f", "kv.conf", "--timeout-ms", "30000", "member", "add", id, &format!("127.0.0.1:{port}")];
+        assert_fails(&volume.command(env!("CARGO_BIN_EXE_kvctl"), &add).output().unwrap(), 0, "OK");
+        node
+    });
+    server.stop();
+    assert_eq!(volume.ask(&format!("-p {} -a p append k9 w", free[1])), "2");
+    let _server = volume.start(&["--requirepass", "p"]);
+    assert_eq!(volume.ask("-a p get k9"), "vw");
+}
+
+#[test]
+fn kvserver_does_not_bootstrap_beside_files_of_redis_and_only_redis_server_shuts_down() {
+    let (fixture, ports) = Fixture::with_listeners("");
+    std::fs::create_dir(fixture.data()).unwrap();
+    for name in ["dump.rdb", "appendonly.aof"] {
+        std::fs::write(fixture.data().join(name), dump("k", 1)).unwrap();
+        let output = fixture.kvserver(&[]).output().unwrap();
+        assert_fails(&output, 1, &format!("{name} has data of Redis"));
+        assert_fails(&output, 1, "kvctl import");
+        std::fs::remove_file(fixture.data().join(name)).unwrap();
+    }
+    let rdb_file = format!("rdb_file={}", fixture.data().join("dump.rdb").display());
+    // The second start finds the node's own file.
+    for _ in 0..2 {
+        let _node = Guard::start(&mut fixture.kvserver(&["--set", &rdb_file]));
+        fixture.wait_until_served();
+        assert_eq!(redis(ports.resp, "SAVE"), "+OK");
+        assert!(std::fs::read(fixture.data().join("dump.rdb")).unwrap().starts_with(b"REDIS"));
+        assert!(redis(ports.resp, "SHUTDOWN").starts_with("-ERR SHUTDOWN is not supported"));
+    }
+}
+
+#[test]
+fn check_prints_the_conf_file_that_is_equal_to_a_redis_conf() {
+    let volume = Volume::new();
+    volume.write("redis.conf", "port 7000\nrequirepass hunter2\nmaxmemory 1mb\n");
+    let check = |file| volume.command(env!("CARGO_BIN_EXE_kvserver"), &["check", file]).output().unwrap();
+    let output = check("redis.conf");
+    assert!(!text(&output).contains("hunter2"), "{}", text(&output));
+    volume.write("kv.conf", output.stdout);
+    volume.write("password", "hunter2");
+    assert_fails(&check("kv.conf"), 0, "resp 0.0.0.0:7000");
+    assert_fails(&check("kv.conf"), 0, "\nmax_memory=1MiB\n");
+}
