@@ -19,6 +19,7 @@ use kv_store::keyspace::Pin;
 use kv_store::rdb::Report;
 use kv_store::replication::write_snapshot;
 
+use crate::conf::redis_values::SavePoints;
 use crate::conf::{Config, Settings};
 use crate::date::unix_time;
 use crate::durable::NewFile;
@@ -47,6 +48,8 @@ pub(crate) struct RdbFile {
     group: Arc<Group>,
     barrier: Arc<ReadBarrier>,
     lifecycle: Arc<Lifecycle>,
+    /// Those of `rdb_save`, until `CONFIG SET` changes them.
+    pub(crate) save_points: Spin<SavePoints>,
     status: Spin<SaveStatus>,
 }
 
@@ -80,6 +83,7 @@ impl RdbFile {
             group: Arc::clone(group),
             barrier: Arc::clone(barrier),
             lifecycle: Arc::clone(lifecycle),
+            save_points: Spin::new(config.settings.rdb_save.clone()),
             status: Spin::new(SaveStatus {
                 is_saving: false,
                 has_failed: false,
@@ -92,9 +96,7 @@ impl RdbFile {
     }
 
     pub(crate) fn start(self: &Arc<Self>) {
-        if !self.config.settings.rdb_save.is_empty() {
-            spawn_for(self, "save-points", Self::follow_save_points);
-        }
+        spawn_for(self, "save-points", Self::follow_save_points);
     }
 
     pub(crate) fn path(&self) -> &Path {
@@ -129,7 +131,7 @@ impl RdbFile {
             }
         };
         let exists = offload(|| self.path.exists());
-        let is_wanted = is_demanded || exists || !self.config.settings.rdb_save.is_empty();
+        let is_wanted = is_demanded || exists || self.save_points.lock(|points| !points.is_empty());
         let is_current = exists && self.status().revision.is_some() && self.changes() == 0;
         if !is_wanted || is_current || self.lifecycle.is_loading() { Ok(()) } else { save.run() }
     }
@@ -137,8 +139,9 @@ impl RdbFile {
     fn follow_save_points(self: &Arc<Self>) {
         while !self.group.is_stopping() {
             let age = time::now().saturating_duration_since(self.status().saved);
+            let changes = self.changes();
             let is_due =
-                !self.lifecycle.is_loading() && self.config.settings.rdb_save.is_due(age, self.changes());
+                !self.lifecycle.is_loading() && self.save_points.lock(|points| points.is_due(age, changes));
             let save = if is_due { self.try_begin() } else { None };
             match save.map(Save::run) {
                 Some(Err(_)) => self.group.stop.sleep(RETRY),

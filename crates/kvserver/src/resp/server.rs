@@ -68,8 +68,10 @@ impl Server {
         };
         let listener = Listener::new(options, metrics);
         let state = ServerState::new(sockets[0].local_addr()?, config, node, listener, metrics);
-        // The Sentinel port and the replica port.
-        sockets.extend(state.ports.listen(state.address)?.into_iter().map(Socket::Tcp));
+        if let Socket::Tcp(_) = sockets[0] {
+            // The Sentinel port and the replica port.
+            sockets.extend(state.ports.listen(state.address)?.into_iter().map(Socket::Tcp));
+        }
         Ok(Server { sockets, state: Arc::new(state) })
     }
 

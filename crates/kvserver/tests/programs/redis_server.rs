@@ -221,6 +221,17 @@ fn clients_wait_for_an_import_and_an_interrupted_one_begins_again() {
 }
 
 #[test]
+fn save_points_write_the_file_and_config_set_changes_them() {
+    let volume = Volume::new();
+    let _server = volume.start(&["--save", ""]);
+    assert!(redis(volume.ports.resp, "CONFIG SET save 1").contains("Invalid save parameters"));
+    assert_eq!(redis(volume.ports.resp, "CONFIG SET save \"1 1\""), "+OK");
+    assert_eq!(volume.ask("set key-of-the-test v"), "OK");
+    let has_key = |bytes: Vec<u8>| String::from_utf8_lossy(&bytes).contains("key-of-the-test");
+    wait_until("a save", || std::fs::read(volume.path("dump.rdb")).is_ok_and(has_key));
+}
+
+#[test]
 fn a_save_that_fails_keeps_the_file_and_refuses_the_shutdown() {
     let volume = Volume::new();
     volume.write("dump.rdb", dump("k", 1));

@@ -1,7 +1,7 @@
 //! `CONFIG`: the settings that Redis tools ask for.
 //!
 //! The node's own settings are in its conf file. `CONFIG SET` changes some on all nodes: they are
-//! kept with the data. Those of latency tracking are the node's own, like its statistics.
+//! kept with the data. The save points and the settings of latency tracking are the node's own.
 
 use std::sync::atomic::Ordering;
 
@@ -18,6 +18,7 @@ use crate::resp::{reply, settings};
 use crate::shards::Port;
 
 const MEMORY: &str = "maxmemory";
+const SAVE: &str = "save";
 const TRACKING: &str = "latency-tracking";
 const PERCENTILES: &str = "latency-tracking-info-percentiles";
 
@@ -53,13 +54,14 @@ pub(super) fn config(context: &mut Context<'_>, subcommand: Config, words: Argum
 /// All settings with their values.
 fn all(context: &Context<'_>) -> Vec<(&'static str, String)> {
     context.server.follow_settings();
-    let ServerState { config, settings, statistics, .. } = &**context.server;
+    let ServerState { config, settings, statistics, rdb_file, .. } = &**context.server;
     let latencies = &statistics.latencies;
     let percentiles: Vec<String> = latencies.percentiles.lock(|all| all.iter().map(f64::to_string).collect());
+    let save_points = rdb_file.as_ref().map(|file| file.save_points.lock(|points| points.to_string()));
     let own = vec![
         (TRACKING, if latencies.is_tracking.load(Ordering::Relaxed) { "yes" } else { "no" }.into()),
         (PERCENTILES, percentiles.join(" ")),
-        ("save", context.server.node.settings().map(|it| it.rdb_save.to_string()).unwrap_or_default()),
+        (SAVE, save_points.unwrap_or_default()),
         ("appendonly", "yes".into()),
         ("appendfsync", "always".into()),
         (MEMORY, context.server.max_memory().to_string()),
@@ -126,6 +128,7 @@ fn set(context: &mut Context<'_>, words: Arguments<'_>) -> Result<(), String> {
     let mut changes = Vec::new();
     let mut is_tracking = None;
     let mut percentiles = None;
+    let mut save_points = None;
     for index in (2..words.len()).step_by(2) {
         let name = lower(words, index);
         // The value may be a password: errors do not repeat it.
@@ -148,6 +151,11 @@ fn set(context: &mut Context<'_>, words: Arguments<'_>) -> Result<(), String> {
                 is_tracking = Some(yes_or_no(value).map_err(failed)?);
                 None
             }
+            None if *name == SAVE && context.server.rdb_file.is_some() => {
+                let points = String::from_utf8_lossy(value).parse();
+                save_points = Some(points.map_err(|_| failed("Invalid save parameters"))?);
+                None
+            }
             None if *name == PERCENTILES => {
                 percentiles = Some(percents(value).map_err(failed)?);
                 None
@@ -160,6 +168,9 @@ fn set(context: &mut Context<'_>, words: Arguments<'_>) -> Result<(), String> {
         changes.extend(value.map(|value| (kept_as, value)));
     }
     keep(context, changes)?;
+    if let (Some(file), Some(new)) = (&context.server.rdb_file, save_points) {
+        file.save_points.lock(|own| *own = new);
+    }
     let latencies = &context.server.statistics.latencies;
     is_tracking.into_iter().for_each(|is_on| latencies.is_tracking.store(is_on, Ordering::Relaxed));
     percentiles.into_iter().for_each(|new| latencies.percentiles.lock(|own| *own = new));
