@@ -93,6 +93,12 @@ pub enum Step {
         id: String,
         offset: u64,
     },
+    /// Lets the rest of its transaction change functions, during the copy or at this offset of a
+    /// link. At any other time the transaction gets `READONLY`.
+    Permit {
+        copy: u64,
+        at: Option<(usize, u64)>,
+    },
     Offer {
         copy: u64,
     },

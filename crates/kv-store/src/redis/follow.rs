@@ -81,7 +81,8 @@ fn take(
                 return Err("ERR slots are being moved".into());
             }
             match former {
-                None => require_no_keys(batch)?,
+                None => require_no_keys(batch)
+                    .map_err(|_| "ERR the cluster has keys, and only an empty one can follow")?,
                 Some(_) => (0..DATABASES).for_each(|database| batch.apply(Effect::Flush { database })),
             }
             first(copy, address, Phase::Copying, batch)
@@ -104,6 +105,17 @@ fn take(
                 link.id = id;
             }
             source
+        }
+        Step::Permit { copy, at } => {
+            let is_due = |source: Source| match at {
+                Some((link, offset)) => source.links.get(link).is_some_and(|link| link.offset == offset),
+                None => source.phase == Phase::Copying,
+            };
+            match of_copy(copy).is_ok_and(is_due) {
+                true => batch.obey_source(),
+                false => batch.stop(Stop::ReadOnly),
+            }
+            return Ok(current);
         }
         Step::Offer { copy } => Source { phase: Phase::Offered, ..streaming(copy)? },
         Step::Withdraw { .. } | Step::TakeOver { .. } | Step::End { .. } if current.is_none() => {
@@ -163,7 +175,7 @@ fn apply_units(batch: &mut WriteBatch<'_>, link: &mut Link, mut stream: &[u8]) -
 
 fn apply_command(batch: &mut WriteBatch<'_>, link: &mut Link, words: &[&[u8]]) -> Result<(), String> {
     let is_one_of = |names: &[&str]| names.iter().any(|name| Words(words).is(0, name));
-    // kvctl applies the changes of functions, because they need Lua and concern all shards.
+    // Changes of functions come with `Step::Permit`, because they need Lua and concern all shards.
     if is_one_of(&["multi", "exec", "ping", "replconf", "function", "script"]) {
         return Ok(());
     } else if is_one_of(&["select"]) {

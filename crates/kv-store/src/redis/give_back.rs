@@ -8,6 +8,7 @@
 //! ```
 
 use bytes::Bytes;
+use kv_protocol::command::stop::READ_ONLY;
 
 use super::blocking::find;
 use super::collections::several;
@@ -18,6 +19,9 @@ pub fn execute(batch: &mut WriteBatch<'_>, words: &[&[u8]], reply: &Reply) -> Re
     let Some(spec) = find(words) else { return SYNTAX.into() };
     if !spec.is_admitted(batch, words) {
         return Reply::Null;
+    }
+    if batch.is_read_only() {
+        return Reply::Error(READ_ONLY.into());
     }
     // The elements were within `max_memory` when they were accepted.
     batch.allow_memory(true);

@@ -200,11 +200,11 @@ impl Spec {
         self.call(batch, words).unwrap_or_else(|failure| failure.in_old_words().into())
     }
 
-    /// Whether a request may change keys that clients see, and is not one of the nodes' own.
+    /// Whether a request may change keys or functions, and is not one of the nodes' own.
     #[cold]
     fn changes_keys(&self, batch: &WriteBatch<'_>, words: &[&[u8]]) -> bool {
         self.has(spec::WRITE)
-            && !self.has(spec::ADMIN | spec::LUA)
+            && (!self.has(spec::ADMIN | spec::LUA) || self.name.starts_with("function|"))
             && !words.get(1).is_some_and(|key| is_hidden(batch.database(), key))
     }
 

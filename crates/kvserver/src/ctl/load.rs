@@ -151,6 +151,11 @@ impl Preflight {
         }
     }
 
+    /// Leaves the libraries to the caller.
+    pub(super) fn take_libraries(&mut self) -> Vec<Bytes> {
+        std::mem::take(&mut self.libraries)
+    }
+
     /// Notes, once, why the source may have only a part of the data.
     pub(super) fn warn(&mut self, warning: String) {
         if !self.loaded.warnings.contains(&warning) {
@@ -328,5 +333,6 @@ pub(super) fn counted(count: u64, reason: &str) -> String {
 }
 
 fn partly(problem: &str) -> String {
+    let problem = problem.trim_end_matches('.');
     format!("{problem}. The cluster has a part of the keys: remove them, and begin again")
 }

@@ -349,10 +349,11 @@ impl Session {
                 output.loaded(&imported.map_err(CtlError::Start)?);
                 Ok(OK)
             }
-            Command::Export { file: None, fail_back, redis_tls, .. } => {
+            Command::Export { file: None, fail_back, force, redis_tls, .. } => {
                 let url = fail_back.as_ref().expect("clap demands one of them");
                 let address = redis::ServerAddress::read(url, redis_tls).map_err(CtlError::Usage)?;
-                let pause = clerk.run(move |clerk| follow::fail_back(clerk, &address));
+                let force = *force;
+                let pause = clerk.run(move |clerk| follow::fail_back(clerk, &address, force));
                 output.count("pause_ms", pause.map_err(CtlError::Start)?.as_millis() as u64);
                 Ok(OK)
             }

@@ -88,9 +88,10 @@ impl ServerAddress {
         (&self.host, self.port)
     }
 
-    /// The settings with which a replica connects to this server.
-    pub(super) fn replica_settings(&self) -> [(&'static str, String); 3] {
+    /// The settings of a replica of this server.
+    pub(super) fn replica_settings(&self) -> [(&'static str, String); 4] {
         [
+            ("replica-read-only", "yes".to_owned()),
             ("masteruser", self.user.clone().unwrap_or_default()),
             ("masterauth", self.password.clone().unwrap_or_default()),
             ("tls-replication", if self.tls.is_some() { "yes" } else { "no" }.to_owned()),

@@ -8,6 +8,7 @@ use std::time::{Duration, Instant};
 use fiber_runtime::time;
 use kv_protocol::command::{Error, Read, ReadMode, Refusal, Request};
 use kv_protocol::slots::Redirect;
+use kv_protocol::source::Phase;
 use kv_store::keyspace::{Pin, View};
 use raft_core::core::{NodeId, Role};
 
@@ -78,7 +79,13 @@ impl ReadBarrier {
     /// Returns a state that includes every write that was acknowledged before the call, for a walk
     /// over all keys.
     pub(crate) fn state_now(&self, deadline: Instant) -> Result<Pin, Error> {
-        self.pin_now(deadline, View::pin_long)
+        let pin = self.pin_now(deadline, View::pin_long)?;
+        match pin.source() {
+            Some(source) if source.phase == Phase::Copying => Err(Error::Rejected {
+                message: format!("the store has only a part of its keys: it is {source}"),
+            }),
+            _ => Ok(pin),
+        }
     }
 
     /// Returns the revision of such a state.

@@ -128,7 +128,7 @@ impl<'a> Master<'a> {
         if self.handshake.is_rdb_only {
             needs_mark()?;
             let pin = node.state_now(deadline).map_err(unavailable)?;
-            refuse_if_partial(&pin)?;
+            refuse_if_moving(&pin)?;
             return Ok(Start { pin, listener: None, greeting, needs_copy: true });
         } else if !is_psync {
             return Err("ERR SYNC needs REPLCONF rdb-only 1. A replica uses PSYNC".to_owned());
@@ -136,20 +136,20 @@ impl<'a> Master<'a> {
         let listener = group.store.capture.open_for_replica(&self.server.budget);
         let listener =
             listener.ok_or_else(|| unavailable(format!("the node has {MAX_REPLICAS} replicas")))?;
-        let followed = self.step(&Step::Mark, deadline)?;
-        let id = String::from_utf8_lossy(words.get(1));
-        if let Some(source) = followed.filter(|source| source.links.iter().any(|link| link.id == id)) {
-            // A full copy would replace the keys of the source by older ones.
-            let next = parse_integer(words.get(2)).and_then(|next| u64::try_from(next).ok()?.checked_sub(1));
+        // The replica may be the source, which would replace its keys by older ones.
+        if let Some(source) = self.step(&Step::Mark, deadline)? {
+            let id = String::from_utf8_lossy(words.get(1));
+            let is_offered = source.phase == Phase::Offered && source.links.iter().any(|link| link.id == id);
             let offset =
-                next.filter(|_| source.phase == Phase::Offered).ok_or_else(|| unavailable(source))?;
+                parse_integer(words.get(2)).and_then(|next| u64::try_from(next).ok()?.checked_sub(1));
+            let offset = offset.filter(|_| is_offered).ok_or_else(|| unavailable(source))?;
             let pin = self.take_over(&listener, &id, offset, deadline)?;
             let greeting = Some(format!("+CONTINUE {}\r\n", random_id()));
             return Ok(Start { pin, listener: Some(listener), greeting, needs_copy: false });
         }
         needs_mark()?;
-        let pin = await_state(&listener, deadline, |_| true)?;
-        refuse_if_partial(&pin)?;
+        let pin = await_state(&listener, deadline, |pin| pin.source().is_none())?;
+        refuse_if_moving(&pin)?;
         Ok(Start { pin, listener: Some(listener), greeting, needs_copy: true })
     }
 
@@ -243,12 +243,8 @@ fn unavailable(reason: impl std::fmt::Display) -> String {
     format!("NOMASTERLINK {reason}")
 }
 
-fn refuse_if_partial(pin: &Pin) -> Result<(), String> {
-    match pin.source() {
-        Some(source) if source.phase == Phase::Copying => Err(unavailable(source)),
-        _ if pin.routes().is_some_and(|routes| routes.own.is_moving()) => Err(unavailable(MOVING)),
-        _ => Ok(()),
-    }
+fn refuse_if_moving(pin: &Pin) -> Result<(), String> {
+    if slots_of(pin).is_some_and(|(_, is_moving)| is_moving) { Err(unavailable(MOVING)) } else { Ok(()) }
 }
 
 const MOVING: &str = "slots of the shard are being moved";

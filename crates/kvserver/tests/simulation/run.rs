@@ -15,7 +15,7 @@ use crate::cluster::{Cluster, Layout};
 use crate::draw::{below, one_in, pick};
 use crate::simulate::{SETTLE_TIME, concurrently, simulate, within};
 use crate::trace::{self, Trace};
-use crate::workloads::WORKLOADS;
+use crate::workloads::{WORKLOADS, migration};
 use crate::{faults, invariants};
 
 /// All keys have one of these hash tags, so workloads share slots, and each move concerns several.
@@ -23,6 +23,9 @@ pub(crate) const TAGS: [&str; 4] = ["{a}", "{b}", "{c}", "{d}"];
 
 /// How long clients go on when the cluster is healthy again.
 const CALM_TIME: Duration = Duration::from_secs(2);
+
+/// Each workload of migration runs with one of so many seeds, if the cluster has one shard.
+const MIGRATION_PERIOD: u64 = 8;
 
 pub(crate) struct Run {
     pub(crate) cluster: Cluster,
@@ -49,7 +52,14 @@ pub(crate) fn run(seed: u64) -> Trace {
     simulate(seed, || {
         let run = start();
         let certain = below(WORKLOADS.len());
-        let chosen: Vec<_> = (0..WORKLOADS.len()).filter(|index| *index == certain || one_in(2)).collect();
+        let is_chosen = |index: &usize| *index == certain || one_in(2);
+        let mut chosen: Vec<_> =
+            (0..WORKLOADS.len()).filter(is_chosen).map(|index| WORKLOADS[index]).collect();
+        match (run.cluster.layout.shards, seed % MIGRATION_PERIOD) {
+            (1, 1) => chosen = vec![("follower", migration::follow_master)],
+            (1, 2) => chosen.push(("replica", migration::serve_replica)),
+            _ => {}
+        }
         concurrently(2 + chosen.len(), |part| match part {
             0 => {
                 faults::inject(&run);
@@ -61,7 +71,7 @@ pub(crate) fn run(seed: u64) -> Trace {
             }
             1 => invariants::observe(&run),
             _ => {
-                let (name, workload) = WORKLOADS[chosen[part - 2]];
+                let (name, workload) = chosen[part - 2];
                 tracing::info!("workload {name}");
                 workload(&run);
             }

@@ -58,6 +58,8 @@ const RARE_PATHS: &[&str] = &[
     "a cache is disconnected",
     "a watch falls behind",
     "a key is evicted",
+    "workload follower",
+    "workload replica",
 ];
 
 #[derive(Default)]

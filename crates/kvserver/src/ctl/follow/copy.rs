@@ -4,6 +4,7 @@
 use std::fs::File;
 use std::time::Duration;
 
+use bytes::Bytes;
 use fiber_runtime::{Scope, time};
 use kv_protocol::source::{Link, Phase, Source, Step};
 use kv_store::rdb::Part;
@@ -39,7 +40,9 @@ pub(super) fn prepare(
     if is_ending {
         return Err("some shards have taken over already: run `kvctl import --detach`".to_owned());
     } else if !import.force && records.iter().flatten().any(|it| it.phase == Phase::FailingBack) {
-        return Err("a failback was interrupted: repeat it, or begin a new copy with --force".to_owned());
+        return Err(
+            "the failback has left no position to go on from: begin a new copy with --force".to_owned()
+        );
     } else if store.has_shards && !origin.is_cluster() {
         let problem =
             "its commands may have keys of several slots. Follow it without shards, and enable them later";
@@ -75,16 +78,19 @@ pub(super) fn make<'scope>(
             let times = || frozen.iter().flatten().map(|record| record.frozen_ms);
             say!("kvctl: copying {}", import.address);
             let files = receive_all(scope, origin, relays, times().max().unwrap_or(0))?;
-            let (loader, links) = check(store, relays, &files, times().min().unwrap_or(0), import)?;
-            Ok((files, loader, links))
+            Ok((check(store, relays, &files, times().min().unwrap_or(0), import)?, files))
         });
-    let (files, mut loader, links) = checked.inspect_err(|_| {
+    let (Checked { mut loader, links, libraries }, files) = checked.inspect_err(|_| {
         for shard in (0..store.shards()).filter(|shard| former(*shard).is_none()) {
             // It is refused if the shard has not begun. `kvctl status` shows a record that stays.
             let _ = store.step(shard, &Step::End { copy }, None);
         }
     })?;
     store.step_each(|shard| begin(former(shard)))?;
+    let loads = libraries.into_iter().map(|code| vec!["FUNCTION".into(), "LOAD".into(), code]);
+    for words in [vec!["FUNCTION".into(), "FLUSH".into()]].into_iter().chain(loads) {
+        store.change_functions(&Step::Permit { copy, at: None }, words).map_err(Fault::into_text)?;
+    }
     loader.copy = Some(copy);
     for (file, _) in &files {
         read(file, |part| {
@@ -152,6 +158,12 @@ fn await_time(master: &ServerAddress, time_ms: u64) -> Result<(), Fault> {
     Ok(())
 }
 
+struct Checked<'a> {
+    loader: Loader<'a>,
+    links: Vec<Link>,
+    libraries: Vec<Bytes>,
+}
+
 /// The first pass over the files.
 fn check<'a>(
     store: &Store<'a>,
@@ -159,7 +171,7 @@ fn check<'a>(
     files: &[(File, Position)],
     frozen_ms: u64,
     import: &Import,
-) -> Result<(Loader<'a>, Vec<Link>), String> {
+) -> Result<Checked<'a>, String> {
     let mut preflight = Preflight::begin(store.clerk, import.assumed)?;
     preflight.freeze_at(frozen_ms);
     let mut links = Vec::new();
@@ -168,5 +180,6 @@ fn check<'a>(
             read(file, |part| if part == Part::Slot { Ok(()) } else { check_part(&mut preflight, part) })?;
         links.push(Link { slots: relay.slots.clone(), id: id.clone(), offset: *offset, database });
     }
-    Ok((preflight.admit(store.clerk, import.skips_others)?, links))
+    let libraries = preflight.take_libraries();
+    Ok(Checked { loader: preflight.admit(store.clerk, import.skips_others)?, links, libraries })
 }

@@ -26,7 +26,11 @@ const TIMEOUT: Duration = Duration::from_secs(5);
 ///
 /// # Errors
 /// Why the server is not the master, and which side takes writes.
-pub(in crate::ctl) fn fail_back(clerk: &Clerk, address: &ServerAddress) -> Result<Duration, String> {
+pub(in crate::ctl) fn fail_back(
+    clerk: &Clerk,
+    address: &ServerAddress,
+    force: bool,
+) -> Result<Duration, String> {
     with_large_stack(|| {
         let store = Store::open(clerk)?;
         if store.has_shards {
@@ -38,6 +42,13 @@ pub(in crate::ctl) fn fail_back(clerk: &Clerk, address: &ServerAddress) -> Resul
                 "{address} is no replica with a link to its master: run REPLICAOF there, with a node"
             ));
         }
+        let check = |redis: &mut Connection| match Info::ask(redis)?.number("unexpected_error_replies") {
+            Some(refused @ 1..) if !force => Err(format!(
+                "it has refused {refused} commands of its master, and may lack writes: see its log. --force goes on"
+            )),
+            _ => Ok(()),
+        };
+        check(&mut redis).map_err(|problem| format!("{address}: {problem}"))?;
         let mut subscriber = Connection::open(address)?;
         typed::<(String, String, u64)>(subscriber.ask(cmd("SUBSCRIBE").arg(FAILBACK_CHANNEL))?)?;
         let copy = fiber_runtime::random() >> 1;
@@ -46,7 +57,7 @@ pub(in crate::ctl) fn fail_back(clerk: &Clerk, address: &ServerAddress) -> Resul
         let unknown = |problem| {
             format!("{problem}. The cluster is read-only. If {address} is still a replica, try again")
         };
-        let refusal = match await_message(&mut subscriber, copy) {
+        let refusal = match await_message(&mut subscriber, copy).and_then(|()| check(&mut redis)) {
             Ok(()) => {
                 typed::<String>(redis.ask(cmd("REPLICAOF").arg("NO").arg("ONE")).map_err(unknown)?).err()
             }
@@ -58,6 +69,10 @@ pub(in crate::ctl) fn fail_back(clerk: &Clerk, address: &ServerAddress) -> Resul
         }
         let pause = began.elapsed();
         say!("kvctl: {address} is the master. The cluster is read-only");
+        if force {
+            // The two may differ, so there is no common position.
+            return Ok(pause);
+        }
         let info = Info::ask(&mut redis)?;
         // The first byte of its own history.
         let link = info.field("master_replid").zip(info.number("second_repl_offset")).map(|(id, first)| {

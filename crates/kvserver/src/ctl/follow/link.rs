@@ -1,15 +1,11 @@
 //! `Relay`: brings the stream of one master into the store. One fiber receives, one acknowledges,
 //! and one applies.
 
-use std::sync::atomic::AtomicBool;
-use std::sync::atomic::Ordering::Relaxed;
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 use bytes::Bytes;
 use fiber_runtime::sync::{Notify, Spin};
 use fiber_runtime::{Scope, time};
-use kv_protocol::command::Program;
-use kv_protocol::command::program::Call;
 use kv_protocol::slots::Slots;
 use kv_protocol::source::{Source, Step};
 use kv_store::replication::stream::{Command, take_unit};
@@ -20,8 +16,11 @@ use super::spool::Spool;
 use super::store::Store;
 use super::{Fault, beside_fibers, large_stack};
 
-/// About the bytes of the stream in one entry of the log.
-const BATCH_BYTES: usize = 256 << 10;
+/// About the fewest and the most bytes of the stream in one entry of the log.
+const BATCH_BYTES: [usize; 2] = [8 << 10, 256 << 10];
+
+/// Batches shrink if one takes longer: readers of the store wait for it.
+const BATCH_TIME: Duration = Duration::from_millis(100);
 
 /// Pause before the next attempt at a master or at the store.
 const RETRY_PAUSE: Duration = Duration::from_millis(250);
@@ -37,8 +36,6 @@ pub(super) struct Relay {
     state: Spin<State>,
     spool: Spool,
     committed: Notify,
-    /// The store was less than one batch behind a live connection. No other data depends on it.
-    has_caught_up: AtomicBool,
 }
 
 #[derive(Default)]
@@ -48,7 +45,8 @@ struct State {
     first: u64,
     /// 0 until the first copy is loaded.
     applied: u64,
-    is_connected: bool,
+    /// Since when it has a connection.
+    connected: Option<Instant>,
     problem: Option<String>,
 }
 
@@ -82,8 +80,12 @@ impl Relay {
     }
 
     pub(super) fn has_caught_up(&self) -> bool {
-        let is_close = self.lag() < BATCH_BYTES as u64 && self.state.lock(|state| state.is_connected);
-        self.has_caught_up.fetch_or(is_close, Relaxed) || is_close
+        // A master may begin its stream only with the second acknowledgement.
+        let is_live = self
+            .state
+            .lock(|state| state.connected)
+            .is_some_and(|since| since.elapsed() > ACK_PERIOD * 5 / 4);
+        is_live && self.lag() < BATCH_BYTES[1] as u64
     }
 
     /// Why it has stopped.
@@ -108,14 +110,14 @@ impl Relay {
                 Master::open(origin.master_of(self.slots.as_ref())?, &origin.psync_command, Some(&position))
             };
             let result = self.receive(master.take().map_or_else(open, Ok)?);
-            self.state.lock(|state| state.is_connected = false);
+            self.state.lock(|state| state.connected = None);
             result
         };
         drop(scope.spawn_with(large_stack(), || self.stop(persist(attempt))));
     }
 
     fn receive(&self, Master { address, mut input, output, start }: Master) -> Result<(), Fault> {
-        self.state.lock(|state| (state.received, state.is_connected) = (start, true));
+        self.state.lock(|state| (state.received, state.connected) = (start, Some(Instant::now())));
         beside_fibers(|scope| {
             drop(scope.spawn(|| {
                 while acknowledge(&output, self.applied()).is_ok() {
@@ -150,21 +152,27 @@ impl Relay {
     fn apply(&self, store: &Store<'_>, copy: u64) -> Result<(), String> {
         let mut offset = self.applied();
         let mut buffer = Vec::new();
+        let mut batch_bytes = BATCH_BYTES[0];
         loop {
             let (length, functions) =
-                cut(&buffer).map_err(|problem| format!("at offset {offset}, {problem}"))?;
+                cut(&buffer, batch_bytes).map_err(|problem| format!("at offset {offset}, {problem}"))?;
             if length == 0 {
-                let most = BATCH_BYTES.max(buffer.len());
+                let most = batch_bytes.max(buffer.len());
                 self.spool.take(&mut buffer, most)?;
                 continue;
             }
             for words in functions {
-                persist(|| change_functions(store, words.clone()))?;
+                let permit = Step::Permit { copy, at: Some((self.index, offset)) };
+                persist(|| store.change_functions(&permit, words.clone()))?;
             }
             let batch = Bytes::from_iter(buffer.drain(..length));
+            let began = Instant::now();
             for shard in 0..store.shards() {
                 self.apply_in(store, shard, copy, offset, &batch)?;
             }
+            let next =
+                if began.elapsed() > BATCH_TIME { batch_bytes / 2 } else { 2 * length.max(batch_bytes / 2) };
+            batch_bytes = next.clamp(BATCH_BYTES[0], BATCH_BYTES[1]);
             offset += length as u64;
             self.state.lock(|state| state.applied = offset);
             self.committed.notify_one();
@@ -199,7 +207,6 @@ fn persist<T>(mut attempt: impl FnMut() -> Result<T, Fault>) -> Result<T, String
     loop {
         match attempt() {
             Err(Fault::Lost(reason)) => {
-                // After a take-over the link ends as well. That is no news.
                 time::sleep(RETRY_PAUSE);
                 if reason != shown {
                     say!("kvctl: {reason}; trying again");
@@ -211,13 +218,13 @@ fn persist<T>(mut attempt: impl FnMut() -> Result<T, Fault>) -> Result<T, String
     }
 }
 
-/// Returns the length of the next batch, and its changes of functions. Only its first unit has such
-/// changes, so they are made when all before them is applied.
-fn cut(stream: &[u8]) -> Result<(usize, Vec<Vec<Bytes>>), &'static str> {
+/// Returns the length of a batch of about `bytes`, and its changes of functions. Only its first
+/// unit has such changes, so they are made when all before them is applied.
+fn cut(stream: &[u8], bytes: usize) -> Result<(usize, Vec<Vec<Bytes>>), &'static str> {
     let is_function = |words: &&Command<'_>| words[0].eq_ignore_ascii_case(b"function");
     let mut functions = Vec::new();
     let mut length = 0;
-    while length < BATCH_BYTES {
+    while length < bytes {
         let mut rest = &stream[length..];
         match take_unit(&mut rest) {
             Ok(Some(unit)) if length == 0 => {
@@ -232,22 +239,4 @@ fn cut(stream: &[u8]) -> Result<(usize, Vec<Vec<Bytes>>), &'static str> {
         length = stream.len() - rest.len();
     }
     Ok((length, functions))
-}
-
-/// Makes a change of functions in a form that may be repeated.
-fn change_functions(store: &Store<'_>, mut words: Vec<Bytes>) -> Result<(), Fault> {
-    let is = |index: usize, name: &str| {
-        words.get(index).is_some_and(|word| word.eq_ignore_ascii_case(name.as_bytes()))
-    };
-    if is(1, "load") && words.len() == 3 {
-        words.insert(2, "REPLACE".into());
-    } else if is(1, "restore") && !is(3, "flush") {
-        words.truncate(3);
-        words.push("REPLACE".into());
-    }
-    match store.run(Program::Single(Call { database: 0, words })) {
-        Err(Fault::Final(problem)) if problem == "Library not found" => Ok(()),
-        Err(Fault::Final(problem)) => Err(Fault::Final(format!("`FUNCTION` fails: {problem}"))),
-        result => result.map(drop),
-    }
 }

@@ -135,7 +135,7 @@ fn report(store: &Store<'_>, relays: &[Relay]) -> Result<(), String> {
         {
             break;
         } else if let Some(problem) = problem {
-            return Err(format!("{problem}. {KEPT}"));
+            return Err(format!("{}. {KEPT}", problem.trim_end_matches('.')));
         }
         let offset: u64 = relays.iter().map(Relay::applied).sum();
         let lag: u64 = relays.iter().map(Relay::lag).sum();
@@ -150,7 +150,7 @@ fn report(store: &Store<'_>, relays: &[Relay]) -> Result<(), String> {
         }
     }
     progress.end_line();
-    say!("kvctl: the cluster has taken over");
+    say!("kvctl: the cluster is writable, and follows no more");
     Ok(())
 }
 
@@ -170,8 +170,15 @@ pub(super) fn take_over(
     with_large_stack(|| {
         let origin = Origin::find(import)?;
         let store = Store::open(clerk)?;
-        let source = common(&store.look()?)
-            .ok_or("the cluster has no complete copy that it follows: run `kvctl import --follow` first")?;
+        let source = common(&store.look()?).ok_or_else(|| {
+            let advice = origin.sentinels().map(|(_, name)| {
+                format!(". If it has taken over, run SENTINEL REMOVE {name} at each Sentinel")
+            });
+            format!(
+                "the cluster has no complete copy that it follows: run `kvctl import --follow` first{}",
+                advice.unwrap_or_default()
+            )
+        })?;
         let node = if import.live.pause || origin.is_cluster() { None } else { Some(node?) };
         let relays = Relay::resume_all(&source);
         beside_fibers(|scope| {

@@ -2,9 +2,10 @@
 
 use bytes::Bytes;
 use kv_client::{Clerk, ClerkError};
-use kv_protocol::command::{Program, Reply};
+use kv_protocol::command::{Call, Program, Reply};
 use kv_protocol::slots::slot;
 use kv_protocol::source::{Source, Step};
+use kv_protocol::wire::shards::Listed;
 
 use super::Fault;
 
@@ -18,13 +19,17 @@ pub(super) struct Store<'a> {
 impl Store<'_> {
     pub(super) fn open(clerk: &Clerk) -> Result<Store<'_>, String> {
         let shards = clerk.shard_capacities().map_err(|error| error.to_string())?;
-        let key_in =
-            |first: u16| (0_u64..).map(|number| number.to_string()).find(|key| slot(key.as_bytes()) == first);
+        let key_in = |shard: &Listed| {
+            let first = shard
+                .slots
+                .first()
+                .ok_or_else(|| format!("shard {} has no slots: run `kvctl shard rebalance`", shard.id))?;
+            let key = (0_u64..).map(|number| number.to_string()).find(|key| slot(key.as_bytes()) == first);
+            Ok(Bytes::from(key.expect("each slot has a number")))
+        };
         let keys = match shards.is_empty() {
             true => vec![Bytes::from_static(b"0")],
-            false => {
-                shards.iter().filter_map(|shard| key_in(shard.slots.first()?)).map(Bytes::from).collect()
-            }
+            false => shards.iter().map(key_in).collect::<Result<_, String>>()?,
         };
         Ok(Store { clerk, keys, has_shards: !shards.is_empty() })
     }
@@ -54,11 +59,44 @@ impl Store<'_> {
         Source::of_reply(&reply).map_err(Fault::Final)
     }
 
-    pub(super) fn run(&self, program: Program) -> Result<Reply, Fault> {
+    /// Executes a subcommand of `FUNCTION` in a form that may be repeated, unless the store is past
+    /// the point of that [`Step::Permit`].
+    pub(super) fn change_functions(&self, permit: &Step, mut words: Vec<Bytes>) -> Result<(), Fault> {
+        let is = |index: usize, name: &str| {
+            words.get(index).is_some_and(|word| word.eq_ignore_ascii_case(name.as_bytes()))
+        };
+        if is(1, "load") && words.len() == 3 {
+            words.insert(2, "REPLACE".into());
+        } else if is(1, "restore") && !is(3, "flush") {
+            words.truncate(3);
+            words.push("REPLACE".into());
+        }
+        let calls = vec![permit.program([]).calls()[0].clone(), Call { database: 0, words }];
+        let problem = match self.run(Program::Transaction { watched: Vec::new(), calls }) {
+            Ok(Reply::Array(mut replies)) => match replies.pop() {
+ Some(Reply::Error(problem)) => problem.into_owned(),
+ _ => return Ok(()),
+},
+            Err(Fault::Final(problem)) if problem.contains("READONLY") => return Ok(()),
+            Err(Fault::Final(problem)) => problem,
+            Err(lost @ Fault::Lost(_)) => return Err(lost),
+            _ => return Ok(()),
+        };
+        if problem == "ERR Library not found" {
+            Ok(())
+        } else {
+            Err(Fault::Final(format!("`FUNCTION` fails: {problem}")))
+        }
+    }
+
+    fn run(&self, program: Program) -> Result<Reply, Fault> {
         match self.clerk.replies(&[program]) {
             Ok(mut replies) => Ok(replies.remove(0)),
             Err(ClerkError::Invalid { message }) => {
                 Err(Fault::Final(message.trim_start_matches("ERR ").to_owned()))
+            }
+            Err(ClerkError::OutcomeUnknown { .. }) => {
+                Err(Fault::Lost("the cluster does not answer in time".to_owned()))
             }
             Err(error) => Err(Fault::Lost(error.to_string())),
         }

@@ -63,6 +63,12 @@ impl Server {
         self.run(&["CLIENT", "PAUSE", &length.as_millis().to_string(), "WRITE"])
     }
 
+    fn unpause(&mut self) {
+        if let Err(problem) = self.run(&["CLIENT", "UNPAUSE"]) {
+            say!("kvctl: warning: {problem}. Its writers may still be paused");
+        }
+    }
+
     /// Returns the former value. Nothing changes if the server lacks the setting, or hides it.
     fn replace_setting(&mut self, name: &str, value: &str) -> Option<String> {
         let (_, former): (String, String) =
@@ -83,43 +89,49 @@ impl TakeOver<'_> {
             sentinels.into_iter().map(open).collect::<Result<_, _>>().map_err(|problem| {
                 format!("{problem}. All Sentinels must be reached, or one may promote another master")
             })?;
-        if self.source.phase == Phase::Offered && !self.withdraw(&mut masters[0])? {
-            return Ok(Duration::ZERO);
-        }
-        node.map_or(Ok(()), |node| self.check_node(node, &masters[0].address))?;
-        self.catch_up(&mut masters)?;
-        let began = Instant::now();
-        let result = masters.iter_mut().try_for_each(|master| master.pause(3 * TIMEOUT)).and_then(|()| {
-            self.drain(&mut masters, Some(began + TIMEOUT))?;
-            match node {
-                Some(node) => self.turn_around(&mut masters[0], node),
-                None => self.leave_paused(&mut masters),
-            }
-        });
-        if node.is_some() || result.is_err() {
-            // Without a record, only the pause keeps a master from taking writes.
-            let is_safe = node.is_some() || self.store.look().is_ok_and(|all| common(&all).is_some());
-            masters
-                .iter_mut()
-                .filter(|_| is_safe)
-                .for_each(|master| drop(master.run(&["CLIENT", "UNPAUSE"])));
-        }
-        let pause = began.elapsed();
-        result?;
-        match node {
-            Some(node) => {
-                say!("kvctl: the cluster has taken over. {} is a replica of {node}", masters[0].address)
-            }
-            None => say!(
-                "kvctl: the cluster has taken over. The old servers hold their writers back: stop them now"
-            ),
-        }
+        let pause = match node {
+            _ if self.source.phase == Phase::Offered && !self.withdraw(&mut masters[0])? => Duration::ZERO,
+            Some(node) => self.make_replica(&mut masters, node)?,
+            None => self.leave_paused(&mut masters)?,
+        };
         for sentinel in &mut sentinels {
             if let Err(problem) = sentinel.run(&["SENTINEL", "REMOVE", name]) {
                 say!("kvctl: warning: {problem}. Stop that Sentinel now, or it promotes another master");
             }
         }
         Ok(pause)
+    }
+
+    /// Pauses the writers, drains the streams, and takes the `last` step. If one of these fails,
+    /// the writers go on. Returns when the pause has begun.
+    fn in_pause(
+        &self,
+        masters: &mut [Server],
+        last: impl FnOnce(&mut [Server]) -> Result<(), String>,
+    ) -> Result<Instant, String> {
+        self.catch_up(masters)?;
+        let began = Instant::now();
+        let paused = masters.iter_mut().try_for_each(|master| master.pause(3 * TIMEOUT));
+        let result =
+            paused.and_then(|()| self.drain(masters, Some(began + TIMEOUT))).and_then(|()| last(masters));
+        result.map(|()| began).inspect_err(|_| masters.iter_mut().for_each(Server::unpause))
+    }
+
+    fn make_replica(&self, masters: &mut [Server], node: &ServerAddress) -> Result<Duration, String> {
+        self.check_node(node, &masters[0].address)?;
+        let began = self.in_pause(masters, |masters| self.turn_around(&mut masters[0], node))?;
+        let old = &mut masters[0];
+        if Info::ask(&mut old.redis).is_ok_and(|info| info.field("slave_read_only") == Some("0")) {
+            old.pause(LONG_PAUSE)?;
+            say!(
+                "kvctl: warning: {} stays paused. Set replica-read-only there, and run CLIENT UNPAUSE",
+                old.address
+            );
+        } else {
+            old.unpause();
+        }
+        say!("kvctl: the cluster has taken over. {} is a replica of {node}", old.address);
+        Ok(began.elapsed())
     }
 
     /// Finds out before the pause whether the node would refuse the source.
@@ -237,24 +249,33 @@ impl TakeOver<'_> {
         Ok(is_withdrawn)
     }
 
-    fn leave_paused(&self, masters: &mut [Server]) -> Result<(), String> {
-        masters.iter_mut().try_for_each(|master| master.pause(LONG_PAUSE))?;
-        self.drain(masters, Some(Instant::now() + TIMEOUT))?;
-        for (relay, master) in self.relays.iter().zip(&*masters) {
-            if self.origin.master_of(relay.slots.as_ref()).map_err(Fault::into_text)? != master.address {
-                return Err(format!("{} has ceased to be a master meanwhile", master.address));
-            }
-        }
+    fn leave_paused(&self, masters: &mut [Server]) -> Result<Duration, String> {
         let replicas = if self.origin.is_cluster() { self.origin.layout()?.replicas() } else { Vec::new() };
+        let began = self.in_pause(masters, |masters| {
+            masters.iter_mut().try_for_each(|master| master.pause(LONG_PAUSE))?;
+            self.drain(masters, Some(Instant::now() + TIMEOUT))?;
+            self.relays.iter().zip(masters).try_for_each(|(relay, master)| {
+                let is_master =
+                    self.origin.master_of(relay.slots.as_ref()).map_err(Fault::into_text)? == master.address;
+                if is_master {
+                    Ok(())
+                } else {
+                    Err(format!("{} has ceased to be a master meanwhile", master.address))
+                }
+            })
+        })?;
+        // A step that fails may still take effect, so the pause stays.
         self.store.step_each(|_| Step::End { copy: self.source.copy }).map_err(|problem| {
             format!("{problem}. The old servers stay paused: run `kvctl import --detach`")
         })?;
+        let pause = began.elapsed();
         // One of them is promoted when its master is stopped.
         for replica in replicas {
             if let Err(problem) = Server::open(replica).and_then(|mut replica| replica.pause(LONG_PAUSE)) {
                 say!("kvctl: warning: {problem}. Stop that replica first");
             }
         }
-        Ok(())
+        say!("kvctl: the cluster has taken over. The old servers hold their writers back: stop them now");
+        Ok(pause)
     }
 }

@@ -4,6 +4,7 @@ mod appends;
 mod caches;
 mod history;
 mod messages;
+pub(crate) mod migration;
 mod optimistic;
 mod pages;
 mod queues;

@@ -1,0 +1,242 @@
+#!/usr/bin/env python3
+"""Moves data between Moon and real servers: Debian's Redis 7.0, and Redis 8.8 and Valkey 9.1 of conda-forge.
+
+    run.py KVSERVER [WORD...]
+
+Only the tests with all WORDs in their names run. REDIS8_DIR and VALKEY_DIR name programs that are installed already, and SEED
+changes the random writes.
+"""
+
+import os
+import signal
+import subprocess
+import sys
+import tempfile
+import time
+import traceback
+from collections.abc import Callable
+from pathlib import Path
+
+from data import await_equal, random_writes
+from jobs import Queue
+from servers import HOST, PORTS, TIMEOUT, Client, Machine, Moon, Redis, kill, wait
+
+SEED = int(os.environ.get("SEED", "1"))
+LIBRARY = "#!lua name=%s\nredis.register_function('%s', function() return 7 end)"
+
+
+def follows(replica: Redis) -> None:
+    wait("the replica has its copy", lambda: replica.client().info("master_link_status") == "up")
+
+
+def there_and_back(machine: Machine, program: str) -> None:
+    """Each command is applied once through all faults, and a queue moves to Moon, back, and there again."""
+    redis, moon = Redis(machine, program, "--replica-read-only", "no"), Moon(machine, nodes=3)
+    source = redis.client()
+    source("FUNCTION", "LOAD", LIBRARY % ("early", "early"))
+    with random_writes(redis.client(), SEED) as load:
+        kvctl = moon.follow(redis.url)
+        assert all("READONLY" in str(reply) for reply in moon.client().pipeline([["SET", "key", 1], ["FUNCTION", "FLUSH"]]))
+        source("FUNCTION", "LOAD", LIBRARY % ("late", "late"))
+        source("CLIENT", "KILL", "TYPE", "replica")
+        load.go_on()
+        moon.restart(moon.leader())
+        load.go_on()
+        kill(kvctl)
+        kvctl = moon.follow(redis.url)
+        load.go_on()
+    # The first TTL has passed when its renewal arrives.
+    kvctl.send_signal(signal.SIGSTOP)
+    renewal = [["RPUSH", "session", 1], ["PEXPIRE", "session", 300], ["RPUSH", "session", 2], ["PEXPIRE", "session", 3_600_000]]
+    source.pipeline(renewal)
+    time.sleep(0.4)
+    kvctl.send_signal(signal.SIGCONT)
+    await_equal(moon.client(), source)
+    assert [moon.client()("FCALL", name, 0) for name in ("early", "late")] == [7, 7]
+
+    with Queue(redis.port, moon.ports[0]) as queue:
+        pauses = [moon.kvctl("import", "--take-over", redis.url)]
+        assert kvctl.wait(TIMEOUT) == 0
+        queue.go_on()
+        pauses.append(moon.kvctl("export", "--fail-back", redis.url))
+        assert "NOMASTERLINK" in str(moon.client().pipeline([["REPLCONF", "capa", "eof"], ["PSYNC", "?", -1]]))
+        queue.go_on()
+        pauses.append(moon.kvctl("import", "--take-over", redis.url))
+        queue.go_on()
+    queue.check(moves=3)
+    await_equal(moon.client(), source)
+    assert source.info("sync_full") == "1" and "Full resync from" not in machine.log(f"redis-{redis.port}")
+    print(f"  writers waited {', '.join(pause.strip() for pause in pauses)} ms")
+
+
+def replica(machine: Machine, program: str) -> None:
+    """A replica of a follower has all types across a failover, gets edits as edits, and is dropped if it does not read."""
+    redis, moon = Redis(machine, program), Moon(machine, nodes=3)
+    leader = moon.leader()
+    node = (leader + 1) % 3
+    client, copy = moon.client(node), redis.client()
+    with random_writes(moon.client(node), SEED) as load:
+        copy("REPLICAOF", HOST, moon.ports[node])
+        follows(redis)
+        load.go_on()
+        moon.restart(leader)
+        load.go_on()
+    client("FUNCTION", "LOAD", LIBRARY % ("one", "one"))
+    many = range(20_000)
+    doubled = [word for number in many for word in (number, number)]
+    client.pipeline([["HSET", "H", *doubled], ["ZADD", "Z", *doubled], ["SADD", "S", *many], ["RPUSH", "L", *many]])
+    client.pipeline([["XADD", "X", f"1-{number + 1}", "f", number] for number in many[:5000]])
+    await_equal(client, copy)
+    assert "one" in str(copy("FUNCTION", "LIST"))
+    before = int(copy.info("slave_repl_offset"))
+    edits = "HSET H 5 x,HDEL H 6,ZADD Z 1 700,ZREM Z 9,SREM S 3,LSET L 9000 x,LINSERT L AFTER 50 y,LPOP L,XADD X 2-1 f 1,XDEL X 1-9"
+    for edit in edits.split(","):
+        client(*edit.split())
+    await_equal(client, copy)
+    assert int(copy.info("slave_repl_offset")) - before < 20_000
+    if copy.info("redis_version").startswith("7.0"):
+        errors = [line for line in machine.log(f"redis-{redis.port}").splitlines() if "CRITICAL" in line]
+        assert all("hpexpireat" in line.lower() for line in errors), errors
+        assert "may lack writes" in moon.kvctl("export", "--fail-back", redis.url, fails=True)
+    else:
+        assert copy.info("unexpected_error_replies") == "0", machine.log(f"redis-{redis.port}")
+
+    tool = Path(program).with_name("redis-cli")
+    subprocess.run([tool, "-h", HOST, "-p", str(moon.ports[node]), "--rdb", machine.directory / "dump.rdb"], capture_output=True, check=True)
+    second = Moon(machine)
+    second.kvctl("import", machine.directory / "dump.rdb")
+    await_equal(client, second.client())
+
+
+def stops(machine: Machine, program: str) -> None:
+    """An unknown command and a source that comes back empty stop kvctl with the cause, and remove nothing."""
+    redis, moon = Redis(machine, program), Moon(machine)
+    source, client = redis.client(), moon.client()
+    client("SET", "own", 1)
+    assert "has keys" in moon.kvctl("import", "--follow", redis.url, fails=True)
+    client("DEL", "own")
+    source.pipeline([["SET", "first", 1], ["FUNCTION", "LOAD", LIBRARY % ("one", "one")]])
+    kvctl = moon.follow(redis.url)
+    source.pipeline([["SET", "second", 2], ["VADD", "vectors", "VALUES", 1, 1, "one"], ["SET", "third", 3]])
+    assert kvctl.wait(TIMEOUT) == 1
+    assert "`VADD vectors` fails: unknown command" in moon.kvctl("import", "--follow", redis.url, fails=True)
+    assert "unknown command" in moon.kvctl("import", "--take-over", redis.url, fails=True)
+    assert source("DEL", "vectors") == 1 and sorted(client("KEYS", "*")) == ["first", "second"]
+    source("FUNCTION", "FLUSH")
+    kvctl = moon.follow(redis.url, "--force")
+    assert client("FUNCTION", "LIST") == []
+    await_equal(client, source)
+    assert "takes writes again" in moon.kvctl("import", "--take-over", redis.url, "--announce", f"{HOST}:{next(PORTS)}", fails=True)
+    source("SET", "fourth", 4)
+    await_equal(client, source)
+    kill(redis.process)
+    redis.start()
+    assert kvctl.wait(TIMEOUT) == 1
+    assert "has come back empty" in moon.kvctl("import", "--follow", redis.url, fails=True)
+    moon.kvctl("import", "--detach")
+    assert client("INCR", "fourth") == 5 and client("DBSIZE") == 4
+
+
+def logins(machine: Machine, program: str) -> None:
+    """The source has TLS and a user with few rights, and Moon a password."""
+    certificate, key, port = machine.directory / "tls.pem", machine.directory / "tls.key", next(PORTS)
+    make = f"req -x509 -newkey ec -pkeyopt ec_paramgen_curve:P-256 -nodes -subj /CN=redis -addext subjectAltName=IP:{HOST}"
+    make += " -addext basicConstraints=critical,CA:FALSE"
+    subprocess.run(["openssl", *make.split(), "-out", certificate, "-keyout", key], capture_output=True, check=True)
+    flags = ["--tls-port", port, "--tls-cert-file", certificate, "--tls-key-file", key, "--tls-auth-clients", "no"]
+    redis, moon = Redis(machine, program, *flags, password="old"), Moon(machine, password="new")
+    source = redis.client()
+    source("ACL", "SETUSER", "reader", "on", ">secret", "+psync", "+replconf", "+ping")
+    source("SET", "first", 1)
+    moon.follow(f"rediss://reader:secret@{HOST}:{port}", "--redis-ca", certificate)
+    take_over = ["import", "--take-over", f"rediss://:old@{HOST}:{port}", "--redis-ca", certificate]
+    assert "NOAUTH" in moon.kvctl(*take_over, fails=True)
+    moon.client()("ACL", "SETUSER", "app", "on", ">app", "+@all", "~app:*")
+    assert "right to back up" in moon.kvctl(*take_over, "--announce", f"redis://app:app@{HOST}:{moon.ports[0]}", fails=True)
+    moon.kvctl(*take_over, "--announce", f"redis://:new@{HOST}:{moon.ports[0]}")
+    moon.client()("SET", "second", 2)
+    await_equal(moon.client(), source)
+
+
+def sentinel(machine: Machine, program: str) -> None:
+    """kvctl goes on at the master that a Sentinel promotes, and the Sentinel lets go at the take-over."""
+    master, moon, port = Redis(machine, program), Moon(machine), next(PORTS)
+    second = Redis(machine, program, "--replicaof", HOST, master.port)
+    follows(second)
+    conf = machine.directory / "sentinel.conf"
+    conf.write_text(f"bind {HOST}\nport {port}\nsentinel monitor main {HOST} {master.port} 1\nsentinel down-after-milliseconds main 500\n")
+    machine.start("sentinel", program, conf, "--sentinel")
+    wait("the Sentinel knows the replica", lambda: "'ok'" in str(Client(port)("SENTINEL", "REPLICAS", "main")))
+    with random_writes(master.client(), SEED) as load:
+        kvctl = moon.follow(f"redis://{HOST}:{port}")
+        load.go_on()
+    await_equal(moon.client(), master.client())
+    await_equal(moon.client(), second.client())
+    kill(master.process)
+    wait("the promotion", lambda: Client(port)("SENTINEL", "GET-MASTER-ADDR-BY-NAME", "main")[1] == str(second.port))
+    with Queue(second.port, moon.ports[0]) as queue:
+        moon.kvctl("import", "--take-over", f"redis://{HOST}:{port}")
+        queue.go_on()
+    queue.check(moves=1)
+    assert kvctl.wait(TIMEOUT) == 0 and Client(port)("SENTINEL", "MASTERS") == []
+    await_equal(moon.client(), second.client())
+
+
+def cluster(machine: Machine, program: str) -> None:
+    """Two masters of a Redis Cluster go to three shards, and stay paused afterwards."""
+    masters = [Redis(machine, program, "--cluster-enabled", "yes") for _ in range(2)]
+    moon, clients = Moon(machine, shards=3), [master.client() for master in masters]
+    for number, client in enumerate(clients):
+        client("CLUSTER", "ADDSLOTSRANGE", 8192 * number, 8192 * number + 8191)
+    clients[0]("CLUSTER", "MEET", HOST, masters[1].port)
+    wait("the Redis Cluster", lambda: all("cluster_state:ok" in client("CLUSTER", "INFO") for client in clients))
+    tags = [f"{{{letter}}}" for letter in "bcfade"]
+    with random_writes(masters[0].client(), SEED, tags[:3]) as load, random_writes(masters[1].client(), SEED + 1, tags[3:]):
+        kill(moon.follow(masters[1].url))
+        load.go_on()
+        kvctl = moon.follow(masters[0].url)
+        for client in clients:
+            client("FUNCTION", "LOAD", LIBRARY % ("one", "one"))
+        load.go_on()
+    await_equal(moon.client(), *clients, databases=1)
+    moon.kvctl("import", "--take-over", masters[0].url)
+    assert kvctl.wait(TIMEOUT) == 0
+    await_equal(moon.client(), *clients, databases=1)
+    assert moon.client().pipeline([["SET", tag, 1] for tag in tags]) == ["OK"] * len(tags)
+    assert [moon.client()("FCALL", "one", 1, tag) for tag in tags] == [7] * len(tags)
+    clients[0].socket.sendall(b"SET {b} 1\r\n")
+    wait("the old master holds a writer back", lambda: masters[0].client().info("blocked_clients") == "1")
+
+
+def passes(name: str, test: Callable[[Machine, str], None], kvserver: str, program: str) -> bool:
+    began = time.monotonic()
+    with tempfile.TemporaryDirectory(prefix="migration-") as directory, Machine(kvserver, directory) as machine:
+        try:
+            test(machine, program)
+        except Exception:  # noqa: BLE001
+            traceback.print_exc()
+            for log in sorted(machine.directory.glob("*.log")):
+                print(f"--- end of {log.name}", *machine.log(log.stem).splitlines()[-8:], sep="\n")
+            print(f"{name}: FAILED", flush=True)
+            return False
+    print(f"{name}: ok, {time.monotonic() - began:.0f} s", flush=True)
+    return True
+
+
+def main(kvserver: str, *words: str) -> bool:
+    signal.signal(signal.SIGTERM, signal.default_int_handler)
+    sys.path.append(str(Path(__file__).resolve().parents[2] / "bench"))
+    from harness import programs
+
+    servers = {"redis-7.0": "/usr/bin/redis-server", "redis-8.8": programs.redis8(), "valkey-9.1": programs.valkey("valkey-server")}
+    cases = [(test, server) for test in (there_and_back, replica) for server in servers]
+    cases += [(stops, "redis-8.8"), (logins, "redis-7.0"), (sentinel, "redis-8.8"), (cluster, "valkey-9.1")]
+    named = {f"{test.__name__} {server}": (test, str(servers[server])) for test, server in cases}
+    chosen = [name for name in named if all(word in name for word in words)]
+    results = [passes(name, named[name][0], os.path.abspath(kvserver), named[name][1]) for name in chosen]
+    print(f"migration: {sum(results)} of {len(results)} passed")
+    return bool(results) and all(results)
+
+
+if __name__ == "__main__":
+    sys.exit(not main(*sys.argv[1:]) if sys.argv[1:] else __doc__)

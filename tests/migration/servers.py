@@ -1,0 +1,171 @@
+"""The processes of the tests of migration, and a client that shows replies as they are."""
+
+import contextlib
+import itertools
+import os
+import socket
+import subprocess
+import time
+from collections.abc import Callable
+from pathlib import Path
+from typing import Any
+
+# Seconds for anything that must happen.
+TIMEOUT = int(os.environ.get("T", "60"))
+
+# A loopback address of this run alone, so the ports can be counted up.
+HOST = f"127.78.{os.getpid() >> 8 & 255}.{os.getpid() & 255}"
+PORTS = itertools.count(11_000, 40)
+
+
+class Refused(Exception):
+    """An error reply."""
+
+
+class Client:
+    def __init__(self, port: int, password: str = "") -> None:
+        self.socket = socket.create_connection((HOST, port), timeout=TIMEOUT)
+        self.input = self.socket.makefile("rb")
+        if password:
+            self("AUTH", password)
+
+    def __call__(self, *words: object) -> Any:
+        [reply] = self.pipeline([words])
+        if isinstance(reply, Refused):
+            raise reply
+        return reply
+
+    def pipeline(self, commands: list[Any]) -> list[Any]:
+        parts = []
+        for words in commands:
+            parts.append(b"*%d\r\n" % len(words))
+            parts += [b"$%d\r\n%s\r\n" % (len(word), word) for word in (str(word).encode("latin-1") for word in words)]
+        self.socket.sendall(b"".join(parts))
+        return [self.reply() for _ in commands]
+
+    def reply(self) -> Any:
+        line = self.input.readline().decode("latin-1")
+        if not line:
+            raise ConnectionResetError
+        kind, text = line[0], line[1:-2]
+        if kind in "$*" and text == "-1":
+            return None
+        if kind == "$":
+            return self.input.read(int(text) + 2)[:-2].decode("latin-1")
+        if kind == "*":
+            return [self.reply() for _ in range(int(text))]
+        return {"+": str, "-": Refused, ":": int}[kind](text)
+
+    def info(self, name: str) -> str:
+        fields = (line.partition(":") for line in self("INFO", "everything").splitlines())
+        return next((value for own, _, value in fields if own == name), "")
+
+
+def wait(what: str, look: Callable[[], Any]) -> Any:
+    """Returns the first true result. Until then a server may be down, or refuse."""
+    end, last = time.monotonic() + TIMEOUT, None
+    while time.monotonic() < end:
+        try:
+            if found := look():
+                return found
+        except (OSError, Refused, AssertionError) as error:
+            last = error
+        time.sleep(0.02)
+    raise TimeoutError(f"{what}: not within {TIMEOUT} s; {last!r}")
+
+
+class Machine(contextlib.ExitStack):
+    """A directory, and the processes that are killed when the test ends."""
+
+    def __init__(self, kvserver: str, directory: str) -> None:
+        super().__init__()
+        self.kvserver, self.directory = kvserver, Path(directory)
+
+    def start(self, name: str, *command: object) -> "subprocess.Popen[bytes]":
+        with (self.directory / f"{name}.log").open("ab") as log:
+            words = [str(word) for word in command]
+            process = subprocess.Popen(words, stdin=subprocess.DEVNULL, stdout=log, stderr=log, cwd=self.directory)
+        self.callback(kill, process)
+        return process
+
+    def log(self, name: str) -> str:
+        return (self.directory / f"{name}.log").read_text(errors="replace")
+
+
+def kill(process: "subprocess.Popen[bytes]") -> None:
+    process.kill()
+    process.wait()
+
+
+class Redis:
+    """A real Redis or Valkey, which keeps nothing on disk."""
+
+    def __init__(self, machine: Machine, program: str, *flags: object, password: str = "") -> None:
+        self.machine, self.port, self.password = machine, next(PORTS), password
+        self.url = f"redis://{HOST}:{self.port}"
+        self.directory = machine.directory / str(self.port)
+        self.directory.mkdir()
+        self.command = [program, "--bind", HOST, "--bind-source-addr", HOST, "--port", self.port, "--dir", self.directory]
+        self.command += ["--protected-mode", "no", "--save", "", "--repl-diskless-sync-delay", 0, "--repl-backlog-size", "64mb"]
+        self.command += ["--requirepass", password, *flags]
+        self.start()
+
+    def start(self) -> None:
+        self.process = self.machine.start(f"redis-{self.port}", *self.command)
+        wait("Redis starts", lambda: self.client()("PING"))
+
+    def client(self) -> Client:
+        return Client(self.port, self.password)
+
+
+class Moon:
+    """Nodes of one cluster, or with `shards` one node for each of these."""
+
+    def __init__(self, machine: Machine, nodes: int = 1, shards: int = 0, password: str = "") -> None:
+        self.machine, self.password, first = machine, password, next(PORTS)
+        self.ports = [first + 10 + id for id in range(nodes)]
+        self.conf = machine.directory / f"{first}.conf"
+        lines = [f"node{id}ip={HOST}\nnode{id}port={first + id}\nnode{id}resp={port}\n" for id, port in enumerate(self.ports)]
+        lines += [f"password={password}\n" if password else "", "cluster_port_offset=10\n" if shards else "", "protected_mode=off\n"]
+        self.conf.write_text("".join(lines))
+        self.flags = ["-f", self.conf, "--data", f"data-{first}"]
+        if shards:
+            machine.callback(stop, machine.start("shards", machine.kvserver, "cluster", "--shards", shards, *self.flags))
+            wait("the shards start", lambda: "Ctrl-C" in machine.log("shards"))
+        else:
+            self.nodes = [self.start(id) for id in range(nodes)]
+        for id in range(nodes):
+            wait("Moon starts", lambda: self.client(id)("DBSIZE") == 0)  # noqa: B023
+
+    def start(self, id: int) -> "subprocess.Popen[bytes]":
+        return self.machine.start(f"node-{self.ports[id]}", self.machine.kvserver, "--id", id, *self.flags)
+
+    def client(self, id: int = 0) -> Client:
+        return Client(self.ports[id], self.password)
+
+    def leader(self) -> int:
+        return int(wait("a leader", lambda: self.client().info("raft_leader_id").replace("none", "")))
+
+    def restart(self, id: int) -> None:
+        kill(self.nodes[id])
+        self.nodes[id] = self.start(id)
+        wait("the node serves again", lambda: self.client(id)("EXISTS", "any") == 0)
+
+    def kvctl(self, *words: object, fails: bool = False) -> str:
+        command = [self.machine.kvserver, "ctl", "-f", self.conf, *words]
+        done = subprocess.run([str(word) for word in command], capture_output=True, text=True, timeout=TIMEOUT, check=False)
+        assert bool(done.returncode) == fails, f"kvctl {words}: {done.returncode}\n{done.stdout}{done.stderr}"
+        return done.stderr if fails else done.stdout
+
+    def follow(self, *words: object) -> "subprocess.Popen[bytes]":
+        """Returns kvctl when it has caught up."""
+        name = f"follow-{next(PORTS)}"
+        process = self.machine.start(name, self.machine.kvserver, "ctl", "-f", self.conf, "import", "--follow", *words)
+        wait("kvctl catches up", lambda: "ready for --take-over" in self.machine.log(name) or process.poll() is not None)
+        assert process.poll() is None, self.machine.log(name)
+        return process
+
+
+def stop(process: "subprocess.Popen[bytes]") -> None:
+    process.terminate()
+    process.wait()
