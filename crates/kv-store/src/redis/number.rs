@@ -17,8 +17,8 @@ pub(super) fn add(one: &[u8], other: &[u8]) -> Result<String, ErrorReply> {
     }
 }
 
-/// Returns the increment of `INCRBYFLOAT` in decimal digits. It may be a hexadecimal integer, except
-/// in old entries.
+/// Returns the increment of `INCRBYFLOAT` in decimal digits. It may be a hexadecimal integer,
+/// except in old entries.
 pub(super) fn increment<'a>(batch: &WriteBatch<'_>, word: &'a [u8]) -> Cow<'a, [u8]> {
     match str::from_utf8(word).ok().and_then(hexadecimal).filter(|_| !batch.is_old()) {
         Some(number) => number.to_string().into_bytes().into(),

@@ -35,6 +35,8 @@ pub(super) struct Shown {
     pub(super) database: u8,
     /// The client is shown the commands of others.
     pub(super) is_monitor: bool,
+    /// It has sent `PSYNC` or `SYNC`, and gets the data.
+    pub(super) is_replica: bool,
     /// How many commands wait for EXEC, in a transaction.
     pub(super) queued: Option<usize>,
     /// See `redirection` in `local/tracking.rs`.

@@ -1,5 +1,5 @@
-//! `OtherNodes`: asks the other nodes of all shards about their clients. Behind a load balancer, the
-//! connections of one application are at several nodes.
+//! `OtherNodes`: asks the other nodes of all shards about their clients. Behind a load balancer,
+//! the connections of one application are at several nodes.
 //!
 //! ```text
 //!   CLIENT LIST, KILL, UNBLOCK ──┐

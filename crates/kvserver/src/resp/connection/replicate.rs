@@ -30,6 +30,7 @@ impl Serving<'_> {
         };
         // A node that stops does not wait for a replica.
         self.connection.end();
+        self.connection.data.shown.lock(|shown| shown.is_replica = true);
         let peer = self.connection.peer;
         tracing::info!(%peer, user = %master.login.name.escape_ascii(), "a Redis replica or backup reads all keys");
         if let Err(reason) = master.serve(start) {

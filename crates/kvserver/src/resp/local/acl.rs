@@ -6,7 +6,7 @@ use kv_store::acl::{Denied, User};
 use kv_store::redis::spec::{INTERNAL, MISSING};
 use kv_store::redis::{self, Acl, too_many_arguments};
 
-use super::client::describe;
+use super::connections::describe;
 use super::{Context, lower, moved};
 use crate::date::unix_time;
 use crate::listener::Connection;

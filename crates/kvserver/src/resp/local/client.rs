@@ -1,8 +1,5 @@
 //! Commands about the connection itself: HELLO, AUTH, CLIENT and their like.
 
-use std::collections::BTreeSet;
-use std::fmt::Write as _;
-use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use bytes::Bytes;
@@ -12,11 +9,12 @@ use kv_protocol::command::since::COMPATIBLE_REDIS;
 use kv_store::acl::DEFAULT;
 use kv_store::redis::Client as Subcommand;
 
+use super::connections::describe;
 use super::{Context, Replies, Session, lower, tracking};
 use crate::forward::reads::LocalReads;
 use crate::listener::Connection;
 use crate::resp::access::Login;
-use crate::resp::client::{Client, Shown};
+use crate::resp::client::Client;
 use crate::resp::decode::Arguments;
 use crate::resp::encode::Version;
 use crate::resp::ports::PortKind;
@@ -267,49 +265,6 @@ fn set_info(context: &mut Context<'_>, words: Arguments<'_>) {
     } else {
         context.out.error(&format!("ERR Unrecognized option '{option}'"));
     }
-}
-
-/// One line of `CLIENT LIST`, with the fields of Redis 7.0. What the server does not keep a count
-/// of is 0.
-pub(super) fn describe(connection: &Connection<Client>) -> String {
-    let Shown { name, library, library_version, command, resp3, database, is_monitor, queued, redirect } =
-        connection.data.shown.lock(|shown| shown.clone());
-    let command = if command.is_empty() { "NULL" } else { command };
-    let [channels, patterns, shards] =
-        connection.data.change_subscriptions(|all| all.each_ref().map(BTreeSet::len));
-    let redirect = redirect.unwrap_or(-1);
-    let flags = [
-        (is_monitor, 'O'),
-        (connection.data.is_subscriber(), 'P'),
-        (queued.is_some(), 'x'),
-        (redirect >= 0, 't'),
-    ];
-    let flags: String = flags.into_iter().filter_map(|(is_set, flag)| is_set.then_some(flag)).collect();
-    let flags = if flags.is_empty() { "N" } else { &flags };
-    let mut line = String::new();
-    writeln!(
-        line,
-        "id={} addr={} laddr={} fd=0 name={} age={} idle={} flags={flags} db={database} sub={channels} psub={patterns} ssub={shards} multi={} qbuf={} \
-         qbuf-free=0 argv-mem=0 multi-mem=0 rbs=0 rbp=0 obl=0 oll=0 omem=0 tot-mem=0 events=r cmd={command} \
-         user={} redir={redirect} resp={} lib-name={} lib-ver={}",
-        connection.id,
-        connection.peer,
-        connection.local,
-        String::from_utf8_lossy(&name),
-        fiber_runtime::time::now().saturating_duration_since(connection.opened).as_secs(),
-        connection.idle_for().as_secs(),
-        queued.map_or(-1, |queued| queued as i64),
-        connection.data.input_bytes.load(Ordering::Relaxed),
-        connection.data.login().map_or_else(
-            || "default".to_owned(),
-            |login| String::from_utf8_lossy(&login.name).into_owned()
-        ),
-        if resp3 { 3 } else { 2 },
-        String::from_utf8_lossy(&library),
-        String::from_utf8_lossy(&library_version),
-    )
-    .expect("writing to a String does not fail");
-    line
 }
 
 fn set_name(connection: &Connection<Client>, name: &[u8]) -> bool {

@@ -5,16 +5,17 @@
 //! clients send these commands to each node, as in Redis Cluster.
 
 use std::collections::BTreeSet;
+use std::fmt::Write as _;
+use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use bytes::Bytes;
 use fiber_runtime::time;
 use kv_protocol::wire::proto::ClientsResponse;
 
-use super::client::describe;
 use super::{Context, integer};
 use crate::listener::Connection;
-use crate::resp::client::Client;
+use crate::resp::client::{Client, Shown};
 use crate::resp::client_ids;
 use crate::resp::decode::Arguments;
 use crate::resp::other_nodes::{Asked, OtherNode, Silence};
@@ -46,10 +47,18 @@ struct Filter {
     local_address: Option<String>,
     user: Option<Bytes>,
     least_age: Option<Duration>,
-    /// A type was named that no connection has.
-    fits_none: bool,
-    subscribes: Option<bool>,
+    kind: Option<Kind>,
     skips_caller: bool,
+}
+
+/// The types of connections that Redis has. The members come in by another way.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Kind {
+    Normal,
+    Subscriber,
+    Replica,
+    /// No connection has it.
+    Master,
 }
 
 /// What the nodes have answered together.
@@ -91,6 +100,60 @@ pub(super) fn find(context: &Context<'_>, id: u64) -> Result<Option<Receiver>, S
         (0, None) => Ok(None),
         _ => Ok(Some(Receiver { id, node: answers.found_at })),
     }
+}
+
+/// One line of `CLIENT LIST`, with the fields of Redis 7.0. What the server does not keep a count
+/// of is 0.
+pub(super) fn describe(connection: &Connection<Client>) -> String {
+    let Shown {
+        name,
+        library,
+        library_version,
+        command,
+        resp3,
+        database,
+        is_monitor,
+        is_replica,
+        queued,
+        redirect,
+    } = connection.data.shown.lock(|shown| shown.clone());
+    let command = if command.is_empty() { "NULL" } else { command };
+    let [channels, patterns, shards] =
+        connection.data.change_subscriptions(|all| all.each_ref().map(BTreeSet::len));
+    let redirect = redirect.unwrap_or(-1);
+    let flags = [
+        (is_monitor, 'O'),
+        (is_replica, 'S'),
+        (connection.data.is_subscriber(), 'P'),
+        (queued.is_some(), 'x'),
+        (redirect >= 0, 't'),
+    ];
+    let flags: String = flags.into_iter().filter_map(|(is_set, flag)| is_set.then_some(flag)).collect();
+    let flags = if flags.is_empty() { "N" } else { &flags };
+    let mut line = String::new();
+    writeln!(
+        line,
+        "id={} addr={} laddr={} fd=0 name={} age={} idle={} flags={flags} db={database} sub={channels} psub={patterns} ssub={shards} multi={} qbuf={} \
+         qbuf-free=0 argv-mem=0 multi-mem=0 rbs=0 rbp=0 obl=0 oll=0 omem=0 tot-mem=0 events=r cmd={command} \
+         user={} redir={redirect} resp={} lib-name={} lib-ver={}",
+        connection.id,
+        connection.peer,
+        connection.local,
+        String::from_utf8_lossy(&name),
+        fiber_runtime::time::now().saturating_duration_since(connection.opened).as_secs(),
+        connection.idle_for().as_secs(),
+        queued.map_or(-1, |queued| queued as i64),
+        connection.data.input_bytes.load(Ordering::Relaxed),
+        connection.data.login().map_or_else(
+            || "default".to_owned(),
+            |login| String::from_utf8_lossy(&login.name).into_owned()
+        ),
+        if resp3 { 3 } else { 2 },
+        String::from_utf8_lossy(&library),
+        String::from_utf8_lossy(&library_version),
+    )
+    .expect("writing to a String does not fail");
+    line
 }
 
 fn reply(context: &mut Context<'_>, words: &[Bytes]) -> Result<(), String> {
@@ -209,7 +272,7 @@ impl Filter {
         let mut filter = Filter::default();
         match words {
             [] => {}
-            [option, kind] if option.eq_ignore_ascii_case(b"type") => filter.set_type(kind)?,
+            [option, kind] if option.eq_ignore_ascii_case(b"type") => filter.kind = Some(Kind::parse(kind)?),
             [option, ids @ ..] if option.eq_ignore_ascii_case(b"id") && !ids.is_empty() => {
                 let ids: Result<_, _> = ids.iter().map(|id| integer(id).map(|id| id as u64)).collect();
                 filter.ids = Some(ids.map_err(|_| "ERR Invalid client ID")?);
@@ -235,7 +298,7 @@ impl Filter {
                     Ok(_) => return Err("ERR maxage should be greater than 0".into()),
                     Err(_) => return Err("ERR maxage is not an integer or out of range".into()),
                 },
-                b"type" => filter.set_type(value)?,
+                b"type" => filter.kind = Some(Kind::parse(value)?),
                 b"user" => filter.user = Some(value.clone()),
                 b"addr" => filter.address = Some(text(value)),
                 b"laddr" => filter.local_address = Some(text(value)),
@@ -247,21 +310,10 @@ impl Filter {
         Ok(filter)
     }
 
-    fn set_type(&mut self, kind: &[u8]) -> Result<(), String> {
-        match &kind.to_ascii_lowercase()[..] {
-            b"normal" => self.subscribes = Some(false),
-            b"pubsub" => self.subscribes = Some(true),
-            // The members come in by another way.
-            b"master" | b"replica" | b"slave" => self.fits_none = true,
-            _ => return Err(format!("ERR Unknown client type '{}'", text(kind))),
-        }
-        Ok(())
-    }
-
     /// How many connections can fit at most, if that is known.
     fn most(&self) -> Option<u64> {
         match &self.ids {
-            _ if self.fits_none => Some(0),
+            _ if self.kind == Some(Kind::Master) => Some(0),
             Some(ids) => Some(ids.len() as u64),
             None => self.address.as_ref().map(|_| 1),
         }
@@ -269,15 +321,36 @@ impl Filter {
 
     fn fits(&self, connection: &Connection<Client>) -> bool {
         let is_of = |user: &Bytes| connection.data.login().is_some_and(|login| login.name == *user);
-        !self.fits_none
+        self.kind.is_none_or(|kind| kind == Kind::of(&connection.data))
             && self.ids.as_ref().is_none_or(|ids| ids.contains(&connection.id))
-            && self.subscribes.is_none_or(|subscribes| subscribes == connection.data.is_subscriber())
             && self.user.as_ref().is_none_or(is_of)
             && self
                 .least_age
                 .is_none_or(|age| time::now().saturating_duration_since(connection.opened) >= age)
             && self.address.as_ref().is_none_or(|address| *address == connection.peer.to_string())
             && self.local_address.as_ref().is_none_or(|address| *address == connection.local.to_string())
+    }
+}
+
+impl Kind {
+    fn parse(word: &[u8]) -> Result<Kind, String> {
+        match &word.to_ascii_lowercase()[..] {
+            b"normal" => Ok(Kind::Normal),
+            b"pubsub" => Ok(Kind::Subscriber),
+            b"replica" | b"slave" => Ok(Kind::Replica),
+            b"master" => Ok(Kind::Master),
+            _ => Err(format!("ERR Unknown client type '{}'", text(word))),
+        }
+    }
+
+    fn of(client: &Client) -> Kind {
+        if client.shown.lock(|shown| shown.is_replica) {
+            Kind::Replica
+        } else if client.is_subscriber() {
+            Kind::Subscriber
+        } else {
+            Kind::Normal
+        }
     }
 }
 

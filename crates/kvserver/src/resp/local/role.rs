@@ -12,7 +12,7 @@ use crate::resp::state::ServerState;
 pub(super) struct Role {
     /// The commit index.
     pub(super) offset: u64,
-    /// `None` for a master. A node that takes commands is a master to the clients of its plain port.
+    /// `None` for a master. A node that takes commands is a master on its plain port.
     pub(super) follows: Option<Link>,
     /// The other members that are up, each with its offset. The replica port has none.
     pub(super) replicas: Vec<(Endpoint, u64)>,

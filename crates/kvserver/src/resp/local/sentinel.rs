@@ -1,8 +1,8 @@
 //! `SENTINEL`: every node is a Sentinel of one master, which has the name of the cluster and the
 //! address of the leader. An old answer is harmless, because every node forwards.
 //!
-//! Clients check that a listed replica says so in `ROLE`. Only the [replica port](PortKind) does, so
-//! without that port no replicas are listed.
+//! Clients check that a listed replica says so in `ROLE`. Only the [replica port](PortKind) does,
+//! so without that port no replicas are listed.
 
 use std::net::SocketAddr;
 use std::sync::Arc;

@@ -48,7 +48,7 @@ const TEXTS: &[(&str, &str)] = &[
     ("all", "section"), ("command", "event"), ("slowlog-max-len", "config|set:name"),
     ("default", "username"), ("guest", "acl|setuser:username acl|deluser:username"), ("~k", "rule"),
     ("capa", "replconf:option"), ("?", "replication-id"),
-    ("addr", "filter"), ("nowhere:1", "address client|kill:value"),
+    ("id", "filter"), ("nowhere:1", "address"),
     ("moon", "name function node-id"), ("other", "sentinel|failover:name"), ("payload", "payload serialized-value"),
     (SCRIPT, "script"), (SCRIPT_DIGEST, "sha1"), (LIBRARY, "code"),
 ];

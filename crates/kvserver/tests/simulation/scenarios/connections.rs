@@ -66,6 +66,22 @@ fn filters_apply_to_the_connections_of_all_shards() {
 }
 
 #[test]
+fn a_redis_replica_has_a_type_of_its_own() {
+    scenario(Layout::default(), |cluster| {
+        let (mut replica, id) = with_id(cluster.followers(0)[0].connect());
+        replica.send("REPLCONF capa eof capa psync2");
+        replica.reply();
+        replica.send("PSYNC ? -1");
+        time::sleep(SECOND);
+        let mut operator = cluster.leader(0).connect();
+        assert_eq!(listed(&mut operator, "TYPE replica"), [id]);
+        assert!(operator.call(&format!("CLIENT LIST ID {id}")).text().contains(" flags=S "));
+        assert_eq!(operator.call("CLIENT KILL TYPE normal"), Value::Integer(0));
+        assert_eq!(operator.call("CLIENT KILL TYPE slave"), Value::Integer(1));
+    });
+}
+
+#[test]
 fn the_cluster_port_knows_only_the_clients_of_its_node() {
     scenario(two_shards(), |cluster| {
         let machines = cluster.machines();
