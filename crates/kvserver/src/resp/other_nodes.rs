@@ -36,16 +36,10 @@ pub(super) struct OtherNode {
 pub(super) enum Silence {
     /// It runs a release before 0.4.0.
     Older,
+    /// Its leader reports it as down, so it is not asked.
+    Down,
     /// It has not answered in time.
     Unreachable,
-}
-
-/// Which nodes get a question.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum Asked {
-    All,
-    /// Those that their leaders do not report as down.
-    Up,
 }
 
 pub(super) struct OtherNodes {
@@ -58,25 +52,25 @@ impl OtherNodes {
         Arc::new(OtherNodes { node: Arc::clone(node), timeouts: Arc::clone(timeouts) })
     }
 
-    /// Asks the nodes whose ID `is_meant`, all at the same time. A node that is down may only be
-    /// cut off from its leader, so it gets a short time.
+    /// Asks the nodes whose ID `is_meant`, all at the same time.
     pub(super) fn ask_all(
         &self,
-        asked: Asked,
         is_meant: impl Fn(u64) -> bool,
         words: &[Bytes],
     ) -> Vec<(OtherNode, Result<ClientsResponse, Silence>)> {
-        let mut nodes = self.list();
-        nodes.retain(|(node, is_up)| is_meant(node.id) && (*is_up || asked == Asked::All));
+        let nodes = self.list().into_iter().filter(|(node, _)| is_meant(node.id));
         at_once(nodes, |(node, is_up)| {
-            let timeout = if is_up { self.timeouts.request() } else { self.timeouts.remote() };
-            let heard = self.node.ask_about_clients(&node.address, words.to_vec(), time::now() + timeout);
-            (node, answer(heard))
+            let answer = if is_up { self.ask(&node, words.to_vec()) } else { Err(Silence::Down) };
+            (node, answer)
         })
     }
 
     pub(super) fn ask(&self, node: &OtherNode, words: Vec<Bytes>) -> Result<ClientsResponse, Silence> {
-        answer(self.node.ask_about_clients(&node.address, words, time::now() + self.timeouts.request()))
+        match self.node.ask_about_clients(&node.address, words, time::now() + self.timeouts.request()) {
+            Heard::Answer(response) => Ok(response),
+            Heard::Older => Err(Silence::Older),
+            Heard::Nothing => Err(Silence::Unreachable),
+        }
     }
 
     /// Returns the nodes, each with whether it is up.
@@ -103,19 +97,12 @@ impl OtherNodes {
     }
 }
 
-fn answer(heard: Heard<ClientsResponse>) -> Result<ClientsResponse, Silence> {
-    match heard {
-        Heard::Answer(response) => Ok(response),
-        Heard::Older => Err(Silence::Older),
-        Heard::Nothing => Err(Silence::Unreachable),
-    }
-}
-
 impl OtherNode {
     /// The error for a client whose command has needed an answer of this node.
     pub(super) fn error(&self, silence: Silence) -> String {
         match silence {
             Silence::Older => format!("ERR {self} runs a release that does not share its clients"),
+            Silence::Down => format!("ERR {self} is down"),
             Silence::Unreachable => format!("ERR {self} does not answer"),
         }
     }

@@ -18,7 +18,7 @@ use crate::listener::Connection;
 use crate::resp::client::{Client, Shown};
 use crate::resp::client_ids;
 use crate::resp::decode::Arguments;
-use crate::resp::other_nodes::{Asked, OtherNode, Silence};
+use crate::resp::other_nodes::{OtherNode, Silence};
 use crate::resp::push::blocked::End;
 use crate::resp::push::redirects::Receiver;
 use crate::resp::state::ServerState;
@@ -169,8 +169,9 @@ fn reply(context: &mut Context<'_>, words: &[Bytes]) -> Result<(), String> {
     context.session.quit |= kills_caller;
     let count = all.count + u64::from(kills_caller);
     let is_complete = filter.most().is_some_and(|most| count >= most);
-    // During an upgrade, a list without the older nodes is of more use than none.
-    let matters = |silence| !is_complete && (*action, silence) != (Action::List, Silence::Older);
+    // While a node is down or older, a list without it is of more use than none.
+    let is_overview = *action == Action::List && filter.ids.is_none();
+    let matters = |silence| !is_complete && (!is_overview || silence == Silence::Unreachable);
     match (action, silent.iter().find(|(_, silence)| matters(*silence))) {
         (Action::Kill, Some((node, silence))) => {
             return Err(format!("{}. Connections closed at the other nodes: {count}", node.error(*silence)));
@@ -226,10 +227,7 @@ impl Question {
             return Ok(answers);
         }
         let nodes: BTreeSet<u64> = foreign.into_iter().filter_map(client_ids::node).collect();
-        // A list is of most use while a node is down.
-        let asked = if self.action == Action::List && nodes.is_empty() { Asked::Up } else { Asked::All };
-        for (node, answer) in
-            server.other_nodes.ask_all(asked, |id| nodes.is_empty() || nodes.contains(&id), words)
+        for (node, answer) in server.other_nodes.ask_all(|id| nodes.is_empty() || nodes.contains(&id), words)
         {
             match answer {
                 Ok(ClientsResponse { count: 0, .. }) => {}

@@ -115,7 +115,8 @@ fn a_node_that_is_down_is_left_out_of_a_list_and_named_by_a_kill() {
         assert_eq!(reached.receive(SECOND), Err(Silence::Closed));
         time::sleep(5 * SECOND);
         assert_eq!(listed(&mut operator, ""), [own]);
-        assert_eq!(operator.call(&format!("CLIENT UNBLOCK {unreached}")), Value::Error(silence));
+        let down = format!("ERR node {} is down", followers[0].id);
+        assert_eq!(operator.call(&format!("CLIENT UNBLOCK {unreached}")), Value::Error(down));
     });
 }
 
