@@ -6,10 +6,11 @@ use std::io::{Read, Write};
 use std::net::{Shutdown, SocketAddr};
 use std::path::{Path, PathBuf};
 use std::sync::{Arc, OnceLock};
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 use fiber_runtime::Runtime;
 use fiber_runtime::net::TcpStream;
+use kvserver::command::{Backend as _, Call, Program, ReadMode, Reply};
 use kvserver::config::{Config, quote};
 use kvserver::redis_server::{self, syntax};
 use kvserver::resp::decode::{Batch, Decoder};
@@ -123,6 +124,49 @@ pub fn redis_conf(data: &[u8]) {
             Err(problem) => assert!(!problem.is_empty()),
         }
     }
+}
+
+/// The stream of a master. The store applies a beginning of it, and the same bytes again change
+/// nothing.
+pub fn master(data: &[u8]) {
+    let stream = bytes::Bytes::copy_from_slice(data);
+    runtime().block_on(move || {
+        let memory = Memory::default();
+        let run = |words: Vec<bytes::Bytes>| {
+            let program = Program::Single(Call { database: 0, words });
+            memory.run(&[program], Instant::now() + PATIENCE, usize::MAX, ReadMode::Configured).remove(0).ok()
+        };
+        let step = |step: &'static str| run(vec!["follow".into(), step.into(), "key".into(), stream.clone()]);
+        let offset = || {
+            let Some(Reply::Bulk(record)) = run(vec!["follow".into(), r#""Look""#.into()]) else {
+                return None;
+            };
+            str::from_utf8(&record)
+                .ok()?
+                .split(r#""offset":"#)
+                .nth(1)?
+                .split(',')
+                .next()?
+                .parse::<usize>()
+                .ok()
+        };
+        let state = || {
+            (offset().expect("the record stays"), memory.status().keys, run(vec!["GET".into(), "n".into()]))
+        };
+        step(r#"{"Begin":{"copy":1,"former":null,"address":""}}"#);
+        step(r#"{"Stream":{"copy":1,"links":[{"slots":null,"id":"","offset":0,"database":0}]}}"#);
+        let mut before = state();
+        loop {
+            let reply = step(r#"{"Apply":{"copy":1,"link":0,"id":"","offset":0}}"#);
+            assert!(!format!("{reply:?}").contains("internal error"), "{reply:?}");
+            let after = state();
+            assert!((before.0..=stream.len()).contains(&after.0));
+            if after.0 == before.0 {
+                break assert_eq!(after, before, "the position has stayed");
+            }
+            before = after;
+        }
+    });
 }
 
 /// Sends all bytes and no more, and returns the reply.

@@ -11,7 +11,7 @@ from pathlib import Path
 from typing import Any
 
 # Seconds for anything that must happen.
-TIMEOUT = int(os.environ.get("T", "60"))
+TIMEOUT = 60
 
 # A loopback address of this run alone, so the ports can be counted up.
 HOST = f"127.78.{os.getpid() >> 8 & 255}.{os.getpid() & 255}"

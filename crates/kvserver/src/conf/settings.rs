@@ -180,7 +180,7 @@ macro_rules! with_keys { ($make:ident) => { $make! {
     + rdb_save: SavePoints = "", "pairs of seconds and changes", str::parse,
         "The save points. With 3600 1 60 10000, rdb_file is written after an hour if it lacks one change, and after a minute if it lacks 10000. A change is an entry of the log, which may have several writes.";
     + rdb_format: Target = "redis-7.4", "a server such as redis-7.0, redis-8.8 or valkey-9.1", str::parse,
-        "The server that is to load rdb_file, as for kvctl export --for.";
+        "The server that is to load rdb_file and the files of redis-cli --rdb, as for kvctl export --for.";
     workers: usize = "0", "threads, 0 for one per core", count(0, 1_024),
         "Threads that run fibers. Lower it to leave cores to other programs. With 0, the nodes of `kvserver cluster` share the cores.";
     stack_bytes: usize = "256KiB", "bytes, 64KiB to 8MiB", bytes(64 << 10, 8 << 20),

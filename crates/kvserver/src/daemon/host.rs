@@ -215,6 +215,9 @@ pub(super) fn start_failure(config: &Config, id: NodeId, error: StartError) -> N
 /// What a frame with one entry takes beside it, at most.
 const FRAME_OVERHEAD: usize = 64 << 10;
 
+/// The largest entry that raft-core takes. A larger frame holds more replies.
+const MAX_ENTRY_BYTES: usize = 64 << 20;
+
 /// Smaller segments of the log would cost more syncs than they free space.
 const SMALLEST_SEGMENT: Tunable = Tunable::new(4 << 20, &[32 << 10]);
 
@@ -247,7 +250,7 @@ pub(crate) fn replica_config(
     replica.snapshots.keep = 1;
     replica.snapshot_wal_bytes = (4 * replica.snapshot_log_bytes).max(2 * replica.segment_bytes);
     replica.max_pending_bytes = settings.max_inflight_bytes;
-    replica.max_command_bytes = settings.max_frame_bytes - FRAME_OVERHEAD;
+    replica.max_command_bytes = (settings.max_frame_bytes - FRAME_OVERHEAD).min(MAX_ENTRY_BYTES);
     // A part of a snapshot must fit into a frame.
     replica.chunk_bytes = CHUNK_BYTES.get().min(settings.max_frame_bytes / 2);
     replica.core.max_append_bytes = replica.core.max_append_bytes.min(settings.max_frame_bytes / 2);

@@ -18,7 +18,6 @@ use kv_protocol::slots::Slots;
 use kv_protocol::source::{FAILBACK_CHANNEL, Phase, Source, Step};
 use kv_store::keyspace::Pin;
 use kv_store::keyspace::capture::{Listener, MAX_REPLICAS};
-use kv_store::rdb::Target;
 use kv_store::redis::parse_integer;
 use kv_store::replication::{Commands, write_for_replica, write_round, write_snapshot};
 
@@ -184,8 +183,9 @@ impl<'a> Master<'a> {
         let mut out = Socket { stream: self.stream, unsent: Vec::new() };
         out.write_all(greeting.unwrap_or_default().as_bytes()).map_err(|error| error.to_string())?;
         let Some(listener) = listener else {
+            let target = self.server.node.settings().map(|settings| settings.rdb_format).unwrap_or_default();
             let has_keys = !self.handshake.is_for_functions;
-            let sent = send_file(&mut out, |out| write_snapshot(&pin, out, Target::default(), has_keys));
+            let sent = send_file(&mut out, |out| write_snapshot(&pin, out, target, has_keys));
             return sent.map(drop).map_err(|error| error.to_string());
         };
         let signals = Signals::default();

@@ -64,9 +64,15 @@ fn keys_come_from_redis_and_go_back() {
     assert_eq!(redis(ports.resp, "PEXPIRETIME ends"), ":32503680000000");
     assert_eq!(redis(ports.resp, "FCALL f 0"), ":1");
 
+    let export = |file: &str| {
+        let output = fixture.kvctl(&["export", file]);
+        let note = String::from_utf8_lossy(&output.stderr);
+        assert_eq!(note, "kvctl: the file is for Redis 7.0 and later, and Valkey\n");
+        String::from_utf8(output.stdout).unwrap()
+    };
     let file = fixture.folder.path().join("out.rdb");
     let name = file.to_str().unwrap();
-    assert_eq!(succeed(&fixture.kvctl(&["export", name])), "16\n");
+    assert_eq!(export(name), "16\n");
     assert_fails(&fixture.kvctl(&["export", name]), 1, "exists");
     let bytes = std::fs::read(&file).unwrap();
     let cut = fixture.folder.path().join("cut.rdb");
@@ -82,7 +88,7 @@ fn keys_come_from_redis_and_go_back() {
     assert_eq!(succeed(&fixture.kvctl(&["import", &url])), "16\n");
     assert_eq!(redis(ports.resp, "FCALL f 0"), ":1");
     let again = fixture.folder.path().join("again.rdb");
-    assert_eq!(succeed(&fixture.kvctl(&["export", again.to_str().unwrap()])), "16\n");
+    assert_eq!(export(again.to_str().unwrap()), "16\n");
     // The deadline has gone through a duration, and may differ by the time that took. Redis gives
     // the members of a set in any order.
     let without_deadline = |bytes: &[u8]| {
@@ -103,11 +109,11 @@ fn keys_come_from_redis_and_go_back() {
 
     // A backup has all types, too.
     let path = |name: &str| fixture.folder.path().join(name).to_str().unwrap().to_owned();
-    succeed(&fixture.kvctl(&["export", &path("before.rdb")]));
+    export(&path("before.rdb"));
     succeed(&fixture.kvctl(&["backup", &path("all.backup")]));
     redis(ports.resp, "FLUSHALL");
     succeed(&fixture.kvctl(&["restore", &path("all.backup")]));
-    assert_eq!(succeed(&fixture.kvctl(&["export", &path("after.rdb")])), "17\n");
+    assert_eq!(export(&path("after.rdb")), "17\n");
     assert_eq!(std::fs::read(path("after.rdb")).unwrap(), std::fs::read(path("before.rdb")).unwrap());
 }
 

@@ -42,3 +42,8 @@ fn conf_files_may_contain_anything() {
 fn files_and_flags_of_redis_may_contain_anything() {
     replay("redis_conf", store::redis_conf);
 }
+
+#[test]
+fn a_master_may_send_anything() {
+    replay("master", store::master);
+}

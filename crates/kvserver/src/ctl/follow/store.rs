@@ -74,9 +74,9 @@ impl Store<'_> {
         let calls = vec![permit.program([]).calls()[0].clone(), Call { database: 0, words }];
         let problem = match self.run(Program::Transaction { watched: Vec::new(), calls }) {
             Ok(Reply::Array(mut replies)) => match replies.pop() {
- Some(Reply::Error(problem)) => problem.into_owned(),
- _ => return Ok(()),
-},
+                Some(Reply::Error(problem)) => problem.into_owned(),
+                _ => return Ok(()),
+            },
             Err(Fault::Final(problem)) if problem.contains("READONLY") => return Ok(()),
             Err(Fault::Final(problem)) => problem,
             Err(lost @ Fault::Lost(_)) => return Err(lost),

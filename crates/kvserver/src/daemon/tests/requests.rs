@@ -207,6 +207,15 @@ fn values_of_any_size_are_read_through_every_node() {
     });
 }
 
+#[test]
+fn a_cluster_with_the_highest_limits_serves() {
+    in_simulation(|| {
+        let settings = &[("max_frame_bytes", "1GiB"), ("max_command_bytes", "48MiB"), ("max_value_bytes", "48MiB")];
+        let cluster = Cluster::start(3, settings);
+        execute_one(cluster.node(cluster.leader()), put("key", "value")).unwrap();
+    });
+}
+
 /// Callers of the last release send a whole batch and take one frame of answers.
 #[test]
 fn nothing_is_executed_whose_answer_an_old_caller_cannot_take() {

@@ -1,6 +1,7 @@
 //! The store as the replica of a master, and as the master of a replica.
 
 use std::io::{self, Write as _};
+use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
@@ -110,7 +111,7 @@ fn read(run: &Run) {
 }
 
 /// Is a replica while `goes_on`, and returns its commands without their values.
-fn replicate(node: &Machine, position: &str, goes_on: impl Fn(&[String]) -> bool) -> io::Result<Vec<String>> {
+fn replicate(node: &Arc<Machine>, position: &str, goes_on: impl Fn(&[String]) -> bool) -> io::Result<Vec<String>> {
     let mut stream = TcpStream::connect_until((node.host.ip(), RESP_PORT), Some(time::now() + SILENCE))?;
     write!(stream, "REPLCONF capa eof\r\nPSYNC {position}\r\n")?;
     let receive = |input: &mut Vec<u8>, timeout| {
