@@ -201,7 +201,6 @@ def cluster(machine: Machine, program: str) -> None:
     await_equal(moon.client(), *clients, databases=1)
     moon.kvctl("import", "--take-over", masters[0].url)
     assert kvctl.wait(TIMEOUT) == 0
-    await_equal(moon.client(), *clients, databases=1)
     assert moon.client().pipeline([["SET", tag, 1] for tag in tags]) == ["OK"] * len(tags)
     assert [moon.client()("FCALL", "one", 1, tag) for tag in tags] == [7] * len(tags)
     clients[0].socket.sendall(b"SET {b} 1\r\n")

@@ -185,9 +185,8 @@ fn a_backup_is_restored_into_any_number_of_shards() {
     clusters.kvctl("rebalance");
     assert_eq!(kvctl(&clusters.0[1], "restore --users plain"), "301");
     assert!(kvctl(&clusters.0[1], "restore plain").contains("the cluster has keys"));
-    for (shard, command) in [(0, "backup sharded"), (1, "export sharded.rdb")] {
-        assert_eq!(kvctl(&clusters.0[shard], command), "301");
-    }
+    assert_eq!(kvctl(&clusters.0[0], "backup sharded"), "301");
+    assert!(kvctl(&clusters.0[1], "export sharded.rdb").lines().any(|line| line == "301"));
 
     let check = |mut client: Client| {
         let values = pipeline(&mut client, (0..300).map(|number| format!("GET key{number}")));

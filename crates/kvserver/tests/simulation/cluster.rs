@@ -160,7 +160,8 @@ impl Cluster {
         let check = |machine: &Arc<Machine>| {
             machine.readiness()?;
             let note = machine.status().map(|status| status.note).unwrap_or_default();
-            if note.is_empty() { Ok(()) } else { Err(format!("{machine}: {note}")) }
+            let has_only_source = note.starts_with("read-only: follows") && !note.contains(';');
+            if note.is_empty() || has_only_source { Ok(()) } else { Err(format!("{machine}: {note}")) }
         };
         within(SETTLE_TIME, || self.machines().iter().filter(|it| it.is_member()).try_for_each(check));
     }

@@ -210,7 +210,8 @@ fn values_of_any_size_are_read_through_every_node() {
 #[test]
 fn a_cluster_with_the_highest_limits_serves() {
     in_simulation(|| {
-        let settings = &[("max_frame_bytes", "1GiB"), ("max_command_bytes", "48MiB"), ("max_value_bytes", "48MiB")];
+        let settings =
+            &[("max_frame_bytes", "1GiB"), ("max_command_bytes", "48MiB"), ("max_value_bytes", "48MiB")];
         let cluster = Cluster::start(3, settings);
         execute_one(cluster.node(cluster.leader()), put("key", "value")).unwrap();
     });

@@ -111,7 +111,11 @@ fn read(run: &Run) {
 }
 
 /// Is a replica while `goes_on`, and returns its commands without their values.
-fn replicate(node: &Arc<Machine>, position: &str, goes_on: impl Fn(&[String]) -> bool) -> io::Result<Vec<String>> {
+fn replicate(
+    node: &Arc<Machine>,
+    position: &str,
+    goes_on: impl Fn(&[String]) -> bool,
+) -> io::Result<Vec<String>> {
     let mut stream = TcpStream::connect_until((node.host.ip(), RESP_PORT), Some(time::now() + SILENCE))?;
     write!(stream, "REPLCONF capa eof\r\nPSYNC {position}\r\n")?;
     let receive = |input: &mut Vec<u8>, timeout| {
