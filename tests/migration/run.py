@@ -70,7 +70,7 @@ def there_and_back(machine: Machine, program: str) -> None:
 
 
 def replica(machine: Machine, program: str) -> None:
-    """A replica of a follower has all types across a failover, gets edits as edits, and is dropped if it does not read."""
+    """A replica of a follower has all types across a failover, and gets edits as edits."""
     redis, moon = Redis(machine, program), Moon(machine, nodes=3)
     leader = moon.leader()
     node = (leader + 1) % 3
@@ -106,6 +106,22 @@ def replica(machine: Machine, program: str) -> None:
     second = Moon(machine)
     second.kvctl("import", machine.directory / "dump.rdb")
     await_equal(client, second.client())
+
+
+def slow_replica(machine: Machine, program: str) -> None:
+    """Writers go on while a replica does not read. It is disconnected, and later gets a new copy."""
+    moon = Moon(machine, settings="memory_budget=64MiB")
+    redis, client = Redis(machine, program, "--replicaof", HOST, moon.ports[0]), moon.client()
+    follows(redis)
+    redis.process.send_signal(signal.SIGSTOP)
+    for number in range(100):
+        assert client.pipeline([["SET", f"{number}:{key:01000}", key] for key in range(500)]) == ["OK"] * 500
+    wait("the end of the link", lambda: "the changes that wait for it" in machine.log(f"node-{moon.ports[0]}"))
+    wait("the memory is free", lambda: client.info("connected_redis_replicas") == "0")
+    client.pipeline([["FLUSHALL"], ["SET", "last", 1]])
+    redis.process.send_signal(signal.SIGCONT)
+    wait("a new copy", lambda: redis.client()("EXISTS", "last"))
+    await_equal(client, redis.client())
 
 
 def stops(machine: Machine, program: str) -> None:
@@ -230,6 +246,7 @@ def main(kvserver: str, *words: str) -> bool:
     servers = {"redis-7.0": "/usr/bin/redis-server", "redis-8.8": programs.redis8(), "valkey-9.1": programs.valkey("valkey-server")}
     cases = [(test, server) for test in (there_and_back, replica) for server in servers]
     cases += [(stops, "redis-8.8"), (logins, "redis-7.0"), (sentinel, "redis-8.8"), (cluster, "valkey-9.1")]
+    cases += [(slow_replica, "valkey-9.1")]
     named = {f"{test.__name__} {server}": (test, str(servers[server])) for test, server in cases}
     chosen = [name for name in named if all(word in name for word in words)]
     results = [passes(name, named[name][0], os.path.abspath(kvserver), named[name][1]) for name in chosen]

@@ -121,13 +121,13 @@ class Redis:
 class Moon:
     """Nodes of one cluster, or with `shards` one node for each of these."""
 
-    def __init__(self, machine: Machine, nodes: int = 1, shards: int = 0, password: str = "") -> None:
+    def __init__(self, machine: Machine, nodes: int = 1, shards: int = 0, password: str = "", settings: str = "") -> None:
         self.machine, self.password, first = machine, password, next(PORTS)
         self.ports = [first + 10 + id for id in range(nodes)]
         self.conf = machine.directory / f"{first}.conf"
         lines = [f"node{id}ip={HOST}\nnode{id}port={first + id}\nnode{id}resp={port}\n" for id, port in enumerate(self.ports)]
         lines += [f"password={password}\n" if password else "", "cluster_port_offset=10\n" if shards else "", "protected_mode=off\n"]
-        self.conf.write_text("".join(lines))
+        self.conf.write_text("".join(lines) + settings)
         self.flags = ["-f", self.conf, "--data", f"data-{first}"]
         if shards:
             machine.callback(stop, machine.start("shards", machine.kvserver, "cluster", "--shards", shards, *self.flags))

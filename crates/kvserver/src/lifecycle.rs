@@ -25,6 +25,8 @@ pub(crate) struct Lifecycle {
     pub(crate) shutdown: Stop,
     /// The client has said `NOSAVE`.
     pub(crate) skips_save: AtomicBool,
+    /// The next start undoes changes of some users. It is set before clients are admitted.
+    pub(crate) declares_users: AtomicBool,
 }
 
 impl Lifecycle {

@@ -8,6 +8,7 @@
 //! The node never reads the file: its data is in its log and its snapshots.
 
 use std::collections::BTreeSet;
+use std::fs::File;
 use std::io::{self, BufWriter, Write as _};
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
@@ -207,7 +208,20 @@ fn write(pin: &Pin, path: &Path, settings: &Settings, directory: &Path) -> io::R
     let report = write_snapshot(pin, &mut out, settings.rdb_format, true)?;
     out.flush()?;
     drop(out);
+    let old = match File::open(path) {
+        Err(error) if error.kind() == io::ErrorKind::NotFound => None,
+        old => Some(old?),
+    };
+    if let Some(old) = &old {
+        // A backup job may run as another user.
+        new.file().set_permissions(old.metadata()?.permissions())?;
+    }
     let Some(mut ledger) = ledger else { return new.replace(path).map(|()| report) };
+    if old.as_ref().map(ledger::checksum).transpose()?.is_some_and(|old| !ledger.dumps.contains(&old)) {
+        return Err(io::Error::other(
+            "another program has written it, and it may have newer keys: move it away",
+        ));
+    }
     let checksum = ledger::checksum(new.file())?;
     ledger.dumps.insert(checksum);
     ledger.write(directory)?;

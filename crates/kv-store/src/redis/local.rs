@@ -21,7 +21,7 @@ pub enum Client {
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 #[rustfmt::skip]
-pub enum Acl { DelUser, DryRun, GenPass, GetUser, List, Log, SetUser, Users, WhoAmI }
+pub enum Acl { DelUser, DryRun, GenPass, GetUser, List, Log, Save, SetUser, Users, WhoAmI }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 #[rustfmt::skip]

@@ -6,8 +6,7 @@ use super::{Reply, Result, Words, ok, too_many_arguments};
 
 /// A change of the users could not be undone if a watched key has changed.
 const NO_USERS_IN_MULTI: &str = "ERR ACL SETUSER and ACL DELUSER are not allowed in transactions";
-const NO_ACL_FILE: &str =
-    "ERR there is no ACL file: the users are kept with the data on all nodes. Change them with ACL SETUSER";
+const NO_ACL_FILE: &str = "ERR the users are kept with the data: change them with ACL SETUSER. An aclfile is read only at the start";
 
 const LOLWUT: &str = concat!("Moon ver. ", env!("CARGO_PKG_VERSION"), "\n");
 
@@ -63,10 +62,11 @@ pub(super) fn rows() -> Vec<Spec> {
         local("acl|genpass [bits]", Local::Acl(Acl::GenPass)).flags(OWN).doc("Returns a random password."),
         local("acl|getuser username", Local::Acl(Acl::GetUser)).flags(MANAGES).doc("Returns the rules of a user."),
         local("acl|list", Local::Acl(Acl::List)).flags(MANAGES).doc("Lists the users with their rules."),
-        plain("acl|load", |_| Err(NO_ACL_FILE.into())).flags(MANAGES).doc("Refused: there is no ACL file."),
+        plain("acl|load", |_| Err(NO_ACL_FILE.into())).flags(MANAGES).doc("Refused: the users are kept with the data."),
         local("acl|log [count|RESET]", Local::Acl(Acl::Log)).flags(MANAGES)
             .doc("Lists the requests that this node has denied.").differs("Does not list refusals inside scripts."),
-        plain("acl|save", ok).flags(MANAGES).doc("Accepted: the users are on disk."),
+        local("acl|save", Local::Acl(Acl::Save)).flags(MANAGES).doc("Accepted: the users are on disk.")
+            .differs("Refused by a `redis-server` that declares users, because each start applies those."),
         local("acl|setuser username [rule...]", Local::Acl(Acl::SetUser)).flags(MANAGES).not_in_multi(NO_USERS_IN_MULTI)
             .doc("Adds or changes a user.").differs("Refused in transactions."),
         local("acl|users", Local::Acl(Acl::Users)).flags(MANAGES).doc("Lists the names of the users."),

@@ -36,6 +36,8 @@ mod tls;
 mod top;
 mod watch;
 
+pub(crate) use self::redis::{ServerAddress, TlsFiles};
+pub(crate) use follow::receive_file;
 pub use offline::OfflineBackup;
 pub use pages::Pages;
 #[doc(hidden)]

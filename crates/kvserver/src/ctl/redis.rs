@@ -33,7 +33,7 @@ const PASSWORD_VARIABLE: &str = "REDISCLI_AUTH";
 
 /// The files for a URL `rediss://`.
 #[derive(Args, Clone, Default, PartialEq, Eq)]
-pub(super) struct TlsFiles {
+pub(crate) struct TlsFiles {
     /// CA certificates for the server of a URL rediss://, a PEM file [default: those of the system]
     #[arg(long, value_name = "FILE")]
     redis_ca: Option<PathBuf>,
@@ -47,13 +47,13 @@ pub(super) struct TlsFiles {
 
 /// Where a server is, and how to log in there.
 #[derive(Clone, PartialEq, Eq)]
-pub(super) struct ServerAddress {
+pub(crate) struct ServerAddress {
     host: String,
     port: u16,
-    user: Option<String>,
-    password: Option<String>,
+    pub(crate) user: Option<String>,
+    pub(crate) password: Option<String>,
     /// The only database that is meant.
-    pub(super) database: Option<u64>,
+    pub(crate) database: Option<u64>,
     /// `None` for a connection without TLS.
     tls: Option<TlsFiles>,
 }
@@ -84,7 +84,7 @@ impl ServerAddress {
     }
 
     /// The host and the port.
-    pub(super) fn socket(&self) -> (&str, u16) {
+    pub(crate) fn socket(&self) -> (&str, u16) {
         (&self.host, self.port)
     }
 
@@ -102,7 +102,7 @@ impl ServerAddress {
     ///
     /// # Errors
     /// The problem with the URL, without the password.
-    pub(super) fn read(url: &str, tls: &TlsFiles) -> Result<ServerAddress, String> {
+    pub(crate) fn read(url: &str, tls: &TlsFiles) -> Result<ServerAddress, String> {
         let form =
             "the URL of a server is redis://[[USER]:PASSWORD@]HOST[:PORT][/DATABASE], or rediss:// for TLS";
         let (is_encrypted, rest) = match url.split_once("://") {

@@ -43,15 +43,14 @@ impl Running {
 
     /// Ends the connections of Redis clients, and writes the RDB file with all their writes.
     /// Returns at once without `rdb_file`. Called in a fiber.
-    pub(super) fn save(&mut self, grace: Duration) {
+    pub(super) fn save(&mut self, grace: Duration) -> Result<(), String> {
         let skips_save = self.node.lifecycle.skips_save.load(Ordering::SeqCst);
-        let Some(file) = self.node.rdb_file.as_ref().filter(|_| !skips_save) else { return };
+        let Some(file) = self.node.rdb_file.as_ref().filter(|_| !skips_save) else { return Ok(()) };
         if let Some((handle, served)) = self.resp.take() {
             // A listener that was cancelled is closed, too.
             let _ = shutdown(move || handle.shutdown(grace), served).join();
         }
-        // The log reports a failure, which loses nothing: the node has all writes on disk.
-        let _ = file.save_for_stop(false);
+        file.save_for_stop(false)
     }
 
     /// Lets running requests finish, transfers the leadership, and ends everything. Called in a

@@ -76,9 +76,12 @@ pub(super) fn supervise(
         Stop::Failed(error) => tracing::error!(%error, "stopping: the replica cannot go on"),
     }
     let is_graceful = matches!(reason, Stop::Signal(_) | Stop::InputClosed | Stop::Command);
-    if let Some(running) = running.as_mut().filter(|_| is_graceful) {
-        running.save(stop_timeout / 2);
-    }
+    let saved =
+        running.as_mut().filter(|_| is_graceful).map_or(Ok(()), |running| running.save(stop_timeout / 2));
+    let saved = saved.map_err(|problem| NodeError::System {
+        action: "write the RDB file",
+        source: std::io::Error::other(problem),
+    });
     let deadline =
         time::now() + if matches!(reason, Stop::Failed(_)) { Duration::ZERO } else { stop_timeout };
     let secured = match &running {
@@ -91,7 +94,7 @@ pub(super) fn supervise(
     match reason {
         Stop::Failed(source) => Err(NodeError::Failed { id, source }),
         Stop::Refused(error) => Err(error),
-        Stop::Signal(_) | Stop::InputClosed | Stop::Command => secured,
+        Stop::Signal(_) | Stop::InputClosed | Stop::Command => secured.and(saved),
     }
 }
 

@@ -5,16 +5,18 @@
 //! with `-e`. A reply has no timeout, because `SAVE` and `BLPOP` may take any time.
 
 use std::ffi::OsString;
-use std::io::{self, BufRead as _, BufReader, IsTerminal as _, Read, Write};
-use std::net::TcpStream;
+use std::io::{self, BufRead as _, BufReader, IsTerminal as _, Read, Seek as _, Write};
+use std::net::{TcpStream, ToSocketAddrs as _};
 use std::os::unix::ffi::OsStringExt as _;
 use std::os::unix::net::UnixStream;
 use std::process::ExitCode;
+use std::time::Duration;
 
 use redis::{Parser, Value};
 
 use super::syntax::{path_of, split};
-use crate::ctl::say;
+use crate::ctl::{ServerAddress, TlsFiles, receive_file, say};
+use crate::durable::NewFile;
 
 const HELP: &str = "\
 Sends a command to a Redis server. Without one, each line of standard input is a command.
@@ -23,11 +25,14 @@ Usage: redis-cli [OPTIONS] [COMMAND [ARGUMENT]...]
   -h HOST            default: 127.0.0.1
   -p PORT            default: 6379
   -s SOCKET          a Unix socket instead
+  -u URL             redis://[[USER]:PASSWORD@]HOST[:PORT][/DATABASE] instead
+  -t SECONDS         the time to connect
   -a, --pass TEXT    the password; REDISCLI_AUTH keeps it out of the list of processes
   --user NAME        the user of that password
   -n NUMBER          the database
   -e                 exit with 1 if the reply is an error
   --raw, --no-raw    print replies without or with types and quotes; default: with, on a terminal
+  --rdb FILE         save all keys in an RDB file, instead of a command
   --no-auth-warning  accepted
 ";
 
@@ -42,6 +47,9 @@ struct Options {
     user: Option<Vec<u8>>,
     password: Option<Vec<u8>>,
     database: Option<Vec<u8>>,
+    url: Option<Vec<u8>>,
+    timeout: Option<Vec<u8>>,
+    rdb: Option<Vec<u8>>,
     is_raw: bool,
     fails_on_error: bool,
 }
@@ -83,6 +91,9 @@ fn parse(mut words: &[Vec<u8>]) -> Result<(Options, &[Vec<u8>]), String> {
             b"-n" => &mut options.database,
             b"-a" | b"--pass" => &mut options.password,
             b"--user" => &mut options.user,
+            b"-u" => &mut options.url,
+            b"-t" => &mut options.timeout,
+            b"--rdb" => &mut options.rdb,
             switch => {
                 match switch {
                     b"--raw" | b"--no-raw" => options.is_raw = switch == b"--raw",
@@ -97,11 +108,22 @@ fn parse(mut words: &[Vec<u8>]) -> Result<(Options, &[Vec<u8>]), String> {
         *field = Some(value.clone());
         words = rest;
     }
+    if let Some(url) = &options.url {
+        let address = ServerAddress::read(&String::from_utf8_lossy(url), &TlsFiles::default())?;
+        let (host, port) = address.socket();
+        (options.host, options.port) = (Some(host.into()), Some(port.to_string().into()));
+        options.database = address.database.map(|database| database.to_string().into()).or(options.database);
+        if url.starts_with(b"rediss") {
+            return Err("this redis-cli has no TLS".to_owned());
+        } else if url.contains(&b'@') {
+            (options.user, options.password) = (address.user.map(Vec::from), address.password.map(Vec::from));
+        }
+    }
     Ok((options, words))
 }
 
 fn run(options: &Options, command: &[Vec<u8>]) -> Result<(), String> {
-    if command.is_empty() && io::stdin().is_terminal() {
+    if command.is_empty() && options.rdb.is_none() && io::stdin().is_terminal() {
         return Err(format!("this redis-cli has no prompt: give it a command\n\n{HELP}"));
     }
     let mut server = Server::connect(options)?;
@@ -113,7 +135,9 @@ fn run(options: &Options, command: &[Vec<u8>]) -> Result<(), String> {
         let what = format!("SELECT {}", database.escape_ascii());
         server.prepare(&what, &[b"SELECT".to_vec(), database.clone()])?;
     }
-    if !command.is_empty() {
+    if let Some(path) = &options.rdb {
+        return server.save_keys(path);
+    } else if !command.is_empty() {
         return server.execute(command, options);
     }
     for line in io::stdin().lock().split(b'\n') {
@@ -150,10 +174,20 @@ impl Server {
             None => {
                 let host = text(&options.host, "127.0.0.1");
                 let port: u16 = text(&options.port, "6379").parse().map_err(|_| "Invalid server port.")?;
-                Box::new(
-                    TcpStream::connect((&*host, port))
-                        .map_err(|error| failed(format!("{host}:{port}"), error))?,
-                )
+                let seconds = text(&options.timeout, "0")
+                    .parse()
+                    .ok()
+                    .and_then(|it| Duration::try_from_secs_f64(it).ok());
+                let timeout = seconds.ok_or("Invalid connection timeout for -t.")?;
+                let connect = |address| match timeout.is_zero() {
+                    true => TcpStream::connect(address),
+                    false => TcpStream::connect_timeout(&address, timeout),
+                };
+                let none = Err(io::ErrorKind::NotFound.into());
+                let first = (&*host, port)
+                    .to_socket_addrs()
+                    .and_then(|all| all.fold(none, |found, next| found.or_else(|_| connect(next))));
+                Box::new(first.map_err(|error| failed(format!("{host}:{port}"), error))?)
             }
         };
         Ok(Server { socket: BufReader::new(socket), parser: Parser::new() })
@@ -165,6 +199,26 @@ impl Server {
         if let Some(error) = error_text(&self.reply()?) {
             say(&format!("{what} failed: {error}"));
         }
+        Ok(())
+    }
+
+    /// Gets an RDB file as a replica does. `path` keeps its old contents until that is complete.
+    fn save_keys(&mut self, path: &[u8]) -> Result<(), String> {
+        self.prepare("REPLCONF", &["REPLCONF", "capa", "eof", "rdb-only", "1"].map(Vec::from))?;
+        self.send(&[b"SYNC".to_vec()])?;
+        let mut save = || {
+            if path == b"-" {
+                let mut file = tempfile::tempfile()?;
+                receive_file(&mut self.socket, &mut file)?;
+                file.rewind()?;
+                return io::copy(&mut file, &mut io::stdout()).map(drop);
+            }
+            let new = NewFile::to_replace(path_of(path))?;
+            receive_file(&mut self.socket, &mut new.file().try_clone()?)?;
+            new.replace(path_of(path))
+        };
+        save().map_err(|error| format!("cannot save {}: {error}", path.escape_ascii()))?;
+        say("Transfer finished with success.");
         Ok(())
     }
 

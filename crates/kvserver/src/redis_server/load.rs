@@ -15,6 +15,7 @@ use std::fs::File;
 use std::io::{self, Read as _, Write as _};
 use std::path::Path;
 use std::sync::Arc;
+use std::sync::atomic::Ordering;
 use std::time::{Duration, Instant};
 
 use bytes::Bytes;
@@ -103,6 +104,7 @@ impl Start {
             Step::Serve | Step::Import => {}
         }
         self.declare(node, &mut ledger)?;
+        lifecycle.declares_users.store(!self.plan.users.is_empty(), Ordering::Relaxed);
         if step == Step::Import {
             ledger.is_importing = true;
             self.record(&ledger)?;

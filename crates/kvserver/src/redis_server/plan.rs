@@ -190,8 +190,11 @@ impl Plan {
         for (name, value) in variables {
             let name = name.to_string_lossy();
             let key = name.strip_prefix(ENVIRONMENT_PREFIX).unwrap_or_default().to_lowercase();
+            // Compose passes an unset variable as an empty one, which must remove no protection.
+            let is_unset =
+                value.is_empty() && (key.starts_with("password") || key.starts_with("cluster_secret"));
             // The ledger and the import rely on these two.
-            if conf::is_key(&key) && key != "data" && key != "rdb_file" {
+            if conf::is_key(&key) && !is_unset && key != "data" && key != "rdb_file" {
                 self.keys.remove(key.strip_suffix("_file").unwrap_or(&format!("{key}_file")));
                 self.keys.insert(key.clone(), value.to_string_lossy().into_owned());
                 self.origins.insert(key, format!("environment variable {name}"));
@@ -345,7 +348,7 @@ impl Plan {
             "appenddirname" => self.append_only_names[0] = file_name(value)?,
             "appendfilename" => self.append_only_names[1] = file_name(value)?,
             "appendonly" => self.disables_append_only = !yes_or_no(value)?,
-            "save" if value.trim().is_empty() => self.save_points = Some(String::new()),
+            "save" if matches!(value.trim(), "" | "\"\"" | "''") => self.save_points = Some(String::new()),
             "save" => {
                 let points: conf::redis_values::SavePoints = value.parse()?;
                 self.save_points.get_or_insert_default().push_str(&format!(" {points}"));

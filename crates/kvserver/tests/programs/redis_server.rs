@@ -153,6 +153,7 @@ fn declared_users_are_those_of_the_last_start() {
     assert!(volume.ask("ping").starts_with("NOAUTH"));
     assert!(volume.ask("--user app -a p#w set other 1").starts_with("NOPERM"));
     assert_eq!(volume.ask("--user app -a p#w acl setuser made on nopass"), "OK");
+    assert!(volume.ask("--user app -a p#w acl save").starts_with("ERR each start applies"));
     drop(server);
     volume.write("users.acl", "user reader on >r ~* +@read\n");
     let _server = volume.start(&["--aclfile", "users.acl", "--requirepass", "new"]);
@@ -189,6 +190,39 @@ fn redis_and_moon_load_each_others_files_and_two_truths_are_refused() {
     server.stop();
     let _redis = volume.start_redis(&[]).unwrap();
     assert_eq!(volume.ask("get later"), "2");
+}
+
+#[test]
+fn a_save_keeps_the_mode_of_its_file_and_never_replaces_that_of_another_program() {
+    let volume = Volume::new();
+    volume.write("dump.rdb", dump("k", 1));
+    std::fs::set_permissions(volume.path("dump.rdb"), std::fs::Permissions::from_mode(0o640)).unwrap();
+    let mut server = volume.start(&["--save", "\"\""]);
+    assert_eq!(volume.ask("save"), "OK");
+    assert_eq!(volume.path("dump.rdb").metadata().unwrap().permissions().mode() & 0o777, 0o640);
+    volume.write("dump.rdb", dump("k", 3));
+    assert_eq!(volume.ask("set k0 new"), "OK");
+    assert!(volume.ask("save").contains("another program has written it"));
+    server.process.signal("TERM");
+    assert_eq!(server.process.wait_for_end().code(), Some(1));
+    assert_eq!(std::fs::read(volume.path("dump.rdb")).unwrap(), dump("k", 3));
+}
+
+#[test]
+fn an_empty_variable_leaves_the_password_and_a_backup_job_gets_its_file() {
+    let volume = Volume::new();
+    let mut server =
+        Server::of(Guard::start(volume.server(&["--requirepass", "s@3"]).env("KVSERVER_PASSWORD", "")));
+    server.log.wait_for("Ready to accept connections");
+    assert!(volume.ask("set key-of-the-test 1").starts_with("NOAUTH"));
+    let login = format!("-t 5 -u redis://:s%403@127.0.0.1:{}/2", volume.ports.resp);
+    assert_eq!(volume.ask(&format!("{login} set key-of-the-test 1")), "OK");
+    assert_eq!(volume.ask(&format!("{login} --rdb copy.rdb")), "Transfer finished with success.");
+    assert_eq!(volume.ask(&format!("{login} save")), "OK");
+    assert_eq!(
+        std::fs::read(volume.path("copy.rdb")).unwrap(),
+        std::fs::read(volume.path("dump.rdb")).unwrap()
+    );
 }
 
 #[test]

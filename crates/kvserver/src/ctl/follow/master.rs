@@ -141,7 +141,7 @@ fn invalid(problem: &str) -> io::Error {
 
 /// Copies `$LENGTH` and so many bytes, or `$EOF:MARK` and all before the mark. After the mark a
 /// master sends nothing until it is acknowledged.
-fn receive_file(input: &mut impl BufRead, file: &mut File) -> io::Result<()> {
+pub(crate) fn receive_file(input: &mut impl BufRead, file: &mut File) -> io::Result<()> {
     let line = read_line(input)?;
     let mark = line.strip_prefix("$EOF:").filter(|mark| mark.len() == MARK_BYTES);
     let length = line.strip_prefix('$').and_then(|digits| digits.parse::<u64>().ok());

@@ -31,6 +31,7 @@ use super::progress::Progress;
 use super::redis::{STACK_BYTES, ServerAddress};
 pub(super) use fail_back::fail_back;
 use link::Relay;
+pub(crate) use master::receive_file;
 use origin::Origin;
 use store::Store;
 

@@ -1,5 +1,7 @@
 //! `ACL`: the users of the cluster, and what this node has refused them.
 
+use std::sync::atomic::Ordering;
+
 use kv_protocol::command::Error;
 use kv_protocol::secret::random_bytes;
 use kv_store::acl::{Denied, User};
@@ -27,6 +29,10 @@ pub(super) fn acl(context: &mut Context<'_>, subcommand: Acl, words: Arguments<'
         Acl::WhoAmI => context.out.bulk(&context.session.login.name),
         Acl::Users | Acl::List => list(context, words, subcommand == Acl::List),
         Acl::GetUser => get_user(context, words),
+        Acl::Save if context.server.lifecycle.declares_users.load(Ordering::Relaxed) => {
+            context.out.error("ERR each start applies the users of the configuration: change them there, too")
+        }
+        Acl::Save => context.out.ok(),
         Acl::SetUser => set_user(context, words),
         Acl::DelUser => delete_users(context, words),
         Acl::DryRun => dry_run(context, words),

@@ -61,7 +61,7 @@ pub(super) fn shutdown(context: &mut Context<'_>, words: Arguments<'_>) {
     if saved.is_err() && !has("force") {
         return context.out.error("ERR Errors trying to SHUTDOWN. Check logs.");
     }
-    lifecycle.skips_save.store(has("nosave"), Ordering::SeqCst);
+    lifecycle.skips_save.store(has("nosave") || saved.is_err(), Ordering::SeqCst);
     lifecycle.shutdown.begin();
     context.session.quit = true;
 }

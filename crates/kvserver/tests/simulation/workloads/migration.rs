@@ -62,7 +62,7 @@ pub(crate) fn follow_master(run: &Run) {
     let node = pick(&run.cluster.members(0));
     let refusal = replicate(&node, &format!("{ID} {offset}"), |_| false).unwrap_err();
     assert!(refusal.to_string().starts_with("-NOMASTERLINK"), "a master that lacks a byte gets {refusal}");
-    let goes_on = |commands: &[String]| !commands.contains(&"DEL expiring".to_owned());
+    let goes_on = |commands: &[String]| !commands.contains(&"UNLINK expiring".to_owned());
     replicate(&node, &format!("{ID} {}", offset + 1), goes_on).unwrap();
     assert_eq!(ask_healthy(run, "DEL lasting expiring").number(), 1);
 }
