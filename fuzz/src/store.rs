@@ -6,11 +6,14 @@ use std::io::{Read, Write};
 use std::net::{Shutdown, SocketAddr};
 use std::path::{Path, PathBuf};
 use std::sync::{Arc, OnceLock};
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 use fiber_runtime::Runtime;
 use fiber_runtime::net::TcpStream;
-use kvserver::command::{Backend as _, Call, Program, ReadMode, Reply};
+use kv_protocol::command::Reply;
+use kv_protocol::source::{Link, Source, Step};
+use kv_store::keyspace::{Bounds, Pending, SubscriberCounts, WriteBatch};
+use kv_store::machine::KvMachine;
 use kvserver::config::{Config, quote};
 use kvserver::redis_server::{self, syntax};
 use kvserver::resp::decode::{Batch, Decoder};
@@ -129,44 +132,35 @@ pub fn redis_conf(data: &[u8]) {
 /// The stream of a master. The store applies a beginning of it, and the same bytes again change
 /// nothing.
 pub fn master(data: &[u8]) {
-    let stream = bytes::Bytes::copy_from_slice(data);
-    runtime().block_on(move || {
-        let memory = Memory::default();
-        let run = |words: Vec<bytes::Bytes>| {
-            let program = Program::Single(Call { database: 0, words });
-            memory.run(&[program], Instant::now() + PATIENCE, usize::MAX, ReadMode::Configured).remove(0).ok()
-        };
-        let step = |step: &'static str| run(vec!["follow".into(), step.into(), "key".into(), stream.clone()]);
-        let offset = || {
-            let Some(Reply::Bulk(record)) = run(vec!["follow".into(), r#""Look""#.into()]) else {
-                return None;
-            };
-            str::from_utf8(&record)
-                .ok()?
-                .split(r#""offset":"#)
-                .nth(1)?
-                .split(',')
-                .next()?
-                .parse::<usize>()
-                .ok()
-        };
-        let state = || {
-            (offset().expect("the record stays"), memory.status().keys, run(vec!["GET".into(), "n".into()]))
-        };
-        step(r#"{"Begin":{"copy":1,"former":null,"address":""}}"#);
-        step(r#"{"Stream":{"copy":1,"links":[{"slots":null,"id":"","offset":0,"database":0}]}}"#);
-        let mut before = state();
-        loop {
-            let reply = step(r#"{"Apply":{"copy":1,"link":0,"id":"","offset":0}}"#);
-            assert!(!format!("{reply:?}").contains("internal error"), "{reply:?}");
-            let after = state();
-            assert!((before.0..=stream.len()).contains(&after.0));
-            if after.0 == before.0 {
-                break assert_eq!(after, before, "the position has stayed");
-            }
-            before = after;
+    let machine = KvMachine::new();
+    let (pin, summary) = machine.store().view().pin_with_summary();
+    let (mut pending, mut entry, mut counts) = (Pending::default(), Vec::new(), SubscriberCounts::default());
+    let mut batch = WriteBatch::for_reads(&pin, &summary, 1_000, Bounds::WIDEST)
+        .for_writes(&mut pending, &mut entry, summary.time)
+        .with_subscriber_counts(&mut counts);
+    let mut indices = 1..;
+    // Returns the offset after a step that succeeds, and whether the step has effects.
+    let mut take = |step: Step| {
+        batch.begin(indices.next().unwrap());
+        let reply = kv_store::redis::run(&mut batch, &step.program(["key".into(), data.to_vec().into()]));
+        assert_eq!(batch.stopped(), None);
+        assert!(!matches!(&reply, Reply::Error(error) if error.contains("internal error")), "{reply:?}");
+        let has_effects = batch.effect_bytes() > 0;
+        if has_effects {
+            batch.seal();
         }
-    });
+        (Source::of_reply(&reply).ok().map(|source| source.expect("the record stays").offset()), has_effects)
+    };
+    take(Step::Begin { copy: 1, former: None, address: String::new() });
+    let links = vec![Link { slots: None, id: String::new(), offset: 0, database: 0 }];
+    let mut applied = take(Step::Stream { copy: 1, links }).0.expect("the copy has begun");
+    loop {
+        match take(Step::Apply { copy: 1, link: 0, id: String::new(), offset: 0 }) {
+            (Some(offset), true) if offset > applied && offset <= data.len() as u64 => applied = offset,
+            (Some(offset), false) => break assert!(offset == applied && offset == data.len() as u64),
+            outcome => break assert_eq!(outcome, (None, false), "after offset {applied}"),
+        }
+    }
 }
 
 /// Sends all bytes and no more, and returns the reply.

@@ -191,7 +191,7 @@ fn what_a_script_may_not_do_is_refused_and_others_are_not_harmed() {
             ("for n = 1, 10 do redis.call('set', 'k' .. n, ('x'):rep(1000000)) end", "changes too much"),
             ("local s = ('x'):rep(2^20) local t = {} for n = 1, 80 do t[n] = s end return t", "too large"),
             ("string.format = nil", "readonly"),
-            ("return redis.call('lolwut')", "called from script: 'lolwut'"),
+            ("return redis.call('pfselftest')", "called from script: 'pfselftest'"),
             ("getmetatable('').__index = nil", ""),
             ("local t = { ('x'):rep(2^16) } for n = 2, 8 do t[n] = t end return t", "too large"),
             ("local t = {} for n = 1, 20 do t[n] = t end return cjson.encode(t)", ""),
