@@ -20,9 +20,6 @@ const SETTINGS: &str = "cluster=moon\nmax_memory=16MiB\nmemory_budget=16MiB\nmax
 /// Twice `max_memory`, the budget, and the base of a process.
 const CAP_KIB: u64 = (2 * 16 + 16 + 72) << 10;
 
-/// The resident code of a release build, which is part of the base. A debug build has 40 MiB.
-const CODE_KIB: u64 = 16 << 10;
-
 /// Makes a fixture for each group of commands. Most have an element of 128 KiB.
 const FIXTURES: &str = "local long = string.rep('1', 128 * 1024)
     redis.call('set', 'string', long) redis.call('append', 'string', '1')
@@ -121,9 +118,8 @@ impl Capped {
 fn survives(process: &Mutex<Guard>) -> bool {
     let child = &mut process.lock().unwrap().0;
     let status = std::fs::read_to_string(format!("/proc/{}/status", child.id())).unwrap();
-    let kib = |name: &str| status.split(name).nth(1)?.split_whitespace().next()?.parse::<u64>().ok();
-    let further_code = kib("RssFile:").unwrap_or(0).saturating_sub(CODE_KIB);
-    let is_within = kib("VmHWM:").is_some_and(|peak| peak <= CAP_KIB + further_code);
+    let peak = status.split("VmHWM:").nth(1).and_then(|rest| rest.split_whitespace().next()?.parse().ok());
+    let is_within = peak.is_some_and(|kib: u64| kib <= CAP_KIB);
     if !is_within {
         child.kill().unwrap();
     }
