@@ -76,7 +76,7 @@ pub fn is_hidden(database: u8, key: &[u8]) -> bool {
 /// connections.
 pub fn is_data(database: u8, key: &[u8]) -> bool {
     !is_hidden(database, key)
-        || (key != SOURCE && [EVALUATED, SETTING, SHARD, REPLY].iter().all(|kind| name(kind, key).is_none()))
+        || (key != SOURCE && [EVALUATED, SHARD, REPLY].iter().all(|kind| name(kind, key).is_none()))
 }
 
 /// Whether a key of the last database is one that all shards copy from shard 0.
