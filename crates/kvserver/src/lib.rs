@@ -19,6 +19,8 @@ mod admin;
 mod api;
 mod auth;
 mod background;
+#[allow(dead_code)]
+mod bucket;
 mod check_result;
 mod compat;
 mod conf;

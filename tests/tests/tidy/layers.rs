@@ -70,7 +70,7 @@ const LAYERS: [(&str, &[&[&str]]); 5] = [
             &["background", "date", "durable", "logging", "panics", "runtime", "stop"],
             &["conf", "error", "lifecycle", "metrics"],
             &["check_result", "hazards", "stream"],
-            &["listener", "traces"],
+            &["bucket", "listener", "traces"],
             &["group"],
             &["members"],
             &["peers", "storage"],

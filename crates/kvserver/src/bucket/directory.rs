@@ -1,0 +1,142 @@
+//! Objects as the files of a directory, which several machines may share.
+//!
+//! A new object is written in the folder `.parts` under a random name, and is then renamed.
+
+use std::fs::{self, DirEntry};
+use std::io::{self, BufReader, Read, Write as _};
+use std::path::{Path, PathBuf};
+use std::sync::Arc;
+use std::time::Duration;
+
+use fiber_runtime::offload;
+use ring::rand::SystemRandom;
+
+use super::{NewObject, Object, Store};
+use crate::durable::{self, NewFile};
+
+const PARTS: &str = ".parts";
+
+/// A part file that has not changed for this long was left by a crash, and is removed.
+const ABANDONED: Duration = Duration::from_secs(3600);
+
+/// Bytes of one read or write on the blocking pool.
+const BUFFER_BYTES: usize = 1 << 20;
+
+pub(super) struct Directory {
+    root: PathBuf,
+}
+
+impl Directory {
+    pub(super) fn new(root: &Path) -> Directory {
+        Directory { root: root.to_owned() }
+    }
+
+    fn create_part(&self) -> io::Result<NewFile> {
+        let parts = self.root.join(PARTS);
+        durable::create_directory(&parts, 0o700)?;
+        let random = ring::rand::generate(&SystemRandom::new());
+        let random = random.map_err(|_| io::Error::other("the system has no random numbers"))?;
+        let new = NewFile::at(parts.join(format!("{:032x}", u128::from_le_bytes(random.expose()))))?;
+        // The clock of a network file system is not that of this machine.
+        let now = new.file().metadata()?.modified()?;
+        for entry in fs::read_dir(parts)?.flatten() {
+            if entry.metadata().and_then(|file| file.modified()).is_ok_and(|time| time + ABANDONED < now) {
+                let _ = fs::remove_file(entry.path()); // the next put tries again
+            }
+        }
+        Ok(new)
+    }
+
+    /// Adds the files in `folder`, which is empty or ends with `/`, whose names begin with `prefix`.
+    fn collect(&self, folder: &str, prefix: &str, objects: &mut Vec<Object>) -> io::Result<()> {
+        let Some(entries) = if_found(fs::read_dir(self.root.join(folder)))? else { return Ok(()) };
+        for entry in entries {
+            let entry = entry?;
+            let Some(name) = name_of(&entry, folder).filter(|name| name.starts_with(prefix)) else {
+                continue;
+            };
+            match if_found(fs::metadata(entry.path()))? {
+                Some(file) if file.is_dir() => self.collect(&format!("{name}/"), prefix, objects)?,
+                Some(file) if file.is_file() => objects.push(Object { name, bytes: file.len() }),
+                _ => {}
+            }
+        }
+        Ok(())
+    }
+}
+
+impl Store for Directory {
+    fn create(self: Arc<Self>, name: &str) -> io::Result<Box<dyn NewObject>> {
+        let new = offload(|| self.create_part())?;
+        Ok(Box::new(Part { new: Some(new), path: self.root.join(name), buffer: Vec::new() }))
+    }
+
+    fn get(self: Arc<Self>, name: &str) -> io::Result<Box<dyn Read + Send>> {
+        let file = fiber_runtime::fs::File::open(self.root.join(name))?;
+        Ok(Box::new(BufReader::with_capacity(BUFFER_BYTES, file)))
+    }
+
+    fn list(&self, prefix: &str) -> io::Result<Vec<Object>> {
+        let folder = &prefix[..prefix.rfind('/').map_or(0, |slash| slash + 1)];
+        let mut objects = Vec::new();
+        offload(|| self.collect(folder, prefix, &mut objects))?;
+        Ok(objects)
+    }
+
+    fn delete(&self, name: &str) -> io::Result<()> {
+        offload(|| fs::remove_file(self.root.join(name)))
+    }
+}
+
+/// The file of a new object.
+struct Part {
+    /// `None` once it has its name.
+    new: Option<NewFile>,
+    path: PathBuf,
+    buffer: Vec<u8>,
+}
+
+impl NewObject for Part {
+    fn append(&mut self, bytes: &[u8]) -> io::Result<()> {
+        if self.buffer.len() + bytes.len() < BUFFER_BYTES {
+            self.buffer.extend_from_slice(bytes);
+            return Ok(());
+        }
+        let mut file = self.new.as_ref().expect("only `finish` takes the file").file();
+        offload(|| file.write_all(&self.buffer).and_then(|()| file.write_all(bytes)))?;
+        self.buffer.clear();
+        Ok(())
+    }
+
+    fn finish(mut self: Box<Self>) -> io::Result<()> {
+        let new = self.new.take().expect("only `finish` takes the file");
+        offload(|| {
+            new.file().write_all(&self.buffer)?;
+            durable::create_directory(self.path.parent().expect("a name is below the root"), 0o700)?;
+            new.replace(&self.path)
+        })
+    }
+}
+
+impl Drop for Part {
+    fn drop(&mut self) {
+        if let Some(new) = self.new.take() {
+            offload(|| drop(new));
+        }
+    }
+}
+
+/// The name of an object or a folder. Hidden files have none, nor has the folder of `fsck`, which
+/// only root can read.
+fn name_of(entry: &DirEntry, folder: &str) -> Option<String> {
+    let name = entry.file_name().into_string().ok()?;
+    (!name.starts_with('.') && name != "lost+found").then(|| format!("{folder}{name}"))
+}
+
+/// Another node may remove a file at any time.
+fn if_found<T>(result: io::Result<T>) -> io::Result<Option<T>> {
+    match result {
+        Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(None),
+        result => result.map(Some),
+    }
+}

@@ -1,0 +1,217 @@
+//! Named objects in an S3 bucket or in a directory: where archives and backups are kept.
+//!
+//! A name is relative to the [`Location`], and has `/` between its parts. An object appears whole
+//! or not at all, and is durable when its put returns. If two writers put one name, one of their
+//! objects stays.
+//!
+//! All calls wait as a fiber does: for files on the blocking pool, and for S3 on a socket.
+
+mod directory;
+mod location;
+#[cfg(test)]
+mod tests;
+
+use std::io::{self, Read, Write};
+use std::sync::Arc;
+
+use directory::Directory;
+pub(crate) use location::Location;
+
+/// Why a call has failed. The text names the action and the object, and contains no secret.
+#[derive(Debug, thiserror::Error)]
+#[error("cannot {action} {object}: {cause}")]
+pub(crate) struct BucketError {
+    action: &'static str,
+    object: String,
+    cause: io::Error,
+}
+
+impl BucketError {
+    /// Whether the object does not exist. A missing bucket is another error.
+    pub(crate) fn is_not_found(&self) -> bool {
+        self.cause.kind() == io::ErrorKind::NotFound
+    }
+}
+
+impl From<BucketError> for io::Error {
+    fn from(error: BucketError) -> io::Error {
+        // A reader of a format must not take a broken connection for the end of an object.
+        let kind = if error.is_not_found() { io::ErrorKind::NotFound } else { io::ErrorKind::Other };
+        io::Error::new(kind, error)
+    }
+}
+
+/// An entry of a list.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(crate) struct Object {
+    /// The whole name, as [`Bucket::get`] takes it.
+    pub(crate) name: String,
+    pub(crate) bytes: u64,
+}
+
+/// The objects at one [`Location`]. Its clones share their state.
+#[derive(Clone)]
+pub(crate) struct Bucket {
+    location: Location,
+    store: Arc<dyn Store>,
+}
+
+/// What S3 and a directory both do. The names are valid.
+trait Store: Send + Sync {
+    fn create(self: Arc<Self>, name: &str) -> io::Result<Box<dyn NewObject>>;
+    fn get(self: Arc<Self>, name: &str) -> io::Result<Box<dyn Read + Send>>;
+    fn list(&self, prefix: &str) -> io::Result<Vec<Object>>;
+    fn delete(&self, name: &str) -> io::Result<()>;
+}
+
+/// An object that is being written. It leaves nothing if it is dropped.
+trait NewObject: Send {
+    fn append(&mut self, bytes: &[u8]) -> io::Result<()>;
+    fn finish(self: Box<Self>) -> io::Result<()>;
+}
+
+impl Bucket {
+    /// Prepares the use of `location`. It sends no request and creates no directory.
+    ///
+    /// # Errors
+    /// The settings in the environment are invalid.
+    pub(crate) fn open(location: &Location) -> Result<Bucket, BucketError> {
+        let store = match location {
+            Location::Directory(root) => Arc::new(Directory::new(root)),
+            Location::S3(_) => {
+                let cause = io::ErrorKind::Unsupported.into();
+                return Err(BucketError { action: "open", object: location.to_string(), cause });
+            }
+        };
+        Ok(Bucket { location: location.clone(), store })
+    }
+
+    pub(crate) fn location(&self) -> &Location {
+        &self.location
+    }
+
+    /// Stores an object, and replaces one of that name.
+    ///
+    /// # Errors
+    /// The object may or may not be stored.
+    pub(crate) fn put(&self, name: &str, bytes: &[u8]) -> Result<(), BucketError> {
+        let mut upload = self.upload(name)?;
+        upload.append(bytes)?;
+        upload.finish()
+    }
+
+    /// Begins an object of any size. The memory that it takes is bounded.
+    ///
+    /// # Errors
+    /// The name is invalid, or the directory cannot be written.
+    pub(crate) fn upload(&self, name: &str) -> Result<Upload, BucketError> {
+        let new = check_name(name).and_then(|()| self.store.clone().create(name));
+        let new = new.map_err(|cause| self.error("write", name, cause))?;
+        Ok(Upload { new: Some(new), object: self.location.of(name) })
+    }
+
+    /// Begins to read an object.
+    ///
+    /// # Errors
+    /// See [`BucketError::is_not_found`].
+    pub(crate) fn get(&self, name: &str) -> Result<Download, BucketError> {
+        let reader = check_name(name).and_then(|()| self.store.clone().get(name));
+        let reader = reader.map_err(|cause| self.error("read", name, cause))?;
+        Ok(Download { reader, object: self.location.of(name) })
+    }
+
+    /// Returns the objects whose names begin with `prefix`, at any depth, sorted by name. A
+    /// directory that does not exist has none.
+    ///
+    /// # Errors
+    /// The list would be incomplete.
+    pub(crate) fn list(&self, prefix: &str) -> Result<Vec<Object>, BucketError> {
+        let objects = check_name(&format!("{prefix}x")).and_then(|()| self.store.list(prefix));
+        let mut objects = objects.map_err(|cause| self.error("list", prefix, cause))?;
+        objects.retain(|object| check_name(&object.name).is_ok());
+        objects.sort_by(|a, b| a.name.cmp(&b.name));
+        Ok(objects)
+    }
+
+    /// Removes an object. It is no error if there is none.
+    ///
+    /// # Errors
+    /// The object may or may not be removed.
+    pub(crate) fn delete(&self, name: &str) -> Result<(), BucketError> {
+        match check_name(name).and_then(|()| self.store.delete(name)) {
+            Err(cause) if cause.kind() != io::ErrorKind::NotFound => Err(self.error("delete", name, cause)),
+            _ => Ok(()),
+        }
+    }
+
+    fn error(&self, action: &'static str, name: &str, cause: io::Error) -> BucketError {
+        BucketError { action, object: self.location.of(name), cause }
+    }
+}
+
+/// An object that is being written. It gets its name by [`Upload::finish`]. If it is dropped
+/// before, or a write fails, nothing of it stays. It buffers small writes.
+pub(crate) struct Upload {
+    /// `None` after an error.
+    new: Option<Box<dyn NewObject>>,
+    object: String,
+}
+
+impl Upload {
+    /// Stores the object, and replaces one of that name.
+    ///
+    /// # Errors
+    /// The object may or may not be stored.
+    pub(crate) fn finish(mut self) -> Result<(), BucketError> {
+        self.take()?.finish().map_err(|cause| self.error(cause))
+    }
+
+    fn append(&mut self, bytes: &[u8]) -> Result<(), BucketError> {
+        let mut new = self.take()?;
+        new.append(bytes).map_err(|cause| self.error(cause))?;
+        self.new = Some(new);
+        Ok(())
+    }
+
+    fn take(&mut self) -> Result<Box<dyn NewObject>, BucketError> {
+        self.new.take().ok_or_else(|| self.error(io::Error::other("an earlier write has failed")))
+    }
+
+    fn error(&self, cause: io::Error) -> BucketError {
+        BucketError { action: "write", object: self.object.clone(), cause }
+    }
+}
+
+impl Write for Upload {
+    fn write(&mut self, bytes: &[u8]) -> io::Result<usize> {
+        self.append(bytes)?;
+        Ok(bytes.len())
+    }
+
+    /// Does nothing: no byte counts before [`Upload::finish`].
+    fn flush(&mut self) -> io::Result<()> {
+        Ok(())
+    }
+}
+
+/// The bytes of an object, buffered. It ends only at the end of the object: a download that breaks
+/// off is an error.
+pub(crate) struct Download {
+    reader: Box<dyn Read + Send>,
+    object: String,
+}
+
+impl Read for Download {
+    fn read(&mut self, buffer: &mut [u8]) -> io::Result<usize> {
+        let error = |cause| BucketError { action: "read", object: self.object.clone(), cause }.into();
+        self.reader.read(buffer).map_err(error)
+    }
+}
+
+/// Refuses names that would mean different things as a path and as a key.
+fn check_name(name: &str) -> io::Result<()> {
+    if name.split('/').any(|part| part.is_empty() || part.starts_with('.')) {
+        return Err(io::Error::other("a part of the name is empty or begins with a dot"));
+    }
+    Ok(())
+}
