@@ -17,6 +17,8 @@ pub mod traces;
 
 mod admin;
 mod api;
+#[expect(dead_code, reason = "the writer and the restore follow")]
+mod archive;
 mod auth;
 mod background;
 #[allow(dead_code)]

@@ -71,7 +71,7 @@ const LAYERS: [(&str, &[&[&str]]); 5] = [
             &["conf", "error", "lifecycle", "metrics"],
             &["check_result", "hazards", "stream"],
             &["bucket", "listener", "traces"],
-            &["group"],
+            &["archive", "group"],
             &["members"],
             &["peers", "storage"],
             &["forward"],

@@ -257,6 +257,7 @@ impl<S: StateMachine, D: Disk> Apply<S, D> {
         self.shared.set_cluster(self.members.cluster());
         tracing::info!(index = meta.last.index, term = meta.last.term, "installed a snapshot");
         self.last = meta.last;
+        self.shared.restored.store(meta.last.index, Ordering::SeqCst);
         self.entries_since = 0;
         self.bytes_since = 0;
         self.wal_mark = self.shared.wal_written();

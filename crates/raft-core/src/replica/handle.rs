@@ -19,6 +19,7 @@ use super::appender::{Outcome, Place};
 use super::config::ReplicaConfig;
 use super::error::{ProposeError, ReadError, ReplicaError};
 use super::event::{Delivery, Proposal, ReadRequest, ReplicaEvent};
+use super::history::Files;
 use super::members::{ChangeError, ChangeRequest, TransferError, TransferRequest};
 use super::pending::Admission;
 use super::shared::Shared;
@@ -111,6 +112,7 @@ pub struct Replica<S: StateMachine> {
     pub(super) incarnation: u64,
     pub(super) events: Sender<ReplicaEvent<S::Output>>,
     pub(super) snapshots: Arc<dyn SnapshotFiles>,
+    pub(super) files: Arc<dyn Files>,
     pub(super) transport: Arc<dyn Transport>,
     /// Takes the spans of commands that are traced.
     pub(super) spans: Option<Arc<dyn SpanSink>>,
@@ -128,6 +130,7 @@ impl<S: StateMachine> Clone for Replica<S> {
             incarnation: self.incarnation,
             events: self.events.clone(),
             snapshots: self.snapshots.clone(),
+            files: self.files.clone(),
             transport: self.transport.clone(),
             spans: self.spans.clone(),
             forwards: self.forwards,

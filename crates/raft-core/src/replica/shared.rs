@@ -83,6 +83,9 @@ pub(super) struct Shared {
     pub(super) apply_position: AtomicU64,
     /// The snapshot that the next start needs; zero if there is none. Written by the owner.
     pub(super) newest_snapshot: Spin<EntryId>,
+    /// The last snapshot that the state machine has restored. The files of the log may have
+    /// uncommitted entries up to here. Written by the apply fiber, before `applied`.
+    pub(super) restored: AtomicU64,
     pub(super) gauge: Arc<Gauge>,
     pub(super) runtime: Handle,
     /// The parts that still run.
@@ -170,6 +173,7 @@ impl Shared {
             save_steps: AtomicU64::new(0),
             apply_position: AtomicU64::new(0),
             newest_snapshot: Spin::default(),
+            restored: AtomicU64::new(applied),
             gauge: Arc::new(gauge),
             runtime: Handle::current(),
             running: WaitGroup::new(),

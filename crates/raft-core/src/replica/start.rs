@@ -19,6 +19,7 @@ use super::error::ReplicaError;
 use super::event::ReplicaEvent;
 use super::evicted::{Backlog, LOG_MEMORY_BYTES};
 use super::handle::{Replica, StopWhenDropped};
+use super::history::OnDisk;
 use super::observer::Observer;
 use super::origin::{self, Origin};
 use super::owner::{Owner, Parts};
@@ -255,6 +256,7 @@ impl<S: StateMachine, D: Disk> Prepared<S, D> {
 
         transport.identify(&identity, incarnation);
         let backlog = Backlog { reader: Arc::new(wal.reader()), marks: evicted.marks.clone() };
+        let files = Arc::new(OnDisk { log: backlog.reader.clone(), snapshots: store.clone() });
         let parts = Parts {
             config: config.clone(),
             shared: shared.clone(),
@@ -321,6 +323,7 @@ impl<S: StateMachine, D: Disk> Prepared<S, D> {
             incarnation,
             events,
             snapshots,
+            files,
             transport,
             spans,
             forwards: false,

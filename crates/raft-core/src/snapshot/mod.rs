@@ -31,6 +31,7 @@ mod error;
 mod format;
 mod spool;
 mod store;
+mod stream;
 
 #[cfg(test)]
 mod tests;
@@ -39,3 +40,4 @@ pub use error::SnapshotError;
 pub(crate) use spool::{CHECKSUM_BYTES, WINDOW_BYTES};
 pub use spool::{ChunkRefusal, SnapshotAck, SnapshotChunk, Spool};
 pub use store::{SnapshotFile, SnapshotReader, SnapshotStore, SnapshotStoreConfig, SnapshotWriter};
+pub use stream::SnapshotStream;

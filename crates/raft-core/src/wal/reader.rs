@@ -71,11 +71,14 @@ pub(super) struct Catalog {
     pub(super) spans: Spin<Spans>,
     /// See [`LogReader::keep_after`].
     kept_after: AtomicU64,
+    /// See [`LogReader::hold_after`]: the index and the bytes.
+    pub(super) hold: Spin<(Index, u64)>,
 }
 
 impl Catalog {
     pub(super) fn new(spans: Spans) -> Arc<Catalog> {
-        Arc::new(Catalog { spans: Spin::new(spans), kept_after: AtomicU64::new(Index::MAX) })
+        let kept_after = AtomicU64::new(Index::MAX);
+        Arc::new(Catalog { spans: Spin::new(spans), kept_after, hold: Spin::new((Index::MAX, 0)) })
     }
 
     pub(super) fn kept_after(&self) -> Index {
@@ -95,6 +98,11 @@ impl<D: Disk> LogReader<D> {
     /// Lets later compactions keep the entries after `index`, unless the disk is full.
     pub(crate) fn keep_after(&self, index: Index) {
         self.catalog.kept_after.store(index, Ordering::Relaxed);
+    }
+
+    /// The same for a second reader, while the segments that only it needs have at most `bytes`.
+    pub(crate) fn hold_after(&self, index: Index, bytes: u64) {
+        self.catalog.hold.lock(|hold| *hold = (index, bytes));
     }
 
     /// Returns the durable entry at `first` and some after it; `None` if the log does not hold it

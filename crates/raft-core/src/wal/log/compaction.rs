@@ -28,6 +28,12 @@ impl<D: Disk> Wal<D> {
             self.append(&[Write { snapshot: Some(meta.clone()), ..Write::default() }])?;
         }
         self.cover(self.snapshot_index().min(self.catalog.kept_after()));
+        let (after, max_bytes) = self.catalog.hold.lock(|hold| *hold);
+        let covered = &self.sealed[..self.covered];
+        let unheld = covered.iter().take_while(|segment| segment.max_index <= after).count();
+        if covered[unheld..].iter().map(|segment| segment.bytes).sum::<u64>() <= max_bytes {
+            self.covered = unheld;
+        }
         self.spares.covered = self.covered;
         self.prune_spares();
         Ok(())

@@ -1,0 +1,117 @@
+//! Committed entries and snapshot files, for an application that copies them elsewhere. They are
+//! read from disk by the caller, so neither the owner fiber nor the log waits for them.
+
+use std::io::{self, Read};
+use std::sync::Arc;
+use std::sync::atomic::Ordering;
+
+use crate::core::{Entry, EntryId, Index};
+use crate::snapshot::{SnapshotError, SnapshotFile, SnapshotStore};
+use crate::wal::{Disk, LogReader, WalError};
+
+use super::handle::Replica;
+use super::state_machine::StateMachine;
+
+/// An open snapshot file. Reading it returns the whole file, unverified, and blocks the thread.
+/// [`SnapshotStream`](crate::snapshot::SnapshotStream) reads such a copy.
+pub struct SnapshotCopy {
+    /// The last entry that the snapshot includes.
+    pub last: EntryId,
+    /// The size of the file.
+    pub bytes: u64,
+    file: Box<dyn Read + Send>,
+}
+
+impl Read for SnapshotCopy {
+    fn read(&mut self, buffer: &mut [u8]) -> io::Result<usize> {
+        self.file.read(buffer)
+    }
+}
+
+impl std::fmt::Debug for SnapshotCopy {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        f.debug_struct("SnapshotCopy").field("last", &self.last).finish_non_exhaustive()
+    }
+}
+
+impl<S: StateMachine> Replica<S> {
+    /// Returns the next entries after `index` that this node has applied, about a MiB of them. They
+    /// are empty if it has applied no more. `None` if a snapshot has replaced the first one. Blocks
+    /// the thread.
+    ///
+    /// # Errors
+    /// The log is damaged, or cannot be read.
+    pub fn applied_after(&self, index: Index) -> Result<Option<Vec<Entry>>, WalError> {
+        let applied = self.shared.applied();
+        if index >= applied {
+            return Ok(Some(Vec::new()));
+        }
+        if index < self.shared.restored.load(Ordering::SeqCst) {
+            return Ok(None);
+        }
+        let Some(mut entries) = self.files.entries(index + 1)? else { return Ok(None) };
+        entries.truncate((applied - index) as usize);
+        Ok(Some(entries))
+    }
+
+    /// Keeps the entries after `index` for [`Replica::applied_after`], although snapshots cover
+    /// them. They are given up when they take more than `max_bytes` of the disk, when the disk is
+    /// full, and at a restart. Each call replaces the one before.
+    pub fn hold_log_after(&self, index: Index, max_bytes: u64) {
+        self.files.hold_after(index, max_bytes);
+    }
+
+    /// The last entry of the newest durable snapshot; zero without one.
+    pub fn newest_snapshot(&self) -> EntryId {
+        self.shared.newest_snapshot.lock(|newest| *newest)
+    }
+
+    /// Opens the file of that snapshot. Blocks the thread.
+    ///
+    /// # Errors
+    /// There is none, a newer one has just replaced it, or it cannot be read.
+    pub fn open_snapshot(&self) -> Result<SnapshotCopy, SnapshotError> {
+        self.files.snapshot(self.newest_snapshot())
+    }
+}
+
+/// The files of a replica; hides the type of the disk.
+pub(super) trait Files: Send + Sync {
+    fn entries(&self, first: Index) -> Result<Option<Vec<Entry>>, WalError>;
+    fn hold_after(&self, index: Index, max_bytes: u64);
+    fn snapshot(&self, last: EntryId) -> Result<SnapshotCopy, SnapshotError>;
+}
+
+pub(super) struct OnDisk<D: Disk> {
+    pub(super) log: Arc<LogReader<D>>,
+    pub(super) snapshots: Arc<SnapshotStore<D>>,
+}
+
+impl<D: Disk> Files for OnDisk<D> {
+    fn entries(&self, first: Index) -> Result<Option<Vec<Entry>>, WalError> {
+        self.log.read(first)
+    }
+
+    fn hold_after(&self, index: Index, max_bytes: u64) {
+        self.log.hold_after(index, max_bytes);
+    }
+
+    fn snapshot(&self, last: EntryId) -> Result<SnapshotCopy, SnapshotError> {
+        let file = self.snapshots.file(last)?;
+        Ok(SnapshotCopy { last, bytes: file.bytes(), file: Box::new(Cursor { file, offset: 0 }) })
+    }
+}
+
+struct Cursor<D: Disk> {
+    file: SnapshotFile<D>,
+    offset: u64,
+}
+
+impl<D: Disk> Read for Cursor<D> {
+    fn read(&mut self, buffer: &mut [u8]) -> io::Result<usize> {
+        let chunk = self.file.chunk(self.offset, buffer.len()).map_err(io::Error::other)?;
+        buffer[..chunk.len()].copy_from_slice(&chunk);
+        self.offset += chunk.len() as u64;
+        Ok(chunk.len())
+    }
+}
