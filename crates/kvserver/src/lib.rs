@@ -33,6 +33,7 @@ mod error;
 mod forward;
 mod group;
 mod hazards;
+mod http_client;
 mod lifecycle;
 mod listener;
 mod members;

@@ -70,6 +70,7 @@ const LAYERS: [(&str, &[&[&str]]); 5] = [
             &["background", "date", "durable", "logging", "panics", "runtime", "stop"],
             &["conf", "error", "lifecycle", "metrics"],
             &["check_result", "hazards", "stream"],
+            &["http_client"],
             &["bucket", "listener", "traces"],
             &["archive", "group"],
             &["members"],

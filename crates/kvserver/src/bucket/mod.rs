@@ -8,14 +8,18 @@
 
 mod directory;
 mod location;
+mod s3;
 #[cfg(test)]
 mod tests;
 
 use std::io::{self, Read, Write};
 use std::sync::Arc;
 
+use fiber_runtime::offload;
+
 use directory::Directory;
 pub(crate) use location::Location;
+use s3::{S3, Timing};
 
 /// Why a call has failed. The text names the action and the object, and contains no secret.
 #[derive(Debug, thiserror::Error)]
@@ -76,11 +80,16 @@ impl Bucket {
     /// # Errors
     /// The settings in the environment are invalid.
     pub(crate) fn open(location: &Location) -> Result<Bucket, BucketError> {
-        let store = match location {
+        let store: Arc<dyn Store> = match location {
             Location::Directory(root) => Arc::new(Directory::new(root)),
-            Location::S3(_) => {
-                let cause = io::ErrorKind::Unsupported.into();
-                return Err(BucketError { action: "open", object: location.to_string(), cause });
+            Location::S3(url) => {
+                let s3 = offload(|| S3::open(url, &|name| std::env::var(name).ok(), Timing::default()));
+                let object = location.to_string();
+                Arc::new(s3.map_err(|why| BucketError {
+                    action: "use",
+                    object,
+                    cause: io::Error::other(why),
+                })?)
             }
         };
         Ok(Bucket { location: location.clone(), store })

@@ -9,7 +9,7 @@
 //! statuses 429, 502, 503 and 504, and if there is no answer. Retries back off, and none comes
 //! before the time that `Retry-After` names. After a minute the spans are dropped, and counted.
 
-use std::path::{Path, PathBuf};
+use std::path::Path;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
@@ -27,6 +27,7 @@ use super::otlp::{self, Clock, ExportResponse, KeyValue};
 use super::post::{Answer, gzip, post};
 use crate::background::{Failures, Job};
 use crate::conf::Settings;
+use crate::http_client::system_authorities;
 use crate::metrics::{Counter, Registry};
 
 /// Spans that may wait for the exporter.
@@ -52,10 +53,6 @@ const TIMEOUT: Duration = Duration::from_secs(60);
 
 /// The pauses between the attempts, unless the collector names a longer one.
 const PAUSES: BackoffConfig = BackoffConfig { initial: Duration::from_secs(1), max: Duration::from_secs(20) };
-
-/// Where operating systems keep the certificates of public authorities.
-const AUTHORITIES: [&str; 3] =
-    ["/etc/ssl/certs/ca-certificates.crt", "/etc/pki/tls/certs/ca-bundle.crt", "/etc/ssl/cert.pem"];
 
 /// Where spans go, and what is sent along.
 #[derive(Debug)]
@@ -96,8 +93,7 @@ fn tls(
     authorities: Option<&Path>,
     environment: &Environment,
 ) -> Result<ClientTls, String> {
-    let system = || AUTHORITIES.iter().map(PathBuf::from).find(|path| path.exists());
-    let file = authorities.map(Path::to_owned).or_else(system);
+    let file = authorities.map(Path::to_owned).or_else(system_authorities);
     let file = file.ok_or("https needs CA certificates, and this machine has none: set traces_ca")?;
     let builder = ClientTls::builder().root_file(file).server_name(endpoint.host()).protocols(&["http/1.1"]);
     let builder = match &environment.identity {

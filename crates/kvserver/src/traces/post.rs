@@ -1,23 +1,13 @@
 //! One HTTP request to a collector.
-//!
-//! ureq speaks HTTP over a [`Stream`], which has the node's TLS and waits as a fiber that can be
-//! cancelled. The default transport of ureq starts a thread for each name lookup and waits for it
-//! on a channel of `std`, which blocks the worker in a stripped program.
 
-use std::io::{self, Read as _, Write as _};
+use std::io;
 use std::time::{Duration, Instant, SystemTime};
 
 use fiber_rpc::tls::ClientTls;
-use ureq::config::Config;
-use ureq::http::Uri;
-use ureq::unversioned::resolver::{ResolvedSocketAddrs, Resolver};
-use ureq::unversioned::transport::{
-    Buffers, ConnectionDetails, Connector, LazyBuffers, NextTimeout, Transport,
-};
-use ureq::{Agent, Error};
+use ureq::Error;
 
 use super::Endpoint;
-use crate::stream::Stream;
+use crate::http_client::{Limit, agent};
 
 /// Bytes of an answer. Collectors answer with some ten bytes, or with a short reason. A longer
 /// answer is an error.
@@ -44,12 +34,8 @@ pub(super) fn post(
     body: &[u8],
     deadline: Instant,
 ) -> io::Result<Answer> {
-    let stream = Stream::connect(endpoint.host(), endpoint.port(), tls, deadline)?;
-    stream.set_write_deadline(Some(deadline));
-    stream.set_read_deadline(Some(deadline));
-    let config = Config::builder().proxy(None).max_redirects(0).http_status_as_error(false);
-    let config = config.user_agent(concat!("moon-kvserver/", env!("CARGO_PKG_VERSION"))).build();
-    let request = Agent::with_parts(config, Connected(stream), NoLookup).post(&endpoint.0);
+    let limit = Limit::Total { deadline, received_bytes: MAX_ANSWER };
+    let request = agent(tls.cloned(), limit).post(&endpoint.0);
     let request = request.content_type("application/x-protobuf").header("Connection", "close");
     let request = headers.iter().fold(request, |request, (name, value)| request.header(name, value));
     let mut response = request.send(body).map_err(explain)?;
@@ -83,77 +69,9 @@ fn explain(error: Error) -> io::Error {
     }
 }
 
-/// [`Stream::connect`] has looked the name up.
-#[derive(Debug)]
-struct NoLookup;
-
-impl Resolver for NoLookup {
-    fn resolve(&self, _: &Uri, _: &Config, _: NextTimeout) -> Result<ResolvedSocketAddrs, Error> {
-        Ok(self.empty())
-    }
-}
-
-/// Gives ureq a stream that is connected already.
-#[derive(Debug)]
-struct Connected(Stream);
-
-impl Connector for Connected {
-    type Out = Exchange;
-
-    fn connect(&self, _: &ConnectionDetails<'_>, _: Option<()>) -> Result<Option<Exchange>, Error> {
-        let buffers = LazyBuffers::new(MAX_ANSWER, MAX_ANSWER);
-        Ok(Some(Exchange { stream: self.0.share(), buffers, received: 0, write_error: None }))
-    }
-}
-
-/// The bytes of one request and its answer. The stream has the deadline.
-#[derive(Debug)]
-struct Exchange {
-    stream: Stream,
-    buffers: LazyBuffers,
-    received: usize,
-    /// Counts only if no answer comes: a collector may refuse a request before it has read it.
-    write_error: Option<io::Error>,
-}
-
-impl Transport for Exchange {
-    fn buffers(&mut self) -> &mut dyn Buffers {
-        &mut self.buffers
-    }
-
-    fn transmit_output(&mut self, amount: usize, _: NextTimeout) -> Result<(), Error> {
-        if self.write_error.is_none() {
-            self.write_error = (&self.stream).write_all(&self.buffers.output()[..amount]).err();
-        }
-        Ok(())
-    }
-
-    fn await_input(&mut self, _: NextTimeout) -> Result<bool, Error> {
-        if self.received >= MAX_ANSWER {
-            return Err(Error::BodyExceedsLimit(MAX_ANSWER as u64));
-        }
-        let read = (&self.stream).read(self.buffers.input_append_buf());
-        if let Some(error) = self.write_error.take_if(|_| !matches!(read, Ok(1..))) {
-            return Err(error.into());
-        }
-        let read = read?;
-        self.buffers.input_appended(read);
-        self.received += read;
-        Ok(read > 0)
-    }
-
-    fn is_open(&mut self) -> bool {
-        false
-    }
-
-    fn is_tls(&self) -> bool {
-        self.stream.is_encrypted()
-    }
-}
-
 #[cfg(test)]
 mod tests {
-    use std::io::{BufRead as _, BufReader};
+    use std::io::{BufRead as _, BufReader, Write as _};
     use std::net::TcpListener;
 
     use super::*;
