@@ -38,6 +38,31 @@ tests:
               summary: Node b is 600000 entries behind
               description: Its disk or network is too slow for the writes, or it is being filled. It must not be the last copy.
 
+  # The bucket is away from minute 70 to minute 80, which leaves a gap.
+  - interval: 1m
+    input_series:
+      - {series: 'kv_archive_age_seconds{job="kvserver", instance="a"}', values: "2x70 60+60x9 2x80"}
+      - {series: 'kv_archive_gaps{job="kvserver", instance="a"}', values: "0x80 1x80"}
+    alert_rule_test:
+      - {eval_time: 70m, alertname: KvArchiveBehind}
+      - {eval_time: 75m, alertname: KvArchiveGap}
+      - eval_time: 75m
+        alertname: KvArchiveBehind
+        exp_alerts:
+          - exp_labels: {severity: critical, job: kvserver, instance: a}
+            exp_annotations:
+              summary: The archive of node a is 5m 0s behind
+              description: Later moments cannot be restored. `kvctl status` shows the last error.
+      - eval_time: 90m
+        alertname: KvArchiveGap
+        exp_alerts:
+          - exp_labels: {severity: warning, job: kvserver, instance: a}
+            exp_annotations:
+              summary: The archive of node a has a new gap
+              description: "`kvctl archive list` shows the moments that cannot be restored."
+      - {eval_time: 90m, alertname: KvArchiveBehind}
+      - {eval_time: 150m, alertname: KvArchiveGap}
+
   # Backups stop after the first hour, and one node fails 5 % of its requests.
   - interval: 1m
     input_series:

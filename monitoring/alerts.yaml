@@ -154,6 +154,21 @@ groups:
           summary: "Some slots have no owner, or two shards claim them"
           description: "`kvctl shard list` names the shard and the next step."
 
+      - alert: KvArchiveBehind
+        expr: kv_archive_age_seconds > 60
+        for: 2m
+        labels: {severity: critical}
+        annotations:
+          summary: "The archive of node {{ $labels.instance }} is {{ $value | humanizeDuration }} behind"
+          description: "Later moments cannot be restored. `kvctl status` shows the last error."
+
+      - alert: KvArchiveGap
+        expr: kv_archive_gaps > kv_archive_gaps offset 1h
+        labels: {severity: warning}
+        annotations:
+          summary: "The archive of node {{ $labels.instance }} has a new gap"
+          description: "`kvctl archive list` shows the moments that cannot be restored."
+
       - alert: KvBackupFailed
         expr: kv_backup_failed == 1
         for: 15m

@@ -27,7 +27,7 @@ function shows(selector, pattern) {
 before(async () => {
   const zones = [0, 1, 2].map(id => `node${id}zone=zone-${id}`);
   // A busy machine must not cause elections.
-  const settings = ["election_ms=1000", "max_memory=100MiB", "backup_dir=FOLDER/backups", `cluster=${MARKUP}`];
+  const settings = ["election_ms=1000", "max_memory=100MiB", "backup_dir=FOLDER/backups", "archive=FOLDER/archive", `cluster=${MARKUP}`];
   cluster = await Cluster.start(process.env.KVSERVER, 3, [...zones, ...settings]);
   const args = ["--disable-gpu", "--disable-quic", "--disable-background-networking", "--disable-component-update"];
   browser = await chromium.launch({ executablePath: process.env.CHROMIUM, args });
@@ -80,6 +80,7 @@ test("a healthy cluster shows its leader, its reserves and its backup", async ()
   await shows(tile("Memory"), /%\s+of \d/);
   await shows(tile("Disk"), /%\s+\d.* free/);
   await shows(tile("Last good backup"), /\d s ago/);
+  await shows(tile("Archive"), /\d s behind/);
   await shows(row(other), new RegExp(`up .*follower\\s+zone-${other.id}\\s+0 entries\\s+[\\d.]+ [µm]s`));
 });
 

@@ -56,6 +56,9 @@ jobs! {
     DiskSpace: "disk_space", GRACE_PERIOD, "the free disk space cannot be measured";
     Backup: "backup", AT_ONCE, "the last backup has failed";
     BackupPrune: "backup_prune", AT_ONCE, "old backups cannot be removed";
+    Archive: "archive", GRACE_PERIOD, "the archive cannot be written";
+    ArchiveBase: "archive_base", GRACE_PERIOD, "the archive gets no new base";
+    ArchivePrune: "archive_prune", GRACE_PERIOD, "old objects of the archive are not removed";
     Expiry: "expiry", GRACE_PERIOD, "expired keys cannot be removed";
     Follow: "follow", LONG_GRACE_PERIOD, "nothing arrives from the Redis server that the store follows";
     Clock: "clock", GRACE_PERIOD, "the clock of the cluster cannot be set";

@@ -1,5 +1,5 @@
-//! Scheduled backups: one node of the cluster writes all keys into its directory, as `kvctl backup`
-//! does.
+//! Scheduled backups: one node of the cluster writes all keys into its directory or bucket, as
+//! `kvctl backup` does.
 //!
 //! ```text
 //!   each node    asks all members for their newest backup ──► none is due: waits
@@ -9,14 +9,13 @@
 //!   the writer   NAME.part ──► synced, read again ──► NAME.backup ──► the oldest ones are removed
 //! ```
 //!
-//! Nodes that see different members may both write. Then there is a backup more. `archive.rs`
+//! Nodes that see different members may both write. Then there is a backup more. `series.rs`
 //! decides which files of the directory are backups of this cluster. In a cluster with shards, the
 //! members of shard 0 write the keys of all shards, and the others write nothing.
 
-mod archive;
+mod series;
 
-use std::fs::File;
-use std::io::{self, Write as _};
+use std::io::{self, Read as _, Write};
 use std::os::unix::fs::MetadataExt as _;
 use std::path::Path;
 use std::sync::Arc;
@@ -29,6 +28,7 @@ use kv_store::keyspace::Totals;
 use kv_store::keyspace::dump::Parts;
 
 use crate::background::Job;
+use crate::bucket::{Bucket, Location};
 use crate::conf::Config;
 use crate::date::unix_time;
 use crate::durable::{self, NewFile};
@@ -39,7 +39,7 @@ use crate::storage::volume::Volume;
 use crate::telemetry::dashboard::journal::Journal;
 use crate::telemetry::status::StatusReporter;
 use crate::topology::backup::Dumper;
-use archive::Archive;
+use series::Series;
 
 /// Pauses between two looks at the members.
 const SHORTEST_PAUSE: Duration = Duration::from_millis(100);
@@ -54,6 +54,11 @@ const TIMEOUT: Duration = Duration::from_secs(10);
 /// The free space is checked each time after this many bytes.
 const LOOK_BYTES: u64 = 16 << 20;
 
+/// An object is read back in pieces of this size. The last command of a backup is shorter than the
+/// second.
+const READ_BYTES: usize = 1 << 20;
+const LAST_COMMAND_BYTES: usize = 1024;
+
 /// The clocks of two nodes may differ by this much. A time that is further in the future comes from
 /// a wrong clock, and delays no backup.
 const CLOCK_SKEW: Duration = Duration::from_secs(60);
@@ -64,6 +69,7 @@ pub(crate) struct Backups {
     dumper: Arc<Dumper>,
     journal: Arc<Journal>,
     reporter: Arc<StatusReporter>,
+    bucket: Bucket,
 }
 
 impl Backups {
@@ -73,6 +79,7 @@ impl Backups {
         dumper: &Arc<Dumper>,
         journal: &Arc<Journal>,
         reporter: &Arc<StatusReporter>,
+        bucket: Bucket,
     ) -> Arc<Backups> {
         Arc::new(Backups {
             config: Arc::clone(config),
@@ -80,6 +87,7 @@ impl Backups {
             dumper: Arc::clone(dumper),
             journal: Arc::clone(journal),
             reporter: Arc::clone(reporter),
+            bucket,
         })
     }
 
@@ -88,10 +96,9 @@ impl Backups {
     }
 
     /// Writes backups when they are due and this node is the one to do it. Returns when the node
-    /// stops, or if no directory is set.
+    /// stops.
     fn write_backups(self: &Arc<Self>) {
         let settings = &self.config.settings;
-        let Some(directory) = &settings.backup_dir else { return };
         let interval = settings.backup_interval_ms;
         while !self.group.is_stopping() && self.reporter.readiness().is_err() {
             self.group.stop.sleep(SHORTEST_PAUSE);
@@ -106,10 +113,10 @@ impl Backups {
             }
             // A cluster that began with 0.1.0 gets its number while it runs.
             let number = self.group.replica.get().map_or(0, |replica| replica.cluster());
-            let archive = Archive::new(directory, &settings.cluster, number, self.group.id().0);
-            let look = archive.clone();
+            let series = Series::new(&self.bucket, &settings.cluster, number, self.group.id().0);
             let latest_ms = latest_ms(now_ms(), interval);
-            if let Some((last_ms, file)) = offload(move || look.until(latest_ms).pop()) {
+            // If the listing fails, so does the next backup, which reports it.
+            if let Some((last_ms, file)) = offload(|| series.until(latest_ms).ok()?.pop()) {
                 self.reporter.update_backup(|status| {
                     // The newest file may have been moved to another machine.
                     if !(last_ms..=latest_ms).contains(&status.last_ms) {
@@ -121,20 +128,19 @@ impl Backups {
             match next_step(self.group.id().0, &self.reporter.overview(), now_ms(), interval) {
                 Step::Wait(pause) => self.group.stop.sleep(pause),
                 // The pause does not depend on the date, or on what happens in the directory.
-                Step::Write if self.write_one(&archive) => self.group.stop.sleep(interval),
+                Step::Write if self.write_one(&series) => self.group.stop.sleep(interval),
                 Step::Write => self.group.stop.sleep(SHORTEST_PAUSE),
             }
         }
     }
 
     /// Makes a backup, notes how that went, and returns whether there is one.
-    fn write_one(self: &Arc<Self>, archive: &Archive) -> bool {
+    fn write_one(self: &Arc<Self>, series: &Series) -> bool {
         let began = time::now();
-        let result = self.dumper.dump_all(Extent::Whole, TIMEOUT).and_then(|parts| {
-            let this = Arc::clone(self);
-            let archive = archive.clone();
-            offload(move || this.write(&archive, parts)).map_err(|error| error.to_string())
-        });
+        let result = self
+            .dumper
+            .dump_all(Extent::Whole, TIMEOUT)
+            .and_then(|parts| offload(|| self.write(series, parts)).map_err(|error| error.to_string()));
         self.group.failures.note(Job::Backup, &result);
         match result {
             Ok((status, keys, bytes)) => {
@@ -146,7 +152,7 @@ impl Backups {
             }
             Err(_) if self.group.is_stopping() => {}
             Err(problem) => {
-                tracing::error!(directory = %archive.directory.display(), %problem, "a backup has failed");
+                tracing::error!(directory = %self.bucket.location(), %problem, "a backup has failed");
                 self.journal.note_warning(format!("A backup of node {} failed: {problem}.", self.group.id()));
                 self.reporter.update_backup(|status| {
                     status.problem = problem;
@@ -162,31 +168,62 @@ impl Backups {
     ///
     /// # Errors
     /// Why there is no new backup. The earlier ones are still there.
-    fn write(&self, archive: &Archive, parts: Parts) -> io::Result<(BackupStatus, u64, u64)> {
-        let directory = &archive.directory;
+    fn write(&self, series: &Series, parts: Parts) -> io::Result<(BackupStatus, u64, u64)> {
         let last_ms = now_ms();
-        durable::create_directory(directory, 0o700)?;
-        let new = NewFile::at(archive.part())?;
-        let bytes = self.fill(parts, directory, new.file())?;
-        let totals = Totals::verify(new.file())?;
-        let file = archive.name(last_ms);
-        new.finish(&directory.join(&file))?;
-        self.group.failures.clear(Job::BackupPrune);
-        for old in archive.obsolete(last_ms, self.config.settings.backup_keep) {
-            if let Err(error) = std::fs::remove_file(directory.join(&old)) {
-                tracing::warn!(file = old, %error, "an old backup cannot be removed");
-                self.group.failures.set(Job::BackupPrune, Some(format!("{old}: {error}")));
-            }
+        let file = series.name(last_ms);
+        let (keys, bytes) = match self.bucket.location() {
+            Location::Directory(directory) => self.write_file(parts, directory, &series.part(), &file)?,
+            Location::S3(_) => self.write_object(parts, &file)?,
+        };
+        let remove = |old: &String| self.bucket.delete(old).map_err(io::Error::from);
+        let obsolete = series.obsolete(last_ms, self.config.settings.backup_keep);
+        let pruned = obsolete.and_then(|names| names.iter().map(remove).fold(Ok(()), Result::and));
+        if let Err(error) = &pruned {
+            tracing::warn!(%error, "an old backup cannot be removed");
         }
+        self.group.failures.note(Job::BackupPrune, &pruned);
         let mut status = BackupStatus::default();
         status.file = file;
         status.last_ms = last_ms;
-        Ok((status, totals.keys, bytes))
+        Ok((status, keys, bytes))
     }
 
-    /// Writes all keys, and returns the number of bytes.
-    fn fill(&self, parts: Parts, directory: &Path, mut file: &File) -> io::Result<u64> {
+    /// Writes a backup under the name `part`, and renames it. Returns its keys and bytes.
+    fn write_file(&self, parts: Parts, directory: &Path, part: &str, name: &str) -> io::Result<(u64, u64)> {
+        durable::create_directory(directory, 0o700)?;
+        let new = NewFile::at(directory.join(part))?;
         self.check_room(directory, self.group.store.summary().live_bytes)?;
+        let bytes = self.fill(parts, new.file(), || self.check_room(directory, 2 * LOOK_BYTES))?;
+        let totals = Totals::verify(new.file())?;
+        new.finish(&directory.join(name))?;
+        Ok((totals.keys, bytes))
+    }
+
+    /// Uploads a backup, and reads it back. Returns its keys and bytes.
+    fn write_object(&self, parts: Parts, name: &str) -> io::Result<(u64, u64)> {
+        let mut upload = self.bucket.upload(name)?;
+        let bytes = self.fill(parts, &mut upload, || Ok(()))?;
+        upload.finish()?;
+        let mut download = self.bucket.get(name)?;
+        let mut totals = Totals::default();
+        let mut unread = Vec::new();
+        while download.by_ref().take(READ_BYTES as u64).read_to_end(&mut unread)? > 0 {
+            let counted = unread.len().saturating_sub(LAST_COMMAND_BYTES);
+            totals.add(&unread[..counted]);
+            unread.drain(..counted);
+        }
+        for (index, byte) in unread.iter().enumerate() {
+            if let Some(keys) = totals.confirmed_by(&unread[index..]) {
+                return Ok((keys, bytes));
+            }
+            totals.add(&[*byte]);
+        }
+        self.bucket.delete(name)?;
+        Err(io::Error::other("the object does not contain what was written"))
+    }
+
+    /// Writes all keys, and returns the number of bytes. Calls `look` each [`LOOK_BYTES`].
+    fn fill(&self, parts: Parts, mut sink: impl Write, look: impl Fn() -> io::Result<()>) -> io::Result<u64> {
         let mut bytes = 0;
         let mut looked = 0;
         for commands in parts {
@@ -194,11 +231,11 @@ impl Backups {
             if self.group.is_stopping() {
                 return Err(io::Error::other("the node stops"));
             }
-            file.write_all(&commands)?;
+            sink.write_all(&commands)?;
             bytes += commands.len() as u64;
             if bytes >= looked + LOOK_BYTES {
                 looked = bytes;
-                self.check_room(directory, 2 * LOOK_BYTES)?;
+                look()?;
             }
         }
         Ok(bytes)

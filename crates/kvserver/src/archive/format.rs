@@ -50,6 +50,9 @@ const FULL_BYTES: usize = 8 << 20;
 /// No log object is larger, nor are its entries: a full one, and the largest entry of Raft.
 const MAX_LOG_BYTES: usize = FULL_BYTES + (65 << 20);
 
+/// A base is read in pieces of this size.
+const READ_BYTES: usize = 256 << 10;
+
 /// One history of one shard. A writer begins a new one unless it finds the last archived entry in
 /// its own log: after a long outage, a recovery, or the return of older data directories. Objects
 /// of two timelines are never combined.
@@ -225,6 +228,13 @@ impl LogBuilder {
         self.has_flush |= flushes(entry);
     }
 
+    /// Begins the object after this one, in the same memory.
+    pub(crate) fn begin_next(&mut self) {
+        self.after = (self.last.index, self.link());
+        self.has_flush = false;
+        self.body.clear();
+    }
+
     pub(crate) fn is_full(&self) -> bool {
         self.body.len() >= FULL_BYTES
     }
@@ -369,7 +379,9 @@ pub(crate) fn read_base(
     if last.index != name.last || ![0, name.timeline.group].contains(&group) {
         return Err(refused(name, format!("it is the snapshot at entry {} of {group:016x}", last.index)));
     }
-    let loaded = load(&mut io::BufReader::with_capacity(1 << 16, &mut stream));
+    let mut state = io::BufReader::with_capacity(READ_BYTES, &mut stream);
+    let loaded = load(&mut state);
+    io::copy(&mut state, &mut io::sink())?;
     stream.finish().map_err(unreadable)?;
     loaded.map_err(|error| refused(name, error.to_string()))?;
     Ok(Link::of_snapshot(last))

@@ -169,12 +169,16 @@ macro_rules! with_keys { ($make:ident) => { $make! {
         "Most bytes of such entries; the smaller of both limits applies. More is kept for a node that is sent a snapshot, up to max_inflight_bytes.";
     watch_history_bytes: usize = "32MiB", "bytes, 0 to 16GiB", bytes(0, 16 << 30),
         "Bytes of the latest changes that each node keeps in memory, so that clients that watch keys can resume after a lost connection. A client that needs older changes gets an error. Raise it if clients must resume after a longer time, or under many writes. It takes at most an eighth of memory_budget. Unless you raise it, a node that has had no watch keeps only a sixteenth of the size of its data, and at least 2MiB.";
-    backup_dir: Option<PathBuf> = "", "directory, none for no backups", file,
-        "The directory for scheduled backups, which kvctl restore reads. One node writes them: the follower with the lowest id, or the leader if no follower can. Each node has a directory of its own, or all share one. A node removes only backups of its own cluster.";
+    backup_dir: Option<PathBuf> = "", "directory or s3://BUCKET/PREFIX, none for no backups", file,
+        "The directory or bucket for scheduled backups, which kvctl restore reads. One node writes them: the follower with the lowest id, or the leader if no follower can. Each node has a directory of its own, or all share one. A node removes only backups of its own cluster.";
     backup_interval_ms: Duration = "24h", "milliseconds, 1s to 31 days", milliseconds(1_000, 2_678_400_000),
         "The interval of scheduled backups.";
     backup_keep: usize = "7", "files, 1 to 10000", count(1, 10_000),
         "Retention: how many backups stay in the directory. Older ones are removed when a new one is complete.";
+    + archive: Option<PathBuf> = "", "s3://BUCKET/PREFIX or directory, none for no archive", file,
+        "The continuous archive, from which kvctl restore --at brings back any moment. One follower of each shard uploads snapshots and committed entries, at most 5 seconds behind. All nodes must name the same bucket, or share the directory. Name a server other than Amazon's by ?endpoint=URL. The credentials come from AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY.";
+    + archive_retention: Duration = "7d", "milliseconds, 10s to 3650 days", milliseconds(10_000, 315_360_000_000),
+        "How far back the archive can restore. Older objects of this cluster are removed when a later snapshot in the archive has been read back whole.";
     + rdb_file: Option<PathBuf> = "", "file, none for no RDB file", file,
         "The RDB file that SAVE and BGSAVE write, for backup scripts and as a way back to Redis. A graceful shutdown writes it if it exists or rdb_save is set. The node does not need it: every acknowledged write is in its log. With shards it has the keys of this node's shard.";
     + rdb_save: SavePoints = "", "pairs of seconds and changes", str::parse,
@@ -287,9 +291,11 @@ impl Settings {
         if !self.cluster_secret.reveal().is_empty() && self.cluster_secret_file.is_some() {
             return Err(("cluster_secret", "cluster_secret_file is given as well".to_owned()));
         }
-        let below_data = self.backup_dir.as_ref().and_then(|dir| dir.strip_prefix(&self.data).ok());
-        if below_data.is_some_and(|dir| dir.to_string_lossy().starts_with("node-")) {
-            return Err(("backup_dir", "must not be the directory of a node's data".to_owned()));
+        for (key, directory) in [("backup_dir", &self.backup_dir), ("archive", &self.archive)] {
+            let below_data = directory.as_ref().and_then(|dir| dir.strip_prefix(&self.data).ok());
+            if below_data.is_some_and(|dir| dir.to_string_lossy().starts_with("node-")) {
+                return Err((key, "must not be the directory of a node's data".to_owned()));
+            }
         }
         if self.rdb_file.is_none() && !self.rdb_save.is_empty() {
             return Err(("rdb_save", "needs rdb_file".to_owned()));

@@ -23,10 +23,11 @@ pub(super) fn count(least: usize, most: usize) -> impl Fn(&str) -> Result<usize,
     }
 }
 
-/// Milliseconds between `least` and `most`, plain or with `ms`, `s`, `min` or `h`.
+/// Milliseconds between `least` and `most`, plain or with `ms`, `s`, `min`, `h` or `d`.
 pub(super) fn milliseconds(least: u64, most: u64) -> impl Fn(&str) -> Result<Duration, String> {
     move |text| {
-        let (digits, unit) = split_unit(text, &[("ms", 1), ("s", 1_000), ("min", 60_000), ("h", 3_600_000)]);
+        let units = [("ms", 1), ("s", 1_000), ("min", 60_000), ("h", 3_600_000), ("d", 86_400_000)];
+        let (digits, unit) = split_unit(text, &units);
         let value = digits.parse::<u64>().ok().and_then(|value| value.checked_mul(unit));
         let value = value.ok_or_else(|| format!("{text:?} is not a whole number"))?;
         number(least, most)(&value.to_string()).map(Duration::from_millis)

@@ -132,7 +132,9 @@ impl Output {
             self.line(note.as_bytes());
         }
         // Programs read the output as one line for each node.
-        for line in silent.into_iter().chain(survey.split()).chain(tolerance(&survey.health)) {
+        for line in
+            silent.into_iter().chain(survey.split()).chain(archive(survey)).chain(tolerance(&survey.health))
+        {
             say!("{line}");
         }
     }
@@ -219,6 +221,31 @@ fn figures_json(figures: &[Figures], health: &Health) -> Value {
     };
     let nodes: Vec<Value> = figures.iter().map(node).collect();
     json!({ "nodes": nodes })
+}
+
+/// Says how far the archive is behind, by the member that knows the latest state of it.
+fn archive(survey: &Survey) -> Option<String> {
+    let archives = || {
+        let nodes = survey.nodes.iter().filter_map(|look| look.status.as_ref().ok());
+        nodes.filter_map(|node| Some((node.id, node.archive.as_ref()?)))
+    };
+    let (_, newest) = archives().max_by_key(|(_, archive)| archive.until_ms)?;
+    let gaps = match newest.gaps {
+        0 => "no gaps".to_owned(),
+        1 => "1 gap".to_owned(),
+        gaps => format!("{gaps} gaps"),
+    };
+    let mut line = match newest.until_ms {
+        0 => "archive: no moment can be restored yet".to_owned(),
+        _ => format!("archive: {:.1} s behind, {gaps}", newest.age_ms as f64 / 1000.0),
+    };
+    if let Some((id, _)) = archives().find(|(_, archive)| archive.is_writer && archive.is_able) {
+        line += &format!(", written by node {id}");
+    }
+    if let Some((id, archive)) = archives().find(|(_, archive)| !archive.problem.is_empty()) {
+        line += &format!("; node {id}: {}", archive.problem);
+    }
+    Some(line)
 }
 
 /// Says how many nodes and which zones may fail, if a leader has reported the members.

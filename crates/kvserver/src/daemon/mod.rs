@@ -50,7 +50,9 @@ use kv_store::machine::KvMachine;
 use kv_store::redis::monitor::Monitors;
 use raft_core::core::NodeId;
 
+use crate::admin::archiver::Archiver;
 use crate::admin::backups::Backups;
+use crate::admin::buckets::open_buckets;
 use crate::admin::comparison::ConsistencyCheck;
 use crate::admin::members::MemberChanges;
 use crate::admin::settings::StoredSettings;
@@ -127,7 +129,8 @@ pub struct Node {
     dashboard: Arc<Dashboard>,
     job_watch: Arc<JobWatch>,
     storage_check: Arc<StorageCheck>,
-    backups: Arc<Backups>,
+    backups: Option<Arc<Backups>>,
+    archiver: Option<Arc<Archiver>>,
     lifecycle: Arc<Lifecycle>,
     rdb_file: Option<Arc<RdbFile>>,
     consistency: Arc<ConsistencyCheck>,
@@ -163,6 +166,7 @@ impl Node {
     ) -> Result<Node, NodeError> {
         let settings = &config.settings;
         let secret = load_secret(settings)?;
+        let (backups, archive) = open_buckets(settings)?;
         let exposure =
             Exposure::new(settings, load_password(settings)?, secret.clone(), addresses.rpc, addresses.resp);
         let metrics = Arc::new(Registry::new());
@@ -259,7 +263,9 @@ impl Node {
         let job_watch = JobWatch::new(&roster, &group, &certificates);
         let space_watch = SpaceWatch::new(&config, &space, &group, &members, &journal);
         let storage_check = StorageCheck::new(&config, &space, &group);
-        let backups = Backups::new(&config, &group, &dumper, &journal, &reporter);
+        let backups =
+            backups.map(|bucket| Backups::new(&config, &group, &dumper, &journal, &reporter, bucket));
+        let archiver = archive.map(|bucket| Archiver::new(&config, &space, &group, &reporter, bucket));
         let lifecycle = Arc::new(Lifecycle::new(options.is_redis_server, options.loads));
         let rdb_file = RdbFile::new(&config, &group, &barrier, &lifecycle);
         let consistency =
@@ -343,6 +349,7 @@ impl Node {
             job_watch,
             storage_check,
             backups,
+            archiver,
             lifecycle,
             rdb_file,
             consistency,
@@ -368,7 +375,8 @@ impl Node {
         self.in_flight.start();
         self.job_watch.start();
         self.storage_check.start();
-        self.backups.start();
+        self.backups.iter().for_each(Backups::start);
+        self.archiver.iter().for_each(Archiver::start);
         self.rdb_file.iter().for_each(RdbFile::start);
         self.leaders.start();
         self.shards.start();

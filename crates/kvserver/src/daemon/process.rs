@@ -19,6 +19,7 @@ use super::signals::{Terminal, stop_signals};
 use super::startup::start_on;
 use super::supervisor::{Event, MAX_EVENTS, Stop, supervise};
 use super::{manager, sizing};
+use crate::admin::buckets::open_buckets;
 use crate::auth::certificates::check_certificates;
 use crate::auth::users::{load_password, load_secret};
 use crate::conf::{Config, LogFormat, Settings};
@@ -41,6 +42,7 @@ pub fn check(config: &Config) -> Result<(), NodeError> {
     check_certificates(config)?;
     load_password(&config.settings)?;
     load_secret(&config.settings)?;
+    open_buckets(&config.settings)?;
     Traces::check(&config.settings).map_err(no_traces)?;
     config.nodes.keys().try_for_each(|id| directory::check(&config.settings.data, NodeId(*id)))
 }

@@ -72,6 +72,9 @@ impl Running {
             // A listener that was cancelled is closed, too.
             let _ = listener.join();
         }
+        if let Some(archiver) = &self.node.archiver {
+            archiver.close(deadline.saturating_duration_since(time::now()) / 2);
+        }
         self.node.group.transfer_leadership(None);
         self.node.begin_stop();
         self.rpc.shutdown(deadline.min(time::now() + LAST_CALLS));

@@ -7,7 +7,7 @@ use std::time::Instant;
 
 use fiber_runtime::sync::Spin;
 use fiber_runtime::time;
-use kv_protocol::command::{Activity, BackupStatus, NodeStatus, Role};
+use kv_protocol::command::{Activity, ArchiveStatus, BackupStatus, NodeStatus, Role};
 use kv_protocol::slots::FIRST_SHARD;
 use kv_store::machine::KvMachine;
 use raft_core::core::Role as RaftRole;
@@ -41,6 +41,8 @@ pub(crate) struct StatusReporter {
     started: Instant,
     /// What the node knows of the backups in its directory.
     backup: Spin<BackupStatus>,
+    /// What it knows of the archive, and until when it counts as able to write it.
+    archive: Spin<(ArchiveStatus, Option<Instant>)>,
 }
 
 impl StatusReporter {
@@ -74,6 +76,7 @@ impl StatusReporter {
             inquiries: Arc::clone(inquiries),
             started: time::now(),
             backup: Spin::default(),
+            archive: Spin::default(),
         })
     }
 
@@ -94,6 +97,7 @@ impl StatusReporter {
             disk_full: self.space.is_full(),
             open_listeners: self.auth.open_listeners(),
             backup: self.backup_status(),
+            archive: self.archive_status(),
             activity: self.activity(),
             ..NodeStatus::default()
         };
@@ -201,6 +205,21 @@ impl StatusReporter {
 
     pub(crate) fn update_backup(&self, change: impl FnOnce(&mut BackupStatus)) {
         self.backup.lock(change);
+    }
+
+    fn archive_status(&self) -> Option<ArchiveStatus> {
+        self.config.settings.archive.as_ref()?;
+        let (mut status, able_until) = self.archive.lock(|archive| archive.clone());
+        status.is_able = able_until.is_some_and(|until| time::now() < until);
+        status.age_ms = match status.until_ms {
+            0 => time::now().saturating_duration_since(self.started).as_millis() as u64,
+            until_ms => self.group.clock_ms().saturating_sub(until_ms),
+        };
+        Some(status)
+    }
+
+    pub(crate) fn set_archive(&self, status: ArchiveStatus, able_until: Option<Instant>) {
+        self.archive.lock(|archive| *archive = (status, able_until));
     }
 
     pub(crate) fn is_later_shard(&self) -> bool {

@@ -13,9 +13,13 @@ fn metrics() -> String {
         format!("node0resp={resp}\nnode0http={http}\ntraces_endpoint={traces}\ncluster_port_offset=0\n");
     let fixture = Fixture::new(2, &more);
     let backups = format!("backup_dir={}", fixture.folder.path().join("backups").display());
+    let archive = format!("archive={}", fixture.folder.path().join("archive").display());
     let _nodes = ["0", "1"].map(|id| {
         Guard::start(
-            fixture.kvserver(&["--id", id, "--set", &backups]).stdout(Stdio::null()).stderr(Stdio::null()),
+            fixture
+                .kvserver(&["--id", id, "--set", &backups, "--set", &archive])
+                .stdout(Stdio::null())
+                .stderr(Stdio::null()),
         )
     });
     fixture.wait_until_served();

@@ -6,6 +6,7 @@ import { NONE, bar, bytes, count, duration, element, moment, number, percent, se
 const NEARLY_FULL = 0.9;
 
 // The thresholds of the alert rules.
+const ARCHIVE_NOTICE_MS = 60_000;
 const CERTIFICATE_NOTICE_MS = 14 * 86400 * 1000;
 const FAILING_SHARE = 0.01;
 
@@ -36,6 +37,12 @@ function newestBackup(view) {
   return { ...newest, isLate: newest.last_ms > 0 && view.time_ms - newest.last_ms > 2 * intervalMs };
 }
 
+// The archive of this shard, by the member that knows the latest state of it.
+function newestArchive({ members }) {
+  const newest = members.map(member => member.status?.archive).filter(Boolean).sort((a, b) => b.until_ms - a.until_ms)[0];
+  return newest ? { ...newest, isLate: newest.age_ms > ARCHIVE_NOTICE_MS } : null;
+}
+
 function* problemsOfMember(member, view) {
   const { id, status, report } = member;
   if (!isUp(member, view)) {
@@ -63,6 +70,8 @@ function* problems(view, history, shards) {
   if (data?.share >= NEARLY_FULL && !data.member.report.evicts) yield `The data takes ${percent(data.share)} of max_memory.`;
   if (ram?.share >= NEARLY_FULL) yield `Node ${ram.member.id} takes ${percent(ram.share)} of its RAM.`;
   if (newestBackup(view)?.isLate) yield "The scheduled backup is overdue.";
+  const archive = newestArchive(view);
+  if (archive?.isLate) yield `The archive is ${duration(archive.age_ms)} behind.`;
   const newest = history.points.at(-1);
   if (newest?.failed > FAILING_SHARE * newest?.requests) yield `${percent(Math.min(1, newest.failed / newest.requests))} of the requests fail.`;
   for (const shard of shards?.shards ?? []) if (shard.leader === null) yield `Shard ${shard.id} has no leader, or does not answer.`;
@@ -141,6 +150,14 @@ function backupTile(view) {
   return tile("Last good backup", age, backup.isLate ? "warning" : "", `${moment(backup.last_ms, view.time_ms)} on node ${backup.member.id}`);
 }
 
+function archiveTile(view) {
+  const archive = newestArchive(view);
+  if (!archive) return tile("Archive", "None", "quiet", "archive is not set");
+  if (archive.until_ms === 0) return tile("Archive", "None yet", "warning", "");
+  const gaps = archive.gaps === 0 ? "no gaps" : count(archive.gaps, "gap");
+  return tile("Archive", `${duration(archive.age_ms)} behind`, archive.isLate ? "warning" : "", `since ${moment(archive.from_ms, view.time_ms)}, ${gaps}`);
+}
+
 function keysTile({ members, own }) {
   const newest = members.map(member => member.status ?? own).sort((a, b) => b.applied_index - a.applied_index)[0] ?? own;
   return tile("Keys", number(newest.keys), "", `${bytes(newest.live_bytes)} of data`);
@@ -149,5 +166,5 @@ function keysTile({ members, own }) {
 export function showSummary(view, history, shards) {
   document.getElementById("identity").textContent = `Cluster ${view.cluster} · seen from node ${view.own.id} · version ${view.own.version}`;
   judge(view, history, shards);
-  show("tiles", ...[leaderTile, toleranceTile, memoryTile, diskTile, backupTile, keysTile].map(make => make(view)));
+  show("tiles", ...[leaderTile, toleranceTile, memoryTile, diskTile, backupTile, archiveTile, keysTile].map(make => make(view)));
 }

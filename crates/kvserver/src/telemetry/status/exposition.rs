@@ -98,6 +98,14 @@ impl StatusReporter {
         text.gauge("kv_live_bytes", "Bytes of keys and values in the store.", status.live_bytes);
         text.gauge("kv_versions", "Versions in memory, superseded ones included.", summary.versions);
         text.gauge("kv_sessions", "Client sessions in the table.", status.sessions);
+        if let Some(archive) = &status.archive {
+            text.gauge(
+                "kv_archive_age_seconds",
+                "How long ago the newest moment was that the archive of this shard can restore.",
+                archive.age_ms as f64 / 1000.0,
+            );
+            text.gauge("kv_archive_gaps", "Periods in that archive that cannot be restored.", archive.gaps);
+        }
         if let Some(backup) = &status.backup {
             let interval = self.config.settings.backup_interval_ms.as_secs();
             text.gauge("kv_backup_interval_seconds", "Time between two scheduled backups.", interval);

@@ -1,4 +1,4 @@
-//! The files in `backup_dir` that are scheduled backups of this cluster.
+//! The files or objects in `backup_dir` that are scheduled backups of this cluster.
 //!
 //! ```text
 //!   moon-2026-12-21T154000Z-5f0c9a71d2e4b836-node1.backup
@@ -9,15 +9,17 @@
 //! cluster that replaces a lost one has another number. The time comes from the name, because a
 //! copy of a file has a new modification time.
 
-use std::path::{Path, PathBuf};
+use std::io;
+
+use crate::bucket::{Bucket, Location};
 
 /// Characters of a time in a name.
 const STAMP_BYTES: usize = 18;
 
-/// A directory as one node of one cluster uses it.
-#[derive(Clone, Debug)]
-pub(super) struct Archive {
-    pub(super) directory: PathBuf,
+/// A directory or bucket as one node of one cluster uses it.
+#[derive(Clone)]
+pub(super) struct Series {
+    bucket: Bucket,
     /// The name of the cluster, with only those characters that are safe in a file name.
     cluster: String,
     /// The number of the cluster; 0 if it has none yet.
@@ -25,12 +27,14 @@ pub(super) struct Archive {
     node: u64,
 }
 
-impl Archive {
-    pub(super) fn new(directory: &Path, cluster: &str, number: u64, node: u64) -> Archive {
+impl Series {
+    pub(super) fn new(bucket: &Bucket, cluster: &str, number: u64, node: u64) -> Series {
         let is_plain = |c: char| c.is_ascii_alphanumeric() || "._".contains(c);
-        Archive {
-            directory: directory.to_owned(),
-            cluster: cluster.replace(|c| !is_plain(c), "_"),
+        let cluster = cluster.replace(|c| !is_plain(c), "_");
+        Series {
+            bucket: bucket.clone(),
+            // A listing leaves out hidden files.
+            cluster: cluster.strip_prefix('.').map_or(cluster.to_owned(), |rest| format!("_{rest}")),
             number,
             node,
         }
@@ -41,33 +45,36 @@ impl Archive {
         format!("{}-{}-{:016x}-node{}.backup", self.cluster, stamp(time_ms / 1000), self.number, self.node)
     }
 
-    /// Where this node writes a backup until it is complete. All attempts use one name, so a crash
-    /// leaves one such file at most.
-    pub(super) fn part(&self) -> PathBuf {
-        self.directory.join(format!("{}-{:016x}-node{}.part", self.cluster, self.number, self.node))
+    /// The file in which this node writes a backup until it is complete. All attempts use one name,
+    /// so a crash leaves one such file at most.
+    pub(super) fn part(&self) -> String {
+        format!("{}-{:016x}-node{}.part", self.cluster, self.number, self.node)
     }
 
     /// The times and names of the cluster's backups up to a time, the oldest first.
-    pub(super) fn until(&self, latest_ms: u64) -> Vec<(u64, String)> {
-        let entries = self.directory.read_dir().into_iter().flatten().flatten();
-        let files = entries.filter(|entry| entry.file_type().is_ok_and(|kind| kind.is_file()));
-        let names = files.filter_map(|entry| entry.file_name().into_string().ok());
+    pub(super) fn until(&self, latest_ms: u64) -> io::Result<Vec<(u64, String)>> {
+        let is_regular = |name: &String| match self.bucket.location() {
+            Location::Directory(root) => !root.join(name).is_symlink(),
+            Location::S3(_) => true,
+        };
+        let objects = self.bucket.list(&format!("{}-", self.cluster))?;
+        let names = objects.into_iter().map(|object| object.name).filter(is_regular);
         let backups = names.filter_map(|name| Some((self.time_of(&name)?, name)));
         let mut backups: Vec<_> = backups.filter(|(time_ms, _)| *time_ms <= latest_ms).collect();
         backups.sort_unstable();
-        backups
+        Ok(backups)
     }
 
     /// The backups to remove after the one of `time_ms` is complete. `keep` stay, that one among
     /// them. So do all with a later time: it may be this node's clock that is wrong.
-    pub(super) fn obsolete(&self, time_ms: u64, keep: usize) -> Vec<String> {
+    pub(super) fn obsolete(&self, time_ms: u64, keep: usize) -> io::Result<Vec<String>> {
         // Without a number, the backups of two clusters have the same names.
         if self.number == 0 {
-            return Vec::new();
+            return Ok(Vec::new());
         }
         let new = self.name(time_ms);
-        let others = self.until(time_ms).into_iter().map(|(_, name)| name).filter(|name| *name != new);
-        others.rev().skip(keep.saturating_sub(1)).collect()
+        let others = self.until(time_ms)?.into_iter().map(|(_, name)| name).filter(|name| *name != new);
+        Ok(others.rev().skip(keep.saturating_sub(1)).collect())
     }
 
     /// The time in a name, if a node of this cluster would write that name.
@@ -75,7 +82,7 @@ impl Archive {
         let stamp = name.strip_prefix(&self.cluster)?.strip_prefix('-')?.get(..STAMP_BYTES)?;
         let node = name.strip_suffix(".backup")?.rsplit_once("-node")?.1.parse().ok()?;
         let time_ms = seconds_of(stamp)? * 1000;
-        (Archive { node, ..self.clone() }.name(time_ms) == name).then_some(time_ms)
+        (Series { node, ..self.clone() }.name(time_ms) == name).then_some(time_ms)
     }
 }
 
@@ -137,12 +144,13 @@ mod tests {
     #[test]
     fn only_backups_of_the_own_cluster_are_read_and_removed() {
         let folder = tempfile::tempdir().unwrap();
-        let archive = |number, node| Archive::new(folder.path(), "moon", number, node);
-        let own = archive(7, 1);
-        let kept = [archive(7, 0).name(DAY_MS), own.name(2 * DAY_MS), own.name(3 * DAY_MS)];
+        let bucket = Bucket::open(&Location::Directory(folder.path().to_owned())).unwrap();
+        let series = |number, node| Series::new(&bucket, "moon", number, node);
+        let own = series(7, 1);
+        let kept = [series(7, 0).name(DAY_MS), own.name(2 * DAY_MS), own.name(3 * DAY_MS)];
         let foreign = [
-            archive(8, 1).name(0),
-            archive(0, 1).name(0),
+            series(8, 1).name(0),
+            series(0, 1).name(0),
             "moon-1970-01-01T000000Z-node1.backup".to_owned(),
             "moon-0-before-upgrade.backup".to_owned(),
             "moon-before-upgrade.backup".to_owned(),
@@ -155,12 +163,15 @@ mod tests {
         std::fs::create_dir(folder.path().join(own.name(2000))).unwrap();
 
         assert_eq!(
-            own.until(4 * DAY_MS),
+            own.until(4 * DAY_MS).unwrap(),
             [1, 2, 3].map(|day| (day * DAY_MS, kept[day as usize - 1].clone()))
         );
-        assert_eq!(own.obsolete(3 * DAY_MS, 2), kept[..1]);
-        assert_eq!(own.obsolete(3 * DAY_MS, 1), [&*kept[1], &*kept[0]]);
-        assert!(own.obsolete(DAY_MS / 2, 1).is_empty(), "a clock that is behind removes no later backup");
-        assert!(archive(0, 1).obsolete(DAY_MS, 1).is_empty());
+        assert_eq!(own.obsolete(3 * DAY_MS, 2).unwrap(), kept[..1]);
+        assert_eq!(own.obsolete(3 * DAY_MS, 1).unwrap(), [&*kept[1], &*kept[0]]);
+        assert!(
+            own.obsolete(DAY_MS / 2, 1).unwrap().is_empty(),
+            "a clock that is behind removes no later backup"
+        );
+        assert!(series(0, 1).obsolete(DAY_MS, 1).unwrap().is_empty());
     }
 }
