@@ -91,7 +91,8 @@ pub(crate) trait NodeApi: Send + Sync + 'static {
     /// [`NodeApi::keep_settings`] takes precedence.
     fn set_max_memory(&self, bytes: u64);
 
-    /// The value that `CONFIG SET` has given a setting on all nodes.
+    /// The value that `CONFIG SET` has given a setting on all nodes, or else that of the
+    /// configuration file.
     fn setting(&self, name: &str) -> Option<i64>;
 
     /// Changes settings on all nodes, all of them or none. Returns false if they cannot be kept

@@ -9,8 +9,9 @@ use kv_protocol::command::{Call, Error, Program};
 use kv_store::keyspace::{RESERVED_DATABASE, reserved};
 
 use crate::conf::Config;
+use crate::conf::stored::{MEMORY_SETTING, POLICY_SETTING};
 use crate::forward::barrier::ReadBarrier;
-use crate::group::{Answer, Forwarding, Group, MEMORY_SETTING, POLICY_SETTING, RequestOptions};
+use crate::group::{Answer, Forwarding, Group, RequestOptions};
 use crate::shards::{Port, Shards};
 
 pub(crate) struct StoredSettings {
@@ -44,7 +45,10 @@ impl StoredSettings {
             let key = reserved::key(reserved::SETTING, name.as_bytes());
             // With the value of the conf file, the conf files decide again. Those of shards may
             // differ.
-            let is_own = name == MEMORY_SETTING && value.cast_unsigned() == self.group.own_memory_limit();
+            let is_own = match name {
+                MEMORY_SETTING => value.cast_unsigned() == self.group.own_memory_limit(),
+                _ => self.group.config.declared.get(name) == Some(value),
+            };
             let words = match is_own && self.group.store.routes().is_none() {
                 true => vec![Bytes::from("DEL"), key],
                 false => vec![Bytes::from("SET"), key, value.to_string().into()],

@@ -23,6 +23,8 @@ pub(crate) mod share;
 
 mod shown;
 
+pub(crate) mod stored;
+
 mod tls;
 
 mod values;

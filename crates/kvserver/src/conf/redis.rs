@@ -82,7 +82,7 @@ const ROWS: &[(&str, Action, &str)] = &[
       cluster-slave-* cluster-slot-* slot-migration-*", Ignore, "Remove it: shards have no such setting."),
     ("maxmemory-policy notify-keyspace-events slowlog-log-slower-than slowlog-max-len latency-monitor-threshold \
       busy-reply-threshold lua-time-limit tracking-table-max-keys acllog-max-len", Translate,
-        "Run `CONFIG SET` once. The value is replicated and persistent."),
+        "Use the same name with `_`, as in `maxmemory_policy=allkeys-lru`. `lua-time-limit` is `busy_reply_threshold=MS`."),
     ("commandlog-*", Ignore, "Set `slowlog-log-slower-than` and `slowlog-max-len`: there is only the slow log."),
     ("databases", Translate, "Remove it: there are always 16 databases."),
     ("daemonize pidfile supervised", Translate, "Remove it: a node runs in the foreground, and notifies systemd when it is ready."),
@@ -142,6 +142,7 @@ pub fn advice_lines(names: &[&str]) -> String {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::conf::stored::stored_setting;
     use crate::conf::{nodes, settings};
 
     const INTRODUCTION: &str = "\
@@ -199,7 +200,8 @@ A `*` stands for any text, and the first row that matches counts.
     /// A misspelt key would get advice instead of a suggestion.
     #[test]
     fn no_pattern_matches_a_key_of_moon() {
-        let names = settings::KEYS.iter().map(|key| key.name);
+        let is_of_redis = |name: &&str| stored_setting(&name.replace('_', "-"), None).is_ok();
+        let names = settings::KEYS.iter().map(|key| key.name).filter(|name| !is_of_redis(name));
         assert_eq!(
             Vec::from_iter(names.filter(|name| advice(name).is_some())),
             ["protected_mode", "log_format"]

@@ -21,6 +21,7 @@ use super::nodes::Advertised;
 use super::redis_values::{BindAddresses, FileMode, SavePoints};
 use super::share::Share;
 use super::shown::Shown as _;
+use super::stored::{Stored, declared};
 use super::values::{bytes, choice, count, milliseconds, switch, zone};
 use crate::logging;
 
@@ -198,11 +199,27 @@ macro_rules! with_keys { ($make:ident) => { $make! {
     max_backlog_bytes: usize = "1GiB", "bytes, 1MiB to 1TiB", bytes(1 << 20, 1 << 40),
         "The same for all Redis clients of a node together. memory_budget limits them, too.";
     max_memory: usize = "0", "bytes, 0 for no limit", bytes(0, 1 << 46),
-        "Most memory for keys and values. At the limit the leader refuses commands that may need more, and accepts those that remove keys. Nothing is evicted unless CONFIG SET maxmemory-policy asks for it. A node needs twice this, and memory_budget, and 72 MiB. If the key is left out in a container, it follows the memory limit of the cgroup. Equal on all nodes, because the value of the leader counts.";
+        "Most memory for keys and values. At the limit the leader refuses commands that may need more, and accepts those that remove keys. Nothing is evicted unless maxmemory_policy asks for it. A node needs twice this, and memory_budget, and 72 MiB. If the key is left out in a container, it follows the memory limit of the cgroup. Equal on all nodes, because the value of the leader counts.";
     + memory_budget: usize = "0", "bytes, at least 8MiB; 0 follows max_memory", bytes(0, 1 << 46),
         "Most memory for all that is not data: requests, replies, scripts, subscribers, tracking, the end of the log, the history for watches. At the limit the command or the client that holds the most is refused or disconnected. With 0 it is a quarter of max_memory and at least 128 MiB, or 2 GiB without max_memory. Raise it for very large replies, or for many clients with large values.";
     + container_memory_percent: usize = "100", "0 to 100", count(0, 100),
         "Share of the memory limit of its cgroup from which the node derives a max_memory that is not set. Lower it if the container runs other processes. With 0 the node ignores the cgroup, which is the default beside an explicit max_memory=0.";
+    + maxmemory_policy: Option<Stored> = "", "a policy of Redis, empty for noeviction", declared("maxmemory-policy"),
+        "Which keys are evicted at max_memory, such as allkeys-lru. This key and the next seven are settings of CONFIG SET. A value of CONFIG SET or of a restore takes precedence over the file, also after a restart. CONFIG SET with the value of the file makes the file apply again. Equal on all nodes.";
+    + notify_keyspace_events: Option<Stored> = "", "letters of Redis, empty for none", declared("notify-keyspace-events"),
+        "The classes of keyspace notifications, such as Ex for expired keys.";
+    + slowlog_log_slower_than: Option<Stored> = "", "microseconds, -1 for never, empty for 10000", declared("slowlog-log-slower-than"),
+        "The duration from which a command goes into the slow log.";
+    + slowlog_max_len: Option<Stored> = "", "entries, 0 to 10000, empty for 128", declared("slowlog-max-len"),
+        "The length of the slow log.";
+    + latency_monitor_threshold: Option<Stored> = "", "milliseconds, 0 or empty for never", declared("latency-monitor-threshold"),
+        "The duration from which a command is an event of LATENCY.";
+    + busy_reply_threshold: Option<Stored> = "", "milliseconds, 0 or empty for never", declared("busy-reply-threshold"),
+        "The duration of a script after which other commands get BUSY instead of waiting.";
+    + tracking_table_max_keys: Option<Stored> = "", "keys, 0 for no limit, empty for 1000000", declared("tracking-table-max-keys"),
+        "Most keys that a node tracks for client-side caching.";
+    + acllog_max_len: Option<Stored> = "", "entries, 0 to 10000, empty for 128", declared("acllog-max-len"),
+        "The length of ACL LOG.";
     max_inflight_bytes: usize = "256MiB", "bytes, 1MiB to 16GiB", bytes(1 << 20, 16 << 30),
         "Bytes of writes appended by a leader and not yet committed; beyond it writes are refused as overloaded.";
     max_frame_bytes: usize = "64MiB", "bytes, 1MiB to 1GiB", bytes(1 << 20, 1 << 30),

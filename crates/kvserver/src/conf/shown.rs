@@ -9,6 +9,7 @@ use kv_store::rdb::Target;
 use super::endpoint::Endpoint;
 use super::redis_values::{BindAddresses, FileMode, SavePoints};
 use super::share::Share;
+use super::stored::Stored;
 use super::values::Choice;
 use super::{ClusterSecret, LeaseUse, LogFormat, Password, SyncMode, TlsClients, quote};
 
@@ -34,7 +35,7 @@ macro_rules! shown {
 
 shown! {
     u16, Share, BindAddresses, FileMode, SavePoints, Target: |value| value.to_string();
-    String, Endpoint: |text| quote(&text.to_string());
+    String, Endpoint, Stored: |text| quote(&text.to_string());
     PathBuf: |path| quote(&path.to_string_lossy());
     Duration: |time| time.as_millis().to_string();
     Password: |password| password.reveal().map_or("", |_| HIDDEN).to_owned();

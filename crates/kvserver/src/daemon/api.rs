@@ -220,7 +220,7 @@ impl NodeApi for Api {
     }
 
     fn setting(&self, name: &str) -> Option<i64> {
-        self.group.store.view().setting(name)
+        self.group.setting(name)
     }
 
     fn keep_settings(&self, settings: &[(&str, i64)], deadline: Instant) -> Result<bool, Error> {

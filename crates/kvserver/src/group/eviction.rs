@@ -13,20 +13,19 @@ use kv_protocol::command::random;
 use kv_store::keyspace::WriteBatch;
 use kv_store::keyspace::database::Database;
 
-/// The name of the policy among the settings that the store keeps. Its value is an index in
-/// [`POLICIES`].
-pub(crate) const POLICY_SETTING: &str = "maxmemory-policy";
+use crate::conf::stored::POLICY_NAMES;
 
+/// In the order of [`POLICY_NAMES`].
 #[rustfmt::skip]
-pub(crate) const POLICIES: [(&str, Option<Policy>); 8] = [
-    ("noeviction", None),
-    ("allkeys-lru", Some(Policy { needs_ttl: false, order: Order::Idle })),
-    ("allkeys-lfu", Some(Policy { needs_ttl: false, order: Order::Rare })),
-    ("allkeys-random", Some(Policy { needs_ttl: false, order: Order::Random })),
-    ("volatile-lru", Some(Policy { needs_ttl: true, order: Order::Idle })),
-    ("volatile-lfu", Some(Policy { needs_ttl: true, order: Order::Rare })),
-    ("volatile-random", Some(Policy { needs_ttl: true, order: Order::Random })),
-    ("volatile-ttl", Some(Policy { needs_ttl: true, order: Order::Deadline })),
+pub(super) const POLICIES: [Option<Policy>; POLICY_NAMES.len()] = [
+    None,
+    Some(Policy { needs_ttl: false, order: Order::Idle }),
+    Some(Policy { needs_ttl: false, order: Order::Rare }),
+    Some(Policy { needs_ttl: false, order: Order::Random }),
+    Some(Policy { needs_ttl: true, order: Order::Idle }),
+    Some(Policy { needs_ttl: true, order: Order::Rare }),
+    Some(Policy { needs_ttl: true, order: Order::Random }),
+    Some(Policy { needs_ttl: true, order: Order::Deadline }),
 ];
 
 /// Keys that are drawn for each eviction, and the candidates that are kept: Redis' defaults.

@@ -178,8 +178,7 @@ impl Executor<'_> {
         let result = now.map(|now| {
             let blocked_clients = &mut self.blocked_clients;
             let subscriber_counts = &mut self.subscriber_counts;
-            let events =
-                if version >= TYPES_SINCE { group.store.view().setting(EVENTS_SETTING) } else { None };
+            let events = if version >= TYPES_SINCE { group.setting(EVENTS_SETTING) } else { None };
             subscriber_counts.events = Events(events.unwrap_or(0) as u16);
             self.room.begin(group, version);
             if self.room.policy().is_some_and(Policy::needs_usage) {

@@ -7,12 +7,15 @@ use kv_protocol::command::DatabaseCounts;
 use kv_protocol::command::since::TYPES_SINCE;
 
 use super::Group;
-use super::eviction::{POLICIES, POLICY_SETTING, Policy};
-
-/// The name of the limit among the settings that the store keeps.
-pub(crate) const MEMORY_SETTING: &str = "maxmemory";
+use super::eviction::{POLICIES, Policy};
+use crate::conf::stored::{MEMORY_SETTING, POLICY_SETTING};
 
 impl Group {
+    /// The value that `CONFIG SET` has given a setting, or else that of the configuration file.
+    pub(crate) fn setting(&self, name: &str) -> Option<i64> {
+        self.store.view().setting(name).or_else(|| self.config.declared.get(name))
+    }
+
     /// The most bytes that keys and values may take; 0 is no limit. It is `max_memory` of the conf
     /// file, unless `CONFIG SET` has given another one.
     pub(crate) fn memory_limit(&self) -> u64 {
@@ -31,7 +34,7 @@ impl Group {
 
     /// `None` if nothing is evicted.
     pub(super) fn policy(&self) -> Option<Policy> {
-        POLICIES.get(self.store.view().setting(POLICY_SETTING)? as usize)?.1
+        *POLICIES.get(self.setting(POLICY_SETTING)? as usize)?
     }
 
     /// The same for members that understand `version`.

@@ -56,9 +56,6 @@ pub(crate) mod testing;
 #[cfg(test)]
 mod tests;
 
-pub(crate) use eviction::{POLICIES, POLICY_SETTING};
-pub(crate) use memory::MEMORY_SETTING;
-
 use std::sync::atomic::{AtomicBool, AtomicU16, AtomicU64, Ordering};
 use std::sync::{Arc, OnceLock};
 use std::time::{Duration, Instant};
@@ -74,6 +71,7 @@ use raft_core::core::{Membership, NodeId, Role, Term};
 use raft_core::replica::{ProposeError, ReadError, Replica};
 
 use crate::background::Failures;
+use crate::conf::stored::Declared;
 use crate::date::CLOCK;
 use crate::runtime;
 use crate::stop::Stop;
@@ -131,6 +129,7 @@ pub(crate) struct Config {
     pub(crate) election_timeout: Duration,
     /// How long a command or a transaction without scripts may hold the executor.
     pub(crate) write_time: Duration,
+    pub(crate) declared: Declared,
 }
 
 /// See the module's documentation.

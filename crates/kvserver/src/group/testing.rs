@@ -92,6 +92,7 @@ impl Network {
             prefers_lease: false,
             election_timeout,
             write_time: Duration::MAX,
+            declared: Default::default(),
         };
         let scripts =
             Scripts::new(Arc::default(), Arc::new(crate::hazards::Hazards::new(&Default::default())));

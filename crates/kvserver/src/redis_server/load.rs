@@ -29,13 +29,13 @@ use kv_store::rdb::Target;
 use super::plan::{HEADER, Plan};
 use super::process::{self, CONF_NAME, PidFile};
 use crate::api::NodeApi;
+use crate::conf::stored::stored_setting;
 use crate::conf::{Config, Password, look_up};
 use crate::ctl::import::import_file;
 use crate::ctl::load::Loaded;
 use crate::date::unix_time;
 use crate::durable::NewFile;
 use crate::lifecycle::Lifecycle;
-use crate::resp::stored_setting;
 use crate::storage::ledger::{self, Ledger};
 
 /// The time for one change of users or settings, and for removing the keys of an import.

@@ -13,8 +13,9 @@ use raft_core::core::NodeId;
 
 use super::syntax::{self, Directive, Files as _, MAX_BYTES, RealFiles, path_of};
 use crate::conf::redis::{self, Action};
+use crate::conf::stored::{MEMORY_SETTING, Stored, stored_setting};
 use crate::conf::{self, Config, ENVIRONMENT_PREFIX, Origin, Password, quote};
-use crate::resp::{memory, stored_setting};
+use crate::resp::memory;
 use crate::storage::directory;
 
 /// The ports that go with port 6379: those of `kvserver` without a conf file.
@@ -260,8 +261,9 @@ impl Plan {
         if self.acl_file.is_some() || !self.users.is_empty() {
             notes += "# Create the users once, with ACL SETUSER.\n";
         }
-        let settings = self.settings.keys().filter(|name| **name != "maxmemory");
-        notes.extend(settings.map(|name| format!("# Set {name} once, with CONFIG SET.\n")));
+        for (&name, &value) in self.settings.iter().filter(|(name, _)| **name != MEMORY_SETTING) {
+            keys.insert(name.replace('-', "_"), Stored { name, value }.to_string());
+        }
         notes + &lines(&keys)
     }
 

@@ -71,6 +71,6 @@ pub mod encode;
 pub use decode::{Limits, ProtocolError};
 pub use encode::Version;
 
-pub(crate) use local::{memory, stored_setting};
+pub(crate) use local::memory;
 pub use server::{Config, Server, ServerHandle};
 pub(crate) use statistics::{CommandTotals, SlowCommand, Statistics};

@@ -26,10 +26,10 @@ use super::push::registration::Registration;
 use super::push::relay::Relay;
 use super::push::subscriptions::Subscriptions;
 use super::push::tracking::TrackingTable;
-use super::settings::{ROWS, Row, Setting, Settings};
+use super::settings::{Setting, Settings};
 use super::{Statistics, client_ids};
 use crate::api::NodeApi;
-use crate::group::{POLICIES, POLICY_SETTING};
+use crate::conf::stored::{POLICY_NAMES, POLICY_SETTING, ROWS, Row};
 use crate::lifecycle::Lifecycle;
 use crate::listener::Listener;
 use crate::metrics::Registry;
@@ -196,7 +196,7 @@ impl ServerState {
 
     /// The name of the policy of eviction.
     pub(super) fn policy(&self) -> &'static str {
-        POLICIES.get(self.node.setting(POLICY_SETTING).unwrap_or(0) as usize).unwrap_or(&POLICIES[0]).0
+        POLICY_NAMES.get(self.node.setting(POLICY_SETTING).unwrap_or(0) as usize).unwrap_or(&POLICY_NAMES[0])
     }
 
     /// Ends the connections whose user is gone, or has lost the right to what they monitor, wait

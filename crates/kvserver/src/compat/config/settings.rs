@@ -19,6 +19,7 @@ use crate::conf::endpoint::Endpoint;
 use crate::conf::redis_values::{BindAddresses, FileMode, SavePoints};
 use crate::conf::settings::with_keys;
 use crate::conf::share::Share;
+use crate::conf::stored::Stored;
 use crate::conf::{self, Advertised, ClusterSecret, NodeTls, TlsClients};
 
 /// Makes the two released halves of the settings, and their conversions.

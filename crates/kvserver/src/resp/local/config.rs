@@ -11,10 +11,10 @@ use kv_protocol::command::program::DATABASES;
 use kv_store::redis::{Config, wrong_arguments};
 
 use super::{Context, integer, lower};
-use crate::group::{POLICIES, POLICY_SETTING};
+use crate::conf::stored::{self, POLICY_NAMES, POLICY_SETTING};
 use crate::resp::decode::Arguments;
+use crate::resp::reply;
 use crate::resp::state::ServerState;
-use crate::resp::{reply, settings};
 use crate::shards::Port;
 
 const MEMORY: &str = "maxmemory";
@@ -139,7 +139,7 @@ fn set(context: &mut Context<'_>, words: Arguments<'_>) -> Result<(), String> {
         let failed = |reason: &str| {
             format!("ERR CONFIG SET failed (possibly related to argument '{name}') - {reason}")
         };
-        let row = settings::find(name).map(|(_, row)| row);
+        let row = stored::find(name).map(|(_, row)| row);
         let value = words.get(index + 1);
         let kept_as = row.map_or(*name, |row| row.names[0]);
         if names.contains(&kept_as) {
@@ -190,7 +190,7 @@ fn keep(context: &mut Context<'_>, changes: Vec<(&str, i64)>) -> Result<(), Stri
         server.follow_settings();
     } else {
         for (name, value) in changes {
-            match settings::find(name) {
+            match stored::find(name) {
                 Some((index, _)) => server.change_setting(index, value),
                 None if name == MEMORY => server.node.set_max_memory(value.cast_unsigned()),
                 None => {}
@@ -215,7 +215,7 @@ fn read(server: &ServerState, name: &str, present: &str, value: &[u8]) -> Result
             Err("it needs a newer release on all nodes")
         }
         POLICY_SETTING => {
-            let index = POLICIES.iter().position(|(name, _)| value.eq_ignore_ascii_case(name.as_bytes()));
+            let index = POLICY_NAMES.iter().position(|name| value.eq_ignore_ascii_case(name.as_bytes()));
             index.map(|index| Some(index as i64)).ok_or("argument(s) must be one of the following: volatile-lru, volatile-lfu, volatile-random, volatile-ttl, allkeys-lru, allkeys-lfu, allkeys-random, noeviction")
         }
         EVENTS_SETTING => Events::parse(value)
@@ -227,33 +227,6 @@ fn read(server: &ServerState, name: &str, present: &str, value: &[u8]) -> Result
                 .ok_or("argument couldn't be parsed into an integer")
         }
         _ => Err("can't set immutable config: it is set in the node's conf file"),
-    }
-}
-
-/// Returns a setting as it is kept with the data: its first name, and `value` as a number. Without
-/// a value that is the default. A number above its range becomes the largest one.
-///
-/// # Errors
-/// No such setting is kept, or the value does not fit it.
-pub(crate) fn stored_setting(name: &str, value: Option<&str>) -> Result<(&'static str, i64), &'static str> {
-    match (name, settings::find(name)) {
-        (_, Some((_, row))) => {
-            let number = value.map_or(Some(row.default), |text| text.parse().ok());
-            let number =
-                number.filter(|number| number >= row.range.start()).ok_or("is not a number in its range")?;
-            Ok((row.names[0], number.min(*row.range.end())))
-        }
-        (POLICY_SETTING, _) => {
-            let index = |text: &str| POLICIES.iter().position(|(name, _)| text.eq_ignore_ascii_case(name));
-            let index =
-                value.map_or(Some(0), index).ok_or("is not a policy such as noeviction or allkeys-lru")?;
-            Ok((POLICY_SETTING, index as i64))
-        }
-        (EVENTS_SETTING, _) => {
-            let events = Events::parse(value.unwrap_or_default().as_bytes());
-            Ok((EVENTS_SETTING, events.ok_or("has other letters than Ag$lshzxeKEtmdn")?.0.into()))
-        }
-        _ => Err("is not kept with the data"),
     }
 }
 

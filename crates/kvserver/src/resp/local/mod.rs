@@ -51,7 +51,7 @@ use crate::listener::Connection;
 
 pub(super) use acl::note_refusal;
 pub(super) use cluster::moved;
-pub(crate) use config::{memory, stored_setting};
+pub(crate) use config::memory;
 pub(super) use transaction::{Taken, call};
 
 impl Client {
