@@ -9,10 +9,12 @@ use clap::{Args, Parser, Subcommand};
 use kv_protocol::command::ReadMode;
 
 use super::CtlError;
+use super::archive::ArchiveCommand;
 use super::credentials::LoginArguments;
 use super::endpoints::{self, NodeAddress, address, node_address};
 use super::operations::{self, duration};
 use super::pages::Pages;
+use super::restore::{self, Restore};
 use super::shards::ShardCommand;
 use super::tls::TlsArguments;
 use crate::conf::Config;
@@ -227,30 +229,22 @@ pub(super) enum Command {
     },
     /// Write a consistent backup of the running cluster to a new file
     Backup {
-        /// The file, or - for standard output. It contains Redis commands,
+        /// The file, s3://BUCKET/NAME, or - for standard output. It contains Redis commands,
         /// which `redis-cli --pipe` takes as well
         file: PathBuf,
         /// With shards: leave out the slots that no shard serves, and name them
         #[arg(long)]
         partial: bool,
     },
-    /// Restore a backup into an empty cluster
-    Restore {
-        /// A file of `kvctl backup`, or - for standard input
-        file: PathBuf,
-        /// Also into a cluster that has keys. Those of the same name are replaced
-        #[arg(long)]
-        force: bool,
-        /// Restore only the keys of these slots, such as 0-100,200. Only these must be empty.
-        /// Functions and scripts stay as they are
-        #[arg(long, value_parser = super::shards::slots, conflicts_with = "users")]
-        slots: Option<kv_protocol::slots::Slots>,
-        /// Restore the ACL users as well, in place of those of the cluster
-        #[arg(long)]
-        users: bool,
-        /// Leave out the keys that exceed the limits of the cluster, and restore the others
-        #[arg(long)]
-        skip_others: bool,
+    /// Restore a backup, or an archive as of a moment, into an empty cluster
+    ///
+    /// The source is verified first. If it is damaged, nothing is written.
+    #[command(after_help = restore::EXAMPLES)]
+    Restore(Restore),
+    /// List or verify an archive; needs no running cluster
+    Archive {
+        #[command(subcommand)]
+        action: ArchiveCommand,
     },
     /// Import the keys, TTLs and functions of Redis or Valkey into an empty cluster
     ///

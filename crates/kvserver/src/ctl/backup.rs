@@ -1,26 +1,21 @@
-//! `kvctl backup` and `kvctl restore`: all keys in one file of Redis commands.
+//! `kvctl backup`: all keys in one file of Redis commands, and the decoder of such a file.
 
 use std::fs::File;
-use std::io::{self, Read as _, Seek as _, Write as _};
+use std::io::{self, Write as _};
 use std::path::Path;
 
 use bytes::{Bytes, BytesMut};
 use kv_client::{BlockingClerk, Clerk, ClerkError, DumpError};
-use kv_protocol::command::Limits;
 use kv_protocol::slots::{Slots, slot};
 use kv_protocol::wire::Extent;
 use kv_store::keyspace::dump::lacked_slots;
-use kv_store::keyspace::reserved::{self, FUNCTION, LIBRARY};
+use kv_store::keyspace::reserved::{self, LIBRARY};
 use kv_store::keyspace::{Totals, USERS, is_hidden};
 use kv_store::value::{self, Collection, Kind, Value};
 
 use super::files;
-use super::load::{Expiry, Loaded, Preflight, Size};
 use super::progress::Progress;
 use crate::resp::decode::{self, Arguments, Batch, Decoder};
-
-/// Bytes that are read from the file at a time.
-const READ_BYTES: usize = 1 << 20;
 
 /// What a part of a backup may contain.
 const LIMITS: decode::Limits = decode::Limits {
@@ -75,97 +70,6 @@ pub(super) fn receive(
     keys.ok_or_else(|| io::Error::other("what the node has sent is incomplete or damaged").into())
 }
 
-/// Writes the keys, functions and scripts of a backup into the cluster. Returns the record of the
-/// users, if there is one, and does not write it. With `chosen`, it writes only the keys of these
-/// slots. Unless it `replaces` keys, they must fit beside those that the shards have.
-///
-/// # Errors
-/// Why it stopped. Nothing is written if the file is damaged, or has keys that are not to be left
-/// out.
-pub(super) fn restore(
-    clerk: &BlockingClerk,
-    path: &Path,
-    assumed: Limits,
-    skips_others: bool,
-    chosen: Option<Slots>,
-    replaces: bool,
-) -> Result<(Loaded, Option<Bytes>), String> {
-    let name = path.display();
-    let unreadable = |error: io::Error| format!("cannot read {name}: {error}");
-    let file = files::open(path).map_err(unreadable)?;
-    if Totals::of_file(&file).map_err(unreadable)?.is_none() {
-        let advice = "it is truncated, damaged or another file. `kvctl import` reads RDB files";
-        return Err(format!("{name} is no complete backup: {advice}"));
-    }
-    clerk.run(move |clerk| {
-        let mut preflight = Preflight::begin(clerk, assumed)?;
-        let mut users = None;
-        if chosen.is_some() && !replaces {
-            preflight.count_present_keys();
-        }
-        let chosen = chosen.as_ref();
-        read(&file, |record| {
-            match record {
-                Record::Lacked(lacked) => {
-                    let lacked = lacked.within(chosen.unwrap_or(&lacked));
-                    if !lacked.is_empty() {
-                        preflight.warn(format!("the backup is partial, and lacks slots {lacked}"));
-                    }
-                }
-                _ if !record.is_among(chosen) => {}
-                Record::Key { database, key, value, deadline } => {
-                    preflight.key(
-                        database.into(),
-                        &key,
-                        Ok(Size::of(&value)),
-                        deadline.map_or(Expiry::Never, Expiry::At),
-                    );
-                }
-                // A part of a larger buffer would keep all of it in memory.
-                Record::Library(code) => preflight.library(Bytes::copy_from_slice(&code)),
-                Record::Users(record) => users = Some(record),
-                Record::Hidden { .. } => {}
-            }
-            Ok(())
-        })?;
-        let mut loader = preflight.admit(clerk, skips_others)?;
-        read(&file, |record| match record {
-            _ if !record.is_among(chosen) => Ok(()),
-            Record::Key { database, key, value, deadline } => {
-                loader.key(database.into(), key, Ok(value), deadline.map_or(Expiry::Never, Expiry::At))
-            }
-            // `FUNCTION LOAD` has made the keys of functions.
-            Record::Hidden { key, value } if reserved::name(FUNCTION, &key).is_none() => {
-                loader.hidden(key, value)
-            }
-            _ => Ok(()),
-        })?;
-        Ok((loader.finish()?, users))
-    })
-}
-
-/// Gives `take` all records of a file.
-fn read(mut file: &File, mut take: impl FnMut(Record) -> Result<(), String>) -> Result<(), String> {
-    let mut read_all = || {
-        file.rewind()?;
-        let length = file.metadata()?.len();
-        let mut done = 0;
-        let mut progress = Progress::new();
-        let mut records = Records::new();
-        let mut bytes = vec![0; READ_BYTES];
-        loop {
-            let read = file.read(&mut bytes)?;
-            if read == 0 {
-                return io::Result::Ok(());
-            }
-            records.add(&bytes[..read], |record| take(record).map_err(io::Error::other))?;
-            done += read as u64;
-            progress.bytes(done, Some(length));
-        }
-    };
-    read_all().map_err(|error| error.to_string())
-}
-
 /// Whether the cluster has no keys, or none in the `chosen` slots. Functions, scripts and users do
 /// not count.
 ///
@@ -183,7 +87,7 @@ pub(super) fn is_empty(clerk: &BlockingClerk, chosen: Option<Slots>) -> Result<b
                     if unserved.is_empty() { Ok(()) } else { Err(io::ErrorKind::Interrupted.into()) }
                 }
                 // One is enough.
-                Record::Key { .. } if record.is_among(chosen.as_ref()) => {
+                Record::Key { key, .. } if chosen.as_ref().is_none_or(|it| it.contains(slot(&key))) => {
                     Err(io::ErrorKind::Interrupted.into())
                 }
                 _ => Ok(()),
@@ -213,13 +117,6 @@ pub(super) enum Record {
     Hidden { key: Bytes, value: Bytes },
     /// The slots that a partial backup lacks.
     Lacked(Slots),
-}
-
-impl Record {
-    /// Whether it is a key of the `chosen` slots. `None` chooses all records.
-    fn is_among(&self, chosen: Option<&Slots>) -> bool {
-        chosen.is_none_or(|slots| matches!(self, Record::Key { key, .. } if slots.contains(slot(key))))
-    }
 }
 
 /// Decodes a backup that comes in parts of any length.

@@ -12,7 +12,7 @@ use bytes::Bytes;
 use kv_client::Clerk;
 use kv_protocol::command::backend::Capacity;
 use kv_protocol::command::program::{Call, DATABASES};
-use kv_protocol::command::{DatabaseCounts, Limits, Program};
+use kv_protocol::command::{DatabaseCounts, Limits, Program, Reply};
 use kv_protocol::slots::slot;
 use kv_protocol::source::FOLLOW_LOAD;
 use kv_protocol::wire::shards::Listed;
@@ -77,7 +77,9 @@ pub(crate) struct Loaded {
     pub(crate) keys: u64,
     /// Keys that were left out, by reason.
     pub(crate) left_out: BTreeMap<String, u64>,
-    /// Why the source may have only a part of the data.
+    /// The settings of `CONFIG SET` that were written, with their values.
+    pub(crate) settings: BTreeMap<&'static str, String>,
+    /// Why the cluster may have only a part of what the source has.
     pub(crate) warnings: Vec<String>,
 }
 
@@ -144,6 +146,11 @@ impl Preflight {
         }
     }
 
+    /// The least memory that the keys so far take in the fullest shard.
+    pub(super) fn least_memory_bytes(&self) -> u64 {
+        self.shards.iter().map(|(_, counts)| counts.record_bytes).fold(self.counts.record_bytes, u64::max)
+    }
+
     /// Keeps the code of a library of functions. Each master of a Redis Cluster has a copy.
     pub(super) fn library(&mut self, code: Bytes) {
         if !self.libraries.contains(&code) {
@@ -189,8 +196,30 @@ impl Preflight {
                 format!("no key is written, because the library \"{first_line:.80}\" is refused: {error}")
             })?;
         }
-        Ok(Loader { clerk, capacity, skips_others, copy: None, programs: Vec::new(), bytes: 0, loaded })
+        Ok(Loader {
+            clerk,
+            capacity,
+            skips_others,
+            present: Present::Nothing,
+            candidates: Vec::new(),
+            candidate_bytes: 0,
+            copy: None,
+            programs: Vec::new(),
+            bytes: 0,
+            loaded,
+        })
     }
+}
+
+/// The keys that the cluster has before a load.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Present {
+    /// None that matter.
+    Nothing,
+    /// Keys of clients, which those of the source replace.
+    Replaced,
+    /// Keys of clients, which stay as they are.
+    Kept,
 }
 
 /// The second pass: gathers commands that are safe to retry, and has the cluster execute them.
@@ -198,6 +227,10 @@ pub(super) struct Loader<'a> {
     clerk: &'a Clerk,
     capacity: Capacity,
     skips_others: bool,
+    present: Present,
+    /// With [`Present::Kept`]: the keys that are written if the cluster lacks them.
+    candidates: Vec<(u8, Bytes, Value, Expiry)>,
+    candidate_bytes: usize,
     /// See [`Source::copy`](kv_protocol::source::Source::copy).
     pub(super) copy: Option<u64>,
     programs: Vec<Program>,
@@ -206,6 +239,11 @@ pub(super) struct Loader<'a> {
 }
 
 impl Loader<'_> {
+    /// Prepares for a cluster that clients use. Its keys stay, unless the source `replaces` them.
+    pub(super) fn add_to_present_keys(&mut self, replaces: bool) {
+        self.present = if replaces { Present::Replaced } else { Present::Kept };
+    }
+
     /// Writes a key, unless it has expired or is to be left out. The arguments are those of
     /// [`Preflight::key`], with the value itself.
     ///
@@ -225,20 +263,56 @@ impl Loader<'_> {
         let size = value.as_ref().map(Size::of).map_err(|kind| *kind);
         match objection(&self.capacity, database, &key, size) {
             Some(_) if self.skips_others => return Ok(()),
-            Some(reason) => return Err(partly(&format!("the source has a new key {reason}"))),
-            None => self.loaded.keys += 1,
+            Some(reason) => return Err(self.partly(&format!("the source has a new key {reason}"))),
+            None => {}
         }
-        let call = |words| Call { database: database as u8, words };
+        let value = value.expect("other types meet an objection");
+        if self.present != Present::Kept {
+            return self.write(database as u8, key, value, expiry);
+        }
+        self.candidate_bytes += key.len() + value.len();
+        self.candidates.push((database as u8, key, value, expiry));
+        if self.candidates.len() < COMMANDS && self.candidate_bytes < BYTES {
+            Ok(())
+        } else {
+            self.write_missing()
+        }
+    }
+
+    /// Writes the candidates that do not exist.
+    fn write_missing(&mut self) -> Result<(), String> {
+        let candidates = std::mem::take(&mut self.candidates);
+        self.candidate_bytes = 0;
+        let exists = |(database, key, ..): &(u8, Bytes, Value, Expiry)| {
+            Program::Single(Call { database: *database, words: vec!["EXISTS".into(), key.clone()] })
+        };
+        let replies = self.clerk.replies(&Vec::from_iter(candidates.iter().map(exists)));
+        let replies = replies.map_err(|error| self.partly(&error.to_string()))?;
+        for ((database, key, value, expiry), reply) in candidates.into_iter().zip(replies) {
+            match reply {
+                Reply::Integer(0) => self.write(database, key, value, expiry)?,
+                Reply::Error(error) => return Err(self.partly(&error)),
+                _ => *self.loaded.left_out.entry("that the cluster has".to_owned()).or_default() += 1,
+            }
+        }
+        self.send()
+    }
+
+    fn write(&mut self, database: u8, key: Bytes, value: Value, expiry: Expiry) -> Result<(), String> {
+        self.loaded.keys += 1;
+        let call = |words| Call { database, words };
         let (option, command, time) = match expiry {
             Expiry::Never => ("", "", None),
             Expiry::At(time) => ("PXAT", "PEXPIREAT", Some(Bytes::from(time.to_string()))),
             Expiry::After(time) => ("PX", "PEXPIRE", Some(Bytes::from(time.to_string()))),
         };
-        let collection = match value.expect("other types meet an objection") {
+        let collection = match value {
             Value::Collection(collection) => collection,
             Value::String(value) => {
                 let expiry = time.into_iter().flat_map(|time| [option.into(), time]);
-                return self.add(call(["SET".into(), key, value].into_iter().chain(expiry).collect()));
+                // A client may have set the key since it was found missing.
+                let options = expiry.chain((self.present == Present::Kept).then(|| "NX".into()));
+                return self.add(call(["SET".into(), key, value].into_iter().chain(options).collect()));
             }
         };
         let room = self.capacity.command_bytes.saturating_sub(key.len() + 2 * SET_BYTES);
@@ -272,7 +346,7 @@ impl Loader<'_> {
     /// # Errors
     /// As [`Loader::key`].
     pub(super) fn finish(mut self) -> Result<Loaded, String> {
-        self.send().map(|()| self.loaded)
+        self.write_missing().map(|()| self.loaded)
     }
 
     fn add(&mut self, mut call: Call) -> Result<(), String> {
@@ -285,10 +359,19 @@ impl Loader<'_> {
     }
 
     fn send(&mut self) -> Result<(), String> {
-        self.clerk.repeat_until_done(&self.programs).map_err(|error| partly(&error.to_string()))?;
+        self.clerk.repeat_until_done(&self.programs).map_err(|error| self.partly(&error.to_string()))?;
         self.programs.clear();
         self.bytes = 0;
         Ok(())
+    }
+
+    fn partly(&self, problem: &str) -> String {
+        let remedy = match self.present {
+            Present::Nothing => "remove them, and begin again",
+            Present::Replaced => "repeat the command",
+            Present::Kept => "repeat the command, with --force if a collection may be incomplete",
+        };
+        format!("{}. The cluster has a part of the keys: {remedy}", problem.trim_end_matches('.'))
     }
 }
 
@@ -330,9 +413,4 @@ fn has_expired(capacity: &Capacity, expiry: Expiry) -> bool {
 /// Returns "1 key REASON" or "2 keys REASON".
 pub(super) fn counted(count: u64, reason: &str) -> String {
     format!("{count} {} {reason}", if count == 1 { "key" } else { "keys" })
-}
-
-fn partly(problem: &str) -> String {
-    let problem = problem.trim_end_matches('.');
-    format!("{problem}. The cluster has a part of the keys: remove them, and begin again")
 }

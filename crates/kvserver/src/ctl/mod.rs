@@ -8,6 +8,7 @@ macro_rules! say {
     };
 }
 
+mod archive;
 mod arguments;
 mod backup;
 mod credentials;
@@ -19,6 +20,7 @@ mod follow;
 pub(crate) mod import;
 pub(crate) mod load;
 mod members;
+mod moment;
 mod offline;
 mod operations;
 mod output;
@@ -26,6 +28,7 @@ mod pages;
 mod progress;
 mod prompt;
 mod redis;
+mod restore;
 mod servers;
 mod shards;
 mod states;
@@ -89,6 +92,9 @@ pub fn main(arguments: impl IntoIterator<Item = OsString>) -> ExitCode {
                 ExitCode::from(FAILED)
             }
         };
+    }
+    if let Command::Archive { action } = &arguments.command {
+        return ExitCode::from(report(&output, action.run(&output)));
     }
     let session = match Session::open(&arguments, output) {
         Ok(session) => session,
@@ -305,20 +311,8 @@ impl Session {
                 output.saved(file, backup::backup(clerk, file, extent(*partial)).map_err(CtlError::Start)?);
                 Ok(OK)
             }
-            Command::Restore { file, force, slots, users, skip_others } => {
-                may_fill(clerk, slots.as_ref(), *force)?;
-                let (loaded, record) =
-                    backup::restore(clerk, file, self.limits, *skip_others, slots.clone(), *force)
-                        .map_err(CtlError::Start)?;
-                if let Some(record) = record.filter(|_| *users) {
-                    let replace = move |clerk: &Clerk| {
-                        record::replace(|program| run_one(clerk, program), &record, unix_time())
-                    };
-                    clerk.run(replace).map_err(|error| CtlError::Start(error.to_string()))?;
-                }
-                output.loaded(&loaded);
-                Ok(OK)
-            }
+            Command::Restore(restore) => restore.run(self),
+            Command::Archive { action } => action.run(output),
             Command::Import { source, force, skip_others, one_node, redis_tls, live } => {
                 let Some(source) = source else {
                     clerk.run(follow::detach).map_err(CtlError::Start)?;

@@ -1,4 +1,5 @@
-//! `kvserver backup`: a backup from the directory of a stopped node, without a cluster.
+//! `kvserver backup`: a backup from the directory of a stopped node, without a cluster. It has
+//! the last state, or an earlier one that the log still reaches.
 
 use std::fs::File;
 use std::io::Write as _;
@@ -7,12 +8,15 @@ use std::path::{Path, PathBuf};
 use clap::Args;
 use kv_store::keyspace::{Dump, Totals};
 use kv_store::machine::KvMachine;
-use raft_core::core::Membership;
+use raft_core::core::{Entry, Index, Membership};
 use raft_core::replica::{ReplicaError, Stopped};
 use raft_core::wal::WalError;
 
-use super::files;
 use super::load::counted;
+use super::{files, moment};
+use crate::archive::format::time_of;
+use crate::archive::history::{Flush, shown};
+use crate::archive::restore::Time;
 
 /// The arguments of `kvserver backup`.
 #[derive(Args, Debug)]
@@ -27,8 +31,16 @@ pub struct OfflineBackup {
     /// acknowledged writes are usually among them
     #[arg(long)]
     committed_only: bool,
-    /// The new file, or - for standard output. `kvctl restore` reads it
-    file: PathBuf,
+    /// Write the state before this time: 2026-12-29T14:30:00Z, "2026-12-29 15:30 +01:00", Unix time
+    /// or "10 minutes ago". The log reaches back to the node's last snapshot
+    #[arg(long, value_name = "TIME", value_parser = moment::parse, allow_hyphen_values = true)]
+    before: Option<Time>,
+    /// Write the state at this revision, which is included
+    #[arg(long, value_name = "REVISION", conflicts_with = "before")]
+    at_revision: Option<u64>,
+    /// The new file, - for standard output, or s3://BUCKET/NAME. `kvctl restore` reads it. Without
+    /// it, only the log is described, with each FLUSHALL and FLUSHDB in it
+    file: Option<PathBuf>,
 }
 
 impl OfflineBackup {
@@ -48,30 +60,77 @@ impl OfflineBackup {
         if let Some(id) = self.id.filter(|id| *id != stopped.node.0) {
             return Err(format!("{} belongs to node {}, not to node {id}", dir.display(), stopped.node));
         }
-        let until = if self.committed_only { stopped.commit_index() } else { stopped.last().index };
-        if until == 0 {
+        let end = if self.committed_only { stopped.commit_index() } else { stopped.last().index };
+        if end == 0 {
             return Err(format!(
                 "{} has no entries to back up: use the directory of another node",
                 dir.display()
             ));
         }
-        let write = |mut file: File| {
+        let until = self.last_entry(&stopped, end)?;
+        let replay = || {
             let mut machine = KvMachine::new();
             let members = stopped.replay(&mut machine, until).map_err(unreadable)?;
+            self.check_time(&stopped, machine.store().summary().time, until)?;
+            Ok::<_, String>((machine, members))
+        };
+        let Some(path) = &self.file else {
+            let (_, members) = replay()?;
+            say!("{}", self.describe(&stopped, &members, until, "none: name a FILE to write one"));
+            return Ok(());
+        };
+        let name = files::name(path)?;
+        let write = |mut file: File| {
+            let (machine, members) = replay()?;
             if let Some(routes) = machine.store().routes() {
                 say!("kvctl: this is shard {}: the file gets only the keys of its slots", routes.own.shard);
             }
             let mut dump = Dump::new(machine.store().view().pin());
             let written = dump.try_for_each(|part| file.write_all(&part));
-            written.map_err(|error| format!("cannot write {}: {error}", self.file.display()))?;
+            written.map_err(|error| format!("cannot write {name}: {error}"))?;
             Ok((members, dump.keys()))
         };
-        let (members, keys) = files::create(&self.file, write, |file| Totals::verify(file).map(drop))?;
-        say!("{}", self.describe(&stopped, &members, keys));
+        let (members, keys) = files::create(path, write, |file| Totals::verify(file).map(drop))?;
+        say!("{}", self.describe(&stopped, &members, until, &counted(keys, &format!("in {name}"))));
         Ok(())
     }
 
-    fn describe(&self, stopped: &Stopped, members: &Membership, keys: u64) -> String {
+    /// Returns the last entry that the backup includes, of those up to `end`.
+    fn last_entry(&self, stopped: &Stopped, end: Index) -> Result<Index, String> {
+        let first = snapshot_index(stopped);
+        match (self.at_revision, self.before) {
+            (Some(revision), _) if (first..=end).contains(&revision) => Ok(revision),
+            (Some(revision), _) => {
+                Err(format!("the log has the revisions {first} to {end}, and not {revision}"))
+            }
+            (None, Some(Time::At(before_ms))) => {
+                let is_late = |entry: &&Entry| time_of(entry).is_some_and(|time_ms| time_ms >= before_ms);
+                Ok(stopped.log.entries.iter().find(is_late).map_or(end, |entry| end.min(entry.id.index - 1)))
+            }
+            (None, _) => Ok(end),
+        }
+    }
+
+    /// Refuses a time of `--before` that the log does not reach. The state after entry `until` has
+    /// the time `time_ms`.
+    fn check_time(&self, stopped: &Stopped, time_ms: u64, until: Index) -> Result<(), String> {
+        let Some(Time::At(before_ms)) = self.before else { return Ok(()) };
+        let (earliest_ms, reason) = match stopped.log.entries.iter().find_map(time_of) {
+            _ if time_ms >= before_ms && until == snapshot_index(stopped) => (
+                time_ms,
+                "a snapshot has replaced the entries of that time. Another node may still have them",
+            ),
+            Some(first_ms) if time_ms == 0 => (first_ms, "the first write with a time came later"),
+            None if time_ms == 0 => {
+                return Err("the entries of this log have no times: use --at-revision".into());
+            }
+            _ => return Ok(()),
+        };
+        let (before, earliest) = (shown(before_ms), shown(earliest_ms + 1));
+        Err(format!("the log has no state before {before}: {reason}. The earliest is --before {earliest}"))
+    }
+
+    fn describe(&self, stopped: &Stopped, members: &Membership, until: Index, backup: &str) -> String {
         let last = stopped.last();
         let committed = stopped.commit_index();
         let mut lines = vec![format!("node:     {}", stopped.node)];
@@ -83,19 +142,40 @@ impl OfflineBackup {
             "log:      ends with entry {} of term {}; committed up to {committed}",
             last.index, last.term
         ));
-        if last.index > committed {
+        if last.index > committed && (until > committed || (self.committed_only && until == committed)) {
             let entries = format!("Entries after {committed} are not known to be committed");
             lines.push(match self.committed_only {
                 true => format!("          {entries}, and are left out. Acknowledged writes may be missing."),
                 false => format!("          {entries}, and are included. Some of these writes may not have been acknowledged."),
             });
         }
-        lines.push(format!("backup:   {}", counted(keys, &format!("in {}", self.file.display()))));
-        if members.members().len() != 1 {
+        let times = || stopped.log.entries.iter().filter_map(time_of);
+        if let Some((first_ms, last_ms)) = times().next().zip(times().next_back()) {
+            lines.push(format!("writes:   from {} until {}", shown(first_ms), shown(last_ms)));
+        }
+        for flush in Flush::among(&stopped.log.entries) {
+            let time = flush.time_ms.map(|time_ms| format!(" at {}", shown(time_ms))).unwrap_or_default();
+            let (command, revision) = (flush.command(), flush.revision);
+            let advice = match revision <= until {
+                true => format!("--at-revision {} leaves it out", revision - 1),
+                false => "left out".to_owned(),
+            };
+            lines.push(format!("flush:    {command}{time}, revision {revision}: {advice}"));
+        }
+        if self.before.is_some() || self.at_revision.is_some() {
+            lines.push(format!("state:    revision {until}; later entries: {}", last.index - until));
+        }
+        lines.push(format!("backup:   {backup}"));
+        if members.members().len() != 1 && until >= committed {
             lines.push("Other nodes may have later writes: prefer the log that ends with the highest term, then entry.".into());
         }
         lines.join("\n")
     }
+}
+
+/// The last entry in the snapshot; 0 without one.
+fn snapshot_index(stopped: &Stopped) -> Index {
+    stopped.log.snapshot.as_ref().map_or(0, |meta| meta.last.index)
 }
 
 /// Returns the directory of the node that `--data` and `--id` name.

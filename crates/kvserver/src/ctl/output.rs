@@ -219,13 +219,15 @@ impl Output {
     }
 
     /// What an import or a restore has written and left out.
-    pub(super) fn loaded(&self, Loaded { keys, left_out, warnings }: &Loaded) {
+    pub(super) fn loaded(&self, Loaded { keys, left_out, settings, warnings }: &Loaded) {
         warnings.iter().for_each(|warning| say!("kvctl: warning: {warning}"));
         if self.json {
-            let report = json!({ "keys": keys, "left_out": left_out, "warnings": warnings });
+            let report =
+                json!({ "keys": keys, "left_out": left_out, "settings": settings, "warnings": warnings });
             return self.line(report.to_string().as_bytes());
         }
         left_out.iter().for_each(|(reason, count)| say!("kvctl: left out: {}", counted(*count, reason)));
+        settings.iter().for_each(|(name, value)| say!("kvctl: restored the setting {name} \"{value}\""));
         self.line(keys.to_string().as_bytes());
     }
 

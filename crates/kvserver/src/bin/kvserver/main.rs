@@ -143,7 +143,8 @@ enum Command {
     /// Write a backup from the directory of a stopped node, without a cluster
     ///
     /// The directory is only read. The backup has all entries of the node's log, also those that
-    /// are not known to be committed. For a running cluster use `kvctl backup`.
+    /// are not known to be committed. --before gives an earlier state, such as that before a
+    /// FLUSHALL. For a running cluster use `kvctl backup`.
     Backup(ctl::OfflineBackup),
     #[command(flatten)]
     Pages(ctl::Pages),
