@@ -22,6 +22,7 @@ mod operator;
 mod ports;
 mod prompt;
 mod redis_server;
+mod restore;
 mod shards;
 #[path = "../../../../tests/src/turn.rs"]
 mod turn;

@@ -5,14 +5,14 @@ use serde_json::{Value, json};
 use super::*;
 
 /// A loopback address that no other test uses, so that ports can be fixed.
-fn own_host() -> String {
+pub(super) fn own_host() -> String {
     static NEXT: AtomicU16 = AtomicU16::new(1);
     let [.., high, low] = std::process::id().to_be_bytes();
     format!("127.{}.{low}.{}", high | 128, NEXT.fetch_add(1, Ordering::Relaxed))
 }
 
 /// A cluster whose ports are 11000 for peers and 11010 for Redis, plus the id.
-fn fixture_at(host: &str, nodes: u16, more: &str) -> Fixture {
+pub(super) fn fixture_at(host: &str, nodes: u16, more: &str) -> Fixture {
     let fixture = Fixture::new(0, "");
     let node = |id| format!("node{id}ip={host}\nnode{id}port={}\nnode{id}resp={}\n", 11000 + id, 11010 + id);
     std::fs::write(
@@ -38,21 +38,21 @@ fn stop(mut cluster: Guard) {
     assert!(cluster.wait_for_end().success());
 }
 
-fn start_node(fixture: &Fixture) -> Guard {
+pub(super) fn start_node(fixture: &Fixture) -> Guard {
     let node = Guard::start(fixture.kvserver(&["--id", "0"]).stdout(Stdio::null()).stderr(Stdio::null()));
     wait_until("the node leads", || fixture.kvctl(&["status"]).status.success());
     node
 }
 
 #[track_caller]
-fn printed(fixture: &Fixture, arguments: &str) -> String {
+pub(super) fn printed(fixture: &Fixture, arguments: &str) -> String {
     let output = fixture.kvctl(&Vec::from_iter(arguments.split(' ').chain(["--timeout-ms", "20000"])));
     assert!(output.status.success(), "{arguments}: {}", text(&output));
     String::from_utf8(output.stdout).unwrap()
 }
 
 #[track_caller]
-fn reported(fixture: &Fixture, arguments: &str) -> Value {
+pub(super) fn reported(fixture: &Fixture, arguments: &str) -> Value {
     serde_json::from_str(&printed(fixture, &format!("{arguments} --json"))).unwrap()
 }
 

@@ -1,0 +1,312 @@
+//! The way back to an earlier state: from a stopped node's log, from an archive in a directory, and
+//! for some keys only. And the settings that a restore brings back.
+
+use std::time::UNIX_EPOCH;
+
+use serde_json::Value;
+
+use super::shards::{ask, fixture_at, own_host, printed, reported, start_node};
+use super::*;
+
+/// A running cluster of one node.
+struct Store {
+    node: Option<Guard>,
+    fixture: Fixture,
+    host: String,
+}
+
+impl Store {
+    fn start(conf: &str) -> Store {
+        let host = own_host();
+        let fixture = fixture_at(&host, 1, conf);
+        Store { node: Some(start_node(&fixture)), fixture, host }
+    }
+
+    fn archiving(archive: &str, name: &str) -> Store {
+        Store::start(&format!("archive={archive}\ncluster={name}\n"))
+    }
+
+    /// The replies to commands that `;` separates, without their types and lengths.
+    fn ask(&self, commands: &str) -> String {
+        let replies = ask(&format!("{}:11010", self.host), &commands.replace(';', "\r\n"));
+        let lines = replies.lines().filter(|line| *line == "$-1" || !line.starts_with(['$', '*']));
+        Vec::from_iter(lines.map(|line| line.trim_start_matches(['+', ':']).replace("$-1", "nil"))).join(" ")
+    }
+
+    fn kvctl(&self, arguments: &str) -> Output {
+        self.fixture.kvctl(&Vec::from_iter(arguments.split(' ')))
+    }
+
+    /// Runs a `kvctl restore` that must succeed, and returns all that it has printed.
+    #[track_caller]
+    fn restore(&self, arguments: &str) -> String {
+        let output = self.kvctl(&format!("restore {arguments}"));
+        assert!(output.status.success(), "{arguments}: {}", text(&output));
+        text(&output)
+    }
+
+    /// Returns a time after all writes so far and before all later ones, by the cluster's clock.
+    fn moment(&self) -> u64 {
+        let now = || {
+            let time = Vec::from_iter(self.ask("TIME").split(' ').map(|part| part.parse::<u64>().unwrap()));
+            time[0] * 1000 + time[1] / 1000
+        };
+        let moment = now() + 20;
+        wait_until("the moment has passed", || now() > moment + 20);
+        moment
+    }
+
+    fn path(&self, name: &str) -> String {
+        self.fixture.folder.path().join(name).to_str().unwrap().to_owned()
+    }
+}
+
+/// The files below a directory whose paths contain `part`, sorted.
+fn objects(directory: &Path, part: &str) -> Vec<PathBuf> {
+    let paths = directory.read_dir().into_iter().flatten().map(|entry| entry.unwrap().path());
+    let mut all: Vec<PathBuf> =
+        paths.flat_map(|path| if path.is_dir() { objects(&path, part) } else { vec![path] }).collect();
+    all.retain(|path| path.to_str().unwrap().contains(part));
+    all.sort();
+    all
+}
+
+/// Waits until so many shards have archived all writes so far.
+fn await_archive(store: &Store, archive: &str, shards: usize) {
+    let moment = jiff::Timestamp::from_millisecond(store.moment() as i64).unwrap();
+    wait_until("the archive has the moment", || {
+        let output = store.kvctl(&format!("archive list {archive} --json"));
+        let report: Value = serde_json::from_slice(&output.stdout).unwrap();
+        let all = report["clusters"].as_array().into_iter().flatten();
+        let ranges = all
+            .flat_map(|it| it["shards"].as_array().unwrap())
+            .flat_map(|it| it["ranges"].as_array().unwrap());
+        let ends = ranges.map(|range| range["until"].as_str().unwrap().parse::<jiff::Timestamp>().unwrap());
+        ends.filter(|until| *until >= moment).count() >= shards
+    });
+}
+
+fn flip_a_bit(path: &Path) {
+    let mut bytes = std::fs::read(path).unwrap();
+    let middle = bytes.len() / 2;
+    bytes[middle] ^= 1;
+    std::fs::write(path, bytes).unwrap();
+}
+
+#[test]
+fn a_restore_brings_the_settings_back_unless_they_could_harm_the_cluster() {
+    let old = Store::start("");
+    let file = old.path("backup");
+    let get = "CONFIG GET maxmemory;CONFIG GET maxmemory-policy;CONFIG GET slowlog-max-len";
+    old.ask("SET a 1;CONFIG SET maxmemory 100mb maxmemory-policy allkeys-lru slowlog-max-len 5");
+    printed(&old.fixture, &format!("backup {file}"));
+
+    let new = Store::start("");
+    let defaults = new.ask(get);
+    new.restore(&format!("{file} --no-settings"));
+    assert!(new.restore(&format!("{file} --force")).contains("is left out: the cluster had keys"));
+    new.ask("FLUSHALL");
+    new.restore(&format!("{file} --match *"));
+    assert_eq!(new.ask(get), defaults);
+
+    new.ask("FLUSHALL;CONFIG SET slowlog-max-len 9");
+    let said = new.restore(&file);
+    assert!(said.contains("restored the setting maxmemory-policy \"allkeys-lru\""), "{said}");
+    assert!(said.contains("slowlog-max-len \"5\" is left out"), "{said}");
+    assert_eq!(new.ask(get), "maxmemory 104857600 maxmemory-policy allkeys-lru slowlog-max-len 9");
+}
+
+#[test]
+fn config_set_takes_precedence_over_the_file_until_it_sets_the_value_of_the_file() {
+    let mut store =
+        Store::start("maxmemory_policy=allkeys-lru\nnotify_keyspace_events=Ex\nslowlog_max_len=7\n");
+    let restart_with = |store: &mut Store, from: &str, to: &str| {
+        store.node = None;
+        let conf = std::fs::read_to_string(store.fixture.conf()).unwrap();
+        std::fs::write(store.fixture.conf(), conf.replace(from, to)).unwrap();
+        store.node = Some(start_node(&store.fixture));
+        store.ask("PERSIST nothing;CONFIG GET maxmemory-policy")
+    };
+    let others = "CONFIG GET notify-keyspace-events;CONFIG GET slowlog-max-len";
+    assert_eq!(store.ask(others), "notify-keyspace-events xE slowlog-max-len 7");
+    let writes = (0..50).map(|key| format!(";SET {key} {}", "v".repeat(4000)));
+    let replies = store.ask(&format!("CONFIG SET maxmemory 100kb{}", String::from_iter(writes)));
+    assert!(!replies.contains("OOM") && store.ask("DBSIZE") != "50", "keys are evicted: {replies}");
+
+    store.ask("CONFIG SET maxmemory-policy noeviction");
+    assert_eq!(restart_with(&mut store, "allkeys-lru", "allkeys-lfu"), "0 maxmemory-policy noeviction");
+    store.ask("CONFIG SET maxmemory-policy allkeys-lfu");
+    assert_eq!(restart_with(&mut store, "allkeys-lfu", "volatile-ttl"), "0 maxmemory-policy volatile-ttl");
+    for (setting, error) in
+        [("maxmemory_policy=lru", "is not a policy"), ("slowlog_max_len=10001", "more than")]
+    {
+        let output = store.fixture.kvserver(&["--id", "0", "--set", setting]).output().unwrap();
+        assert!(!output.status.success() && text(&output).contains(error), "{}", text(&output));
+    }
+}
+
+#[test]
+fn match_brings_missing_keys_back_and_replaces_others_only_by_force() {
+    let store = Store::start("");
+    let file = store.path("backup");
+    store.ask("MSET user:1 a user:2 b other c;RPUSH user:3 d;RPUSH user:4 e;SELECT 3;SET user:5 f");
+    printed(&store.fixture, &format!("backup {file}"));
+    store.ask("FLUSHALL;SET user:1 new;RPUSH user:3 new");
+    let all = "MGET user:1 user:2 other;LRANGE user:3 0 -1;LRANGE user:4 0 -1;SELECT 3;GET user:5";
+    assert!(store.restore(&format!("{file} --match user:*")).contains("2 keys that the cluster has"));
+    assert_eq!(store.ask(all), "new b nil new e OK f");
+    store.restore(&format!("{file} --match user:[13] --match o* --force"));
+    assert_eq!(store.ask(all), "a b c d e OK f");
+    assert!(store.restore(&format!("{file} --match nobody")).contains("no key matches"));
+    assert_fails(&store.kvctl(&format!("restore {file} --match * --users")), 2, "cannot be used with");
+    assert_fails(&store.kvctl(&format!("restore {file} --match * --at latest")), 1, "is no archive");
+}
+
+#[test]
+fn the_log_of_a_stopped_node_gives_the_state_before_a_flush() {
+    let mut store = Store::start("snapshot_log_bytes=64KiB\n");
+    store.ask("SET a 1");
+    let too_early = store.moment();
+    assert!(store.fixture.kvctl(&["put", "large", &"v".repeat(70_000)]).status.success());
+    // The log names the snapshot with the first write after it.
+    wait_until("a snapshot is taken", || {
+        store.ask("DEL large");
+        reported(&store.fixture, "status")["nodes"][0]["snapshot_index"].as_u64().unwrap() > 0
+    });
+    store.ask("SET a 2");
+    let moment = store.moment();
+    store.ask("SET a 3;FLUSHALL;SET b 4");
+    store.node = None;
+    let backup = |arguments: &[&str]| {
+        let mut command = Command::new(env!("CARGO_BIN_EXE_kvserver"));
+        command.args(["backup", "--data"]).arg(store.fixture.data()).args(arguments).output().unwrap()
+    };
+    let value_of_a = |arguments: &[&str]| {
+        let output = backup(&[arguments, &["-"]].concat());
+        assert!(output.status.success(), "{}", text(&output));
+        let file = String::from_utf8(output.stdout).unwrap();
+        file.split_once("\r\na\r\n$1\r\n").map(|(_, rest)| rest[..1].to_owned())
+    };
+    let listed = text(&backup(&[]));
+    let flush = listed.lines().find(|line| line.starts_with("flush:    FLUSHALL at ")).expect(&listed);
+    let revision = flush.split(' ').skip_while(|word| *word != "--at-revision").nth(1).unwrap();
+    assert_eq!(value_of_a(&["--at-revision", revision]).as_deref(), Some("3"));
+    assert_eq!(value_of_a(&["--before", &moment.to_string()]).as_deref(), Some("2"));
+    assert_eq!(value_of_a(&["--before", "latest"]), None);
+
+    let refused = backup(&["--before", &too_early.to_string(), "-"]);
+    assert_fails(&refused, 1, "a snapshot has replaced");
+    assert!(value_of_a(&["--before", text(&refused).split_whitespace().last().unwrap()]).is_some());
+    assert_fails(&backup(&["--at-revision", "1", "-"]), 1, "the log has the revisions");
+    assert_fails(&backup(&["--before", "2026-12-29 14:30", "-"]), 2, "it has no time zone");
+}
+
+#[test]
+fn an_archive_gives_its_moments_back_and_damage_is_refused_before_the_first_write() {
+    let folder = tempfile::tempdir().unwrap();
+    let archive = folder.path().to_str().unwrap();
+    let mut old = Store::archiving(archive, "old");
+    old.ask("SET a 1");
+    await_archive(&old, archive, 1);
+    let deadline = UNIX_EPOCH.elapsed().unwrap().as_millis() + 1500;
+    old.ask(&format!("RPUSH list x y;CONFIG SET slowlog-max-len 5;SET short 1 PXAT {deadline}"));
+    let moment = old.moment();
+    old.ask("SET a 2;FLUSHALL;SET b 3");
+    await_archive(&old, archive, 1);
+    old.node = None;
+    let flush = &reported(&old.fixture, &format!("archive list {archive}"))["clusters"][0]["flushes"][0];
+    let revision = flush["revision"].as_u64().unwrap() - 1;
+    let listed = printed(&old.fixture, &format!("archive list {archive}"));
+    assert!(listed.contains("FLUSHALL") && listed.contains(&format!("--at-revision {revision}")), "{listed}");
+    assert!(printed(&old.fixture, &format!("archive verify {archive}")).contains("problems: 0"));
+
+    let new = Store::start("");
+    let all = "MGET a b;LRANGE list 0 -1;CONFIG GET slowlog-max-len;FLUSHALL";
+    wait_until("the key has expired", || UNIX_EPOCH.elapsed().unwrap().as_millis() > deadline + 100);
+    assert!(new.restore(&format!("{archive} --at {moment}")).contains("1 key with an expired TTL"));
+    assert_eq!(new.ask(all), "1 nil x y slowlog-max-len 5 OK");
+    new.restore(&format!("{archive} --at-revision {revision}"));
+    assert_eq!(new.ask(all), "2 nil x y slowlog-max-len 5 OK");
+    new.restore(&format!("{archive} --at latest"));
+    assert_eq!(new.ask(all), "nil 3 slowlog-max-len 5 OK");
+    for (flags, error) in [
+        ("", "An archive needs --at"),
+        (" --at 2020-01-01T00:00Z", "is before the archive. Its first moment is"),
+        (" --at 2200-01-01T00:00Z", "is after the end of the archive. Its last moment is"),
+        (" --at-revision 99999", "has no revision 99999"),
+        (" --at latest --cluster 7", "has no cluster 0000000000000007"),
+    ] {
+        assert_fails(&new.kvctl(&format!("restore {archive}{flags}")), 1, error);
+    }
+
+    for part in [".flush", "/base/"] {
+        let object = objects(folder.path(), part).remove(0);
+        flip_a_bit(&object);
+        let name = object.file_name().unwrap().to_str().unwrap();
+        assert_fails(&new.kvctl(&format!("restore {archive} --at latest")), 1, name);
+        assert_fails(&new.kvctl(&format!("archive verify {archive}")), 1, name);
+        assert_eq!(new.ask("DBSIZE"), "0");
+        flip_a_bit(&object);
+    }
+
+    // A newer base that is damaged leaves the older one and the log.
+    let base = objects(folder.path(), "/base/").pop().unwrap();
+    std::fs::write(base.with_file_name(format!("{revision:020}-{moment}")), "no snapshot").unwrap();
+    assert!(new.restore(&format!("{archive} --at latest")).contains("The base before it is used"));
+    assert_eq!(new.ask(all), "nil 3 slowlog-max-len 5 OK");
+
+    let other = Store::archiving(archive, "other");
+    other.ask("SET c 1");
+    await_archive(&other, archive, 1);
+    let asked = new.kvctl(&format!("restore {archive} --at latest"));
+    assert_fails(&asked, 1, "has several clusters");
+    let first =
+        text(&asked).split_whitespace().skip_while(|word| *word != "--cluster").nth(1).unwrap().to_owned();
+    new.restore(&format!("{archive} --at latest --cluster {first}"));
+    assert_eq!(new.ask("MGET b c"), "3 nil");
+}
+
+#[test]
+fn each_slot_comes_from_one_shard_wherever_their_archives_end() {
+    let folder = tempfile::tempdir().unwrap();
+    let archive = folder.path().to_str().unwrap();
+    let mut first = Store::archiving(archive, "first");
+    let mut second = Store::archiving(archive, "second");
+    // `b` and `f` are in the lower half of the slots, and `a` and `d` in the upper one.
+    let fill = |store: &Store, value| {
+        store.ask(&["a", "b", "d", "f"].map(|key| format!("SET {key} {value}")).join(";"))
+    };
+    fill(&first, 1);
+    await_archive(&first, archive, 2);
+    let alone = first.moment();
+    await_archive(&first, archive, 2);
+    printed(&first.fixture, "shard enable");
+    printed(&first.fixture, &format!("shard add {}:11000", second.host));
+    fill(&first, 2);
+    await_archive(&first, archive, 2);
+    let before_the_move = objects(folder.path(), "");
+    printed(&first.fixture, "shard rebalance");
+    fill(&first, 3);
+    let moved = first.moment();
+    await_archive(&first, archive, 2);
+    first.node = None;
+    second.node = None;
+
+    let new = Store::start("");
+    let restored = |moment: &str| {
+        new.restore(&format!("{archive} --at {moment}"));
+        new.ask("MGET a b d f;DBSIZE;FLUSHALL")
+    };
+    assert_eq!(restored(&alone.to_string()), "1 1 1 1 4 OK");
+    assert_eq!(restored(&moved.to_string()), "3 3 3 3 4 OK");
+    for (shard, expected) in [("/0/", "3 2 3 2 4 OK"), ("/1/", "2 3 2 3 4 OK")] {
+        let mut later = objects(folder.path(), shard);
+        later.retain(|path| !before_the_move.contains(path));
+        let hidden = |path: &PathBuf| path.with_extension("hidden");
+        later.iter().for_each(|path| std::fs::rename(path, hidden(path)).unwrap());
+        assert_eq!(restored("latest"), expected, "the archive of {shard} ends before the move");
+        let refused = new.kvctl(&format!("restore {archive} --at {moved}"));
+        assert_fails(&refused, 1, &format!("after the end of the archive of shard {}", &shard[1..2]));
+        later.iter().for_each(|path| std::fs::rename(hidden(path), path).unwrap());
+    }
+}
