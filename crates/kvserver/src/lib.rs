@@ -17,11 +17,9 @@ pub mod traces;
 
 mod admin;
 mod api;
-#[expect(dead_code, reason = "the writer and the restore follow")]
 mod archive;
 mod auth;
 mod background;
-#[allow(dead_code)]
 mod bucket;
 mod check_result;
 mod compat;
