@@ -24,6 +24,13 @@ use super::memory::Memory;
 /// Nothing here waits for anything but this machine.
 const PATIENCE: Duration = Duration::from_secs(10);
 
+/// Lines with the names of a listing, a zero byte, and the object of the first name.
+pub fn archive(data: &[u8]) {
+    let mut parts = data.splitn(2, |byte| *byte == 0);
+    let listing = String::from_utf8_lossy(parts.next().unwrap_or_default());
+    kvserver::internal::read_archive(&listing, parts.next().unwrap_or_default());
+}
+
 /// The first byte says how the rest is cut. The requests must not depend on it, and a server that
 /// gets them still answers another client.
 pub fn redis(data: &[u8]) {

@@ -51,6 +51,7 @@ pub use compat::{clerk, command, config, node, store};
 /// For the programs of this package and their tests. Any release may change it.
 #[doc(hidden)]
 pub mod internal {
+    pub use crate::archive::fuzz::read_archive;
     pub use crate::auth::certificates::check_certificates;
     pub use crate::conf::{Config, Settings};
     #[cfg(feature = "sim")]

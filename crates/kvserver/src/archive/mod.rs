@@ -11,6 +11,7 @@
 
 pub(crate) mod catalog;
 pub(crate) mod format;
+pub(crate) mod fuzz;
 pub(crate) mod history;
 pub(crate) mod reader;
 pub(crate) mod restore;

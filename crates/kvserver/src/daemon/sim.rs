@@ -3,13 +3,16 @@
 //! The node starts, is supervised and stops by the same code as in a process of its own. Only
 //! signals, logging and the runtime are left out.
 
+use std::collections::BTreeMap;
+use std::path::Path;
 use std::sync::{Arc, Weak};
 
 use bytes::Bytes;
 use fiber_runtime::sync::Spin;
 use fiber_runtime::sync::channel::{Receiver, Sender, bounded};
 use kv_protocol::command::Reply;
-use kv_store::keyspace::{Bounds, Pending, WriteBatch};
+use kv_protocol::slots::Slots;
+use kv_store::keyspace::{Bounds, Dump, Pending, WriteBatch};
 use kv_store::machine::KvMachine;
 use kv_store::{redis, tunable};
 use raft_core::core::NodeId;
@@ -19,6 +22,9 @@ use signal_hook::consts::SIGTERM;
 use super::startup::start_on;
 use super::supervisor::{Event, MAX_EVENTS, Stop, supervise};
 use super::{Node, Options, Recovery};
+use crate::archive::reader::Reader;
+use crate::archive::restore::{self, Goal, Time};
+use crate::bucket::{Bucket, Location};
 use crate::conf::Config;
 use crate::error::NodeError;
 use crate::members::RecoverError;
@@ -96,6 +102,25 @@ pub fn serves(node: &Node, slot: u16) -> (u64, bool) {
 /// Whether a reader keeps a past revision of a node's state in memory.
 pub fn has_old_pin(node: &Node) -> bool {
     node.group.store.view().has_old_pin()
+}
+
+/// Returns the names of the objects in a directory.
+pub fn list_objects(directory: &Path) -> Vec<String> {
+    let objects = Bucket::open(&Location::Directory(directory.to_owned())).and_then(|it| it.list(""));
+    objects.expect("the directory can be read").into_iter().map(|object| object.name).collect()
+}
+
+/// Restores a moment from the archive in a directory. Returns backups, each with the slots whose
+/// keys count.
+///
+/// # Errors
+/// Those that `kvctl restore` would print.
+pub fn restore(directory: &Path, time_ms: u64) -> Result<Vec<(Slots, Vec<u8>)>, String> {
+    let bucket = Bucket::open(&Location::Directory(directory.to_owned())).map_err(|it| it.to_string())?;
+    let goal = Goal { time: Some(Time::At(time_ms)), revisions: BTreeMap::new(), slots: Slots::all() };
+    let keep = |dump: Dump| Ok(Vec::from_iter(dump).concat());
+    let pieces = restore::restore(&Reader::open(&bucket, None)?, &goal, &mut |_| {}, keep)?;
+    Ok(pieces.into_iter().map(|piece| (piece.slots, piece.backup)).collect())
 }
 
 /// One store without Raft, snapshots or shards. A cluster must give the same replies.

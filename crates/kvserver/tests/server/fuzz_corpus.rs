@@ -47,3 +47,8 @@ fn files_and_flags_of_redis_may_contain_anything() {
 fn a_master_may_send_anything() {
     replay("master", store::master);
 }
+
+#[test]
+fn an_archive_may_contain_anything() {
+    replay("archive", store::archive);
+}

@@ -19,6 +19,7 @@ use kvserver::service::proto::{
 };
 use serde_json::json;
 
+use crate::archive::Archive;
 use crate::draw::pick;
 use crate::machine::{Machine, RESP_PORT, RPC_PORT};
 use crate::simulate::{SETTLE_TIME, within};
@@ -36,6 +37,8 @@ pub(crate) struct Layout {
     pub(crate) latency: RangeInclusive<Duration>,
     /// Whether the configuration files have host names or IP addresses.
     pub(crate) uses_names: bool,
+    /// Whether the nodes write an [`Archive`].
+    pub(crate) archives: bool,
     /// Further lines of these files, separated by blanks.
     pub(crate) settings: String,
 }
@@ -43,19 +46,21 @@ pub(crate) struct Layout {
 impl Default for Layout {
     fn default() -> Layout {
         let latency = Duration::from_micros(200)..=Duration::from_millis(1);
-        Layout { shards: 1, nodes: 3, latency, uses_names: false, settings: String::new() }
+        Layout { shards: 1, nodes: 3, latency, uses_names: false, archives: false, settings: String::new() }
     }
 }
 
 pub(crate) struct Cluster {
     pub(crate) layout: Layout,
+    archive: Option<Archive>,
     machines: Spin<Vec<Arc<Machine>>>,
 }
 
 impl Cluster {
     /// Starts all nodes, joins the shards, and waits until all are healthy.
     pub(crate) fn start(layout: Layout) -> Cluster {
-        let cluster = Cluster { layout, machines: Spin::default() };
+        let cluster =
+            Cluster { archive: layout.archives.then(Archive::new), layout, machines: Spin::default() };
         for shard in 0..cluster.layout.shards {
             for _ in 0..cluster.layout.nodes {
                 cluster.new_machine(shard);
@@ -112,6 +117,9 @@ impl Cluster {
             let host = self.host_of(peer);
             writeln!(text, "node{id}ip={host}\nnode{id}port={RPC_PORT}\nnode{id}resp={RESP_PORT}").unwrap();
         }
+        if let Some(archive) = &self.archive {
+            writeln!(text, "archive={}", archive.setting(machine).display()).unwrap();
+        }
         text += &self.layout.settings.replace(' ', "\n");
         let (config, _) = Config::parse("simulated.conf".as_ref(), &text, [], []).unwrap();
         config
@@ -119,6 +127,11 @@ impl Cluster {
 
     fn host_of(&self, machine: &Machine) -> String {
         if self.layout.uses_names { machine.to_string() } else { machine.host.ip().to_string() }
+    }
+
+    #[track_caller]
+    pub(crate) fn archive(&self) -> &Archive {
+        self.archive.as_ref().expect("the layout has an archive")
     }
 
     /// All machines, also stopped and removed ones.

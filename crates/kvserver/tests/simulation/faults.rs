@@ -70,7 +70,10 @@ const fn alone(name: &'static str, inject: fn(&Cluster, &Machine)) -> Fault {
 /// Injects some kinds of faults, and moves slots meanwhile. Returns when all are repaired.
 pub(crate) fn inject(run: &Run) {
     let cluster = &run.cluster;
-    let kinds: Vec<Fault> = (0..2 + below(6)).map(|_| pick(&FAULTS)).collect();
+    let mut kinds: Vec<Fault> = (0..2 + below(6)).map(|_| pick(&FAULTS)).collect();
+    if cluster.layout.archives {
+        kinds.push(fault("archive-outage", cut_archive));
+    }
     let end = trace::now() + FAULT_TIME;
     let turn = RwLock::new(());
     let victims = Spin::<BTreeSet<IpAddr>>::default();
@@ -202,6 +205,16 @@ fn fill_disk(_: &Cluster, machine: &Machine) {
     }
     last();
     machine.repair_disk();
+}
+
+/// Takes the archive away from one node, or from all of its shard.
+fn cut_archive(cluster: &Cluster, machine: &Machine) {
+    let is_alone = one_in(2);
+    let mut victims = cluster.members(machine.shard);
+    victims.retain(|victim| victim.id == machine.id || !is_alone);
+    victims.iter().for_each(|victim| cluster.archive().set_reachable(victim, false));
+    last();
+    victims.iter().for_each(|victim| cluster.archive().set_reachable(victim, true));
 }
 
 fn jump_date(_: &Cluster, machine: &Machine) {

@@ -11,6 +11,7 @@
 //! ```
 #![allow(clippy::unwrap_used, reason = "a test says what it expects by unwrapping it")]
 
+mod archive;
 mod client;
 mod cluster;
 mod disasters;

@@ -11,11 +11,12 @@ use fiber_runtime::sync::Spin;
 use fiber_runtime::time;
 use kvserver::internal::sim::shrink_limits;
 
+use crate::archive::{await_moment, date_ms};
 use crate::cluster::{Cluster, Layout};
 use crate::draw::{below, one_in, pick};
 use crate::simulate::{SETTLE_TIME, concurrently, simulate, within};
 use crate::trace::{self, Trace};
-use crate::workloads::{WORKLOADS, migration};
+use crate::workloads::{WORKLOADS, migration, moments};
 use crate::{faults, invariants};
 
 /// All keys have one of these hash tags, so workloads share slots, and each move concerns several.
@@ -26,6 +27,9 @@ const CALM_TIME: Duration = Duration::from_secs(2);
 
 /// Each workload of migration runs with one of so many seeds, if the cluster has one shard.
 const MIGRATION_PERIOD: u64 = 8;
+
+/// One of so many seeds writes an archive, and restores moments from it.
+const ARCHIVE_PERIOD: u64 = 4;
 
 pub(crate) struct Run {
     pub(crate) cluster: Cluster,
@@ -50,7 +54,7 @@ impl Run {
 /// Panics if an invariant is violated.
 pub(crate) fn run(seed: u64) -> Trace {
     simulate(seed, || {
-        let run = start();
+        let run = start(seed % ARCHIVE_PERIOD == 3);
         let certain = below(WORKLOADS.len());
         let is_chosen = |index: &usize| *index == certain || one_in(2);
         let mut chosen: Vec<_> =
@@ -59,6 +63,9 @@ pub(crate) fn run(seed: u64) -> Trace {
             (1, 1) => chosen = vec![("follower", migration::follow_master)],
             (1, 2) => chosen.push(("replica", migration::serve_replica)),
             _ => {}
+        }
+        if run.cluster.layout.archives {
+            chosen.push(("moments", moments::run));
         }
         concurrently(2 + chosen.len(), |part| match part {
             0 => {
@@ -80,7 +87,7 @@ pub(crate) fn run(seed: u64) -> Trace {
     })
 }
 
-fn start() -> Run {
+fn start(archives: bool) -> Run {
     shrink_limits(random_u64());
     network::set_buffer_bytes(pick(&[4 << 10, 64 << 10, 1 << 20]));
     let request_timeout = Duration::from_millis(pick(&[1500, 5000]));
@@ -101,12 +108,16 @@ fn start() -> Run {
         nodes: if one_in(12) { 5 } else { nodes },
         latency: longest / 5..=longest,
         uses_names: one_in(4),
+        archives,
         settings: settings.join(" "),
     };
     tracing::info!(?layout, "a run starts");
     let cluster = Cluster::start(layout);
     for (index, tag) in TAGS.iter().enumerate().filter(|(index, _)| index % shards > 0) {
         within(SETTLE_TIME, || cluster.move_slot(tag, index % shards));
+    }
+    if archives {
+        await_moment(&cluster, date_ms());
     }
     Run { cluster, request_timeout, evicts: shards == 1 && one_in(4), ended: Spin::new(None) }
 }

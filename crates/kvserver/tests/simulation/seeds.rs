@@ -60,6 +60,9 @@ const RARE_PATHS: &[&str] = &[
     "a key is evicted",
     "workload follower",
     "workload replica",
+    "fault archive-outage",
+    "a moment is restored",
+    "a moment is in a gap",
 ];
 
 #[derive(Default)]

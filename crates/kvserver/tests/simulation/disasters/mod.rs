@@ -60,8 +60,14 @@ pub(crate) fn run(seed: u64) -> Trace {
             "tick_ms=50 request_timeout_ms=1500 snapshot_log_bytes=64KiB read_mode={}",
             pick(&["quorum", "lease"])
         );
-        let layout =
-            Layout { shards, nodes, latency: longest / 5..=longest, uses_names: one_in(4), settings };
+        let layout = Layout {
+            shards,
+            nodes,
+            latency: longest / 5..=longest,
+            uses_names: one_in(4),
+            archives: false,
+            settings,
+        };
         tracing::info!(?layout, "a run starts");
         let cluster = Cluster::start(layout);
         let operator = Operator::new(&cluster);

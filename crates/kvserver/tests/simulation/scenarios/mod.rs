@@ -1,5 +1,6 @@
 //! Scenarios: one fault at a chosen moment, on virtual time. So they may assert durations.
 
+mod archive;
 mod blocked;
 mod connections;
 mod deadlines;

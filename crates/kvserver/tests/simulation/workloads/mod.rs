@@ -5,6 +5,7 @@ mod caches;
 mod history;
 mod messages;
 pub(crate) mod migration;
+pub(crate) mod moments;
 mod optimistic;
 mod pages;
 mod queues;

@@ -51,6 +51,31 @@ fn take_snapshot(cluster: &Cluster, node: usize) {
 }
 
 #[test]
+fn applied_entries_are_read_back_but_none_that_a_snapshot_has_brought() {
+    lagging(1, plain, |cluster, leader, away| {
+        let replica = cluster.replica(leader);
+        let mut index = 0;
+        while let Some(last) = replica.applied_after(index).unwrap().unwrap().last() {
+            index = last.id.index;
+        }
+        assert!(index > LINES && index == replica.applied_index());
+
+        take_snapshot(cluster, leader);
+        let file = cluster.replica(leader).open_snapshot().unwrap();
+        let (last, bytes) = (file.last, file.bytes);
+        let stream = crate::snapshot::SnapshotStream::new(file, bytes, "copy").unwrap();
+        assert_eq!(stream.meta().last, last);
+        stream.finish().unwrap();
+
+        cluster.crash(leader);
+        cluster.start(leader);
+        cluster.start(away);
+        cluster.wait_equal(Some(&all()));
+        assert_eq!(cluster.replica(leader).applied_after(last.index - 1).unwrap(), None);
+    });
+}
+
+#[test]
 fn a_follower_is_served_from_a_slow_disk_while_writes_go_on_at_their_pace() {
     lagging(1, plain, |cluster, leader, away| {
         cluster.machines[leader].disk.set_read_latency(Duration::from_secs(1));

@@ -1,0 +1,43 @@
+//! The readers of the format, as the fuzz target `archive` calls them.
+
+use kv_store::machine::KvMachine;
+use raft_core::replica::StateMachine as _;
+
+use super::catalog::Catalog;
+use super::format::{Kind, Log, Name, flushes, read_base, time_of};
+
+/// Reads a listing with a name on each line, and `object` under the first name. The checksum at the
+/// end of the object is corrected first, since a fuzzer cannot guess it.
+///
+/// # Panics
+/// If a reader does, or if retention would remove the base that it relies on.
+pub fn read_archive(listing: &str, object: &[u8]) {
+    let catalog = Catalog::new(listing.lines().map(|name| (name, 1)));
+    for shard in catalog.clusters.values().flat_map(|shards| shards.values()) {
+        assert!(shard.gaps().iter().all(|(before, after)| before < after));
+        for range in &shard.ranges {
+            let base = range.base_at(range.until_ms).expect("a range has a base for each of its moments");
+            let mut index = base.name.last;
+            for log in range.logs_after(index) {
+                assert!(log.name.after() <= index, "entries are missing before {}", log.name);
+                index = log.name.last;
+            }
+            assert_eq!(index, range.last);
+            let (kept, obsolete) = shard.obsolete(range.until_ms).expect("a range has that moment");
+            assert!(!obsolete.contains(&kept.name));
+        }
+    }
+    let Some(name) = listing.lines().next().and_then(Name::parse) else { return };
+    let mut object = object.to_vec();
+    if let Some((content, checksum)) = object.split_last_chunk_mut::<4>() {
+        *checksum = crc32c::crc32c(content).to_le_bytes();
+    }
+    if name.kind == Kind::Base {
+        drop(read_base(&name, object.len() as u64, &object[..], |state| KvMachine::new().restore(state)));
+    } else if let Ok(log) = Log::read(&name, &object[..]) {
+        assert_eq!(log.entries.len() as u64, name.last - name.after());
+        for entry in &log.entries {
+            std::hint::black_box((time_of(entry), flushes(entry)));
+        }
+    }
+}

@@ -1,0 +1,182 @@
+//! The continuous archive: how far it is behind, take-overs, outages, other histories, retention.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use fiber_runtime::time;
+
+use crate::archive::{await_moment, date_ms, newest_status, restored};
+use crate::client::Client;
+use crate::cluster::{Cluster, Layout};
+use crate::machine::Machine;
+use crate::simulate::{SETTLE_TIME, within};
+use crate::trace;
+
+/// What the manual promises.
+const MAX_LAG: Duration = Duration::from_secs(5);
+
+fn scenario(nodes: u64, settings: &str, body: impl Fn(&Cluster) + Sync) {
+    let layout = Layout { nodes, archives: true, settings: settings.to_owned(), ..Layout::default() };
+    super::scenario(layout, |cluster| {
+        await_moment(cluster, 1);
+        body(cluster);
+    });
+}
+
+/// Sets the key, and returns a moment at which it has that value.
+fn set(client: &mut Client, value: &str) -> u64 {
+    assert_eq!(client.call(&format!("SET key {value}")).text(), "OK");
+    time::sleep(Duration::from_millis(5));
+    let moment_ms = date_ms();
+    time::sleep(Duration::from_millis(5));
+    moment_ms
+}
+
+fn value_at(cluster: &Cluster, moment_ms: u64) -> Result<String, String> {
+    restored(cluster, moment_ms, &["key".to_owned()]).map(|mut values| values.remove(0))
+}
+
+fn writer(cluster: &Cluster) -> Arc<Machine> {
+    let writes = |member: &Arc<Machine>| member.status().is_some_and(|it| it.archive.unwrap().is_writer);
+    let writers = || <[_; 1]>::try_from(Vec::from_iter(cluster.members(0).into_iter().filter(writes)));
+    within(SETTLE_TIME, || writers().map(|[only]| only).map_err(|all| format!("{} writers", all.len())))
+}
+
+/// Writes `kib` KiB to the log.
+fn fill(client: &mut Client, kib: usize) {
+    for _ in 0..kib / 8 {
+        client.call(&format!("SET filler {}", "x".repeat(8 << 10)));
+        time::sleep(Duration::from_millis(20));
+    }
+}
+
+#[test]
+fn the_archive_stays_current_when_its_writer_dies_or_loses_the_bucket() {
+    scenario(3, "", |cluster| {
+        let mut client = cluster.leader(0).connect();
+        for crashes in [true, false] {
+            let first = writer(cluster);
+            assert_ne!(first.id, client.machine.id, "a follower writes");
+            let moment_ms = set(&mut client, &crashes.to_string());
+            if crashes {
+                first.crash()
+            } else {
+                cluster.archive().set_reachable(&first, false)
+            }
+            let lag = await_moment(cluster, moment_ms);
+            assert!(lag <= MAX_LAG, "{lag:?}");
+            assert_eq!(value_at(cluster, moment_ms), Ok(crashes.to_string()));
+            if crashes {
+                cluster.boot(&first);
+                cluster.await_health();
+            }
+        }
+        // An idle shard confirms the time, and its markers do not pile up.
+        let objects = cluster.archive().objects().len();
+        time::sleep(Duration::from_secs(30));
+        assert_eq!(value_at(cluster, date_ms() - MAX_LAG.as_millis() as u64).unwrap(), "false");
+        assert!(cluster.archive().objects().len() <= objects + 1, "{:?}", cluster.archive().objects());
+        assert_eq!(newest_status(cluster, 0).gaps, 0);
+    });
+}
+
+#[test]
+fn a_short_outage_leaves_no_gap_and_a_long_one_does_not_fill_the_disk() {
+    scenario(1, "snapshot_log_bytes=64KiB", |cluster| {
+        let node = cluster.leader(0);
+        let mut client = node.connect();
+        for (kib, gaps) in [(160, 0), (4000, 1)] {
+            cluster.archive().set_reachable(&node, false);
+            let during_ms = set(&mut client, "during");
+            fill(&mut client, kib);
+            time::sleep(MAX_LAG);
+            let status = newest_status(cluster, 0);
+            assert!(status.age_ms > 5000 && status.problem.contains("cannot write"), "{status:?}");
+            assert!(node.disk().used_bytes() < 2 << 20, "{}", node.disk().used_bytes());
+            cluster.archive().set_reachable(&node, true);
+            await_moment(cluster, date_ms());
+            let after_ms = set(&mut client, "after");
+            await_moment(cluster, after_ms);
+            assert_eq!(value_at(cluster, after_ms).unwrap(), "after");
+            assert_eq!(node.metric("kv_archive_gaps"), f64::from(gaps));
+            match value_at(cluster, during_ms) {
+                Ok(value) => assert_eq!((&*value, gaps), ("during", 0)),
+                Err(error) => assert!(error.contains("is in a gap") && gaps == 1, "{error}"),
+            }
+        }
+    });
+}
+
+#[test]
+fn a_graceful_shutdown_uploads_the_last_writes_and_a_restart_continues() {
+    scenario(1, "", |cluster| {
+        let node = cluster.leader(0);
+        let moment_ms = set(&mut node.connect(), "last");
+        node.stop();
+        assert_eq!(value_at(cluster, moment_ms).unwrap(), "last");
+        time::sleep(MAX_LAG);
+        let stopped_ms = date_ms();
+        cluster.boot(&node);
+        await_moment(cluster, date_ms());
+        assert_eq!(value_at(cluster, stopped_ms).unwrap(), "last");
+    });
+}
+
+#[test]
+fn an_older_copy_of_the_directory_begins_another_timeline() {
+    scenario(1, "", |cluster| {
+        let node = cluster.leader(0);
+        set(&mut node.connect(), "shared");
+        node.stop();
+        let copy = node.disk().fork();
+        // Both histories get as many entries, with the same terms.
+        let moments = ["first", "other"].map(|value| {
+            node.insert_disk(copy.fork());
+            cluster.archive().set_reachable(&node, false);
+            cluster.boot(&node);
+            cluster.await_health();
+            set(&mut node.connect(), value);
+            cluster.archive().set_reachable(&node, true);
+            await_moment(cluster, date_ms());
+            let moment_ms = date_ms();
+            node.stop();
+            moment_ms
+        });
+        assert_eq!(moments.map(|moment_ms| value_at(cluster, moment_ms).unwrap()), ["first", "other"]);
+        assert_eq!(trace::count("the log does not continue the archive"), 1);
+    });
+}
+
+#[test]
+fn retention_removes_old_objects_only_behind_a_whole_base() {
+    scenario(1, "archive_retention=20s", |cluster| {
+        let node = cluster.leader(0);
+        let mut client = node.connect();
+        let archive = cluster.archive();
+        let foreign = archive.path().join(format!("{:016x}{}", 7, &archive.objects()[0][16..]));
+        std::fs::create_dir_all(foreign.parent().unwrap()).unwrap();
+        std::fs::write(&foreign, "").unwrap();
+        let mut write_for = |seconds| {
+            let write = |_| {
+                time::sleep(Duration::from_secs(1));
+                set(&mut client, "value")
+            };
+            (0..seconds).map(write).collect::<Vec<u64>>()
+        };
+        let moments = write_for(60);
+        std::fs::remove_file(&foreign).expect("an object of another cluster stays");
+        assert!(value_at(cluster, moments[10]).unwrap_err().contains("is before the archive"));
+        assert_eq!(value_at(cluster, moments[40]).unwrap(), "value");
+
+        let objects = archive.objects();
+        let mut bases = objects.iter().filter(|name| name.contains("/base/"));
+        let oldest = archive.path().join(bases.next().unwrap());
+        for base in bases {
+            let mut bytes = std::fs::read(archive.path().join(base)).unwrap();
+            *bytes.last_mut().unwrap() ^= 1;
+            std::fs::write(archive.path().join(base), bytes).unwrap();
+        }
+        write_for(15);
+        assert!(oldest.exists() && trace::count("old objects of the archive are not removed") > 0);
+    });
+}

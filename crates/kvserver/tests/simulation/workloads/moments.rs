@@ -1,0 +1,79 @@
+//! Clients append to keys and note the time of each write by the log. Afterwards, moments are
+//! restored from the archive, and each must have exactly the writes up to its time.
+
+use std::fmt::Write as _;
+
+use fiber_runtime::sync::Spin;
+use kvserver::internal::sim::slot;
+
+use super::session::{Outcome, Session, ask_healthy};
+use crate::archive::{await_moment, date_ms, restored};
+use crate::draw::{below, one_in, pause, pick};
+use crate::run::{Run, TAGS};
+use crate::simulate::concurrently;
+
+/// A write reads the time of its entry from the deadline of a key with this TTL.
+const TTL_MS: u64 = 1 << 40;
+
+/// How many moments are restored.
+const MOMENTS: usize = 12;
+
+/// The acknowledged writes to one key: their times, and the length of the value after each.
+type Writes = Vec<(u64, usize)>;
+
+pub(crate) fn run(run: &Run) {
+    let acknowledged = TAGS.map(|_| Spin::<Writes>::default());
+    concurrently(TAGS.len(), |index| {
+        let writes = write(run, TAGS[index]);
+        acknowledged[index].lock(|all| *all = writes);
+    });
+    let acknowledged = acknowledged.map(|writes| writes.lock(std::mem::take));
+    let keys = TAGS.map(|tag| format!("{tag}archived"));
+    let finals = keys.each_ref().map(|key| ask_healthy(run, &format!("GET {key}")).text().to_owned());
+    let times: Vec<u64> = acknowledged.iter().flatten().map(|(time_ms, _)| *time_ms).collect();
+    let end_ms = times.iter().copied().fold(date_ms(), u64::max);
+    await_moment(&run.cluster, end_ms);
+    let moments = (0..MOMENTS.min(times.len())).map(|_| pick(&times) - below(2) as u64);
+    for moment_ms in moments.chain([end_ms]) {
+        let values = match restored(&run.cluster, moment_ms, &keys) {
+            Ok(values) => values,
+            Err(error) => {
+                assert!(error.contains("is in a gap") && moment_ms != end_ms, "{moment_ms}: {error}");
+                tracing::info!("a moment is in a gap");
+                continue;
+            }
+        };
+        tracing::info!("a moment is restored");
+        for (index, value) in values.iter().enumerate() {
+            let key = &keys[index];
+            assert!(finals[index].starts_with(value), "{key} has never been {value:?}");
+            for &(time_ms, length) in &acknowledged[index] {
+                assert_eq!(
+                    length <= value.len(),
+                    time_ms <= moment_ms,
+                    "{key} (slot {}) has {} bytes at {moment_ms}, and got {length} at {time_ms}",
+                    slot(key),
+                    value.len()
+                );
+            }
+        }
+    }
+}
+
+fn write(run: &Run, tag: &str) -> Writes {
+    let mut session = Session::new(run);
+    let mut writes = Writes::new();
+    for number in (0..).take_while(|_| run.is_on()) {
+        // The padding fills the log, so that snapshots replace it.
+        let padding = "x".repeat(pick(&[1, 1, 4000]));
+        let mut request = format!("MULTI\nAPPEND {tag}archived {number},\n");
+        write!(request, "SET {tag}clock {padding} PX {TTL_MS}\nPEXPIRETIME {tag}clock\nDEL {tag}clock\nEXEC")
+            .unwrap();
+        if let Outcome::Done(reply) = session.ask(&request) {
+            let replies = reply.items();
+            writes.push((replies[2].number() as u64 - TTL_MS, replies[0].number()));
+        }
+        pause(if one_in(40) { 1000..6000 } else { 1..150 });
+    }
+    writes
+}
