@@ -8,6 +8,7 @@
 //! | `history` | the flushes in a log, and times as people read them |
 //! | `reader` | the objects of one cluster: the replay of a shard, and their verification |
 //! | `restore` | the state of all shards at a moment |
+//! | `fuzz` | the entry of the fuzz target |
 
 pub(crate) mod catalog;
 pub(crate) mod format;

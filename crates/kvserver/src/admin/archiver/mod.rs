@@ -50,6 +50,9 @@ const PATIENCE: Duration = Duration::from_secs(3);
 /// After a failure a node leaves the archive to others for so long, if one of them is able.
 const REST: Duration = Duration::from_secs(10);
 
+/// The kind of an error that is not caused by the bucket, and ends with the failover.
+const NO_LEADER: io::ErrorKind = io::ErrorKind::NotConnected;
+
 /// The log that is kept for the archive has at most so many times `snapshot_log_bytes`, or the size
 /// of the data. Beyond it the archive gets a gap.
 const HELD_SNAPSHOT_LOGS: u64 = 8;
@@ -184,11 +187,12 @@ impl Archiver {
                 self.begin_upkeep(progress);
             }
             Err(error) => {
-                if progress.status.problem.is_empty() {
+                let lacks_leader = error.kind() == NO_LEADER;
+                if progress.status.problem.is_empty() && !lacks_leader {
                     tracing::warn!(%error, "the archive cannot be written");
                 }
                 progress.status.problem = error.to_string();
-                progress.rests_until = Some(time::now() + REST);
+                progress.rests_until = Some(time::now() + if lacks_leader { UPLOAD_PERIOD } else { REST });
             }
         }
     }
@@ -210,13 +214,16 @@ impl Archiver {
 
     /// Waits until this node has applied all acknowledged writes. The stamp is the leader's clock.
     fn read_point(&self) -> io::Result<ReadPoint> {
-        let point = self.group.replica().read_point(self.group.call_deadline(LOOK_PERIOD));
-        let point =
-            point.map_err(|error| io::Error::other(format!("no leader confirms the log: {error}")))?;
-        if point.stamp == 0 {
-            return Err(io::Error::other("the leader has not set the clock of the cluster"));
-        }
-        Ok(point)
+        let deadline = self.group.call_deadline(LOOK_PERIOD);
+        let problem = loop {
+            match self.group.replica().read_point(deadline) {
+                Ok(point) if point.stamp > 0 => return Ok(point),
+                Ok(_) if time::now() + PAUSE < deadline => time::sleep(PAUSE),
+                Ok(_) => break "the leader has not set the clock of the cluster".to_owned(),
+                Err(error) => break format!("no leader confirms the log: {error}"),
+            }
+        };
+        Err(io::Error::new(NO_LEADER, problem))
     }
 
     fn begin_upkeep(self: &Arc<Self>, progress: &mut Progress) {
@@ -238,8 +245,9 @@ impl Archiver {
             Ok(survey) => progress.take_survey(&survey),
             Err(error) => {
                 tracing::warn!(%error, "the archive gets no new base");
-                progress.next_upkeep = Some((time::now() + REST, u64::MAX));
-                if !progress.is_restorable() {
+                let is_lasting = error.kind() != NO_LEADER;
+                progress.next_upkeep = is_lasting.then(|| (time::now() + REST, u64::MAX));
+                if is_lasting && !progress.is_restorable() {
                     progress.rests_until = Some(time::now() + REST);
                 }
             }
