@@ -164,14 +164,18 @@ impl<'a, T, K: FnMut(Dump) -> io::Result<T>> Restore<'a, T, K> {
         Ok(self.pieces.last_mut().expect("it was just added"))
     }
 
-    /// Fails if the archive lacks the goal for a shard that has wanted slots. At the end of the
-    /// archive, a new shard may have archived nothing yet, while its source still has the keys.
+    /// Fails if the archive lacks the goal for a shard that has wanted slots, or may have taken over
+    /// frozen ones. At the end of the archive, a new shard may have archived nothing yet, while its
+    /// source still has the keys.
     fn check_owners(&self) -> Result<(), String> {
-        let owners = self.map.shards.iter().filter(|(_, it)| !it.slots.within(&self.goal.slots).is_empty());
-        match self.goal.time {
-            Some(Time::Latest) => Ok(()),
-            _ => owners.into_iter().try_for_each(|(&shard, _)| self.locate(shard).map(drop)),
+        if self.goal.time == Some(Time::Latest) {
+            return Ok(());
         }
+        let frozen = self.pieces.iter().filter_map(|piece| piece.own.moving(Phase::Frozen));
+        let owners = self.map.shards.iter().map(|(&id, shard)| (id, &shard.slots));
+        let owners = owners.chain(frozen.map(|moved| (moved.to, &moved.slots)));
+        let mut needed = owners.filter(|(_, slots)| !slots.within(&self.goal.slots).is_empty());
+        needed.try_for_each(|(shard, _)| self.locate(shard).map(drop))
     }
 
     /// Leaves each slot to the piece that has gained it last. Returns the slots that none has.

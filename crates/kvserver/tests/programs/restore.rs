@@ -86,6 +86,13 @@ fn await_archive(store: &Store, archive: &str, shards: usize) {
     });
 }
 
+/// The objects of an archive with their bytes. A writer may replace a marker after the listing.
+fn contents(archive: &Path) -> Vec<(PathBuf, Vec<u8>)> {
+    let read = |path: PathBuf| std::fs::read(&path).ok().map(|bytes| (path, bytes));
+    let attempts = std::iter::repeat_with(|| objects(archive, "").into_iter().map(read).collect());
+    attempts.take(100).find_map(|all| all).unwrap()
+}
+
 fn flip_a_bit(path: &Path) {
     let mut bytes = std::fs::read(path).unwrap();
     let middle = bytes.len() / 2;
@@ -284,7 +291,7 @@ fn each_slot_comes_from_one_shard_wherever_their_archives_end() {
     printed(&first.fixture, &format!("shard add {}:11000", second.host));
     fill(&first, 2);
     await_archive(&first, archive, 2);
-    let before_the_move = objects(folder.path(), "");
+    let before_the_move = contents(folder.path());
     printed(&first.fixture, "shard rebalance");
     fill(&first, 3);
     let moved = first.moment();
@@ -299,14 +306,15 @@ fn each_slot_comes_from_one_shard_wherever_their_archives_end() {
     };
     assert_eq!(restored(&alone.to_string()), "1 1 1 1 4 OK");
     assert_eq!(restored(&moved.to_string()), "3 3 3 3 4 OK");
+    let at_the_end = contents(folder.path());
     for (shard, expected) in [("/0/", "3 2 3 2 4 OK"), ("/1/", "2 3 2 3 4 OK")] {
-        let mut later = objects(folder.path(), shard);
-        later.retain(|path| !before_the_move.contains(path));
-        let hidden = |path: &PathBuf| path.with_extension("hidden");
-        later.iter().for_each(|path| std::fs::rename(path, hidden(path)).unwrap());
+        objects(folder.path(), "").iter().for_each(|path| std::fs::remove_file(path).unwrap());
+        let is_early = |(path, _): &&(PathBuf, Vec<u8>)| path.to_str().unwrap().contains(shard);
+        let mixed =
+            before_the_move.iter().filter(is_early).chain(at_the_end.iter().filter(|it| !is_early(it)));
+        mixed.for_each(|(path, bytes)| std::fs::write(path, bytes).unwrap());
         assert_eq!(restored("latest"), expected, "the archive of {shard} ends before the move");
         let refused = new.kvctl(&format!("restore {archive} --at {moved}"));
         assert_fails(&refused, 1, &format!("after the end of the archive of shard {}", &shard[1..2]));
-        later.iter().for_each(|path| std::fs::rename(hidden(path), path).unwrap());
     }
 }
