@@ -90,8 +90,8 @@ impl Reader {
         ranges().map(|range| range.from_ms).min().zip(ranges().map(|range| range.until_ms).max())
     }
 
-    /// Returns the state of a shard at `stop`, which is in `range`. If a base is damaged, the replay
-    /// begins with the one before it.
+    /// Returns the state of a shard at `stop`, which is in `range`. If a base is damaged, the
+    /// replay begins with the one before it.
     ///
     /// # Errors
     /// An object that is needed cannot be read.

@@ -164,9 +164,9 @@ impl<'a, T, K: FnMut(Dump) -> io::Result<T>> Restore<'a, T, K> {
         Ok(self.pieces.last_mut().expect("it was just added"))
     }
 
-    /// Fails if the archive lacks the goal for a shard that has wanted slots, or may have taken over
-    /// frozen ones. At the end of the archive, a new shard may have archived nothing yet, while its
-    /// source still has the keys.
+    /// Fails if the archive lacks the goal for a shard that has wanted slots, or may have taken
+    /// over frozen ones. At the end of the archive, a new shard may have archived nothing yet,
+    /// while its source still has the keys.
     fn check_owners(&self) -> Result<(), String> {
         if self.goal.time == Some(Time::Latest) {
             return Ok(());
@@ -194,12 +194,21 @@ impl<'a, T, K: FnMut(Dump) -> io::Result<T>> Restore<'a, T, K> {
     /// Adds the state of a source before it has released some of the `missing` slots, and returns
     /// these.
     fn add_released(&mut self, missing: &Slots) -> Result<Slots, String> {
-        let mut freezes = Vec::new();
-        for piece in &self.pieces {
+        // The source comes first in most cases, and then no other log is searched.
+        let mut pieces = Vec::from_iter(&self.pieces);
+        pieces.sort_by_key(|it| Reverse((it.own.number(), it.own.moving(Phase::Released).is_some())));
+        let mut last_freeze: Option<(&Range, Index, Move)> = None;
+        for piece in pieces {
+            let number = last_freeze.as_ref().map_or(0, |(.., moved)| moved.number);
+            if piece.own.number() <= number {
+                break;
+            }
             let (range, _) = self.locate(piece.shard)?;
             let is_wanted = |(_, moved): &(Index, Move)| !moved.slots.within(missing).is_empty();
             let found = self.reader.find_back(range, piece.revision, |it| freeze_in(it).filter(is_wanted))?;
-            freezes.extend(found.map(|(revision, moved)| (range, revision, moved)));
+            if let Some((revision, moved)) = found.filter(|(_, moved)| moved.number > number) {
+                last_freeze = Some((range, revision, moved));
+            }
         }
         let lost = || {
             let first = missing.first().and_then(|slot| self.map.owner(slot));
@@ -211,8 +220,7 @@ impl<'a, T, K: FnMut(Dump) -> io::Result<T>> Restore<'a, T, K> {
                 )
             })
         };
-        let Some((range, revision, moved)) = freezes.into_iter().max_by_key(|(.., moved)| moved.number)
-        else {
+        let Some((range, revision, moved)) = last_freeze else {
             return Err(self.locate(FIRST_SHARD).err().unwrap_or_else(lost));
         };
         // Once the target has owned the slots, the keys of the source are out of date.

@@ -21,7 +21,7 @@ use super::nodes::Advertised;
 use super::redis_values::{BindAddresses, FileMode, SavePoints};
 use super::share::Share;
 use super::shown::Shown as _;
-use super::stored::{Stored, declared};
+use super::stored::{Declared, Stored, declared};
 use super::values::{bytes, choice, count, milliseconds, switch, zone};
 use crate::logging;
 
@@ -258,6 +258,19 @@ impl Settings {
             keys: self.max_command_keys,
             command_bytes: self.max_command_bytes,
         }
+    }
+
+    pub(crate) fn declared(&self) -> Declared {
+        Declared([
+            self.maxmemory_policy,
+            self.notify_keyspace_events,
+            self.slowlog_log_slower_than,
+            self.slowlog_max_len,
+            self.latency_monitor_threshold,
+            self.busy_reply_threshold,
+            self.tracking_table_max_keys,
+            self.acllog_max_len,
+        ])
     }
 
     /// What the limit of the budget may be. Without `memory_budget`, it has room for the limits

@@ -6,8 +6,6 @@ use std::ops::RangeInclusive;
 
 use kv_protocol::command::events::{EVENTS_SETTING, Events};
 
-use super::Settings;
-
 /// The limit on memory, in bytes. Its key is `max_memory`.
 pub(crate) const MEMORY_SETTING: &str = "maxmemory";
 
@@ -118,22 +116,9 @@ pub(super) fn declared(name: &'static str) -> impl Fn(&str) -> Result<Option<Sto
 
 /// The settings that a configuration file declares, but for `max_memory`.
 #[derive(Clone, Copy, Debug, Default)]
-pub(crate) struct Declared([Option<Stored>; ROWS.len() + 2]);
+pub(crate) struct Declared(pub(super) [Option<Stored>; ROWS.len() + 2]);
 
 impl Declared {
-    pub(crate) fn of(settings: &Settings) -> Declared {
-        Declared([
-            settings.maxmemory_policy,
-            settings.notify_keyspace_events,
-            settings.slowlog_log_slower_than,
-            settings.slowlog_max_len,
-            settings.latency_monitor_threshold,
-            settings.busy_reply_threshold,
-            settings.tracking_table_max_keys,
-            settings.acllog_max_len,
-        ])
-    }
-
     pub(crate) fn get(&self, name: &str) -> Option<i64> {
         self.0.iter().flatten().find(|setting| setting.name == name).map(|setting| setting.value)
     }

@@ -100,7 +100,7 @@ pub(super) fn create<T>(
     Ok(result)
 }
 
-/// Opens a file that is read more than once. A pipe or an object is first copied into a temporary file.
+/// Opens a file that is read more than once. A pipe or an object is copied into a temporary file.
 ///
 /// # Errors
 /// It cannot be read or copied.

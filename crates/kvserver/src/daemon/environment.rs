@@ -11,7 +11,6 @@ use raft_core::replica::RpcTransport;
 
 use super::options::Options;
 use crate::background::Failures;
-use crate::conf::stored::Declared;
 use crate::conf::{LeaseUse, Settings};
 use crate::date::unix_time;
 use crate::group::{Config, Dates, Group, Host};
@@ -37,7 +36,7 @@ pub(super) fn group_config(settings: &Settings, id: NodeId, options: Options) ->
         election_timeout: settings.election_ms,
         // Applying a write takes about as long again, so a slower one would time out.
         write_time: (settings.request_timeout_ms / 2).max(Duration::from_secs(1)),
-        declared: Declared::of(settings),
+        declared: settings.declared(),
     }
 }
 
