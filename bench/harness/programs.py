@@ -58,12 +58,16 @@ def redis8() -> Path:
     return from_conda_forge("redis-server=8.8", "REDIS8_DIR") / "redis-server"
 
 
-def from_conda_forge(package: str, variable: str) -> Path:
+def seaweedfs() -> Path:
+    return from_conda_forge("seaweedfs=4.18", "SEAWEEDFS_DIR", "weed") / "weed"
+
+
+def from_conda_forge(package: str, variable: str, program: str = "") -> Path:
     """Returns the directory with the programs of a package: the one that the environment variable names, or one in the cache."""
     if os.environ.get(variable):
         return Path(os.environ[variable]).resolve()
     prefix = CACHE / package.replace("=", "-")
-    if not (prefix / "bin" / package.partition("=")[0]).exists():
+    if not (prefix / "bin" / (program or package.partition("=")[0])).exists():
         advice = f"install micromamba, or set {variable} to a directory with its programs"
         if not shutil.which("micromamba"):
             raise Failure(f"{package} is not installed: {advice}")

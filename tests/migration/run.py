@@ -11,15 +11,12 @@ import os
 import signal
 import subprocess
 import sys
-import tempfile
 import time
-import traceback
-from collections.abc import Callable
 from pathlib import Path
 
 from data import await_equal, random_writes
 from jobs import Queue
-from servers import HOST, PORTS, TIMEOUT, Client, Machine, Moon, Redis, kill, wait
+from servers import HOST, PORTS, TIMEOUT, Client, Machine, Moon, Redis, kill, passes, wait
 
 SEED = int(os.environ.get("SEED", "1"))
 LIBRARY = "#!lua name=%s\nredis.register_function('%s', function() return 7 end)"
@@ -221,21 +218,6 @@ def cluster(machine: Machine, program: str) -> None:
     assert [moon.client()("FCALL", "one", 1, tag) for tag in tags] == [7] * len(tags)
     clients[0].socket.sendall(b"SET {b} 1\r\n")
     wait("the old master holds a writer back", lambda: masters[0].client().info("blocked_clients") == "1")
-
-
-def passes(name: str, test: Callable[[Machine, str], None], kvserver: str, program: str) -> bool:
-    began = time.monotonic()
-    with tempfile.TemporaryDirectory(prefix="migration-") as directory, Machine(kvserver, directory) as machine:
-        try:
-            test(machine, program)
-        except Exception:  # noqa: BLE001
-            traceback.print_exc()
-            for log in sorted(machine.directory.glob("*.log")):
-                print(f"--- end of {log.name}", *machine.log(log.stem).splitlines()[-8:], sep="\n")
-            print(f"{name}: FAILED", flush=True)
-            return False
-    print(f"{name}: ok, {time.monotonic() - began:.0f} s", flush=True)
-    return True
 
 
 def main(kvserver: str, *words: str) -> bool:

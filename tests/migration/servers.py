@@ -1,11 +1,13 @@
-"""The processes of the tests of migration, and a client that shows replies as they are."""
+"""The processes of the tests of migration and of the archive, and a client that shows replies as they are."""
 
 import contextlib
 import itertools
 import os
 import socket
 import subprocess
+import tempfile
 import time
+import traceback
 from collections.abc import Callable
 from pathlib import Path
 from typing import Any
@@ -169,3 +171,18 @@ class Moon:
 def stop(process: "subprocess.Popen[bytes]") -> None:
     process.terminate()
     process.wait()
+
+
+def passes(name: str, test: Callable[[Machine, Any], None], kvserver: str, server: object) -> bool:
+    began = time.monotonic()
+    with tempfile.TemporaryDirectory(prefix="moon-test-") as directory, Machine(kvserver, directory) as machine:
+        try:
+            test(machine, server)
+        except Exception:  # noqa: BLE001
+            traceback.print_exc()
+            for log in sorted(machine.directory.glob("*.log")):
+                print(f"--- end of {log.name}", *machine.log(log.stem).splitlines()[-8:], sep="\n")
+            print(f"{name}: FAILED", flush=True)
+            return False
+    print(f"{name}: ok, {time.monotonic() - began:.0f} s", flush=True)
+    return True

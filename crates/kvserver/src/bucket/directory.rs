@@ -47,7 +47,7 @@ impl Directory {
         Ok(new)
     }
 
-    /// Adds the files in `folder`, which is empty or ends with `/`, whose names begin with `prefix`.
+    /// Adds the files in `folder` whose names begin with `prefix`. `folder` is empty, or has a `/`.
     fn collect(&self, folder: &str, prefix: &str, objects: &mut Vec<Object>) -> io::Result<()> {
         let Some(entries) = if_found(fs::read_dir(self.root.join(folder)))? else { return Ok(()) };
         for entry in entries {
