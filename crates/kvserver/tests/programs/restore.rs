@@ -318,3 +318,19 @@ fn each_slot_comes_from_one_shard_wherever_their_archives_end() {
         assert_fails(&refused, 1, &format!("after the end of the archive of shard {}", &shard[1..2]));
     }
 }
+
+/// Release 0.4.0 has written the objects. They stay as they are when the format changes.
+#[test]
+fn an_archive_of_format_1_is_restored() {
+    let archive = concat!(env!("CARGO_MANIFEST_DIR"), "/tests/programs/archive-1");
+    let store = Store::start("");
+    printed(&store.fixture, &format!("archive verify {archive}"));
+    store.restore(&format!("{archive} --at 1798525879694"));
+    assert_eq!(store.ask("GET name;STRLEN long;HMGET hash a b c;LRANGE list 0 -1"), "log 400 1 2 3 x y z");
+    assert_eq!(store.ask("ZSCORE sorted m;SMEMBERS set;XRANGE stream - +"), "1.5 e 1-1 f v");
+    assert_eq!(store.ask("PEXPIRETIME expiring;SELECT 3;GET other"), "32503680000000 OK three");
+    assert_eq!(store.ask("CONFIG GET maxmemory-policy"), "maxmemory-policy allkeys-lru");
+    store.ask("FLUSHALL");
+    store.restore(&format!("{archive} --at latest"));
+    assert_eq!(store.ask("DBSIZE;GET name"), "1 after");
+}
