@@ -109,6 +109,8 @@ pub struct KvMachine {
     /// Set while this node exports slots, or has a Redis replica.
     captured: Option<Captured>,
     shard: Shard,
+    /// `None` in a machine [without commands](KvMachine::without_commands).
+    execute: Option<old_entries::Execute>,
 }
 
 /// The writer's side of one database.
@@ -136,15 +138,21 @@ impl Default for KvMachine {
 impl KvMachine {
     /// An empty state outside a node: it keeps no receipts for other shards.
     pub fn new() -> KvMachine {
-        KvMachine::create(None)
+        KvMachine::create(None, Some(old_entries::execute))
     }
 
     /// An empty state for a node. `clock` times what its store keeps for other shards.
     pub fn with_clock(clock: Clock) -> KvMachine {
-        KvMachine::create(Some(clock))
+        KvMachine::create(Some(clock), Some(old_entries::execute))
     }
 
-    fn create(clock: Option<Clock>) -> KvMachine {
+    /// As [`KvMachine::new`], for a program that is to contain neither the commands nor Lua. It
+    /// takes only the entries that [`KvMachine::can_apply`] admits.
+    pub fn without_commands() -> KvMachine {
+        KvMachine::create(None, None)
+    }
+
+    fn create(clock: Option<Clock>, execute: Option<old_entries::Execute>) -> KvMachine {
         let contents = Arc::new(Contents::new());
         let databases = Box::new(std::array::from_fn(|number| Totals::new(contents.database(number as u8))));
         let store = Store::new(Arc::clone(&contents), clock);
@@ -172,6 +180,7 @@ impl KvMachine {
             unstored: Unstored::default(),
             captured: None,
             shard: Shard::default(),
+            execute,
         }
     }
 

@@ -19,7 +19,7 @@ impl KvMachine {
     pub fn restore_from(&mut self, source: &mut dyn io::Read) -> Result<(), SnapshotError> {
         let mut reader = SnapshotReader::open(source)?;
         let header = reader.header();
-        let mut fresh = KvMachine::new();
+        let mut fresh = KvMachine::create(None, self.execute);
         fresh.index = header.applied_index;
         fresh.revision = header.revision;
         fresh.has_effects = header.has_effects;

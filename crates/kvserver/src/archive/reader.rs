@@ -17,9 +17,16 @@ use crate::bucket::Bucket;
 /// Entries that are applied between two publications, which free replaced values.
 const ENTRIES_PER_PUBLICATION: u64 = 1024;
 
+const NEEDS_COMMANDS: &str = "was written for members before 0.3.0, and this kvctl cannot execute its \
+    commands. Run `kvserver ctl restore` with the same arguments";
+
+/// Makes the machine of a replay. The `kvctl` that cargo builds has one without commands.
+pub(crate) type NewMachine = fn() -> KvMachine;
+
 /// One cluster of an archive, as it was listed.
 pub(crate) struct Reader {
     bucket: Bucket,
+    new_machine: NewMachine,
     pub(crate) cluster: u64,
     pub(crate) shards: BTreeMap<ShardId, Shard>,
 }
@@ -60,7 +67,8 @@ impl Reader {
         let listing = bucket.list("").map_err(|error| error.to_string())?;
         let mut clusters = Catalog::new(listing.into_iter().map(|it| (it.name, it.bytes))).clusters;
         join_former_clusters(&mut clusters, chosen);
-        let reader = |(cluster, shards)| Reader { bucket: bucket.clone(), cluster, shards };
+        let new_machine = KvMachine::without_commands;
+        let reader = |(cluster, shards)| Reader { bucket: bucket.clone(), new_machine, cluster, shards };
         let mut all: Vec<Reader> = clusters.into_iter().map(reader).collect();
         all.sort_by_key(Reader::period);
         let location = bucket.location();
@@ -78,9 +86,13 @@ impl Reader {
     ///
     /// # Errors
     /// As [`Reader::all`], or there are several clusters to choose from.
-    pub(crate) fn open(bucket: &Bucket, chosen: Option<u64>) -> Result<Reader, String> {
+    pub(crate) fn open(
+        bucket: &Bucket,
+        chosen: Option<u64>,
+        new_machine: NewMachine,
+    ) -> Result<Reader, String> {
         <[Reader; 1]>::try_from(Reader::all(bucket, chosen)?)
-            .map(|[only]| only)
+            .map(|[only]| Reader { new_machine, ..only })
             .map_err(|all| format!("{} has several clusters. Choose one:{}", bucket.location(), lines(&all)))
     }
 
@@ -104,7 +116,7 @@ impl Reader {
         let mut bases = range.bases.iter().rev().filter(|base| stop.follows(base)).peekable();
         let (base, mut machine, mut link) = loop {
             let base = bases.next().ok_or("the archive has no base before this moment")?;
-            let mut machine = KvMachine::new();
+            let mut machine = (self.new_machine)();
             match self.base(base, report, |state| machine.restore(state)) {
                 Ok(link) => break (base, machine, link),
                 Err(error) if is_damage(&error) && bases.peek().is_some() => {
@@ -136,6 +148,9 @@ impl Reader {
             for entry in entries.iter().take_while(is_included) {
                 applied = entry.id.index;
                 if entry.kind == EntryKind::Command {
+                    if !machine.can_apply(&entry.data) {
+                        return Err(format!("entry {applied} of {} {NEEDS_COMMANDS}", object.name));
+                    }
                     let result = machine.try_apply(entry.id, entry.data.clone());
                     result.map_err(|error| format!("entry {applied} of {}: {error}", object.name))?;
                 }

@@ -14,7 +14,7 @@ use super::progress::Progress;
 use super::{CtlError, FAILED, OK, files, moment, table};
 use crate::archive::catalog::Shard;
 use crate::archive::history::{Flush, shown};
-use crate::archive::reader::{Event, Reader};
+use crate::archive::reader::{Event, NewMachine, Reader};
 use crate::archive::restore::{Goal, Piece, Time, restore};
 use crate::bucket::Bucket;
 
@@ -64,8 +64,13 @@ impl Choice {
     ///
     /// # Errors
     /// The archive does not have the moment, or is damaged.
-    pub(super) fn backups(&self, url: &Path, slots: Slots) -> Result<Vec<(Slots, File)>, String> {
-        let reader = Reader::open(&bucket(url)?, self.cluster_id)?;
+    pub(super) fn backups(
+        &self,
+        url: &Path,
+        slots: Slots,
+        new_machine: NewMachine,
+    ) -> Result<Vec<(Slots, File)>, String> {
+        let reader = Reader::open(&bucket(url)?, self.cluster_id, new_machine)?;
         let goal = Goal { time: self.at, revisions: self.at_revision.iter().copied().collect(), slots };
         let keep = |mut dump: Dump| {
             let mut file = files::temporary()?;

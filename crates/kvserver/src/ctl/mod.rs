@@ -59,7 +59,9 @@ use kv_protocol::command::{Error, Limits, Program, Reply};
 use kv_protocol::slots::Slots;
 use kv_protocol::wire::Extent;
 use kv_store::acl::record;
+use kv_store::machine::KvMachine;
 
+use crate::archive::reader::NewMachine;
 use crate::date::unix_time;
 use arguments::{Arguments, Command};
 use endpoints::{Endpoint, addresses};
@@ -79,6 +81,17 @@ const UNKNOWN: u8 = 3;
 /// Does what the arguments say, of which the first is the program's name, and returns its exit
 /// status.
 pub fn main(arguments: impl IntoIterator<Item = OsString>) -> ExitCode {
+    main_with(arguments, KvMachine::without_commands)
+}
+
+/// As [`main`], for a program that contains the server anyway. Its `restore` also replays entries
+/// that were written for members before 0.3.0.
+#[doc(hidden)]
+pub fn main_in_server(arguments: impl IntoIterator<Item = OsString>) -> ExitCode {
+    main_with(arguments, KvMachine::new)
+}
+
+fn main_with(arguments: impl IntoIterator<Item = OsString>, new_machine: NewMachine) -> ExitCode {
     let arguments: Arguments = match arguments::parse(arguments.into_iter().collect()) {
         Ok(arguments) => arguments,
         Err(error) => return ExitCode::from(show_usage(&error)),
@@ -96,7 +109,7 @@ pub fn main(arguments: impl IntoIterator<Item = OsString>) -> ExitCode {
     if let Command::Archive { action } = &arguments.command {
         return ExitCode::from(report(&output, action.run(&output)));
     }
-    let session = match Session::open(&arguments, output) {
+    let session = match Session::open(&arguments, output, new_machine) {
         Ok(session) => session,
         Err(failure) => return ExitCode::from(report(&output, Err(failure))),
     };
@@ -162,11 +175,12 @@ struct Session {
     is_default: bool,
     /// Commands come from `kvctl prompt`.
     is_prompt: bool,
+    new_machine: NewMachine,
 }
 
 impl Session {
     /// Finds the nodes. They are connected when they are needed.
-    fn open(arguments: &Arguments, output: Output) -> Result<Session, CtlError> {
+    fn open(arguments: &Arguments, output: Output, new_machine: NewMachine) -> Result<Session, CtlError> {
         let conf = arguments.cluster.config()?;
         let tls = arguments.tls.load(conf.as_ref()).map_err(CtlError::Start)?;
         let named = arguments.cluster.endpoints(conf.as_ref())?;
@@ -195,7 +209,7 @@ impl Session {
         .map_err(|error| CtlError::Start(format!("cannot start the client: {error}")))?;
         let limits = conf.as_ref().map_or(import::WIDEST, |conf| conf.settings.limits());
         let is_prompt = matches!(arguments.command, Command::Prompt);
-        Ok(Session { clerk, endpoints, output, timeout, limits, is_default, is_prompt })
+        Ok(Session { clerk, endpoints, output, timeout, limits, is_default, is_prompt, new_machine })
     }
 
     /// Names the mistake if no node answers because the ports are those for other clients.

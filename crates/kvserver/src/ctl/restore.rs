@@ -23,6 +23,7 @@ use super::backup::{self, Record, Records};
 use super::load::{Expiry, Loaded, Preflight, Size};
 use super::progress::Progress;
 use super::{CtlError, OK, Session, files, may_fill, run_one};
+use crate::archive::reader::NewMachine;
 use crate::conf::stored::{MEMORY_SETTING, Stored};
 use crate::date::unix_time;
 
@@ -88,7 +89,7 @@ impl Restore {
         if self.patterns.is_empty() {
             may_fill(clerk, self.slots.as_ref(), self.force)?;
         }
-        let sources = self.open().map_err(CtlError::Start)?;
+        let sources = self.open(session.new_machine).map_err(CtlError::Start)?;
         let has_keys = self.force && self.is_whole() && !backup::is_empty(clerk, None).unwrap_or(false);
         let restore = self.clone();
         let limits = *limits;
@@ -113,11 +114,12 @@ impl Restore {
         self.slots.is_none() && self.patterns.is_empty()
     }
 
-    fn open(&self) -> Result<Vec<Source>, String> {
+    fn open(&self, new_machine: NewMachine) -> Result<Vec<Source>, String> {
         if !self.choice.has_moment() {
             return Ok(vec![Source { file: open_backup(&self.file)?, slots: Slots::all() }]);
         }
-        let backups = self.choice.backups(&self.file, self.slots.clone().unwrap_or_else(Slots::all))?;
+        let backups =
+            self.choice.backups(&self.file, self.slots.clone().unwrap_or_else(Slots::all), new_machine)?;
         Ok(backups.into_iter().map(|(slots, file)| Source { file, slots }).collect())
     }
 

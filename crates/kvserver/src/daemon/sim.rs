@@ -119,7 +119,12 @@ pub fn restore(directory: &Path, time_ms: u64) -> Result<Vec<(Slots, Vec<u8>)>, 
     let bucket = Bucket::open(&Location::Directory(directory.to_owned())).map_err(|it| it.to_string())?;
     let goal = Goal { time: Some(Time::At(time_ms)), revisions: BTreeMap::new(), slots: Slots::all() };
     let keep = |dump: Dump| Ok(Vec::from_iter(dump).concat());
-    let pieces = restore::restore(&Reader::open(&bucket, None)?, &goal, &mut |_| {}, keep)?;
+    let pieces = restore::restore(
+        &Reader::open(&bucket, None, kv_store::machine::KvMachine::new)?,
+        &goal,
+        &mut |_| {},
+        keep,
+    )?;
     Ok(pieces.into_iter().map(|piece| (piece.slots, piece.backup)).collect())
 }
 
