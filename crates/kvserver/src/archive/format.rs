@@ -9,9 +9,9 @@
 //! are milliseconds since 1970 by the clock of the cluster. `BEGAN-GROUP` is a [`Timeline`].
 //!
 //! The time of a base is not before that of any entry in it. The time of a log object says that the
-//! entries up to `LAST` include every write that was acknowledged before it. So an idle shard writes
-//! a *marker*: a log object without entries, whose `FIRST` is `LAST` + 1. The next object replaces
-//! it, so a marker may be gone soon after a listing.
+//! entries up to `LAST` include every write that was acknowledged before it. So an idle shard
+//! writes a *marker*: a log object without entries, whose `FIRST` is `LAST` + 1. The next object
+//! replaces it, so a marker may be gone soon after a listing.
 //!
 //! ```text
 //!   "MOONARCH" | version u32 | bytes of the name u16 | the name | link: term u64, checksum u32 |

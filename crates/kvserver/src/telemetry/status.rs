@@ -207,10 +207,13 @@ impl StatusReporter {
         self.backup.lock(change);
     }
 
-    fn archive_status(&self) -> Option<ArchiveStatus> {
+    pub(crate) fn archive_status(&self) -> Option<ArchiveStatus> {
         self.config.settings.archive.as_ref()?;
         let (mut status, able_until) = self.archive.lock(|archive| archive.clone());
         status.is_able = able_until.is_some_and(|until| time::now() < until);
+        if status.is_writer && able_until.is_some() && !status.is_able && status.problem.is_empty() {
+            "the bucket is slow, or does not answer".clone_into(&mut status.problem);
+        }
         status.age_ms = match status.until_ms {
             0 => time::now().saturating_duration_since(self.started).as_millis() as u64,
             until_ms => self.group.clock_ms().saturating_sub(until_ms),

@@ -107,10 +107,12 @@ impl Archiver {
         spawn_for(self, "archive", Self::run);
     }
 
-    /// Uploads the last entries, and waits a short time for that.
+    /// Uploads the last entries, and waits a short time for that unless the bucket is failing.
     pub(crate) fn close(&self, grace: Duration) {
         self.closing.begin();
-        self.closed.sleep(grace.min(UPLOAD_PERIOD));
+        if self.reporter.archive_status().is_some_and(|status| status.problem.is_empty()) {
+            self.closed.sleep(grace.min(UPLOAD_PERIOD));
+        }
     }
 
     fn is_closing(&self) -> bool {
@@ -200,6 +202,7 @@ impl Archiver {
     /// Uploads the entries that this node has applied.
     fn upload(&self, progress: &mut Progress) -> io::Result<()> {
         if progress.position.is_none() {
+            self.publish(progress, true);
             progress.position = offload(|| self.find_position(progress.home()))?;
         }
         // It is asked for after the position is known, so it is not before that position.
