@@ -45,7 +45,7 @@ const LOOK_PERIOD: Duration = Duration::from_secs(1);
 const PAUSE: Duration = Duration::from_millis(100);
 
 /// Another member takes over when the writer has made no progress for so long.
-const PATIENCE: Duration = Duration::from_secs(3);
+const PROGRESS_TIMEOUT: Duration = Duration::from_secs(3);
 
 /// After a failure a node leaves the archive to others for so long, if one of them is able.
 const REST: Duration = Duration::from_secs(10);
@@ -269,7 +269,7 @@ impl Archiver {
             status.index = position.name.last;
             status.position = position.to_string();
         }
-        let able_until = (is_ready && !progress.is_resting()).then(|| time::now() + PATIENCE);
+        let able_until = (is_ready && !progress.is_resting()).then(|| time::now() + PROGRESS_TIMEOUT);
         self.reporter.set_archive(status, able_until);
     }
 }
