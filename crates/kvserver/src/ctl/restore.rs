@@ -24,6 +24,7 @@ use super::load::{Expiry, Loaded, Preflight, Size};
 use super::progress::Progress;
 use super::{CtlError, OK, Session, files, may_fill, run_one};
 use crate::archive::reader::NewMachine;
+use crate::bucket::BucketError;
 use crate::conf::stored::{MEMORY_SETTING, Stored};
 use crate::date::unix_time;
 
@@ -229,7 +230,11 @@ fn open_backup(path: &Path) -> Result<File, String> {
         let may_be_archive = error.kind() == io::ErrorKind::IsADirectory
             || (error.kind() == io::ErrorKind::NotFound && files::is_url(path));
         let advice = if may_be_archive { ". An archive needs --at TIME, or --at latest" } else { "" };
-        format!("cannot read {name}: {error}{advice}")
+        // The error of a bucket names the object itself.
+        match error.get_ref().is_some_and(|cause| cause.is::<BucketError>()) {
+            true => format!("{error}{advice}"),
+            false => format!("cannot read {name}: {error}{advice}"),
+        }
     };
     let file = files::open(path).map_err(unreadable)?;
     if Totals::of_file(&file).map_err(unreadable)?.is_none() {

@@ -164,7 +164,11 @@ fn match_brings_missing_keys_back_and_replaces_others_only_by_force() {
     assert_eq!(store.ask(all), "new b nil new e OK f");
     store.restore(&format!("{file} --match user:[13] --match o* --force"));
     assert_eq!(store.ask(all), "a b c d e OK f");
-    assert!(store.restore(&format!("{file} --match nobody")).contains("no key matches"));
+    printed(&store.fixture, &format!("backup file://{file}.object"));
+    assert_fails(&store.kvctl(&format!("backup file://{file}.object")), 1, "it exists");
+    let missing = text(&store.kvctl(&format!("restore file://{file}.missing --force")));
+    assert_eq!(missing.matches("cannot read").count(), 1, "{missing}");
+    assert!(store.restore(&format!("file://{file}.object --match nobody")).contains("no key matches"));
     assert_fails(&store.kvctl(&format!("restore {file} --match * --users")), 2, "cannot be used with");
     assert_fails(&store.kvctl(&format!("restore {file} --match * --at latest")), 1, "is no archive");
 }
