@@ -155,7 +155,8 @@ groups:
           description: "`kvctl shard list` names the shard and the next step."
 
       - alert: KvArchiveBehind
-        expr: kv_archive_age_seconds > 60
+        # The last value bridges a restart of the node.
+        expr: last_over_time(kv_archive_age_seconds[2m]) > 60
         for: 2m
         labels: {severity: critical}
         annotations:

@@ -16,7 +16,8 @@ pub(crate) fn open_buckets(settings: &Settings) -> Result<(Option<Bucket>, Optio
         setting.map(open_bucket).transpose().map_err(|source| NodeError::System { action, source })
     };
     let backups = open("use backup_dir", settings.backup_dir.as_deref())?;
-    Ok((backups, open("use the setting archive", settings.archive.as_deref())?))
+    let archive = open("use the setting archive", settings.archive.as_deref())?;
+    Ok((backups, archive.map(Bucket::needing_parent)))
 }
 
 fn open_bucket(setting: &Path) -> io::Result<Bucket> {

@@ -74,6 +74,13 @@ impl Catalog {
 }
 
 impl Shard {
+    /// Adds what the shard has archived under a former cluster ID.
+    pub(crate) fn join(&mut self, former: Shard) {
+        self.objects.extend(former.objects);
+        self.ranges.extend(former.ranges);
+        self.ranges.sort_by_key(|range| range.from_ms);
+    }
+
     /// The range that restores a moment. Of several, it is the one that has begun last.
     pub(crate) fn range_at(&self, moment_ms: u64) -> Option<&Range> {
         self.ranges.iter().rfind(|range| (range.from_ms..=range.until_ms).contains(&moment_ms))

@@ -300,9 +300,7 @@ fn join_former_clusters(clusters: &mut BTreeMap<u64, BTreeMap<ShardId, Shard>>, 
         let former = clusters.remove(&group).and_then(|mut shards| shards.remove(&FIRST_SHARD));
         let first = clusters.get_mut(&cluster).and_then(|shards| shards.get_mut(&FIRST_SHARD));
         if let (Some(former), Some(first), FIRST_SHARD) = (former, first, shard) {
-            first.objects.extend(former.objects);
-            first.ranges.extend(former.ranges);
-            first.ranges.sort_by_key(|range| range.from_ms);
+            first.join(former);
         }
     }
 }

@@ -24,16 +24,30 @@ const BUFFER_BYTES: usize = 1 << 20;
 
 pub(super) struct Directory {
     root: PathBuf,
+    /// Whether a write fails if the directory above the root is missing, instead of creating it.
+    needs_parent: bool,
 }
 
 impl Directory {
-    pub(super) fn new(root: &Path) -> Directory {
-        Directory { root: root.to_owned() }
+    pub(super) fn new(root: &Path, needs_parent: bool) -> Directory {
+        Directory { root: root.to_owned(), needs_parent }
+    }
+
+    /// Creates the root or a folder in it.
+    fn create_folder(&self, folder: &Path) -> io::Result<()> {
+        let parent = self.root.parent().filter(|parent| self.needs_parent && !parent.as_os_str().is_empty());
+        if let Some(parent) = parent
+            && !parent.try_exists()?
+        {
+            let problem = format!("the directory {} does not exist: mount or create it", parent.display());
+            return Err(io::Error::other(problem));
+        }
+        durable::create_directory(folder, 0o700)
     }
 
     fn create_part(&self) -> io::Result<NewFile> {
         let parts = self.root.join(PARTS);
-        durable::create_directory(&parts, 0o700)?;
+        self.create_folder(&parts)?;
         let random = ring::rand::generate(&SystemRandom::new());
         let random = random.map_err(|_| io::Error::other("the system has no random numbers"))?;
         let new = NewFile::at(parts.join(format!("{:032x}", u128::from_le_bytes(random.expose()))))?;
@@ -68,7 +82,7 @@ impl Directory {
 impl Store for Directory {
     fn create(self: Arc<Self>, name: &str) -> io::Result<Box<dyn NewObject>> {
         let new = offload(|| self.create_part())?;
-        Ok(Box::new(Part { new: Some(new), path: self.root.join(name), buffer: Vec::new() }))
+        Ok(Box::new(Part { new: Some(new), path: self.root.join(name), buffer: Vec::new(), directory: self }))
     }
 
     fn get(self: Arc<Self>, name: &str) -> io::Result<Box<dyn Read + Send>> {
@@ -94,6 +108,7 @@ struct Part {
     new: Option<NewFile>,
     path: PathBuf,
     buffer: Vec<u8>,
+    directory: Arc<Directory>,
 }
 
 impl NewObject for Part {
@@ -112,7 +127,7 @@ impl NewObject for Part {
         let new = self.new.take().expect("only `finish` takes the file");
         offload(|| {
             new.file().write_all(&self.buffer)?;
-            durable::create_directory(self.path.parent().expect("a name is below the root"), 0o700)?;
+            self.directory.create_folder(self.path.parent().expect("a name is below the root"))?;
             new.replace(&self.path)
         })
     }

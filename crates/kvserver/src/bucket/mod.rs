@@ -81,7 +81,7 @@ impl Bucket {
     /// The settings in the environment are invalid.
     pub(crate) fn open(location: &Location) -> Result<Bucket, BucketError> {
         let store: Arc<dyn Store> = match location {
-            Location::Directory(root) => Arc::new(Directory::new(root)),
+            Location::Directory(root) => Arc::new(Directory::new(root, false)),
             Location::S3(url) => {
                 let s3 = offload(|| S3::open(url, &|name| std::env::var(name).ok(), Timing::default()));
                 let object = location.to_string();
@@ -93,6 +93,15 @@ impl Bucket {
             }
         };
         Ok(Bucket { location: location.clone(), store })
+    }
+
+    /// Lets writes to a directory fail while the directory above it is missing, so that the objects
+    /// for a share that is not mounted do not land on the local disk.
+    pub(crate) fn needing_parent(mut self) -> Bucket {
+        if let Location::Directory(root) = &self.location {
+            self.store = Arc::new(Directory::new(root, true));
+        }
+        self
     }
 
     pub(crate) fn location(&self) -> &Location {

@@ -97,3 +97,16 @@ fn a_put_removes_the_part_files_of_a_crash() {
     assert!(!left.exists());
     running.finish().unwrap();
 }
+
+#[test]
+fn a_directory_that_needs_its_parent_does_not_create_it() {
+    let folder = tempfile::tempdir().unwrap();
+    let share = folder.path().join("share");
+    let bucket = Bucket::open(&Location::Directory(share.join("moon"))).unwrap().needing_parent();
+    let error = bucket.put("a/1", b"").unwrap_err().to_string();
+    assert!(error.contains(&format!("{} does not exist", share.display())), "{error}");
+    std::fs::create_dir(&share).unwrap();
+    let running = bucket.upload("a/1").unwrap();
+    std::fs::remove_dir_all(&share).unwrap();
+    assert!(running.finish().is_err() && !share.exists());
+}

@@ -235,6 +235,10 @@ fn archive(survey: &Survey) -> Option<String> {
         1 => "1 gap".to_owned(),
         gaps => format!("{gaps} gaps"),
     };
+    let failed = archives().find(|(_, archive)| !archive.problem.is_empty());
+    if let (0, Some((id, archive))) = (newest.until_ms, failed) {
+        return Some(format!("archive: unknown: node {id}: {}", archive.problem));
+    }
     let mut line = match newest.until_ms {
         0 => "archive: no moment can be restored yet".to_owned(),
         _ => format!("archive: {:.1} s behind, {gaps}", newest.age_ms as f64 / 1000.0),
@@ -242,7 +246,7 @@ fn archive(survey: &Survey) -> Option<String> {
     if let Some((id, _)) = archives().find(|(_, archive)| archive.is_writer && archive.is_able) {
         line += &format!(", written by node {id}");
     }
-    if let Some((id, archive)) = archives().find(|(_, archive)| !archive.problem.is_empty()) {
+    if let Some((id, archive)) = failed {
         line += &format!("; node {id}: {}", archive.problem);
     }
     Some(line)

@@ -2,9 +2,10 @@
 
 use std::{fmt, io};
 
+use fiber_runtime::time;
 use raft_core::core::{Entry, Index};
 
-use super::{Archiver, Progress};
+use super::{Archiver, CANNOT_CONTINUE, Progress, YIELD_TIMEOUT};
 use crate::archive::format::{Kind, Link, Log, LogBuilder, Name, Timeline};
 
 /// Where a timeline ends.
@@ -68,7 +69,10 @@ impl Archiver {
         let (timeline, mut builder, entries) = match self.continuation(progress.position)? {
             Some(continuation) => continuation,
             None if until_ms == 0 => return Ok(()),
-            None => self.new_timeline(progress, until_ms),
+            None => {
+                self.yield_to_others(progress)?;
+                self.new_timeline(progress, until_ms)
+            }
         };
         let mut entries = entries.into_iter();
         // Compressing all of a heavy load would take too much CPU time from the clients.
@@ -119,6 +123,22 @@ impl Archiver {
             (snapshot.index == name.last && Link::of_snapshot(snapshot).matches(link)).then(Vec::new)
         };
         Ok(entries.map(|entries| (name.timeline, LogBuilder::new(name.last, link), entries)))
+    }
+
+    /// Fails while another member may still continue the archive without a gap.
+    fn yield_to_others(&self, progress: &mut Progress) -> io::Result<()> {
+        if progress.position.is_none() || !progress.others_may_continue {
+            return Ok(());
+        }
+        // No member can continue during an outage, so the wait begins again after a failed write.
+        let until = progress.yields_until.take().unwrap_or_else(|| time::now() + YIELD_TIMEOUT);
+        let probe = Timeline::prefix(progress.home().cluster, progress.home().shard) + "probe";
+        self.bucket.put(&probe, b"")?;
+        if let Err(error) = self.bucket.delete(&probe) {
+            tracing::debug!(%error, "an empty object stays in the archive");
+        }
+        progress.yields_until = Some(until);
+        if time::now() < until { Err(io::Error::other(CANNOT_CONTINUE)) } else { Ok(()) }
     }
 
     /// Begins at the newest snapshot, which can be the first base.

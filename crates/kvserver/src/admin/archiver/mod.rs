@@ -23,7 +23,7 @@ use kv_protocol::command::{ArchiveStatus, NodeStatus, Role};
 use kv_protocol::slots::FIRST_SHARD;
 use raft_core::replica::ReadPoint;
 
-use crate::archive::format::Timeline;
+use crate::archive::format::{Name, Timeline};
 use crate::background::Job;
 use crate::bucket::Bucket;
 use crate::conf::Config;
@@ -49,6 +49,16 @@ const PROGRESS_TIMEOUT: Duration = Duration::from_secs(3);
 
 /// After a failure a node leaves the archive to others for so long, if one of them is able.
 const REST: Duration = Duration::from_secs(10);
+
+/// A member that could write, but whose log does not continue the archive, waits so long for one
+/// whose log does. It is longer than [`REST`], so that each of them tries.
+const YIELD_TIMEOUT: Duration = Duration::from_secs(30);
+
+/// The problem of that member, by which the others know that they need not wait for it.
+const CANNOT_CONTINUE: &str = "its log lacks the next entries, so it leaves the archive to another member";
+
+/// The time between two checks that the newest base is still in the bucket.
+const BASE_CHECK_PERIOD: Duration = Duration::from_secs(30);
 
 /// The kind of an error that is not caused by the bucket, and ends with the failover.
 const NO_LEADER: io::ErrorKind = io::ErrorKind::NotConnected;
@@ -78,6 +88,12 @@ struct Progress {
     status: ArchiveStatus,
     /// The end of the [`REST`] after the last failure.
     rests_until: Option<Instant>,
+    /// The end of the [`YIELD_TIMEOUT`].
+    yields_until: Option<Instant>,
+    /// Whether another member may have the entries after `position`.
+    others_may_continue: bool,
+    /// The base that the end of the archive needs, and when to check that it is still there.
+    base_check: Option<(Name, Instant)>,
     upkeep: Option<JoinHandle<io::Result<Survey>>>,
     /// When the next upkeep is due, and after how many more bytes of log objects. `None` is now.
     next_upkeep: Option<(Instant, u64)>,
@@ -171,6 +187,7 @@ impl Archiver {
             self.write(progress);
         } else {
             progress.next_upkeep = None;
+            progress.base_check = None;
             progress.base_problem = None;
             self.group.failures.clear(Job::ArchivePrune);
         }
@@ -183,7 +200,7 @@ impl Archiver {
     }
 
     fn write(self: &Arc<Self>, progress: &mut Progress) {
-        match self.upload(progress) {
+        match self.upload(progress).and_then(|()| self.check_base(progress)) {
             Ok(()) => {
                 progress.status.problem.clear();
                 self.begin_upkeep(progress);
@@ -227,6 +244,21 @@ impl Archiver {
             }
         };
         Err(io::Error::new(NO_LEADER, problem))
+    }
+
+    /// Asks for a new base if the bucket has lost the newest one, as when it was emptied.
+    fn check_base(&self, progress: &mut Progress) -> io::Result<()> {
+        let is_due = |(_, at): &(Name, Instant)| *at <= time::now() && progress.upkeep.is_none();
+        let Some((base, _)) = progress.base_check.filter(is_due) else { return Ok(()) };
+        let is_there = !offload(|| self.bucket.list(&base.to_string()))?.is_empty();
+        progress.base_check = is_there.then(|| (base, time::now() + BASE_CHECK_PERIOD));
+        if !is_there {
+            tracing::error!(%base, "the archive has lost its newest base; was it emptied or unmounted?");
+            progress.base_problem = Some("the archive has lost its newest base".to_owned());
+            progress.status.until_ms = 0;
+            progress.next_upkeep = None;
+        }
+        Ok(())
     }
 
     fn begin_upkeep(self: &Arc<Self>, progress: &mut Progress) {
@@ -290,12 +322,15 @@ impl Progress {
 
     /// Takes over the position and the range of the member that knows the latest ones.
     fn learn(&mut self, others: &[NodeStatus]) {
+        self.others_may_continue = false;
         for other in others.iter().filter_map(|other| other.archive.as_ref()) {
+            self.others_may_continue |= other.problem != CANNOT_CONTINUE;
             let Some(position) = Position::parse(&other.position).filter(|it| it.is_at(self.home())) else {
                 continue;
             };
             if self.position.is_none_or(|own| own.order() < position.order()) {
                 self.position = Some(position);
+                self.yields_until = None;
                 self.status.until_ms = other.until_ms;
                 self.status.from_ms = other.from_ms;
                 self.status.gaps = other.gaps;
@@ -313,13 +348,15 @@ impl Progress {
         self.next_upkeep =
             self.next_upkeep.filter(|_| is_same).map(|(at, left)| (at, left.saturating_sub(bytes)));
         self.position = Some(next);
+        self.yields_until = None;
     }
 
     fn take_survey(&mut self, survey: &Survey) {
         let Some(position) = self.position.filter(|it| it.name.timeline == survey.timeline) else { return };
+        self.base_check = survey.base.map(|base| (base, time::now() + BASE_CHECK_PERIOD));
         self.status.from_ms = survey.from_ms;
         self.status.gaps = survey.gaps;
-        self.status.until_ms = if survey.is_restorable { position.name.time_ms } else { survey.until_ms };
+        self.status.until_ms = if survey.base.is_some() { position.name.time_ms } else { survey.until_ms };
         self.next_upkeep = survey.next.map(|(pause, bytes)| (time::now() + pause, bytes));
     }
 }

@@ -1,10 +1,12 @@
 //! The writer's work beside the log: it lists the objects of its shard, uploads a base if one is
 //! due, and removes what retention does not need.
 
+use std::collections::BTreeSet;
 use std::io::{self, Read, Write};
 use std::time::Duration;
 
 use fiber_runtime::{offload, time};
+use kv_protocol::slots::{FIRST_SHARD, ShardId};
 use raft_core::core::Index;
 use raft_core::replica::SnapshotCheck;
 
@@ -13,6 +15,7 @@ use super::{Archiver, PAUSE};
 use crate::archive::catalog::{Catalog, Range, Shard};
 use crate::archive::format::{Kind, Name, Timeline, read_base};
 use crate::background::Job;
+use crate::date::unix_time;
 
 /// A base is due after this time, or after half of the retention.
 const BASE_PERIOD: Duration = Duration::from_secs(24 * 3600);
@@ -29,9 +32,9 @@ const SNAPSHOT_TIMEOUT: Duration = Duration::from_secs(3600);
 
 /// What a listing has shown.
 pub(super) struct Survey {
-    /// The timeline of the writer, and whether its end has a base.
+    /// The timeline of the writer, and the newest base of its end.
     pub(super) timeline: Timeline,
-    pub(super) is_restorable: bool,
+    pub(super) base: Option<Name>,
     /// The first and the last moment of all ranges, and the gaps between them.
     pub(super) from_ms: u64,
     pub(super) until_ms: u64,
@@ -51,7 +54,7 @@ impl Archiver {
         let period = BASE_PERIOD.min(self.config.settings.archive_retention / 2);
         let mut survey = Survey {
             timeline,
-            is_restorable: range.is_some(),
+            base: range.and_then(|range| range.bases.last()).map(|base| base.name),
             from_ms: shard.ranges.first().map_or(0, |range| range.from_ms),
             until_ms: shard.ranges.iter().map(|range| range.until_ms).max().unwrap_or(0),
             gaps: shard.gaps().len() as u64,
@@ -71,7 +74,7 @@ impl Archiver {
         } else {
             survey.next = Some((period / SURVEYS_PER_BASE, left_bytes));
         }
-        let pruned = offload(|| self.prune(&shard, now_ms));
+        let pruned = offload(|| self.prune(&shard, now_ms, base.name));
         if let Err(error) = &pruned {
             tracing::warn!(%error, "old objects of the archive are not removed");
         }
@@ -82,7 +85,22 @@ impl Archiver {
         Ok(survey)
     }
 
-    fn list(&self, Timeline { cluster, shard, .. }: Timeline) -> io::Result<Shard> {
+    /// Lists the objects of this shard, and those from the time when it was a cluster of its own.
+    fn list(&self, own: Timeline) -> io::Result<Shard> {
+        let mut shard = self.list_shard(own.cluster, own.shard)?;
+        let groups = BTreeSet::from_iter(shard.objects.iter().map(|object| object.name.timeline.group));
+        for group in groups.into_iter().filter(|group| *group != own.cluster) {
+            let mut former = self.list_shard(group, FIRST_SHARD)?;
+            if own.shard != FIRST_SHARD {
+                // They are not moments of the store.
+                former.ranges.clear();
+            }
+            shard.join(former);
+        }
+        Ok(shard)
+    }
+
+    fn list_shard(&self, cluster: u64, shard: ShardId) -> io::Result<Shard> {
         let objects = self.bucket.list(&Timeline::prefix(cluster, shard))?;
         let mut catalog = Catalog::new(objects.into_iter().map(|object| (object.name, object.bytes)));
         Ok(catalog.clusters.get_mut(&cluster).and_then(|shards| shards.remove(&shard)).unwrap_or_default())
@@ -124,8 +142,9 @@ impl Archiver {
     }
 
     /// Removes the objects that are too old, if the base after them is whole. Returns their number.
-    fn prune(&self, shard: &Shard, now_ms: u64) -> io::Result<usize> {
-        let oldest_ms = now_ms.saturating_sub(self.config.settings.archive_retention.as_millis() as u64);
+    fn prune(&self, shard: &Shard, leader_ms: u64, newest_base: Name) -> io::Result<usize> {
+        let clocks_ms = [leader_ms, unix_time().as_millis() as u64];
+        let oldest_ms = oldest_ms(clocks_ms, self.config.settings.archive_retention, newest_base.time_ms);
         let Some((kept, obsolete)) = shard.obsolete(oldest_ms).filter(|(_, names)| !names.is_empty()) else {
             return Ok(0);
         };
@@ -136,6 +155,11 @@ impl Archiver {
         tracing::info!(objects = obsolete.len(), "old objects of the archive are removed");
         Ok(obsolete.len())
     }
+}
+
+/// The oldest moment that retention keeps. One clock that is ahead does not move it.
+fn oldest_ms([leader_ms, own_ms]: [u64; 2], retention: Duration, newest_base_ms: u64) -> u64 {
+    leader_ms.min(own_ms).saturating_sub(retention.as_millis() as u64).min(newest_base_ms)
 }
 
 /// The lowest index from which the log objects lead to `end` without a missing entry.
@@ -160,5 +184,18 @@ impl<R: Read, W: Write> Read for Tee<'_, R, W> {
         let read = self.source.read(buffer)?;
         self.copy.write_all(&buffer[..read])?;
         Ok(read)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn retention_follows_the_earlier_clock_and_ends_at_the_newest_base() {
+        let retention = Duration::from_millis(100);
+        assert_eq!(oldest_ms([9000, 500], retention, 8000), 400);
+        assert_eq!(oldest_ms([500, 9000], retention, 450), 400);
+        assert_eq!(oldest_ms([9000, 9000], retention, 450), 450);
     }
 }

@@ -153,7 +153,7 @@ function backupTile(view) {
 function archiveTile(view) {
   const archive = newestArchive(view);
   if (!archive) return tile("Archive", "None", "quiet", "archive is not set");
-  if (archive.until_ms === 0) return tile("Archive", "None yet", "warning", "");
+  if (archive.until_ms === 0) return tile("Archive", archive.problem ? "Unknown" : "None yet", "warning", archive.problem);
   const gaps = archive.gaps === 0 ? "no gaps" : count(archive.gaps, "gap");
   return tile("Archive", `${duration(archive.age_ms)} behind`, archive.isLate ? "warning" : "", `since ${moment(archive.from_ms, view.time_ms)}, ${gaps}`);
 }

@@ -99,10 +99,15 @@ impl StatusReporter {
         text.gauge("kv_versions", "Versions in memory, superseded ones included.", summary.versions);
         text.gauge("kv_sessions", "Client sessions in the table.", status.sessions);
         if let Some(archive) = &status.archive {
+            // The time since the start would end the alert of an outage at each restart.
+            let age = match archive.until_ms {
+                0 => "+Inf".to_owned(),
+                _ => (archive.age_ms as f64 / 1000.0).to_string(),
+            };
             text.gauge(
                 "kv_archive_age_seconds",
                 "How long ago the newest moment was that the archive of this shard can restore.",
-                archive.age_ms as f64 / 1000.0,
+                age,
             );
             text.gauge("kv_archive_gaps", "Periods in that archive that cannot be restored.", archive.gaps);
         }

@@ -180,3 +180,85 @@ fn retention_removes_old_objects_only_behind_a_whole_base() {
         assert!(oldest.exists() && trace::count("old objects of the archive are not removed") > 0);
     });
 }
+
+#[test]
+fn a_member_that_has_lost_its_log_yields_to_one_that_has_it_however_long_the_outage_is() {
+    scenario(3, "snapshot_log_bytes=64KiB", |cluster| {
+        let mut client = cluster.leader(0).connect();
+        let members = cluster.members(0);
+        await_moment(cluster, date_ms());
+        members.iter().for_each(|member| cluster.archive().set_reachable(member, false));
+        let during_ms = set(&mut client, "during");
+        fill(&mut client, 160);
+        let restarted = cluster.followers(0);
+        for follower in &restarted {
+            follower.stop();
+            cluster.boot(follower);
+            cluster.await_health();
+        }
+        time::sleep(Duration::from_secs(45));
+        restarted.iter().for_each(|member| cluster.archive().set_reachable(member, true));
+        time::sleep(Duration::from_secs(12));
+        cluster.archive().set_reachable(&client.machine, true);
+        await_moment(cluster, date_ms());
+        assert_eq!(value_at(cluster, during_ms).unwrap(), "during");
+        assert_eq!(trace::count("a new timeline begins"), 0);
+    });
+}
+
+#[test]
+fn a_new_timeline_begins_if_the_members_with_the_log_stay_cut_off() {
+    scenario(3, "snapshot_log_bytes=64KiB", |cluster| {
+        cluster.members(0).iter().for_each(|member| cluster.archive().set_reachable(member, false));
+        fill(&mut cluster.leader(0).connect(), 160);
+        let restarted = cluster.followers(0).remove(0);
+        restarted.stop();
+        cluster.archive().set_reachable(&restarted, true);
+        cluster.boot(&restarted);
+        time::sleep(Duration::from_secs(45));
+        await_moment(cluster, date_ms());
+        assert_eq!(newest_status(cluster, 0).gaps, 1);
+    });
+}
+
+#[test]
+fn an_emptied_archive_gets_a_new_base_within_a_minute() {
+    scenario(1, "", |cluster| {
+        let mut client = cluster.leader(0).connect();
+        time::sleep(MAX_LAG);
+        std::fs::remove_dir_all(cluster.archive().path()).unwrap();
+        std::fs::create_dir(cluster.archive().path()).unwrap();
+        set(&mut client, "value");
+        time::sleep(Duration::from_secs(60));
+        assert_eq!(value_at(cluster, date_ms() - MAX_LAG.as_millis() as u64).unwrap(), "value");
+        assert_eq!(trace::count("the archive has lost its newest base"), 1);
+    });
+}
+
+#[test]
+fn the_objects_from_before_shards_count_until_retention_removes_them() {
+    scenario(1, "archive_retention=20s", |cluster| {
+        let former = cluster.archive().objects()[0][..16].to_owned();
+        within(SETTLE_TIME, || cluster.change_shards(&serde_json::json!("Enable")));
+        for (seconds, remains) in [(10, true), (30, false)] {
+            time::sleep(Duration::from_secs(seconds));
+            assert_eq!(cluster.archive().objects().iter().any(|name| name.starts_with(&former)), remains);
+            assert_eq!(newest_status(cluster, 0).gaps, u64::from(remains));
+        }
+    });
+}
+
+#[test]
+fn a_restart_during_an_outage_does_not_reset_the_age() {
+    scenario(1, "", |cluster| {
+        let node = cluster.leader(0);
+        cluster.archive().set_reachable(&node, false);
+        node.stop();
+        cluster.boot(&node);
+        cluster.await_health();
+        assert!(node.metric("kv_archive_age_seconds").is_infinite());
+        cluster.archive().set_reachable(&node, true);
+        await_moment(cluster, date_ms());
+        assert!(node.metric("kv_archive_age_seconds") < 5.0);
+    });
+}
