@@ -14,6 +14,7 @@ use std::ops::Range;
 use std::sync::Arc;
 
 use fiber_runtime::{Builder, FiberBuilder, Handle, Runtime};
+use kv_store::budget;
 use kv_store::value::Reclaimer;
 
 /// Starts a runtime, also in a stripped program: no fiber here waits in a way that needs symbols.
@@ -64,6 +65,28 @@ pub(crate) fn at_once<T, R>(items: impl IntoIterator<Item = T>, work: impl Fn(T)
         let others = others.into_iter().map(|fiber| fiber.join().expect("only its scope cancels it"));
         [first].into_iter().chain(others).collect()
     })
+}
+
+/// Runs scripts on a thread of the blocking pool, which keeps no memory of a large one.
+pub(crate) fn offload_scripts<T: Send>(scripts: impl FnOnce() -> T + Send) -> T {
+    fiber_runtime::offload(|| {
+        let result = scripts();
+        if budget::take_peak() >= budget::LARGE_BYTES {
+            release_memory();
+        }
+        result
+    })
+}
+
+/// Returns the free pages of this thread to the system. mimalloc otherwise keeps them until the
+/// same thread allocates again, so each thread of the pool would keep those of its largest script.
+///
+/// `mi_collect` has no safe wrapper. mimalloc calls it before it fails an allocation, and no
+/// address space has room for this one. `scripts_leave_no_memory_behind` tests the effect.
+fn release_memory() {
+    let mut nothing = Vec::<u8>::new();
+    let _ = nothing.try_reserve_exact(255 << 40);
+    std::hint::black_box(&nothing);
 }
 
 /// Starts a background fiber of a part.

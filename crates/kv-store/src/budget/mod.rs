@@ -15,6 +15,7 @@ mod ledger;
 #[cfg(test)]
 mod tests;
 
+use std::cell::Cell;
 use std::ops::RangeInclusive;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, AtomicUsize, Ordering::Relaxed};
@@ -29,6 +30,9 @@ const GRANULE_BYTES: usize = 4 << 10;
 
 /// A command that holds less is not counted, and never refused.
 pub const SMALL_BYTES: usize = 64 << 10;
+
+/// After a script that has held so much, its memory goes back to the system at once.
+pub const LARGE_BYTES: usize = 2 << 20;
 
 /// The limit of a node whose conf file names none. `max_memory` is 0 if the data has no limit.
 pub fn default_limit(max_memory: u64) -> usize {
@@ -256,6 +260,18 @@ impl Drop for Charge {
     }
 }
 
+thread_local!(static PEAK: Cell<usize> = const { Cell::new(0) });
+
+/// Notes that a command or a script of this thread holds `bytes` for the time of its execution.
+pub(crate) fn note_peak(bytes: usize) {
+    PEAK.set(PEAK.get().max(bytes));
+}
+
+/// Returns the most that a command or a script of this thread has held since the last call.
+pub fn take_peak() -> usize {
+    PEAK.take()
+}
+
 /// The memory of a command or a script in progress. It opens an account once it is not small.
 #[derive(Debug, Default)]
 pub struct Scratch(Option<Charge>);
@@ -267,6 +283,7 @@ impl Scratch {
             self.0 = None;
             return true;
         }
+        note_peak(bytes);
         let charge = self.0.get_or_insert_with(|| budget.account(None).charge(part));
         // A command may announce any amount, and the sums must not overflow.
         charge.set(bytes.min(2 * budget.limit()).next_multiple_of(SMALL_BYTES));

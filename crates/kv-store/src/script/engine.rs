@@ -12,6 +12,7 @@ use super::api::{self, Link, Settings};
 use super::message::Message;
 use super::values::{self, c_string, into_reply};
 use super::{Code, Commands, Invocation, ScriptLimits, libraries, meter, registry};
+use crate::budget::LARGE_BYTES;
 
 /// A virtual machine that holds more than this when it is idle is given up.
 const KEPT_BYTES: usize = 16 << 20;
@@ -75,9 +76,14 @@ impl Engine {
         })
     }
 
-    /// Whether it can run further scripts.
-    pub(super) fn is_sound(&self) -> bool {
-        if self.lua.used_memory() <= KEPT_BYTES {
+    /// Ends a script, and collects its garbage if that is much. Returns whether the machine can run
+    /// further scripts.
+    pub(super) fn end(&self) -> bool {
+        let growth = meter::end(&self.lua);
+        if meter::stopped().is_some() {
+            return false;
+        }
+        if growth < LARGE_BYTES && self.lua.used_memory() <= KEPT_BYTES {
             return true;
         }
         self.lua.gc_collect().is_ok() && self.lua.used_memory() <= KEPT_BYTES

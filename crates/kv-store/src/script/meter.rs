@@ -8,7 +8,7 @@ use fiber_runtime::sim;
 use mlua::{Lua, Value};
 
 use super::{ScriptLimits, Stop};
-use crate::budget::{Part, SMALL_BYTES, Scratch};
+use crate::budget::{self, Part, SMALL_BYTES, Scratch};
 use crate::clock::Clock;
 
 /// The error that a script gets when it is stopped.
@@ -77,9 +77,12 @@ pub(super) fn begin(lua: &Lua, limits: &ScriptLimits) {
     lua.set_memory_limit(LIMIT.get()).expect("the virtual machine has had a limit before");
 }
 
-/// Ends the charge for the memory of a script.
-pub(super) fn end() {
+/// Ends the charge for the memory of a script. Returns by how much the virtual machine has grown.
+pub(super) fn end(lua: &Lua) -> usize {
     SCRATCH.take();
+    let growth = lua.used_memory().saturating_sub(BASE.replace(usize::MAX));
+    budget::note_peak(growth);
+    growth
 }
 
 /// As [`check`], and charges the growth of the virtual machine.

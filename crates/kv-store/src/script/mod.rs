@@ -145,8 +145,8 @@ fn with_engine<T>(body: impl FnOnce(&mut Engine) -> Result<T, String>) -> Result
         meter::stop(Stop::Values);
         Err(String::new())
     });
-    meter::end();
-    if meter::stopped().is_none() && engine.is_sound() {
+    let is_sound = engine.end();
+    if is_sound {
         ENGINE.set(Some(engine));
     }
     result

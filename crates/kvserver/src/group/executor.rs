@@ -19,7 +19,7 @@ use std::time::{Duration, Instant};
 
 use bytes::Bytes;
 use fiber_runtime::sync::channel::{self, RecvTimeoutError, Sender};
-use fiber_runtime::{offload, time};
+use fiber_runtime::time;
 use kv_protocol::command::effect::Effect;
 use kv_protocol::command::events::{EVENTS_SETTING, Events};
 use kv_protocol::command::program::MAX_PROGRAMS;
@@ -231,7 +231,7 @@ impl Executor<'_> {
                 }
                 .run(jobs);
             };
-            if needs_lua { offload(execute) } else { execute() }
+            if needs_lua { runtime::offload_scripts(execute) } else { execute() }
         });
         group.blocked_clients.lock(|counts| *counts = self.blocked_clients.counts());
         self.entry.clear();

@@ -8,7 +8,7 @@
 use std::sync::Arc;
 
 use bytes::Bytes;
-use fiber_runtime::{offload, time};
+use fiber_runtime::time;
 use kv_protocol::command::backend::answer_bytes;
 use kv_protocol::command::stop::{OVER_BUDGET, Stop};
 use kv_protocol::command::{Error, Program, Read, ReadOutcome, Refusal, Request, Response};
@@ -21,6 +21,7 @@ use super::operation::{Answer, BackgroundTask, Operation};
 use super::requests::NOT_ROUTED;
 use super::scripts::Context;
 use super::{Group, RequestOptions};
+use crate::runtime;
 
 impl Group {
     /// See [`Operation::read`].
@@ -44,7 +45,7 @@ impl Group {
                 .readers
                 .acquire_until(deadline)
                 .ok_or(Error::refused(Refusal::DeadlineExceeded))?;
-            Ok(offload(&mut read))
+            Ok(runtime::offload_scripts(&mut read))
         };
         let mut answers = attempt()?;
         if answers.is_none() {

@@ -147,6 +147,27 @@ fn used_memory_grows_as_the_resident_size_for_each_shape() {
     assert!(missed.is_empty(), "{missed:?}");
 }
 
+#[test]
+fn scripts_leave_no_memory_behind() {
+    let (fixture, ports) = Fixture::with_listeners(&format!("{PATIENT}memory_budget=64MiB\nworkers=2\n"));
+    let node = Guard::start(&mut fixture.kvserver(&["--id", "0"]));
+    fixture.wait_until_served();
+    let mut client = Writer::connect(ports.resp).connection;
+    cmd("EVAL").arg("return 1").arg(0).exec(&mut client).unwrap();
+    let before = anonymous_bytes(&node);
+    for script in [
+        "local all, long = {}, string.rep('x', 1e5) for i = 1, 1e9 do all[i] = long .. i end",
+        "local text = 'x' while true do text = text .. text end",
+    ] {
+        let refusal = cmd("EVAL").arg(script).arg(0).exec(&mut client).unwrap_err().to_string();
+        assert!(refusal.contains("memory"), "{script}: {refusal}");
+        // The reply may overtake the release, but the next write does not.
+        cmd("SET").arg("key").arg(1).exec(&mut client).unwrap();
+        let kept = anonymous_bytes(&node).saturating_sub(before);
+        assert!(kept < 8 * MIB, "{script} leaves {} MiB", kept / MIB);
+    }
+}
+
 /// The bitmaps have more bytes than a node may take, and a few kilobytes in the log.
 #[test]
 fn the_leader_a_restart_and_a_catch_up_stay_within_the_formula() {
