@@ -100,20 +100,21 @@ impl Clerk {
         }
     }
 
-    /// The shards with their slots and limits; none if the cluster has none.
+    /// Whether the cluster has shards, and these with their slots, memory and limits. A cluster
+    /// without shards lists itself, unless its release is before 0.3.0.
     ///
     /// # Errors
     /// No node answers.
     #[doc(hidden)]
-    pub fn shard_capacities(&self) -> Result<Vec<Listed>, ClerkError> {
+    pub fn shard_capacities(&self) -> Result<(bool, Vec<Listed>), ClerkError> {
         let mut attempts = self.attempts();
         loop {
             // The node waits for shards that are down.
             let deadline = attempts.deadline.min(time::now() + self.shared.config.timeout / 2);
             match self.shared.endpoints.ask(|channel| shards::list(channel, deadline)) {
-                Ok(report) => return Ok(if report.enabled { report.shards } else { Vec::new() }),
+                Ok(report) => return Ok((report.enabled, report.shards)),
                 Err(CallError::Remote(status)) if status.code() == Code::UnknownService => {
-                    return Ok(Vec::new());
+                    return Ok((false, Vec::new()));
                 }
                 Err(error) => attempts.note_silence(error.to_string()),
             }

@@ -99,6 +99,19 @@ impl Shard {
         gaps
     }
 
+    /// The time up to which entries are stored after the last range. They cannot be restored,
+    /// because an object before them is missing, or because their base has not arrived.
+    pub(crate) fn stranded_until(&self) -> Option<u64> {
+        let until_ms = self.ranges.iter().map(|range| range.until_ms).max()?;
+        let is_in_range = |name: &Name| {
+            let has =
+                |range: &Range| range.bases[0].name.timeline == name.timeline && name.last <= range.last;
+            self.ranges.iter().any(has)
+        };
+        let later = self.objects.iter().map(|it| it.name).filter(|name| name.time_ms > until_ms);
+        later.filter(|name| name.kind != Kind::Base && !is_in_range(name)).map(|name| name.time_ms).max()
+    }
+
     /// Returns the oldest base that the moments since `oldest_ms` need, and the objects that they
     /// do not need if that base is whole.
     pub(crate) fn obsolete(&self, oldest_ms: u64) -> Option<(Stored, Vec<Name>)> {
@@ -207,6 +220,17 @@ mod tests {
         let names =
             [base(1, 5, 10), log(1, 5, 9, 20), log(2, 9, 12, 30), log(1, 12, 20, 50), base(1, 15, 40)];
         assert_eq!(shard(&names).gaps(), [(20, 40)]);
+    }
+
+    #[test]
+    fn entries_after_a_missing_object_or_without_a_base_are_stranded() {
+        let range = [base(1, 5, 10), log(1, 5, 9, 20)];
+        let stranded = |more| shard(&[&range[..], &[more]].concat()).stranded_until();
+        assert_eq!(stranded(log(1, 9, 12, 30)), None);
+        assert_eq!(stranded(base(1, 12, 30)), None);
+        assert_eq!(stranded(log(1, 10, 12, 30)), Some(30));
+        assert_eq!(stranded(log(1, 12, 12, 30)), Some(30));
+        assert_eq!(stranded(log(2, 20, 24, 40)), Some(40));
     }
 
     #[test]

@@ -255,6 +255,9 @@ fn nearest(shard: &Shard, whose: &str, time_ms: u64) -> String {
     let after = shard.ranges.iter().map(|range| range.from_ms).filter(|from| *from > time_ms).min();
     let time = shown(time_ms);
     match (before.map(shown), after.map(shown)) {
+        (Some(before), None) if shard.stranded_until().is_some() => format!(
+            "{time} is in a gap of the archive{whose}: an object or a base is missing. The nearest moment is {before}"
+        ),
         (Some(before), Some(after)) => {
             format!("{time} is in a gap of the archive{whose}. The nearest moments are {before} and {after}")
         }

@@ -72,6 +72,10 @@ impl Choice {
     ) -> Result<Vec<(Slots, File)>, String> {
         let reader = Reader::open(&bucket(url)?, self.cluster_id, new_machine)?;
         let goal = Goal { time: self.at, revisions: self.at_revision.iter().copied().collect(), slots };
+        if self.at == Some(Time::Latest) {
+            let mut open = reader.shards.iter().filter(|(id, _)| !goal.revisions.contains_key(id));
+            open.try_for_each(|(id, shard)| check_end(*id, shard))?;
+        }
         let keep = |mut dump: Dump| {
             let mut file = files::temporary()?;
             dump.try_for_each(|part| file.write_all(&part)).map_err(files::of_temporary)?;
@@ -92,6 +96,20 @@ impl Choice {
         }
         Ok(pieces.into_iter().map(|piece| (piece.slots, piece.backup)).collect())
     }
+}
+
+/// Fails if the last state that a shard can restore is older than its last archived write.
+fn check_end(id: ShardId, shard: &Shard) -> Result<(), String> {
+    let (Some(stranded_ms), Some(range)) = (shard.stranded_until(), shard.ranges.last()) else {
+        return Ok(());
+    };
+    Err(format!(
+        "the archive of shard {id} has writes until {} that cannot be restored, because an object or a base is \
+         missing. To accept their loss and restore the state of {}, add --at-revision {id}:{}",
+        shown(stranded_ms),
+        shown(range.until_ms),
+        range.last
+    ))
 }
 
 impl ArchiveCommand {
@@ -172,6 +190,8 @@ fn cluster_lines(reader: &Reader, flushes: &[(ShardId, Flush)]) -> Vec<String> {
             [&*id.to_string(), cells[0], cells[1], cells[2], "", "", ""].map(str::to_owned)
         };
         rows.extend(shard.gaps().into_iter().map(|(from, until)| row(["gap", &shown(from), &shown(until)])));
+        let stranded = shard.ranges.last().zip(shard.stranded_until());
+        rows.extend(stranded.map(|(range, until)| row(["no base", &shown(range.until_ms), &shown(until)])));
         rows.extend(shard.ranges.is_empty().then(|| row(["no base", "", ""])));
         rows[first..].sort_by(|one, other| one[2..4].cmp(&other[2..4]));
     }
@@ -212,7 +232,8 @@ fn cluster_json(reader: &Reader, flushes: &[(ShardId, Flush)]) -> Value {
             .into_iter()
             .map(|(from, until)| json!({ "from": shown(from), "until": shown(until) }));
         let bytes: u64 = shard.objects.iter().map(|object| object.bytes).sum();
-        json!({ "shard": id, "bytes": bytes, "ranges": Value::from_iter(ranges), "gaps": Value::from_iter(gaps) })
+        json!({ "shard": id, "bytes": bytes, "ranges": Value::from_iter(ranges), "gaps": Value::from_iter(gaps),
+            "stranded_until": shard.stranded_until().map(shown) })
     };
     let flush = |(id, flush): &(ShardId, Flush)| {
         json!({

@@ -88,6 +88,9 @@ pub(super) struct Preflight {
     capacity: Capacity,
     /// The keys that the cluster can hold.
     counts: DatabaseCounts,
+    /// Of the keys that it has now.
+    used_memory: Option<u64>,
+    keeps_present_keys: bool,
     /// In place of that, in a cluster with shards: those of each shard.
     shards: Vec<(Listed, DatabaseCounts)>,
     libraries: Vec<Bytes>,
@@ -105,8 +108,11 @@ impl Preflight {
         let mut capacity = capacity.unwrap_or(Capacity::new(assumed, 0, now_ms));
         // One wrong date must not cost a key.
         capacity.time_ms = capacity.time_ms.min(now_ms);
-        let shards = clerk.shard_capacities().map_err(|error| error.to_string())?;
+        let (has_shards, mut shards) = clerk.shard_capacities().map_err(|error| error.to_string())?;
+        let used_memory = shards.pop_if(|_| !has_shards).and_then(|own| own.used_memory);
         Ok(Preflight {
+            used_memory,
+            keeps_present_keys: false,
             shards: shards.into_iter().map(|shard| (shard, DatabaseCounts::default())).collect(),
             capacity,
             counts: DatabaseCounts::default(),
@@ -120,11 +126,9 @@ impl Preflight {
         self.capacity.time_ms = time_ms;
     }
 
-    /// Counts the keys that the shards have now, so that the new ones evict none of them.
-    pub(super) fn count_present_keys(&mut self) {
-        for (shard, counts) in &mut self.shards {
-            counts.bytes += shard.used_memory.unwrap_or(0);
-        }
+    /// Requires room beside the keys that the cluster has now, so that the new ones evict none.
+    pub(super) fn keep_present_keys(&mut self) {
+        self.keeps_present_keys = true;
     }
 
     /// Counts a key. `value` is its size, or the name of a type that the store does not have.
@@ -176,7 +180,7 @@ impl Preflight {
     /// The cluster cannot hold the keys, or refuses a library. No key is written then. With
     /// `skips_others`, single keys that it cannot hold are no error.
     pub(super) fn admit(self, clerk: &Clerk, skips_others: bool) -> Result<Loader<'_>, String> {
-        let Preflight { capacity, counts, shards, libraries, loaded } = self;
+        let Preflight { capacity, counts, used_memory, keeps_present_keys, shards, libraries, loaded } = self;
         if !skips_others && !loaded.left_out.is_empty() {
             let others = loaded.left_out.iter().map(|(reason, count)| counted(*count, reason));
             let others = others.collect::<Vec<_>>().join(", ");
@@ -184,10 +188,12 @@ impl Preflight {
                 "nothing is written, because the cluster cannot hold {others}; --skip-others leaves them out"
             ));
         }
+        let present = |used: Option<u64>| used.filter(|_| keeps_present_keys).unwrap_or(0);
         for (shard, counts) in &shards {
-            check_memory(&format!(" of shard {}", shard.id), counts, shard.max_memory.unwrap_or(0))?;
+            let whose = format!(" of shard {}", shard.id);
+            check_memory(&whose, counts, present(shard.used_memory), shard.max_memory.unwrap_or(0))?;
         }
-        check_memory("", &counts, capacity.memory_bytes)?;
+        check_memory("", &counts, present(used_memory), capacity.memory_bytes)?;
         for code in libraries {
             let first_line =
                 code.split(|byte| *byte == b'\n').next().unwrap_or_default().escape_ascii().to_string();
@@ -377,9 +383,17 @@ impl Loader<'_> {
 
 /// Refuses keys that cannot fit into a `max_memory` of `most`, and warns if they may not. What the
 /// indices take depends on the prefixes that the keys share.
-fn check_memory(whose: &str, counts: &DatabaseCounts, most: u64) -> Result<(), String> {
-    if most == 0 || counts.memory_bytes() <= most {
+fn check_memory(whose: &str, counts: &DatabaseCounts, present: u64, most: u64) -> Result<(), String> {
+    if most == 0 || counts.memory_bytes() == 0 || present + counts.memory_bytes() <= most {
         return Ok(());
+    }
+    if present > 0 {
+        return Err(format!(
+            "nothing is written, because keys could be evicted: the keys{whose} need up to {} bytes beside \
+             the {present} that are in use, and max_memory is {most}. Choose fewer keys, or raise it with \
+             CONFIG SET maxmemory",
+            counts.memory_bytes()
+        ));
     }
     let needed = format!("{} to {} bytes", counts.record_bytes, counts.memory_bytes());
     let problem = format!("the keys{whose} need {needed}, and max_memory is {most}");

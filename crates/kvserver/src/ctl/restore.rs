@@ -133,8 +133,8 @@ impl Restore {
         let mut preflight = Preflight::begin(clerk, assumed)?;
         let mut rest = Rest::default();
         let mut has_key = false;
-        if !self.is_whole() && !self.force {
-            preflight.count_present_keys();
+        if !self.patterns.is_empty() || (self.slots.is_some() && !self.force) {
+            preflight.keep_present_keys();
         }
         self.read(sources, "checked", |record| {
             match record {

@@ -174,6 +174,21 @@ fn match_brings_missing_keys_back_and_replaces_others_only_by_force() {
 }
 
 #[test]
+fn match_evicts_no_key() {
+    let store = Store::start("");
+    let file = store.path("backup");
+    store.ask("SETRANGE old 600000 x");
+    printed(&store.fixture, &format!("backup {file}"));
+    store.ask("FLUSHALL;SETRANGE new 600000 x;CONFIG SET maxmemory 1mb maxmemory-policy allkeys-lru");
+    for flags in ["", " --force"] {
+        assert_fails(&store.kvctl(&format!("restore {file} --match *{flags}")), 1, "keys could be evicted");
+    }
+    store.ask("CONFIG SET maxmemory 2mb");
+    store.restore(&format!("{file} --match *"));
+    assert_eq!(store.ask("EXISTS old new"), "2");
+}
+
+#[test]
 fn the_log_of_a_stopped_node_gives_the_state_before_a_flush() {
     let mut store = Store::start("snapshot_log_bytes=64KiB\n");
     store.ask("SET a 1");
@@ -259,6 +274,14 @@ fn an_archive_gives_its_moments_back_and_damage_is_refused_before_the_first_writ
         assert_eq!(new.ask("DBSIZE"), "0");
         flip_a_bit(&object);
     }
+
+    // The writes after a missing object are not dropped in silence.
+    let flushing = objects(folder.path(), ".flush").remove(0);
+    let stranded = flushing.with_file_name(format!("{0:020}-{0:020}-{1}", revision + 100, moment + 600_000));
+    std::fs::write(&stranded, "only its name is read").unwrap();
+    assert_fails(&new.kvctl(&format!("restore {archive} --at latest")), 1, "To accept their loss");
+    assert!(printed(&old.fixture, &format!("archive list {archive}")).contains("no base"));
+    std::fs::remove_file(&stranded).unwrap();
 
     // A newer base that is damaged leaves the older one and the log.
     let base = objects(folder.path(), "/base/").pop().unwrap();

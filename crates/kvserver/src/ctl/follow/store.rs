@@ -18,7 +18,8 @@ pub(super) struct Store<'a> {
 
 impl Store<'_> {
     pub(super) fn open(clerk: &Clerk) -> Result<Store<'_>, String> {
-        let shards = clerk.shard_capacities().map_err(|error| error.to_string())?;
+        let (has_shards, mut shards) = clerk.shard_capacities().map_err(|error| error.to_string())?;
+        shards.retain(|_| has_shards);
         let key_in = |shard: &Listed| {
             let first = shard
                 .slots
