@@ -29,7 +29,7 @@ PORTS = itertools.count(24_000 + os.getpid() % 40 * 200)
 CONTESTANTS = {
     "kvserver": "three nodes; a write is on the disks of two before its reply",
     "lease": "the same with read_mode=lease",
-    "archived": "the same as kvserver, with a continuous archive in a directory on the same disk",
+    "archived": "the same as kvserver, with a continuous archive in /dev/shm, since a bucket is not on the disk of a node",
     "single": "one node of kvserver",
     "etcd": "three nodes of etcd",
     "valkey3": "Valkey with two replicas; WAITAOF 1 1 0 follows the writes that a connection sends at once",
@@ -210,10 +210,7 @@ class Server(contextlib.AbstractContextManager["Server"]):
 
 
 class Kvserver(Server):
-    """Nodes of kvserver, which share the cores as those of `kvserver cluster` do. `sites` has a site for each node.
-
-    In a setting, `{directory}` stands for the directory of the server.
-    """
+    """Nodes of kvserver, which share the cores as those of `kvserver cluster` do. `sites` has a site for each node."""
 
     def __init__(self, session: Session, nodes: int, *settings: str, title: str = "", sites: Sequence[Site] = ()) -> None:
         super().__init__(session, title or ("1 node" if nodes == 1 else f"{nodes} nodes"))
@@ -224,7 +221,7 @@ class Kvserver(Server):
 
     def start(self) -> None:
         conf = self.directory / "kv.conf"
-        lines = [line.replace("{directory}", str(self.directory)) for line in self.settings.values()]
+        lines = list(self.settings.values())
         ports = [(free_port(), free_port()) for _ in self.sites]
         for id, (site, (resp, status)) in enumerate(zip(self.sites, ports)):
             lines += [f"node{id}ip={site.ip}", f"node{id}port={free_port()}"]
@@ -318,10 +315,14 @@ class Floor(Server):
 
 def contestant(session: Session, name: str) -> Server:
     """Returns the server that has this name on the command line, not yet started."""
+
+    def in_memory() -> str:
+        return session.enter_context(tempfile.TemporaryDirectory(prefix="moon-bench-", dir="/dev/shm"))
+
     recipes: dict[str, Callable[[], Server]] = {
         "kvserver": lambda: Kvserver(session, 3),
         "lease": lambda: Kvserver(session, 3, "read_mode=lease", title="3 nodes with leases"),
-        "archived": lambda: Kvserver(session, 3, "archive={directory}/archive", "archive_retention=1min", title="3 nodes with archive"),
+        "archived": lambda: Kvserver(session, 3, f"archive={in_memory()}", "archive_retention=1min", title="3 nodes with archive"),
         "single": lambda: Kvserver(session, 1),
         "valkey3": lambda: Redis(session, "Valkey", programs.valkey("valkey-server"), replicas=2),
         "redis": lambda: Redis(session, "Redis", programs.installed("redis-server", "redis-server")),
