@@ -59,9 +59,9 @@ pub use fiber_rpc::tls::{ClientTls, ClientTlsBuilder, TlsError};
 use fiber_rpc::{CallError, Code};
 use fiber_runtime::time;
 pub use kv_protocol::command::{
-    Activity, ArchiveStatus, BackupStatus, Call, Change, Choice, CommandError, Compare, Condition,
-    DatabaseCounts, Event, Health, Limits, MemberHealth, NodeStatus, Outcome, Program, Read, ReadMode,
-    ReadOutcome, Relation, Reply, Role, ScanPage, Test, Watched, Write,
+    Activity, BackupStatus, Call, Change, Choice, CommandError, Compare, Condition, DatabaseCounts, Event,
+    Health, Limits, MemberHealth, NodeStatus, Outcome, Program, Read, ReadMode, ReadOutcome, Relation, Reply,
+    Role, ScanPage, Test, Watched, Write,
 };
 use kv_protocol::command::{Error, Refusal, Request, Response};
 pub use kv_protocol::password::Password;

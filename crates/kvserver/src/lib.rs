@@ -29,6 +29,7 @@ mod date;
 mod durable;
 mod error;
 mod forward;
+mod full_status;
 mod group;
 mod hazards;
 mod http_client;

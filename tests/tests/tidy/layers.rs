@@ -67,7 +67,7 @@ const LAYERS: [(&str, &[&[&str]]); 5] = [
     (
         "kvserver",
         &[
-            &["background", "date", "durable", "logging", "panics", "runtime", "stop"],
+            &["background", "date", "durable", "full_status", "logging", "panics", "runtime", "stop"],
             &["conf", "error", "lifecycle", "metrics"],
             &["check_result", "hazards", "stream"],
             &["http_client"],

@@ -166,9 +166,6 @@ pub struct NodeStatus {
     /// The scheduled backups; nothing if this node writes none.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub backup: Option<BackupStatus>,
-    /// The continuous archive of its shard; nothing if this node has none.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub archive: Option<ArchiveStatus>,
     /// Hash of the state at `applied_index`, 16 hexadecimal digits: equal on all nodes at equal
     /// applied index.
     pub state_hash: String,
@@ -233,31 +230,6 @@ pub struct BackupStatus {
     pub problem: String,
     /// When that was.
     pub failed_ms: u64,
-}
-
-/// The continuous archive of a shard, as one of its members knows it.
-#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
-#[serde(default)]
-#[non_exhaustive]
-pub struct ArchiveStatus {
-    /// Whether this node uploads.
-    pub is_writer: bool,
-    /// Whether it could: it serves clients, and no upload has failed lately or hangs.
-    pub is_able: bool,
-    /// The newest moment that can be restored, in milliseconds since 1970; 0 without one.
-    pub until_ms: u64,
-    /// How long ago that was. Without such a moment, how long ago the node has started.
-    pub age_ms: u64,
-    /// The oldest moment that can be restored.
-    pub from_ms: u64,
-    /// The number of periods between these two that cannot be restored.
-    pub gaps: u64,
-    /// The last archived entry.
-    pub index: u64,
-    /// Where the next writer continues. Only nodes read it.
-    pub position: String,
-    /// Why the last attempt of this node has failed; empty if the archive has gone on since.
-    pub problem: String,
 }
 
 /// One node of the cluster and where it listens (`ip:port` each).

@@ -65,9 +65,7 @@ pub mod since;
 #[cfg(test)]
 mod tests;
 
-pub use backend::{
-    Activity, ArchiveStatus, BackupStatus, DatabaseCounts, Member, NodeStatus, Request, Response, Role,
-};
+pub use backend::{Activity, BackupStatus, DatabaseCounts, Member, NodeStatus, Request, Response, Role};
 pub use batches::{
     decode_answers, decode_requests, encode_answers, encode_answers_in_parts, encode_requests,
 };

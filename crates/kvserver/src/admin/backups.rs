@@ -22,7 +22,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use fiber_runtime::{offload, time};
-use kv_protocol::command::{BackupStatus, NodeStatus, Role};
+use kv_protocol::command::{BackupStatus, Role};
 use kv_protocol::wire::Extent;
 use kv_store::keyspace::Totals;
 use kv_store::keyspace::dump::Parts;
@@ -32,6 +32,7 @@ use crate::bucket::{Bucket, Location};
 use crate::conf::Config;
 use crate::date::unix_time;
 use crate::durable::{self, NewFile};
+use crate::full_status::FullStatus;
 use crate::group::Group;
 use crate::runtime::spawn_for;
 use crate::storage::space::needed_bytes;
@@ -270,7 +271,7 @@ enum Step {
     Wait(Duration),
 }
 
-fn next_step(own: u64, members: &[NodeStatus], now_ms: u64, interval: Duration) -> Step {
+fn next_step(own: u64, members: &[FullStatus], now_ms: u64, interval: Duration) -> Step {
     let writers = || members.iter().filter_map(|member| Some((member, member.backup.as_ref()?)));
     let believed = |time_ms: u64| if time_ms <= latest_ms(now_ms, interval) { time_ms } else { 0 };
     let last_ms = writers().map(|(_, backup)| believed(backup.last_ms)).max().unwrap_or(0);
@@ -279,7 +280,7 @@ fn next_step(own: u64, members: &[NodeStatus], now_ms: u64, interval: Duration) 
         return Step::Wait(Duration::from_millis(due_ms - now_ms).clamp(SHORTEST_PAUSE, LONGEST_PAUSE));
     }
     let rest_ms = interval.min(LONGEST_REST).as_millis() as u64;
-    let is_able = |(member, backup): &(&NodeStatus, &BackupStatus)| {
+    let is_able = |(member, backup): &(&FullStatus, &BackupStatus)| {
         matches!(member.role, Role::Follower | Role::Leader) && believed(backup.failed_ms) + rest_ms <= now_ms
     };
     let chosen = writers().filter(is_able).min_by_key(|(member, _)| (member.role == Role::Leader, member.id));
@@ -296,6 +297,8 @@ fn now_ms() -> u64 {
 
 #[cfg(test)]
 mod tests {
+    use kv_protocol::command::NodeStatus;
+
     use super::*;
 
     #[test]
@@ -304,7 +307,7 @@ mod tests {
             let mut backup = BackupStatus::default();
             backup.last_ms = last_ms;
             backup.failed_ms = failed_ms;
-            NodeStatus { id, role, backup: Some(backup), ..NodeStatus::default() }
+            NodeStatus { id, role, backup: Some(backup), ..NodeStatus::default() }.into()
         };
         let interval = Duration::from_secs(3600);
         let now = 100_000_000;
@@ -313,24 +316,24 @@ mod tests {
             member(1, Role::Follower, 0, 0),
             member(2, Role::Follower, now - 3_600_000, 0),
         ];
-        let writers = |members: &[NodeStatus]| {
+        let writers = |members: &[FullStatus]| {
             let writes = |id: &u64| next_step(*id, members, now, interval) == Step::Write;
             (0..4).filter(writes).collect::<Vec<u64>>()
         };
         assert_eq!(writers(&members), [1]);
-        members[1].backup.as_mut().unwrap().failed_ms = now - 1;
+        members[1].node.backup.as_mut().unwrap().failed_ms = now - 1;
         assert_eq!(writers(&members), [2]);
-        members[2].role = Role::Starting;
+        members[2].node.role = Role::Starting;
         assert_eq!(writers(&members), [0]);
-        members[1].backup.as_mut().unwrap().failed_ms = now - 600_000;
+        members[1].node.backup.as_mut().unwrap().failed_ms = now - 600_000;
         assert_eq!(writers(&members), [1]);
-        members[0].backup.as_mut().unwrap().last_ms = now - 3_599_000;
+        members[0].node.backup.as_mut().unwrap().last_ms = now - 3_599_000;
         assert_eq!(next_step(1, &members, now, interval), Step::Wait(Duration::from_secs(1)));
         let wrong_clock = now + 86_400_000;
-        members[0].backup.as_mut().unwrap().last_ms = wrong_clock;
-        members[1].backup.as_mut().unwrap().failed_ms = wrong_clock;
+        members[0].node.backup.as_mut().unwrap().last_ms = wrong_clock;
+        members[1].node.backup.as_mut().unwrap().failed_ms = wrong_clock;
         assert_eq!(writers(&members), [1], "times of a wrong clock delay no backup");
-        members.iter_mut().for_each(|member| member.backup = None);
+        members.iter_mut().for_each(|member| member.node.backup = None);
         assert!(writers(&members).is_empty());
     }
 }

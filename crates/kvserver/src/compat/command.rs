@@ -9,8 +9,8 @@
 //!   and in the frames that followers forward to the leader.
 
 pub use backend::{
-    Activity, ArchiveStatus, Backend, BackupStatus, DatabaseCounts, KvError, Member, NodeStatus, Refusal,
-    Request, Response, Role, decode_answers, decode_requests, encode_answers, encode_requests,
+    Activity, Backend, BackupStatus, DatabaseCounts, KvError, Member, NodeStatus, Refusal, Request, Response,
+    Role, decode_answers, decode_requests, encode_answers, encode_requests,
 };
 pub use change::{Change, Event};
 pub use choice::{Choice, Compare, Relation, Test};
@@ -39,8 +39,8 @@ pub mod read {
 /// The interface between the protocol servers and the node.
 pub mod backend {
     pub use kv_protocol::command::backend::{
-        Activity, ArchiveStatus, BackupStatus, DatabaseCounts, MAX_BATCH_REQUESTS, Member, NodeStatus,
-        Request, Response, Role,
+        Activity, BackupStatus, DatabaseCounts, MAX_BATCH_REQUESTS, Member, NodeStatus, Request, Response,
+        Role,
     };
     pub use kv_protocol::command::{Refusal, decode_requests, encode_requests};
 

@@ -5,10 +5,11 @@ use std::net::{SocketAddr, TcpStream};
 use std::time::Duration;
 
 use kv_client::BlockingClerk;
-use kv_protocol::command::{Health, NodeStatus};
+use kv_protocol::command::Health;
 use kv_protocol::wire::shards::Report;
 
 use crate::conf::{Config, is_address, look_up, node_lines};
+use crate::full_status::FullStatus;
 
 /// How long a port may take to show what it is for.
 const TIMEOUT: Duration = Duration::from_millis(300);
@@ -71,7 +72,7 @@ pub(super) fn node_address(text: &str) -> Result<NodeAddress, String> {
 #[derive(serde::Deserialize)]
 pub(super) struct Identified {
     #[serde(flatten)]
-    pub(super) status: NodeStatus,
+    pub(super) status: FullStatus,
     pub(super) cluster_id: Option<String>,
 }
 

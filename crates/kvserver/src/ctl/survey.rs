@@ -9,6 +9,7 @@ use kv_protocol::command::{Health, NodeStatus, Role};
 use kv_protocol::wire::shards::{Listed, Report};
 
 use super::endpoints::Endpoint;
+use crate::full_status::FullStatus;
 
 /// One node in a [`Survey`].
 #[derive(Clone, Debug)]
@@ -19,7 +20,7 @@ pub(super) struct Look {
     pub(super) at: Instant,
     /// Its cluster ID, if it names one.
     pub(super) cluster: Option<String>,
-    pub(super) status: Result<NodeStatus, String>,
+    pub(super) status: Result<FullStatus, String>,
 }
 
 /// All shards at about one moment.
@@ -180,7 +181,7 @@ fn at_once<T: Sync, R: Send>(items: &[T], ask: impl Fn(&T) -> R + Sync) -> Vec<R
 
 /// Returns the address and the answer of the node that knows the members best: the newest leader.
 fn newest(looks: &[Look]) -> Option<(&str, &NodeStatus)> {
-    let answers = looks.iter().filter_map(|look| Some((&*look.address, look.status.as_ref().ok()?)));
+    let answers = looks.iter().filter_map(|look| Some((&*look.address, &look.status.as_ref().ok()?.node)));
     answers.max_by_key(|(_, it)| (it.leader_id.is_some(), it.term, it.role == Role::Leader, it.commit_index))
 }
 

@@ -72,7 +72,7 @@ impl Figures {
         let seconds = now.at.duration_since(before.at).as_secs_f64().max(0.001);
         // A node that has started again counts from 0.
         let grown = |figure: fn(&NodeStatus) -> u64| {
-            let [before, now] = [before, now].map(|look| look.status.as_ref().map_or(0, figure));
+            let [before, now] = [before, now].map(|look| look.status.as_deref().map_or(0, figure));
             now.saturating_sub(before) as f64
         };
         let is_known = before.status.is_ok();
@@ -81,7 +81,7 @@ impl Figures {
         Figures {
             id: now.id,
             address: now.address.clone(),
-            status: now.status.clone(),
+            status: now.status.clone().map(|status| status.node),
             requests: per_second(grown(|status| status.activity.requests)),
             request_us: if timed > 0.0 { grown(|status| status.activity.request_us) / timed } else { 0.0 },
             applied: per_second(grown(|status| status.applied_index)),
@@ -112,7 +112,7 @@ mod tests {
                 id: None,
                 address: "a".to_owned(),
                 at: start + Duration::from_secs(seconds),
-                status: Ok(status),
+                status: Ok(status.into()),
             }
         };
         let figures = Figures::new(&look(1, 100, 5_000), &look(3, 500, 25_000));

@@ -190,7 +190,7 @@ impl NodeApi for Api {
     }
 
     fn cluster(&self) -> Vec<NodeStatus> {
-        self.reporter.overview()
+        self.reporter.overview().into_iter().map(|status| status.node).collect()
     }
 
     fn shards(&self) -> Option<serde_json::Value> {

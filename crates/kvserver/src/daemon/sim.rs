@@ -27,6 +27,7 @@ use crate::archive::restore::{self, Goal, Time};
 use crate::bucket::{Bucket, Location};
 use crate::conf::Config;
 use crate::error::NodeError;
+pub use crate::full_status::ArchiveStatus;
 use crate::members::RecoverError;
 use crate::resp::encode::{Output, Version};
 use crate::storage::volume::Volume;
@@ -158,4 +159,9 @@ impl Model {
         output.send(&mut bytes).expect("a vector takes all bytes");
         bytes
     }
+}
+
+/// What a node knows of the archive, if it has one.
+pub fn archive_status(node: &Node) -> Option<ArchiveStatus> {
+    node.archiver.as_ref()?.status()
 }

@@ -293,8 +293,11 @@ impl FailureDetector {
                     last_log_index: self.group.replica.get().map_or(0, |it| it.status().last_log_index),
                     ..NodeStatus::default()
                 };
-                let members: Vec<MemberHealth> =
-                    [own].iter().chain(&self.members.statuses_of_others()).map(member).collect();
+                let members: Vec<MemberHealth> = [own.into()]
+                    .iter()
+                    .chain(&self.members.statuses_of_others())
+                    .map(|it| member(it))
+                    .collect();
                 members.iter().any(|member| member.id == asked.0 && member.is_up).then_some(members)
             }
             Err(_) => None,

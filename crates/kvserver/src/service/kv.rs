@@ -129,7 +129,7 @@ impl KvService {
             self.group.memory_limit(),
             self.journal.cluster_time_ms(),
         );
-        let mut json = serde_json::json!(self.reporter.status_now());
+        let mut json = serde_json::json!(self.reporter.full_status());
         json["capacity"] = serde_json::json!(capacity);
         let cluster = self.group.replica.get().map(|replica| replica.cluster()).filter(|id| *id != 0);
         json["cluster_id"] = cluster.map(|id| format!("{id:016x}")).into();

@@ -7,7 +7,7 @@ use std::time::Instant;
 
 use fiber_runtime::sync::Spin;
 use fiber_runtime::time;
-use kv_protocol::command::{Activity, ArchiveStatus, BackupStatus, NodeStatus, Role};
+use kv_protocol::command::{Activity, BackupStatus, NodeStatus, Role};
 use kv_protocol::slots::FIRST_SHARD;
 use kv_store::machine::KvMachine;
 use raft_core::core::Role as RaftRole;
@@ -16,6 +16,7 @@ use crate::auth::certificates::Certificates;
 use crate::auth::users::Auth;
 use crate::check_result::CheckResult;
 use crate::conf::Config;
+use crate::full_status::{ArchiveStatus, FullStatus};
 use crate::group::Group;
 use crate::members::Roster;
 use crate::metrics::{Registry, process};
@@ -97,7 +98,6 @@ impl StatusReporter {
             disk_full: self.space.is_full(),
             open_listeners: self.auth.open_listeners(),
             backup: self.backup_status(),
-            archive: self.archive_status(),
             activity: self.activity(),
             ..NodeStatus::default()
         };
@@ -190,9 +190,13 @@ impl StatusReporter {
         })
     }
 
+    pub(crate) fn full_status(&self) -> FullStatus {
+        FullStatus { node: self.status_now(), archive: self.archive_status() }
+    }
+
     /// The states of the members, this node first.
-    pub(crate) fn overview(&self) -> Vec<NodeStatus> {
-        [self.status_now()].into_iter().chain(self.members.statuses_of_others()).collect()
+    pub(crate) fn overview(&self) -> Vec<FullStatus> {
+        [self.full_status()].into_iter().chain(self.members.statuses_of_others()).collect()
     }
 
     /// The backups in the directory of this node. `None` if it writes none.

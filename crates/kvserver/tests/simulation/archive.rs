@@ -6,8 +6,8 @@ use std::path::PathBuf;
 use std::time::{Duration, UNIX_EPOCH};
 
 use fiber_runtime::time;
-use kvserver::command::ArchiveStatus;
 use kvserver::internal::sim;
+use kvserver::internal::sim::ArchiveStatus;
 use tempfile::TempDir;
 
 use crate::client::Value;
@@ -58,7 +58,7 @@ pub(crate) fn date_ms() -> u64 {
 
 /// The status of the member that knows the latest moment in the archive of a shard.
 pub(crate) fn newest_status(cluster: &Cluster, shard: usize) -> ArchiveStatus {
-    let states = cluster.members(shard).into_iter().filter_map(|member| member.status()?.archive);
+    let states = cluster.members(shard).into_iter().filter_map(|member| member.archive_status());
     states.max_by_key(|status| status.until_ms).unwrap_or_default()
 }
 

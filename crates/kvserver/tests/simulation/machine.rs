@@ -9,7 +9,7 @@ use fiber_runtime::sim::{Host, random_u64};
 use fiber_runtime::sync::Spin;
 use kvserver::command::{Backend, NodeStatus};
 use kvserver::internal::Config;
-use kvserver::internal::sim::{Process, open_recovery};
+use kvserver::internal::sim::{self, ArchiveStatus, Process, open_recovery};
 use kvserver::node::{Node, Options};
 use raft_core::sim::SimDisk;
 
@@ -216,6 +216,10 @@ impl Machine {
 
     pub(crate) fn status(&self) -> Option<NodeStatus> {
         self.node().map(|node| node.status())
+    }
+
+    pub(crate) fn archive_status(&self) -> Option<ArchiveStatus> {
+        sim::archive_status(&*self.node()?)
     }
 
     /// What `/readyz` says.

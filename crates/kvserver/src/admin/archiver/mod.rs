@@ -19,7 +19,7 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use fiber_runtime::{FiberBuilder, JoinHandle, offload, time};
-use kv_protocol::command::{ArchiveStatus, NodeStatus, Role};
+use kv_protocol::command::Role;
 use kv_protocol::slots::FIRST_SHARD;
 use raft_core::replica::ReadPoint;
 
@@ -27,6 +27,7 @@ use crate::archive::format::{Name, Timeline};
 use crate::background::Job;
 use crate::bucket::Bucket;
 use crate::conf::Config;
+use crate::full_status::{ArchiveStatus, FullStatus};
 use crate::group::Group;
 use crate::runtime::spawn_for;
 use crate::stop::Stop;
@@ -101,6 +102,11 @@ struct Progress {
 }
 
 impl Archiver {
+    #[cfg(feature = "sim")]
+    pub(crate) fn status(&self) -> Option<ArchiveStatus> {
+        self.reporter.archive_status()
+    }
+
     pub(crate) fn new(
         config: &Arc<Config>,
         space: &Arc<Space>,
@@ -321,7 +327,7 @@ impl Progress {
     }
 
     /// Takes over the position and the range of the member that knows the latest ones.
-    fn learn(&mut self, others: &[NodeStatus]) {
+    fn learn(&mut self, others: &[FullStatus]) {
         self.others_may_continue = false;
         for other in others.iter().filter_map(|other| other.archive.as_ref()) {
             self.others_may_continue |= other.problem != CANNOT_CONTINUE;
@@ -368,7 +374,7 @@ fn earliest_ms(point: ReadPoint) -> u64 {
 
 /// Whether the first member uploads. An able follower comes before the leader, and the present
 /// writer before the others. If no member is able, all try.
-fn is_chosen(members: &[NodeStatus]) -> bool {
+fn is_chosen(members: &[FullStatus]) -> bool {
     let able = members.iter().filter_map(|it| Some((it, it.archive.as_ref().filter(|own| own.is_able)?)));
     let chosen =
         able.min_by_key(|(member, archive)| (member.role == Role::Leader, !archive.is_writer, member.id));
@@ -387,9 +393,12 @@ mod tests {
                 archive.is_able = is_able;
                 archive.is_writer = is_writer;
                 let role = if id == 0 { Role::Leader } else { Role::Follower };
-                NodeStatus { id, role, archive: Some(archive), ..NodeStatus::default() }
+                FullStatus {
+                    node: kv_protocol::command::NodeStatus { id, role, ..Default::default() },
+                    archive: Some(archive),
+                }
             };
-            let mut members: Vec<NodeStatus> = (0..).zip(states).map(member).collect();
+            let mut members: Vec<FullStatus> = (0..).zip(states).map(member).collect();
             let writes = |_: &u64| {
                 let writes = is_chosen(&members);
                 members.rotate_left(1);

@@ -10,6 +10,7 @@ use raft_core::core::NodeId;
 use raft_core::replica::Replica;
 
 use super::MemberView;
+use crate::full_status::FullStatus;
 use crate::members::{Question, Reply};
 use crate::peers::connections::target_at;
 use crate::peers::introduction::ask_over;
@@ -65,8 +66,8 @@ impl MemberView {
     }
 
     /// The states of the other members. One that does not answer has no process ID, and a note.
-    pub(crate) fn statuses_of_others(&self) -> Vec<NodeStatus> {
-        let asked: Vec<(u64, JoinHandle<Result<NodeStatus, String>>)> = self
+    pub(crate) fn statuses_of_others(&self) -> Vec<FullStatus> {
+        let asked: Vec<(u64, JoinHandle<Result<FullStatus, String>>)> = self
             .members_now()
             .iter()
             .filter(|member| member.id != self.group.id().0)
@@ -76,12 +77,12 @@ impl MemberView {
             .into_iter()
             .map(|(id, fiber)| {
                 let answer = fiber.join().unwrap_or_else(|_| Err("asking it failed".to_owned()));
-                answer.unwrap_or_else(|note| NodeStatus { id, note, ..NodeStatus::default() })
+                answer.unwrap_or_else(|note| NodeStatus { id, note, ..NodeStatus::default() }.into())
             })
             .collect()
     }
 
-    fn ask_for_status(&self, member: &Member) -> JoinHandle<Result<NodeStatus, String>> {
+    fn ask_for_status(&self, member: &Member) -> JoinHandle<Result<FullStatus, String>> {
         let address = self.target(NodeId(member.id));
         let channel = address.map(|address| self.peers.counted_to(&address));
         let deadline = self.group.call_deadline(TIMEOUT);

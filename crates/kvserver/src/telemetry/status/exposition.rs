@@ -98,7 +98,7 @@ impl StatusReporter {
         text.gauge("kv_live_bytes", "Bytes of keys and values in the store.", status.live_bytes);
         text.gauge("kv_versions", "Versions in memory, superseded ones included.", summary.versions);
         text.gauge("kv_sessions", "Client sessions in the table.", status.sessions);
-        if let Some(archive) = &status.archive {
+        if let Some(archive) = self.archive_status() {
             // The time since the start would end the alert of an outage at each restart.
             let age = match archive.until_ms {
                 0 => "+Inf".to_owned(),

@@ -37,7 +37,7 @@ fn value_at(cluster: &Cluster, moment_ms: u64) -> Result<String, String> {
 }
 
 fn writer(cluster: &Cluster) -> Arc<Machine> {
-    let writes = |member: &Arc<Machine>| member.status().is_some_and(|it| it.archive.unwrap().is_writer);
+    let writes = |member: &Arc<Machine>| member.archive_status().is_some_and(|it| it.is_writer);
     let writers = || <[_; 1]>::try_from(Vec::from_iter(cluster.members(0).into_iter().filter(writes)));
     within(SETTLE_TIME, || writers().map(|[only]| only).map_err(|all| format!("{} writers", all.len())))
 }
