@@ -6,7 +6,11 @@ import threading
 import time
 from collections.abc import Iterator, Sequence
 from contextlib import contextmanager
+from functools import partial
 from typing import Any
+
+# The longest time for which a planned change may keep a writer waiting.
+LONGEST_PAUSE_SECONDS = 1
 
 
 class Refused(Exception):
@@ -23,6 +27,10 @@ class Redis:
         self.replies = self.link.makefile("rb")
         if password:
             self.call("AUTH", password)
+
+    def close(self) -> None:
+        self.replies.close()
+        self.link.close()
 
     def call(self, *words: object) -> Any:
         return self.pipeline([words])[0]
@@ -75,16 +83,17 @@ class CheckedLoad:
     WRITERS = 3
     COUNTERS = 40
 
-    def __init__(self, host: str, password: str) -> None:
-        self.host, self.password = socket.gethostbyname(host), password
+    def __init__(self, host: str, password: str, tls: ssl.SSLContext | None = None) -> None:
+        # TLS needs the name. Without it, the pauses do not include lookups.
+        self.connect = partial(Redis, host if tls else socket.gethostbyname(host), password, tls=tls)
         keys = [f"counter:{writer}:{n}" for writer in range(self.WRITERS) for n in range(self.COUNTERS)]
-        values = Redis(host, password).pipeline([("GET", key) for key in keys])
+        values = self.connect().pipeline([("GET", key) for key in keys])
         self.acknowledged = {key: int(value or 0) for key, value in zip(keys, values, strict=True)}
         self.unknown = dict.fromkeys(keys, 0)
         self.faults: list[str] = []
         self.writes = 0
         self.last_reply = [time.monotonic()] * self.WRITERS
-        self.longest = 0.0
+        self.longest = self.longest_ever = 0.0
         self.stop = threading.Event()
         self.threads = [threading.Thread(target=self.write, args=(n,), daemon=True) for n in range(self.WRITERS)]
         for thread in self.threads:
@@ -95,7 +104,7 @@ class CheckedLoad:
         while not self.stop.wait(0.03):
             key = f"counter:{writer}:{turn % self.COUNTERS}"
             try:
-                client = client or Redis(self.host, self.password, timeout=3)
+                client = client or self.connect(timeout=3)
                 self.unknown[key] += 1
                 value = client.call("INCR", key)
             except (OSError, Refused):
@@ -107,6 +116,7 @@ class CheckedLoad:
             self.acknowledged[key] = value
             now = time.monotonic()
             self.longest, self.last_reply[writer] = max(self.longest, now - self.last_reply[writer]), now
+            self.longest_ever = max(self.longest_ever, self.longest)
             self.writes += 1
             turn += 1
 
@@ -123,7 +133,7 @@ class CheckedLoad:
         self.stop.set()
         for thread in self.threads:
             thread.join()
-        client = Redis(self.host, self.password)
+        client = self.connect()
         for key, least in self.acknowledged.items():
             value = int(client.call("GET", key) or 0)
             if not least <= value <= least + self.unknown[key]:

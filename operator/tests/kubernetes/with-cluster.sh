@@ -3,8 +3,9 @@
 #
 #   with-cluster.sh COMMAND [ARGUMENT ...]     the command has $KUBECONFIG, and reaches pods and services by their addresses
 #
-# The node has a kubelet, containerd, runc, kube-proxy, CoreDNS at 10.88.0.1, forty volumes of a default storage class, and the images
-# kvserver:VERSION with $KVSERVER and moon-operator:VERSION with $OPERATOR. There is no way out of its network.
+# The node has a kubelet, containerd, runc, kube-proxy, CoreDNS at 10.88.0.1, eighty volumes of a default storage class, and the images
+# kvserver:VERSION with $KVSERVER and moon-operator:VERSION with $OPERATOR. $OLD_KVSERVER and $OLD_OPERATOR give the images of
+# another version. There is no way out of its network.
 #
 # Start it as root. All else runs in namespaces of its own, as user 200000 of the machine, which must be able to read the programs and
 # the working directory. So it can change neither control groups nor settings of the kernel. Limits and network policies are not enforced.
@@ -47,7 +48,7 @@ await() {
 
 # image NAME USER PROGRAM...: the first program is the entry point.
 image() {
-    local name=$1 user=$2 root=$dir/image-${1%:*} library
+    local name=$1 user=$2 root=$dir/image-${1/:/-} library
     shift 2
     install -D -t "$root/usr/bin" "$@"
     [ ! -e "$root/usr/bin/kvserver" ] || ln -s kvserver "$root/usr/bin/kvctl"
@@ -60,6 +61,14 @@ image() {
         "$(sha256sum <"$root.parts/layer.tar" | cut -d' ' -f1)" >"$root.parts/config.json"
     echo "[{\"Config\":\"config.json\",\"RepoTags\":[\"$name\"],\"Layers\":[\"layer.tar\"]}]" >"$root.parts/manifest.json"
     tar -C "$root.parts" -c config.json layer.tar manifest.json | ctr -n k8s.io images import --snapshotter native - >/dev/null
+}
+
+# images KVSERVER OPERATOR
+images() {
+    local version
+    version=$("$1" --version | cut -d' ' -f2)
+    image "kvserver:$version" 65532:65532 "$1"
+    image "moon-operator:$version" 65532:65532 "$2" "$1"
 }
 
 hostname node0
@@ -128,9 +137,8 @@ await ctr version
 echo '#include <unistd.h>
 int main(void) { for (;;) pause(); }' | cc -x c -o "$dir/pause" -
 image pause:1 0 "$dir/pause"
-version=$("$KVSERVER" --version | cut -d' ' -f2)
-image "kvserver:$version" 65532:65532 "$KVSERVER"
-image "moon-operator:$version" 65532:65532 "$OPERATOR" "$KVSERVER"
+images "$KVSERVER" "$OPERATOR"
+[ -z "${OLD_OPERATOR:-}" ] || images "$OLD_KVSERVER" "$OLD_OPERATOR"
 daemon kubelet --config "$dir/kubelet.yaml" --kubeconfig "$KUBECONFIG" --root-dir "$dir/kubelet" --cert-dir "$dir/pki" --node-ip 10.88.0.1
 daemon kube-proxy --config "$dir/proxy.yaml"
 daemon coredns -conf "$dir/Corefile"
@@ -138,7 +146,7 @@ kubectl apply -f - >/dev/null <<END
 {apiVersion: storage.k8s.io/v1, kind: StorageClass, provisioner: kubernetes.io/no-provisioner, allowVolumeExpansion: true,
   metadata: {name: local, annotations: {storageclass.kubernetes.io/is-default-class: "true"}}, volumeBindingMode: WaitForFirstConsumer}
 END
-for i in {0..39}; do
+for i in {0..79}; do
     mkdir -p "$dir/volumes/$i"
     echo "---
 {apiVersion: v1, kind: PersistentVolume, metadata: {name: v$i}, spec: {capacity: {storage: 10Gi}, accessModes: [ReadWriteOnce],

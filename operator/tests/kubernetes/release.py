@@ -1,0 +1,39 @@
+"""The upgrade from release 0.3.0."""
+
+from cluster import IMAGE, Moon, claim, install, kubectl, throughout, until
+from load import LONGEST_PAUSE_SECONDS
+
+OLD_IMAGE = "kvserver:0.3.0"
+
+
+def from_release() -> None:
+    """The new operator takes over the clusters of the old one without a restart. Then their nodes get the new image."""
+    install(packaging="old/packaging")
+    assert "moon-operator:0.3.0" in kubectl("get", "deployments", "-n", "moon-system", "-o", "wide")
+    plain, sharded = Moon("old"), Moon("old-shards")
+    plain.create(image=OLD_IMAGE, voters=3, resources={"requests": {"cpu": "100m"}, "limits": {"memory": "1Gi"}})
+    claim("old-backups")
+    sharded.create(image=OLD_IMAGE, shards=2, zones=["a"], settings={"max_memory": "64MiB"}, backups={"claim": "old-backups"})
+
+    def identities() -> list[object]:
+        shards = plain.settle(3)["shards"] + sharded.settle(2, shards=2)["shards"]
+        return [(shard["id"], shard["clusterNumber"], shard["slots"]) for shard in shards]
+
+    before = identities()
+    containers = plain.containers() | sharded.containers()
+    with plain.checked_load() as load, sharded.checked_load():
+        install()
+        # The operator of 0.3.0 does not write this field.
+        until("the new operator reports", lambda: all("observedGeneration" in it.status() for it in (plain, sharded)))
+        throughout("no node restarts", 8, lambda: plain.containers() | sharded.containers() == containers)
+        assert identities() == before
+        for moon in (plain, sharded):
+            moon.reports("Ready", "True")
+            moon.reports("Degraded", "False")
+            moon.patch(image=IMAGE)
+        until("all nodes are new", lambda: not containers & (plain.containers() | sharded.containers()))
+        assert identities() == before
+        assert {pod["spec"]["containers"][0]["image"] for pod in plain.items("pods") + sharded.items("pods")} == {IMAGE}
+    for moon in (plain, sharded):
+        kubectl("delete", "mooncluster", moon.name)
+    assert load.longest_ever <= LONGEST_PAUSE_SECONDS, f"writes paused for {load.longest_ever:.2f} s"
