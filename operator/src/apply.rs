@@ -3,12 +3,11 @@
 
 use std::collections::BTreeMap;
 use std::fmt::Debug;
-use std::time::{Duration, Instant};
 
 use k8s_openapi::NamespaceResourceScope;
 use k8s_openapi::api::apps::v1::StatefulSet;
 use k8s_openapi::api::core::v1::{PersistentVolumeClaim, Pod, Secret};
-use kube::api::{Patch, PatchParams, PostParams};
+use kube::api::{ListParams, Patch, PatchParams, PostParams};
 use kube::{Resource, ResourceExt as _};
 use moon_plan::{Phase, Record};
 use ring::rand::{SystemRandom, generate};
@@ -22,22 +21,19 @@ use crate::nodes::Credentials;
 use crate::objects::{self, typed};
 use crate::{pod, quantity};
 
-/// An object is applied again after this time, in case someone has changed or deleted it.
-const REFRESH: Duration = Duration::from_secs(30);
-
-/// The objects that were applied lately, by kind and name.
+/// What the operator has applied, so that it writes only objects that have changed since.
 #[derive(Default)]
-pub struct Applied(BTreeMap<String, (Value, Instant)>);
+pub struct Applied {
+    /// The contents and the resulting version of each object, by kind and name.
+    objects: BTreeMap<String, (Value, Option<String>)>,
+    /// The versions of the existing objects, by kind and name. Each pass lists them again.
+    versions: BTreeMap<String, BTreeMap<String, Option<String>>>,
+}
 
 /// Reads the Secrets. Creates that of the operator if no pod depends on an earlier one.
 pub async fn credentials(cluster: &Cluster<'_>) -> Result<Credentials, Error> {
     let (secrets, name) = (cluster.api::<Secret>(), cluster.credentials_name());
-    let read = async |name: &str| {
-        secrets
-            .get_opt(name)
-            .await?
-            .ok_or_else(|| Error::Invalid(format!("the Secret {name} does not exist")))
-    };
+    let read = async |name: &str| read_secret(cluster, name).await;
     let generated = match secrets.get_opt(&name).await? {
         Some(secret) => secret,
         None if cluster.api::<Pod>().list(&cluster.of_shards()).await?.items.is_empty() => {
@@ -67,10 +63,36 @@ pub async fn credentials(cluster: &Cluster<'_>) -> Result<Credentials, Error> {
         let [authority, certificate, key] = Credentials::TLS_FILES.map(|key| entry(&secret, key));
         tls = Some([authority?, certificate?, key?]);
     }
-    Ok(Credentials { cluster_secret: entry(&generated, "cluster-secret")?, password, tls })
+    let s3 = match s3_secrets(cluster).await {
+        Err(Error::Invalid(problem)) => Err(format!("s3: {problem}")),
+        contents => Ok(contents?),
+    };
+    Ok(Credentials { cluster_secret: entry(&generated, "cluster-secret")?, password, tls, s3 })
 }
 
-fn entry(secret: &Secret, key: &str) -> Result<Vec<u8>, Error> {
+/// The values in the Secrets of `s3`, one after the other.
+async fn s3_secrets(cluster: &Cluster<'_>) -> Result<Vec<u8>, Error> {
+    let mut contents = Vec::new();
+    let Some(s3) = &cluster.spec.s3 else { return Ok(contents) };
+    if let Some(name) = &s3.credentials_secret {
+        let secret = read_secret(cluster, name).await?;
+        let [id, key, token] = pod::S3_VARIABLES.map(|key| entry(&secret, key));
+        contents.extend([id?, key?, token.unwrap_or_default()].concat());
+    }
+    if let Some(name) = &s3.ca_secret {
+        contents.extend(entry(&read_secret(cluster, name).await?, "ca.crt")?);
+    }
+    Ok(contents)
+}
+
+/// Reads a Secret that must exist.
+pub async fn read_secret(cluster: &Cluster<'_>, name: &str) -> Result<Secret, Error> {
+    let secret = cluster.api::<Secret>().get_opt(name).await?;
+    secret.ok_or_else(|| Error::Invalid(format!("the Secret {name} does not exist")))
+}
+
+/// Returns a value of a Secret that must not be empty.
+pub fn entry(secret: &Secret, key: &str) -> Result<Vec<u8>, Error> {
     let value = secret.data.as_ref().and_then(|data| data.get(key)).filter(|value| !value.0.is_empty());
     let missing = || Error::Invalid(format!("the Secret {} has no key {key}", secret.name_any()));
     value.map(|value| value.0.clone()).ok_or_else(missing)
@@ -84,11 +106,13 @@ pub async fn objects(
     applied: &mut Applied,
 ) -> Result<(), Error> {
     note_on_claims(cluster, record).await?;
-    applied.0.retain(|_, (_, time)| time.elapsed() < REFRESH);
+    applied.versions.clear();
     applied.apply(cluster, objects::nodes_service(cluster), |_, _| {}).await?;
     for service in objects::client_services(cluster) {
         applied.apply(cluster, service, |_, _| {}).await?;
     }
+    cluster.spec.check()?;
+    credentials.s3.as_ref().map_err(|problem| Error::Invalid(problem.clone()))?;
     for (&id, entry) in record.shards.iter().filter(|(_, entry)| entry.phase != Phase::Removed) {
         // First, so that a new pod finds its node in the conf file.
         applied.apply(cluster, objects::config_map(cluster, id, entry), |_, _| {}).await?;
@@ -154,7 +178,8 @@ pub async fn grow_volumes(cluster: &Cluster<'_>, record: &Record) -> Result<(), 
 }
 
 impl Applied {
-    /// Applies an object, unless that was done lately. `merge` takes over parts of an existing one.
+    /// Applies an object, unless it is as it was applied. `merge` takes over parts of an existing
+    /// one.
     async fn apply<K>(
         &mut self,
         cluster: &Cluster<'_>,
@@ -169,8 +194,15 @@ impl Applied {
             + DeserializeOwned,
     {
         let (api, name, contents) = (cluster.api::<K>(), object.name_any(), json!(object));
-        let key = format!("{} {name}", K::kind(&()));
-        if self.0.get(&key).is_some_and(|(known, _)| *known == contents) {
+        let kind = K::kind(&()).into_owned();
+        let key = format!("{kind} {name}");
+        if !self.versions.contains_key(&kind) {
+            let all = api.list_metadata(&ListParams::default().labels(&cluster.selector_of_all())).await?;
+            self.versions
+                .insert(kind.clone(), all.iter().map(|it| (it.name_any(), it.resource_version())).collect());
+        }
+        let version = self.versions[&kind].get(&name);
+        if self.objects.get(&key).is_some_and(|known| known.0 == contents && Some(&known.1) == version) {
             return Ok(());
         }
         match api.get_opt(&name).await? {
@@ -180,8 +212,8 @@ impl Applied {
             }
             None => {}
         }
-        api.patch(&name, &PatchParams::apply(MANAGER).force(), &Patch::Apply(object)).await?;
-        self.0.insert(key, (contents, Instant::now()));
+        let stored = api.patch(&name, &PatchParams::apply(MANAGER).force(), &Patch::Apply(object)).await?;
+        self.objects.insert(key, (contents, stored.resource_version()));
         Ok(())
     }
 }

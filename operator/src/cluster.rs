@@ -25,6 +25,10 @@ pub const MANAGER: &str = "moon-operator";
 pub const SHARD: &str = "moon.internal/shard";
 /// The label that is `true` on pods to which the services send clients.
 pub const SERVING: &str = "moon.internal/serving";
+/// The label with the name of the resource.
+pub const INSTANCE: &str = "app.kubernetes.io/instance";
+/// The label of a backup's Job, with the request.
+pub const BACKUP: &str = "moon.internal/backup";
 /// The annotation with the hash of a pod's template.
 pub const REVISION: &str = "moon.internal/revision";
 /// The annotation with the cluster number of a claim's shard.

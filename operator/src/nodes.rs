@@ -24,6 +24,9 @@ pub struct Credentials {
     pub password: Vec<u8>,
     /// The contents of [`Credentials::TLS_FILES`].
     pub tls: Option<[Vec<u8>; 3]>,
+    /// The contents of the Secrets of `s3`, or their problem. The operator can look at the nodes
+    /// without them.
+    pub s3: Result<Vec<u8>, String>,
 }
 
 impl Credentials {

@@ -33,15 +33,26 @@ pub fn nodes_service(cluster: &Cluster<'_>) -> Service {
 /// Cluster clients ask any port for the slots, and the answer names the cluster ports once sharding
 /// is on. So their service leads to the plain port, which is always open.
 pub fn client_services(cluster: &Cluster<'_>) -> [Service; 3] {
-    [("", 6379, None), ("-cluster", 6379, None), ("-sentinel", 26379, Some(0))].map(|(suffix, port, shard)| {
-        let mut selector = cluster.labels();
-        selector.insert(SERVING.to_owned(), "true".to_owned());
-        selector.extend(shard.map(|shard: ShardId| (SHARD.to_owned(), shard.to_string())));
-        typed(json!({
-            "metadata": cluster.owned(format!("{}{suffix}", cluster.name), cluster.labels()),
-            "spec": {"selector": selector, "ports": [{"name": "redis", "port": port, "targetPort": "redis"}]},
-        }))
-    })
+    [("", 6379, None), ("-cluster", 6379, None), ("-sentinel", 26379, Some(0))].map(
+        |(suffix, port, shard)| {
+            let mut selector = cluster.labels();
+            selector.insert(SERVING.to_owned(), "true".to_owned());
+            selector.extend(shard.map(|shard: ShardId| (SHARD.to_owned(), shard.to_string())));
+            // Only plain clients can be outside Kubernetes: the others connect to pods by name.
+            let wanted = cluster.spec.service.clone().filter(|_| suffix.is_empty()).unwrap_or_default();
+            let mut metadata = cluster.owned(format!("{}{suffix}", cluster.name), cluster.labels());
+            metadata.annotations = wanted.annotations;
+            typed(json!({
+                "metadata": metadata,
+                "spec": {
+                    "type": wanted.type_,
+                    "loadBalancerSourceRanges": wanted.load_balancer_source_ranges,
+                    "selector": selector,
+                    "ports": [{"name": "redis", "port": port, "targetPort": "redis"}],
+                },
+            }))
+        },
+    )
 }
 
 /// The conf file of a shard, and the flag that says whether its nodes may found a group.

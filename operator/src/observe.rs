@@ -16,9 +16,10 @@ use kube::api::ListParams;
 use moon_plan::{Claim, Leader, Load, Map, MapShard, NodeId, Observed, Restore, ShardId, Standing};
 use serde::Deserialize;
 
-use crate::cluster::{Cluster, NUMBER, PEER_PORT, RESTORING, RETIRED, REVISION, node_of, shard_of};
+use crate::cluster::{BACKUP, Cluster, NUMBER, PEER_PORT, RESTORING, RETIRED, REVISION, node_of, shard_of};
 use crate::error::Error;
 use crate::nodes::{Credentials, Metrics, Nodes};
+use crate::overlay::NODE_CONTAINER;
 use crate::pod;
 
 /// How long the volumes of a removed shard are kept.
@@ -66,7 +67,8 @@ pub async fn observe(
     samples: &mut Samples,
 ) -> Result<Observation, Error> {
     let (selector, mut seen) = (cluster.of_shards(), Observation::default());
-    for id in cluster.api::<StatefulSet>().list_metadata(&selector).await?.iter().filter_map(shard_of) {
+    let sets = cluster.api::<StatefulSet>().list(&selector).await?;
+    for id in sets.iter().filter_map(shard_of) {
         seen.state.shards.entry(id).or_default().has_set = true;
     }
     let claims = cluster.api::<PersistentVolumeClaim>().list(&selector).await?;
@@ -79,7 +81,8 @@ pub async fn observe(
     }
     let pods = cluster.api::<Pod>().list(&selector).await?;
     seen.pods = pods.into_iter().filter_map(|pod| Some((node_of(&pod)?, pod))).collect();
-    let jobs = cluster.api::<Job>().list(&ListParams::default().labels(&cluster.selector_of_all())).await?;
+    let restores = ListParams::default().labels(&format!("{},!{BACKUP}", cluster.selector_of_all()));
+    let jobs = cluster.api::<Job>().list(&restores).await?;
     let wanted = cluster.spec.restore.as_ref().map(|restore| pod::restore_name(cluster, restore));
     (seen.state.restore, seen.obsolete_jobs) = restore_state(jobs.items, wanted.as_deref());
 
@@ -93,8 +96,11 @@ pub async fn observe(
         let is_terminating = pod.metadata.deletion_timestamp.is_some();
         let mut containers = pod.status.iter().flat_map(|status| status.container_statuses.iter().flatten());
         let state = moon_plan::Pod {
-            is_current: pod.annotations().get(REVISION) == Some(&pod::revision(cluster, credentials, id)),
-            is_running: containers.any(|it| it.state.as_ref().is_some_and(|state| state.running.is_some())),
+            is_current: pod.annotations().get(REVISION) == Some(&pod::revision(cluster, credentials, id))
+                && !sets.iter().any(|set| shard_of(set) == Some(id) && pod::awaits_restart(pod, set)),
+            is_running: containers.any(|it| {
+                it.name == NODE_CONTAINER && it.state.as_ref().is_some_and(|state| state.running.is_some())
+            }),
             is_ready: reports.contains_key(&(id, node)) && !is_terminating,
             is_terminating,
         };

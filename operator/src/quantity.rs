@@ -2,14 +2,19 @@
 
 /// Returns the bytes of a quantity; `None` if the text is none.
 pub fn bytes(quantity: &str) -> Option<u64> {
+    value(quantity).map(|bytes| bytes.ceil() as u64)
+}
+
+/// Returns the value of a quantity, rounded to millionths; `None` if the text is none.
+pub fn value(quantity: &str) -> Option<f64> {
     let suffixes = [("Ki", "k"), ("Mi", "M"), ("Gi", "G"), ("Ti", "T"), ("Pi", "P"), ("Ei", "E")];
     let units = suffixes.iter().zip(1..).flat_map(|((binary, decimal), power)| {
         [(*binary, 1024_f64.powi(power)), (*decimal, 1000_f64.powi(power))]
     });
-    let mut units = units.chain([("m", 0.001), ("", 1.0)]);
+    let mut units = units.chain([("n", 1e-9), ("u", 1e-6), ("m", 0.001), ("", 1.0)]);
     let (number, unit) = units.find_map(|(suffix, unit)| Some((quantity.strip_suffix(suffix)?, unit)))?;
-    let bytes = number.parse::<f64>().ok()? * unit;
-    (bytes.is_finite() && bytes >= 0.0).then_some(bytes.ceil() as u64)
+    let value = number.parse::<f64>().ok()? * unit;
+    (value.is_finite() && value >= 0.0).then_some(value.trunc() + (value.fract() * 1e6).round() / 1e6)
 }
 
 #[cfg(test)]

@@ -11,13 +11,16 @@ use moon_plan::{Action, Facts, Step, Trends, decide};
 
 use crate::Options;
 use crate::apply::{self, Applied};
+use crate::backup;
 use crate::cluster::Cluster;
 use crate::error::Error;
 use crate::execute::execute;
+use crate::monitor::Monitor;
 use crate::nodes::Nodes;
 use crate::observe::{Samples, observe};
 use crate::resource::MoonCluster;
 use crate::status::Status;
+use crate::users::Users;
 
 /// The time between two passes while something changes.
 const BUSY_INTERVAL: Duration = Duration::from_secs(1);
@@ -29,6 +32,7 @@ const FORGET_AFTER: Duration = Duration::from_secs(900);
 pub struct Operator {
     client: Client,
     options: Options,
+    monitor: Arc<Monitor>,
     started: Instant,
     /// By the UID of the resource. The controller runs one pass at a time for each.
     memories: Mutex<HashMap<String, (Memory, Instant)>>,
@@ -40,11 +44,12 @@ struct Memory {
     applied: Applied,
     samples: Samples,
     trends: Trends,
+    users: Users,
 }
 
 impl Operator {
-    pub fn new(client: Client, options: Options) -> Self {
-        Operator { client, options, started: Instant::now(), memories: Mutex::default() }
+    pub fn new(client: Client, options: Options, monitor: Arc<Monitor>) -> Self {
+        Operator { client, options, monitor, started: Instant::now(), memories: Mutex::default() }
     }
 
     fn memories(&self) -> std::sync::MutexGuard<'_, HashMap<String, (Memory, Instant)>> {
@@ -72,9 +77,12 @@ pub async fn reconcile(
     let before = resource.status.clone().unwrap_or_default();
     let mut status = before.clone();
 
+    let start = Instant::now();
     let outcome = pass(&cluster, &operator, &mut memory, &mut status).await;
+    operator.monitor.count_pass(start.elapsed());
     operator.memories().insert(uid, (memory, Instant::now()));
     if let Err(error) = &outcome {
+        operator.monitor.count_error();
         status.show_obstacle("Error", error.to_string());
     }
     status.conditions.iter_mut().for_each(|it| it.observed_generation = resource.metadata.generation);
@@ -139,6 +147,17 @@ async fn pass(
             status.volume_size = Some(cluster.spec.storage.size.clone());
             seen.problem.map_or(Ok(()), Err)?;
         }
+    }
+    // A restore replaces all users, so they and the backups wait until clients are served.
+    let leader = seen.leaders.get(&0).filter(|_| record.serves(0));
+    let endpoints = leader.map(|_| cluster.endpoints(0, record.shards[&0].size));
+    let mut tasks = backup::advance(cluster, endpoints.as_deref(), &mut status.backup).await;
+    if let Some(leader) = leader {
+        tasks = tasks.and(memory.users.advance(cluster, &credentials, leader.ip(), &mut status.users).await);
+    }
+    // Their problems hold back no step, and a step in progress may be their cause.
+    if matches!(step, Step::Idle) {
+        tasks?;
     }
     status.show_step(&step);
     Ok(step)

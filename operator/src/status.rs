@@ -6,6 +6,8 @@ use moon_plan::{Entry, Facts, Pressure, Record, Step, Trends};
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
+use crate::backup::BackupStatus;
+
 /// A shard without a leader counts as having an election for this long.
 const ELECTION: SignedDuration = SignedDuration::from_secs(10);
 
@@ -33,6 +35,12 @@ pub struct Status {
     #[serde(skip_serializing_if = "Option::is_none")]
     #[schemars(length(max = 20))]
     pub volume_size: Option<String>,
+    /// The backup of the latest backups.request.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub backup: Option<BackupStatus>,
+    /// The ACL users that the operator manages.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub users: Vec<String>,
     /// The number in the names of the next new shard.
     pub next_shard: u32,
     /// The version of the slot map at the last change of a phase.

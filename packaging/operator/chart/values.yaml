@@ -6,6 +6,9 @@ image:
   pullPolicy: IfNotPresent
 imagePullSecrets: []
 
+# One process acts, and the others stand by. The clusters serve on without any.
+replicas: 1
+
 # Manage only this namespace. The operator then gets a Role there, and no ClusterRole.
 watchNamespace: ""
 # The DNS domain of the Kubernetes cluster.

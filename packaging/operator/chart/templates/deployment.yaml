@@ -7,8 +7,8 @@ metadata:
     app.kubernetes.io/name: moon-operator
     app.kubernetes.io/instance: {{ .Release.Name }}
 spec:
-  # One at a time. The clusters serve on without it.
-  replicas: 1
+  replicas: {{ hasKey .Values "replicas" | ternary .Values.replicas 1 }}
+  # An operator of 0.3.0 ignores the Lease, so it must stop before a newer one starts.
   strategy:
     type: Recreate
   selector:
@@ -38,6 +38,16 @@ spec:
         runAsGroup: 65532
         seccompProfile:
           type: RuntimeDefault
+      affinity:
+        podAntiAffinity:
+          preferredDuringSchedulingIgnoredDuringExecution:
+            - weight: 100
+              podAffinityTerm:
+                topologyKey: kubernetes.io/hostname
+                labelSelector:
+                  matchLabels:
+                    app.kubernetes.io/name: moon-operator
+                    app.kubernetes.io/instance: {{ .Release.Name }}
       containers:
         - name: operator
           image: {{ printf "%s:%s" .Values.image.repository (.Values.image.tag | default .Chart.AppVersion | toString) | quote }}
@@ -46,9 +56,27 @@ spec:
             - run
             - --cluster-domain={{ .Values.clusterDomain }}
             - --interval={{ .Values.interval }}
+            - --lease={{ .Release.Name }}
+            - --port=8080
             {{- with .Values.watchNamespace }}
             - --namespace={{ . }}
             {{- end }}
+          env:
+            - name: POD_NAME
+              valueFrom:
+                fieldRef:
+                  fieldPath: metadata.name
+          ports:
+            - name: http
+              containerPort: 8080
+          livenessProbe:
+            httpGet: {path: /livez, port: http}
+            timeoutSeconds: 5
+            failureThreshold: 6
+          readinessProbe:
+            httpGet: {path: /readyz, port: http}
+            periodSeconds: 3
+            timeoutSeconds: 5
           resources:
             {{- toYaml .Values.resources | nindent 12 }}
           securityContext:
