@@ -127,6 +127,11 @@ pub(crate) trait NodeApi: Send + Sync + 'static {
         None
     }
 
+    /// The [verdict](crate::verdict) on the whole store. Waits for the members of all shards.
+    fn verdict(&self) -> Option<serde_json::Value> {
+        None
+    }
+
     /// For the dashboard: the members with their health and resources. Waits for the members.
     fn dashboard_overview(&self) -> Option<serde_json::Value> {
         None

@@ -46,6 +46,7 @@ mod storage;
 mod stream;
 mod telemetry;
 mod topology;
+mod verdict;
 
 pub use compat::{clerk, command, config, node, store};
 

@@ -74,7 +74,7 @@ const LAYERS: [(&str, &[&[&str]]); 5] = [
             &["bucket", "listener", "traces"],
             &["archive", "group"],
             &["members"],
-            &["peers", "storage"],
+            &["peers", "storage", "verdict"],
             &["forward"],
             &["auth", "rdb_file", "shards"],
             &["api", "topology"],

@@ -247,6 +247,10 @@ impl NodeApi for Api {
         Some(&self.hazards)
     }
 
+    fn verdict(&self) -> Option<serde_json::Value> {
+        Some(self.dashboard.verdict_json())
+    }
+
     fn dashboard_overview(&self) -> Option<serde_json::Value> {
         Some(self.dashboard.overview_json())
     }

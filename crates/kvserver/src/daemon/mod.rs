@@ -95,6 +95,7 @@ use crate::telemetry::dashboard::Dashboard;
 use crate::telemetry::dashboard::journal::Journal;
 use crate::telemetry::jobs::JobWatch;
 use crate::telemetry::status::StatusReporter;
+use crate::telemetry::survey::Surveyor;
 use crate::topology::auditor::Auditor;
 use crate::topology::backup::Dumper;
 use crate::topology::corrections::Corrector;
@@ -247,18 +248,18 @@ impl Node {
             &certificates,
             &inquiries,
         );
+        let surveyor = Surveyor::new(&config, &peers, &group, &members, &inquiries, &journal, &reporter);
         let dashboard = Dashboard::new(
             &config,
             &metrics,
             &clerk_metrics,
-            &space,
             &peers,
             &group,
             &members,
             &detector,
-            &certificates,
             &journal,
             &reporter,
+            &surveyor,
         );
         let job_watch = JobWatch::new(&roster, &group, &certificates);
         let space_watch = SpaceWatch::new(&config, &space, &group, &members, &journal);

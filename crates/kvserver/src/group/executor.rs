@@ -512,8 +512,11 @@ impl JobBatch<'_> {
     #[inline(always)]
     fn postponement<T: Operation>(&mut self, operation: &T, may_evict: bool) -> Option<Postponed> {
         let write_batch = &mut self.write_batch;
-        if may_evict && write_batch.stopped() == Some(Stop::Memory) {
-            return Some(Postponed::ForMemory(write_batch.growth_bytes().max(1).cast_unsigned()));
+        if write_batch.stopped() == Some(Stop::Memory) {
+            if may_evict {
+                return Some(Postponed::ForMemory(write_batch.growth_bytes().max(1).cast_unsigned()));
+            }
+            self.group.note_refusal_for_memory();
         }
         // If clients are ready, the log has had no room to serve them.
         let may_discard = self.blocked_clients.has_waiters()

@@ -2,13 +2,18 @@
 //! they apply an entry, so their states stay equal whatever their conf files say.
 
 use std::sync::atomic::Ordering;
+use std::time::Duration;
 
+use fiber_runtime::time;
 use kv_protocol::command::DatabaseCounts;
 use kv_protocol::command::since::TYPES_SINCE;
 
 use super::Group;
 use super::eviction::{POLICIES, Policy};
 use crate::conf::stored::{MEMORY_SETTING, POLICY_SETTING};
+
+/// For so long, the verdict on the store remembers a write that was refused.
+const REFUSAL_TIME: Duration = Duration::from_secs(60);
 
 impl Group {
     /// The value that `CONFIG SET` has given a setting, or else that of the configuration file.
@@ -49,6 +54,17 @@ impl Group {
     /// Whether the policy of eviction must see all reads.
     pub(crate) fn counts_reads(&self) -> bool {
         self.policy().is_some_and(Policy::needs_usage)
+    }
+
+    #[cold]
+    pub(super) fn note_refusal_for_memory(&self) {
+        let now = time::now();
+        self.refused_for_memory.lock(|at| *at = Some(now));
+    }
+
+    /// Whether it has refused a write at the limit within [`REFUSAL_TIME`].
+    pub(crate) fn has_refused_for_memory(&self) -> bool {
+        self.refused_for_memory.lock(|at| *at).is_some_and(|at| time::now() < at + REFUSAL_TIME)
     }
 
     /// Whether there is no room for a further key, and none is made.

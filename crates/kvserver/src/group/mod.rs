@@ -157,6 +157,8 @@ pub(crate) struct Group {
     usage: OnceLock<Usage>,
     /// Keys that this node has evicted as the leader.
     pub(crate) evicted: AtomicU64,
+    /// When it has last refused a write at the limit on memory.
+    refused_for_memory: Spin<Option<Instant>>,
     pub(crate) load: Load,
     pub(crate) permits: permits::Permits,
     pub(crate) sockets: Arc<Sockets>,
@@ -190,6 +192,7 @@ impl Group {
             known_version: AtomicU16::new(0),
             usage: OnceLock::new(),
             evicted: AtomicU64::new(0),
+            refused_for_memory: Spin::default(),
             load: Load::new(),
             permits: Default::default(),
             sockets: Arc::default(),

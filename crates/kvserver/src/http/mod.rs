@@ -4,6 +4,7 @@
 //! |---|---|
 //! | `/` | The dashboard, with the files in `dashboard/` |
 //! | `/overview`, `/history`, `/cluster` | all members, JSON |
+//! | `/verdict` | whether the whole store is healthy, and its problems, JSON |
 //! | `/metrics` | Prometheus text |
 //! | `/livez` | 200 while the process serves; asks no other node, so that a lost quorum does not cause restarts of healthy nodes |
 //! | `/readyz` | 200 if the node can serve clients now, 503 and the reason if not |

@@ -22,6 +22,7 @@ const PAGES: &[(&str, Page)] = &[
     ("/", |_| Response::file("text/html; charset=utf-8", include_str!("dashboard/index.html"))),
     ("/overview", |pages| of_dashboard(pages.node.dashboard_overview())),
     ("/history", |pages| of_dashboard(pages.node.dashboard_history())),
+    ("/verdict", |pages| of_dashboard(pages.node.verdict())),
     ("/cluster", |pages| Response::json(&pages.node.cluster())),
     ("/shards", |pages| Response::json(&pages.node.shards())),
     ("/metrics", Pages::metrics),

@@ -72,6 +72,7 @@ pub use occasion::Occasion;
 pub use recover::{RecoverError, Survivor};
 pub(crate) use recover::{Recoverable, recover};
 pub(crate) use roster::Roster;
+pub(crate) use rules::NO_MAJORITY;
 pub use rules::VOTE_FLAG;
 pub(crate) use start::Start;
 pub use undo::Undone;

@@ -361,7 +361,7 @@ fn with_data(facts: Facts<'_>, data: &Data) -> Step {
             "it has not received the members yet, and none of them answers. Start them. If all their directories are lost \
              for good, {START_EMPTY}"
         ),
-        Some(problem) => format!("no leader can be elected without more data: {problem}"),
+        Some(problem) => format!("{NO_MAJORITY}: {problem}"),
         None if claim.is_some() && has_leader && !absent.is_empty() => format!(
             "it votes in the place of its lost directory, and waits for node {}. Start that node, or use `kvctl member remove`",
             numbers(absent.iter().copied())
@@ -382,6 +382,9 @@ fn with_data(facts: Facts<'_>, data: &Data) -> Step {
         && upkeep == Upkeep::Done;
     Step::Serve(Service { votes, note, upkeep, is_settled })
 }
+
+/// How the note of a node in a [`deadlock`] begins.
+pub(crate) const NO_MAJORITY: &str = "no leader can be elected without more data";
 
 /// Says why the voters cannot elect a leader with the data that they have, if that is so.
 pub(super) fn deadlock(facts: Facts<'_>, peers: &[Peer<'_>], newest: &Data) -> Option<String> {

@@ -122,7 +122,7 @@ impl KvService {
         self.group.store.routes().is_some_and(|it| identity(it.own.cluster, it.own.shard) == meant)
     }
 
-    /// The status with the limits that an import must keep to, as JSON.
+    /// The status with the vitals, and the limits that an import must keep to, as JSON.
     pub(super) fn status_text(&self) -> String {
         let capacity = Capacity::new(
             self.config.settings.limits(),
@@ -131,6 +131,7 @@ impl KvService {
         );
         let mut json = serde_json::json!(self.reporter.full_status());
         json["capacity"] = serde_json::json!(capacity);
+        json["vitals"] = serde_json::json!(self.reporter.vitals_now());
         let cluster = self.group.replica.get().map(|replica| replica.cluster()).filter(|id| *id != 0);
         json["cluster_id"] = cluster.map(|id| format!("{id:016x}")).into();
         json.to_string()

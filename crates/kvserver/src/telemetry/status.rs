@@ -16,6 +16,7 @@ use crate::auth::certificates::Certificates;
 use crate::auth::users::Auth;
 use crate::check_result::CheckResult;
 use crate::conf::Config;
+use crate::date::unix_time;
 use crate::full_status::{ArchiveStatus, FullStatus};
 use crate::group::Group;
 use crate::members::Roster;
@@ -25,6 +26,7 @@ use crate::peers::health::FailureDetector;
 use crate::peers::view::MemberView;
 use crate::storage::space::Space;
 use crate::topology::inquiries::Inquiries;
+use crate::verdict::Vitals;
 
 pub(crate) struct StatusReporter {
     config: Arc<Config>,
@@ -44,6 +46,8 @@ pub(crate) struct StatusReporter {
     backup: Spin<BackupStatus>,
     /// What it knows of the archive, and until when it counts as able to write it.
     archive: Spin<(ArchiveStatus, Option<Instant>)>,
+    /// The requests in the last sample of the dashboard, and those of them that have failed.
+    requests: Spin<(u64, u64)>,
 }
 
 impl StatusReporter {
@@ -78,6 +82,7 @@ impl StatusReporter {
             started: time::now(),
             backup: Spin::default(),
             archive: Spin::default(),
+            requests: Spin::default(),
         })
     }
 
@@ -134,6 +139,34 @@ impl StatusReporter {
             status.leader_id = None;
         }
         status
+    }
+
+    pub(crate) fn vitals_now(&self) -> Vitals {
+        let (requests, failed) = self.requests.lock(|counts| *counts);
+        let members = self.members.member_entries();
+        let failures = self.group.failures.lasting();
+        Vitals {
+            time_ms: (unix_time().as_millis() as u64).saturating_add_signed(self.group.clock_offset_ms()),
+            used_memory: self.group.store.view().memory_bytes(),
+            max_memory: self.group.memory_limit(),
+            evicts: self.group.evicts(),
+            usable_memory: process::usable_memory_bytes(),
+            disk_free: self.space.free_bytes(),
+            disk_total: self.space.total_bytes(),
+            certificate_expiry_ms: self.certificates.certificate_expiry().map(|it| it.as_millis() as u64),
+            backup: self.backup_status(),
+            backup_interval_ms: self.config.settings.backup_interval_ms.as_millis() as u64,
+            has_refused_write: self.group.has_refused_for_memory(),
+            requests,
+            failed,
+            learners: members.iter().filter(|member| !member.votes).map(|member| member.id).collect(),
+            failing_jobs: failures.iter().map(|it| (it.job.name().to_owned(), it.to_string())).collect(),
+            is_sharded: self.group.store.routes().is_some(),
+        }
+    }
+
+    pub(super) fn note_requests(&self, requests: u64, failed: u64) {
+        self.requests.lock(|counts| *counts = (requests, failed));
     }
 
     fn activity(&self) -> Activity {
@@ -200,7 +233,7 @@ impl StatusReporter {
     }
 
     /// The backups in the directory of this node. `None` if it writes none.
-    pub(super) fn backup_status(&self) -> Option<BackupStatus> {
+    fn backup_status(&self) -> Option<BackupStatus> {
         if self.config.settings.backup_dir.is_none() || self.is_later_shard() {
             return None;
         }

@@ -6,12 +6,12 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
-use kv_protocol::command::BackupStatus;
 use serde::{Deserialize, Serialize};
 
 use super::events::Event;
 use crate::metrics::Distribution;
 use crate::resp::{CommandTotals, SlowCommand};
+use crate::verdict::Vitals;
 
 /// The time between two samples of a node.
 pub(super) const PERIOD_MS: u64 = 5000;
@@ -48,20 +48,9 @@ pub(super) struct Sample {
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
 #[serde(default)]
 pub(super) struct Report {
-    pub(super) time_ms: u64,
-    /// What counts against `max_memory`, and that limit; 0 is none.
-    pub(super) used_memory: u64,
-    pub(super) max_memory: u64,
-    /// Whether keys are evicted at that limit.
-    pub(super) evicts: bool,
-    /// The memory of the machine or the container.
-    pub(super) usable_memory: u64,
-    pub(super) disk_free: u64,
-    pub(super) disk_total: u64,
+    #[serde(flatten)]
+    pub(super) vitals: Vitals,
     pub(super) redis_clients: u64,
-    pub(super) certificate_expiry_ms: Option<u64>,
-    pub(super) backup: Option<BackupStatus>,
-    pub(super) backup_interval_ms: u64,
     pub(super) slow: Vec<SlowCommand>,
     /// Of the last minute.
     pub(super) commands: CommandTotals,
@@ -75,7 +64,7 @@ pub(super) type Known = BTreeMap<u64, u64>;
 #[serde(default)]
 pub(super) struct Update {
     /// The sender's own.
-    report: Option<Report>,
+    pub(super) report: Option<Report>,
     /// Oldest first.
     samples: Vec<Sample>,
     events: Vec<Event>,

@@ -8,6 +8,7 @@ use super::events::Event;
 use super::history::History;
 use crate::date::unix_time;
 use crate::group::Group;
+use crate::verdict::Vitals;
 
 pub(crate) struct Journal {
     group: Arc<Group>,
@@ -36,6 +37,11 @@ impl Journal {
         let event =
             Event { is_warning: true, ..Event::info(self.cluster_time_ms(), self.group.id().0, text) };
         self.history.lock(|history| history.add_event(event));
+    }
+
+    /// Those in the last report of a member.
+    pub(crate) fn last_vitals(&self, node: u64) -> Option<Vitals> {
+        self.history.lock(|history| Some(history.reports.get(&node)?.vitals.clone()))
     }
 
     pub(super) fn with_history<T>(&self, work: impl FnOnce(&mut History) -> T) -> T {

@@ -17,14 +17,15 @@ pub(crate) mod journal;
 mod recorder;
 
 use std::sync::Arc;
+use std::time::Instant;
 
-use fiber_rpc::{CallContext, Status};
-use kv_protocol::command::MemberHealth;
-use kv_protocol::wire::proto::{HistoryRequest, HistoryResponse, KvHistory};
+use fiber_rpc::{CallContext, Channel, Status};
+use kv_protocol::command::{Member, MemberHealth};
+use kv_protocol::wire::proto::{HistoryRequest, HistoryResponse, KvHistory, KvHistoryClient};
 use serde_json::{Value, json};
 
 use super::status::StatusReporter;
-use crate::auth::certificates::Certificates;
+use super::survey::Surveyor;
 use crate::conf::Config;
 use crate::group::Group;
 use crate::metrics::Registry;
@@ -32,8 +33,8 @@ use crate::metrics::clerks::ClerkMetrics;
 use crate::peers::connections::Peers;
 use crate::peers::health::FailureDetector;
 use crate::peers::view::MemberView;
-use crate::storage::space::Space;
-use history::Timeline;
+use crate::verdict::Vitals;
+use history::{Known, Timeline, Update};
 use journal::Journal;
 
 /// Samples in one answer. Raft's messages use the same connection, and wait behind it.
@@ -46,14 +47,13 @@ pub(crate) struct Dashboard {
     config: Arc<Config>,
     metrics: Arc<Registry>,
     clerk_metrics: Arc<ClerkMetrics>,
-    space: Arc<Space>,
     peers: Arc<Peers>,
     group: Arc<Group>,
     members: Arc<MemberView>,
     detector: Arc<FailureDetector>,
-    certificates: Arc<Certificates>,
     journal: Arc<Journal>,
     reporter: Arc<StatusReporter>,
+    surveyor: Arc<Surveyor>,
 }
 
 impl Dashboard {
@@ -62,28 +62,30 @@ impl Dashboard {
         config: &Arc<Config>,
         metrics: &Arc<Registry>,
         clerk_metrics: &Arc<ClerkMetrics>,
-        space: &Arc<Space>,
         peers: &Arc<Peers>,
         group: &Arc<Group>,
         members: &Arc<MemberView>,
         detector: &Arc<FailureDetector>,
-        certificates: &Arc<Certificates>,
         journal: &Arc<Journal>,
         reporter: &Arc<StatusReporter>,
+        surveyor: &Arc<Surveyor>,
     ) -> Arc<Dashboard> {
         Arc::new(Dashboard {
             config: Arc::clone(config),
             metrics: Arc::clone(metrics),
             clerk_metrics: Arc::clone(clerk_metrics),
-            space: Arc::clone(space),
             peers: Arc::clone(peers),
             group: Arc::clone(group),
             members: Arc::clone(members),
             detector: Arc::clone(detector),
-            certificates: Arc::clone(certificates),
             journal: Arc::clone(journal),
             reporter: Arc::clone(reporter),
+            surveyor: Arc::clone(surveyor),
         })
+    }
+
+    pub(crate) fn verdict_json(&self) -> Value {
+        json!(self.surveyor.recent().verdict)
     }
 
     pub(crate) fn overview_json(&self) -> Value {
@@ -121,6 +123,18 @@ impl Dashboard {
     pub(crate) fn history_json(&self) -> Value {
         json!(Timeline::new(&self.journal.with_history(|history| history.complete())))
     }
+}
+
+/// Asks a node for the part of its history that is not `known`.
+fn fetch(channel: Channel, known: &Known, deadline: Instant) -> Option<Update> {
+    let request = HistoryRequest { known: json!(known).to_string() };
+    serde_json::from_str(&KvHistoryClient::new(channel).fetch(&request, deadline).ok()?.json).ok()
+}
+
+/// Asks a node of 0.3.0, whose status lacks them, for its vitals.
+pub(super) fn reported_vitals(channel: Channel, members: &[Member], deadline: Instant) -> Option<Vitals> {
+    let all = members.iter().map(|member| (member.id, u64::MAX)).collect();
+    Some(fetch(channel, &all, deadline)?.report?.vitals)
 }
 
 /// Serves `KvHistory` for a node.

@@ -14,7 +14,6 @@ use raft_core::replica::Replica;
 use super::Dashboard;
 use super::events::{self, Look, Standing};
 use super::history::{PERIOD_MS, Report, Sample, Update};
-use crate::metrics::process;
 use crate::peers::broadcast::{Heard, broadcast};
 use crate::resp::{CommandTotals, Statistics};
 
@@ -147,6 +146,7 @@ impl Recorder<'_> {
             lacked_leader: std::mem::take(&mut self.lacked_leader),
             ..counted
         };
+        dashboard.reporter.note_requests(sample.requests, sample.failed);
         self.counted = counted;
         self.counted_at = now;
         let members = dashboard.members.member_entries();
@@ -172,20 +172,8 @@ impl Recorder<'_> {
             self.commands.pop_front();
         }
         let report = Report {
-            time_ms: dashboard.journal.cluster_time_ms(),
-            used_memory: dashboard.group.store.view().memory_bytes(),
-            max_memory: dashboard.group.memory_limit(),
-            evicts: dashboard.group.evicts(),
-            usable_memory: process::usable_memory_bytes(),
-            disk_free: dashboard.space.free_bytes(),
-            disk_total: dashboard.space.total_bytes(),
+            vitals: dashboard.reporter.vitals_now(),
             redis_clients: listener.map_or(0, Statistics::clients),
-            certificate_expiry_ms: dashboard
-                .certificates
-                .certificate_expiry()
-                .map(|it| it.as_millis() as u64),
-            backup: dashboard.reporter.backup_status(),
-            backup_interval_ms: dashboard.config.settings.backup_interval_ms.as_millis() as u64,
             slow: listener.map(|it| it.slow_commands(SLOW_COMMANDS)).unwrap_or_default(),
             commands,
         };
