@@ -15,7 +15,7 @@ use serde::Serialize;
 use serde::de::DeserializeOwned;
 use serde_json::{Value, json};
 
-use crate::cluster::{Cluster, MANAGER, NUMBER, RESTORING, SERVING, hex, shard_of};
+use crate::cluster::{Cluster, MANAGER, NUMBER, RESTORING, SERVING, SOURCE, hex, shard_of};
 use crate::error::Error;
 use crate::nodes::Credentials;
 use crate::objects::{self, typed};
@@ -24,6 +24,8 @@ use crate::{pod, quantity};
 /// What the operator has applied, so that it writes only objects that have changed since.
 #[derive(Default)]
 pub struct Applied {
+    /// Whether the StatefulSets were applied without their new pod templates.
+    keeps_templates: bool,
     /// The contents and the resulting version of each object, by kind and name.
     objects: BTreeMap<String, (Value, Option<String>)>,
     /// The versions of the existing objects, by kind and name. Each pass lists them again.
@@ -49,7 +51,10 @@ pub async fn credentials(cluster: &Cluster<'_>) -> Result<Credentials, Error> {
         }
         None => {
             return Err(Error::Invalid(format!(
-                "the Secret {name} is gone: restore it, or delete the StatefulSets to get new credentials"
+                "the Secret {name} is gone: restore it, or make new credentials: kubectl create -n {} secret \
+                 generic {name} --from-literal=password=$(openssl rand -hex 24) \
+                 --from-literal=cluster-secret=$(openssl rand -hex 24)",
+                cluster.namespace
             )));
         }
     };
@@ -98,13 +103,19 @@ pub fn entry(secret: &Secret, key: &str) -> Result<Vec<u8>, Error> {
     value.map(|value| value.0.clone()).ok_or_else(missing)
 }
 
-/// Applies the services and the objects of each shard, and labels the pods that serve.
+/// Applies the services and the objects of each shard, and labels the pods that serve. With
+/// `keeps_templates`, existing StatefulSets keep their pod templates.
 pub async fn objects(
     cluster: &Cluster<'_>,
     credentials: &Credentials,
     record: &Record,
+    keeps_templates: bool,
     applied: &mut Applied,
 ) -> Result<(), Error> {
+    if keeps_templates != applied.keeps_templates {
+        *applied = Applied { keeps_templates, ..Applied::default() };
+    }
+    let keep = if keeps_templates { keep_all_templates } else { keep_claim_templates };
     note_on_claims(cluster, record).await?;
     applied.versions.clear();
     applied.apply(cluster, objects::nodes_service(cluster), |_, _| {}).await?;
@@ -117,9 +128,7 @@ pub async fn objects(
         // First, so that a new pod finds its node in the conf file.
         applied.apply(cluster, objects::config_map(cluster, id, entry), |_, _| {}).await?;
         let template = pod::template(cluster, credentials, id, record.serves(id));
-        applied
-            .apply(cluster, objects::stateful_set(cluster, id, entry, &template), keep_claim_templates)
-            .await?;
+        applied.apply(cluster, objects::stateful_set(cluster, id, entry, &template), keep).await?;
         applied.apply(cluster, objects::disruption_budget(cluster, id), |_, _| {}).await?;
     }
     let pods = cluster.api::<Pod>();
@@ -134,22 +143,31 @@ pub async fn objects(
 }
 
 /// Notes the cluster numbers and the restore on the claims, before any client writes. A later
-/// resource of the same name then knows that it must not found these shards, and whether they have
-/// only a part of a backup.
+/// resource of the same name then knows that it must not found these shards, which backup they
+/// have, and whether that is complete.
 async fn note_on_claims(cluster: &Cluster<'_>, record: &Record) -> Result<(), Error> {
     let claims = cluster.api::<PersistentVolumeClaim>();
     let restoring = record.is_restoring.then_some("true");
     for claim in claims.list_metadata(&cluster.of_shards()).await? {
         let number = shard_of(&claim).and_then(|id| record.shards.get(&id)?.number.as_deref());
         let noted = |key| claim.annotations().get(key).map(String::as_str);
-        if number.is_some() && (noted(NUMBER), noted(RESTORING)) != (number, restoring) {
+        let source = record.filled_by.as_deref();
+        if number.is_some() && [NUMBER, RESTORING, SOURCE].map(noted) != [number, restoring, source] {
             // A null removes the annotation.
-            let patch =
-                Patch::Merge(json!({"metadata": {"annotations": {NUMBER: number, RESTORING: restoring}}}));
+            let patch = Patch::Merge(
+                json!({"metadata": {"annotations": {NUMBER: number, RESTORING: restoring, SOURCE: source}}}),
+            );
             claims.patch(&claim.name_any(), &PatchParams::default(), &patch).await?;
         }
     }
     Ok(())
+}
+
+fn keep_all_templates(wanted: &mut StatefulSet, existing: StatefulSet) {
+    if let Some((wanted, existing)) = wanted.spec.as_mut().zip(existing.spec.as_ref()) {
+        wanted.template = existing.template.clone();
+    }
+    keep_claim_templates(wanted, existing);
 }
 
 /// These templates are immutable. [`grow_volumes`] changes the claims instead.

@@ -29,6 +29,12 @@ pub const SERVING: &str = "moon.internal/serving";
 pub const INSTANCE: &str = "app.kubernetes.io/instance";
 /// The label of a backup's Job, with the request.
 pub const BACKUP: &str = "moon.internal/backup";
+/// The label that is `true` on the leader of each shard that serves.
+pub const LEADER: &str = "moon.internal/leader";
+/// The label of a recovery's Job, with its shard.
+pub const RECOVERY: &str = "moon.internal/recovery";
+/// The annotation with the identity of the restore that has filled a claim, or `none`.
+pub const SOURCE: &str = "moon.internal/filled-by";
 /// The annotation with the hash of a pod's template.
 pub const REVISION: &str = "moon.internal/revision";
 /// The annotation with the cluster number of a claim's shard.

@@ -12,9 +12,6 @@ pub enum Error {
     /// The credentials cannot be written for `kvctl`.
     #[error("cannot write a temporary file: {0}")]
     File(#[from] std::io::Error),
-    /// The TLS secret is of no use to the HTTP client.
-    #[error("cannot set up the HTTP client: {0}")]
-    Http(#[from] reqwest::Error),
     /// The user must change something.
     #[error("{0}")]
     Invalid(String),

@@ -5,7 +5,7 @@ use std::fmt::Debug;
 use k8s_openapi::NamespaceResourceScope;
 use k8s_openapi::api::apps::v1::StatefulSet;
 use k8s_openapi::api::batch::v1::Job;
-use k8s_openapi::api::core::v1::{ConfigMap, PersistentVolumeClaim};
+use k8s_openapi::api::core::v1::{ConfigMap, PersistentVolumeClaim, Pod};
 use k8s_openapi::api::policy::v1::PodDisruptionBudget;
 use k8s_openapi::jiff::Timestamp;
 use kube::api::{DeleteParams, Patch, PatchParams, PostParams, Preconditions};
@@ -14,7 +14,7 @@ use moon_plan::{Action, NodeId, Record, ShardId};
 use serde::de::{DeserializeOwned, IgnoredAny};
 use serde_json::json;
 
-use crate::cluster::{Cluster, HTTP_PORT, PEER_PORT, REDIS_PORT, RETIRED};
+use crate::cluster::{Cluster, HTTP_PORT, LEADER, PEER_PORT, REDIS_PORT, RETIRED};
 use crate::error::Error;
 use crate::nodes::Nodes;
 use crate::observe::Observation;
@@ -66,7 +66,44 @@ pub async fn execute(
             }
             Ok(())
         }
+        Action::RestartShard(id) => {
+            for (node, _) in seen.state.shards[&id].pods.iter().filter(|(_, pod)| !pod.is_current) {
+                delete_seen(cluster, &seen.pods[&(id, *node)]).await?;
+            }
+            Ok(())
+        }
+        Action::StartRecovery(id, node) => {
+            let job = pod::recovery_job(cluster, id, node);
+            Ok(cluster.api().create(&PostParams::default(), &job).await.map(drop)?)
+        }
+        Action::DeleteRecovery(id) => {
+            let name = pod::recovery_name(cluster, id);
+            Ok(cluster.api::<Job>().delete(&name, &DeleteParams::foreground()).await.map(drop)?)
+        }
+        Action::ReplaceShard { id, store_id, through } => {
+            kvctl(through, format!("shard replace {store_id} {} --no-wait", endpoints(id))).await
+        }
+        Action::ReopenSlots(ref slots) => kvctl(0, format!("shard reopen {slots} --no-wait")).await,
     }
+}
+
+/// Labels the leader of each shard that serves. A HorizontalPodAutoscaler multiplies by the number
+/// of pods that it selects, so it must get one for each shard. A shard whose leader is not known
+/// keeps its label.
+pub async fn label_leaders(cluster: &Cluster<'_>, record: &Record, seen: &Observation) -> Result<(), Error> {
+    for (&(id, node), pod) in seen.pods.iter().filter(|(_, pod)| pod.metadata.deletion_timestamp.is_none()) {
+        let has_label = pod.labels().contains_key(LEADER);
+        let leads = seen.state.shards[&id].leader.as_ref().map_or(has_label, |leader| leader.node == node);
+        if has_label != (leads && record.serves(id)) {
+            let patch =
+                Patch::Merge(json!({"metadata": {"labels": {LEADER: (!has_label).then_some("true")}}}));
+            match cluster.api::<Pod>().patch(&pod.name_any(), &PatchParams::default(), &patch).await {
+                Err(kube::Error::Api(status)) if status.code == 404 => {}
+                result => drop(result?),
+            }
+        }
+    }
+    Ok(())
 }
 
 /// The StatefulSet goes last: while it exists, the decision repeats this action.

@@ -1,14 +1,15 @@
 //! `moon-operator`: runs the `MoonCluster` resources of a Kubernetes cluster.
 //!
 //! ```text
-//!   reconcile:  apply ──────► observe ──────► moon_plan::decide ──► execute ──► status
-//!               objects, pod  Kubernetes, nodes                     Kubernetes, kvctl
+//!   reconcile:  observe ──────────► apply ──► moon_plan::decide ──► execute ──► status
+//!               Kubernetes, nodes   objects                         Kubernetes, kvctl
 //! ```
 //!
 //! - `resource`, `status`: the custom resource. `schema`: its rules. `quantity`: sizes. `error`.
 //! - `cluster`: names, labels and API handles of one resource.
 //! - `objects`, `pod`, `overlay`: the Kubernetes objects, as a function of the spec and the record.
 //! - `nodes`: `/metrics`, `/readyz` and `kvctl`.
+//! - `verdict`, `obstacles`, `capacity`: what nodes say, why a pod waits, and how much data fits.
 //! - `apply`, `observe`, `execute`, `reconcile`: one pass. `users`, `backup`: its further tasks.
 //! - `lease`: leader election. `monitor`: probes and metrics of the operator.
 
@@ -18,16 +19,19 @@ mod resource;
 mod schema;
 mod status;
 
+mod capacity;
 mod cluster;
 mod nodes;
 mod objects;
 mod overlay;
 mod pod;
+mod verdict;
 
 mod apply;
 mod backup;
 mod execute;
 mod observe;
+mod obstacles;
 mod reconcile;
 mod users;
 

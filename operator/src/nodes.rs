@@ -1,19 +1,24 @@
-//! Access to the nodes: `/readyz` and `/metrics` to observe them, `kvctl` to change them.
+//! Access to the nodes: their HTTP pages to observe them, `kvctl` to change them.
 
 use std::collections::BTreeMap;
 use std::net::{IpAddr, SocketAddr};
 use std::path::Path;
 use std::time::Duration;
 
+use reqwest::StatusCode;
 use serde::de::DeserializeOwned;
 use tempfile::TempDir;
 use tokio::process::Command;
 
 use crate::cluster::{Cluster, HTTP_PORT};
 use crate::error::Error;
+use crate::verdict::{NodeStatus, Verdict};
 
 /// A node that takes longer for a page counts as silent.
 const HTTP_TIMEOUT: Duration = Duration::from_secs(2);
+
+/// The time for `/verdict`, for which a node waits for the others.
+const VERDICT_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// The time of one `kvctl`. It is killed after twice that.
 const KVCTL_TIMEOUT: Duration = Duration::from_secs(5);
@@ -70,37 +75,54 @@ impl<'a> Nodes<'a> {
         Ok(Nodes { cluster, credentials, kvctl, directory })
     }
 
-    /// Returns the metrics of the node at `address`; `None` if it is silent or not ready.
-    pub async fn metrics(&self, address: IpAddr) -> Result<Option<Metrics>, Error> {
+    /// Asks the node at `address` for its state. The error says why it does not answer.
+    pub async fn ask(&self, address: IpAddr) -> Result<Answer, String> {
+        let client = self.client(address).map_err(describe)?;
+        if self.page(&client, "/readyz", HTTP_TIMEOUT).await?.is_ok() {
+            let page = self.page(&client, "/metrics", HTTP_TIMEOUT).await?;
+            return Ok(Answer::Ready(Metrics(page.map_err(|code| format!("/metrics answers {code}"))?)));
+        }
+        let page = self.page(&client, "/status", HTTP_TIMEOUT).await?.unwrap_or_default();
+        Ok(Answer::NotReady(serde_json::from_str(&page).unwrap_or_default()))
+    }
+
+    /// Returns the verdict of the node at `address`; `None` if its version has none.
+    pub async fn verdict(&self, address: IpAddr) -> Result<Option<Verdict>, String> {
+        match self.page(&self.client(address).map_err(describe)?, "/verdict", VERDICT_TIMEOUT).await? {
+            Ok(page) => serde_json::from_str(&page).map(Some).map_err(|error| error.to_string()),
+            Err(StatusCode::NOT_FOUND) => Ok(None),
+            Err(code) => Err(format!("/verdict answers {code}")),
+        }
+    }
+
+    /// Returns a page, or the status with which the node has refused it.
+    async fn page(
+        &self,
+        client: &reqwest::Client,
+        path: &str,
+        timeout: Duration,
+    ) -> Result<Result<String, StatusCode>, String> {
+        let scheme = if self.credentials.tls.is_some() { "https" } else { "http" };
+        let url = format!("{scheme}://{}:{HTTP_PORT}{path}", self.cluster.tls_name());
+        let response = client.get(url).timeout(timeout).send().await.map_err(describe)?;
+        let code = response.status();
+        let text = response.text().await.map_err(describe)?;
+        Ok(if code.is_success() { Ok(text) } else { Err(code) })
+    }
+
+    fn client(&self, address: IpAddr) -> reqwest::Result<reqwest::Client> {
         // The certificate has the name of the cluster, and the pod is reached without DNS.
         let host = self.cluster.tls_name();
         let mut client = reqwest::Client::builder()
             .no_proxy()
             .redirect(reqwest::redirect::Policy::none())
-            .timeout(HTTP_TIMEOUT)
             .resolve(&host, SocketAddr::new(address, HTTP_PORT));
         if let Some([authorities, ..]) = &self.credentials.tls {
             for authority in reqwest::Certificate::from_pem_bundle(authorities)? {
                 client = client.add_root_certificate(authority);
             }
         }
-        let (client, scheme) =
-            (client.build()?, if self.credentials.tls.is_some() { "https" } else { "http" });
-        let get = async |path: &str| {
-            client
-                .get(format!("{scheme}://{host}:{HTTP_PORT}{path}"))
-                .send()
-                .await?
-                .error_for_status()?
-                .text()
-                .await
-        };
-        let page = async {
-            get("/readyz").await?;
-            get("/metrics").await
-        };
-        let page = page.await;
-        Ok(page.inspect_err(|error| tracing::debug!(%address, ?error, "no metrics")).ok().map(Metrics))
+        client.build()
     }
 
     /// Runs `kvctl --json` with the words of `command`, and returns what it prints.
@@ -130,18 +152,39 @@ impl<'a> Nodes<'a> {
     }
 }
 
+/// The innermost cause of a failed request.
+fn describe(error: reqwest::Error) -> String {
+    let causes = std::iter::successors(Some(&error as &dyn std::error::Error), |it| it.source());
+    causes.last().map(ToString::to_string).unwrap_or_default()
+}
+
+/// What a node says of itself.
+pub enum Answer {
+    Ready(Metrics),
+    NotReady(NodeStatus),
+}
+
 /// A page in the text format of Prometheus.
 pub struct Metrics(String);
 
 impl Metrics {
-    /// The value of a metric without labels.
-    pub fn value(&self, name: &str) -> Option<f64> {
-        self.0.lines().find_map(|line| line.strip_prefix(name)?.strip_prefix(' ')?.parse().ok())
+    /// The series of a metric, each with the text of its labels.
+    pub fn series(&self, name: &str) -> impl Iterator<Item = (&str, f64)> {
+        self.0.lines().filter_map(move |line| {
+            let (labels, value) = line.strip_prefix(name)?.rsplit_once(' ')?;
+            (labels.is_empty() || labels.starts_with('{')).then_some((labels, value.parse().ok()?))
+        })
     }
 
-    /// The value of the only label of a metric.
-    pub fn label(&self, name: &str) -> Option<&str> {
-        self.0.lines().find_map(|line| line.strip_prefix(name)?.strip_prefix('{')?.split('"').nth(1))
+    /// The sum of the series of a metric.
+    pub fn value(&self, name: &str) -> Option<f64> {
+        self.series(name).map(|(_, value)| value).reduce(|sum, value| sum + value)
+    }
+
+    /// The value of a label in the first series of a metric.
+    pub fn label(&self, name: &str, label: &str) -> Option<&str> {
+        let mut labels = self.series(name).next()?.0.split(['{', ',']);
+        labels.find_map(|it| it.strip_prefix(label)?.strip_prefix("=\"")?.split('"').next())
     }
 }
 
@@ -151,9 +194,12 @@ mod tests {
 
     #[test]
     fn a_metric_is_found_by_its_whole_name() {
-        let page = "# HELP kv_keys Keys.\nkv_keys_total 9\nkv_keys 2.5\nkv_cluster_info{number=\"00ab\"} 1\n";
+        let page = "# HELP kv_keys Keys.\nkv_keys_total 9\nkv_keys 2.5\nkv_cluster_info{shard=\"0\",number=\"00ab\"} 1\n";
         let metrics = Metrics(page.to_owned());
         assert_eq!((metrics.value("kv_keys"), metrics.value("kv_key")), (Some(2.5), None));
-        assert_eq!((metrics.label("kv_cluster_info"), metrics.label("kv_keys")), (Some("00ab"), None));
+        assert_eq!(
+            (metrics.label("kv_cluster_info", "number"), metrics.label("kv_keys", "number")),
+            (Some("00ab"), None)
+        );
     }
 }

@@ -90,7 +90,7 @@ pub fn stateful_set(cluster: &Cluster<'_>, shard: ShardId, entry: &Entry, templa
     typed(json!({
         "metadata": cluster.owned(cluster.set_name(shard), cluster.shard_labels(shard)),
         "spec": {
-            "replicas": entry.size,
+            "replicas": entry.running_size(),
             "serviceName": cluster.nodes_name(),
             "podManagementPolicy": "Parallel",
             "updateStrategy": {"type": "OnDelete"},

@@ -6,21 +6,26 @@ use std::collections::BTreeMap;
 use std::net::{IpAddr, SocketAddr};
 use std::time::{Duration, Instant};
 
-use futures::future::{join_all, try_join_all};
+use futures::future::join_all;
 use k8s_openapi::api::apps::v1::StatefulSet;
 use k8s_openapi::api::batch::v1::Job;
 use k8s_openapi::api::core::v1::{PersistentVolumeClaim, Pod};
 use k8s_openapi::jiff::{SignedDuration, Timestamp};
 use kube::ResourceExt as _;
 use kube::api::ListParams;
-use moon_plan::{Claim, Leader, Load, Map, MapShard, NodeId, Observed, Restore, ShardId, Standing};
+use moon_plan::{Cause, Claim, Leader, Load, Map, MapShard, NodeId, Observed, Restore, ShardId, Standing};
 use serde::Deserialize;
+use serde_json::json;
 
-use crate::cluster::{BACKUP, Cluster, NUMBER, PEER_PORT, RESTORING, RETIRED, REVISION, node_of, shard_of};
+use crate::cluster::{
+    BACKUP, Cluster, NUMBER, PEER_PORT, RECOVERY, RESTORING, RETIRED, REVISION, SERVING, SOURCE, node_of,
+    shard_of,
+};
 use crate::error::Error;
-use crate::nodes::{Credentials, Metrics, Nodes};
+use crate::nodes::{Answer, Credentials, Metrics, Nodes};
 use crate::overlay::NODE_CONTAINER;
-use crate::pod;
+use crate::verdict::{self, NodeStatus};
+use crate::{capacity, obstacles, pod};
 
 /// How long the volumes of a removed shard are kept.
 const KEEP_RETIRED: SignedDuration = SignedDuration::from_hours(24);
@@ -36,7 +41,7 @@ pub struct Observation {
     pub leaders: BTreeMap<ShardId, SocketAddr>,
     pub pods: BTreeMap<(ShardId, NodeId), Pod>,
     pub claims: BTreeMap<(ShardId, NodeId), PersistentVolumeClaim>,
-    /// The Jobs of earlier values of `restore` that may still write keys.
+    /// The Jobs of earlier values of `restore` that may still write keys, and a failed one.
     pub obsolete_jobs: Vec<Job>,
     /// Why a leader that serves its metrics does not answer `kvctl`.
     pub problem: Option<Error>,
@@ -59,65 +64,193 @@ struct Report {
     metrics: Metrics,
 }
 
-/// Looks at a cluster.
-pub async fn observe(
-    cluster: &Cluster<'_>,
-    credentials: &Credentials,
-    nodes: &Nodes<'_>,
-    samples: &mut Samples,
-) -> Result<Observation, Error> {
+/// Looks at the Kubernetes objects of a cluster. Without `credentials`, no pod counts as outdated.
+pub async fn objects(cluster: &Cluster<'_>, credentials: Option<&Credentials>) -> Result<Observation, Error> {
     let (selector, mut seen) = (cluster.of_shards(), Observation::default());
     let sets = cluster.api::<StatefulSet>().list(&selector).await?;
-    for id in sets.iter().filter_map(shard_of) {
-        seen.state.shards.entry(id).or_default().has_set = true;
-    }
     let claims = cluster.api::<PersistentVolumeClaim>().list(&selector).await?;
     seen.claims = claims.into_iter().filter_map(|claim| Some((node_of(&claim)?, claim))).collect();
     for (&(id, node), claim) in &seen.claims {
-        let shard = seen.state.shards.entry(id).or_default();
-        shard.claims.insert(node, claim_state(claim));
-        shard.noted_number = shard.noted_number.take().or_else(|| claim.annotations().get(NUMBER).cloned());
-        shard.noted_restoring |= claim.annotations().contains_key(RESTORING);
+        let (shard, state) = (seen.state.shards.entry(id).or_default(), claim_state(claim));
+        let noted = |key| claim.annotations().get(key).cloned();
+        shard.claims.insert(node, state);
+        shard.noted_number = shard.noted_number.take().or(noted(NUMBER));
+        shard.noted_source = shard.noted_source.take().or(noted(SOURCE));
+        shard.noted_restoring |= noted(RESTORING).is_some();
+        let class = claim.spec.as_ref().and_then(|spec| spec.storage_class_name.as_ref());
+        if state == Claim::Bound
+            && cluster.spec.storage.class_name.as_ref().is_some_and(|it| Some(it) != class)
+        {
+            seen.state.claim_of_other_class = Some(claim.name_any());
+        }
     }
     let pods = cluster.api::<Pod>().list(&selector).await?;
     seen.pods = pods.into_iter().filter_map(|pod| Some((node_of(&pod)?, pod))).collect();
-    let restores = ListParams::default().labels(&format!("{},!{BACKUP}", cluster.selector_of_all()));
-    let jobs = cluster.api::<Job>().list(&restores).await?;
-    let wanted = cluster.spec.restore.as_ref().map(|restore| pod::restore_name(cluster, restore));
-    (seen.state.restore, seen.obsolete_jobs) = restore_state(jobs.items, wanted.as_deref());
-
-    let asked = seen.pods.iter().filter_map(|(key, pod)| Some((*key, ready_address(pod)?)));
-    let asked = asked.map(|(key, address)| async move {
-        Ok::<_, Error>(nodes.metrics(address).await?.map(|metrics| (key, Report { address, metrics })))
-    });
-    let reports: BTreeMap<_, _> = try_join_all(asked).await?.into_iter().flatten().collect();
-    samples.update(&reports, Instant::now());
     for (&(id, node), pod) in &seen.pods {
         let is_terminating = pod.metadata.deletion_timestamp.is_some();
-        let mut containers = pod.status.iter().flat_map(|status| status.container_statuses.iter().flatten());
+        let revision = credentials.map(|credentials| pod::revision(cluster, credentials, id));
         let state = moon_plan::Pod {
-            is_current: pod.annotations().get(REVISION) == Some(&pod::revision(cluster, credentials, id))
+            is_current: revision.is_none_or(|revision| pod.annotations().get(REVISION) == Some(&revision))
                 && !sets.iter().any(|set| shard_of(set) == Some(id) && pod::awaits_restart(pod, set)),
-            is_running: containers.any(|it| {
-                it.name == NODE_CONTAINER && it.state.as_ref().is_some_and(|state| state.running.is_some())
-            }),
-            is_ready: reports.contains_key(&(id, node)) && !is_terminating,
+            is_running: running_address(pod).is_some(),
+            passes_probe: passes_probe(pod) && !is_terminating,
             is_terminating,
+            ..moon_plan::Pod::default()
         };
-        seen.state.shards.entry(id).or_default().pods.insert(node, state);
+        let shard = seen.state.shards.entry(id).or_default();
+        shard.pods.insert(node, state);
+        if is_terminating {
+            continue;
+        }
+        shard.is_in_service |= pod.labels().get(SERVING).is_some_and(|value| value == "true");
+        if !state.is_current {
+            shard.outdated_pods = short_uid(pod);
+        }
+        if !state.passes_probe && shard.obstacle.is_none() {
+            shard.obstacle = obstacles::of_pod(cluster, pod).await;
+        }
     }
+    for set in &sets {
+        let (Some(id), Some(spec)) = (shard_of(set), &set.spec) else { continue };
+        let shard = seen.state.shards.entry(id).or_default();
+        shard.has_set = true;
+        shard.set_size = spec.replicas.unwrap_or(0).unsigned_abs();
+        shard.capacity = capacity::of_template(&json!(spec.template));
+        if shard.obstacle.is_none() && (0..shard.set_size).any(|node| !shard.pods.contains_key(&node)) {
+            shard.obstacle = obstacles::of_owner(cluster, &set.uid().unwrap_or_default()).await;
+        }
+    }
+    jobs(cluster, &mut seen).await?;
+    Ok(seen)
+}
 
-    let asked = seen.state.shards.keys().map(|id| leader(*id, &reports, nodes, samples));
-    for (answer, (id, shard)) in
-        join_all(asked.collect::<Vec<_>>()).await.into_iter().zip(&mut seen.state.shards)
-    {
+/// Adds the Jobs of restores and recoveries.
+async fn jobs(cluster: &Cluster<'_>, seen: &mut Observation) -> Result<(), Error> {
+    let selector = ListParams::default().labels(&format!("{},!{BACKUP}", cluster.selector_of_all()));
+    let wanted = cluster.spec.restore.as_ref().map(|restore| pod::restore_name(cluster, restore));
+    let mut restores = Vec::new();
+    for job in cluster.api::<Job>().list(&selector).await? {
+        if let Some(id) = job.labels().get(RECOVERY).and_then(|id| id.parse().ok()) {
+            let shard = seen.state.shards.entry(id).or_default();
+            // A deleted Job exists until its pod has stopped.
+            let is_deleted = job.metadata.deletion_timestamp.is_some();
+            shard.recovery = if is_deleted { Restore::Running } else { job_state(&job) };
+            shard.obstacle = job_obstacle(cluster, &job).await?.or(shard.obstacle.take());
+            continue;
+        }
+        if job.metadata.name == wanted {
+            seen.state.restore_attempt = short_uid(&job);
+            seen.state.restore_obstacle = job_obstacle(cluster, &job).await?;
+        }
+        restores.push(job);
+    }
+    (seen.state.restore, seen.obsolete_jobs) = restore_state(restores, wanted.as_deref());
+    Ok(())
+}
+
+/// Says why the newest pod of a Job does not run, has failed, or does not exist.
+async fn job_obstacle(cluster: &Cluster<'_>, job: &Job) -> Result<Option<Cause>, Error> {
+    if job_state(job) == Restore::Complete {
+        return Ok(None);
+    }
+    let uid = job.uid().unwrap_or_default();
+    let selector = ListParams::default().labels(&format!("batch.kubernetes.io/controller-uid={uid}"));
+    let pods = cluster.api::<Pod>().list(&selector).await?;
+    Ok(match pods.iter().max_by_key(|pod| pod.creation_timestamp()) {
+        Some(pod) => obstacles::of_pod(cluster, pod).await,
+        None => obstacles::of_owner(cluster, &uid).await,
+    })
+}
+
+/// Adds what the nodes say.
+pub async fn store(cluster: &Cluster<'_>, nodes: &Nodes<'_>, samples: &mut Samples, seen: &mut Observation) {
+    let addresses: BTreeMap<_, _> =
+        seen.pods.iter().filter_map(|(key, pod)| Some((*key, running_address(pod)?))).collect();
+    let answers = join_all(addresses.values().map(|address| nodes.ask(*address))).await;
+    let (mut reports, mut statuses) = (BTreeMap::new(), BTreeMap::new());
+    for ((&(id, node), &address), answer) in addresses.iter().zip(answers) {
+        let shard = seen.state.shards.entry(id).or_default();
+        let pod = shard.pods.entry(node).or_default();
+        match answer {
+            Ok(Answer::Ready(metrics)) => {
+                shard.has_cross_slot_commands |= metrics.value("kv_cross_slot_commands_total") > Some(0.0);
+                let clients =
+                    metrics.series("kv_connections").filter(|(labels, _)| !labels.contains("door=\"http\""));
+                shard.clients += clients.map(|(_, count)| count as u64).sum::<u64>();
+                pod.is_ready = pod.passes_probe;
+                if passes_probe(&seen.pods[&(id, node)]) {
+                    reports.insert((id, node), Report { address, metrics });
+                }
+            }
+            Ok(Answer::NotReady(status)) => {
+                pod.is_empty = status.is_empty() && !pod.is_terminating;
+                shard.says_no_majority |= status.lacks_majority();
+                statuses.insert((id, node), status);
+            }
+            Err(_) if pod.is_terminating => {}
+            Err(error) => {
+                let message = format!("{} does not answer the operator: {error}", cluster.pod_name(id, node));
+                shard.blindness.get_or_insert(Cause::new("NodesSilent", message));
+            }
+        }
+    }
+    samples.update(&reports, Instant::now());
+    leaders(cluster, nodes, samples, &reports, seen).await;
+
+    for (&id, shard) in seen.state.shards.iter_mut().filter(|(_, shard)| shard.leader.is_none()) {
+        let own = statuses.range((id, 0)..=(id, NodeId::MAX)).map(|((_, node), status)| (*node, status));
+        let own: BTreeMap<NodeId, &NodeStatus> = own.collect();
+        shard.survivor = verdict::survivor(&own);
+        let listed = seen.state.map.as_ref().and_then(|map| map.shards.get(&id));
+        let store_id = listed.map(|it| it.store_id).or((id == 0).then_some(0));
+        if let Some((node, store_id)) = own.keys().next().zip(store_id).filter(|_| !shard.says_no_majority) {
+            let verdict = nodes.verdict(addresses[&(id, *node)]).await.ok().flatten();
+            shard.says_no_majority = verdict.is_some_and(|verdict| verdict.lacks_quorum(store_id));
+        }
+        // A pod on a dead machine looks as if it ran. Then the other nodes know better.
+        if shard.says_no_majority && !reports.keys().any(|(of, _)| *of == id) {
+            shard.blindness = None;
+        }
+    }
+    let asked = seen.leaders.values().map(SocketAddr::ip).chain(reports.values().map(|it| it.address)).next();
+    let Some(address) = asked else { return };
+    seen.state.problems = match nodes.verdict(address).await {
+        Ok(Some(verdict)) => Some(verdict.into_problems()),
+        Ok(None) => Some(
+            reports
+                .iter()
+                .flat_map(|((id, node), it)| verdict::in_metrics(*id, *node, &it.metrics))
+                .collect(),
+        ),
+        Err(error) => {
+            tracing::debug!(%address, error, "no verdict");
+            None
+        }
+    };
+}
+
+/// Adds the leaders with their members, and the slot map.
+async fn leaders(
+    cluster: &Cluster<'_>,
+    nodes: &Nodes<'_>,
+    samples: &Samples,
+    reports: &BTreeMap<(ShardId, NodeId), Report>,
+    seen: &mut Observation,
+) {
+    let asked: Vec<_> = seen.state.shards.keys().map(|id| leader(*id, reports, nodes, samples)).collect();
+    for (answer, (id, shard)) in join_all(asked).await.into_iter().zip(&mut seen.state.shards) {
         match answer {
             Ok(Some((leader, address))) => {
                 shard.leader = Some(leader);
+                shard.blindness = None;
                 seen.leaders.insert(*id, address);
             }
             Ok(None) => {}
-            Err(error) => seen.problem = Some(error),
+            Err(error) => {
+                let message = format!("the operator cannot use the leader of shard {id}: {error}");
+                shard.blindness = Some(Cause::new("NoAccess", message));
+                seen.problem = Some(error);
+            }
         }
     }
     if let Some(address) = seen.leaders.get(&0) {
@@ -126,14 +259,24 @@ pub async fn observe(
             Err(error) => seen.problem = Some(error),
         }
     }
-    Ok(seen)
 }
 
-/// The address of a pod that the kubelet reports as ready.
-fn ready_address(pod: &Pod) -> Option<IpAddr> {
+/// The address of a pod whose node runs, by the report of the kubelet.
+fn running_address(pod: &Pod) -> Option<IpAddr> {
     let status = pod.status.as_ref()?;
-    status.conditions.as_ref()?.iter().find(|it| it.type_ == "Ready" && it.status == "True")?;
+    let node = status.container_statuses.as_ref()?.iter().find(|it| it.name == NODE_CONTAINER)?;
+    node.state.as_ref()?.running.as_ref()?;
     status.pod_ip.as_ref()?.parse().ok()
+}
+
+fn passes_probe(pod: &Pod) -> bool {
+    let mut conditions = pod.status.iter().flat_map(|status| status.conditions.iter().flatten());
+    conditions.any(|it| it.type_ == "Ready" && it.status == "True")
+}
+
+/// Enough of a UID to name an occasion.
+pub fn short_uid(object: &impl kube::Resource) -> String {
+    object.meta().uid.iter().flat_map(|uid| uid.chars()).take(8).collect()
 }
 
 fn claim_state(claim: &PersistentVolumeClaim) -> Claim {
@@ -161,6 +304,7 @@ fn restore_state(jobs: Vec<Job>, wanted: Option<&str>) -> (Restore, Vec<Job>) {
         // A deleted Job exists until its pods have stopped.
         None => others.first().or(own.first()).map_or(Restore::Absent, job_state),
     };
+    others.extend(own.into_iter().filter(|job| job_state(job) == Restore::Failed));
     (state, others)
 }
 
@@ -187,7 +331,7 @@ async fn leader(
     };
     let too_old =
         || Error::Invalid(format!("shard {id} reports no cluster number: the image needs version 0.3.0"));
-    let number = metrics.label("kv_cluster_info").ok_or_else(too_old)?.to_owned();
+    let number = metrics.label("kv_cluster_info", "number").ok_or_else(too_old)?.to_owned();
     let address = SocketAddr::new(*address, PEER_PORT);
     let list: MemberList = nodes.kvctl(&address.to_string(), "member list").await?;
 
@@ -195,7 +339,7 @@ async fn leader(
     let limit = value("kv_max_memory_bytes");
     let load = Load {
         memory: if limit > 0.0 { value("kv_memory_used_bytes") / limit } else { 0.0 },
-        writes: samples.rates(key).map(|[writes, _]| writes),
+        writes: own().map(|(key, _)| samples.rates(key).map(|[writes, _]| writes)).sum(),
         reads: own().map(|(key, _)| samples.rates(key).map(|[_, reads]| reads)).sum(),
         busiest_slot: value("kv_shard_busiest_slot") as u32,
         busiest_share: value("kv_shard_busiest_slot_share"),
@@ -207,15 +351,18 @@ async fn leader(
     };
     let members = list.members.iter().map(|member| (member.id, standing(member))).collect();
     let slots = metrics.value("kv_shard_slots").map(|slots| slots as u32);
-    Ok(Some((Leader { node: key.1, number, members, keys: value("kv_keys") as u64, slots, load }, address)))
+    let [keys, data_bytes] = ["kv_keys", "kv_memory_used_bytes"].map(|name| value(name) as u64);
+    Ok(Some((Leader { node: key.1, number, members, keys, data_bytes, slots, load }, address)))
 }
 
 impl Samples {
     fn update(&mut self, reports: &BTreeMap<(ShardId, NodeId), Report>, time: Instant) {
         self.0.retain(|key, _| reports.contains_key(key));
         for (key, report) in reports {
-            let counts =
-                ["kv_shard_writes_total", "kv_reads_total"].map(|it| report.metrics.value(it).unwrap_or(0.0));
+            let reads = report.metrics.value("kv_reads_total").unwrap_or(0.0);
+            // Only the nodes of a sharded store count writes.
+            let others = || (report.metrics.value("kv_requests_total").unwrap_or(0.0) - reads).max(0.0);
+            let counts = [report.metrics.value("kv_shard_writes_total").unwrap_or_else(others), reads];
             self.0.entry(*key).or_insert(Sample { time, counts, rates: None }).advance(counts, time);
         }
     }
@@ -253,8 +400,15 @@ struct ShardList {
     version: u64,
     is_settled: bool,
     problem: String,
-
+    #[serde(default)]
+    breaches: Vec<Breach>,
     shards: Vec<ListedShard>,
+}
+
+#[derive(Deserialize)]
+struct Breach {
+    kind: String,
+    slots: String,
 }
 
 #[derive(Deserialize)]
@@ -272,6 +426,7 @@ impl ShardList {
             version: self.version,
             is_moving: !self.is_settled,
             problem: self.problem,
+            closed_slots: self.breaches.into_iter().find(|it| it.kind == "lost").map(|it| it.slots),
             ..Map::default()
         };
         for ListedShard { id: store_id, cluster: group, slot_count: slots, is_leaving } in self.shards {
@@ -286,8 +441,6 @@ impl ShardList {
 
 #[cfg(test)]
 mod tests {
-    use serde_json::json;
-
     use super::*;
     use crate::objects::typed;
 

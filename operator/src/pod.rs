@@ -4,13 +4,15 @@ use std::collections::BTreeMap;
 
 use k8s_openapi::api::apps::v1::StatefulSet;
 use k8s_openapi::api::batch::v1::Job;
-use k8s_openapi::api::core::v1::Pod;
+use k8s_openapi::api::core::v1::{Pod, PodSpec};
 use kube::ResourceExt as _;
-use moon_plan::ShardId;
+use moon_plan::{NodeId, ShardId};
 use ring::{digest, hmac};
 use serde_json::{Value, json};
 
-use crate::cluster::{CLUSTER_PORT, Cluster, HTTP_PORT, PEER_PORT, REDIS_PORT, REVISION, SERVING, hex};
+use crate::cluster::{
+    CLUSTER_PORT, Cluster, HTTP_PORT, PEER_PORT, RECOVERY, REDIS_PORT, REVISION, SERVING, hex,
+};
 use crate::nodes::Credentials;
 use crate::objects::typed;
 use crate::overlay::{self, NODE_CONTAINER};
@@ -20,7 +22,7 @@ use crate::resource::{Backups, Restore, S3, Spec, text};
 const USER: u32 = 65532;
 
 /// What a node needs beside twice its data and its budget, and the least default of that budget.
-const BASE_MEMORY_BYTES: u64 = 72 << 20;
+pub const BASE_MEMORY_BYTES: u64 = 72 << 20;
 const MIN_BUDGET_BYTES: u64 = 128 << 20;
 
 /// The keys that set the budget, or may raise its default.
@@ -65,7 +67,8 @@ pub fn awaits_restart(pod: &Pod, set: &StatefulSet) -> bool {
     annotations.and_then(|it| it.get(MARK)).is_some_and(|time| pod.annotations().get(MARK) != Some(time))
 }
 
-fn extended_node(cluster: &Cluster<'_>, shard: ShardId) -> Value {
+/// The template of a node, without the operator's labels and annotations.
+pub fn extended_node(cluster: &Cluster<'_>, shard: ShardId) -> Value {
     let mut template = json!({"spec": node(cluster, shard)});
     overlay::extend_node(&mut template, &cluster.spec.pod_template);
     template
@@ -253,6 +256,31 @@ pub fn backup_job(
         s3: cluster.spec.s3.as_ref(),
     };
     job(cluster, name, endpoints, &task)
+}
+
+/// The name of the Job that recovers a shard.
+pub fn recovery_name(cluster: &Cluster<'_>, shard: ShardId) -> String {
+    format!("{}-recover", cluster.set_name(shard))
+}
+
+/// The Job that makes a stopped node the only voter of its shard. Its pod is that of the node.
+pub fn recovery_job(cluster: &Cluster<'_>, shard: ShardId, survivor: NodeId) -> Job {
+    let mut pod: PodSpec = typed(extended_node(cluster, shard)["spec"].take());
+    pod.restart_policy = Some("Never".to_owned());
+    pod.containers.retain(|container| container.name == NODE_CONTAINER);
+    for container in &mut pod.containers {
+        let arguments = ["recover", &format!("--id={survivor}"), "--file=/etc/kvserver/kv.conf", "--force"];
+        container.args = Some(arguments.map(str::to_owned).to_vec());
+        container.lifecycle = None;
+        container.startup_probe = None;
+        container.liveness_probe = None;
+        container.readiness_probe = None;
+    }
+    let claim = json!({"claimName": format!("data-{}", cluster.pod_name(shard, survivor))});
+    pod.volumes.get_or_insert_default().push(typed(json!({"name": "data", "persistentVolumeClaim": claim})));
+    let labels = cluster.labels().into_iter().chain([(RECOVERY.to_owned(), shard.to_string())]).collect();
+    let metadata = cluster.owned(recovery_name(cluster, shard), labels);
+    typed(json!({"metadata": metadata, "spec": {"backoffLimit": 2, "template": {"spec": pod}}}))
 }
 
 /// A command of `kvctl`, which runs once for each file.

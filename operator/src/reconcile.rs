@@ -1,4 +1,4 @@
-//! One pass over one resource: apply, observe, decide, execute, report.
+//! One pass over one resource: observe, apply, decide, execute, report.
 
 use std::collections::HashMap;
 use std::sync::{Arc, Mutex};
@@ -7,20 +7,21 @@ use std::time::{Duration, Instant};
 use kube::api::PostParams;
 use kube::runtime::controller;
 use kube::{Api, Client, ResourceExt as _};
-use moon_plan::{Action, Facts, Step, Trends, decide};
+use moon_plan::{Action, Cause, Facts, Step, Trends, decide, held_template};
 
 use crate::Options;
 use crate::apply::{self, Applied};
-use crate::backup;
-use crate::cluster::Cluster;
+use crate::cluster::{Cluster, LEADER};
 use crate::error::Error;
-use crate::execute::execute;
+use crate::execute::{execute, label_leaders};
 use crate::monitor::Monitor;
 use crate::nodes::Nodes;
-use crate::observe::{Samples, observe};
+use crate::observe::{self, Samples};
 use crate::resource::MoonCluster;
 use crate::status::Status;
 use crate::users::Users;
+use crate::verdict::Wording;
+use crate::{backup, capacity, pod};
 
 /// The time between two passes while something changes.
 const BUSY_INTERVAL: Duration = Duration::from_secs(1);
@@ -45,6 +46,19 @@ struct Memory {
     samples: Samples,
     trends: Trends,
     users: Users,
+    wording: Wording,
+    /// What this pass has found, if it could look.
+    outlook: Option<Outlook>,
+    /// The signs of progress, and since when they have not changed.
+    progress: Option<(String, Instant)>,
+}
+
+/// What the report of a step needs beside that step.
+struct Outlook {
+    /// Why a pod does not run.
+    obstacle: Option<Cause>,
+    /// Changes while a long step advances: a move of slots, or a restore.
+    advance: String,
 }
 
 impl Operator {
@@ -75,17 +89,16 @@ pub async fn reconcile(
     let uid = resource.uid().unwrap_or_default();
     let mut memory = operator.memories().remove(&uid).map(|(memory, _)| memory).unwrap_or_default();
     let before = resource.status.clone().unwrap_or_default();
-    let mut status = before.clone();
+    let mut status = Status { observed_generation: resource.metadata.generation, ..before.clone() };
 
     let start = Instant::now();
     let outcome = pass(&cluster, &operator, &mut memory, &mut status).await;
     operator.monitor.count_pass(start.elapsed());
-    operator.memories().insert(uid, (memory, Instant::now()));
-    if let Err(error) = &outcome {
+    if outcome.is_err() {
         operator.monitor.count_error();
-        status.show_obstacle("Error", error.to_string());
     }
-    status.conditions.iter_mut().for_each(|it| it.observed_generation = resource.metadata.generation);
+    show_outcome(&cluster, &outcome, &mut memory, &mut status);
+    operator.memories().insert(uid, (memory, Instant::now()));
     if status != before {
         // This fails if the resource has changed since it was read, so no record is overwritten.
         let updated = MoonCluster { status: Some(status.clone()), ..resource.clone() };
@@ -95,7 +108,8 @@ pub async fn reconcile(
         }
     }
     if let Ok(Step::Act(action @ Action::Record { .. })) = &outcome {
-        cluster.publish("Normal", action.reason(), &action.to_string()).await;
+        let kind = if action.reason() == "RecoveryFailed" { "Warning" } else { "Normal" };
+        cluster.publish(kind, action.reason(), &action.to_string()).await;
     }
     publish_warnings(&cluster, &before, &status).await;
     let is_busy = matches!(outcome, Ok(Step::Act(_) | Step::Wait(_)));
@@ -113,36 +127,61 @@ async fn pass(
     memory: &mut Memory,
     status: &mut Status,
 ) -> Result<Step, Error> {
-    let (wish, record, is_paused) = (cluster.resource.wish(), status.record(), cluster.spec.paused);
-    let credentials = apply::credentials(cluster).await?;
-    // If the objects cannot be applied, the state is still reported, but no step is taken.
-    let applied = if is_paused {
-        memory.applied = Applied::default();
-        Ok(())
-    } else {
-        apply::objects(cluster, &credentials, &record, &mut memory.applied).await
+    let (record, is_paused) = (status.record(), cluster.spec.paused);
+    // Without the Secrets the pods are still reported.
+    let credentials = apply::credentials(cluster).await;
+    let mut seen = observe::objects(cluster, credentials.as_ref().ok()).await?;
+    let nodes = match &credentials {
+        Ok(credentials) => Some(Nodes::new(cluster, credentials, &operator.options.kvctl)?),
+        Err(error) => {
+            let cause = Cause::new("SecretUnusable", error.to_string());
+            seen.state.shards.values_mut().for_each(|shard| shard.blindness = Some(cause.clone()));
+            None
+        }
     };
-    let nodes = Nodes::new(cluster, &credentials, &operator.options.kvctl)?;
-    let seen = observe(cluster, &credentials, &nodes, &mut memory.samples).await?;
+    if let Some(nodes) = &nodes {
+        observe::store(cluster, nodes, &mut memory.samples, &mut seen).await;
+    }
+    seen.state.problems = seen.state.problems.take().map(|problems| memory.wording.steady(problems));
+    let wish = cluster.resource.wish(capacity::of_template(&pod::extended_node(cluster, 0)));
     let facts = Facts { wish: &wish, record: &record, observed: &seen.state };
     memory.trends.update(facts, operator.started.elapsed());
-    let step = if is_paused || applied.is_err() { Step::Idle } else { decide(facts, &memory.trends) };
+
+    // No object is changed before the first record. If they cannot be applied, no step is taken.
+    let applied = match &credentials {
+        Ok(credentials) if !is_paused && !record.shards.is_empty() => {
+            let is_held = held_template(facts, &memory.trends).is_some();
+            apply::objects(cluster, credentials, &record, is_held, &mut memory.applied).await
+        }
+        _ => Ok(()),
+    };
+    let may_act = !is_paused && credentials.is_ok() && applied.is_ok();
+    let step = if may_act { decide(facts, &memory.trends) } else { Step::Idle };
 
     let next = if let Step::Act(Action::Record { record, .. }) = &step { record } else { &record };
     status.report(Facts { record: next, ..facts }, &memory.trends, |id, node| cluster.pod_name(id, node));
-    status.selector = format!("{},apps.kubernetes.io/pod-index=0", cluster.selector());
+    status.selector = format!("{},{LEADER}=true", cluster.selector());
+    let restored_keys = facts.shards().filter(|_| record.is_restoring).map(|(_, _, it)| it.leader.as_ref());
+    let restored_keys: u64 = restored_keys.flatten().map(|leader| leader.keys).sum();
+    memory.outlook = Some(Outlook {
+        obstacle: moon_plan::obstacle(facts).cloned(),
+        advance: format!("{:?} {restored_keys}", seen.state.map.as_ref().map(|map| &map.shards)),
+    });
+    let (Ok(credentials), Some(nodes)) = (&credentials, &nodes) else {
+        return Err(Error::Invalid(credentials.as_ref().err().map(Error::to_string).unwrap_or_default()));
+    };
     applied?;
-    if is_paused {
-        status.show_obstacle("Paused", "paused".to_owned());
+    if is_paused || record.shards.is_empty() {
         return Ok(step);
     }
+    label_leaders(cluster, &record, &seen).await?;
     match &step {
         Step::Act(Action::Record { .. }) => {}
         Step::Act(action) => {
-            execute(action, cluster, &nodes, &record, &seen).await?;
+            execute(action, cluster, nodes, &record, &seen).await?;
             cluster.publish("Normal", action.reason(), &action.to_string()).await;
         }
-        Step::Wait(_) | Step::Idle => {
+        Step::Wait(_) | Step::Hold(_) | Step::Idle => {
             apply::grow_volumes(cluster, &record).await?;
             status.volume_size = Some(cluster.spec.storage.size.clone());
             seen.problem.map_or(Ok(()), Err)?;
@@ -153,23 +192,70 @@ async fn pass(
     let endpoints = leader.map(|_| cluster.endpoints(0, record.shards[&0].size));
     let mut tasks = backup::advance(cluster, endpoints.as_deref(), &mut status.backup).await;
     if let Some(leader) = leader {
-        tasks = tasks.and(memory.users.advance(cluster, &credentials, leader.ip(), &mut status.users).await);
+        tasks = tasks.and(memory.users.advance(cluster, credentials, leader.ip(), &mut status.users).await);
     }
     // Their problems hold back no step, and a step in progress may be their cause.
     if matches!(step, Step::Idle) {
         tasks?;
     }
-    status.show_step(&step);
     Ok(step)
+}
+
+/// Sets the conditions that the pass has not set, so that none is left from an earlier pass.
+fn show_outcome(
+    cluster: &Cluster<'_>,
+    outcome: &Result<Step, Error>,
+    memory: &mut Memory,
+    status: &mut Status,
+) {
+    let outlook = memory.outlook.take();
+    let was_overdue = status.condition("Stalled").is_some_and(|it| it.reason == "DeadlineExceeded");
+    let earlier_step = status.step.clone();
+    let shown = match outcome {
+        Err(error) => Step::Hold(Cause::new("Error", error.to_string())),
+        Ok(_) if cluster.spec.paused => Step::Hold(Cause::new("Paused", "paused")),
+        Ok(step) => step.clone(),
+    };
+    status.show_step(&shown, outlook.as_ref().and_then(|it| it.obstacle.as_ref()));
+    if outlook.is_none() {
+        status.show_ignorance(&shown.to_string());
+    }
+
+    let deadline = Duration::from_secs(cluster.spec.progress_deadline_seconds.into());
+    let signs = format!("{shown} {}", outlook.map(|it| it.advance).unwrap_or_default());
+    // A new operator does not take back what the previous one has found.
+    let is_inherited = memory.progress.is_none() && was_overdue && earlier_step == status.step;
+    let start = Instant::now().checked_sub(deadline).filter(|_| is_inherited).unwrap_or_else(Instant::now);
+    memory.progress.take_if(|(known, _)| *known != signs);
+    let (_, since) = memory.progress.get_or_insert((signs, start));
+    let is_overdue = since.elapsed() >= deadline && !memory.trends.is_draining();
+    let cause = match outcome {
+        Ok(Step::Hold(cause)) => Some(cause.clone()),
+        Ok(Step::Idle) => None,
+        _ => is_overdue.then(|| {
+            Cause::new(
+                "DeadlineExceeded",
+                format!("no progress for {} s: {}", deadline.as_secs(), status.step),
+            )
+        }),
+    };
+    status.set_condition("Stalled", (Some(cause.is_some()), cause.unwrap_or(Cause::new("NotStalled", ""))));
 }
 
 /// Publishes each finding that needs a person, when it appears.
 async fn publish_warnings(cluster: &Cluster<'_>, before: &Status, after: &Status) {
     for condition in &after.conditions {
-        let is_warning = matches!(&*condition.reason, "Error" | "NoMajority" | "OtherCluster")
-            && condition.type_ != "Ready"
-            || condition.type_ == "ScalingLimited" && condition.status == "True";
-        let is_new = before.condition(&condition.type_).is_none_or(|it| it.message != condition.message);
+        let is_warning = match &*condition.type_ {
+            "Ready" => matches!(&*condition.reason, "NoMajority" | "ShardLost" | "NoAccess"),
+            "Progressing" => condition.reason == "Error",
+            "Degraded" => false,
+            _ => condition.status == "True",
+        };
+        // The figures in a message may change while the finding stays.
+        let words = |message: &str| message.replace(|it: char| it.is_ascii_digit(), "");
+        let is_new = before
+            .condition(&condition.type_)
+            .is_none_or(|it| words(&it.message) != words(&condition.message));
         if is_warning && is_new {
             cluster.publish("Warning", &condition.reason, &condition.message).await;
         }

@@ -6,17 +6,14 @@ use std::time::Duration;
 
 use k8s_openapi::api::core::v1::{LocalObjectReference, PodTemplateSpec, ResourceRequirements, Toleration};
 use k8s_openapi::apimachinery::pkg::util::intstr::IntOrString;
-use kube::{CustomResource, KubeSchema};
-use moon_plan::{Bounds, ReplicaRule, ShardRule, Wish};
+use kube::{CustomResource, KubeSchema, ResourceExt as _};
+use moon_plan::{ACCEPT_NUMBER, Bounds, CONSENT, ReplicaRule, ShardRule, Wish};
 use serde::{Deserialize, Deserializer, Serialize};
 use serde_json::Value;
 
 use crate::error::Error;
 use crate::status::Status;
 use crate::{quantity, schema};
-
-/// The annotation that accepts the new cluster number of a recovered shard.
-const ACCEPT_NUMBER: &str = "moon.internal/accept-cluster-number";
 
 /// The URL of a bucket. Neither the bucket nor an endpoint has credentials.
 const BUCKET_URL: &str = r"^s3://[^/?@:]+(/[^?]*)?(\?[^@]*)?$";
@@ -144,6 +141,18 @@ pub struct Spec {
     pub settings: BTreeMap<String, Value>,
     /// Scaling with the load.
     pub autoscaling: Option<Autoscaling>,
+    /// With true, sharding is turned on for good, and transactions and scripts over several slots
+    /// fail. With false it is never turned on. If it is not set, autoscaling turns sharding on only
+    /// while no client has used such commands.
+    pub sharding: Option<bool>,
+    /// The longest time that a removed shard runs on for its clients.
+    #[serde(default = "number::<300>")]
+    #[schemars(range(min = 60, max = 86_400))]
+    pub drain_seconds: u32,
+    /// The time without progress after which the condition Stalled is true.
+    #[serde(default = "number::<600>")]
+    #[schemars(range(min = 1, max = 604_800))]
+    pub progress_deadline_seconds: u32,
     /// The operator changes nothing, and only reports the state.
     #[serde(default)]
     pub paused: bool,
@@ -390,16 +399,44 @@ impl Spec {
 }
 
 impl MoonCluster {
-    /// What the decision needs to know of the spec.
-    pub fn wish(&self) -> Wish {
+    /// What the decision needs to know of the spec. `capacity` is that of the pod template.
+    pub fn wish(&self, capacity: Option<u64>) -> Wish {
+        let uid: String = self.uid().unwrap_or_default().chars().take(8).collect();
         Wish {
+            name: self.name_any(),
+            namespace: self.namespace().unwrap_or_default(),
+            edition: format!("{uid}-{}", self.metadata.generation.unwrap_or(0)),
             shards: self.spec.shards,
             voters: self.spec.voters,
             replicas: self.spec.read_replicas,
-            restores: self.spec.restore.is_some(),
-            accepted_number: self.metadata.annotations.as_ref().and_then(|it| it.get(ACCEPT_NUMBER).cloned()),
+            is_scaled_by_program: self.is_scaled_by_program(),
+            sharding: self.spec.sharding,
+            restore: self.spec.restore.as_ref().map(Restore::identity),
+            capacity,
+            drain_limit: Duration::from_secs(self.spec.drain_seconds.into()),
+            consent: self.annotations().get(CONSENT).cloned(),
+            accepted_number: self.annotations().get(ACCEPT_NUMBER).cloned(),
             autoscaling: self.spec.autoscaling.as_ref().map(Autoscaling::rules).unwrap_or_default(),
         }
+    }
+
+    /// Whether `shards` was last set through the scale subresource, and not by `kubectl`.
+    fn is_scaled_by_program(&self) -> bool {
+        self.managed_fields().iter().any(|entry| {
+            entry.subresource.as_deref() == Some("scale")
+                && entry.fields_v1.as_ref().is_some_and(|it| it.0.pointer("/f:spec/f:shards").is_some())
+                && !entry.manager.as_ref().is_some_and(|name| name.starts_with("kubectl"))
+        })
+    }
+}
+
+impl Restore {
+    /// A hash of the fields that choose the data. The PVCs keep it, so it must not change with the
+    /// version of the operator.
+    fn identity(&self) -> String {
+        let source = serde_json::json!([self.claim, self.files, self.url, self.at, self.cluster_id]);
+        let hash = ring::digest::digest(&ring::digest::SHA256, source.to_string().as_bytes());
+        hash.as_ref()[..8].iter().map(|byte| format!("{byte:02x}")).collect()
     }
 }
 

@@ -1,21 +1,23 @@
 //! The status of `MoonCluster`: the operator's record, and a report for people and programs.
 
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::{Condition, Time};
-use k8s_openapi::jiff::{SignedDuration, Timestamp};
-use moon_plan::{Entry, Facts, Pressure, Record, Step, Trends};
+use k8s_openapi::jiff::Timestamp;
+use moon_plan::{Cause, Entry, Facts, Finding, HEALTH_CONDITIONS, Record, Step, Trends};
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
 use crate::backup::BackupStatus;
 
-/// A shard without a leader counts as having an election for this long.
-const ELECTION: SignedDuration = SignedDuration::from_secs(10);
-
 /// The state of the cluster.
 #[derive(JsonSchema, Clone, Debug, Default, Deserialize, Serialize, PartialEq)]
 #[serde(rename_all = "camelCase", default)]
 pub struct Status {
-    /// Ready, Progressing, Degraded and ScalingLimited.
+    /// The generation of the spec that this status is about.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub observed_generation: Option<i64>,
+    /// Ready, Degraded, Progressing, Stalled, MemoryPressure, DiskPressure, BackupFailing,
+    /// ArchiveFailing, ScalingLimited and SpecIgnored.
+    #[schemars(extend("x-kubernetes-list-type" = "map", "x-kubernetes-list-map-keys" = ["type"]))]
     pub conditions: Vec<Condition>,
     /// What the operator does, or waits for. Empty if everything is as in the spec.
     pub step: String,
@@ -27,7 +29,7 @@ pub struct Status {
     pub ready_pods: String,
     /// The shards that serve.
     pub shard_count: u32,
-    /// Selects one pod of each shard, for a HorizontalPodAutoscaler.
+    /// Selects the leader of each shard, for a HorizontalPodAutoscaler.
     pub selector: String,
     /// The shards that have pods.
     pub shards: Vec<ShardStatus>,
@@ -53,6 +55,16 @@ pub struct Status {
     /// The number of read replicas that autoscaling has chosen.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub scaled_read_replicas: Option<u32>,
+    /// The shards and read replicas of the spec from which autoscaling has gone on.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub scaled_from: Option<[u32; 2]>,
+    /// A hash of the restore that has filled the volumes, or none.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub filled_by: Option<String>,
+    /// Whether clients have used commands that sharding refuses.
+    pub cross_slot_commands: bool,
+    /// The recoveries from a lost majority that were begun.
+    pub recoveries: u32,
 }
 
 /// The state of one shard.
@@ -73,6 +85,30 @@ pub struct ShardStatus {
     pub leader: Option<String>,
     /// The number of its slots.
     pub slots: Option<u32>,
+    /// The stage of a repair: Recover, Restart or Replace.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    repair: Option<Repair>,
+    /// The node that is recovered.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    survivor: Option<u32>,
+}
+
+#[derive(JsonSchema, Clone, Copy, Debug, Deserialize, Serialize, PartialEq)]
+enum Repair {
+    Recover,
+    Restart,
+    Replace,
+}
+
+impl ShardStatus {
+    fn entry(&self) -> Entry {
+        let repair = self.repair.and_then(|repair| match repair {
+            Repair::Recover => self.survivor.map(moon_plan::Repair::Recover),
+            Repair::Restart => Some(moon_plan::Repair::Restart),
+            Repair::Replace => Some(moon_plan::Repair::Replace),
+        });
+        Entry { phase: self.phase, size: self.pods, number: self.cluster_number.clone(), repair }
+    }
 }
 
 #[derive(JsonSchema, Deserialize, Serialize)]
@@ -89,15 +125,17 @@ enum Phase {
 impl Status {
     /// The part that decisions depend on.
     pub fn record(&self) -> Record {
-        let entry =
-            |it: &ShardStatus| Entry { phase: it.phase, size: it.pods, number: it.cluster_number.clone() };
         Record {
-            shards: self.shards.iter().map(|shard| (shard.id, entry(shard))).collect(),
+            shards: self.shards.iter().map(|shard| (shard.id, shard.entry())).collect(),
             next_shard: self.next_shard,
             map_version: self.map_version,
             is_restoring: self.restoring,
             scaled_shards: self.scaled_shards,
             scaled_replicas: self.scaled_read_replicas,
+            scaled_from: self.scaled_from,
+            filled_by: self.filled_by.clone(),
+            has_cross_slot_commands: self.cross_slot_commands,
+            recoveries: self.recoveries,
         }
     }
 
@@ -111,57 +149,62 @@ impl Status {
             cluster_number: entry.number.clone(),
             leader: shard.leader.as_ref().map(|leader| pod_name(id, leader.node)),
             slots: map.and_then(|map| map.shards.get(&id)).map(|listed| listed.slots),
+            repair: entry.repair.map(|repair| match repair {
+                moon_plan::Repair::Recover(_) => Repair::Recover,
+                moon_plan::Repair::Restart => Repair::Restart,
+                moon_plan::Repair::Replace => Repair::Replace,
+            }),
+            survivor: if let Some(moon_plan::Repair::Recover(node)) = entry.repair {
+                Some(node)
+            } else {
+                None
+            },
         });
         self.shards = shards.collect();
         (self.next_shard, self.map_version) = (record.next_shard, record.map_version);
         (self.scaled_shards, self.scaled_read_replicas) = (record.scaled_shards, record.scaled_replicas);
         self.restoring = record.is_restoring;
+        self.scaled_from = record.scaled_from;
+        self.filled_by.clone_from(&record.filled_by);
+        self.cross_slot_commands = record.has_cross_slot_commands;
+        self.recoveries = record.recoveries;
 
         self.cluster_number = record.shards.get(&0).and_then(|it| it.number.clone()).unwrap_or_default();
+        let absent = |id| match facts.observed.shards.get(id).and_then(|it| it.blindness.as_ref()) {
+            Some(_) => "unknown",
+            None => "none",
+        };
         let leaders: Vec<&str> =
-            self.shards.iter().map(|it| it.leader.as_deref().unwrap_or("none")).collect();
+            self.shards.iter().map(|it| it.leader.as_deref().unwrap_or(absent(&it.id))).collect();
         self.leaders = leaders.join(",");
         self.shard_count = record.shards.keys().filter(|id| record.serves(**id)).count() as u32;
-        let nodes = || {
-            facts.shards().flat_map(|(id, entry, shard)| (0..entry.size).map(move |node| (id, shard, node)))
-        };
-        let ready = nodes().filter(|(_, shard, node)| shard.is_ready(*node)).count();
-        self.ready_pods = format!("{ready}/{}", nodes().count());
-
-        let is_old = |it: &Condition| Timestamp::now().duration_since(it.last_transition_time.0) > ELECTION;
-        let outage =
-            outage(facts, self.condition("Ready").is_some_and(|it| it.status == "False" && is_old(it)));
-        let down = nodes().filter(|(id, shard, node)| record.serves(*id) && !shard.is_ready(*node));
-        let down: Vec<String> = down.map(|(id, _, node)| pod_name(id, node)).collect();
-        let down = (!down.is_empty()).then(|| ("PodsNotReady", format!("not ready: {}", down.join(", "))));
-        let starting = match record.is_restoring {
-            true => Some(("Restoring", "clients are kept out until the backup is restored".to_owned())),
-            false => (!record.serves(0)).then(|| ("Creating", "shard 0 has not formed yet".to_owned())),
-        };
-        let limit = trends.pressures().into_iter().find_map(|pressure| match pressure {
-            Pressure::Limited { reason, message } => Some((*reason, message.clone())),
-            _ => None,
-        });
-        self.set_condition("Ready", false, starting.or(outage.clone()), "Serving");
-        self.set_condition("Degraded", true, outage.or(down), "AllPodsReady");
-        self.set_condition("ScalingLimited", true, limit, "NotLimited");
+        let pods = || facts.observed.shards.values().flat_map(|shard| shard.pods.values());
+        let wanted: usize = record.shards.values().map(|entry| entry.size as usize).sum();
+        let ready = pods().filter(|pod| pod.passes_probe).count();
+        self.ready_pods = format!("{ready}/{}", wanted.max(pods().count()));
+        for (name, finding) in HEALTH_CONDITIONS.into_iter().zip(moon_plan::conditions(facts, trends)) {
+            self.set_condition(name, finding);
+        }
     }
 
-    /// Shows the step of this pass.
-    pub fn show_step(&mut self, step: &Step) {
-        let reason = match step {
-            Step::Act(action) => Some(action.reason()),
-            Step::Wait(_) => Some("Waiting"),
-            Step::Idle => None,
-        };
-        self.step = step.to_string();
-        self.set_condition("Progressing", true, reason.map(|it| (it, step.to_string())), "Complete");
+    /// Shows that the operator could not look at the cluster in this pass.
+    pub fn show_ignorance(&mut self, message: &str) {
+        for name in HEALTH_CONDITIONS {
+            self.set_condition(name, (None, Cause::new("Error", message)));
+        }
     }
 
-    /// Shows why the operator makes no progress.
-    pub fn show_obstacle(&mut self, reason: &'static str, message: String) {
-        self.step.clone_from(&message);
-        self.set_condition("Progressing", false, Some((reason, message)), "");
+    /// Shows the step of this pass. `obstacle` says why a pod does not run.
+    pub fn show_step(&mut self, step: &Step, obstacle: Option<&Cause>) {
+        let (is_progressing, cause) = match (step, obstacle) {
+            (Step::Act(action), _) => (true, Cause::new(action.reason(), action.to_string())),
+            (Step::Wait(text), Some(it)) => (true, Cause::new(&it.reason, format!("{text}: {}", it.message))),
+            (Step::Wait(text), None) => (true, Cause::new("Waiting", text)),
+            (Step::Hold(cause), _) => (false, cause.clone()),
+            (Step::Idle, _) => (false, Cause::new("Complete", "")),
+        };
+        self.step.clone_from(&cause.message);
+        self.set_condition("Progressing", (Some(is_progressing), cause));
     }
 
     /// Returns a condition.
@@ -169,17 +212,9 @@ impl Status {
         self.conditions.iter().find(|condition| condition.type_ == name)
     }
 
-    /// With a `finding` the condition has the value `if_found`. Without one it has the other value
-    /// and the reason `otherwise`.
-    fn set_condition(
-        &mut self,
-        name: &str,
-        if_found: bool,
-        finding: Option<(&str, String)>,
-        otherwise: &str,
-    ) {
-        let status = if finding.is_some() == if_found { "True" } else { "False" };
-        let (reason, message) = finding.unwrap_or((otherwise, String::new()));
+    /// Sets a condition. It keeps the time of its last transition while its value stays.
+    pub fn set_condition(&mut self, name: &str, (value, cause): Finding) {
+        let status = value.map_or("Unknown", |value| if value { "True" } else { "False" });
         let unchanged = self.condition(name).filter(|condition| condition.status == status);
         let last_transition_time =
             unchanged.map_or(Time(Timestamp::now()), |it| it.last_transition_time.clone());
@@ -187,29 +222,11 @@ impl Status {
         self.conditions.push(Condition {
             type_: name.to_owned(),
             status: status.to_owned(),
-            reason: reason.to_owned(),
-            message,
+            reason: cause.reason,
+            message: cause.message,
             last_transition_time,
-            observed_generation: None,
+            observed_generation: self.observed_generation,
         });
         self.conditions.sort_by(|a, b| a.type_.cmp(&b.type_));
     }
-}
-
-/// The first shard that does not serve its slots, with a reason and a message.
-fn outage(facts: Facts<'_>, has_lasted: bool) -> Option<(&'static str, String)> {
-    facts.shards().filter(|(_, entry, _)| entry.phase.is_formed()).find_map(|(id, entry, shard)| {
-        let Some(leader) = &shard.leader else {
-            if !has_lasted {
-                return Some(("NoLeader", format!("shard {id} has no leader")));
-            }
-            let message = format!(
-                "shard {id} has no leader: most of its voters are down, unreachable or without data. \
-                 The operator does not repair this; /readyz of a node says what it waits for"
-            );
-            return Some(("NoMajority", message));
-        };
-        let recorded = entry.number.as_ref().filter(|number| **number != leader.number)?;
-        Some(("OtherCluster", format!("shard {id} has the cluster number {}, not {recorded}", leader.number)))
-    })
 }

@@ -194,6 +194,13 @@ spec:
                 x-kubernetes-validations:
                 - message: backups needs either url or claim
                   rule: has(self.claim) != has(self.url)
+              drainSeconds:
+                default: 300
+                description: The longest time that a removed shard runs on for its clients.
+                format: uint32
+                maximum: 86400.0
+                minimum: 60.0
+                type: integer
               image:
                 description: The image with kvserver and kvctl, version 0.3.0 or later.
                 minLength: 1
@@ -3082,6 +3089,13 @@ spec:
                     - message: "hostNetwork: all nodes have the same ports"
                       rule: "!has(self.hostNetwork) || !self.hostNetwork"
                 type: object
+              progressDeadlineSeconds:
+                default: 600
+                description: The time without progress after which the condition Stalled is true.
+                format: uint32
+                maximum: 604800.0
+                minimum: 1.0
+                type: integer
               readReplicas:
                 default: 0
                 description: Nodes of each shard that serve reads and do not vote.
@@ -3263,6 +3277,13 @@ spec:
                   rule: >-
                     self.all(key, key.matches('^[a-z_]+$') &&
                     !key.matches('^(data|cluster.*|password.*|tls_.*|backup_.*|rpc_plaintext|forward|preferred_zone)$'))
+              sharding:
+                description: |-
+                  With true, sharding is turned on for good, and transactions and scripts over several slots
+                  fail. With false it is never turned on. If it is not set, autoscaling turns sharding on only
+                  while no client has used such commands.
+                nullable: true
+                type: boolean
               shards:
                 default: 1
                 description: >-
@@ -3455,7 +3476,9 @@ spec:
                 type: string
               conditions:
                 default: []
-                description: Ready, Progressing, Degraded and ScalingLimited.
+                description: |-
+                  Ready, Degraded, Progressing, Stalled, MemoryPressure, DiskPressure, BackupFailing,
+                  ArchiveFailing, ScalingLimited and SpecIgnored.
                 items:
                   description: >-
                     Condition contains details for one aspect of the current state of this API
@@ -3502,6 +3525,17 @@ spec:
                   - type
                   type: object
                 type: array
+                x-kubernetes-list-map-keys:
+                - type
+                x-kubernetes-list-type: map
+              crossSlotCommands:
+                default: false
+                description: Whether clients have used commands that sharding refuses.
+                type: boolean
+              filledBy:
+                description: A hash of the restore that has filled the volumes, or none.
+                nullable: true
+                type: string
               leaders:
                 default: ""
                 description: The pods that lead, one for each shard.
@@ -3518,14 +3552,35 @@ spec:
                 format: uint32
                 minimum: 0.0
                 type: integer
+              observedGeneration:
+                description: The generation of the spec that this status is about.
+                format: int64
+                nullable: true
+                type: integer
               readyPods:
                 default: ""
                 description: Ready pods, and all pods.
                 type: string
+              recoveries:
+                default: 0
+                description: The recoveries from a lost majority that were begun.
+                format: uint32
+                minimum: 0.0
+                type: integer
               restoring:
                 default: false
                 description: Whether clients are kept out until the backup is restored.
                 type: boolean
+              scaledFrom:
+                description: The shards and read replicas of the spec from which autoscaling has gone on.
+                items:
+                  format: uint32
+                  minimum: 0.0
+                  type: integer
+                maxItems: 2
+                minItems: 2
+                nullable: true
+                type: array
               scaledReadReplicas:
                 description: The number of read replicas that autoscaling has chosen.
                 format: uint32
@@ -3540,7 +3595,7 @@ spec:
                 type: integer
               selector:
                 default: ""
-                description: Selects one pod of each shard, for a HorizontalPodAutoscaler.
+                description: Selects the leader of each shard, for a HorizontalPodAutoscaler.
                 type: string
               shardCount:
                 default: 0
@@ -3582,8 +3637,23 @@ spec:
                       format: uint32
                       minimum: 0.0
                       type: integer
+                    repair:
+                      description: "The stage of a repair: Recover, Restart or Replace."
+                      enum:
+                      - Recover
+                      - Restart
+                      - Replace
+                      - null
+                      nullable: true
+                      type: string
                     slots:
                       description: The number of its slots.
+                      format: uint32
+                      minimum: 0.0
+                      nullable: true
+                      type: integer
+                    survivor:
+                      description: The node that is recovered.
                       format: uint32
                       minimum: 0.0
                       nullable: true
@@ -3668,7 +3738,7 @@ rules:
     verbs: [list, watch, create, delete]
   - apiGroups: [""]
     resources: [events]
-    verbs: [create]
+    verbs: [create, list]
 ---
 apiVersion: rbac.authorization.k8s.io/v1
 kind: ClusterRoleBinding

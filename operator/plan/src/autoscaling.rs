@@ -9,9 +9,10 @@
 //! A pressure must last for its delay before it changes a number by one. The delays begin anew
 //! after each change, and whenever a slot moves or a shard has no leader.
 
+use std::collections::BTreeMap;
 use std::time::Duration;
 
-use crate::{Facts, ShardId, Step};
+use crate::{Cause, Facts, ShardId, Step, guards};
 
 /// The cluster shrinks if the load stays below this share of the target afterwards.
 const SHRINK_BELOW: f64 = 0.7;
@@ -97,21 +98,25 @@ pub enum Pressure {
     /// One less.
     Shrink,
     /// The load is too high, and growing is not allowed or would not help.
-    Limited {
-        /// One word for the condition.
-        reason: &'static str,
-        /// What the load is.
-        message: String,
-    },
+    Limited(Cause),
 }
 
-/// The pressures, and since when they have had their direction. It is not stored: after a restart
-/// of the operator the delays begin anew, which is the safe side.
+/// The pressures and the states of the shards, and since when they have lasted. It is not stored:
+/// after a restart of the operator the delays begin anew, which is the safe side.
 #[derive(Clone, Debug, Default)]
 pub struct Trends {
     now: Duration,
     shards: Trend,
     replicas: Trend,
+    is_sharded: bool,
+    histories: BTreeMap<ShardId, History>,
+}
+
+#[derive(Clone, Copy, Debug, Default)]
+struct History {
+    without_leader_since: Option<Duration>,
+    without_slots_since: Option<Duration>,
+    data_bytes: Option<u64>,
 }
 
 #[derive(Clone, Debug, Default)]
@@ -126,7 +131,17 @@ impl Trends {
         let loads = steady_loads(facts);
         let (loads, rules) = (loads.as_deref(), facts.wish.autoscaling);
         self.now = now;
-        self.shards.update(loads.zip(rules.shards).and_then(|(loads, rule)| on_shards(loads, rule)), now);
+        self.update_histories(facts);
+        let is_sharded = facts.map().map_or(self.is_sharded, |map| map.is_enabled);
+        if is_sharded != self.is_sharded {
+            // Only a sharded store reports a hot slot, so the delay begins anew.
+            self.is_sharded = is_sharded;
+            self.shards.update(None, now);
+        }
+        let pressure = loads.zip(rules.shards).and_then(|(loads, rule)| on_shards(loads, rule));
+        let is_first_growth = !is_sharded && matches!(pressure, Some(Pressure::Grow(_)));
+        let refusal = guards::against_sharding(facts, true).filter(|_| is_first_growth);
+        self.shards.update(refusal.map(Pressure::Limited).or(pressure), now);
         let on_replicas =
             |(loads, rule)| on_replicas(loads, rule, facts.wish.voters, facts.wanted_replicas());
         // A replica that cannot be scheduled must not bring further ones, but it may be taken back.
@@ -134,6 +149,50 @@ impl Trends {
             facts.shards().all(|(_, entry, shard)| (0..entry.size).all(|node| shard.is_ready(node)));
         let pressure = loads.zip(rules.replicas).and_then(on_replicas);
         self.replicas.update(pressure.filter(|it| has_all || *it == Pressure::Shrink), now);
+    }
+
+    fn update_histories(&mut self, facts: Facts<'_>) {
+        self.histories.retain(|id, _| facts.record.shards.contains_key(id));
+        for (id, _, shard) in facts.shards() {
+            let history = self.histories.entry(id).or_default();
+            let Some(leader) = &shard.leader else {
+                history.without_leader_since.get_or_insert(self.now);
+                continue;
+            };
+            history.without_leader_since = None;
+            history.data_bytes = Some(leader.data_bytes);
+            if leader.slots != Some(0) || facts.map().is_some_and(|map| map.shards.contains_key(&id)) {
+                history.without_slots_since = None;
+            } else if facts.map().is_some() {
+                history.without_slots_since.get_or_insert(self.now);
+            }
+        }
+    }
+
+    /// For how long no leader of a shard has been seen.
+    pub(crate) fn without_leader_for(&self, id: ShardId) -> Duration {
+        self.since(self.histories.get(&id).and_then(|it| it.without_leader_since))
+    }
+
+    /// For how long a shard has been outside the map, and has owned no slot.
+    pub(crate) fn without_slots_for(&self, id: ShardId) -> Duration {
+        self.since(self.histories.get(&id).and_then(|it| it.without_slots_since))
+    }
+
+    /// Whether a shard without slots waits for its clients, which has a time limit of its own.
+    pub fn is_draining(&self) -> bool {
+        self.histories
+            .values()
+            .any(|it| it.without_slots_since.is_some() && it.without_leader_since.is_none())
+    }
+
+    /// The data of a shard when it last had a leader.
+    pub(crate) fn data_bytes(&self, id: ShardId) -> Option<u64> {
+        self.histories.get(&id)?.data_bytes
+    }
+
+    fn since(&self, start: Option<Duration>) -> Duration {
+        start.map_or(Duration::ZERO, |start| self.now.saturating_sub(start))
     }
 
     /// The pressures on the number of shards and on the number of read replicas.
@@ -162,10 +221,31 @@ impl Trend {
     }
 }
 
+/// Lets autoscaling go on from a number that the user has changed in the spec.
+pub(crate) fn follow_spec(facts: Facts<'_>) -> Option<Step> {
+    let (wish, rules) = (facts.wish, facts.wish.autoscaling);
+    let numbers =
+        (rules.shards.is_some() || rules.replicas.is_some()).then_some([wish.shards, wish.replicas]);
+    if numbers == facts.record.scaled_from {
+        return None;
+    }
+    let message = format!("the spec has {} shard(s) and {} read replica(s)", wish.shards, wish.replicas);
+    facts.change("FollowSpec", message, |record| {
+        if let Some([shards, replicas]) = record.scaled_from {
+            record.scaled_shards = record.scaled_shards.filter(|_| shards == wish.shards);
+            record.scaled_replicas = record.scaled_replicas.filter(|_| replicas == wish.replicas);
+        }
+        record.scaled_from = numbers;
+    })
+}
+
 /// Changes one number by one.
 pub(crate) fn scale(facts: Facts<'_>, trends: &Trends) -> Option<Step> {
     let rules = facts.wish.autoscaling;
     if let Some((count, reason)) = trends.shards.due(facts.wanted_shards(), trends.now, rules) {
+        if !trends.is_sharded {
+            return guards::enable_sharding(facts);
+        }
         let message = format!("scaling to {count} shard(s): {reason}");
         return facts.change("AutoscaleShards", message, |record| record.scaled_shards = Some(count));
     }
@@ -222,10 +302,10 @@ fn on_shards(loads: &[(ShardId, Load)], rule: ShardRule) -> Option<Pressure> {
             let slot = load.busiest_slot;
             let message =
                 format!("slot {slot} takes most writes of shard {id}; another shard would not help");
-            limited = Some(Pressure::Limited { reason: "HotSlot", message });
+            limited = Some(Pressure::Limited(Cause::new("HotSlot", message)));
         } else if is_full {
             let message = format!("a few slots of shard {id} hold most data; another shard would not help");
-            limited = Some(Pressure::Limited { reason: "LargeSlots", message });
+            limited = Some(Pressure::Limited(Cause::new("LargeSlots", message)));
         }
     }
     let is_low = || highest_without_last(&memory).max(highest_without_last(&writes)) < SHRINK_BELOW;
@@ -249,7 +329,7 @@ fn grow(count: u32, bounds: Bounds, reason: String) -> Pressure {
     if count < bounds.max {
         return Pressure::Grow(reason);
     }
-    Pressure::Limited { reason: "AtMaximum", message: format!("{reason}, and the maximum is reached") }
+    Pressure::Limited(Cause::new("AtMaximum", format!("{reason}, and the maximum is reached")))
 }
 
 /// The highest load after that of the last shard is spread over the others.

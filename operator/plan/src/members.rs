@@ -6,7 +6,7 @@
 //! ```
 
 use crate::step::{act, wait};
-use crate::{Action, Claim, Entry, Facts, Leader, NodeId, Phase, Shard, ShardId, Standing, Step};
+use crate::{Action, Claim, Entry, Facts, Leader, NodeId, Shard, ShardId, Standing, Step};
 
 /// Gives a node whose volume is gone a new one. The node then fetches its data by itself.
 pub(crate) fn replace_volume(id: ShardId, shard: &Shard) -> Option<Step> {
@@ -35,7 +35,7 @@ pub(crate) fn replace_volume(id: ShardId, shard: &Shard) -> Option<Step> {
 
 /// Takes the members and the size of the StatefulSet one step towards the wish.
 pub(crate) fn adjust(facts: Facts<'_>, id: ShardId, entry: &Entry, shard: &Shard) -> Option<Step> {
-    let leader = shard.leader.as_ref().filter(|_| entry.phase == Phase::Serving)?;
+    let leader = shard.leader.as_ref().filter(|_| entry.serves())?;
     let voters = facts.wish.voters;
     let wanted = voters + facts.wanted_replicas();
     let resize = |size| {

@@ -17,7 +17,7 @@ pub(crate) fn replace_broken_pod(facts: Facts<'_>) -> Option<Step> {
 
 /// Restarts the next outdated pod.
 pub(crate) fn roll(facts: Facts<'_>) -> Option<Step> {
-    let shards = || facts.shards().filter(|(_, entry, _)| entry.phase.is_formed());
+    let shards = || facts.formed();
     let (id, _, shard) = shards().find(|(_, _, shard)| shard.pods.values().any(|pod| !pod.is_current))?;
     // A move that is stuck may need the new template, for example a higher `max_memory`.
     if facts.map().is_some_and(|map| map.is_moving && map.problem.is_empty()) {

@@ -11,8 +11,26 @@ pub enum Step {
     Act(Action),
     /// Something is not as wished, and no action is safe yet. The text says what.
     Wait(String),
+    /// Something is not as wished, and stays so until the user acts.
+    Hold(Cause),
     /// Everything is as wished.
     Idle,
+}
+
+/// Why something is as it is.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Cause {
+    /// One word, for a condition.
+    pub reason: String,
+    /// The cause and the remedy, for people.
+    pub message: String,
+}
+
+impl Cause {
+    /// Makes a cause.
+    pub fn new(reason: &str, message: impl Into<String>) -> Cause {
+        Cause { reason: reason.to_owned(), message: message.into() }
+    }
 }
 
 /// One request to Kubernetes or to the store. Each may be repeated.
@@ -55,8 +73,25 @@ pub enum Action {
     DeleteShard(ShardId),
     /// Create the Job that restores the backup.
     StartRestore,
-    /// Delete the obsolete Jobs, each after its pods.
+    /// Delete the obsolete or failed Jobs, each after its pods.
     StopRestore,
+    /// Delete all outdated pods of a shard that has no leader.
+    RestartShard(ShardId),
+    /// Create the Job that runs `kvserver recover` on the volume of this node.
+    StartRecovery(ShardId, NodeId),
+    /// Delete that Job, after its pod.
+    DeleteRecovery(ShardId),
+    /// `kvctl shard replace`.
+    ReplaceShard {
+        /// The shard with the new group.
+        id: ShardId,
+        /// The id that the store has for the lost shard.
+        store_id: u64,
+        /// The shard whose leader gets the command.
+        through: ShardId,
+    },
+    /// `kvctl shard reopen`, with the slots.
+    ReopenSlots(String),
 }
 
 impl Action {
@@ -79,6 +114,11 @@ impl Action {
             Action::DeleteShard(_) => "DeleteShard",
             Action::StartRestore => "StartRestore",
             Action::StopRestore => "StopRestore",
+            Action::RestartShard(_) => "RestartShard",
+            Action::StartRecovery(..) => "StartRecovery",
+            Action::DeleteRecovery(_) => "DeleteRecovery",
+            Action::ReplaceShard { .. } => "ReplaceShard",
+            Action::ReopenSlots(_) => "ReopenSlots",
         }
     }
 }
@@ -103,7 +143,12 @@ impl fmt::Display for Action {
             Action::DrainShard(id, _) => write!(f, "shard {id}: moving its slots to the other shards"),
             Action::DeleteShard(id) => write!(f, "shard {id}: deleting its pods, and keeping its volumes"),
             Action::StartRestore => f.write_str("starting the restore"),
-            Action::StopRestore => f.write_str("stopping a restore that the spec no longer has"),
+            Action::StopRestore => f.write_str("deleting the Job of a failed or outdated restore"),
+            Action::RestartShard(id) => write!(f, "shard {id}: restarting all outdated pods"),
+            Action::StartRecovery(id, node) => write!(f, "shard {id}: making node {node} the only voter"),
+            Action::DeleteRecovery(id) => write!(f, "shard {id}: deleting the Job of its recovery"),
+            Action::ReplaceShard { id, .. } => write!(f, "shard {id}: giving it the slots of the lost shard"),
+            Action::ReopenSlots(slots) => write!(f, "reopening the slots {slots} without their keys"),
         }
     }
 }
@@ -113,6 +158,7 @@ impl fmt::Display for Step {
         match self {
             Step::Act(action) => action.fmt(f),
             Step::Wait(reason) => f.write_str(reason),
+            Step::Hold(cause) => f.write_str(&cause.message),
             Step::Idle => Ok(()),
         }
     }

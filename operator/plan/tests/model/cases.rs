@@ -3,23 +3,23 @@
 use std::time::Duration;
 
 use moon_plan::{
-    Action, Autoscaling, Bounds, Claim, Phase, Pressure, ReplicaRule, Restore, ShardRule, Step, Wish,
+    Action, Autoscaling, Bounds, Cause, Claim, Phase, Pressure, ReplicaRule, Restore, ShardRule, Step, Wish,
 };
 
 use crate::world::{Demand, World};
 
-fn running(wish: Wish) -> World {
+pub fn running(wish: Wish) -> World {
     let mut world = World::new(1, wish);
     world.settle();
     world.actions.clear();
     world
 }
 
-fn three_voters() -> Wish {
-    Wish { shards: 1, voters: 3, ..Wish::default() }
+pub fn three_voters() -> Wish {
+    Wish { shards: 1, voters: 3, name: "demo".to_owned(), ..Wish::default() }
 }
 
-fn autoscaled() -> World {
+pub fn autoscaled() -> World {
     let autoscaling = Autoscaling {
         shards: Some(ShardRule { bounds: Bounds { min: 1, max: 3 }, memory: 0.7, writes: Some(1000.0) }),
         replicas: Some(ReplicaRule { bounds: Bounds { min: 0, max: 2 }, reads: 1000.0 }),
@@ -29,8 +29,8 @@ fn autoscaled() -> World {
     running(Wish { autoscaling, ..three_voters() })
 }
 
-fn restoring(shards: u32) -> World {
-    let mut world = World::new(1, Wish { shards, restores: true, ..three_voters() });
+pub fn restoring(shards: u32) -> World {
+    let mut world = World::new(1, Wish { shards, restore: Some("monday".to_owned()), ..three_voters() });
     while world.restore != Restore::Running {
         world.tick();
     }
@@ -38,13 +38,13 @@ fn restoring(shards: u32) -> World {
     world
 }
 
-fn shards_under(world: &mut World, demand: Demand) -> usize {
+pub fn shards_under(world: &mut World, demand: Demand) -> usize {
     world.demand = demand;
     world.settle();
     world.record.shards.len()
 }
 
-fn pass(world: &mut World, seconds: u32) {
+pub fn pass(world: &mut World, seconds: u32) {
     (0..seconds).for_each(|_| world.tick());
 }
 
@@ -145,10 +145,8 @@ fn a_new_resource_adopts_the_shards_of_a_deleted_one() {
     let mut world = running(Wish { shards: 3, replicas: 1, ..three_voters() });
     let before = world.record.shards.clone();
     world.recreate_resource();
-    world.wish.restores = true;
     world.settle();
     assert_eq!(world.record.shards, before);
-    assert!(!world.actions.contains(&Action::StartRestore));
 }
 
 #[test]
@@ -242,7 +240,7 @@ fn a_new_resource_repeats_a_restore_that_was_interrupted() {
 #[test]
 fn a_cancelled_restore_stops_before_clients_get_in() {
     let mut world = restoring(1);
-    world.wish.restores = false;
+    world.wish.restore = None;
     world.settle();
     let reasons: Vec<_> = world.actions.iter().map(Action::reason).collect();
     assert_eq!(reasons, ["StopRestore", "RestoreCancelled"]);
@@ -284,7 +282,7 @@ fn shards_follow_writes_up_to_the_maximum() {
     let mut world = autoscaled();
     assert_eq!(shards_under(&mut world, Demand { writes: 1500.0, ..Demand::default() }), 2);
     assert_eq!(shards_under(&mut world, Demand { writes: 9000.0, ..Demand::default() }), 3);
-    assert!(matches!(world.trends.pressures()[0], Pressure::Limited { reason: "AtMaximum", .. }));
+    assert!(matches!(world.trends.pressures()[0], Pressure::Limited(it) if it.reason == "AtMaximum"));
 }
 
 #[test]
@@ -301,7 +299,9 @@ fn a_peak_shorter_than_the_delay_changes_nothing() {
 fn a_hot_slot_is_reported_and_adds_no_shard() {
     let mut world = autoscaled();
     assert_eq!(shards_under(&mut world, Demand { writes: 5000.0, is_hot: true, ..Demand::default() }), 1);
-    let Pressure::Limited { reason, message } = world.trends.pressures()[0] else { panic!("no report") };
+    let Pressure::Limited(Cause { reason, message }) = world.trends.pressures()[0] else {
+        panic!("no report")
+    };
     assert!(*reason == "HotSlot" && message.contains("slot 7"), "{reason}: {message}");
 }
 
@@ -314,7 +314,7 @@ fn data_in_a_few_slots_is_reported_and_adds_no_shard() {
     world.groups.get_mut(&1).unwrap().slots = 1;
     world.settle();
     assert_eq!(world.record.shards.len(), 2);
-    assert!(matches!(world.trends.pressures()[0], Pressure::Limited { reason: "LargeSlots", .. }));
+    assert!(matches!(world.trends.pressures()[0], Pressure::Limited(it) if it.reason == "LargeSlots"));
 }
 
 #[test]

@@ -6,6 +6,7 @@
 #![allow(clippy::unwrap_used, reason = "a test says what it expects by unwrapping it")]
 
 mod cases;
+mod truth;
 mod world;
 
 use std::collections::BTreeSet;
@@ -23,14 +24,18 @@ fn random_wish(random: &mut Rng) -> Wish {
         shards: random.u32(1..=3),
         voters: [1, 3, 3, 5][random.usize(..4)],
         replicas: random.u32(0..=2),
-        restores: random.u8(..4) == 0,
-        accepted_number: None,
+        restore: (random.u8(..4) == 0).then(|| "monday".to_owned()),
+        is_scaled_by_program: random.bool(),
+        sharding: [None, None, None, Some(true), Some(true), Some(false)][random.usize(..6)],
+        capacity: (random.u8(..4) == 0).then(|| random.u64(..1000)),
+        drain_limit: Duration::from_secs(5),
         autoscaling: Autoscaling {
             shards: (random.u8(..3) == 0).then_some(shards),
             replicas: (random.u8(..3) == 0).then_some(replicas),
             grow_after: Duration::from_secs(3),
             shrink_after: Duration::from_secs(10),
         },
+        ..Wish::default()
     }
 }
 
@@ -46,13 +51,18 @@ fn run(seed: u64) -> BTreeSet<&'static str> {
             4..8 => world.change_template(random.u8(..3) != 0),
             8..12 => {
                 let [writes, reads] = [3000.0, 9000.0].map(|most| most * random.f64());
-                world.demand = Demand { memory: 0.8 * random.f64(), writes, reads, is_hot: random.bool() };
+                let [is_hot, is_cross_slot, lingers] = [(); 3].map(|()| random.bool());
+                world.demand =
+                    Demand { memory: 0.8 * random.f64(), writes, reads, is_hot, is_cross_slot, lingers };
             }
             12 => world.recreate_resource(),
             // Some phases last for one pass only.
             13..19 if world.actions.len() > known => world.recreate_resource(),
             19..25 => stalled = Some(world.record.clone()),
             25..50 => stalled.take().iter().for_each(|record| world.apply_late(record)),
+            50 => world.drop_status(),
+            51..60 if world.actions.len() > known => world.drop_status(),
+            60..62 => world.blind_for = random.u32(1..25),
             _ => {}
         }
         // Kubernetes collects the objects of a deleted resource.
@@ -62,6 +72,11 @@ fn run(seed: u64) -> BTreeSet<&'static str> {
     }
     world.fault_percent = 0;
     world.change_template(true);
+    // The user takes back what is held back.
+    (world.wish.sharding, world.wish.capacity) = (Some(true), None);
+    if world.record.shards.is_empty() {
+        world.wish.restore = None;
+    }
     if world.has_lost_a_majority() {
         (0..100).for_each(|_| world.tick());
     } else {
@@ -79,6 +94,7 @@ fn the_operator_keeps_the_data_and_converges_whatever_fails() {
     let seeds = if env::var_os("MOON_LONG").is_some() { 5000 } else { 500 };
     let reasons: BTreeSet<_> = (0..seeds).flat_map(run).collect();
     for reason in [
+        "AdoptPods",
         "AdoptVolumes",
         "AutoscaleReplicas",
         "AutoscaleShards",

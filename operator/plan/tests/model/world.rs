@@ -1,15 +1,16 @@
 //! A model of StatefulSets, volumes, Raft groups and slot moves, with the operator in its loop.
 //!
-//! Pods crash, volumes vanish, nodes are silent towards the operator, the map is stale, and actions
-//! fail before or after their effect. The assertions use the true state, not the observed one.
+//! Pods crash, volumes vanish, nodes are silent towards the operator, the map is stale, the status is
+//! lost, and actions fail before or after their effect. The assertions use the true state, not the
+//! observed one.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use fastrand::Rng;
 use moon_plan::{
-    Action, Claim, Facts, Leader, Load, Map, MapShard, NodeId, Observed, Phase, Pod, Record, Restore, Shard,
-    ShardId, Standing, Step, Trends, Wish, decide,
+    Action, Cause, Claim, Facts, Finding, Leader, Load, Map, MapShard, NodeId, Observed, Phase, Pod, Record,
+    Restore, Shard, ShardId, Standing, Step, Survivor, Trends, Wish, conditions, decide, held_template,
 };
 
 /// Fewer slots than the store has, so that a move takes a few ticks.
@@ -22,6 +23,10 @@ pub struct Demand {
     pub writes: f64,
     pub reads: f64,
     pub is_hot: bool,
+    /// Whether clients use commands over several slots.
+    pub is_cross_slot: bool,
+    /// Whether clients keep their connections to a shard that has left the services.
+    pub lingers: bool,
 }
 
 pub struct Process {
@@ -38,6 +43,7 @@ pub struct Volume {
     pub has_data: bool,
     noted_number: Option<String>,
     noted_restoring: bool,
+    noted_source: Option<String>,
 }
 
 #[derive(Default)]
@@ -53,6 +59,13 @@ pub struct Group {
     /// Whether its own log has an id of the store. It keeps that id, and cannot get another.
     has_joined: bool,
     has_served: bool,
+    /// Whether its pods have the label of the services.
+    pub is_in_service: bool,
+    /// The data that fits into a node of its StatefulSet.
+    pub capacity: Option<u64>,
+    /// When it left the map.
+    left_at: Option<u64>,
+    recovery: Restore,
 }
 
 impl Group {
@@ -101,6 +114,8 @@ pub struct World {
     templates: Vec<bool>,
     /// A template whose pods run, and never become ready.
     pub mute_template: Option<usize>,
+    /// A node whose pod never runs.
+    pub unschedulable: Option<NodeId>,
     pub groups: BTreeMap<ShardId, Group>,
     pub map: Map,
     pub goal: BTreeMap<ShardId, u32>,
@@ -114,6 +129,11 @@ pub struct World {
     pub trends: Trends,
     pub step: Step,
     pub actions: Vec<Action>,
+    /// The seconds for which no node answers the operator.
+    pub blind_for: u32,
+    /// The condition `Ready` of the last pass.
+    pub ready: Finding,
+    pub ignored: Finding,
 }
 
 impl Drop for World {
@@ -142,6 +162,7 @@ impl World {
             has_disasters: false,
             templates: vec![true],
             mute_template: None,
+            unschedulable: None,
             groups: BTreeMap::new(),
             older_map: map.clone(),
             map,
@@ -154,6 +175,9 @@ impl World {
             trends: Trends::default(),
             step: Step::Idle,
             actions: Vec::new(),
+            blind_for: 0,
+            ready: (None, Cause::new("", "")),
+            ignored: (None, Cause::new("", "")),
         }
     }
 
@@ -169,8 +193,26 @@ impl World {
         if !groups.any(|(_, group)| group.volumes.values().any(is_proof)) && self.has_lost_a_majority() {
             return;
         }
-        self.groups.values_mut().for_each(|group| group.set = None);
+        for group in self.groups.values_mut() {
+            (group.set, group.is_in_service) = (None, false);
+        }
         (self.record, self.trends, self.restore) = Default::default();
+    }
+
+    /// The status is lost, and all other objects stay.
+    pub fn drop_status(&mut self) {
+        // As above: something must be left of the cluster.
+        if !self.has_lost_a_majority() || self.groups.values().any(|it| it.is_in_service && it.has_quorum()) {
+            (self.record, self.trends) = Default::default();
+        }
+    }
+
+    /// Runs the command with which a message ends.
+    pub fn consent(&mut self, message: &str) {
+        let (command, value) = message.rsplit_once('=').expect(message);
+        let is_number = command.ends_with("accept-cluster-number");
+        *(if is_number { &mut self.wish.accepted_number } else { &mut self.wish.consent }) =
+            Some(value.to_owned());
     }
 
     pub fn has_lost_a_majority(&self) -> bool {
@@ -231,16 +273,33 @@ impl World {
             self.trends = Trends::default();
             return;
         }
-        self.apply_objects();
         let observed = self.observe();
-        let facts = Facts { wish: &self.wish, record: &self.record, observed: &observed };
+        self.blind_for = self.blind_for.saturating_sub(1);
+        let (wish, record) = (self.wish.clone(), self.record.clone());
+        let facts = Facts { wish: &wish, record: &record, observed: &observed };
         self.trends.update(facts, Duration::from_secs(self.now));
+        self.apply_objects(held_template(facts, &self.trends).is_some());
         self.step = decide(facts, &self.trends);
+        [self.ready, .., self.ignored] = conditions(facts, &self.trends);
+        self.check_ready();
         if let Step::Act(action) = self.step.clone()
             && !self.fails()
         {
             self.actions.push(action.clone());
             self.execute(action);
+        }
+    }
+
+    /// Asserts that the condition `Ready` is true of the store.
+    fn check_ready(&self) {
+        let mut formed = self.record.shards.iter().filter(|(_, entry)| entry.phase.is_formed());
+        let leads = |(id, _): (&ShardId, _)| self.groups.get(id).is_some_and(|it| it.leader.is_some());
+        match &*self.ready.1.reason {
+            "Serving" => assert!(self.record.serves(0) && formed.all(leads), "it is not ready"),
+            "NoLeader" | "NoMajority" | "ShardLost" | "PodsNotRunning" => {
+                assert!(!formed.all(leads), "all shards serve: {:?}", self.ready);
+            }
+            _ => {}
         }
     }
 
@@ -285,6 +344,7 @@ impl World {
             }
             if !pod.is_running
                 && self.templates[pod.template]
+                && self.unschedulable != Some(*node)
                 && volume.claim != Claim::Lost
                 && self.random.bool()
             {
@@ -309,6 +369,7 @@ impl World {
                     has_data: false,
                     noted_number: None,
                     noted_restoring: false,
+                    noted_source: None,
                 });
             }
         }
@@ -326,7 +387,7 @@ impl World {
             group.number = Some(self.now);
             group.members = (0..size).map(|node| (node, Standing::Voter)).collect();
             group.volumes.values_mut().for_each(|volume| volume.has_data = true);
-            group.slots = if id == 0 { SLOTS } else { 0 };
+            group.slots = if id == 0 && self.map.shards.len() == 1 { SLOTS } else { 0 };
         }
         if !group.has_quorum() {
             group.leader = None;
@@ -365,6 +426,9 @@ impl World {
                 self.map.version += 1;
             }
         } else if self.map.is_moving {
+            for (id, _) in self.map.shards.iter().filter(|(_, shard)| shard.is_leaving) {
+                self.groups.entry(*id).or_default().left_at = Some(self.now);
+            }
             self.map.shards.retain(|_, shard| !shard.is_leaving);
             self.goal.retain(|id, _| self.map.shards.contains_key(id));
             self.map.is_moving = false;
@@ -380,17 +444,28 @@ impl World {
         self.map.version += 1;
     }
 
-    fn apply_objects(&mut self) {
+    fn apply_objects(&mut self, keeps_templates: bool) {
+        for (id, group) in self.groups.iter_mut().filter(|_| !self.record.shards.is_empty()) {
+            let entry = self.record.shards.get(id);
+            let may_leave = entry.is_some_and(|it| it.phase == Phase::Leaving || it.repair.is_some());
+            let is_dropped = group.is_in_service && !self.record.serves(*id) && group.has_quorum();
+            assert!(!is_dropped || may_leave, "shard {id} is taken out of service");
+            group.is_in_service = self.record.serves(*id);
+        }
         for (id, entry) in self.record.shards.iter().filter(|(_, entry)| entry.phase != Phase::Removed) {
             let group = self.groups.entry(*id).or_default();
             assert!(!self.deleted.contains(id), "the name of shard {id} is used again");
             let before = group.set.map_or(0, |(size, _)| size);
             let dropped = group.voters().find(|node| (entry.size..before).contains(node));
             assert_eq!(dropped, None, "a voter of shard {id} loses its pod");
-            group.set = Some((entry.size, entry.phase == Phase::Founding));
+            if !keeps_templates || group.set.is_none() {
+                group.capacity = self.wish.capacity;
+            }
+            group.set = Some((entry.running_size(), entry.phase == Phase::Founding));
             for volume in group.volumes.values_mut().filter(|_| entry.number.is_some()) {
                 volume.noted_number.clone_from(&entry.number);
                 volume.noted_restoring = self.record.is_restoring;
+                volume.noted_source.clone_from(&self.record.filled_by);
             }
             if self.record.serves(*id) && entry.number.is_some() {
                 assert!(self.map.shards.contains_key(id), "clients reach shard {id} outside the map");
@@ -415,7 +490,7 @@ impl World {
     fn observe(&mut self) -> Observed {
         let mut shards = BTreeMap::new();
         for id in self.groups.keys().copied().collect::<Vec<_>>() {
-            let is_cut_off = self.fails() && self.fails();
+            let is_cut_off = self.blind_for > 0 || self.fails() && self.fails();
             let silent: Vec<NodeId> = (0..8).filter(|_| is_cut_off || self.fails() && self.fails()).collect();
             let group = &self.groups[&id];
             let is_ready = |node: NodeId| {
@@ -425,16 +500,21 @@ impl World {
             let pod = |(node, pod): (&NodeId, &Process)| {
                 let is_current = pod.template == self.templates.len() - 1;
                 let (is_running, is_terminating) = (pod.is_running, pod.is_terminating);
-                (*node, Pod { is_current, is_running, is_ready: is_ready(*node), is_terminating })
+                let passes_probe = group.leader.is_some() && group.is_up(*node);
+                let is_empty = group.runs(*node) && !group.has_data(*node) && !silent.contains(node);
+                let is_ready = is_ready(*node);
+                (*node, Pod { is_current, is_running, is_ready, passes_probe, is_empty, is_terminating })
             };
             let share = f64::from(group.slots) / f64::from(SLOTS);
-            let Demand { memory, writes, reads, is_hot } = self.demand;
+            let Demand { memory, writes, reads, is_hot, is_cross_slot, lingers } = self.demand;
             let leader = group.leader.filter(|node| is_ready(*node)).map(|node| Leader {
                 node,
                 number: format!("{:x}", group.number.unwrap()),
                 members: group.members.clone(),
                 keys: u64::from(group.has_served || self.is_half_restored),
-                slots: (group.has_joined || id == 0 && self.map.is_enabled).then_some(group.slots),
+                data_bytes: (1000.0 * memory * share) as u64,
+                slots: (group.has_joined || id == 0 && self.map.is_enabled && group.slots > 0)
+                    .then_some(group.slots),
                 load: Load {
                     memory: memory * share,
                     writes: Some(if is_hot { writes * f64::from(id == 0) } else { writes * share }),
@@ -447,8 +527,29 @@ impl World {
             let claims = group.volumes.iter().map(|(node, volume)| (*node, volume.claim)).collect();
             let noted_number = group.volumes.values().find_map(|volume| volume.noted_number.clone());
             let noted_restoring = group.volumes.values().any(|volume| volume.noted_restoring);
-            let shard =
-                Shard { has_set: group.set.is_some(), pods, claims, noted_number, noted_restoring, leader };
+            let is_blind = leader.is_none() && silent.iter().any(|node| group.runs(*node));
+            let survivor = group.members.keys().find(|node| group.is_up(**node) && !silent.contains(node));
+            let shard = Shard {
+                has_set: group.set.is_some(),
+                set_size: group.set.map_or(0, |(size, _)| size),
+                capacity: group.set.and(group.capacity),
+                is_in_service: group.is_in_service && group.pods.values().any(|pod| !pod.is_terminating),
+                blindness: is_blind.then(|| Cause::new("NodesSilent", "no answer")),
+                says_no_majority: survivor.is_some() && !group.has_quorum(),
+                survivor: survivor.map(|node| Survivor { node: *node, index: 7 }),
+                recovery: group.recovery,
+                obstacle: (self.unschedulable.filter(|node| group.pods.contains_key(node)))
+                    .map(|_| Cause::new("Unschedulable", "no machine has room")),
+                clients: u64::from(lingers && leader.is_some()),
+                has_cross_slot_commands: is_cross_slot && group.pods.keys().any(|node| is_ready(*node)),
+                noted_source: group.volumes.values().find_map(|volume| volume.noted_source.clone()),
+                pods,
+                claims,
+                noted_number,
+                noted_restoring,
+                leader,
+                ..Shard::default()
+            };
             if shard != Shard::default() {
                 shards.insert(id, shard);
             }
@@ -458,18 +559,48 @@ impl World {
         }
         let map = if self.fails() { self.older_map.clone() } else { self.map.clone() };
         let answers = shards.get(&0).is_some_and(|shard| shard.leader.is_some());
-        let is_obsolete = self.restore == Restore::Running && !self.wish.restores;
+        let is_obsolete = self.restore == Restore::Running && self.wish.restore.is_none();
         let restore = if is_obsolete { Restore::Obsolete } else { self.restore };
-        Observed { shards, map: answers.then_some(map), restore }
+        Observed { shards, map: answers.then_some(map), restore, ..Observed::default() }
     }
 
     fn execute(&mut self, action: Action) {
         match action {
             Action::Record { record, reason, .. } => {
                 self.is_half_restored &= reason != "RestoreCancelled";
+                let is_given_up =
+                    |id: &ShardId| reason == "GiveUpShard" && record.shards[id].repair.is_some();
+                for (id, group) in self.groups.iter_mut().filter(|(id, _)| is_given_up(id)) {
+                    assert!(group.volumes.values().all(|it| !it.has_data), "shard {id} has data");
+                    (group.has_served, group.has_joined) = (false, false);
+                }
                 self.record = record;
             }
-            Action::EnableSharding => self.map.is_enabled = true,
+            Action::EnableSharding => {
+                let is_asked_for = self.wish.shards > 1 && !self.wish.is_scaled_by_program;
+                let is_allowed = self.wish.sharding.unwrap_or(is_asked_for || !self.demand.is_cross_slot);
+                assert!(is_allowed || self.map.is_enabled, "sharding breaks the clients");
+                self.map.is_enabled = true;
+            }
+            Action::RestartShard(id) => {
+                self.groups.get_mut(&id).unwrap().pods.values_mut().for_each(|pod| pod.is_terminating = true);
+            }
+            Action::StartRecovery(id, node) => {
+                let group = self.groups.get_mut(&id).unwrap();
+                assert!(group.pods.is_empty() && group.has_data(node));
+                group.members = [(node, Standing::Voter)].into();
+                (group.number, group.recovery) = (Some(self.now), Restore::Complete);
+            }
+            Action::DeleteRecovery(id) => self.groups.get_mut(&id).unwrap().recovery = Restore::Absent,
+            Action::ReplaceShard { id, store_id, through } => {
+                assert!(through != id && store_id == self.map.shards[&id].store_id);
+                let group = self.groups.get_mut(&id).unwrap();
+                (group.has_joined, group.slots) = (true, self.map.shards[&id].slots);
+            }
+            Action::ReopenSlots(_) => {
+                self.map.closed_slots = None;
+                self.map.version += 1;
+            }
             Action::AddShard(id) => {
                 assert!(self.map.is_enabled && !self.deleted.contains(&id));
                 // The store refuses a shard that has left.
@@ -493,6 +624,11 @@ impl World {
                 let patches = if self.fails() { self.random.usize(1..4) } else { usize::MAX };
                 let group = self.groups.get_mut(&id).unwrap();
                 assert!(group.slots == 0 && !self.map.shards.contains_key(&id), "shard {id} is in use");
+                let drain = self.wish.drain_limit.as_secs().min(60);
+                assert!(
+                    group.left_at.is_none_or(|time| self.now >= time + drain),
+                    "shard {id} has not drained"
+                );
                 for volume in
                     group.volumes.values_mut().filter(|it| it.claim != Claim::Terminating).take(patches)
                 {
