@@ -55,7 +55,7 @@ struct Memory {
 
 /// What the report of a step needs beside that step.
 struct Outlook {
-    /// Why a pod does not run.
+    /// Why a pod does not run, or does not answer.
     obstacle: Option<Cause>,
     /// Changes while a long step advances: a move of slots, or a restore.
     advance: String,
@@ -149,6 +149,10 @@ async fn pass(
 
     // No object is changed before the first record. If they cannot be applied, no step is taken.
     let applied = match &credentials {
+        _ if cluster.resource.status.as_ref().is_some_and(Status::is_pruned) => Err(Error::Invalid(
+            "the CRD is older than the operator, and drops a part of the status: apply crds/moonclusters.yaml of the chart"
+                .to_owned(),
+        )),
         Ok(credentials) if !is_paused && !record.shards.is_empty() => {
             let is_held = held_template(facts, &memory.trends).is_some();
             apply::objects(cluster, credentials, &record, is_held, &mut memory.applied).await
@@ -163,8 +167,9 @@ async fn pass(
     status.selector = format!("{},{LEADER}=true", cluster.selector());
     let restored_keys = facts.shards().filter(|_| record.is_restoring).map(|(_, _, it)| it.leader.as_ref());
     let restored_keys: u64 = restored_keys.flatten().map(|leader| leader.keys).sum();
+    let silence = facts.shards().find_map(|(_, _, shard)| shard.blindness.as_ref());
     memory.outlook = Some(Outlook {
-        obstacle: moon_plan::obstacle(facts).cloned(),
+        obstacle: moon_plan::obstacle(facts).or(silence).cloned(),
         advance: format!("{:?} {restored_keys}", seen.state.map.as_ref().map(|map| &map.shards)),
     });
     let (Ok(credentials), Some(nodes)) = (&credentials, &nodes) else {

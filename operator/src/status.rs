@@ -123,6 +123,11 @@ enum Phase {
 }
 
 impl Status {
+    /// Whether this version has written it, and the CRD of an earlier one has dropped fields.
+    pub fn is_pruned(&self) -> bool {
+        self.observed_generation.is_none() && self.condition("Stalled").is_some()
+    }
+
     /// The part that decisions depend on.
     pub fn record(&self) -> Record {
         Record {

@@ -88,7 +88,8 @@ fn starting(facts: Facts<'_>) -> Option<Cause> {
         return adoption::other_volumes(facts).or(waiting);
     }
     if first.is_some_and(|entry| entry.phase == Phase::Founding && entry.repair != Some(Repair::Replace)) {
-        return Some(with_obstacle("Creating", "shard 0 has not formed yet", obstacle(facts)));
+        let silence = facts.observed.shards.get(&0).and_then(|shard| shard.blindness.as_ref());
+        return Some(with_obstacle("Creating", "shard 0 is not in service yet", obstacle(facts).or(silence)));
     }
     let message = "clients are kept out until the backup is restored";
     facts.record.is_restoring.then(|| with_obstacle("Restoring", message, obstacle(facts)))

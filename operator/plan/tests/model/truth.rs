@@ -202,6 +202,24 @@ fn a_lost_shard_is_replaced_once_for_each_consent() {
 }
 
 #[test]
+fn the_status_may_be_lost_at_each_step_of_a_repair() {
+    for (id, lost) in [(0, 2), (1, 2), (0, 3), (1, 3)] {
+        for seconds in 0..25 {
+            let mut world = running(Wish { shards: 2, ..three_voters() });
+            lose(&mut world, id, lost);
+            world.consent(&world.ready.1.message.clone());
+            pass(&mut world, seconds);
+            world.drop_status();
+            pass(&mut world, 60);
+            if ready(&world).1 == "OtherCluster" {
+                world.consent(&world.ready.1.message.clone());
+            }
+            world.settle();
+        }
+    }
+}
+
+#[test]
 fn closed_slots_are_reopened_once_for_each_consent() {
     let mut world = running(Wish { shards: 2, ..three_voters() });
     for reopened in [0, 1] {
