@@ -18,7 +18,10 @@ pub(crate) fn replace_volume(id: ShardId, shard: &Shard) -> Option<Step> {
     if pod.is_terminating {
         return wait(id, format!("waiting for node {node} to release its volume"));
     }
-    if leader.voters().any(|voter| voter == node) {
+    // A node that has lost its volume before it got its vote takes nothing from the majority.
+    let is_without_vote =
+        leader.members.get(&node) == Some(&Standing::CatchingUp) && shard.claims[&node] == Claim::Lost;
+    if leader.voters().any(|voter| voter == node) && !is_without_vote {
         let others = || leader.voters().filter(|voter| *voter != node);
         let serves = |voter: &NodeId| leader.members[voter] == Standing::Voter && shard.is_ready(*voter);
         // One at a time: a voter that has got a new volume must have its data back.

@@ -117,6 +117,20 @@ fn deleting_all_claims_at_once_loses_no_data() {
 }
 
 #[test]
+fn a_second_voter_that_loses_its_volume_while_it_catches_up_gets_a_new_one() {
+    let mut world = running(Wish { voters: 1, ..three_voters() });
+    world.wish.voters = 3;
+    while world.actions.last() != Some(&Action::Promote(0, 1)) {
+        world.tick();
+    }
+    let group = world.groups.get_mut(&0).unwrap();
+    let volume = group.volumes.get_mut(&1).unwrap();
+    (volume.claim, volume.has_data) = (Claim::Lost, false);
+    group.pods.get_mut(&1).unwrap().is_running = false;
+    world.settle();
+}
+
+#[test]
 fn another_cluster_number_stops_the_operator_until_it_is_accepted() {
     let mut world = running(three_voters());
     world.groups.get_mut(&0).unwrap().number = Some(0xabc);

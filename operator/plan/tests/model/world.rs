@@ -144,6 +144,11 @@ impl Drop for World {
                 "MOON_SEED={}, at {} s: {}\n{last:#?}\n{:?}",
                 self.seed, self.now, self.step, self.record
             );
+            for (id, group) in &self.groups {
+                let claims: Vec<_> =
+                    group.volumes.iter().map(|(node, it)| (node, it.claim, it.has_data)).collect();
+                eprintln!("shard {id}: {:?} {claims:?}", group.members);
+            }
         }
     }
 }
