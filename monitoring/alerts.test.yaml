@@ -3,9 +3,18 @@ rule_files: [alerts.yaml]
 evaluation_interval: 1m
 
 tests:
-  # Node a leads, node b is cut off after 10 minutes, and node c has ended.
+  # Node a leads, node b is cut off after 10 minutes, and node c has ended. Nodes d and e have shorter logs: they
+  # belong to another shard and to another cluster.
   - interval: 1m
     input_series:
+      - {series: 'kv_cluster_member_info{job="kvserver", instance="a", cluster="shop", cluster_id="a1", shard="0"}', values: "1x30"}
+      - {series: 'kv_cluster_member_info{job="kvserver", instance="b", cluster="shop", cluster_id="a1", shard="0"}', values: "1x30"}
+      - {series: 'kv_cluster_member_info{job="kvserver", instance="d", cluster="shop", cluster_id="a1", shard="1"}', values: "1x30"}
+      - {series: 'kv_cluster_member_info{job="kvserver", instance="e", cluster="cache", cluster_id="b2", shard="0"}', values: "1x30"}
+      - {series: 'kv_raft_commit_index{job="kvserver", instance="d"}', values: "5x30"}
+      - {series: 'kv_raft_applied_index{job="kvserver", instance="d"}', values: "5x30"}
+      - {series: 'kv_raft_commit_index{job="kvserver", instance="e"}', values: "5x30"}
+      - {series: 'kv_raft_applied_index{job="kvserver", instance="e"}', values: "5x30"}
       - {series: 'up{job="kvserver", instance="a"}', values: "1x30"}
       - {series: 'up{job="kvserver", instance="c"}', values: "0x30"}
       - {series: 'kv_raft_has_leader{job="kvserver", instance="a"}', values: "1x30"}
@@ -33,10 +42,51 @@ tests:
       - eval_time: 20m
         alertname: KvNodeBehind
         exp_alerts:
-          - exp_labels: {severity: warning, job: kvserver, instance: b}
+          - exp_labels: {severity: warning, job: kvserver, instance: b, cluster: shop, cluster_id: a1, shard: "0"}
             exp_annotations:
               summary: Node b is 600000 entries behind
               description: Its disk or network is too slow for the writes, or it is being filled. It must not be the last copy.
+
+  # The leadership of shard 0 changes three times, and that of shard 1 five times.
+  - interval: 1m
+    input_series:
+      - {series: 'kv_cluster_member_info{job="kvserver", instance="a", cluster="shop", cluster_id="a1", shard="0"}', values: "1x9"}
+      - {series: 'kv_cluster_member_info{job="kvserver", instance="b", cluster="shop", cluster_id="a1", shard="0"}', values: "1x9"}
+      - {series: 'kv_cluster_member_info{job="kvserver", instance="c", cluster="shop", cluster_id="a1", shard="1"}', values: "1x9"}
+      - {series: 'kv_cluster_member_info{job="kvserver", instance="d", cluster="shop", cluster_id="a1", shard="1"}', values: "1x9"}
+      - {series: 'kv_raft_is_leader{job="kvserver", instance="a"}', values: "1 0 1 0x6"}
+      - {series: 'kv_raft_is_leader{job="kvserver", instance="b"}', values: "0 1 0 1x6"}
+      - {series: 'kv_raft_is_leader{job="kvserver", instance="c"}', values: "1 0 1 0 1 0x4"}
+      - {series: 'kv_raft_is_leader{job="kvserver", instance="d"}', values: "0 1 0 1 0 1x4"}
+    alert_rule_test:
+      - {eval_time: 3m, alertname: KvLeaderChangesOften}
+      - eval_time: 9m
+        alertname: KvLeaderChangesOften
+        exp_alerts:
+          - exp_labels: {severity: warning, job: kvserver, cluster: shop, cluster_id: a1, shard: "1"}
+            exp_annotations:
+              summary: The leader of shard 1 of shop has changed about 5 times in 15 minutes
+              description: Each change delays requests. Look for busy machines, slow disks and lost packets, or raise election_ms.
+
+  # Node a restarts during an outage of the bucket, and then knows no moment of the archive.
+  - interval: 1m
+    input_series:
+      - {series: 'kv_archive_age_seconds{job="kvserver", instance="a"}', values: "120+60x4 stale Inf Inf Inf"}
+    alert_rule_test:
+      - eval_time: 5m
+        alertname: KvArchiveBehind
+        exp_alerts:
+          - exp_labels: {severity: critical, job: kvserver, instance: a}
+            exp_annotations:
+              summary: The archive of node a is 6m 0s behind
+              description: Later moments cannot be restored. `kvctl status` shows the last error.
+      - eval_time: 7m
+        alertname: KvArchiveBehind
+        exp_alerts:
+          - exp_labels: {severity: critical, job: kvserver, instance: a}
+            exp_annotations:
+              summary: The archive of node a is an unknown time behind
+              description: Later moments cannot be restored. `kvctl status` shows the last error.
 
   # The bucket is away from minute 70 to minute 80, which leaves a gap.
   - interval: 1m
@@ -63,9 +113,15 @@ tests:
       - {eval_time: 90m, alertname: KvArchiveBehind}
       - {eval_time: 150m, alertname: KvArchiveGap}
 
-  # Backups stop after the first hour, and one node fails 5 % of its requests.
+  # Backups stop after the first hour, and one node fails 5 % of its requests. The backups of another cluster go on.
   - interval: 1m
     input_series:
+      - {series: 'kv_cluster_member_info{job="kvserver", instance="a", cluster="shop", cluster_id="a1", shard="0"}', values: "1x240"}
+      - {series: 'kv_cluster_member_info{job="kvserver", instance="b", cluster="shop", cluster_id="a1", shard="0"}', values: "1x240"}
+      - {series: 'kv_cluster_member_info{job="kvserver", instance="d", cluster="shop", cluster_id="a1", shard="1"}', values: "1x240"}
+      - {series: 'kv_cluster_member_info{job="kvserver", instance="e", cluster="cache", cluster_id="b2", shard="0"}', values: "1x240"}
+      - {series: 'kv_backup_last_timestamp_seconds{job="kvserver", instance="e"}', values: "0+60x240"}
+      - {series: 'kv_backup_interval_seconds{job="kvserver", instance="e"}', values: "86400x240"}
       - {series: 'kv_backup_last_timestamp_seconds{job="kvserver", instance="a"}', values: "0+60x60 3600x180"}
       - {series: 'kv_backup_last_timestamp_seconds{job="kvserver", instance="b"}', values: "0x240"}
       - {series: 'kv_backup_interval_seconds{job="kvserver", instance="a"}', values: "3600x240"}
@@ -78,8 +134,8 @@ tests:
       - eval_time: 200m
         alertname: KvBackupMissing
         exp_alerts:
-          - exp_labels: {severity: critical, job: kvserver}
-            exp_annotations: {summary: The newest backup is 2h 20m 0s old}
+          - exp_labels: {severity: critical, job: kvserver, cluster: shop, cluster_id: a1}
+            exp_annotations: {summary: The newest backup of shop is 2h 20m 0s old}
       - eval_time: 200m
         alertname: KvRequestsFail
         exp_alerts:
@@ -126,20 +182,26 @@ tests:
   # Node a nears its limit, node b has none, and the cache evicts. The disk of node b is slow.
   - interval: 1m
     input_series:
+      - {series: 'kv_cluster_member_info{job="kvserver", instance="a", cluster="shop", cluster_id="a1", shard="0"}', values: "1x20"}
+      - {series: 'kv_cluster_member_info{job="kvserver", instance="b", cluster="shop", cluster_id="a1", shard="1"}', values: "1x20"}
+      - {series: 'kv_cluster_member_info{job="kvserver", instance="c", cluster="cache", cluster_id="b2", shard="0"}', values: "1x20"}
+      - {series: 'kv_cluster_member_info{job="kvserver", instance="d", cluster="cache", cluster_id="b2", shard="0"}', values: "1x20"}
+      - {series: 'kv_memory_used_bytes{job="kvserver", instance="d"}', values: "99x20"}
+      - {series: 'kv_max_memory_bytes{job="kvserver", instance="d"}', values: "100x20"}
       - {series: 'kv_memory_used_bytes{job="kvserver", instance="a"}', values: "95x20"}
       - {series: 'kv_max_memory_bytes{job="kvserver", instance="a"}', values: "100x20"}
       - {series: 'kv_memory_used_bytes{job="kvserver", instance="b"}', values: "95x20"}
       - {series: 'kv_max_memory_bytes{job="kvserver", instance="b"}', values: "0x20"}
-      - {series: 'kv_memory_used_bytes{job="cache", instance="c"}', values: "99x20"}
-      - {series: 'kv_max_memory_bytes{job="cache", instance="c"}', values: "100x20"}
-      - {series: 'kv_evicted_keys_total{job="cache", instance="c"}', values: "0+10x20"}
+      - {series: 'kv_memory_used_bytes{job="kvserver", instance="c"}', values: "99x20"}
+      - {series: 'kv_max_memory_bytes{job="kvserver", instance="c"}', values: "100x20"}
+      - {series: 'kv_evicted_keys_total{job="kvserver", instance="c"}', values: "0+10x20"}
       - {series: 'kv_wal_fsync_duration_seconds_bucket{job="kvserver", instance="b", le="0.2"}', values: "0x20"}
       - {series: 'kv_wal_fsync_duration_seconds_bucket{job="kvserver", instance="b", le="+Inf"}', values: "0+60x20"}
     alert_rule_test:
       - eval_time: 15m
         alertname: KvMemoryFillsUp
         exp_alerts:
-          - exp_labels: {severity: warning, job: kvserver, instance: a}
+          - exp_labels: {severity: warning, job: kvserver, instance: a, cluster: shop, cluster_id: a1, shard: "0"}
             exp_annotations:
               summary: The data of node a takes 95% of max_memory
               description: At the limit, writes that add data are refused unless maxmemory-policy evicts keys.
@@ -167,6 +229,8 @@ tests:
 
   - interval: 1m
     input_series:
+      - {series: 'kv_cluster_member_info{job="kvserver", instance="a", cluster="shop", cluster_id="a1", shard="0"}', values: "1x5"}
+      - {series: 'kv_cluster_member_info{job="kvserver", instance="b", cluster="shop", cluster_id="a1", shard="1"}', values: "1x5"}
       - {series: 'kv_shard_breaches{job="kvserver", instance="a"}', values: "0 1 0 1 1 1"}
       - {series: 'kv_shard_breaches{job="kvserver", instance="b"}', values: "0x5"}
     alert_rule_test:
@@ -174,7 +238,7 @@ tests:
       - eval_time: 5m
         alertname: KvShardBreach
         exp_alerts:
-          - exp_labels: {severity: critical, job: kvserver}
+          - exp_labels: {severity: critical, job: kvserver, cluster: shop, cluster_id: a1}
             exp_annotations:
-              summary: Some slots have no owner, or two shards claim them
+              summary: Some slots of shop have no owner, or two shards claim them
               description: "`kvctl shard list` names the shard and the next step."

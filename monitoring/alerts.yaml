@@ -1,4 +1,5 @@
 # Alert rules for Prometheus. They expect that the nodes are scraped as the job `kvserver`; see docs/monitoring.md.
+# A job may have several clusters, each with several shards. Rules that compare nodes get both from kv_cluster_member_info.
 groups:
   - name: kvserver
     rules:
@@ -27,7 +28,10 @@ groups:
           description: "Start it, repair its network, or replace it. `kvctl status` shows all members."
 
       - alert: KvNodeBehind
-        expr: max by (job) (kv_raft_commit_index) - on (job) group_right () kv_raft_applied_index > 50000
+        expr: |
+          max by (job, cluster_id, shard) (kv_raft_commit_index * on (job, instance) group_left (cluster, cluster_id, shard) kv_cluster_member_info)
+            - on (job, cluster_id, shard) group_right ()
+          (kv_raft_applied_index * on (job, instance) group_left (cluster, cluster_id, shard) kv_cluster_member_info) > 50000
         for: 5m
         labels: {severity: warning}
         annotations:
@@ -35,10 +39,13 @@ groups:
           description: "Its disk or network is too slow for the writes, or it is being filled. It must not be the last copy."
 
       - alert: KvLeaderChangesOften
-        expr: sum by (job) (changes(kv_raft_is_leader[15m])) / 2 > 4
+        expr: |
+          sum by (job, cluster, cluster_id, shard) (
+            changes(kv_raft_is_leader[15m]) * on (job, instance) group_left (cluster, cluster_id, shard) kv_cluster_member_info
+          ) / 2 > 4
         labels: {severity: warning}
         annotations:
-          summary: "The leader has changed about {{ $value }} times in 15 minutes"
+          summary: "The leader of shard {{ $labels.shard }} of {{ $labels.cluster }} has changed about {{ $value }} times in 15 minutes"
           description: "Each change delays requests. Look for busy machines, slow disks and lost packets, or raise election_ms."
 
       - alert: KvStateDiffers
@@ -78,7 +85,11 @@ groups:
           summary: "The disk of node {{ $labels.instance }} is full within a day if it goes on like this"
 
       - alert: KvMemoryFillsUp
-        expr: kv_memory_used_bytes / (kv_max_memory_bytes > 0) > 0.9 unless on (job) sum by (job) (increase(kv_evicted_keys_total[1d])) > 0
+        # Only the leader of a shard evicts.
+        expr: |
+          (kv_memory_used_bytes / (kv_max_memory_bytes > 0) > 0.9) * on (job, instance) group_left (cluster, cluster_id, shard) kv_cluster_member_info
+            unless on (job, cluster_id, shard)
+          (increase(kv_evicted_keys_total[1d]) > 0) * on (job, instance) group_left (cluster, cluster_id, shard) kv_cluster_member_info
         for: 5m
         labels: {severity: warning}
         annotations:
@@ -147,11 +158,11 @@ groups:
           description: "`kvctl status` says why. If the job is about snapshots or the log, take a backup before the node stops."
 
       - alert: KvShardBreach
-        expr: max by (job) (kv_shard_breaches) > 0
+        expr: max by (job, cluster, cluster_id) (kv_shard_breaches * on (job, instance) group_left (cluster, cluster_id, shard) kv_cluster_member_info) > 0
         for: 1m
         labels: {severity: critical}
         annotations:
-          summary: "Some slots have no owner, or two shards claim them"
+          summary: "Some slots of {{ $labels.cluster }} have no owner, or two shards claim them"
           description: "`kvctl shard list` names the shard and the next step."
 
       - alert: KvArchiveBehind
@@ -160,7 +171,7 @@ groups:
         for: 2m
         labels: {severity: critical}
         annotations:
-          summary: "The archive of node {{ $labels.instance }} is {{ $value | humanizeDuration }} behind"
+          summary: "The archive of node {{ $labels.instance }} is {{ if gt $value 1e15 }}an unknown time{{ else }}{{ $value | humanizeDuration }}{{ end }} behind"
           description: "Later moments cannot be restored. `kvctl status` shows the last error."
 
       - alert: KvArchiveGap
@@ -179,8 +190,11 @@ groups:
           description: "`/status` of the node says why. Another node writes them if it can."
 
       - alert: KvBackupMissing
-        expr: time() - max by (job) (kv_backup_last_timestamp_seconds) > 2 * max by (job) (kv_backup_interval_seconds)
+        # Shard 0 writes the backups of all shards.
+        expr: |
+          time() - max by (job, cluster, cluster_id) (kv_backup_last_timestamp_seconds * on (job, instance) group_left (cluster, cluster_id) kv_cluster_member_info)
+            > 2 * max by (job, cluster, cluster_id) (kv_backup_interval_seconds * on (job, instance) group_left (cluster, cluster_id) kv_cluster_member_info)
         for: 10m
         labels: {severity: critical}
         annotations:
-          summary: "The newest backup is {{ $value | humanizeDuration }} old"
+          summary: "The newest backup of {{ $labels.cluster }} is {{ $value | humanizeDuration }} old"

@@ -1,11 +1,12 @@
 // Nodes on free ports of the loopback address, and a Redis client for them.
-const { spawn } = require("node:child_process");
+const { execFile, spawn } = require("node:child_process");
 const { once } = require("node:events");
 const fs = require("node:fs");
 const net = require("node:net");
 const os = require("node:os");
 const path = require("node:path");
 const { setTimeout: sleep } = require("node:timers/promises");
+const { promisify } = require("node:util");
 
 const HOST = "127.0.0.1";
 const PATIENCE_MS = 60000;
@@ -87,6 +88,21 @@ class Cluster {
   async stop() {
     await Promise.all(this.nodes.map(node => this.kill(node)));
     fs.rmSync(this.folder, { recursive: true });
+  }
+
+  // Runs kvctl, and returns its exit status and its output.
+  ctl(...words) {
+    const run = promisify(execFile)(this.program, ["ctl", "-f", this.conf, ...words]);
+    return run.then(({ stdout }) => ({ code: 0, stdout }), ({ code, stdout, stderr }) => ({ code, stdout, stderr }));
+  }
+
+  // Makes this cluster shard 0 and the other one shard 1, with half of the slots.
+  async shardWith(other) {
+    await this.leader();
+    for (const words of [["enable"], ["add", (await other.leader()).peer], ["rebalance"]]) {
+      const { code, stderr } = await this.ctl("shard", ...words);
+      if (code !== 0) throw new Error(`shard ${words[0]}: ${stderr}`);
+    }
   }
 
   // Waits until one of the nodes that run leads.

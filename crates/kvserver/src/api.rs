@@ -16,6 +16,7 @@ use kv_protocol::wire::shards::Description;
 use kv_store::keyspace::Pin;
 use kv_store::keyspace::apply_events::ApplyEvent;
 
+use crate::auth::users::Admission;
 use crate::conf::Settings;
 use crate::forward::reads::LocalReads;
 use crate::group::{Answer, Forwarding, Group, RequestOptions};
@@ -125,6 +126,12 @@ pub(crate) trait NodeApi: Send + Sync + 'static {
 
     fn hazards(&self) -> Option<&Hazards> {
         None
+    }
+
+    /// Whether a browser with this name and password may see the dashboard. It may wait for the
+    /// leader.
+    fn admit_browser(&self, _login: Option<(&[u8], &[u8])>) -> Admission {
+        Admission::Admitted
     }
 
     /// The [verdict](crate::verdict) on the whole store. Waits for the members of all shards.

@@ -3,9 +3,9 @@
 
 use std::net::SocketAddr;
 use std::sync::Arc;
-use std::time::Instant;
+use std::time::{Duration, Instant};
 
-use fiber_runtime::sync::Spin;
+use fiber_runtime::sync::{Mutex, Spin};
 use kv_protocol::command::{Error, Program};
 use kv_store::acl::{Cache, Directory, record};
 use raft_core::core::Role;
@@ -14,6 +14,18 @@ use crate::conf::{ClusterSecret, Password, Settings, TlsClients};
 use crate::error::NodeError;
 use crate::forward::dispatcher::Dispatcher;
 use crate::group::{Group, RequestOptions};
+
+/// How long the login of a browser waits for the users that the leader knows.
+const LEADER_TIMEOUT: Duration = Duration::from_secs(1);
+
+/// Whether a browser may see the dashboard.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Admission {
+    Admitted,
+    Refused,
+    /// The node knows of no password, but has not caught up with the others since its start.
+    Undecided,
+}
 
 /// What a node knows about its listeners from its start on.
 #[derive(Debug)]
@@ -60,11 +72,18 @@ pub(crate) struct Auth {
     group: Arc<Group>,
     dispatcher: Arc<Dispatcher>,
     exposure: Exposure,
+    /// Held while a wrong password of a browser is checked with the leader.
+    asking: Mutex<()>,
 }
 
 impl Auth {
     pub(crate) fn new(group: &Arc<Group>, dispatcher: &Arc<Dispatcher>, exposure: Exposure) -> Arc<Auth> {
-        Arc::new(Auth { group: Arc::clone(group), dispatcher: Arc::clone(dispatcher), exposure })
+        Arc::new(Auth {
+            group: Arc::clone(group),
+            dispatcher: Arc::clone(dispatcher),
+            exposure,
+            asking: Mutex::new(()),
+        })
     }
 
     pub(crate) fn has_conf_password(&self) -> bool {
@@ -107,6 +126,26 @@ impl Auth {
         let record = record::read(|program| self.dispatcher.execute_first(&[program], options).remove(0))?;
         record::parse(record.as_ref(), &self.exposure.password.lock(|password| password.clone()))
             .map(Arc::new)
+    }
+
+    /// Checks the name and the password of a browser, if the user `default` needs a password.
+    pub(crate) fn admit_browser(&self, login: Option<(&[u8], &[u8])>) -> Admission {
+        let is_current = self.group.has_caught_up_once();
+        let known = self.known_users();
+        if known.default_user().is_open() {
+            return if is_current { Admission::Admitted } else { Admission::Undecided };
+        }
+        let Some((name, password)) = login else { return Admission::Refused };
+        let admits = |users: &Directory| users.log_in(name, password).is_some();
+        if is_current && admits(&known) {
+            return Admission::Admitted;
+        }
+        // The user may be new, and this node may be behind. As on the Redis port, wrong passwords
+        // cost the leader one question at a time.
+        let deadline = self.group.call_deadline(LEADER_TIMEOUT);
+        let _turn = self.asking.lock();
+        let users = self.current_users(deadline).unwrap_or(known);
+        if admits(&users) { Admission::Admitted } else { Admission::Refused }
     }
 
     /// Returns what is unsafe about the peer port.

@@ -25,7 +25,8 @@ use crate::conf::Config;
     version,
     about = "Reads and writes keys of a cluster and shows the state of its nodes",
     after_help = "Exit status: 0 success; 1 error, missing key or failed comparison: nothing was changed, except by the \
-        `else` branch of a transaction; 2 usage error; 3 outcome unknown: the write may have taken effect.\n\n\
+        `else` branch of a transaction; 2 usage error; 3 outcome unknown: the write may have taken effect; 4 `health` finds \
+        the store degraded.\n\n\
         Examples:\n  \
         kvctl put greeting hello\n  \
         kvctl get greeting --json -f conf/test.conf\n  \
@@ -191,6 +192,10 @@ pub(super) enum Command {
     },
     /// Show role, term, leader and indices of each member of each shard; fails unless all are up
     Status,
+    /// Say whether the whole store is healthy, degraded or unavailable, and list its problems
+    ///
+    /// The exit status is 0 if it is healthy, 4 if it is degraded, and 1 if it is unavailable or starting.
+    Health,
     /// Show live statistics of each node: throughput, latency, clients, CPU and memory; q quits
     Top {
         /// Refresh interval

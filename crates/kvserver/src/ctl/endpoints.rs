@@ -10,6 +10,7 @@ use kv_protocol::wire::shards::Report;
 
 use crate::conf::{Config, is_address, look_up, node_lines};
 use crate::full_status::FullStatus;
+use crate::verdict::Vitals;
 
 /// How long a port may take to show what it is for.
 const TIMEOUT: Duration = Duration::from_millis(300);
@@ -68,12 +69,14 @@ pub(super) fn node_address(text: &str) -> Result<NodeAddress, String> {
     Ok(NodeAddress { text: address(endpoint)?, wants_tls })
 }
 
-/// The status of a node, and its cluster ID. Nodes without data, or before 0.4.0, name none.
+/// The status of a node, with its cluster ID and its vitals. Nodes before 0.4.0 name neither, and
+/// nodes without data no cluster ID.
 #[derive(serde::Deserialize)]
 pub(super) struct Identified {
     #[serde(flatten)]
     pub(super) status: FullStatus,
     pub(super) cluster_id: Option<String>,
+    pub(super) vitals: Option<Vitals>,
 }
 
 impl Endpoint {

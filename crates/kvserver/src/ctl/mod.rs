@@ -17,6 +17,7 @@ mod endpoints;
 mod export;
 mod files;
 mod follow;
+mod health;
 pub(crate) mod import;
 pub(crate) mod load;
 mod members;
@@ -318,6 +319,7 @@ impl Session {
                     FAILED
                 })
             }
+            Command::Health => Ok(health::show(output, &Surveys::take(clerk, endpoints, None))),
             Command::Member { action } => members::run(self, action),
             Command::Shard { action } => shards::run(self, action),
             Command::Transfer { node, .. } => members::transfer(self, *node),

@@ -31,6 +31,10 @@ impl Output {
         Output { json, is_terminal: io::stdout().is_terminal() }
     }
 
+    pub(super) fn is_terminal(&self) -> bool {
+        self.is_terminal
+    }
+
     pub(super) fn is_json(&self) -> bool {
         self.json
     }

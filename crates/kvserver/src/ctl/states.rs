@@ -9,13 +9,19 @@ use serde_json::{Value, json};
 use super::output::Output;
 use super::survey::{Look, Survey, Surveys};
 use super::top::Figures;
-use super::{shards, table, terminal};
+use super::{health, shards, table, terminal};
 
 impl Output {
-    /// The state of each node.
+    /// The state of each node. A terminal gets the verdict first.
     pub(super) fn nodes(&self, surveys: &Surveys) {
+        let verdict = health::verdict(surveys);
+        if self.is_terminal() && !self.is_json() {
+            health::lines(surveys, &verdict).iter().for_each(|line| self.line(line.as_bytes()));
+            self.line(b"");
+        }
+        let more = [("health", json!(verdict))];
         // A reader that went away does not want the rest.
-        let _ = self.shards(surveys, nodes_json, |survey| {
+        let _ = self.shards(surveys, &more, nodes_json, |survey| {
             self.nodes_table(survey);
             Ok(())
         });
@@ -29,16 +35,18 @@ impl Output {
         let figures = |survey: &Survey| Vec::from_iter(survey.nodes.iter().map(&of));
         self.shards(
             surveys,
+            &[],
             |survey| figures_json(&figures(survey), &survey.health),
             |survey| self.figures_table(&figures(survey), &survey.health),
         )
     }
 
     /// Prints each shard. The JSON object is that of the given nodes, and has all shards in
-    /// `shards`.
+    /// `shards`, and the fields of `more`.
     fn shards(
         &self,
         surveys: &Surveys,
+        more: &[(&str, Value)],
         json: impl Fn(&Survey) -> Value,
         table: impl Fn(&Survey) -> io::Result<()>,
     ) -> io::Result<()> {
@@ -54,6 +62,7 @@ impl Output {
             if surveys.report.is_some() {
                 all["shards"] = surveys.each().filter_map(shard).collect();
             }
+            more.iter().for_each(|(name, value)| all[*name] = value.clone());
             return self.write(all.to_string().as_bytes());
         }
         for (index, (shard, survey)) in surveys.each().enumerate() {
@@ -86,27 +95,15 @@ impl Output {
             ]
             .map(str::to_owned),
         ];
-        let mut silent = Vec::new();
         let mut notes = Vec::new();
-        for Look { id, address, status, .. } in &survey.nodes {
-            let node = match status {
-                Ok(node) => node,
-                Err(error) => {
-                    let node = id.map(|id| format!("node {id} at ")).unwrap_or_default();
-                    silent.push(format!("kvctl: {node}{address} does not answer: {error}"));
-                    rows.push(silent_row(*id, address));
-                    continue;
-                }
+        for (index, look @ Look { id, address, .. }) in survey.nodes.iter().enumerate() {
+            let Ok(node) = &look.status else {
+                rows.push(silent_row(*id, address));
+                continue;
             };
-            if survey.health.is_down(node.id) {
-                notes.push(format!("node {}: down: it does not answer the leader", node.id));
-            }
-            if !node.note.is_empty() {
-                notes.push(format!("node {}: {}", node.id, node.note));
-            }
-            // Before 0.4.0 the note lacks it.
-            if let Some(backup) = node.backup.as_ref().filter(|backup| !node.note.contains(&backup.problem)) {
-                notes.push(format!("node {}: the last backup has failed: {}", node.id, backup.problem));
+            // At a terminal, the verdict has the notes of the members.
+            if !self.is_terminal() || index >= survey.member_looks().len() {
+                notes.extend(notes_on(node, &survey.health));
             }
             let member = survey.health.get(node.id);
             let round_trip = member.map(|member| member.round_trip_us).filter(|it| *it > 0);
@@ -132,9 +129,10 @@ impl Output {
             self.line(note.as_bytes());
         }
         // Programs read the output as one line for each node.
-        for line in
-            silent.into_iter().chain(survey.split()).chain(archive(survey)).chain(tolerance(&survey.health))
-        {
+        let silent = survey.nodes.iter().filter_map(Look::silence);
+        let spare_voters = survey.health.spare_voters().filter(|_| !self.is_terminal());
+        let tolerance = spare_voters.map(|spare| health::tolerance(spare, &survey.health));
+        for line in silent.chain(survey.split()).chain(archive(survey)).chain(tolerance) {
             say!("{line}");
         }
     }
@@ -179,6 +177,21 @@ impl Output {
     }
 }
 
+fn notes_on(node: &NodeStatus, health: &Health) -> Vec<String> {
+    let mut notes = Vec::new();
+    if health.is_down(node.id) {
+        notes.push(format!("node {}: down: it does not answer the leader", node.id));
+    }
+    if !node.note.is_empty() {
+        notes.push(format!("node {}: {}", node.id, node.note));
+    }
+    // Before 0.4.0 the note lacks it.
+    if let Some(backup) = node.backup.as_ref().filter(|backup| !node.note.contains(&backup.problem)) {
+        notes.push(format!("node {}: the last backup has failed: {}", node.id, backup.problem));
+    }
+    notes
+}
+
 fn nodes_json(survey: &Survey) -> Value {
     let node = |look: &Look| {
         let mut object = match &look.status {
@@ -190,7 +203,9 @@ fn nodes_json(survey: &Survey) -> Value {
         object["up"] = look.status.as_ref().is_ok_and(|it| is_up(it, &survey.health)).into();
         let member = look.id.and_then(|id| survey.health.get(id));
         object["zone"] = json!(look.id.and_then(|id| survey.health.zones.get(&id)));
-        object["lag"] = json!(member.map(|member| member.lag));
+        // A leader knows nothing about the log of a member that was down at its election.
+        let heard = member.filter(|member| look.status.is_ok() || member.match_index > 0);
+        object["lag"] = json!(heard.map(|member| member.lag));
         object["round_trip_us"] = json!(member.map(|member| member.round_trip_us));
         object
     };
@@ -248,24 +263,6 @@ fn archive(survey: &Survey) -> Option<String> {
     }
     if let Some((id, archive)) = failed {
         line += &format!("; node {id}: {}", archive.problem);
-    }
-    Some(line)
-}
-
-/// Says how many nodes and which zones may fail, if a leader has reported the members.
-fn tolerance(health: &Health) -> Option<String> {
-    let mut line = match health.spare_voters()? {
-        0 => "no voter may fail".to_owned(),
-        1 => "1 voter may fail".to_owned(),
-        spare => format!("{spare} voters may fail"),
-    };
-    let (spare, needed) = health.spare_zones();
-    for (title, zones) in
-        [("; one of these zones may fail: ", spare), ("; these zones must not fail: ", needed)]
-    {
-        if !zones.is_empty() {
-            line = line + title + &Vec::from_iter(zones.into_iter().map(String::as_str)).join(", ");
-        }
     }
     Some(line)
 }

@@ -10,6 +10,7 @@ use kv_protocol::wire::shards::{Listed, Report};
 
 use super::endpoints::Endpoint;
 use crate::full_status::FullStatus;
+use crate::verdict::{ShardFacts, Vitals};
 
 /// One node in a [`Survey`].
 #[derive(Clone, Debug)]
@@ -21,6 +22,15 @@ pub(super) struct Look {
     /// Its cluster ID, if it names one.
     pub(super) cluster: Option<String>,
     pub(super) status: Result<FullStatus, String>,
+    pub(super) vitals: Option<Vitals>,
+}
+
+impl Look {
+    /// Says why the node does not answer, if it does not.
+    pub(super) fn silence(&self) -> Option<String> {
+        let node = self.id.map(|id| format!("node {id} at ")).unwrap_or_default();
+        Some(format!("kvctl: {node}{} does not answer: {}", self.address, self.status.as_ref().err()?))
+    }
 }
 
 /// All shards at about one moment.
@@ -114,6 +124,11 @@ impl Survey {
         Survey { nodes, members: members.iter().map(|member| member.id).collect(), health }
     }
 
+    /// The members. If no node names any: the given addresses.
+    pub(super) fn member_looks(&self) -> &[Look] {
+        if self.members.is_empty() { &self.nodes } else { &self.nodes[..self.members.len()] }
+    }
+
     /// Whether all members answer, agree on a leader and are up for it, and there is one cluster.
     pub(super) fn is_healthy(&self) -> bool {
         let members = self.nodes.iter().filter(|look| look.id.is_some_and(|id| self.members.contains(&id)));
@@ -164,9 +179,10 @@ fn ask(clerk: &BlockingClerk, endpoints: &[Endpoint]) -> Vec<Look> {
     let ask_one = |endpoint: &Endpoint| {
         let answer = endpoint.status(clerk);
         let cluster = answer.as_ref().ok().and_then(|answer| answer.cluster_id.clone());
+        let vitals = answer.as_ref().ok().and_then(|answer| answer.vitals.clone());
         let status = answer.map(|answer| answer.status);
         let id = status.as_ref().ok().map(|status| status.id);
-        Look { id, address: endpoint.address.clone(), at: Instant::now(), cluster, status }
+        Look { id, address: endpoint.address.clone(), at: Instant::now(), cluster, status, vitals }
     };
     at_once(endpoints, ask_one)
 }
@@ -182,7 +198,7 @@ fn at_once<T: Sync, R: Send>(items: &[T], ask: impl Fn(&T) -> R + Sync) -> Vec<R
 /// Returns the address and the answer of the node that knows the members best: the newest leader.
 fn newest(looks: &[Look]) -> Option<(&str, &NodeStatus)> {
     let answers = looks.iter().filter_map(|look| Some((&*look.address, &look.status.as_ref().ok()?.node)));
-    answers.max_by_key(|(_, it)| (it.leader_id.is_some(), it.term, it.role == Role::Leader, it.commit_index))
+    answers.max_by_key(|(_, it)| ShardFacts::recency(it))
 }
 
 /// Returns the answer of member `id`, whose recorded address is `address`, or why there is none.
@@ -191,6 +207,6 @@ fn look_at(id: u64, address: &str, looks: &[Look]) -> Look {
     own.cloned().unwrap_or_else(|| {
         let look = looks.iter().find(|look| look.address == address).expect("each member was asked");
         let status = look.status.clone().and_then(|other| Err(format!("node {} answers there", other.id)));
-        Look { id: Some(id), status, ..look.clone() }
+        Look { id: Some(id), status, vitals: None, ..look.clone() }
     })
 }

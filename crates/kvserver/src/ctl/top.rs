@@ -109,6 +109,7 @@ mod tests {
             let status = NodeStatus { activity, applied_index: 10 * seconds, ..NodeStatus::default() };
             Look {
                 cluster: None,
+                vitals: None,
                 id: None,
                 address: "a".to_owned(),
                 at: start + Duration::from_secs(seconds),

@@ -20,7 +20,7 @@ use kv_store::keyspace::apply_events::ApplyEvent;
 use crate::admin::members::MemberChanges;
 use crate::admin::settings::StoredSettings;
 use crate::api::NodeApi;
-use crate::auth::users::Auth;
+use crate::auth::users::{Admission, Auth};
 use crate::conf::{Config, Settings};
 use crate::forward::barrier::ReadBarrier;
 use crate::forward::clients::Clients;
@@ -245,6 +245,10 @@ impl NodeApi for Api {
 
     fn hazards(&self) -> Option<&Hazards> {
         Some(&self.hazards)
+    }
+
+    fn admit_browser(&self, login: Option<(&[u8], &[u8])>) -> Admission {
+        self.auth.admit_browser(login)
     }
 
     fn verdict(&self) -> Option<serde_json::Value> {

@@ -157,6 +157,7 @@ pub(crate) struct Group {
     usage: OnceLock<Usage>,
     /// Keys that this node has evicted as the leader.
     pub(crate) evicted: AtomicU64,
+    has_caught_up: AtomicBool,
     /// When it has last refused a write at the limit on memory.
     refused_for_memory: Spin<Option<Instant>>,
     pub(crate) load: Load,
@@ -192,6 +193,7 @@ impl Group {
             known_version: AtomicU16::new(0),
             usage: OnceLock::new(),
             evicted: AtomicU64::new(0),
+            has_caught_up: AtomicBool::new(false),
             refused_for_memory: Spin::default(),
             load: Load::new(),
             permits: Default::default(),
@@ -242,6 +244,13 @@ impl Group {
     /// Whether the replica has applied what the cluster had committed.
     pub(crate) fn is_caught_up(&self) -> bool {
         self.replica.get().is_some_and(Replica::caught_up)
+    }
+
+    /// Whether it has been caught up at some call since its start. It stays true without a leader.
+    pub(crate) fn has_caught_up_once(&self) -> bool {
+        let is_caught_up = self.is_caught_up();
+        // Relaxed: the store has its own synchronization.
+        self.has_caught_up.fetch_or(is_caught_up, Ordering::Relaxed) || is_caught_up
     }
 
     /// Whether this node leads.

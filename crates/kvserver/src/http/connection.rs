@@ -52,7 +52,7 @@ impl Serving<'_> {
             if !connection.begin() {
                 return Ok(());
             }
-            let response = self.pages.answer(request.method, &request.path);
+            let response = self.pages.answer(&request, connection.peer);
             self.send(&response.encode(request.method != Method::Head, request.keep_alive))?;
             connection.end();
             if !request.keep_alive {

@@ -2,6 +2,8 @@
 
 use bytes::{Buf, BytesMut};
 
+use super::login::Credentials;
+
 /// Header lines of one request.
 const MAX_HEADERS: usize = 64;
 
@@ -15,6 +17,7 @@ pub(super) struct Request {
     pub(super) body_bytes: usize,
     /// Whether the client wants to use the connection again.
     pub(super) keep_alive: bool,
+    pub(super) login: Option<Credentials>,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -74,6 +77,7 @@ fn read_head(parsed: &httparse::Request<'_, '_>, limit: usize) -> Result<Request
     };
     let mut keep_alive = parsed.version == Some(1);
     let mut length = None;
+    let mut login = None;
     for header in parsed.headers.iter() {
         if header.name.eq_ignore_ascii_case("content-length") {
             let value = body_length(header.value).ok_or(BadRequest::Malformed)?;
@@ -84,6 +88,8 @@ fn read_head(parsed: &httparse::Request<'_, '_>, limit: usize) -> Result<Request
             length = Some(value);
         } else if header.name.eq_ignore_ascii_case("transfer-encoding") {
             return Err(BadRequest::Unsupported);
+        } else if header.name.eq_ignore_ascii_case("authorization") {
+            login = Credentials::parse(header.value);
         } else if header.name.eq_ignore_ascii_case("connection") {
             let value = String::from_utf8_lossy(header.value).to_ascii_lowercase();
             let named = |token: &str| value.split(',').any(|found| found.trim() == token);
@@ -100,7 +106,7 @@ fn read_head(parsed: &httparse::Request<'_, '_>, limit: usize) -> Result<Request
         return Err(BadRequest::Host);
     }
     let target = parsed.path.unwrap_or("/");
-    Ok(Request { method, path: path_of(target).to_owned(), body_bytes, keep_alive })
+    Ok(Request { method, path: path_of(target).to_owned(), body_bytes, keep_alive, login })
 }
 
 fn body_length(value: &[u8]) -> Option<u64> {
@@ -131,12 +137,24 @@ mod tests {
         let request = one("GET /metrics?x=1 HTTP/1.1\r\nHost: a\r\n\r\n").unwrap().unwrap();
         assert_eq!(
             request,
-            Request { method: Method::Get, path: "/metrics".into(), body_bytes: 0, keep_alive: true }
+            Request {
+                method: Method::Get,
+                path: "/metrics".into(),
+                body_bytes: 0,
+                keep_alive: true,
+                login: None
+            }
         );
         let request = one("HEAD http://a:1/livez HTTP/1.0\r\n\r\n").unwrap().unwrap();
         assert_eq!(
             request,
-            Request { method: Method::Head, path: "/livez".into(), body_bytes: 0, keep_alive: false }
+            Request {
+                method: Method::Head,
+                path: "/livez".into(),
+                body_bytes: 0,
+                keep_alive: false,
+                login: None
+            }
         );
         let request = one("PUT / HTTP/1.1\r\nHost: a\r\nContent-Length: 10\r\nConnection: Close\r\n\r\n")
             .unwrap()

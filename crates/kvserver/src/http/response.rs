@@ -6,8 +6,8 @@ pub(super) struct Response {
     pub(super) status: u16,
     pub(super) content_type: &'static str,
     pub(super) body: String,
-    /// The methods a path knows, for 405.
-    pub(super) allow: Option<&'static str>,
+    /// A further line of the head.
+    pub(super) header: Option<&'static str>,
 }
 
 impl Response {
@@ -15,12 +15,12 @@ impl Response {
     pub(super) fn text(status: u16, text: impl Into<String>) -> Self {
         let mut body = text.into();
         body.push('\n');
-        Response { status, content_type: "text/plain; charset=utf-8", body, allow: None }
+        Response { status, content_type: "text/plain; charset=utf-8", body, header: None }
     }
 
     /// A file that is compiled in.
     pub(super) fn file(content_type: &'static str, text: &str) -> Self {
-        Response { status: 200, content_type, body: text.to_owned(), allow: None }
+        Response { status: 200, content_type, body: text.to_owned(), header: None }
     }
 
     /// A JSON value.
@@ -28,7 +28,7 @@ impl Response {
         match serde_json::to_string(value) {
             Ok(mut body) => {
                 body.push('\n');
-                Response { status: 200, content_type: "application/json", body, allow: None }
+                Response { status: 200, content_type: "application/json", body, header: None }
             }
             Err(error) => Response::text(500, format!("cannot encode: {error}")),
         }
@@ -44,8 +44,8 @@ impl Response {
             self.body.len()
         );
         out.push_str(&format!("Date: {}\r\n", httpdate::fmt_http_date(fiber_runtime::time::date())));
-        if let Some(allow) = self.allow {
-            out.push_str(&format!("Allow: {allow}\r\n"));
+        if let Some(header) = self.header {
+            out.push_str(&format!("{header}\r\n"));
         }
         // The pages are of the moment and for the one who asks.
         out.push_str("Cache-Control: no-store\r\nX-Content-Type-Options: nosniff\r\n");
@@ -68,6 +68,7 @@ fn reason(status: u16) -> &'static str {
     match status {
         200 => "OK",
         400 => "Bad Request",
+        401 => "Unauthorized",
         404 => "Not Found",
         405 => "Method Not Allowed",
         408 => "Request Timeout",

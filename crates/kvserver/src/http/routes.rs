@@ -1,19 +1,23 @@
 //! Which page is where.
 
 use std::collections::BTreeMap;
+use std::net::SocketAddr;
 use std::sync::Arc;
 
 use kv_protocol::command::NodeStatus;
 use serde_json::Value;
 
-use super::request::Method;
+use super::login::{Guard, challenge};
+use super::request::{Method, Request};
 use super::response::Response;
 use crate::api::NodeApi;
+use crate::auth::users::Admission;
 use crate::metrics::{fibers, process};
 
 /// The data from which the pages are made.
 pub(super) struct Pages {
     pub(super) node: Arc<dyn NodeApi>,
+    pub(super) guard: Guard,
 }
 
 type Page = fn(&Pages) -> Response;
@@ -36,6 +40,9 @@ const PAGES: &[(&str, Page)] = &[
     }),
 ];
 
+/// The pages that need a login if the store has a password. Scripts and probes read the others.
+const GUARDED: &[&str] = &["/", "/overview", "/history"];
+
 const SCRIPT: &str = "text/javascript; charset=utf-8";
 
 /// What the dashboard loads: path, content type and text.
@@ -51,10 +58,21 @@ const FILES: &[(&str, &str, &str)] = &[
 
 impl Pages {
     /// The answer to a request.
-    pub(super) fn answer(&self, method: Method, path: &str) -> Response {
+    pub(super) fn answer(&self, request: &Request, peer: SocketAddr) -> Response {
+        let path = &*request.path;
+        if GUARDED.contains(&path) {
+            match self.guard.check(&*self.node, request.login.as_ref(), peer) {
+                Admission::Refused => return challenge(),
+                // The page itself has no figures, and shows `/verdict` meanwhile.
+                Admission::Undecided if path != "/" => {
+                    return Response::text(503, "this node does not know the users yet");
+                }
+                Admission::Undecided | Admission::Admitted => {}
+            }
+        }
         let page = PAGES.iter().find(|(known, _)| *known == path);
         let file = FILES.iter().find(|(known, ..)| *known == path);
-        match (method, page, file) {
+        match (request.method, page, file) {
             (_, None, None) => {
                 let known: Vec<&str> = PAGES.iter().map(|(path, _)| *path).collect();
                 Response::text(404, format!("not found; there are {}", known.join(" ")))
@@ -64,7 +82,7 @@ impl Pages {
                 Response::file(content_type, text)
             }
             (Method::Other, ..) => Response {
-                allow: Some("GET, HEAD"),
+                header: Some("Allow: GET, HEAD"),
                 ..Response::text(405, "only GET and HEAD are answered here")
             },
         }
@@ -90,7 +108,7 @@ impl Pages {
         self.node.metrics(&mut body);
         fibers::encode(&mut body);
         process::encode(&mut body);
-        Response { status: 200, content_type: "text/plain; version=0.0.4; charset=utf-8", body, allow: None }
+        Response { status: 200, content_type: "text/plain; version=0.0.4; charset=utf-8", body, header: None }
     }
 
     fn ready(&self) -> Response {

@@ -11,6 +11,7 @@ use fiber_runtime::time;
 
 pub use super::config::Config;
 use super::connection;
+use super::login::Guard;
 use super::routes::Pages;
 use crate::api::NodeApi;
 use crate::listener::{Full, Listener, ListenerOptions};
@@ -44,7 +45,7 @@ impl Server {
             keepalive: None,
         };
         let listener = Listener::new(options, metrics);
-        Ok(Server { socket, config, pages: Pages { node }, listener })
+        Ok(Server { socket, config, pages: Pages { node, guard: Guard::new(metrics) }, listener })
     }
 
     /// Where it listens.

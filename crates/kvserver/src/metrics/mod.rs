@@ -73,6 +73,12 @@ impl Registry {
         }
     }
 
+    /// The counter that the Redis port and the dashboard share.
+    pub(crate) fn wrong_passwords(&self) -> Arc<Counter> {
+        let help = "Attempts of Redis clients and browsers to log in with a wrong password.";
+        self.counter("kv_wrong_passwords_total", help, &[])
+    }
+
     /// A counter of nanoseconds, which is shown in seconds. `name` ends in `_seconds_total`.
     ///
     /// # Panics

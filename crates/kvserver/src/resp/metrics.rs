@@ -85,11 +85,7 @@ impl Metrics {
                 "Bytes of requests and replies that wait for Redis clients which send without reading.",
                 &[],
             ),
-            wrong_passwords: registry.counter(
-                "kv_wrong_passwords_total",
-                "Attempts of Redis clients to log in with a wrong password.",
-                &[],
-            ),
+            wrong_passwords: registry.wrong_passwords(),
             error_replies: registry.counter("kv_error_replies_total", "Error replies to Redis clients.", &[]),
             blocking_requests: registry.gauge(
                 "kv_blocking_requests",

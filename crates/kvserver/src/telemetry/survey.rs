@@ -41,8 +41,15 @@ pub(crate) struct Survey {
     /// The shard of this node.
     pub(super) own_shard: ShardId,
     /// The addresses of the members of each shard, in the order of the facts.
-    pub(super) members: Vec<Vec<Member>>,
+    members: Vec<Vec<Member>>,
     ended: Instant,
+}
+
+impl Survey {
+    /// Each shard, with the addresses of its nodes.
+    pub(super) fn shards(&self) -> impl Iterator<Item = (&ShardFacts, &Vec<Member>)> {
+        self.facts.shards.iter().zip(&self.members)
+    }
 }
 
 /// The JSON of `Kv.Status`.
@@ -112,9 +119,7 @@ impl Surveyor {
         };
         let members;
         (facts.shards, members) = shards.into_iter().unzip();
-        let misses_map = routes.is_none()
-            && facts.nodes().any(|node| node.vitals.as_ref().is_some_and(|it| it.is_sharded));
-        if self.group.replica.get().is_none() || misses_map {
+        if self.group.replica.get().is_none() || (routes.is_none() && facts.has_sharded_node()) {
             facts.starting_node = Some(self.group.id().0);
         }
         Survey { verdict: judge(&facts), facts, own_shard, members, ended: time::now() }

@@ -255,11 +255,10 @@ impl Inquiries {
         let is_caught_up = || self.group.replica.get().is_some_and(Replica::caught_up);
         let mut newest = Arc::<Map>::default();
         let mut expiry = time::now();
-        let mut has_caught_up = false;
         while !self.group.is_stopping() {
             let began = time::now();
             // Before that, the node may not know whom to ask.
-            has_caught_up |= is_caught_up();
+            let has_caught_up = self.group.has_caught_up_once();
             let routes = self.group.store.routes();
             let others =
                 routes.as_ref().map_or_else(Vec::new, |it| self.hear_news(it, began >= expiry, &mut newest));

@@ -72,6 +72,11 @@ pub(crate) struct Vitals {
 }
 
 impl Facts {
+    /// Whether some node says that the store has shards.
+    pub(crate) fn has_sharded_node(&self) -> bool {
+        self.nodes().any(|node| node.vitals.as_ref().is_some_and(|vitals| vitals.is_sharded))
+    }
+
     pub(crate) fn nodes(&self) -> impl Iterator<Item = &NodeFacts> {
         self.shards.iter().flat_map(|shard| &shard.nodes)
     }

@@ -116,3 +116,17 @@ fn metrics_name_the_cluster_and_count_reads() {
         page.lines().find_map(|line| line.strip_prefix("kv_cluster_info{number=\"")?.strip_suffix("\"} 1"));
     assert!(number.is_some_and(|it| it.len() == 16 && u64::from_str_radix(it, 16).unwrap() > 0), "{page}");
 }
+
+#[test]
+fn the_node_and_kvctl_agree_that_refused_writes_degrade_the_store() {
+    let (fixture, ports) = Fixture::with_listeners("max_memory=1MiB\n");
+    let _node = Guard::start(fixture.kvserver(&["--id", "0"]).stdout(Stdio::null()).stderr(Stdio::null()));
+    fixture.wait_until_served();
+    let health = fixture.kvctl(&["health"]);
+    assert!(health.status.success() && text(&health).starts_with("healthy: 1 of 1"), "{}", text(&health));
+    assert!((0..100).any(|key| redis(ports.resp, &format!("SETRANGE {key} 50000 x")).contains("OOM")));
+    let health = fixture.kvctl(&["health"]);
+    assert!(health.status.code() == Some(4) && text(&health).contains("writes get OOM"), "{}", text(&health));
+    let page = http_get(ports.http, "/verdict");
+    assert!(page.contains(r#""kind":"out_of_memory""#) && page.contains(r#""is_critical":true"#), "{page}");
+}

@@ -1,10 +1,10 @@
-// The plots of requests, errors and latency. A legend has the figures of the last minute, or those
-// at the pointer.
+// The plots of the whole store, and those of each node of a shard. A legend has the figures of the
+// last minute, or those at the pointer.
 
-import { NONE, clock, compact, element, latency, number, show } from "./text.js";
+import { NONE, bytes, clock, colour, compact, element, latency, number, percent, show } from "./text.js";
 
 // In pixels. The height is also in style.css.
-const HEIGHT = 150, LEFT = 48, RIGHT = 6, TOP = 10, BOTTOM = 20;
+const HEIGHT = 150, LEFT = 52, RIGHT = 6, TOP = 10, BOTTOM = 20;
 
 // Series are [field of a point, name, class].
 const PLOTS = [
@@ -16,12 +16,29 @@ const PLOTS = [
   },
 ];
 
+// These have a curve for each node.
+const NODE_PLOTS = [
+  { id: "node-requests", title: "Requests per second", axis: linearAxis, text: number, field: "requests" },
+  { id: "node-latency", title: "p99 latency", axis: logarithmicAxis, text: latency, field: "p99_us" },
+  { id: "node-cpu", title: "CPU", axis: values => linearAxis(values, 0.1, percent), text: percent, field: "cpus" },
+  { id: "node-memory", title: "Memory", axis: bytesAxis, text: bytes, field: "memory_bytes" },
+];
+
+// The shard whose nodes are plotted, once the reader has chosen one.
+let chosenShard = null;
+
 // An axis has ticks, their labels, and for each value its height from 0 to 1.
-function linearAxis(values) {
-  const most = Math.max(1, ...values), power = 10 ** Math.floor(Math.log10(most / 4));
+function linearAxis(values, least = 1, label = compact) {
+  const most = Math.max(least, ...values), power = 10 ** Math.floor(Math.log10(most / 4));
   const step = [1, 2, 5, 10].map(factor => factor * power).find(step => 4 * step >= most);
   const ticks = Array.from({ length: Math.ceil(most / step) + 1 }, (_, place) => place * step);
-  return { ticks, label: compact, height: value => value / ticks.at(-1) };
+  return { ticks, label, height: value => value / ticks.at(-1) };
+}
+
+// Its ticks are round in MiB or GiB.
+function bytesAxis(values) {
+  const unit = values.some(value => value >= 2 ** 29) ? 2 ** 30 : 2 ** 20, axis = linearAxis(values.map(value => value / unit));
+  return { ticks: axis.ticks.map(tick => tick * unit), label: bytes, height: value => axis.height(value / unit) };
 }
 
 // One slow request must not flatten all others.
@@ -48,11 +65,12 @@ function curve(points, field, periodMs, x, y) {
   }).join("");
 }
 
-function draw(plot, history, rangeMs, endMs) {
+// Curves are { field, name, className, points, last_minute }.
+function draw(plot, curves, history, rangeMs, endMs) {
   const figure = document.getElementById(plot.id), style = getComputedStyle(figure);
   const width = figure.clientWidth - parseFloat(style.paddingLeft) - parseFloat(style.paddingRight);
-  const startMs = endMs - rangeMs, points = history.points.filter(point => point.time_ms >= startMs);
-  const axis = plot.axis(points.flatMap(point => plot.series.map(([field]) => point[field])).filter(value => value !== null));
+  const startMs = endMs - rangeMs, inRange = points => points.filter(point => point.time_ms >= startMs), points = inRange(history.points);
+  const axis = plot.axis(curves.flatMap(({ field, points }) => inRange(points).map(point => point[field])).filter(value => value !== null));
   const x = timeMs => LEFT + (width - LEFT - RIGHT) * Math.max(0, timeMs - startMs) / rangeMs;
   const y = value => HEIGHT - BOTTOM - (HEIGHT - TOP - BOTTOM) * axis.height(value);
   const svg = shape("svg", { role: "img", "aria-label": `${plot.title} in the last ${rangeMs / 60000} minutes` });
@@ -69,33 +87,58 @@ function draw(plot, history, rangeMs, endMs) {
   const outages = points.filter(point => point.lacked_leader);
   const band = ({ time_ms: end }) => `M${x(end - history.period_ms)},${TOP}H${x(end)}V${HEIGHT - BOTTOM}H${x(end - history.period_ms)}Z`;
   if (outages.length > 0) svg.append(shape("path", { class: "outage", d: outages.map(band).join("") }));
-  for (const [field, , className] of plot.series) {
-    svg.append(shape("path", { class: `curve ${className}`, d: curve(points, field, history.period_ms, x, y) }));
+  for (const { field, className, points } of curves) {
+    svg.append(shape("path", { class: `curve ${className}`, d: curve(inRange(points), field, history.period_ms, x, y) }));
   }
 
   const distance = point => Math.abs(x(point.time_ms) - plot.pointerX);
   const pointed = plot.pointerX === undefined ? undefined : points.toSorted((a, b) => distance(a) - distance(b))[0];
   if (pointed) svg.append(shape("line", { class: "cursor", x1: x(pointed.time_ms), x2: x(pointed.time_ms), y1: TOP, y2: HEIGHT - BOTTOM }));
-  const shown = pointed ?? history.last_minute;
-  const legend = element("div", "legend", ...plot.series.map(([field, name, className]) =>
-    element("span", className, `${name} `, element("b", "", shown[field] === null ? NONE : plot.text(shown[field])))));
+  const legend = element("div", "legend", ...curves.map(({ field, name, className, points, last_minute: lastMinute }) => {
+    const value = (pointed ? points.find(point => point.time_ms === pointed.time_ms) : lastMinute)?.[field] ?? null;
+    return element("span", className, `${name} `, element("b", "", value === null ? NONE : plot.text(value)));
+  }));
   if (outages.length > 0 && plot.id === "errors") legend.append(element("span", "quiet", "shaded: no leader"));
   const when = element("small", "", pointed ? clock(pointed.time_ms) : "last minute");
   show(plot.id, element("figcaption", "", plot.title, when), legend, svg);
 
   const point = pointerX => {
     plot.pointerX = pointerX;
-    draw(plot, history, rangeMs, endMs);
+    draw(plot, curves, history, rangeMs, endMs);
   };
   figure.onpointermove = event => point(event.clientX - figure.getBoundingClientRect().left - parseFloat(style.paddingLeft));
   figure.onpointerleave = () => point(undefined);
 }
 
+// Shows a button for each shard, and returns the chosen shard.
+function showScopes(history, view) {
+  const shown = view.shards.some(shard => shard.id === chosenShard) ? chosenShard : view.shard;
+  show("scopes", ...(view.is_sharded ? view.shards : []).map(({ id }) => {
+    const button = Object.assign(element("button", "", `Shard ${id}`), { value: id });
+    button.setAttribute("aria-current", id === shown);
+    return button;
+  }));
+  document.getElementById("scopes").onclick = ({ target }) => {
+    if (target.value === undefined) return;
+    chosenShard = Number(target.value);
+    showPlots(history, view);
+  };
+  return shown;
+}
+
 // The fragment of the URL chooses the range. Without one, it grows with the history.
-export function showPlots(history, nowMs) {
+export function showPlots(history, view) {
+  const nowMs = view.time_ms;
   const links = [...document.querySelectorAll("#ranges a")], rangeMs = link => 60000 * Number(link.hash.slice(1));
   const keptMs = nowMs - (history.points[0]?.time_ms ?? nowMs);
   const chosen = links.find(link => link.hash === location.hash) ?? links.find(link => rangeMs(link) >= keptMs) ?? links.at(-1);
   for (const link of links) link.setAttribute("aria-current", link === chosen);
-  for (const plot of PLOTS) draw(plot, history, rangeMs(chosen), nowMs);
+  for (const plot of PLOTS) {
+    draw(plot, plot.series.map(([field, name, className]) => ({ ...history, field, name, className })), history, rangeMs(chosen), nowMs);
+  }
+  const shard = showScopes(history, view), lines = history.nodes.filter(line => line.shard === shard);
+  for (const plot of NODE_PLOTS) {
+    const curves = lines.map((line, place) => ({ ...line, field: plot.field, name: `node ${line.node}`, className: colour(place) }));
+    draw(plot, curves, history, rangeMs(chosen), nowMs);
+  }
 }

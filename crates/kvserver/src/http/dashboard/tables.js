@@ -1,15 +1,15 @@
 // The tables of the page: members, shards, events, the slow log and commands.
 
-import { isUp } from "./summary.js";
-import { NONE, bar, bytes, count, duration, element, latency, moment, number, show } from "./text.js";
+import { LEVELS } from "./summary.js";
+import { NONE, bar, bytes, colour, count, duration, element, latency, moment, number, percent, show } from "./text.js";
 
 const SLOTS = 16384;
 
-// The colours in style.css.
-const SERIES = 6;
-
 // Rows of the slow log and of the commands.
 const ROWS = 20;
+
+// Rows of the events.
+const EVENTS = 100;
 
 // Columns are [title, class, the content for a row].
 function table(className, columns, rows, whenEmpty) {
@@ -24,17 +24,17 @@ function table(className, columns, rows, whenEmpty) {
   return element("table", className, element("thead", "", head), element("tbody", "", ...body));
 }
 
-// The name of a member, as a link to its own dashboard.
-function nodeName({ id }, view) {
-  const url = `${location.protocol}//${view.own.members.find(member => member.id === id)?.http ?? ""}/`;
-  const isLink = id !== view.own.id && URL.canParse(url);
-  return Object.assign(element(isLink ? "a" : "b", "", `Node ${id}`), isLink ? { href: url } : {});
+// The text, as a link to the dashboard of a member unless that is this page.
+function link(text, member, view) {
+  const url = `${location.protocol}//${member?.http ?? ""}/`;
+  const isLink = member && !(member.id === view.node && member.shard === view.shard) && URL.canParse(url);
+  return Object.assign(element(isLink ? "a" : "b", "", text), isLink ? { href: url } : {});
 }
 
-function state(member, view) {
-  if (!isUp(member, view)) return element("b", "bad", member.status ? "cut off" : "down");
-  if (!member.status) return element("b", "warning", "no answer");
-  return element("span", "good", `up ${duration(member.status.uptime_ms)}`);
+function state({ is_up: isUp, status, report }, view) {
+  if (!isUp && !status) return element("b", "bad", report ? `down, seen ${moment(report.time_ms, view.time_ms)}` : "down");
+  if (!isUp) return element("b", "bad", "cut off");
+  return status ? element("span", "good", `up ${duration(status.uptime_ms)}`) : element("b", "warning", "no answer");
 }
 
 function role({ status, votes }) {
@@ -43,21 +43,24 @@ function role({ status, votes }) {
   return votes ? status?.role.replace("_", "-") ?? "voter" : "learner";
 }
 
+const shardColumn = view => view.is_sharded ? [["Shard", "word", row => element("b", colour(row.shard), `Shard ${row.shard}`)]] : [];
+
 export function showMembers(view) {
-  const live = content => member => member.status && member.report && content(member.report);
-  const ofLeader = content => member => view.own.leader_id === null || member.id === view.own.leader_id ? null : content(member);
+  const ofFollower = content => member => member.status?.role === "leader" ? null : content(member);
   show("members", table("wide", [
-    ["Member", "word", member => nodeName(member, view)],
+    ...shardColumn(view),
+    ["Member", "word", member => link(`Node ${member.id}`, member, view)],
     ["State", "word", member => state(member, view)],
     ["Role", "word", role],
     ["Zone", "", member => member.zone],
-    ["Lag", "figure", ofLeader(({ lag }) => `${number(lag)} ${lag === 1 ? "entry" : "entries"}`)],
-    ["RTT", "figure", ofLeader(member => member.is_up && member.round_trip_us > 0 ? latency(member.round_trip_us) : null)],
-    ["Clients", "figure", live(report => number(report.redis_clients))],
+    ["Lag", "figure", ofFollower(({ lag }) => lag === null ? null : `${number(lag)} ${lag === 1 ? "entry" : "entries"}`)],
+    ["RTT", "figure", ofFollower(member => member.is_up && member.round_trip_us > 0 ? latency(member.round_trip_us) : null)],
+    ["Clients", "figure", ({ status, report }) => status && report && number(report.redis_clients)],
+    ["CPU", "figure", ({ cpus }) => cpus === null ? null : percent(cpus)],
     ["Memory", "figure", ({ status }) => status && bytes(status.activity.memory_bytes)],
-    ["Disk free", "figure", live(report => bytes(report.disk_free))],
+    ["Disk free", "figure", ({ status, vitals }) => status && vitals && bytes(vitals.disk_free)],
     ["Version", "word", member => member.status?.version],
-    ["Redis address", "prose", ({ id }) => view.own.members.find(member => member.id === id)?.resp || null],
+    ["Redis address", "prose", member => member.resp || null],
   ], view.members, "This node knows no members yet."));
 }
 
@@ -78,31 +81,39 @@ function progress({ move, slots_to_move: left }) {
 export function showShards(map, view) {
   document.getElementById("sharding").hidden = !map;
   if (!map) return;
-  const colour = id => `series${id % SERIES}`;
   const parts = map.shards.flatMap(shard => slotParts(shard.slots, colour(shard.id)));
   if (map.move) parts.push(...slotParts(map.move.slots, `moving ${colour(map.move.to)}`));
+  const rows = view.verdict.shards.map(shard => ({ ...map.shards.find(it => it.id === shard.id), ...shard, shard: shard.id }));
   const limit = shard => shard.max_memory > 0 ? ` of ${bytes(shard.max_memory)}` : "";
-  const remark = shard => (shard.cluster === view.cluster ? " (this one)" : "") + (shard.is_leaving ? " (leaving)" : "");
+  const remark = shard => (shard.id === view.shard ? " (this one)" : "") + (shard.is_leaving ? " (leaving)" : "");
+  // The leader, or else any node that answers.
+  const entrance = shard => {
+    const members = view.members.filter(member => member.shard === shard.id);
+    return members.find(member => member.status && member.id === shard.leader) ?? members.find(member => member.status) ?? members[0];
+  };
   show("shards", progress(map), bar("slots", parts), table("wide", [
-    ["Shard", "word", shard => element("b", colour(shard.id), `Shard ${shard.id}`)],
-    ["Cluster", "prose", shard => shard.cluster + remark(shard)],
-    ["Leader", "prose", shard => shard.leader ?? element("b", "bad", "none")],
-    ["Nodes", "figure", shard => number(shard.nodes.length)],
+    ...shardColumn(view),
+    ["Cluster", "prose", shard => element("span", "", link(shard.name, entrance(shard), view), remark(shard))],
+    ["State", "word", shard => element("b", LEVELS[shard.verdict], shard.verdict)],
+    ["Leader", "word", shard => shard.leader === null ? element("b", "bad", "none") : `Node ${shard.leader}`],
+    ["Voters up", "figure", shard => `${shard.reachable_voters} of ${shard.voters}`],
+    ["May fail", "figure", shard => shard.spare_voters],
     ["Keys", "figure", shard => shard.keys === null ? null : number(shard.keys)],
     ["Memory", "figure", shard => shard.used_memory === null ? null : bytes(shard.used_memory) + limit(shard)],
-    ["Slots", "figure", shard => number(shard.slot_count)],
-    ["Ranges", "prose", shard => shard.slots.replaceAll(",", ", ") || null],
-  ], map.shards));
+    ["Slots", "figure", shard => number(shard.slot_count ?? 0)],
+    ["Ranges", "prose", shard => shard.slots?.replaceAll(",", ", ") || null],
+  ], rows));
 }
 
 export function showLists(view) {
   const time = ["Time", "word quiet", row => moment(row.time_ms, view.time_ms)];
   const command = ["Command", "prose", row => row.command.toUpperCase().replace("|", " ")];
   const event = ["Event", "prose", row => element("span", row.is_warning ? "bad" : "", row.text)];
-  show("events", table("", [time, event], view.events.toReversed(), "No events."));
+  const events = view.shards.flatMap(({ id, events }) => events.map(event => ({ shard: id, ...event }))).sort((a, b) => a.time_ms - b.time_ms);
+  show("events", table("", [time, ...shardColumn(view), event], events.slice(-EVENTS).reverse(), "No events."));
 
-  const slow = view.members.flatMap(({ id, report }) => (report?.slow ?? []).map(entry => ({ id, ...entry })));
-  const columns = [time, command, ["Node", "figure", row => row.id], ["Latency", "figure", row => latency(row.took_us)]];
+  const slow = view.members.flatMap(({ id, shard, report }) => (report?.slow ?? []).map(entry => ({ id, shard, ...entry })));
+  const columns = [time, command, ...shardColumn(view), ["Node", "figure", row => row.id], ["Latency", "figure", row => latency(row.took_us)]];
   show("slow", table("", columns, slow.sort((a, b) => b.time_ms - a.time_ms).slice(0, ROWS), "No command was slow."));
 
   const totals = new Map();

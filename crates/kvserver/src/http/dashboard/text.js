@@ -59,4 +59,10 @@ export function moment(timeMs, nowMs) {
   return day === today ? clock(timeMs) : `${day} ${clock(timeMs)}`;
 }
 
+// With shards, the id alone does not name a node.
+export const nodeLabel = ({ id, shard }, view) => view.is_sharded ? `node ${id} of shard ${shard}` : `node ${id}`;
+
+// The colours in style.css.
+export const colour = place => `series${place % 6}`;
+
 export const sentence = text => text.charAt(0).toUpperCase() + text.slice(1) + (text.endsWith(".") ? "" : ".");

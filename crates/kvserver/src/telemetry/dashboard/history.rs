@@ -42,6 +42,16 @@ pub(super) struct Sample {
     pub(super) latencies: Distribution,
     /// Whether the node knew no leader at some moment.
     pub(super) lacked_leader: bool,
+    /// `None` from 0.3.0.
+    pub(super) usage: Option<Usage>,
+}
+
+/// What the process of a node took in one period.
+#[derive(Clone, Copy, Debug, Serialize, Deserialize)]
+pub(super) struct Usage {
+    pub(super) cpu_ms: u64,
+    /// Resident, at the end.
+    pub(super) memory_bytes: u64,
 }
 
 /// What a node says about itself beside its status. Only the newest report is kept.
@@ -145,75 +155,15 @@ impl History {
     }
 }
 
-/// The figures of all nodes together, for one period or several.
-#[derive(Debug, PartialEq, Serialize)]
-pub(super) struct Point {
-    time_ms: u64,
-    /// Per second.
-    requests: f32,
-    failed: f32,
-    errors: f32,
-    /// `None` without requests.
-    p50_us: Option<u64>,
-    p99_us: Option<u64>,
-    p999_us: Option<u64>,
-    /// No node knew a leader all the time.
-    lacked_leader: bool,
-}
-
-impl Point {
-    /// `samples` are in the order of their times.
-    fn new(samples: &[Arc<Sample>]) -> Point {
-        let periods = samples.chunk_by(|a, b| a.time_ms == b.time_ms).count().max(1);
-        let rate = |count: fn(&Sample) -> u64| {
-            let rates = samples.iter().map(|it| count(it) as f64 * 1000.0 / it.span_ms.max(1) as f64);
-            (rates.fold(0.0, |sum, rate| sum + rate) / periods as f64) as f32
-        };
-        let latencies = Distribution::sum(samples.iter().map(|sample| &sample.latencies));
-        let [p50_us, p99_us, p999_us] =
-            [50.0, 99.0, 99.9].map(|percent| Some(latencies.percentile(percent)?.as_micros() as u64));
-        Point {
-            time_ms: samples.last().map_or(0, |sample| sample.time_ms),
-            requests: rate(|sample| sample.requests),
-            failed: rate(|sample| sample.failed),
-            errors: rate(|sample| sample.errors),
-            p50_us,
-            p99_us,
-            p999_us,
-            lacked_leader: samples.iter().all(|sample| sample.lacked_leader),
-        }
-    }
-}
-
-/// The JSON of `/history`.
-#[derive(Debug, Serialize)]
-pub(super) struct Timeline {
-    period_ms: u64,
-    last_minute: Point,
-    points: Vec<Point>,
-}
-
-impl Timeline {
-    /// `samples` are in the order of their times.
-    pub(super) fn new(samples: &[Arc<Sample>]) -> Timeline {
-        let newest_ms = samples.last().map_or(0, |sample| sample.time_ms);
-        let older = samples.partition_point(|sample| sample.time_ms + 60_000 <= newest_ms);
-        Timeline {
-            period_ms: PERIOD_MS,
-            last_minute: Point::new(&samples[older..]),
-            points: samples.chunk_by(|a, b| a.time_ms == b.time_ms).map(Point::new).collect(),
-        }
-    }
-}
-
 #[cfg(test)]
-mod tests {
+pub(super) mod tests {
     use std::time::Duration;
 
+    use super::super::timeline::Timeline;
     use super::*;
     use crate::metrics::Histogram;
 
-    fn sample(period: u64, node: u64, requests: u64, took_ms: u64) -> Sample {
+    pub(in super::super) fn sample(period: u64, node: u64, requests: u64, took_ms: u64) -> Sample {
         let histogram = Histogram::default();
         histogram.observe_many(Duration::from_millis(took_ms), requests);
         let time_ms = period * PERIOD_MS;
@@ -234,18 +184,6 @@ mod tests {
     }
 
     #[test]
-    fn a_point_has_the_requests_of_all_nodes() {
-        let late =
-            Sample { span_ms: 2 * PERIOD_MS, failed: 20, lacked_leader: true, ..sample(1, 2, 20, 300) };
-        let samples = [sample(1, 0, 0, 1), sample(1, 1, 980, 15), late, sample(2, 0, 0, 1)].map(Arc::new);
-        let Timeline { points, last_minute, .. } = Timeline::new(&samples);
-        assert_eq!((points[0].requests, points[0].failed, points[0].lacked_leader), (198.0, 2.0, false));
-        assert_eq!((points[0].p50_us, points[0].p99_us), (Some(14_966), Some(299_332)));
-        assert_eq!((points[1].requests, points[1].p50_us, points.len()), (0.0, None, 2));
-        assert_eq!((last_minute.requests, last_minute.p50_us), (99.0, points[0].p50_us));
-    }
-
-    #[test]
     fn a_restarted_node_gets_its_own_past_and_that_of_a_dead_node() {
         let [mut dead, mut survivor, mut restarted] = [(); 3].map(|()| History::default());
         for period in 1..=5 {
@@ -257,7 +195,7 @@ mod tests {
         fetch(&mut restarted, 1, &survivor);
         restarted.complete_ms = 7 * PERIOD_MS;
         let requests: Vec<f32> =
-            Timeline::new(&restarted.complete()).points.iter().map(|it| it.requests).collect();
+            Timeline::new(&[(0, restarted.complete())]).points.iter().map(|it| it.requests).collect();
         assert_eq!((requests, restarted.events.len()), (vec![4.0, 4.0, 4.0, 4.0, 4.0, 2.0], 1));
     }
 

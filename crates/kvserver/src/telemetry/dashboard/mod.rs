@@ -1,13 +1,14 @@
-//! What the dashboard shows: the state of the members now, and their last hour.
+//! What the dashboard shows: the state of the members of all shards now, and their last hour.
 //!
 //! ```text
 //!   own metrics ──► recorder ──► History ──► /overview, /history ──► http/dashboard/
-//!                      ▲            │
-//!   other members ─────┘            └──► KvHistory, for the recorders of other members
+//!                      ▲            │              ▲
+//!   other members ─────┘            ▼              └── other shards, while a browser asks
+//!                               KvHistory, for other nodes
 //! ```
 //!
-//! The HTTP port has no login. So nothing here contains a key, a value, or the name or address of
-//! a client.
+//! Every user may see the dashboard, and without a password everybody. So nothing here contains a
+//! key, a value, or the name or address of a client.
 
 mod history;
 
@@ -15,17 +16,22 @@ mod events;
 
 pub(crate) mod journal;
 mod recorder;
+mod timeline;
 
+use std::collections::BTreeMap;
 use std::sync::Arc;
-use std::time::Instant;
+use std::time::{Duration, Instant};
 
 use fiber_rpc::{CallContext, Channel, Status};
-use kv_protocol::command::{Member, MemberHealth};
+use fiber_runtime::sync::Mutex;
+use fiber_runtime::time;
+use kv_protocol::command::Member;
+use kv_protocol::slots::ShardId;
 use kv_protocol::wire::proto::{HistoryRequest, HistoryResponse, KvHistory, KvHistoryClient};
 use serde_json::{Value, json};
 
 use super::status::StatusReporter;
-use super::survey::Surveyor;
+use super::survey::{Survey, Surveyor};
 use crate::conf::Config;
 use crate::group::Group;
 use crate::metrics::Registry;
@@ -33,15 +39,20 @@ use crate::metrics::clerks::ClerkMetrics;
 use crate::peers::connections::Peers;
 use crate::peers::health::FailureDetector;
 use crate::peers::view::MemberView;
-use crate::verdict::Vitals;
-use history::{Known, Timeline, Update};
+use crate::runtime::at_once;
+use crate::verdict::{NodeFacts, Vitals};
+use history::{History, Known, Update};
 use journal::Journal;
+use timeline::Timeline;
 
 /// Samples in one answer. Raft's messages use the same connection, and wait behind it.
 const MAX_SAMPLES: usize = 512;
 
 /// More than the JSON of any sample.
 const SAMPLE_BYTES: usize = 4096;
+
+/// How long a page waits for the samples of other shards. The next page gets the rest.
+const FETCH_TIME: Duration = Duration::from_millis(1500);
 
 pub(crate) struct Dashboard {
     config: Arc<Config>,
@@ -54,6 +65,8 @@ pub(crate) struct Dashboard {
     journal: Arc<Journal>,
     reporter: Arc<StatusReporter>,
     surveyor: Arc<Surveyor>,
+    /// Their histories, as far as browsers have asked for them.
+    other_shards: Mutex<BTreeMap<ShardId, History>>,
 }
 
 impl Dashboard {
@@ -81,6 +94,7 @@ impl Dashboard {
             journal: Arc::clone(journal),
             reporter: Arc::clone(reporter),
             surveyor: Arc::clone(surveyor),
+            other_shards: Mutex::new(BTreeMap::new()),
         })
     }
 
@@ -89,39 +103,70 @@ impl Dashboard {
     }
 
     pub(crate) fn overview_json(&self) -> Value {
-        let statuses = self.reporter.overview();
-        let health = self.detector.health_now();
-        let (reports, events, history_ms) = self
-            .journal
-            .with_history(|history| (history.reports.clone(), history.events.clone(), history.complete_ms));
-        let member = |&MemberHealth { id, votes, is_up, lag, round_trip_us, .. }: &MemberHealth| {
-            json!({
-                "id": id,
-                "zone": health.zones.get(&id),
-                "votes": votes,
-                "is_up": is_up,
-                "lag": lag,
-                "round_trip_us": round_trip_us,
-                "status": statuses.iter().find(|status| status.id == id && status.pid > 0),
-                "report": reports.get(&id),
-            })
-        };
+        let survey = self.surveyor.recent();
+        let pasts = self.map_histories(&survey, |history| {
+            (history.reports.clone(), history.events.clone(), history.complete_ms)
+        });
+        let mut shards = Vec::new();
+        for ((shard, addresses), (_, (reports, events, _))) in survey.shards().zip(&pasts) {
+            let member = |(node, Member { resp, http, .. }): (&NodeFacts, &Member)| {
+                json!({
+                    "id": node.id,
+                    "resp": resp,
+                    "http": http,
+                    "zone": shard.health.zones.get(&node.id),
+                    "votes": shard.votes(node.id),
+                    "is_up": shard.is_up(node),
+                    "lag": shard.lag(node.id),
+                    "round_trip_us": shard.health.get(node.id).map(|member| member.round_trip_us),
+                    "status": node.status,
+                    "vitals": node.vitals,
+                    "report": reports.get(&node.id),
+                })
+            };
+            let members: Vec<Value> = shard.nodes.iter().zip(addresses).map(member).collect();
+            shards.push(json!({ "id": shard.id, "members": members, "events": events }));
+        }
         json!({
-            "cluster": self.config.settings.cluster,
+            "node": self.group.id().0,
+            "shard": survey.own_shard,
+            "version": env!("CARGO_PKG_VERSION"),
             "time_ms": self.journal.cluster_time_ms(),
-            "history_ms": history_ms,
-            "own": statuses[0],
-            "is_sharded": self.group.store.routes().is_some(),
-            "is_cut_off": health.is_cut_off,
-            "spare_voters": health.spare_voters(),
-            "critical_zones": health.spare_zones().1,
-            "members": health.members.iter().map(member).collect::<Vec<_>>(),
-            "events": events,
+            "history_ms": pasts.iter().map(|(_, (.., complete_ms))| complete_ms).min(),
+            "is_sharded": survey.facts.is_sharded,
+            "verdict": survey.verdict,
+            "shards": shards,
         })
     }
 
     pub(crate) fn history_json(&self) -> Value {
-        json!(Timeline::new(&self.journal.with_history(|history| history.complete())))
+        json!(Timeline::new(&self.map_histories(&self.surveyor.recent(), History::complete)))
+    }
+
+    /// Reads the history of each shard of a survey. First it brings those of the other shards as
+    /// far as the node's own, for at most [`FETCH_TIME`].
+    fn map_histories<T>(&self, survey: &Survey, read: impl Fn(&History) -> T) -> Vec<(ShardId, T)> {
+        let deadline = self.group.call_deadline(FETCH_TIME);
+        let mut others = self.other_shards.lock();
+        let (ended_ms, own) = self.journal.with_history(|history| (history.complete_ms, read(history)));
+        let mut earlier = std::mem::take(&mut *others);
+        let shards = survey.shards().filter(|(shard, _)| shard.id != survey.own_shard);
+        let shards = shards.map(|(shard, members)| (shard, members, earlier.remove(&shard.id)));
+        others.extend(at_once(shards, |(shard, members, history)| {
+            let mut history = history.unwrap_or_default();
+            while history.complete_ms != ended_ms && time::now() < deadline {
+                let answering = shard.nodes.iter().zip(members).filter(|(node, _)| node.status.is_some());
+                let updates = at_once(answering, |(node, member)| {
+                    Some((node.id, fetch(self.peers.pooled_channel(&member.rpc)?, &history.known, deadline)?))
+                });
+                history.apply_round(updates.into_iter().flatten().collect(), ended_ms);
+            }
+            history.trim(ended_ms, |id| members.iter().any(|member| member.id == id));
+            (shard.id, history)
+        }));
+        let mut own = Some(own);
+        let each = survey.shards().map(|(shard, _)| shard.id);
+        each.filter_map(|id| Some((id, others.get(&id).map(&read).or_else(|| own.take())?))).collect()
     }
 }
 

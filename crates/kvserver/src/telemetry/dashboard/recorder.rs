@@ -7,13 +7,13 @@ use std::time::{Duration, Instant};
 
 use fiber_rpc::Channel;
 use fiber_runtime::time;
-use kv_protocol::wire::proto::{HistoryRequest, KvHistoryClient};
 use raft_core::core::Role;
 use raft_core::replica::Replica;
 
-use super::Dashboard;
 use super::events::{self, Look, Standing};
-use super::history::{PERIOD_MS, Report, Sample, Update};
+use super::history::{PERIOD_MS, Report, Sample, Usage};
+use super::{Dashboard, fetch};
+use crate::metrics::process;
 use crate::peers::broadcast::{Heard, broadcast};
 use crate::resp::{CommandTotals, Statistics};
 
@@ -43,6 +43,7 @@ impl Dashboard {
             look: Look::default(),
             counted: Sample { time_ms: now_ms - now_ms % PERIOD_MS, ..Sample::default() },
             counted_at: time::now(),
+            cpu_ms: (process::usage().cpu_seconds * 1000.0) as u64,
             lacked_leader: false,
             commands: VecDeque::from([CommandTotals::new()]),
         };
@@ -70,13 +71,12 @@ impl Dashboard {
     fn fetch_samples(&self, ended_ms: u64) -> bool {
         let members = self.group.replica.get().map(Replica::members).unwrap_or_default();
         let known = self.journal.with_history(|history| history.known.clone());
-        let request = HistoryRequest { known: serde_json::json!(known).to_string() };
         let deadline = self.group.call_deadline(TIMEOUT);
-        let ask = move |channel: Channel| KvHistoryClient::new(channel).fetch(&request, deadline);
+        let ask = move |channel: Channel| Ok(fetch(channel, &known, deadline));
         let updates = broadcast(self.peers.transport(), self.group.id(), &members, deadline, ask).filter_map(
             |(id, heard)| {
-                let Heard::Answer(answer) = heard else { return None };
-                Some((id.0, serde_json::from_str::<Update>(&answer.json).ok()?))
+                let Heard::Answer(update) = heard else { return None };
+                Some((id.0, update?))
             },
         );
         let updates = updates.collect();
@@ -91,6 +91,7 @@ struct Recorder<'a> {
     /// The counts from the start to the last sample.
     counted: Sample,
     counted_at: Instant,
+    cpu_ms: u64,
     /// Since the last sample.
     lacked_leader: bool,
     /// The totals at each report of the last minute, oldest first.
@@ -137,7 +138,13 @@ impl Recorder<'_> {
                 .distribution(&["kv_request_duration_seconds", "kv_clerk_request_duration_seconds"]),
             ..Sample::default()
         };
+        let usage = process::usage();
+        let cpu_ms = (usage.cpu_seconds * 1000.0) as u64;
         let sample = Sample {
+            usage: Some(Usage {
+                cpu_ms: cpu_ms.saturating_sub(self.cpu_ms),
+                memory_bytes: usage.resident_bytes,
+            }),
             span_ms: (now - self.counted_at).as_millis() as u64,
             requests: counted.requests - self.counted.requests,
             failed: counted.failed - self.counted.failed,
@@ -149,6 +156,7 @@ impl Recorder<'_> {
         dashboard.reporter.note_requests(sample.requests, sample.failed);
         self.counted = counted;
         self.counted_at = now;
+        self.cpu_ms = cpu_ms;
         let members = dashboard.members.member_entries();
         dashboard.journal.with_history(|history| {
             history.add(sample);

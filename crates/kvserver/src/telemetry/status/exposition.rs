@@ -4,6 +4,7 @@ use std::sync::atomic::Ordering;
 
 use fiber_runtime::{Handle, Metrics, WorkerMetrics};
 use kv_protocol::command::Role;
+use kv_protocol::slots::FIRST_SHARD;
 use raft_core::replica::ReplicaStatus;
 
 use super::StatusReporter;
@@ -24,6 +25,7 @@ impl StatusReporter {
         {
             text.family("kv_cluster_info", "1, with the number of the cluster.", "gauge");
             text.sample("kv_cluster_info", &labels(&[("number", &format!("{number:016x}"))]), 1);
+            self.write_membership(&mut text, number);
         }
         let reads = kv_store::redis::commands().filter(|spec| spec.is_in("read"));
         let reads: u64 =
@@ -133,6 +135,22 @@ impl StatusReporter {
         if let Some(runtime) = Handle::try_current() {
             write_runtime(&mut text, &runtime.metrics());
         }
+    }
+
+    /// Writes the series by which queries group the nodes. Labels on the other series would break
+    /// their readers. `number` is the ID of the node's Raft group.
+    fn write_membership(&self, text: &mut Text<'_>, number: u64) {
+        let routes = self.group.store.routes();
+        let first = routes.as_ref().and_then(|routes| routes.map.shards.get(&FIRST_SHARD));
+        let (id, shard) = routes.as_ref().map_or((number, FIRST_SHARD), |it| (it.own.cluster, it.own.shard));
+        let labels = labels(&[
+            ("cluster", first.map_or(&self.config.settings.cluster, |first| &first.name)),
+            ("cluster_id", &format!("{id:016x}")),
+            ("shard", &shard.to_string()),
+            ("node", &self.group.id().to_string()),
+        ]);
+        text.family("kv_cluster_member_info", "1, with the cluster and the shard of this node.", "gauge");
+        text.sample("kv_cluster_member_info", &labels, 1);
     }
 
     fn write_shard(&self, text: &mut Text<'_>) {
