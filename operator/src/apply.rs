@@ -19,6 +19,7 @@ use crate::cluster::{Cluster, MANAGER, NUMBER, RESTORING, SERVING, SOURCE, hex, 
 use crate::error::Error;
 use crate::nodes::Credentials;
 use crate::objects::{self, typed};
+use crate::resource::MoonCluster;
 use crate::{pod, quantity};
 
 /// What the operator has applied, so that it writes only objects that have changed since.
@@ -229,6 +230,14 @@ impl Applied {
                 return Err(Error::Invalid(format!("the {key} exists, and belongs to something else")));
             }
             None => {}
+        }
+        // `kubectl delete --cascade=orphan` takes the owner off the objects. If a pass that began
+        // before that put it back, Kubernetes would delete them.
+        let owner = cluster.api::<MoonCluster>().get_metadata_opt(&cluster.name).await?;
+        if owner
+            .is_none_or(|it| it.uid() != cluster.resource.uid() || it.metadata.deletion_timestamp.is_some())
+        {
+            return Err(Error::Invalid("the resource is being deleted".to_owned()));
         }
         let stored = api.patch(&name, &PatchParams::apply(MANAGER).force(), &Patch::Apply(object)).await?;
         self.objects.insert(key, (contents, stored.resource_version()));

@@ -104,6 +104,9 @@ pub async fn reconcile(
         let updated = MoonCluster { status: Some(status.clone()), ..resource.clone() };
         match api.replace_status(&cluster.name, &PostParams::default(), &updated).await.map_err(Error::from) {
             Err(error) if error.is_conflict() => return Ok(controller::Action::requeue(Duration::ZERO)),
+            Err(Error::Kubernetes(kube::Error::Api(status))) if status.code == 404 => {
+                return Ok(controller::Action::await_change());
+            }
             result => drop(result?),
         }
     }
@@ -254,6 +257,7 @@ async fn publish_warnings(cluster: &Cluster<'_>, before: &Status, after: &Status
             "Ready" => matches!(&*condition.reason, "NoMajority" | "ShardLost" | "NoAccess"),
             "Progressing" => condition.reason == "Error",
             "Degraded" => false,
+            "SpecIgnored" if after.step == condition.message => false,
             _ => condition.status == "True",
         };
         // The figures in a message may change while the finding stays.
