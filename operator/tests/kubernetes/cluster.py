@@ -58,7 +58,7 @@ def apply(manifest: dict[str, Any], *flags: str) -> None:
     run("kubectl", "apply", "-f", "-", *flags, text=json.dumps(manifest))
 
 
-def until(what: str, look: Callable[[], T | None], seconds: float = 150) -> T:
+def until(what: str, look: Callable[[], T | None], seconds: float = 100) -> T:
     """Returns the first true result of `look`."""
     end, problem = time.monotonic() + seconds, ""
     while time.monotonic() < end:
