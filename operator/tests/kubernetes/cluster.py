@@ -25,6 +25,7 @@ CONTROL = Path(os.environ["CLUSTER_DIR"], "control")
 ADMIN = ssl.create_default_context(cafile=CONTROL / "ca.crt")
 ADMIN.load_cert_chain(CONTROL / "admin.crt", CONTROL / "admin.key")
 IMAGE = "kvserver:" + subprocess.check_output([os.environ["KVSERVER"], "--version"], text=True).split()[1]
+PATIENCE_SECONDS = 100
 DELAYS = {"scaleUpAfterSeconds": 3, "scaleDownAfterSeconds": 6}
 
 
@@ -58,7 +59,7 @@ def apply(manifest: dict[str, Any], *flags: str) -> None:
     run("kubectl", "apply", "-f", "-", *flags, text=json.dumps(manifest))
 
 
-def until(what: str, look: Callable[[], T | None], seconds: float = 100) -> T:
+def until(what: str, look: Callable[[], T | None], seconds: float = PATIENCE_SECONDS) -> T:
     """Returns the first true result of `look`."""
     end, problem = time.monotonic() + seconds, ""
     while time.monotonic() < end:
@@ -197,7 +198,7 @@ class Moon:
         assert command, condition
         run(*command[0].split())
 
-    def settle(self, pods: int, shards: int = 1) -> dict[str, Any]:
+    def settle(self, pods: int, shards: int = 1, seconds: float = PATIENCE_SECONDS) -> dict[str, Any]:
         """Waits until the operator has nothing to do, and returns the status."""
 
         def look() -> dict[str, Any] | None:
@@ -205,7 +206,7 @@ class Moon:
             found = [status.get(key) for key in ("step", "readyPods", "shardCount")]
             return status if found == ["", f"{pods}/{pods}", shards] else None
 
-        return until(f"{self.name} has {pods} pods in {shards} shard(s) and no step", look)
+        return until(f"{self.name} has {pods} pods in {shards} shard(s) and no step", look, seconds)
 
     def events(self) -> list[tuple[str, str]]:
         """Reasons and messages. The names of the events have their order."""

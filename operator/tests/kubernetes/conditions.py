@@ -64,7 +64,7 @@ def waiting_pod() -> None:
     """The status says why a pod waits, and `Stalled` follows after the deadline. A corrected resource gets out of it."""
     moon = Moon("waiting")
     moon.create(nodeSelector={"disk": "none"}, progressDeadlineSeconds=10)
-    until("the scheduler's reason is shown", lambda: "Unschedulable" in moon.status().get("step", ""))
+    moon.reports("Progressing", "True", "Unschedulable", "node affinity/selector")
     moon.reports("Stalled", "True", "DeadlineExceeded")
     moon.patch(nodeSelector=None)
     moon.settle(1)
@@ -73,7 +73,7 @@ def waiting_pod() -> None:
     # The image is not pulled, so nothing asks a registry.
     never = {"spec": {"containers": [{"name": "kvserver", "imagePullPolicy": "Never"}]}}
     moon.patch(image="kvserver:mistyped", podTemplate=never)
-    until("the kubelet's reason is shown", lambda: "ErrImageNeverPull" in moon.status().get("step", ""))
+    moon.reports("Progressing", "True", "ErrImageNeverPull")
     moon.reports("Ready", "False")
     moon.reports("Stalled", "True", "DeadlineExceeded", "kvserver:mistyped")
     moon.patch(image=IMAGE)

@@ -2,7 +2,7 @@
 
 from functools import partial
 
-from cluster import DELAYS, IMAGE, Moon, apply, claim, get, kill, kill_operator, kubectl, refusal, run, throughout, until
+from cluster import DELAYS, IMAGE, PATIENCE_SECONDS, Moon, apply, claim, get, kill, kill_operator, kubectl, refusal, run, throughout, until
 from load import Redis, traffic
 
 demo = Moon("demo")
@@ -149,7 +149,7 @@ def reads() -> None:
 
 def hot_slot() -> None:
     """Writes to one slot are reported, and add no shard."""
-    demo.patch(autoscaling={"shards": {"max": 2, "writesPerSecond": 400}, **DELAYS})
+    demo.patch(sharding=True, autoscaling={"shards": {"max": 2, "writesPerSecond": 400}, **DELAYS})
     until("sharding is on", lambda: any(reason == "EnableSharding" for reason, _ in demo.events()))
     slot = demo.client().call("CLUSTER", "KEYSLOT", "hot")
     with traffic("demo.default.svc", demo.password(), [("INCR", "hot")] * 200):
@@ -164,7 +164,7 @@ def memory() -> None:
     demo.patch(settings={"max_memory": "16MiB"})
     demo.settle(3)
     known = len(demo.events())
-    demo.patch(autoscaling={"shards": {"max": 2}, **DELAYS})
+    demo.patch(drainSeconds=60, autoscaling={"shards": {"max": 2}, **DELAYS})
     client = demo.client()
     for first in range(0, len(keys), 20):
         client.pipeline([("SET", key, key.ljust(8000)) for key in keys[first : first + 20]])
@@ -187,7 +187,7 @@ def memory() -> None:
     client.pipeline([("DEL", key) for key in keys])
     until("the slots move back", lambda: has_had("DrainShard"))
     kill_operator()
-    [shard] = demo.settle(3)["shards"]
+    [shard] = demo.settle(3, seconds=PATIENCE_SECONDS + 60)["shards"]
     assert shard["slots"] == 16384 and len(demo.uids("pods")) == 3
     assert f"data-demo-s{status['shards'][1]['id']}-0" in demo.uids("pvc"), "the volumes of a removed shard are kept"
     demo.patch(autoscaling=None)
