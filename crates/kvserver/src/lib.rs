@@ -59,5 +59,6 @@ pub mod internal {
     #[cfg(feature = "sim")]
     pub use crate::daemon::sim;
     pub use crate::daemon::{Recovery, check, run_node, warnings};
+    pub use crate::full_status::ArchiveStatus;
     pub use crate::members::Undone;
 }

@@ -27,7 +27,7 @@ use crate::archive::restore::{self, Goal, Time};
 use crate::bucket::{Bucket, Location};
 use crate::conf::Config;
 use crate::error::NodeError;
-pub use crate::full_status::ArchiveStatus;
+use crate::full_status::ArchiveStatus;
 use crate::members::RecoverError;
 use crate::resp::encode::{Output, Version};
 use crate::storage::volume::Volume;

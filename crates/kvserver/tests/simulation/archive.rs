@@ -6,8 +6,8 @@ use std::path::PathBuf;
 use std::time::{Duration, UNIX_EPOCH};
 
 use fiber_runtime::time;
+use kvserver::internal::ArchiveStatus;
 use kvserver::internal::sim;
-use kvserver::internal::sim::ArchiveStatus;
 use tempfile::TempDir;
 
 use crate::client::Value;

@@ -8,8 +8,8 @@ use std::time::Duration;
 use fiber_runtime::sim::{Host, random_u64};
 use fiber_runtime::sync::Spin;
 use kvserver::command::{Backend, NodeStatus};
-use kvserver::internal::Config;
-use kvserver::internal::sim::{self, ArchiveStatus, Process, open_recovery};
+use kvserver::internal::sim::{self, Process, open_recovery};
+use kvserver::internal::{ArchiveStatus, Config};
 use kvserver::node::{Node, Options};
 use raft_core::sim::SimDisk;
 
