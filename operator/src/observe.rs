@@ -90,6 +90,7 @@ pub async fn objects(cluster: &Cluster<'_>, credentials: Option<&Credentials>) -
         let is_terminating = pod.metadata.deletion_timestamp.is_some();
         let revision = credentials.map(|credentials| pod::revision(cluster, credentials, id));
         let state = moon_plan::Pod {
+            uid: u32::from_str_radix(&short_uid(pod), 16).unwrap_or(0),
             is_current: revision.is_none_or(|revision| pod.annotations().get(REVISION) == Some(&revision))
                 && !sets.iter().any(|set| shard_of(set) == Some(id) && pod::awaits_restart(pod, set)),
             is_running: running_address(pod).is_some(),
@@ -207,26 +208,17 @@ pub async fn store(cluster: &Cluster<'_>, nodes: &Nodes<'_>, samples: &mut Sampl
             let verdict = nodes.verdict(addresses[&(id, *node)]).await.ok().flatten();
             shard.says_no_majority = verdict.is_some_and(|verdict| verdict.lacks_quorum(store_id));
         }
-        // A pod on a dead machine looks as if it ran. Then the other nodes know better.
-        if shard.says_no_majority && !reports.keys().any(|(of, _)| *of == id) {
+        // A pod on a dead machine seems to run, but soon is not ready. Then the others know better.
+        if shard.says_no_majority && !shard.pods.values().any(|pod| pod.passes_probe) {
             shard.blindness = None;
         }
     }
     let asked = seen.leaders.values().map(SocketAddr::ip).chain(reports.values().map(|it| it.address)).next();
     let Some(address) = asked else { return };
-    seen.state.problems = match nodes.verdict(address).await {
-        Ok(Some(verdict)) => Some(verdict.into_problems()),
-        Ok(None) => Some(
-            reports
-                .iter()
-                .flat_map(|((id, node), it)| verdict::in_metrics(*id, *node, &it.metrics))
-                .collect(),
-        ),
-        Err(error) => {
-            tracing::debug!(%address, error, "no verdict");
-            None
-        }
-    };
+    let verdict = nodes.verdict(address).await;
+    let verdict = verdict.inspect_err(|error| tracing::debug!(%address, error, "no verdict")).ok().flatten();
+    let in_metrics = reports.iter().flat_map(|((id, node), it)| verdict::in_metrics(*id, *node, &it.metrics));
+    seen.state.problems = Some(verdict.map_or_else(|| in_metrics.collect(), verdict::Verdict::into_problems));
 }
 
 /// Adds the leaders with their members, and the slot map.

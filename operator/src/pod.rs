@@ -210,9 +210,11 @@ fn place(pod: &mut Value, spec: &Spec, shard: &Value) {
     }
 }
 
-/// The name of the Job. A corrected `restore`, or a new resource, gets a new Job.
+/// The name of the Job. A corrected `restore`, a new resource, or a new group in place of a lost
+/// one gets a new Job.
 pub fn restore_name(cluster: &Cluster<'_>, restore: &Restore) -> String {
-    job_name(cluster, "restore", restore)
+    let number = cluster.resource.status.as_ref().map(|status| &status.cluster_number);
+    job_name(cluster, "restore", &(restore, number))
 }
 
 /// A name that changes with `task` and with the resource.
@@ -265,7 +267,8 @@ pub fn recovery_name(cluster: &Cluster<'_>, shard: ShardId) -> String {
 
 /// The Job that makes a stopped node the only voter of its shard. Its pod is that of the node.
 pub fn recovery_job(cluster: &Cluster<'_>, shard: ShardId, survivor: NodeId) -> Job {
-    let mut pod: PodSpec = typed(extended_node(cluster, shard)["spec"].take());
+    let mut template = extended_node(cluster, shard);
+    let mut pod: PodSpec = typed(template["spec"].take());
     pod.restart_policy = Some("Never".to_owned());
     pod.containers.retain(|container| container.name == NODE_CONTAINER);
     for container in &mut pod.containers {
@@ -280,7 +283,8 @@ pub fn recovery_job(cluster: &Cluster<'_>, shard: ShardId, survivor: NodeId) -> 
     pod.volumes.get_or_insert_default().push(typed(json!({"name": "data", "persistentVolumeClaim": claim})));
     let labels = cluster.labels().into_iter().chain([(RECOVERY.to_owned(), shard.to_string())]).collect();
     let metadata = cluster.owned(recovery_name(cluster, shard), labels);
-    typed(json!({"metadata": metadata, "spec": {"backoffLimit": 2, "template": {"spec": pod}}}))
+    template["spec"] = json!(pod);
+    typed(json!({"metadata": metadata, "spec": {"backoffLimit": 2, "template": template}}))
 }
 
 /// A command of `kvctl`, which runs once for each file.

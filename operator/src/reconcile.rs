@@ -47,6 +47,8 @@ struct Memory {
     trends: Trends,
     users: Users,
     wording: Wording,
+    /// See `Observed::unapplied`.
+    unapplied: Option<String>,
     /// What this pass has found, if it could look.
     outlook: Option<Outlook>,
     /// The signs of progress, and since when they have not changed.
@@ -146,6 +148,7 @@ async fn pass(
         observe::store(cluster, nodes, &mut memory.samples, &mut seen).await;
     }
     seen.state.problems = seen.state.problems.take().map(|problems| memory.wording.steady(problems));
+    seen.state.unapplied.clone_from(&memory.unapplied);
     let wish = cluster.resource.wish(capacity::of_template(&pod::extended_node(cluster, 0)));
     let facts = Facts { wish: &wish, record: &record, observed: &seen.state };
     memory.trends.update(facts, operator.started.elapsed());
@@ -201,6 +204,9 @@ async fn pass(
     let mut tasks = backup::advance(cluster, endpoints.as_deref(), &mut status.backup).await;
     if let Some(leader) = leader {
         tasks = tasks.and(memory.users.advance(cluster, credentials, leader.ip(), &mut status.users).await);
+    }
+    if !matches!(step, Step::Act(_)) {
+        memory.unapplied = tasks.as_ref().err().map(Error::to_string);
     }
     // Their problems hold back no step, and a step in progress may be their cause.
     if matches!(step, Step::Idle) {

@@ -63,8 +63,6 @@ pub struct Status {
     pub filled_by: Option<String>,
     /// Whether clients have used commands that sharding refuses.
     pub cross_slot_commands: bool,
-    /// The recoveries from a lost majority that were begun.
-    pub recoveries: u32,
 }
 
 /// The state of one shard.
@@ -140,7 +138,6 @@ impl Status {
             scaled_from: self.scaled_from,
             filled_by: self.filled_by.clone(),
             has_cross_slot_commands: self.cross_slot_commands,
-            recoveries: self.recoveries,
         }
     }
 
@@ -172,7 +169,6 @@ impl Status {
         self.scaled_from = record.scaled_from;
         self.filled_by.clone_from(&record.filled_by);
         self.cross_slot_commands = record.has_cross_slot_commands;
-        self.recoveries = record.recoveries;
 
         self.cluster_number = record.shards.get(&0).and_then(|it| it.number.clone()).unwrap_or_default();
         let absent = |id| match facts.observed.shards.get(id).and_then(|it| it.blindness.as_ref()) {

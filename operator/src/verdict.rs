@@ -1,6 +1,7 @@
 //! What the nodes say: the problems of the store, and why a shard has no leader.
 //!
-//! Nodes of 0.3.0 have no `/verdict`. Their metrics and their notes stand in for it.
+//! Nodes of 0.3.0 have no `/verdict`. Their metrics and their notes stand in for it, and for one
+//! that does not arrive.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::{Duration, Instant};
@@ -44,9 +45,11 @@ impl Verdict {
 pub fn in_metrics(id: ShardId, node: NodeId, metrics: &Metrics) -> impl Iterator<Item = Problem> {
     let value = |name| metrics.value(name).unwrap_or(0.0);
     let (leads, limit) = (value("kv_raft_is_leader") == 1.0, value("kv_max_memory_bytes"));
-    let share = if leads && limit > 0.0 { value("kv_memory_used_bytes") / limit } else { 0.0 };
+    let refuses = leads && limit > 0.0 && value("kv_evicted_keys_total") == 0.0;
+    let share = if refuses { value("kv_memory_used_bytes") / limit } else { 0.0 };
     let all = [
-        (share >= 1.0, "out_of_memory", true, "has reached max_memory"),
+        // A write that would pass the limit is refused, so the data stays a little below it.
+        (share >= 0.99, "out_of_memory", true, "has reached max_memory"),
         (share >= 0.9, "memory", false, "uses over 90 % of max_memory"),
         (value("kv_disk_full") == 1.0, "disk_full", leads, "has a full disk"),
         (value("kv_backup_failed") == 1.0, "backup", false, "has failed to write its last backup"),

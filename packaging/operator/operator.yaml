@@ -3561,12 +3561,6 @@ spec:
                 default: ""
                 description: Ready pods, and all pods.
                 type: string
-              recoveries:
-                default: 0
-                description: The recoveries from a lost majority that were begun.
-                format: uint32
-                minimum: 0.0
-                type: integer
               restoring:
                 default: false
                 description: Whether clients are kept out until the backup is restored.

@@ -135,7 +135,11 @@ fn outage(facts: Facts<'_>, trends: &Trends) -> Option<Cause> {
     });
     let critical: Vec<Problem> =
         facts.observed.problems.iter().flatten().filter(|it| it.is_critical).cloned().collect();
-    let refusal = || first_of(&critical, &[("out_of_memory", "OutOfMemory"), ("disk_full", "DiskFull")]);
+    // If the operator cannot look either, a shard that another one does not reach proves nothing.
+    let unreachable =
+        blindness(facts).is_none().then(|| first_of(&critical, &[("unreachable", "ShardUnreachable")]));
+    let refusals = [("out_of_memory", "OutOfMemory"), ("disk_full", "DiskFull"), ("slots", "SlotsClosed")];
+    let refusal = || first_of(&critical, &refusals).or(unreachable.flatten());
     of_shard.or_else(|| repairs::closed_slots(facts)).or_else(refusal)
 }
 
@@ -172,7 +176,7 @@ fn without_leader(
         format!("the nodes of shard {id} report that most voters are down, unreachable or without data");
     let mut cause = with_obstacle("NoMajority", &message, shard.obstacle.as_ref());
     cause.message += ". Nothing is lost if you bring them back";
-    let Some((occasion, survivor)) = repairs::recovery(facts, id, entry, shard) else {
+    let Some((occasion, survivor)) = repairs::recovery(id, entry, shard) else {
         return Some(offer_restart(facts, id, shard, cause));
     };
     cause.message += &format!(
@@ -242,5 +246,9 @@ fn ignored(facts: Facts<'_>) -> Option<Cause> {
         Cause::new("OtherStorageClass", message)
     });
     let no_target = has_no_target.then(|| Cause::new("NoMemoryLimit", message));
-    skipped_restore(facts).or(outside).or(no_target).or(class)
+    let is_sharded = facts.map().is_some_and(|map| map.is_enabled);
+    let sharding = (wish.sharding == Some(false) && is_sharded)
+        .then(|| Cause::new("ShardingIsOn", "sharding is false, but it is on, and cannot be turned off"));
+    let unapplied = facts.observed.unapplied.as_ref().map(|problem| Cause::new("NotApplied", problem));
+    skipped_restore(facts).or(outside).or(no_target).or(class).or(sharding).or(unapplied)
 }

@@ -12,32 +12,36 @@
 use crate::state::NO_RESTORE;
 use crate::step::{act, wait};
 use crate::{
-    Action, Cause, Claim, Entry, Facts, NodeId, Phase, Repair, Restore, Shard, ShardId, Step, shards,
+    Action, Cause, Claim, Entry, Facts, NodeId, Phase, Repair, Restore, Shard, ShardId, Step, Survivor,
+    shards,
 };
 
-/// The occasion to recover a shard, with the node to recover.
-pub(crate) fn recovery(
-    facts: Facts<'_>,
-    id: ShardId,
-    entry: &Entry,
-    shard: &Shard,
-) -> Option<(String, NodeId)> {
-    let survivor = shard.survivor.filter(|_| shard.leader.is_none() && shard.says_no_majority)?;
-    shard.claims.get(&survivor.node).filter(|claim| **claim == Claim::Bound)?;
+/// The occasion to recover a shard, with the node to recover. Each attempt replaces its pod.
+pub(crate) fn recovery(id: ShardId, entry: &Entry, shard: &Shard) -> Option<(String, NodeId)> {
+    let is_known = shard.says_no_majority && shard.blindness.is_none() && !may_serve(shard);
+    let Survivor { node, index } = shard.survivor.filter(|_| is_known)?;
+    shard.claims.get(&node).filter(|claim| **claim == Claim::Bound)?;
     let number = entry.number.as_deref().unwrap_or("unknown");
-    let occasion = format!("recover-s{id}-{number}-node{}-{}", survivor.node, survivor.index);
-    // An attempt that has failed needs a consent of its own.
-    let attempt = facts.record.recoveries + 1;
-    Some((format!("{occasion}-{attempt}"), survivor.node))
+    let pod = shard.pods.get(&node)?.uid;
+    Some((format!("recover-s{id}-{number}-node{node}-{index}-{pod:08x}"), node))
 }
 
-/// The occasion to replace a shard, if each of its nodes is known to have no data.
+/// The occasion to replace a shard, if each of its nodes is known to have no data. A volume that
+/// comes back needs a new pod, so it ends the occasion.
 pub(crate) fn replacement(facts: Facts<'_>, id: ShardId, entry: &Entry, shard: &Shard) -> Option<String> {
-    let has_no_data = |node: NodeId| {
-        shard.pods.get(&node).is_some_and(|pod| pod.is_empty) || shard.claims.get(&node) == Some(&Claim::Lost)
+    let has_no_data = |node: NodeId| match shard.pods.get(&node) {
+        Some(pod) if pod.is_running => pod.is_empty,
+        _ => shard.claims.get(&node) == Some(&Claim::Lost),
     };
-    let is_lost = shard.leader.is_none() && (0..entry.size).all(has_no_data);
-    is_lost.then(|| format!("replace-s{id}-{}", entry.number.as_ref().unwrap_or(&facts.wish.edition)))
+    let is_lost = !may_serve(shard) && (0..entry.size).all(has_no_data);
+    let pods = shard.pods.values().fold(0_u32, |sum, pod| sum.wrapping_add(pod.uid));
+    let number = entry.number.as_ref().unwrap_or(&facts.wish.edition);
+    is_lost.then(|| format!("replace-s{id}-{number}-{pods:08x}"))
+}
+
+/// A kubelet may reach a majority that the operator does not reach.
+fn may_serve(shard: &Shard) -> bool {
+    shard.leader.is_some() || shard.pods.values().any(|pod| pod.passes_probe)
 }
 
 /// The occasion to restart the outdated pods of a shard whose leader is not known.
@@ -103,15 +107,9 @@ fn begin(facts: Facts<'_>, id: ShardId, entry: &Entry, shard: &Shard) -> Option<
         let entry = Entry { repair: Some(Repair::Restart), ..entry.clone() };
         return facts.change_shard(id, entry, "GiveUpShard", "giving up its keys, and stopping its pods");
     }
-    let (_, survivor) = recovery(facts, id, entry, shard).filter(|(it, _)| facts.allows(it))?;
-    facts.change(
-        "RecoverShard",
-        format!("shard {id}: stopping its pods to recover node {survivor}"),
-        |record| {
-            record.shards.insert(id, Entry { repair: Some(Repair::Recover(survivor)), ..entry.clone() });
-            record.recoveries += 1;
-        },
-    )
+    let (_, survivor) = recovery(id, entry, shard).filter(|(it, _)| facts.allows(it))?;
+    let entry = Entry { repair: Some(Repair::Recover(survivor)), ..entry.clone() };
+    facts.change_shard(id, entry, "RecoverShard", format!("stopping its pods to recover node {survivor}"))
 }
 
 fn recover(facts: Facts<'_>, id: ShardId, entry: &Entry, shard: &Shard, survivor: NodeId) -> Option<Step> {

@@ -77,8 +77,6 @@ pub struct Record {
     /// Whether a node has counted a command that sharding would refuse. The counters of the nodes
     /// begin anew at each restart.
     pub has_cross_slot_commands: bool,
-    /// The recoveries that were begun. Each has an occasion of its own.
-    pub recoveries: u32,
 }
 
 impl Record {
@@ -169,6 +167,8 @@ pub struct Observed {
     pub problems: Option<Vec<Problem>>,
     /// A PVC in use whose storage class is not that of the spec.
     pub claim_of_other_class: Option<String>,
+    /// Why `users` or `backups.request` were not applied in the previous pass.
+    pub unapplied: Option<String>,
 }
 
 /// One problem of the store's verdict.
@@ -257,6 +257,8 @@ impl Shard {
 /// One pod.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Pod {
+    /// The first digits of its UID.
+    pub uid: u32,
     /// Whether it was made from the present template.
     pub is_current: bool,
     /// Whether the kubelet reports a running container. Silence of the node does not change this.

@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use moon_plan::{Action, Claim, Pressure, Step, Wish};
+use moon_plan::{Action, Claim, Facts, Pressure, Step, Wish, decide};
 
 use crate::cases::{autoscaled, pass, restoring, running, shards_under, three_voters};
 use crate::world::{Demand, World};
@@ -188,6 +188,20 @@ fn a_lost_majority_is_recovered_once_for_each_consent() {
 }
 
 #[test]
+fn no_repair_is_offered_or_begun_while_a_kubelet_reaches_a_ready_node() {
+    let mut world = running(three_voters());
+    lose(&mut world, 0, 2);
+    world.consent(&world.ready.1.message.clone());
+    let mut observed = world.observe();
+    for passes_probe in [false, true] {
+        observed.shards.get_mut(&0).unwrap().pods.get_mut(&0).unwrap().passes_probe = passes_probe;
+        let facts = Facts { wish: &world.wish, record: &world.record, observed: &observed };
+        let step = decide(facts, &world.trends);
+        assert_eq!(step.to_string().contains("to recover node"), !passes_probe, "{step}");
+    }
+}
+
+#[test]
 fn a_lost_shard_is_replaced_once_for_each_consent() {
     for (shards, id) in [(1, 0), (2, 0), (2, 1)] {
         let mut world = running(Wish { shards, ..three_voters() });
@@ -211,7 +225,8 @@ fn the_status_may_be_lost_at_each_step_of_a_repair() {
             pass(&mut world, seconds);
             world.drop_status();
             pass(&mut world, 60);
-            if ready(&world).1 == "OtherCluster" {
+            // The consent has ended with the pods that it has named.
+            if matches!(ready(&world).1, "OtherCluster" | "NoMajority" | "ShardLost") {
                 world.consent(&world.ready.1.message.clone());
             }
             world.settle();

@@ -30,6 +30,7 @@ pub struct Demand {
 }
 
 pub struct Process {
+    uid: u32,
     template: usize,
     may_found: bool,
     /// Whether its container runs without ever taking part in the group.
@@ -362,6 +363,7 @@ impl World {
                 group.pods.insert(
                     node,
                     Process {
+                        uid: self.now as u32,
                         template,
                         may_found,
                         is_mute: self.mute_template == Some(template),
@@ -492,7 +494,7 @@ impl World {
         }
     }
 
-    fn observe(&mut self) -> Observed {
+    pub fn observe(&mut self) -> Observed {
         let mut shards = BTreeMap::new();
         for id in self.groups.keys().copied().collect::<Vec<_>>() {
             let is_cut_off = self.blind_for > 0 || self.fails() && self.fails();
@@ -508,7 +510,18 @@ impl World {
                 let passes_probe = group.leader.is_some() && group.is_up(*node);
                 let is_empty = group.runs(*node) && !group.has_data(*node) && !silent.contains(node);
                 let is_ready = is_ready(*node);
-                (*node, Pod { is_current, is_running, is_ready, passes_probe, is_empty, is_terminating })
+                (
+                    *node,
+                    Pod {
+                        uid: pod.uid,
+                        is_current,
+                        is_running,
+                        is_ready,
+                        passes_probe,
+                        is_empty,
+                        is_terminating,
+                    },
+                )
             };
             let share = f64::from(group.slots) / f64::from(SLOTS);
             let Demand { memory, writes, reads, is_hot, is_cross_slot, lingers } = self.demand;
