@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use moon_plan::{Action, Claim, Facts, Pressure, Step, Wish, decide};
+use moon_plan::{Action, Claim, Facts, Pressure, Problem, Step, Wish, decide};
 
 use crate::cases::{autoscaled, pass, restoring, running, shards_under, three_voters};
 use crate::world::{Demand, World};
@@ -231,6 +231,20 @@ fn the_status_may_be_lost_at_each_step_of_a_repair() {
             }
             world.settle();
         }
+    }
+}
+
+#[test]
+fn a_store_with_leaders_and_a_critical_problem_is_not_ready() {
+    let mut world = running(Wish { shards: 2, ..three_voters() });
+    for (kind, is_critical, expected) in [
+        ("backup", false, (Some(true), "Serving")),
+        ("out_of_memory", true, (Some(false), "OutOfMemory")),
+        ("slots", true, (Some(false), "SlotsClosed")),
+    ] {
+        world.problems = vec![Problem { kind: kind.to_owned(), is_critical, message: String::new() }];
+        pass(&mut world, 1);
+        assert_eq!(ready(&world), expected);
     }
 }
 

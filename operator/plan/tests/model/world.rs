@@ -9,8 +9,9 @@ use std::time::Duration;
 
 use fastrand::Rng;
 use moon_plan::{
-    Action, Cause, Claim, Facts, Finding, Leader, Load, Map, MapShard, NodeId, Observed, Phase, Pod, Record,
-    Restore, Shard, ShardId, Standing, Step, Survivor, Trends, Wish, conditions, decide, held_template,
+    Action, Cause, Claim, Facts, Finding, Leader, Load, Map, MapShard, NodeId, Observed, Phase, Pod, Problem,
+    Record, Restore, Shard, ShardId, Standing, Step, Survivor, Trends, Wish, conditions, decide,
+    held_template,
 };
 
 /// Fewer slots than the store has, so that a move takes a few ticks.
@@ -135,6 +136,8 @@ pub struct World {
     /// The condition `Ready` of the last pass.
     pub ready: Finding,
     pub ignored: Finding,
+    /// What the verdict of the nodes has.
+    pub problems: Vec<Problem>,
 }
 
 impl Drop for World {
@@ -182,6 +185,7 @@ impl World {
             step: Step::Idle,
             actions: Vec::new(),
             blind_for: 0,
+            problems: Vec::new(),
             ready: (None, Cause::new("", "")),
             ignored: (None, Cause::new("", "")),
         }
@@ -579,7 +583,8 @@ impl World {
         let answers = shards.get(&0).is_some_and(|shard| shard.leader.is_some());
         let is_obsolete = self.restore == Restore::Running && self.wish.restore.is_none();
         let restore = if is_obsolete { Restore::Obsolete } else { self.restore };
-        Observed { shards, map: answers.then_some(map), restore, ..Observed::default() }
+        let problems = answers.then(|| self.problems.clone());
+        Observed { shards, problems, map: answers.then_some(map), restore, ..Observed::default() }
     }
 
     fn execute(&mut self, action: Action) {
