@@ -194,7 +194,7 @@ pub(super) enum Command {
     Status,
     /// Say whether the whole store is healthy, degraded or unavailable, and list its problems
     ///
-    /// The exit status is 0 if it is healthy, 4 if it is degraded, and 1 if it is unavailable or starting.
+    /// Exit status: 0 healthy, 4 degraded, 1 unavailable or starting.
     Health,
     /// Show live statistics of each node: throughput, latency, clients, CPU and memory; q quits
     Top {

@@ -3,6 +3,7 @@
 use std::io;
 
 use kv_protocol::command::{Health, NodeStatus};
+use kv_protocol::slots::silence;
 use kv_protocol::wire::shards::Listed;
 use serde_json::{Value, json};
 
@@ -72,7 +73,13 @@ impl Output {
             }
             table(survey)?;
         }
-        surveys.report.iter().flat_map(shards::notes).try_for_each(|note| self.write(note.as_bytes()))
+        let Some(report) = &surveys.report else { return Ok(()) };
+        let mut notes = shards::notes(report);
+        // These advise a recovery also if nodes are only off. `kvctl shard list` has them.
+        if self.is_terminal() {
+            notes.retain(|note| report.shards.iter().all(|shard| *note != silence(shard.id)));
+        }
+        notes.iter().try_for_each(|note| self.write(note.as_bytes()))
     }
 
     fn nodes_table(&self, survey: &Survey) {

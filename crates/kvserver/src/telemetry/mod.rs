@@ -1,7 +1,5 @@
-//! What a node reports about itself: its status, its metrics, and the dashboard. The survey
-//! is about the whole store.
+//! What a node reports about itself: its status, its metrics, and the dashboard.
 
 pub(crate) mod dashboard;
 pub(crate) mod jobs;
 pub(crate) mod status;
-pub(crate) mod survey;

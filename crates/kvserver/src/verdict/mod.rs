@@ -1,7 +1,7 @@
 //! The verdict on the whole store: whether it is healthy, and what is wrong.
 //!
 //! ```text
-//!   a node asks all members (telemetry/survey.rs) ──┐                 ┌──► /verdict, the dashboard
+//!   a node asks all members (dashboard/survey.rs) ──┐                 ┌──► /verdict, the dashboard
 //!                                                   ├─► Facts ─► judge
 //!   kvctl asks all members (ctl/survey.rs) ─────────┘                 └──► kvctl status, health
 //! ```
@@ -106,13 +106,13 @@ pub(crate) enum Kind {
 }
 
 /// Collects the problems of one shard, and names the shard in their messages.
-struct Findings<'a> {
+struct Examination<'a> {
     shard: &'a ShardFacts,
     is_sharded: bool,
     problems: Vec<Problem>,
 }
 
-impl Findings<'_> {
+impl Examination<'_> {
     fn warn(&mut self, kind: Kind, node: Option<u64>, text: &str) {
         self.add(kind, false, node, text);
     }
@@ -132,9 +132,9 @@ pub(crate) fn judge(facts: &Facts) -> Verdict {
     let mut problems = Vec::new();
     let mut shards = Vec::new();
     for shard in &facts.shards {
-        let mut findings = Findings { shard, is_sharded: facts.is_sharded, problems: Vec::new() };
-        shards.push(judge_shard(&mut findings, &facts.breaches));
-        problems.extend(findings.problems);
+        let mut examination = Examination { shard, is_sharded: facts.is_sharded, problems: Vec::new() };
+        shards.push(judge_shard(&mut examination, &facts.breaches));
+        problems.extend(examination.problems);
     }
     problems.extend(facts.breaches.iter().map(|breach| Problem {
         kind: Kind::Slots,
@@ -167,8 +167,8 @@ pub(crate) fn judge(facts: &Facts) -> Verdict {
     }
 }
 
-fn judge_shard(findings: &mut Findings<'_>, breaches: &[Breach]) -> ShardVerdict {
-    let shard = findings.shard;
+fn judge_shard(examination: &mut Examination<'_>, breaches: &[Breach]) -> ShardVerdict {
+    let shard = examination.shard;
     let leader = shard.leader();
     let voters = || shard.nodes.iter().filter(|node| shard.votes(node.id));
     let all = voters().count();
@@ -177,18 +177,18 @@ fn judge_shard(findings: &mut Findings<'_>, breaches: &[Breach]) -> ShardVerdict
     let is_starting = shard.answering().count() > 0 && shard.answering().all(|(node, _)| node.is_starting());
     let lacks_voters = leader.is_none() && reachable < majority;
     if shard.answering().count() == 0 {
-        findings.add(Kind::Unreachable, true, None, "no node answers");
+        examination.add(Kind::Unreachable, true, None, "no node answers");
     } else {
         if lacks_voters && !is_starting {
             let verb = if reachable == 1 { "is" } else { "are" };
             let text = format!("no quorum: {reachable} of {all} voters {verb} reachable");
-            findings.add(Kind::NoQuorum, true, None, &text);
+            examination.add(Kind::NoQuorum, true, None, &text);
         } else if leader.is_none() && shard.answering().any(|(node, _)| node.lacks_majority()) {
-            findings.add(Kind::NoQuorum, true, None, "no quorum: too few voters have their data");
+            examination.add(Kind::NoQuorum, true, None, "no quorum: too few voters have their data");
         } else if leader.is_none() {
-            findings.add(Kind::NoLeader, true, None, "no leader is elected");
+            examination.add(Kind::NoLeader, true, None, "no leader is elected");
         }
-        nodes::examine(findings, lacks_voters);
+        nodes::examine(examination, lacks_voters);
     }
 
     let mut breaches = breaches.iter().filter(|it| it.shard == shard.id && it.kind != BreachKind::Fenced);
@@ -196,7 +196,7 @@ fn judge_shard(findings: &mut Findings<'_>, breaches: &[Breach]) -> ShardVerdict
         State::Starting
     } else if leader.is_none() || breaches.clone().any(closes_slots) {
         State::Unavailable
-    } else if findings.problems.is_empty() && breaches.next().is_none() {
+    } else if examination.problems.is_empty() && breaches.next().is_none() {
         State::Healthy
     } else {
         State::Degraded
@@ -233,7 +233,7 @@ fn summary(facts: &Facts, verdict: State, shards: &[ShardVerdict], problems: &[P
     let up_in = |shard: &ShardFacts| shard.answering().filter(|(node, _)| shard.is_up(node)).count();
     let up: usize = facts.shards.iter().map(up_in).sum();
     let nodes = if all == 1 { "node" } else { "nodes" };
-    let verb = if up == 1 { "is" } else { "are" };
+    let verb = if up == 1 || all == 1 { "is" } else { "are" };
     let failing = shards.iter().filter(|shard| shard.verdict >= State::Starting);
     let failing: Vec<String> = failing.map(|shard| shard.id.to_string()).collect();
     let service = match (verdict, &failing[..]) {

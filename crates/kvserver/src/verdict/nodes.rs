@@ -3,7 +3,7 @@
 
 use kv_protocol::command::NodeStatus;
 
-use super::{Facts, Findings, Kind, NodeFacts, Problem, Vitals};
+use super::{Examination, Facts, Kind, NodeFacts, Problem, Vitals};
 
 /// From this percentage on, memory is nearly full.
 const NEARLY_FULL: u64 = 90;
@@ -19,37 +19,37 @@ const CERTIFICATE_WARNING_MS: u64 = 14 * 86_400_000;
 
 /// Finds the problems of a shard of which some node answers. `lacks_voters` says that too few
 /// voters answer for a quorum.
-pub(super) fn examine(findings: &mut Findings<'_>, lacks_voters: bool) {
-    let shard = findings.shard;
+pub(super) fn examine(examination: &mut Examination<'_>, lacks_voters: bool) {
+    let shard = examination.shard;
     for node in &shard.nodes {
-        presence(findings, node);
+        presence(examination, node);
         let Some(status) = &node.status else { continue };
         // That note advises a recovery, which loses writes if the other voters are only off.
         if !(lacks_voters && node.lacks_majority()) {
-            note(findings, status, node.vitals.as_ref());
+            note(examination, status, node.vitals.as_ref());
         }
-        disk(findings, status, node.vitals.as_ref());
+        disk(examination, status, node.vitals.as_ref());
         if let Some(vitals) = &node.vitals {
-            process(findings, status, vitals);
+            process(examination, status, vitals);
         }
     }
-    memory(findings);
-    backup(findings);
-    archive(findings);
+    memory(examination);
+    backup(examination);
+    archive(examination);
 }
 
-fn presence(findings: &mut Findings<'_>, node: &NodeFacts) {
-    let state = match (findings.shard.is_up(node), node.status.is_some()) {
+fn presence(examination: &mut Examination<'_>, node: &NodeFacts) {
+    let state = match (examination.shard.is_up(node), node.status.is_some()) {
         (true, true) => return,
         (true, false) => "does not answer, though the leader counts it as up",
         (false, true) => "runs, but does not keep up with the leader",
         (false, false) => "is down",
     };
-    findings.warn(Kind::NodeDown, Some(node.id), &format!("node {} {state}", node.id));
+    examination.warn(Kind::NodeDown, Some(node.id), &format!("node {} {state}", node.id));
 }
 
 /// Splits the note of a node into its failing jobs and the rest.
-fn note(findings: &mut Findings<'_>, status: &NodeStatus, vitals: Option<&Vitals>) {
+fn note(examination: &mut Examination<'_>, status: &NodeStatus, vitals: Option<&Vitals>) {
     let id = status.id;
     let mut rest = status.note.clone();
     for (job, text) in vitals.iter().flat_map(|vitals| &vitals.failing_jobs) {
@@ -60,64 +60,64 @@ fn note(findings: &mut Findings<'_>, status: &NodeStatus, vitals: Option<&Vitals
             Some("slot") => Kind::Move,
             _ => Kind::Node,
         };
-        findings.warn(kind, Some(id), &format!("node {id}: {text}"));
+        examination.warn(kind, Some(id), &format!("node {id}: {text}"));
         rest = rest.replace(text, "");
     }
     let rest = rest.trim_end_matches([';', ' ']);
     if !rest.is_empty() {
-        findings.warn(Kind::Node, Some(id), &format!("node {id}: {rest}"));
+        examination.warn(Kind::Node, Some(id), &format!("node {id}: {rest}"));
     }
     // Before 0.4.0 the note lacks it.
     if let Some(backup) = status.backup.as_ref().filter(|backup| !status.note.contains(&backup.problem)) {
         let text = format!("node {id}: the last backup has failed: {}", backup.problem);
-        findings.warn(Kind::Backup, Some(id), &text);
+        examination.warn(Kind::Backup, Some(id), &text);
     }
 }
 
-fn disk(findings: &mut Findings<'_>, status: &NodeStatus, vitals: Option<&Vitals>) {
+fn disk(examination: &mut Examination<'_>, status: &NodeStatus, vitals: Option<&Vitals>) {
     let id = status.id;
     // A node refuses writes when a snapshot of its data no longer fits. This is the stage before.
     let is_low = |it: &&Vitals| {
         it.disk_total > 0 && it.disk_free < 2 * status.live_bytes + (it.disk_total / 10).min(1 << 30)
     };
     if status.disk_full {
-        let leads = findings.shard.leader() == Some(id);
-        findings.add(Kind::DiskFull, leads, Some(id), &format!("the disk of node {id} is full"));
+        let leads = examination.shard.leader() == Some(id);
+        examination.add(Kind::DiskFull, leads, Some(id), &format!("the disk of node {id} is full"));
     } else if let Some(vitals) = vitals.filter(is_low) {
         let text = format!("the disk of node {id} is nearly full: {} MiB are free", vitals.disk_free >> 20);
-        findings.warn(Kind::Disk, Some(id), &text);
+        examination.warn(Kind::Disk, Some(id), &text);
     }
 }
 
-fn process(findings: &mut Findings<'_>, status: &NodeStatus, vitals: &Vitals) {
+fn process(examination: &mut Examination<'_>, status: &NodeStatus, vitals: &Vitals) {
     let id = status.id;
     if let share @ NEARLY_FULL.. = percent(status.activity.memory_bytes, vitals.usable_memory) {
-        findings.warn(Kind::Memory, Some(id), &format!("node {id} takes {share} % of its RAM"));
+        examination.warn(Kind::Memory, Some(id), &format!("node {id} takes {share} % of its RAM"));
     }
     let state = match vitals.certificate_expiry_ms.map(|expiry| expiry.saturating_sub(vitals.time_ms)) {
         Some(0) => "has expired".to_owned(),
         Some(left_ms @ ..CERTIFICATE_WARNING_MS) => format!("expires in {}", duration(left_ms)),
         _ => return,
     };
-    findings.warn(Kind::Certificate, Some(id), &format!("the certificate of node {id} {state}"));
+    examination.warn(Kind::Certificate, Some(id), &format!("the certificate of node {id} {state}"));
 }
 
 /// Only the limit of the leader applies.
-fn memory(findings: &mut Findings<'_>) {
-    let Some(vitals) = findings.shard.newest().and_then(|node| node.vitals.as_ref()) else { return };
+fn memory(examination: &mut Examination<'_>) {
+    let Some(vitals) = examination.shard.newest().and_then(|node| node.vitals.as_ref()) else { return };
     let share = percent(vitals.used_memory, vitals.max_memory);
     let text = format!("the data takes {share} % of max_memory");
     if (share >= FULL && !vitals.evicts) || (share >= NEARLY_FULL && vitals.has_refused_write) {
         let text = format!("{text}, and writes get OOM. Raise max_memory, or delete keys");
-        findings.add(Kind::OutOfMemory, true, None, &text);
+        examination.add(Kind::OutOfMemory, true, None, &text);
     } else if share >= NEARLY_FULL && !vitals.evicts {
-        findings.warn(Kind::Memory, None, &text);
+        examination.warn(Kind::Memory, None, &text);
     }
 }
 
 /// A member that is down still has its backups.
-fn backup(findings: &mut Findings<'_>) {
-    let vitals = || findings.shard.nodes.iter().filter_map(|node| node.vitals.as_ref());
+fn backup(examination: &mut Examination<'_>) {
+    let vitals = || examination.shard.nodes.iter().filter_map(|node| node.vitals.as_ref());
     let now_ms = vitals().map(|it| it.time_ms).max().unwrap_or(0);
     let newest = vitals().filter_map(|it| Some((it.backup.as_ref()?.last_ms, it.backup_interval_ms))).max();
     if let Some((last_ms @ 1.., interval_ms)) = newest
@@ -125,14 +125,14 @@ fn backup(findings: &mut Findings<'_>) {
     {
         let text =
             format!("the scheduled backup is overdue: the last one is {} old", duration(now_ms - last_ms));
-        findings.warn(Kind::Backup, None, &text);
+        examination.warn(Kind::Backup, None, &text);
     }
 }
 
-fn archive(findings: &mut Findings<'_>) {
-    let archives = findings.shard.answering().filter_map(|(_, status)| status.archive.as_ref());
+fn archive(examination: &mut Examination<'_>) {
+    let archives = examination.shard.answering().filter_map(|(_, status)| status.archive.as_ref());
     if let Some(newest) = archives.max_by_key(|it| it.until_ms).filter(|it| it.age_ms > ARCHIVE_LATE_MS) {
-        findings.warn(Kind::Archive, None, &format!("the archive is {} behind", duration(newest.age_ms)));
+        examination.warn(Kind::Archive, None, &format!("the archive is {} behind", duration(newest.age_ms)));
     }
 }
 

@@ -135,7 +135,10 @@ impl History {
         for sample in update.samples {
             let known = self.known.entry(sample.node).or_default();
             *known = sample.time_ms.max(*known);
-            self.add(sample);
+            // A node of 0.3.0 passes samples on without their usage.
+            if sample.usage.is_some() || !self.samples.contains_key(&(sample.time_ms, sample.node)) {
+                self.add(sample);
+            }
         }
         update.events.into_iter().for_each(|event| self.add_event(event));
     }
@@ -211,6 +214,15 @@ pub(super) mod tests {
         };
         assert_eq!([round(), round(), round()], [false, false, true]);
         assert_eq!(asker.complete().len(), 10);
+    }
+
+    #[test]
+    fn a_copy_from_an_older_node_does_not_erase_the_usage() {
+        let [mut asker, mut older] = [(); 2].map(|()| History::default());
+        asker.add(Sample { usage: Some(Usage { cpu_ms: 1, memory_bytes: 1 }), ..sample(1, 0, 1, 1) });
+        older.add(sample(1, 0, 1, 1));
+        fetch(&mut asker, 1, &older);
+        assert!(asker.samples[&(PERIOD_MS, 0)].usage.is_some());
     }
 
     #[test]

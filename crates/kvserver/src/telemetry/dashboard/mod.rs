@@ -16,6 +16,7 @@ mod events;
 
 pub(crate) mod journal;
 mod recorder;
+pub(crate) mod survey;
 mod timeline;
 
 use std::collections::BTreeMap;
@@ -31,7 +32,6 @@ use kv_protocol::wire::proto::{HistoryRequest, HistoryResponse, KvHistory, KvHis
 use serde_json::{Value, json};
 
 use super::status::StatusReporter;
-use super::survey::{Survey, Surveyor};
 use crate::conf::Config;
 use crate::group::Group;
 use crate::metrics::Registry;
@@ -43,6 +43,7 @@ use crate::runtime::at_once;
 use crate::verdict::{NodeFacts, Vitals};
 use history::{History, Known, Update};
 use journal::Journal;
+use survey::{Survey, Surveyor};
 use timeline::Timeline;
 
 /// Samples in one answer. Raft's messages use the same connection, and wait behind it.
@@ -177,7 +178,7 @@ fn fetch(channel: Channel, known: &Known, deadline: Instant) -> Option<Update> {
 }
 
 /// Asks a node of 0.3.0, whose status lacks them, for its vitals.
-pub(super) fn reported_vitals(channel: Channel, members: &[Member], deadline: Instant) -> Option<Vitals> {
+fn reported_vitals(channel: Channel, members: &[Member], deadline: Instant) -> Option<Vitals> {
     let all = members.iter().map(|member| (member.id, u64::MAX)).collect();
     Some(fetch(channel, &all, deadline)?.report?.vitals)
 }

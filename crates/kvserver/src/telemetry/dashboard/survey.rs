@@ -16,15 +16,15 @@ use kv_protocol::wire::proto::{KvClient, StatusRequest};
 use raft_core::core::NodeId;
 use serde::Deserialize;
 
-use super::dashboard::journal::Journal;
-use super::dashboard::reported_vitals;
-use super::status::StatusReporter;
+use super::journal::Journal;
+use super::reported_vitals;
 use crate::conf::Config;
 use crate::full_status::FullStatus;
 use crate::group::Group;
 use crate::peers::connections::Peers;
 use crate::peers::view::MemberView;
 use crate::runtime::at_once;
+use crate::telemetry::status::StatusReporter;
 use crate::topology::inquiries::Inquiries;
 use crate::verdict::{Facts, NodeFacts, ShardFacts, Verdict, Vitals, judge};
 
