@@ -389,9 +389,7 @@ mod tests {
     fn one_follower_writes_until_it_is_unable_and_all_try_if_none_is_able() {
         let writers = |states: [(bool, bool); 3]| {
             let member = |(id, (is_able, is_writer))| {
-                let mut archive = ArchiveStatus::default();
-                archive.is_able = is_able;
-                archive.is_writer = is_writer;
+                let archive = ArchiveStatus { is_able, is_writer, ..ArchiveStatus::default() };
                 let role = if id == 0 { Role::Leader } else { Role::Follower };
                 FullStatus {
                     node: kv_protocol::command::NodeStatus { id, role, ..Default::default() },
