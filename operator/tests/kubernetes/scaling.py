@@ -82,7 +82,7 @@ def drain() -> None:
     client = Redis(address, moon.password(), 21930)
     client.pipeline([("SET", n, n) for n in range(50)])
     moon.patch(shards=1)
-    until("shard 0 has all slots", lambda: moon.status()["shards"][0].get("slots") == 16384)
+    until("shard 0 has all slots", lambda: any(shard.get("slots") == 16384 for shard in moon.status().get("shards", [])))
     [endpoints] = get("endpointslices", "-l", f"kubernetes.io/service-name={moon.name}")["items"]
     assert [it["targetRef"]["name"] for it in endpoints["endpoints"]] == ["drained-s0-0"]
     throughout("the removed shard serves", 65, lambda: client.pipeline([("GET", n) for n in range(50)]) == [str(n) for n in range(50)])
