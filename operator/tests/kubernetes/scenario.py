@@ -1,6 +1,6 @@
 """The operator on a real Kubernetes. `.ci/kubernetes` runs it.
 
-    scenario.py [PART...]    the functions of FIRST, LOADED, INDEPENDENT and LAST, by default all. Each part can run alone.
+    scenario.py [PART...]    the functions of FIRST, INDEPENDENT, LOADED and LAST, by default all. Each part can run alone.
 
 The operator runs as a pod, with the rights that its chart gives it.
 """
@@ -32,13 +32,13 @@ PARTS_AT_ONCE = 4
 
 # It needs a Kubernetes without the operator.
 FIRST: list[Part] = [release.from_release]
-# They change the cluster `demo`, one after the other, under a checked load.
-LOADED: list[Part] = [life.refuse, life.upgrade, life.rollout_restart, life.drop_status, life.kill_leader, life.lose_volume]
-LOADED += [life.members, life.reads, life.hot_slot, life.memory]
 # Each has clusters of its own, and mostly waits. The longest come first.
 INDEPENDENT: list[Part] = [scaling.drain, scaling.hpa, backups.bucket, backups.restore, disasters.lose_majority, disasters.recover_by_hand]
 INDEPENDENT += [disasters.lose_shard, encryption.tls, backups.restore_over_data, conditions.blind, conditions.low_limit]
 INDEPENDENT += [conditions.waiting_pod, scaling.sharding_guard, options.pod_template, options.declarations, static.static_manifests]
+# They change the cluster `demo`, one after the other, under a checked load.
+LOADED: list[Part] = [life.refuse, life.upgrade, life.rollout_restart, life.drop_status, life.kill_leader, life.lose_volume]
+LOADED += [life.members, life.reads, life.hot_slot, life.memory]
 # They change the operator.
 LAST: list[Part] = [operators.standby]
 
@@ -66,11 +66,11 @@ def perform(part: Part, load: CheckedLoad | None = None) -> bool:
 
 
 def main(names: list[str]) -> None:
-    known = [part.__name__ for part in FIRST + LOADED + INDEPENDENT + LAST]
+    known = [part.__name__ for part in FIRST + INDEPENDENT + LOADED + LAST]
     if not set(names) <= set(known):
         sys.exit(f"the parts are: {' '.join(known)}")
     chosen = names or known
-    first, loaded, independent, last = ([it for it in parts if it.__name__ in chosen] for parts in (FIRST, LOADED, INDEPENDENT, LAST))
+    first, independent, loaded, last = ([it for it in parts if it.__name__ in chosen] for parts in (FIRST, INDEPENDENT, LOADED, LAST))
     start = time.monotonic()
     kubectl("label", "namespace", "default", "pod-security.kubernetes.io/enforce=restricted")
     kubectl("label", "node", "node0", "topology.kubernetes.io/zone=a")
@@ -78,13 +78,13 @@ def main(names: list[str]) -> None:
     results = {part: perform(part) for part in first}
     install()
     kubectl("apply", "--dry-run=server", "-f", "packaging/operator/operator.yaml")
+    with ThreadPoolExecutor(PARTS_AT_ONCE) as pool:
+        results |= zip(independent, pool.map(perform, independent), strict=True)
     if loaded:
         life.create()
         with life.demo.checked_load() as load:
             results |= {part: perform(part, load) for part in loaded}
         life.demo.delete()
-    with ThreadPoolExecutor(PARTS_AT_ONCE) as pool:
-        results |= zip(independent, pool.map(perform, independent), strict=True)
     results |= {part: perform(part) for part in last}
 
     took = time.monotonic() - start
