@@ -55,13 +55,14 @@ class Redis:
 
 
 @contextmanager
-def traffic(host: str, password: str, commands: Sequence[Sequence[object]]) -> Iterator[None]:
-    """Sends the commands ten times a second."""
+def traffic(host: str, password: str, commands: Sequence[Sequence[object]], period: float = 0.1) -> Iterator[None]:
+    """Sends the commands once in each period of seconds. Faster replies do not raise that rate."""
     stop = threading.Event()
 
     def send() -> None:
-        client = Redis(host, password)
-        while not stop.wait(0.1):
+        client, due = Redis(host, password), time.monotonic()
+        while not stop.wait(due - time.monotonic()):
+            due = time.monotonic() + period
             client.pipeline(commands)
 
     thread = threading.Thread(target=send, daemon=True)

@@ -8,7 +8,7 @@ from load import Redis, traffic
 from metrics import WINDOW_SECONDS, resource_metrics
 
 # A write that costs the leader of its shard far more CPU time than the followers.
-SCRIPT = "local sum = 0 for n = 1, 60000 do sum = sum + n % 7 end return redis.call('SET', KEYS[1], sum)"
+SCRIPT = "local sum = 0 for n = 1, 150000 do sum = sum + n % 7 end return redis.call('SET', KEYS[1], sum)"
 
 
 def hpa() -> None:
@@ -41,7 +41,7 @@ def hpa() -> None:
         return statistics.median(readings)
 
     moon.client()
-    with resource_metrics(moon), traffic(moon.host, moon.password(), [("EVAL", SCRIPT, 1, key) for key in "abcd"]):
+    with resource_metrics(moon), traffic(moon.host, moon.password(), [("EVAL", SCRIPT, 1, key) for key in "abcd"], period=0.5):
         aim_at(100_000)
         until("the HPA has a metric", current)
         first, second = signal_with_leader(0), signal_with_leader(1)
