@@ -46,7 +46,7 @@ const MAX_SPARE_BYTES: u64 = 1 << 20;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct Policy {
-    needs_ttl: bool,
+    pub(super) needs_ttl: bool,
     order: Order,
 }
 

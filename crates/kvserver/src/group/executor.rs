@@ -516,7 +516,10 @@ impl JobBatch<'_> {
             if may_evict {
                 return Some(Postponed::ForMemory(write_batch.growth_bytes().max(1).cast_unsigned()));
             }
-            self.group.note_refusal_for_memory();
+            // The refusal of a very large write says nothing about the others.
+            if write_batch.growth_bytes() <= (self.room.limit / 10).cast_signed() {
+                self.group.note_refusal_for_memory();
+            }
         }
         // If clients are ready, the log has had no room to serve them.
         let may_discard = self.blocked_clients.has_waiters()

@@ -47,8 +47,9 @@ impl Group {
         if version >= TYPES_SINCE { self.policy() } else { None }
     }
 
+    /// Whether a policy is set, and there are keys of its kind.
     pub(crate) fn evicts(&self) -> bool {
-        self.policy().is_some()
+        self.policy().is_some_and(|policy| !policy.needs_ttl || self.store.view().has_deadlines())
     }
 
     /// Whether the policy of eviction must see all reads.

@@ -130,3 +130,19 @@ fn the_node_and_kvctl_agree_that_refused_writes_degrade_the_store() {
     let page = http_get(ports.http, "/verdict");
     assert!(page.contains(r#""kind":"out_of_memory""#) && page.contains(r#""is_critical":true"#), "{page}");
 }
+
+#[test]
+fn a_full_cache_is_healthy_until_it_has_nothing_to_evict() {
+    let (fixture, ports) = Fixture::with_listeners("max_memory=1MiB\nmaxmemory_policy=allkeys-lru\n");
+    let _node = Guard::start(fixture.kvserver(&["--id", "0"]).stdout(Stdio::null()).stderr(Stdio::null()));
+    fixture.wait_until_served();
+    assert!((0..50).all(|key| !redis(ports.resp, &format!("SETRANGE {key} 30000 x")).contains("OOM")));
+    assert!(redis(ports.resp, "SETRANGE large 2000000 x").contains("OOM"));
+    assert!((0..50).all(|key| !redis(ports.resp, &format!("SETRANGE {key} 30000 x")).contains("OOM")));
+    let health = fixture.kvctl(&["health"]);
+    assert!(health.status.success(), "{}", text(&health));
+    assert!(redis(ports.resp, "CONFIG SET maxmemory-policy volatile-lru").contains("OK"));
+    assert!(redis(ports.resp, "CONFIG SET maxmemory 500kb").contains("OK"));
+    let health = fixture.kvctl(&["health"]);
+    assert!(text(&health).contains("writes get OOM"), "{}", text(&health));
+}
