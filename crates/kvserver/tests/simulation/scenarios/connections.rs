@@ -133,6 +133,10 @@ fn cache(cluster: &Cluster, receiver: Client) -> (Client, Client) {
 #[test]
 fn invalidations_reach_a_receiver_at_another_node_until_it_leaves() {
     scenario(two_shards(), |cluster| {
+        // A node empties the caches when it begins to fetch the changes of another shard.
+        let mut first = cluster.leader(0).connect();
+        first.call("HELLO 3\nCLIENT TRACKING ON");
+        time::sleep(3 * SECOND);
         let (mut reader, mut receiver) = cache(cluster, cluster.members(1)[0].connect());
         let mut writer = cluster.followers(0)[0].connect();
         writer.call("SET price 1");
