@@ -198,9 +198,10 @@ fn a_backup_is_restored_into_any_number_of_shards() {
     };
     check(clusters.plain(1));
     expect(&mut client, &["ACL DELUSER ann => 1"]);
-    for command in ["restore --users sharded", "import sharded.rdb"] {
+    let warning = "\nkvctl: warning: the setting maxmemory \"250000\" is left out: the keys need more";
+    for (command, warning) in [("restore --users sharded", warning), ("import sharded.rdb", "")] {
         expect(&mut client, &["FLUSHALL => OK", "FUNCTION FLUSH => OK"]);
-        assert_eq!(kvctl(&plain, command), "301");
+        assert_eq!(kvctl(&plain, command), format!("301{warning}"));
         check(plain.client(0));
     }
 }
