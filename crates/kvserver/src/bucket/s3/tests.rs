@@ -320,7 +320,7 @@ fn a_download_that_breaks_off_continues_or_fails() {
         assert_has(&server.seen()[1].head, &["range: bytes=2-", "if-match: \"a\""]);
 
         let empty = rest("a", "2-5", "cdef").replace("cdef", CLOSE);
-        let endless = format!("HTTP/1.1 200 OK\r\n\r\nab{CLOSE}");
+        let without_length = format!("HTTP/1.1 200 OK\r\n\r\nab{CLOSE}");
         let chunked = format!("HTTP/1.1 200 OK\r\nTransfer-Encoding: chunked\r\n\r\n2\r\nab\r\n{CLOSE}");
         for answers in [
             &[&*cut, &rest("b", "2-5", "CDEF")][..],
@@ -328,7 +328,7 @@ fn a_download_that_breaks_off_continues_or_fails() {
             &[&cut, &answer(200, "ETag: \"a\"\r\n", "abcdef")],
             &[&cut, &refusal(412, "", "PreconditionFailed")],
             &[&cut, &empty, &empty, &empty, &empty],
-            &[&*endless; ATTEMPTS as usize],
+            &[&*without_length; ATTEMPTS as usize],
             &[&chunked],
         ] {
             let server = Server::start(answers);
