@@ -42,7 +42,7 @@ fn families(page: &str) -> BTreeSet<(&str, &str)> {
 #[test]
 fn the_manual_lists_every_metric_with_its_type() {
     let page = metrics();
-    let manual = include_str!("../../../../docs/monitoring.md");
+    let manual = include_str!("../../../../docs/metrics.md");
     let mut listed = BTreeSet::new();
     for row in manual.lines().filter(|line| line.starts_with("| `")) {
         if let ["", names, kind @ ("counter" | "gauge" | "histogram"), ..] =
@@ -54,8 +54,8 @@ fn the_manual_lists_every_metric_with_its_type() {
     let known = families(&page);
     let missing: Vec<_> = known.difference(&listed).collect();
     let unknown: Vec<_> = listed.difference(&known).collect();
-    assert!(missing.is_empty(), "docs/monitoring.md lacks {missing:?}");
-    assert!(unknown.is_empty(), "docs/monitoring.md lists metrics that no node has: {unknown:?}");
+    assert!(missing.is_empty(), "docs/metrics.md lacks {missing:?}");
+    assert!(unknown.is_empty(), "docs/metrics.md lists metrics that no node has: {unknown:?}");
 }
 
 #[test]
