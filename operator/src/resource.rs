@@ -131,13 +131,13 @@ pub struct Spec {
     pub backups: Option<Backups>,
     /// The backup or archive whose keys a new cluster gets before it serves clients.
     pub restore: Option<Restore>,
-    /// Keys of the conf file, such as max_memory. A change restarts the pods one by one.
+    /// Keys of the configuration file, such as max_memory. A change restarts the pods one by one.
     #[serde(default)]
     #[schemars(with = "BTreeMap<String, IntOrString>", extend("maxProperties" = 64))]
     #[x_kube(validation = Rule::new(
         "self.all(key, key.matches('^[a-z_]+$') \
          && !key.matches('^(data|cluster.*|password.*|tls_.*|backup_.*|rpc_plaintext|forward|preferred_zone)$'))"
-    ).message("a setting is no key of the conf file, or the operator sets it"))]
+    ).message("a setting is not a configuration key, or the operator sets it"))]
     pub settings: BTreeMap<String, Value>,
     /// Scaling with the load.
     pub autoscaling: Option<Autoscaling>,

@@ -21,7 +21,7 @@ pub struct Status {
     pub conditions: Vec<Condition>,
     /// What the operator does, or waits for. Empty if everything is as in the spec.
     pub step: String,
-    /// The cluster number of shard 0.
+    /// The cluster ID of shard 0.
     pub cluster_number: String,
     /// The pods that lead, one for each shard.
     pub leaders: String,
@@ -33,7 +33,7 @@ pub struct Status {
     pub selector: String,
     /// The shards that have pods.
     pub shards: Vec<ShardStatus>,
-    /// The size that all bound claims request at least.
+    /// The size that all bound PVCs request at least.
     #[serde(skip_serializing_if = "Option::is_none")]
     #[schemars(length(max = 20))]
     pub volume_size: Option<String>,
@@ -77,7 +77,7 @@ pub struct ShardStatus {
     pub phase: moon_plan::Phase,
     /// The size of its StatefulSet.
     pub pods: u32,
-    /// The cluster number of its Raft group.
+    /// The cluster ID of its Raft group.
     pub cluster_number: Option<String>,
     /// The pod that leads.
     pub leader: Option<String>,

@@ -3263,12 +3263,12 @@ spec:
                   x-kubernetes-int-or-string: true
                 default: {}
                 description: >-
-                  Keys of the conf file, such as max_memory. A change restarts the pods one by
+                  Keys of the configuration file, such as max_memory. A change restarts the pods one by
                   one.
                 maxProperties: 64
                 type: object
                 x-kubernetes-validations:
-                - message: a setting is no key of the conf file, or the operator sets it
+                - message: a setting is not a configuration key, or the operator sets it
                   rule: >-
                     self.all(key, key.matches('^[a-z_]+$') &&
                     !key.matches('^(data|cluster.*|password.*|tls_.*|backup_.*|rpc_plaintext|forward|preferred_zone)$'))
@@ -3467,7 +3467,7 @@ spec:
                 type: object
               clusterNumber:
                 default: ""
-                description: The cluster number of shard 0.
+                description: The cluster ID of shard 0.
                 type: string
               conditions:
                 default: []
@@ -3599,7 +3599,7 @@ spec:
                   description: The state of one shard.
                   properties:
                     clusterNumber:
-                      description: The cluster number of its Raft group.
+                      description: The cluster ID of its Raft group.
                       nullable: true
                       type: string
                     id:
@@ -3663,7 +3663,7 @@ spec:
                   type: string
                 type: array
               volumeSize:
-                description: The size that all bound claims request at least.
+                description: The size that all bound PVCs request at least.
                 maxLength: 20
                 nullable: true
                 type: string
