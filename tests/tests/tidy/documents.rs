@@ -147,7 +147,7 @@ const PROGRAMS: [&str; 16] = [
 const OTHERS: [(&str, &str); 1] = [("cargo doc", "it opens a browser; `.ci/run doc` makes the same pages")];
 
 /// Folders of scripts that run commands of documents. They are commands themselves.
-const SCRIPTS: [&str; 4] = ["", ".ci", "bench", "packaging"];
+const SCRIPTS: [&str; 5] = ["", ".ci", ".ci/manual.d", "bench", "packaging"];
 
 /// Splits a command into words as far as the comparison needs it: without quotes, the folder of a
 /// program that was built, and variables before the program.
@@ -241,7 +241,8 @@ fn runs(line: &[String], command: &[String]) -> bool {
 fn scripts_run_the_commands_in_documents() {
     let files = SCRIPTS.iter().flat_map(|folder| fs::read_dir(workspace().join(folder)).unwrap());
     let texts = files.filter_map(|entry| fs::read_to_string(entry.unwrap().path()).ok());
-    let scripts: Vec<String> = texts.filter(|text| text.starts_with("#!")).collect();
+    let is_script = |text: &String| text.starts_with("#!") || text.starts_with("# shellcheck shell=");
+    let scripts: Vec<String> = texts.filter(is_script).collect();
     let lines = scripts.iter().flat_map(|script| joined(script.lines().enumerate()));
     let lines = lines.map(|(_, line)| words(line.trim())).flat_map(|line| match &line[..] {
         [first, link] if first == "follow" && link.contains('#') => followed(link),

@@ -1,0 +1,33 @@
+# shellcheck shell=bash disable=SC2154
+# The README, and the pages for developers of applications.
+begin README.md
+cargo run -p fiber-runtime --example test_hook >hook.txt &
+hook=$!
+cargo run --release -p kvserver --bin kvserver -- cluster -n 3 -f conf/test.conf --data data >cluster.log 2>&1 &
+wait_until shown 'cluster -n 3' cluster.log
+cargo run -p fiber-runtime --example test_iomanager >shown.txt
+shown test_iomanager shown.txt
+cargo run -p fiber-rpc --example friend_rpc >shown.txt
+shown friend_rpc shown.txt
+wait_until says OK redis-cli -p 21930 set greeting hello
+says hello redis-cli -p 21931 get greeting
+says hello target/release/kvserver ctl -f conf/test.conf get greeting
+cargo run --release -p moon-bench --bin fiber_stress_test -- conf/test.conf 4 100 100 mixed --verify >shown.txt 2>&1
+shown fiber_stress_test shown.txt
+wait $hook
+shown test_hook hook.txt
+cargo run -p rpcctl -- --help >/dev/null
+
+blocks docs/clients.md#python python >visits.py
+follow docs/clients.md#python
+blocks docs/clients.md#nodejs js >visits.mjs
+follow docs/clients.md#nodejs
+diff <(blocks docs/clients.md#rust rust) <(sed '1,/^$/d' "$root/crates/kv-client/examples/visits.rs")
+follow docs/clients.md#rust
+says 3 redis-cli -p 21930 get visits
+follow docs/clients.md#errors-and-retries
+says 1 redis-cli -p 21930 get orders
+follow docs/reads.md#lease-reads
+follow docs/reads.md#local-reads
+follow docs/expiry.md#expiry-and-clocks
+follow docs/scripts.md#scripts
