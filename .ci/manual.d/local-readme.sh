@@ -9,7 +9,7 @@ cargo run -p fiber-runtime --example test_iomanager >shown.txt
 shown test_iomanager shown.txt
 cargo run -p fiber-rpc --example friend_rpc >shown.txt
 shown friend_rpc shown.txt
-wait_until says OK redis-cli -p 21930 set greeting hello
+says OK redis-cli -p 21930 set greeting hello
 says hello redis-cli -p 21931 get greeting
 says hello target/release/kvserver ctl -f conf/test.conf get greeting
 cargo run --release -p moon-bench --bin fiber_stress_test -- conf/test.conf 4 100 100 mixed --verify >shown.txt 2>&1
@@ -25,7 +25,7 @@ follow docs/clients.md#nodejs
 diff <(blocks docs/clients.md#rust rust) <(sed '1,/^$/d' "$root/crates/kv-client/examples/visits.rs")
 follow docs/clients.md#rust
 says 3 redis-cli -p 21930 get visits
-follow docs/clients.md#errors-and-retries
+follow docs/retries.md#apply-a-write-only-once
 says 1 redis-cli -p 21930 get orders
 follow docs/reads.md#lease-reads
 follow docs/reads.md#local-reads

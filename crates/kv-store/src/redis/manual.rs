@@ -21,7 +21,7 @@ const CLOSING: &str = "
 ## Differences that concern all commands
 
 - A write is on the disks of a majority of the nodes before its reply. [Reads](reads.md) are linearizable at every node.
-- An error says whether the command may have been executed: [errors and retries](clients.md#errors-and-retries).
+- An error says whether the command may have been executed: [errors and retries](guarantees.md#what-errors-mean).
 - Keys expire by the clock of the cluster: [expiry](expiry.md).
 - [Differences from Redis](from-redis.md) covers collections, blocking commands, pub/sub, client-side caching and eviction.
 - A string or an element has at most `max_value_bytes`, a key `max_key_bytes`, a request `max_command_bytes` (`conf/reference.conf`).

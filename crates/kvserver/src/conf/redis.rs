@@ -63,7 +63,7 @@ const ROWS: &[(&str, Action, &str)] = &[
     ("tls-ciphers* tls-cluster tls-dh-params-file tls-prefer-server-ciphers tls-protocols tls-replication tls-session-*", Ignore,
         "Remove it: with `tls_cert=FILE`, all connections use TLS with fixed protocol versions and ciphers."),
     ("replicaof slaveof", RefuseUnless("no one"),
-        "List all nodes in the conf file: `kvserver reference -n 3` prints one. The nodes elect their leader."),
+        "List all nodes in the configuration file: `kvserver reference -n 3` prints one. The nodes elect their leader."),
     ("sentinel", Refuse, "Remove it: failover is built in, and every node answers Sentinel clients."),
     ("replica-priority slave-priority", Ignore, "Run `kvctl member priority`, or use `preferred_zone=ZONE`."),
     ("availability-zone", Ignore, "Use `node0zone=ZONE`, with the id of the node."),
@@ -150,13 +150,14 @@ mod tests {
 
 <!-- Made from crates/kvserver/src/conf/redis.rs. Run: MOON_WRITE_DOCS=1 cargo test -p kvserver --lib manual -->
 
-Under the name [`redis-server`](redis-server.md), Moon reads a `redis.conf` and the flags of Redis. The second column says what it does with
-each setting. The log names the ignored ones. A setting that is refused or unknown stops the start.
+When Moon runs under the name [`redis-server`](redis-server.md), it reads a `redis.conf` and the flags of Redis. The second column says what
+happens to each setting. A *translated* setting takes effect, and an *ignored* one is named in the log. If a setting is *refused* or unknown,
+the node does not start.
 
-`kvserver` reads conf files of `key=value` lines, and `kvserver reference` prints all keys with their defaults. On the command line a key is
-`--set key=value`. Give your `redis.conf` to `kvserver check`: it prints the advice of the third column, and the equal conf file.
+`kvserver` has its own [configuration file](configuration.md), and the third column says what to write there instead. If you give your
+`redis.conf` to `kvserver check`, it prints this advice and the equivalent configuration file.
 
-A `*` stands for any text, and the first row that matches counts.
+In the first column, `*` stands for any text. If several rows match a setting, the first one applies.
 
 | in `redis.conf`, or as a flag | `redis-server` | with `kvserver` |
 |---|---|---|
@@ -169,7 +170,7 @@ A `*` stands for any text, and the first row that matches counts.
                 Translate => "translated".to_owned(),
                 Ignore => "ignored".to_owned(),
                 Refuse => "refused".to_owned(),
-                RefuseUnless(value) => format!("refused, but for `{value}`"),
+                RefuseUnless(value) => format!("refused unless it is `{value}`"),
             };
             format!(
                 "| `{}` | {action} | {advice} |\n",
