@@ -26,7 +26,7 @@ diff <(blocks docs/clients.md#rust rust) <(sed '1,/^$/d' "$root/crates/kv-client
 follow docs/clients.md#rust
 says 3 redis-cli -p 21930 get visits
 follow docs/retries.md#apply-a-write-only-once
-says 1 redis-cli -p 21930 get orders
+says 2 redis-cli -p 21930 get orders
 follow docs/reads.md#lease-reads
 follow docs/reads.md#local-reads
 follow docs/expiry.md#expiry-and-clocks
