@@ -1,4 +1,4 @@
-"""Nodes under valgrind's callgrind, with a clock that stands still. docs/testing.md says why their counts repeat."""
+"""Nodes under valgrind's callgrind, with a clock that stands still. bench/instructions says why their counts repeat."""
 
 import argparse
 import io
