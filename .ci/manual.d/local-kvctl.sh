@@ -2,6 +2,9 @@
 # The page of kvctl.
 readme_cluster
 follow docs/kvctl.md#kvctl
+follow docs/kvctl.md#connect-to-a-cluster
+follow docs/kvctl.md#databases
+follow docs/kvctl.md#wait-for-a-healthy-cluster
 cp conf/test.conf kv.conf
 for command in get put append delete incr cas scan expire persist ttl batch txn watch top status health backup restore archive import export unlock; do
     kvctl help "$command" >/dev/null

@@ -21,6 +21,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use fiber_runtime::time;
+use kv_protocol::command::program::DATABASES;
 use kv_protocol::command::program::decode_replies;
 use kv_protocol::command::write::MAX_VALUE_BYTES;
 use kv_protocol::command::{Call, Choice, Compare, Limits, Outcome, Program, Relation, Reply, Test, Write};
@@ -102,8 +103,8 @@ impl Operation {
         Operation::of("REVISION", [key.into()])
     }
 
-    fn call(self) -> Call {
-        Call { database: 0, words: self.words }
+    fn call(self, database: u8) -> Call {
+        Call { database, words: self.words }
     }
 }
 
@@ -117,6 +118,7 @@ fn milliseconds(time: Duration) -> Bytes {
 /// has an effect.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Transaction {
+    database: u8,
     compares: Vec<Compare>,
     then: Vec<Operation>,
     otherwise: Vec<Operation>,
@@ -126,6 +128,17 @@ impl Transaction {
     /// A transaction without conditions and operations. All conditions hold if there are none.
     pub fn new() -> Transaction {
         Transaction::default()
+    }
+
+    /// Chooses the database of all conditions and operations, as `SELECT` does. The default is 0.
+    ///
+    /// # Panics
+    /// If `database` is not below 16.
+    #[must_use]
+    pub fn in_database(mut self, database: u8) -> Transaction {
+        assert!(database < DATABASES, "there is no database {database}");
+        self.database = database;
+        self
     }
 
     /// Adds a condition.
@@ -174,8 +187,10 @@ impl Transaction {
     }
 
     fn choice(self) -> Choice {
-        let calls = |operations: Vec<Operation>| operations.into_iter().map(Operation::call).collect();
-        Choice::new(self.compares, calls(self.then), calls(self.otherwise))
+        let database = self.database;
+        let calls = |operations: Vec<Operation>| operations.into_iter().map(|it| it.call(database)).collect();
+        let compares = self.compares.into_iter().map(|compare| Compare { database, ..compare });
+        Choice::new(compares.collect(), calls(self.then), calls(self.otherwise))
     }
 }
 
@@ -288,7 +303,7 @@ impl Clerk {
     /// # Errors
     /// [`ClerkError::NotAppended`] when the deadline passed.
     pub fn time_to_live(&self, key: impl Into<Bytes>) -> Result<Lifetime, ClerkError> {
-        match self.ask(&Program::Single(Operation::time_to_live(key).call()))? {
+        match self.ask(&Program::Single(Operation::time_to_live(key).call(0)))? {
             Reply::Integer(-2) => Ok(Lifetime::Missing),
             Reply::Integer(-1) => Ok(Lifetime::Endless),
             Reply::Integer(left) => Ok(Lifetime::Left(Duration::from_millis(left.max(0) as u64))),

@@ -13,7 +13,7 @@ use crate::logging;
 #[derive(Debug, thiserror::Error)]
 pub enum NodeError {
     /// The conf file has no such node.
-    #[error("node {id} is not in the conf file, whose last node is {last}")]
+    #[error("node {id} is not in the configuration file, whose last node is {last}")]
     UnknownNode {
         /// The id that was asked for.
         id: u64,

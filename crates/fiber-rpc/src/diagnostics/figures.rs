@@ -36,7 +36,7 @@ pub(crate) fn server_figures(stats: &ServerStats) -> Vec<Named> {
         named("expired_calls_total", "Calls whose deadline passed before they started.", stats.expired),
         named("cancelled_calls_total", "Calls that their callers gave up.", stats.cancelled),
         named("running_calls", "Calls that run in fibers now.", stats.calls_running as u64),
-        named("running_call_bytes", "Bytes of arguments that these hold.", stats.call_bytes as u64),
+        named("running_call_bytes", "Bytes of arguments that running calls hold.", stats.call_bytes as u64),
     ]
 }
 

@@ -27,7 +27,7 @@ const FIGURES: [Figure; 21] = [
     ("posts_total", true, "fibers posted by other threads", |worker| worker.posts),
     ("signals_total", true, "times the worker itself was woken", |worker| worker.signals),
     ("polls_total", true, "times the kernel was asked for events", |worker| worker.polls),
-    ("events_total", true, "events it reported", |worker| worker.events),
+    ("events_total", true, "events that the kernel reported", |worker| worker.events),
     ("sleeps_total", true, "times the worker slept", |worker| worker.sleeps),
     ("timers_armed_total", true, "timers armed", |worker| worker.timers_armed),
     ("timers_fired_total", true, "timers that fired", |worker| worker.timers),
@@ -98,12 +98,28 @@ impl Metrics {
         let seconds = |duration: Duration| duration.as_secs_f64();
         text.counter("spawned_outside_total", "fibers spawned by threads", self.spawned_outside);
         text.gauge("blocking_threads", "threads of the blocking pool", self.blocking_threads);
-        text.gauge("blocking_idle", "threads of it without a call", self.blocking_idle);
-        text.gauge("blocking_queued", "calls waiting for one", self.blocking_queued);
+        text.gauge("blocking_idle", "idle threads of the blocking pool", self.blocking_idle);
+        text.gauge(
+            "blocking_queued",
+            "calls waiting for a thread of the blocking pool",
+            self.blocking_queued,
+        );
         text.counter("blocking_done_total", "calls finished", self.blocking_done);
-        text.counter("blocking_full_total", "times its queue was full", self.blocking_full);
-        text.counter("blocking_wait_seconds_total", "time calls have waited", seconds(self.blocking_wait));
-        text.gauge("blocking_wait_max_seconds", "the longest of these", seconds(self.blocking_wait_max));
+        text.counter(
+            "blocking_full_total",
+            "times the queue of the blocking pool was full",
+            self.blocking_full,
+        );
+        text.counter(
+            "blocking_wait_seconds_total",
+            "time calls have waited for a thread",
+            seconds(self.blocking_wait),
+        );
+        text.gauge(
+            "blocking_wait_max_seconds",
+            "longest wait of a call for a thread",
+            seconds(self.blocking_wait_max),
+        );
         out
     }
 

@@ -15,7 +15,7 @@ pub(super) fn rows() -> Vec<Spec> {
         local("hello [protover [AUTH username password] [SETNAME clientname]]", Local::Hello).flags(LOGIN)
             .doc("Chooses the version of the protocol, and describes the server."),
         local("auth [username] password", Local::Auth).flags(LOGIN).doc("Logs in as a user.")
-            .differs("The password of the user `default` is a key of the conf file until `ACL SETUSER` gives it another one."),
+            .differs("The password of the user `default` is a key of the configuration file until `ACL SETUSER` gives it another one."),
         local("quit", Local::Quit).arity(-1).flags(LOGIN | NOT_QUEUED).doc("Closes the connection after the reply."),
         local("reset", Local::Reset).flags(LOGIN | NOT_QUEUED).doc("Resets the connection to its initial state."),
         local("select index", Local::Select).flags(ALWAYS | FAST).doc("Chooses a database, 0 to 15."),

@@ -129,7 +129,7 @@ impl MemberChanges {
                 check_address(replica, &entry.rpc, deadline)?;
                 if self.config.nodes.len() == 1 {
                     tracing::warn!(
-                        "the conf file names no other node. Add node {id} to it, so that this node finds its cluster if it loses its disk"
+                        "the configuration file names no other node. Add node {id} to it, so that this node finds its cluster if it loses its disk"
                     );
                 }
                 Change::Add { addresses: vec![entry.rpc.clone(), entry.resp, entry.http], votes: entry.votes }

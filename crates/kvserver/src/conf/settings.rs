@@ -97,15 +97,15 @@ macro_rules! settings {
 /// `Settings` cannot get more fields.
 macro_rules! with_keys { ($make:ident) => { $make! {
     data: PathBuf = "data", "directory", path,
-        "Where nodes keep their logs and snapshots, each in a directory node-ID of its own, which is created if it is missing. Relative to the working directory. The flag --data sets it as well.";
+        "Where nodes keep their logs and snapshots, each in its own data directory node-ID, which is created if it is missing. Relative to the working directory. The flag --data sets it as well.";
     cluster: String = "moon", "text", text,
-        "Name of the cluster, equal on all its nodes: messages of nodes with another name are refused. Give each cluster its own if their addresses may ever get mixed up.";
+        "The name of the cluster, equal on all its nodes: messages of nodes with another name are refused. Give each cluster its own if their addresses may ever get mixed up.";
     sync: SyncMode = "full", "full or none", choice,
         "Whether writes are fsynced before they are acknowledged. With none a power failure loses acknowledged writes: for experiments only, and refused unless unsafe_no_sync is on.";
     unsafe_no_sync: bool = "off", "on or off", switch,
         "Confirms that sync=none is meant.";
     rpc_plaintext: Plaintext = "loopback", "loopback or anywhere", choice,
-        "Where the peer port may listen without TLS. An address other than loopback needs anywhere. Without cluster_secret, any machine that reaches the port then can read and write all data.";
+        "Where the peer port may listen without TLS. An address other than loopback needs rpc_plaintext=anywhere. Without cluster_secret, any machine that reaches the port then can read and write all data.";
     tls_cert: Option<PathBuf> = "", "file, none without TLS", file,
         "The certificate chain of this node, in PEM form. Relative to the working directory, as all files. With it all listeners of the node accept TLS only. Needs tls_key and tls_ca. Nodes use it as a server and as a client certificate. The nodes of a cluster change to TLS together. Renewed files are used within a minute, without a restart.";
     tls_key: Option<PathBuf> = "", "file", file,
@@ -117,7 +117,7 @@ macro_rules! with_keys { ($make:ident) => { $make! {
     tls_name: Option<String> = "", "host name", optional,
         "The name that the certificates of all nodes contain. Without it, the certificate of each node must contain the IP address at which others reach it.";
     tls_clients: TlsClients = "nodes", "nodes, all or none", choice,
-        "Who must present a client certificate (mutual TLS). With nodes these are the other nodes and kvctl, with all also Redis and HTTP clients. With none, any machine that reaches the ports can read and write all data.";
+        "Who must present a client certificate (mutual TLS). With nodes these are the other nodes and kvctl, with all also Redis and HTTP clients. With none any machine that reaches the ports can read and write all data.";
     password: Password = "", "text", Password::read,
         "Redis clients must give this password, with AUTH or in their URL. It belongs to the user default. Equal on all nodes. Other users of the machine may see the environment and the flags of a program, so password_file is the better place.";
     password_file: Option<PathBuf> = "", "file", file,
@@ -127,7 +127,7 @@ macro_rules! with_keys { ($make:ident) => { $make! {
     + cluster_secret_file: Option<PathBuf> = "", "file", file,
         "A file with the cluster secret; one a line if there are several. It is read when the node starts.";
     protected_mode: bool = "off", "on or off", switch,
-        "Whether a node without a password refuses Redis clients of other machines. Conf files of 0.1.0, which do not have this key, keep working as with off.";
+        "Whether a node without a password refuses Redis clients of other machines. The files that kvserver writes set it to on.";
     + resp_addresses: BindAddresses = "", "IP addresses, separated by blanks", str::parse,
         "Further addresses at which this node listens for Redis clients, on the port of nodeNresp. An address with - before it is skipped if the machine does not have it.";
     + unix_socket: Option<PathBuf> = "", "file, none for no socket", file,
@@ -167,11 +167,11 @@ macro_rules! with_keys { ($make:ident) => { $make! {
     trailing_entries: usize = "10000", "entries, 0 to 10000000", count(0, 10_000_000),
         "Log entries that are kept after a snapshot covers them, so that a follower with a small lag gets entries and not a whole snapshot.";
     trailing_bytes: usize = "16MiB", "bytes, 0 to 16GiB", bytes(0, 16 << 30),
-        "Most bytes of such entries; the smaller of both limits applies. More is kept for a node that is sent a snapshot, up to max_inflight_bytes.";
+        "Most bytes of the entries that trailing_entries keeps; the smaller of both limits applies. More is kept for a node that is sent a snapshot, up to max_inflight_bytes.";
     watch_history_bytes: usize = "32MiB", "bytes, 0 to 16GiB", bytes(0, 16 << 30),
         "Bytes of the latest changes that each node keeps in memory, so that clients that watch keys can resume after a lost connection. A client that needs older changes gets an error. Raise it if clients must resume after a longer time, or under many writes. It takes at most an eighth of memory_budget. Unless you raise it, a node that has had no watch keeps only a sixteenth of the size of its data, and at least 2MiB.";
     backup_dir: Option<PathBuf> = "", "directory or s3://BUCKET/PREFIX, none for no backups", file,
-        "The directory or bucket for scheduled backups, which kvctl restore reads. One node writes them: the follower with the lowest id, or the leader if no follower can. Each node has a directory of its own, or all share one. A node removes only backups of its own cluster.";
+        "The directory or bucket for scheduled backups, which kvctl restore reads. One node writes them: the follower with the lowest ID, or the leader if no follower can. Each node has a directory of its own, or all share one. A node removes only backups of its own cluster.";
     backup_interval_ms: Duration = "24h", "milliseconds, 1s to 31 days", milliseconds(1_000, 2_678_400_000),
         "The interval of scheduled backups.";
     backup_keep: usize = "7", "files, 1 to 10000", count(1, 10_000),
@@ -197,9 +197,9 @@ macro_rules! with_keys { ($make:ident) => { $make! {
     max_client_backlog_bytes: usize = "512MiB", "bytes, 1MiB to 1TiB", bytes(1 << 20, 1 << 40),
         "Most bytes of requests and replies that wait for one Redis client which sends requests without reading the replies. Beyond it the client gets an error and is disconnected. Raise it for clients that send longer pipelines.";
     max_backlog_bytes: usize = "1GiB", "bytes, 1MiB to 1TiB", bytes(1 << 20, 1 << 40),
-        "The same for all Redis clients of a node together. memory_budget limits them, too.";
+        "Most bytes of requests and replies that wait for all Redis clients of a node together. memory_budget limits them, too.";
     max_memory: usize = "0", "bytes, 0 for no limit", bytes(0, 1 << 46),
-        "Most memory for keys and values. At the limit the leader refuses commands that may need more, and accepts those that remove keys. Nothing is evicted unless maxmemory_policy asks for it. A node needs twice this, and memory_budget, and 72 MiB. If the key is left out in a container, it follows the memory limit of the cgroup. Equal on all nodes, because the value of the leader counts.";
+        "Most memory for keys and values. At the limit the leader refuses commands that may need more, and accepts those that remove keys. Nothing is evicted unless maxmemory_policy asks for it. A node needs twice this, and memory_budget, and 72 MiB. If the key is left out in a container, it follows the memory limit of the cgroup. Equal on all nodes, because the value of the leader applies.";
     + memory_budget: usize = "0", "bytes, at least 8MiB; 0 follows max_memory", bytes(0, 1 << 46),
         "Most memory for all that is not data: requests, replies, scripts, subscribers, tracking, the end of the log, the history for watches. At the limit the command or the client that holds the most is refused or disconnected. With 0 it is a quarter of max_memory and at least 128 MiB, or 2 GiB without max_memory. Raise it for very large replies, or for many clients with large values.";
     + container_memory_percent: usize = "100", "0 to 100", count(0, 100),
@@ -444,19 +444,19 @@ pub fn local_cluster(nodes: usize) -> String {
 
 fn conf_file(nodes: usize, has_secret: bool) -> String {
     let mut out = String::from(
-        "# Every key of a conf file, with its default. A file needs only the nodes. To change a key, remove its #, or add a line.\n\
+        "# Every key of a configuration file, with its default. A file needs only the nodes. To change a key, remove its #, or add a line.\n\
          # `kvserver reference` prints it. Lines are key=value; # begins a comment, alone or after a blank.\n\
          # Quotes keep what is between them: data=\"disk # 1\". Sizes: 4096, 64KiB, 8MiB, 1GiB. Times: 500, 500ms, 5s.\n\
          # A value comes from the highest of: a flag (--data, --set key=value), the environment (KVSERVER_TICK_MS=20),\n\
          # the file, the default.\n\
          \n\
-         # The nodes: ids are 0 to 63. The same file serves all of them; `kvserver reference -n 3` has three.\n\
+         # The nodes: IDs are 0 to 63. The same file serves all of them; `kvserver reference -n 3` has three.\n\
          # nodeNip and nodeNport: the peer port of node N, for the other nodes and kvctl. An IP address or a name, which is\n\
          # looked up again while the node does not answer.\n\
          # nodeNresp: for Redis clients; nodeNhttp: for the dashboard, health checks and metrics. A port on the same address or\n\
          # ip:port. Omit the key to disable the listener.\n\
          # nodeNlisten: an IP address on which node N listens instead, such as 0.0.0.0, if others reach it at nodeNip.\n\
-         # nodeNzone: the data centre or availability zone of node N, such as eu-west-1a. Each node's own file counts.\n",
+         # nodeNzone: the data centre or availability zone of node N, such as eu-west-1a. Each node uses the value in its own file.\n",
     );
     out.push_str(&node_lines(nodes));
     for key in KEYS {

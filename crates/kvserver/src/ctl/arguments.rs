@@ -4,11 +4,11 @@ use std::ffi::OsString;
 use std::path::PathBuf;
 use std::time::Duration;
 
-use clap::error::{ContextKind, ContextValue};
-use clap::{Args, Parser, Subcommand};
+use clap::error::{ContextKind, ContextValue, ErrorKind};
+use clap::{Args, CommandFactory as _, Parser, Subcommand};
 use kv_protocol::command::ReadMode;
+use kv_protocol::command::program::DATABASES;
 
-use super::CtlError;
 use super::archive::ArchiveCommand;
 use super::credentials::LoginArguments;
 use super::endpoints::{self, NodeAddress, address, node_address};
@@ -17,20 +17,25 @@ use super::pages::Pages;
 use super::restore::{self, Restore};
 use super::shards::ShardCommand;
 use super::tls::TlsArguments;
+use super::{CtlError, help};
 use crate::conf::Config;
 
 #[derive(Parser)]
 #[command(
     name = "kvctl",
     version,
-    about = "Reads and writes keys of a cluster and shows the state of its nodes",
-    after_help = "Exit status: 0 success; 1 error, missing key or failed comparison: nothing was changed, except by the \
-        `else` branch of a transaction; 2 usage error; 3 outcome unknown: the write may have taken effect; 4 `health` finds \
-        the store degraded.\n\n\
+    about = "Reads and writes the keys of a cluster, and monitors and administers it",
+    after_help = "Exit status:\n  \
+        0  success\n  \
+        1  error, missing key or failed comparison; only the `else` branch of `txn` may have written\n  \
+        2  usage error\n  \
+        3  outcome unknown: the write may have taken effect\n  \
+        4  `health` finds the store degraded\n\n\
         Examples:\n  \
         kvctl put greeting hello\n  \
         kvctl get greeting --json -f conf/test.conf\n  \
-        kvctl --endpoints 127.0.1.1:21920,127.0.1.1:21921 status"
+        kvctl --endpoints 127.0.1.1:21920,127.0.1.1:21921 status\n  \
+        kvctl help backup"
 )]
 pub(super) struct Arguments {
     /// Print one JSON object instead of text; values that are not UTF-8 are given as "value_hex"
@@ -40,6 +45,10 @@ pub(super) struct Arguments {
     #[arg(long, value_name = "MS", default_value_t = 5000, global = true,
           value_parser = clap::value_parser!(u64).range(1..=600_000))]
     pub(super) timeout_ms: u64,
+    /// The database of the keys, from 0 to 15, as with SELECT
+    #[arg(short = 'n', long, value_name = "NUMBER", default_value_t = 0, global = true,
+          value_parser = clap::value_parser!(u8).range(..i64::from(DATABASES)))]
+    pub(super) database: u8,
     #[command(subcommand)]
     pub(super) command: Command,
     #[command(flatten)]
@@ -55,13 +64,13 @@ const ENDPOINTS_VARIABLE: &str = "KVCTL_ENDPOINTS";
 
 // The names of the fields are the ids of global flags, which no argument of a subcommand may have.
 #[derive(Args)]
-#[command(next_help_heading = "Cluster")]
+#[command(next_help_heading = "Connection")]
 pub(super) struct Cluster {
-    /// Conf file of the cluster
+    /// Configuration file of the cluster, with its addresses, TLS files and cluster secret
     #[arg(short = 'f', long = "file", value_name = "CONF", global = true)]
     cluster_file: Option<PathBuf>,
     /// Peer ports of nodes, separated by commas. Without this flag and -f: KVCTL_ENDPOINTS, or else
-    /// the local nodes that `kvserver` starts by default, from 127.0.0.1:21920 on
+    /// the ports 21920 to 21922 of 127.0.0.1 or 127.0.1.1, where the example clusters listen
     #[arg(short = 'e', long = "endpoints", value_name = "HOST:PORT,...", value_delimiter = ',',
           value_parser = node_address, global = true)]
     cluster_endpoints: Option<Vec<NodeAddress>>,
@@ -106,9 +115,9 @@ pub(super) enum Command {
         /// The key
         key: String,
     },
-    /// Print the TTL of a key, such as 9500ms
+    /// Print the TTL of a key
     ///
-    /// For a key without a TTL a terminal shows `no expiry`, and a pipe gets `endless`.
+    /// A pipe gets milliseconds, such as 9500ms, or the word `endless` for a key without expiry.
     Ttl {
         /// The key
         key: String,
@@ -117,7 +126,7 @@ pub(super) enum Command {
     Append {
         /// The key
         key: String,
-        /// What is added
+        /// The text to append
         value: String,
     },
     /// Remove keys and print how many there were
@@ -145,7 +154,7 @@ pub(super) enum Command {
     Incr {
         /// The key
         key: String,
-        /// What is added
+        /// The amount to add
         #[arg(default_value_t = 1, allow_negative_numbers = true)]
         delta: i64,
     },
@@ -178,7 +187,8 @@ pub(super) enum Command {
     /// A line has the revision, `set` or `removed`, the key and the value, separated by tabs. A key
     /// that expires is removed. The first line on standard error names the revision with which the
     /// watch begins. A revision is the index of an entry in the log, so it is the same on all
-    /// nodes. Each node keeps the latest changes only: watch_history_bytes in the conf file.
+    /// nodes. Each node keeps the latest changes only, up to watch_history_bytes. A watch covers
+    /// only database 0.
     Watch {
         /// The key
         #[arg(required_unless_present = "prefix")]
@@ -190,13 +200,20 @@ pub(super) enum Command {
         #[arg(long, value_name = "REVISION", value_parser = clap::value_parser!(u64).range(1..))]
         from: Option<u64>,
     },
-    /// Show role, term, leader and indices of each member of each shard; fails unless all are up
+    /// Show the verdict, and the role, term, leader and log indices of each node
+    ///
+    /// The exit status is 1 unless all members of all shards are up. A pipe gets only the tables.
     Status,
-    /// Say whether the whole store is healthy, degraded or unavailable, and list its problems
+    /// Report whether the store is healthy, degraded or unavailable, with its problems
     ///
     /// Exit status: 0 healthy, 4 degraded, 1 unavailable or starting.
-    Health,
-    /// Show live statistics of each node: throughput, latency, clients, CPU and memory; q quits
+    Health {
+        /// Wait at most this long until the store is healthy, such as 30s or 5min. The exit status
+        /// is that of the last verdict
+        #[arg(long, value_name = "TIME", value_parser = duration)]
+        wait: Option<Duration>,
+    },
+    /// Show throughput, latency, clients, CPU and memory of each node live; q quits
     Top {
         /// Refresh interval
         #[arg(long, value_name = "TIME", value_parser = duration, default_value = "1s")]
@@ -298,7 +315,7 @@ pub(super) enum Command {
         #[arg(long)]
         partial: bool,
     },
-    /// Reset the ACL user `default`: all permissions, and the password of the conf file
+    /// Reset the ACL user `default`: all permissions, and the configured password
     Unlock {
         /// If the users cannot be read: delete all of them but `default`
         #[arg(long)]
@@ -315,7 +332,7 @@ pub(super) enum MemberCommand {
     /// Add a node, which is started with `kvserver --join`, and wait until it votes; or give a
     /// member new addresses
     Add {
-        /// The node's id in its conf file
+        /// The node's ID in its configuration file
         node: u64,
         /// Its peer port
         #[arg(value_name = "HOST:PORT", value_parser = address)]
@@ -326,7 +343,7 @@ pub(super) enum MemberCommand {
         /// Its HTTP port, for the dashboard and metrics
         #[arg(long, value_name = "HOST:PORT", value_parser = address)]
         http: Option<String>,
-        /// It receives the data and never votes
+        /// Add it as a learner, which receives the data and never votes
         #[arg(long)]
         learner: bool,
     },
@@ -343,7 +360,7 @@ pub(super) enum MemberCommand {
     Replace {
         /// The node that leaves
         old: u64,
-        /// The new node's id in its conf file
+        /// The new node's ID in its configuration file
         node: u64,
         /// Its peer port
         #[arg(value_name = "HOST:PORT", value_parser = address)]
@@ -416,11 +433,30 @@ fn endpoints_of_environment() -> Result<Option<Vec<NodeAddress>>, CtlError> {
     (!text.trim().is_empty()).then(|| text.split(',').map(endpoint).collect()).transpose()
 }
 
-/// Parses arguments. Commands may be in capitals, as users of Redis write them.
-pub(super) fn parse<T: Parser>(mut words: Vec<OsString>) -> Result<T, clap::Error> {
+impl Arguments {
+    /// Parses a command line, whose first word is the name of the program.
+    pub(super) fn read(words: Vec<OsString>) -> Result<Arguments, clap::Error> {
+        let (arguments, command): (Arguments, _) = parse(help::arranged(Arguments::command()), words)?;
+        if arguments.database != 0 && !help::takes_database(&command) {
+            let message = format!("`{command}` applies to all databases: leave out --database");
+            return Err(clap::Error::raw(ErrorKind::ArgumentConflict, message));
+        }
+        Ok(arguments)
+    }
+}
+
+/// Parses the arguments of `program`, and returns them with the name of the command. Commands may
+/// be in capitals, as users of Redis write them.
+pub(super) fn parse<T: Parser>(
+    program: clap::Command,
+    mut words: Vec<OsString>,
+) -> Result<(T, String), clap::Error> {
     loop {
-        let error = match T::try_parse_from(&words) {
-            Ok(parsed) => return Ok(parsed),
+        let error = match program.clone().try_get_matches_from(&words) {
+            Ok(matches) => {
+                let command = matches.subcommand_name().unwrap_or_default().to_owned();
+                return Ok((T::from_arg_matches(&matches)?, command));
+            }
             Err(error) => error,
         };
         let Some(ContextValue::String(name)) = error.get(ContextKind::InvalidSubcommand) else {

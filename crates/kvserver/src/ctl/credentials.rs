@@ -15,7 +15,7 @@ const PASSWORD_VARIABLE: &str = "KVCTL_PASSWORD";
 const SECRET_FILE_VARIABLE: &str = "KVCTL_SECRET_FILE";
 
 #[derive(Args)]
-#[command(next_help_heading = "Login, if the nodes have a cluster secret that is not in the conf file")]
+#[command(next_help_heading = "Login to nodes with a cluster secret (overrides the configuration file)")]
 pub(super) struct LoginArguments {
     /// Log in as this user of ACL SETUSER, with its permissions. The password comes from
     /// --password-file, KVCTL_PASSWORD, or the terminal [env: KVCTL_USER]

@@ -15,11 +15,27 @@ use crate::verdict::Vitals;
 /// How long a port may take to show what it is for.
 const TIMEOUT: Duration = Duration::from_millis(300);
 
-/// Returns the peer ports of the nodes that `kvserver` and `kvserver cluster` start without a conf
-/// file.
-pub(super) fn local() -> Vec<NodeAddress> {
+/// Where the nodes of `conf/test.conf` have their peer ports.
+const EXAMPLE_HOST: &str = "127.0.1.1";
+
+/// Returns the peer ports of the cluster on this machine. If no node listens yet, a command that
+/// `waits` gets those of both clusters that may start.
+pub(super) fn local(waits: bool) -> Vec<NodeAddress> {
     let (config, _) = Config::parse("".as_ref(), &node_lines(3), [], []).expect("these lines are valid");
-    of_config(&config)
+    // `kvserver` and `kvserver cluster` start these nodes without a configuration file.
+    let default = of_config(&config);
+    let example = config.nodes.values().map(|node| format!("{EXAMPLE_HOST}:{}", node.rpc.port()));
+    let example: Vec<_> = example.map(|text| NodeAddress { text, wants_tls: false }).collect();
+    let runs = |nodes: &[NodeAddress]| nodes.iter().any(|it| Endpoint::new(it.text.clone()).is_listening());
+    if runs(&default) {
+        default
+    } else if runs(&example) {
+        example
+    } else if waits {
+        [default, example].concat()
+    } else {
+        default
+    }
 }
 
 /// Returns the peer ports of the nodes of a conf file.
@@ -124,7 +140,7 @@ impl Endpoint {
     pub(super) fn foreign_port(&self) -> Option<String> {
         let clients = self.found.as_ref().ok()?.iter().find_map(|address| served_clients(*address))?;
         Some(format!(
-            "{} is the port for {clients} clients; kvctl needs the peer port, node<N>port in the conf file",
+            "{} is the port for {clients} clients; kvctl needs the peer port, node<N>port in the configuration file",
             self.address
         ))
     }

@@ -1,25 +1,47 @@
 //! `kvctl health`, and the first lines of `kvctl status`: the [verdict](crate::verdict) on what the
 //! nodes have answered.
 
+use std::time::{Duration, Instant};
+
 use kv_protocol::command::Health;
 use kv_protocol::slots::FIRST_SHARD;
 use kv_protocol::wire::shards::Listed;
 
 use super::output::Output;
 use super::survey::{Look, Survey, Surveys};
-use super::{FAILED, OK};
+use super::{FAILED, OK, Session};
 use crate::verdict::{Facts, NodeFacts, ShardFacts, State, Verdict, judge};
 
 /// Exit status: the store serves requests, and has a problem.
 const DEGRADED: u8 = 4;
 
-/// Prints the verdict, and gives the exit status.
-pub(super) fn show(output: &Output, surveys: &Surveys) -> u8 {
-    let verdict = verdict(surveys);
+/// Pause between two verdicts of `--wait`.
+const PAUSE: Duration = Duration::from_millis(200);
+
+/// Waits at most `wait` for a healthy store. Prints the last verdict, and gives its exit status.
+pub(super) fn run(session: &Session, wait: Duration) -> u8 {
+    let start = Instant::now();
+    let mut has_waited = false;
+    loop {
+        let surveys = Surveys::take(&session.clerk, &session.endpoints, None);
+        let verdict = verdict(&surveys);
+        let is_healthy = verdict.verdict == State::Healthy && surveys.given.split().is_none();
+        if is_healthy || start.elapsed() >= wait {
+            return show(&session.output, &surveys, &verdict);
+        }
+        if !has_waited && session.output.is_terminal() {
+            say!("kvctl: waiting until the store is healthy. {}", verdict.summary);
+        }
+        has_waited = true;
+        std::thread::sleep(PAUSE);
+    }
+}
+
+fn show(output: &Output, surveys: &Surveys, verdict: &Verdict) -> u8 {
     if output.is_json() {
         output.line(serde_json::json!(verdict).to_string().as_bytes());
     } else {
-        lines(surveys, &verdict).iter().for_each(|line| output.line(line.as_bytes()));
+        lines(surveys, verdict).iter().for_each(|line| output.line(line.as_bytes()));
     }
     // The cause may be a wrong address or password.
     if surveys.nodes().all(|look| look.status.is_err()) {

@@ -11,13 +11,16 @@ macro_rules! say {
 mod archive;
 mod arguments;
 mod backup;
+mod causes;
 mod credentials;
+mod database;
 mod editor;
 mod endpoints;
 mod export;
 mod files;
 mod follow;
 mod health;
+mod help;
 pub(crate) mod import;
 pub(crate) mod load;
 mod members;
@@ -55,7 +58,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use clap::CommandFactory as _;
-use kv_client::{BlockingClerk, Clerk, ClerkConfig, ClerkError, Lifetime, Watch};
+use kv_client::{BlockingClerk, Clerk, ClerkConfig, ClerkError, Lifetime, Operation, Transaction, Watch};
 use kv_protocol::command::{Error, Limits, Program, Reply};
 use kv_protocol::slots::Slots;
 use kv_protocol::wire::Extent;
@@ -65,6 +68,7 @@ use kv_store::machine::KvMachine;
 use crate::archive::reader::NewMachine;
 use crate::date::unix_time;
 use arguments::{Arguments, Command};
+use database::Database;
 use endpoints::{Endpoint, addresses};
 use output::Output;
 use survey::Surveys;
@@ -93,7 +97,7 @@ pub fn main_in_server(arguments: impl IntoIterator<Item = OsString>) -> ExitCode
 }
 
 fn main_with(arguments: impl IntoIterator<Item = OsString>, new_machine: NewMachine) -> ExitCode {
-    let arguments: Arguments = match arguments::parse(arguments.into_iter().collect()) {
+    let arguments = match Arguments::read(arguments.into_iter().collect()) {
         Ok(arguments) => arguments,
         Err(error) => return ExitCode::from(show_usage(&error)),
     };
@@ -170,6 +174,8 @@ struct Session {
     endpoints: Vec<Endpoint>,
     output: Output,
     timeout: Duration,
+    /// The database of the commands on keys.
+    database: u8,
     /// What the cluster is assumed to take, if its nodes do not report it.
     limits: Limits,
     /// Nothing named a cluster, so the endpoints are those of a local one.
@@ -186,7 +192,11 @@ impl Session {
         let tls = arguments.tls.load(conf.as_ref()).map_err(CtlError::Start)?;
         let named = arguments.cluster.endpoints(conf.as_ref())?;
         let is_default = named.is_none();
-        let endpoints = named.unwrap_or_else(endpoints::local);
+        let waits = !matches!(
+            arguments.command,
+            Command::Status | Command::Top { .. } | Command::Health { wait: None }
+        );
+        let endpoints = named.unwrap_or_else(|| endpoints::local(waits));
         if tls.is_none()
             && let Some(address) = endpoints.iter().find(|address| address.wants_tls)
         {
@@ -210,7 +220,18 @@ impl Session {
         .map_err(|error| CtlError::Start(format!("cannot start the client: {error}")))?;
         let limits = conf.as_ref().map_or(import::WIDEST, |conf| conf.settings.limits());
         let is_prompt = matches!(arguments.command, Command::Prompt);
-        Ok(Session { clerk, endpoints, output, timeout, limits, is_default, is_prompt, new_machine })
+        let database = arguments.database;
+        Ok(Session {
+            clerk,
+            endpoints,
+            output,
+            timeout,
+            database,
+            limits,
+            is_default,
+            is_prompt,
+            new_machine,
+        })
     }
 
     /// Names the mistake if no node answers because the ports are those for other clients.
@@ -224,12 +245,11 @@ impl Session {
     /// Executes a command, and gives its exit status.
     fn run(&self, command: &Command) -> Result<u8, CtlError> {
         let Session { clerk, endpoints, output, .. } = self;
+        let database = Database { clerk, number: self.database };
         let bytes = |text: &String| Bytes::copy_from_slice(text.as_bytes());
         match command {
             Command::Get { key, read_mode } => {
-                let name = bytes(key);
-                let mode = read_mode.unwrap_or_default();
-                let value = clerk.run(move |clerk| clerk.clone().with_read_mode(mode).get(name))?;
+                let value = database.get(bytes(key), read_mode.unwrap_or_default())?;
                 output.value(key, value.as_ref());
                 Ok(if value.is_some() { OK } else { FAILED })
             }
@@ -238,39 +258,40 @@ impl Session {
                     Some(file) => read_value(file).map_err(CtlError::Start)?,
                     None => bytes(value.as_ref().expect("clap demands the value")),
                 };
-                let revision = match ttl {
-                    Some(time) => clerk.put_for(bytes(key), value, *time)?,
-                    None => clerk.put(bytes(key), value)?,
-                };
+                let revision = database.put(bytes(key), value, *ttl)?;
                 output.done(key, "revision", revision);
                 Ok(OK)
             }
             Command::Expire { key, time } => {
-                let is_there = clerk.expire(bytes(key), *time)?;
+                let is_there = database.integer(Operation::expire(bytes(key), *time))? == 1;
                 Ok(output.is_set(key, is_there, "no such key"))
             }
             Command::Persist { key } => {
-                let had_ttl = clerk.persist(bytes(key))?;
+                let had_ttl = database.integer(Operation::persist(bytes(key)))? == 1;
                 Ok(output.is_set(key, had_ttl, "this key does not exist or has no TTL"))
             }
             Command::Ttl { key } => {
-                let lifetime = clerk.time_to_live(bytes(key))?;
+                let lifetime = database.time_to_live(bytes(key))?;
                 output.lifetime(key, lifetime);
                 Ok(if lifetime == Lifetime::Missing { FAILED } else { OK })
             }
             Command::Batch { file } => {
                 let text = read_value(file.as_deref().unwrap_or(Path::new("-"))).map_err(CtlError::Start)?;
                 let operations = operations::batch(&text).map_err(CtlError::Usage)?;
-                output.replies(None, &clerk.batch(operations)?);
+                let batch = operations.into_iter().fold(Transaction::new(), Transaction::then);
+                output.replies(None, &database.transact(batch)?.replies);
                 Ok(OK)
             }
             Command::Txn { file } => {
                 let text = read_value(file.as_deref().unwrap_or(Path::new("-"))).map_err(CtlError::Start)?;
                 let transaction = operations::transaction(&text).map_err(CtlError::Usage)?;
-                let outcome = clerk.transact(transaction)?;
+                let outcome = database.transact(transaction)?;
                 output.replies(Some((outcome.holds, outcome.revision)), &outcome.replies);
                 Ok(if outcome.holds { OK } else { FAILED })
             }
+            Command::Watch { .. } if self.database != 0 => Err(CtlError::Usage(
+                "a watch covers only database 0. For the others, subscribe to keyspace notifications with a Redis client".to_owned(),
+            )),
             Command::Watch { key, prefix, from } => {
                 let watch = match (key, prefix) {
                     (Some(key), _) => Watch::key(bytes(key)),
@@ -281,13 +302,13 @@ impl Session {
                 watch::show(self, watch, *from)
             }
             Command::Append { key, value } => {
-                let length = clerk.append(bytes(key), bytes(value))?;
-                output.number(key, "length", length);
+                let length = database.append(bytes(key), bytes(value))?;
+                output.length(key, length);
                 Ok(OK)
             }
             Command::Delete { keys } => {
-                let count = clerk.delete(keys.iter().map(bytes).collect())?;
-                output.count("deleted", count);
+                let count = database.delete(keys.iter().map(bytes).collect())?;
+                output.deleted(count);
                 Ok(OK)
             }
             Command::Cas { key, expected, value, absent } => {
@@ -296,17 +317,18 @@ impl Session {
                     None => (expected.as_ref(), value.as_ref().expect("clap demands the value")),
                 };
                 let (swapped, current) =
-                    clerk.compare_and_swap(bytes(key), expected.map(bytes), bytes(value))?;
+                    database.compare_and_swap(bytes(key), expected.map(bytes), bytes(value))?;
                 output.swapped(key, swapped, current.as_ref());
                 Ok(if swapped { OK } else { FAILED })
             }
             Command::Incr { key, delta } => {
-                let value = clerk.increment(bytes(key), *delta)?;
-                output.number(key, "value", value);
+                let value = database.increment(bytes(key), *delta)?;
+                output.integer(key, value);
                 Ok(OK)
             }
             Command::Scan { prefix, limit, keys_only } => {
-                scan(clerk, output, bytes(prefix), *limit, !keys_only)?;
+                let page = database.scan(bytes(prefix), *limit, !keys_only)?;
+                output.entries(&page.entries, page.more);
                 Ok(OK)
             }
             Command::Status => {
@@ -319,7 +341,7 @@ impl Session {
                     FAILED
                 })
             }
-            Command::Health => Ok(health::show(output, &Surveys::take(clerk, endpoints, None))),
+            Command::Health { wait } => Ok(health::run(self, wait.unwrap_or_default())),
             Command::Member { action } => members::run(self, action),
             Command::Shard { action } => shards::run(self, action),
             Command::Transfer { node, .. } => members::transfer(self, *node),
@@ -358,7 +380,7 @@ impl Session {
                     }
                     None => import::import_file(clerk, source, self.limits, *skip_others),
                 };
-                output.loaded(&imported.map_err(CtlError::Start)?);
+                output.loaded("Imported", &imported.map_err(CtlError::Start)?);
                 Ok(OK)
             }
             Command::Export { file: None, fail_back, force, redis_tls, .. } => {
@@ -366,7 +388,7 @@ impl Session {
                 let address = redis::ServerAddress::read(url, redis_tls).map_err(CtlError::Usage)?;
                 let force = *force;
                 let pause = clerk.run(move |clerk| follow::fail_back(clerk, &address, force));
-                output.count("pause_ms", pause.map_err(CtlError::Start)?.as_millis() as u64);
+                output.paused(pause.map_err(CtlError::Start)?);
                 Ok(OK)
             }
             Command::Export { file: Some(file), target, partial, .. } => {
@@ -403,7 +425,7 @@ impl Session {
         let node = redis::ServerAddress::read(&url, tls)
             .map(|node| if url.contains('@') { node } else { node.without_login() });
         let pause = self.clerk.run(move |clerk| follow::take_over(clerk, &import, node));
-        self.output.count("pause_ms", pause.map_err(CtlError::Start)?.as_millis() as u64);
+        self.output.paused(pause.map_err(CtlError::Start)?);
         Ok(OK)
     }
 }
@@ -439,25 +461,4 @@ fn read_value(file: &Path) -> Result<Bytes, String> {
     };
     result.map_err(|error| format!("cannot read {}: {error}", file.display()))?;
     Ok(Bytes::from(value))
-}
-
-fn scan(
-    clerk: &BlockingClerk,
-    output: &Output,
-    prefix: Bytes,
-    limit: u32,
-    values: bool,
-) -> Result<(), ClerkError> {
-    let mut entries = Vec::new();
-    let mut after = None;
-    loop {
-        let left = limit - entries.len() as u32;
-        let page = clerk.scan(prefix.clone(), after, left, values)?;
-        after = page.entries.last().map(|(key, _)| key.clone());
-        entries.extend(page.entries);
-        if !page.more || after.is_none() || entries.len() >= limit as usize {
-            output.entries(&entries, page.more);
-            return Ok(());
-        }
-    }
 }

@@ -21,13 +21,13 @@ use crate::archive::restore::Time;
 /// The arguments of `kvserver backup`.
 #[derive(Args, Debug)]
 pub struct OfflineBackup {
-    /// The directory of a node, or the directory that holds the directories node-ID
+    /// The data directory of a node, or the directory that holds node-ID of each node
     #[arg(long, value_name = "DIR")]
     data: PathBuf,
     /// Which node to read, if DIR holds several
     #[arg(long, value_name = "ID")]
     id: Option<u64>,
-    /// Leave out the entries that the directory does not record as committed. The last
+    /// Leave out the entries that the node has not recorded as committed. The last
     /// acknowledged writes are usually among them
     #[arg(long)]
     committed_only: bool,

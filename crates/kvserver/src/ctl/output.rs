@@ -1,12 +1,14 @@
 //! What `kvctl` prints: text for people, JSON for programs.
 //!
 //! A pipe or a file gets keys and values byte for byte. A terminal gets them quoted if they are not
-//! printable, and never gets a control character.
+//! printable, and never gets a control character. It gets a sentence where a pipe gets a bare
+//! count or time.
 
 use std::borrow::Cow;
 use std::io::{self, IsTerminal as _, Write};
 use std::ops::ControlFlow;
 use std::path::Path;
+use std::time::Duration;
 
 use bytes::Bytes;
 use kv_client::Lifetime;
@@ -16,7 +18,7 @@ use serde_json::{Map, Value, json};
 
 use super::load::{Loaded, counted};
 use super::terminal::{self, quoted};
-use super::{files, table};
+use super::{causes, files, table};
 use crate::logging::escaped;
 
 /// Prints results in one of the two forms.
@@ -44,7 +46,7 @@ impl Output {
             let message = terminal::without_logins(message);
             self.line(json!({ "error": kind, "message": message }).to_string().as_bytes());
         } else {
-            say!("kvctl: {message}");
+            say!("kvctl: {}", causes::of_command(message));
         }
     }
 
@@ -93,10 +95,11 @@ impl Output {
         }
         match (lifetime, left) {
             (Lifetime::Missing, _) => say!("kvctl: no such key: {}", quoted(key.as_bytes())),
-            (_, Some(left)) => self.line(format!("{left}ms").as_bytes()),
-            (_, None) if self.is_terminal => self.line(b"no expiry"),
+            (_, Some(left)) => {
+                self.result(format!("{left}ms"), &format!("The key expires in {}.", time(left)))
+            }
             // Scripts compare with this word.
-            (_, None) => self.line(b"endless"),
+            (_, None) => self.result("endless", "The key has no expiry."),
         }
     }
 
@@ -196,21 +199,46 @@ impl Output {
         self.table(&rows, &["http", "priority", "resp"]);
     }
 
-    pub(super) fn number(&self, key: &str, what: &str, number: impl Into<Value>) {
-        let number = number.into();
+    /// The integer that a key has now.
+    pub(super) fn integer(&self, key: &str, value: i64) {
         if self.json {
-            self.line(json!({ "key": key, what: number }).to_string().as_bytes());
+            self.line(json!({ "key": key, "value": value }).to_string().as_bytes());
         } else {
-            self.line(number.to_string().as_bytes());
+            self.line(value.to_string().as_bytes());
         }
     }
 
-    pub(super) fn count(&self, what: &str, count: u64) {
+    /// The length that the value of a key has now.
+    pub(super) fn length(&self, key: &str, length: u64) {
+        if self.json {
+            self.line(json!({ "key": key, "length": length }).to_string().as_bytes());
+        } else {
+            self.result(length, &format!("The value now has {}.", amount(length, "byte")));
+        }
+    }
+
+    pub(super) fn deleted(&self, keys: u64) {
+        self.count("deleted", keys, &format!("Removed {}.", amount(keys, "key")));
+    }
+
+    /// For how long neither Redis nor the cluster took writes.
+    pub(super) fn paused(&self, pause: Duration) {
+        let pause_ms = pause.as_millis() as u64;
+        self.count("pause_ms", pause_ms, &format!("Writes were paused for {}.", time(pause_ms)));
+    }
+
+    fn count(&self, what: &str, count: u64, sentence: &str) {
         if self.json {
             self.line(json!({ what: count }).to_string().as_bytes());
         } else {
-            self.line(count.to_string().as_bytes());
+            self.result(count, sentence);
         }
+    }
+
+    /// Prints the sentence at a terminal, and the bare value otherwise.
+    fn result(&self, value: impl ToString, sentence: &str) {
+        let text = if self.is_terminal { sentence.to_owned() } else { value.to_string() };
+        self.line(text.as_bytes());
     }
 
     /// How many keys were written to a file. If that is standard output, the count stays out of it.
@@ -218,12 +246,12 @@ impl Output {
         if files::is_standard(file) {
             say!("kvctl: {}", counted(keys, "written"))
         } else {
-            self.count("keys", keys)
+            self.count("keys", keys, &format!("Wrote {} to {}.", amount(keys, "key"), file.display()))
         }
     }
 
-    /// What an import or a restore has written and left out.
-    pub(super) fn loaded(&self, Loaded { keys, left_out, settings, warnings }: &Loaded) {
+    /// What an import or a restore has written and left out. Its sentence begins with `verb`.
+    pub(super) fn loaded(&self, verb: &str, Loaded { keys, left_out, settings, warnings }: &Loaded) {
         warnings.iter().for_each(|warning| say!("kvctl: warning: {warning}"));
         if self.json {
             let report =
@@ -232,7 +260,7 @@ impl Output {
         }
         left_out.iter().for_each(|(reason, count)| say!("kvctl: left out: {}", counted(*count, reason)));
         settings.iter().for_each(|(name, value)| say!("kvctl: restored the setting {name} \"{value}\""));
-        self.line(keys.to_string().as_bytes());
+        self.result(keys, &format!("{verb} {}.", amount(*keys, "key")));
     }
 
     pub(super) fn swapped(&self, key: &str, swapped: bool, current: Option<&Bytes>) {
@@ -306,6 +334,23 @@ impl Output {
     pub(super) fn write(&self, bytes: &[u8]) -> io::Result<()> {
         let mut out = std::io::stdout().lock();
         out.write_all(&self.harmless(bytes)).and_then(|()| out.write_all(b"\n"))
+    }
+}
+
+/// Returns "1 key" or "2 keys".
+fn amount(count: u64, unit: &str) -> String {
+    format!("{count} {unit}{}", if count == 1 { "" } else { "s" })
+}
+
+/// Returns a time in its two largest units, such as "2 h 5 min".
+fn time(ms: u64) -> String {
+    let seconds = ms / 1000;
+    match seconds {
+        0 => format!("{ms} ms"),
+        1..60 => format!("{seconds}.{} s", ms % 1000 / 100),
+        60..3600 => format!("{} min {} s", seconds / 60, seconds % 60),
+        3600..86_400 => format!("{} h {} min", seconds / 3600, seconds % 3600 / 60),
+        _ => format!("{} {} h", amount(seconds / 86_400, "day"), seconds % 86_400 / 3600),
     }
 }
 

@@ -9,7 +9,9 @@ use clap_complete::Shell;
 /// The subcommands that every program has.
 #[derive(Subcommand)]
 pub enum Pages {
-    /// Print the completions for a shell, such as `source <(kvctl completions bash)`
+    /// Print the completions for a shell
+    ///
+    /// In bash, `source <(kvctl completions bash)` enables those of kvctl.
     Completions {
         /// The shell
         shell: Shell,

@@ -9,7 +9,7 @@ use clap::{CommandFactory as _, Parser};
 use super::arguments::{Command, parse};
 use super::editor::Editor;
 use super::operations::{read_lines, words};
-use super::{CtlError, FAILED, OK, Session, report, show_usage};
+use super::{CtlError, FAILED, OK, Session, help, report, show_usage};
 
 /// A line of the prompt.
 #[derive(Parser)]
@@ -17,7 +17,6 @@ use super::{CtlError, FAILED, OK, Session, report, show_usage};
     name = "kvctl",
     no_binary_name = true,
     disable_help_flag = true,
-    help_template = "{subcommands}",
     override_usage = "COMMAND [ARGUMENTS]"
 )]
 struct Line {
@@ -67,8 +66,10 @@ fn execute(session: &Session, line: &[u8]) -> Option<u8> {
         Some(_) => {}
     }
     let words = words.into_iter().map(|word| OsString::from_vec(word.to_vec()));
-    Some(match parse::<Line>(words.collect()) {
-        Ok(line) => report(&session.output, session.run(&line.command)),
+    let program = Line::command();
+    let commands = help::groups(&program);
+    Some(match parse::<Line>(program.help_template(commands), words.collect()) {
+        Ok((line, _)) => report(&session.output, session.run(&line.command)),
         Err(error) => show_usage(&error).min(FAILED),
     })
 }

@@ -106,7 +106,7 @@ impl Restore {
             }
             Ok(loaded)
         });
-        session.output.loaded(&loaded.map_err(CtlError::Start)?);
+        session.output.loaded("Restored", &loaded.map_err(CtlError::Start)?);
         Ok(OK)
     }
 

@@ -47,9 +47,12 @@ pub(super) enum ShardCommand {
         #[command(flatten)]
         flags: Flags,
     },
-    /// Move the slots of a shard to the others, and remove it. Then its nodes may be stopped
+    /// Move the slots of a shard to the others, and remove it
+    ///
+    /// Leave its nodes running until their clients have left and a minute has passed, because
+    /// retries of kvctl and the Rust client still go to them.
     Remove {
-        /// The id of the shard
+        /// The ID of the shard
         shard: ShardId,
         /// Give up a lost shard WITH ITS KEYS: the others get its slots empty. Refused while one of
         /// its nodes answers
@@ -58,11 +61,11 @@ pub(super) enum ShardCommand {
         #[command(flatten)]
         flags: Flags,
     },
-    /// Give an empty cluster the id and the slots of a lost shard, also of shard 0
+    /// Give an empty cluster the ID and the slots of a lost shard, also of shard 0
     ///
     /// The keys of that shard are given up. It is refused while one of its nodes answers.
     Replace {
-        /// The id of the lost shard
+        /// The ID of the lost shard
         shard: ShardId,
         /// Peer ports of the new cluster, as for `add`
         #[arg(value_name = "HOST:PORT,...", value_delimiter = ',', value_parser = address, required = true)]
@@ -91,7 +94,7 @@ pub(super) enum ShardCommand {
         /// Slots and ranges of slots, such as 0-100,200
         #[arg(value_parser = slots)]
         slots: Slots,
-        /// The id of the shard that gets them
+        /// The ID of the shard that gets them
         #[arg(long, value_name = "SHARD")]
         to: ShardId,
         #[command(flatten)]

@@ -8,6 +8,7 @@ use kv_client::BlockingClerk;
 use kv_protocol::command::{Health, NodeStatus, Role};
 use kv_protocol::wire::shards::{Listed, Report};
 
+use super::causes;
 use super::endpoints::Endpoint;
 use crate::full_status::FullStatus;
 use crate::verdict::{ShardFacts, Vitals};
@@ -29,7 +30,8 @@ impl Look {
     /// Says why the node does not answer, if it does not.
     pub(super) fn silence(&self) -> Option<String> {
         let node = self.id.map(|id| format!("node {id} at ")).unwrap_or_default();
-        Some(format!("kvctl: {node}{} does not answer: {}", self.address, self.status.as_ref().err()?))
+        let cause = causes::of_node(self.status.as_ref().err()?);
+        Some(format!("kvctl: {node}{} does not answer: {cause}", self.address))
     }
 }
 

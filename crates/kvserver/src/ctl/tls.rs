@@ -8,7 +8,7 @@ use fiber_rpc::tls::ClientTls;
 use crate::conf::{Config, Settings, TlsClients};
 
 #[derive(Args)]
-#[command(next_help_heading = "TLS, if it is not as in the conf file")]
+#[command(next_help_heading = "Connection with TLS (overrides the configuration file)")]
 pub(super) struct TlsArguments {
     /// CA certificates that verify the nodes, a PEM file
     #[arg(long, value_name = "FILE", global = true)]

@@ -60,9 +60,10 @@ impl Recovery {
         &self.directory.survivor
     }
 
-    /// The number of keys in all databases.
+    /// The number of keys in all databases. Functions, scripts and users do not count.
     pub fn keys(&self) -> u64 {
-        self.directory.machine.store().summary().keys
+        let view = self.directory.machine.store().view();
+        view.summary().keys.saturating_sub(view.hidden_keys())
     }
 
     /// Whether the cluster is a shard of a larger store.

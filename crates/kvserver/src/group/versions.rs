@@ -8,7 +8,7 @@ use std::sync::atomic::Ordering;
 
 use kv_protocol::command::Error;
 use kv_protocol::command::since::lowest_version;
-use raft_core::core::Membership;
+use raft_core::core::{Member, Membership};
 use raft_core::replica::Replica;
 
 use super::Group;
@@ -53,15 +53,21 @@ impl Group {
         self.version_among(&members) >= version
     }
 
-    /// The error for a command of `version`. It names the older members.
+    /// The error for a command of `version`. It names the members that may be older: the list
+    /// records no upgrade until all members have had one.
     pub(crate) fn refusal_for_version(&self, version: u16) -> Error {
         let members = self.replica.get().map(Replica::members).unwrap_or_default();
-        let older = || members.members().iter().filter(|member| member.application < version);
-        let names: Vec<String> = older().map(|member| format!("node {}", member.id)).collect();
-        let mut message = format!(
-            "this command needs a newer release on all nodes, and {} runs an older one",
-            names.join(", ")
-        );
+        let known = |member: &Member| {
+            if member.id == self.config.id { self.config.application } else { member.application }
+        };
+        let older = || members.members().iter().filter(|member| known(member) < version);
+        let ids: Vec<String> = older().map(|member| member.id.to_string()).collect();
+        let cause = match &ids[..] {
+            [] => "the cluster has not recorded the upgrade of this node yet".to_owned(),
+            [id] => format!("node {id} runs an older one"),
+            ids => format!("at least one of the nodes {} runs an older one", ids.join(", ")),
+        };
+        let mut message = format!("this command needs a newer release on all nodes, and {cause}");
         // Neither a node of 0.1.0 nor one that has missed the bootstrap has reported a version.
         if older().any(|member| member.application == 0) {
             message += " or has not joined the cluster yet";

@@ -527,7 +527,7 @@ impl<H: Host> Agent<H> {
         let configured: Vec<NodeId> = self.roster().conf.nodes.keys().copied().collect();
         if !members.is_empty() && ids(members) != configured && self.said[1].is_empty() {
             self.said[1] = format!(
-                "the cluster's members are the nodes {}, and the conf file names {}. The members count. Name them in the conf \
+                "the cluster's members are the nodes {}, and the configuration file names {}. The list of members applies. Name them in the configuration \
                  file, so that this node finds them if it loses its disk",
                 numbers(ids(members)),
                 numbers(configured)

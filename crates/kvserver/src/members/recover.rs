@@ -37,7 +37,7 @@ pub enum RecoverError {
     #[error("{} holds no data", .0.display())]
     NoData(PathBuf),
     /// The conf file does not name the node.
-    #[error("node {0} is not in the conf file")]
+    #[error("node {0} is not in the configuration file")]
     UnknownNode(u64),
     /// The directory is that of another node.
     #[error("{} belongs to node {owner}", path.display())]

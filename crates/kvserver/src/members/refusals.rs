@@ -50,9 +50,9 @@ pub(super) fn refusal(facts: Facts<'_>, data: &Data) -> Option<Step> {
             |id| strangers.iter().filter(is_member).any(|it| it.node.id == id && it.data.cluster == other);
         if !data.succeeds(stranger.data) && is_majority(&data.members, is_of_other) {
             let reason = format!(
-                "its directory holds data of another cluster with the same name: number {cluster:016x}, and most of its members \
+                "its data directory holds data of another cluster with the same name: cluster ID {cluster:016x}, and most of its members \
                  have {other:016x}. If they started empty by mistake, this may be the last copy: stop them and run `kvserver \
-                 recover` here. If the conf file and their data are right, {START_EMPTY}"
+                 recover` here. If the configuration file and their data are right, {START_EMPTY}"
             );
             return refuse(reason, false);
         }

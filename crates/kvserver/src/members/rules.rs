@@ -64,7 +64,7 @@ fn without_data(facts: Facts<'_>) -> Step {
         let of = |peer: &Peer<'_>| format!("{} has {:016x}", peer.answer.address, peer.data.cluster);
         return Step::Wait(format!(
             "this node has no data, and nodes of several clusters with the same name answer: {}. Correct the addresses in the \
-             conf file, or stop the nodes of the wrong cluster",
+             configuration file, or stop the nodes of the wrong cluster",
             peers.iter().map(of).collect::<Vec<_>>().join(", ")
         ));
     }
@@ -87,7 +87,7 @@ fn without_data(facts: Facts<'_>) -> Step {
         None if facts.conf.joins => Step::Enter { cluster },
         None => Step::Refuse {
             reason: format!(
-                "the cluster's members are the nodes {}, but the conf file names {}. Members do not change by an edited conf \
+                "the cluster's members are the nodes {}, but the configuration file names {}. Members do not change by an edited configuration \
                  file. To add node {} start it with --join, and use `kvctl member add`",
                 numbers(ids(&newest.members)),
                 numbers(own.configured.iter().copied()),
@@ -106,7 +106,7 @@ fn found(facts: Facts<'_>) -> Step {
     }
     if facts.is_called {
         return Step::Wait(
-            "this node has no data, and a running cluster sends it messages. Name the nodes of that cluster in the conf file"
+            "this node has no data, and a running cluster sends it messages. Name the nodes of that cluster in the configuration file"
                 .to_owned(),
         );
     }
@@ -129,8 +129,8 @@ fn found(facts: Facts<'_>) -> Step {
         empty.iter().find(|node| !node.configured.is_empty() && node.configured != own.configured)
     {
         return Step::Wait(format!(
-            "this node has no data. Its conf file names the nodes {}, and that of node {} names {}. A new cluster begins when \
-             all conf files name the same nodes",
+            "this node has no data. Its configuration file names the nodes {}, and that of node {} names {}. A new cluster begins when \
+             all configuration files name the same nodes",
             numbers(own.configured.iter().copied()),
             other.id,
             numbers(other.configured.iter().copied())

@@ -1,4 +1,4 @@
-//! The metrics of the clients of the peer port.
+//! The metrics of the kvctl and the Rust client.
 
 use std::sync::Arc;
 
@@ -12,9 +12,9 @@ pub(crate) struct ClerkMetrics {
 
 impl ClerkMetrics {
     pub(crate) fn new(registry: &Registry) -> ClerkMetrics {
-        let help = "Latency of the requests of clients of the peer port.";
+        let help = "Latency of the requests of kvctl and the Rust client.";
         let duration = registry.histogram("kv_clerk_request_duration_seconds", help, &[]);
-        let help = "Requests of clients of the peer port that failed.";
+        let help = "Requests of kvctl and the Rust client that failed.";
         ClerkMetrics { duration, errors: registry.counter("kv_clerk_request_errors_total", help, &[]) }
     }
 }

@@ -25,7 +25,7 @@ use crate::conf::Password;
 
 /// What the client of another machine gets in protected mode. Redis' error begins in the same
 /// way.
-const DENIED: &str = "DENIED kvserver is running in protected mode because no password is set. Clients of other machines are refused. Set password or password_file in the conf file, use TLS with tls_clients=all, or set protected_mode=off if all who reach this port may read and write.";
+const DENIED: &str = "DENIED kvserver is running in protected mode because no password is set. Clients of other machines are refused. Set password or password_file in the configuration file, use TLS with tls_clients=all, or set protected_mode=off if all who reach this port may read and write.";
 
 /// What it gets while the node does not know whether a password is set.
 const NOT_READY: &str = "LOADING kvserver is starting: this node does not know the users yet, and no other node reports them. Try again later.";

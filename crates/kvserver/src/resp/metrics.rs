@@ -46,7 +46,7 @@ impl Metrics {
         let times = |command| {
             registry.seconds(
                 "kv_request_seconds_total",
-                "Time of the requests that went to the node, by command: the latencies added up.",
+                "Sum of the latencies of requests, by command.",
                 &[("command", command)],
             )
         };
@@ -77,7 +77,7 @@ impl Metrics {
             ),
             duration: registry.histogram(
                 "kv_request_duration_seconds",
-                "Time from decoding to answer of the requests that went to the node.",
+                "Latency of requests, without blocking commands and those that need no data.",
                 &[],
             ),
             backlog_bytes: registry.gauge(

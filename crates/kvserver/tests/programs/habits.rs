@@ -32,6 +32,11 @@ fn without_arguments_kvserver_starts_a_node_and_kvctl_finds_it() {
     assert_fails(&with("", "put k single"), 0, "redis-cli -h 127.0.0.1 -p 21930");
     assert_fails(&with("cluster -n 1", "put k cluster"), 0, "OK");
     assert_eq!(with("", "get k").stdout, b"single\n");
+    let example = concat!("cluster --data example -f ", env!("CARGO_MANIFEST_DIR"), "/../../conf/test.conf");
+    // The first command starts before the nodes listen, and the second one after it.
+    let output = with(example, r#"health --wait 30s; "$KVCTL" status"#);
+    assert_fails(&output, 0, "healthy: ");
+    assert_fails(&output, 0, "127.0.1.1:21922");
     let written = std::fs::read_to_string(folder.path().join("data/cluster.conf")).unwrap();
     assert!(written.contains("\n#election_ms=300\n"), "{written}");
 }

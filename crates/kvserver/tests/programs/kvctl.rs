@@ -84,7 +84,7 @@ fn the_exit_status_of_kvctl_shows_the_outcome() {
     node.signal("TERM");
     assert!(node.wait_for_end().success());
     let output = fixture.kvctl(&["put", "k", "v", "--timeout-ms", "300"]);
-    assert_fails(&output, 1, "kvctl: not executed, safe to retry: ");
+    assert_fails(&output, 1, "The request was not executed, and is safe to retry.");
     assert_eq!(fixture.kvctl(&["status", "--timeout-ms", "300"]).status.code(), Some(1));
 }
 
@@ -184,7 +184,7 @@ fn a_write_that_may_have_happened_ends_with_status_3() {
     assert_fails(&kvctl(&["put", "k", "v"]), 3, "kvctl: outcome unknown: ");
     assert_fails(&kvctl(&["--json", "append", "k", "v"]), 3, r#"{"error":"outcome_unknown","message":"#);
     // Reading again is always safe, so a lost read counts as not executed.
-    assert_fails(&kvctl(&["--timeout-ms", "200", "get", "k"]), 1, "kvctl: not executed, safe to retry: ");
+    assert_fails(&kvctl(&["--timeout-ms", "200", "get", "k"]), 1, "safe to retry");
     drop(server);
     runtime.stop(Duration::ZERO);
 }

@@ -7,6 +7,7 @@ mod cluster;
 mod comparison;
 mod console;
 mod data;
+mod databases;
 mod exchange;
 mod extremes;
 mod habits;
@@ -22,8 +23,10 @@ mod operator;
 mod ports;
 mod prompt;
 mod redis_server;
+mod reference;
 mod restore;
 mod shards;
+mod terminal;
 #[path = "../../../../tests/src/turn.rs"]
 mod turn;
 
@@ -303,7 +306,7 @@ fn mistakes_end_with_one_clear_line() {
 
     let fixture = Fixture::new(3, "");
     let output = fixture.kvserver(&["--id", "7"]).output().unwrap();
-    assert_fails(&output, 1, "kvserver: node 7 is not in the conf file, whose last node is 2\n");
+    assert_fails(&output, 1, "kvserver: node 7 is not in the configuration file, whose last node is 2\n");
     let output = fixture.kvserver(&["cluster", "-n", "5"]).output().unwrap();
     assert_fails(&output, 1, "has 3 nodes; give as many or leave -n out\n");
     let output = fixture.kvserver(&["--id", "0", "--set", "tick_ms=x"]).output().unwrap();

@@ -1,16 +1,18 @@
-//! The files of `monitoring/` and the list of metrics fit the nodes.
+//! The files of `monitoring/` fit the nodes.
 
 use std::collections::BTreeSet;
 
 use super::*;
 
-/// Returns the metrics of a node with all features that have some, after a write.
-fn metrics() -> String {
-    let [resp, http]: [u16; 2] = free_ports(2).try_into().unwrap();
+/// Returns the metrics of a leader and a follower with all features that have some, after a write.
+pub(super) fn metrics() -> String {
+    let [resp, http, other_resp, other_http]: [u16; 4] = free_ports(4).try_into().unwrap();
     let collector = TcpListener::bind("127.0.0.1:0").unwrap();
     let traces = collector.local_addr().unwrap();
-    let more =
-        format!("node0resp={resp}\nnode0http={http}\ntraces_endpoint={traces}\ncluster_port_offset=0\n");
+    let more = format!(
+        "node0resp={resp}\nnode0http={http}\nnode1resp={other_resp}\nnode1http={other_http}\n\
+         traces_endpoint={traces}\ncluster_port_offset=0\n"
+    );
     let fixture = Fixture::new(2, &more);
     let backups = format!("backup_dir={}", fixture.folder.path().join("backups").display());
     let archive = format!("archive={}", fixture.folder.path().join("archive").display());
@@ -25,37 +27,22 @@ fn metrics() -> String {
     fixture.wait_until_served();
     let output = fixture.kvctl(&["shard", "enable"]);
     assert!(output.status.success(), "{}", text(&output));
-    // Node 0 has then executed a request, and applied the writes.
+    // Each node has then executed requests and applied the writes, and one has forwarded some.
     let conf = std::fs::read_to_string(fixture.conf()).unwrap();
-    let own = format!("127.0.0.1:{}", conf.lines().find_map(|line| line.strip_prefix("node0port=")).unwrap());
-    let output =
-        Command::new(env!("CARGO_BIN_EXE_kvctl")).args(["-e", &own, "get", "ready"]).output().unwrap();
-    assert!(output.status.success(), "{}", text(&output));
-    http_get(http, "/metrics")
+    for (id, resp) in [resp, other_resp].into_iter().enumerate() {
+        let port = conf.lines().find_map(|line| line.strip_prefix(&format!("node{id}port="))).unwrap();
+        let mut kvctl = Command::new(env!("CARGO_BIN_EXE_kvctl"));
+        let output = kvctl.args(["-e", &format!("127.0.0.1:{port}"), "get", "ready"]).output().unwrap();
+        assert!(output.status.success(), "{}", text(&output));
+        assert_eq!(redis(resp, "SET a 1"), "+OK");
+        assert_eq!(redis(resp, "MGET a b"), "*2");
+    }
+    http_get(http, "/metrics") + &http_get(other_http, "/metrics")
 }
 
 /// The names of the metrics, each with its type.
 fn families(page: &str) -> BTreeSet<(&str, &str)> {
     page.lines().filter_map(|line| line.strip_prefix("# TYPE ")?.split_once(' ')).collect()
-}
-
-#[test]
-fn the_manual_lists_every_metric_with_its_type() {
-    let page = metrics();
-    let manual = include_str!("../../../../docs/metrics.md");
-    let mut listed = BTreeSet::new();
-    for row in manual.lines().filter(|line| line.starts_with("| `")) {
-        if let ["", names, kind @ ("counter" | "gauge" | "histogram"), ..] =
-            row.split('|').map(str::trim).collect::<Vec<_>>()[..]
-        {
-            listed.extend(names.split(", ").map(|name| (name.trim_matches('`'), kind)));
-        }
-    }
-    let known = families(&page);
-    let missing: Vec<_> = known.difference(&listed).collect();
-    let unknown: Vec<_> = listed.difference(&known).collect();
-    assert!(missing.is_empty(), "docs/metrics.md lacks {missing:?}");
-    assert!(unknown.is_empty(), "docs/metrics.md lists metrics that no node has: {unknown:?}");
 }
 
 #[test]

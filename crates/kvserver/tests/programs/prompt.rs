@@ -116,7 +116,7 @@ fn a_terminal_gets_data_quoted_and_a_pipe_gets_it_as_it_is() {
     terminal.press("get \"k\\ney\"\r", "\n\"\\x1b[2J\"\r\n");
     terminal.press("cas \"k\\ney\" a b\r", "the value is \"\\x1b[2J\"\r\n");
     terminal.press("get \"\\x07\"\r", "no such key: \"\\x07\"\r\n");
-    terminal.press("ttl ready\r", "\nno expiry\r\n");
+    terminal.press("ttl ready\r", "\nThe key has no expiry.\r\n");
 }
 
 #[test]

@@ -288,7 +288,9 @@ fn config_set_changes_all_settings_of_a_command_or_none() {
         ),
         (
             "CONFIG SET slowlog-max-len 1 databases 4",
-            format!("{failed} 'databases') - can't set immutable config: it is set in the node's conf file"),
+            format!(
+                "{failed} 'databases') - can't set immutable config: it is set in the node's configuration file"
+            ),
         ),
         (
             "CONFIG SET slowlog-max-len 1 slowlog-log-slower-than never",

@@ -46,7 +46,7 @@ pub(super) fn explained(program: &Command, words: &[OsString], error: clap::Erro
         return error;
     }
     let message = format!(
-        "these are not flags of kvserver. A setting is given as --set KEY=VALUE, or in a conf file:{lines}"
+        "these are not flags of kvserver. A setting is given as --set KEY=VALUE, or in a configuration file:{lines}"
     );
     clap::Error::raw(ErrorKind::UnknownArgument, message)
 }

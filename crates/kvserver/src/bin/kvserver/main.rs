@@ -43,7 +43,7 @@ const SINGLE_DATA: &str = "data/single";
         kvserver                             one node on 127.0.0.1, Redis port 21930\n  \
         kvserver cluster -n 3                three nodes on this machine\n  \
         kvserver cluster -n 3 --shards 3     three shards of three nodes each\n  \
-        kvserver cluster -f conf/test.conf   all nodes of a conf file\n  \
+        kvserver cluster -f conf/test.conf   all nodes of a configuration file\n  \
         kvserver --id 0 -f conf/test.conf    one of them\n\n\
         SIGTERM and SIGINT shut a node down gracefully; a second signal makes it exit at once. SIGHUP reloads the log level, the \
         password and the certificates, and reopens the log file. A node without log_file or nohup stops when its \
@@ -58,7 +58,7 @@ struct Arguments {
 
 #[derive(Args)]
 struct NodeArguments {
-    /// Which node of the conf file to run, if it has several
+    /// Which node of the configuration file to run, if it has several
     #[arg(long, value_name = "ID", requires = "file")]
     id: Option<u64>,
     /// Stop when standard input is closed, as it is when the program that started this node has
@@ -69,7 +69,7 @@ struct NodeArguments {
     /// without data
     #[arg(long, requires = "id")]
     join: bool,
-    /// The same as --join if the node's id is this or higher; for nodes that share their flags, as
+    /// The same as --join if the node's ID is this or higher; for nodes that share their flags, as
     /// the pods of a StatefulSet do
     #[arg(long, value_name = "ID")]
     join_from: Option<u64>,
@@ -85,26 +85,26 @@ struct NodeArguments {
 
 #[derive(Args, Clone)]
 struct SettingArguments {
-    /// Conf file of key=value lines; `kvserver reference` lists all keys
+    /// Configuration file of key=value lines; `kvserver reference` lists all keys
     #[arg(short = 'f', long = "file", value_name = "CONF")]
     file: Option<PathBuf>,
-    /// Directory that holds the nodes' directories node-<ID> [default: the key `data`; for a
-    /// single node without a conf file, data/single]
+    /// Directory that holds the data directory node-<ID> of each node [default: the key `data`; for
+    /// a single node without a configuration file, data/single]
     #[arg(long, value_name = "DIR")]
     data: Option<PathBuf>,
-    /// Sets a key of the conf file; overrides the file and the environment (KVSERVER_<KEY>)
+    /// Set a configuration key; overrides the file and the environment (KVSERVER_<KEY>)
     #[arg(long = "set", value_name = "KEY=VALUE", value_parser = Assignment)]
     set: Vec<(String, String)>,
 }
 
 #[derive(Subcommand)]
 enum Command {
-    /// Run all nodes of a conf file on this machine, each in a process of its own
+    /// Run all nodes of a configuration file on this machine, each in a process of its own
     ///
-    /// Without a conf file one is written to the data directory, as cluster.conf, and used again
-    /// the next time.
+    /// Without --file, it writes the configuration file cluster.conf into the directory of --data,
+    /// and uses that file again the next time.
     Cluster {
-        /// How many nodes; must be what the conf file says. Without a conf file 3 by default
+        /// The number of nodes, which must match the configuration file [default without a file: 3]
         #[arg(short = 'n', long = "nodes", value_name = "COUNT")]
         nodes: Option<usize>,
         /// Run so many shards, each with these nodes, and spread the slots over them. The ports of
@@ -118,9 +118,9 @@ enum Command {
         #[command(flatten)]
         settings: SettingArguments,
     },
-    /// Check a conf file and print the effective settings
+    /// Check a configuration file and print the effective settings
     Check {
-        /// The conf file; the same as --file
+        /// The configuration file; the same as --file
         #[arg(value_name = "CONF", conflicts_with = "file", required_unless_present = "file")]
         conf: Option<PathBuf>,
         #[command(flatten)]
@@ -128,21 +128,21 @@ enum Command {
     },
     /// Make a stopped node the only voter of a new cluster, after the quorum was lost for good
     ///
-    /// Without --force it only shows what the directory of the node holds. Writes that only the
-    /// lost nodes had are lost. The node gets the addresses that the conf file has for it.
+    /// Without --force it only shows what the data directory holds. Writes that only the
+    /// lost nodes had are lost. The node gets its addresses from the configuration file.
     /// It asks the other members first, and refuses while a leader or a majority answers.
     /// --undo needs no --force, because it deletes nothing.
     Recover(recover::Arguments),
-    /// Print every key of a conf file with its default and what it is for
+    /// Print every key of a configuration file with its default and what it is for
     Reference {
         /// How many nodes the file has
         #[arg(short = 'n', long = "nodes", value_name = "COUNT", default_value_t = 1,
               value_parser = clap::value_parser!(u64).range(1..=MAX_NODE_ID + 1))]
         nodes: u64,
     },
-    /// Write a backup from the directory of a stopped node, without a cluster
+    /// Write a backup from the data directory of a stopped node, without a cluster
     ///
-    /// The directory is only read. The backup has all entries of the node's log, also those that
+    /// The files are only read. The backup has all entries of the node's log, also those that
     /// are not known to be committed. --before gives an earlier state, such as that before a
     /// FLUSHALL. For a running cluster use `kvctl backup`.
     Backup(ctl::OfflineBackup),
@@ -158,7 +158,7 @@ enum Command {
 }
 
 impl SettingArguments {
-    /// Flags that name keys of the conf file.
+    /// Flags that name keys of the configuration file.
     fn flags(&self) -> Result<Vec<(String, String)>, String> {
         let mut flags = self.set.clone();
         if let Some(data) = &self.data {
@@ -169,12 +169,12 @@ impl SettingArguments {
         Ok(flags)
     }
 
-    /// The conf file. Without it the program ends as after any other mistake in its arguments.
+    /// The configuration file. Without it the program ends as after any other mistake in its arguments.
     fn conf_file(&self) -> &Path {
         self.file.as_deref().unwrap_or_else(|| missing("--file <CONF>"))
     }
 
-    /// Reads the conf file, or without one the settings of a single node.
+    /// Reads the configuration file, or without one the settings of a single node.
     fn load(&self) -> Result<Config, String> {
         let loaded = match &self.file {
             Some(file) => Config::load_with_remarks(file, environment(), self.flags()?),
@@ -289,7 +289,7 @@ fn run_node(arguments: &NodeArguments) -> Result<(), String> {
         && let Some(resp) = config.nodes[&id].resp
     {
         say!(
-            "kvserver: no conf file: starting a single node, with its data in {}\n\
+            "kvserver: no configuration file: starting a single node, with its data in {}\n\
              Try: redis-cli -h {} -p {} set greeting hello\n     kvctl status",
             config.settings.data.display(),
             resp.ip(),
@@ -313,7 +313,7 @@ fn check(settings: &SettingArguments) -> Result<(), String> {
             return error;
         };
         show(&equal);
-        error + "\nStandard output has the equal conf file. Under the name redis-server, this program reads the file as it is."
+        error + "\nStandard output has the equal configuration file. Under the name redis-server, this program reads the file as it is."
     })?;
     internal::check(&config).map_err(|error| error.to_string())?;
     for remark in internal::check_certificates(&config).map_err(|error| error.to_string())? {

@@ -14,10 +14,10 @@ The other nodes must stay off until their directories are moved away.";
 
 #[derive(Args)]
 pub(super) struct Arguments {
-    /// Which node of the conf file to recover
+    /// Which node of the configuration file to recover
     #[arg(long, value_name = "ID", requires = "file")]
     id: u64,
-    /// Change the directory
+    /// Change the data directory
     #[arg(long)]
     force: bool,
     /// Go ahead whatever the other members answer. They stop when they meet the recovered node,
@@ -59,7 +59,7 @@ fn recover(config: &Config, &Arguments { id, force, ignore_members, .. }: &Argum
     ));
     if survivor.cluster == 0 {
         show(
-            "Version 0.1 has written this directory. Its cluster has no number, so the former nodes cannot be refused.\n\n",
+            "Version 0.1 has written this directory. Its cluster has no ID, so the former nodes cannot be refused.\n\n",
         );
     }
     let address = config.member(id).map(|member| member.rpc).unwrap_or_default();
@@ -89,7 +89,7 @@ fn recover(config: &Config, &Arguments { id, force, ignore_members, .. }: &Argum
     let cluster = recovery.run().map_err(failed)?;
     show(&format!(
         "Node {id} is the only voter of the cluster {cluster:016x}, at {address}. Start it. Then start each other node with an \
-         empty directory and --join, and use `kvctl member add`.\n\
+         empty data directory and --join, and use `kvctl member add`.\n\
          The former files stay in its folder before-{cluster:016x}, for --undo {cluster:016x}.\n"
     ));
     Ok(())

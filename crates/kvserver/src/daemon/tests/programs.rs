@@ -306,7 +306,7 @@ fn a_setting_holds_on_all_nodes_and_after_a_change_of_the_leader() {
         assert_eq!(
             (node.setting("maxmemory"), node.max_memory()),
             (None, Some(1 << 20)),
-            "the conf file decides again"
+            "the configuration file decides again"
         );
     });
 }

@@ -44,6 +44,20 @@ fn a_new_kind_of_command_is_refused_until_every_member_understands_it() {
 }
 
 #[test]
+fn an_upgraded_node_does_not_call_itself_older() {
+    in_simulation(|| {
+        let mut cluster = Cluster::prepare(3, &[]);
+        (0..3).for_each(|id| cluster.start_of_version(id, 1, false));
+        cluster.leader();
+        cluster.stop(0);
+        cluster.start_of_version(0, 7, false);
+        cluster.assert_equal_states();
+        let refusal = cluster.node(0).group.refusal_for_version(7).to_string();
+        assert!(refusal.ends_with("and at least one of the nodes 1, 2 runs an older one"), "{refusal}");
+    });
+}
+
+#[test]
 fn a_refusal_names_a_node_that_has_missed_the_bootstrap() {
     in_simulation(|| {
         let mut cluster = Cluster::prepare(3, &[]);

@@ -30,7 +30,7 @@ impl Operator {
         let messages: Vec<(NodeId, String)> = self.ids().into_iter().filter_map(said).collect();
         let saying = |words: &str| messages.iter().find(|(_, text)| text.contains(words)).cloned();
         let is_waiting =
-            ["conf file", "waits for", "waits until"].iter().any(|words| saying(words).is_some());
+            ["configuration file", "waits for", "waits until"].iter().any(|words| saying(words).is_some());
         if is_waiting && self.correct_confs() || self.remove_gone_member() {
             return;
         }

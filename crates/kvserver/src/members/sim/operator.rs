@@ -378,7 +378,7 @@ impl Operator {
 
     /// Names all machines in the conf file of one, for its next start.
     pub(super) fn write_conf(&mut self, id: NodeId) {
-        self.note(format!("writes the conf file of {id}"));
+        self.note(format!("writes the configuration file of {id}"));
         self.machine(id).conf.nodes = self.current_conf();
     }
 

@@ -226,7 +226,7 @@ fn read(server: &ServerState, name: &str, present: &str, value: &[u8]) -> Result
                 .map(|_| None)
                 .ok_or("argument couldn't be parsed into an integer")
         }
-        _ => Err("can't set immutable config: it is set in the node's conf file"),
+        _ => Err("can't set immutable config: it is set in the node's configuration file"),
     }
 }
 

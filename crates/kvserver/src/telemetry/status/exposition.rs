@@ -23,7 +23,7 @@ impl StatusReporter {
         text.sample("kv_build_info", &labels(&[("version", &status.version)]), 1);
         if let Some(number) = self.group.replica.get().map(|replica| replica.cluster()).filter(|it| *it != 0)
         {
-            text.family("kv_cluster_info", "1, with the number of the cluster.", "gauge");
+            text.family("kv_cluster_info", "1, with the cluster ID in the label number.", "gauge");
             text.sample("kv_cluster_info", &labels(&[("number", &format!("{number:016x}"))]), 1);
             self.write_membership(&mut text, number);
         }
@@ -67,8 +67,16 @@ impl StatusReporter {
             "1 if writes that add data would be refused here.",
             u64::from(status.disk_full),
         );
-        text.gauge("kv_disk_free_bytes", "Free space on the disk of the data.", self.space.free_bytes());
-        text.gauge("kv_disk_total_bytes", "Size of the disk of the data.", self.space.total_bytes());
+        text.gauge(
+            "kv_disk_free_bytes",
+            "Free space on the disk of the data directory.",
+            self.space.free_bytes(),
+        );
+        text.gauge(
+            "kv_disk_total_bytes",
+            "Size of the disk of the data directory.",
+            self.space.total_bytes(),
+        );
         let used = self.group.store.view().memory_bytes();
         text.gauge("kv_memory_used_bytes", "Memory of the data, as it counts against max_memory.", used);
         text.gauge("kv_max_memory_bytes", "The limit max_memory; 0 is none.", self.group.memory_limit());
@@ -93,13 +101,13 @@ impl StatusReporter {
         text.counter("kv_expired_keys_total", "Expired keys that were removed.", summary.ended_keys);
         text.gauge(
             "kv_clock_offset_seconds",
-            "How far the clock of the cluster is ahead of the date of this node.",
+            "How far the clock of the cluster is ahead of the system time of this node.",
             self.group.clock_offset_ms() as f64 / 1000.0,
         );
         text.gauge("kv_keys", "Keys in the store.", status.keys);
         text.gauge("kv_live_bytes", "Bytes of keys and values in the store.", status.live_bytes);
         text.gauge("kv_versions", "Versions in memory, superseded ones included.", summary.versions);
-        text.gauge("kv_sessions", "Client sessions in the table.", status.sessions);
+        text.gauge("kv_sessions", "Sessions of kvctl and the Rust client.", status.sessions);
         if let Some(archive) = self.archive_status() {
             // The time since the start would end the alert of an outage at each restart.
             let age = match archive.until_ms {
@@ -108,10 +116,10 @@ impl StatusReporter {
             };
             text.gauge(
                 "kv_archive_age_seconds",
-                "How long ago the newest moment was that the archive of this shard can restore.",
+                "How long ago the newest moment was that the archive of this shard can restore; +Inf if none is known.",
                 age,
             );
-            text.gauge("kv_archive_gaps", "Periods in that archive that cannot be restored.", archive.gaps);
+            text.gauge("kv_archive_gaps", "Periods in the archive that cannot be restored.", archive.gaps);
         }
         if let Some(backup) = &status.backup {
             let interval = self.config.settings.backup_interval_ms.as_secs();
@@ -171,12 +179,12 @@ impl StatusReporter {
             "Writes of clients that this node executed as the leader.",
             load.writes(),
         );
+        text.gauge("kv_shard_busiest_slot", "The slot with most of the last 7,000 writes.", u64::from(slot));
         text.gauge(
-            "kv_shard_busiest_slot",
-            "The slot with most of the last 7,000 such writes.",
-            u64::from(slot),
+            "kv_shard_busiest_slot_share",
+            "The busiest slot's share of the last 7,000 writes, from 0 to 1.",
+            share,
         );
-        text.gauge("kv_shard_busiest_slot_share", "Its share of them, from 0 to 1.", share);
     }
 
     fn write_jobs(&self, text: &mut Text<'_>) {
@@ -208,7 +216,7 @@ fn write_replica(text: &mut Text<'_>, status: &ReplicaStatus) {
     text.gauge("kv_raft_pending_commands", "Commands that wait for their result.", status.pending_commands);
     text.gauge(
         "kv_raft_backlog_bytes",
-        "As a leader: bytes appended and not yet done.",
+        "As a leader: bytes appended and not yet applied.",
         status.backlog_bytes,
     );
     text.gauge("kv_raft_waiting_reads", "As a leader: reads that wait.", status.waiting_reads);

@@ -1,0 +1,211 @@
+//! The generated parts of the reference pages are those of the code.
+//!
+//! A part lies between a line `<!-- begin ARGUMENT -->` and a line `<!-- end -->`. The text around
+//! it is edited in the page.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use kv_store::redis::spec::MISSING;
+use kvserver::config::settings::{KEYS, Key};
+
+use super::*;
+
+const REWRITE: &str = "MOON_WRITE_DOCS=1 cargo test -p kvserver --test programs reference";
+
+fn path(page: &str) -> PathBuf {
+    Path::new(env!("CARGO_MANIFEST_DIR")).join("../../docs").join(page)
+}
+
+/// Checks that each part of a page is what `part` returns for its argument.
+#[track_caller]
+fn assert_current(page: &str, part: impl Fn(&str) -> String) {
+    let written = std::fs::read_to_string(path(page)).unwrap();
+    let mut pieces = written.split("<!-- begin ");
+    let mut current = pieces.next().unwrap().to_owned();
+    for piece in pieces {
+        let (argument, rest) = piece.split_once(" -->").unwrap();
+        let (_, after) = rest.split_once("<!-- end -->").unwrap();
+        current += &format!("<!-- begin {argument} -->\n\n{}\n\n<!-- end -->{after}", part(argument).trim());
+    }
+    assert!(current.contains("<!-- end -->"), "docs/{page} has no generated part");
+    if std::env::var_os("MOON_WRITE_DOCS").is_some() {
+        return std::fs::write(path(page), current).unwrap();
+    }
+    let new = Vec::from_iter(current.lines().filter(|line| !written.contains(line)));
+    assert!(written == current, "docs/{page} is stale. Run: {REWRITE}\nNew lines: {new:#?}");
+}
+
+/// Sets the words of a help text that name keys, flags or metrics as code.
+fn markdown(text: &str) -> String {
+    let word = |word: &str| {
+        let name = word.trim_end_matches(['.', ',', ';', ':']);
+        let is_name = name.contains(['_', '=']) || name.starts_with("--") || name.starts_with("nodeN");
+        if is_name && !name.contains(['`', '(']) {
+            word.replacen(name, &format!("`{name}`"), 1)
+        } else {
+            word.to_owned()
+        }
+    };
+    Vec::from_iter(text.split(' ').map(word)).join(" ")
+}
+
+#[test]
+fn the_configuration_page_has_each_key() {
+    let section = |key: &Key| {
+        let default =
+            if key.default.is_empty() { "not set".to_owned() } else { format!("`{}`", key.default) };
+        let value = markdown(key.unit);
+        // "With none" names a value of a key whose unit is "full or none".
+        let choices = key.unit.split([' ', ',']).filter(|word| word.len() > 2 && key.unit.contains(" or "));
+        let why = choices.fold(markdown(key.why), |why, word| {
+            why.replace(&format!("ith {word} "), &format!("ith `{word}` "))
+        });
+        format!("### `{}`\n\n{why}\n\nValue: {value}. Default: {default}.\n\n", key.name)
+    };
+    assert_current("configuration.md", |_| KEYS.iter().map(section).collect());
+}
+
+/// Returns a section for a command, and for each command that its help lists.
+fn help_sections(program: &str, words: &[&str]) -> String {
+    let output =
+        Command::new(program).args(&words[1..]).arg("--help").env_remove("COLUMNS").output().unwrap();
+    assert!(output.status.success(), "{}", text(&output));
+    let help = Vec::from_iter(text(&output).lines().map(|line| line.trim_end().to_owned())).join("\n");
+    let level = "#".repeat(words.len() + 1);
+    let mut sections = format!("{level} {}\n\n```text\n{help}\n```\n\n", words.join(" "));
+    // Commands are listed between the usage and the options.
+    let lists = help.split_once("Usage: ").unwrap().1.split("\nOptions:").next().unwrap();
+    for line in lists.lines().filter_map(|line| line.strip_prefix("  ")) {
+        let name = line.split(' ').next().unwrap();
+        if name.starts_with(char::is_lowercase) && !["help", "ctl"].contains(&name) {
+            sections += &help_sections(program, &[words, &[name]].concat());
+        }
+    }
+    sections
+}
+
+#[test]
+fn the_command_line_page_has_each_help_text() {
+    assert_current("cli.md", |name| match name {
+        "kvserver" => help_sections(env!("CARGO_BIN_EXE_kvserver"), &[name]),
+        _ => help_sections(env!("CARGO_BIN_EXE_kvctl"), &[name]),
+    });
+}
+
+/// Returns the row of each metric in the text that nodes export.
+fn metric_rows(exported: &str) -> BTreeMap<&str, String> {
+    let comments = |kind| exported.lines().filter_map(move |line| line.strip_prefix(kind)?.split_once(' '));
+    let types: BTreeMap<&str, &str> = comments("# TYPE ").collect();
+    let row = |name: &str, help: &str| {
+        let sample = if types[name] == "histogram" { format!("{name}_count{{") } else { format!("{name}{{") };
+        let samples = exported.lines().filter_map(|line| line.strip_prefix(&sample));
+        let labels: BTreeSet<String> = samples
+            .flat_map(|labels| labels.split("\","))
+            .map(|label| format!("`{}`", label.split('=').next().unwrap()))
+            .collect();
+        let help = markdown(&(help[..1].to_uppercase() + help[1..].trim_end_matches('.')));
+        format!("| `{name}` | {} | {} | {help}. |\n", types[name], Vec::from_iter(labels).join(", "))
+    };
+    comments("# HELP ").map(|(name, help)| (name, row(name, help))).collect()
+}
+
+/// The argument of a table has prefixes of names. The longest prefix decides where a metric stands.
+#[test]
+fn the_metrics_page_has_each_metric() {
+    let exported = monitoring::metrics();
+    let rows = metric_rows(&exported);
+    let page = std::fs::read_to_string(path("metrics.md")).unwrap();
+    let arguments = page.lines().filter_map(|line| line.strip_prefix("<!-- begin ")?.strip_suffix(" -->"));
+    let prefixes: Vec<&str> = arguments.flat_map(|argument| argument.split(' ')).collect();
+    let prefix_of = |name: &str| {
+        let longest = prefixes.iter().filter(|it| name.starts_with(**it)).max_by_key(|it| it.len());
+        *longest.unwrap_or_else(|| panic!("add a prefix of {name} to a table of docs/metrics.md"))
+    };
+    assert_current("metrics.md", |argument| {
+        let mut table = "| metric | type | labels | meaning |\n|---|---|---|---|\n".to_owned();
+        for prefix in argument.split(' ') {
+            table.extend(rows.iter().filter(|(name, _)| prefix_of(name) == prefix).map(|(_, row)| &**row));
+        }
+        table
+    });
+}
+
+/// For the commands that Moon lacks: the part of the page, the names, and what to use instead.
+/// A name that ends with `*` is a prefix. The first match applies.
+const ALTERNATIVES: [(&str, &str, &str); 14] = [
+    (
+        "7.4",
+        "replicaof slaveof",
+        "The nodes elect their leader. See [how to add a node](members.md), or [how to copy from a running Redis](migrating.md).",
+    ),
+    (
+        "7.4",
+        "failover cluster|failover",
+        "Use `SENTINEL FAILOVER` or [`kvctl transfer`](cli.md#kvctl-transfer).",
+    ),
+    (
+        "7.4",
+        "migrate restore-asking",
+        "Use `DUMP` and `RESTORE` for single keys, and [`kvctl export`](cli.md#kvctl-export) for all keys.",
+    ),
+    (
+        "7.4",
+        "cluster|meet cluster|forget cluster|replicate cluster|reset",
+        "[`kvctl member`](cli.md#kvctl-member) changes the nodes of a shard, and [`kvctl shard`](cli.md#kvctl-shard) changes the shards.",
+    ),
+    (
+        "7.4",
+        "cluster|addslots* cluster|delslots* cluster|flushslots cluster|setslot",
+        "Moon assigns and [moves the slots](shards.md) itself.",
+    ),
+    (
+        "7.4",
+        "cluster|bumpepoch cluster|set-config-epoch cluster|saveconfig",
+        "The slot map is replicated with Raft and is always on disk.",
+    ),
+    (
+        "7.4",
+        "cluster|links cluster|count-failure-reports",
+        "Moon has no cluster bus. [`kvctl status`](cli.md#kvctl-status) shows which nodes are up.",
+    ),
+    (
+        "7.4",
+        "debug pfdebug pfselftest memory|malloc-stats",
+        "These commands inspect the internals of Redis. `INFO` and `MEMORY STATS` describe a node.",
+    ),
+    ("later", "ar*", "Moon has no array type."),
+    ("later", "v*", "Moon has no vector sets."),
+    (
+        "later",
+        "commandlog hotkeys cluster|slot-stats",
+        "Use `SLOWLOG`, and the [metrics](metrics.md#shards) for the busiest slot.",
+    ),
+    ("later", "cluster|* trimslots", "Moon assigns and [moves the slots](shards.md) itself."),
+    ("later", "clusterscan", "Use `SCAN`."),
+    (
+        "later",
+        "client|capa client|import-source digest increx script|show xidmprecord",
+        "These commands are not implemented.",
+    ),
+];
+
+#[test]
+fn the_page_of_unsupported_commands_has_each_missing_command() {
+    let mut names = ALTERNATIVES.map(|_| Vec::new());
+    let is_own = |row: &&kv_store::redis::Spec| !row.name.contains('|') || !row.command().has(MISSING);
+    for row in kv_store::redis::rows().iter().filter(|row| row.has(MISSING)).filter(is_own) {
+        let matches = |it: &str| it.strip_suffix('*').map_or(it == row.name, |it| row.name.starts_with(it));
+        let index = ALTERNATIVES.iter().position(|(_, names, _)| names.split(' ').any(matches));
+        let index = index.unwrap_or_else(|| panic!("add {} to ALTERNATIVES", row.name));
+        names[index].push(format!("`{}`", row.name.replace('|', " ").to_uppercase()));
+    }
+    assert_current("unsupported-commands.md", |argument| {
+        let mut table = "| commands | reason or alternative |\n|---|---|\n".to_owned();
+        for ((part, _, alternative), names) in ALTERNATIVES.iter().zip(&names) {
+            if *part == argument && !names.is_empty() {
+                table += &format!("| {} | {alternative} |\n", names.join(", "));
+            }
+        }
+        table
+    });
+}
