@@ -2,22 +2,26 @@
 """A job queue that goes to the other server whenever one is read-only, until standard input closes. Then it checks that each job
 was done once, in order.
 
-    jobs.py HOST PORT PORT
+    jobs.py redis://HOST:PORT rediss://HOST:PORT CA_FILE
+
+The password of both servers is in REDISCLI_AUTH.
 """
 
 import itertools
+import os
 import sys
 from typing import Any
+from urllib.parse import urlsplit
 
-import servers
 from data import Load
 from servers import Client, Refused
 
 
 class Queue(Load):
-    def __init__(self, *ports: int) -> None:
+    def __init__(self, *servers: int | Client) -> None:
+        """A number is the port of a server of these tests."""
         super().__init__(self.work)
-        self.servers = itertools.cycle([Client(port) for port in ports])
+        self.servers = itertools.cycle([Client(it) if isinstance(it, int) else it for it in servers])
         self.server = next(self.servers)
         self.used = [self.server]
 
@@ -44,9 +48,13 @@ class Queue(Load):
         assert len(self.used) == moves + 1, f"the queue has moved {len(self.used) - 1} times"
 
 
+def connect(url: str, ca: str) -> Client:
+    parts = urlsplit(url)
+    return Client(parts.port or 6379, os.environ["REDISCLI_AUTH"], parts.hostname or "", ca if parts.scheme == "rediss" else "")
+
+
 if __name__ == "__main__":
-    servers.HOST = sys.argv[1]
-    with Queue(*map(int, sys.argv[2:])) as queue:
+    with Queue(*(connect(url, sys.argv[3]) for url in sys.argv[1:3])) as queue:
         sys.stdin.read()
         queue.go_on()
     queue.check(moves=2)

@@ -4,6 +4,7 @@ import contextlib
 import itertools
 import os
 import socket
+import ssl
 import subprocess
 import tempfile
 import time
@@ -25,8 +26,10 @@ class Refused(Exception):
 
 
 class Client:
-    def __init__(self, port: int, password: str = "") -> None:
-        self.socket = socket.create_connection((HOST, port), timeout=TIMEOUT)
+    def __init__(self, port: int, password: str = "", host: str = HOST, ca: str = "") -> None:
+        self.socket = socket.create_connection((host, port), timeout=TIMEOUT)
+        if ca:
+            self.socket = ssl.create_default_context(cafile=ca).wrap_socket(self.socket, server_hostname=host)
         self.input = self.socket.makefile("rb")
         if password:
             self("AUTH", password)
