@@ -3,6 +3,7 @@
 follow docs/data-centres.md#give-each-node-a-zone
 wait_until says 'dublin, frankfurt, paris' kvctl -f "$CONF" status # The page says to wait.
 follow docs/data-centres.md#check-the-zones
+says '"zone":"dublin"' kvctl -f "$CONF" status --json
 
 follow docs/monitoring.md#the-verdict
 follow docs/monitoring.md#health-of-the-members
