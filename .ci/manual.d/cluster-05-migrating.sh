@@ -35,5 +35,6 @@ says hello moon get greeting
 follow docs/import-export.md#export-to-redis
 
 old_redis shutdown nosave
+rm dump.rdb
 moon del queue:waiting queue:done >/dev/null
 says 1 moon acl deluser migrated

@@ -1,4 +1,4 @@
-# shellcheck shell=bash disable=SC2154
+# shellcheck shell=bash disable=SC2154,SC2034
 # Somebody flushes the cluster twice, and then two disks are lost. `.ci/disasters` has the other cases of one cluster.
 # shellcheck disable=SC2086
 moon() { redis-cli $REDIS "$@"; }
@@ -13,6 +13,7 @@ flush() {
     read -r _ _ flushed _ _ before _ < <(archived_flushes | tail -n 1)
     real=([2026-12-29T14:30:07.411Z]=$before [2026-12-29T14:30:07.412Z]=$flushed)
 }
+node_2_has_caught_up() { curl -s --cacert "$CA" https://192.0.2.12:21940/status | grep -E "\"keys\": ?$(moon dbsize),"; }
 archived_flushes() { kvctl archive list "$ARCHIVE" 2>&1 | grep 'FLUSHALL.*--at'; }
 has_archived_the_flush() { [ "$(archived_flushes | wc -l)" = "$flushes" ]; }
 
@@ -28,14 +29,14 @@ flush
 follow docs/disasters.md#with-an-archive
 has_users
 flush
+wait_until node_2_has_caught_up
 follow docs/disasters.md#without-an-archive
 has_users
 real=()
 
 begin 'two lost disks'
 wait_ready 192.0.2.12
-has_restored_keys() { curl -s --cacert "$CA" https://192.0.2.12:21940/status | grep -Eq "\"keys\": ?$(moon dbsize),"; }
-wait_until has_restored_keys
+wait_until node_2_has_caught_up
 for host in 192.0.2.10 192.0.2.11; do ssh $host 'systemctl stop kvserver && rm -r /var/lib/kvserver/node-*'; done
 follow docs/disasters.md#1-choose-the-survivor
 follow docs/disasters.md#2-recover-it

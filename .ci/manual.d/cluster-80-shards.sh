@@ -1,4 +1,4 @@
-# shellcheck shell=bash disable=SC2154
+# shellcheck shell=bash disable=SC2154,SC2029
 # The cluster grows to three shards, and shrinks to two. Then shard 1 loses its majority, shard 0 loses everything, both get new
 # addresses, and shard 1 is lost. No key of the backup is lost.
 # shellcheck disable=SC2086

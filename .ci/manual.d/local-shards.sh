@@ -2,7 +2,7 @@
 # Three shards on one machine.
 begin docs/shards.md
 kvserver cluster -n 3 --shards 3 >cluster.log 2>&1 &
-nodes[cluster]=$!
+cluster=$!
 wait_until grep Ctrl-C cluster.log
 says moon-2 kvctl -f data/cluster.conf shard list
-stop_nodes cluster
+stop $cluster
