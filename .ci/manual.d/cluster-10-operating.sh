@@ -1,0 +1,6 @@
+# shellcheck shell=bash disable=SC2154
+# Restarts and reloads.
+follow docs/operating.md#run-a-node
+follow docs/operating.md#rolling-restart
+says maxmemory:1073741824 redis-cli -h 192.0.2.12 -p 21930 --tls --cacert "$CA" info memory
+follow docs/operating.md#reload
