@@ -9,17 +9,25 @@ const NOT_EXECUTED: &str = "not executed, safe to retry: ";
 const CALLS: [(&str, &str); 2] =
     [("outcome of a call to ", " is unknown: "), ("call to ", " was not sent: ")];
 
-/// The words before the last cause.
-const LAYERS: [&str; 5] =
-    ["disconnected: ", "connection lost: ", "connect failed: ", "read failed: ", "write failed: "];
+/// The words before the last cause, in the order in which they may follow each other.
+const LAYERS: [&str; 8] = [
+    "disconnected: ",
+    "connection lost: ",
+    "connect failed: ",
+    "the peer accepted the connection but did not greet: ",
+    "the peer went away: ",
+    "invalid argument: ",
+    "read failed: ",
+    "write failed: ",
+];
 
 /// Words of a cause, each with its remedy. The first match applies.
 const REMEDIES: [(&str, &str); 6] = [
     ("Connection refused", "Start the node, or check the address."),
     ("login", "Check the cluster secret, or the user and its password."),
     ("speaks TLS", "Give the CA certificate with --tls-ca."),
-    ("does not speak TLS", "Leave out the TLS flags, or check the address."),
     ("certificate", "Check --tls-ca, --tls-name, --tls-cert and --tls-key."),
+    ("TLS", "Check that the node uses TLS, and that the address is its peer port."),
     ("timed out", "Check that the node runs, and that no firewall blocks its peer port."),
 ];
 const OTHER_REMEDY: &str = "Check the address, the network and the log of the node.";
@@ -41,7 +49,10 @@ pub(super) fn of_command(message: &str) -> String {
         return format!("{message}{}", if is_cluster { ". `kvctl health` shows the problem." } else { "" });
     };
     let context = call.context.strip_suffix(NOT_EXECUTED).unwrap_or(call.context);
-    let text = format!("{context}{} does not answer: {}", call.address, call.explained());
+    let text = match context.strip_suffix(&format!("does not answer: {}: ", call.address)) {
+        Some(subject) => format!("{subject}does not answer at {}: {}", call.address, call.explained()),
+        None => format!("{context}{} does not answer: {}", call.address, call.explained()),
+    };
     if call.context == NOT_EXECUTED {
         text + " The request was not executed, and is safe to retry."
     } else {
@@ -63,7 +74,9 @@ impl FailedCall<'_> {
         let (chain, rest) = reason.split_once(". ").unwrap_or((reason, ""));
         let last = LAYERS.iter().fold(chain, |text, layer| text.strip_prefix(layer).unwrap_or(text));
         let cause = match last.split_once(" (os error ") {
-            Some((cause, _)) => cause,
+            Some((cause, number)) if !number.contains(' ') => cause,
+            // The message goes on with other calls.
+            Some(_) => return None,
             None if last.starts_with("deadline passed") => "timed out",
             // The call has failed at a limit of the client, and not at the node.
             None if last == chain => return None,
@@ -85,11 +98,16 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_text_around_a_failed_call_stays() {
+    fn a_chain_becomes_its_last_cause_and_the_text_around_it_stays() {
         let lost = "outcome unknown: outcome of a call to [::1]:7 is unknown: connection lost: read failed: \
                     Connection reset by peer (os error 104). The cluster has a part of the keys";
         let shown = "outcome unknown: [::1]:7 does not answer: Connection reset by peer.";
         assert_eq!(of_command(lost), format!("{shown} {OTHER_REMEDY} The cluster has a part of the keys"));
+        let plain = "call to [::1]:7 was not sent: disconnected: connect failed: the peer accepted the \
+                     connection but did not greet: the peer went away: invalid argument: this server speaks TLS only";
+        assert_eq!(of_node(plain), "this server speaks TLS only. Give the CA certificate with --tls-ca.");
+        let shard = "the shard does not answer: a:7: call to a:7 was not sent: deadline passed before it";
+        assert!(of_command(shard).starts_with("the shard does not answer at a:7: timed out. Check"));
         let too_large = "invalid request: call to [::1]:7 was not sent: 9 bytes exceed the frame limit of 8";
         assert_eq!(of_command(too_large), too_large);
     }

@@ -3,7 +3,7 @@
 use super::*;
 
 impl Fixture {
-    /// Runs `kvctl` in the fixture's directory on a terminal, which `script` of util-linux provides.
+    /// Runs `kvctl` in the fixture's directory, on a terminal that `script` provides.
     fn at_terminal(&self, arguments: &str) -> String {
         let mut command = Command::new("script");
         command.args(["-qec", &format!(r#"exec "$KVCTL" -f test.conf {arguments}"#), "/dev/null"]);

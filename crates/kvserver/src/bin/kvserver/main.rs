@@ -169,7 +169,8 @@ impl SettingArguments {
         Ok(flags)
     }
 
-    /// The configuration file. Without it the program ends as after any other mistake in its arguments.
+    /// The configuration file. Without it the program ends as after any other mistake in its
+    /// arguments.
     fn conf_file(&self) -> &Path {
         self.file.as_deref().unwrap_or_else(|| missing("--file <CONF>"))
     }
