@@ -138,7 +138,6 @@ type_in() { # command, lines
         wait_until has_lines "$2" follow.log || fail 'it prints other lines'
     else
         prints "$1" "$2"
-        while [ -n "$verdict" ] && [ -n "${old_retries:-}" ] && ((old_retries-- > 0)); do sleep 0.2 && prints "$1" "$2"; done
         [ -z "$verdict" ] || fail "$verdict"
         head -n 12 "$printed"
     fi
