@@ -2,5 +2,5 @@
 # Restarts and reloads.
 follow docs/operating.md#run-a-node
 follow docs/operating.md#rolling-restart
-says maxmemory:1073741824 redis-cli -h 192.0.2.12 -p 21930 --tls --cacert "$CA" info memory
+says 1000 redis-cli -h 192.0.2.12 -p 21930 --tls --cacert "$CA" config get slowlog-max-len
 follow docs/operating.md#reload

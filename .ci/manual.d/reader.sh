@@ -109,10 +109,15 @@ blocks() { # PAGE#SECTION, language
         here && inside' "$root/${1%#*}"
 }
 
+# Runs a program at a terminal, where it may print other text than into a pipe. Colours are left out.
+at_terminal() { # command...
+    SHELL=$BASH NO_COLOR=1 script --quiet --return --command "stty cols 200 -onlcr && ${*@Q}" /dev/null
+}
 # Runs a command in this shell. Each part of it must succeed, unless the page shows an error.
 prints() { # command, lines
     local _typed=$1 _example _failed=''
     [[ $1 != redis-cli\ * || $1 == *'|'* ]] || _typed="redis-cli --no-raw ${1#* }" # as on a terminal
+    [[ $1 != kvctl\ * || $1 == *[\|\<\>]* ]] || _typed="at_terminal $1"
     for _example in "${!real[@]}"; do _typed=${_typed//"$_example"/${real[$_example]}}; done
     set -E
     trap '_failed=yes' ERR
