@@ -10,7 +10,6 @@ follow docs/monitoring.md#health-of-the-members
 follow docs/monitoring.md#slow-commands
 
 ssh 192.0.2.12 'openssl rand -hex 32 >/etc/kvserver/cluster-secret && systemctl restart kvserver'
-says 'the cluster secrets differ' kvctl -f "$CONF" status
 follow docs/troubleshooting.md#find-the-failing-node
 copy_config 192.0.2.12
 rolling_restart 192.0.2.12

@@ -12,6 +12,10 @@ on() { # command, last number of an address...
 begin docs/shards.md
 printf 'set key%s value\n' {1..100} | moon >/dev/null
 follow docs/shards.md#enable-sharding
+if [ -n "${ARCHIVE:-}" ]; then # The page says to give the new machines access.
+    drop_ins=/etc/systemd/system/kvserver.service.d
+    on "mkdir -p $drop_ins && echo '$(ssh 192.0.2.10 cat $drop_ins/archive.conf)' >$drop_ins/archive.conf" {20..22} {30..32}
+fi
 follow docs/shards.md#add-a-shard
 follow docs/shards.md#move-slots
 has_all_keys
@@ -20,8 +24,8 @@ has_all_keys
 on 'systemctl stop kvserver' 30 31 32
 
 begin 'shard 1 loses its majority'
-kvctl -f "$CONF" shard move 0-8191 --to 0 >/dev/null
-kvctl -f "$CONF" shard move 8192-16383 --to 1 >/dev/null
+kvctl -f "$CONF" shard move 0-5461 --to 0 >/dev/null
+kvctl -f "$CONF" shard move 5462-16383 --to 1 >/dev/null
 kvctl -f "$CONF" backup shards.backup >/dev/null
 on 'systemctl stop kvserver' 22
 kvctl -f "$CONF" shard move 0-1000 --to 1 >/dev/null
@@ -54,7 +58,7 @@ wait_until has_all_keys
 begin 'shard 1 is lost'
 on 'systemctl stop kvserver' 22
 follow docs/disasters.md#a-shard-is-lost
-says '{"shard":1,"slots":"0-1000,8192-16383"}' kvctl -f "$CONF" shard list --json
+says '{"shard":1,"slots":"0-1000,5462-16383"}' kvctl -f "$CONF" shard list --json
 has_all_keys
 says 'nothing was changed' kvctl -f "$CONF" shard remove 1 --force
 says 'lacks slots 16000' kvctl -f "$CONF" restore rest.backup --slots 16000 --force
