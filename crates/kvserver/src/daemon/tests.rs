@@ -303,6 +303,20 @@ fn change(change: MemberChange, id: u64, config: &Config) -> ChangeMemberRequest
     ChangeMemberRequest { change: change.into(), member: Some(member), ..ChangeMemberRequest::default() }
 }
 
+/// The leadership may move to a preferred node while the leader checks a change.
+#[test]
+fn a_node_that_no_longer_leads_lets_a_member_change_be_retried() {
+    use crate::members::{self, Change, ChangeFailure};
+    in_simulation(|| {
+        let cluster = Cluster::start(3, &[]);
+        let leader = NodeId(cluster.leader() as u64);
+        let roster = &cluster.node(cluster.follower()).roster;
+        let ask = |_, _: &str, _| Err("a follower asks no node".to_owned());
+        let result = members::change(roster, &ask, leader, Change::Demote, false, time::now() + TIMEOUT);
+        assert_eq!(result, Err(ChangeFailure::Again("the leader has changed".to_owned())));
+    });
+}
+
 #[test]
 fn all_nodes_are_replaced_while_a_clerk_writes() {
     in_simulation(|| {

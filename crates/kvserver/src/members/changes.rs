@@ -261,6 +261,11 @@ fn check_majority<S: StateMachine>(
         if has_majority && (voters.len() > 1 || target.members().iter().any(is_listed)) {
             return Ok(());
         }
+        // Only a leader hears the other voters.
+        let (_, _, leader) = replica.standing();
+        if leader != Some(own.id) {
+            return Err(ChangeFailure::Again("the leader has changed".to_owned()));
+        }
         if left.is_zero() || time::now() >= deadline {
             let silent: Vec<NodeId> =
                 voters.iter().copied().filter(|id| !answered.contains_key(id)).collect();

@@ -165,8 +165,8 @@ impl Resharder {
                 ReshardRequest::Enable => {
                     let warnings = self.hazards_of_members();
                     let report =
-                        if dry_run { self.report_on(&self.first_map(), true) } else { self.enable()? };
-                    Ok(Report { warnings, ..report })
+                        if dry_run { self.report_on(&self.first_map(), false) } else { self.enable()? };
+                    Ok(Report { enabled: true, warnings, ..report })
                 }
                 _ => {
                     Err(Status::invalid_argument("the cluster has no shards: begin with kvctl shard enable"))

@@ -126,7 +126,8 @@ fn a_full_cache_is_healthy_until_it_has_nothing_to_evict() {
     assert!((0..50).all(|key| !redis(ports.resp, &format!("SETRANGE {key} 30000 x")).contains("OOM")));
     assert!(redis(ports.resp, "SETRANGE large 2000000 x").contains("OOM"));
     assert!((0..50).all(|key| !redis(ports.resp, &format!("SETRANGE {key} 30000 x")).contains("OOM")));
-    let health = fixture.kvctl(&["health"]);
+    // The refused write may exceed 1 % of the requests of 5 s. OOM would show for a minute.
+    let health = fixture.kvctl(&["health", "--wait", "20s"]);
     assert!(health.status.success(), "{}", text(&health));
     assert!(redis(ports.resp, "CONFIG SET maxmemory-policy volatile-lru").contains("OK"));
     assert!(redis(ports.resp, "CONFIG SET maxmemory 500kb").contains("OK"));

@@ -87,6 +87,8 @@ fn a_cluster_gets_a_shard_and_loses_it_again() {
     assert!(printed(&first, "shard list").contains("sharding is off"));
     assert_fails(&first.kvctl(&["shard", "rebalance"]), 1, "kvctl shard enable");
     assert_eq!(reported(&first, "shard enable --dry-run")["enabled"], true);
+    let plan = printed(&first, "shard enable --dry-run");
+    assert!(!plan.contains("no answer") && !plan.contains("has no leader"), "{plan}");
     assert_eq!(reported(&first, "shard list")["enabled"], false);
     for _ in 0..2 {
         printed(&first, "shard enable");
