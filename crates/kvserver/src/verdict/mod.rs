@@ -20,7 +20,7 @@ use serde::Serialize;
 
 pub(crate) use facts::{Facts, NodeFacts, ShardFacts, Vitals};
 
-/// The JSON of `/verdict`. `docs/monitoring.md` describes the fields.
+/// The JSON of `/verdict`. `docs/health.md` describes the fields.
 #[derive(Clone, Debug, Serialize)]
 pub(crate) struct Verdict {
     pub(crate) verdict: State,
