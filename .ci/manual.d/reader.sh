@@ -86,10 +86,10 @@ readme_cluster() {
     wait_until grep Ctrl-C cluster.log
 }
 
-# Whether a file has each of these lines. Numbers, hashes and roles may differ, and `...` is any rest.
+# Whether a file has each of these lines. Numbers with their plurals, hashes and roles may differ, and `...` is any rest.
 has_lines() { # lines, file
     local line
-    general() { sed -E 's/[0-9a-f]{16}/0/g; s/[0-9]+/0/g; s/leader|follower/role/; s/ +/ /g'; }
+    general() { sed -E 's/[0-9a-f]{16}/0/g; s/[0-9]+/0/g; s/0 keys/0 key/; s/leader|follower/role/; s/ +/ /g'; }
     while read -r line; do
         [ -z "${line%...}" ] || general <"$2" | grep -F -- "${line%...}" >/dev/null ||
             { printf 'no line "%s" in:\n' "$line"; cat "$2"; return 1; }
