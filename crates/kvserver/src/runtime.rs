@@ -83,7 +83,7 @@ pub(crate) fn offload_scripts<T: Send>(scripts: impl FnOnce() -> T + Send) -> T 
 ///
 /// `mi_collect` has no safe wrapper. mimalloc calls it before it fails an allocation, and no
 /// address space has room for this one. `scripts_leave_no_memory_behind` tests the effect.
-fn release_memory() {
+pub(crate) fn release_memory() {
     let mut nothing = Vec::<u8>::new();
     let _ = nothing.try_reserve_exact(255 << 40);
     std::hint::black_box(&nothing);

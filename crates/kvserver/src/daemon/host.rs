@@ -14,6 +14,7 @@ use raft_core::replica::{Origin, Prepared, RaftService, Replica, ReplicaConfig, 
 use xxhash_rust::xxh3::xxh3_64;
 
 use super::options::Options;
+use super::sizing::budget_bytes;
 use crate::admin::space::SpaceWatch;
 use crate::conf::{Config, LeaseUse, Settings};
 use crate::error::NodeError;
@@ -80,7 +81,9 @@ impl Host for NodeHost {
     }
 
     fn disk(&self) -> Arc<NodeDisk> {
-        Arc::new(NodeDisk::new(self.config.settings.sync, Arc::clone(&self.space), &self.metrics))
+        let settings = &self.config.settings;
+        let disk = NodeDisk::new(settings.sync, Arc::clone(&self.space), &self.metrics);
+        Arc::new(disk.with_little_memory((1..=LITTLE_MEMORY_BYTES).contains(&settings.max_memory)))
     }
 
     fn prepare(&self, origin: Origin) -> Result<Prepared<KvMachine, NodeDisk>, ReplicaError> {
@@ -102,6 +105,8 @@ impl Host for NodeHost {
         );
         // The store is in memory, yields within large batches, and freezes without a copy.
         let prepared = prepared.applies_on_workers().with_stall_timeout(STALL_TIMEOUT);
+        let budget = budget_bytes(&config.settings, config.settings.max_memory);
+        let prepared = prepared.with_unapplied_memory((budget / UNAPPLIED_SHARE) as u64);
         let prepared = match config.settings.read_mode {
             LeaseUse::Never => prepared,
             LeaseUse::OnRequest | LeaseUse::Always => prepared.with_lease(),
@@ -215,6 +220,17 @@ pub(super) fn start_failure(config: &Config, id: NodeId, error: StartError) -> N
 /// What a frame with one entry takes beside it, at most.
 const FRAME_OVERHEAD: usize = 64 << 10;
 
+/// Up to this `max_memory`, the formula for a node's size has no room for what the allocator keeps
+/// while the log is read.
+const LITTLE_MEMORY_BYTES: usize = 64 << 20;
+
+/// The entries that a follower has not applied take at most this part of the memory budget.
+const UNAPPLIED_SHARE: usize = 4;
+
+/// The entries in flight to one follower take at most this part of the memory budget. The leader
+/// holds a copy of them until the socket takes it, and so does the follower until it appends them.
+const WINDOW_SHARE: usize = 8;
+
 /// The largest entry that raft-core takes. A larger frame holds more replies.
 const MAX_ENTRY_BYTES: usize = 64 << 20;
 
@@ -254,6 +270,8 @@ pub(crate) fn replica_config(
     // A part of a snapshot must fit into a frame.
     replica.chunk_bytes = CHUNK_BYTES.get().min(settings.max_frame_bytes / 2);
     replica.core.max_append_bytes = replica.core.max_append_bytes.min(settings.max_frame_bytes / 2);
+    let window = budget_bytes(settings, settings.max_memory) / WINDOW_SHARE;
+    replica.core.max_inflight_bytes = replica.core.max_inflight_bytes.min(window);
     replica.core.heartbeat_ticks = settings.heartbeat_ticks();
     replica.core.election_ticks = settings.election_ticks();
     replica.core.trailing_entries = settings.trailing_entries as u64;
@@ -262,4 +280,23 @@ pub(crate) fn replica_config(
     // Nodes that start together must not campaign together.
     replica.core.seed = fiber_runtime::random();
     replica
+}
+
+#[cfg(test)]
+mod tests {
+    use std::path::Path;
+
+    use super::*;
+
+    #[test]
+    fn the_window_for_a_follower_shrinks_with_a_small_budget() {
+        for (lines, window) in
+            [("", 16 << 20), ("max_memory=16MiB", 16 << 20), ("memory_budget=16MiB", 2 << 20)]
+        {
+            let text = format!("node0ip=127.0.0.1\nnode0port=7000\n{lines}");
+            let config = Config::parse(Path::new("t.conf"), &text, [], []).unwrap().0;
+            let replica = replica_config(&config.settings, NodeId(0), &config, PathBuf::new());
+            assert_eq!(replica.core.max_inflight_bytes, window, "{lines}");
+        }
+    }
 }

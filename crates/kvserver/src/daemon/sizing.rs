@@ -51,7 +51,7 @@ fn needed_bytes(settings: &Settings, max_memory: usize) -> usize {
     2 * max_memory + budget_bytes(settings, max_memory) + BASE_BYTES
 }
 
-fn budget_bytes(settings: &Settings, max_memory: usize) -> usize {
+pub(super) fn budget_bytes(settings: &Settings, max_memory: usize) -> usize {
     let range = settings.budget_range();
     default_limit(max_memory as u64).clamp(*range.start(), *range.end())
 }

@@ -12,6 +12,10 @@ use super::space::Space;
 use super::volume::{Volume, VolumeFile};
 use crate::conf::SyncMode;
 use crate::metrics::{Histogram, Registry};
+use crate::runtime::release_memory;
+
+/// See [`NodeDisk::with_little_memory`].
+const LONG_READ_BYTES: usize = 256 << 10;
 
 /// A [`Volume`], synced or not.
 #[derive(Clone)]
@@ -19,12 +23,21 @@ pub(crate) struct NodeDisk {
     sync: SyncMode,
     space: Arc<Space>,
     fsyncs: Arc<Histogram>,
+    has_little_memory: bool,
 }
 
 impl NodeDisk {
     pub(crate) fn new(sync: SyncMode, space: Arc<Space>, metrics: &Registry) -> NodeDisk {
         let help = "Time of the fsyncs of the write-ahead log.";
-        NodeDisk { sync, space, fsyncs: metrics.histogram("kv_wal_fsync_duration_seconds", help, &[]) }
+        let fsyncs = metrics.histogram("kv_wal_fsync_duration_seconds", help, &[]);
+        NodeDisk { sync, space, fsyncs, has_little_memory: false }
+    }
+
+    /// Returns free memory to the system before each long read of the log. A replay or a catch-up
+    /// frees its buffers faster than the allocator returns them, by up to 30 MiB. It costs time in
+    /// proportion to the data, so it suits only a small node.
+    pub(crate) fn with_little_memory(self, has_little_memory: bool) -> NodeDisk {
+        NodeDisk { has_little_memory, ..self }
     }
 
     /// Passes on the result of a change of a file in or below the directory `node-ID`.
@@ -104,6 +117,9 @@ impl DiskFile for NodeFile {
     }
 
     fn read_at(&self, buffer: &mut [u8], offset: u64) -> io::Result<usize> {
+        if self.disk.has_little_memory && buffer.len() >= LONG_READ_BYTES && self.is_segment() {
+            release_memory();
+        }
         DiskFile::read_at(&self.file, buffer, offset)
     }
 

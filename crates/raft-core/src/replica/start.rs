@@ -48,6 +48,7 @@ pub struct Prepared<S: StateMachine, D: Disk> {
     config: Arc<ReplicaConfig>,
     storage: Storage<S, D>,
     log_memory: u64,
+    unapplied_memory: u64,
     asks_for_lease: bool,
     is_guarded: bool,
     applies_on_workers: bool,
@@ -147,6 +148,7 @@ impl<S: StateMachine> Replica<S> {
             config,
             storage,
             log_memory,
+            unapplied_memory: u64::MAX,
             asks_for_lease: false,
             is_guarded: false,
             applies_on_workers: false,
@@ -180,6 +182,12 @@ impl<S: StateMachine, D: Disk> Prepared<S, D> {
     /// for this time. The default is 5 seconds. The timeout is at least ten election timeouts.
     pub fn with_stall_timeout(mut self, timeout: Duration) -> Prepared<S, D> {
         self.stall_timeout = timeout;
+        self
+    }
+
+    /// See [`Core::limit_unapplied_memory`](crate::core::Core::limit_unapplied_memory).
+    pub fn with_unapplied_memory(mut self, bytes: u64) -> Prepared<S, D> {
+        self.unapplied_memory = bytes;
         self
     }
 
@@ -218,6 +226,7 @@ impl<S: StateMachine, D: Disk> Prepared<S, D> {
             config,
             storage,
             log_memory,
+            unapplied_memory,
             asks_for_lease,
             is_guarded,
             applies_on_workers,
@@ -271,6 +280,7 @@ impl<S: StateMachine, D: Disk> Prepared<S, D> {
             evicted: evicted.marks,
             reader: backlog.reader.clone(),
             log_memory,
+            unapplied_memory,
             identity: identity.clone(),
             stall_timeout,
             asks_for_lease,

@@ -538,6 +538,21 @@ fn a_follower_whose_state_machine_is_far_behind_takes_no_more_entries_until_it_c
     assert_eq!(node.core.last(), at(1, 5));
 }
 
+#[test]
+fn a_follower_takes_no_more_entries_while_unapplied_ones_exceed_its_memory() {
+    let mut node = Node::new(plain(1, 3), Restored::default());
+    node.core.limit_unapplied_memory(2 * size(3) as u64);
+    // Only further entries can show that these are committed, so they do not count.
+    node.receive(2, 1, append(at(0, 0), log(&[1; 4]), 0));
+    node.receive(2, 1, append(at(1, 4), vec![entry(1, 5)], 5));
+    node.persist();
+    node.receive(2, 1, append(at(1, 5), vec![entry(1, 6)], 5));
+    assert_eq!(node.core.last(), at(1, 5));
+    node.apply();
+    node.receive(2, 1, append(at(1, 5), vec![entry(1, 6)], 5));
+    assert_eq!(node.core.last(), at(1, 6));
+}
+
 // ---- what must not hurt ----
 
 #[test]

@@ -77,10 +77,24 @@ fn fixture(row: &requests::Row) -> &str {
 struct Capped {
     process: Arc<Mutex<Guard>>,
     port: u16,
+    http_port: u16,
+}
+
+/// The part of a node's status that shows its progress.
+#[derive(Debug, serde::Deserialize)]
+#[allow(dead_code, reason = "a failure prints all fields")]
+struct Status {
+    id: u64,
+    role: String,
+    term: u64,
+    snapshot_index: u64,
+    last_log_index: u64,
+    commit_index: u64,
+    applied_index: u64,
 }
 
 impl Capped {
-    fn start(fixture: &Fixture, id: usize, port: u16) -> Capped {
+    fn start(fixture: &Fixture, id: usize, port: u16, http_port: u16) -> Capped {
         let mut command = fixture.kvserver(&["--id", &id.to_string(), "--set", "log_level=error"]);
         let process =
             Arc::new(Mutex::new(Guard::start(command.stdout(Stdio::null()).stderr(Stdio::inherit()))));
@@ -90,17 +104,20 @@ impl Capped {
                 std::thread::sleep(Duration::from_millis(20));
             }
         });
-        wait_until("the node listens", || TcpStream::connect(("127.0.0.1", port)).is_ok());
-        Capped { process, port }
+        let listens = |port| TcpStream::connect(("127.0.0.1", port)).is_ok();
+        wait_until("the node listens", || listens(port) && listens(http_port));
+        Capped { process, port, http_port }
     }
 
     fn connect(&self) -> Connection {
         ::redis::Client::open(("127.0.0.1", self.port)).unwrap().get_connection().unwrap()
     }
 
-    fn info<T: ::redis::FromRedisValue>(&self, name: &str) -> T {
-        assert!(survives(&self.process), "a node has ended, or has passed the cap");
-        cmd("INFO").query::<::redis::InfoDict>(&mut self.connect()).unwrap().get(name).unwrap()
+    /// Asks by HTTP: after the rows of `SENTINEL`, a node without a leader closes Redis connections.
+    fn status(&self) -> Status {
+        assert!(survives(&self.process), "the node at {} has ended, or has passed the cap", self.port);
+        let response = http_get(self.http_port, "/status");
+        serde_json::from_str(response.split_once("\r\n\r\n").unwrap().1).unwrap()
     }
 
     /// Sends requests on a new connection, and returns the first line of the replies.
@@ -121,6 +138,7 @@ fn survives(process: &Mutex<Guard>) -> bool {
     let peak = status.split("VmHWM:").nth(1).and_then(|rest| rest.split_whitespace().next()?.parse().ok());
     let is_within = peak.is_some_and(|kib: u64| kib <= CAP_KIB);
     if !is_within {
+        peak.inspect(|kib| eprintln!("process {} is killed: it took {kib} of {CAP_KIB} KiB", child.id()));
         child.kill().unwrap();
     }
     is_within
@@ -135,6 +153,20 @@ fn attempt(nodes: &[Capped], requests: &[u8]) -> String {
     let faults = ["-UNKNOWN", "-TRYAGAIN", "-CLUSTERDOWN", "-ERR internal error"];
     assert!(!faults.iter().any(|fault| line.starts_with(fault)), "{shown}: {line}");
     line
+}
+
+/// Waits until all nodes have applied the log up to `index`. It asks each node in each round: one
+/// that lags may only be waiting for others that were killed.
+fn await_index(when: &str, nodes: &[Capped], index: u64) {
+    let deadline = Instant::now() + TIMEOUT;
+    loop {
+        let all: Vec<Status> = nodes.iter().map(Capped::status).collect();
+        if all.iter().all(|status| status.applied_index >= index) {
+            return;
+        }
+        assert!(Instant::now() < deadline, "timed out: all apply entry {index} {when}: {all:#?}");
+        std::thread::sleep(Duration::from_millis(20));
+    }
 }
 
 /// Loads what earlier rows may have removed.
@@ -180,20 +212,16 @@ fn try_row(nodes: &[Capped], client: &mut Connection, row: &requests::Row, write
 
 #[test]
 fn no_extreme_request_ends_a_node_or_its_restart_or_its_catch_up() {
-    let ports = free_ports(3);
-    let listeners = [0, 1, 2].map(|id| format!("node{id}resp={}\n", ports[id])).concat();
+    let ports = free_ports(6);
+    let listeners =
+        [0, 1, 2].map(|id| format!("node{id}resp={}\nnode{id}http={}\n", ports[id], ports[3 + id])).concat();
     let fixture = Fixture::new(3, &(listeners + SETTINGS));
-    let start_all = || Vec::from([0, 1, 2].map(|id| Capped::start(&fixture, id, ports[id])));
+    let start_all = || Vec::from([0, 1, 2].map(|id| Capped::start(&fixture, id, ports[id], ports[3 + id])));
     let mut nodes = start_all();
     fixture.wait_until_served();
-    let await_index = |nodes: &[Capped], index: u64| {
-        wait_until("all have applied the log", || {
-            nodes.iter().all(|it| it.info::<u64>("raft_applied_index") >= index)
-        });
-    };
     // One follower misses everything. The other one gets the requests, and forwards the writes.
-    nodes.sort_by_cached_key(|node| node.info::<String>("raft_role") == "leader");
-    await_index(&nodes, nodes[2].info("raft_commit_index"));
+    nodes.sort_by_cached_key(|node| node.status().role == "leader");
+    await_index("after the first start", &nodes, nodes[2].status().commit_index);
     nodes.remove(0);
     let mut client = nodes[1].connect();
 
@@ -218,9 +246,9 @@ fn no_extreme_request_ends_a_node_or_its_restart_or_its_catch_up() {
         attempt(&nodes, format!("MULTI\r\n{}EXEC\r\n", command.repeat(2000)).as_bytes());
     }
 
-    let index = nodes[1].info("raft_commit_index");
+    let index = nodes[1].status().commit_index;
     drop(nodes);
     let nodes = start_all();
-    await_index(&nodes, index);
+    await_index("after the restart", &nodes, index);
     assert_eq!(attempt(&nodes, b"XLEN stream\r\n"), ":3\r\n");
 }

@@ -113,8 +113,7 @@ impl Core {
         self.catch_up.heard(commit_index);
         // A state machine that cannot keep up must not fill the memory: drops the append as the
         // network might. Committed entries can be applied without any further append, so this ends.
-        let unapplied = self.log.bytes_between(self.log.applied(), self.log.commit());
-        if !entries.is_empty() && unapplied > self.config.max_uncommitted_bytes as u64 {
+        if !entries.is_empty() && self.is_far_ahead_of_apply() {
             return;
         }
         let commit = self.log.commit();
@@ -147,6 +146,18 @@ impl Core {
         follower.verify(last_new.max(commit), self.log.persisted());
         let commit_index = commit_index.max(follower.leader_commit).min(follower.verified);
         self.commit_to(commit_index);
+    }
+
+    /// Lets a follower accept no entries while the committed ones that it has not applied take more
+    /// than `bytes` of memory. That happens while it installs a snapshot or catches up.
+    pub fn limit_unapplied_memory(&mut self, bytes: u64) {
+        self.max_unapplied_memory = bytes;
+    }
+
+    fn is_far_ahead_of_apply(&self) -> bool {
+        let (applied, commit) = (self.log.applied(), self.log.commit());
+        self.log.bytes_between(applied, commit) > self.config.max_uncommitted_bytes as u64
+            || self.log.memory_between(applied, commit) > self.max_unapplied_memory
     }
 
     /// Notes a commit index that the leader of the current term has named beside its messages.

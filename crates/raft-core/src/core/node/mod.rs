@@ -129,6 +129,8 @@ pub struct Core {
     promise: lease::Promise,
     distance: distance::Distance,
     apply_watch: stalls::ApplyWatch,
+    /// See [`Core::limit_unapplied_memory`].
+    max_unapplied_memory: u64,
     effects: Vec<Effect>,
     failed: bool,
 }
@@ -243,6 +245,7 @@ impl Core {
             promise: lease::Promise::default(),
             distance: distance::Distance::default(),
             apply_watch: stalls::ApplyWatch::default(),
+            max_unapplied_memory: u64::MAX,
             effects: Vec::new(),
             failed: false,
             config,

@@ -70,6 +70,8 @@ pub(super) struct Parts<O, D: Disk> {
     pub(super) reader: Arc<LogReader<D>>,
     /// The most memory of applied entries.
     pub(super) log_memory: u64,
+    /// See [`Core::limit_unapplied_memory`].
+    pub(super) unapplied_memory: u64,
     pub(super) identity: Arc<Identity>,
     pub(super) stall_timeout: Duration,
     /// Whether this node asks for a lease when it leads.
@@ -124,6 +126,7 @@ impl<O: Send + 'static, D: Disk> Owner<O, D> {
     pub(super) fn new(parts: Parts<O, D>, restored: Restored) -> Result<Owner<O, D>, ReplicaError> {
         let mut core = Core::with_evicted(parts.config.core.clone(), restored, parts.evicted, parts.members)?;
         core.limit_log_memory(parts.log_memory);
+        core.limit_unapplied_memory(parts.unapplied_memory);
         match parts.identity.forgotten_term {
             0 => {}
             term if parts.identity.votes_at_once => core.note_loss(term),
