@@ -45,8 +45,12 @@ impl Call {
     }
 }
 
-/// Whether the word at `index` of a command holds many elements. Only the limit on commands applies
-/// to it, and its command checks each element. `word` returns the words before it.
+/// A [payload](is_payload) may be so many times as long as a command. With the default limit that
+/// is the longest reply of `DUMP`.
+const PAYLOAD_FACTOR: usize = 4;
+
+/// Whether the word at `index` of a command holds many elements. The limit on values does not apply
+/// to it, because its command checks each element. `word` returns the words before it.
 pub fn is_payload<'a>(index: usize, word: impl Fn(usize) -> &'a [u8]) -> bool {
     let is = |index, name: &str| word(index).eq_ignore_ascii_case(name.as_bytes());
     match index {
@@ -70,10 +74,20 @@ pub(super) fn check_calls(calls: &[Call], payload_bytes: usize, limits: &Limits)
     if calls.iter().any(|call| call.words.len() > 2 * limits.keys + 16) {
         return Err(CommandError::TooManyKeys);
     }
-    if payload_bytes > limits.command_bytes || calls.len() > MAX_CALLS {
+    let is_too_long = payload_bytes > limits.command_bytes
+        && payload_bytes - calls.iter().map(exempt_bytes).sum::<usize>() > limits.command_bytes;
+    if is_too_long || calls.len() > MAX_CALLS {
         return Err(CommandError::CommandTooLarge);
     }
     Ok(())
+}
+
+/// The bytes of a command's payload that do not count against the limit on commands.
+fn exempt_bytes(Call { words, .. }: &Call) -> usize {
+    let payload = (0..words.len()).find(|index| is_payload(*index, |before| &words[before]));
+    // No other node could read a longer word.
+    let length = payload.map(|index| words[index].len()).filter(|length| *length <= MAX_VALUE_BYTES);
+    length.map_or(0, |length| length - length / PAYLOAD_FACTOR)
 }
 
 pub(super) fn take_database(reader: &mut Reader) -> Result<u8, DecodeError> {

@@ -42,7 +42,7 @@ use super::summary::{Counts, Summary};
 use super::usage::Usage;
 use crate::contain::Container;
 
-pub(crate) use meter::{CHANGE_WORK, KEY_WORK};
+pub(crate) use meter::{CHANGE_WORK, ELEMENT_WORK, KEY_WORK};
 pub use meter::{MAX_REPLY_BYTES, MAX_WORK};
 pub(crate) use stamp::ScriptStamp;
 

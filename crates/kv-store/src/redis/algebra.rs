@@ -10,13 +10,17 @@
 
 use super::WriteBatch;
 use super::collections::{change, metered};
+use super::extent::{Extent, Output};
 use crate::hash::{HashMap, HashSet};
-use crate::keyspace::write_batch::CHANGE_WORK;
+use crate::keyspace::write_batch::{CHANGE_WORK, ELEMENT_WORK};
 use crate::value::Collection;
 use crate::value::record::Record;
 
 /// The work of looking for a member in a hash table.
 const MEMBER_WORK: usize = CHANGE_WORK;
+
+/// The least work of a [`walk`] for each record.
+const WALK_WORK: usize = CHANGE_WORK + MEMBER_WORK;
 
 /// The memory for a member in a vector or a hash table, with their spare places.
 const MEMBER_BYTES: usize = 40;
@@ -59,7 +63,15 @@ impl Operation {
         batch: &WriteBatch<'_>,
         sets: &'a [Collection],
         scoring: &S,
+        output: Output,
     ) -> Vec<(&'a [u8], S::Score)> {
+        let extent = self.extent(sets);
+        let member_bytes = if self == Operation::Union { 2 * MEMBER_BYTES } else { MEMBER_BYTES };
+        if !batch.affords(self.least_work(sets))
+            || !extent.fits(batch, output, extent.elements * member_bytes)
+        {
+            return Vec::new();
+        }
         match self {
             Operation::Union => union(batch, sets, scoring),
             Operation::Intersection => {
@@ -71,6 +83,38 @@ impl Operation {
                 .collect(),
         }
     }
+
+    /// What the result has at least, whatever the members are.
+    fn extent(self, sets: &[Collection]) -> Extent {
+        let first = Extent::of(&sets[0]);
+        sets[1..].iter().fold(first, |Extent { elements, bytes }, set| match self {
+            Operation::Union => {
+                Extent { elements: elements.max(set.len()), bytes: bytes.max(set.least_element_bytes()) }
+            }
+            Operation::Intersection => Extent::default(),
+            Operation::Difference => Extent {
+                elements: elements.saturating_sub(set.len()),
+                bytes: bytes.saturating_sub(set.bytes()),
+            },
+        })
+    }
+
+    /// The work that is certain, whatever the members are.
+    fn least_work(self, sets: &[Collection]) -> usize {
+        let lengths = sets.iter().map(Collection::len);
+        let first = sets[0].len();
+        match self {
+            Operation::Union => lengths.sum::<usize>().saturating_mul(WALK_WORK),
+            Operation::Intersection => {
+                let lookup_work = if sets.len() > 1 { ELEMENT_WORK } else { 0 };
+                lengths.min().unwrap_or(0) * (CHANGE_WORK + lookup_work)
+            }
+            Operation::Difference => {
+                let walked = lengths.skip(1).filter(|length| is_walked(*length, first));
+                (first + walked.sum::<usize>()).saturating_mul(WALK_WORK)
+            }
+        }
+    }
 }
 
 fn union<'a, S: Scoring>(
@@ -79,9 +123,6 @@ fn union<'a, S: Scoring>(
     scoring: &S,
 ) -> Vec<(&'a [u8], S::Score)> {
     let mut members: Vec<(&[u8], S::Score)> = Vec::new();
-    if !affords(batch, sets.iter().map(Collection::len).sum()) {
-        return members;
-    }
     let mut ranks = HashMap::default();
     for (index, set) in sets.iter().enumerate() {
         for (member, value) in walk(batch, set) {
@@ -117,14 +158,12 @@ pub(super) fn intersection<'a, S: Scoring>(
 fn difference<'a>(batch: &WriteBatch<'_>, sets: &'a [Collection]) -> impl Iterator<Item = Record<'a>> {
     let first = &sets[0];
     let (walked, probed): (Vec<&Collection>, Vec<&Collection>) =
-        sets[1..].iter().partition(|set| set.len() * WALKED_RATIO < first.len());
+        sets[1..].iter().partition(|set| is_walked(set.len(), first.len()));
     let mut removed = HashSet::default();
-    if affords(batch, first.len() + walked.iter().map(|set| set.len()).sum::<usize>()) {
-        for (member, _) in walked.into_iter().flat_map(|set| walk(batch, set)) {
-            if !removed.contains(member) && look_up(batch, first, member).is_some() {
-                batch.hold(MEMBER_BYTES);
-                removed.insert(member);
-            }
+    for (member, _) in walked.into_iter().flat_map(|set| walk(batch, set)) {
+        if !removed.contains(member) && look_up(batch, first, member).is_some() {
+            batch.hold(MEMBER_BYTES);
+            removed.insert(member);
         }
     }
     walk(batch, first).filter(move |(member, _)| {
@@ -132,9 +171,9 @@ fn difference<'a>(batch: &WriteBatch<'_>, sets: &'a [Collection]) -> impl Iterat
     })
 }
 
-/// Whether a [`walk`] over so many records is within the limit. Stops the write batch if it is not.
-fn affords(batch: &WriteBatch<'_>, records: usize) -> bool {
-    batch.affords(records.saturating_mul(CHANGE_WORK + MEMBER_WORK))
+/// See [`WALKED_RATIO`].
+fn is_walked(length: usize, first_length: usize) -> bool {
+    length * WALKED_RATIO < first_length
 }
 
 /// The records of a set, each of which is looked for in a hash table.

@@ -11,7 +11,7 @@ use super::keys::matches;
 use super::{Options, Reply, Result, SYNTAX, Words, WriteBatch, parse_integer, remove, wrong_type};
 use crate::keyspace::contents::Item;
 use crate::keyspace::pending::Loan;
-use crate::keyspace::write_batch::{CHANGE_WORK, KEY_WORK};
+use crate::keyspace::write_batch::{CHANGE_WORK, ELEMENT_WORK, KEY_WORK};
 use crate::value::record::{RECORD_BYTES, Record};
 use crate::value::{Builder, Collection, Editor, Kind, Pace, Value};
 
@@ -134,13 +134,13 @@ pub(super) fn store<F: AsRef<[u8]>, V: AsRef<[u8]>>(
 #[inline]
 pub(super) fn change(batch: &WriteBatch<'_>) -> bool {
     batch.take_turn(3 * KEY_WORK);
-    batch.count_work(4 * CHANGE_WORK);
+    batch.count_work(ELEMENT_WORK);
     batch.affords(0)
 }
 
 /// The same for a command that has edits and a reply of so many bytes by now.
 pub(super) fn within(batch: &WriteBatch<'_>, edits: usize, reply: usize) -> bool {
-    if edits > batch.bounds().effect_bytes {
+    if edits > batch.effect_limit() {
         batch.stop(Stop::Effects);
     }
     batch.set_held(batch.held().max(2 * reply));
@@ -342,6 +342,9 @@ pub(super) fn delete_fields(batch: &WriteBatch<'_>, editor: &mut Editor, fields:
 /// Removes a range of ranks in steps, between which other fibers of the worker go on, here and at
 /// the followers. It ends early if the write batch is stopped.
 pub(super) fn remove_ranks(batch: &WriteBatch<'_>, editor: &mut Editor, ranks: Range<usize>) {
+    if !batch.affords(ranks.len() * CHANGE_WORK) {
+        return;
+    }
     let step = if editor.kind() == Kind::SortedSet { 16 } else { 1024 };
     for start in ranks.clone().step_by(step).rev() {
         let some = start..ranks.end.min(start + step);

@@ -4,9 +4,10 @@ use kv_protocol::command::CommandError;
 use kv_protocol::command::since::{REDIS_8_SINCE, TYPES_SINCE};
 
 use super::collections::{self, at_least, change, find, open, pairs, replies, within};
+use super::extent::Extent;
 use super::spec::*;
 use super::{Options, Reply, Result, Words, WriteBatch, count, flag, number, parse_integer, wrong_arguments};
-use crate::value::record::{split_deadline, with_deadline};
+use crate::value::record::{Record, split_deadline, with_deadline};
 use crate::value::{Collection, Kind};
 
 #[rustfmt::skip]
@@ -28,10 +29,8 @@ pub(super) fn rows() -> Vec<Spec> {
             .flags(FAST | LOOKUP).doc("Returns the value of a field."),
         gets("hmget key field...", mget).flags(FAST).doc("Returns the values of several fields."),
         gets("hgetall key", getall).doc("Returns all fields with their values."),
-        gets("hkeys key", |batch, words| Ok(Reply::Array(collections::fields(batch, hash(batch, words)?.iter()))))
-            .doc("Returns all fields."),
-        gets("hvals key", |batch, words| Ok(Reply::Array(replies(batch, hash(batch, words)?.iter().map(|(_, own)| value(own))))))
-            .doc("Returns all values."),
+        gets("hkeys key", |batch, words| column(batch, words, |(field, _)| Reply::text(field))).doc("Returns all fields."),
+        gets("hvals key", |batch, words| column(batch, words, |(_, own)| value(own))).doc("Returns all values."),
         read("hlen key", |batch, words| Ok(count(hash(batch, words)?.len()))).key(1, RO).flags(FAST).doc("Counts the fields."),
         read("hexists key field", |batch, words| Ok(flag(hash(batch, words)?.get(words.get(2)).is_some())))
             .key(1, RO).flags(FAST).doc("Returns whether a field exists."),
@@ -156,10 +155,16 @@ fn mget(batch: &WriteBatch<'_>, words: Words<'_>) -> Result {
 }
 
 fn getall(batch: &WriteBatch<'_>, words: Words<'_>) -> Result {
-    Ok(Reply::Map(pairs(
-        batch,
-        hash(batch, words)?.iter().map(|(field, own)| (Reply::text(field), value(own))),
-    )))
+    let hash = hash(batch, words)?;
+    let ranks = Extent { elements: 2 * hash.len(), ..Extent::of(&hash) }.admit(batch, 0..hash.len());
+    Ok(Reply::Map(pairs(batch, hash.range(ranks).map(|(field, own)| (Reply::text(field), value(own))))))
+}
+
+/// `HKEYS` and `HVALS`. The size of the hash does not show which of the two has its bytes.
+fn column(batch: &WriteBatch<'_>, words: Words<'_>, part: impl Fn(Record<'_>) -> Reply) -> Result {
+    let hash = hash(batch, words)?;
+    let ranks = Extent { elements: hash.len(), bytes: 0 }.admit(batch, 0..hash.len());
+    Ok(Reply::Array(replies(batch, hash.range(ranks).map(part))))
 }
 
 /// Reads `FIELDS numfields field...` from `index` on.

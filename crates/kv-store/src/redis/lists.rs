@@ -8,6 +8,7 @@ use super::collections::{
     at_least, change, end, fields, find, metered, open, positive, ranks, remove_ranks, replies, several,
     side, signed,
 };
+use super::extent::admitted;
 use super::spec::*;
 use super::{Options, Reply, Result, SYNTAX, Words, WriteBatch, count};
 use crate::value::{Collection, Kind};
@@ -84,7 +85,7 @@ fn take(batch: &mut WriteBatch<'_>, key: &[u8], side: bool, count: usize) -> Res
     if list.is_empty() {
         return Ok(None);
     }
-    let ranks = end(list.len(), count, side);
+    let ranks = admitted(batch, &list, end(list.len(), count, side));
     let elements = fields(batch, list.walk(ranks.clone(), side));
     remove_ranks(batch, &mut list, ranks);
     list.save(batch, &[pop_event(side)]).map(|()| Some(elements))
@@ -167,7 +168,8 @@ fn range(batch: &WriteBatch<'_>, words: Words<'_>) -> Result {
     let start = words.integer(2)?;
     let stop = words.integer(3)?;
     let list = list(batch, words)?;
-    Ok(Reply::Array(fields(batch, list.range(ranks(list.len(), start, stop)))))
+    let ranks = admitted(batch, &list, ranks(list.len(), start, stop));
+    Ok(Reply::Array(fields(batch, list.range(ranks))))
 }
 
 /// The ranks of the elements that equal `element`, among the first `most` from one side.

@@ -16,6 +16,7 @@ mod algebra;
 pub mod blocking;
 mod catalog;
 mod collections;
+mod extent;
 pub mod give_back;
 mod hazards;
 mod local;

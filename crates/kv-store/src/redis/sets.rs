@@ -6,6 +6,7 @@ use super::algebra::{Operation, intersection};
 use super::collections::{
     self, at_least, change, fields, find, open, positive, replies, sample, sorted, store,
 };
+use super::extent::{Output, admitted};
 use super::spec::*;
 use super::{Reply, Result, SYNTAX, Words, WriteBatch, count, flag, look_up_all};
 use crate::value::{Collection, Kind, parse_integer};
@@ -24,8 +25,7 @@ pub(super) fn rows() -> Vec<Spec> {
         read("sismember key member", |batch, words| Ok(flag(set(batch, words)?.get(words.get(2)).is_some())))
             .key(1, RO).flags(FAST).doc("Returns whether a member exists."),
         read("smismember key member...", are_members).key(1, RO | ACCESS).flags(FAST).doc("Returns which members exist."),
-        read("smembers key", |batch, words| Ok(Reply::Set(fields(batch, set(batch, words)?.iter())))).key(1, RO | ACCESS)
-            .doc("Returns all members."),
+        read("smembers key", members).key(1, RO | ACCESS).doc("Returns all members."),
         read("srandmember key [count]", randmember).key(1, RO | ACCESS).doc("Returns random members."),
         read("sscan key cursor [MATCH pattern] [COUNT count]", |batch, words| collections::scan(batch, words, Kind::Set, None))
             .key(1, RO | ACCESS).doc("Iterates over the members page by page."),
@@ -109,6 +109,11 @@ fn transfer(batch: &mut WriteBatch<'_>, words: Words<'_>) -> Result {
     destination.save(batch, &["sadd"]).map(|()| flag(exists))
 }
 
+fn members(batch: &WriteBatch<'_>, words: Words<'_>) -> Result {
+    let set = set(batch, words)?;
+    Ok(Reply::Set(fields(batch, set.range(admitted(batch, &set, 0..set.len())))))
+}
+
 fn are_members(batch: &WriteBatch<'_>, words: Words<'_>) -> Result {
     let set = set(batch, words)?;
     Ok(Reply::Array(replies(batch, words.tail(2).iter().map(|member| flag(set.get(member).is_some())))))
@@ -124,7 +129,7 @@ fn randmember(batch: &WriteBatch<'_>, words: Words<'_>) -> Result {
 
 fn show(batch: &WriteBatch<'_>, words: Words<'_>, operation: Operation) -> Result {
     let sets = sets(batch, words.tail(1))?;
-    let mut members = operation.members(batch, &sets, &());
+    let mut members = operation.members(batch, &sets, &(), Output::Reply);
     // As in Redis, small sets of integers give ascending ones.
     if sets.iter().all(Collection::has_only_integers) {
         members = sorted(batch, members, |one, other| parse_integer(one.0).cmp(&parse_integer(other.0)));
@@ -134,7 +139,8 @@ fn show(batch: &WriteBatch<'_>, words: Words<'_>, operation: Operation) -> Resul
 
 fn keep(batch: &mut WriteBatch<'_>, words: Words<'_>, operation: Operation, event: &'static str) -> Result {
     let sets = sets(batch, words.tail(2))?;
-    let members = operation.members(batch, &sets, &()).into_iter().map(|(member, ())| (member, []));
+    let members = operation.members(batch, &sets, &(), Output::Key(Kind::Set));
+    let members = members.into_iter().map(|(member, ())| (member, []));
     store(batch, (words.get(1), Kind::Set), members, event).map(count)
 }
 

@@ -5,6 +5,7 @@ use kv_protocol::command::since::TYPES_SINCE;
 use kv_protocol::table::keys::sort_values;
 
 use super::collections::{change, metered, replies, sorted, store};
+use super::extent::{Extent, Output};
 use super::hazards::has_foreign_pattern;
 use super::number::parse_bound;
 use super::spec::*;
@@ -162,6 +163,19 @@ fn result<'a>(
     let length = collection.len();
     let first = (limit.0.max(0) as usize).min(length);
     let chosen = first..usize::try_from(limit.1).map_or(length, |count| length.min(first + count));
+    shown.extend(shown.is_empty().then_some(ITSELF));
+    let copies = shown.iter().filter(|pattern| **pattern == ITSELF).count();
+    let extent = Extent {
+        elements: chosen.len().saturating_mul(shown.len()),
+        bytes: Extent::of_some(&collection, chosen.len()).bytes.saturating_mul(copies),
+    };
+    let fits = match destination {
+        Some(_) => extent.fits(batch, Output::Key(Kind::List), extent.reply_bytes()),
+        None => extent.fits(batch, Output::Reply, 0),
+    };
+    if !fits {
+        return Ok((Vec::new(), None));
+    }
     let elements: Vec<&[u8]> = if sorts {
         let weighed = weigh(batch, &collection, by, is_text)?;
         let weighed =
@@ -173,12 +187,8 @@ fn result<'a>(
         batch.hold(ranks.len() * size_of::<&[u8]>());
         metered(batch, collection.walk(ranks, descends)).map(|(element, _)| element).collect()
     };
-    shown.extend(shown.is_empty().then_some(ITSELF));
     // If the copies of the elements cannot fit, this stops the command before it makes them.
-    let copies = shown.iter().filter(|pattern| **pattern == ITSELF).count();
-    let held = batch.held();
-    batch.hold(copies.saturating_mul(elements.iter().map(|element| element.len()).sum()));
-    batch.set_held(held);
+    batch.could_hold(copies.saturating_mul(elements.iter().map(|element| element.len()).sum()));
     let values = elements
         .into_iter()
         .flat_map(|element| shown.iter().map(move |pattern| optional(look_up(batch, pattern, element))));

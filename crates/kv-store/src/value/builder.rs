@@ -32,9 +32,14 @@ impl Builder {
 
     /// About the memory of the edits, of the collection, and for sorting its records.
     pub(crate) fn memory_bytes(&self) -> usize {
-        let trees = if self.kind == Kind::SortedSet { 2 } else { 1 };
-        let sorting = if self.kind == Kind::List { 0 } else { 24 * self.records };
-        self.edits.len() + trees * (self.edits.len() + sorting)
+        Builder::memory_for(self.kind, self.records, self.edits.len())
+    }
+
+    /// The same for a builder that has so many records and bytes of edits.
+    pub(crate) fn memory_for(kind: Kind, records: usize, edit_bytes: usize) -> usize {
+        let trees = if kind == Kind::SortedSet { 2 } else { 1 };
+        let sorting = if kind == Kind::List { 0 } else { 24 * records };
+        edit_bytes + trees * (edit_bytes + sorting)
     }
 
     /// Adds a record. It replaces an earlier one with its field, except in a list.

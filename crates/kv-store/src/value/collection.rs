@@ -101,6 +101,23 @@ impl Collection {
         }
     }
 
+    /// A lower bound of the bytes that clients have put into a list, set or sorted set, without
+    /// scores, or into the fields and values of a hash.
+    #[inline]
+    pub(crate) fn least_element_bytes(&self) -> usize {
+        let Form::Large(large) = &self.form else { return 0 };
+        // A record also has lengths, a sort key, and a score or a deadline. A second tree orders
+        // the fields by these.
+        let (most_overhead, trees) = match self.kind {
+            Kind::List => (4, 1),
+            Kind::Set => (12, 1),
+            Kind::Hash if large.next_expiry() == 0 => (26, 1),
+            Kind::Hash | Kind::SortedSet => (38, 2),
+            Kind::Stream | Kind::Pieces => return 0,
+        };
+        large.bytes.saturating_sub(most_overhead * large.len()) / trees
+    }
+
     /// See [`Value::tree_bytes`](super::Value::tree_bytes).
     pub(crate) fn tree_bytes(&self) -> Option<usize> {
         self.as_large().map(Large::memory_bytes)

@@ -231,7 +231,7 @@ macro_rules! with_keys { ($make:ident) => { $make! {
     max_command_keys: usize = "500000", "keys, 1 to 500000", count(1, MAX_COMMAND_KEYS),
         "Most keys in one command, such as MSET and DEL.";
     max_command_bytes: usize = "16MiB", "bytes, 1KiB to 48MiB", bytes(1 << 10, 48 << 20),
-        "Largest sum of keys and values in one command. A command is one log entry and one message.";
+        "Largest sum of keys and values in one command. A command is one log entry and one message. The payload of RESTORE counts with a quarter of its length.";
     log_level: String = "info", "off, error, warn, info, debug, trace, or a filter with =", logging::filter,
         "The log level. A filter such as info,raft_core=debug sets it for single modules.";
     log_file: Option<PathBuf> = "", "file, none for standard error", log_file,

@@ -190,6 +190,11 @@ impl Dispatcher {
         first.check(&limits)?;
         let most = self.config.settings.max_frame_bytes / 2;
         let mut bytes = first.payload_bytes();
+        // Only the payload of `RESTORE` can be so long.
+        if bytes > most && bytes > self.config.settings.reply_bytes() {
+            let message = "command exceeds the maximum allowed size (max_frame_bytes): use kvctl import";
+            return Err(Error::Rejected { message: message.to_owned() });
+        }
         let fitting = batch[1..].iter().take(T::MAX_BATCH - 1).take_while(|operation| {
             bytes += operation.payload_bytes() + 64;
             bytes <= most && operation.check(&limits).is_ok()

@@ -477,7 +477,11 @@ impl Decoder {
                     let word = |index: usize| &buffer[self.spans[index].clone()];
                     if length > self.kept.bulk_bytes && !is_payload(self.spans.len(), word) {
                         self.refuse(CommandError::ValueTooLarge);
-                    } else if request_bytes > self.kept.request_bytes {
+                    } else if request_bytes > self.kept.request_bytes
+                        // A request with a payload may be twice as long.
+                        && (request_bytes / 2 > self.kept.request_bytes
+                            || !(0..=self.spans.len()).any(|index| is_payload(index, word)))
+                    {
                         self.refuse(CommandError::CommandTooLarge);
                     }
                     self.cursor = next;

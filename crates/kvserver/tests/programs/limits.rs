@@ -121,3 +121,36 @@ fn a_busy_executor_ends_no_lease() {
     assert!(node.wait_for_end().success());
     assert!(!is_logged("the lease of a node has expired"));
 }
+
+/// The limits have the proportions of the defaults, where the frame is as long as the longest dump.
+#[test]
+fn every_node_restores_a_dump_of_almost_four_times_the_limit_on_commands() {
+    use ::redis::cmd;
+    let ports = free_ports(3);
+    let listeners = [0, 1, 2].map(|id| format!("node{id}resp={}\n", ports[id])).concat();
+    let limits = "max_value_bytes=256KiB\nmax_command_bytes=512KiB\nmax_frame_bytes=2MiB\nelection_ms=1000\n";
+    let fixture = Fixture::new(3, &(listeners + limits));
+    let start = |id: &str| Guard::start(fixture.kvserver(&["--id", id]).stderr(Stdio::null()));
+    let _nodes = ["0", "1", "2"].map(start);
+    fixture.wait_until_served();
+    let open = |port| ::redis::Client::open(("127.0.0.1", port)).unwrap().get_connection().unwrap();
+    let mut first = open(ports[0]);
+    let mut grow_and_dump = |elements| {
+        for _ in 0..elements {
+            cmd("RPUSH").arg("list").arg("x".repeat(100 << 10)).exec(&mut first).unwrap();
+        }
+        cmd("DUMP").arg("list").query::<Vec<u8>>(&mut first).unwrap()
+    };
+    let payload = grow_and_dump(19);
+    let restore = |port, payload: &[u8]| {
+        cmd("RESTORE").arg(port).arg(0).arg(payload).arg("REPLACE").exec(&mut open(port))
+    };
+    for &port in &ports {
+        restore(port, &payload).unwrap();
+        assert!(cmd("DUMP").arg(port).query::<Vec<u8>>(&mut open(port)).unwrap() == payload);
+        for (length, setting) in [(2000 << 10, "max_frame_bytes"), (2100 << 10, "max_command_bytes")] {
+            let error = restore(port, &vec![0; length]).unwrap_err().to_string();
+            assert!(error.contains(setting), "{error}");
+        }
+    }
+}

@@ -33,6 +33,14 @@ impl<'a> WriteBatch<'a> {
         self.is_old() || self.stopped().is_none()
     }
 
+    /// The same for memory that the command is certain to hold later. It is not counted yet.
+    pub(crate) fn could_hold(&self, bytes: usize) -> bool {
+        let held = self.held();
+        let fits = self.hold(bytes);
+        self.set_held(held);
+        fits
+    }
+
     /// What the command holds, with the earlier replies of its transaction.
     #[inline]
     pub fn held(&self) -> usize {

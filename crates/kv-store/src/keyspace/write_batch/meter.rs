@@ -22,6 +22,9 @@ pub(crate) const KEY_WORK: usize = 1024;
 /// The same for a change of the entry.
 pub(crate) const CHANGE_WORK: usize = 64;
 
+/// The same for the change or the lookup of one element of a collection.
+pub(crate) const ELEMENT_WORK: usize = 4 * CHANGE_WORK;
+
 /// After so much work other fibers of the worker get their turn. It takes about a millisecond.
 const TURN_WORK: usize = 4 << 20;
 
@@ -40,6 +43,8 @@ pub(super) struct Meter {
     allows_memory: bool,
     /// See [`WriteBatch::allow_effects`].
     allows_effects: bool,
+    /// See [`WriteBatch::allow_payload`].
+    payload_bytes: usize,
 }
 
 impl WriteBatch<'_> {
@@ -149,9 +154,23 @@ impl WriteBatch<'_> {
         self.meter.time_limit = None;
     }
 
+    /// Lets the entry be longer by the `bytes` of a payload, which may exceed a command's limit.
+    pub(crate) fn allow_payload(&mut self, bytes: usize) {
+        self.meter.payload_bytes = self.meter.payload_bytes.max(bytes);
+    }
+
+    /// The most bytes of effects.
+    #[inline]
+    pub(crate) fn effect_limit(&self) -> usize {
+        self.bounds.effect_bytes.saturating_add(self.meter.payload_bytes)
+    }
+
     #[inline]
     pub(super) fn exceeds_effects(&self) -> bool {
-        self.effect_bytes() > self.bounds.effect_bytes && !self.meter.allows_effects
+        // The first comparison is the only one for most entries.
+        self.effect_bytes() > self.bounds.effect_bytes
+            && self.effect_bytes() > self.effect_limit()
+            && !self.meter.allows_effects
     }
 
     /// See [`WriteBatch::allow_memory`].

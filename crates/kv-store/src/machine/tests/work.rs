@@ -4,11 +4,12 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use kv_protocol::command::stop::Stop;
+use kv_protocol::command::write::MAX_VALUE_BYTES;
 use kv_protocol::command::{CommandError, Limits, Program, Reply};
 
 use super::programs::{START, call, single};
 use super::{Driver, bytes};
-use crate::budget::Budget;
+use crate::budget::{Budget, SMALL_BYTES};
 use crate::clock::Clock;
 use crate::keyspace::{Bounds, Pending, WriteBatch};
 use crate::redis;
@@ -162,13 +163,14 @@ fn ranges_of_bits_cross_the_pieces_of_a_long_string() {
 }
 
 #[test]
-fn a_payload_may_be_as_large_as_a_command() {
+fn a_payload_may_be_four_times_as_large_as_a_command() {
     let limits = Limits { key_bytes: 10, value_bytes: 10, command_bytes: 200, ..Limits::default() };
     for (line, length, expected) in [
         ("restore k 0", 100, Ok(())),
         ("ONCE reply 5 RESTORE k 0", 100, Ok(())),
         ("RECORDS k 3 0", 100, Ok(())),
-        ("RESTORE k 0", 200, Err(CommandError::CommandTooLarge)),
+        ("RESTORE k 0", 680, Ok(())),
+        ("RESTORE k 0", 800, Err(CommandError::CommandTooLarge)),
         ("HSET restore f", 100, Err(CommandError::ValueTooLarge)),
     ] {
         let mut call = call(0, line);
@@ -178,8 +180,99 @@ fn a_payload_may_be_as_large_as_a_command() {
 }
 
 #[test]
+fn by_default_a_payload_may_be_about_as_large_as_dump_returns_it_and_never_larger() {
+    let check = |length, limits| {
+        let mut call = call(0, "RESTORE k 0");
+        call.words.push(vec![0; length].into());
+        Program::Single(call).check(&limits)
+    };
+    assert_eq!(check(MAX_VALUE_BYTES - 1024, Limits::default()), Ok(()));
+    let widest = Limits { command_bytes: 48 << 20, ..Limits::default() };
+    assert_eq!(check(MAX_VALUE_BYTES + 1, widest), Err(CommandError::CommandTooLarge));
+}
+
+#[test]
 fn the_error_for_a_long_value_names_the_setting_but_not_in_an_old_entry() {
     let error = |end| Reply::Error(format!("ERR value exceeds the maximum allowed size{end}").into());
     assert_eq!(Driver::new().call(START, "SETBIT k 4000000000 1"), error(""));
     assert_eq!(commit(&mut Driver::new(), "SETBIT k 4000000000 1"), error(" (max_value_bytes)"));
+}
+
+/// What a command has cost.
+struct Cost {
+    stop: Option<Stop>,
+    work: usize,
+    effect_bytes: usize,
+    reply_bytes: usize,
+}
+
+fn confined(driver: &Driver, line: &str, effect_bytes: usize, budget_bytes: usize) -> Cost {
+    let budget = Arc::new(Budget::default());
+    budget.confine(budget_bytes..=budget_bytes);
+    budget.follow(0);
+    let (pin, summary) = driver.machine.store().view().pin_with_summary();
+    let mut pending = Pending::default();
+    let mut entry = Vec::new();
+    let write_batch = WriteBatch::for_reads(&pin, &summary, START, Bounds { effect_bytes, ..Bounds::WIDEST });
+    let mut write_batch = write_batch.for_writes(&mut pending, &mut entry, summary.time);
+    write_batch.set_budget(&budget);
+    write_batch.begin(driver.index + 1);
+    let reply = redis::run(&mut write_batch, &single(line));
+    Cost {
+        stop: write_batch.stopped(),
+        work: write_batch.work(),
+        effect_bytes: write_batch.effect_bytes(),
+        reply_bytes: reply.memory_bytes(),
+    }
+}
+
+/// Commands whose results the sizes of `l`, `s`, `z`, `h` and `few` show.
+const STORING: &str = "SUNIONSTORE d few s, SDIFFSTORE d s few, SINTERSTORE d s, ZUNIONSTORE d 2 z few, \
+    ZUNIONSTORE d 1 s, ZDIFFSTORE d 2 z few, ZRANGESTORE d z 0 -1, SORT l ALPHA STORE d, \
+    SORT z BY nosort GET # GET # STORE d";
+const COMBINING: &str = "SUNION s few, SDIFF s few, ZUNION 2 z s, SORT s ALPHA";
+const LISTING: &str = "SMEMBERS s, LRANGE l 0 -1, RPOP l 9999, ZRANGE z 0 -1, ZPOPMIN z 9999, HGETALL h";
+
+/// Makes those keys, with `count` elements that begin with `prefix`.
+fn collections(count: usize, prefix: &str) -> Driver {
+    let mut driver = Driver::new();
+    for (command, pattern) in [("RPUSH l", "@#"), ("SADD s", "@#"), ("ZADD z", "#.1 @#"), ("HSET h", "# @")] {
+        commit(&mut driver, &format!("{command} {}", each(count, &pattern.replace('@', prefix))));
+    }
+    commit(&mut driver, "SADD few x y");
+    driver
+}
+
+#[test]
+fn a_result_of_too_many_or_too_long_elements_is_refused_before_any_work() {
+    for driver in [collections(3000, "e"), collections(40, &"e".repeat(4000))] {
+        for line in STORING.split(", ") {
+            let cost = confined(&driver, line, 8000, 1 << 30);
+            assert_eq!((cost.stop, cost.work), (Some(Stop::Effects), 0), "{line}");
+        }
+        for line in [STORING, COMBINING, LISTING].iter().flat_map(|lines| lines.split(", ")) {
+            let cost = confined(&driver, line, usize::MAX, 128 << 10);
+            assert_eq!((cost.stop, cost.work), (Some(Stop::Budget), 0), "{line}");
+        }
+    }
+}
+
+#[test]
+fn sizes_refuse_no_result_that_just_fits() {
+    let mut expiring = collections(40, &"e".repeat(4000));
+    commit(&mut expiring, &format!("HSET h {}", each(40, &format!("#{} v", "f".repeat(4000)))));
+    commit(&mut expiring, &format!("HEXPIRE h 99 FIELDS 40 {}", each(40, &format!("#{}", "f".repeat(4000)))));
+    for driver in [collections(1200, "e"), collections(1200, &"e".repeat(100)), expiring] {
+        for line in STORING.split(", ") {
+            let needed = confined(&driver, line, usize::MAX, 1 << 30).effect_bytes;
+            assert_eq!(confined(&driver, line, needed, 1 << 30).stop, None, "{line}");
+        }
+        // The work takes a little more memory than its reply, so it may still be stopped.
+        for line in LISTING.split(", ") {
+            let needed = confined(&driver, line, usize::MAX, 1 << 30).reply_bytes;
+            assert!(needed >= SMALL_BYTES, "{line}: {needed}");
+            let cost = confined(&driver, line, usize::MAX, needed.next_multiple_of(SMALL_BYTES));
+            assert!(cost.work > 0, "{line}");
+        }
+    }
 }

@@ -2,6 +2,7 @@
 
 use crate::redis::algebra::{Operation, Scoring, intersection};
 use crate::redis::collections::{find, pairs, replies, sorted, store};
+use crate::redis::extent::Output;
 use crate::redis::number::{self, parse_double};
 use crate::redis::sets;
 use crate::redis::{Options, Reply, Result, SYNTAX, Words, WriteBatch, count, look_up_all};
@@ -87,7 +88,7 @@ fn parse(
 
 pub(super) fn show(batch: &WriteBatch<'_>, words: Words<'_>, operation: Operation) -> Result {
     let combination = parse(batch, words, 1, operation)?;
-    let members = operation.members(batch, &combination.sets, &combination);
+    let members = operation.members(batch, &combination.sets, &combination, Output::Reply);
     let members = sorted(batch, members, |one, other| {
         (record::ordinal(one.1), one.0).cmp(&(record::ordinal(other.1), other.0))
     });
@@ -108,7 +109,7 @@ pub(super) fn keep(
     event: &'static str,
 ) -> Result {
     let combination = parse(batch, words, 2, operation)?;
-    let members = operation.members(batch, &combination.sets, &combination);
+    let members = operation.members(batch, &combination.sets, &combination, Output::Key(Kind::SortedSet));
     let records = members.into_iter().map(|(member, score)| (member, record::from_score(score)));
     store(batch, (words.get(1), Kind::SortedSet), records, event).map(count)
 }

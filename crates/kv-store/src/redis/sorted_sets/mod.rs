@@ -10,6 +10,7 @@ use smallvec::SmallVec;
 use super::algebra::Operation::{Difference, Intersection, Union};
 use super::blocking::timeout;
 use super::collections::{self, change, end, find, open, pairs, positive, replies, several};
+use super::extent::admitted;
 use super::number::{self, parse_double};
 use super::spec::*;
 use super::{Reply, Result, SYNTAX, Words, WriteBatch, count};
@@ -224,7 +225,7 @@ fn scan(batch: &WriteBatch<'_>, words: Words<'_>) -> Result {
 /// Pops up to `count` members, with their scores.
 fn take(batch: &mut WriteBatch<'_>, key: &[u8], is_max: bool, count: usize) -> Result<Vec<(Reply, Reply)>> {
     let mut set = open(batch, key, Kind::SortedSet)?;
-    let ranks = end(set.len(), count, is_max);
+    let ranks = admitted(batch, &set, end(set.len(), count, is_max));
     let members = pairs(batch, set.walk(ranks.clone(), is_max).map(scored));
     collections::remove_ranks(batch, &mut set, ranks);
     set.save(batch, &[if is_max { "zpopmax" } else { "zpopmin" }]).map(|()| members)

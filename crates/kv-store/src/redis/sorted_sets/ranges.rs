@@ -4,6 +4,7 @@ use std::ops::Range;
 
 use super::{scored, set};
 use crate::redis::collections::{self, fields, open, pairs, store};
+use crate::redis::extent::{Extent, Output, admitted};
 use crate::redis::number::parse_bound;
 use crate::redis::{NOT_AN_INTEGER, Options, Reply, Result, SYNTAX, Words, WriteBatch, count, parse_integer};
 use crate::value::{Collection, Kind, record};
@@ -145,7 +146,7 @@ fn choose(
 
 pub(super) fn show(batch: &WriteBatch<'_>, words: Words<'_>, fixed: Option<(By, bool)>) -> Result {
     let Chosen { set, ranks, descends, with_scores } = choose(batch, words, 1, fixed)?;
-    let members = set.walk(ranks, descends);
+    let members = set.walk(admitted(batch, &set, ranks), descends);
     Ok(if with_scores {
         Reply::Pairs(pairs(batch, members.map(scored)))
     } else {
@@ -155,6 +156,9 @@ pub(super) fn show(batch: &WriteBatch<'_>, words: Words<'_>, fixed: Option<(By, 
 
 pub(super) fn keep(batch: &mut WriteBatch<'_>, words: Words<'_>) -> Result {
     let Chosen { set, ranks, .. } = choose(batch, words, 2, None)?;
+    if !Extent::of_some(&set, ranks.len()).fits(batch, Output::Key(Kind::SortedSet), 0) {
+        return Ok(Reply::Null);
+    }
     store(batch, (words.get(1), Kind::SortedSet), set.range(ranks), "zrangestore").map(count)
 }
 
