@@ -19,7 +19,7 @@ REDISCLI_AUTH=PASSWORD says hello moon --user migrated get greeting
 done_jobs=$(moon llen queue:done)
 has_more_jobs() { (($(moon llen queue:done) > done_jobs + 10)); }
 wait_until has_more_jobs
-follow docs/migrating.md#keep-a-way-back
+follow docs/migrating.md#go-back-to-redis
 exec 4>&-
 wait $queue
 cat jobs.log
