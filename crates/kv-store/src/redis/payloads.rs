@@ -20,7 +20,7 @@ pub(super) fn rows() -> Vec<Spec> {
             .differs("The payload is not compressed, and has at most 64 MiB. That of a hash whose fields expire is for Redis 7.4 and later, not for Valkey."),
         write("restore key ttl serialized-value [REPLACE] [ABSTTL] [IDLETIME seconds] [FREQ frequency]", restore)
             .key(1, OW | UPDATE).flags(DENYOOM).categories("dangerous").doc("Sets a key to what DUMP has returned, here or in Redis.")
-            .differs("Takes any version whose encoding it knows. The payload may have four times `max_command_bytes`, and the value must fit into `max_frame_bytes`. `IDLETIME` and `FREQ` have no effect."),
+            .differs("Takes any version whose encoding it knows. The payload may have four times `max_command_bytes`, if `memory_budget` has eight times its length. The value must fit into `max_frame_bytes`. `IDLETIME` and `FREQ` have no effect."),
         write("records key type rank records", records).key(1, RW | UPDATE).flags(DENYOOM | NOSCRIPT | INTERNAL),
     ])
 }
@@ -65,6 +65,9 @@ fn restore(batch: &mut WriteBatch<'_>, words: Words<'_>) -> Result {
     let ttl = u64::try_from(words.integer(2)?).map_err(|_| "ERR Invalid TTL value, must be >= 0")?;
     let deadline = if ttl == 0 || is_absolute { ttl } else { (ttl + batch.now()).min(i64::MAX as u64) };
     batch.allow_payload(words.get(3).len());
+    if !batch.affords(0) {
+        return Ok(Reply::Null);
+    }
     let held = batch.held();
     let total = Cell::new(0);
     let pass = |bytes| {

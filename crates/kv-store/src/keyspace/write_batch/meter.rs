@@ -25,6 +25,10 @@ pub(crate) const CHANGE_WORK: usize = 64;
 /// The same for the change or the lookup of one element of a collection.
 pub(crate) const ELEMENT_WORK: usize = 4 * CHANGE_WORK;
 
+/// The copies of a payload that a leader makes: in the reader, the builder, the entry, the log and
+/// the frames. The default budget has room for those of a command.
+const PAYLOAD_COPIES: usize = 7;
+
 /// After so much work other fibers of the worker get their turn. It takes about a millisecond.
 const TURN_WORK: usize = 4 << 20;
 
@@ -155,7 +159,11 @@ impl WriteBatch<'_> {
     }
 
     /// Lets the entry be longer by the `bytes` of a payload, which may exceed a command's limit.
+    /// Stops the entry if a client's payload does so, and the budget has no room for its copies.
     pub(crate) fn allow_payload(&mut self, bytes: usize) {
+        if bytes > self.bounds.effect_bytes / 2 && !self.meter.allows_effects {
+            self.could_hold(PAYLOAD_COPIES * bytes);
+        }
         self.meter.payload_bytes = self.meter.payload_bytes.max(bytes);
     }
 

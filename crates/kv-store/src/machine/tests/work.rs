@@ -276,3 +276,11 @@ fn sizes_refuse_no_result_that_just_fits() {
         }
     }
 }
+
+#[test]
+fn a_payload_beyond_the_limit_on_commands_needs_room_for_its_copies() {
+    let line = format!("RESTORE k 0 {}", "x".repeat(100_000));
+    let stop = |effect_bytes, budget_bytes| confined(&Driver::new(), &line, effect_bytes, budget_bytes).stop;
+    assert_eq!(stop(100_000, 600_000), Some(Stop::Budget));
+    assert_eq!([stop(100_000, 800_000), stop(200_000, 600_000)], [None, None]);
+}

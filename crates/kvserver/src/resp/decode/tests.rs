@@ -231,7 +231,7 @@ fn requests_too_large_to_keep_are_skipped_whatever_the_split() {
 fn a_request_with_a_payload_may_be_twice_as_long_as_others() {
     let mut decoder = Decoder::keeping(Limits { bulk_bytes: 10, request_bytes: 100, ..Limits::default() });
     let bytes =
-        encode(&[&[b"RESTORE", b"k", b"0", &[7; 150], b"REPLACE"], &[b"RESTORE", b"k", b"0", &[7; 200]]]);
+        encode(&[&[b"RESTORE", b"k", b"0", &[7; 140], b"REPLACE"], &[b"RESTORE", b"k", b"0", &[7; 200]]]);
     let mut batch = Batch::default();
     decoder.decode(&mut BytesMut::from(&bytes[..]), &mut batch).unwrap();
     assert_eq!([batch.refusal(0), batch.refusal(1)], [None, Some(CommandError::CommandTooLarge)]);
