@@ -126,7 +126,7 @@ def stops(machine: Machine, program: str) -> None:
     redis, moon = Redis(machine, program), Moon(machine)
     source, client = redis.client(), moon.client()
     client("SET", "own", 1)
-    assert "has keys" in moon.kvctl("import", "--follow", redis.url, fails=True)
+    assert "only an empty one can follow. Remove its keys" in moon.kvctl("import", "--follow", redis.url, fails=True)
     client("DEL", "own")
     source.pipeline([["SET", "first", 1], ["FUNCTION", "LOAD", LIBRARY % ("one", "one")]])
     kvctl = moon.follow(redis.url)

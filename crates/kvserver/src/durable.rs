@@ -115,6 +115,15 @@ pub(crate) fn create_directory(path: &Path, mode: u32) -> io::Result<()> {
     missing.into_iter().try_for_each(|path| sync_name(path, &File::open(path)?))
 }
 
+/// Adds a remedy to the error of a read-only file system, which is how systemd protects paths.
+pub(crate) fn explain_read_only(error: io::Error) -> io::Error {
+    if error.kind() != io::ErrorKind::ReadOnlyFilesystem {
+        return error;
+    }
+    let advice = "If systemd runs the node, add the directory to ReadWritePaths of its unit";
+    io::Error::new(error.kind(), format!("{error}. {advice}"))
+}
+
 /// Makes the name `path` of an open file or directory durable.
 fn sync_name(path: &Path, file: &File) -> io::Result<()> {
     let parent = path.parent().filter(|parent| !parent.as_os_str().is_empty());
@@ -132,6 +141,12 @@ mod tests {
     use std::io::Write as _;
 
     use super::*;
+
+    #[test]
+    fn only_a_read_only_file_system_points_to_systemd() {
+        assert!(explain_read_only(Errno::ROFS.into()).to_string().contains("ReadWritePaths"));
+        assert_eq!(explain_read_only(Errno::NOSPC.into()).raw_os_error(), Some(libc::ENOSPC));
+    }
 
     #[test]
     fn a_new_file_replaces_no_other_and_leaves_nothing_if_it_fails() {

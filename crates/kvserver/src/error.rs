@@ -29,7 +29,7 @@ pub enum NodeError {
         source: io::Error,
     },
     /// A listener cannot be opened.
-    #[error("cannot listen on {address} ({door}): {source}")]
+    #[error("cannot listen on {address} ({door}): {source}{advice}", advice = listen_advice(.source))]
     Listen {
         /// Which listener: `rpc`, `resp` or `http`.
         door: &'static str,
@@ -69,6 +69,28 @@ pub enum NodeError {
     },
 }
 
+fn listen_advice(error: &io::Error) -> &'static str {
+    match error.kind() {
+        io::ErrorKind::AddrNotAvailable => {
+            ". This machine does not have that address. Check the node ID, and the node's address in the \
+             configuration file"
+        }
+        _ => "",
+    }
+}
+
 pub(crate) fn no_traces(reason: String) -> NodeError {
     NodeError::System { action: "send traces", source: io::Error::new(io::ErrorKind::InvalidInput, reason) }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_address_of_another_machine_points_to_the_node_id() {
+        let source = io::ErrorKind::AddrNotAvailable.into();
+        let error = NodeError::Listen { door: "rpc", address: ([192, 0, 2, 1], 1).into(), source };
+        assert!(error.to_string().contains("Check the node ID"), "{error}");
+    }
 }

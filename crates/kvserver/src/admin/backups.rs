@@ -191,8 +191,8 @@ impl Backups {
 
     /// Writes a backup under the name `part`, and renames it. Returns its keys and bytes.
     fn write_file(&self, parts: Parts, directory: &Path, part: &str, name: &str) -> io::Result<(u64, u64)> {
-        durable::create_directory(directory, 0o700)?;
-        let new = NewFile::at(directory.join(part))?;
+        durable::create_directory(directory, 0o700).map_err(durable::explain_read_only)?;
+        let new = NewFile::at(directory.join(part)).map_err(durable::explain_read_only)?;
         self.check_room(directory, self.group.store.summary().live_bytes)?;
         let bytes = self.fill(parts, new.file(), || self.check_room(directory, 2 * LOOK_BYTES))?;
         let totals = Totals::verify(new.file())?;

@@ -42,7 +42,7 @@ impl Directory {
             let problem = format!("the directory {} does not exist: mount or create it", parent.display());
             return Err(io::Error::other(problem));
         }
-        durable::create_directory(folder, 0o700)
+        durable::create_directory(folder, 0o700).map_err(durable::explain_read_only)
     }
 
     fn create_part(&self) -> io::Result<NewFile> {
@@ -50,7 +50,8 @@ impl Directory {
         self.create_folder(&parts)?;
         let random = ring::rand::generate(&SystemRandom::new());
         let random = random.map_err(|_| io::Error::other("the system has no random numbers"))?;
-        let new = NewFile::at(parts.join(format!("{:032x}", u128::from_le_bytes(random.expose()))))?;
+        let new = NewFile::at(parts.join(format!("{:032x}", u128::from_le_bytes(random.expose()))))
+            .map_err(durable::explain_read_only)?;
         // The clock of a network file system is not that of this machine.
         let now = new.file().metadata()?.modified()?;
         for entry in fs::read_dir(parts)?.flatten() {

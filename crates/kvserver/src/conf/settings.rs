@@ -151,11 +151,11 @@ macro_rules! with_keys { ($make:ident) => { $make! {
     election_ms: Duration = "300", "milliseconds, 10 to 60000", milliseconds(10, 60_000),
         "The election timeout: a follower without a leader starts an election after a random time between this and twice this. Smaller means faster failover, larger means fewer needless elections when disks or networks stall. At least three heartbeats. On high-latency links the timeout grows with the measured RTT.";
     read_mode: LeaseUse = "quorum", "quorum, on_request or lease", choice,
-        "How the leader keeps reads linearizable. With quorum it asks a majority (ReadIndex), and does not depend on clocks. With lease a majority promises to elect no other leader for four fifths of election_ms, and reads cost no messages. That is safe if no clock runs over 10 % faster or slower than real time, and if the clock of a virtual machine keeps running while the machine is paused. With on_request it asks a majority, except for clients that want the lease. Equal on all nodes. Before you lower election_ms or downgrade to 0.1.0, go back to quorum on all nodes.";
+        "How the leader keeps reads linearizable. With quorum it asks a majority (ReadIndex), and does not depend on clocks. With lease a majority promises to elect no other leader for four fifths of election_ms, and reads cost no messages. That is safe if no clock runs over 10 % faster or slower than real time, and if the clock of a virtual machine keeps running while the machine is paused. With on_request it asks a majority, except for clients that want the lease. Equal on all nodes. Before you lower election_ms, go back to quorum on all nodes.";
     forward: bool = "on", "on or off", switch,
         "Whether followers forward requests to the leader. Off: they refuse them and name the leader, which only cluster-aware clients follow.";
     request_timeout_ms: Duration = "5000", "milliseconds, 10 to 600000", milliseconds(10, 600_000),
-        "The timeout of a request of a Redis or HTTP client. A Redis client gets 24 round trips to the farthest member on top.";
+        "The timeout of a request of a Redis client, which gets 24 round trips to the farthest member on top. An HTTP client has this time to send its request.";
     idle_timeout_ms: Duration = "0", "milliseconds, 0 for never", milliseconds(0, 86_400_000),
         "Client connections that are idle for this long are closed. Connections to dead machines are closed without it: see keepalive_ms.";
     keepalive_ms: Duration = "300000", "milliseconds, 0 for never", milliseconds(0, 32_767_000),
@@ -223,13 +223,13 @@ macro_rules! with_keys { ($make:ident) => { $make! {
     max_inflight_bytes: usize = "256MiB", "bytes, 1MiB to 16GiB", bytes(1 << 20, 16 << 30),
         "Bytes of writes appended by a leader and not yet committed; beyond it writes are refused as overloaded.";
     max_frame_bytes: usize = "64MiB", "bytes, 1MiB to 1GiB", bytes(1 << 20, 1 << 30),
-        "Largest frame on the peer port. Equal on all nodes, and larger than max_command_bytes.";
+        "Largest frame on the peer port. Equal on all nodes, and at least twice max_command_bytes.";
     max_key_bytes: usize = "64KiB", "bytes, 1 to 64KiB", bytes(1, MAX_KEY_BYTES),
         "Longest key that is accepted.";
     max_value_bytes: usize = "8MiB", "bytes, 1 to 48MiB", bytes(1, 48 << 20),
         "Longest value that is accepted. Large values delay the requests after them.";
     max_command_keys: usize = "500000", "keys, 1 to 500000", count(1, MAX_COMMAND_KEYS),
-        "Most keys in one command, such as MSET and DEL.";
+        "Most keys in one command, such as MSET and DEL. A Redis command may have twice as many arguments, plus 8.";
     max_command_bytes: usize = "16MiB", "bytes, 1KiB to 48MiB", bytes(1 << 10, 48 << 20),
         "Largest sum of keys and values in one command. A command is one log entry and one message. The payload of RESTORE counts with a quarter of its length.";
     log_level: String = "info", "off, error, warn, info, debug, trace, or a filter with =", logging::filter,

@@ -4,6 +4,7 @@
 //! `--json` prints that text unchanged.
 
 const NOT_EXECUTED: &str = "not executed, safe to retry: ";
+const REFUSED: &str = "Connection refused";
 
 /// The words before and after the address in a `fiber_rpc::CallError`.
 const CALLS: [(&str, &str); 2] =
@@ -23,7 +24,7 @@ const LAYERS: [&str; 8] = [
 
 /// Words of a cause, each with its remedy. The first match applies.
 const REMEDIES: [(&str, &str); 6] = [
-    ("Connection refused", "Start the node, or check the address."),
+    (REFUSED, "Start the node, or check the address."),
     ("login", "Check the cluster secret, or the user and its password."),
     ("speaks TLS", "Give the CA certificate with --tls-ca."),
     ("certificate", "Check --tls-ca, --tls-name, --tls-cert and --tls-key."),
@@ -44,6 +45,14 @@ struct FailedCall<'a> {
 
 /// Returns the message of a command that has failed.
 pub(super) fn of_command(message: &str) -> String {
+    // The leader's refusal of a new member names the node itself, and has the call in parentheses.
+    if let Some((refusal, how)) = message.rsplit_once("). Start it ")
+        && let Some((subject, reason)) = refusal.split_once(" (")
+        && let Some(call) = FailedCall::find(reason)
+    {
+        let cause = if call.cause == REFUSED { format!("{REFUSED}.") } else { call.explained() };
+        return format!("{subject}: {cause} Start it {how}");
+    }
     let Some(call) = FailedCall::find(message) else {
         let is_cluster = message.starts_with(NOT_EXECUTED);
         return format!("{message}{}", if is_cluster { ". `kvctl health` shows the problem." } else { "" });

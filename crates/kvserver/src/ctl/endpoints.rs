@@ -2,6 +2,7 @@
 
 use std::io::{Read as _, Write as _};
 use std::net::{SocketAddr, TcpStream};
+use std::path::Path;
 use std::time::Duration;
 
 use kv_client::BlockingClerk;
@@ -17,6 +18,23 @@ const TIMEOUT: Duration = Duration::from_millis(300);
 
 /// Where the nodes of `conf/test.conf` have their peer ports.
 const EXAMPLE_HOST: &str = "127.0.1.1";
+
+/// The configuration file of the Debian package.
+pub(super) const PACKAGE_CONF: &str = "/etc/kvserver/kv.conf";
+
+/// Says what to do if no node listens on the default ports. Suggests the file `conf` if it exists,
+/// or if its directory is closed to this user.
+pub(super) fn no_local_node(conf: &Path) -> String {
+    let installed = match conf.try_exists() {
+        Ok(false) => String::new(),
+        _ => format!(" To reach the installed cluster, add `-f {}`.", conf.display()),
+    };
+    let start = if installed.is_empty() { "Start" } else { "Otherwise, start" };
+    format!(
+        "no node runs on this machine's default ports.{installed} {start} one with `kvserver`, or name a cluster \
+         with -f CONF, --endpoints HOST:PORT or KVCTL_ENDPOINTS"
+    )
+}
 
 /// Returns the peer ports of the cluster on this machine. If no node listens yet, a command that
 /// `waits` gets those of both clusters that may start.
@@ -199,5 +217,14 @@ mod tests {
         ] {
             assert!(read(text).unwrap_err().contains(reason), "{text}");
         }
+    }
+
+    #[test]
+    fn the_file_of_the_package_is_suggested_if_it_exists() {
+        let folder = tempfile::tempdir().unwrap();
+        let conf = folder.path().join("kv.conf");
+        assert!(super::no_local_node(&conf).contains("ports. Start one with `kvserver`"));
+        std::fs::write(&conf, "").unwrap();
+        assert!(super::no_local_node(&conf).contains(&format!("add `-f {}`", conf.display())));
     }
 }

@@ -6,6 +6,7 @@ use kv_client::Clerk;
 use kv_protocol::wire::proto::{ChangeMemberRequest, MemberChange, MemberEntry};
 
 use super::arguments::MemberCommand;
+use super::endpoints::Endpoint;
 use super::survey::Survey;
 use super::{CtlError, FAILED, OK, Session};
 
@@ -127,8 +128,9 @@ fn change_member(
     let id = entry.id;
     let votes = change == MemberChange::Promote || (change == MemberChange::Add && entry.votes);
     let request =
-        ChangeMemberRequest { change: change.into(), member: Some(entry), force, no_forward: false };
+        ChangeMemberRequest { change: change.into(), member: Some(entry.clone()), force, no_forward: false };
     clerk.run(move |clerk| clerk.change_member(&request))?;
+    warn_of_typos(&entry);
     // It is a learner now, and the cluster makes it a voter.
     while votes && !clerk.run(Clerk::members)?.iter().any(|member| member.id == id && member.votes) {
         if Instant::now() >= end {
@@ -140,4 +142,20 @@ fn change_member(
         std::thread::sleep(PAUSE);
     }
     Ok(true)
+}
+
+/// Warns of a recorded client address that is on another host than the peer port, and accepts no
+/// connection. It is not refused, because it may be that of a proxy which only clients reach.
+fn warn_of_typos(MemberEntry { id, rpc, resp, http, votes, .. }: &MemberEntry) {
+    let host = |address: &str| address.rsplit_once(':').map(|(host, _)| host.to_owned());
+    let learner = if *votes { "" } else { " --learner" };
+    for (flag, address) in [("--resp", resp), ("--http", http)] {
+        if !address.is_empty() && host(address) != host(rpc) && !Endpoint::new(address.clone()).is_listening()
+        {
+            say!(
+                "kvctl: warning: {flag} {address} names another host than {rpc}, and accepts no connection from \
+                 this machine. To correct it: kvctl member add {id} {rpc}{learner} {flag} HOST:PORT"
+            );
+        }
+    }
 }

@@ -120,10 +120,7 @@ fn main_with(arguments: impl IntoIterator<Item = OsString>, new_machine: NewMach
     };
     let status = report(&output, session.run(&arguments.command).map_err(|failure| session.explain(failure)));
     if status != OK && session.is_default && !session.endpoints.iter().any(Endpoint::is_listening) {
-        say!(
-            "kvctl: no node runs on this machine's default ports. Start one with `kvserver`, or name a cluster \
-             with -f CONF, --endpoints HOST:PORT or KVCTL_ENDPOINTS"
-        );
+        say!("kvctl: {}", endpoints::no_local_node(endpoints::PACKAGE_CONF.as_ref()));
     }
     ExitCode::from(status)
 }
@@ -437,7 +434,7 @@ fn may_fill(clerk: &BlockingClerk, slots: Option<&Slots>, force: bool) -> Result
     }
     let address = if slots.is_some() { " in these slots" } else { "" };
     Err(CtlError::Start(format!(
-        "the cluster has keys{address}; --force adds the others to them, and replaces keys of the same name"
+        "the cluster has keys{address}. With --force, keys of the same name are replaced, and its other keys stay"
     )))
 }
 

@@ -411,7 +411,7 @@ fn from_propose(error: &ProposeError) -> Error {
         }
         ProposeError::TooLarge { .. } => Error::Rejected { message: error.to_string() },
         ProposeError::Stopped => Error::refused(Refusal::Stopping),
-        ProposeError::OutcomeUnknown { .. } => Error::OutcomeUnknown { reason: error.to_string() },
+        ProposeError::OutcomeUnknown { reason } => Error::OutcomeUnknown { reason: reason.to_owned() },
     }
 }
 

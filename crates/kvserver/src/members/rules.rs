@@ -143,12 +143,20 @@ fn found(facts: Facts<'_>) -> Step {
     let occasion = Occasion::Bootstrap(empty.iter().fold(0, |sum, node| sum ^ node.incarnation));
     let has_rival = empty.iter().any(|node| node.is_forced && (node.id < own.id || !own.is_forced));
     let may_force = conf.forces(occasion) && !has_rival && 2 * missing.len() < conf.nodes.len();
+    let is_elsewhere =
+        facts.others().any(|(_, node)| missing.contains(&node.id) && node.holds == Holds::Nothing);
+    let advice = if is_elsewhere {
+        " A node answers at another address than this node's configuration file gave it at the start. If the file was \
+         wrong, restart all nodes with the same, corrected file."
+    } else {
+        ""
+    };
     match missing.is_empty() {
         true if is_first && facts.uptime >= LISTENING => Step::Found(founders(facts, &empty)),
         true => Step::Wait(String::new()),
         false if may_force && facts.uptime >= PEER_TIMEOUT => Step::Found(founders(facts, &empty)),
         false => Step::Wait(format!(
-            "this node has no data, and waits for {}. A new cluster begins when all its nodes can be reached. Only if none of \
+            "this node has no data, and waits for {}.{advice} A new cluster begins when all its nodes can be reached. Only if none of \
              them has ever had data, and these are to join later: once a majority runs, restart this node with \
              {VOTE_FLAG}={occasion}",
             silence(facts, &missing)

@@ -116,6 +116,8 @@ fn where_no_node_has_data_a_node_founds_a_cluster_only_with_all_others() {
     let other_conf = NodeInfo { configured: vec![NodeId(1)], ..empty(1) };
     case(empty(0), [other_conf, empty(2)]).says("Wait", "name the same nodes");
     case(empty(0), [empty(1)]).says("Wait", "waits for node 2");
+    let with_typo = all().with(|it| it.answers[1].address = "elsewhere:1".to_owned());
+    with_typo.says("Wait", "restart all nodes with the same, corrected file");
     let flagged = |waiting| {
         case(empty(0), [empty(1)]).with(|it| {
             it.conf.is_forced = true;

@@ -236,12 +236,15 @@ fn summary(facts: &Facts, verdict: State, shards: &[ShardVerdict], problems: &[P
     let verb = if up == 1 || all == 1 { "is" } else { "are" };
     let failing = shards.iter().filter(|shard| shard.verdict >= State::Starting);
     let failing: Vec<String> = failing.map(|shard| shard.id.to_string()).collect();
+    // The other voters may have just stopped, or only the asker may be cut off from them.
+    let lacks_majority = shards.iter().any(|shard| shard.reachable_voters <= shard.voters / 2);
     let service = match (verdict, &failing[..]) {
         (State::Starting, _) if !facts.is_sharded => "but the cluster serves no requests yet".to_owned(),
         (State::Unavailable, _) if !facts.is_sharded => "and requests fail".to_owned(),
         (_, [one]) => format!("and requests for shard {one} fail"),
         (_, [_, ..]) => format!("and requests for the shards {} fail", failing.join(", ")),
         _ if problems.iter().any(|problem| problem.is_critical) => "but writes are refused".to_owned(),
+        _ if lacks_majority => "and requests may fail: no majority of the voters answers".to_owned(),
         _ if shards.len() > 1 => "and all shards serve requests".to_owned(),
         _ => "and the cluster serves requests".to_owned(),
     };

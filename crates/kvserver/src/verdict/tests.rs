@@ -132,6 +132,10 @@ fn a_shard_whose_leader_only_the_asker_misses_has_its_quorum() {
     (0..2).for_each(|node| facts.shards[0].nodes[node].status = None);
     let verdict = judge(&facts);
     assert_eq!((verdict.verdict, verdict.shards[0].leader), (State::Degraded, Some(0)));
+    assert_eq!(
+        verdict.summary,
+        "1 of 3 nodes is up, and requests may fail: no majority of the voters answers."
+    );
 }
 
 #[test]

@@ -51,6 +51,11 @@ fn a_cluster_names_nodes_that_died_and_stops_in_order() {
     assert!(hint.contains(&format!("workers={share}")), "the nodes share the cores: {hint}");
     assert!(fixture.kvctl(&["put", "k", "w", "--timeout-ms", "20000"]).status.success());
 
+    // A second cluster can start only node 0, and gives up.
+    let second = fixture.kvserver(&["cluster"]).output().unwrap();
+    assert_fails(&second, 1, "the cluster cannot start: node ");
+    assert_fails(&second, 1, "is in use by another process");
+
     // Started by hand it takes part again.
     let again = fixture.kvserver(&["--id", "0"]).stdout(Stdio::null()).stderr(Stdio::null()).spawn().unwrap();
     let mut again = Guard(again);

@@ -16,7 +16,7 @@ fn a_backup_is_restored_into_another_cluster_and_a_damaged_one_is_refused() {
     let output = fixture.kvctl(&["backup", name]);
     assert!(output.status.success() && text(&output).contains("21"), "{}", text(&output));
     assert_fails(&fixture.kvctl(&["backup", name]), 1, "exists");
-    assert_fails(&fixture.kvctl(&["restore", name]), 1, "the cluster has keys");
+    assert_fails(&fixture.kvctl(&["restore", name]), 1, "the cluster has keys. With --force, keys of");
 
     let (other, ports) = Fixture::with_listeners("");
     let _other_node = Guard::start(&mut other.kvserver(&["--id", "0"]));

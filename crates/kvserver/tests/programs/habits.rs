@@ -24,7 +24,7 @@ fn without_arguments_kvserver_starts_a_node_and_kvctl_finds_it() {
     if !in_own_network("true").status.success() {
         return println!("skipped: this user cannot make a network namespace");
     }
-    assert_fails(&in_own_network(r#""$KVCTL" status"#), 1, "Start one with `kvserver`");
+    assert_fails(&in_own_network(r#""$KVCTL" status"#), 1, " one with `kvserver`, or name a cluster");
     let with = |server: &str, client: &str| {
         let stop = "trap 'kill $!; wait $!' EXIT";
         in_own_network(&format!(r#""$KVSERVER" {server} >&2 & {stop}; "$KVCTL" --timeout-ms 30000 {client}"#))

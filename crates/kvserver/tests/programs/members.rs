@@ -124,8 +124,19 @@ fn with_the_same_flags_low_ids_found_a_cluster_and_high_ones_join_it() {
     let one = Fixture::new(0, &(lines[..2].join("\n") + "\n"));
     let _founder = Guard::start(&mut one.kvserver(&["--id", "0", "--join-from", "1"]));
     one.wait_until_served();
+    let recovery = one.kvserver(&["recover", "--id", "0", "--force"]).output().unwrap();
+    assert_fails(&recovery, 1, "is in use by another process. Stop the node first");
     let _newcomer = Guard::start(&mut both.kvserver(&["--id", "1", "--join-from", "1"]));
     let address = lines[3].replace("node1port=", "127.0.0.1:");
     let add = || both.kvctl(&["member", "add", "1", &address, "--timeout-ms", "30000"]).status.success();
     wait_until("node 1 votes", add);
+
+    // The node listens on 127.0.0.1 only.
+    let typo = address.replace("127.0.0.1", "127.0.0.2");
+    let refusal =
+        format!("node 2 does not answer at {typo}: Connection refused. Start it first, with --join");
+    assert_fails(&both.kvctl(&["member", "replace", "1", "2", &typo, "--timeout-ms", "30000"]), 1, &refusal);
+    let output = both.kvctl(&["member", "add", "1", &address, "--resp", &typo, "--timeout-ms", "30000"]);
+    assert_fails(&output, 0, &format!("To correct it: kvctl member add 1 {address} --resp HOST:PORT"));
+    assert_eq!(output.stdout, b"OK\n");
 }

@@ -3,7 +3,7 @@
 //!
 //! Every child is asked to stop by closing its standard input. That also happens when this process
 //! dies in whatever way, so no node outlives it unnoticed. A child that ends is reported and not
-//! started again.
+//! started again. If one fails before the cluster has come up, all are stopped.
 
 use std::fs::File;
 use std::io::{BufRead, BufReader, Read, Write};
@@ -94,12 +94,17 @@ pub(crate) fn run(
         move || announce(&shards, shard_count.is_some(), &pids, &stopping)
     });
 
-    let is_asked_to_stop = watch(&mut signals, &mut nodes, &program);
+    let end = watch(&mut signals, &mut nodes, &program, || !announcer.is_finished());
     stopping.store(true, Ordering::Release);
-    let result = if is_asked_to_stop {
-        stop(nodes, Instant::now() + stop_time, &mut signals)
-    } else {
-        Err("every node has exited".to_owned())
+    let result = match end {
+        End::Signal => stop(nodes, Instant::now() + stop_time, &mut signals),
+        End::FailedStart(failure) => {
+            // The others may fail for the same reason.
+            let _ = stop(nodes, Instant::now() + stop_time, &mut signals);
+            let log = log_dir.map_or_else(|| "above".to_owned(), |dir| format!("in {}", dir.display()));
+            Err(format!("the cluster cannot start: {failure}. Its log {log} names the cause"))
+        }
+        End::AllExited => Err("every node has exited".to_owned()),
     };
     if announcer.join().is_err() {
         return Err("the thread that announces the cluster panicked".to_owned());
@@ -218,15 +223,31 @@ fn relay(name: String, from: impl Read + Send + 'static) {
     });
 }
 
-/// Waits for a signal to stop. False if all nodes ended before.
-fn watch(signals: &mut Signals, nodes: &mut [Node<'_>], program: &Path) -> bool {
+/// Why the cluster ends.
+enum End {
+    Signal,
+    /// Says which node has failed before the cluster came up, and how.
+    FailedStart(String),
+    AllExited,
+}
+
+/// Reports the nodes that end, until the cluster has to end.
+fn watch(
+    signals: &mut Signals,
+    nodes: &mut [Node<'_>],
+    program: &Path,
+    is_starting: impl Fn() -> bool,
+) -> End {
     for signal in signals.forever() {
         if signal != SIGCHLD {
-            return true;
+            return End::Signal;
         }
         for node in nodes.iter_mut().filter(|node| !node.ended) {
             let Ok(Some(status)) = node.child.try_wait() else { continue };
             node.ended = true;
+            if status.code().is_some_and(|code| code != 0) && is_starting() {
+                return End::FailedStart(format!("{} {}", node.name(), describe(status)));
+            }
             let settings = &node.shard.settings;
             let mut again = node_arguments(node.id, settings).unwrap_or_default();
             for (key, _) in settings.set.iter().filter(|(key, _)| is_secret(key)) {
@@ -244,7 +265,7 @@ fn watch(signals: &mut Signals, nodes: &mut [Node<'_>], program: &Path) -> bool 
             break;
         }
     }
-    false
+    End::AllExited
 }
 
 /// A command as it is typed in a shell.

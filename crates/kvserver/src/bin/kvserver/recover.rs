@@ -3,6 +3,9 @@
 
 use clap::Args;
 use kvserver::internal::{Config, Recovery, Undone};
+use kvserver::node::RecoverError;
+use raft_core::replica::ReplicaError;
+use raft_core::wal::WalError;
 use rustix::fs::Mode;
 
 use super::{SettingArguments, show};
@@ -42,7 +45,7 @@ pub(super) fn run(arguments: &Arguments) -> Result<(), String> {
 }
 
 fn recover(config: &Config, &Arguments { id, force, ignore_members, .. }: &Arguments) -> Result<(), String> {
-    let failed = |error| format!("cannot recover node {id}: {error}");
+    let failed = |error| format!("cannot recover node {id}: {}", explained(&error));
     let recovery = Recovery::open(config, id).map_err(failed)?;
     let recovery = if ignore_members { recovery.ignore_members() } else { recovery };
     let survivor = recovery.survivor();
@@ -101,7 +104,7 @@ fn undo(
     cluster: u64,
 ) -> Result<(), String> {
     let undone = Recovery::undo(config, id, cluster, ignore_members)
-        .map_err(|error| format!("cannot undo the recovery at node {id}: {error}"))?;
+        .map_err(|error| format!("cannot undo the recovery at node {id}: {}", explained(&error)))?;
     show(&match undone {
         Undone::Restored(aside) => format!(
             "Node {id} has its files from before the recovery. What was written since then is in {}.\n",
@@ -115,6 +118,17 @@ fn undo(
         ),
     });
     Ok(())
+}
+
+/// Adds the remedy if the node still runs.
+fn explained(error: &RecoverError) -> String {
+    match error {
+        RecoverError::Read(ReplicaError::Wal(WalError::Locked { .. }))
+        | RecoverError::Log(WalError::Locked { .. }) => {
+            format!("{error}. Stop the node first")
+        }
+        _ => error.to_string(),
+    }
 }
 
 fn parse_cluster(text: &str) -> Result<u64, &'static str> {

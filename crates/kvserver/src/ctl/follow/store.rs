@@ -93,6 +93,11 @@ impl Store<'_> {
     fn run(&self, program: Program) -> Result<Reply, Fault> {
         match self.clerk.replies(&[program]) {
             Ok(mut replies) => Ok(replies.remove(0)),
+            Err(ClerkError::Invalid { message }) if message.ends_with("only an empty one can follow") => {
+                const ADVICE: &str =
+                    "Remove its keys with FLUSHALL, or import once with --force, without --follow";
+                Err(Fault::Final(format!("{}. {ADVICE}", message.trim_start_matches("ERR "))))
+            }
             Err(ClerkError::Invalid { message }) => {
                 Err(Fault::Final(message.trim_start_matches("ERR ").to_owned()))
             }

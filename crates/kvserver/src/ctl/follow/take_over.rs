@@ -136,7 +136,6 @@ impl TakeOver<'_> {
 
     /// Finds out before the pause whether the node would refuse the source.
     fn check_node(&self, node: &ServerAddress, master: &ServerAddress) -> Result<(), String> {
-        const ADVICE: &str = "Name a node with --announce, as a URL with its login, or use --pause";
         let is_local = |it: &ServerAddress| {
             it.socket()
                 .0
@@ -159,7 +158,7 @@ impl TakeOver<'_> {
                     .and_then(typed::<String>)
                     .err()
                     .unwrap_or_else(|| "it is of another cluster".to_owned());
-                Err(format!("the old server could not follow {node}: {problem}. {ADVICE}"))
+                Err(format!("the old server could not follow {node}: {}", with_advice(&problem)))
             }
         }
     }
@@ -235,7 +234,7 @@ impl TakeOver<'_> {
         }
         let problem =
             asked.err().unwrap_or_else(|| format!("{} has not reached {node}: see its log", master.address));
-        Err(format!("{problem}. It takes writes again. Name a node with --announce, or use --pause"))
+        Err(with_advice(&format!("{}. It takes writes again", problem.trim_end_matches('.'))))
     }
 
     /// Takes back the offer, and lets the master take writes. False if the store has taken over.
@@ -277,5 +276,19 @@ impl TakeOver<'_> {
         }
         say!("kvctl: the cluster has taken over. The old servers hold their writers back: stop them now");
         Ok(pause)
+    }
+}
+
+/// Adds the remedy to the reason why the source cannot follow a node.
+fn with_advice(problem: &str) -> String {
+    let problem = problem.trim_end_matches('.');
+    format!("{problem}. Check the node's address and login, which --announce sets as a URL, or use --pause")
+}
+
+#[cfg(test)]
+mod tests {
+    #[test]
+    fn a_reply_that_is_a_sentence_gets_no_second_full_stop() {
+        assert!(super::with_advice("user is disabled.").starts_with("user is disabled. Check the node's"));
     }
 }
