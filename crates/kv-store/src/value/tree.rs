@@ -23,7 +23,7 @@ use std::ops::Range;
 use super::reclaimer::{self, MAX_INLINE_BYTES};
 use super::record::{Record, Records};
 pub(super) use bulk::Leaves;
-use leaf::{Leaf, Splice};
+use leaf::{LEAF_BYTES, Leaf, Splice};
 use node::{Body, Edited, Node};
 
 /// Each further level takes five times as many edits, so no tree reaches this depth.
@@ -31,6 +31,9 @@ const MAX_DEPTH: usize = 32;
 
 /// In a tree of more memory, the first and the last leaf [keep their room](Splice::keeps_room).
 const MAX_TIGHT_BYTES: usize = 32 << 10;
+
+/// A level of a tree with up to so many bytes is likely to be in the cache.
+const MAX_CACHED_BYTES: usize = 256 << 10;
 
 /// The number of the child on each level, and then zeros.
 type Path = [u8; MAX_DEPTH];
@@ -69,8 +72,13 @@ impl Tree {
     pub(super) fn find(&self, field: &[u8]) -> Position {
         let head = node::head(field);
         let mut path = [0; MAX_DEPTH];
+        // A smaller node is one of so many that its level exceeds the cache.
+        let cold_bytes = self.memory_bytes() / (MAX_CACHED_BYTES / LEAF_BYTES);
         let leaf = self.descend(|level, children| {
             let index = node::search(children, head, field);
+            if children[index].memory_bytes < cold_bytes {
+                children[index].prefetch();
+            }
             path[level] = index as u8;
             index
         });

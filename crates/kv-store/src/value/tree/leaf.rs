@@ -12,6 +12,8 @@ use std::cmp::Ordering;
 use std::ops::Range;
 use std::sync::Arc;
 
+use fiber_runtime::cache::prefetch;
+
 use crate::value::allocation::{ARC_BYTES, allocation_bytes};
 use crate::value::record::{self, Record, Records};
 
@@ -103,6 +105,11 @@ impl Leaf {
 
     pub(super) fn is_shared(&self) -> bool {
         Arc::strong_count(&self.buffer) > 1
+    }
+
+    #[inline]
+    pub(super) fn prefetch(&self) {
+        prefetch(&self.buffer[..self.capacity().min(LEAF_BYTES)]);
     }
 
     pub(super) fn packed(&self) -> &[u8] {

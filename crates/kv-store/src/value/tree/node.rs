@@ -6,6 +6,8 @@
 
 use std::sync::Arc;
 
+use fiber_runtime::cache::prefetch;
+
 use super::leaf::{LEAF_BYTES, Leaf, Splice};
 use super::{MAX_DEPTH, Path};
 use crate::value::allocation::{ARC_BYTES, allocation_bytes};
@@ -96,6 +98,15 @@ impl Node {
         match &self.body {
             Body::Leaf(leaf) => leaf.is_shared(),
             Body::Branch(children) => Arc::strong_count(children) > 1,
+        }
+    }
+
+    /// Loads its body into the cache at once. A binary search would wait for each of its steps.
+    #[inline]
+    pub(super) fn prefetch(&self) {
+        match &self.body {
+            Body::Leaf(leaf) => leaf.prefetch(),
+            Body::Branch(children) => prefetch(&children[..]),
         }
     }
 
