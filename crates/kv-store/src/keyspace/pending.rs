@@ -142,7 +142,13 @@ impl Pending {
 
     /// Ends the open entry, which has `entry_bytes` in the log. Returns what it has allocated.
     #[inline(always)]
-    pub(super) fn seal(&mut self, time: u64, entry_bytes: usize, growth: &[(u8, i64)]) -> usize {
+    pub(super) fn seal(
+        &mut self,
+        time: u64,
+        entry_bytes: usize,
+        growth: &[(u8, i64)],
+        has_looked_up: bool,
+    ) -> usize {
         let OpenEntry { index, emptied, allocated, changes, notes, .. } = self.entry;
         assert!(
             index > self.last.max(self.applied),
@@ -159,6 +165,7 @@ impl Pending {
             notes: notes..self.open.notes.len(),
             emptied,
             allocated,
+            has_looked_up,
         };
         for database in sealed.emptied() {
             self.emptied[usize::from(database)] = index;

@@ -398,7 +398,12 @@ impl<'a> WriteBatch<'a> {
             Some(writer) => (writer.entry.len(), &writer.growth[..]),
             None => (0, &[][..]),
         };
-        self.pending.as_mut().expect("a read makes no entry").seal(self.entry_time, bytes, growth)
+        self.pending.as_mut().expect("a read makes no entry").seal(
+            self.entry_time,
+            bytes,
+            growth,
+            self.has_looked_up.get(),
+        )
     }
 
     /// Returns the changes of the entries that were sealed since the last call. Drops all others.
