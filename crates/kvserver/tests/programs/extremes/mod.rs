@@ -113,7 +113,7 @@ impl Capped {
         ::redis::Client::open(("127.0.0.1", self.port)).unwrap().get_connection().unwrap()
     }
 
-    /// Asks by HTTP: after the rows of `SENTINEL`, a node without a leader closes Redis connections.
+    /// Asks by HTTP: after the rows of `SENTINEL`, a leaderless node closes Redis connections.
     fn status(&self) -> Status {
         assert!(survives(&self.process), "the node at {} has ended, or has passed the cap", self.port);
         let response = http_get(self.http_port, "/status");
