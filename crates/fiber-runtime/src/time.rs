@@ -13,7 +13,7 @@ use crate::engine::fiber::{cancel, deadline as limit, park};
 use crate::engine::scheduler::worker::Worker;
 use crate::engine::waiter::Woken;
 
-pub use crate::engine::clock::{date, now, since_boot};
+pub use crate::engine::clock::{date, now, recent, since_boot};
 pub use interval::{Interval, interval, interval_at};
 
 /// Waits for `duration`. In a plain thread the thread sleeps.

@@ -67,6 +67,17 @@ pub fn now() -> Instant {
     Worker::with_current(|worker| worker.now()).unwrap_or_else(Instant::now)
 }
 
+/// Returns what [`now`] has last returned to this fiber, unless the fiber was suspended since.
+/// Otherwise, and outside fibers, it is [`now`].
+///
+/// So the layers of a server can each stamp a request, and share one reading of the clock. The
+/// result lacks the time that the fiber has worked since that reading: use [`now`] to end a
+/// measurement, and to wait for a deadline in a loop.
+#[inline]
+pub fn recent() -> Instant {
+    Worker::with_current(|worker| worker.recent()).unwrap_or_else(Instant::now)
+}
+
 /// Returns the date: `SystemTime::now()`, or in a simulation the date of the caller's host. A
 /// simulation begins at 2030-01-01 00:00:00 UTC. Unlike [`now`], the date may jump backwards.
 #[inline]

@@ -228,11 +228,19 @@ impl Endpoint {
             iovec { iov_base: spare.as_mut_ptr().cast(), iov_len: max },
             iovec { iov_base: rest.as_mut_ptr().cast(), iov_len: rest.len() },
         ];
-        let mut message = op::plain_message(parts.as_mut_ptr(), parts.len());
         let find_deadline = || self.find_deadline(&self.read_limit);
         // SAFETY: `max` bytes are reserved behind the vector's end; it and `rest` are borrowed
         // through the call, in which the kernel only writes to them.
-        let received = native(unsafe { op::recvmsg(self.fd(), &raw mut message, 0, find_deadline) })?;
+        let received = native(unsafe {
+            if rest.is_empty() {
+                // The kernel need not copy a header and a list of buffers.
+                let no_address = (ptr::null_mut(), ptr::null_mut());
+                op::recvfrom(self.fd(), (parts[0].iov_base, max), 0, no_address, find_deadline)
+            } else {
+                let mut message = op::plain_message(parts.as_mut_ptr(), parts.len());
+                op::recvmsg(self.fd(), &raw mut message, 0, find_deadline)
+            }
+        })?;
         let appended = received.min(max);
         // SAFETY: the kernel has filled the first part first, so it has written that many bytes
         // behind the end, and they are within the capacity.

@@ -23,6 +23,22 @@ fn sleeps_are_never_short() {
 }
 
 #[test]
+fn recent_repeats_the_last_reading_until_the_fiber_is_suspended() {
+    in_runtime(|| {
+        let first = now();
+        while Instant::now() == first {}
+        assert_eq!(recent(), first);
+        let second = now();
+        assert_eq!(recent(), second);
+        while Instant::now() == second {}
+        yield_now();
+        let third = recent();
+        assert!(third > second);
+        assert_eq!(recent(), third);
+    });
+}
+
+#[test]
 fn a_thousand_sleepers_of_one_worker_sleep_together() {
     let took = crate::sim::Sim::new(1).run(|| {
         let began = now();

@@ -36,7 +36,7 @@ impl Clients {
 
     /// Whether a client has closed its connection while its batch has waited, from `since` on.
     pub(crate) fn has_left(&self, client: u64, since: Instant) -> bool {
-        let now = time::now();
+        let now = time::recent();
         let short = since + SHORT_DELAY;
         if now < short || now < short + self.group.round_trip() * 6 {
             return false;

@@ -107,7 +107,7 @@ impl Dispatcher {
         operations: &[T],
         options: RequestOptions,
     ) -> Result<Vec<Answer<T>>, Error> {
-        let began = time::now();
+        let began = time::recent();
         let admit = || {
             // The node may join a cluster with older members between two attempts.
             let understood = if to == Destination::Own { self.understood(operations)? } else { operations };

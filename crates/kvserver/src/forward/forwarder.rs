@@ -164,7 +164,7 @@ impl Forwarder {
         request: &R,
         options: RequestOptions,
     ) -> Result<R::Output, Error> {
-        let began = time::now();
+        let began = time::recent();
         let mut waits_since = began;
         let mut attempt_began = began;
         // The leader that another member has named. A node that hears from no leader learns of a

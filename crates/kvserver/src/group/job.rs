@@ -13,6 +13,7 @@ use kv_protocol::command::{Error, Refusal};
 use kv_store::budget::{Charge, SMALL_BYTES};
 use raft_core::core::Term;
 use raft_core::replica::ProposeError;
+use smallvec::SmallVec;
 
 use super::executor::task::{End, Head, JobError, Task};
 use super::executor::{Appended, JobBatch};
@@ -31,7 +32,8 @@ type Finished<T> = Result<(Vec<Answer<T>>, Option<Term>), JobError>;
 
 pub(super) struct Job<T: Operation> {
     head: Head,
-    operations: Vec<T>,
+    /// Without a pipeline, a client sends one.
+    operations: SmallVec<[T; 1]>,
     reply_bytes: usize,
     answers: Vec<Answer<T>>,
     /// For the answers, if they are not small.
@@ -50,14 +52,14 @@ pub(super) struct JobHandle<T: Operation> {
 
 impl<T: Operation> Job<T> {
     pub(super) fn new(
-        operations: Vec<T>,
+        operations: &[T],
         needs_lua: bool,
         RequestOptions { deadline, reply_bytes, origin, .. }: RequestOptions,
     ) -> (Box<Job<T>>, JobHandle<T>) {
         let is_taken = Arc::<AtomicBool>::default();
         let (reply, client) = oneshot::channel();
         let head = Head {
-            arrived: time::now(),
+            arrived: time::recent(),
             deadline,
             needs_lua,
             operations: operations.len(),
@@ -70,7 +72,10 @@ impl<T: Operation> Job<T> {
         let answers = Vec::with_capacity(operations.len());
         let job = Job {
             head,
-            operations,
+            operations: match operations {
+                [only] => SmallVec::from_buf([only.clone()]),
+                _ => SmallVec::from_vec(operations.to_vec()),
+            },
             reply_bytes,
             answers,
             charge: None,
@@ -93,7 +98,7 @@ impl<T: Operation> Task for Job<T> {
             // Its node would conclude that it was not executed.
             return self.answers.push(Err(Error::refused(Refusal::NotLeader)));
         }
-        let began = time::now();
+        let began = time::recent();
         let mut bytes = 0;
         let mut work = 0;
         let mut logged = 0;

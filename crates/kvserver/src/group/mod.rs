@@ -368,7 +368,7 @@ impl Group {
         options: RequestOptions,
     ) -> Result<Vec<Answer<T>>, Error> {
         loop {
-            let (job, handle) = Job::new(batch.to_vec(), needs_lua, options);
+            let (job, handle) = Job::new(batch, needs_lua, options);
             match self.jobs.send_until(job, options.deadline) {
                 Ok(()) => {}
                 Err(channel::SendTimeoutError::Timeout(_)) => {
@@ -396,7 +396,7 @@ impl Group {
 
     /// Queues a background task unless the queue is full, and does not wait for it.
     fn try_queue(&self, task: BackgroundTask, options: RequestOptions) {
-        let (job, _) = Job::new(vec![task], false, options);
+        let (job, _) = Job::new(&[task], false, options);
         let _ = self.jobs.try_send(job);
     }
 }

@@ -65,7 +65,7 @@ impl Group {
         Context {
             scripts: &self.scripts,
             blocked_clients: None,
-            arrived: time::now(),
+            arrived: time::recent(),
             deadline: options.deadline,
             version: if has_lua { self.version() } else { 0 },
             has_lua,

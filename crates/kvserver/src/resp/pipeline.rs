@@ -39,7 +39,7 @@ impl Pipeline {
     pub(super) fn deadline(&mut self, timeouts: &Timeouts) -> Result<Instant, Error> {
         match self {
             Pipeline::Ready => {
-                let deadline = time::now() + timeouts.request();
+                let deadline = time::recent() + timeouts.request();
                 *self = Pipeline::Waiting { deadline };
                 Ok(deadline)
             }

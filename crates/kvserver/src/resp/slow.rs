@@ -28,11 +28,54 @@ pub(super) struct Entry {
     pub(super) took: Duration,
     /// The name of its row. Unlike the words, it is no data of the client.
     pub(super) command: &'static str,
-    /// The array of its words, as the client gets it.
-    pub(super) words: Output,
+    pub(super) words: Words,
     pub(super) peer: SocketAddr,
     /// The name that the client has given itself.
     pub(super) name: Bytes,
+}
+
+/// The beginnings of the first words of a command. Few entries are ever read, so they are encoded
+/// only then.
+#[derive(Clone, Debug, Default)]
+pub(super) struct Words {
+    bytes: Vec<u8>,
+    /// The whole length of each word in `bytes`.
+    lengths: Vec<usize>,
+    /// How many words the command had.
+    count: usize,
+}
+
+impl Words {
+    /// Keeps no word from `secret` on.
+    fn set(&mut self, words: Arguments<'_>, secret: usize) {
+        self.bytes.clear();
+        self.lengths.clear();
+        self.count = words.len();
+        for word in words.tail(0).take(secret.min(WORDS)) {
+            self.bytes.extend_from_slice(&word[..word.len().min(WORD_BYTES)]);
+            self.lengths.push(word.len());
+        }
+    }
+
+    pub(super) fn encode(&self, out: &mut Output) {
+        let shown = if self.count > WORDS { WORDS - 1 } else { self.count };
+        out.array(self.count.min(WORDS));
+        let mut rest = &self.bytes[..];
+        for index in 0..shown {
+            let Some(length) = self.lengths.get(index) else {
+                out.bulk(b"(redacted)");
+                continue;
+            };
+            let word = rest.split_off(..WORD_BYTES.min(*length)).expect("each length has its bytes");
+            match length - word.len() {
+                0 => out.bulk(word),
+                more => out.bulk(&[word, format!("... ({more} more bytes)").as_bytes()].concat()),
+            }
+        }
+        if shown < self.count {
+            out.bulk(format!("... ({} more arguments)", self.count - shown).as_bytes());
+        }
+    }
 }
 
 /// The newest slow commands.
@@ -55,10 +98,9 @@ impl SlowLog {
         let time = unix_time().as_secs();
         self.kept.lock(|(next, entries)| {
             let oldest = if entries.len() >= most { entries.pop_back() } else { None };
-            let mut out = oldest.map(|entry| entry.words).unwrap_or_default();
-            out.clear();
-            encode(&mut out, words, secret);
-            entries.push_front(Entry { id: *next, time, took, command, words: out, peer, name });
+            let mut kept = oldest.map(|entry| entry.words).unwrap_or_default();
+            kept.set(words, secret);
+            entries.push_front(Entry { id: *next, time, took, command, words: kept, peer, name });
             entries.truncate(most);
             *next += 1;
         });
@@ -81,20 +123,5 @@ impl SlowLog {
     pub(super) fn clear(&self) {
         let entries = self.kept.lock(|(_, entries)| std::mem::take(entries));
         drop(entries);
-    }
-}
-
-fn encode(out: &mut Output, words: Arguments<'_>, secret: usize) {
-    let shown = if words.len() > WORDS { WORDS - 1 } else { words.len() };
-    out.array(words.len().min(WORDS));
-    for (index, word) in words.tail(0).take(shown).enumerate() {
-        match word.len().saturating_sub(WORD_BYTES) {
-            _ if index >= secret => out.bulk(b"(redacted)"),
-            0 => out.bulk(word),
-            more => out.bulk(&[&word[..WORD_BYTES], format!("... ({more} more bytes)").as_bytes()].concat()),
-        }
-    }
-    if shown < words.len() {
-        out.bulk(format!("... ({} more arguments)", words.len() - shown).as_bytes());
     }
 }

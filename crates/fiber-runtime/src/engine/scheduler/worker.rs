@@ -70,6 +70,8 @@ pub(crate) struct Worker {
     pub(super) operation_budget: Cell<u32>,
     pub(super) last_look: Cell<u64>,
     pub(super) last_poll: Cell<u64>,
+    /// The last reading of the system's clock, with the count of switches then.
+    reading: Cell<Option<(u64, Instant)>>,
     pub(crate) poll_pace: PollPace,
     /// Whether this worker has cancelled its fibers because the runtime cancels.
     pub(super) has_cancelled: Cell<bool>,
@@ -128,6 +130,7 @@ impl Worker {
             operation_budget: Cell::new(OPERATION_BUDGET),
             last_look: Cell::new(now),
             last_poll: Cell::new(now),
+            reading: Cell::new(None),
             poll_pace: PollPace::new(),
             has_cancelled: Cell::new(false),
             ending: Cell::new(false),
@@ -262,8 +265,25 @@ impl Worker {
     #[inline]
     pub(crate) fn now(&self) -> Instant {
         match &self.sim {
-            None => Instant::now(),
+            None => {
+                let now = Instant::now();
+                self.reading.set(Some((self.counters().switches.get(), now)));
+                now
+            }
             Some(sim) => self.clock.instant(sim.host_now(self)),
+        }
+    }
+
+    /// See [`recent`](crate::time::recent).
+    #[inline]
+    pub(crate) fn recent(&self) -> Instant {
+        match self.reading.get() {
+            Some((switches, instant))
+                if switches == self.counters().switches.get() && !self.current.get().is_null() =>
+            {
+                instant
+            }
+            _ => self.now(),
         }
     }
 

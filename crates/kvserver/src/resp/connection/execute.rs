@@ -232,7 +232,7 @@ impl Serving<'_> {
         let mut left = &programs[..];
         while !left.is_empty() {
             self.wait_for_turn()?;
-            let start = time::now();
+            let start = time::recent();
             let mut answers = match self.admit(left) {
                 Ok((count, deadline)) => self.run_some(&left[..count], deadline, mode),
                 Err(error) if self.outage.is_some() => vec![Err(error)],

@@ -26,7 +26,7 @@ pub(super) fn slowlog(context: &mut Context<'_>, subcommand: Slowlog, words: Arg
                 context.out.count(entry.id);
                 context.out.count(entry.time);
                 context.out.count(entry.took.as_micros() as u64);
-                context.out.append(entry.words);
+                entry.words.encode(context.out);
                 context.out.bulk(entry.peer.to_string().as_bytes());
                 context.out.bulk(&entry.name);
             }
