@@ -3,7 +3,7 @@
 //!
 //! Every child is asked to stop by closing its standard input. That also happens when this process
 //! dies in whatever way, so no node outlives it unnoticed. A child that ends is reported and not
-//! started again. If one fails before the cluster has come up, all are stopped.
+//! started again. If failures leave a shard no majority before it has come up, all are stopped.
 
 use std::fs::File;
 use std::io::{BufRead, BufReader, Read, Write};
@@ -242,10 +242,16 @@ fn watch(
         if signal != SIGCHLD {
             return End::Signal;
         }
-        for node in nodes.iter_mut().filter(|node| !node.ended) {
-            let Ok(Some(status)) = node.child.try_wait() else { continue };
-            node.ended = true;
-            if status.code().is_some_and(|code| code != 0) && is_starting() {
+        for index in 0..nodes.len() {
+            if nodes[index].ended {
+                continue;
+            }
+            let Ok(Some(status)) = nodes[index].child.try_wait() else { continue };
+            nodes[index].ended = true;
+            let node = &nodes[index];
+            let running = nodes.iter().filter(|it| std::ptr::eq(it.shard, node.shard) && !it.ended).count();
+            let lacks_majority = 2 * running <= node.shard.config.nodes.len();
+            if status.code().is_some_and(|code| code != 0) && lacks_majority && is_starting() {
                 return End::FailedStart(format!("{} {}", node.name(), describe(status)));
             }
             let settings = &node.shard.settings;
