@@ -32,6 +32,11 @@ impl Trace {
     }
 }
 
+/// The spans of calls between nodes may fail, too.
+fn is_failed_command(span: &Span) -> bool {
+    span.status.is_some() && text(&span.attributes, "client.address").is_some()
+}
+
 #[test]
 fn a_command_through_a_follower_is_one_trace_over_three_nodes() {
     in_runtime(|| {
@@ -72,7 +77,7 @@ fn a_command_through_a_follower_is_one_trace_over_three_nodes() {
             let has = |node: usize, is_it: fn(&Span) -> bool| {
                 spans.iter().any(|(id, span)| *id == node.to_string() && is_it(span))
             };
-            let has_all = has(follower, |span| span.status.is_some())
+            let has_all = has(follower, is_failed_command)
                 && has(leader, |span| span.name == "moon.kv.Kv/Execute")
                 && has(other, |span| span.name == "raft append");
             has_all.then_some(())
@@ -105,7 +110,7 @@ fn a_command_through_a_follower_is_one_trace_over_three_nodes() {
         assert_eq!(text(&set.attributes, "db.operation.name").as_deref(), Some("SET"));
         assert_eq!(set.status, None);
 
-        let failed = spans.iter().find(|(_, span)| span.status.is_some()).expect("INCR fails").1.clone();
+        let failed = spans.iter().find(|(_, span)| is_failed_command(span)).expect("INCR fails").1.clone();
         assert_eq!(text(&failed.attributes, "db.response.status_code").as_deref(), Some("ERR"));
         let of_clerk = in_trace(&context.trace_id().get().to_be_bytes());
         assert_eq!(
