@@ -125,3 +125,41 @@ impl SlowLog {
         drop(entries);
     }
 }
+
+#[cfg(test)]
+mod tests {
+    use bytes::BytesMut;
+
+    use super::*;
+    use crate::resp::decode::{Batch, Decoder, Limits};
+
+    /// Keeps a request in `kept`, and returns the bulk strings that a client gets for it.
+    fn shown(kept: &mut Words, request: &str, secret: usize) -> Vec<String> {
+        let mut batch = Batch::default();
+        let mut input = BytesMut::from(format!("{request}\r\n").as_str());
+        Decoder::new(Limits::default()).decode(&mut input, &mut batch).unwrap();
+        kept.set(batch.request(0), secret);
+        let mut out = Output::new();
+        kept.encode(&mut out);
+        let text = String::from_utf8(out.take()).unwrap();
+        let words: Vec<String> = text.lines().skip(2).step_by(2).map(str::to_owned).collect();
+        assert!(text.starts_with(&format!("*{}\r\n", words.len())), "{text}");
+        words
+    }
+
+    #[test]
+    fn long_words_and_long_commands_are_cut_and_secrets_are_not_kept() {
+        let kept = &mut Words::default();
+        let fitting = "x".repeat(WORD_BYTES);
+        let words = shown(kept, &format!("mset {fitting}abc {fitting} end"), usize::MAX);
+        assert_eq!(words, ["mset", &format!("{fitting}... (3 more bytes)"), &fitting, "end"]);
+
+        let numbers = |count: usize| Vec::from_iter((0..count).map(|number| number.to_string()));
+        assert_eq!(shown(kept, &numbers(WORDS).join(" "), usize::MAX), numbers(WORDS));
+        let cut = [numbers(WORDS - 1), vec!["... (2 more arguments)".to_owned()]].concat();
+        assert_eq!(shown(kept, &numbers(WORDS + 1).join(" "), usize::MAX), cut);
+
+        assert_eq!(shown(kept, "auth user password", 1), ["auth", "(redacted)", "(redacted)"]);
+        assert_eq!(kept.bytes, b"auth");
+    }
+}
