@@ -123,8 +123,9 @@ const KINDS: usize = 2;
 /// it.
 struct Job {
     call: *const (),
-    /// Also counts the call as done, before the caller goes on.
-    run: unsafe fn(*const (), &AtomicU64),
+    run: unsafe fn(*const ()),
+    /// Points into the call.
+    completion: *const Completion,
     kind: Kind,
     queued: Instant,
 }
@@ -136,19 +137,35 @@ unsafe impl Send for Job {}
 struct Call<F, T> {
     body: Spin<Option<F>>,
     result: Spin<Option<Result<T, Box<dyn Any + Send>>>>,
+    completion: Completion,
+}
+
+/// How the caller learns that its call is done.
+struct Completion {
     done: AtomicBool,
     caller: Spin<Option<Waiter>>,
 }
 
 impl<F: FnOnce() -> T, T> Call<F, T> {
     /// # Safety
-    /// `call` points to a `Call<F, T>` whose caller waits for `done`.
-    unsafe fn run(call: *const (), count: &AtomicU64) {
+    /// `call` points to a `Call<F, T>` whose caller waits for its end.
+    unsafe fn run(call: *const ()) {
         // SAFETY: the caller's promise.
         let this = unsafe { &*call.cast::<Self>() };
         let body = this.body.lock(Option::take).expect("a call runs once");
         let result = catch_unwind(AssertUnwindSafe(body));
         this.result.lock(|slot| *slot = Some(result));
+    }
+}
+
+impl Completion {
+    /// Counts the call as done, and lets its caller go on.
+    ///
+    /// # Safety
+    /// `completion` belongs to a call whose caller waits for it.
+    unsafe fn announce(completion: *const Completion, count: &AtomicU64) {
+        // SAFETY: the caller's promise.
+        let this = unsafe { &*completion };
         let caller = this.caller.lock(Option::take).expect("the caller is stored before the call is queued");
         count.fetch_add(1, Ordering::Relaxed);
         // Release pairs with the Acquire in `Pool::run`. After this store the call may be gone.
@@ -265,8 +282,10 @@ impl Pool {
         let call = Call {
             body: Spin::new(Some(body)),
             result: Spin::new(None),
-            done: AtomicBool::new(false),
-            caller: Spin::new(Some(Waiter::current())),
+            completion: Completion {
+                done: AtomicBool::new(false),
+                caller: Spin::new(Some(Waiter::current())),
+            },
         };
         if !self.submit(kind, &call) {
             // The pool is closed or the system has no thread to give: better here than never.
@@ -274,8 +293,8 @@ impl Pool {
             return body();
         }
         let mut shield = None;
-        // Acquire pairs with the Release in `Call::run`.
-        while !call.done.load(Ordering::Acquire) {
+        // Acquire pairs with the Release in `Completion::announce`.
+        while !call.completion.done.load(Ordering::Acquire) {
             // The call is on this stack: a cancelled fiber waits for it anyway.
             if waiter::wait("offload", None) == waiter::Woken::Cancelled {
                 shield.get_or_insert_with(Shield::raise);
@@ -312,8 +331,9 @@ impl Pool {
                     waiting.push_back(me.clone());
                     return Next::Full;
                 }
+                let completion = &raw const call.completion;
                 let call = std::ptr::from_ref(call).cast();
-                let job = Job { call, run: Call::<F, T>::run, kind, queued: Instant::now() };
+                let job = Job { call, run: Call::<F, T>::run, completion, kind, queued: Instant::now() };
                 queue.jobs.push_back(job);
                 queue.queued[kind as usize] += 1;
                 if kind == Kind::Lookup && queue.lookups >= self.inner.max_lookups {
@@ -393,13 +413,13 @@ impl Inner {
         }
         let me = std::thread::current();
         let mut waited = Duration::ZERO;
-        // The last job was a lookup.
-        let mut looked_up = false;
+        // The job that has run, until its caller knows.
+        let mut last: Option<Job> = None;
         loop {
             let next = self.queue.lock(|queue| {
                 // A waker takes the thread off the list; one that wakes by itself does so here.
                 queue.idle.retain(|thread| thread.id() != me.id());
-                queue.lookups -= usize::from(std::mem::take(&mut looked_up));
+                queue.lookups -= usize::from(last.as_ref().is_some_and(|job| job.kind == Kind::Lookup));
                 match queue.next(self.max_lookups) {
                     Some(job) => {
                         let waiter = queue.waiting[job.kind as usize].pop_front();
@@ -415,16 +435,21 @@ impl Inner {
                     }
                 }
             });
+            // The thread is listed as idle first, so that the caller's next call starts no other.
+            if let Some(job) = last.take() {
+                // SAFETY: the job's caller waits for it.
+                unsafe { Completion::announce(job.completion, &self.done) };
+            }
             match next {
                 Next::Run(job, waiter) => {
                     waited = Duration::ZERO;
                     if let Some(waiter) = waiter {
                         waiter.wake();
                     }
-                    looked_up = job.kind == Kind::Lookup;
                     self.count_wait(job.queued.elapsed());
                     // SAFETY: the job's caller waits for it.
-                    unsafe { (job.run)(job.call, &self.done) };
+                    unsafe { (job.run)(job.call) };
+                    last = Some(job);
                 }
                 Next::Wait => {
                     let began = Instant::now();

@@ -22,6 +22,15 @@ fn the_result_arrives_from_another_thread() {
 }
 
 #[test]
+fn calls_that_follow_each_other_use_one_thread() {
+    runtime().block_on(|| {
+        let thread = || offload(|| std::thread::current().id());
+        let first = thread();
+        assert!((0..2000).all(|_| thread() == first));
+    });
+}
+
+#[test]
 fn other_fibers_run_meanwhile() {
     runtime().block_on(|| {
         let release = Arc::new(AtomicBool::new(false));
