@@ -281,8 +281,8 @@ pub fn yield_now() {
 }
 
 /// Yields until this worker has no other ready fiber. Fibers that become ready meanwhile run first,
-/// too, for instance because a socket is readable. After a tenth of a millisecond the caller only
-/// waits for its turn, as with [`yield_now`].
+/// too, for instance because a socket is readable. After a tenth of a millisecond, or up to 4 ms
+/// behind a long ready queue, the caller only waits for its turn, as with [`yield_now`].
 ///
 /// Use it in a fiber that collects the results of others and does something costly with all of them
 /// together, such as sending them. On an idle worker it costs very little, on a busy one it

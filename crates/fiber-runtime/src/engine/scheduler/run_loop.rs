@@ -3,7 +3,8 @@
 //! Every so many resumes (at most [`MAX_INTERVAL`], fewer when resumes are long, so that it happens
 //! about every [`LOOK_NANOS`]) the worker looks at the clock, fires timers, empties its inbox, and,
 //! when [`PollPace`](super::poll_pace::PollPace) says so, asks the kernel for events: a worker that
-//! is never idle still learns of sockets and deadlines.
+//! is never idle still learns of sockets and deadlines. What it finds joins the end of the ready
+//! queue, so it may run half of that queue first: see [`next_interval`].
 
 use std::mem::ManuallyDrop;
 use std::ptr::{NonNull, null};
@@ -20,6 +21,8 @@ use crate::engine::fiber::{Completed, content};
 pub(super) const MAX_INTERVAL: u32 = 61;
 /// How long resumes between two looks should take together, at most.
 const LOOK_NANOS: u64 = 100_000;
+/// The same behind a long queue.
+const QUEUED_LOOK_NANOS: u64 = 4_000_000;
 /// Fibers that are fetched into the cache together. Each stack is on another page, and the CPU
 /// translates the addresses of a group at the same time.
 const FETCH_GROUP: usize = 4;
@@ -268,10 +271,6 @@ impl Worker {
         self.port().running.clear();
         let now = self.now_nanos();
         let spent = now.saturating_sub(self.last_look.replace(now));
-        let interval = u64::from(self.interval.get());
-        let next = if spent > LOOK_NANOS { interval * LOOK_NANOS / spent } else { interval * 2 };
-        self.interval.set((next.clamp(1, u64::from(MAX_INTERVAL))) as u32);
-        self.budget.set(self.interval.get());
         self.fire_timers(now);
         self.read_inbox();
         if self.poll_pace.is_due(now.saturating_sub(self.last_poll.get()), self.queues.started.len()) {
@@ -283,6 +282,11 @@ impl Worker {
         if self.shared().is_cancelling() {
             self.cancel_once();
         }
+        // A simulation has no cost to save, and high priority does not wait for the queue.
+        let is_in_order = self.sim().is_none() && !self.has_had_high_priority();
+        let queued = if is_in_order { self.queues.started.len() } else { 0 };
+        self.interval.set(next_interval(self.interval.get(), spent, queued));
+        self.budget.set(self.interval.get());
         self.publish();
         self.is_sample_due()
     }
@@ -377,5 +381,27 @@ impl Worker {
     }
 }
 
+/// Returns the resumes until the next look, if the last `interval` ones have taken `spent_nanos`.
+/// A fiber that a look wakes would have to wait for `queued` others.
+fn next_interval(interval: u32, spent_nanos: u64, queued: usize) -> u32 {
+    let interval = u64::from(interval);
+    let timely = if spent_nanos > LOOK_NANOS { interval * LOOK_NANOS / spent_nanos } else { interval * 2 };
+    let behind_queue = (queued as u64 / 2).min(interval * QUEUED_LOOK_NANOS / spent_nanos.max(1));
+    timely.max(behind_queue).clamp(1, MAX_INTERVAL.into()) as u32
+}
+
 /// The fiber a coroutine belongs to.
 struct EntryPoint(NonNull<Header>);
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn looks_follow_the_length_of_resumes_and_of_the_queue() {
+        let next = |resume_micros: u64, queued| next_interval(10, 10 * resume_micros * 1000, queued);
+        assert_eq!([next(1, 0), next(20, 0), next(500, 0)], [20, 5, 1]);
+        assert_eq!([next(20, 8), next(20, 50), next(20, 1000)], [5, 25, MAX_INTERVAL]);
+        assert_eq!([next(500, 1000), next(10_000, 1000)], [8, 1]);
+    }
+}

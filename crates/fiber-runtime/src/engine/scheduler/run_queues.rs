@@ -5,7 +5,7 @@
 //! | `started` | were woken, or have yielded | in order, before all others |
 //! | `unstarted` | are new, and only this worker may start them | when `started` is empty, and once in [`START_SHARE`] resumes |
 //! | `stealable` | are new, and any worker may start them | as above; the newest first |
-//! | `last` | have called `yield_last` | when the queues above are empty and there are no events, or after 0.1 ms |
+//! | `last` | have called `yield_last` | when the queues above are empty and there are no events, or at the first look after 0.1 ms |
 //! | `low_priority` | have [`Priority::Low`](crate::Priority::Low) | when there is nothing else, here or to steal, and once in 64 resumes |
 //!
 //! A fiber of high priority goes to the front of `started`. Fibers that other threads have woken or

@@ -401,10 +401,14 @@ impl Worker {
     }
 
     /// Fires the timers that are due at `now`.
+    #[inline]
     pub(crate) fn fire_timers(&self, now: u64) {
-        if now < self.next_timer.get() {
-            return;
+        if now >= self.next_timer.get() {
+            self.advance_timers(now);
         }
+    }
+
+    fn advance_timers(&self, now: u64) {
         let mut timers = self.timers.borrow_mut();
         let mut fired = 0;
         timers.advance(now, |node| {

@@ -29,6 +29,7 @@ pub(crate) struct LowPriority {
     /// un-started.
     low: FiberRing,
     /// The count of resumes when the current window began, and how many were put in front in it.
+    /// That is at least 1 from the first fiber of high priority on.
     window: Cell<u64>,
     in_front: Cell<u32>,
     /// The count of resumes when a fiber of low priority last had its turn.
@@ -126,6 +127,11 @@ impl Worker {
             return true;
         }
         self.take_low()
+    }
+
+    /// Whether a fiber of high priority has ever been queued here.
+    pub(crate) fn has_had_high_priority(&self) -> bool {
+        self.queues.low_priority.in_front.get() > 0
     }
 
     /// Whether a fiber of low priority is ready.
