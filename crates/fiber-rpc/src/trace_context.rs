@@ -15,7 +15,7 @@
 use std::cell::RefCell;
 use std::fmt;
 use std::num::{NonZeroU64, NonZeroU128};
-use std::sync::atomic::{AtomicU64, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::sync::{Arc, LazyLock};
 
 use bytes::Bytes;
@@ -156,7 +156,11 @@ impl TraceContext {
     }
 
     /// Returns the context of the calling fiber (or thread, outside of fibers).
+    #[inline]
     pub fn current() -> Option<TraceContext> {
+        if !HAS_SCOPES.load(Ordering::Relaxed) {
+            return None;
+        }
         // A destructor that runs after those of the fiber's locals has no context.
         CURRENT.try_with(|current| current.borrow().clone()).unwrap_or(None)
     }
@@ -185,7 +189,13 @@ fiber_runtime::fiber_local! {
     static CURRENT: RefCell<Option<TraceContext>> = RefCell::new(None);
 }
 
+/// Whether any fiber has had a context. Relaxed: a fiber depends only on its own store.
+static HAS_SCOPES: AtomicBool = AtomicBool::new(false);
+
 fn replace_current(context: Option<TraceContext>) -> Option<TraceContext> {
+    if context.is_some() && !HAS_SCOPES.load(Ordering::Relaxed) {
+        HAS_SCOPES.store(true, Ordering::Relaxed);
+    }
     CURRENT.try_with(|current| current.replace(context)).unwrap_or(None)
 }
 
