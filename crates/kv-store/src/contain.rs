@@ -31,7 +31,7 @@ pub fn contain<T>(function: impl FnOnce() -> T) -> Option<T> {
     IS_IN_COMMAND.with(|flag| contain_with(flag, function))
 }
 
-#[inline]
+#[inline(always)]
 pub(crate) fn contain_with<T>(is_in_command: &Cell<bool>, function: impl FnOnce() -> T) -> Option<T> {
     let outer = is_in_command.replace(true);
     let result = panic::catch_unwind(AssertUnwindSafe(function));

@@ -2,11 +2,11 @@
 //! shards counts them, too, so its operator can check before `kvctl shard enable`.
 
 use std::collections::BTreeMap;
-use std::sync::Arc;
+use std::sync::{Arc, OnceLock};
 
 use fiber_runtime::sync::Spin;
 use kv_protocol::command::Program;
-use kv_store::redis::{Hazard, name_of_program};
+use kv_store::redis::{self, AsWords, Hazard, Spec, name_of_program};
 
 use crate::metrics::{Counter, Registry};
 
@@ -17,13 +17,16 @@ pub(crate) struct Hazards {
     breaking: Arc<Counter>,
     /// The names are those of rows, so they are few.
     by_command: Spin<BTreeMap<(Hazard, &'static str), Arc<Counter>>>,
+    /// Some of the same, by the `id` of a row and by hazard, without a lock.
+    by_row: Box<[[OnceLock<Arc<Counter>>; Hazard::COUNT]]>,
 }
 
 impl Hazards {
     pub(crate) fn new(registry: &Registry) -> Hazards {
         let help = "Commands, transactions and scripts that fail or miss keys with shards, or would do so.";
         let breaking = registry.counter("kv_cross_slot_commands_total", help, &[]);
-        let hazards = Hazards { registry: registry.clone(), breaking, by_command: Spin::default() };
+        let by_row = redis::rows().iter().map(|_| Default::default()).collect();
+        let hazards = Hazards { registry: registry.clone(), breaking, by_command: Spin::default(), by_row };
         // A metric without a series would look like an older release.
         hazards.counter("mset", Hazard::NotAtomic);
         hazards
@@ -40,7 +43,11 @@ impl Hazards {
     }
 
     pub(crate) fn count(&self, command: &'static str, hazard: Hazard) {
-        self.counter(command, hazard).increment();
+        self.count_in(&self.counter(command, hazard), hazard);
+    }
+
+    fn count_in(&self, counter: &Counter, hazard: Hazard) {
+        counter.increment();
         if hazard != Hazard::NotAtomic {
             self.breaking.increment();
         }
@@ -50,6 +57,14 @@ impl Hazards {
     pub(crate) fn note_program(&self, program: &Program, is_whole: bool) {
         if let Some(hazard) = Hazard::of_program(program, is_whole) {
             self.count(name_of_program(program), hazard);
+        }
+    }
+
+    /// The same for one command.
+    pub(crate) fn note_command(&self, row: &Spec, database: u8, words: impl AsWords, is_whole: bool) {
+        if let Some(hazard) = Hazard::of_command(row, database, &words, is_whole) {
+            let counter = &self.by_row[row.id][hazard.index()];
+            self.count_in(counter.get_or_init(|| self.counter(row.command().name, hazard)), hazard);
         }
     }
 

@@ -138,8 +138,8 @@ pub(crate) struct Connection<T> {
     pub(crate) local: SocketAddr,
     pub(crate) opened: Instant,
     pub(crate) data: T,
-    /// Milliseconds from `opened` to the last request, at least 1. 0 before the first one.
-    active_ms: AtomicU64,
+    /// `None` before the first request.
+    last_request: Spin<Option<Instant>>,
     state: AtomicU8,
     /// It ends, and other clients do not see it any more. Relaxed: no other data depends on it.
     has_left: AtomicBool,
@@ -150,8 +150,8 @@ impl<T> Connection<T> {
     /// Marks the arrival of a request. False when the server is stopping: then it must not be
     /// executed.
     pub(crate) fn begin(&self) -> bool {
-        let since = time::now().saturating_duration_since(self.opened);
-        self.active_ms.store((since.as_millis() as u64).max(1), Ordering::Relaxed);
+        let now = time::now();
+        self.last_request.lock(|last| *last = Some(now));
         // Pairs with `close`: one of the two leaves Idle.
         self.state.compare_exchange(IDLE, BUSY, Ordering::AcqRel, Ordering::Acquire).is_ok()
     }
@@ -163,8 +163,7 @@ impl<T> Connection<T> {
 
     /// Time since the last request.
     pub(crate) fn idle_for(&self) -> Duration {
-        let since = time::now().saturating_duration_since(self.opened);
-        since.saturating_sub(Duration::from_millis(self.active_ms.load(Ordering::Relaxed)))
+        time::now().saturating_duration_since(self.last_request.lock(|last| *last).unwrap_or(self.opened))
     }
 
     /// Ends the connection if it is idle. Returns whether it was.
@@ -196,7 +195,7 @@ impl<T> Connection<T> {
 
     /// Whether a new connection may take the place of this one.
     fn is_surplus(&self) -> bool {
-        let never_used = self.active_ms.load(Ordering::Relaxed) == 0;
+        let never_used = self.last_request.lock(|last| last.is_none());
         self.state.load(Ordering::Acquire) == IDLE && (never_used || self.idle_for() >= SPARED)
     }
 
@@ -427,7 +426,7 @@ impl<T: Send + Sync + 'static> Listener<T> {
             local,
             opened: time::now(),
             data,
-            active_ms: AtomicU64::new(0),
+            last_request: Spin::new(None),
             has_left: AtomicBool::new(false),
             state: AtomicU8::new(IDLE),
             fiber: OnceLock::new(),

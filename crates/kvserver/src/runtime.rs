@@ -3,7 +3,7 @@
 //! All writes pass the Raft owner, the executor and apply, one fiber each. With enough workers they
 //! do not wait for connections:
 //!
-//! | workers | owner | apply | executor | connections |
+//! | workers | owner | apply | executor | connections and background fibers |
 //! |---|---|---|---|---|
 //! | 1 to 3 | 0 | any | any | all |
 //! | 4 or 5 | 0 | 1 | 1 | from 2 on |
@@ -89,8 +89,14 @@ pub(crate) fn release_memory() {
     std::hint::black_box(&nothing);
 }
 
+/// Spreads the fibers that live as long as the node over the workers of the connections. A new
+/// connection goes to the worker with the fewest fibers, and would avoid one that has all of these.
+pub(crate) fn in_background(name: &'static str) -> FiberBuilder {
+    FiberBuilder::new().name(name).balanced_among(client_workers())
+}
+
 /// Starts a background fiber of a part.
 pub(crate) fn spawn_for<T: Send + Sync + 'static>(part: &Arc<T>, name: &'static str, run: fn(&Arc<T>)) {
     let part = Arc::clone(part);
-    FiberBuilder::new().name(name).spawn(move || run(&part)).detach();
+    in_background(name).spawn(move || run(&part)).detach();
 }

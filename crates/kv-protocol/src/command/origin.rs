@@ -36,6 +36,7 @@ impl Origin {
     }
 
     /// Returns from when on no write of the batch starts, if this node waits until `deadline`.
+    #[inline]
     pub fn start_by(&self, deadline: Instant) -> Instant {
         self.deadline.map_or(deadline, |own| own.min(deadline))
     }

@@ -87,6 +87,7 @@ impl Narrowing {
 
 impl Positions {
     /// A request whose keys cannot be found has none: it fails when it is executed.
+    #[inline(always)]
     pub(super) fn of(self, words: &impl AsWords) -> impl Iterator<Item = usize> {
         let count = words.count();
         let (first, end, step) = match self {
@@ -103,7 +104,14 @@ impl Positions {
                 (index + 1, index + 1 + step * keys.unwrap_or(0), step)
             }
         };
-        (first..end.min(count)).step_by(step)
+        // `step_by` would divide.
+        let end = end.min(count);
+        let mut next = first;
+        std::iter::from_fn(move || {
+            let index = next;
+            next = next.saturating_add(step);
+            (index < end).then_some(index)
+        })
     }
 }
 

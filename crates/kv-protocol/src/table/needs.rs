@@ -46,16 +46,23 @@ pub fn needs(calls: &[Call]) -> Needs {
 
 /// Whether a program runs scripts, whose commands are not known before.
 pub fn runs_scripts(program: &Program) -> bool {
-    let runs = |spec: &Signature| spec.has(LUA) && !spec.key_specs.is_empty();
     match program {
-        Program::Received(received) => runs(received.signature()),
-        _ => program.calls().iter().filter_map(|call| find(&&call.words[..])).any(runs),
+        Program::Received(received) => received.signature().runs_scripts(),
+        _ => program.calls().iter().filter_map(|call| find(&&call.words[..])).any(Signature::runs_scripts),
     }
 }
 
 /// Whether a program changes nothing, whatever the state.
 pub fn only_reads(program: &Program) -> bool {
     !Needs::of_program(program).writes
+}
+
+impl Signature {
+    /// See [`runs_scripts`].
+    #[inline]
+    pub fn runs_scripts(&self) -> bool {
+        self.has(LUA) && !self.key_specs.is_empty()
+    }
 }
 
 impl Received {

@@ -48,7 +48,9 @@ impl Route {
         calls.chain(watched).chain(compares).fold(Route::Any, Route::with)
     }
 
-    fn of_command(
+    /// Returns the route of a command. Without `is_single` it is part of a transaction.
+    #[inline]
+    pub fn of_command(
         row: &Signature,
         database: u8,
         words: &impl AsWords,
@@ -91,11 +93,13 @@ impl Route {
         }
     }
 
+    #[inline]
     fn of_key(database: u8, key: &[u8]) -> Route {
         if is_hidden(database, key) { Route::Shared } else { Route::Slot(slot(key)) }
     }
 
     /// That of two things which are executed as one.
+    #[inline]
     pub fn with(self, other: Route) -> Route {
         match (self, other) {
             (Route::Any, route) | (route, Route::Any) => route,

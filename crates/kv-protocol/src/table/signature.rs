@@ -74,6 +74,7 @@ impl Signature {
     }
 
     /// Returns the words of the command that a request executes, as `ONCE` does.
+    #[inline]
     pub fn inner<'a>(&self, words: &'a dyn AsWords) -> Option<Behind<'a>> {
         self.inner.filter(|index| *index < words.count()).map(|index| Behind(words, index))
     }

@@ -23,6 +23,7 @@ impl Holder {
         Holder { id, fiber, is_evicted: AtomicBool::new(false) }
     }
 
+    #[inline]
     pub(super) fn is_evicted(&self) -> bool {
         self.is_evicted.load(Relaxed)
     }

@@ -152,6 +152,7 @@ impl Budget {
 
     /// The bytes of requests or replies that one batch should have: `usual`, or few while clients
     /// hold much. So many busy pipelines slow down before one of them is evicted.
+    #[inline]
     pub fn batch_bytes(&self, usual: usize) -> usize {
         if self.is_tight.load(Relaxed) { usual.min(SMALL_BYTES) } else { usual }
     }
@@ -207,6 +208,7 @@ impl Account {
     }
 
     /// Whether it was the largest at the limit. It must then drop its charges.
+    #[inline]
     pub fn is_evicted(&self) -> bool {
         self.holder.is_evicted()
     }

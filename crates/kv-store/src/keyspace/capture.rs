@@ -169,6 +169,7 @@ impl ChangeCapture {
     }
 
     /// While the export does not catch up: the slots whose writers are to wait, and how long.
+    #[inline]
     pub fn throttle(&self) -> Option<(Arc<Slots>, Duration)> {
         let pause = Some(self.throttle_us.load(Ordering::Relaxed)).filter(|pause| *pause > 0)?;
         Some((self.moving_slots()?, Duration::from_micros(pause)))

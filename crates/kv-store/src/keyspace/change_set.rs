@@ -142,10 +142,12 @@ impl ChangeSet {
         start..start + bytes.len()
     }
 
+    #[inline(always)]
     pub(super) fn run(&self, step: &Step) -> &EditRun {
         self.runs[step.run].as_ref().expect("a step has its run")
     }
 
+    #[inline(always)]
     pub(super) fn run_mut(&mut self, step: &Step) -> &mut EditRun {
         self.runs[step.run].as_mut().expect("a step has its run")
     }
@@ -183,6 +185,12 @@ impl<'a> Changed<'a> {
     #[inline]
     pub fn key(self) -> &'a [u8] {
         &self.set.bytes[self.change.key.clone()]
+    }
+
+    /// What sorts the changes of an entry.
+    #[inline]
+    pub(crate) fn order(self) -> (u8, &'a [u8]) {
+        (self.database(), self.key())
     }
 
     pub(crate) fn hash(self) -> u64 {

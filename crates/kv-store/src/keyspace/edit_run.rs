@@ -16,6 +16,8 @@ use crate::value::{Collection, Kind, Value};
 
 /// A run with so many bytes of edits ends.
 const MAX_EDIT_BYTES: usize = 1 << 20;
+/// A run begins with room for so many.
+const FIRST_EDIT_BYTES: usize = 128;
 /// Other fibers of the worker get their turn after so many edits were repeated.
 const TURN_EDITS: usize = 1024;
 
@@ -39,7 +41,8 @@ pub(super) struct EditRun {
 impl EditRun {
     pub(super) fn new(base: Collection, deadline: u64) -> EditRun {
         let footprint = Footprint::of(&base, deadline);
-        EditRun { base, edits: Vec::new(), newest: None, footprint, deadline, rebuilt: Spin::new(None) }
+        let edits = Vec::with_capacity(FIRST_EDIT_BYTES);
+        EditRun { base, edits, newest: None, footprint, deadline, rebuilt: Spin::new(None) }
     }
 
     /// Whether edits of `kind` can follow a version.
@@ -51,6 +54,12 @@ impl EditRun {
     #[inline]
     pub(super) fn lend(&mut self) -> Option<Collection> {
         self.newest.take()
+    }
+
+    /// Takes back the newest version as it was lent.
+    #[inline]
+    pub(super) fn give_back(&mut self, newest: Collection) {
+        self.newest = Some(newest);
     }
 
     /// Adds the version that `edits` have made of the newest one, and returns its name.

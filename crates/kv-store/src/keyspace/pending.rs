@@ -276,6 +276,12 @@ impl Pending {
         {
             return self.replace(number, content);
         }
+        self.push(database, key, content);
+    }
+
+    /// Adds the open entry's first change of a key.
+    #[inline(always)]
+    fn push(&mut self, database: u8, key: HashedKey<'_>, content: Content) {
         let change = Change {
             index: self.entry.index,
             database,

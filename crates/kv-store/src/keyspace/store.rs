@@ -1,6 +1,7 @@
 //! `Store`: a node's handle to the current state, and to the queues that apply fills.
 
 use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
 
 use kv_protocol::command::{Read, ReadOutcome};
 use kv_protocol::slots::Routes;
@@ -31,6 +32,8 @@ pub struct Store {
     /// `None` outside a node.
     pub(crate) clock: Option<Clock>,
     routes: Arc<PerThread<Option<Arc<Routes>>>>,
+    /// Until it is set, `routes` has none, and needs no lock.
+    has_had_routes: Arc<AtomicBool>,
 }
 
 impl Store {
@@ -44,17 +47,20 @@ impl Store {
             capture: Arc::default(),
             offers: Arc::default(),
             routes: Arc::default(),
+            has_had_routes: Arc::default(),
             budget,
             clock,
         }
     }
 
     /// What the published state knows of the shards; `None` if the cluster has none.
+    #[inline]
     pub fn routes(&self) -> Option<Arc<Routes>> {
-        self.routes.get()
+        self.has_had_routes.load(Ordering::SeqCst).then(|| self.routes.get())?
     }
 
     pub(crate) fn set_routes(&self, routes: &Option<Arc<Routes>>) {
+        self.has_had_routes.fetch_or(routes.is_some(), Ordering::SeqCst);
         self.routes.set(routes);
         self.apply_events.shards.notify_one();
     }
@@ -88,7 +94,7 @@ impl Store {
 
     #[cfg(feature = "sim")]
     pub fn skip_next_entry(&self) {
-        self.view().contents.skips_entry.store(true, std::sync::atomic::Ordering::Relaxed);
+        self.view().contents.skips_entry.store(true, Ordering::Relaxed);
     }
 
     /// Answers one read at the published revision.

@@ -282,6 +282,12 @@ impl<'a> WriteBatch<'a> {
         self.role.writer_mut()?.subscriber_counts.as_deref_mut()
     }
 
+    /// Whether any keyspace notifications are on.
+    #[inline]
+    pub(crate) fn notifies_any(&self) -> bool {
+        self.subscriber_counts().is_some_and(|subscriber_counts| subscriber_counts.events.0 != 0)
+    }
+
     /// Whether keyspace notifications of the class with this letter are on.
     #[inline]
     pub fn notifies(&self, class: u8) -> bool {

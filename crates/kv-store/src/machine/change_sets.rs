@@ -135,8 +135,20 @@ impl KvMachine {
     /// Stores the changes of an entry in the order in which watches report them.
     #[inline(never)]
     fn store_sorted(&mut self, storing: &mut Storing<'_>, entry: &EntryChanges) {
-        let mut changes: SmallVec<[_; 8]> = storing.set.changes(entry.changes.clone()).collect();
-        changes.sort_unstable_by_key(|change| (change.database(), change.key()));
+        let set = storing.set;
+        let mut pair;
+        let mut many: SmallVec<[_; 8]>;
+        let changes = if entry.changes.len() == 2 {
+            pair = [0, 1].map(|offset| set.change(entry.changes.start + offset));
+            if pair[0].order() > pair[1].order() {
+                pair.reverse();
+            }
+            &pair[..]
+        } else {
+            many = set.changes(entry.changes.clone()).collect();
+            many.sort_unstable_by_key(|change| change.order());
+            &many
+        };
         changes.iter().for_each(|change| self.store_change(storing, *change));
     }
 

@@ -10,6 +10,7 @@ use kv_protocol::command::stop::Stop;
 use super::keys::matches;
 use super::{Options, Reply, Result, SYNTAX, Words, WriteBatch, parse_integer, remove, wrong_type};
 use crate::keyspace::contents::Item;
+use crate::keyspace::key::HashedKey;
 use crate::keyspace::pending::Loan;
 use crate::keyspace::write_batch::{CHANGE_WORK, ELEMENT_WORK, KEY_WORK};
 use crate::value::record::{RECORD_BYTES, Record};
@@ -36,14 +37,20 @@ pub(super) fn find(batch: &WriteBatch<'_>, key: &[u8], kind: Kind) -> Result<Col
 /// The same for a command that changes it.
 #[inline]
 pub(super) fn open<'a>(batch: &mut WriteBatch<'_>, key: &'a [u8], kind: Kind) -> Result<Opened<'a>> {
-    let (item, loan) = batch.get_for_edit(key, kind);
-    let (collection, deadline) = typed(item, kind)?;
+    let key = batch.hashed(key);
+    let (collection, deadline, loan) = match batch.lend(batch.database(), key, kind) {
+        Some((collection, deadline, loan)) => (collection, deadline, Some(loan)),
+        None => {
+            let (collection, deadline) = typed(batch.item(batch.database(), key), kind)?;
+            (collection, deadline, None)
+        }
+    };
     Ok(Opened { key, is_new: collection.is_empty(), editor: Editor::new(collection), deadline, loan })
 }
 
 /// A collection that a command is changing. Its key changes with [`Opened::save`].
 pub(super) struct Opened<'a> {
-    key: &'a [u8],
+    key: HashedKey<'a>,
     editor: Editor,
     deadline: u64,
     is_new: bool,
@@ -53,21 +60,31 @@ pub(super) struct Opened<'a> {
 impl Opened<'_> {
     /// Checks the lengths of the key and of what was added.
     pub(super) fn check(&self, batch: &WriteBatch<'_>) -> Result<()> {
-        Ok(batch.check(self.key, self.editor.longest.saturating_sub(RECORD_BYTES))?)
+        Ok(batch.check(self.key.bytes, self.editor.longest.saturating_sub(RECORD_BYTES))?)
     }
 
     /// Makes the changes, if there are any, and publishes `events` for them.
+    #[inline(always)]
     pub(super) fn save(self, batch: &mut WriteBatch<'_>, events: &[&'static str]) -> Result<()> {
-        if !self.has_changed() {
-            if let Some(loan) = self.loan {
-                batch.give_back(loan, self.editor.collection);
-            }
+        if self.has_changed() {
+            return self.save_changes(batch, events);
+        }
+        if let Some(loan) = self.loan {
+            batch.give_back(loan, self.editor.collection);
+        }
+        Ok(())
+    }
+
+    fn save_changes(self, batch: &mut WriteBatch<'_>, events: &[&'static str]) -> Result<()> {
+        self.check(batch)?;
+        let kind = self.kind();
+        let is_gone = self.is_empty();
+        batch.save(self.key, self.editor, self.deadline, self.loan);
+        if !batch.notifies_any() {
             return Ok(());
         }
-        self.check(batch)?;
-        let key = self.key;
-        let is_gone = self.is_empty();
-        let class = match self.kind() {
+        let key = self.key.bytes;
+        let class = match kind {
             Kind::Hash => b'h',
             Kind::List => b'l',
             Kind::Set => b's',
@@ -75,7 +92,6 @@ impl Opened<'_> {
             Kind::Stream => b't',
             Kind::Pieces => b'$',
         };
-        batch.save(key, self.editor, self.deadline, self.loan);
         if self.is_new {
             batch.notify(b'n', "new", key);
         }
@@ -121,7 +137,7 @@ pub(super) fn store<F: AsRef<[u8]>, V: AsRef<[u8]>>(
     }
     let Some(editor) = builder.finish(&Pace::new(&|| change(batch))) else { return Ok(0) };
     let length = editor.len();
-    let mut opened = Opened { key, editor, deadline: 0, is_new: false, loan: None };
+    let mut opened = Opened { key: batch.hashed(key), editor, deadline: 0, is_new: false, loan: None };
     opened.check(batch)?;
     opened.is_new = !remove(batch, key);
     if length == 0 && !opened.is_new {

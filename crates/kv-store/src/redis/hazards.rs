@@ -7,7 +7,8 @@ use kv_protocol::slots::slot;
 use kv_protocol::table::Signature;
 use kv_protocol::table::keys::sort_values;
 
-use super::{AsWords, Route, Spec, find, name_of_program, runs_scripts};
+use super::catalog::row_of;
+use super::{AsWords, Route, Spec, find, name_of_program};
 
 /// What shards do to a request.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -21,6 +22,18 @@ pub enum Hazard {
 }
 
 impl Hazard {
+    /// The bound of [`Hazard::index`].
+    pub const COUNT: usize = 4;
+
+    pub fn index(self) -> usize {
+        match self {
+            Hazard::Refused => 0,
+            Hazard::UndeclaredKey => 1,
+            Hazard::OneShard => 2,
+            Hazard::NotAtomic => Hazard::COUNT - 1,
+        }
+    }
+
     /// The value of the label `effect`, and the same for people.
     pub fn texts(self) -> (&'static str, &'static str) {
         match self {
@@ -38,28 +51,39 @@ impl Hazard {
 
     /// That of a program as its client has sent it. See [`Route::of`] for `is_whole`.
     pub fn of_program(program: &Program, is_whole: bool) -> Option<Hazard> {
-        // A script with one key at most has one slot, whichever it is.
-        if let Program::Received(script) = program
-            && runs_scripts(program)
-            && matches!(script.word(2), b"0" | b"1")
-        {
-            return None;
+        if let Program::Received(received) = program {
+            return Hazard::of_command(row_of(received), received.database(), received, is_whole);
         }
-        let is_refused = match program {
-            Program::Received(received) => row_refuses(received.signature(), received),
-            _ => program.calls().iter().any(|call| is_refused_in_shard(&&call.words[..])),
-        };
-        if is_refused {
+        if program.calls().iter().any(|call| is_refused_in_shard(&&call.words[..])) {
             return Some(Hazard::Refused);
         }
-        match Route::of(program, is_whole) {
-            Route::All if matches!(name_of_program(program), "keys" | "dbsize" | "flushdb" | "flushall") => {
+        Hazard::of_named_route(Route::of(program, is_whole), || name_of_program(program))
+    }
+
+    /// The same for one command that fits its row.
+    #[inline]
+    pub fn of_command(row: &Spec, database: u8, words: &impl AsWords, is_whole: bool) -> Option<Hazard> {
+        // A script with one key at most has one slot, whichever it is.
+        if row.runs_scripts() && matches!(words.word(2), b"0" | b"1") {
+            return None;
+        }
+        if row_refuses(row, words) {
+            return Some(Hazard::Refused);
+        }
+        Hazard::of_named_route(Route::of_command(row, database, words, true, is_whole), || row.command().name)
+    }
+
+    #[inline]
+    fn of_named_route(route: Route, name: impl FnOnce() -> &'static str) -> Option<Hazard> {
+        match route {
+            Route::All if matches!(name(), "keys" | "dbsize" | "flushdb" | "flushall") => {
                 Some(Hazard::NotAtomic)
             }
             route => Hazard::of_route(route),
         }
     }
 
+    #[inline]
     pub fn of_route(route: Route) -> Option<Hazard> {
         match route {
             Route::Refused => Some(Hazard::Refused),
@@ -74,7 +98,8 @@ fn is_refused_in_shard(words: &impl AsWords) -> bool {
     find(words).is_some_and(|spec| row_refuses(spec, words))
 }
 
-fn row_refuses(row: &Signature, words: &dyn AsWords) -> bool {
+#[inline]
+fn row_refuses(row: &Signature, words: &impl AsWords) -> bool {
     match row.name {
         _ if !row.fits(words.count()) => false,
         "swapdb" => true,

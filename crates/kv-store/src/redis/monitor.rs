@@ -43,6 +43,7 @@ impl std::fmt::Debug for Monitors {
 
 impl Monitors {
     /// Whether any client monitors the others.
+    #[inline]
     pub fn are_there(&self) -> bool {
         // Relaxed: what happens after the reply to MONITOR comes after the change of the count,
         // because the reply travels through the kernel.

@@ -374,8 +374,13 @@ fn counter(batch: &WriteBatch<'_>, key: &[u8], no_number: ErrorReply) -> Result<
 }
 
 fn add(batch: &mut WriteBatch<'_>, words: Words<'_>, delta: i64) -> Result {
-    let (value, deadline) = counter(batch, words.get(1), NOT_AN_INTEGER)?;
-    let current = number::parse_integer(&value).ok_or(NOT_AN_INTEGER)?;
+    let (current, deadline) = match batch.counter(words.get(1)) {
+        Some(found) => found,
+        None => {
+            let (value, deadline) = counter(batch, words.get(1), NOT_AN_INTEGER)?;
+            (number::parse_integer(&value).ok_or(NOT_AN_INTEGER)?, deadline)
+        }
+    };
     let sum = current.checked_add(delta).ok_or(CommandError::Overflow)?;
     put_as(batch, "incrby", words.get(1), number::digits(sum, &mut [0; _]), deadline)?;
     Ok(Reply::Integer(sum))

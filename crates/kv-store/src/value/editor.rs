@@ -52,7 +52,7 @@ impl Editor {
     }
 
     /// Searches for a field, which need not exist.
-    #[inline]
+    #[inline(always)]
     pub(crate) fn field<'a>(&'a mut self, name: &'a [u8]) -> Field<'a> {
         assert_ne!(self.kind(), Kind::List, "a list has no fields");
         Field { found: self.collection.find(name), editor: self, name }
@@ -84,15 +84,18 @@ impl Editor {
 }
 
 impl Field<'_> {
+    #[inline]
     pub(crate) fn value(&self) -> Option<&[u8]> {
         self.editor.collection.value(&self.found)
     }
 
+    #[inline(always)]
     pub(crate) fn put(self, value: &[u8]) {
         self.editor.log(&Edit::Put { field: self.name, value });
         self.editor.collection.put(&self.found, self.name, value);
     }
 
+    #[inline(always)]
     pub(crate) fn delete(self) {
         self.editor.log(&Edit::Delete { field: self.name });
         self.editor.collection.delete(&self.found, self.name);

@@ -322,29 +322,28 @@ fn is_intset(set: &[u8]) -> bool {
 /// A binary search in an intset. It needs no index: the first byte of a record is at most 40, which
 /// is below the minus sign and all digits. For a missing integer it returns an empty range.
 fn find_integer(intset: &[u8], wanted: &[u8]) -> Range<usize> {
+    let is_negative = wanted.starts_with(b"-");
     let mut rest = 0..intset.len();
-    while !rest.is_empty() {
-        let mut start = rest.start.midpoint(rest.end);
+    while rest.start < rest.end {
+        let mut start = (rest.start + rest.end) / 2;
         while intset[start] >= b'-' {
             start -= 1;
         }
         let end = start + 1 + usize::from(intset[start] >> 1);
-        match compare_integers(&intset[start + 1..end], wanted) {
+        let own = &intset[start + 1..end];
+        // Decimal integers of one sign compare by their lengths, and then by their digits.
+        let magnitude = || own.len().cmp(&wanted.len()).then_with(|| own.iter().cmp(wanted));
+        let order = match (own.starts_with(b"-"), is_negative) {
+            (false, false) => magnitude(),
+            (true, true) => magnitude().reverse(),
+            (true, false) => Ordering::Less,
+            (false, true) => Ordering::Greater,
+        };
+        match order {
             Ordering::Less => rest.start = end,
             Ordering::Equal => return start..end,
             Ordering::Greater => rest.end = start,
         }
     }
     rest.start..rest.start
-}
-
-/// Compares decimal integers without parsing them.
-fn compare_integers(one: &[u8], other: &[u8]) -> Ordering {
-    let magnitude = one.len().cmp(&other.len()).then_with(|| one.iter().cmp(other));
-    match (one, other) {
-        ([b'-', ..], [b'-', ..]) => magnitude.reverse(),
-        ([b'-', ..], _) => Ordering::Less,
-        (_, [b'-', ..]) => Ordering::Greater,
-        _ => magnitude,
-    }
 }

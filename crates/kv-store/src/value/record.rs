@@ -16,6 +16,9 @@ use super::allocation::allocation_bytes;
 /// What a field or a value has beside the element that a client has sent, at most.
 pub const RECORD_BYTES: usize = 16;
 
+/// Shorter records are not worth a smaller allocation: a page takes a copy of them.
+const MIN_SHRUNK_BYTES: usize = 128;
+
 /// A field and its value.
 pub(crate) type Record<'a> = (&'a [u8], &'a [u8]);
 
@@ -103,7 +106,7 @@ pub(super) fn spliced(packed: &[u8], span: Range<usize>, new: Option<Record<'_>>
 }
 
 /// The same in place. The store may keep the bytes for long, so their capacity stays within the
-/// size class of their length.
+/// size class of their length, or at most [`MIN_SHRUNK_BYTES`].
 pub(super) fn splice(packed: &mut Vec<u8>, span: Range<usize>, new: Option<Record<'_>>) {
     let old_bytes = packed.len();
     let end = span.start + new.map_or(0, size);
@@ -115,7 +118,7 @@ pub(super) fn splice(packed: &mut Vec<u8>, span: Range<usize>, new: Option<Recor
         packed.resize(old_bytes.max(new_bytes), 0);
         packed.copy_within(span.end..old_bytes, end);
         packed.truncate(new_bytes);
-        packed.shrink_to(allocation_bytes(new_bytes));
+        packed.shrink_to(allocation_bytes(new_bytes).max(MIN_SHRUNK_BYTES));
     }
     if let Some(new) = new {
         write(&mut packed[span.start..end], new);

@@ -111,14 +111,16 @@ pub(super) fn start_on(
         let _token = token;
         agent.run().map_err(|error| start_failure(&config, id, error))
     };
-    let agent = begun.is_ok().then(|| FiberBuilder::new().name("members").spawn(run));
+    let agent = begun.is_ok().then(|| crate::runtime::in_background("members").spawn(run));
     node.start();
     let dashboard = Arc::clone(&node.dashboard);
     let listener = resp.as_ref().map(|(handle, _)| handle.statistics());
-    FiberBuilder::new().name("record-history").spawn(move || dashboard.record_history(listener)).detach();
+    crate::runtime::in_background("record-history")
+        .spawn(move || dashboard.record_history(listener))
+        .detach();
     let consistency = Arc::clone(&node.consistency);
     let comparing =
-        Some(FiberBuilder::new().name("compare-states").spawn(move || consistency.compare_states()));
+        Some(crate::runtime::in_background("compare-states").spawn(move || consistency.compare_states()));
     let running = Running { node, agent, comparing, in_flight, resp, http, rpc };
     if let Err(error) = begun {
         let error = start_failure(&running.node.config, id, error);

@@ -35,8 +35,14 @@ impl Clients {
     }
 
     /// Whether a client has closed its connection while its batch has waited, from `since` on.
+    #[inline]
     pub(crate) fn has_left(&self, client: u64, since: Instant) -> bool {
         let now = time::recent();
+        now > since && self.has_left_until(client, since, now)
+    }
+
+    #[inline(never)]
+    fn has_left_until(&self, client: u64, since: Instant, now: Instant) -> bool {
         let short = since + SHORT_DELAY;
         if now < short || now < short + self.group.round_trip() * 6 {
             return false;

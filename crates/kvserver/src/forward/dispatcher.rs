@@ -101,6 +101,7 @@ impl Dispatcher {
         answers.unwrap_or_else(|error| vec![Err(error)])
     }
 
+    #[inline(always)]
     fn send_batch<T: Routed>(
         &self,
         to: Destination,
@@ -184,6 +185,7 @@ impl Dispatcher {
     ///
     /// # Errors
     /// The first one is not within the limits.
+    #[inline(always)]
     fn fitting<'a, T: Routed>(&self, batch: &'a [T]) -> Result<&'a [T], Error> {
         let Some(first) = batch.first() else { return Ok(batch) };
         let limits = self.config.settings.limits();
@@ -194,6 +196,9 @@ impl Dispatcher {
         if bytes > most && bytes > self.config.settings.reply_bytes() {
             let message = "command exceeds the maximum allowed size (max_frame_bytes): use kvctl import";
             return Err(Error::Rejected { message: message.to_owned() });
+        }
+        if batch.len() == 1 {
+            return Ok(batch);
         }
         let fitting = batch[1..].iter().take(T::MAX_BATCH - 1).take_while(|operation| {
             bytes += operation.payload_bytes() + 64;
@@ -210,6 +215,7 @@ impl Dispatcher {
         if self.group.understands(APPLICATION_VERSION) {
             return Ok(batch);
         }
+        std::hint::cold_path();
         let version = self.group.version();
         match batch.iter().position(|operation| operation.since() > version) {
             None => Ok(batch),

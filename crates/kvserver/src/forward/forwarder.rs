@@ -158,6 +158,7 @@ impl Forwarder {
     }
 
     /// Has the leader of a shard execute a request. Waits for an election if it must.
+    #[inline]
     pub(crate) fn send<R: LeaderRequest>(
         &self,
         to: Destination,
@@ -165,6 +166,26 @@ impl Forwarder {
         options: RequestOptions,
     ) -> Result<R::Output, Error> {
         let began = time::recent();
+        // Most requests end here, and need nothing of the loop.
+        let is_here = to == Destination::Own && !self.group.is_stopping() && self.group.leads();
+        let failure = match is_here.then(|| request.local(options)) {
+            Some(Ok(output)) => return Ok(output),
+            Some(Err(error)) => Some(error),
+            None => None,
+        };
+        self.send_until_decided(to, request, options, began, failure)
+    }
+
+    /// The rest of [`Forwarder::send`]. `failure` is that of a first attempt on this node.
+    #[inline(never)]
+    fn send_until_decided<R: LeaderRequest>(
+        &self,
+        to: Destination,
+        request: &R,
+        options: RequestOptions,
+        began: Instant,
+        mut failure: Option<Error>,
+    ) -> Result<R::Output, Error> {
         let mut waits_since = began;
         let mut attempt_began = began;
         // The leader that another member has named. A node that hears from no leader learns of a
@@ -172,12 +193,13 @@ impl Forwarder {
         let mut named = None;
         loop {
             let location = match to {
+                _ if failure.is_some() => Location::Here,
                 _ if self.group.is_stopping() => return Err(Error::refused(Refusal::Stopping)),
                 Destination::Own => self.locate_own(named.take(), options.forwarding)?,
                 Destination::Shard(shard) => self.locate(shard, options.deadline - began)?,
             };
             let (result, call) = match location {
-                Location::Here => match request.local(options) {
+                Location::Here => match failure.take().map_or_else(|| request.local(options), Err) {
                     Ok(output) => return Ok(output),
                     failed => (failed, None),
                 },

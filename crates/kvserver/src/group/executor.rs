@@ -187,7 +187,12 @@ impl Executor<'_> {
             let bounds = Bounds { memory_bytes: self.room.limit, ..group.config.bounds };
             let full_disk = group.host.full_disk();
             let entry_bytes = group.replica().config().max_command_bytes;
-            let needs_lua = jobs.iter().any(|job| job.head().needs_lua);
+            let (mut needs_lua, mut operations, mut payload_bytes) = (false, 0, 0);
+            for head in jobs.iter().map(|job| job.head()) {
+                needs_lua |= head.needs_lua;
+                operations = MAX_PROGRAMS.min(operations + head.operations);
+                payload_bytes += head.payload_bytes;
+            }
             let Pipeline { number, appender, pending, time, is_speculative } = &mut pipeline;
             let mut execute = || {
                 let write_batch = WriteBatch::for_reads(&pin, &summary, now, bounds).for_writes(
@@ -199,10 +204,8 @@ impl Executor<'_> {
                 write_batch.set_usage(group.usage.get());
                 write_batch.set_budget(&group.store.budget);
                 write_batch.obey(|| group.permits.present());
-                let heads = || jobs.iter().map(|job| job.head());
-                let operations = heads().map(|head| head.operations).sum::<usize>().min(MAX_PROGRAMS);
                 if !needs_lua {
-                    write_batch.reserve(operations, heads().map(|head| head.payload_bytes).sum());
+                    write_batch.reserve(operations, payload_bytes);
                 }
                 let output = Output {
                     appender,
@@ -342,7 +345,7 @@ impl JobBatch<'_> {
         while let Some(mut job) = jobs.pop_front() {
             let head = job.head();
             let needs_lua = head.needs_lua;
-            let is_awaited = head.take();
+            let is_awaited = job.take();
             if is_awaited {
                 // A script may take long, and the spans of a trace belong to one job.
                 let trace = head.trace.clone();

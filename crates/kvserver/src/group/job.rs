@@ -1,13 +1,12 @@
 //! A job is a client's list of operations on its way through the executor. Its answers wait for the
 //! commit of its batch, errors too: they show a state that may never be committed.
 
-use std::sync::Arc;
-use std::sync::atomic::{AtomicBool, Ordering};
+mod mailbox;
+
 use std::time::{Duration, Instant};
 
 use fiber_rpc::trace::TraceContext;
 use fiber_runtime::sync::channel::RecvTimeoutError;
-use fiber_runtime::sync::oneshot;
 use fiber_runtime::time;
 use kv_protocol::command::{Error, Refusal};
 use kv_store::budget::{Charge, SMALL_BYTES};
@@ -41,40 +40,40 @@ pub(super) struct Job<T: Operation> {
     has_entries: bool,
     /// Answers that the log gives: their positions in `answers`, and those of their entries.
     from_log: Vec<(usize, usize)>,
-    reply: oneshot::Sender<Finished<T>>,
+    reply: mailbox::Sender<Finished<T>>,
 }
 
 /// The client's end of a job.
-pub(super) struct JobHandle<T: Operation> {
-    is_taken: Arc<AtomicBool>,
-    reply: oneshot::Receiver<Finished<T>>,
-}
+pub(super) struct JobHandle<T: Operation>(mailbox::Receiver<Finished<T>>);
 
 impl<T: Operation> Job<T> {
+    #[inline]
     pub(super) fn new(
         operations: &[T],
         needs_lua: bool,
         RequestOptions { deadline, reply_bytes, origin, .. }: RequestOptions,
     ) -> (Box<Job<T>>, JobHandle<T>) {
-        let is_taken = Arc::<AtomicBool>::default();
-        let (reply, client) = oneshot::channel();
-        let head = Head {
-            arrived: time::recent(),
-            deadline,
-            needs_lua,
-            operations: operations.len(),
-            payload_bytes: operations.iter().map(T::payload_bytes).sum(),
-            is_opaque: operations[0].is_opaque(),
-            origin,
-            trace: TraceContext::current(),
-            is_taken: Arc::clone(&is_taken),
-        };
+        let (reply, client) = mailbox::new();
         let answers = Vec::with_capacity(operations.len());
+        let arrived = time::recent();
+        let payload_bytes = operations.iter().map(T::payload_bytes).sum();
+        let trace = TraceContext::current().map(Box::new);
+        // With the memory at hand, the job is not built on the stack and then copied.
+        let memory = Box::new_uninit();
         let job = Job {
-            head,
             operations: match operations {
                 [only] => SmallVec::from_buf([only.clone()]),
                 _ => SmallVec::from_vec(operations.to_vec()),
+            },
+            head: Head {
+                arrived,
+                deadline,
+                needs_lua,
+                operations: operations.len(),
+                payload_bytes,
+                is_opaque: operations[0].is_opaque(),
+                origin,
+                trace,
             },
             reply_bytes,
             answers,
@@ -83,13 +82,17 @@ impl<T: Operation> Job<T> {
             from_log: Vec::new(),
             reply,
         };
-        (Box::new(job), JobHandle { is_taken, reply: client })
+        (Box::write(memory, job), JobHandle(client))
     }
 }
 
 impl<T: Operation> Task for Job<T> {
     fn head(&self) -> &Head {
         &self.head
+    }
+
+    fn take(&self) -> bool {
+        self.reply.take()
     }
 
     fn run(&mut self, batch: &mut JobBatch<'_>) {
@@ -155,21 +158,20 @@ impl<T: Operation> Task for Job<T> {
         };
         // Its connection uses their memory again.
         drop(self.operations);
-        // The client may have given up.
-        let _ = self.reply.send(finished);
+        self.reply.send(finished);
     }
 }
 
 impl<T: Operation> JobHandle<T> {
     pub(super) fn wait(self, deadline: Instant) -> Finished<T> {
-        let (refusal, reason) = match self.reply.recv_until(deadline) {
+        let (refusal, reason) = match self.0.recv_until(deadline) {
             Ok(finished) => return finished,
             Err(RecvTimeoutError::Timeout) => (Refusal::DeadlineExceeded, "the deadline passed"),
             Err(RecvTimeoutError::Closed) => (Refusal::Stopping, "the node stopped"),
         };
-        Err(JobError::Final(match self.is_taken.swap(true, Ordering::Relaxed) {
-            true => from_propose(&ProposeError::OutcomeUnknown { reason }),
-            false => Error::refused(refusal),
+        Err(JobError::Final(match self.0.take_back() {
+            true => Error::refused(refusal),
+            false => from_propose(&ProposeError::OutcomeUnknown { reason }),
         }))
     }
 }

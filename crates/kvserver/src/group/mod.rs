@@ -61,7 +61,7 @@ use std::sync::{Arc, OnceLock};
 use std::time::{Duration, Instant};
 
 use fiber_runtime::sync::{Spin, channel};
-use fiber_runtime::{FiberBuilder, time};
+use fiber_runtime::time;
 use kv_protocol::command::{Error, ReadMode, Refusal};
 use kv_store::budget::{Charge, Part};
 use kv_store::keyspace::{Bounds, Store, Usage};
@@ -206,11 +206,11 @@ impl Group {
         runtime::start_reclaimer();
         let fibers: [(_, fn(&Group)); 6] = [
             (runtime::beside_executor().name("executor"), executor::run),
-            (FiberBuilder::new().name("keep-time"), clock::keep_time),
-            (FiberBuilder::new().name("budget"), budget::keep_current),
-            (FiberBuilder::new().name("expiry"), expiry::remove_keys),
-            (FiberBuilder::new().name("lease-ticks"), ticks::count_ticks),
-            (FiberBuilder::new().name("tell-watches"), watches::notify_watches),
+            (runtime::in_background("keep-time"), clock::keep_time),
+            (runtime::in_background("budget"), budget::keep_current),
+            (runtime::in_background("expiry"), expiry::remove_keys),
+            (runtime::in_background("lease-ticks"), ticks::count_ticks),
+            (runtime::in_background("tell-watches"), watches::notify_watches),
         ];
         for (builder, run) in fibers {
             let group = Arc::clone(&group);

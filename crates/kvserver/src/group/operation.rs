@@ -231,6 +231,7 @@ impl Operation for Program {
         encode_answers(&answers, Types::All)
     }
 
+    #[inline]
     fn together(batch: &[Program], needs: Needs) -> usize {
         let kill = if needs.lua { batch.iter().position(is_kill) } else { None };
         kill.unwrap_or(batch.len())

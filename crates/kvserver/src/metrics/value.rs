@@ -55,6 +55,25 @@ impl Gauge {
 /// The bounds that Prometheus gets: ten in each decade, from 10 us to 10 s.
 const EXPOSED_NS: RangeInclusive<u64> = 10_000..=10_000_000_000;
 
+/// A duration with its bucket, for several histograms.
+#[derive(Clone, Copy)]
+pub(crate) struct Sample {
+    pub(crate) nanos: u64,
+    bucket: usize,
+}
+
+impl Sample {
+    #[inline]
+    pub(crate) fn of(duration: Duration) -> Sample {
+        let nanos = u64::try_from(duration.as_nanos()).unwrap_or(u64::MAX);
+        Sample { nanos, bucket: BOUNDS_NS.partition_point(|&bound| bound < nanos) }
+    }
+
+    pub(crate) fn duration(self) -> Duration {
+        Duration::from_nanos(self.nanos)
+    }
+}
+
 /// A distribution of durations.
 #[derive(Debug)]
 pub struct Histogram {
@@ -77,8 +96,12 @@ impl Histogram {
 
     /// Counts the same duration `times` times, as for the requests of one batch.
     pub fn observe_many(&self, duration: Duration, times: u64) {
-        let nanos = u64::try_from(duration.as_nanos()).unwrap_or(u64::MAX);
-        let bucket = BOUNDS_NS.partition_point(|&bound| bound < nanos);
+        self.add(Sample::of(duration), times);
+    }
+
+    /// As [`Histogram::observe_many`].
+    #[inline]
+    pub(crate) fn add(&self, Sample { nanos, bucket }: Sample, times: u64) {
         self.buckets[bucket].fetch_add(times, Relaxed);
         self.sum_ns.fetch_add(nanos.saturating_mul(times), Relaxed);
     }

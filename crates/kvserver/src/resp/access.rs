@@ -185,6 +185,7 @@ impl Login {
 
     /// The program with the rights of the user, if it runs scripts and the user may not do
     /// everything.
+    #[inline(always)]
     pub(super) fn limit(&self, program: Program) -> Program {
         if self.user.is_free() || !redis::runs_scripts(&program) {
             return program;

@@ -83,6 +83,7 @@ impl Timeouts {
     }
 
     /// The time for a batch.
+    #[inline]
     pub(super) fn request(&self) -> Duration {
         self.request + self.node.round_trip() * 24
     }

@@ -166,10 +166,14 @@ impl Batch {
     }
 
     /// Forgets the requests and lets go of the memory they arrived in.
+    #[inline]
     pub fn clear(&mut self) {
-        if self.input.bytes.is_empty() {
-            return;
+        if !self.input.bytes.is_empty() {
+            self.forget_requests();
         }
+    }
+
+    fn forget_requests(&mut self) {
         self.requests.clear();
         self.refusals.clear();
         // One pipeline of huge requests must not hold its bookkeeping for the life of the
@@ -237,6 +241,21 @@ impl<'a> Arguments<'a> {
             start..input.len()
         });
         Kept { spans: spans.collect(), input: input.into() }
+    }
+
+    /// At most so many of the first words.
+    pub(super) fn first(self, count: usize) -> Arguments<'a> {
+        Arguments { spans: &self.spans[..count.min(self.len())], ..self }
+    }
+
+    /// The bytes from the first word to the last, and the offset and length of each word in them.
+    pub(super) fn as_received(&self) -> (&'a [u8], impl Iterator<Item = (usize, usize)> + use<'a>) {
+        let start = self.spans.first().map_or(0, |span| span.start);
+        let end = self.spans.last().map_or(0, |span| span.end);
+        (
+            &self.input[start..end],
+            self.spans.iter().map(move |span| (span.start - start, span.end - span.start)),
+        )
     }
 
     /// The words from `first` on.

@@ -170,6 +170,7 @@ impl Output {
     }
 
     /// An integer.
+    #[inline]
     pub fn integer(&mut self, value: i64) {
         if let Ok(positive) = usize::try_from(value) {
             return self.header(b':', positive);

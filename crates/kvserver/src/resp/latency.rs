@@ -12,7 +12,7 @@ use std::time::Duration;
 use fiber_runtime::sync::Spin;
 use kv_store::redis::{self, Spec};
 
-use crate::metrics::{Distribution, Histogram};
+use crate::metrics::{Distribution, Histogram, Sample};
 
 /// Seconds with a spike that are kept, as in Redis.
 pub(super) const SPIKES: usize = 160;
@@ -61,18 +61,19 @@ impl Default for Latencies {
 
 impl Latencies {
     /// Counts calls that have each taken so long.
-    pub(super) fn count(&self, spec: &Spec, took: Duration, calls: u64) {
+    #[inline]
+    pub(super) fn count(&self, spec: &Spec, took: Sample, calls: u64) {
         let row = &self.rows[spec.id];
         row.calls.fetch_add(calls, Relaxed);
-        row.nanoseconds.fetch_add(took.as_nanos() as u64 * calls, Relaxed);
+        row.nanoseconds.fetch_add(took.nanos * calls, Relaxed);
         if self.is_tracking.load(Relaxed) {
-            row.histogram.get_or_init(Box::default).observe_many(took, calls);
+            row.histogram.get_or_init(Box::default).add(took, calls);
         }
     }
 
     /// Counts one call.
     pub(super) fn count_call(&self, spec: &Spec, took: Duration, has_failed: bool) {
-        self.count(spec, took, 1);
+        self.count(spec, Sample::of(took), 1);
         if has_failed {
             self.count_failed(spec);
         }

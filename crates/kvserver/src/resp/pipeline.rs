@@ -36,6 +36,7 @@ impl Pipeline {
     ///
     /// # Errors
     /// That request is refused.
+    #[inline(always)]
     pub(super) fn deadline(&mut self, timeouts: &Timeouts) -> Result<Instant, Error> {
         match self {
             Pipeline::Ready => {

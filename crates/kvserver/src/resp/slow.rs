@@ -5,27 +5,32 @@
 
 use std::collections::VecDeque;
 use std::net::SocketAddr;
-use std::time::Duration;
+use std::time::{SystemTime, UNIX_EPOCH};
 
 use bytes::Bytes;
 use fiber_runtime::sync::Spin;
+use fiber_runtime::time;
 
+use super::client::Client;
 use super::decode::Arguments;
 use super::encode::Output;
-use crate::date::unix_time;
+use crate::listener::Connection;
 
 /// How many words of each are kept, and how many bytes of a word. The defaults of Redis.
 const WORDS: usize = 32;
 const WORD_BYTES: usize = 128;
+
+/// A request of up to so many bytes is kept with its framing, because one copy is cheaper than one
+/// for each word.
+const SHORT_BYTES: usize = 256;
 
 /// One slow command.
 #[derive(Clone, Debug)]
 pub(super) struct Entry {
     /// Counts all slow commands since the start.
     pub(super) id: u64,
-    /// When it ended, in seconds since 1970.
-    pub(super) time: u64,
-    pub(super) took: Duration,
+    ended: SystemTime,
+    pub(super) took_us: u64,
     /// The name of its row. Unlike the words, it is no data of the client.
     pub(super) command: &'static str,
     pub(super) words: Words,
@@ -34,13 +39,20 @@ pub(super) struct Entry {
     pub(super) name: Bytes,
 }
 
+impl Entry {
+    /// When it ended, in seconds since 1970.
+    pub(super) fn time(&self) -> u64 {
+        self.ended.duration_since(UNIX_EPOCH).unwrap_or_default().as_secs()
+    }
+}
+
 /// The beginnings of the first words of a command. Few entries are ever read, so they are encoded
 /// only then.
 #[derive(Clone, Debug, Default)]
 pub(super) struct Words {
     bytes: Vec<u8>,
-    /// The whole length of each word in `bytes`.
-    lengths: Vec<usize>,
+    /// Where each word begins in `bytes`, and its whole length.
+    extents: Vec<(usize, usize)>,
     /// How many words the command had.
     count: usize,
 }
@@ -49,24 +61,29 @@ impl Words {
     /// Keeps no word from `secret` on.
     fn set(&mut self, words: Arguments<'_>, secret: usize) {
         self.bytes.clear();
-        self.lengths.clear();
+        self.extents.clear();
         self.count = words.len();
-        for word in words.tail(0).take(secret.min(WORDS)) {
+        let words = words.first(secret.min(WORDS));
+        let (wire, extents) = words.as_received();
+        if wire.len() <= SHORT_BYTES {
+            self.bytes.extend_from_slice(wire);
+            return self.extents.extend(extents);
+        }
+        for word in words.tail(0) {
+            self.extents.push((self.bytes.len(), word.len()));
             self.bytes.extend_from_slice(&word[..word.len().min(WORD_BYTES)]);
-            self.lengths.push(word.len());
         }
     }
 
     pub(super) fn encode(&self, out: &mut Output) {
         let shown = if self.count > WORDS { WORDS - 1 } else { self.count };
         out.array(self.count.min(WORDS));
-        let mut rest = &self.bytes[..];
         for index in 0..shown {
-            let Some(length) = self.lengths.get(index) else {
+            let Some(&(start, length)) = self.extents.get(index) else {
                 out.bulk(b"(redacted)");
                 continue;
             };
-            let word = rest.split_off(..WORD_BYTES.min(*length)).expect("each length has its bytes");
+            let word = &self.bytes[start..][..length.min(WORD_BYTES)];
             match length - word.len() {
                 0 => out.bulk(word),
                 more => out.bulk(&[word, format!("... ({more} more bytes)").as_bytes()].concat()),
@@ -82,25 +99,40 @@ impl Words {
 #[derive(Debug, Default)]
 pub(super) struct SlowLog {
     /// How many there were, and those that are kept.
-    kept: Spin<(u64, VecDeque<Entry>)>,
+    kept: Spin<(u64, VecDeque<Box<Entry>>)>,
 }
 
 impl SlowLog {
-    /// Keeps a command, and at most `most` in all. Its words from `secret` on are hidden. While the
-    /// disk is slow every write comes here, so it takes the memory of the oldest one.
+    /// Keeps a command without its secrets, and at most `most` in all. While the disk is slow every
+    /// write comes here, so it takes the memory of the oldest one.
     pub(super) fn note(
         &self,
-        (command, words, secret): (&'static str, Arguments<'_>, usize),
-        took: Duration,
-        (peer, name): (SocketAddr, Bytes),
+        connection: &Connection<Client>,
+        command: &'static str,
+        words: Arguments<'_>,
+        took_us: u64,
         most: usize,
     ) {
-        let time = unix_time().as_secs();
+        let secret = match command {
+            "auth" | "hello" => 1,
+            "acl|setuser" | "config|set" => 3,
+            _ => usize::MAX,
+        };
+        let ended = time::date();
+        let name = connection.data.name();
+        let peer = connection.peer;
         self.kept.lock(|(next, entries)| {
             let oldest = if entries.len() >= most { entries.pop_back() } else { None };
-            let mut kept = oldest.map(|entry| entry.words).unwrap_or_default();
-            kept.set(words, secret);
-            entries.push_front(Entry { id: *next, time, took, command, words: kept, peer, name });
+            let entry = |words| Entry { id: *next, ended, took_us, command, words, peer, name };
+            let mut entry = match oldest {
+                Some(mut oldest) => {
+                    *oldest = entry(oldest.words);
+                    oldest
+                }
+                None => Box::new(entry(Words::default())),
+            };
+            entry.words.set(words, secret);
+            entries.push_front(entry);
             entries.truncate(most);
             *next += 1;
         });
@@ -113,7 +145,7 @@ impl SlowLog {
 
     /// The newest ones, newest first.
     pub(super) fn newest(&self, count: usize) -> Vec<Entry> {
-        self.kept.lock(|(_, entries)| entries.iter().take(count).cloned().collect())
+        self.kept.lock(|(_, entries)| entries.iter().take(count).map(|entry| Entry::clone(entry)).collect())
     }
 
     pub(super) fn len(&self) -> usize {
@@ -153,6 +185,11 @@ mod tests {
         let fitting = "x".repeat(WORD_BYTES);
         let words = shown(kept, &format!("mset {fitting}abc {fitting} end"), usize::MAX);
         assert_eq!(words, ["mset", &format!("{fitting}... (3 more bytes)"), &fitting, "end"]);
+
+        assert_eq!(
+            shown(kept, &format!("get {fitting}a"), usize::MAX)[1],
+            format!("{fitting}... (1 more bytes)")
+        );
 
         let numbers = |count: usize| Vec::from_iter((0..count).map(|number| number.to_string()));
         assert_eq!(shown(kept, &numbers(WORDS).join(" "), usize::MAX), numbers(WORDS));

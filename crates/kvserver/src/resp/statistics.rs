@@ -70,9 +70,9 @@ impl Statistics {
         let entries = self.slow.newest(count).into_iter();
         entries
             .map(|it| SlowCommand {
-                time_ms: it.time * 1000,
+                time_ms: it.time() * 1000,
                 command: it.command.to_owned(),
-                took_us: it.took.as_micros() as u64,
+                took_us: it.took_us,
             })
             .collect()
     }
@@ -99,42 +99,38 @@ impl Statistics {
         has_failed: bool,
     ) {
         self.latencies.count_call(spec, took, has_failed);
-        self.note_if_slow(connection, spec, words, took);
+        self.note_if_slow(connection, spec, || words, took.as_nanos() as u64);
     }
 
     /// Keeps a request in the slow log and as a spike, if it has taken long enough.
-    pub(super) fn note_if_slow(
+    #[inline]
+    pub(super) fn note_if_slow<'a>(
         &self,
         connection: &Connection<Client>,
         spec: &Spec,
-        words: Arguments<'_>,
-        took: Duration,
+        words: impl FnOnce() -> Arguments<'a>,
+        took_nanos: u64,
     ) {
-        if u64::try_from(self.settings.get(Setting::SlowThreshold))
-            .is_ok_and(|it| took.as_micros() as u64 >= it)
-        {
-            let secret = match spec.name {
-                "auth" | "hello" => 1,
-                "acl|setuser" | "config|set" => 3,
-                _ => usize::MAX,
-            };
-            self.slow.note(
-                (spec.name, words, secret),
-                took,
-                (connection.peer, connection.data.name()),
-                self.settings.get(Setting::SlowEntries) as usize,
-            );
+        let took_us = took_nanos / 1000;
+        if u64::try_from(self.settings.get(Setting::SlowThreshold)).is_ok_and(|it| took_us >= it) {
+            let most = self.settings.get(Setting::SlowEntries) as usize;
+            self.slow.note(connection, spec.name, words(), took_us, most);
         }
-        let took = took.as_millis() as u64;
-        if (1..=took).contains(&(self.settings.get(Setting::LatencyThreshold) as u64)) {
-            let second = unix_time().as_secs();
-            self.latencies.spikes.lock(|Spikes { samples, longest }| {
-                *longest = took.max(*longest);
-                let before = samples.pop_back_if(|(last, _)| *last == second).map_or(0, |(_, took)| took);
-                samples.push_back((second, took.max(before)));
-                samples.drain(..samples.len().saturating_sub(SPIKES));
-            });
+        let threshold_ms = self.settings.get(Setting::LatencyThreshold) as u64;
+        if threshold_ms > 0 && took_us / 1000 >= threshold_ms {
+            self.note_spike(took_us / 1000);
         }
+    }
+
+    #[cold]
+    fn note_spike(&self, took_ms: u64) {
+        let second = unix_time().as_secs();
+        self.latencies.spikes.lock(|Spikes { samples, longest }| {
+            *longest = took_ms.max(*longest);
+            let before = samples.pop_back_if(|(last, _)| *last == second).map_or(0, |(_, took)| took);
+            samples.push_back((second, took_ms.max(before)));
+            samples.drain(..samples.len().saturating_sub(SPIKES));
+        });
     }
 
     /// What `INFO` shows.

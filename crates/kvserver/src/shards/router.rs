@@ -70,7 +70,7 @@ impl Shards {
     /// Executes the first programs of a batch, at least one: see
     /// [`NodeApi::run`](crate::api::NodeApi::run).
     pub(crate) fn run(&self, batch: &[Program], options: RequestOptions, port: Port) -> Vec<Answer<Program>> {
-        let mut backoff = Backoff::new(options);
+        let mut backoff = None;
         while self.routes().is_none() {
             let mut answers = self.leaders.run_here(batch, options);
             // The leader is in a shard already, and this node has yet to apply that entry.
@@ -78,10 +78,16 @@ impl Shards {
             if redirected.is_none() || !answers.is_empty() {
                 return answers;
             }
-            if let Err(error) = backoff.pause_for_client(self) {
+            if let Err(error) = backoff.get_or_insert_with(|| Backoff::new(options)).pause_for_client(self) {
                 return vec![Err(error)];
             }
         }
+        self.route(batch, options, port)
+    }
+
+    /// The same in a cluster with shards.
+    #[inline(never)]
+    fn route(&self, batch: &[Program], options: RequestOptions, port: Port) -> Vec<Answer<Program>> {
         let mut routes =
             batch.iter().take(MAX_PROGRAMS).map(|program| Route::of(program, port == Port::Plain));
         let slots: Vec<Option<u16>> = match routes.next() {

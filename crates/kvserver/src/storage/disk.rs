@@ -58,16 +58,14 @@ pub(crate) struct NodeFile {
     file: VolumeFile,
     disk: NodeDisk,
     path: PathBuf,
+    /// Whether it is a file of the log. A new one is opened under a temporary name.
+    is_segment: bool,
 }
 
 impl NodeFile {
     fn new(file: VolumeFile, disk: &NodeDisk, path: &Path) -> NodeFile {
-        NodeFile { file, disk: disk.clone(), path: path.to_owned() }
-    }
-
-    /// Whether it is a file of the log. A new one is opened under a temporary name.
-    fn is_segment(&self) -> bool {
-        self.path.parent().is_some_and(|dir| dir.ends_with("wal"))
+        let is_segment = path.parent().is_some_and(|dir| dir.ends_with("wal"));
+        NodeFile { file, disk: disk.clone(), path: path.to_owned(), is_segment }
     }
 }
 
@@ -117,7 +115,7 @@ impl DiskFile for NodeFile {
     }
 
     fn read_at(&self, buffer: &mut [u8], offset: u64) -> io::Result<usize> {
-        if self.disk.has_little_memory && buffer.len() >= LONG_READ_BYTES && self.is_segment() {
+        if self.disk.has_little_memory && buffer.len() >= LONG_READ_BYTES && self.is_segment {
             release_memory();
         }
         DiskFile::read_at(&self.file, buffer, offset)
@@ -140,7 +138,7 @@ impl DiskFile for NodeFile {
             SyncMode::Full => {
                 let start = time::now();
                 DiskFile::sync_data(&self.file)?;
-                if self.is_segment() {
+                if self.is_segment {
                     self.disk.fsyncs.observe(time::now() - start);
                 }
                 Ok(())

@@ -16,7 +16,7 @@ pub(crate) struct Loan(usize);
 impl Pending {
     /// Takes the collection of a key out of its run, with its deadline. `None` unless the key holds
     /// the newest version of a run at `time`.
-    #[inline]
+    #[inline(always)]
     pub(in crate::keyspace) fn lend(
         &mut self,
         database: u8,
@@ -25,15 +25,16 @@ impl Pending {
         time: u64,
     ) -> Option<(Collection, u64, Loan)> {
         let number = self.editable(database, key)?;
-        let step = self.last_step(number, kind, time)?;
+        let step = *self.last_step(number, kind, time)?;
         let run = self.open.run_mut(&step);
         Some((run.lend()?, run.deadline, Loan(number)))
     }
 
     /// Takes back a collection without changes.
+    #[inline]
     pub(in crate::keyspace) fn give_back(&mut self, Loan(number): Loan, collection: Collection) {
         let step = self.lent_step(number, collection.kind());
-        self.open.run_mut(&step).push(&[], collection);
+        self.open.run_mut(&step).give_back(collection);
     }
 
     /// Sets a key to the collection that `edits` have made of what it has held at `time`. That is
@@ -47,6 +48,7 @@ impl Pending {
         edits: &[u8],
         time: u64,
     ) {
+        let is_first_change = loan.as_ref().is_some_and(|Loan(number)| *number < self.entry.changes);
         let step = match loan {
             Some(Loan(number)) => Some(self.continue_run(number, self.lent_step(number, edited.kind()))),
             None => {
@@ -59,7 +61,16 @@ impl Pending {
         let run = self.open.run_mut(&step);
         assert_eq!(run.deadline, deadline, "an edit keeps the deadline");
         step.version = run.push(edits, edited);
-        self.set(database, key, Content::Edited(step));
+        if is_first_change {
+            debug_assert_eq!(
+                self.in_open_set(database, key, self.entry.changes),
+                None,
+                "changed during a loan"
+            );
+            self.push(database, key, Content::Edited(step));
+        } else {
+            self.set(database, key, Content::Edited(step));
+        }
     }
 
     /// The step of a change that has a [`Loan`].
@@ -88,19 +99,20 @@ impl Pending {
     }
 
     /// The step of a change, if the open entry may edit its version in place.
-    #[inline]
-    fn last_step(&self, number: usize, kind: Kind, time: u64) -> Option<Step> {
+    #[inline(always)]
+    fn last_step(&self, number: usize, kind: Kind, time: u64) -> Option<&Step> {
         let change = &self.open.changes[number];
-        let Content::Edited(step) = change.content else { return None };
+        let Content::Edited(step) = &change.content else { return None };
         let is_needed = change.index < self.entry.index
             && (!step.is_plain || hashes::is_compared(change.index..self.entry.index));
-        let run = self.open.run(&step);
+        let run = self.open.run(step);
         (!is_needed && run.goes_on(step.version, kind) && !(1..=time).contains(&run.deadline)).then_some(step)
     }
 
     /// Returns the step that follows a change, in its run or in a new one. It lacks its version.
+    #[inline(never)]
     fn next_step(&mut self, number: usize, kind: Kind, time: u64) -> Option<Step> {
-        if let Some(step) = self.last_step(number, kind, time) {
+        if let Some(&step) = self.last_step(number, kind, time) {
             return Some(self.continue_run(number, step));
         }
         let item = self.open.change(number).item().filter(|item| !item.has_expired(time))?;

@@ -9,8 +9,10 @@ use super::WriteBatch;
 use crate::keyspace::change_set::{Changed, Note};
 use crate::keyspace::item::Item;
 use crate::keyspace::key::HashedKey;
+use crate::keyspace::page::HeldValue;
 use crate::keyspace::pending::Pending;
 use crate::keyspace::sessions::SessionRecord;
+use crate::value::parse_integer;
 
 /// The first argument of the command that runs, so that it is hashed once. The command borrows that
 /// word, so a slice with the same address and length has the same bytes.
@@ -48,7 +50,7 @@ impl WriteBatch<'_> {
     }
 
     #[inline]
-    pub(super) fn hashed<'k>(&self, key: &'k [u8]) -> HashedKey<'k> {
+    pub(crate) fn hashed<'k>(&self, key: &'k [u8]) -> HashedKey<'k> {
         if address(key) != self.first_key.address {
             return key.into();
         }
@@ -69,10 +71,31 @@ impl WriteBatch<'_> {
         self.item(database, self.hashed(key))
     }
 
-    pub(super) fn item(&self, database: u8, key: HashedKey<'_>) -> Option<Item> {
+    pub(crate) fn item(&self, database: u8, key: HashedKey<'_>) -> Option<Item> {
         match self.source(database, key) {
             Source::Change(change) if self.is_own(change) => change.item(),
             source => self.read(source, database, key).map(|(_, item)| item),
+        }
+    }
+
+    /// The integer that a key holds and its deadline, without a copy; zeros if it does not exist.
+    /// `None` leaves the rarer cases to [`WriteBatch::get`].
+    #[inline]
+    pub(crate) fn counter(&self, key: &[u8]) -> Option<(i64, u64)> {
+        let key = self.hashed(key);
+        let parse = |held: HeldValue<'_>| {
+            let is_unexpired = held.deadline == 0 || held.deadline > self.now.max(self.time);
+            (held.kind.is_none() && is_unexpired)
+                .then(|| Some((parse_integer(held.value)?, held.deadline)))?
+        };
+        match self.source(self.database, key) {
+            Source::Change(change) => parse(change.short()?),
+            Source::Flush(_) => None,
+            Source::Store => {
+                self.has_looked_up.set(true);
+                let database = self.contents.database(self.database);
+                database.read(key, self.revision, |_, held| parse(held)).unwrap_or(Some((0, 0)))
+            }
         }
     }
 

@@ -14,21 +14,16 @@ use crate::keyspace::reserved::{RESERVED_DATABASE, is_hidden};
 use crate::value::{Collection, Editor, Kind, Pace, Value};
 
 impl WriteBatch<'_> {
-    /// Returns what a key holds, for a command that is about to edit it as a `kind`. With a loan,
-    /// nothing shares the collection.
-    #[inline]
-    pub(crate) fn get_for_edit(&mut self, key: &[u8], kind: Kind) -> (Option<Item>, Option<Loan>) {
-        self.borrow(self.database, self.hashed(key), kind)
-    }
-
-    #[inline]
-    fn borrow(&mut self, database: u8, key: HashedKey<'_>, kind: Kind) -> (Option<Item>, Option<Loan>) {
-        match self.pending.as_mut().and_then(|pending| pending.lend(database, key, kind, self.time)) {
-            Some((own, deadline, loan)) => {
-                (Some(Item { value: Value::Collection(own), deadline }), Some(loan))
-            }
-            None => (self.item(database, key), None),
-        }
+    /// Returns the collection of a key and its deadline, if a command can edit it as a `kind` in
+    /// place: nothing shares it.
+    #[inline(always)]
+    pub(crate) fn lend(
+        &mut self,
+        database: u8,
+        key: HashedKey<'_>,
+        kind: Kind,
+    ) -> Option<(Collection, u64, Loan)> {
+        self.pending.as_mut()?.lend(database, key, kind, self.time)
     }
 
     /// Takes back a collection that the command has not changed. That only saves work.
@@ -39,18 +34,26 @@ impl WriteBatch<'_> {
     /// Makes the edits of a command that has begun with what `key` holds now, and keeps `deadline`.
     /// It equals [`Effect::Edit`], whose result the editor has already.
     #[inline]
-    pub(crate) fn save(&mut self, key: &[u8], editor: Editor, deadline: u64, loan: Option<Loan>) {
+    pub(crate) fn save(&mut self, key: HashedKey<'_>, editor: Editor, deadline: u64, loan: Option<Loan>) {
         let Editor { collection, edits, .. } = editor;
         let database = self.database;
-        let is_logged = self.log(&Effect::Edit { database, key, kind: collection.kind(), edits: &edits });
+        let is_logged =
+            self.log(&Effect::Edit { database, key: key.bytes, kind: collection.kind(), edits: &edits });
         if is_logged {
-            self.put_edited(database, self.hashed(key), (collection, deadline, loan), &edits);
+            self.put_edited(database, key, (collection, deadline, loan), &edits);
         }
     }
 
     pub(super) fn edit(&mut self, database: u8, key: HashedKey<'_>, kind: Kind, edits: &[u8]) {
-        let edited = match self.borrow(database, key, kind) {
-            (Some(Item { value: Value::Collection(mut own), deadline }), loan) if own.kind() == kind => {
+        let lent = self.lend(database, key, kind).map(|(own, deadline, loan)| (own, deadline, Some(loan)));
+        let found = lent.or_else(|| match self.item(database, key)? {
+            Item { value: Value::Collection(own), deadline } if own.kind() == kind => {
+                Some((own, deadline, None))
+            }
+            _ => None,
+        });
+        let edited = match found {
+            Some((mut own, deadline, loan)) => {
                 // They were checked when the entry was read.
                 for edit in Edit::all(edits).map_while(Result::ok) {
                     self.take_turn(4 * KEY_WORK);
@@ -58,7 +61,7 @@ impl WriteBatch<'_> {
                 }
                 (own, deadline, loan)
             }
-            _ => {
+            None => {
                 let pass = || {
                     self.take_turn(4 * KEY_WORK);
                     true

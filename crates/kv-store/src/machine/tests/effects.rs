@@ -164,3 +164,21 @@ fn a_packed_hash_whose_field_expires_beside_a_large_edit_can_be_emptied_in_the_s
     assert_eq!(follower.summary().state_hash, leader.machine.summary().state_hash);
     assert_eq!(follower.summary().revision, leader.index);
 }
+
+#[test]
+fn a_counter_keeps_its_deadline_and_begins_anew_when_that_is_reached() {
+    let mut driver = Driver::new();
+    let mut run = |time, lines: &[&str]| {
+        let programs = Vec::from_iter(lines.iter().map(|line| single(line)));
+        let (entry, replies) = driver.entry_after(&mut Pending::default(), driver.index + 1, time, &programs);
+        driver.apply(entry);
+        replies
+    };
+    run(START, &["SET n -3 PX 100", "SET padded 01", "SADD set 1"]);
+    // The first `INCR` reads the store, and the second one a pending change.
+    let counts = ["INCR n", "INCR n", "PTTL n"];
+    assert_eq!(run(START + 99, &counts), [-2, -1, 1].map(Reply::Integer));
+    assert_eq!(run(START + 100, &counts), [1, 2, -1].map(Reply::Integer));
+    let replies = run(START + 100, &["INCR padded", "INCR set"]);
+    assert!(replies.iter().all(|reply| matches!(reply, Reply::Error(_))), "{replies:?}");
+}

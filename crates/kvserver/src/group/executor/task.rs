@@ -1,7 +1,5 @@
 //! `Task`: what the executor and the replier need of a job.
 
-use std::sync::Arc;
-use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Instant;
 
 use fiber_rpc::trace::TraceContext;
@@ -13,6 +11,9 @@ use super::JobBatch;
 /// A job, whatever its operations are.
 pub(in crate::group) trait Task: Send {
     fn head(&self) -> &Head;
+
+    /// Returns whether the client still waits. From now on it cannot take the job back.
+    fn take(&self) -> bool;
 
     /// Executes its first operations, at least one.
     fn run(&mut self, batch: &mut JobBatch<'_>);
@@ -31,17 +32,7 @@ pub(in crate::group) struct Head {
     /// Whether its first operation [is opaque](crate::group::Operation::is_opaque).
     pub(in crate::group) is_opaque: bool,
     pub(in crate::group) origin: Origin,
-    pub(in crate::group) trace: Option<TraceContext>,
-    /// Set by the executor before it runs the job, or by the client that gives up before.
-    pub(in crate::group) is_taken: Arc<AtomicBool>,
-}
-
-impl Head {
-    /// Returns whether the client still waits. From now on it cannot take the job back.
-    pub(in crate::group) fn take(&self) -> bool {
-        // Relaxed here and in `JobHandle`: only the order of the two swaps matters.
-        !self.is_taken.swap(true, Ordering::Relaxed)
-    }
+    pub(in crate::group) trace: Option<Box<TraceContext>>,
 }
 
 /// Why a job has no answers.

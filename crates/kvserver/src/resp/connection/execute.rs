@@ -20,6 +20,7 @@ use super::subscribe::shares_barrier;
 use super::{Gone, Serving};
 use crate::date::unix_time;
 use crate::group::RequestOptions;
+use crate::metrics::Sample;
 use crate::resp::decode::{Arguments, Batch};
 use crate::resp::local::{self, Context, Replies, Taken};
 use crate::resp::reply::{Answer, Transaction};
@@ -31,7 +32,7 @@ use crate::traces::{Traces, names};
 const REPLY_BYTES: usize = 4 * 1024 * 1024;
 
 /// If answers have taken so long, the next requests start only if the client is still there.
-const STALL: Duration = Duration::from_secs(1);
+const STALL_NANOS: u64 = 1_000_000_000;
 
 /// A connection keeps the memory for a plan of so many requests.
 const KEPT_REQUESTS: usize = 32;
@@ -99,7 +100,7 @@ impl Serving<'_> {
                 self.execute_planned(batch, &mut planned, read_mode)?;
             }
             let had_tracking = self.session.tracking.is_some();
-            let mut next = self.plan(batch, request, &mut planned);
+            let next = self.plan(batch, request, &mut planned);
             if self.session.tracking.is_some() && !had_tracking {
                 self.push_queue()?;
                 self.hold_pushes(true);
@@ -111,31 +112,8 @@ impl Serving<'_> {
             if changes_state || !matches!(next, Next::Request) {
                 self.execute_planned(batch, &mut planned, read_mode)?;
             }
-            if !matches!(next, Next::Request | Next::Reply | Next::Send) {
-                self.session.note_leaders_reply();
-            }
-            let words = batch.request(request);
-            if matches!(next, Next::Block(..) | Next::Subscribe(..))
-                && let Some(error) = self.session.pipeline.failure()
-            {
-                self.output.error(&self.error_line(words, error));
-                next = Next::Request;
-            }
-            match next {
-                Next::Request | Next::Reply => {}
-                Next::Send => {
-                    self.send()?;
-                    self.wait_for_turn()?;
-                }
-                Next::Replicate => self.replicate(words)?,
-                Next::Watch(spec) => self.counted(spec, words, |it| it.watch(words))?,
-                Next::Block(spec, timeout) => self.block(spec, words, timeout)?,
-                Next::Subscribe(spec, topic) => {
-                    self.counted(spec, words, |it| it.subscribe(spec, topic, words))?
-                }
-                Next::Unsubscribe(spec, topic) => {
-                    self.counted(spec, words, |it| it.unsubscribe(spec, topic, words))?
-                }
+            if !matches!(next, Next::Request | Next::Reply) {
+                self.perform(next, batch.request(request))?;
             }
             if changes_replies {
                 self.change_replies(batch.request(request))?;
@@ -157,6 +135,34 @@ impl Serving<'_> {
         self.send()?;
         self.hold_pushes(false);
         Ok(())
+    }
+
+    /// Does what a request needs once those before it are executed.
+    #[inline(never)]
+    fn perform(&mut self, next: Next, words: Arguments<'_>) -> Result<(), Gone> {
+        if !matches!(next, Next::Send) {
+            self.session.note_leaders_reply();
+        }
+        if matches!(next, Next::Block(..) | Next::Subscribe(..))
+            && let Some(error) = self.session.pipeline.failure()
+        {
+            self.output.error(&self.error_line(words, error));
+            return Ok(());
+        }
+        match next {
+            Next::Request | Next::Reply => unreachable!("the plan has executed it"),
+            Next::Send => {
+                self.send()?;
+                self.wait_for_turn()
+            }
+            Next::Replicate => self.replicate(words),
+            Next::Watch(spec) => self.counted(spec, words, |it| it.watch(words)),
+            Next::Block(spec, timeout) => self.block(spec, words, timeout),
+            Next::Subscribe(spec, topic) => self.counted(spec, words, |it| it.subscribe(spec, topic, words)),
+            Next::Unsubscribe(spec, topic) => {
+                self.counted(spec, words, |it| it.unsubscribe(spec, topic, words))
+            }
+        }
     }
 
     /// Executes a request that the connection waits for, and adds it to the statistics.
@@ -203,6 +209,7 @@ impl Serving<'_> {
         if node.takes_programs() {
             return run(programs);
         }
+        std::hint::cold_path();
         legacy::run(
             programs,
             |batch| node.execute(batch, options),
@@ -238,8 +245,8 @@ impl Serving<'_> {
                 Err(error) if self.outage.is_some() => vec![Err(error)],
                 Err(error) => vec![Err(error); left.len()],
             };
-            let took = time::now().saturating_duration_since(start);
-            self.server.metrics.duration.observe_many(took, answers.len() as u64);
+            let took = Sample::of(time::now().saturating_duration_since(start));
+            self.server.metrics.duration.add(took, answers.len() as u64);
             assert!(
                 (1..=left.len()).contains(&answers.len()),
                 "{} answers to {} requests",
@@ -252,7 +259,8 @@ impl Serving<'_> {
                 }
                 self.note_answer(program, answer.as_ref().err());
             }
-            let has_stalled = took >= STALL && !left[..answers.len()].iter().any(redis::runs_scripts);
+            let has_stalled =
+                took.nanos >= STALL_NANOS && !left[..answers.len()].iter().any(redis::runs_scripts);
             if has_stalled && self.has_left_since(start) {
                 self.session.pipeline.fail();
             }
@@ -339,7 +347,7 @@ impl Serving<'_> {
             self.queue(spec, words, planned);
             return Next::Request;
         }
-        let next = self.plan_found(batch, request, spec, planned);
+        let next = self.plan_found(batch, request, (spec, words), planned);
         // `CLIENT CACHING` holds for the next command or transaction.
         self.session.has_opted &=
             self.session.is_in_transaction() || matches!(spec.run, Run::Local(Local::Client(_)));
@@ -394,15 +402,18 @@ impl Serving<'_> {
     /// Returns a permitted request as the node gets it.
     #[inline(always)]
     fn program(&self, batch: &Batch, request: usize, spec: &Spec) -> Program {
-        let program = batch.program(request, spec, self.session.database);
+        let database = self.session.database;
         if spec.has_one_key() || (spec.has(MULTI_SHARD) && batch.request(request).len() == 2) {
-            return program;
+            return batch.program(request, spec, database);
         }
-        self.note_hazard(&program);
-        self.session.login.limit(program)
+        if let Some(hazards) = self.server.node.hazards() {
+            hazards.note_command(spec, database, batch.request(request), self.port() == Port::Plain);
+        }
+        self.session.login.limit(batch.program(request, spec, database))
     }
 
     /// Answers a request that is not executed.
+    #[cold]
     fn refuse(&mut self, words: Arguments<'_>, mut error: String, planned: &mut Planned) {
         redis::find(&words)
             .into_iter()
@@ -425,6 +436,7 @@ impl Serving<'_> {
     }
 
     /// Keeps a request for `EXEC`.
+    #[inline(never)]
     fn queue(&mut self, spec: &Spec, words: Arguments<'_>, planned: &mut Planned) {
         let limit = self.server.config.limits.request_bytes;
         let queued = match self.server.node.refusal_to_queue() {
@@ -449,12 +461,11 @@ impl Serving<'_> {
         &mut self,
         batch: &Batch,
         request: usize,
-        spec: &'static Spec,
+        (spec, words): (&'static Spec, Arguments<'_>),
         planned: &mut Planned,
     ) -> Next {
         let version = self.session.version;
         let database = self.session.database;
-        let words = batch.request(request);
         let step =
             |transaction| Step::Node(Series { transaction, version, requests: request..request + 1, spec });
         let error = match spec.run {

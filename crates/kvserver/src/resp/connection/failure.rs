@@ -29,9 +29,11 @@ impl Serving<'_> {
     ///
     /// # Errors
     /// The first one is refused.
+    #[inline(always)]
     pub(super) fn admit(&mut self, programs: &[Program]) -> Result<(usize, Instant), Error> {
         let deadline = self.session.pipeline.deadline(&self.server.timeouts)?;
         let Some(outage) = &self.outage else { return Ok((programs.len(), deadline)) };
+        std::hint::cold_path();
         match programs.iter().take_while(|it| it.slots().within(&outage.slots).is_empty()).count() {
             0 => Err(Error::refused(Refusal::Skipped)),
             count => Ok((count, deadline)),
@@ -90,7 +92,15 @@ impl Serving<'_> {
     ///
     /// If the input does not pause within the timeout of a request, the connection is closed. To
     /// serve it again would leave a hole.
+    #[inline]
     pub(super) fn end_failure(&mut self) {
+        if self.session.pipeline.failure().is_some() || self.outage.is_some() {
+            self.end_or_close();
+        }
+    }
+
+    #[cold]
+    fn end_or_close(&mut self) {
         let since = match (&self.session.pipeline, &self.outage) {
             (Pipeline::Failed { since, .. }, _) => *since,
             (_, None) => return,

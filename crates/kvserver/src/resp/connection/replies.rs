@@ -1,7 +1,6 @@
 //! From the answers of the node to the replies of a [plan](super::plan), and their statistics.
 
 use std::collections::VecDeque;
-use std::time::Duration;
 
 use kv_protocol::command::Reply;
 use kv_store::redis::Spec;
@@ -9,6 +8,7 @@ use kv_store::redis::spec::LOOKUP;
 
 use super::plan::{Series, Step};
 use super::{Gone, Serving};
+use crate::metrics::Sample;
 use crate::resp::decode::Batch;
 use crate::resp::encode::Version;
 use crate::resp::reply::{self, Answer, Part, Transaction};
@@ -24,15 +24,11 @@ impl Serving<'_> {
         batch: &Batch,
         steps: &mut VecDeque<Step>,
         mut answers: &[Answer],
-        took: Duration,
+        took: Sample,
     ) -> Result<(), Gone> {
         if let Some(Step::Node(first)) = steps.front() {
-            self.server.statistics.note_if_slow(
-                self.connection,
-                first.spec,
-                batch.request(first.requests.start),
-                took,
-            );
+            let words = || batch.request(first.requests.start);
+            self.server.statistics.note_if_slow(self.connection, first.spec, words, took.nanos);
         }
         while let Some(step) = steps.front_mut() {
             match step {
@@ -64,11 +60,11 @@ impl Serving<'_> {
     }
 
     /// All workers share the counters, so a series changes each of them once.
-    fn count_answers(&self, spec: &Spec, answers: &[Answer], took: Duration) {
+    fn count_answers(&self, spec: &Spec, answers: &[Answer], took: Sample) {
         let metrics = &self.server.metrics;
         let latencies = &self.server.statistics.latencies;
         let mut calls = answers.len() as u64;
-        metrics.times[spec.command_id].add(took.as_nanos() as u64 * calls);
+        metrics.times[spec.command_id].add(took.nanos * calls);
         for answer in answers.iter().filter(|answer| matches!(answer, Ok(Reply::Error(_)) | Err(_))) {
             if reply::is_refusal(answer) {
                 calls -= 1;
@@ -90,7 +86,7 @@ impl Serving<'_> {
 
     /// Encodes the reply to the next request of a series.
     #[inline]
-    fn encode_answer(&mut self, batch: &Batch, series: &mut Series, answer: &Answer, took: Duration) {
+    fn encode_answer(&mut self, batch: &Batch, series: &mut Series, answer: &Answer, took: Sample) {
         let request = series.requests.next().expect("an answer has its request");
         if let Err(error) = answer {
             self.server.metrics.note_error(error);
@@ -104,16 +100,21 @@ impl Serving<'_> {
         }
     }
 
+    #[inline(never)]
     fn encode_transaction(
         &mut self,
         Transaction { parts, database, mut shown }: Transaction,
         version: Version,
         answer: &Answer,
-        took: Duration,
+        took: Sample,
     ) {
         if let Ok(Reply::Array(replies)) = answer {
             for (spec, reply) in parts.iter().filter_map(Part::command).zip(replies) {
-                self.server.statistics.latencies.count_call(spec, took, matches!(reply, Reply::Error(_)));
+                self.server.statistics.latencies.count_call(
+                    spec,
+                    took.duration(),
+                    matches!(reply, Reply::Error(_)),
+                );
             }
         }
         let is_executed = reply::encode_transaction(&mut self.output, version, answer, parts);

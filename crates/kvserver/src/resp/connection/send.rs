@@ -15,9 +15,9 @@ use crate::stream::Stream;
 impl Serving<'_> {
     /// Sends the replies; what the client does not take at once goes to the backlog.
     pub(super) fn send(&mut self) -> Result<(), Gone> {
-        let errors = self.output.take_errors();
-        if let Some(first) = errors.first() {
-            self.first_error.get_or_insert_with(|| known_code(first));
+        if self.output.error_count() > 0 {
+            let errors = self.output.take_errors();
+            self.first_error.get_or_insert_with(|| known_code(&errors[0]));
             self.server.metrics.error_replies.add(errors.len() as u64);
             self.server.statistics.errors.note(errors);
         }

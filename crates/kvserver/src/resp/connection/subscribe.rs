@@ -78,8 +78,15 @@ impl Serving<'_> {
     }
 
     /// Ends a series, if there is one: reports the counts, and lets the confirmations go.
+    #[inline]
     pub(super) fn end_subscribing(&mut self) {
-        let Some(barrier) = self.barrier.take() else { return };
+        if let Some(barrier) = self.barrier.take() {
+            self.report_subscriptions(barrier);
+        }
+    }
+
+    #[inline(never)]
+    fn report_subscriptions(&mut self, barrier: Barrier) {
         let server = self.server;
         server.registrar.need_all();
         if barrier.is_ok() {

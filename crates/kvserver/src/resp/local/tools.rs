@@ -24,8 +24,8 @@ pub(super) fn slowlog(context: &mut Context<'_>, subcommand: Slowlog, words: Arg
             for entry in entries {
                 context.out.array(6);
                 context.out.count(entry.id);
-                context.out.count(entry.time);
-                context.out.count(entry.took.as_micros() as u64);
+                context.out.count(entry.time());
+                context.out.count(entry.took_us);
                 entry.words.encode(context.out);
                 context.out.bulk(entry.peer.to_string().as_bytes());
                 context.out.bulk(&entry.name);

@@ -18,6 +18,7 @@ const MAX_PREFIXES: usize = 1024;
 
 impl Session {
     /// Notes the keys of a request that is about to be executed, if the client caches them.
+    #[inline(always)]
     pub(in crate::resp) fn note_reads(
         &self,
         server: &ServerState,
