@@ -209,3 +209,41 @@ fn the_page_of_unsupported_commands_has_each_missing_command() {
         table
     });
 }
+
+/// Returns the quantities in a text, in bytes or milliseconds if they have such a unit.
+fn quantities(text: &str) -> Vec<u64> {
+    let text = text.replace([',', '*'], "");
+    let mut found = Vec::new();
+    let mut rest = &text[..];
+    while let Some(start) = rest.find(|it: char| it.is_ascii_digit()) {
+        let digits = rest[start..].split(|it: char| !it.is_ascii_digit() && it != '.').next().unwrap();
+        rest = rest[start + digits.len()..].trim_start();
+        let units = [("KiB", 1 << 10), ("MiB", 1 << 20), ("GiB", 1 << 30), ("s", 1000)];
+        let word = rest.split(|it: char| !it.is_alphabetic()).next().unwrap();
+        let unit = units.iter().find(|(name, _)| *name == word).map_or(1, |(_, unit)| *unit);
+        found.push((digits.trim_end_matches('.').parse::<f64>().unwrap() * f64::from(unit)) as u64);
+    }
+    found
+}
+
+/// The table is written by hand, because it also has fixed limits.
+#[test]
+fn the_table_of_limits_has_the_default_of_each_setting() {
+    let factors =
+        [("", 1.0), ("twice ", 2.0), ("four times ", 4.0), ("half of ", 0.5), ("nine tenths of ", 0.9)];
+    let page = std::fs::read_to_string(path("limits.md")).unwrap();
+    let mut named = BTreeSet::new();
+    for row in page.lines().filter(|line| line.starts_with("| ")) {
+        let cells = Vec::from_iter(row.split('|').map(str::trim));
+        let [factor, name, ..] = Vec::from_iter(cells[3].split('`'))[..] else { continue };
+        let key = KEYS.iter().find(|key| key.name == name).unwrap_or_else(|| panic!("no key: {row}"));
+        named.insert(name);
+        // Zero stands for no limit, or for one that follows from other settings.
+        let [default @ (1..)] = quantities(key.default)[..] else { continue };
+        let (_, factor) = factors.iter().find(|(words, _)| *words == factor).expect(row);
+        let expected = (default as f64 * factor).round() as u64;
+        assert_eq!(quantities(cells[2]).first(), Some(&expected), "{row}");
+    }
+    let limits = KEYS.iter().map(|key| key.name).filter(|name| name.starts_with("max_"));
+    assert_eq!(Vec::from_iter(limits.filter(|name| !named.contains(name))), [""; 0], "keys without a row");
+}

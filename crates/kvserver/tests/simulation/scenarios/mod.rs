@@ -12,6 +12,7 @@ mod isolation;
 mod memory;
 mod moves;
 mod owners;
+mod power;
 mod scale;
 mod scripts;
 mod sentinel;
