@@ -62,11 +62,14 @@ fn in_status(pod: &Pod) -> Option<Cause> {
     })
 }
 
-/// How a container has ended, with the last line of its log.
+/// How a container has ended, with the last message of its log. Indented lines continue a message.
 fn last_words(end: &ContainerStateTerminated) -> String {
-    let line = end.message.as_deref().unwrap_or_default().lines().rfind(|line| !line.trim().is_empty());
+    let log = end.message.as_deref().unwrap_or_default();
+    let lines = Vec::from_iter(log.lines().filter(|line| !line.trim().is_empty()));
+    let first = lines.iter().rposition(|line| !line.starts_with(char::is_whitespace)).unwrap_or(0);
+    let message = Vec::from_iter(lines[first..].iter().map(|line| line.trim())).join(" ");
     let summary = format!("{}, exit code {}", end.reason.as_deref().unwrap_or("Error"), end.exit_code);
-    line.map_or(summary.clone(), |line| format!("{summary}: {}", line.trim()))
+    if message.is_empty() { summary } else { format!("{summary}: {message}") }
 }
 
 fn cause(object: &str, reason: &str, message: &str) -> Cause {
@@ -95,5 +98,13 @@ mod tests {
         assert_eq!(message("ErrImagePull").as_deref(), Some("p: ImagePullBackOff: no such image"));
         let crash = "p: CrashLoopBackOff: Error, exit code 2: no such key";
         assert_eq!(message("CrashLoopBackOff").as_deref(), Some(crash));
+    }
+
+    #[test]
+    fn an_error_of_several_lines_is_reported_from_its_cause_on() {
+        let end = json!({"exitCode": 1, "message": "starting\nChoose one:\n  first\n  second\n\n"});
+        let status = json!({"containerStatuses": [{"state": {"terminated": end}}]});
+        let cause = in_status(&typed(json!({"metadata": {"name": "p"}, "status": status}))).unwrap();
+        assert_eq!(cause.message, "p: ContainerFailed: Error, exit code 1: Choose one: first second");
     }
 }
