@@ -212,9 +212,11 @@ class Server(contextlib.AbstractContextManager["Server"]):
 class Kvserver(Server):
     """Nodes of kvserver, which share the cores as those of `kvserver cluster` do. `sites` has a site for each node."""
 
-    def __init__(self, session: Session, nodes: int, *settings: str, title: str = "", sites: Sequence[Site] = ()) -> None:
+    def __init__(
+        self, session: Session, nodes: int, *settings: str, title: str = "", sites: Sequence[Site] = (), program: Path | None = None
+    ) -> None:
         super().__init__(session, title or ("1 node" if nodes == 1 else f"{nodes} nodes"))
-        self.program = session.programs.own("kvserver")
+        self.program = program or session.programs.own("kvserver")
         self.sites = sites or [Site()] * nodes
         workers = math.ceil(len(os.sched_getaffinity(0)) / nodes)
         self.settings = {line.partition("=")[0]: line for line in (f"workers={workers}", *settings, *session.options.set)}
