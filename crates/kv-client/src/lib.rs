@@ -358,7 +358,7 @@ impl Clerk {
             max_backoff: config.max_backoff,
             nodes: self.shared.endpoints.count(),
             silent: 0,
-            reason: "no attempt was made".to_owned(),
+            reason: String::new(),
         }
     }
 
@@ -381,19 +381,27 @@ struct Attempts {
     nodes: usize,
     /// Nodes in a row that did not answer.
     silent: usize,
+    /// Empty until an attempt has failed.
     reason: String,
 }
 
 impl Attempts {
     fn note(&mut self, reason: String) {
-        self.reason = reason;
+        self.keep(reason);
         self.silent = 0;
     }
 
     /// The node did not answer. The next attempt asks another one.
     fn note_silence(&mut self, reason: String) {
-        self.reason = reason;
+        self.keep(reason);
         self.silent += 1;
+    }
+
+    /// An attempt that the deadline has cut short says less than the one before.
+    fn keep(&mut self, reason: String) {
+        if self.reason.is_empty() || time::now() < self.deadline {
+            self.reason = reason;
+        }
     }
 
     /// Waits before the next attempt. The pause grows when a node refuses, or when all nodes were

@@ -78,7 +78,6 @@ impl Clerk {
     ) -> Result<T, ClerkError> {
         let mut attempts = self.attempts();
         let mut uncertain = false;
-        let mut is_first = true;
         loop {
             // A node may have to wait for a leader, so an attempt takes longer than one at a key.
             let config = self.shared.config;
@@ -101,10 +100,7 @@ impl Clerk {
                 }
                 Err(error) => {
                     uncertain |= !error.is_not_executed();
-                    // An attempt that the deadline has cut short says less than the one before.
-                    if std::mem::take(&mut is_first) || time::now() < attempts.deadline {
-                        attempts.note(error.to_string());
-                    }
+                    attempts.note(error.to_string());
                 }
             }
             if !attempts.pause() {

@@ -84,6 +84,8 @@ impl Stream {
                 without = BTreeSet::new();
                 oldest = u64::MAX;
             }
+            // No deadline cuts a watch short, so its last end is the cause.
+            attempts.reason.clear();
             let is_other_shard =
                 matches!(&end, Err(CallError::Remote(it)) if it.code() == Code::InvalidArgument);
             match end {

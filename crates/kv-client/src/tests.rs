@@ -242,6 +242,29 @@ fn a_write_to_a_cluster_that_does_not_answer_is_not_done() {
 }
 
 #[test]
+fn an_attempt_that_the_deadline_cuts_short_does_not_hide_the_cause() {
+    Sim::new(1).run(|| {
+        let timeout = Duration::from_secs(1);
+        let mut attempts = Attempts {
+            deadline: time::now() + timeout,
+            backoff: timeout,
+            max_backoff: timeout,
+            nodes: 1,
+            silent: 0,
+            reason: String::new(),
+        };
+        attempts.note("no leader".to_owned());
+        attempts.note_silence("refused".to_owned());
+        time::sleep(timeout);
+        attempts.note_silence("timed out".to_owned());
+        assert_eq!(attempts.reason, "refused");
+        attempts.reason.clear();
+        attempts.note_silence("timed out".to_owned());
+        assert_eq!(attempts.reason, "timed out");
+    });
+}
+
+#[test]
 fn a_clerk_that_knows_many_nodes_finds_the_one_that_runs_quickly() {
     Sim::new(1).run(|| {
         let millis = Duration::from_millis;

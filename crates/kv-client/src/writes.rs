@@ -120,6 +120,12 @@ impl Clerk {
             let named = (shard != FIRST_SHARD || endpoints.has_shards()).then_some(shard);
             let attempt = self.attempt(named, std::slice::from_ref(request), attempts);
             let is_answered = matches!(attempt, Attempt::Answered(_));
+            let is_unknown =
+                matches!(attempt, Attempt::Lost(_) | Attempt::Answered(Err(Error::OutcomeUnknown { .. })));
+            if is_unknown && has_effect && !uncertain {
+                // No earlier attempt explains why the outcome is unknown.
+                attempts.reason.clear();
+            }
             match attempt {
                 Attempt::Answered(Ok(Response::Written(outcome))) => match outcome {
                     Outcome::Failed(CommandError::UnknownSession | CommandError::StaleSequence)

@@ -18,6 +18,7 @@ pub mod traces;
 mod admin;
 mod api;
 mod archive;
+mod attempts;
 mod auth;
 mod background;
 mod bucket;

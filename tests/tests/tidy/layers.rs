@@ -67,7 +67,17 @@ const LAYERS: [(&str, &[&[&str]]); 5] = [
     (
         "kvserver",
         &[
-            &["background", "date", "durable", "full_status", "logging", "panics", "runtime", "stop"],
+            &[
+                "attempts",
+                "background",
+                "date",
+                "durable",
+                "full_status",
+                "logging",
+                "panics",
+                "runtime",
+                "stop",
+            ],
             &["conf", "error", "lifecycle", "metrics"],
             &["check_result", "hazards", "stream"],
             &["http_client"],

@@ -16,6 +16,7 @@ use raft_core::replica::{ChangeError, Replica, StateMachine};
 
 use super::facts::{DIRECTORIES_SINCE, NodeInfo, is_majority, is_recorded, numbers, recorded_address};
 use super::roster::Roster;
+use crate::attempts::Attempts;
 
 /// Pause between two attempts to reach a node.
 const PAUSE: Duration = Duration::from_millis(20);
@@ -162,16 +163,16 @@ fn meet<S: StateMachine>(
 ) -> Result<NodeInfo, ChangeFailure> {
     let end = deadline.min(time::now() + ASK_TIMEOUT);
     let members = replica.members();
+    let mut attempts = Attempts::until(end, PAUSE);
     let node = loop {
         match ask(id, address, end) {
             Ok(node) => break node,
-            Err(_) if time::now() + PAUSE < end => time::sleep(PAUSE),
-            Err(reason) => {
+            Err(reason) => attempts.pause(reason).map_err(|reason| {
                 let how = if members.get(id).is_some() { "there first" } else { "first, with --join" };
-                return Err(ChangeFailure::Refused(format!(
+                ChangeFailure::Refused(format!(
                     "node {id} does not answer at {address} ({reason}). Start it {how}"
-                )));
-            }
+                ))
+            })?,
         }
     };
     let stranger = if node.name != name {

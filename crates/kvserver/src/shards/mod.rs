@@ -36,12 +36,12 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use bytes::Bytes;
-use fiber_runtime::time;
 use kv_protocol::command::{Call, Error, Program, Reply};
 use kv_protocol::slots::{Move, Routes, ShardId};
 use kv_store::keyspace::RESERVED_DATABASE;
 use serde::{Deserialize, Serialize};
 
+use crate::attempts::Attempts;
 use crate::forward::dispatcher::Dispatcher;
 use crate::group::{Answer, Group, RequestOptions};
 use crate::runtime::spawn_for;
@@ -156,23 +156,23 @@ impl Shards {
     /// # Errors
     /// One of them has failed, or there is no answer until `deadline`.
     fn call_all(&self, shard: ShardId, mut batch: &[Program], deadline: Instant) -> Result<Reply, String> {
+        let mut attempts = Attempts::until(deadline, RETRY_PAUSE);
+        let explained = |error| format!("shard {shard}: {error}");
         loop {
             for answer in self.run_in(shard, batch, RequestOptions::until(deadline)) {
                 match answer {
                     Ok(Reply::Error(error)) => return Err(error.trim_start_matches("ERR ").to_owned()),
                     Ok(reply) if batch.len() == 1 => return Ok(reply),
                     Ok(_) => batch = &batch[1..],
-                    Err(error)
-                        if !error.is_transient()
-                            || time::now() + RETRY_PAUSE >= deadline
-                            || self.group.stop.has_begun() =>
-                    {
-                        return Err(format!("shard {shard}: {error}"));
+                    Err(error) if !error.is_transient() || self.group.stop.has_begun() => {
+                        return Err(explained(error));
                     }
-                    Err(_) => break,
+                    Err(error) => {
+                        attempts.pause(error).map_err(explained)?;
+                        break;
+                    }
                 }
             }
-            time::sleep(RETRY_PAUSE);
         }
     }
 
