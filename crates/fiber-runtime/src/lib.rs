@@ -90,8 +90,8 @@ pub use engine::blocking::offload;
 pub use engine::cache;
 pub use engine::fiber::{
     AccessError, Cancelled, Elapsed, Fiber, FiberLocal, JoinError, JoinFuture, JoinHandle, Priority, Wake,
-    current, current_deadline, in_fiber, no_yield, park, park_until, shielded, try_current, with_deadline,
-    with_timeout, yield_last, yield_now,
+    current, current_deadline, in_fiber, no_yield, park, park_until, ready_fibers, shielded, try_current,
+    with_deadline, with_timeout, yield_last, yield_now,
 };
 pub use engine::scheduler::random::random;
 #[cfg(feature = "io_manager")]

@@ -270,6 +270,15 @@ pub fn in_fiber() -> bool {
     Worker::with_current_fiber(|_, _| ()).is_some()
 }
 
+/// Returns how many other fibers of the calling worker have started, and wait for their turn. It is
+/// 0 in a plain thread.
+///
+/// Use it to decide whether others may add to a batch soon. Fibers of low priority do not count.
+#[inline]
+pub fn ready_fibers() -> usize {
+    Worker::with_current(Worker::ready_fibers).unwrap_or(0)
+}
+
 // `yield_now`, `park` and what they call are inlined to the caller on purpose: see `park::switch`.
 // A switch costs 9 ns then, and 20 ns more when one frame stands between.
 

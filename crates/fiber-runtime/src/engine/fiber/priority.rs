@@ -23,6 +23,7 @@ pub enum Priority {
 }
 
 impl Header {
+    #[inline]
     pub(crate) fn priority(&self) -> Priority {
         self.extras.get().map_or(Priority::Normal, |extras| extras.priority.get())
     }

@@ -185,6 +185,7 @@ impl Worker {
         }
     }
 
+    #[inline(always)]
     fn edge(&self, direction: &mut Direction) {
         direction.ready = direction.waiters.first().is_none();
         self.finish_waits(direction);
@@ -277,7 +278,7 @@ impl Worker {
     /// # Safety
     /// The fiber is of this worker. It does not end while the outcome is [`Outcome::Waiting`],
     /// unless [`Poller::remove_waiter`] was called.
-    #[inline]
+    #[inline(always)]
     pub(crate) unsafe fn add_waiter(
         &self,
         poller: &Poller,
@@ -297,7 +298,7 @@ impl Worker {
     }
 
     /// The source for `fd`, registered for `interest` in its current generation.
-    #[inline]
+    #[inline(always)]
     fn source<'a>(
         &self,
         poller: &Poller,

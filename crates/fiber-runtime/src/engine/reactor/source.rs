@@ -126,13 +126,18 @@ impl Waiters {
     }
 
     /// Takes all fibers out, and begins the next round.
-    #[inline]
+    #[inline(always)]
     pub(super) fn take_all(&mut self, mut wake: impl FnMut(NonNull<Header>)) {
         self.round += 1;
         let Some(first) = self.first.take() else { return };
         wake(first);
         if !self.others.is_empty() {
-            self.others.drain(..).for_each(wake);
+            self.take_others(wake);
         }
+    }
+
+    #[cold]
+    fn take_others(&mut self, wake: impl FnMut(NonNull<Header>)) {
+        self.others.drain(..).for_each(wake);
     }
 }

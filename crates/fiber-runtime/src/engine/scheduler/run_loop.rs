@@ -4,7 +4,7 @@
 //! about every [`LOOK_NANOS`]) the worker looks at the clock, fires timers, empties its inbox, and,
 //! when [`PollPace`](super::poll_pace::PollPace) says so, asks the kernel for events: a worker that
 //! is never idle still learns of sockets and deadlines. What it finds joins the end of the ready
-//! queue, so it may run half of that queue first: see [`next_interval`].
+//! queue, so it may run that queue first: see [`next_interval`].
 
 use std::mem::ManuallyDrop;
 use std::ptr::{NonNull, null};
@@ -386,7 +386,7 @@ impl Worker {
 fn next_interval(interval: u32, spent_nanos: u64, queued: usize) -> u32 {
     let interval = u64::from(interval);
     let timely = if spent_nanos > LOOK_NANOS { interval * LOOK_NANOS / spent_nanos } else { interval * 2 };
-    let behind_queue = (queued as u64 / 2).min(interval * QUEUED_LOOK_NANOS / spent_nanos.max(1));
+    let behind_queue = (queued as u64).min(interval * QUEUED_LOOK_NANOS / spent_nanos.max(1));
     timely.max(behind_queue).clamp(1, MAX_INTERVAL.into()) as u32
 }
 
@@ -401,7 +401,7 @@ mod tests {
     fn looks_follow_the_length_of_resumes_and_of_the_queue() {
         let next = |resume_micros: u64, queued| next_interval(10, 10 * resume_micros * 1000, queued);
         assert_eq!([next(1, 0), next(20, 0), next(500, 0)], [20, 5, 1]);
-        assert_eq!([next(20, 8), next(20, 50), next(20, 1000)], [5, 25, MAX_INTERVAL]);
+        assert_eq!([next(20, 8), next(20, 50), next(20, 1000)], [8, 50, MAX_INTERVAL]);
         assert_eq!([next(500, 1000), next(10_000, 1000)], [8, 1]);
     }
 }

@@ -27,6 +27,7 @@ use self::ring::FiberRing;
 use self::unstarted::UnstartedQueue;
 use self::yield_last::YieldLast;
 use super::worker::Worker;
+use crate::engine::fiber::Priority;
 use crate::engine::fiber::header::{Header, Unstarted};
 
 /// One fiber in so many is a new one even when started ones are ready, so that neither kind
@@ -125,6 +126,12 @@ impl Worker {
         resumes >= OVERDUE_RESUMES
     }
 
+    /// See [`ready_fibers`](crate::ready_fibers).
+    #[inline]
+    pub(crate) fn ready_fibers(&self) -> usize {
+        self.queues.started.len()
+    }
+
     /// Appends a fiber to `started`, with the runtime's reference to it.
     #[inline(always)]
     pub(crate) fn push_started(&self, fiber: NonNull<Header>) {
@@ -135,9 +142,9 @@ impl Worker {
     #[inline(always)]
     pub(crate) fn push_woken(&self, fiber: NonNull<Header>) {
         // SAFETY: the caller hands over the runtime's reference.
-        match unsafe { fiber.as_ref() }.extras.get() {
-            None => self.push_started(fiber),
-            Some(_) => self.push_by_priority(fiber),
+        match unsafe { fiber.as_ref() }.priority() {
+            Priority::Normal => self.push_started(fiber),
+            Priority::High | Priority::Low => self.push_by_priority(fiber),
         }
     }
 
