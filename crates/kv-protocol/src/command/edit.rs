@@ -62,6 +62,7 @@ impl<'a> Edit<'a> {
         }
     }
 
+    #[inline(always)]
     pub fn put(&self, out: &mut Vec<u8>) {
         match self {
             Edit::Put { field, value } => {
@@ -105,12 +106,15 @@ impl<'a> Edit<'a> {
     /// Whether one of the edits in `bytes` is a `Put` or an `Insert`.
     #[inline]
     pub fn any_adds(mut bytes: &'a [u8]) -> bool {
-        while !matches!(bytes, [1 | 3, ..]) {
-            if Edit::take(&mut bytes, MAX_VALUE_BYTES).is_err() {
+        while !matches!(bytes, [] | [1 | 3, ..]) {
+            if let [2, length @ ..0x80, rest @ ..] = bytes {
+                // The removal of a short field needs no decoding.
+                bytes = rest.get(usize::from(*length)..).unwrap_or_default();
+            } else if Edit::take(&mut bytes, MAX_VALUE_BYTES).is_err() {
                 return false;
             }
         }
-        true
+        !bytes.is_empty()
     }
 
     /// Reads edits that stand one after the other.

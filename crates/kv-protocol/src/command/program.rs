@@ -67,6 +67,8 @@ pub struct Watched {
 /// Commands that are executed as one. Nothing else happens between them.
 #[derive(Clone, Debug, PartialEq, Eq)]
 #[non_exhaustive]
+// A tag that is hidden in a field would have to be decoded at each of the many matches.
+#[repr(u8)]
 pub enum Program {
     /// One command. Gives its reply.
     Single(Call),

@@ -448,10 +448,15 @@ impl Database {
 
     /// Removes recent values, and keeps those that a reader may need. `moved` is called for each
     /// that enters the past. A few stay while a brief reader needs them: it ends soon.
-    pub(crate) fn settle(&self, horizon: &Horizon, mut moved: impl FnMut(Retained)) {
-        if self.recent.len() == 0 {
-            return;
+    #[inline]
+    pub(crate) fn settle(&self, horizon: &Horizon, moved: impl FnMut(Retained)) {
+        if self.recent.len() > 0 {
+            self.settle_recent(horizon, moved);
         }
+    }
+
+    #[inline(never)]
+    fn settle_recent(&self, horizon: &Horizon, mut moved: impl FnMut(Retained)) {
         let count = self.recent.due(horizon);
         for index in self.recent.needed(count, horizon) {
             let old = self.recent.copy(index);
@@ -500,10 +505,15 @@ impl Database {
 
     /// Frees up to `limit` of the preserved values that no pin needs any more, and the tombstones
     /// that have stayed for them.
+    #[inline]
     pub(crate) fn release(&self, horizon: &Horizon, limit: usize) {
-        if self.preserved.len() == 0 {
-            return;
+        if self.preserved.len() > 0 {
+            self.release_preserved(horizon, limit);
         }
+    }
+
+    #[cold]
+    fn release_preserved(&self, horizon: &Horizon, limit: usize) {
         let mut left = limit;
         while left > 0 {
             let step = left.min(TURN_KEYS);

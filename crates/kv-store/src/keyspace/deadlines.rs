@@ -118,7 +118,15 @@ impl Deadlines {
     }
 
     /// Goes round the entries and removes those of removed keys, faster than they come.
+    #[inline]
     pub(crate) fn tidy(&mut self, database: &Database) {
+        if self.checks > 0 {
+            self.check_some(database);
+        }
+    }
+
+    #[inline(never)]
+    fn check_some(&mut self, database: &Database) {
         let checks = self.checks.min(TURN_ENTRIES);
         self.checks -= checks;
         for _ in 0..checks {

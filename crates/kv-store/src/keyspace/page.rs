@@ -142,7 +142,8 @@ impl<'a> HeldValue<'a> {
     pub fn datum(&self) -> Datum {
         let value = match (self.datum, self.kind) {
             (Some(datum), _) => return datum.clone(),
-            (None, None) => Value::String(Bytes::copy_from_slice(self.value)),
+            // A `Box` becomes `Bytes` in fewer steps than the `Vec` of `copy_from_slice`.
+            (None, None) => Value::String(Box::<[u8]>::from(self.value).into()),
             (None, Some(kind)) => {
                 Value::Collection(Collection::from_packed(kind, self.value, self.outline_as(kind)))
             }

@@ -42,6 +42,7 @@ pub struct Pending {
     open: ChangeSet,
     /// The memory of a set that is stored, for the next one.
     spare: Option<ChangeSet>,
+    spare_edits: edits::Spares,
     entry: OpenEntry,
     chains: Chains,
     /// The newest sealed entry that has emptied each database.
@@ -272,7 +273,7 @@ impl Pending {
     #[inline(always)]
     fn set(&mut self, database: u8, key: HashedKey<'_>, content: Content) {
         if self.open.changes.len() > self.entry.changes
-            && let Some(number) = self.in_open_set(database, key, self.entry.changes)
+            && let Some(number) = self.in_open_entry(database, key)
         {
             return self.replace(number, content);
         }
@@ -322,7 +323,7 @@ impl Pending {
 
     /// The string that the open entry has given a key, if that has its own allocation.
     pub(super) fn string_mut(&mut self, database: u8, key: HashedKey<'_>) -> Option<&mut Bytes> {
-        let number = self.in_open_set(database, key, self.entry.changes)?;
+        let number = self.in_open_entry(database, key)?;
         match &mut self.open.changes[number].content {
             Content::Whole(Datum { item: Item { value: Value::String(value), .. }, .. }) => Some(value),
             _ => None,
@@ -377,12 +378,19 @@ impl Pending {
     }
 
     /// The number of the newest change of a key in the open set, unless it is before `first`.
+    #[inline(always)]
     fn in_open_set(&self, database: u8, key: HashedKey<'_>, first: usize) -> Option<usize> {
         let start = self.open_position();
         self.chains.find(database, key.hash, start + first, |position| {
             let change = self.open.change(position - start);
             (change.database() == database && change.key() == key.bytes).then_some(position - start)
         })
+    }
+
+    /// The same in the open entry.
+    #[inline(never)]
+    fn in_open_entry(&self, database: u8, key: HashedKey<'_>) -> Option<usize> {
+        self.in_open_set(database, key, self.entry.changes)
     }
 
     fn open_position(&self) -> usize {

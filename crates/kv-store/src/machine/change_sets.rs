@@ -152,6 +152,7 @@ impl KvMachine {
         changes.iter().for_each(|change| self.store_change(storing, *change));
     }
 
+    #[inline(always)]
     fn store_change(&mut self, storing: &mut Storing<'_>, change: Changed<'_>) {
         storing.keys += 1;
         if storing.keys.is_multiple_of(TURN_KEYS) {
@@ -162,11 +163,16 @@ impl KvMachine {
             storing.skips_until = storing.skips_until.max(change.replaced_at());
             return self.skip_edit(change.index(), change.database(), change.key());
         }
+        self.write_change(change, storing.notes_vanishing);
+    }
+
+    #[inline(never)]
+    fn write_change(&mut self, change: Changed<'_>, notes_vanishing: bool) {
         let (index, database, key) = (change.index(), change.database(), change.hashed_key());
         // The first call is compiled for a short string, and lacks all that other values need.
         match change.short() {
-            Some(value) => self.write_key(index, database, key, Some(value), storing.notes_vanishing),
-            None => self.write_key(index, database, key, change.value(&mut None), storing.notes_vanishing),
+            Some(value) => self.write_key(index, database, key, Some(value), notes_vanishing),
+            None => self.write_key(index, database, key, change.value(&mut None), notes_vanishing),
         }
     }
 

@@ -62,7 +62,7 @@ impl KvMachine {
     }
 
     /// Removes values that were replaced since the last publication and that no reader needs.
-    #[inline(never)]
+    #[inline]
     pub(super) fn settle(&mut self, database: u8, horizon: &Horizon) {
         self.contents.database(database).settle(horizon, |value| self.garbage.retain(database, value));
     }

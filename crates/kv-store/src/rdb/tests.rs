@@ -63,8 +63,8 @@ fn values() -> Vec<Value> {
         filled(Kind::List, 300, |_| Vec::new()),
         filled(Kind::Set, 3, |_| Vec::new()),
         filled(Kind::SortedSet, 200, |number| from_score(number as f64 / 3.0 - 9.0).to_vec()),
-        filled(Kind::Hash, 3, |_| with_deadline(0, b"value")),
-        filled(Kind::Hash, 600, |number| with_deadline(number << 30, b"")),
+        filled(Kind::Hash, 3, |_| with_deadline(0, b"value").into_vec()),
+        filled(Kind::Hash, 600, |number| with_deadline(number << 30, b"").into_vec()),
         editor.collection,
     ];
     collections.map(Value::Collection).into_iter().chain([Value::String("text".into())]).collect()

@@ -27,8 +27,8 @@ impl Target<'_> {
     /// a member with its score, or one text.
     fn add(&mut self, texts: &[Vec<u8>]) -> Option<()> {
         let value = match (self.builder.kind(), texts) {
-            (Kind::Hash, [_, value]) => with_deadline(0, value),
-            (Kind::Hash, [_, value, deadline]) => with_deadline(number(deadline)?, value),
+            (Kind::Hash, [_, value]) => with_deadline(0, value).into_vec(),
+            (Kind::Hash, [_, value, deadline]) => with_deadline(number(deadline)?, value).into_vec(),
             (Kind::SortedSet, [_, score]) => {
                 from_score(number(score).filter(|score: &f64| !score.is_nan())?).to_vec()
             }

@@ -45,7 +45,7 @@ pub(super) fn open<'a>(batch: &mut WriteBatch<'_>, key: &'a [u8], kind: Kind) ->
             (collection, deadline, None)
         }
     };
-    Ok(Opened { key, is_new: collection.is_empty(), editor: Editor::new(collection), deadline, loan })
+    Ok(Opened { key, is_new: collection.is_empty(), editor: batch.editor(collection), deadline, loan })
 }
 
 /// A collection that a command is changing. Its key changes with [`Opened::save`].
@@ -69,9 +69,7 @@ impl Opened<'_> {
         if self.has_changed() {
             return self.save_changes(batch, events);
         }
-        if let Some(loan) = self.loan {
-            batch.give_back(loan, self.editor.collection);
-        }
+        batch.give_back(self.editor, self.loan);
         Ok(())
     }
 

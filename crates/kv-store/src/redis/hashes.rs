@@ -97,11 +97,7 @@ fn set(batch: &mut WriteBatch<'_>, words: Words<'_>, name: &str) -> Result<usize
 
 fn setnx(batch: &mut WriteBatch<'_>, words: Words<'_>) -> Result {
     let mut hash = open(batch, words.get(1), Kind::Hash)?;
-    let field = hash.field(words.get(2));
-    let is_new = field.value().is_none();
-    if is_new {
-        field.put(&with_deadline(0, words.get(3)));
-    }
+    let is_new = hash.add(words.get(2), &with_deadline(0, words.get(3)));
     hash.save(batch, &["hset"]).map(|()| flag(is_new))
 }
 

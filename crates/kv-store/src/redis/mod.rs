@@ -477,7 +477,7 @@ fn remove(batch: &mut WriteBatch<'_>, key: &[u8]) -> bool {
 }
 
 pub(crate) fn optional(value: Option<Bytes>) -> Reply {
-    value.map_or(Reply::Null, Reply::Bulk)
+    if let Some(value) = value { Reply::Bulk(value) } else { Reply::Null }
 }
 
 /// 1 or 0.

@@ -55,11 +55,7 @@ fn add(batch: &mut WriteBatch<'_>, words: Words<'_>) -> Result {
     let mut set = open(batch, words.get(1), Kind::Set)?;
     let mut added = 0;
     for member in words.tail(2).iter().take_while(|_| change(batch)) {
-        let member = set.field(member);
-        if member.value().is_none() {
-            member.put(&[]);
-            added += 1;
-        }
+        added += usize::from(set.add(member, &[]));
     }
     set.save(batch, &["sadd"]).map(|()| count(added))
 }
@@ -99,10 +95,7 @@ fn transfer(batch: &mut WriteBatch<'_>, words: Words<'_>) -> Result {
     let mut destination = open(batch, words.get(2), Kind::Set)?;
     let exists = source.delete(member);
     if exists {
-        let member = destination.field(member);
-        if member.value().is_none() {
-            member.put(&[]);
-        }
+        destination.add(member, &[]);
         destination.check(batch)?;
     }
     source.save(batch, &["srem"])?;

@@ -1,6 +1,8 @@
 //! What the allocator takes for a request. `tests/programs/memory.rs` compares the sums with the
 //! resident size of a node.
 
+use std::sync::Arc;
+
 /// The two counters before the contents of an `Arc`.
 pub(crate) const ARC_BYTES: usize = 2 * size_of::<usize>();
 
@@ -15,4 +17,13 @@ pub(crate) fn allocation_bytes(length: usize) -> usize {
         _ => (length.next_power_of_two() / 16).min(16 << 10),
     };
     (length + step - 1) & !(step - 1)
+}
+
+/// As [`Arc::make_mut`], without its call if nothing shares the slice.
+#[inline(always)]
+pub(super) fn make_mut<T: Clone>(slice: &mut Arc<[T]>) -> &mut [T] {
+    if Arc::strong_count(slice) > 1 {
+        return Arc::make_mut(slice);
+    }
+    Arc::get_mut(slice).expect("no node has a weak reference")
 }

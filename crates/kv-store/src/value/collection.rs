@@ -37,6 +37,16 @@ pub(super) enum Found {
     Large(large::Found),
 }
 
+impl Found {
+    #[inline]
+    pub(super) fn exists(&self) -> bool {
+        match self {
+            Found::Packed(span) => span.has_records(),
+            Found::Large(found) => found.exists(),
+        }
+    }
+}
+
 /// Reading.
 impl Collection {
     /// An empty one.

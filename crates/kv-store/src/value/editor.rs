@@ -25,18 +25,26 @@ pub(crate) struct Field<'a> {
 
 impl Editor {
     pub(crate) fn new(collection: Collection) -> Editor {
-        Editor { collection, edits: Vec::new(), longest: 0 }
+        Editor::reusing(collection, Vec::new())
+    }
+
+    /// The same with the memory of an empty list of edits.
+    #[inline]
+    pub(crate) fn reusing(collection: Collection, edits: Vec<u8>) -> Editor {
+        Editor { collection, edits, longest: 0 }
     }
 
     pub(crate) fn has_changed(&self) -> bool {
         !self.edits.is_empty()
     }
 
+    #[inline(always)]
     pub(crate) fn apply(&mut self, edit: &Edit<'_>) {
         self.log(edit);
         self.collection.apply(edit);
     }
 
+    #[inline(always)]
     fn log(&mut self, edit: &Edit<'_>) {
         let longest = match edit {
             Edit::Put { field, value } => field.len().max(value.len()),
@@ -44,10 +52,8 @@ impl Editor {
             Edit::Delete { .. } | Edit::Remove { .. } => 0,
         };
         self.longest = self.longest.max(longest);
-        // Most commands then allocate once.
-        if self.edits.capacity() == 0 {
-            self.edits = Vec::with_capacity(longest + 64);
-        }
+        // Most commands then allocate at most once.
+        self.edits.reserve(longest + 64);
         edit.put(&mut self.edits);
     }
 
@@ -62,12 +68,26 @@ impl Editor {
         self.apply(&Edit::Put { field, value });
     }
 
+    /// Adds a field unless it exists. Returns whether it was added.
+    pub(crate) fn add(&mut self, field: &[u8], value: &[u8]) -> bool {
+        assert_ne!(self.kind(), Kind::List, "a list has no fields");
+        let found = self.collection.find(field);
+        let is_new = !found.exists();
+        if is_new {
+            self.log(&Edit::Put { field, value });
+            self.collection.put(&found, field, value);
+        }
+        is_new
+    }
+
     /// Returns whether the field was there.
     pub(crate) fn delete(&mut self, field: &[u8]) -> bool {
-        let field = self.field(field);
-        let exists = field.value().is_some();
+        assert_ne!(self.kind(), Kind::List, "a list has no fields");
+        let found = self.collection.find(field);
+        let exists = found.exists();
         if exists {
-            field.delete();
+            self.log(&Edit::Delete { field });
+            self.collection.delete(&found, field);
         }
         exists
     }

@@ -56,6 +56,12 @@ pub(super) struct Found {
     position: Position,
 }
 
+impl Found {
+    pub(super) fn exists(&self) -> bool {
+        self.position.is_found
+    }
+}
+
 /// What some records add to the sum and to the bytes of a collection.
 #[derive(Clone, Copy, Debug, Default)]
 struct Share {

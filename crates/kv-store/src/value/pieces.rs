@@ -39,6 +39,7 @@ impl Value {
     }
 
     /// The same without a clone.
+    #[inline]
     pub fn into_string(self) -> Option<Bytes> {
         if let Value::String(value) = self { Some(value) } else { self.string() }
     }

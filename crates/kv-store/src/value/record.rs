@@ -19,6 +19,9 @@ pub const RECORD_BYTES: usize = 16;
 /// Shorter records are not worth a smaller allocation: a page takes a copy of them.
 const MIN_SHRUNK_BYTES: usize = 128;
 
+/// A value of up to so many bytes is made without an allocation.
+const INLINE_BYTES: usize = 128;
+
 /// A field and its value.
 pub(crate) type Record<'a> = (&'a [u8], &'a [u8]);
 
@@ -160,11 +163,15 @@ pub(super) fn size((field, value): Record<'_>) -> usize {
 }
 
 /// The value of a record of a hash. `deadline` is 0 for no expiry.
-#[inline]
-pub fn with_deadline(deadline: u64, value: &[u8]) -> Vec<u8> {
-    let mut out = Vec::with_capacity(value.len() + 8);
-    put_varint(&mut out, deadline);
-    out.extend_from_slice(value);
+#[inline(always)]
+pub fn with_deadline(deadline: u64, value: &[u8]) -> SmallVec<[u8; INLINE_BYTES]> {
+    let length = (deadline | 1).ilog2() as usize / 7 + 1 + value.len();
+    // Zeros of a fixed length need no call of `memset`.
+    let mut out = match length {
+        ..=INLINE_BYTES => SmallVec::from_buf_and_len([0; INLINE_BYTES], length),
+        _ => SmallVec::from_elem(0, length),
+    };
+    write_varint(&mut out, deadline as usize).copy_from_slice(value);
     out
 }
 

@@ -83,7 +83,7 @@ fn fields_agree_with_a_map_in_both_forms() {
             for _ in 0..steps {
                 let field = word(&mut random, different);
                 let value = match kind {
-                    Kind::Hash => record::with_deadline(random.below(3) * random.below(100), b"v"),
+                    Kind::Hash => record::with_deadline(random.below(3) * random.below(100), b"v").into_vec(),
                     Kind::SortedSet => record::from_score(random.below(50) as f64 / 4.0 - 5.0).to_vec(),
                     Kind::Set => Vec::new(),
                     _ => word(&mut random, different),
@@ -311,7 +311,7 @@ fn packed_collections_agree_with_a_vector_while_their_index_comes_and_goes() {
             let number = below(&mut random, 120);
             let field = format!("{number:x>0$}", 4 + number % 61).into_bytes();
             let value = match kind {
-                Kind::Hash => record::with_deadline(0, &field[..below(&mut random, field.len())]),
+                Kind::Hash => record::with_deadline(0, &field[..below(&mut random, field.len())]).into_vec(),
                 Kind::SortedSet => record::from_score(random.below(40) as f64 / 3.0).to_vec(),
                 _ => Vec::new(),
             };

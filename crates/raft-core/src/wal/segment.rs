@@ -249,7 +249,7 @@ impl Salt {
         let mut whiten_word = |word: &mut [u8; 8]| {
             *word = (u64::from_le_bytes(*word) ^ keys.next()).to_le_bytes();
             // Prevents vectorisation: SSE2 has no 64-bit multiplication, and emulates it.
-            std::hint::black_box(());
+            std::hint::black_box(word);
         };
         let (words, rest) = bytes.as_chunks_mut::<8>();
         // The compiler unrolls a loop of a fixed length.

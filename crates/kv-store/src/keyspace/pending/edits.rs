@@ -13,7 +13,27 @@ use crate::value::{Collection, Kind, Value};
 /// the key.
 pub(crate) struct Loan(usize);
 
+/// The memory for the edits of the next commands. A command has at most two collections open.
+pub(super) type Spares = [Vec<u8>; 2];
+
+/// A longer list of edits is not kept for the next command.
+const SPARE_BYTES: usize = 4 << 10;
+
 impl Pending {
+    /// Returns an empty list for edits, if possible with memory.
+    #[inline(always)]
+    pub(in crate::keyspace) fn take_spare(&mut self) -> Vec<u8> {
+        std::mem::take(&mut self.spare_edits[usize::from(self.spare_edits[0].capacity() == 0)])
+    }
+
+    #[inline(always)]
+    pub(in crate::keyspace) fn keep_spare(&mut self, mut edits: Vec<u8>) {
+        if edits.capacity() <= SPARE_BYTES {
+            edits.clear();
+            self.spare_edits[usize::from(self.spare_edits[0].capacity() > 0)] = edits;
+        }
+    }
+
     /// Takes the collection of a key out of its run, with its deadline. `None` unless the key holds
     /// the newest version of a run at `time`.
     #[inline(always)]
@@ -51,9 +71,7 @@ impl Pending {
         let is_first_change = loan.as_ref().is_some_and(|Loan(number)| *number < self.entry.changes);
         let step = match loan {
             Some(Loan(number)) => Some(self.continue_run(number, self.lent_step(number, edited.kind()))),
-            None => {
-                self.editable(database, key).and_then(|number| self.next_step(number, edited.kind(), time))
-            }
+            None => self.next_step(database, key, edited.kind(), time),
         };
         let Some(mut step) = step else {
             return self.put(database, key, Some(Item { value: Value::Collection(edited), deadline }));
@@ -62,11 +80,7 @@ impl Pending {
         assert_eq!(run.deadline, deadline, "an edit keeps the deadline");
         step.version = run.push(edits, edited);
         if is_first_change {
-            debug_assert_eq!(
-                self.in_open_set(database, key, self.entry.changes),
-                None,
-                "changed during a loan"
-            );
+            debug_assert_eq!(self.in_open_entry(database, key), None, "changed during a loan");
             self.push(database, key, Content::Edited(step));
         } else {
             self.set(database, key, Content::Edited(step));
@@ -92,7 +106,7 @@ impl Pending {
     }
 
     /// The number of the change in the open set that says what a key holds.
-    #[inline]
+    #[inline(always)]
     fn editable(&self, database: u8, key: HashedKey<'_>) -> Option<usize> {
         self.in_open_set(database, key, 0)
             .filter(|number| self.open.changes[*number].index >= self.emptied_at(database))
@@ -109,9 +123,11 @@ impl Pending {
         (!is_needed && run.goes_on(step.version, kind) && !(1..=time).contains(&run.deadline)).then_some(step)
     }
 
-    /// Returns the step that follows a change, in its run or in a new one. It lacks its version.
+    /// Returns the step that follows the change of a key in the open set, in its run or in a new
+    /// one. It lacks its version.
     #[inline(never)]
-    fn next_step(&mut self, number: usize, kind: Kind, time: u64) -> Option<Step> {
+    fn next_step(&mut self, database: u8, key: HashedKey<'_>, kind: Kind, time: u64) -> Option<Step> {
+        let number = self.editable(database, key)?;
         if let Some(&step) = self.last_step(number, kind, time) {
             return Some(self.continue_run(number, step));
         }

@@ -144,9 +144,12 @@ impl WriteBatch<'_> {
     #[inline(always)]
     pub(super) fn stored(&self, database: u8, key: HashedKey<'_>) -> Option<(u64, Item)> {
         self.has_looked_up.set(true);
-        self.contents
-            .database(database)
-            .read(key, self.revision, |revision, held| (revision, held.datum().item))
+        self.contents.database(database).read(
+            key,
+            self.revision,
+            #[inline(always)]
+            |revision, held| (revision, held.datum().item),
+        )
     }
 
     fn is_own(&self, change: Changed<'_>) -> bool {

@@ -26,9 +26,20 @@ impl WriteBatch<'_> {
         self.pending.as_mut()?.lend(database, key, kind, self.time)
     }
 
-    /// Takes back a collection that the command has not changed. That only saves work.
-    pub(crate) fn give_back(&mut self, loan: Loan, collection: Collection) {
-        self.pending_mut().give_back(loan, collection);
+    /// Returns an editor that has the memory of an earlier one.
+    #[inline(always)]
+    pub(crate) fn editor(&mut self, collection: Collection) -> Editor {
+        Editor::reusing(collection, self.pending.as_mut().map(|it| it.take_spare()).unwrap_or_default())
+    }
+
+    /// Takes back an editor without changes. That only saves work.
+    #[inline]
+    pub(crate) fn give_back(&mut self, Editor { collection, edits, .. }: Editor, loan: Option<Loan>) {
+        let Some(pending) = &mut self.pending else { return };
+        pending.keep_spare(edits);
+        if let Some(loan) = loan {
+            pending.give_back(loan, collection);
+        }
     }
 
     /// Makes the edits of a command that has begun with what `key` holds now, and keeps `deadline`.
@@ -41,6 +52,7 @@ impl WriteBatch<'_> {
             self.log(&Effect::Edit { database, key: key.bytes, kind: collection.kind(), edits: &edits });
         if is_logged {
             self.put_edited(database, key, (collection, deadline, loan), &edits);
+            self.pending_mut().keep_spare(edits);
         }
     }
 
@@ -72,6 +84,7 @@ impl WriteBatch<'_> {
         self.put_edited(database, key, edited, edits);
     }
 
+    #[cfg_attr(not(debug_assertions), inline(always))]
     fn put_edited(
         &mut self,
         database: u8,

@@ -34,6 +34,12 @@ pub(in crate::value) struct Span {
     pub(super) bytes: Range<usize>,
 }
 
+impl Span {
+    pub(in crate::value) fn has_records(&self) -> bool {
+        !self.bytes.is_empty()
+    }
+}
+
 impl Index {
     /// `None` unless `packed` is `len` short records. A snapshot may hold any bytes.
     pub(super) fn of(packed: &[u8], len: usize) -> Option<Index> {

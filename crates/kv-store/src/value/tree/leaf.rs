@@ -14,7 +14,7 @@ use std::sync::Arc;
 
 use fiber_runtime::cache::prefetch;
 
-use crate::value::allocation::{ARC_BYTES, allocation_bytes};
+use crate::value::allocation::{ARC_BYTES, allocation_bytes, make_mut};
 use crate::value::record::{self, Record, Records};
 
 /// Most bytes of the records and their starts, unless a leaf has only one record.
@@ -194,7 +194,7 @@ impl Leaf {
         }
 
         // The starts move first, because the records may need the room of removed ones.
-        let buffer = Arc::make_mut(&mut self.buffer);
+        let buffer = make_mut(&mut self.buffer);
         let old_table = buffer.len() - old_len * START_BYTES;
         let table = buffer.len() - len * START_BYTES;
         if table != old_table && slots.start > 0 {

@@ -10,7 +10,7 @@ use fiber_runtime::cache::prefetch;
 
 use super::leaf::{LEAF_BYTES, Leaf, Splice};
 use super::{MAX_DEPTH, Path};
-use crate::value::allocation::{ARC_BYTES, allocation_bytes};
+use crate::value::allocation::{ARC_BYTES, allocation_bytes, make_mut};
 use crate::value::reclaimer::Dropped;
 use crate::value::record;
 
@@ -143,7 +143,7 @@ impl Node {
             }
             match &mut node.body {
                 Body::Leaf(leaf) => break leaf,
-                Body::Branch(children) => node = &mut Arc::make_mut(children)[usize::from(path[level])],
+                Body::Branch(children) => node = &mut make_mut(children)[usize::from(path[level])],
             }
             level += 1;
         };
@@ -160,7 +160,7 @@ impl Node {
     /// edit has made `leaf` of the last one. Returns what has become of this node.
     pub(super) fn repair(&mut self, path: &[u8], leaf: Edited) -> Edited {
         let children = match &mut self.body {
-            Body::Branch(children) => Arc::make_mut(children),
+            Body::Branch(children) => make_mut(children),
             Body::Leaf(own) => {
                 if let Edited::Replaced(parts) = leaf {
                     return self.replace(parts);
