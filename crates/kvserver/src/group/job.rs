@@ -26,13 +26,15 @@ const TURN: Duration = Duration::from_millis(100);
 /// A job without scripts reads the clock only after so much work.
 const TIMED_WORK: usize = 256 << 10;
 
+/// Without a pipeline, a client sends one.
+pub(super) type Operations<T> = SmallVec<[T; 1]>;
+
 /// The answers, and the term of [`End::Unconfirmed`].
 type Finished<T> = Result<(Vec<Answer<T>>, Option<Term>), JobError>;
 
 pub(super) struct Job<T: Operation> {
     head: Head,
-    /// Without a pipeline, a client sends one.
-    operations: SmallVec<[T; 1]>,
+    operations: Operations<T>,
     reply_bytes: usize,
     answers: Vec<Answer<T>>,
     /// For the answers, if they are not small.
@@ -47,9 +49,9 @@ pub(super) struct Job<T: Operation> {
 pub(super) struct JobHandle<T: Operation>(mailbox::Receiver<Finished<T>>);
 
 impl<T: Operation> Job<T> {
-    #[inline]
+    #[inline(always)]
     pub(super) fn new(
-        operations: &[T],
+        operations: Operations<T>,
         needs_lua: bool,
         RequestOptions { deadline, reply_bytes, origin, .. }: RequestOptions,
     ) -> (Box<Job<T>>, JobHandle<T>) {
@@ -61,10 +63,6 @@ impl<T: Operation> Job<T> {
         // With the memory at hand, the job is not built on the stack and then copied.
         let memory = Box::new_uninit();
         let job = Job {
-            operations: match operations {
-                [only] => SmallVec::from_buf([only.clone()]),
-                _ => SmallVec::from_vec(operations.to_vec()),
-            },
             head: Head {
                 arrived,
                 deadline,
@@ -75,6 +73,7 @@ impl<T: Operation> Job<T> {
                 origin,
                 trace,
             },
+            operations,
             reply_bytes,
             answers,
             charge: None,

@@ -77,7 +77,7 @@ use crate::runtime;
 use crate::stop::Stop;
 use clock::Clock;
 use executor::task::{JobError, Task};
-use job::Job;
+use job::{Job, Operations};
 use load::Load;
 use operation::BackgroundTask;
 
@@ -368,25 +368,12 @@ impl Group {
         options: RequestOptions,
     ) -> Result<Vec<Answer<T>>, Error> {
         loop {
-            let (job, handle) = Job::new(batch, needs_lua, options);
-            match self.jobs.send_until(job, options.deadline) {
-                Ok(()) => {}
-                Err(channel::SendTimeoutError::Timeout(_)) => {
-                    return Err(Error::refused(Refusal::Overloaded));
-                }
-                Err(channel::SendTimeoutError::Closed(_)) => return Err(Error::refused(Refusal::Stopping)),
-            }
-            match handle.wait(options.deadline) {
-                Ok((answers, None)) => return Ok(answers),
-                // No entry shows that this node still led when it executed the batch.
-                Ok((answers, Some(term))) => {
-                    self.confirm(options.deadline, options.read_mode)?;
-                    if self.leading_term()? == term {
-                        return Ok(answers);
-                    }
-                }
-                Err(JobError::Again) => {}
-                Err(JobError::Final(error)) => return Err(error),
+            let operations = match batch {
+                [only] => Operations::from_buf([only.clone()]),
+                _ => Operations::from_vec(batch.to_vec()),
+            };
+            if let Some(answers) = self.write_once(operations, needs_lua, options)? {
+                return Ok(answers);
             }
             if time::now() >= options.deadline {
                 return Err(Error::refused(Refusal::Overloaded));
@@ -394,9 +381,35 @@ impl Group {
         }
     }
 
+    /// One attempt of [`Group::write`]. `None` if it has no effect, and may be made again.
+    #[inline(always)]
+    pub(crate) fn write_once<T: Operation>(
+        &self,
+        operations: Operations<T>,
+        needs_lua: bool,
+        options: RequestOptions,
+    ) -> Result<Option<Vec<Answer<T>>>, Error> {
+        let (job, handle) = Job::new(operations, needs_lua, options);
+        match self.jobs.send_until(job, options.deadline) {
+            Ok(()) => {}
+            Err(channel::SendTimeoutError::Timeout(_)) => return Err(Error::refused(Refusal::Overloaded)),
+            Err(channel::SendTimeoutError::Closed(_)) => return Err(Error::refused(Refusal::Stopping)),
+        }
+        match handle.wait(options.deadline) {
+            Ok((answers, None)) => Ok(Some(answers)),
+            // No entry shows that this node still led when it executed the batch.
+            Ok((answers, Some(term))) => {
+                self.confirm(options.deadline, options.read_mode)?;
+                Ok((self.leading_term()? == term).then_some(answers))
+            }
+            Err(JobError::Again) => Ok(None),
+            Err(JobError::Final(error)) => Err(error),
+        }
+    }
+
     /// Queues a background task unless the queue is full, and does not wait for it.
     fn try_queue(&self, task: BackgroundTask, options: RequestOptions) {
-        let (job, _) = Job::new(&[task], false, options);
+        let (job, _) = Job::new([task].into(), false, options);
         let _ = self.jobs.try_send(job);
     }
 }

@@ -61,6 +61,17 @@ impl Group {
         Ok(if context.has_missed { None } else { answers })
     }
 
+    /// Answers the first programs of a batch without writes and scripts. `None` if that fails, or
+    /// if the log must get the time first.
+    pub(crate) fn read_without_executor(
+        &self,
+        batch: &[Program],
+        options: RequestOptions,
+    ) -> Option<Vec<Answer<Program>>> {
+        self.confirm(options.deadline, options.read_mode).ok()?;
+        Program::read_applied(self, batch, self.now(options.deadline).ok()?, options)
+    }
+
     pub(super) fn read_context(&self, has_lua: bool, options: RequestOptions) -> Context<'_> {
         Context {
             scripts: &self.scripts,

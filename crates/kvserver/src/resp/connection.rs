@@ -23,6 +23,7 @@ mod subscribe;
 
 mod wait;
 
+use std::rc::Rc;
 use std::sync::Arc;
 use std::time::Instant;
 
@@ -32,6 +33,7 @@ use fiber_runtime::time;
 use super::access::{self, Login};
 use super::backlog::{self, Backlog};
 use super::client::Client;
+use super::combiner::Waiter;
 use super::decode::{Batch, Decoder};
 use super::encode::Output;
 use super::local::{Replies, Session};
@@ -42,6 +44,9 @@ use crate::stream::Stream;
 
 /// Bytes of the first read, and of reads from a client that sends little.
 const MIN_READ: usize = 4 * 1024;
+
+/// The room for the copies of such reads. Short requests then seldom have to reclaim it.
+const MIN_BUFFER: usize = 512;
 
 /// Bytes of the first read of a batch from a client that sends much.
 const MAX_READ: usize = 256 * 1024;
@@ -79,6 +84,7 @@ pub(super) fn serve(server: &Arc<ServerState>, stream: &Stream, connection: &Con
         read_bytes: MIN_READ,
         short_read: Vec::new(),
         spare: None,
+        waiter: Waiter::for_this_fiber(),
         partial: None,
         output: Output::new(),
         first_error: None,
@@ -114,6 +120,7 @@ struct Serving<'a> {
     /// The memory of a read of [`MIN_READ`] bytes, and that of the last plan.
     short_read: Vec<u8>,
     spare: Option<Box<plan::Planned>>,
+    waiter: Rc<Waiter>,
     /// When the request that is not complete began, and how many bytes of it have arrived.
     partial: Option<(Instant, usize)>,
     output: Output,
@@ -292,6 +299,9 @@ impl Serving<'_> {
             *bytes += buffer.len() - before;
         }
         if is_short && buffer.capacity() <= MIN_READ {
+            if self.buffer.capacity() < buffer.len() {
+                self.buffer.reserve(buffer.len().max(MIN_BUFFER));
+            }
             self.buffer.extend_from_slice(&buffer);
             buffer.clear();
             self.short_read = buffer;

@@ -248,14 +248,11 @@ impl<'a> Arguments<'a> {
         Arguments { spans: &self.spans[..count.min(self.len())], ..self }
     }
 
-    /// The bytes from the first word to the last, and the offset and length of each word in them.
-    pub(super) fn as_received(&self) -> (&'a [u8], impl Iterator<Item = (usize, usize)> + use<'a>) {
+    /// The bytes from the first word to the last, and the positions of the words in their batch.
+    pub(super) fn as_received(&self) -> (&'a [u8], &'a [Range<usize>]) {
         let start = self.spans.first().map_or(0, |span| span.start);
         let end = self.spans.last().map_or(0, |span| span.end);
-        (
-            &self.input[start..end],
-            self.spans.iter().map(move |span| (span.start - start, span.end - span.start)),
-        )
+        (&self.input[start..end], self.spans)
     }
 
     /// The words from `first` on.
@@ -587,21 +584,20 @@ fn short_request(
 #[inline(always)]
 fn short_header(kind: u8, bytes: &[u8]) -> Option<(usize, &[u8])> {
     let (line, _) = bytes.split_first_chunk::<6>()?;
-    if line[0] != kind {
-        return None;
+    // This is the only digit if the three other bytes are as expected, and larger if they are not.
+    let expected = u32::from_le_bytes([kind, b'0', b'\r', b'\n']);
+    let first = (u32::from_le_bytes(*line.first_chunk()?) ^ expected).rotate_right(8) as usize;
+    if first <= 9 {
+        return Some((first, &bytes[4..]));
     }
-    let mut number = 0;
-    for end in 2..5 {
-        let digit = usize::from(line[end - 1]).wrapping_sub(b'0'.into());
-        if digit > 9 {
-            return None;
-        }
-        number = 10 * number + digit;
-        if line[end..end + 2] == *b"\r\n" {
-            return Some((number, &bytes[end + 2..]));
-        }
+    let digit = |index: usize| Some(usize::from(line[index] ^ b'0')).filter(|digit| *digit <= 9);
+    let first = digit(1).filter(|_| line[0] == kind)?;
+    let second = digit(2)?;
+    match line[3..] {
+        [b'\r', b'\n', _] => Some((10 * first + second, &bytes[5..])),
+        [_, b'\r', b'\n'] => Some((100 * first + 10 * second + digit(3)?, &bytes[6..])),
+        _ => None,
     }
-    None
 }
 
 enum Line {

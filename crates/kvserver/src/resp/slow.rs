@@ -1,10 +1,12 @@
 //! The commands that took long, for `SLOWLOG`.
 //!
 //! The time is that from the request to the node's answer, with the log and its syncs. Requests
-//! that the node executes together take the time of all of them; the first one stands for them.
+//! that the node executes together take the time of all of them; the first one stands for them. Of
+//! those that it [combines](super::combiner), it stands only for the fast ones.
 
 use std::collections::VecDeque;
 use std::net::SocketAddr;
+use std::ops::Range;
 use std::time::{SystemTime, UNIX_EPOCH};
 
 use bytes::Bytes;
@@ -40,6 +42,12 @@ pub(super) struct Entry {
 }
 
 impl Entry {
+    #[cold]
+    fn empty(peer: SocketAddr) -> Box<Entry> {
+        let (words, name) = Default::default();
+        Box::new(Entry { id: 0, ended: UNIX_EPOCH, took_us: 0, command: "", words, peer, name })
+    }
+
     /// When it ended, in seconds since 1970.
     pub(super) fn time(&self) -> u64 {
         self.ended.duration_since(UNIX_EPOCH).unwrap_or_default().as_secs()
@@ -51,8 +59,9 @@ impl Entry {
 #[derive(Clone, Debug, Default)]
 pub(super) struct Words {
     bytes: Vec<u8>,
-    /// Where each word begins in `bytes`, and its whole length.
-    extents: Vec<(usize, usize)>,
+    /// Where each word begins in `bytes` plus `offset`, and where the whole word would end.
+    spans: Vec<Range<usize>>,
+    offset: usize,
     /// How many words the command had.
     count: usize,
 }
@@ -61,16 +70,23 @@ impl Words {
     /// Keeps no word from `secret` on.
     fn set(&mut self, words: Arguments<'_>, secret: usize) {
         self.bytes.clear();
-        self.extents.clear();
+        self.spans.clear();
         self.count = words.len();
         let words = words.first(secret.min(WORDS));
-        let (wire, extents) = words.as_received();
-        if wire.len() <= SHORT_BYTES {
-            self.bytes.extend_from_slice(wire);
-            return self.extents.extend(extents);
+        let (wire, spans) = words.as_received();
+        if wire.len() > SHORT_BYTES {
+            return self.set_beginnings(words);
         }
+        self.offset = spans.first().map_or(0, |span| span.start);
+        self.bytes.extend_from_slice(wire);
+        self.spans.extend(spans.iter().cloned());
+    }
+
+    #[inline(never)]
+    fn set_beginnings(&mut self, words: Arguments<'_>) {
+        self.offset = 0;
         for word in words.tail(0) {
-            self.extents.push((self.bytes.len(), word.len()));
+            self.spans.push(self.bytes.len()..self.bytes.len() + word.len());
             self.bytes.extend_from_slice(&word[..word.len().min(WORD_BYTES)]);
         }
     }
@@ -79,12 +95,12 @@ impl Words {
         let shown = if self.count > WORDS { WORDS - 1 } else { self.count };
         out.array(self.count.min(WORDS));
         for index in 0..shown {
-            let Some(&(start, length)) = self.extents.get(index) else {
+            let Some(span) = self.spans.get(index) else {
                 out.bulk(b"(redacted)");
                 continue;
             };
-            let word = &self.bytes[start..][..length.min(WORD_BYTES)];
-            match length - word.len() {
+            let word = &self.bytes[span.start - self.offset..][..span.len().min(WORD_BYTES)];
+            match span.len() - word.len() {
                 0 => out.bulk(word),
                 more => out.bulk(&[word, format!("... ({more} more bytes)").as_bytes()].concat()),
             }
@@ -120,20 +136,21 @@ impl SlowLog {
         };
         let ended = time::date();
         let name = connection.data.name();
-        let peer = connection.peer;
+        let peer = &connection.peer;
         self.kept.lock(|(next, entries)| {
             let oldest = if entries.len() >= most { entries.pop_back() } else { None };
-            let entry = |words| Entry { id: *next, ended, took_us, command, words, peer, name };
-            let mut entry = match oldest {
-                Some(mut oldest) => {
-                    *oldest = entry(oldest.words);
-                    oldest
-                }
-                None => Box::new(entry(Words::default())),
-            };
+            let mut entry = oldest.unwrap_or_else(|| Entry::empty(*peer));
+            entry.id = *next;
+            entry.ended = ended;
+            entry.took_us = took_us;
+            entry.command = command;
             entry.words.set(words, secret);
+            entry.peer = *peer;
+            entry.name = name;
             entries.push_front(entry);
-            entries.truncate(most);
+            if entries.len() > most {
+                entries.truncate(most);
+            }
             *next += 1;
         });
     }

@@ -11,6 +11,7 @@ use kv_store::redis::monitor::Monitors;
 
 use super::access::{Access, Login};
 use super::client::Client;
+use super::combiner::Combiner;
 use super::config::{Config, Timeouts};
 use super::metrics::Metrics;
 use super::other_nodes::OtherNodes;
@@ -48,6 +49,8 @@ pub(super) struct ServerState {
     pub(super) node: Arc<dyn NodeApi>,
     pub(super) config: Arc<Config>,
     pub(super) timeouts: Arc<Timeouts>,
+    /// There if the node has a Raft group.
+    pub(super) combiner: Option<Arc<Combiner>>,
     pub(super) settings: Arc<Settings>,
     pub(super) budget: Arc<Budget>,
     pub(super) metrics: Arc<Metrics>,
@@ -96,6 +99,7 @@ impl ServerState {
         let budget = group.map(|group| Arc::clone(group.current_budget())).unwrap_or_default();
         let config = Arc::new(config);
         let timeouts = Timeouts::new(&node, &config);
+        let combiner = group.zip(node.settings()).map(|(group, it)| Combiner::new(group, it.limits()));
         let settings = Arc::<Settings>::default();
         let metrics = Arc::new(Metrics::new(registry));
         let access = Access::new(&node, &timeouts);
@@ -140,6 +144,7 @@ impl ServerState {
             node,
             config,
             timeouts,
+            combiner,
             settings,
             budget,
             metrics,

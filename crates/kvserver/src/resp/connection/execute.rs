@@ -3,15 +3,17 @@
 //! The requests become steps in their order: replies that are there already, and requests that the
 //! node executes together.
 
+use std::collections::VecDeque;
 use std::time::{Duration, Instant};
 
+use fiber_rpc::trace::TraceContext;
 use fiber_runtime::time;
 use kv_protocol::command::events::Topic;
-use kv_protocol::command::{Error, Program, ReadMode, Reply};
+use kv_protocol::command::{Error, Program, ReadMode, Refusal, Reply};
 use kv_store::budget::SMALL_BYTES;
 use kv_store::legacy;
 use kv_store::redis::monitor::Line;
-use kv_store::redis::spec::{BLOCKING, MULTI_SHARD, NOT_QUEUED};
+use kv_store::redis::spec::{BLOCKING, LUA, MULTI_SHARD, NOT_QUEUED};
 use kv_store::redis::{self, Local, Run, Spec, blocking};
 
 use super::permit::find;
@@ -21,8 +23,10 @@ use super::{Gone, Serving};
 use crate::date::unix_time;
 use crate::group::RequestOptions;
 use crate::metrics::Sample;
+use crate::resp::combiner::Combined;
 use crate::resp::decode::{Arguments, Batch};
 use crate::resp::local::{self, Context, Replies, Taken};
+use crate::resp::pipeline::Pipeline;
 use crate::resp::reply::{Answer, Transaction};
 use crate::shards::Port;
 use crate::traces::{Traces, names};
@@ -194,8 +198,44 @@ impl Serving<'_> {
         asks_cluster || is(b"readonly") || (self.session.tracking.is_some() && is(b"client"))
     }
 
-    /// Has the node execute the first of some programs.
-    fn run_some(&mut self, programs: &[Program], deadline: Instant, mode: ReadMode) -> Vec<Answer> {
+    /// Has the [combiner](crate::resp::combiner) execute the only one of some programs, whose wait
+    /// has begun at `start`. `None` if it takes the usual way.
+    #[inline(always)]
+    fn combine(&mut self, programs: &[Program], mode: ReadMode, start: Instant) -> Option<Answer> {
+        let [program] = programs else { return None };
+        let session = &self.session;
+        let has_usual_options = mode == ReadMode::Configured
+            && session.tracking.is_none()
+            && session.local_reads.is_none()
+            && (self.server.traces.is_none() || TraceContext::current().is_none());
+        if !has_usual_options || !session.pipeline.is_ready() || self.outage.is_some() {
+            return None;
+        }
+        match self
+            .server
+            .combiner
+            .as_ref()?
+            .execute(program, &self.waiter, || self.server.timeouts.request())?
+        {
+            Combined::Answered(answer) => Some(answer),
+            Combined::NotExecuted { deadline, has_failed } => {
+                self.session.pipeline = Pipeline::Waiting { deadline };
+                (has_failed && self.has_left_since(start)).then(|| Err(Error::refused(Refusal::NoLeader)))
+            }
+        }
+    }
+
+    /// Has the node execute the first of some programs, or refuses them.
+    #[inline(never)]
+    fn run_first(&mut self, programs: &[Program], mode: ReadMode) -> Vec<Answer> {
+        match self.admit(programs) {
+            Ok((count, deadline)) => self.run_admitted(&programs[..count], deadline, mode),
+            Err(error) if self.outage.is_some() => vec![Err(error)],
+            Err(error) => vec![Err(error); programs.len()],
+        }
+    }
+
+    fn run_admitted(&mut self, programs: &[Program], deadline: Instant, mode: ReadMode) -> Vec<Answer> {
         let node = &*self.server.node;
         let options = self.options(deadline, mode);
         if let Some(local) = &mut self.session.local_reads
@@ -238,35 +278,7 @@ impl Serving<'_> {
         let Planned { steps, programs, charges, local_bytes } = planned;
         let mut left = &programs[..];
         while !left.is_empty() {
-            self.wait_for_turn()?;
-            let start = time::recent();
-            let mut answers = match self.admit(left) {
-                Ok((count, deadline)) => self.run_some(&left[..count], deadline, mode),
-                Err(error) if self.outage.is_some() => vec![Err(error)],
-                Err(error) => vec![Err(error); left.len()],
-            };
-            let took = Sample::of(time::now().saturating_duration_since(start));
-            self.server.metrics.duration.add(took, answers.len() as u64);
-            assert!(
-                (1..=left.len()).contains(&answers.len()),
-                "{} answers to {} requests",
-                answers.len(),
-                left.len()
-            );
-            for (program, answer) in left.iter().zip(&mut answers) {
-                if let Ok(reply @ Reply::Array(_)) = answer {
-                    legacy::restore_types(program, reply);
-                }
-                self.note_answer(program, answer.as_ref().err());
-            }
-            let has_stalled =
-                took.nanos >= STALL_NANOS && !left[..answers.len()].iter().any(redis::runs_scripts);
-            if has_stalled && self.has_left_since(start) {
-                self.session.pipeline.fail();
-            }
-            left = &left[answers.len()..];
-            self.encode(batch, steps, &answers, took)?;
-            drop(answers);
+            left = &left[self.execute_first(batch, steps, left, mode)?..];
             if !left.is_empty() {
                 fiber_runtime::yield_now();
             }
@@ -275,6 +287,45 @@ impl Serving<'_> {
         charges.clear();
         *local_bytes = 0;
         Ok(())
+    }
+
+    /// The same for the first of its `programs`. Returns how many have their replies.
+    #[inline(always)]
+    fn execute_first(
+        &mut self,
+        batch: &Batch,
+        steps: &mut VecDeque<Step>,
+        programs: &[Program],
+        mode: ReadMode,
+    ) -> Result<usize, Gone> {
+        self.wait_for_turn()?;
+        let start = time::recent();
+        let mut combined = self.combine(programs, mode, start);
+        let is_behind = combined.is_some() && !self.waiter.is_first.get();
+        let mut own;
+        let answers = if combined.is_some() {
+            combined.as_mut_slice()
+        } else {
+            own = self.run_first(programs, mode);
+            &mut own[..]
+        };
+        let count = answers.len();
+        let took = Sample::of(time::now().saturating_duration_since(start));
+        self.server.metrics.duration.add(took, count as u64);
+        assert!((1..=programs.len()).contains(&count), "{count} answers to {} requests", programs.len());
+        for (program, answer) in programs.iter().zip(&mut *answers) {
+            if let Ok(reply @ Reply::Array(_)) = answer {
+                legacy::restore_types(program, reply);
+            }
+            self.note_answer(program, answer.as_ref().err());
+        }
+        let has_stalled = took.nanos >= STALL_NANOS && !programs[..count].iter().any(redis::runs_scripts);
+        if has_stalled && self.has_left_since(start) {
+            self.session.pipeline.fail();
+        }
+        self.note_slow(batch, steps, took, is_behind);
+        self.encode(batch, steps, answers, took)?;
+        Ok(count)
     }
 
     /// Has the node execute one program.
@@ -403,13 +454,14 @@ impl Serving<'_> {
     #[inline(always)]
     fn program(&self, batch: &Batch, request: usize, spec: &Spec) -> Program {
         let database = self.session.database;
-        if spec.has_one_key() || (spec.has(MULTI_SHARD) && batch.request(request).len() == 2) {
-            return batch.program(request, spec, database);
-        }
-        if let Some(hazards) = self.server.node.hazards() {
+        let has_one_key = spec.has_one_key() || (spec.has(MULTI_SHARD) && batch.request(request).len() == 2);
+        if !has_one_key && let Some(hazards) = self.server.node.hazards() {
             hazards.note_command(spec, database, batch.request(request), self.port() == Port::Plain);
         }
-        self.session.login.limit(batch.program(request, spec, database))
+        if spec.has(LUA) {
+            return self.session.login.limit(batch.program(request, spec, database));
+        }
+        batch.program(request, spec, database)
     }
 
     /// Answers a request that is not executed.
@@ -471,13 +523,13 @@ impl Serving<'_> {
         let error = match spec.run {
             Run::Read(_) | Run::Write(_) => {
                 self.session.note_reads(self.server, self.connection.id, spec, words);
-                let program = self.program(batch, request, spec);
+                planned.programs.push(self.program(batch, request, spec));
                 if spec.has(BLOCKING)
                     && let Some(timeout) = blocking::timeout_of(spec, &words.borrowed())
                 {
+                    planned.programs.pop();
                     return Next::Block(spec, timeout);
                 }
-                planned.programs.push(program);
                 planned.steps.push_back(step(None));
                 return Next::Request;
             }

@@ -131,6 +131,7 @@ impl Serving<'_> {
 }
 
 /// The row of a command, or the error for one that is not there or has too few or too many words.
+#[inline(always)]
 pub(super) fn find(server: &ServerState, words: Arguments<'_>) -> Result<&'static Spec, String> {
     let Some(spec) = redis::find(&words).filter(|spec| !spec.has(INTERNAL)) else {
         server.metrics.unknown.increment();

@@ -4,7 +4,7 @@ use std::collections::VecDeque;
 
 use kv_protocol::command::Reply;
 use kv_store::redis::Spec;
-use kv_store::redis::spec::LOOKUP;
+use kv_store::redis::spec::{FAST, LOOKUP};
 
 use super::plan::{Series, Step};
 use super::{Gone, Serving};
@@ -12,11 +12,26 @@ use crate::metrics::Sample;
 use crate::resp::decode::Batch;
 use crate::resp::encode::Version;
 use crate::resp::reply::{self, Answer, Part, Transaction};
+use crate::resp::settings::Setting;
 
 /// Replies are sent when so many bytes of them wait, though the batch goes on.
 const SEND_BYTES: usize = 1024 * 1024;
 
 impl Serving<'_> {
+    /// Keeps the next request in the slow log if its answer has taken long. With `is_behind` it
+    /// was combined with the request of another client.
+    #[inline]
+    pub(super) fn note_slow(&self, batch: &Batch, steps: &VecDeque<Step>, took: Sample, is_behind: bool) {
+        let Some(Step::Node(first)) = steps.front() else { return };
+        // A fast command has only waited, as the first one shows. Many of them would push the cause
+        // out of the log.
+        if is_behind && first.spec.has(FAST) && self.server.settings.get(Setting::SlowThreshold) != 0 {
+            return;
+        }
+        let words = || batch.request(first.requests.start);
+        self.server.statistics.note_if_slow(self.connection, first.spec, words, took.nanos);
+    }
+
     /// Encodes the replies that `answers` complete, in the order of the requests, sending whenever
     /// enough of them wait.
     pub(super) fn encode(
@@ -26,10 +41,6 @@ impl Serving<'_> {
         mut answers: &[Answer],
         took: Sample,
     ) -> Result<(), Gone> {
-        if let Some(Step::Node(first)) = steps.front() {
-            let words = || batch.request(first.requests.start);
-            self.server.statistics.note_if_slow(self.connection, first.spec, words, took.nanos);
-        }
         while let Some(step) = steps.front_mut() {
             match step {
                 Step::Local(reply) => {
