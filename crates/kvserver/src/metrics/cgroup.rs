@@ -17,13 +17,14 @@ enum Version {
 /// Returns the lowest limit by the files below `root`. In version 1, no limit is a huge number.
 pub(super) fn memory_limit(root: &Path) -> Option<u64> {
     let mounts = read(&root.join("proc/self/mountinfo"));
+    // The status asks every few seconds, and a host may have thousands of mounts.
+    let mounts: Vec<&str> = mounts.lines().filter(|mount| mount.contains(" - cgroup")).collect();
     let limit = |line: &str| {
         let (version, group) = membership(line)?;
         let lowest = |(mount, below): (PathBuf, &Path)| {
             below.ancestors().filter_map(|group| version.limit(&root.join(&mount).join(group))).min()
         };
-        let mounted =
-            mounts.lines().filter_map(|mount| version.locate(mount, group)).filter_map(lowest).min();
+        let mounted = mounts.iter().filter_map(|mount| version.locate(mount, group)).filter_map(lowest).min();
         mounted.or_else(|| lowest((version.usual_mount().into(), group.strip_prefix("/").ok()?)))
     };
     read(&root.join("proc/self/cgroup")).lines().filter_map(limit).min()
@@ -60,9 +61,12 @@ impl Version {
             Version::One => kind.starts_with("cgroup ") && kind.split(' ').nth(2).is_some_and(has_memory),
             Version::Two => kind.starts_with("cgroup2 "),
         };
+        if !is_hierarchy {
+            return None;
+        }
         let mut paths =
             mount.split(' ').skip(3).map(|path| path.replace("\\040", " ").replace("\\134", "\\"));
-        let below = group.strip_prefix(paths.next()?).ok().filter(|_| is_hierarchy)?;
+        let below = group.strip_prefix(paths.next()?).ok()?;
         Some((paths.next()?.trim_start_matches('/').into(), below))
     }
 
@@ -83,7 +87,8 @@ impl Version {
 
 /// A missing file is empty. The names of other mounts may be any bytes.
 fn read(path: &Path) -> String {
-    String::from_utf8_lossy(&fs::read(path).unwrap_or_default()).into_owned()
+    String::from_utf8(fs::read(path).unwrap_or_default())
+        .unwrap_or_else(|error| String::from_utf8_lossy(error.as_bytes()).into_owned())
 }
 
 #[cfg(test)]
