@@ -86,6 +86,15 @@ impl Narrowing {
 }
 
 impl Positions {
+    /// The index of the key, if each request has it at the same one and `words` reach it.
+    #[inline(always)]
+    pub(super) fn only(self, words: usize) -> Option<usize> {
+        match self {
+            Positions::Range { first, last, .. } if first as isize == last && first < words => Some(first),
+            _ => None,
+        }
+    }
+
     /// A request whose keys cannot be found has none: it fails when it is executed.
     #[inline(always)]
     pub(super) fn of(self, words: &impl AsWords) -> impl Iterator<Item = usize> {

@@ -1,6 +1,7 @@
 //! `Route`: where a sharded cluster executes a program. It follows from the rows of its commands.
 
 use super::flags::{ALL_SHARDS, LUA, MULTI_SHARD, SHARED};
+use super::keys::KeySpec;
 use super::{AsWords, Signature, find};
 use crate::command::reserved::is_hidden;
 use crate::command::{Program, Read, Request, Write};
@@ -131,7 +132,22 @@ impl Program {
 
 impl Signature {
     /// The route of a request for which this row was found.
+    #[inline]
     pub fn route(&self, database: u8, words: &impl AsWords) -> Route {
+        let key = |index| Route::of_key(database, words.word(index));
+        let is_plain = !self.has(SHARED | ALL_SHARDS | MULTI_SHARD) && self.inner.is_none();
+        // Most rows have one or two keys at fixed indices.
+        let only = |keys: &KeySpec| keys.positions.only(words.count()).filter(|_| is_plain);
+        let route = match self.key_specs {
+            [one] => only(one).map(key),
+            [one, other] => only(one).zip(only(other)).map(|(one, other)| key(one).with(key(other))),
+            _ => None,
+        };
+        route.unwrap_or_else(|| self.route_of_any(database, words))
+    }
+
+    #[inline(never)]
+    fn route_of_any(&self, database: u8, words: &impl AsWords) -> Route {
         if self.has(SHARED | ALL_SHARDS) {
             return if self.has(SHARED) { Route::Shared } else { Route::All };
         }
@@ -159,5 +175,23 @@ impl Signature {
             }
         }
         route
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use crate::table::signatures;
+
+    #[test]
+    fn rows_with_fixed_keys_have_the_routes_of_all_others() {
+        for row in signatures() {
+            for arguments in [["a", "a", "a", "a"], ["a", "b", "c", "d"], ["{t}a", "{t}b", "1", "b"]] {
+                let words = [&[row.name][..], &arguments].concat();
+                for count in 1..=words.len() {
+                    let words = &words[..count];
+                    assert_eq!(row.route(0, &words), row.route_of_any(0, &words), "{words:?}");
+                }
+            }
+        }
     }
 }

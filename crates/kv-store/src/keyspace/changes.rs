@@ -131,11 +131,14 @@ impl Batch {
     fn append(&mut self, later: &mut Batch) {
         let start = self.packed.len() as u32;
         let large = self.large.len() as u32;
-        self.records.extend(later.records.drain(..).map(|record| Record {
-            start: record.start + start,
-            value_bytes: record.value_bytes + if record.kind == Kind::SetLarge { large } else { 0 },
-            ..record
-        }));
+        let first = self.records.len();
+        self.records.append(&mut later.records);
+        for record in &mut self.records[first..] {
+            record.start += start;
+            if record.kind == Kind::SetLarge {
+                record.value_bytes += large;
+            }
+        }
         self.packed.append(&mut later.packed);
         self.large.append(&mut later.large);
         self.large_bytes += std::mem::take(&mut later.large_bytes);

@@ -167,15 +167,20 @@ impl Spec {
         let effect_bytes = batch.effect_bytes();
         // An old entry is committed. A node that cannot apply it must not go on without it.
         let key = words.get(1).unwrap_or(&words[0]);
-        let reply = batch.with_first_key(
+        // Each of these calls would copy a reply that it returned.
+        let mut reply = None;
+        batch.with_first_key(
             key,
             key_hash,
             #[inline(always)]
             |batch| {
                 if batch.is_old() {
-                    return Some(self.call_as_of_old(batch, words));
+                    reply = Some(self.call_as_of_old(batch, words));
+                    return;
                 }
-                contain_with(&batch.container.flag(), || self.call(batch, words).unwrap_or_else(Reply::from))
+                contain_with(&batch.container.flag(), || {
+                    reply = Some(self.call(batch, words).unwrap_or_else(Reply::from));
+                });
             },
         );
         let Some(reply) = reply else {
