@@ -20,6 +20,7 @@ mod process;
 mod recovery;
 mod reload;
 mod repair;
+mod resident;
 mod running;
 mod signals;
 mod sizing;
@@ -191,6 +192,7 @@ impl Node {
         let scripts = Scripts::new(Arc::clone(&monitors), Arc::clone(&hazards));
         let group = Group::start(environment::group_config(settings, id, options), environment, scripts);
         group.confine_budget(settings.budget_range());
+        resident::follow(&group, settings);
         group.store.changes().set_limit(settings.watch_history_bytes);
         group.permits.set(Permit::none(), time::now());
         let members = MemberView::new(&config, &roster, &peers, &group);

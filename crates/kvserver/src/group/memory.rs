@@ -37,6 +37,17 @@ impl Group {
         self.own_memory_limit.store(bytes, Ordering::Relaxed);
     }
 
+    /// Sets the most bytes of data for which the node's container has room at present.
+    pub(crate) fn set_memory_ceiling(&self, bytes: u64) {
+        // As a limit, 0 would be none.
+        self.memory_ceiling.store(bytes.max(1), Ordering::Relaxed);
+    }
+
+    /// The limit at which the executor refuses or evicts; 0 is none.
+    pub(super) fn enforced_memory_limit(&self) -> u64 {
+        self.memory_limit().min(self.memory_ceiling.load(Ordering::Relaxed))
+    }
+
     /// `None` if nothing is evicted.
     pub(super) fn policy(&self) -> Option<Policy> {
         *POLICIES.get(self.setting(POLICY_SETTING)? as usize)?
@@ -70,7 +81,7 @@ impl Group {
 
     /// Whether there is no room for a further key, and none is made.
     pub(crate) fn is_beyond_memory(&self) -> bool {
-        let most = self.memory_limit();
+        let most = self.enforced_memory_limit();
         most > 0
             && self.store.view().memory_bytes() + DatabaseCounts::KEY_BYTES > most
             && self.policy().is_none()

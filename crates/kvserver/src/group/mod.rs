@@ -150,6 +150,8 @@ pub(crate) struct Group {
     scripts: Scripts,
     /// See [`Group::memory_limit`].
     own_memory_limit: AtomicU64,
+    /// See [`Group::set_memory_ceiling`].
+    memory_ceiling: AtomicU64,
     log_charge: Spin<Charge>,
     /// See [`Group::understands`].
     known_version: AtomicU16,
@@ -190,6 +192,7 @@ impl Group {
             queue,
             scripts,
             own_memory_limit: AtomicU64::new(config.bounds.memory_bytes),
+            memory_ceiling: AtomicU64::new(u64::MAX),
             known_version: AtomicU16::new(0),
             usage: OnceLock::new(),
             evicted: AtomicU64::new(0),

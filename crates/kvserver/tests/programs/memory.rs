@@ -168,6 +168,18 @@ fn scripts_leave_no_memory_behind() {
     }
 }
 
+#[test]
+fn an_idle_node_returns_the_memory_of_removed_keys() {
+    let (fixture, ports) = Fixture::with_listeners(&format!("{PATIENT}workers=2\nwatch_history_bytes=0\n"));
+    let node = Guard::start(&mut fixture.kvserver(&["--id", "0"]));
+    fixture.wait_until_served();
+    let mut writer = Writer::connect(ports.resp);
+    let before = anonymous_bytes(&node);
+    writer.fill("SETRANGE N 30000 x", 0, 128 * MIB);
+    cmd("FLUSHALL").exec(&mut writer.connection).unwrap();
+    wait_until("the memory is returned", || anonymous_bytes(&node) < before + 40 * MIB);
+}
+
 /// The bitmaps have more bytes than a node may take, and a few kilobytes in the log.
 #[test]
 fn the_leader_a_restart_and_a_catch_up_stay_within_the_formula() {

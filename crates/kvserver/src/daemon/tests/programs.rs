@@ -256,6 +256,31 @@ fn a_leader_takes_no_more_than_its_memory_until_keys_are_removed() {
 }
 
 #[test]
+fn a_full_container_stops_the_data_below_max_memory() {
+    in_simulation(|| {
+        let cluster = Cluster::start(1, &[("max_memory", "1MiB")]);
+        let node = cluster.node(cluster.leader());
+        let value = "v".repeat(1000);
+        let set = |number: usize| execute_one(node, put(&format!("key{number}"), &value));
+        node.group.set_memory_ceiling(0);
+        assert_eq!(set(0).unwrap_err().to_string(), OUT_OF_MEMORY);
+        node.group.set_memory_ceiling(20_000);
+        let taken = (0..100).take_while(|number| set(*number).is_ok()).count();
+        assert!((10..=20).contains(&taken), "{taken} values of 1000 bytes");
+        assert_eq!(run(node, "DEL key0"), Reply::Integer(1));
+        assert_eq!(node.max_memory(), Some(1 << 20));
+
+        // 3 is `allkeys-random`.
+        node.keep_settings(&[("maxmemory-policy", 3)], time::now() + TIMEOUT).unwrap();
+        assert!((0..100).all(|number| set(number).is_ok()));
+        assert!(matches!(run(node, "DBSIZE"), Reply::Integer(10..=20)));
+        node.group.set_memory_ceiling(u64::MAX);
+        assert!((0..100).all(|number| set(number).is_ok()));
+        assert_eq!(run(node, "DBSIZE"), Reply::Integer(100));
+    });
+}
+
+#[test]
 fn what_would_pass_a_limit_is_refused_alone_and_without_effect() {
     in_simulation(|| {
         let cluster = Cluster::start(1, &[("max_memory", "5500000"), ("max_key_bytes", "16")]);

@@ -15,7 +15,7 @@ use crate::group::options::RequestOptions;
 /// The executor's state of eviction.
 #[derive(Default)]
 pub(super) struct Room {
-    /// `max_memory` in the last batch.
+    /// The limit on the data in the last batch.
     pub(super) limit: u64,
     /// `None` if nothing is evicted.
     pool: Option<Pool>,
@@ -34,7 +34,7 @@ impl Room {
         if policy != self.policy() {
             self.pool = policy.map(Pool::new);
         }
-        self.limit = group.memory_limit();
+        self.limit = group.enforced_memory_limit();
         self.is_behind = false;
     }
 }
@@ -45,7 +45,8 @@ impl Executor<'_> {
         let group = self.group;
         let has_new_settings = || {
             let policy = group.policy_at(group.version());
-            policy.is_some() && (policy, group.memory_limit()) != (self.room.policy(), self.room.limit)
+            policy.is_some()
+                && (policy, group.enforced_memory_limit()) != (self.room.policy(), self.room.limit)
         };
         if self.room.is_behind || (is_idle && has_new_settings()) {
             self.room.is_behind = false;
