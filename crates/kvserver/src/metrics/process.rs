@@ -70,8 +70,7 @@ pub fn usage() -> Usage {
 /// A figure of the kernel that it gives in KiB; 0 if it is not there.
 pub(crate) fn kernel_bytes(file: &str, name: &str) -> u64 {
     let text = read(file).unwrap_or_default();
-    let line = text.lines().find_map(|line| line.strip_prefix(name));
-    let number = line.and_then(|line| line.split_whitespace().next()).and_then(|number| number.parse().ok());
+    let number = text.split_once(name).and_then(|(_, rest)| rest.split_whitespace().next()?.parse().ok());
     number.unwrap_or(0_u64) * 1024
 }
 
