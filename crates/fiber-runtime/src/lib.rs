@@ -54,6 +54,7 @@
 //! | `io_manager` | [`io_manager`] |
 //! | `sim` | running simulations: [`sim::Sim`], [`sim::explore`], [`sim::Host`], [`sim::network`], [`sim::Group`] |
 
+pub mod cpu;
 #[cfg(feature = "diagnostics")]
 pub mod diagnostics;
 mod engine;
@@ -86,7 +87,7 @@ mod testing;
 pub mod time;
 pub mod trace;
 
-pub use engine::blocking::offload;
+pub use engine::blocking::{OffloadThread, offload};
 pub use engine::cache;
 pub use engine::fiber::{
     AccessError, Cancelled, Elapsed, Fiber, FiberLocal, JoinError, JoinFuture, JoinHandle, Priority, Wake,

@@ -10,7 +10,7 @@ const LAYERS: [(&str, &[&[&str]]); 5] = [
     (
         "fiber-runtime",
         &[
-            &["metrics", "primitive", "random", "sys"],
+            &["cpu", "metrics", "primitive", "random", "sys"],
             &["spin"],
             &["engine", "exposition"],
             &["panic_hook", "profile", "signal", "time", "trace"],
@@ -57,7 +57,8 @@ const LAYERS: [(&str, &[&[&str]]); 5] = [
     (
         "kv-store",
         &[
-            &["budget", "clock", "contain", "hash", "per_thread", "tunable", "value"],
+            &["budget", "clock", "contain", "hash", "per_thread", "tunable"],
+            &["value"],
             &["keyspace", "rdb", "script"],
             &["replication"],
             &["redis"],

@@ -66,6 +66,41 @@ where
     run(Kind::Call, body)
 }
 
+/// A blocking pool of one thread, for calls that keep state in thread-locals.
+///
+/// The thread starts with the first call, and leaves after 10 s without one. The metrics of the
+/// runtime do not count it.
+///
+/// ```
+/// use fiber_runtime::{OffloadThread, Runtime};
+///
+/// Runtime::builder().workers(1).build().unwrap().block_on(|| {
+///     let thread = OffloadThread::new("interpreter");
+///     let first = thread.offload(|| std::thread::current().id());
+///     assert_eq!(thread.offload(|| std::thread::current().id()), first);
+///     assert_ne!(fiber_runtime::offload(|| std::thread::current().id()), first);
+/// });
+/// ```
+pub struct OffloadThread(Pool);
+
+impl OffloadThread {
+    /// `name` is that of the thread.
+    pub fn new(name: &str) -> OffloadThread {
+        OffloadThread(Pool::with_threads(&Config::default(), 1, name.to_owned()))
+    }
+
+    /// As [`offload`]. Calls wait for each other.
+    pub fn offload<T: Send>(&self, body: impl FnOnce() -> T + Send) -> T {
+        run_in(Some(&self.0), Kind::Call, body)
+    }
+}
+
+impl std::fmt::Debug for OffloadThread {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        f.debug_tuple("OffloadThread").field(&self.0.inner.name).finish()
+    }
+}
+
 /// As [`offload`], for a call that looks up a name.
 pub(crate) fn offload_lookup<F, T>(body: F) -> T
 where
@@ -80,12 +115,21 @@ where
     F: FnOnce() -> T + Send,
     T: Send,
 {
+    run_in(None, kind, body)
+}
+
+/// Runs `body` in the `own` pool, or in that of the runtime.
+fn run_in<F, T>(own: Option<&Pool>, kind: Kind, body: F) -> T
+where
+    F: FnOnce() -> T + Send,
+    T: Send,
+{
     let pool = Worker::with_current_fiber(|worker, _| {
         (worker.sim().is_none() && !unwinding::keeps_worker()).then(|| worker.shared_ref().clone())
     })
     .flatten();
     match pool {
-        Some(shared) => shared.pool.run(kind, body),
+        Some(shared) => own.unwrap_or(&shared.pool).run(kind, body),
         None => {
             simulate_delay();
             let result = body();
@@ -225,6 +269,10 @@ pub(crate) struct Pool {
 
 impl Pool {
     pub(crate) fn new(config: &Config) -> Self {
+        Pool::with_threads(config, config.blocking_threads, format!("{}-blocking", config.name))
+    }
+
+    fn with_threads(config: &Config, max_threads: usize, name: String) -> Self {
         let queue = Queue {
             jobs: VecDeque::new(),
             queued: [0; KINDS],
@@ -237,11 +285,11 @@ impl Pool {
         Pool {
             inner: Arc::new(Inner {
                 queue: Spin::new(queue),
-                max_threads: config.blocking_threads,
+                max_threads,
                 max_lookups: config.lookup_threads(),
                 max_jobs: config.blocking_queue,
                 keep_alive: config.blocking_keep_alive,
-                name: format!("{}-blocking", config.name),
+                name,
                 done: AtomicU64::new(0),
                 full: AtomicU64::new(0),
                 wait_nanos: AtomicU64::new(0),

@@ -41,7 +41,11 @@ enum Backing {
 
 /// How long the operations of one direction may wait.
 #[derive(Debug, Default)]
-pub(crate) struct Limit(Spin<(Option<Duration>, Option<Instant>)>);
+pub(crate) struct Limit {
+    times: Spin<(Option<Duration>, Option<Instant>)>,
+    /// Saves a socket without either the lock. Relaxed: it changes under the lock.
+    is_set: AtomicBool,
+}
 
 impl Limit {
     pub(crate) fn set_timeout(&self, timeout: Option<Duration>) -> io::Result<()> {
@@ -51,25 +55,37 @@ impl Limit {
                 "a timeout of zero would never let a call wait",
             ));
         }
-        self.0.lock(|limit| limit.0 = timeout);
+        self.change(|limit| limit.0 = timeout);
         Ok(())
     }
 
     pub(crate) fn set_deadline(&self, deadline: Option<Instant>) {
-        self.0.lock(|limit| limit.1 = deadline);
+        if deadline.is_some() || self.is_set.load(Ordering::Relaxed) {
+            self.change(|limit| limit.1 = deadline);
+        }
+    }
+
+    fn change(&self, change: impl FnOnce(&mut (Option<Duration>, Option<Instant>))) {
+        self.times.lock(|limit| {
+            change(limit);
+            self.is_set.store(*limit != (None, None), Ordering::Relaxed);
+        });
     }
 
     pub(crate) fn timeout(&self) -> Option<Duration> {
-        self.0.lock(|limit| limit.0)
+        self.times.lock(|limit| limit.0)
     }
 
     pub(crate) fn deadline(&self) -> Option<Instant> {
-        self.0.lock(|limit| limit.1)
+        self.times.lock(|limit| limit.1)
     }
 
     /// The deadline of a call that begins now. A timeout too long for the clock is none.
     pub(crate) fn of_this_call(&self) -> Option<Instant> {
-        let (timeout, deadline) = self.0.lock(|limit| *limit);
+        if !self.is_set.load(Ordering::Relaxed) {
+            return None;
+        }
+        let (timeout, deadline) = self.times.lock(|limit| *limit);
         let timeout = timeout.and_then(|timeout| time::now().checked_add(timeout));
         match (timeout, deadline) {
             (Some(one), Some(other)) => Some(one.min(other)),
