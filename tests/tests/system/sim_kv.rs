@@ -47,8 +47,12 @@ impl StateMachine for Machine {
         self.0.try_apply(id, command).unwrap()
     }
 
-    fn look_ahead(&mut self, entries: &[raft_core::core::Entry]) {
-        self.0.look_ahead(entries);
+    fn apply_run(
+        &mut self,
+        run: &raft_core::core::Run,
+        results: &mut impl Extend<Self::Output>,
+    ) -> std::io::Result<()> {
+        self.0.apply_run(run, results)
     }
 
     fn applied(&mut self, index: Index) {

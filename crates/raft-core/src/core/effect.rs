@@ -95,6 +95,17 @@ pub enum Effect {
     Fatal(Invariant),
 }
 
+impl Effect {
+    /// The entries that it writes or applies.
+    pub(crate) fn entries_mut(&mut self) -> Option<&mut Vec<Entry>> {
+        if let Effect::Persist { entries, .. } | Effect::Apply { entries } = self {
+            Some(entries)
+        } else {
+            None
+        }
+    }
+}
+
 /// A broken invariant, with the values that break it.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Invariant {

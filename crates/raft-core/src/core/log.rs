@@ -23,11 +23,13 @@
 //! leader some latency, but would let snapshots run ahead of the log.
 
 use super::marks::{MARK_BYTES, Marks};
+use super::run::Run;
 use super::slots::{Slot, Slots};
 use super::types::{Entry, EntryId, Index, Term};
 
-/// Memory of an entry besides [`Entry::size`], whose fixed part stands for the allocation.
-const SLOT_BYTES: u64 = size_of::<Slot>() as u64;
+/// Memory of an entry besides [`Entry::size`]: about that of a run of one.
+const SLOT_BYTES: u64 = 64;
+const _: () = assert!(size_of::<Slot>() <= SLOT_BYTES as usize + Entry::OVERHEAD);
 
 /// The only member of a cluster has its limit of memory divided by this. Others need theirs for the
 /// trailing entries, which would otherwise keep many segments on disk.
@@ -76,7 +78,7 @@ impl Log {
             persisted: edge,
             issued: edge,
         };
-        log.extend(entries.into_iter());
+        log.extend(Run::pack(&entries));
         log.issued = log.last().index;
         log.persisted = log.issued;
         assert!(
@@ -111,7 +113,7 @@ impl Log {
 
     /// The last entry.
     pub(super) fn last(&self) -> EntryId {
-        self.slots.back().map_or_else(|| self.evicted.edge(), |slot| slot.entry.id)
+        self.slots.back().map_or_else(|| self.evicted.edge(), |slot| slot.run.last())
     }
 
     /// Highest committed index.
@@ -141,9 +143,19 @@ impl Log {
 
     /// The term of the entry at `index`, if that is `base` or in the log.
     pub(super) fn term_at(&self, index: Index) -> Option<Term> {
-        match index.checked_sub(self.edge() + 1) {
-            None => self.evicted.term_at(index),
-            Some(position) => self.slots.get(usize::try_from(position).ok()?).map(|slot| slot.entry.id.term),
+        if index <= self.edge() {
+            return self.evicted.term_at(index);
+        }
+        self.slots.get(self.position_of(index)).map(|slot| slot.run.first().term)
+    }
+
+    /// The position of the first run that does not end before `index`.
+    fn position_of(&self, index: Index) -> usize {
+        match self.slots.back() {
+            Some(last) if index >= last.run.first().index => {
+                self.slots.len() - usize::from(index <= last.run.last().index)
+            }
+            _ => self.slots.partition_point(|slot| slot.run.last().index < index),
         }
     }
 
@@ -172,7 +184,11 @@ impl Log {
 
     /// The last entry that fulfils `predicate`, or `base`. Those that do stand before the others.
     fn last_where(&self, predicate: impl Fn(Index) -> bool) -> Index {
-        let (mut low, mut high) = (self.base().index, self.last().index);
+        Log::last_between(self.base().index, self.last().index, predicate)
+    }
+
+    /// The same for the entries after `low` up to `high`, or `low`.
+    fn last_between(mut low: Index, mut high: Index, predicate: impl Fn(Index) -> bool) -> Index {
         while low < high {
             let middle = high - (high - low) / 2;
             (low, high) = if predicate(middle) { (middle, high) } else { (low, middle - 1) };
@@ -195,40 +211,47 @@ impl Log {
     }
 
     fn end_of(&self, index: Index) -> u64 {
-        let position = index.checked_sub(self.edge() + 1).map(|it| usize::try_from(it).unwrap_or(usize::MAX));
-        let slot = position.and_then(|position| self.slots.get(position).or_else(|| self.slots.back()));
-        slot.map_or_else(|| self.evicted.end_of(index), |slot| slot.end)
+        if index <= self.edge() {
+            return self.evicted.end_of(index);
+        }
+        match self.slots.get(self.position_of(index)) {
+            Some(Slot { run, end }) => end - run.size_from((index + 1 - run.first().index) as usize),
+            None => self.slots.back().map_or_else(|| self.evicted.end_of(index), |last| last.end),
+        }
     }
 
     /// Entries from `first` up to `last`, as many as fit into `max_bytes`, but at least one if
     /// there is one.
-    pub(super) fn slice(&self, first: Index, last: Index, max_bytes: usize) -> Vec<Entry> {
+    pub(super) fn slice(&self, first: Index, last: Index, max_bytes: usize) -> Vec<Run> {
         let edge = self.edge();
         assert!(first > edge, "entry {first} is not in memory, which begins after {edge}");
-        let last = last.min(self.last().index);
+        let mut last = last.min(self.last().index);
         if first > last {
             return Vec::new();
         }
-        let start = (first - edge - 1) as usize;
-        let stop = (last - edge) as usize;
         let limit = self.end_of(first - 1).saturating_add(max_bytes as u64);
-        let fits = |slot: &Slot| slot.end <= limit;
-        let fitting =
-            if self.slots.back().is_some_and(fits) { stop } else { self.slots.partition_point(fits) };
-        let stop = fitting.clamp(start + 1, stop);
-        self.slots.entries(start, stop)
+        if self.end_of(last) > limit {
+            last = Log::last_between(first, last, |index| self.end_of(index) <= limit);
+        }
+        let part = |position| {
+            let mut run = self.slots.get(position).expect("the log has these entries").run.clone();
+            run.narrow(first, last);
+            run
+        };
+        (self.position_of(first)..self.position_of(last) + 1).map(part).collect()
     }
 
-    /// Appends a run of entries.
-    pub(super) fn extend(&mut self, entries: impl ExactSizeIterator<Item = Entry>) {
+    /// Appends entries.
+    pub(super) fn extend(&mut self, runs: Vec<Run>) {
         let mut last = self.last();
         let mut end = self.end_of(last.index);
-        self.slots.extend(entries.map(move |entry| {
-            assert_follows(entry.id, last);
-            last = entry.id;
-            end += entry.size() as u64;
-            Slot { entry, end }
-        }));
+        for run in runs {
+            let id = run.first();
+            assert!(id.index == last.index + 1 && id.term >= last.term, "{id:?} does not follow {last:?}");
+            last = run.last();
+            end += run.size();
+            self.slots.push(Slot { run, end });
+        }
     }
 
     /// Cuts off all entries from `from` on, and resets the marks of storage to the cut: the next
@@ -240,7 +263,16 @@ impl Log {
             self.commit,
             self.base().index
         );
-        self.slots.truncate((from - self.edge() - 1) as usize);
+        let end = self.end_of(from - 1);
+        let position = self.position_of(from);
+        match self.slots.get_mut(position).filter(|slot| slot.run.first().index < from) {
+            Some(slot) => {
+                slot.run.narrow(0, from - 1);
+                slot.end = end;
+                self.slots.truncate(position + 1);
+            }
+            None => self.slots.truncate(position),
+        }
         self.issued = self.issued.min(from - 1);
         self.persisted = self.persisted.min(from - 1);
     }
@@ -257,10 +289,10 @@ impl Log {
 
     /// Returns the next entries that storage has not been given, as many as fit into `max_bytes`,
     /// but at least one if there is one. They count as given.
-    pub(super) fn issue(&mut self, max_bytes: usize) -> Vec<Entry> {
-        let entries = self.slice(self.issued + 1, Index::MAX, max_bytes);
-        self.issued += entries.len() as Index;
-        entries
+    pub(super) fn issue(&mut self, max_bytes: usize) -> Vec<Run> {
+        let runs = self.slice(self.issued + 1, Index::MAX, max_bytes);
+        self.issued = runs.last().map_or(self.issued, |run| run.last().index);
+        runs
     }
 
     /// Notes that this log is durable up to `index`.
@@ -277,10 +309,10 @@ impl Log {
 
     /// Returns the next entries for the state machine, as many as fit into `max_bytes`, but at
     /// least one if there is one. They count as given.
-    pub(super) fn hand_out(&mut self, max_bytes: usize) -> Vec<Entry> {
-        let entries = self.slice(self.applying + 1, self.applicable(), max_bytes);
-        self.applying += entries.len() as Index;
-        entries
+    pub(super) fn hand_out(&mut self, max_bytes: usize) -> Vec<Run> {
+        let runs = self.slice(self.applying + 1, self.applicable(), max_bytes);
+        self.applying = runs.last().map_or(self.applying, |run| run.last().index);
+        runs
     }
 
     /// Notes that the state machine has applied everything up to `index`.
@@ -303,27 +335,34 @@ impl Log {
     /// Returns the first entry in memory after which those up to `done` take at most `bytes`.
     fn edge_for(&self, bytes: u64, done: Index) -> Index {
         let end = self.end_of(done);
-        let leaves_more = |slot: &Slot| {
-            let index = slot.entry.id.index;
-            index < done && end - slot.end + (done - index) * SLOT_BYTES > bytes
-        };
-        done.min(self.edge() + self.slots.partition_point(leaves_more) as Index + 1)
+        let leaves_more =
+            |index| index < done && end - self.end_of(index) + (done - index) * SLOT_BYTES > bytes;
+        done.min(Log::last_between(self.edge(), done, leaves_more) + 1)
     }
 
-    /// Replaces the entries up to `target` by marks, a run of one term at a time.
+    /// Replaces the entries up to `target` by marks, each for entries of one term.
     fn evict_to(&mut self, target: Index) {
         while self.edge() < target {
-            let first = self.slots.get(0).expect("applied entries are in the log");
-            let count = self.slots.partition_point(|Slot { entry, end }| {
-                entry.id.index <= target
-                    && entry.id.term <= first.entry.id.term
-                    && *end <= first.end + MARK_BYTES
-            });
-            let last = self.slots.get(count - 1).expect("the run has the first entry");
-            self.evicted.push_run(last.entry.id, last.end);
-            self.slots.remove_first(count);
+            let first = self.edge() + 1;
+            let term = self.term_at(first).expect("applied entries are in the log");
+            let limit = self.end_of(first) + MARK_BYTES;
+            let is_marked = |index| self.term_at(index) == Some(term) && self.end_of(index) <= limit;
+            let index = match is_marked(target) {
+                true => target,
+                false => Log::last_between(first, target, is_marked),
+            };
+            self.evicted.push_run(EntryId { term, index }, self.end_of(index));
+            self.remove_to(index);
         }
         self.drop_to(self.stored_after.min(target));
+    }
+
+    /// Removes the entries up to `index` from memory.
+    fn remove_to(&mut self, index: Index) {
+        self.slots.remove_first(self.position_of(index + 1));
+        if let Some(first) = self.slots.get_mut(0) {
+            first.run.narrow(index + 1, Index::MAX);
+        }
     }
 
     /// Drops entries before a snapshot at `snapshot`, but keeps up to `trailing_entries` of them,
@@ -383,16 +422,10 @@ impl Log {
     pub(super) fn drop_to(&mut self, index: Index) {
         if index > self.base().index {
             let term = self.term_at(index).expect("the log has this entry");
-            let (end, in_memory) = (self.end_of(index), index.saturating_sub(self.edge()));
-            self.evicted.drop_to_end(EntryId { term, index }, end);
-            self.slots.remove_first(in_memory as usize);
+            self.evicted.drop_to_end(EntryId { term, index }, self.end_of(index));
+            self.remove_to(index);
         }
     }
-}
-
-#[inline]
-fn assert_follows(id: EntryId, last: EntryId) {
-    assert!(id.index == last.index + 1 && id.term >= last.term, "entry {id:?} does not follow {last:?}");
 }
 
 #[cfg(all(test, feature = "replica"))]
@@ -413,7 +446,46 @@ mod tests {
             assert_eq!(log.edge(), edge);
             assert!((0..=1000).all(|index| log.contains(id(index))));
             assert_eq!(log.bytes_between(0, edge), edge * entry(1).size() as u64);
-            assert!(log.slice(edge + 1, 1000, usize::MAX).into_iter().eq((edge + 1..=1000).map(entry)));
+            let kept = Run::unpack(&log.slice(edge + 1, 1000, usize::MAX));
+            assert!(kept.into_iter().eq((edge + 1..=1000).map(entry)));
+        }
+    }
+
+    #[test]
+    fn runs_are_cut_at_any_entry() {
+        let mut random = crate::core::random::Random::new(1);
+        let mut below = |limit: Index| Index::from(random.within(0..limit as u32));
+        let mut log = Log::new(Marks::new(EntryId::default()), Vec::new(), 0, 0);
+        let mut model: Vec<Entry> = Vec::new();
+        let size = |entries: &[Entry]| entries.iter().map(|entry| entry.size() as u64).sum::<u64>();
+        for term in 1..2000 {
+            let base = log.base().index;
+            let some = base + below(model.len() as Index - base + 1);
+            match below(4) {
+                0 => log.drop_to(some),
+                1 => {
+                    log.truncate(some + 1);
+                    model.truncate(some as usize);
+                }
+                _ => {
+                    let first = model.len();
+                    model.extend((first as Index + 1..).take(below(20) as usize).map(|index| Entry {
+                        id: EntryId { term, index },
+                        kind: EntryKind::Command,
+                        data: vec![index as u8; below(600) as usize].into(),
+                    }));
+                    log.extend(Run::pack(&model[first..]));
+                }
+            }
+            let base = log.base().index;
+            let after = base + below(model.len() as Index - base + 1);
+            let rest = &model[after as usize..];
+            assert_eq!(log.bytes_between(after, Index::MAX), size(rest));
+            assert!(rest.iter().all(|entry| log.contains(entry.id)));
+            let max_bytes = below(3000);
+            let fitting = (1..=rest.len()).take_while(|it| *it == 1 || size(&rest[..*it]) <= max_bytes);
+            let found = Run::unpack(&log.slice(after + 1, Index::MAX, max_bytes as usize));
+            assert_eq!(found, rest[..fitting.count()]);
         }
     }
 }

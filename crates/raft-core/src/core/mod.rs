@@ -120,6 +120,7 @@ mod progress;
 mod quorum;
 mod random;
 mod read;
+mod run;
 mod slots;
 mod status;
 mod types;
@@ -142,6 +143,7 @@ pub use message::{
 pub use node::{Core, FORCED_TERM_GAP, Restored};
 pub use progress::ReplicationState;
 pub use quorum::{Joint, Majority, VoteResult};
+pub use run::{Packer, Run};
 pub use status::{PeerStatus, Status};
 pub use types::{
     ConfState, Entry, EntryId, EntryKind, HardState, Index, NodeId, Role, SnapshotMeta, Tag, Term, Ticket,

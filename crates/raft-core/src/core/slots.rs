@@ -1,20 +1,20 @@
-//! A queue of log entries whose memory grows and shrinks in steps: it may have millions of them.
+//! A queue of runs whose memory grows and shrinks in steps: it may have millions of them.
 
 use std::collections::VecDeque;
 
-use super::types::Entry;
+use super::run::Run;
 
-/// Entries in a block.
+/// Runs in a block.
 const BLOCK: usize = 128;
 
-/// Blocks that are freed at once. Freeing a million entries would stop a node for tens of
+/// Blocks that are freed at once. Freeing a million runs would stop a node for tens of
 /// milliseconds.
 const FREED_BLOCKS: usize = 64;
 
-/// An entry, with the bytes of the log up to its end: the size of any range is a subtraction.
+/// A run, with the bytes of the log up to its end: the size of any range is a subtraction.
 #[derive(Debug)]
 pub(super) struct Slot {
-    pub(super) entry: Entry,
+    pub(super) run: Run,
     pub(super) end: u64,
 }
 
@@ -48,18 +48,17 @@ impl Slots {
         last.last().filter(|_| self.blocks.len() > 1 || last.len() > self.removed)
     }
 
-    /// Appends `slots`, a block at a time.
-    #[inline]
-    pub(super) fn extend(&mut self, mut slots: impl ExactSizeIterator<Item = Slot>) {
-        while slots.len() > 0 {
-            if self.blocks.back().is_none_or(|block| block.len() == BLOCK) {
-                self.free_some();
-                self.blocks.push_back(Vec::with_capacity(BLOCK));
-            }
-            let block = self.blocks.back_mut().expect("there is a block with room");
-            let count = slots.len().min(BLOCK - block.len());
-            block.extend((0..count).map(|_| slots.next().expect("the length is exact")));
+    pub(super) fn get_mut(&mut self, position: usize) -> Option<&mut Slot> {
+        let position = position + self.removed;
+        self.blocks.get_mut(position / BLOCK)?.get_mut(position % BLOCK)
+    }
+
+    pub(super) fn push(&mut self, slot: Slot) {
+        if self.blocks.back().is_none_or(|block| block.len() == BLOCK) {
+            self.free_some();
+            self.blocks.push_back(Vec::with_capacity(BLOCK));
         }
+        self.blocks.back_mut().expect("there is a block with room").push(slot);
     }
 
     /// Keeps the first `length` slots.
@@ -88,9 +87,7 @@ impl Slots {
         let before = if removed < BLOCK { self.removed } else { 0 };
         self.removed = removed % BLOCK;
         if let Some(first) = self.blocks.front_mut() {
-            first[before..self.removed]
-                .iter_mut()
-                .for_each(|slot| drop(std::mem::take(&mut slot.entry.data)));
+            first[before..self.removed].iter_mut().for_each(|slot| slot.run.free());
         }
     }
 
@@ -112,19 +109,6 @@ impl Slots {
         });
         (full * BLOCK + rest).min(self.len() + self.removed) - self.removed
     }
-
-    /// Returns the entries from `start` up to `end`, which is at most the length.
-    pub(super) fn entries(&self, start: usize, end: usize) -> Vec<Entry> {
-        let mut entries = Vec::with_capacity(end.saturating_sub(start));
-        let (mut place, end) = (start + self.removed, end + self.removed);
-        while place < end {
-            let count = (end - place).min(BLOCK - place % BLOCK);
-            let slots = &self.blocks[place / BLOCK][place % BLOCK..][..count];
-            entries.extend(slots.iter().map(|slot| slot.entry.clone()));
-            place += count;
-        }
-        entries
-    }
 }
 
 #[cfg(test)]
@@ -132,21 +116,25 @@ mod tests {
     use bytes::Bytes;
 
     use super::*;
-    use crate::core::types::{EntryId, EntryKind};
+    use crate::core::types::{Entry, EntryId, EntryKind};
 
     fn slot(number: u64) -> Slot {
+        slot_of(number, Bytes::new())
+    }
+
+    fn slot_of(number: u64, data: Bytes) -> Slot {
         let id = EntryId { term: 1, index: number };
-        Slot { entry: Entry { id, kind: EntryKind::Command, data: Bytes::new() }, end: number }
+        Slot { run: Entry { id, kind: EntryKind::Command, data }.into(), end: number }
     }
 
     #[test]
     fn many_removed_entries_are_freed_in_steps() {
         let mut slots = Slots::default();
         let count = 3 * FREED_BLOCKS * BLOCK;
-        slots.extend((0..count).map(|number| slot(number as u64)));
+        (0..count).for_each(|number| slots.push(slot(number as u64)));
         slots.remove_first(count);
         assert_eq!((slots.len(), slots.obsolete.len()), (0, 2 * FREED_BLOCKS));
-        slots.extend([slot(count as u64)].into_iter());
+        slots.push(slot(count as u64));
         assert_eq!(slots.obsolete.len(), FREED_BLOCKS, "a growing log frees more than it takes");
         slots.free_some();
         assert!(slots.obsolete.is_empty());
@@ -173,11 +161,11 @@ mod tests {
                     model.truncate(length);
                 }
                 _ => {
-                    slots.extend((0..below([10, BLOCK, 3 * BLOCK][step % 3])).map(|_| {
+                    for _ in 0..below([10, BLOCK, 3 * BLOCK][step % 3]) {
                         next += 1 + below(3) as u64;
                         model.push_back(next);
-                        slot(next)
-                    }));
+                        slots.push(slot(next));
+                    }
                 }
             }
             assert_eq!(slots.len(), model.len(), "step {step}");
@@ -189,9 +177,6 @@ mod tests {
                 let expected = model.partition_point(|number| *number < value);
                 assert_eq!(slots.partition_point(|slot| slot.end < value), expected, "step {step}");
             }
-            let end = (place + below(2 * BLOCK)).min(model.len());
-            let found = slots.entries(place, end).into_iter().map(|entry| entry.id.index);
-            assert!(found.eq(model.iter().copied().take(end).skip(place)), "step {step}");
             assert!(slots.blocks.iter().all(|block| !block.is_empty()), "step {step}");
         }
     }
@@ -202,9 +187,7 @@ mod tests {
         let mut slots = Slots::default();
         let data = Bytes::from(vec![1; 100]);
         for number in 0..3 {
-            let mut slot = slot(number);
-            slot.entry.data = data.clone();
-            slots.extend([slot].into_iter());
+            slots.push(slot_of(number, data.clone()));
         }
         slots.remove_first(1);
         slots.remove_first(2);

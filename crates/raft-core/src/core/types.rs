@@ -76,17 +76,12 @@ pub struct Entry {
 
 impl Entry {
     /// Cost of an entry besides its payload, in memory and roughly on the wire.
-    const OVERHEAD: usize = 32;
+    pub(super) const OVERHEAD: usize = 32;
 
     /// Bytes this entry counts for in every limit of the core: its payload and a fixed cost, so
     /// that empty entries are bounded as well.
     pub fn size(&self) -> usize {
-        Entry::size_of(&self.data)
-    }
-
-    /// [`Entry::size`] of an entry with this payload.
-    pub(super) fn size_of(data: &Bytes) -> usize {
-        Entry::OVERHEAD + data.len()
+        Entry::OVERHEAD + self.data.len()
     }
 }
 

@@ -15,9 +15,10 @@ use std::time::Instant;
 use bytes::Bytes;
 use fiber_runtime::sync::oneshot;
 
-use crate::core::{EntryId, Index};
+use crate::core::{Entry, EntryId, EntryKind, Index, Run};
 
 use super::error::ProposeError;
+use super::event::Commands;
 use super::handle::Replica;
 use super::state_machine::StateMachine;
 
@@ -28,7 +29,7 @@ use super::state_machine::StateMachine;
 pub struct Appender<S: StateMachine> {
     replica: Replica<S>,
     next: EntryId,
-    is_broken: Arc<AtomicBool>,
+    broken: Broken,
 }
 
 /// The outcome of [`Appender::append`], which is not known yet.
@@ -36,17 +37,15 @@ pub struct Appending<O>(Result<Outcome<O>, ProposeError>);
 
 pub(super) type Outcome<O> = oneshot::Receiver<Result<(Index, Vec<O>), ProposeError>>;
 
-/// Where a proposal must be appended.
-pub(super) struct Place {
-    first: EntryId,
-    is_broken: Arc<AtomicBool>,
-}
+/// Whether a batch of an appender was refused. Relaxed: the queue of events orders the batches.
+#[derive(Clone, Default)]
+pub(super) struct Broken(Arc<AtomicBool>);
 
 impl<S: StateMachine> Replica<S> {
     /// Returns an appender whose first entry is `first`: it must directly follow the last entry of
     /// the log, and this node must lead in its term. It never forwards.
     pub fn append_at(&self, first: EntryId) -> Appender<S> {
-        Appender { replica: self.clone(), next: first, is_broken: Arc::default() }
+        Appender { replica: self.clone(), next: first, broken: Broken::default() }
     }
 }
 
@@ -58,8 +57,7 @@ impl<S: StateMachine> Appender<S> {
 
     /// Whether a batch was refused. Make a new appender then, on the state that the log has.
     pub fn is_broken(&self) -> bool {
-        // Relaxed here and in `Place`: the queue of events orders the batches.
-        self.is_broken.load(Ordering::Relaxed)
+        self.broken.is_set()
     }
 
     /// Whether the limits on pending commands have room for so many more.
@@ -73,11 +71,43 @@ impl<S: StateMachine> Appender<S> {
     /// # Panics
     /// If there are no commands.
     pub fn append(&mut self, commands: Vec<Bytes>, deadline: Instant) -> Appending<S::Output> {
-        assert!(!commands.is_empty(), "a batch at {:?} has no commands", self.next);
-        let place = Place { first: self.next, is_broken: Arc::clone(&self.is_broken) };
-        self.next.index += commands.len() as u64;
-        let queued = self.replica.queue_proposal(commands, Some(place), deadline);
-        self.is_broken.fetch_or(queued.is_err(), Ordering::Relaxed);
+        let term = self.next.term;
+        let entry = |(index, data)| Entry { id: EntryId { term, index }, kind: EntryKind::Command, data };
+        let runs = (self.next.index..).zip(commands).map(entry).map(Run::from).collect();
+        self.append_runs(runs, true, deadline)
+    }
+
+    /// As [`Appender::append`], for the runs of a [`Packer`](crate::core::Packer). Unless it
+    /// `wants_results`, [`Appending::wait`] returns none.
+    ///
+    /// # Panics
+    /// Unless they are consecutive commands from [`Appender::next`] on, at least one.
+    pub fn append_runs(
+        &mut self,
+        runs: Vec<Run>,
+        wants_results: bool,
+        deadline: Instant,
+    ) -> Appending<S::Output> {
+        assert!(!runs.is_empty(), "a batch at {:?} has no commands", self.next);
+        let first = self.next.index;
+        for run in &runs {
+            assert_eq!((run.first(), run.kind()), (self.next, EntryKind::Command));
+            self.next.index += run.len() as Index;
+        }
+        let bytes = runs.iter().map(Run::payload_bytes).sum();
+        let lengths = runs.iter().flat_map(Run::payloads).map(<[u8]>::len);
+        let queued = self.replica.admit_lengths((self.next.index - first) as usize, bytes, lengths).and_then(
+            |admission| {
+                self.replica.queue_proposal(
+                    Commands::Numbered { runs, broken: self.broken.clone(), wants_results },
+                    admission,
+                    deadline,
+                )
+            },
+        );
+        if queued.is_err() {
+            self.broken.set();
+        }
         Appending(queued)
     }
 }
@@ -95,14 +125,12 @@ impl<O> Appending<O> {
     }
 }
 
-impl Place {
-    /// Whether the proposal may become the entries from `next` on.
-    pub(super) fn is(&self, next: EntryId) -> bool {
-        self.first == next && !self.is_broken.load(Ordering::Relaxed)
+impl Broken {
+    pub(super) fn is_set(&self) -> bool {
+        self.0.load(Ordering::Relaxed)
     }
 
-    /// Breaks the appender.
-    pub(super) fn refuse(&self) {
-        self.is_broken.store(true, Ordering::Relaxed);
+    pub(super) fn set(&self) {
+        self.0.store(true, Ordering::Relaxed);
     }
 }

@@ -1,6 +1,7 @@
 //! The apply fiber: owns the state machine, applies committed entries, and wakes the clients that
 //! wait for them.
 
+use std::collections::VecDeque;
 use std::io;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Weak};
@@ -10,7 +11,7 @@ use fiber_runtime::sync::Spin;
 use fiber_runtime::sync::channel::{Receiver, Sender};
 use fiber_runtime::{offload, time};
 
-use crate::core::{Entry, EntryId, EntryKind, Index, Membership, NodeId, SnapshotMeta};
+use crate::core::{EntryId, EntryKind, Index, Membership, NodeId, Run, SnapshotMeta};
 use crate::snapshot::SnapshotStore;
 use crate::wal::{Disk, WalError};
 
@@ -29,7 +30,7 @@ use super::state_machine::{FrozenState, StateMachine};
 /// A job of the apply fiber, in the order of the core's effects.
 pub(super) enum ApplyJob<O> {
     /// Apply these.
-    Entries(Vec<Entry>),
+    Entries(Vec<Run>),
     /// These commands were appended by this node; their clients wait for the results.
     Expect(Vec<Expectation<O>>),
     /// A client forwards commands: keep results for it.
@@ -73,6 +74,8 @@ pub(super) struct Apply<S: StateMachine, D: Disk> {
     pub(super) events: Sender<ReplicaEvent<S::Output>>,
     pub(super) waiting: Waiting<S::Output>,
     pub(super) results: Results<S::Output>,
+    /// Memory for the results of a run.
+    pub(super) outputs: Vec<S::Output>,
     /// See [`StateMachine::durable_index`]. Until `last` reaches it the state is ahead of the log,
     /// and the state machine neither applies nor freezes.
     pub(super) durable: Index,
@@ -94,6 +97,22 @@ pub(super) struct Apply<S: StateMachine, D: Disk> {
     pub(super) is_late: Arc<AtomicBool>,
     /// Whether the last snapshot could not be written.
     pub(super) is_missing: Arc<AtomicBool>,
+}
+
+/// Collects the results of a run, and shows the watchdog that they come.
+struct Outputs<'a, O> {
+    list: &'a mut Vec<O>,
+    /// The entry before the run.
+    applied: Index,
+    shared: &'a Shared,
+}
+
+impl<O> Extend<O> for Outputs<'_, O> {
+    #[inline]
+    fn extend<I: IntoIterator<Item = O>>(&mut self, outputs: I) {
+        self.list.extend(outputs);
+        self.shared.apply_position.store(self.applied + self.list.len() as Index, Ordering::Relaxed);
+    }
 }
 
 impl<S: StateMachine, D: Disk> Apply<S, D> {
@@ -147,23 +166,23 @@ impl<S: StateMachine, D: Disk> Apply<S, D> {
         while !self.shared.is_stopping()
             && let Some(entries) = backlog.after(self.last.index)?.filter(|entries| !entries.is_empty())
         {
-            self.apply(machine, entries)?;
+            self.apply(machine, Run::pack(&entries))?;
         }
         Ok(())
     }
 
     /// # Errors
     /// If the state machine does not know a command. The entries before it are applied.
-    fn apply(&mut self, machine: &mut S, entries: Vec<Entry>) -> Result<(), ReplicaError> {
+    fn apply(&mut self, machine: &mut S, runs: Vec<Run>) -> Result<(), ReplicaError> {
         let leader = self.shared.leader();
         if self.has_traces {
             self.waiting.begin(time::now());
         }
-        let mut entries = entries.into_iter();
+        let mut runs = VecDeque::from(runs);
         let mut shown_bytes = self.bytes_since;
         loop {
-            let result = self.apply_slice(machine, &mut entries, leader);
-            if result.is_err() || entries.as_slice().is_empty() {
+            let result = self.apply_slice(machine, &mut runs, leader);
+            if result.is_err() || runs.is_empty() {
                 self.show(machine);
                 return result;
             }
@@ -177,44 +196,81 @@ impl<S: StateMachine, D: Disk> Apply<S, D> {
         }
     }
 
-    /// Applies up to [`ENTRIES_PER_SLICE`] of `entries`.
+    /// Applies the first entries of `runs`, up to [`ENTRIES_PER_SLICE`].
     fn apply_slice(
         &mut self,
         machine: &mut S,
-        entries: &mut std::vec::IntoIter<Entry>,
+        runs: &mut VecDeque<Run>,
         leader: Option<NodeId>,
     ) -> Result<(), ReplicaError> {
         let count = match machine.rest_of_group() {
             0 => ENTRIES_PER_SLICE,
             rest => rest.min(ENTRIES_PER_SLICE),
+        };
+        let mut last = self.last.index + count as Index;
+        if self.last.index < self.durable {
+            last = last.min(self.durable);
         }
-        .min(entries.len());
-        machine.look_ahead(&entries.as_slice()[..count]);
-        for entry in entries.take(count) {
-            let size = entry.size() as u64;
-            let Entry { id, kind, data } = entry;
-            assert_eq!(id.index, self.last.index + 1, "entries are applied in order");
-            let output = match kind {
-                EntryKind::Command if id.index <= self.durable => None,
-                EntryKind::Command => {
-                    Some(machine.try_apply(id, data).map_err(|source| self.unknown_command(id, source))?)
-                }
-                EntryKind::ConfChange => {
-                    self.members = Membership::decode(&data).expect("the core has read it");
-                    self.shared.set_cluster(self.members.cluster());
-                    None
-                }
-                EntryKind::Noop => None,
-            };
-            self.last = id;
-            self.shared.apply_position.store(id.index, Ordering::Relaxed);
-            self.entries_since += 1;
-            self.bytes_since += size;
-            if let Some(output) = self.waiting.applied(id, output, leader) {
-                self.results.applied(id.index, output);
+        while self.last.index < last
+            && let Some(mut run) = runs.pop_front()
+        {
+            if run.last().index > last {
+                runs.push_front_mut(run.clone()).narrow(last + 1, Index::MAX);
+                run.narrow(0, last);
             }
+            self.apply_run(machine, run, leader)?;
         }
         Ok(())
+    }
+
+    /// Applies a run that does not pass [`Apply::durable`].
+    fn apply_run(
+        &mut self,
+        machine: &mut S,
+        mut run: Run,
+        leader: Option<NodeId>,
+    ) -> Result<(), ReplicaError> {
+        let first = run.first();
+        assert_eq!(first.index, self.last.index + 1, "entries are applied in order");
+        let id = |position: usize| EntryId { index: first.index + position as Index, ..first };
+        if run.kind() != EntryKind::Command || first.index <= self.durable {
+            for (position, payload) in run.payloads().enumerate() {
+                if run.kind() == EntryKind::ConfChange {
+                    self.members = Membership::decode(payload).expect("the core has read it");
+                    self.shared.set_cluster(self.members.cluster());
+                }
+                self.waiting.applied(id(position), None, leader);
+            }
+            self.note_applied(&run);
+            return Ok(());
+        }
+        let result = machine.apply_run(
+            &run,
+            &mut Outputs { list: &mut self.outputs, applied: self.last.index, shared: &self.shared },
+        );
+        let count = self.outputs.len();
+        assert_eq!(count < run.len(), result.is_err(), "{count} results of {} commands", run.len());
+        if count > 0 {
+            run.narrow(0, id(count - 1).index);
+            self.note_applied(&run);
+        }
+        let is_awaited = !self.waiting.is_empty() || self.results.has_clients();
+        if is_awaited && !self.waiting.take_all(first, &mut self.outputs) {
+            for (position, output) in self.outputs.drain(..).enumerate() {
+                if let Some(output) = self.waiting.applied(id(position), Some(output), leader) {
+                    self.results.applied(id(position).index, output);
+                }
+            }
+        }
+        self.outputs.clear();
+        result.map_err(|source| self.unknown_command(id(count), source))
+    }
+
+    fn note_applied(&mut self, run: &Run) {
+        self.last = run.last();
+        self.shared.apply_position.store(self.last.index, Ordering::Relaxed);
+        self.entries_since += run.len() as u64;
+        self.bytes_since += run.size();
     }
 
     #[cold]

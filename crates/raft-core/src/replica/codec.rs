@@ -462,14 +462,13 @@ fn get_append(body: &mut Bytes) -> Result<AppendEntries, CodecError> {
     let mut index = prev.index;
     let mut entries = Vec::with_capacity(count);
     for _ in 0..count {
-        if body.len() < ENTRY_HEAD {
-            return Err(CodecError::Short("entry"));
-        }
-        let kind = body.get_u8();
+        let head = body.first_chunk::<ENTRY_HEAD>().ok_or(CodecError::Short("entry"))?;
+        let [kind, a, b, c, d, term @ ..] = *head;
+        body.advance(ENTRY_HEAD);
         let kind = entry_kind(kind)
             .ok_or(CodecError::Impossible { field: "kind of entry", value: u64::from(kind) })?;
-        let length = body.get_u32_le() as usize;
-        let term = body.get_u64_le();
+        let length = u32::from_le_bytes([a, b, c, d]) as usize;
+        let term = u64::from_le_bytes(term);
         if length > body.len() {
             return Err(CodecError::Short("entry"));
         }

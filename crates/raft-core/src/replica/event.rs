@@ -6,9 +6,9 @@ use bytes::Bytes;
 use fiber_rpc::trace::OpenSpan;
 use fiber_runtime::sync::oneshot;
 
-use crate::core::{EntryId, Index, Membership, Message, NodeId, SnapshotMeta, Term};
+use crate::core::{EntryId, Index, Membership, Message, NodeId, Run, SnapshotMeta, Term};
 
-use super::appender::Place;
+use super::appender::Broken;
 use super::apply::ApplyJob;
 use super::error::{ProposeError, ReadError};
 use super::evicted::Loaded;
@@ -68,14 +68,22 @@ pub(super) struct Delivery {
 
 /// Commands that must be appended together.
 pub(super) struct Proposal<O> {
-    pub(super) commands: Vec<Bytes>,
-    /// `None` if they may be appended anywhere.
-    pub(super) place: Option<Place>,
+    pub(super) commands: Commands,
     pub(super) deadline: Instant,
     pub(super) reply: ProposalReply<O>,
     pub(super) admission: Admission,
     /// If the commands are traced: their way from here to the answer.
     pub(super) span: Option<OpenSpan>,
+}
+
+pub(super) enum Commands {
+    Anywhere(Vec<Bytes>),
+    /// They are appended with their own IDs, or not at all.
+    Numbered {
+        runs: Vec<Run>,
+        broken: Broken,
+        wants_results: bool,
+    },
 }
 
 impl<O> Proposal<O> {

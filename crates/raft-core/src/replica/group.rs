@@ -3,15 +3,15 @@
 use bytes::Bytes;
 use fiber_rpc::trace::OpenSpan;
 
-use super::event::{Proposal, ProposalReply};
+use super::event::ProposalReply;
 use super::pending::Admission;
 
 /// A client whose commands the core has.
 pub(super) struct Client<O> {
-    pub(super) count: u64,
     pub(super) reply: ProposalReply<O>,
     pub(super) admission: Admission,
     pub(super) span: Option<OpenSpan>,
+    pub(super) wants_results: bool,
 }
 
 /// Proposals that are merged into one.
@@ -28,10 +28,9 @@ impl<O> Default for Group<O> {
 }
 
 impl<O> Group<O> {
-    pub(super) fn push(&mut self, proposal: Proposal<O>) {
-        self.bytes += proposal.bytes();
-        let Proposal { mut commands, reply, admission, span, .. } = proposal;
-        self.clients.push(Client { count: commands.len() as u64, reply, admission, span });
+    pub(super) fn push(&mut self, client: Client<O>, mut commands: Vec<Bytes>) {
+        self.bytes += client.admission.bytes();
+        self.clients.push(client);
         if self.commands.is_empty() {
             self.commands = commands;
         } else {

@@ -15,10 +15,10 @@ use crate::core::{Body, Entry, EntryId, Index, Member, Membership, Message, Node
 use crate::snapshot::{SnapshotAck, SnapshotChunk};
 use crate::wal::Identity;
 
-use super::appender::{Outcome, Place};
+use super::appender::Outcome;
 use super::config::ReplicaConfig;
 use super::error::{ProposeError, ReadError, ReplicaError};
-use super::event::{Delivery, Proposal, ReadRequest, ReplicaEvent};
+use super::event::{Commands, Delivery, Proposal, ReadRequest, ReplicaEvent};
 use super::history::Files;
 use super::members::{ChangeError, ChangeRequest, TransferError, TransferRequest};
 use super::pending::Admission;
@@ -182,14 +182,27 @@ impl<S: StateMachine> Replica<S> {
 
     /// Checks the commands against the limits, and counts them as pending.
     pub(super) fn admit(&self, commands: &[Bytes]) -> Result<Admission, ProposeError> {
+        self.admit_lengths(
+            commands.len(),
+            commands.iter().map(Bytes::len).sum(),
+            commands.iter().map(Bytes::len),
+        )
+    }
+
+    /// The same for `count` commands with these lengths, whose sum is `bytes`.
+    pub(super) fn admit_lengths(
+        &self,
+        count: usize,
+        bytes: usize,
+        mut lengths: impl Iterator<Item = usize>,
+    ) -> Result<Admission, ProposeError> {
         let limit = self.config.max_command_bytes;
-        let bytes = commands.iter().map(Bytes::len).sum();
         if bytes > limit
-            && let Some(bytes) = commands.iter().map(Bytes::len).find(|&bytes| bytes > limit)
+            && let Some(bytes) = lengths.find(|&bytes| bytes > limit)
         {
             return Err(ProposeError::TooLarge { bytes, limit });
         }
-        self.shared.gauge.admit(commands.len(), bytes).ok_or(ProposeError::Overloaded)
+        self.shared.gauge.admit(count, bytes).ok_or(ProposeError::Overloaded)
     }
 
     pub(super) fn propose_here(
@@ -197,19 +210,18 @@ impl<S: StateMachine> Replica<S> {
         commands: Vec<Bytes>,
         deadline: Instant,
     ) -> Result<(Index, Vec<S::Output>), ProposeError> {
-        await_results(&self.queue_proposal(commands, None, deadline)?, deadline)
+        let admission = self.admit(&commands)?;
+        await_results(&self.queue_proposal(Commands::Anywhere(commands), admission, deadline)?, deadline)
     }
 
     pub(super) fn queue_proposal(
         &self,
-        commands: Vec<Bytes>,
-        place: Option<Place>,
+        commands: Commands,
+        admission: Admission,
         deadline: Instant,
     ) -> Result<Outcome<S::Output>, ProposeError> {
-        let admission = self.admit(&commands)?;
         let (reply, client) = oneshot::channel();
-        let proposal =
-            Proposal { commands, place, deadline, reply, admission, span: self.span("raft propose") };
+        let proposal = Proposal { commands, deadline, reply, admission, span: self.span("raft propose") };
         match self.events.send_until(ReplicaEvent::Propose(proposal), deadline) {
             Ok(()) => Ok(client),
             Err(SendTimeoutError::Timeout(_)) => Err(ProposeError::Overloaded),

@@ -79,7 +79,9 @@ impl Drop for Admission {
 pub(super) struct Expectation<O> {
     pub(super) first: EntryId,
     pub(super) count: u64,
-    pub(super) outputs: Vec<O>,
+    /// How many of them are applied, and their results if the client wants them.
+    pub(super) applied: u64,
+    pub(super) outputs: Option<Vec<O>>,
     pub(super) reply: ProposalReply<O>,
     pub(super) admission: Admission,
     pub(super) span: Option<OpenSpan>,
@@ -88,7 +90,21 @@ pub(super) struct Expectation<O> {
 impl<O> Expectation<O> {
     /// The entry it waits for next.
     fn next(&self) -> EntryId {
-        EntryId { term: self.first.term, index: self.first.index + self.outputs.len() as u64 }
+        EntryId { term: self.first.term, index: self.first.index + self.applied }
+    }
+
+    /// Takes the result of the next entry. Returns whether that was the last.
+    fn add(&mut self, output: O) -> bool {
+        self.applied += 1;
+        if let Some(outputs) = &mut self.outputs {
+            outputs.push(output);
+        }
+        self.applied == self.count
+    }
+
+    fn answer(self) -> Answer<O> {
+        drop(self.admission);
+        (self.reply, Ok((self.first.index, self.outputs.unwrap_or_default())))
     }
 }
 
@@ -129,9 +145,30 @@ impl<O> Waiting<O> {
         self.began = Some(now);
     }
 
+    pub(super) fn is_empty(&self) -> bool {
+        self.current.is_empty() && self.earlier.is_empty()
+    }
+
+    /// Takes the outputs of the commands from `first` on, if they all belong to the oldest batch.
+    /// Otherwise each must be given to [`Waiting::applied`].
+    pub(super) fn take_all(&mut self, first: EntryId, outputs: &mut Vec<O>) -> bool {
+        let Some(front) = self.current.front_mut().filter(|front| front.next() == first) else {
+            return false;
+        };
+        let applied = front.applied + outputs.len() as u64;
+        if applied > front.count {
+            return false;
+        }
+        front.applied = applied;
+        front.outputs.iter_mut().for_each(|kept| kept.append(outputs));
+        if applied == front.count {
+            self.complete_front();
+        }
+        true
+    }
+
     /// Called when the entry `id` was applied, with this output if it was a command. Returns the
     /// output if no batch waits for it.
-    #[inline(always)]
     pub(super) fn applied(&mut self, id: EntryId, output: Option<O>, leader: Option<NodeId>) -> Option<O> {
         if let Some(front) = self.current.front_mut()
             && front.next().index == id.index
@@ -139,8 +176,8 @@ impl<O> Waiting<O> {
             if front.first.term != id.term {
                 self.lose_current(leader);
             } else if let Some(output) = output {
-                front.outputs.push(output);
-                if front.outputs.len() as u64 == front.count {
+                let is_complete = front.add(output);
+                if is_complete {
                     self.complete_front();
                 }
                 return None;
@@ -156,8 +193,7 @@ impl<O> Waiting<O> {
         if let (Some(span), Some(began)) = (&done.span, self.began) {
             span.child("raft apply", SpanKind::Internal).began(began);
         }
-        self.due.push((done.reply, Ok((done.first.index, done.outputs))));
-        drop(done.admission);
+        self.due.push(done.answer());
     }
 
     /// Called when another leader's entry is committed in the place of the oldest batch. A log that
@@ -174,8 +210,7 @@ impl<O> Waiting<O> {
         while position < self.earlier.len() {
             let expectation = &mut self.earlier[position];
             let is_decided = if expectation.next() == id {
-                expectation.outputs.extend(output.take());
-                expectation.outputs.len() as u64 == expectation.count
+                output.take().is_some_and(|output| expectation.add(output))
             } else {
                 expectation.next().index == id.index
             };
@@ -184,8 +219,8 @@ impl<O> Waiting<O> {
                 continue;
             }
             let decided = self.earlier.swap_remove(position);
-            if decided.outputs.len() as u64 == decided.count {
-                self.due.push((decided.reply, Ok((decided.first.index, decided.outputs))));
+            if decided.applied == decided.count {
+                self.due.push(decided.answer());
             } else {
                 self.due.push(lose(decided, leader));
             }
@@ -255,7 +290,7 @@ fn lose<O>(mut lost: Expectation<O>, leader: Option<NodeId>) -> Answer<O> {
     if let Some(span) = &mut lost.span {
         span.fail("leader_changed");
     }
-    let error = if lost.outputs.is_empty() {
+    let error = if lost.applied == 0 {
         ProposeError::NotLeader { leader }
     } else {
         ProposeError::OutcomeUnknown { reason: "a new leader kept only the first commands of the batch" }

@@ -40,9 +40,13 @@ impl<O> Results<O> {
         self.clients.push((client, applied));
     }
 
+    pub(super) fn has_clients(&self) -> bool {
+        !self.clients.is_empty()
+    }
+
     /// Called with the result of a command that this node did not append.
     pub(super) fn applied(&mut self, index: Index, output: O) {
-        if !self.clients.is_empty() {
+        if self.has_clients() {
             self.kept.insert(index, output);
         }
     }

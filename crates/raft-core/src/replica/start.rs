@@ -11,7 +11,7 @@ use fiber_runtime::{FiberBuilder, Handle, sim};
 
 use crate::core::{Effect, EntryId, Membership, Restored};
 use crate::snapshot::Spool;
-use crate::wal::{self, Disk, Recovered, Wal, WalEvent, WalJob};
+use crate::wal::{self, Disk, Recovered, Wal, WalEvent};
 
 use super::apply::Apply;
 use super::config::ReplicaConfig;
@@ -301,6 +301,7 @@ impl<S: StateMachine, D: Disk> Prepared<S, D> {
             events: events.clone(),
             waiting: Waiting::new(),
             results: Results::new(config.max_pending_commands),
+            outputs: Vec::new(),
             durable,
             has_traces: spans.is_some(),
             readers: Readers::default(),
@@ -376,14 +377,14 @@ fn part<F: FnOnce()>(shared: &Arc<Shared>, name: &'static str, work: F) -> impl 
 /// on a fiber.
 fn start_log<D: Disk, O: Send + 'static>(
     wal: Wal<D>,
-    jobs: Receiver<WalJob>,
+    jobs: Receiver<wal::Job>,
     events: Sender<ReplicaEvent<O>>,
     shared: &Arc<Shared>,
 ) -> Result<(), ReplicaError> {
     let reported = shared.clone();
     let work = part(shared, "log", move || {
         let shared = reported;
-        wal::run(wal, &jobs, |event| match event {
+        wal::serve(wal, &jobs, |event| match event {
             WalEvent::Persisted { ticket, stats } => {
                 shared.set_wal_stats(stats);
                 shared.set_persisted(ticket);

@@ -4,7 +4,7 @@ use std::io;
 
 use bytes::Bytes;
 
-use crate::core::{Entry, EntryId, Index};
+use crate::core::{Entry, EntryId, Index, Run};
 
 /// A deterministic state machine (paper §2). The replica calls it on threads of its own, so a
 /// slow method delays no heartbeat. A panic stops the replica.
@@ -34,8 +34,7 @@ pub trait StateMachine: Send + 'static {
     fn apply(&mut self, id: EntryId, command: Bytes) -> Self::Output;
 
     /// As [`apply`](StateMachine::apply), but may refuse a command that this program does not know,
-    /// because a newer release wrote it. The replica calls this method. The default refuses
-    /// nothing.
+    /// because a newer release wrote it. The default refuses nothing.
     ///
     /// # Errors
     /// If the command is not known. The state must not have changed, and the replica stops. The
@@ -44,9 +43,28 @@ pub trait StateMachine: Send + 'static {
         Ok(self.apply(id, command))
     }
 
-    /// Announces the next few committed entries, of all kinds, before they are applied. A large
-    /// state may prefetch memory for them. The state must not change: each node groups the entries
-    /// in its own way.
+    /// Applies a few consecutive commands, and adds the result of each to `results`. The replica
+    /// calls this method. The default calls [`look_ahead`](StateMachine::look_ahead), and then
+    /// [`try_apply`](StateMachine::try_apply) for each. Implement it to read the commands where
+    /// they lie, without a [`Bytes`] for each. Each result shows the replica that it does not hang.
+    ///
+    /// # Errors
+    /// That of the first command without a result, as for `try_apply`.
+    fn apply_run(&mut self, commands: &Run, results: &mut impl Extend<Self::Output>) -> io::Result<()>
+    where
+        Self: Sized,
+    {
+        let entries: Vec<Entry> = commands.entries().collect();
+        self.look_ahead(&entries);
+        for Entry { id, data, .. } in entries {
+            results.extend([self.try_apply(id, data)?]);
+        }
+        Ok(())
+    }
+
+    /// Announces the next few committed commands before they are applied. A large state may
+    /// prefetch memory for them. The state must not change: each node groups the commands in its
+    /// own way.
     fn look_ahead(&mut self, entries: &[Entry]) {
         let _ = entries;
     }

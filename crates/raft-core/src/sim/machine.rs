@@ -7,7 +7,7 @@ use std::sync::{Arc, Mutex};
 
 use bytes::Bytes;
 
-use crate::core::{EntryId, Index};
+use crate::core::{EntryId, Index, Run};
 use crate::replica::{FrozenState, StateMachine};
 
 use super::invariants::World;
@@ -58,6 +58,10 @@ impl<M: SimMachine> StateMachine for Watched<M> {
         Ok((id, self.machine.try_apply(id, command)?))
     }
 
+    fn apply_run(&mut self, commands: &Run, results: &mut impl Extend<Self::Output>) -> io::Result<()> {
+        self.machine.apply_run(commands, &mut WithIds { next: commands.first(), results })
+    }
+
     fn replay_bytes(&self) -> u64 {
         self.machine.replay_bytes()
     }
@@ -68,10 +72,6 @@ impl<M: SimMachine> StateMachine for Watched<M> {
 
     fn rest_of_group(&self) -> usize {
         self.machine.rest_of_group()
-    }
-
-    fn look_ahead(&mut self, entries: &[crate::core::Entry]) {
-        self.machine.look_ahead(entries);
     }
 
     fn applied(&mut self, index: Index) {
@@ -92,6 +92,21 @@ impl<M: SimMachine> StateMachine for Watched<M> {
 
     fn restore(&mut self, source: &mut dyn io::Read) -> io::Result<()> {
         self.machine.restore(source)
+    }
+}
+
+/// Gives each result the ID of its entry.
+struct WithIds<'a, E> {
+    next: EntryId,
+    results: &'a mut E,
+}
+
+impl<O, E: Extend<(EntryId, O)>> Extend<O> for WithIds<'_, E> {
+    fn extend<I: IntoIterator<Item = O>>(&mut self, results: I) {
+        for result in results {
+            self.results.extend([(self.next, result)]);
+            self.next.index += 1;
+        }
     }
 }
 

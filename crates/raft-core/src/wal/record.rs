@@ -3,7 +3,7 @@
 
 use bytes::Bytes;
 
-use crate::core::{ConfState, Entry, EntryId, EntryKind, HardState, NodeId, SnapshotMeta};
+use crate::core::{ConfState, Entry, EntryId, EntryKind, HardState, NodeId, Run, SnapshotMeta};
 
 use super::identity::Identity;
 use super::numbers::{u32_at, u64_at};
@@ -91,10 +91,11 @@ pub(crate) fn entry_kind(byte: u8) -> Option<EntryKind> {
 }
 
 /// Appends entries. `out` is a multiple of [`RECORD_ALIGN`] long before and after.
-pub(super) fn push_entries(out: &mut Vec<u8>, entries: &[Entry]) {
-    for entry in entries {
-        push_head(out, KIND_ENTRY, entry_kind_byte(entry.kind), entry.data.len(), entry.id);
-        out.extend_from_slice(&entry.data);
+pub(super) fn push_entries(out: &mut Vec<u8>, run: &Run) {
+    let kind = entry_kind_byte(run.kind());
+    for (index, payload) in (run.first().index..).zip(run.payloads()) {
+        push_head(out, KIND_ENTRY, kind, payload.len(), EntryId { index, ..run.first() });
+        out.extend_from_slice(payload);
         pad(out);
     }
 }

@@ -245,22 +245,19 @@ impl Salt {
     /// restores the bytes.
     fn whiten(self, offset: u64, bytes: &mut [u8]) {
         debug_assert!(offset.is_multiple_of(8));
-        let mut keys = SplitMix64::new(self.0.wrapping_add((offset / 8).wrapping_mul(SplitMix64::STEP)));
-        let mut whiten_word = |word: &mut [u8; 8]| {
-            *word = (u64::from_le_bytes(*word) ^ keys.next()).to_le_bytes();
-            // Prevents vectorisation: SSE2 has no 64-bit multiplication, and emulates it.
-            std::hint::black_box(word);
-        };
+        let start = self.0.wrapping_add((offset / 8).wrapping_mul(SplitMix64::STEP));
+        let mut keys = SplitMix64::new(start);
         let (words, rest) = bytes.as_chunks_mut::<8>();
-        // The compiler unrolls a loop of a fixed length.
-        let (lines, words) = words.as_chunks_mut::<8>();
-        for line in lines {
-            line.iter_mut().for_each(&mut whiten_word);
-        }
-        words.iter_mut().for_each(whiten_word);
-        if !rest.is_empty() {
-            rest.iter_mut().zip(keys.next().to_le_bytes()).for_each(|(byte, key)| *byte ^= key);
-        }
+        let last_key = fiber_runtime::cpu::with_wide_vectors(
+            #[inline(always)]
+            move || {
+                for word in words {
+                    *word = (u64::from_le_bytes(*word) ^ keys.next()).to_le_bytes();
+                }
+                keys.next()
+            },
+        );
+        rest.iter_mut().zip(last_key.to_le_bytes()).for_each(|(byte, key)| *byte ^= key);
     }
 
     fn crc(self, offset: u64, bytes: &[u8]) -> u32 {

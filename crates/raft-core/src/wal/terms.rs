@@ -2,7 +2,7 @@
 
 use std::collections::VecDeque;
 
-use crate::core::{Entry, EntryId, Index, Marks, Term};
+use crate::core::{EntryId, Index, Marks, Run, Term};
 
 /// Terms by index, from some first index to the last.
 ///
@@ -64,14 +64,10 @@ impl TermRuns {
         self.last = id.index;
     }
 
-    /// As [`TermRuns::append`], for consecutive entries whose terms never decrease.
-    pub(super) fn extend(&mut self, mut entries: &[Entry]) {
-        while let Some(first) = entries.first() {
-            let count = entries.partition_point(|entry| entry.id.term == first.id.term);
-            self.append(first.id);
-            self.last = entries[count - 1].id.index;
-            entries = &entries[count..];
-        }
+    /// As [`TermRuns::append`], for all entries of a run.
+    pub(super) fn extend(&mut self, run: &Run) {
+        self.append(run.first());
+        self.last = run.last().index;
     }
 
     fn cut(&mut self, from: Index) {
@@ -109,10 +105,12 @@ mod tests {
 
     #[test]
     fn a_write_of_several_terms_replaces_the_end() {
-        let entry = |id| Entry { id, kind: crate::core::EntryKind::Noop, data: bytes::Bytes::new() };
+        let entry =
+            |id| crate::core::Entry { id, kind: crate::core::EntryKind::Noop, data: bytes::Bytes::new() };
         let mut runs = TermRuns::after(0);
-        runs.extend(&[at(1, 1), at(1, 2), at(2, 3)].map(entry));
-        runs.extend(&[at(3, 2), at(3, 3), at(4, 4), at(6, 5), at(6, 6)].map(entry));
+        let first = Run::pack(&[at(1, 1), at(1, 2), at(2, 3)].map(entry));
+        let second = Run::pack(&[at(3, 2), at(3, 3), at(4, 4), at(6, 5), at(6, 6)].map(entry));
+        first.iter().chain(&second).for_each(|run| runs.extend(run));
         assert_eq!((0..9).filter_map(|index| runs.term(index)).collect::<Vec<_>>(), [1, 3, 3, 4, 6, 6]);
     }
 

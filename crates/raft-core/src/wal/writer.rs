@@ -11,12 +11,12 @@ use std::time::{Duration, Instant};
 use fiber_runtime::sync::channel::{Receiver, RecvTimeoutError};
 use fiber_runtime::time;
 
-use crate::core::{EntryId, HardState, SnapshotMeta, Ticket};
+use crate::core::{EntryId, HardState, Run, SnapshotMeta, Ticket};
 
 use super::config::ROOM_PAUSE;
 use super::disk::Disk;
 use super::error::WalError;
-use super::log::{Wal, Write};
+use super::log::{PackedWrite, Wal, Write};
 use super::stats::WalStats;
 
 /// A job for the log.
@@ -36,6 +36,24 @@ pub enum WalJob {
         /// The snapshot.
         meta: SnapshotMeta,
     },
+}
+
+/// A [`WalJob`] as the loop handles it.
+#[derive(Debug)]
+pub(crate) enum Job {
+    Persist { ticket: Ticket, write: PackedWrite, must_sync: bool },
+    Compact { meta: SnapshotMeta },
+}
+
+impl From<WalJob> for Job {
+    fn from(job: WalJob) -> Job {
+        match job {
+            WalJob::Persist { ticket, write, must_sync } => {
+                Job::Persist { ticket, write: (&write).into(), must_sync }
+            }
+            WalJob::Compact { meta } => Job::Compact { meta },
+        }
+    }
 }
 
 /// A report of the log.
@@ -77,7 +95,12 @@ const RECLAIM_PAUSE: Duration = Duration::from_millis(25);
 
 /// Writes until the queue is closed and empty, or the log fails. While the disk has no room it
 /// waits, and removes segments that snapshots cover.
-pub fn run<D: Disk>(wal: Wal<D>, jobs: &Receiver<WalJob>, mut report: impl FnMut(WalEvent)) {
+pub fn run<D: Disk>(wal: Wal<D>, jobs: &Receiver<WalJob>, report: impl FnMut(WalEvent)) {
+    serve(wal, jobs, report);
+}
+
+/// See [`run`].
+pub(crate) fn serve<D: Disk>(wal: Wal<D>, jobs: &Receiver<impl Into<Job>>, mut report: impl FnMut(WalEvent)) {
     let now = time::now();
     let mut writer =
         Writer { wal, jobs, queue: VecDeque::new(), gathered: Vec::new(), pruned: now, reclaimed: now };
@@ -88,33 +111,33 @@ pub fn run<D: Disk>(wal: Wal<D>, jobs: &Receiver<WalJob>, mut report: impl FnMut
     writer.wal.stop_filler();
 }
 
-struct Writer<'a, D: Disk> {
+struct Writer<'a, D: Disk, J> {
     wal: Wal<D>,
-    jobs: &'a Receiver<WalJob>,
+    jobs: &'a Receiver<J>,
     /// Jobs that were taken from the queue and are not done.
-    queue: VecDeque<WalJob>,
-    gathered: Vec<WalJob>,
+    queue: VecDeque<Job>,
+    gathered: Vec<J>,
     /// When the spare files were checked last.
     pruned: Instant,
     /// When an obsolete file was removed last.
     reclaimed: Instant,
 }
 
-impl<D: Disk> Writer<'_, D> {
+impl<D: Disk, J: Into<Job>> Writer<'_, D, J> {
     fn work(&mut self, report: &mut impl FnMut(WalEvent)) -> Result<(), WalError> {
         let mut batch = Batch::default();
         // A write that waits for room takes further jobs. One may be a vote, and the last for long.
         while !self.queue.is_empty() || self.gather(report) {
-            self.queue.extend(self.gathered.drain(..));
+            self.queue.extend(self.gathered.drain(..).map(J::into));
             while let Some(job) = self.queue.pop_front() {
                 match job {
-                    WalJob::Persist { ticket, write, must_sync } => {
+                    Job::Persist { ticket, write, must_sync } => {
                         batch.push(ticket, write, must_sync);
                         if batch.bytes >= MAX_GATHERED_BYTES {
                             self.write(&mut batch, report)?;
                         }
                     }
-                    WalJob::Compact { meta } => {
+                    Job::Compact { meta } => {
                         self.write(&mut batch, report)?;
                         self.compact(&meta, report)?;
                     }
@@ -179,7 +202,7 @@ impl<D: Disk> Writer<'_, D> {
             {
                 return Ok(());
             }
-            self.queue.extend(self.gathered.drain(..));
+            self.queue.extend(self.gathered.drain(..).map(J::into));
             self.compact_early(report)?;
             self.wal.give_up_trailing();
             if self.wal.has_obsolete_files() {
@@ -191,10 +214,10 @@ impl<D: Disk> Writer<'_, D> {
     /// Snapshots of entries that are durable already need not wait for the batch, and make room for
     /// it.
     fn compact_early(&mut self, report: &mut impl FnMut(WalEvent)) -> Result<(), WalError> {
-        let of_own_log = |job: &WalJob| matches!(job, WalJob::Compact { meta } if self.wal.holds(meta.last));
+        let of_own_log = |job: &Job| matches!(job, Job::Compact { meta } if self.wal.holds(meta.last));
         let Some(place) = self.queue.iter().position(of_own_log) else { return Ok(()) };
         match self.queue.remove(place) {
-            Some(WalJob::Compact { meta }) => self.compact(&meta, report),
+            Some(Job::Compact { meta }) => self.compact(&meta, report),
             _ => unreachable!("a compaction was found at {place}"),
         }
     }
@@ -237,17 +260,17 @@ impl<D: Disk> Writer<'_, D> {
 #[derive(Default)]
 struct Batch {
     ticket: Option<Ticket>,
-    writes: Vec<Write>,
+    writes: Vec<PackedWrite>,
     /// The newest hard state that need not be synced.
     deferred: Option<HardState>,
     bytes: usize,
 }
 
 impl Batch {
-    fn push(&mut self, ticket: Ticket, write: Write, must_sync: bool) {
+    fn push(&mut self, ticket: Ticket, write: PackedWrite, must_sync: bool) {
         self.ticket = Some(ticket);
-        self.bytes += write.entries.iter().map(|entry| entry.data.len() + 32).sum::<usize>();
-        let is_hard_state_only = write.entries.is_empty() && write.snapshot.is_none();
+        self.bytes += write.runs.iter().map(Run::size).sum::<u64>() as usize;
+        let is_hard_state_only = write.runs.is_empty() && write.snapshot.is_none();
         if must_sync || !is_hard_state_only {
             self.writes.push(write);
         } else if let Some(hard_state) = write.hard_state {
@@ -270,7 +293,7 @@ impl Batch {
             wal.defer(hard_state);
         }
         if !self.writes.is_empty() {
-            wal.append(&self.writes)?;
+            wal.append_packed(&self.writes)?;
             self.writes.clear();
         }
         self.bytes = 0;

@@ -6,6 +6,7 @@ use crate::core::effect::Effect;
 use crate::core::log::Log;
 use crate::core::message::{AppendEntries, Body, Message};
 use crate::core::progress::{Progress, ReplicationState};
+use crate::core::run::Run;
 use crate::core::types::{Entry, EntryId, Index, NodeId};
 
 /// Sends appends to one peer.
@@ -31,7 +32,7 @@ impl Sender<'_> {
                 return self.send_snapshot(log, progress, effects);
             };
             let entries = if progress.next_index > log.edge() {
-                log.slice(progress.next_index, last, self.config.max_append_bytes)
+                Run::unpack(&log.slice(progress.next_index, last, self.config.max_append_bytes))
             } else if progress.state == ReplicationState::Probe {
                 // The disk is read only for a peer that has answered.
                 Vec::new()

@@ -138,8 +138,7 @@ impl Core {
                 }
                 self.truncate(first.id.index);
             }
-            entries.drain(..matching);
-            self.extend(entries);
+            self.extend(&entries[matching..]);
             self.note_agreement();
         }
         let RoleState::Follower(follower) = &mut self.role else { return };

@@ -20,6 +20,7 @@ use crate::core::message::{AppendEntries, AppendResponse, Body, Heartbeat, ReadT
 use crate::core::progress::{Progress, QUESTIONS, ReplicationState};
 use crate::core::quorum::VoteResult;
 use crate::core::read::ReadQueue;
+use crate::core::run::Run;
 use crate::core::status::PeerStatus;
 use crate::core::types::{Entry, EntryId, EntryKind, Index, NodeId, SnapshotMeta, Tag};
 
@@ -220,26 +221,38 @@ impl Core {
 
     pub(super) fn append(&mut self, kind: EntryKind, data: Bytes) {
         let id = EntryId { term: self.term, index: self.log.last().index + 1 };
-        self.extend(vec![Entry { id, kind, data }]);
+        self.extend(&[Entry { id, kind, data }]);
     }
 
     /// Appends a client's commands, or rejects them with a reason.
     pub(super) fn propose(&mut self, tag: Tag, commands: Vec<Bytes>) {
+        let term = self.term;
+        let entry = |(index, data)| Entry { id: EntryId { term, index }, kind: EntryKind::Command, data };
+        let entries: Vec<Entry> = (self.log.last().index + 1..).zip(commands).map(entry).collect();
+        self.propose_runs(tag, Run::pack(&entries));
+    }
+
+    /// The same for commands that have their IDs. At a leader, they must follow its log.
+    pub(crate) fn propose_runs(&mut self, tag: Tag, runs: Vec<Run>) {
+        if self.failed {
+            return;
+        }
         let RoleState::Leader(leader) = &self.role else { return self.reject_not_leader(tag) };
         if let Some(to) = leader.transferring() {
             return self.effects.push(Effect::Rejected { tag, reason: RejectReason::Transferring { to } });
         }
         let backlog = self.backlog_bytes();
-        let added: u64 = commands.iter().map(|command| Entry::size_of(command) as u64).sum();
+        let added: u64 = runs.iter().map(Run::size).sum();
         if backlog > 0 && backlog + added > self.config.max_uncommitted_bytes as u64 {
             return self.effects.push(Effect::Rejected { tag, reason: RejectReason::Overloaded });
         }
         let first = EntryId { term: self.term, index: self.log.last().index + 1 };
-        let count = commands.len() as u64;
-        self.log.extend(commands.into_iter().enumerate().map(move |(place, data)| {
-            let id = EntryId { index: first.index + place as Index, ..first };
-            Entry { id, kind: EntryKind::Command, data }
-        }));
+        assert!(
+            runs.iter().all(|run| run.first().term == self.term),
+            "{first:?} is proposed in another term"
+        );
+        self.log.extend(runs);
+        let count = self.log.last().index + 1 - first.index;
         self.effects.push(Effect::Appended { tag, first, count });
     }
 

@@ -5,6 +5,7 @@
 use crate::core::event::ChangeRefused;
 use crate::core::membership::{Member, Membership};
 use crate::core::message::Body;
+use crate::core::run::Run;
 use crate::core::types::{Entry, EntryId, EntryKind, Index};
 
 use super::{Core, RoleState};
@@ -47,11 +48,9 @@ impl Core {
     }
 
     /// Appends entries to the log, and applies the lists of members in them.
-    pub(super) fn extend(&mut self, entries: Vec<Entry>) {
-        let changes: Vec<Entry> =
-            entries.iter().filter(|entry| entry.kind == EntryKind::ConfChange).cloned().collect();
-        self.log.extend(entries.into_iter());
-        for change in changes {
+    pub(super) fn extend(&mut self, entries: &[Entry]) {
+        self.log.extend(Run::pack(entries));
+        for change in entries.iter().filter(|entry| entry.kind == EntryKind::ConfChange) {
             self.adopt_members(change.id.index, &change.data);
         }
     }

@@ -25,6 +25,8 @@ mod stalls;
 
 pub use forced::FORCED_TERM_GAP;
 
+use std::collections::VecDeque;
+
 use super::catch_up::CatchUp;
 use super::config::{Config, ConfigError};
 use super::effect::{Effect, Invariant};
@@ -35,6 +37,7 @@ use super::marks::Marks;
 use super::membership::{Membership, Tracker};
 use super::message::{AppendRejection, AppendResponse, Body, HeartbeatResponse, Message, VoteResponse};
 use super::random::Random;
+use super::run::Run;
 use super::status::{PeerStatus, Status};
 use super::types::{
     ConfState, Entry, EntryId, EntryKind, HardState, Index, NodeId, Role, SnapshotMeta, Term, Ticket,
@@ -131,7 +134,10 @@ pub struct Core {
     apply_watch: stalls::ApplyWatch,
     /// See [`Core::limit_unapplied_memory`].
     max_unapplied_memory: u64,
+    /// Those that write or apply entries lack them.
     effects: Vec<Effect>,
+    /// The entries for each of these effects.
+    effect_runs: VecDeque<Vec<Run>>,
     failed: bool,
 }
 
@@ -247,6 +253,7 @@ impl Core {
             apply_watch: stalls::ApplyWatch::default(),
             max_unapplied_memory: u64::MAX,
             effects: Vec::new(),
+            effect_runs: VecDeque::new(),
             failed: false,
             config,
         };
@@ -293,10 +300,21 @@ impl Core {
 
     /// Gives the effects of everything stepped since the last call, in the order to carry them out.
     pub fn take_effects(&mut self) -> std::vec::Drain<'_, Effect> {
-        if !self.failed {
-            self.flush();
+        self.flush();
+        for entries in self.effects.iter_mut().filter_map(Effect::entries_mut) {
+            *entries = Run::unpack(&self.effect_runs.pop_front().expect("the effect has its runs"));
         }
         self.effects.drain(..)
+    }
+
+    /// As [`Core::take_effects`], with the entries that an effect writes or applies beside it.
+    #[cfg(feature = "replica")]
+    pub(crate) fn take_packed_effects(&mut self) -> impl Iterator<Item = (Effect, Vec<Run>)> {
+        self.flush();
+        self.effects.drain(..).map(|mut effect| {
+            let runs = effect.entries_mut().and_then(|_| self.effect_runs.pop_front());
+            (effect, runs.unwrap_or_default())
+        })
     }
 
     /// The current role.

@@ -14,6 +14,9 @@ const MAX_WRITE_BYTES: usize = 16 << 20;
 impl Core {
     /// The order matters for speed only: storage first, because it takes longest.
     pub(super) fn flush(&mut self) {
+        if self.failed {
+            return;
+        }
         self.flush_persist();
         self.flush_replication();
         self.flush_acknowledgement();
@@ -38,18 +41,26 @@ impl Core {
         let hard_state = self.hard_state();
         let stored = self.gate.stored();
         let snapshot = self.snapshot.take();
-        let entries = self.log.issue(MAX_WRITE_BYTES);
+        let runs = self.log.issue(MAX_WRITE_BYTES);
         let promise_moved = (hard_state.term, hard_state.voted_for) != (stored.term, stored.voted_for);
-        let must_sync = promise_moved || snapshot.is_some() || !entries.is_empty();
+        let must_sync = promise_moved || snapshot.is_some() || !runs.is_empty();
         let commit_due = self.commit_write_due && hard_state != stored;
         self.commit_write_due = false;
         if must_sync || commit_due {
             let hard_state = (hard_state != stored).then_some(hard_state);
             let ticket = self.gate.issue(hard_state, self.log.issued(), must_sync);
-            self.effects.push(Effect::Persist { ticket, hard_state, entries, snapshot, must_sync });
+            self.effects.push(Effect::Persist {
+                ticket,
+                hard_state,
+                entries: Vec::new(),
+                snapshot,
+                must_sync,
+            });
+            self.effect_runs.push_back(runs);
         }
         while self.log.issued() < self.log.last().index {
-            let entries = self.log.issue(MAX_WRITE_BYTES);
+            self.effect_runs.push_back(self.log.issue(MAX_WRITE_BYTES));
+            let entries = Vec::new();
             let ticket = self.gate.issue(None, self.log.issued(), true);
             let rest = Effect::Persist { ticket, hard_state: None, entries, snapshot: None, must_sync: true };
             self.effects.push(rest);
@@ -85,8 +96,8 @@ impl Core {
         while self.log.applying() < self.log.applicable()
             && self.log.bytes_between(self.log.applied(), self.log.applying()) < max_bytes as u64
         {
-            let entries = self.log.hand_out(max_bytes);
-            self.effects.push(Effect::Apply { entries });
+            self.effect_runs.push_back(self.log.hand_out(max_bytes));
+            self.effects.push(Effect::Apply { entries: Vec::new() });
         }
     }
 }

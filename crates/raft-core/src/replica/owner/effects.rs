@@ -2,19 +2,19 @@
 
 use std::sync::atomic::Ordering;
 
-use crate::core::{Effect, EntryId, NodeId, RejectReason, Role, SnapshotMeta, Tag, Term};
+use crate::core::{Effect, EntryId, NodeId, RejectReason, Role, Run, SnapshotMeta, Tag, Term};
 use crate::replica::apply::ApplyJob;
 use crate::replica::error::ReplicaError;
 use crate::replica::group::Client;
 use crate::replica::pending::Expectation;
-use crate::wal::{Disk, WalJob, Write};
+use crate::wal::{Disk, Job, PackedWrite};
 
 use super::Owner;
 
 impl<O: Send + 'static, D: Disk> Owner<O, D> {
     pub(super) fn carry_out(&mut self) {
         let mut effects = std::mem::take(&mut self.effects);
-        effects.extend(self.core.take_effects());
+        effects.extend(self.core.take_packed_effects());
         // Must happen before any message is sent that needs an answer.
         self.shared.let_answers_wait(!self.core.awaits_heartbeat_answers());
         // Must happen before any message is sent that helps another leader.
@@ -24,25 +24,25 @@ impl<O: Send + 'static, D: Disk> Owner<O, D> {
         // Must happen after that, and before any message is sent that names another voter.
         self.shared.set_leads_alone(self.core.leads_alone());
         if let Some(observer) = &self.config.observer {
-            observer.stepped(&effects);
+            observer.stepped(&Vec::from_iter(effects.iter().map(unpacked)));
         }
-        for effect in effects.drain(..) {
+        for (effect, runs) in effects.drain(..) {
             match effect {
-                Effect::Persist { ticket, hard_state, entries, snapshot, must_sync } => {
+                Effect::Persist { ticket, hard_state, snapshot, must_sync, .. } => {
                     assert!(ticket > self.writing, "write {ticket} follows write {}", self.writing);
                     let installed = snapshot.clone();
-                    if !entries.is_empty() {
+                    if !runs.is_empty() {
                         self.writing = ticket;
                     }
-                    let write = Write { hard_state, snapshot, entries };
-                    self.wal.push(WalJob::Persist { ticket, write, must_sync });
+                    let write = PackedWrite { hard_state, snapshot, runs };
+                    self.wal.push(Job::Persist { ticket, write, must_sync });
                     if let Some(meta) = installed {
                         self.snapshots.note_durable(&meta);
                         self.compact(meta);
                     }
                 }
                 Effect::Send(message) => self.outgoing.entry(message.to).or_default().push(message),
-                Effect::Apply { entries } => self.advance_state(ApplyJob::Entries(entries)),
+                Effect::Apply { .. } => self.advance_state(ApplyJob::Entries(runs)),
                 Effect::Restore { meta } => self.advance_state(ApplyJob::Restore(meta)),
                 Effect::SendSnapshot { to, term } => {
                     self.snapshots.send(to, term, &self.core, &mut self.apply, &self.sender)
@@ -74,19 +74,20 @@ impl<O: Send + 'static, D: Disk> Owner<O, D> {
 
     fn appended(&mut self, tag: Tag, first: EntryId, count: u64) {
         let clients = self.requests.take_clients(tag);
-        let proposed: u64 = clients.iter().map(|client| client.count).sum();
+        let proposed: u64 = clients.iter().map(|client| client.admission.commands() as u64).sum();
         assert_eq!(proposed, count, "the entries from {first:?} on are not those of proposal {tag}");
         self.counters.proposals += 1;
         self.counters.proposed += count;
         let mut next = first;
-        for Client { count, reply, admission, mut span } in clients {
-            let outputs = Vec::with_capacity(count as usize);
+        for Client { reply, admission, mut span, wants_results } in clients {
+            let count = admission.commands() as u64;
+            let outputs = wants_results.then(|| Vec::with_capacity(count as usize));
             let first = next;
             next.index += count;
             if let Some(span) = &mut span {
                 self.traces.appended(span, next.index - 1);
             }
-            self.expected.push(Expectation { first, count, outputs, reply, admission, span });
+            self.expected.push(Expectation { first, count, applied: 0, outputs, reply, admission, span });
         }
     }
 
@@ -121,7 +122,7 @@ impl<O: Send + 'static, D: Disk> Owner<O, D> {
     /// Lets the log remove what a snapshot covers and the core does not need.
     pub(super) fn compact(&mut self, meta: SnapshotMeta) {
         self.loads.reader.keep_after(self.core.stored_after());
-        self.wal.push(WalJob::Compact { meta });
+        self.wal.push(Job::Compact { meta });
     }
 
     fn role_changed(&mut self, role: Role, term: Term, leader: Option<NodeId>) {
@@ -150,4 +151,11 @@ impl<O: Send + 'static, D: Disk> Owner<O, D> {
             self.shared.apply_is_full.store(false, Ordering::SeqCst);
         }
     }
+}
+
+/// Returns an effect with its entries.
+fn unpacked((effect, runs): &(Effect, Vec<Run>)) -> Effect {
+    let mut effect = effect.clone();
+    effect.entries_mut().into_iter().for_each(|entries| *entries = Run::unpack(runs));
+    effect
 }

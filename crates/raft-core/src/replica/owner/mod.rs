@@ -27,7 +27,7 @@ use fiber_runtime::sync::channel::{Receiver, Sender};
 use fiber_runtime::time;
 
 use crate::core::{
-    Core, Effect, Index, Marks, Membership, Message, NodeId, PeerStatus, Restored, SnapshotMeta, Ticket,
+    Core, Effect, Index, Marks, Membership, Message, NodeId, PeerStatus, Restored, Run, SnapshotMeta, Ticket,
 };
 use crate::replica::apply::ApplyJob;
 use crate::replica::config::ReplicaConfig;
@@ -44,7 +44,7 @@ use crate::replica::ticker::Ticker;
 use crate::replica::traces::Traces;
 use crate::replica::transport::Transport;
 use crate::snapshot::SnapshotStore;
-use crate::wal::{Disk, Identity, LogReader, WalJob};
+use crate::wal::{self, Disk, Identity, LogReader};
 
 use requests::Requests;
 use snapshots::Snapshots;
@@ -59,7 +59,7 @@ pub(super) struct Parts<O, D: Disk> {
     pub(super) events: Receiver<ReplicaEvent<O>>,
     /// For fibers that report results.
     pub(super) sender: Sender<ReplicaEvent<O>>,
-    pub(super) wal: Sender<WalJob>,
+    pub(super) wal: Sender<wal::Job>,
     pub(super) apply: Sender<ApplyJob<O>>,
     /// The newest durable snapshot.
     pub(super) newest: Option<SnapshotMeta>,
@@ -93,7 +93,7 @@ pub(super) struct Owner<O, D: Disk> {
     transport: Arc<dyn Transport>,
     events: Receiver<ReplicaEvent<O>>,
     sender: Sender<ReplicaEvent<O>>,
-    wal: Outbox<WalJob>,
+    wal: Outbox<wal::Job>,
     apply: Outbox<ApplyJob<O>>,
     requests: Requests<O>,
     /// Appended proposals. The apply fiber gets them with its next entries, so it is woken once.
@@ -108,7 +108,7 @@ pub(super) struct Owner<O, D: Disk> {
     /// The newest write of entries.
     writing: Ticket,
     outgoing: BTreeMap<NodeId, Vec<Message>>,
-    effects: Vec<Effect>,
+    effects: Vec<(Effect, Vec<Run>)>,
     /// Peers for which a message was dropped; the core is notified in the next round.
     unreachable: BTreeSet<NodeId>,
     counters: ReplicaCounters,

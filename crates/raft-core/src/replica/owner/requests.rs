@@ -3,10 +3,10 @@
 use std::collections::{BTreeMap, VecDeque};
 use std::time::Instant;
 
-use crate::core::{Core, EntryId, Event, RejectReason, Role, Tag};
-use crate::replica::appender::Place;
+use crate::core::{Core, EntryId, Event, RejectReason, Role, Run, Tag};
+use crate::replica::appender::Broken;
 use crate::replica::error::{ProposeError, ReadError};
-use crate::replica::event::{Proposal, ReadRequest, ReplicaEvent};
+use crate::replica::event::{Commands, Proposal, ReadRequest, ReplicaEvent};
 use crate::replica::group::{Client, Group};
 
 /// Proposals wait for the log while they have fewer bytes than this.
@@ -70,18 +70,20 @@ impl<O> Requests<O> {
         }
         let mut group = Group::default();
         let mut proposals = std::mem::take(&mut self.proposals);
-        for mut proposal in proposals.drain(..) {
-            if let Some(place) = proposal.place.take() {
-                self.propose_group(core, std::mem::take(&mut group));
-                self.propose_at(core, &place, proposal, now);
-                continue;
-            }
-            if proposal.deadline <= now {
+        for Proposal { commands, deadline, reply, admission, span } in proposals.drain(..) {
+            let client = Client { reply, admission, span, wants_results: true };
+            match commands {
+                Commands::Numbered { runs, broken, wants_results } => {
+                    let client = Client { wants_results, ..client };
+                    self.propose_group(core, std::mem::take(&mut group));
+                    self.propose_numbered(core, client, runs, &broken, deadline > now);
+                }
                 // The client may give up at this moment.
-                let _ = proposal.reply.send(Err(ProposeError::Overloaded));
-                continue;
+                Commands::Anywhere(_) if deadline <= now => {
+                    drop(client.reply.send(Err(ProposeError::Overloaded)))
+                }
+                Commands::Anywhere(commands) => group.push(client, commands),
             }
-            group.push(proposal);
             if group.bytes >= self.max_merged_bytes {
                 self.propose_group(core, std::mem::take(&mut group));
             }
@@ -90,21 +92,28 @@ impl<O> Requests<O> {
         self.proposals = proposals;
     }
 
-    /// Passes a proposal to the core if it is appended at `place` or not at all.
-    fn propose_at(&mut self, core: &mut Core, place: &Place, proposal: Proposal<O>, now: Instant) {
+    /// Passes commands to the core if they are appended with their own IDs or not at all.
+    fn propose_numbered(
+        &mut self,
+        core: &mut Core,
+        client: Client<O>,
+        runs: Vec<Run>,
+        broken: &Broken,
+        is_in_time: bool,
+    ) {
         let last = core.last().index;
-        let fits = place.is(EntryId { term: core.term(), index: last + 1 }) && proposal.deadline > now;
+        let fits = runs[0].first() == EntryId { term: core.term(), index: last + 1 } && !broken.is_set();
         // The core refuses it if this node does not lead, and names the leader.
-        if !fits && core.role() == Role::Leader {
-            place.refuse();
-            let _ = proposal.reply.send(Err(ProposeError::Overloaded));
+        if !(fits && is_in_time) && core.role() == Role::Leader {
+            broken.set();
+            let _ = client.reply.send(Err(ProposeError::Overloaded));
             return;
         }
-        let mut group = Group::default();
-        group.push(proposal);
-        self.propose_group(core, group);
+        let tag = self.tag();
+        self.proposed.push_back((tag, vec![client]));
+        core.propose_runs(tag, runs);
         if core.last().index == last {
-            place.refuse();
+            broken.set();
         }
     }
 

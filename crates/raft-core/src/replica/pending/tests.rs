@@ -20,7 +20,15 @@ impl Bench {
         let (reply, client) = oneshot::channel();
         let admission = self.gauge.admit(count as usize, 1).unwrap();
         let first = EntryId { term, index };
-        self.waiting.expect(Expectation { first, count, outputs: Vec::new(), reply, admission, span: None });
+        self.waiting.expect(Expectation {
+            first,
+            count,
+            applied: 0,
+            outputs: Some(Vec::new()),
+            reply,
+            admission,
+            span: None,
+        });
         client
     }
 

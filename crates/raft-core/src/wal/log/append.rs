@@ -1,6 +1,6 @@
 //! Appending: checks writes, makes room for them, and writes them as one batch with one sync.
 
-use crate::core::HardState;
+use crate::core::{HardState, Run};
 use crate::wal::disk::Disk;
 use crate::wal::error::WalError;
 use crate::wal::open_segment::{NotWritten, OpenSegment};
@@ -8,7 +8,7 @@ use crate::wal::record::{self, record_bytes};
 use crate::wal::segment::{self, BatchPlace, MAX_BATCH_BYTES};
 use crate::wal::terms::TermRuns;
 
-use super::{Wal, Write};
+use super::{PackedWrite, Wal, Write};
 
 /// The buffer grows in multiples of the largest block, so that the padding of a batch fits.
 const BUFFER_STEP: u64 = 64 << 10;
@@ -26,6 +26,10 @@ impl<D: Disk> Wal<D> {
     /// false. After any other error it is unknown what is durable, and the log accepts no more: the
     /// node must stop.
     pub fn append(&mut self, writes: &[Write]) -> Result<(), WalError> {
+        self.append_packed(&Vec::from_iter(writes.iter().map(PackedWrite::from)))
+    }
+
+    pub(in crate::wal) fn append_packed(&mut self, writes: &[PackedWrite]) -> Result<(), WalError> {
         if self.failed {
             return Err(WalError::Failed);
         }
@@ -46,7 +50,7 @@ impl<D: Disk> Wal<D> {
     }
 
     /// Refuses writes that a later recovery would report as damage.
-    fn check(&self, writes: &[Write], bytes: u64) -> Result<(), WalError> {
+    fn check(&self, writes: &[PackedWrite], bytes: u64) -> Result<(), WalError> {
         let mut term = self.hard_state.term;
         let mut floor = self.snapshot_index();
         let mut last = self.terms.last_index();
@@ -65,21 +69,18 @@ impl<D: Disk> Wal<D> {
                 floor = meta.last.index;
                 last = last.max(floor);
             }
-            if let Some(first) = write.entries.first()
-                && (first.id.index <= floor || first.id.index > last + 1)
+            if let Some(first) = write.runs.first().map(Run::first)
+                && (first.index <= floor || first.index > last + 1)
             {
-                let message = format!("entry {} where {}..={} fit", first.id.index, floor + 1, last + 1);
+                let message = format!("entry {} where {}..={} fit", first.index, floor + 1, last + 1);
                 return Err(WalError::Refused(message));
             }
-            for pair in write.entries.windows(2) {
-                if pair[1].id.index != pair[0].id.index + 1 || pair[1].id.term < pair[0].id.term {
-                    let message = format!("entry {:?} after {:?}", pair[1].id, pair[0].id);
-                    return Err(WalError::Refused(message));
+            for (before, next) in write.runs.windows(2).map(|pair| (pair[0].last(), pair[1].first())) {
+                if next.index != before.index + 1 || next.term < before.term {
+                    return Err(WalError::Refused(format!("entry {next:?} after {before:?}")));
                 }
             }
-            if let Some(entry) = write.entries.last() {
-                last = entry.id.index;
-            }
+            last = write.runs.last().map_or(last, |run| run.last().index);
         }
         if bytes > MAX_BATCH_BYTES as u64 / 2 {
             let message = format!("a batch of {bytes} bytes, at most {} fit", MAX_BATCH_BYTES / 2);
@@ -104,7 +105,7 @@ impl<D: Disk> Wal<D> {
         Ok(())
     }
 
-    fn append_or_undo(&mut self, writes: &[Write], bytes: u64) -> Result<(), NotWritten> {
+    fn append_or_undo(&mut self, writes: &[PackedWrite], bytes: u64) -> Result<(), NotWritten> {
         let terms = self.terms.clone();
         let snapshot = self.snapshot.clone();
         let max_index = self.current.max_index;
@@ -121,7 +122,7 @@ impl<D: Disk> Wal<D> {
         result
     }
 
-    fn append_checked(&mut self, writes: &[Write], bytes: u64) -> Result<(), NotWritten> {
+    fn append_checked(&mut self, writes: &[PackedWrite], bytes: u64) -> Result<(), NotWritten> {
         segment::begin_batch(&mut self.buffer);
         self.buffer.reserve_exact(bytes.next_multiple_of(BUFFER_STEP) as usize);
         let mut records = 0;
@@ -144,13 +145,13 @@ impl<D: Disk> Wal<D> {
                 }
                 self.snapshot = Some(meta.clone());
             }
-            record::push_entries(&mut self.buffer, &write.entries);
-            self.terms.extend(&write.entries);
-            if let Some(entry) = write.entries.last() {
-                self.current.max_index = self.current.max_index.max(entry.id.index);
+            for run in &write.runs {
+                record::push_entries(&mut self.buffer, run);
+                self.terms.extend(run);
+                self.current.max_index = self.current.max_index.max(run.last().index);
+                records += run.len() as u32;
+                self.stats.entries += run.len() as u64;
             }
-            records += write.entries.len() as u32;
-            self.stats.entries += write.entries.len() as u64;
         }
         if self.deferred {
             record::push_hard_state(&mut self.buffer, &self.hard_state);
@@ -160,10 +161,8 @@ impl<D: Disk> Wal<D> {
         self.write_batch(records)?;
         let OpenSegment { header, position, .. } = &self.current;
         self.catalog.spans.lock(|spans| {
-            for (first, last) in
-                writes.iter().filter_map(|write| write.entries.first().zip(write.entries.last()))
-            {
-                spans.note(header, start..*position, first.id.index..=last.id.index);
+            for (first, last) in writes.iter().filter_map(|write| write.runs.first().zip(write.runs.last())) {
+                spans.note(header, start..*position, first.first().index..=last.last().index);
             }
         });
         self.deferred = false;
@@ -189,11 +188,12 @@ impl<D: Disk> Wal<D> {
 }
 
 /// Upper bound of the bytes of a batch, before padding.
-fn batch_bytes(writes: &[Write]) -> u64 {
+fn batch_bytes(writes: &[PackedWrite]) -> u64 {
     let mut bytes = segment::BATCH_HEAD + segment::COMMIT_BYTES + record_bytes(8);
     for write in writes {
         bytes += write.snapshot.as_ref().map_or(0, |meta| record_bytes(meta.conf.voters.len() * 8));
-        bytes += write.entries.iter().map(|entry| record_bytes(entry.data.len())).sum::<usize>();
+        let run_bytes = |run: &Run| run.payloads().map(|payload| record_bytes(payload.len())).sum::<usize>();
+        bytes += write.runs.iter().map(run_bytes).sum::<usize>();
     }
     bytes as u64
 }

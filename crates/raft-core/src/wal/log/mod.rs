@@ -19,7 +19,7 @@ mod rotation;
 use std::path::PathBuf;
 use std::sync::Arc;
 
-use crate::core::{Entry, EntryId, HardState, Index, SnapshotMeta};
+use crate::core::{Entry, EntryId, HardState, Index, Run, SnapshotMeta};
 use crate::wal::config::WalConfig;
 use crate::wal::disk::Disk;
 use crate::wal::filler::Filler;
@@ -42,6 +42,20 @@ pub struct Write {
     pub snapshot: Option<SnapshotMeta>,
     /// Entries to append; the log is cut first where they overlap it.
     pub entries: Vec<Entry>,
+}
+
+/// A [`Write`] as the log handles it.
+#[derive(Debug)]
+pub(crate) struct PackedWrite {
+    pub(crate) hard_state: Option<HardState>,
+    pub(crate) snapshot: Option<SnapshotMeta>,
+    pub(crate) runs: Vec<Run>,
+}
+
+impl From<&Write> for PackedWrite {
+    fn from(Write { hard_state, snapshot, entries }: &Write) -> PackedWrite {
+        PackedWrite { hard_state: *hard_state, snapshot: snapshot.clone(), runs: Run::pack(entries) }
+    }
 }
 
 /// A full segment.
