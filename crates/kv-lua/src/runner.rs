@@ -37,6 +37,9 @@ pub struct Runner {
     error: RegistryKey,
     reader: Reader,
     gateway: Gateway,
+    globals: mlua::Table,
+    /// `globals` may have `KEYS` or `ARGV`.
+    has_words: bool,
 }
 
 /// The upvalues of [`enter`].
@@ -47,7 +50,7 @@ const KEYS: c_int = ffi::lua_upvalueindex(4);
 const ARGV: c_int = ffi::lua_upvalueindex(5);
 
 impl Runner {
-    /// `globals` has `KEYS` and `ARGV` while a script runs. `describe` is called with an error that
+    /// `globals` gets `KEYS` and `ARGV` of each script. `describe` is called with an error that
     /// ends a script, before the stack is unwound. A panic is a userdata, which `describe` must
     /// return or pass to a function of `mlua`.
     ///
@@ -67,6 +70,8 @@ impl Runner {
             error: lua.create_registry_value(false)?,
             reader: Reader::new(lua)?,
             gateway,
+            globals: globals.clone(),
+            has_words: false,
         })
     }
 
@@ -83,10 +88,26 @@ impl Runner {
         host: &mut dyn Host,
         read: impl FnOnce(Value<'_>) -> Result<T>,
     ) -> Result<Outcome<T>> {
+        if job.is_function {
+            self.forget_words()?;
+        }
+        self.has_words = !job.is_function;
         match self.call(job, host)? {
             Outcome::Returned(()) => self.reader.read(read).map(Outcome::Returned),
             Outcome::Failed(error) => Ok(Outcome::Failed(error)),
         }
+    }
+
+    /// Removes `KEYS` and `ARGV` of the last script. The next one would only replace them.
+    ///
+    /// # Errors
+    /// Lua has no memory.
+    pub fn forget_words(&mut self) -> Result<()> {
+        if self.has_words {
+            ["KEYS", "ARGV"].into_iter().try_for_each(|name| self.globals.raw_set(name, mlua::Nil))?;
+            self.has_words = false;
+        }
+        Ok(())
     }
 
     /// Runs a script, and leaves its result with the reader.
@@ -134,16 +155,9 @@ unsafe extern "C-unwind" fn enter(state: State) -> c_int {
     unsafe {
         let job = Mailbox::at::<Job<'_>>(state, JOB).replace(ptr::null_mut());
         let Some(job) = job.as_ref() else { return 0 };
-        let clear = |name: c_int| {
-            ffi::lua_pushvalue(state, name);
-            ffi::lua_pushnil(state);
-            ffi::lua_rawset(state, GLOBALS);
-        };
         ffi::lua_pushvalue(state, HANDLER);
         ffi::lua_rawgeti_(state, ffi::LUA_REGISTRYINDEX, job.body.id());
         let status = if job.is_function {
-            // A script that had no memory to set `KEYS` has left it.
-            clear(ARGV);
             push_list(state, job.keys);
             push_list(state, job.arguments);
             ffi::lua_pcall(state, 2, 1, -4)
@@ -154,10 +168,7 @@ unsafe extern "C-unwind" fn enter(state: State) -> c_int {
             push_list(state, job.arguments);
             ffi::lua_rawset(state, GLOBALS);
             ffi::lua_rawset(state, GLOBALS);
-            let status = ffi::lua_pcall(state, 0, 1, -2);
-            clear(KEYS);
-            clear(ARGV);
-            status
+            ffi::lua_pcall(state, 0, 1, -2)
         };
         ffi::lua_pushboolean(state, (status == ffi::LUA_OK).into());
     }

@@ -13,6 +13,11 @@ fiber_local! {
     static IS_IN_COMMAND: Rc<Cell<bool>> = Rc::default();
 }
 
+thread_local! {
+    /// See [`uncontained`].
+    static IS_FATAL: Cell<bool> = const { Cell::new(false) };
+}
+
 /// Contains many commands of one fiber, with one lookup of its flag.
 #[derive(Default)]
 pub(crate) struct Container(OnceCell<Rc<Cell<bool>>>);
@@ -38,14 +43,23 @@ pub(crate) fn contain_with<T>(is_in_command: &Cell<bool>, function: impl FnOnce(
     is_in_command.set(outer);
     match result {
         Ok(value) => Some(value),
-        Err(payload) if message(&*payload).is_some() && !is_simulated() => None,
+        Err(payload) if message(&*payload).is_some() && !is_simulated() && !IS_FATAL.get() => None,
         Err(payload) => panic::resume_unwind(payload),
     }
 }
 
+/// Runs a part of a command whose panic cannot be undone, and so ends the node. It must not wait.
+#[inline(always)]
+pub(crate) fn uncontained<T>(function: impl FnOnce() -> T) -> T {
+    IS_FATAL.set(true);
+    let result = function();
+    IS_FATAL.set(false);
+    result
+}
+
 /// For a panic hook: whether [`contain`] will catch this panic.
 pub fn is_contained(payload: &(dyn Any + Send)) -> bool {
-    IS_IN_COMMAND.try_with(|flag| flag.get()) == Ok(true) && message(payload).is_some()
+    IS_IN_COMMAND.try_with(|flag| flag.get()) == Ok(true) && message(payload).is_some() && !IS_FATAL.get()
 }
 
 /// The text of a panic. A cancellation has none.
@@ -63,5 +77,17 @@ pub static FATAL_WORD: std::sync::OnceLock<&[u8]> = std::sync::OnceLock::new();
 pub fn provoke<W: AsRef<[u8]>>(words: impl IntoIterator<Item = W>) {
     if let Some(fatal) = FATAL_WORD.get() {
         assert!(words.into_iter().all(|word| word.as_ref() != *fatal), "provoked by a test");
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn only_a_panic_within_an_uncontained_part_gets_through() {
+        let fail = || panic!("on purpose");
+        assert_eq!(contain(|| uncontained(|| fail)()), None::<()>);
+        assert!(panic::catch_unwind(|| contain(|| uncontained(fail))).is_err());
     }
 }

@@ -150,7 +150,7 @@ impl<T> Connection<T> {
     /// Marks the arrival of a request. False when the server is stopping: then it must not be
     /// executed.
     pub(crate) fn begin(&self) -> bool {
-        let now = time::now();
+        let now = time::recent();
         self.last_request.lock(|last| *last = Some(now));
         // Pairs with `close`: one of the two leaves Idle.
         self.state.compare_exchange(IDLE, BUSY, Ordering::AcqRel, Ordering::Acquire).is_ok()

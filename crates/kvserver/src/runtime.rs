@@ -13,6 +13,7 @@ use std::io;
 use std::ops::Range;
 use std::sync::Arc;
 
+use fiber_runtime::OffloadThread;
 use fiber_runtime::{Builder, FiberBuilder, Handle, Runtime};
 use kv_store::budget;
 use kv_store::value::Reclaimer;
@@ -67,15 +68,23 @@ pub(crate) fn at_once<T, R>(items: impl IntoIterator<Item = T>, work: impl Fn(T)
     })
 }
 
-/// Runs scripts on a thread of the blocking pool, which keeps no memory of a large one.
-pub(crate) fn offload_scripts<T: Send>(scripts: impl FnOnce() -> T + Send) -> T {
-    fiber_runtime::offload(|| {
+/// Runs scripts on their own `thread`, or on one of the blocking pool. It keeps no memory of a
+/// large one.
+pub(crate) fn offload_scripts<T: Send>(
+    thread: Option<&OffloadThread>,
+    scripts: impl FnOnce() -> T + Send,
+) -> T {
+    let run = || {
         let result = scripts();
         if budget::take_peak() >= budget::LARGE_BYTES {
             release_memory();
         }
         result
-    })
+    };
+    match thread {
+        Some(thread) => thread.offload(run),
+        None => fiber_runtime::offload(run),
+    }
 }
 
 /// Returns the free pages of this thread to the system. mimalloc otherwise keeps them until the

@@ -106,23 +106,28 @@ pub fn take_varint(rest: &mut &[u8]) -> Result<u64, DecodeError> {
             *rest = after;
             Ok(byte.into())
         }
-        _ => take_long_varint(rest),
+        _ => {
+            let (value, after) = take_long_varint(rest)?;
+            *rest = after;
+            Ok(value)
+        }
     }
 }
 
-fn take_long_varint(rest: &mut &[u8]) -> Result<u64, DecodeError> {
+/// It takes the slice itself, so that its callers can keep theirs in registers.
+fn take_long_varint(rest: &[u8]) -> Result<(u64, &[u8]), DecodeError> {
     let mut value = 0_u64;
-    for shift in (0..64).step_by(7) {
-        let byte = take_byte(rest)?;
-        let bits = u64::from(byte & 0x7f);
-        let overflows = shift == 63 && bits > 1;
-        let padded = byte == 0 && shift > 0;
-        if overflows || padded {
-            return Err(DecodeError::Varint);
-        }
-        value |= bits << shift;
-        if byte & 0x80 == 0 {
-            return Ok(value);
+    for position in 0..10 {
+        let byte = *rest.get(position).ok_or(DecodeError::Truncated { need: 1, have: 0 })?;
+        value |= u64::from(byte & 0x7f) << (7 * position);
+        if byte < 0x80 {
+            let overflows = position == 9 && byte > 1;
+            let is_padded = byte == 0 && position > 0;
+            return if overflows || is_padded {
+                Err(DecodeError::Varint)
+            } else {
+                Ok((value, &rest[position + 1..]))
+            };
         }
     }
     Err(DecodeError::Varint)

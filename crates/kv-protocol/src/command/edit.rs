@@ -21,6 +21,7 @@ pub enum Kind {
 }
 
 impl Kind {
+    #[inline]
     pub fn of(tag: u8) -> Result<Kind, DecodeError> {
         let all = [Kind::Hash, Kind::List, Kind::Set, Kind::SortedSet, Kind::Stream, Kind::Pieces];
         all.into_iter().find(|kind| *kind as u8 == tag).ok_or(DecodeError::Tag { what: "type", tag })
@@ -87,7 +88,7 @@ impl<'a> Edit<'a> {
         }
     }
 
-    #[inline]
+    #[cfg_attr(not(debug_assertions), inline(always))]
     fn take(rest: &mut &'a [u8], element_bytes: usize) -> Result<Edit<'a>, DecodeError> {
         let bytes = |rest: &mut &'a [u8]| take_bytes(rest, "element", element_bytes);
         let number = |rest: &mut &[u8]| take_varint(rest).map(|number| number as usize);
@@ -117,9 +118,21 @@ impl<'a> Edit<'a> {
         !bytes.is_empty()
     }
 
+    /// Checks that edits stand one after the other.
+    #[inline]
+    pub(super) fn check_all(mut bytes: &'a [u8]) -> Result<(), DecodeError> {
+        while !bytes.is_empty() {
+            Edit::take(&mut bytes, MAX_VALUE_BYTES)?;
+        }
+        Ok(())
+    }
+
     /// Reads edits that stand one after the other.
     pub fn all(mut bytes: &'a [u8]) -> impl Iterator<Item = Result<Edit<'a>, DecodeError>> {
-        std::iter::from_fn(move || (!bytes.is_empty()).then(|| Edit::take(&mut bytes, MAX_VALUE_BYTES)))
+        std::iter::from_fn(
+            #[inline(always)]
+            move || if bytes.is_empty() { None } else { Some(Edit::take(&mut bytes, MAX_VALUE_BYTES)) },
+        )
     }
 
     /// The same for edits that were checked or written here, each after its offset in `bytes`.

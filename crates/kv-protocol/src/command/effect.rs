@@ -81,9 +81,18 @@ pub fn put_header(out: &mut Vec<u8>, time: Option<u64>) {
 /// Returns the time of an entry and a reader of its effects. `None` for another kind of entry.
 #[inline(always)]
 pub fn read_entry(entry: &Bytes) -> Result<Option<(Option<u64>, EffectReader<'_>)>, DecodeError> {
+    read_entry_in(entry, entry)
+}
+
+/// The same for an entry that is a part of `source`.
+#[inline(always)]
+pub fn read_entry_in<'a>(
+    source: &'a Bytes,
+    entry: &'a [u8],
+) -> Result<Option<(Option<u64>, EffectReader<'a>)>, DecodeError> {
     let Some(mut rest) = entry.strip_prefix(&[EFFECTS]) else { return Ok(None) };
     let time = Some(take_varint(&mut rest)?).filter(|time| *time > 0);
-    Ok(Some((time, EffectReader { source: entry, rest })))
+    Ok(Some((time, EffectReader { source, rest })))
 }
 
 /// Reads effects that stand one after the other.
@@ -233,7 +242,7 @@ fn put_key(out: &mut Vec<u8>, tag: u8, database: u8, key: &[u8]) {
 #[derive(Clone)]
 pub struct EffectReader<'a> {
     source: &'a Bytes,
-    /// The end of `source` that is not read yet.
+    /// The part of `source` that is not read yet.
     rest: &'a [u8],
 }
 
@@ -259,15 +268,41 @@ impl<'a> EffectReader<'a> {
         Some((self.database().ok()?, self.key().ok()?))
     }
 
-    #[cfg_attr(not(debug_assertions), inline(always))]
     pub fn take(&mut self) -> Result<Effect<&'a [u8]>, DecodeError> {
+        self.take_with(|effect| effect)
+    }
+
+    /// Calls `then` with the next effect. It is compiled apart for the two frequent kinds.
+    #[cfg_attr(not(debug_assertions), inline(always))]
+    pub fn take_with<T>(&mut self, then: impl FnOnce(Effect<&'a [u8]>) -> T) -> Result<T, DecodeError> {
         Ok(match self.byte()? {
-            1 => Effect::Set {
+            1 => then(Effect::Set {
                 database: self.database()?,
                 key: self.key()?,
                 deadline: self.number()?,
                 value: self.bytes("value", MAX_VALUE_BYTES)?,
-            },
+            }),
+            8 => {
+                let database = self.database()?;
+                let key = self.key()?;
+                let kind = Kind::of(self.byte()?)?;
+                let edits = self.bytes("edits", usize::MAX)?;
+                Edit::check_all(edits)?;
+                then(Effect::Edit { database, key, kind, edits })
+            }
+            tag => {
+                // A reference to this reader would keep it out of the registers.
+                let mut reader = self.clone();
+                let effect = reader.take_other(tag)?;
+                *self = reader;
+                then(effect)
+            }
+        })
+    }
+
+    #[inline(never)]
+    fn take_other(&mut self, tag: u8) -> Result<Effect<&'a [u8]>, DecodeError> {
+        Ok(match tag {
             2 => {
                 let database = self.database()?;
                 let key = self.key()?;
@@ -284,14 +319,6 @@ impl<'a> EffectReader<'a> {
             5 => Effect::Remove { database: self.database()?, key: self.key()? },
             6 => Effect::Flush { database: self.database()? },
             7 => Effect::Remember(self.shared(take_remembered)?),
-            8 => {
-                let database = self.database()?;
-                let key = self.key()?;
-                let kind = Kind::of(self.byte()?)?;
-                let edits = self.bytes("edits", usize::MAX)?;
-                Edit::all(edits).try_for_each(|edit| edit.map(drop))?;
-                Effect::Edit { database, key, kind, edits }
-            }
             9 => Effect::Swap { one: self.database()?, other: self.database()? },
             10 => Effect::Message(self.shared(take_message)?),
             11 => Effect::Served { request_id: self.number()?, reply: self.bytes("reply", usize::MAX)? },

@@ -44,6 +44,7 @@ pub mod random;
 
 pub mod reserved;
 
+pub mod span;
 pub mod stop;
 
 pub mod cursor;

@@ -1,13 +1,15 @@
 //! `Received`: a command in the buffer in which it has arrived. It travels from its connection to
 //! the executor without an allocation, with its row and the hash of its key.
 
-use std::ops::Range;
-use std::sync::{Arc, OnceLock};
+use std::ops::Deref;
+use std::sync::OnceLock;
 
 use bytes::Bytes;
+use triomphe::Arc;
 
 use super::call::{self, Call};
 use super::position;
+use super::span::Span;
 use super::write::Limits;
 
 /// The requests of one read of a connection.
@@ -15,38 +17,63 @@ use super::write::Limits;
 pub struct Input {
     pub bytes: Bytes,
     /// Where each word is in `bytes`.
-    pub spans: Vec<Range<usize>>,
+    pub spans: Vec<Span>,
 }
 
-/// See the module's documentation. The connection has checked its subcommand and its arity.
-#[derive(Debug)]
-pub struct Received {
-    input: Arc<Input>,
+/// An [`Input`] that the connection shares with the commands that are being executed.
+pub type SharedInput = Arc<Input>;
+
+/// A request of an [`Input`] whose subcommand and arity the connection has checked.
+#[derive(Clone, Copy, Debug)]
+pub struct Checked {
     /// Indices of [`Input::spans`].
-    words: Range<u32>,
+    words: Span,
     payload_bytes: u32,
     row: u16,
     database: u8,
-    has_key: bool,
+    flags: Flags,
     key_hash: u64,
+}
+
+/// What the row of a [`Checked`] says. A series of requests finds that once.
+#[derive(Clone, Copy, Debug)]
+pub struct Flags(u8);
+
+impl Flags {
+    const HAS_KEY: u8 = 1;
+    const WRITES: u8 = 2;
+    const LUA: u8 = 4;
+
+    /// With `has_key`, the first argument is a key.
+    #[inline]
+    pub fn new(has_key: bool, writes: bool, needs_lua: bool) -> Flags {
+        let bit = |is_set, bit| if is_set { bit } else { 0 };
+        Flags(bit(has_key, Flags::HAS_KEY) | bit(writes, Flags::WRITES) | bit(needs_lua, Flags::LUA))
+    }
+}
+
+/// See the module's documentation.
+#[derive(Debug)]
+pub struct Received {
+    input: SharedInput,
+    command: Checked,
     call: OnceLock<Box<Call>>,
 }
 
-impl Received {
-    /// `row` is the ID of its signature. With `has_key`, its first argument is a key.
+impl Checked {
+    /// `row` is the ID of its signature.
     #[inline(always)]
-    pub fn new(input: &Arc<Input>, words: Range<usize>, database: u8, row: usize, has_key: bool) -> Received {
-        let spans = &input.spans[words.clone()];
-        let payload_bytes = call::payload_bytes(spans.iter().map(|span| span.end - span.start));
-        Received {
-            input: Arc::clone(input),
-            words: words.start as u32..words.end as u32,
+    pub fn new(input: &Input, words: Span, database: u8, row: usize, flags: Flags) -> Checked {
+        let spans = &input.spans[words.range()];
+        let payload_bytes = call::payload_bytes(spans.iter().map(|span| span.len()));
+        let has_key = flags.0 & Flags::HAS_KEY != 0;
+        Checked {
+            words,
             payload_bytes: u32::try_from(payload_bytes).unwrap_or(u32::MAX),
             row: row as u16,
             database,
-            has_key,
-            key_hash: if has_key { position::hash(&input.bytes[spans[1].clone()]) } else { 0 },
-            call: OnceLock::new(),
+            flags,
+            key_hash: if has_key { position::hash(&input.bytes[spans[1].range()]) } else { 0 },
         }
     }
 
@@ -60,52 +87,85 @@ impl Received {
         self.database
     }
 
+    #[inline]
+    pub fn writes(&self) -> bool {
+        self.flags.0 & Flags::WRITES != 0
+    }
+
+    #[inline]
+    pub fn needs_lua(&self) -> bool {
+        self.flags.0 & Flags::LUA != 0
+    }
+
     /// The [hash](position::hash) of its first argument, if that is a key.
     #[inline]
     pub fn key_hash(&self) -> Option<u64> {
-        self.has_key.then_some(self.key_hash)
+        (self.flags.0 & Flags::HAS_KEY != 0).then_some(self.key_hash)
     }
 
     #[inline]
-    pub fn words(&self) -> impl ExactSizeIterator<Item = &[u8]> {
-        self.spans().iter().map(|span| &self.input.bytes[span.clone()])
-    }
-
-    #[inline]
-    pub(crate) fn get(&self, index: usize) -> &[u8] {
-        &self.input.bytes[self.spans()[index].clone()]
-    }
-
-    /// Returns the command with words of its own, which the first call allocates.
-    pub fn call(&self) -> &Call {
-        self.call.get_or_init(|| {
-            let words = self.spans().iter().map(|span| self.input.bytes.slice(span.clone()));
-            Box::new(Call { database: self.database, words: words.collect() })
-        })
-    }
-
-    #[inline]
-    pub(super) fn payload_bytes(&self) -> usize {
+    pub fn payload_bytes(&self) -> usize {
         self.payload_bytes as usize
     }
 
     /// Whether it is too short to pass any of the limits.
     #[inline]
-    pub(super) fn is_short(&self, limits: &Limits) -> bool {
+    pub fn is_short(&self, limits: &Limits) -> bool {
         self.payload_bytes() <= limits.value_bytes.min(limits.command_bytes)
             && self.words.len() <= limits.keys
     }
+}
+
+impl Deref for Received {
+    type Target = Checked;
 
     #[inline]
-    fn spans(&self) -> &[Range<usize>] {
-        &self.input.spans[self.words.start as usize..self.words.end as usize]
+    fn deref(&self) -> &Checked {
+        &self.command
+    }
+}
+
+impl Received {
+    #[inline]
+    pub fn new(input: &SharedInput, command: Checked) -> Received {
+        Received { input: Arc::clone(input), command, call: OnceLock::new() }
+    }
+
+    /// Becomes another command of the same input.
+    #[inline(always)]
+    pub fn turn_to(&mut self, command: Checked) {
+        self.command = command;
+        drop(self.call.take());
+    }
+
+    #[inline]
+    pub fn words(&self) -> impl ExactSizeIterator<Item = &[u8]> {
+        self.spans().iter().map(|span| &self.input.bytes[span.range()])
+    }
+
+    #[inline]
+    pub(crate) fn get(&self, index: usize) -> &[u8] {
+        &self.input.bytes[self.spans()[index].range()]
+    }
+
+    /// Returns the command with words of its own, which the first call allocates.
+    pub fn call(&self) -> &Call {
+        self.call.get_or_init(|| {
+            let words = self.spans().iter().map(|span| self.input.bytes.slice(span.range()));
+            Box::new(Call { database: self.database, words: words.collect() })
+        })
+    }
+
+    #[inline]
+    fn spans(&self) -> &[Span] {
+        &self.input.spans[self.command.words.range()]
     }
 }
 
 impl Clone for Received {
     #[inline]
     fn clone(&self) -> Received {
-        Received { input: Arc::clone(&self.input), words: self.words.clone(), call: OnceLock::new(), ..*self }
+        Received::new(&self.input, self.command)
     }
 }
 

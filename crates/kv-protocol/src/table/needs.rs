@@ -3,7 +3,7 @@
 use super::flags::LUA;
 use super::{AsWords, Signature, find, signatures};
 use crate::command::program::{Call, MAX_SHORT_CALLS, Program};
-use crate::command::received::Received;
+use crate::command::received::{Checked, Flags};
 use crate::command::since::{CHOICE_SINCE, LONG_TRANSACTIONS_SINCE, USERS_SINCE};
 
 /// What commands need, whatever the state.
@@ -24,7 +24,7 @@ impl Needs {
     #[inline]
     pub fn of_program(program: &Program) -> Needs {
         match program {
-            Program::Received(received) => Needs::of_row(received.signature()),
+            Program::Received(it) => Needs { writes: it.writes(), lua: it.needs_lua() },
             _ => needs(program.calls()),
         }
     }
@@ -58,6 +58,12 @@ pub fn only_reads(program: &Program) -> bool {
 }
 
 impl Signature {
+    /// What its [`Checked`] requests carry along.
+    #[inline]
+    pub fn request_flags(&self) -> Flags {
+        Flags::new(self.begins_with_key(), self.writes(), self.has(LUA))
+    }
+
     /// See [`runs_scripts`].
     #[inline]
     pub fn runs_scripts(&self) -> bool {
@@ -65,7 +71,7 @@ impl Signature {
     }
 }
 
-impl Received {
+impl Checked {
     #[inline]
     pub fn signature(&self) -> &'static Signature {
         &signatures()[self.row()]

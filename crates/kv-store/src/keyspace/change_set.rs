@@ -13,6 +13,7 @@ use std::ops::Range;
 
 use bytes::Bytes;
 use kv_protocol::command::events::Message;
+use kv_protocol::command::span::Span;
 use kv_protocol::command::{Outcome, Session};
 
 use super::edit_run::EditRun;
@@ -20,6 +21,7 @@ use super::footprint::Footprint;
 use super::item::{Datum, Item};
 use super::key::HashedKey;
 use super::page::HeldValue;
+use crate::value::Value;
 
 /// Most changes and bytes for which a set takes memory in advance, or keeps it.
 const RESERVED_CHANGES: usize = 2048;
@@ -33,7 +35,8 @@ pub struct ChangeSet {
     pub(crate) notes: Vec<Note>,
     pub(super) changes: Vec<Change>,
     pub(super) bytes: Vec<u8>,
-    /// `None` if no change refers to a run any more.
+    /// Each is `None` if no change refers to it any more.
+    pub(super) data: Vec<Option<Datum>>,
     pub(super) runs: Vec<Option<EditRun>>,
 }
 
@@ -43,8 +46,8 @@ pub(crate) struct EntryChanges {
     pub(crate) index: u64,
     /// The time that it gives the log; 0 leaves that as it is.
     pub(crate) time: u64,
-    pub(crate) changes: Range<usize>,
-    pub(crate) notes: Range<usize>,
+    pub(crate) changes: Span,
+    pub(crate) notes: Span,
     /// A bit for each database of which nothing stays but what is in `changes`.
     pub(crate) emptied: u16,
     /// About the bytes that were allocated for it, also for values that were replaced again.
@@ -63,33 +66,41 @@ pub(crate) enum Note {
     Author(u64),
 }
 
-#[derive(Debug)]
+/// It is small, because a busy node's sets exceed the cache.
+#[derive(Clone, Copy, Debug)]
 pub(super) struct Change {
     pub(super) index: u64,
-    pub(super) database: u8,
     pub(super) hash: u64,
-    pub(super) key: Range<usize>,
+    /// Where its key begins in [`ChangeSet::bytes`]. A short string follows the key.
+    pub(super) start: usize,
+    pub(super) key_bytes: u32,
+    pub(super) database: u8,
+    /// Its entry has only edited a collection that has no field with a TTL. So it leaves no trace
+    /// in the state once it is replaced.
+    pub(super) is_plain: bool,
+    /// If so, the distance to the entry that has edited this version; otherwise 0.
+    pub(super) replaced_after: u16,
     pub(super) content: Content,
 }
 
 /// What a key holds after a change.
-#[derive(Debug)]
+#[derive(Clone, Copy, Debug)]
 pub(super) enum Content {
     Removed,
-    Short { value: Range<usize>, deadline: u64 },
-    Whole(Datum),
+    Short {
+        bytes: u16,
+        deadline: u64,
+    },
+    /// An index of [`ChangeSet::data`].
+    Whole(usize),
     Edited(Step),
 }
 
 /// A version in an [`EditRun`].
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Step {
-    pub(super) run: usize,
-    pub(super) version: usize,
-    /// Its entry has only edited the key. So it leaves no trace in the state once it is replaced.
-    pub(super) is_plain: bool,
-    /// The entry that has edited this version in place; `u64::MAX` if none has.
-    pub(super) replaced_at: u64,
+    pub(super) run: u32,
+    pub(super) version: u32,
 }
 
 /// A change with its set.
@@ -135,21 +146,31 @@ impl ChangeSet {
         self.changes[numbers].iter().map(|change| Changed { set: self, change })
     }
 
-    #[inline]
-    pub(super) fn keep(&mut self, bytes: &[u8]) -> Range<usize> {
-        let start = self.bytes.len();
-        self.bytes.extend_from_slice(bytes);
-        start..start + bytes.len()
+    /// The number of one of its changes.
+    #[inline(always)]
+    pub(super) fn number_of(&self, changed: Changed<'_>) -> Option<usize> {
+        let offset = || std::ptr::from_ref(changed.change).addr() - self.changes.as_ptr().addr();
+        std::ptr::eq(self, changed.set).then(|| offset() / size_of::<Change>())
+    }
+
+    /// Keeps what a key holds, or that it is removed.
+    pub(super) fn keep_item(&mut self, item: Option<Item>) -> Content {
+        let Some(mut item) = item else { return Content::Removed };
+        if let Value::Collection(collection) = &mut item.value {
+            collection.rest();
+        }
+        self.data.push(Some(Datum { item, hash: None }));
+        Content::Whole(self.data.len() - 1)
     }
 
     #[inline(always)]
     pub(super) fn run(&self, step: &Step) -> &EditRun {
-        self.runs[step.run].as_ref().expect("a step has its run")
+        self.runs[step.run as usize].as_ref().expect("a step has its run")
     }
 
     #[inline(always)]
     pub(super) fn run_mut(&mut self, step: &Step) -> &mut EditRun {
-        self.runs[step.run].as_mut().expect("a step has its run")
+        self.runs[step.run as usize].as_mut().expect("a step has its run")
     }
 }
 
@@ -166,12 +187,6 @@ impl EntryChanges {
     }
 }
 
-impl From<Option<Item>> for Content {
-    fn from(item: Option<Item>) -> Content {
-        item.map_or(Content::Removed, |item| Content::Whole(Datum { item, hash: None }))
-    }
-}
-
 impl<'a> Changed<'a> {
     /// That of its entry.
     pub(crate) fn index(self) -> u64 {
@@ -184,7 +199,12 @@ impl<'a> Changed<'a> {
 
     #[inline]
     pub fn key(self) -> &'a [u8] {
-        &self.set.bytes[self.change.key.clone()]
+        &self.set.bytes[self.change.start..self.key_end()]
+    }
+
+    #[inline(always)]
+    fn key_end(self) -> usize {
+        self.change.start + self.change.key_bytes as usize
     }
 
     /// What sorts the changes of an entry.
@@ -206,16 +226,29 @@ impl<'a> Changed<'a> {
         matches!(self.change.content, Content::Removed)
     }
 
-    /// See [`Step::replaced_at`].
+    /// The entry that has [replaced](Change::replaced_after) it; `u64::MAX` if none has.
+    #[inline]
     pub(crate) fn replaced_at(self) -> u64 {
-        if let Content::Edited(step) = &self.change.content { step.replaced_at } else { u64::MAX }
+        match self.change.replaced_after {
+            0 => u64::MAX,
+            distance => self.change.index + u64::from(distance),
+        }
+    }
+
+    /// Whether its entry has edited a collection, and so has read the key.
+    #[inline]
+    pub(crate) fn is_edit(self) -> bool {
+        self.change.is_plain
     }
 
     /// What the key holds, if that is a string in the set's own buffer.
     #[inline(always)]
     pub(crate) fn short(self) -> Option<HeldValue<'a>> {
-        let Content::Short { value, deadline } = &self.change.content else { return None };
-        Some(HeldValue::string(&self.set.bytes[value.clone()], *deadline))
+        let Content::Short { bytes, deadline } = self.change.content else { return None };
+        Some(HeldValue::string(
+            &self.set.bytes[self.key_end()..self.key_end() + usize::from(bytes)],
+            deadline,
+        ))
     }
 
     /// What the key holds; `None` if it is removed. `own` keeps a version of a run meanwhile.
@@ -224,23 +257,25 @@ impl<'a> Changed<'a> {
         Some(match &self.change.content {
             Content::Removed => return None,
             Content::Short { .. } => return self.short(),
-            Content::Whole(datum) => HeldValue::of(datum),
-            Content::Edited(step) => {
-                HeldValue::of(own.insert(Datum { item: self.set.run(step).item(step.version), hash: None }))
+            Content::Whole(index) => {
+                HeldValue::of(self.set.data[*index].as_ref().expect("a change has its value"))
             }
+            Content::Edited(step) => HeldValue::of(
+                own.insert(Datum { item: self.set.run(step).item(step.version as usize), hash: None }),
+            ),
         })
     }
 
     pub(crate) fn item(self) -> Option<Item> {
         match &self.change.content {
-            Content::Edited(step) => Some(self.set.run(step).item(step.version)),
+            Content::Edited(step) => Some(self.set.run(step).item(step.version as usize)),
             _ => self.value(&mut None).map(|value| value.datum().item),
         }
     }
 
     pub fn footprint(self) -> Option<Footprint> {
         match &self.change.content {
-            Content::Edited(step) => Some(self.set.run(step).footprint(step.version)),
+            Content::Edited(step) => Some(self.set.run(step).footprint(step.version as usize)),
             _ => self.value(&mut None).map(|value| value.footprint()),
         }
     }

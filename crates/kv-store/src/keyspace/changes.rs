@@ -37,8 +37,8 @@ const MIN_UNWATCHED_BYTES: usize = 2 << 20;
 /// Values from here on are shared with the store, not copied.
 const LARGE_BYTES: usize = 1 << 10;
 
-/// The changes of several publications become one batch until it has so many bytes. They are copied
-/// while readers wait.
+/// The changes of publications of an eighth of this size become one batch until it has so many
+/// bytes. They are copied while readers wait.
 const JOINED_BYTES: usize = 64 << 10;
 
 /// Most bytes that are reserved for changes before they come.
@@ -345,7 +345,8 @@ impl Kept {
     /// then and no reader looks at it. `batch` is empty afterwards.
     fn add(&mut self, batch: &mut Batch, joined: usize) {
         let bytes = batch.filled_bytes();
-        let last = self.batches.back_mut().filter(|last| last.filled_bytes() + bytes <= joined);
+        let is_short = bytes <= joined / 8;
+        let last = self.batches.back_mut().filter(|last| is_short && last.filled_bytes() + bytes <= joined);
         let has_room = last.is_some();
         if let Some(last) = last.and_then(Arc::get_mut) {
             self.bytes -= last.bytes();
@@ -353,7 +354,7 @@ impl Kept {
             self.bytes += last.bytes();
             return;
         }
-        let new = if bytes > joined {
+        let new = if !is_short {
             std::mem::take(batch)
         } else {
             // The memory is for a batch that others will join.

@@ -205,7 +205,7 @@ impl Database {
     }
 
     /// Calls `read` with the value of a key at a revision, if it has one, and with the revision
-    /// that has set it.
+    /// that has set it. `read` runs under a lock.
     #[inline(always)]
     pub(crate) fn read<T>(
         &self,
@@ -214,15 +214,18 @@ impl Database {
         read: impl FnOnce(u64, HeldValue<'_>) -> T,
     ) -> Option<T> {
         // Without a record the key has no past either that could still be read.
-        self.newest.read(
+        let found = self.newest.read(
             key.hash,
             key.bytes,
             #[inline(always)]
-            |newest| self.resolve(key.bytes, newest, at, read),
-        )?
+            |newest| {
+                if newest.revision <= at { Ok(self.resolve_newest(newest, at, read)) } else { Err(read) }
+            },
+        )?;
+        found.unwrap_or_else(|read| self.resolve_replaced(key.bytes, at, read))
     }
 
-    /// The same for a key whose record is at hand.
+    /// The same for a key whose record is at hand, without a lock.
     #[inline(always)]
     fn resolve<T>(
         &self,
@@ -232,19 +235,35 @@ impl Database {
         read: impl FnOnce(u64, HeldValue<'_>) -> T,
     ) -> Option<T> {
         if newest.revision <= at {
-            let value = newest.string?;
-            return if newest.revision >= self.emptied(at) {
-                Some(read(newest.revision, value))
-            } else {
-                None
-            };
+            self.resolve_newest(newest, at, read)
+        } else {
+            self.resolve_replaced(key, at, read)
         }
+    }
+
+    #[inline(always)]
+    fn resolve_newest<T>(
+        &self,
+        newest: Held<'_>,
+        at: u64,
+        read: impl FnOnce(u64, HeldValue<'_>) -> T,
+    ) -> Option<T> {
+        let value = newest.string?;
+        if newest.revision >= self.emptied(at) { Some(read(newest.revision, value)) } else { None }
+    }
+
+    #[cold]
+    fn resolve_replaced<T>(
+        &self,
+        key: &[u8],
+        at: u64,
+        read: impl FnOnce(u64, HeldValue<'_>) -> T,
+    ) -> Option<T> {
         let (revision, datum) = self.replaced(key, at)?;
         Some(read(revision, HeldValue::of(&datum)))
     }
 
     /// What a key held at a revision before its newest version, and since when.
-    #[cold]
     fn replaced(&self, key: &[u8], at: u64) -> Option<(u64, Datum)> {
         let hash = hash(key);
         let (revision, datum) = self
@@ -333,8 +352,10 @@ impl Database {
         let mut visit_all = |gathered: &mut Gathered| {
             self.newest.prefetch(&gathered.hashes);
             gathered.drain(|hash, key| {
-                self.read(HashedKey { bytes: key, hash }, at, |revision, string| visit(key, revision, string))
-                    .unwrap_or(true)
+                let resolve = |newest: Held<'_>| {
+                    self.resolve(key, newest, at, |revision, held| visit(key, revision, held))
+                };
+                self.newest.visit_one(hash, key, resolve).flatten().unwrap_or(true)
             })
         };
         let mut gathered = Gathered::default();

@@ -51,9 +51,9 @@ impl EditRun {
         version == self.edits.len() && version < MAX_EDIT_BYTES && kind == self.base.kind()
     }
 
-    #[inline]
+    #[inline(always)]
     pub(super) fn lend(&mut self) -> Option<Collection> {
-        self.newest.take()
+        self.newest.take().map(Collection::for_editing)
     }
 
     /// Takes back the newest version as it was lent.
@@ -62,8 +62,20 @@ impl EditRun {
         self.newest = Some(newest);
     }
 
+    /// Drops a run whose entry is undone.
+    pub(super) fn discard(self) {
+        let EditRun { base, newest, .. } = self;
+        drop(base);
+        newest.into_iter().for_each(Collection::discard);
+    }
+
+    /// Prepares its newest version for readers.
+    pub(super) fn rest(&mut self) {
+        self.newest.iter_mut().for_each(Collection::rest);
+    }
+
     /// Adds the version that `edits` have made of the newest one, and returns its name.
-    #[inline]
+    #[inline(always)]
     pub(super) fn push(&mut self, edits: &[u8], edited: Collection) -> usize {
         self.edits.extend_from_slice(edits);
         self.footprint = Footprint::of(&edited, self.deadline);
@@ -86,7 +98,7 @@ impl EditRun {
     #[cold]
     fn rebuild(&self, version: usize) -> Collection {
         let earlier = self.rebuilt.lock(Option::take).filter(|(earlier, _)| *earlier <= version);
-        let (start, mut collection) = earlier.unwrap_or_else(|| (0, self.base.clone()));
+        let (start, mut collection) = earlier.unwrap_or_else(|| (0, self.base.clone().for_reading()));
         for (count, (_, edit)) in (1..).zip(Edit::with_offsets(&self.edits[start..version])) {
             collection.apply(&edit);
             if count % TURN_EDITS == 0 {

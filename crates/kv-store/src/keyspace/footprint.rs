@@ -41,6 +41,7 @@ pub struct Footprint {
 }
 
 impl Footprint {
+    #[inline(always)]
     pub(super) fn of(collection: &Collection, deadline: u64) -> Footprint {
         Footprint {
             value_bytes: collection.bytes(),

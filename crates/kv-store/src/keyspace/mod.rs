@@ -29,7 +29,7 @@ pub mod page;
 mod past;
 mod preserved;
 mod recent;
-mod table;
+pub(crate) mod table;
 
 // One state.
 mod arrivals;
@@ -51,6 +51,7 @@ mod chains;
 pub(crate) mod change_set;
 mod edit_run;
 pub(crate) mod offers;
+pub(crate) mod stamp;
 
 // What applied entries report to a node.
 mod apply_event;

@@ -8,8 +8,8 @@ use std::collections::VecDeque;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 
-use bytes::Bytes;
 use fiber_runtime::sync::Spin;
+use raft_core::core::Run;
 
 use super::change_set::ChangeSet;
 
@@ -23,25 +23,24 @@ pub struct Offers {
 
 #[derive(Debug)]
 struct Offer {
-    /// The first entry.
-    index: u64,
-    command: Bytes,
+    /// That of its first entry.
+    run: Run,
     set: Arc<ChangeSet>,
 }
 
 impl Offers {
     /// Offers the changes of entries that are about to be proposed together. The log has refused
     /// those that were offered for the same indices before.
-    pub fn offer(&self, set: Arc<ChangeSet>, commands: &[Bytes]) {
-        assert_eq!(set.entries.len(), commands.len(), "each entry has its changes");
+    pub fn offer(&self, set: Arc<ChangeSet>, runs: &[Run]) {
+        assert_eq!(set.entries.len(), runs.iter().map(Run::len).sum::<usize>(), "each entry has its changes");
         // What a flush keeps depends on which expired keys the state machine has removed by then.
         if set.entries.iter().any(|entry| entry.emptied != 0) {
             return;
         }
         let index = set.entries[0].index;
         let refused = self.queue.lock(|queue| {
-            let refused = queue.split_off(queue.partition_point(|offer| offer.index < index));
-            queue.push_back(Offer { index, command: commands[0].clone(), set });
+            let refused = queue.split_off(queue.partition_point(|offer| offer.run.first().index < index));
+            queue.push_back(Offer { run: runs[0].clone(), set });
             self.has_any.store(true, Ordering::Relaxed);
             refused
         });
@@ -57,11 +56,11 @@ impl Offers {
     pub(crate) fn take(&self, index: u64, command: &[u8]) -> Option<Arc<ChangeSet>> {
         while !self.is_empty() {
             let offer = self.queue.lock(|queue| {
-                let first = queue.pop_front_if(|offer| offer.index <= index);
+                let first = queue.pop_front_if(|offer| offer.run.first().index <= index);
                 self.has_any.store(!queue.is_empty(), Ordering::Relaxed);
                 first
             })?;
-            if offer.index == index && std::ptr::eq(&offer.command[..], command) {
+            if offer.run.first().index == index && std::ptr::eq(offer.run.payload(0), command) {
                 return Some(offer.set);
             }
         }

@@ -41,6 +41,10 @@ pub(crate) fn own(key: &[u8], value: Bytes) -> Bytes {
     if key.len() + value.len() < MAX_PACKED_BYTES { value } else { Bytes::copy_from_slice(&value) }
 }
 
+/// About where a record is in its page, in 256ths. A search begins there, and mostly reads one
+/// cache line of the heads.
+pub(crate) type Near = u8;
+
 /// What a key holds since a revision; `None` if it was removed then.
 pub(crate) type Version = (u64, Option<Datum>);
 
@@ -129,7 +133,16 @@ impl<'a> HeldValue<'a> {
         if let Some(kind) = self.kind { self.due_as(kind) } else { self.deadline }
     }
 
+    #[inline(always)]
     fn due_as(self, kind: Kind) -> u64 {
+        if self.outline.is_some_and(|outline| !outline.expires()) {
+            self.deadline
+        } else {
+            self.first_deadline(kind)
+        }
+    }
+
+    fn first_deadline(self, kind: Kind) -> u64 {
         let fields = match self.datum {
             Some(datum) => datum.item.value.next_expiry(),
             None => self.outline_as(kind).next_expiry(self.value),
@@ -137,13 +150,22 @@ impl<'a> HeldValue<'a> {
         [self.deadline, fields].into_iter().filter(|deadline| *deadline > 0).min().unwrap_or(0)
     }
 
+    /// Returns a string as bytes that last.
+    #[inline(always)]
+    pub(crate) fn to_bytes(self) -> Bytes {
+        match self.datum.map(|datum| &datum.item.value) {
+            Some(Value::String(value)) => value.clone(),
+            // A `Box` becomes `Bytes` in fewer steps than the `Vec` of `copy_from_slice`.
+            _ => Box::<[u8]>::from(self.value).into(),
+        }
+    }
+
     /// A copy that lasts.
     #[inline(always)]
     pub fn datum(&self) -> Datum {
         let value = match (self.datum, self.kind) {
             (Some(datum), _) => return datum.clone(),
-            // A `Box` becomes `Bytes` in fewer steps than the `Vec` of `copy_from_slice`.
-            (None, None) => Value::String(Box::<[u8]>::from(self.value).into()),
+            (None, None) => Value::String(self.to_bytes()),
             (None, Some(kind)) => {
                 Value::Collection(Collection::from_packed(kind, self.value, self.outline_as(kind)))
             }
@@ -220,8 +242,8 @@ impl<'a> Record<'a> {
 impl Page {
     /// Returns a key's record with its index, or else the index at which it would be inserted.
     #[inline(always)]
-    pub(crate) fn find(&self, sort_key: u64, key: &[u8]) -> Result<(usize, Record<'_>), usize> {
-        let mut index = self.first_at(sort_key);
+    pub(crate) fn find(&self, sort_key: u64, near: Near, key: &[u8]) -> Result<(usize, Record<'_>), usize> {
+        let mut index = self.first_at(sort_key, near);
         while self.heads.get(index).is_some_and(|head| head.sort_key() == sort_key) {
             let record = self.record(index);
             if record.key() == key {
@@ -248,7 +270,7 @@ impl Page {
     /// Calls `visit` with the sort key, the key and the version of each record from `sort_key` on,
     /// in order, until it returns false.
     pub(crate) fn visit(&self, sort_key: u64, mut visit: impl FnMut(u64, &[u8], Held<'_>) -> bool) -> bool {
-        let mut indices = self.first_at(sort_key)..self.heads.len();
+        let mut indices = self.first_at(sort_key, 0)..self.heads.len();
         indices.all(|index| {
             let record = self.record(index);
             visit(self.heads[index].sort_key(), record.key(), record.held())
@@ -262,8 +284,8 @@ impl Page {
 
     /// Prefetches the first record that is not before `sort_key`. Reads the heads.
     #[inline(always)]
-    pub(crate) fn prefetch_record(&self, sort_key: u64) {
-        let index = self.first_at(sort_key);
+    pub(crate) fn prefetch_record(&self, sort_key: u64, near: Near) {
+        let index = self.first_at(sort_key, near);
         if index < self.heads.len() {
             match self.record(index) {
                 Record::Packed(body) => prefetch(body),
@@ -274,9 +296,16 @@ impl Page {
 
     /// The first record that is not before `sort_key`.
     #[inline(always)]
-    fn first_at(&self, sort_key: u64) -> usize {
-        let first = Head::new(sort_key, 0);
-        self.heads.partition_point(|head| head.0 < first.0)
+    fn first_at(&self, sort_key: u64, near: Near) -> usize {
+        let first = Head::new(sort_key, 0).0;
+        let mut index = (self.heads.len() * usize::from(near)) >> Near::BITS;
+        while self.heads.get(index).is_some_and(|head| head.0 < first) {
+            index += 1;
+        }
+        while self.heads.get(index.wrapping_sub(1)).is_some_and(|before| before.0 >= first) {
+            index -= 1;
+        }
+        index
     }
 
     #[inline(always)]

@@ -16,13 +16,15 @@ use kv_protocol::command::program::DATABASES;
 
 use super::chains::Chains;
 use super::change_set::{Change, ChangeSet, Changed, Content, EntryChanges, Note};
+use super::edit_run::EditRun;
 use super::item::{Datum, Item};
 use super::key::HashedKey;
 use super::sessions::SessionRecord;
+use super::stamp::Stamping;
 use crate::hash::HashMap;
 use crate::value::Value;
 
-pub(crate) use edits::Loan;
+pub(crate) use edits::Origin;
 
 /// The bytes that an entry adds to each database that it changes.
 pub(super) type Growth = Vec<(u8, i64)>;
@@ -56,6 +58,7 @@ pub struct Pending {
     applied_bytes: usize,
     /// Whether an entry since the last start may have written the record of a source.
     pub(crate) has_changed_source: bool,
+    pub(super) stamping: Stamping,
 }
 
 #[derive(Debug)]
@@ -79,8 +82,9 @@ struct OpenEntry {
     changes: usize,
     notes: usize,
     bytes: usize,
+    data: usize,
     runs: usize,
-    /// The changes of earlier entries whose versions it has edited in place.
+    /// The changes of earlier entries that it [replaces](Change::replaced_after).
     replaced: Vec<usize>,
 }
 
@@ -89,6 +93,7 @@ impl Pending {
     /// Notes that the store has all entries up to `applied`.
     pub fn advance(&mut self, applied: u64) {
         self.close();
+        self.stamping.renew();
         self.applied = applied;
         while let Some((_, database, bytes)) = self.growth.pop_front_if(|(index, ..)| *index <= applied) {
             self.total_growth[usize::from(database)] -= bytes;
@@ -137,7 +142,15 @@ impl Pending {
         self.open.changes.drain(self.entry.changes..).for_each(|_| self.chains.pop());
         self.open.notes.truncate(self.entry.notes);
         self.open.bytes.truncate(self.entry.bytes);
-        self.open.runs.truncate(self.entry.runs);
+        // The newest versions go first.
+        for run in self.open.runs.drain(self.entry.runs..).rev().flatten() {
+            run.discard();
+        }
+        for datum in self.open.data.drain(self.entry.data..).rev().flatten() {
+            if let Value::Collection(collection) = datum.item.value {
+                collection.discard();
+            }
+        }
         self.entry.replaced.clear();
     }
 
@@ -162,8 +175,8 @@ impl Pending {
         let sealed = EntryChanges {
             index,
             time,
-            changes: changes..self.open.changes.len(),
-            notes: notes..self.open.notes.len(),
+            changes: (changes..self.open.changes.len()).into(),
+            notes: (notes..self.open.notes.len()).into(),
             emptied,
             allocated,
             has_looked_up,
@@ -173,9 +186,9 @@ impl Pending {
         }
         self.open.entries.push(sealed);
         while let Some(number) = self.entry.replaced.pop() {
-            if let Content::Edited(step) = &mut self.open.changes[number].content {
-                step.replaced_at = index;
-            }
+            let replaced = &mut self.open.changes[number];
+            replaced.replaced_after =
+                (index - replaced.index).try_into().expect("a compared version lies between");
         }
         if self.open.notes.len() > notes {
             self.remember_sessions();
@@ -207,8 +220,10 @@ impl Pending {
         if self.open.entries.is_empty() {
             return None;
         }
+        self.open.runs.iter_mut().flatten().for_each(EditRun::rest);
         let position = self.open_position();
-        let next = self.spare.take().unwrap_or_default();
+        let mut next = self.spare.take().unwrap_or_default();
+        next.reserve(self.open.entries.len(), self.open.bytes.len());
         let set = Arc::new(std::mem::replace(&mut self.open, next));
         self.closed.push_back(Closed {
             set: Arc::clone(&set),
@@ -227,6 +242,7 @@ impl Pending {
         self.entry.changes = self.open.changes.len();
         self.entry.notes = self.open.notes.len();
         self.entry.bytes = self.open.bytes.len();
+        self.entry.data = self.open.data.len();
         self.entry.runs = self.open.runs.len();
     }
 
@@ -260,49 +276,61 @@ impl Pending {
 impl Pending {
     /// Sets what a key holds, or removes it.
     pub(super) fn put(&mut self, database: u8, key: HashedKey<'_>, item: Option<Item>) {
-        self.set(database, key, item.into());
+        let content = self.open.keep_item(item);
+        self.set(database, key, &[], content, false);
     }
 
     /// Sets a key to a copy of a short string.
     #[inline(always)]
     pub(super) fn put_short(&mut self, database: u8, key: HashedKey<'_>, value: &[u8], deadline: u64) {
-        let value = self.open.keep(value);
-        self.set(database, key, Content::Short { value, deadline });
+        self.set(database, key, value, Content::Short { bytes: value.len() as u16, deadline }, false);
     }
 
+    /// See [`Change`].
     #[inline(always)]
-    fn set(&mut self, database: u8, key: HashedKey<'_>, content: Content) {
+    fn set(&mut self, database: u8, key: HashedKey<'_>, short: &[u8], content: Content, is_plain: bool) {
+        let start = self.open.bytes.len();
+        self.open.bytes.extend_from_slice(key.bytes);
+        self.open.bytes.extend_from_slice(short);
+        let change = Change {
+            index: self.entry.index,
+            hash: key.hash,
+            start,
+            key_bytes: key.bytes.len() as u32,
+            database,
+            is_plain,
+            replaced_after: 0,
+            content,
+        };
         if self.open.changes.len() > self.entry.changes
             && let Some(number) = self.in_open_entry(database, key)
         {
-            return self.replace(number, content);
+            self.open.changes[number].start = start;
+            return self.replace(number, content, is_plain);
         }
-        self.push(database, key, content);
+        self.push(change);
     }
 
     /// Adds the open entry's first change of a key.
     #[inline(always)]
-    fn push(&mut self, database: u8, key: HashedKey<'_>, content: Content) {
-        let change = Change {
-            index: self.entry.index,
-            database,
-            hash: key.hash,
-            key: self.open.keep(key.bytes),
-            content,
-        };
+    fn push(&mut self, change: Change) {
         self.open.changes.push(change);
-        self.chains.push(database, key.hash);
+        self.chains.push(change.database, change.hash);
     }
 
-    /// Gives a change of the open entry another content, and frees a run that only it has needed.
+    /// Gives a change of the open entry another content, and frees what only it has needed.
     #[cold]
-    fn replace(&mut self, number: usize, content: Content) {
-        let run = |content: &Content| if let Content::Edited(step) = content { Some(step.run) } else { None };
-        let own = &mut self.open.changes[number].content;
-        if let Some(old) = run(own).filter(|old| *old >= self.entry.runs && run(&content) != Some(*old)) {
-            self.open.runs[old] = None;
+    fn replace(&mut self, number: usize, content: Content, is_plain: bool) {
+        let change = &mut self.open.changes[number];
+        change.is_plain &= is_plain;
+        match (std::mem::replace(&mut change.content, content), content) {
+            (Content::Edited(old), Content::Edited(new)) if old.run == new.run => {}
+            (Content::Edited(old), _) if old.run as usize >= self.entry.runs => {
+                self.open.runs[old.run as usize] = None
+            }
+            (Content::Whole(index), _) => self.open.data[index] = None,
+            _ => {}
         }
-        *own = content;
     }
 
     /// Removes all keys of a database. The entry's changes of it become removals, or with `forgets`
@@ -313,10 +341,9 @@ impl Pending {
         changes.iter().for_each(|_| self.chains.pop());
         for change in changes.into_iter().filter(|it| it.database != database || !forgets) {
             let is_emptied = change.database == database;
-            self.chains.push(change.database, change.hash);
-            self.open.changes.push(change);
+            self.push(change);
             if is_emptied {
-                self.replace(self.open.changes.len() - 1, Content::Removed);
+                self.replace(self.open.changes.len() - 1, Content::Removed, false);
             }
         }
     }
@@ -324,8 +351,9 @@ impl Pending {
     /// The string that the open entry has given a key, if that has its own allocation.
     pub(super) fn string_mut(&mut self, database: u8, key: HashedKey<'_>) -> Option<&mut Bytes> {
         let number = self.in_open_entry(database, key)?;
-        match &mut self.open.changes[number].content {
-            Content::Whole(Datum { item: Item { value: Value::String(value), .. }, .. }) => Some(value),
+        let Content::Whole(index) = self.open.changes[number].content else { return None };
+        match &mut self.open.data[index] {
+            Some(Datum { item: Item { value: Value::String(value), .. }, .. }) => Some(value),
             _ => None,
         }
     }
@@ -358,7 +386,7 @@ impl Pending {
 /// Lookups.
 impl Pending {
     /// The newest change of a key. A flush may have come after it.
-    #[inline]
+    #[inline(always)]
     pub(super) fn newest(&self, database: u8, key: HashedKey<'_>) -> Option<Changed<'_>> {
         self.find(database, key, u64::MAX)
     }
@@ -368,35 +396,51 @@ impl Pending {
         self.find(database, key, self.last)
     }
 
-    #[inline]
+    #[inline(always)]
     fn find(&self, database: u8, key: HashedKey<'_>, last: u64) -> Option<Changed<'_>> {
-        let found = self.chains.find(database, key.hash, 0, |position| {
-            Some(self.at(position))
-                .filter(|it| it.index() <= last && it.database() == database && it.key() == key.bytes)
-        });
+        let found = self.chains.find(
+            database,
+            key.hash,
+            0,
+            #[inline(always)]
+            |position| {
+                Some(self.at(position))
+                    .filter(|it| it.index() <= last && it.database() == database && it.key() == key.bytes)
+            },
+        );
         found.filter(|change| change.index() > self.applied)
     }
 
-    /// The number of the newest change of a key in the open set, unless it is before `first`.
-    #[inline(always)]
-    fn in_open_set(&self, database: u8, key: HashedKey<'_>, first: usize) -> Option<usize> {
+    /// The number of the open entry's change of a key.
+    #[inline(never)]
+    fn in_open_entry(&self, database: u8, key: HashedKey<'_>) -> Option<usize> {
         let start = self.open_position();
-        self.chains.find(database, key.hash, start + first, |position| {
+        self.chains.find(database, key.hash, start + self.entry.changes, |position| {
             let change = self.open.change(position - start);
             (change.database() == database && change.key() == key.bytes).then_some(position - start)
         })
     }
 
-    /// The same in the open entry.
-    #[inline(never)]
-    fn in_open_entry(&self, database: u8, key: HashedKey<'_>) -> Option<usize> {
-        self.in_open_set(database, key, self.entry.changes)
+    #[inline(always)]
+    pub(super) fn number_in_open_set(&self, change: Changed<'_>) -> Option<usize> {
+        self.open.number_of(change)
     }
 
+    #[inline(always)]
+    pub(super) fn last_change(&self) -> Option<Changed<'_>> {
+        Some(self.open.change(self.open.changes.len().checked_sub(1)?))
+    }
+
+    pub(super) fn open_change(&self, number: usize) -> Changed<'_> {
+        self.open.change(number)
+    }
+
+    #[inline(always)]
     fn open_position(&self) -> usize {
         self.chains.next() - self.open.changes.len()
     }
 
+    #[inline(always)]
     fn at(&self, position: usize) -> Changed<'_> {
         if let Some(number) = position.checked_sub(self.open_position()) {
             return self.open.change(number);

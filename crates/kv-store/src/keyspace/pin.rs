@@ -28,14 +28,14 @@ pub struct Pin {
 }
 
 impl Pin {
-    pub(super) fn new(contents: &Arc<Contents>, slot: usize, revision: Option<u64>, reach: Reach) -> Pin {
+    pub(super) fn new(contents: Arc<Contents>, slot: usize, revision: Option<u64>, reach: Reach) -> Pin {
         let revision = contents.hold(slot, revision, reach);
-        Pin { contents: Arc::clone(contents), revision, reach, slot }
+        Pin { contents, revision, reach, slot }
     }
 
     /// Pins only a revision that the writer has applied, published or not.
     pub(crate) fn at(contents: &Arc<Contents>, revision: u64) -> Pin {
-        Pin::new(contents, per_thread::slot(), Some(revision), Reach::Long)
+        Pin::new(Arc::clone(contents), per_thread::slot(), Some(revision), Reach::Long)
     }
 
     /// A pin of the same state at a later revision, which must have been published. Every revision
@@ -44,7 +44,7 @@ impl Pin {
     pub fn later(&self, revision: u64) -> Pin {
         assert!(revision >= self.revision, "revision {revision} is before the pinned {}", self.revision);
         assert_eq!(self.reach, Reach::AllLater, "revision {revision} may be gone");
-        Pin::new(&self.contents, self.slot, Some(revision), self.reach)
+        Pin::new(Arc::clone(&self.contents), self.slot, Some(revision), self.reach)
     }
 
     /// Another pin of the same revision.

@@ -203,7 +203,7 @@ mod tests {
     fn push(recent: &Recent, hash: u64, key: &[u8], held: Held<'_>, replaced_at: u64) -> bool {
         let mut page = Page::default();
         page.insert(0, 0, key, &held);
-        recent.push(hash, page.find(0, key).unwrap().1, replaced_at)
+        recent.push(hash, page.find(0, 0, key).unwrap().1, replaced_at)
     }
 
     /// Three keys have each hash, and some values have their own allocations.

@@ -7,18 +7,18 @@
 //!   page             some dozens of records, see page.rs
 //! ```
 //!
-//! A reader holds the lock of a shard only while it looks for a page or starts a prefetch. It
-//! reads the page afterwards. If the writer changes this page meanwhile, it changes a copy.
+//! A lookup holds the lock of a shard until it has copied its value. A walk takes a reference to
+//! a page, and reads that without the lock. If the writer changes it meanwhile, it changes a copy.
 
-use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
 
 use fiber_runtime::cache::prefetch;
 use fiber_runtime::sync::Spin;
 use kv_protocol::command::random;
 
-use super::page::{Held, Page, Record, insert_tightly};
+use super::page::{Held, Near, Page, Record, insert_tightly};
 use crate::tunable::Tunable;
+use crate::value::Shared;
 
 const SHARD_BITS: u32 = 8;
 const SORT_KEY_BITS: u32 = 48;
@@ -35,18 +35,22 @@ pub(super) const PREFETCH_KEYS: usize = 32;
 /// A table with fewer records is likely to be in the cache.
 const MIN_PREFETCH_RECORDS: Tunable = Tunable::new(8192, &[0, 8192]);
 
-/// With so many times more records, the lists of pages and the pages' own fields leave the cache,
-/// too.
-const UNCACHED_LISTS_FACTOR: usize = 16;
+/// With so many times more records, the lists of pages and the heads leave the cache, too.
+const LARGE_FACTOR: usize = 8;
 
 /// Pages by their first sort keys. The first page begins at 0.
-type Shard = Vec<(u64, Arc<Page>)>;
+type Shard = Vec<(u64, Shared<Page>)>;
 
 /// The table.
 pub(super) struct Table {
     shards: Box<[Spin<Shard>; 1 << SHARD_BITS]>,
     /// Changed by the writer alone.
     records: AtomicUsize,
+}
+
+/// Whether every step of a lookup among so many records waits for memory.
+pub(crate) fn is_large(records: usize) -> bool {
+    records > LARGE_FACTOR * MIN_PREFETCH_RECORDS.get()
 }
 
 fn shard_index(hash: u64) -> usize {
@@ -80,6 +84,15 @@ fn page_index(shard: &Shard, sort_key: u64) -> usize {
     shard.partition_point(|(first, _)| *first <= sort_key) - 1
 }
 
+/// The same, and where its record is likely to be.
+#[inline(always)]
+fn locate(shard: &Shard, sort_key: u64) -> (usize, Near) {
+    let index = page_index(shard, sort_key);
+    let first = shard[index].0;
+    let end = shard.get(index + 1).map_or(1 << SORT_KEY_BITS, |(next, _)| *next);
+    (index, (((sort_key - first) << Near::BITS) / (end - first)) as Near)
+}
+
 impl Table {
     pub(super) fn new() -> Table {
         // An array would pass through the stack of a fiber.
@@ -97,14 +110,30 @@ impl Table {
         self.records.load(Ordering::Relaxed)
     }
 
-    /// Calls `read` with the record of a key, if it has one. No lock is held meanwhile.
+    /// Calls `read` with the record of a key, if it has one. `read` runs under a lock.
     #[inline(always)]
     pub(super) fn read<T>(&self, hash: u64, key: &[u8], read: impl FnOnce(Held<'_>) -> T) -> Option<T> {
         let sort_key = sort_key(hash);
+        self.shard(hash).lock(
+            #[inline(always)]
+            |shard| {
+                if shard.is_empty() {
+                    return None;
+                }
+                let (index, near) = locate(shard, sort_key);
+                let (_, record) = shard[index].1.find(sort_key, near, key).ok()?;
+                Some(read(record.held()))
+            },
+        )
+    }
+
+    /// The same for a `read` that may suspend the fiber.
+    pub(super) fn visit_one<T>(&self, hash: u64, key: &[u8], read: impl FnOnce(Held<'_>) -> T) -> Option<T> {
+        let sort_key = sort_key(hash);
         let page = self.shard(hash).lock(|shard| {
-            if shard.is_empty() { None } else { Some(Arc::clone(&shard[page_index(shard, sort_key)].1)) }
+            if shard.is_empty() { None } else { Some(Shared::clone(&shard[page_index(shard, sort_key)].1)) }
         })?;
-        let (_, record) = page.find(sort_key, key).ok()?;
+        let (_, record) = page.find(sort_key, Near::MAX / 2, key).ok()?;
         Some(read(record.held()))
     }
 
@@ -138,7 +167,7 @@ impl Table {
             return;
         }
         let mut indices = [0; PREFETCH_KEYS];
-        if self.len() > UNCACHED_LISTS_FACTOR * MIN_PREFETCH_RECORDS.get() {
+        if is_large(self.len()) {
             self.prefetch_step(hashes, &mut indices, |shard, sort_key, _| {
                 let likely = likely_index(shard, sort_key);
                 prefetch(&shard[likely.saturating_sub(4)..shard.len().min(likely + 4)]);
@@ -148,14 +177,11 @@ impl Table {
                 prefetch::<Page>(&shard[*index].1);
             });
             self.prefetch_step(hashes, &mut indices, |shard, _, index| shard[*index].1.prefetch_heads());
-        } else {
-            self.prefetch_step(hashes, &mut indices, |shard, sort_key, index| {
-                *index = page_index(shard, sort_key);
-                shard[*index].1.prefetch_heads();
-            });
         }
-        self.prefetch_step(hashes, &mut indices, |shard, sort_key, index| {
-            shard[*index].1.prefetch_record(sort_key)
+        // The first record is needed at once, so its lookup may as well wait for it.
+        self.prefetch_step(&hashes[1..], &mut indices[1..], |shard, sort_key, _| {
+            let (index, near) = locate(shard, sort_key);
+            shard[index].1.prefetch_record(sort_key, near)
         });
     }
 
@@ -187,11 +213,11 @@ impl Table {
             |shard| {
                 if shard.is_empty() {
                     std::hint::cold_path();
-                    shard.push((0, Arc::default()));
+                    shard.push((0, Shared::default()));
                 }
-                let index = page_index(shard, sort_key);
-                let page = Arc::make_mut(&mut shard[index].1);
-                let kept = match page.find(sort_key, key) {
+                let (index, near) = locate(shard, sort_key);
+                let page = own(&mut shard[index].1);
+                let kept = match page.find(sort_key, near, key) {
                     Ok((position, record)) => {
                         let kept = keep(record);
                         page.replace(position, key, new);
@@ -215,12 +241,12 @@ impl Table {
     pub(super) fn remove(&self, hash: u64, key: &[u8], revision: u64) -> bool {
         let sort_key = sort_key(hash);
         let old = self.shard(hash).lock(|shard| {
-            let index = (!shard.is_empty()).then(|| page_index(shard, sort_key))?;
-            let (position, record) = shard[index].1.find(sort_key, key).ok()?;
+            let (index, near) = (!shard.is_empty()).then(|| locate(shard, sort_key))?;
+            let (position, record) = shard[index].1.find(sort_key, near, key).ok()?;
             if record.held().revision != revision {
                 return None;
             }
-            let page = Arc::make_mut(&mut shard[index].1);
+            let page = Shared::make_mut(&mut shard[index].1);
             let old = page.remove(position);
             if page.is_small() {
                 join(shard, index);
@@ -241,7 +267,7 @@ impl Table {
             loop {
                 let found = shard.lock(|shard| {
                     let index = (!shard.is_empty()).then(|| page_index(shard, from))?;
-                    Some((Arc::clone(&shard[index].1), shard.get(index + 1).map(|(first, _)| *first)))
+                    Some((Shared::clone(&shard[index].1), shard.get(index + 1).map(|(first, _)| *first)))
                 });
                 let Some((page, next)) = found else { break };
                 let hash = |sort_key| number << (64 - SHARD_BITS) | sort_key << UNUSED_BITS;
@@ -258,21 +284,27 @@ impl Table {
     }
 }
 
+/// As [`Shared::make_mut`], without its call if nothing shares the page.
+#[inline(always)]
+fn own(page: &mut Shared<Page>) -> &mut Page {
+    if page.is_unique() { Shared::get_mut(page).expect("nothing shares it") } else { Shared::make_mut(page) }
+}
+
 /// Divides a page that has become too large.
 #[cold]
 fn divide(shard: &mut Shard, index: usize) {
     let (from, page) = &mut shard[index];
-    let Some((first, second)) = Arc::make_mut(page).divide() else { return };
+    let Some((first, second)) = Shared::make_mut(page).divide() else { return };
     assert!(first > *from, "the page from {from} is divided at {first}");
-    insert_tightly(shard, index + 1, (first, Arc::new(second)));
+    insert_tightly(shard, index + 1, (first, Shared::new(second)));
 }
 
 /// Joins a page that has become small with a neighbour.
 fn join(shard: &mut Shard, index: usize) {
     for left in [Some(index), index.checked_sub(1)].into_iter().flatten() {
         let Some((_, right)) = shard.get(left + 1) else { continue };
-        let right = Arc::clone(right);
-        let is_joined = Arc::make_mut(&mut shard[left].1).join(&right);
+        let right = Shared::clone(right);
+        let is_joined = Shared::make_mut(&mut shard[left].1).join(&right);
         if is_joined {
             shard.remove(left + 1);
             break;
@@ -348,7 +380,7 @@ mod tests {
         let end = 1_u64 << SORT_KEY_BITS;
         for (from, step) in [(0, end / 100), (0, 2), (end - 200, 2)] {
             let firsts = [0].into_iter().chain((1..100).map(|page| from + page * step));
-            let shard: Shard = firsts.map(|first| (first, Arc::default())).collect();
+            let shard: Shard = firsts.map(|first| (first, Shared::default())).collect();
             for (page, (first, _)) in shard.iter().enumerate() {
                 let last = shard.get(page + 1).map_or(end, |(next, _)| *next) - 1;
                 assert_eq!((page_index(&shard, *first), page_index(&shard, last)), (page, page));

@@ -150,18 +150,18 @@ impl View {
 
     /// Keeps the published revision readable, and all later ones, until the pin is dropped.
     pub fn pin(&self) -> Pin {
-        Pin::new(&self.contents, per_thread::slot(), None, Reach::AllLater)
+        Pin::new(Arc::clone(&self.contents), per_thread::slot(), None, Reach::AllLater)
     }
 
     /// Keeps only the published revision readable.
     pub fn pin_one(&self) -> Pin {
-        Pin::new(&self.contents, per_thread::slot(), None, Reach::One)
+        Pin::new(Arc::clone(&self.contents), per_thread::slot(), None, Reach::One)
     }
 
     /// The same for a walk over all keys. However much is written meanwhile, the pin holds no more
-    /// memory than the keys take now.
+    /// memory than the keys take now, and the undo logs of large collections.
     pub fn pin_long(&self) -> Pin {
-        Pin::new(&self.contents, per_thread::slot(), None, Reach::Long)
+        Pin::new(Arc::clone(&self.contents), per_thread::slot(), None, Reach::Long)
     }
 
     /// A page of about `limit` keys in the order of their positions, from `position` on. A walk
@@ -215,13 +215,14 @@ impl View {
     }
 
     /// Pins the published revision, and returns its counts.
-    pub fn pin_with_summary(&self) -> (Pin, Arc<Summary>) {
+    pub fn pin_with_summary(self) -> (Pin, Arc<Summary>) {
+        let mut pin = Pin::new(self.contents, per_thread::slot(), None, Reach::One);
         loop {
-            let pin = self.pin_one();
-            let summary = self.contents.summary();
+            let summary = pin.contents.summary();
             if summary.applied_index == pin.revision() {
                 return (pin, summary);
             }
+            pin = View { contents: Arc::clone(&pin.contents) }.pin_one();
         }
     }
 

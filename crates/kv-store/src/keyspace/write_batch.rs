@@ -17,7 +17,6 @@ mod memory;
 mod meter;
 mod slots;
 mod source;
-mod stamp;
 mod values;
 mod watch;
 
@@ -37,6 +36,7 @@ use super::contents::Contents;
 use super::pending::{Growth, Pending};
 use super::pin::Pin;
 use super::reserved::is_hidden;
+use super::stamp::{ScriptStamp, Stamping};
 use super::subscriber_counts::SubscriberCounts;
 use super::summary::{Counts, Summary};
 use super::usage::Usage;
@@ -44,7 +44,6 @@ use crate::contain::Container;
 
 pub(crate) use meter::{CHANGE_WORK, ELEMENT_WORK, KEY_WORK};
 pub use meter::{MAX_REPLY_BYTES, MAX_WORK};
-pub(crate) use stamp::ScriptStamp;
 
 /// See the module's documentation.
 pub struct WriteBatch<'a> {
@@ -88,7 +87,8 @@ pub struct WriteBatch<'a> {
     permit: Option<Arc<Permit>>,
     /// See [`WriteBatch::last_slot`].
     last_slot: Cell<Option<u16>>,
-    stamping: stamp::Stamping,
+    /// That of a read.
+    stamping: Stamping,
 }
 
 /// The limits of a node for one command, transaction or script.
@@ -190,7 +190,7 @@ impl<'a> WriteBatch<'a> {
             has_changed_records: false,
             permit: None,
             last_slot: Cell::new(None),
-            stamping: stamp::Stamping::default(),
+            stamping: Stamping::default(),
         }
     }
 
@@ -204,12 +204,22 @@ impl<'a> WriteBatch<'a> {
         WriteBatch::new(contents, u64::MAX, counts, index, time)
     }
 
-    /// Lets it make changes in `pending`. The entry has `entry_time` in its header, or 0.
+    /// Lets it make changes in `pending`.
     #[inline]
-    pub(crate) fn open_entry(&mut self, pending: &'a mut Pending, entry_time: u64) {
-        pending.begin(self.index);
+    pub(crate) fn set_pending(&mut self, pending: &'a mut Pending) {
         self.pending = Some(pending);
+    }
+
+    /// Begins committed entry `index`, which has `entry_time` in its header, or 0.
+    #[inline(always)]
+    pub(crate) fn begin_committed(&mut self, index: u64, entry_time: u64) {
+        self.index = index;
+        self.time = self.time.max(entry_time);
+        self.now = self.time;
+        self.logged_time = self.time;
         self.entry_time = entry_time;
+        self.has_looked_up.set(false);
+        self.pending_mut().begin(index);
     }
 
     /// For the commands in an entry of an older release.
@@ -311,6 +321,12 @@ impl<'a> WriteBatch<'a> {
                 subscriber_counts.events.messages(class, event, self.database, &Bytes::copy_from_slice(key));
             messages.into_iter().for_each(|message| self.apply(Effect::Message(message)));
         }
+    }
+
+    /// See [`Stamping::get`].
+    #[inline]
+    pub(crate) fn script_stamp(&self) -> Option<ScriptStamp> {
+        self.pending().map_or(&self.stamping, |pending| &pending.stamping).get()
     }
 
     /// Lets commands note which keys they use.

@@ -40,16 +40,14 @@ impl KvMachine {
         let Some(last) = entries.last() else { return };
         let mut storing = Storing::new(set, last.index, true);
         self.has_effects = true;
-        let changes = last.changes.end - entries[0].changes.start;
+        let changes = last.changes.end() - entries[0].changes.start();
         self.fresh.reserve(changes, set.bytes_of(changes));
         for some in entries.chunks(PREFETCHED_ENTRIES) {
-            let changes = some[0].changes.start..some[some.len() - 1].changes.end;
+            let changes = some[0].changes.start()..some[some.len() - 1].changes.end();
             if changes.len() > 1 && !some.iter().all(|entry| entry.has_looked_up) {
                 // Most entries use one database.
                 let database = self.contents.database(set.change(changes.start).database());
-                database.prefetch_hashes(
-                    set.changes(changes).filter(|it| it.replaced_at() > last.index).map(Changed::hash),
-                );
+                database.prefetch_hashes(set.changes(changes).filter(|it| !it.is_edit()).map(Changed::hash));
             }
             for entry in some {
                 if entry.index > storing.skips_until {
@@ -116,7 +114,7 @@ impl KvMachine {
     #[inline(always)]
     pub(super) fn store_changes(&mut self, storing: &mut Storing<'_>, entry: &EntryChanges) {
         let set = storing.set;
-        let notes = if entry.notes.is_empty() { &[] } else { &set.notes[entry.notes.clone()] };
+        let notes = if entry.notes.is_empty() { &[] } else { &set.notes[entry.notes.range()] };
         if let Some(Note::Author(author)) = notes.last() {
             self.author = self.store.receipts.connection(*author);
         }
@@ -124,7 +122,7 @@ impl KvMachine {
             self.empty(entry.index, database);
         }
         if entry.changes.len() == 1 {
-            self.store_change(storing, set.change(entry.changes.start));
+            self.store_change(storing, set.change(entry.changes.start()));
         } else {
             self.store_sorted(storing, entry);
         }
@@ -139,13 +137,13 @@ impl KvMachine {
         let mut pair;
         let mut many: SmallVec<[_; 8]>;
         let changes = if entry.changes.len() == 2 {
-            pair = [0, 1].map(|offset| set.change(entry.changes.start + offset));
+            pair = [0, 1].map(|offset| set.change(entry.changes.start() + offset));
             if pair[0].order() > pair[1].order() {
                 pair.reverse();
             }
             &pair[..]
         } else {
-            many = set.changes(entry.changes.clone()).collect();
+            many = set.changes(entry.changes.range()).collect();
             many.sort_unstable_by_key(|change| change.order());
             &many
         };

@@ -4,6 +4,7 @@
 //! The entries of a set are stored together, before the next publication at the latest. The state
 //! does not depend on where the sets end, nor on who has made them.
 
+use std::ops::Range;
 use std::sync::{Arc, LazyLock};
 
 use bytes::Bytes;
@@ -11,11 +12,26 @@ use kv_protocol::command::effect::{self, Effect, EffectReader};
 use kv_protocol::command::program::{Body, Entry};
 use kv_protocol::command::write::MAX_VALUE_BYTES;
 use kv_protocol::command::{CommandError, DecodeError, Outcome};
-use raft_core::core::{self, EntryId, Term};
+use raft_core::core::{self, EntryId, EntryKind, Run, Term};
+use smallvec::SmallVec;
 
 use super::KvMachine;
 use crate::keyspace::summary::Counts;
+use crate::keyspace::table;
 use crate::keyspace::{ChangeSet, Pending, WriteBatch};
+
+/// Replaced values stay in memory until the next publication. When entries have allocated so many
+/// bytes, or their share of the budget, it comes before the end of the batch: a thousand short
+/// entries may each build a large value.
+const MAX_UNPUBLISHED_BYTES: usize = 16 << 20;
+
+/// An ordinary entry allocates no more than this, and so many times its length. The size of the log
+/// stands for that. The rest counts as [`KvMachine::replay_bytes`].
+const ORDINARY_BYTES: usize = 32 << 10;
+const ORDINARY_FACTOR: usize = 256;
+
+/// Entries whose keys are prefetched together.
+const PREFETCHED_ENTRIES: usize = 32;
 
 /// Committed entries that the store does not have yet.
 ///
@@ -57,29 +73,66 @@ impl KvMachine {
     /// # Panics
     /// If `index` is not above every one before it.
     pub fn apply_command(&mut self, index: u64, command: Bytes) -> Outcome {
-        let outcome = self.take_entry(EntryId { term: 0, index }, &command);
+        let mut outcome = SmallVec::<[Outcome; 1]>::new();
+        // Without an outcome it cannot be read.
+        let _ = self.take_entries(&alone(EntryId { term: 0, index }, command), 0..1, &mut outcome);
         self.store_entries();
         self.index = index;
-        outcome.unwrap_or(Outcome::Failed(CommandError::Malformed))
+        outcome.pop().unwrap_or(Outcome::Failed(CommandError::Malformed))
     }
 
-    /// Takes the next committed entry.
+    /// Takes the next committed entries.
     ///
     /// # Errors
-    /// It cannot be read, and has changed nothing.
-    #[inline(always)]
-    pub(super) fn take_entry(&mut self, id: EntryId, command: &Bytes) -> Result<Outcome, DecodeError> {
-        if self.captured.is_some() {
-            self.capture(command)?;
-        }
-        let is_adopted = self.adopt(id, command);
-        if !is_adopted {
-            match effect::read_entry(command)? {
-                Some((time, effects)) => self.add_effects(id.index, time.unwrap_or(0), effects)?,
-                None => return self.apply_commands(id.index, command),
+    /// The first one without an outcome cannot be read, and has changed nothing.
+    pub(super) fn take_run(
+        &mut self,
+        run: &Run,
+        outcomes: &mut impl Extend<Outcome>,
+    ) -> Result<(), DecodeError> {
+        let mut next = 0;
+        while next < run.len() {
+            if self.allocated >= self.max_unpublished_bytes() {
+                self.publish(self.index);
+                // The owner of the log may run on this worker, and has to send heartbeats.
+                fiber_runtime::yield_now();
             }
+            next += self.take_entries(run, next..run.len().min(next + PREFETCHED_ENTRIES), outcomes)?;
         }
-        Ok(Outcome::Done { revision: id.index })
+        Ok(())
+    }
+
+    fn max_unpublished_bytes(&self) -> usize {
+        MAX_UNPUBLISHED_BYTES.min(self.store.budget.share())
+    }
+
+    /// Takes the first of the entries at some positions of a run. Returns how many.
+    fn take_entries(
+        &mut self,
+        run: &Run,
+        mut positions: Range<usize>,
+        outcomes: &mut impl Extend<Outcome>,
+    ) -> Result<usize, DecodeError> {
+        let first = run.first().index + positions.start as u64;
+        let position = positions.start;
+        let command = || run.buffer().slice_ref(run.payload(position));
+        if self.captured.is_some() {
+            self.capture(&command())?;
+            positions.end = positions.start + 1;
+        }
+        let count = match self.adopt(run, positions.clone()) {
+            0 => self.add_effects(run, positions.clone())?,
+            count => count,
+        };
+        if count == 0 {
+            let before = self.allocated;
+            outcomes.extend([self.apply_commands(first, &command())?]);
+            self.replay_bytes +=
+                replay_bytes(self.allocated.saturating_sub(before), || run.payload(position));
+            return Ok(1);
+        }
+        outcomes.extend((first..first + count as u64).map(|revision| Outcome::Done { revision }));
+        Ok(count)
     }
 
     /// Notes the effects of an entry for a move of slots, and for Redis replicas.
@@ -93,27 +146,36 @@ impl KvMachine {
         Ok(())
     }
 
-    /// Returns whether the executor has the changes of an entry.
-    #[inline(always)]
-    fn adopt(&mut self, id: EntryId, command: &Bytes) -> bool {
+    /// Takes the first entries whose changes the executor has. Returns how many.
+    fn adopt(&mut self, run: &Run, positions: Range<usize>) -> usize {
+        let id = EntryId { index: run.first().index + positions.start as u64, ..run.first() };
         let is_next = |it: &Adopted| it.term == id.term && it.set.entries[it.committed].index == id.index;
         if self.unstored.adopted.as_ref().is_some_and(|it| !is_next(it)) {
             self.end_adopted();
         }
         if self.unstored.adopted.is_none() && !self.store.offers.is_empty() {
-            self.take_offer(id, command);
+            self.take_offer(id, run.payload(positions.start));
         }
-        let Some(adopted) = &mut self.unstored.adopted else { return false };
-        self.allocated += adopted.set.entries[adopted.committed].allocated;
-        adopted.committed += 1;
+        let max_bytes = self.max_unpublished_bytes();
+        let Some(adopted) = &mut self.unstored.adopted else { return 0 };
+        let mut count = 0;
+        for (position, entry) in positions.zip(&adopted.set.entries[adopted.committed..]) {
+            self.allocated += entry.allocated;
+            self.replay_bytes += replay_bytes(entry.allocated, || run.payload(position));
+            count += 1;
+            if self.allocated >= max_bytes {
+                break;
+            }
+        }
+        adopted.committed += count;
         if adopted.committed == adopted.set.entries.len() {
             self.end_adopted();
         }
-        true
+        count
     }
 
     #[inline(never)]
-    fn take_offer(&mut self, id: EntryId, command: &Bytes) {
+    fn take_offer(&mut self, id: EntryId, command: &[u8]) {
         if let Some(set) = self.store.offers.take(id.index, command) {
             self.store_entries();
             self.unstored.adopted = Some(Adopted { set, term: id.term, stored: 0, committed: 0 });
@@ -126,37 +188,50 @@ impl KvMachine {
         self.unstored.adopted = None;
     }
 
-    /// Adds the changes of an entry to the open set. A flush gets a set of its own: what it keeps
-    /// depends on which expired keys the entries before it have removed.
-    fn add_effects(
-        &mut self,
-        index: u64,
-        entry_time: u64,
-        effects: EffectReader<'_>,
-    ) -> Result<(), DecodeError> {
+    /// Adds the changes of the first entries with effects to the open set. Returns how many. A
+    /// flush gets a set of its own: what it keeps depends on which expired keys the entries before
+    /// it have removed.
+    fn add_effects(&mut self, run: &Run, positions: Range<usize>) -> Result<usize, DecodeError> {
         /// No effect asks for them.
         static COUNTS: LazyLock<Counts> = LazyLock::new(Counts::default);
-        let time = self.time.max(self.unstored.time).max(entry_time);
+        self.prefetch_lookups(run, positions.clone());
+        let max_bytes = self.max_unpublished_bytes();
         let is_first = !self.unstored.pending.has_sealed();
-        let mut write_batch = WriteBatch::for_entry(&self.contents, &COUNTS, index, time);
-        write_batch.open_entry(&mut self.unstored.pending, entry_time);
+        let first = run.first().index + positions.start as u64;
+        let mut write_batch =
+            WriteBatch::for_entry(&self.contents, &COUNTS, first, self.time.max(self.unstored.time));
+        write_batch.set_pending(&mut self.unstored.pending);
+        let mut count = 0;
         let mut flushes = false;
-        let mut rest = effects.clone();
-        while !rest.is_empty() {
-            let effect = rest.take()?;
-            flushes |= matches!(effect, Effect::Flush { .. } | Effect::Swap { .. });
-            if flushes && !is_first {
-                self.store_entries();
-                return self.add_effects(index, entry_time, effects);
+        for payload in run.payloads_at(positions.clone()) {
+            let is_alone = is_first && count == 0;
+            let entry = effect::read_entry_in(run.buffer(), payload);
+            match add_entry(&mut write_batch, first + count as u64, entry, is_alone) {
+                Ok(Added::Effects) => {}
+                Ok(Added::Flush) if is_alone => flushes = true,
+                Ok(Added::Flush) if count == 0 => {
+                    drop(write_batch);
+                    self.store_entries();
+                    return self.add_effects(run, positions);
+                }
+                Err(error) if count == 0 => return Err(error),
+                // It is the first one of the next call.
+                Ok(Added::Flush | Added::Nothing) | Err(_) => break,
             }
-            write_batch.apply(effect);
+            let allocated = write_batch.seal();
+            self.allocated += allocated;
+            self.replay_bytes += replay_bytes(allocated, || payload);
+            self.unstored.time = write_batch.time();
+            count += 1;
+            if flushes || self.allocated >= max_bytes {
+                break;
+            }
         }
-        self.allocated += write_batch.seal();
-        self.unstored.time = time;
+        drop(write_batch);
         if flushes {
             self.store_entries();
         }
-        Ok(())
+        Ok(count)
     }
 
     /// Applies an entry of a kind without effects.
@@ -191,22 +266,75 @@ impl KvMachine {
         }
     }
 
-    /// Loads the keys into the cache that the next entries edit. Their waits for memory overlap.
-    pub(super) fn prefetch_lookups(&self, entries: &[core::Entry]) {
-        if self.unstored.adopted.is_some() || !self.store.offers.is_empty() {
+    /// Loads the key that the first effect of each entry reads into the cache, so that their waits
+    /// for memory overlap. That decodes and hashes it twice, which pays only in a large store.
+    fn prefetch_lookups(&self, run: &Run, positions: Range<usize>) {
+        if !table::is_large(self.databases.iter().map(|totals| totals.counts.keys as usize).sum()) {
             return;
         }
-        let mut keys = Vec::new();
-        for entry in entries {
-            if let Ok(Some((_, effects))) = effect::read_entry(&entry.data)
-                && let Some(key) = effects.next_lookup()
-            {
-                keys.push(key);
-            }
-        }
+        let mut lookups = run
+            .payloads_at(positions)
+            .filter_map(|payload| effect::read_entry_in(run.buffer(), payload).ok()??.1.next_lookup())
+            .peekable();
+        // Most entries use one database.
+        let Some(&(database, _)) = lookups.peek() else { return };
+        let mut keys = SmallVec::<[_; PREFETCHED_ENTRIES]>::from_iter(lookups.map(|(_, key)| key));
         keys.dedup();
-        for run in keys.chunk_by(|one, next| one.0 == next.0) {
-            self.contents.database(run[0].0).prefetch(run.iter().map(|(_, key)| key));
+        self.contents.database(database).prefetch(keys.into_iter());
+    }
+}
+
+/// What [`add_entry`] has found.
+enum Added {
+    Effects,
+    /// It empties a database. Unless it is alone in its set, that was not added.
+    Flush,
+    /// It is of a kind without effects.
+    Nothing,
+}
+
+/// Makes the changes of entry `index`, and does not seal it.
+#[inline(always)]
+fn add_entry(
+    write_batch: &mut WriteBatch<'_>,
+    index: u64,
+    entry: Result<Option<(Option<u64>, EffectReader<'_>)>, DecodeError>,
+    is_alone: bool,
+) -> Result<Added, DecodeError> {
+    let Some((time, mut effects)) = entry? else { return Ok(Added::Nothing) };
+    write_batch.begin_committed(index, time.unwrap_or(0));
+    let mut added = Added::Effects;
+    while !effects.is_empty() {
+        let is_applied = effects.take_with(
+            #[inline(always)]
+            |effect| {
+                if matches!(effect, Effect::Flush { .. } | Effect::Swap { .. }) {
+                    added = Added::Flush;
+                    if !is_alone {
+                        return false;
+                    }
+                }
+                write_batch.apply(effect);
+                true
+            },
+        )?;
+        if !is_applied {
+            break;
         }
     }
+    Ok(added)
+}
+
+/// Returns what an entry has allocated beyond the ordinary.
+#[inline(always)]
+fn replay_bytes<'a>(allocated: usize, entry: impl FnOnce() -> &'a [u8]) -> u64 {
+    if allocated <= ORDINARY_BYTES {
+        return 0;
+    }
+    allocated.saturating_sub(ORDINARY_BYTES + ORDINARY_FACTOR * entry().len()) as u64
+}
+
+/// Returns a command as a run.
+pub(super) fn alone(id: EntryId, command: Bytes) -> Run {
+    core::Entry { id, kind: EntryKind::Command, data: command }.into()
 }

@@ -39,8 +39,9 @@ use bytes::Bytes;
 use kv_protocol::command::codec::DecodeError;
 use kv_protocol::command::program::DATABASES;
 use kv_protocol::command::{DatabaseCounts, Outcome};
-use raft_core::core::{EntryId, Index};
+use raft_core::core::{EntryId, Index, Run};
 use raft_core::replica::{FrozenState, StateMachine};
+use smallvec::SmallVec;
 
 use crate::budget::{Charge, Part};
 use crate::clock::Clock;
@@ -56,16 +57,6 @@ use entries::Unstored;
 use garbage::Garbage;
 use shard::Shard;
 use sweeps::Sweeps;
-
-/// Replaced values stay in memory until the next publication. When entries have allocated so many
-/// bytes, or their share of the budget, it comes before the end of the batch: a thousand short
-/// entries may each build a large value.
-const MAX_UNPUBLISHED_BYTES: usize = 16 << 20;
-
-/// An ordinary entry allocates no more than this, and so many times its length. The size of the log
-/// stands for that. The rest counts as [`StateMachine::replay_bytes`].
-const ORDINARY_BYTES: usize = 32 << 10;
-const ORDINARY_FACTOR: usize = 256;
 
 /// The key-value state machine. Owns the state; readers share it through [`KvMachine::store`].
 ///
@@ -105,7 +96,7 @@ pub struct KvMachine {
     has_changed_users: bool,
     /// An entry with effects was applied, so all members read the newest snapshots.
     has_effects: bool,
-    unstored: Unstored,
+    unstored: Box<Unstored>,
     /// Set while this node exports slots, or has a Redis replica.
     captured: Option<Captured>,
     shard: Shard,
@@ -154,7 +145,10 @@ impl KvMachine {
 
     fn create(clock: Option<Clock>, execute: Option<old_entries::Execute>) -> KvMachine {
         let contents = Arc::new(Contents::new());
-        let databases = Box::new(std::array::from_fn(|number| Totals::new(contents.database(number as u8))));
+        // An array would pass through the stack of a fiber.
+        let databases: Box<[_]> =
+            (0..DATABASES).map(|number| Totals::new(contents.database(number))).collect();
+        let databases = databases.try_into().expect("the databases were counted");
         let store = Store::new(Arc::clone(&contents), clock);
         KvMachine {
             replaced: store.budget.charge(Part::Replaced),
@@ -177,7 +171,7 @@ impl KvMachine {
             has_changed_users: false,
 
             has_effects: false,
-            unstored: Unstored::default(),
+            unstored: Box::default(),
             captured: None,
             shard: Shard::default(),
             execute,
@@ -233,20 +227,16 @@ impl StateMachine for KvMachine {
         self.apply_command(id.index, command)
     }
 
+    fn try_apply(&mut self, id: EntryId, command: Bytes) -> io::Result<Outcome> {
+        let mut outcome = SmallVec::<[Outcome; 1]>::new();
+        self.apply_run(&entries::alone(id, command), &mut outcome)?;
+        Ok(outcome.remove(0))
+    }
+
     /// To skip a command that another release knows would give this node another state than the
     /// others.
-    #[inline]
-    fn try_apply(&mut self, id: EntryId, command: Bytes) -> io::Result<Outcome> {
-        let ordinary = ORDINARY_BYTES + ORDINARY_FACTOR * command.len();
-        if self.allocated >= MAX_UNPUBLISHED_BYTES.min(self.store.budget.share()) {
-            self.publish(self.index);
-            // The owner of the log may run on this worker, and has to send heartbeats.
-            fiber_runtime::yield_now();
-        }
-        let before = self.allocated;
-        let outcome = self.take_entry(id, &command).map_err(of_newer_release)?;
-        self.replay_bytes += (self.allocated - before).saturating_sub(ordinary) as u64;
-        Ok(outcome)
+    fn apply_run(&mut self, commands: &Run, results: &mut impl Extend<Outcome>) -> io::Result<()> {
+        self.take_run(commands, results).map_err(of_newer_release)
     }
 
     fn replay_bytes(&self) -> u64 {
@@ -255,10 +245,6 @@ impl StateMachine for KvMachine {
 
     fn rest_of_group(&self) -> usize {
         self.unstored.rest_of_set()
-    }
-
-    fn look_ahead(&mut self, entries: &[raft_core::core::Entry]) {
-        self.prefetch_lookups(entries);
     }
 
     fn applied(&mut self, index: Index) {

@@ -74,7 +74,8 @@ impl KvMachine {
         let mut pending = Pending::default();
         let mut write_batch = WriteBatch::for_entry(&contents, &counts, index, self.time)
             .with_old_rules(batch.rules, batch.value_bytes);
-        write_batch.open_entry(&mut pending, 0);
+        write_batch.set_pending(&mut pending);
+        write_batch.begin_committed(index, 0);
         let execute = self.execute.expect("`can_apply` has admitted the entry");
         let replies = execute(&mut write_batch, batch);
         self.allocated += write_batch.seal();

@@ -9,43 +9,34 @@ use kv_protocol::command::stop::Stop;
 
 use super::keys::matches;
 use super::{Options, Reply, Result, SYNTAX, Words, WriteBatch, parse_integer, remove, wrong_type};
-use crate::keyspace::contents::Item;
 use crate::keyspace::key::HashedKey;
-use crate::keyspace::pending::Loan;
+use crate::keyspace::pending::Origin;
 use crate::keyspace::write_batch::{CHANGE_WORK, ELEMENT_WORK, KEY_WORK};
 use crate::value::record::{RECORD_BYTES, Record};
 use crate::value::{Builder, Collection, Editor, Kind, Pace, Value};
 
-/// Returns what a key holds, with its deadline, if it has this type.
+/// Returns the collection of a key; an empty one if the key does not exist.
 ///
 /// # Errors
 /// It has another type.
-#[inline]
-fn typed(item: Option<Item>, kind: Kind) -> Result<(Collection, u64)> {
-    match item {
-        None => Ok((Collection::new(kind), 0)),
-        Some(Item { value: Value::Collection(own), deadline }) if own.kind() == kind => Ok((own, deadline)),
+pub(super) fn find(batch: &WriteBatch<'_>, key: &[u8], kind: Kind) -> Result<Collection> {
+    match batch.get(key).map(|item| item.value) {
+        None => Ok(Collection::new(kind)),
+        Some(Value::Collection(own)) if own.kind() == kind => Ok(own.for_reading()),
         Some(_) => Err(wrong_type()),
     }
-}
-
-/// Returns the collection of a key; an empty one if the key does not exist.
-pub(super) fn find(batch: &WriteBatch<'_>, key: &[u8], kind: Kind) -> Result<Collection> {
-    Ok(typed(batch.get(key), kind)?.0)
 }
 
 /// The same for a command that changes it.
 #[inline]
 pub(super) fn open<'a>(batch: &mut WriteBatch<'_>, key: &'a [u8], kind: Kind) -> Result<Opened<'a>> {
     let key = batch.hashed(key);
-    let (collection, deadline, loan) = match batch.lend(batch.database(), key, kind) {
-        Some((collection, deadline, loan)) => (collection, deadline, Some(loan)),
-        None => {
-            let (collection, deadline) = typed(batch.item(batch.database(), key), kind)?;
-            (collection, deadline, None)
-        }
+    let (collection, deadline, origin) = match batch.open(batch.database(), key, kind) {
+        Ok(found) => found,
+        Err(false) => (Collection::new(kind), 0, Origin::Other),
+        Err(true) => return Err(wrong_type()),
     };
-    Ok(Opened { key, is_new: collection.is_empty(), editor: batch.editor(collection), deadline, loan })
+    Ok(Opened { key, is_new: collection.is_empty(), editor: batch.editor(collection), deadline, origin })
 }
 
 /// A collection that a command is changing. Its key changes with [`Opened::save`].
@@ -54,7 +45,7 @@ pub(super) struct Opened<'a> {
     editor: Editor,
     deadline: u64,
     is_new: bool,
-    loan: Option<Loan>,
+    origin: Origin,
 }
 
 impl Opened<'_> {
@@ -69,7 +60,7 @@ impl Opened<'_> {
         if self.has_changed() {
             return self.save_changes(batch, events);
         }
-        batch.give_back(self.editor, self.loan);
+        batch.give_back(self.editor, self.origin);
         Ok(())
     }
 
@@ -77,7 +68,7 @@ impl Opened<'_> {
         self.check(batch)?;
         let kind = self.kind();
         let is_gone = self.is_empty();
-        batch.save(self.key, self.editor, self.deadline, self.loan);
+        batch.save(self.key, self.editor, self.deadline, self.origin);
         if !batch.notifies_any() {
             return Ok(());
         }
@@ -135,7 +126,8 @@ pub(super) fn store<F: AsRef<[u8]>, V: AsRef<[u8]>>(
     }
     let Some(editor) = builder.finish(&Pace::new(&|| change(batch))) else { return Ok(0) };
     let length = editor.len();
-    let mut opened = Opened { key: batch.hashed(key), editor, deadline: 0, is_new: false, loan: None };
+    let mut opened =
+        Opened { key: batch.hashed(key), editor, deadline: 0, is_new: false, origin: Origin::Other };
     opened.check(batch)?;
     opened.is_new = !remove(batch, key);
     if length == 0 && !opened.is_new {

@@ -371,6 +371,11 @@ impl<'a> Options<'a> {
 /// The value of a key that must be a string if it exists, with its deadline.
 #[inline(always)]
 fn string(batch: &WriteBatch<'_>, key: &[u8]) -> Result<Option<(Bytes, u64)>> {
+    batch.plain_string(key).map_or_else(|| any_string(batch, key), Ok)
+}
+
+#[inline(never)]
+fn any_string(batch: &WriteBatch<'_>, key: &[u8]) -> Result<Option<(Bytes, u64)>> {
     let Some(Item { value, deadline }) = batch.get(key) else { return Ok(None) };
     if let Some(copied) = value.string_len().filter(|_| !matches!(value, Value::String(_))) {
         if !batch.affords(copied) || !batch.hold(copied) {

@@ -10,7 +10,7 @@ use bytes::Bytes;
 use rustc_hash::FxHashMap;
 
 use super::{Result, WriteBatch};
-use crate::keyspace::write_batch::ScriptStamp;
+use crate::keyspace::stamp::ScriptStamp;
 
 /// A cache refuses an entry with which it would pass this size.
 const MAX_BYTES: usize = 1 << 20;

@@ -78,7 +78,7 @@ impl Engine {
 
     /// Ends a script, and collects its garbage if that is much. Returns whether the machine can run
     /// further scripts.
-    pub(super) fn end(&self) -> bool {
+    pub(super) fn end(&mut self) -> bool {
         let growth = meter::end(&self.lua);
         if meter::stopped().is_some() {
             return false;
@@ -86,17 +86,21 @@ impl Engine {
         if growth < LARGE_BYTES && self.lua.used_memory() <= KEPT_BYTES {
             return true;
         }
-        self.lua.gc_collect().is_ok() && self.lua.used_memory() <= KEPT_BYTES
+        self.runner.forget_words().and_then(|()| self.lua.gc_collect()).is_ok()
+            && self.lua.used_memory() <= KEPT_BYTES
     }
 
     /// Compiles a script, unless it was compiled before.
     ///
     /// # Errors
     /// What the compiler says.
+    #[inline]
     pub(super) fn compile(&mut self, digest: &str, text: &[u8]) -> Result<Rc<RegistryKey>, String> {
-        if let Some(function) = self.compiled.get(digest) {
-            return Ok(function.clone());
-        }
+        self.compiled.get(digest).cloned().map_or_else(|| self.compile_anew(digest, text), Ok)
+    }
+
+    #[cold]
+    fn compile_anew(&mut self, digest: &str, text: &[u8]) -> Result<Rc<RegistryKey>, String> {
         let function = compile(&self.lua, body(text), "@user_script", &self.world)
             .and_then(|function| {
                 self.lua.create_registry_value(function).map(Rc::new).map_err(|error| error.to_string())

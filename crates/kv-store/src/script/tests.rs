@@ -22,19 +22,20 @@ impl Commands for Echo {
     }
 }
 
-fn eval_within(time: Duration, text: &str) -> Reply {
-    begin_program();
-    let digest = digest(text.as_bytes());
-    let text = bytes::Bytes::from(text.to_owned());
-    let code = Code::Script { digest: &digest, text: &text };
-    let limits = ScriptLimits {
+fn limits(time: Duration) -> ScriptLimits {
+    ScriptLimits {
         clock: Clock::new(Instant::now, Duration::default),
         until: Instant::now() + time,
         killed: Arc::default(),
         budget: Arc::default(),
         is_reader: false,
-    };
-    run(&limits, &Invocation { name: "test", code, keys: &[], arguments: &[] }, &mut Echo)
+    }
+}
+
+fn eval_within(time: Duration, text: &str) -> Reply {
+    begin_program();
+    let code = Code::Script { digest: &digest(text.as_bytes()), text: text.as_bytes() };
+    run(&limits(time), &Invocation { name: "test", code, keys: &[], arguments: &[] }, &mut Echo)
 }
 
 /// All scripts of a test run in the same virtual machine.
@@ -59,6 +60,17 @@ const REACHABLE: &str = "
     visit(_G, '_G')
     visit(getmetatable(''), 'strings')
 ";
+
+#[test]
+fn a_function_does_not_see_the_words_of_an_earlier_script() {
+    assert_eq!(eval("return #KEYS + #ARGV"), Reply::Integer(0));
+    let text = b"redis.register_function('f', function() \
+        return {(pcall(function() return KEYS end)), (pcall(function() return ARGV end))} end)";
+    let code = Code::Function { digest: "library", text, name: "f" };
+    let invocation = Invocation { name: "f", code, keys: &[], arguments: &[] };
+    let reply = run(&limits(Duration::from_secs(600)), &invocation, &mut Echo);
+    assert_eq!(reply, Reply::Array(vec![Reply::Null; 2]));
+}
 
 #[test]
 fn no_function_lets_a_script_change_a_shared_table() {

@@ -1,10 +1,11 @@
 //! What the allocator takes for a request. `tests/programs/memory.rs` compares the sums with the
 //! resident size of a node.
 
-use std::sync::Arc;
+/// An `Arc` without weak references. So it needs no atomic operation to find that it is not shared.
+pub(crate) use triomphe::Arc as Shared;
 
-/// The two counters before the contents of an `Arc`.
-pub(crate) const ARC_BYTES: usize = 2 * size_of::<usize>();
+/// The counter before the contents of a [`Shared`].
+pub(crate) const SHARED_BYTES: usize = size_of::<usize>();
 
 /// Returns the resident bytes of an allocation of `length` bytes. mimalloc has four size classes
 /// between two powers of two.
@@ -19,11 +20,12 @@ pub(crate) fn allocation_bytes(length: usize) -> usize {
     (length + step - 1) & !(step - 1)
 }
 
-/// As [`Arc::make_mut`], without its call if nothing shares the slice.
+/// As [`Shared::make_mut`], for a slice.
 #[inline(always)]
-pub(super) fn make_mut<T: Clone>(slice: &mut Arc<[T]>) -> &mut [T] {
-    if Arc::strong_count(slice) > 1 {
-        return Arc::make_mut(slice);
+pub(super) fn make_mut<T>(slice: &mut Shared<[T]>, copy: fn(&[T]) -> Shared<[T]>) -> &mut [T] {
+    if !slice.is_unique() {
+        std::hint::cold_path();
+        *slice = copy(slice);
     }
-    Arc::get_mut(slice).expect("no node has a weak reference")
+    Shared::get_mut(slice).expect("nothing shares a copy")
 }

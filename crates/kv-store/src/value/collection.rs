@@ -2,12 +2,14 @@
 
 use std::fmt;
 use std::ops::Range;
-use std::sync::Arc;
 
 use kv_protocol::command::edit::Edit;
+use smallvec::SmallVec;
 use xxhash_rust::xxh3::xxh3_64_with_seed;
 
-use super::large::{self, Additions, Large};
+use super::allocation::Shared;
+use super::journal::{Bookmark, Writer};
+use super::large::{self, Additions, Large, Totals};
 use super::packed::{Outline, Packed, Span};
 use super::record::{self, Record, Records};
 use super::{Kind, Pace};
@@ -25,10 +27,30 @@ pub struct Collection {
     form: Form,
 }
 
-#[derive(Clone)]
+/// The last two are versions of a large collection with a [journal](super::journal).
 enum Form {
-    Packed(Arc<Packed>),
-    Large(Arc<Large>),
+    Packed(Shared<Packed>),
+    Large(Shared<Large>),
+    Writer(Box<Writer>),
+    Bookmark(Shared<Bookmark>),
+}
+
+impl Clone for Form {
+    #[inline]
+    fn clone(&self) -> Form {
+        match self {
+            Form::Packed(packed) => Form::Packed(packed.clone()),
+            Form::Large(large) => Form::Large(large.clone()),
+            Form::Writer(writer) => Form::Large(writer.large.clone()),
+            Form::Bookmark(bookmark) => Form::Bookmark(bookmark.clone()),
+        }
+    }
+}
+
+/// Where the records of a version are.
+enum Layout<'a> {
+    Packed(&'a Packed),
+    Large(&'a Large),
 }
 
 /// The result of a search for a field. Valid until the next change.
@@ -59,12 +81,12 @@ impl Collection {
 
     /// An empty one that is large already.
     pub fn large(kind: Kind) -> Collection {
-        Collection { kind, form: Form::Large(Arc::new(Large::new(kind))) }
+        Collection { kind, form: Form::Large(Shared::new(Large::new(kind))) }
     }
 
     /// The one whose [packed](Collection::packed) form this is.
     pub(crate) fn from_packed(kind: Kind, packed: &[u8], outline: Outline) -> Collection {
-        Collection { kind, form: Form::Packed(Arc::new(Packed::new(kind, packed.to_vec(), outline))) }
+        Collection { kind, form: Form::Packed(Shared::new(Packed::new(kind, packed.to_vec(), outline))) }
     }
 
     pub fn packed(&self) -> Option<&[u8]> {
@@ -81,7 +103,28 @@ impl Collection {
     }
 
     fn as_large(&self) -> Option<&Large> {
-        if let Form::Large(large) = &self.form { Some(large) } else { None }
+        if let Layout::Large(large) = self.layout() { Some(large) } else { None }
+    }
+
+    #[inline(always)]
+    fn layout(&self) -> Layout<'_> {
+        match &self.form {
+            Form::Packed(packed) => Layout::Packed(packed),
+            Form::Large(large) => Layout::Large(large),
+            Form::Writer(writer) => Layout::Large(&writer.large),
+            Form::Bookmark(bookmark) => Layout::Large(bookmark.borrowed()),
+        }
+    }
+
+    /// Returns a figure that a bookmark knows without its trees.
+    #[inline(always)]
+    fn total<T>(&self, packed: fn(&Packed) -> T, large: fn(&Large) -> T, known: fn(&Totals) -> T) -> T {
+        match &self.form {
+            Form::Packed(own) => packed(own),
+            Form::Large(own) => large(own),
+            Form::Writer(writer) => large(&writer.large),
+            Form::Bookmark(bookmark) => known(&bookmark.totals),
+        }
     }
 
     pub fn kind(&self) -> Kind {
@@ -91,10 +134,7 @@ impl Collection {
     /// The number of records.
     #[inline]
     pub fn len(&self) -> usize {
-        match &self.form {
-            Form::Packed(packed) => packed.len(),
-            Form::Large(large) => large.len(),
-        }
+        self.total(Packed::len, Large::len, |it| it.len)
     }
 
     #[inline]
@@ -105,54 +145,57 @@ impl Collection {
     /// See [`Value::len`](super::Value::len).
     #[inline]
     pub fn bytes(&self) -> usize {
-        match &self.form {
-            Form::Packed(packed) => packed.bytes().len(),
-            Form::Large(large) => large.bytes,
-        }
+        self.total(|it| it.bytes().len(), |it| it.bytes, |it| it.bytes)
     }
 
     /// A lower bound of the bytes that clients have put into a list, set or sorted set, without
     /// scores, or into the fields and values of a hash.
     #[inline]
     pub(crate) fn least_element_bytes(&self) -> usize {
-        let Form::Large(large) = &self.form else { return 0 };
+        if self.as_packed().is_some() {
+            return 0;
+        }
         // A record also has lengths, a sort key, and a score or a deadline. A second tree orders
         // the fields by these.
         let (most_overhead, trees) = match self.kind {
             Kind::List => (4, 1),
             Kind::Set => (12, 1),
-            Kind::Hash if large.next_expiry() == 0 => (26, 1),
+            Kind::Hash if self.next_expiry() == 0 => (26, 1),
             Kind::Hash | Kind::SortedSet => (38, 2),
             Kind::Stream | Kind::Pieces => return 0,
         };
-        large.bytes.saturating_sub(most_overhead * large.len()) / trees
+        self.bytes().saturating_sub(most_overhead * self.len()) / trees
     }
 
     /// See [`Value::tree_bytes`](super::Value::tree_bytes).
     pub(crate) fn tree_bytes(&self) -> Option<usize> {
-        self.as_large().map(Large::memory_bytes)
+        self.memory_bytes().filter(|_| self.as_packed().is_none())
     }
 
     /// See [`Value::memory_bytes`](super::Value::memory_bytes).
     #[inline]
     pub(crate) fn memory_bytes(&self) -> Option<usize> {
-        match &self.form {
-            Form::Packed(packed) => packed.memory_bytes(),
-            Form::Large(large) => Some(large.memory_bytes()),
-        }
+        self.total(Packed::memory_bytes, |it| Some(it.memory_bytes()), |it| Some(it.memory_bytes))
     }
 
     /// See [`Value::take_allocated`](super::Value::take_allocated). A large one that is shared has
     /// not changed.
     #[inline]
     pub(crate) fn take_allocated(&mut self) -> usize {
-        let Form::Large(large) = &mut self.form else { return self.bytes() };
-        Arc::get_mut(large).map_or(0, |large| std::mem::take(&mut large.allocated))
+        match &mut self.form {
+            Form::Packed(packed) => packed.bytes().len(),
+            Form::Large(large) => {
+                Shared::get_mut(large).map_or(0, |large| std::mem::take(&mut large.allocated))
+            }
+            Form::Writer(writer) => std::mem::take(&mut writer.allocated),
+            Form::Bookmark(_) => 0,
+        }
     }
 
     /// For the state hash: that of the records of a large one; otherwise 0.
     pub fn sum(&self) -> u64 {
-        self.as_large().map_or(0, |large| xxh3_64_with_seed(&large.sum.to_le_bytes(), large.len() as u64))
+        let sum = self.total(|_| None, |it| Some(it.sum), |it| Some(it.sum));
+        sum.map_or(0, |sum| xxh3_64_with_seed(&sum.to_le_bytes(), self.len() as u64))
     }
 
     /// The value of a field.
@@ -162,17 +205,17 @@ impl Collection {
 
     #[inline]
     pub(super) fn find(&self, field: &[u8]) -> Found {
-        match &self.form {
-            Form::Packed(packed) => Found::Packed(packed.find(field)),
-            Form::Large(large) => Found::Large(large.find(field)),
+        match self.layout() {
+            Layout::Packed(packed) => Found::Packed(packed.find(field)),
+            Layout::Large(large) => Found::Large(large.find(field)),
         }
     }
 
     #[inline]
     pub(super) fn value(&self, found: &Found) -> Option<&[u8]> {
-        match (&self.form, found) {
-            (Form::Packed(packed), Found::Packed(span)) => packed.value(span),
-            (Form::Large(large), Found::Large(found)) => large.value(found),
+        match (self.layout(), found) {
+            (Layout::Packed(packed), Found::Packed(span)) => packed.value(span),
+            (Layout::Large(large), Found::Large(found)) => large.value(found),
             _ => unreachable!("{self:?} has changed since the search"),
         }
     }
@@ -180,9 +223,9 @@ impl Collection {
     /// How many records are before a field. A sorted set also needs the [ordinal](record::ordinal)
     /// of the score. Not for hashes, sets and lists.
     pub(crate) fn rank(&self, ordinal: u64, field: &[u8]) -> usize {
-        match &self.form {
-            Form::Packed(packed) => packed.rank(ordinal, field),
-            Form::Large(large) => large.rank(ordinal, field),
+        match self.layout() {
+            Layout::Packed(packed) => packed.rank(ordinal, field),
+            Layout::Large(large) => large.rank(ordinal, field),
         }
     }
 
@@ -257,12 +300,9 @@ impl Collection {
     }
 
     /// The first deadline of a field; 0 if none has one.
-    #[inline]
+    #[inline(always)]
     pub(crate) fn next_expiry(&self) -> u64 {
-        match &self.form {
-            Form::Packed(packed) => packed.next_expiry(),
-            Form::Large(large) => large.next_expiry(),
-        }
+        self.total(Packed::next_expiry, Large::next_expiry, |it| it.next_expiry)
     }
 }
 
@@ -277,7 +317,7 @@ impl Collection {
             if let Some(all) = additions
                 && collection.packed().is_none()
             {
-                return Some(Collection { kind, form: Form::Large(Arc::new(all.load(pace)?)) });
+                return Some(Collection { kind, form: Form::Large(Shared::new(all.load(pace)?)) });
             }
             collection.apply(&edit);
         }
@@ -286,7 +326,7 @@ impl Collection {
 
     /// Returns the long string that has these pieces.
     pub(super) fn of_pieces<'a>(pieces: impl Iterator<Item = &'a [u8]>) -> Collection {
-        Collection { kind: Kind::Pieces, form: Form::Large(Arc::new(Large::of_pieces(pieces))) }
+        Collection { kind: Kind::Pieces, form: Form::Large(Shared::new(Large::of_pieces(pieces))) }
     }
 
     /// Makes a change. One that does not fit the type or the length does less, or nothing.
@@ -322,7 +362,7 @@ impl Collection {
     /// Removes them. It may yield.
     pub fn expire(&mut self, time: u64) {
         if let (Kind::Hash, Form::Packed(packed)) = (self.kind, &mut self.form) {
-            *packed = Arc::new(packed.unexpired(time));
+            *packed = Shared::new(packed.unexpired(time));
             return;
         }
         let before = self.clone();
@@ -335,17 +375,18 @@ impl Collection {
     }
 
     /// Sets the value of a field. `found` is the result of a search for it. Not for lists.
+    #[inline(always)]
     pub(super) fn put(&mut self, found: &Found, field: &[u8], value: &[u8]) {
         let value = if self.kind == Kind::SortedSet { record::trimmed(value) } else { value };
         match (&mut self.form, found) {
             (Form::Packed(packed), Found::Packed(span)) => {
-                let fits = packed.put(span.clone(), (field, value));
+                let fits = Packed::put(packed, span.clone(), (field, value));
                 if !fits {
                     let large = self.grown();
-                    large.set(&large.find(field), field, Some(value));
+                    large.set(&large.find(field), field, Some(value), None);
                 }
             }
-            (Form::Large(large), Found::Large(found)) => Arc::make_mut(large).set(found, field, Some(value)),
+            (_, Found::Large(found)) => self.set(found, field, Some(value)),
             _ => unreachable!("{self:?} has changed since the search"),
         }
     }
@@ -353,33 +394,114 @@ impl Collection {
     /// The same for its removal.
     pub(super) fn delete(&mut self, found: &Found, field: &[u8]) {
         match (&mut self.form, found) {
-            (Form::Packed(packed), Found::Packed(span)) => packed.delete(span.clone()),
-            (Form::Large(large), Found::Large(found)) => Arc::make_mut(large).set(found, field, None),
+            (Form::Packed(packed), Found::Packed(span)) => Packed::delete(packed, span.clone()),
+            (_, Found::Large(found)) => self.set(found, field, None),
             _ => unreachable!("{self:?} has changed since the search"),
+        }
+    }
+
+    #[inline(always)]
+    fn set(&mut self, found: &large::Found, field: &[u8], value: Option<&[u8]>) {
+        let is_done =
+            if let Form::Writer(writer) = &mut self.form { writer.set(found, field, value) } else { false };
+        if !is_done {
+            self.grown().set(found, field, value, None);
         }
     }
 
     fn splice(&mut self, ranks: Range<usize>, element: Option<&[u8]>) {
         let length = self.len();
         let ranks = ranks.start.min(length)..ranks.end.min(length);
-        let is_done = match &mut self.form {
-            Form::Packed(packed) => packed.splice(ranks.clone(), element),
-            Form::Large(_) => false,
-        };
-        if !is_done {
-            self.grown().splice(ranks, element);
+        if let Form::Packed(packed) = &mut self.form {
+            let fits = Packed::splice(packed, ranks.clone(), element);
+            if fits {
+                return;
+            }
+        }
+        if !matches!(self.kind, Kind::Hash | Kind::Set | Kind::SortedSet) {
+            return self.grown().splice(ranks, element);
+        }
+        for rank in ranks.rev() {
+            let (field, _) = self.at(rank).expect("the rank is below the length");
+            let field = SmallVec::<[u8; 64]>::from_slice(field);
+            self.delete(&self.find(&field), &field);
         }
     }
 
-    /// Makes it large, and its own.
+    /// Makes it large, its own, and without a journal.
+    #[inline(always)]
     fn grown(&mut self) -> &mut Large {
-        if let Form::Packed(packed) = &self.form {
-            let mut large = Collection::large(self.kind);
-            large.extend(Records(packed.bytes()));
-            *self = large;
+        if !matches!(self.form, Form::Large(_)) {
+            self.form = Form::Large(self.to_large());
         }
         let Form::Large(large) = &mut self.form else { unreachable!("it was made large") };
-        Arc::make_mut(large)
+        Shared::make_mut(large)
+    }
+
+    #[cold]
+    fn to_large(&self) -> Shared<Large> {
+        match &self.form {
+            Form::Packed(packed) => {
+                let mut large = Collection::large(self.kind);
+                large.extend(Records(packed.bytes()));
+                large.to_large()
+            }
+            Form::Large(large) => large.clone(),
+            Form::Writer(writer) => {
+                let mut large = Large::clone(&writer.large);
+                large.allocated += writer.allocated;
+                Shared::new(large)
+            }
+            Form::Bookmark(bookmark) => bookmark.large(),
+        }
+    }
+}
+
+/// The [journal](super::journal). These change no contents, only what edits cost.
+impl Collection {
+    /// Returns it for a command that reads it. A bookmark that is read keeps its trees for good.
+    #[inline]
+    pub(crate) fn for_reading(mut self) -> Collection {
+        if let Form::Bookmark(bookmark) = &self.form {
+            self.form = Form::Large(bookmark.large());
+        }
+        self
+    }
+
+    /// Returns it for the command that makes the next version of its key.
+    #[inline(always)]
+    pub(crate) fn for_editing(self) -> Collection {
+        if matches!(self.form, Form::Bookmark(_)) { self.resumed() } else { self }
+    }
+
+    #[inline(never)]
+    fn resumed(self) -> Collection {
+        let writer = if let Form::Bookmark(bookmark) = &self.form { bookmark.writer() } else { None };
+        let form =
+            writer.map_or_else(|| Form::Large(self.to_large()), |writer| Form::Writer(Box::new(writer)));
+        Collection { kind: self.kind, form }
+    }
+
+    /// Drops a version whose entry is undone.
+    pub(crate) fn discard(self) {
+        if let Form::Bookmark(bookmark) = self.form {
+            Bookmark::discard(bookmark);
+        }
+    }
+
+    /// Prepares a version that is kept while the next one is made.
+    #[inline]
+    pub(crate) fn rest(&mut self) {
+        let bookmark = match &mut self.form {
+            Form::Packed(_) | Form::Bookmark(_) => return,
+            Form::Large(large) => Bookmark::first(large),
+            Form::Writer(writer) => writer.bookmark(),
+        };
+        match (bookmark, &self.form) {
+            (Some(bookmark), _) => self.form = Form::Bookmark(Shared::new(bookmark)),
+            (None, Form::Writer(writer)) => self.form = Form::Large(writer.large.clone()),
+            (None, _) => {}
+        }
     }
 }
 

@@ -13,12 +13,13 @@ mod bulk;
 
 use std::ops::Range;
 
+use kv_protocol::command::edit::Edit;
 use kv_protocol::command::position;
 use smallvec::SmallVec;
 use xxhash_rust::xxh3::xxh3_64_with_seed;
 
 use super::Kind;
-use super::allocation::{ARC_BYTES, allocation_bytes};
+use super::allocation::{SHARED_BYTES, allocation_bytes};
 use super::record::{self, Record};
 use super::tree::{Position, Tree};
 pub(super) use bulk::Additions;
@@ -47,6 +48,18 @@ pub(super) struct Large {
     /// The hashes of the first and the last element of a list. So a push reads no neighbour.
     first_hash: u64,
     last_hash: u64,
+    /// So many further versions get no [journal](super::journal).
+    pub(super) pause_versions: u8,
+}
+
+/// What the store needs of a version without reading its records.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) struct Totals {
+    pub(super) len: usize,
+    pub(super) bytes: usize,
+    pub(super) memory_bytes: usize,
+    pub(super) sum: u64,
+    pub(super) next_expiry: u64,
 }
 
 /// The result of a search for a field. Valid until the next change.
@@ -59,6 +72,10 @@ pub(super) struct Found {
 impl Found {
     pub(super) fn exists(&self) -> bool {
         self.position.is_found
+    }
+
+    pub(super) fn is_at_long_record(&self) -> bool {
+        self.position.is_at_long_record
     }
 }
 
@@ -153,17 +170,29 @@ impl Large {
             allocated: 0,
             first_hash: 0,
             last_hash: 0,
+            pause_versions: 0,
         }
     }
 
     /// The memory of all its nodes, also of those that other versions share.
     pub(super) fn memory_bytes(&self) -> usize {
-        allocation_bytes(ARC_BYTES + size_of::<Large>())
+        allocation_bytes(SHARED_BYTES + size_of::<Large>())
             + self.by_hash.memory_bytes()
             + self.ordered.memory_bytes()
     }
 
-    fn is_hashed(&self) -> bool {
+    pub(super) fn totals(&self) -> Totals {
+        let Large { bytes, sum, .. } = *self;
+        Totals {
+            len: self.len(),
+            bytes,
+            memory_bytes: self.memory_bytes(),
+            sum,
+            next_expiry: self.next_expiry(),
+        }
+    }
+
+    pub(super) fn is_hashed(&self) -> bool {
         matches!(self.kind, Kind::Hash | Kind::Set | Kind::SortedSet)
     }
 
@@ -234,10 +263,22 @@ impl Large {
 /// Changes.
 impl Large {
     /// Sets the value of a field, or removes the field. `found` is the result of a search for it.
-    pub(super) fn set(&mut self, found: &Found, field: &[u8], value: Option<&[u8]>) {
+    /// `undo` gets the inverse edit.
+    pub(super) fn set(
+        &mut self,
+        found: &Found,
+        field: &[u8],
+        value: Option<&[u8]>,
+        undo: Option<&mut Vec<u8>>,
+    ) {
         let old = self.value(found);
         if old == value {
             return;
+        }
+        match (undo, old) {
+            (Some(undo), Some(value)) => Edit::Put { field, value }.put(undo),
+            (Some(undo), None) => Edit::Delete { field }.put(undo),
+            (None, _) => {}
         }
         let own = &found.key[..];
         let field_hash = field_hash(field);
@@ -274,7 +315,7 @@ impl Large {
         }
     }
 
-    /// Removes the records with these ranks. A list may get an element in their place.
+    /// Removes the records with these ranks, unless it is hashed. A list may get an element there.
     pub(super) fn splice(&mut self, ranks: Range<usize>, element: Option<&[u8]>) {
         match self.kind {
             Kind::List => self.splice_list(ranks, element.map(|element| (element, &[][..]))),
@@ -286,13 +327,7 @@ impl Large {
                 self.allocated += self.ordered.splice(ranks, None);
                 self.count(removed, Share::default());
             }
-            Kind::Hash | Kind::Set | Kind::SortedSet => {
-                for rank in ranks.rev() {
-                    let (field, _) = self.range(rank..rank + 1).next().expect("the rank is below the length");
-                    let field = Key::from_slice(field);
-                    self.set(&self.find(&field), &field, None);
-                }
-            }
+            Kind::Hash | Kind::Set | Kind::SortedSet => unreachable!("fields are removed one by one"),
         }
     }
 

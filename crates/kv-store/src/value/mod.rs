@@ -13,12 +13,14 @@
 //!
 //! A small collection is [packed] into one string. A large one is a persistent [tree]. Either is
 //! cloned in constant time, so pins and snapshots keep old versions as they keep strings. Only an
-//! [`Edit`](kv_protocol::command::edit::Edit) changes a collection.
+//! [`Edit`](kv_protocol::command::edit::Edit) changes a collection. A [journal] lets it change a
+//! tree in place although the store has an earlier version.
 
 mod allocation;
 mod builder;
 mod collection;
 mod editor;
+mod journal;
 mod large;
 mod pace;
 mod packed;
@@ -35,7 +37,7 @@ use bytes::Bytes;
 pub use kv_protocol::command::edit::Kind;
 pub use kv_protocol::table::parse_integer;
 
-pub(crate) use allocation::allocation_bytes;
+pub(crate) use allocation::{Shared, allocation_bytes};
 pub use builder::Builder;
 pub use collection::Collection;
 pub use editor::Editor;

@@ -7,9 +7,8 @@ mod index;
 
 use std::cmp::Ordering;
 use std::ops::Range;
-use std::sync::Arc;
 
-use super::allocation::{ARC_BYTES, allocation_bytes};
+use super::allocation::{SHARED_BYTES, Shared, allocation_bytes};
 use super::record::{self, Record, Records};
 use super::{Kind, parse_integer};
 use index::Index;
@@ -60,7 +59,12 @@ impl Outline {
 
     /// The first deadline of a field; 0 if none has one.
     pub(crate) fn next_expiry(self, packed: &[u8]) -> u64 {
-        if self.0 & Outline::EXPIRES == 0 { 0 } else { first_deadline(packed) }
+        if self.expires() { first_deadline(packed) } else { 0 }
+    }
+
+    /// Whether a field has a deadline.
+    pub(crate) fn expires(self) -> bool {
+        self.0 & Outline::EXPIRES != 0
     }
 }
 
@@ -82,7 +86,9 @@ impl Packed {
     /// `None` without an index: the memory then follows from the length of the string.
     pub(super) fn memory_bytes(&self) -> Option<usize> {
         let index = self.index.as_ref()?.memory_bytes();
-        Some(allocation_bytes(ARC_BYTES + size_of::<Packed>()) + allocation_bytes(self.bytes.len()) + index)
+        Some(
+            allocation_bytes(SHARED_BYTES + size_of::<Packed>()) + allocation_bytes(self.bytes.len()) + index,
+        )
     }
 
     pub(super) fn outline(&self) -> Outline {
@@ -108,6 +114,7 @@ impl Packed {
 
     /// Returns where the record of a field is. Without one, returns the position of a new integer
     /// in an intset, and the end of any other collection.
+    #[inline]
     pub(super) fn find(&self, field: &[u8]) -> Span {
         if self.is_intset {
             return Span { rank: 0, bytes: find_integer(&self.bytes, field) };
@@ -122,9 +129,32 @@ impl Packed {
     /// Finds a field without an index.
     #[inline(never)]
     fn scan(&self, field: &[u8]) -> Option<Span> {
-        let Some(&last) = field.last() else { return self.first_where(|(own, _)| own.is_empty()) };
-        // The last byte mostly decides, without a call of `memcmp`.
-        self.first_where(|(own, _)| own.len() == field.len() && own[field.len() - 1] == last && own == field)
+        let mut rest = &self.bytes[..];
+        let mut rank = 0;
+        let position = |rest: &[u8]| self.bytes.len() - rest.len();
+        // The short records of hashes and sorted sets need no decoding. The last byte of a field
+        // mostly decides.
+        if let Some(&last) = field.last() {
+            while let Some(&head) = rest.first_chunk()
+                && u16::from_le_bytes(head) & 0x8081 == 1
+            {
+                let [field_bytes, value_bytes] = [head[0] >> 1, head[1]].map(usize::from);
+                let Some((record, after)) = rest.split_at_checked(2 + field_bytes + value_bytes) else {
+                    break;
+                };
+                if record[1 + field_bytes] == last {
+                    std::hint::cold_path();
+                    if record[2..2 + field_bytes] == *field {
+                        return Some(Span { rank, bytes: position(rest)..position(after) });
+                    }
+                }
+                rest = after;
+                rank += 1;
+            }
+        }
+        let is_wanted =
+            |(own, _): Record<'_>| own.len() == field.len() && own.last() == field.last() && own == field;
+        self.first_from(rank, position(rest), is_wanted)
     }
 
     /// The value of the record that was [found](Packed::find).
@@ -160,14 +190,19 @@ impl Packed {
         if let (Kind::SortedSet, Some(index)) = (self.kind, &self.index) {
             return index.position(&self.bytes, is_after);
         }
-        let Span { rank, bytes } = self.first_where(is_after).unwrap_or_else(|| self.end());
+        let Span { rank, bytes } = self.first_from(0, 0, is_after).unwrap_or_else(|| self.end());
         Span { rank, bytes: bytes.start..bytes.start }
     }
 
+    /// Searches from the record on that has `rank`, and begins at `start`.
     #[inline]
-    fn first_where(&self, is_wanted: impl Fn(Record<'_>) -> bool) -> Option<Span> {
-        let mut records = Records(&self.bytes);
-        let mut rank = 0;
+    fn first_from(
+        &self,
+        mut rank: usize,
+        start: usize,
+        is_wanted: impl Fn(Record<'_>) -> bool,
+    ) -> Option<Span> {
+        let mut records = Records(&self.bytes[start..]);
         loop {
             let left = records.0.len();
             let record = records.next()?;
@@ -185,54 +220,55 @@ impl Packed {
 /// Changes. Those that return false would pass a limit, and must be made in the large form.
 impl Packed {
     /// `found` is what [`Packed::find`] has returned for the field.
-    pub(super) fn put(self: &mut Arc<Self>, found: Span, new @ (field, value): Record<'_>) -> bool {
-        let shown = if self.kind == Kind::Hash { record::split_deadline(value).1 } else { value };
+    #[inline]
+    pub(super) fn put(this: &mut Shared<Packed>, found: Span, new @ (field, value): Record<'_>) -> bool {
+        let shown = if this.kind == Kind::Hash { record::split_deadline(value).1 } else { value };
         if field.len().max(shown.len()) > MAX_BYTES {
             return false;
         }
-        if self.kind == Kind::SortedSet {
-            self.delete(found);
+        if this.kind == Kind::SortedSet {
+            Packed::delete(this, found);
             let own = order(new);
-            return self.insert(self.position(|other| order(other) > own), new, MAX_RECORDS);
+            let position = this.position(|other| order(other) > own);
+            return Packed::insert(this, position, new, MAX_RECORDS);
         }
         if !found.bytes.is_empty() {
-            self.replace(found, 1, Some(new));
+            Packed::replace(this, found, 1, Some(new));
             return true;
         }
-        if self.kind == Kind::Hash {
-            return self.insert(self.end(), new, MAX_FIELDS);
-        }
-        match parse_integer(field) {
-            Some(_) if self.is_intset => self.insert(found, new, MAX_FIELDS),
-            Some(own) if self.has_only_integers() => {
-                self.insert(self.position(|(other, _)| parse_integer(other) > Some(own)), new, MAX_FIELDS)
+        let (position, max_len) = match parse_integer(field) {
+            _ if this.kind == Kind::Hash => (this.end(), MAX_FIELDS),
+            Some(_) if this.is_intset => (found, MAX_FIELDS),
+            Some(own) if this.has_only_integers() => {
+                (this.position(|(other, _)| parse_integer(other) > Some(own)), MAX_FIELDS)
             }
-            _ => self.insert(self.end(), new, MAX_RECORDS),
-        }
+            _ => (this.end(), MAX_RECORDS),
+        };
+        Packed::insert(this, position, new, max_len)
     }
 
-    fn insert(self: &mut Arc<Self>, position: Span, new: Record<'_>, max_len: usize) -> bool {
-        let fits = self.len() < max_len;
+    fn insert(this: &mut Shared<Packed>, position: Span, new: Record<'_>, max_len: usize) -> bool {
+        let fits = this.len() < max_len;
         if fits {
-            self.replace(position, 0, Some(new));
+            Packed::replace(this, position, 0, Some(new));
         }
         fits
     }
 
-    pub(super) fn delete(self: &mut Arc<Self>, found: Span) {
+    pub(super) fn delete(this: &mut Shared<Packed>, found: Span) {
         if !found.bytes.is_empty() {
-            self.replace(found, 1, None);
+            Packed::replace(this, found, 1, None);
         }
     }
 
     /// Removes the records with these ranks. A list may get an element in their place.
-    pub(super) fn splice(self: &mut Arc<Self>, ranks: Range<usize>, element: Option<&[u8]>) -> bool {
-        if element.is_some_and(|element| self.len() >= MAX_RECORDS || element.len() > MAX_BYTES) {
+    pub(super) fn splice(this: &mut Shared<Packed>, ranks: Range<usize>, element: Option<&[u8]>) -> bool {
+        if element.is_some_and(|element| this.len() >= MAX_RECORDS || element.len() > MAX_BYTES) {
             return false;
         }
-        let span = self.span(ranks);
-        let removed = Records(&self.bytes[span.bytes.clone()]).count();
-        self.replace(span, removed, element.map(|element| (element, &[][..])));
+        let span = this.span(ranks);
+        let removed = Records(&this.bytes[span.bytes.clone()]).count();
+        Packed::replace(this, span, removed, element.map(|element| (element, &[][..])));
         true
     }
 
@@ -248,16 +284,16 @@ impl Packed {
     }
 
     /// Replaces the `removed` records at `span`.
-    fn replace(self: &mut Arc<Self>, span: Span, removed: usize, new: Option<Record<'_>>) {
+    fn replace(this: &mut Shared<Packed>, span: Span, removed: usize, new: Option<Record<'_>>) {
         let removes_next_expiry =
-            self.next_expiry != 0 && first_deadline(&self.bytes[span.bytes.clone()]) == self.next_expiry;
-        let own = if let Some(own) = Arc::get_mut(self) {
+            this.next_expiry != 0 && first_deadline(&this.bytes[span.bytes.clone()]) == this.next_expiry;
+        let own = if let Some(own) = Shared::get_mut(this) {
             record::splice(&mut own.bytes, span.bytes.clone(), new);
             own
         } else {
-            let bytes = record::spliced(&self.bytes, span.bytes.clone(), new);
-            *self = Arc::new(Packed { bytes, index: self.index.clone(), ..**self });
-            Arc::get_mut(self).expect("nothing shares the copy")
+            let bytes = record::spliced(&this.bytes, span.bytes.clone(), new);
+            *this = Shared::new(Packed { bytes, index: this.index.clone(), ..**this });
+            Shared::get_mut(this).expect("nothing shares the copy")
         };
         own.len = own.len.saturating_sub(removed as u32) + u32::from(new.is_some());
         if let Some(index) = &mut own.index {
@@ -274,7 +310,7 @@ impl Packed {
     }
 
     /// Builds the index if it is needed now, and drops it if not.
-    #[inline]
+    #[inline(always)]
     fn adjust_index(&mut self) {
         if self.bytes.len() <= MAX_UNINDEXED_BYTES || self.is_intset {
             self.index = None;

@@ -51,6 +51,8 @@ pub(super) struct Position {
     slot: usize,
     /// Whether a search has found its field.
     pub(super) is_found: bool,
+    /// Whether the search has ended at a record that exceeds a leaf.
+    pub(super) is_at_long_record: bool,
 }
 
 /// Reading.
@@ -82,10 +84,10 @@ impl Tree {
             path[level] = index as u8;
             index
         });
-        match leaf.map_or(Err(0), |leaf| leaf.search(field)) {
-            Ok(slot) => Position { path, slot, is_found: true },
-            Err(slot) => Position { path, slot, is_found: false },
-        }
+        let is_at_long_record = leaf.is_some_and(|leaf| leaf.capacity() > LEAF_BYTES);
+        let found = leaf.map_or(Err(0), |leaf| leaf.search(field));
+        let (Ok(slot) | Err(slot)) = found;
+        Position { path, slot, is_found: found.is_ok(), is_at_long_record }
     }
 
     /// The value of the field that was found.
@@ -135,7 +137,7 @@ impl Tree {
             path[level] = index as u8;
             index
         });
-        (Position { path, slot: rank, is_found: false }, leaf)
+        (Position { path, slot: rank, ..Position::default() }, leaf)
     }
 
     /// Returns the leaf below the child that `choose` names on each level; `None` without records.
@@ -177,12 +179,17 @@ impl Tree {
         assert!(ranks.end <= self.len(), "{ranks:?} of {} records", self.len());
         let is_at_end = ranks.start == 0 || ranks.end == self.len();
         let keeps_room = is_at_end && self.memory_bytes() > MAX_TIGHT_BYTES;
+        if ranks.end == 0 {
+            return self.edit_leaf(&[0; MAX_DEPTH], &Splice { slots: 0..0, new, keeps_room });
+        }
         let mut left = ranks.len();
         let mut copied_bytes = 0;
         loop {
             let (Position { path, slot, .. }, leaf) = self.locate(ranks.start);
             let slots = slot..leaf.map_or(0, Leaf::len).min(slot + left);
             left -= slots.len();
+            // The new record goes into a later leaf, so this one is not at the end.
+            let keeps_room = keeps_room && (left == 0 || new.is_none());
             copied_bytes +=
                 self.edit_leaf(&path, &Splice { slots, new: new.filter(|_| left == 0), keeps_room });
             if left == 0 {
@@ -193,7 +200,7 @@ impl Tree {
 
     fn edit_leaf(&mut self, path: &Path, splice: &Splice<'_>) -> usize {
         let Some(root) = &mut self.root else {
-            self.root = splice.new.map(|new| Node::leaf(Leaf::of_one(new)));
+            self.root = splice.new.map(|new| Node::leaf(Leaf::of_one(new, false)));
             return 0;
         };
         let mut copied_bytes = 0;

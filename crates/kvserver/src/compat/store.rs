@@ -9,7 +9,7 @@ use kv_protocol::command::{KeyPage, Outcome, Read, ReadOutcome, ScanPage};
 pub use kv_store::keyspace::{MAX_SESSION_BYTES, MAX_SESSIONS, Summary};
 pub use kv_store::machine::SnapshotError;
 use kv_store::{keyspace, machine};
-use raft_core::core::{Entry, EntryId, Index};
+use raft_core::core::{Entry, EntryId, Index, Run};
 use raft_core::replica::{FrozenState, StateMachine};
 
 /// The key-value state machine. Owns the state; readers share it through [`KvMachine::store`].
@@ -199,6 +199,12 @@ impl StateMachine for KvMachine {
         // `summary` and `frozen` may follow at once.
         self.0.store_entries();
         outcome
+    }
+
+    fn apply_run(&mut self, commands: &Run, results: &mut impl Extend<Outcome>) -> io::Result<()> {
+        let result = self.0.apply_run(commands, results);
+        self.0.store_entries();
+        result
     }
 
     fn rest_of_group(&self) -> usize {

@@ -34,7 +34,7 @@ pub(crate) fn decide(error: &Error, retry: Retry, may_wait: bool) -> Decision {
 }
 
 /// Whether an error of the own group means that the leadership has left this node.
-pub(super) fn needs_other_leader(error: &Error) -> bool {
+pub(crate) fn needs_other_leader(error: &Error) -> bool {
     use Refusal::{LeaderUnreachable, NoLeader, NotLeader, Transferring};
     matches!(
         error,

@@ -17,9 +17,8 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::{Duration, Instant};
 
-use bytes::Bytes;
 use fiber_runtime::sync::channel::{self, RecvTimeoutError, Sender};
-use fiber_runtime::time;
+use fiber_runtime::{OffloadThread, time};
 use kv_protocol::command::effect::Effect;
 use kv_protocol::command::events::{EVENTS_SETTING, Events};
 use kv_protocol::command::program::MAX_PROGRAMS;
@@ -32,11 +31,11 @@ use kv_store::keyspace::{Bounds, ChangeSet, Pending, Store, SubscriberCounts, Us
 use kv_store::machine::KvMachine;
 use kv_store::tunable::Tunable;
 use kv_store::{legacy, redis};
-use raft_core::core::{EntryId, Term};
+use raft_core::core::{EntryId, Packer, Term};
 use raft_core::replica::Appender;
 
 use super::eviction::Policy;
-use super::operation::{Answer, Operation};
+use super::operation::{Answer, Operation, Operations};
 use super::presence::BlockedClients;
 use super::scripts::{Context, Texts};
 use super::{Group, MAX_WAITING, from_read};
@@ -65,9 +64,6 @@ const IDLE: Duration = Duration::from_millis(200);
 /// The next blocked client is served if the log has room for so many bytes.
 const SERVING_BYTES: usize = 1 << 20;
 
-/// Entries of up to so many bytes share one allocation.
-const SHORT_BYTES: usize = 512;
-
 type Jobs = VecDeque<Box<dyn Task>>;
 
 /// Batches that build on each other, in one term.
@@ -87,10 +83,12 @@ struct Executor<'a> {
     pipeline: Option<Pipeline>,
     pipelines: u64,
     room: Room,
+    /// Each thread has its own virtual machine, with its compiled scripts.
+    script_thread: OffloadThread,
     /// Memory for the entry that is being made.
     entry: Vec<u8>,
-    /// Memory for [`Output::shared`].
-    shared: Vec<u8>,
+    /// Memory for [`Output::entries`].
+    entries: Packer,
     /// Those of all nodes.
     blocked_clients: BlockedClients,
     subscriber_counts: SubscriberCounts,
@@ -110,8 +108,9 @@ pub(super) fn run(group: &Group) {
         pipeline: None,
         pipelines: 0,
         room: Room::default(),
+        script_thread: OffloadThread::new("kv-scripts"),
         entry: Vec::new(),
-        shared: Vec::new(),
+        entries: Packer::default(),
         blocked_clients: BlockedClients::default(),
         subscriber_counts: SubscriberCounts::default(),
         epoch: None,
@@ -212,9 +211,7 @@ impl Executor<'_> {
                     batches: &self.batches,
                     pipeline: *number,
                     jobs: Vec::with_capacity(jobs.len()),
-                    entries: Vec::with_capacity(operations),
-                    long: VecDeque::new(),
-                    shared: &mut self.shared,
+                    entries: &mut self.entries,
                     bytes: 0,
                     store: &group.store,
                     allocated: 0,
@@ -234,12 +231,11 @@ impl Executor<'_> {
                 }
                 .run(jobs);
             };
-            if needs_lua { runtime::offload_scripts(execute) } else { execute() }
+            if needs_lua { runtime::offload_scripts(Some(&self.script_thread), execute) } else { execute() }
         });
         group.blocked_clients.lock(|counts| *counts = self.blocked_clients.counts());
         self.entry.clear();
         self.entry.shrink_to(BATCH_BYTES);
-        self.shared.shrink_to(BATCH_BYTES);
         assert_eq!(pipeline.number, self.pipelines, "only the newest pipeline goes on");
         self.pipeline = Some(pipeline);
         result
@@ -390,11 +386,11 @@ impl JobBatch<'_> {
             && !self.room.is_behind
     }
 
-    /// Prefetches the keys of `operations` if the last operation has read the store: a client
-    /// mostly repeats one command.
-    pub(super) fn prefetch<T: Operation>(&self, operations: &[T]) {
+    /// Prefetches the keys of `operations` from `first` on, if the last operation has read the
+    /// store: a client mostly repeats one command.
+    pub(super) fn prefetch(&self, operations: &impl Operations, first: usize) {
         if self.write_batch.has_looked_up() {
-            T::prefetch(&self.write_batch, operations);
+            operations.prefetch(&self.write_batch, first);
         }
     }
 
@@ -421,7 +417,7 @@ impl JobBatch<'_> {
     /// Executes one operation: all of it, or nothing if it passes a limit. Keys are evicted before
     /// it, and blocked clients are served after it, in entries of their own. Its answer is added to
     /// those of its job, of which the first `logged` end with the last one that has an entry.
-    #[inline]
+    #[inline(always)]
     pub(super) fn execute<T: Operation>(
         &mut self,
         operation: &T,
@@ -625,10 +621,7 @@ struct Output<'a> {
     batches: &'a Sender<Executed>,
     pipeline: u64,
     jobs: Vec<Box<dyn Task>>,
-    /// The lengths of the entries. Short ones are in `shared`, and the others in `long`.
-    entries: Vec<usize>,
-    long: VecDeque<Bytes>,
-    shared: &'a mut Vec<u8>,
+    entries: &'a mut Packer,
     bytes: usize,
     store: &'a Store,
     /// What the write batches of the entries have allocated.
@@ -652,12 +645,7 @@ impl Output<'_> {
     #[inline(always)]
     fn push(&mut self, entry: &[u8]) -> usize {
         self.bytes += entry.len();
-        self.entries.push(entry.len());
-        if entry.len() > SHORT_BYTES {
-            self.long.push_back(Bytes::copy_from_slice(entry));
-        } else {
-            self.shared.extend_from_slice(entry);
-        }
+        self.entries.push(entry);
         self.entries.len() - 1
     }
 
@@ -667,23 +655,15 @@ impl Output<'_> {
             assert!(self.entries.is_empty(), "{} entries have no job", self.entries.len());
             return;
         };
-        // Exactly as long as it must be, because the log keeps it.
-        let mut shared = Bytes::copy_from_slice(self.shared);
-        let mut entries = Vec::with_capacity(self.entries.len());
-        for length in self.entries.drain(..) {
-            entries.push(if length > SHORT_BYTES {
-                self.long.pop_front().expect("it was pushed")
-            } else {
-                shared.split_to(length)
-            });
-        }
-        assert!(shared.is_empty(), "{} bytes belong to no entry", shared.len());
-        self.shared.clear();
+        let entries = self.entries.take(self.appender.next());
         self.bytes = 0;
+        // Only the entries for older members have outcomes of their own.
+        let wants_outcomes = changes.is_none();
         if let Some(changes) = changes {
             self.store.offers.offer(changes, &entries);
         }
-        let appending = (!entries.is_empty()).then(|| self.appender.append(entries, deadline));
+        let appending =
+            (!entries.is_empty()).then(|| self.appender.append_runs(entries, wants_outcomes, deadline));
         let jobs = std::mem::take(&mut self.jobs);
         let term = self.appender.next().term;
         let write_batches =

@@ -12,11 +12,10 @@ use kv_protocol::command::{Error, Refusal};
 use kv_store::budget::{Charge, SMALL_BYTES};
 use raft_core::core::Term;
 use raft_core::replica::ProposeError;
-use smallvec::SmallVec;
 
 use super::executor::task::{End, Head, JobError, Task};
 use super::executor::{Appended, JobBatch};
-use super::operation::{Answer, Operation};
+use super::operation::{Answer, Operation, Operations};
 use super::{RequestOptions, from_propose};
 
 /// After so much work, or after so long, the rest of a job waits for another turn.
@@ -26,15 +25,12 @@ const TURN: Duration = Duration::from_millis(100);
 /// A job without scripts reads the clock only after so much work.
 const TIMED_WORK: usize = 256 << 10;
 
-/// Without a pipeline, a client sends one.
-pub(super) type Operations<T> = SmallVec<[T; 1]>;
-
 /// The answers, and the term of [`End::Unconfirmed`].
 type Finished<T> = Result<(Vec<Answer<T>>, Option<Term>), JobError>;
 
-pub(super) struct Job<T: Operation> {
+pub(super) struct Job<T: Operation, O> {
     head: Head,
-    operations: Operations<T>,
+    operations: O,
     reply_bytes: usize,
     answers: Vec<Answer<T>>,
     /// For the answers, if they are not small.
@@ -48,17 +44,17 @@ pub(super) struct Job<T: Operation> {
 /// The client's end of a job.
 pub(super) struct JobHandle<T: Operation>(mailbox::Receiver<Finished<T>>);
 
-impl<T: Operation> Job<T> {
+impl<T: Operation, O: Operations<Operation = T>> Job<T, O> {
     #[inline(always)]
     pub(super) fn new(
-        operations: Operations<T>,
+        mut operations: O,
         needs_lua: bool,
         RequestOptions { deadline, reply_bytes, origin, .. }: RequestOptions,
-    ) -> (Box<Job<T>>, JobHandle<T>) {
+    ) -> (Box<Job<T, O>>, JobHandle<T>) {
         let (reply, client) = mailbox::new();
         let answers = Vec::with_capacity(operations.len());
         let arrived = time::recent();
-        let payload_bytes = operations.iter().map(T::payload_bytes).sum();
+        let payload_bytes = operations.payload_bytes();
         let trace = TraceContext::current().map(Box::new);
         // With the memory at hand, the job is not built on the stack and then copied.
         let memory = Box::new_uninit();
@@ -69,7 +65,7 @@ impl<T: Operation> Job<T> {
                 needs_lua,
                 operations: operations.len(),
                 payload_bytes,
-                is_opaque: operations[0].is_opaque(),
+                is_opaque: operations.get(0).is_opaque(),
                 origin,
                 trace,
             },
@@ -85,7 +81,7 @@ impl<T: Operation> Job<T> {
     }
 }
 
-impl<T: Operation> Task for Job<T> {
+impl<T: Operation, O: Operations<Operation = T> + Send> Task for Job<T, O> {
     fn head(&self) -> &Head {
         &self.head
     }
@@ -109,10 +105,11 @@ impl<T: Operation> Task for Job<T> {
             return self.answers.push(Err(Error::refused(Refusal::DeadlineExceeded)));
         }
         let reply_bytes = batch.budget().batch_bytes(self.reply_bytes);
-        for (position, operation) in self.operations.iter().enumerate() {
+        for position in 0..self.operations.len() {
             if position == 1 {
-                batch.prefetch(&self.operations[1..]);
+                batch.prefetch(&self.operations, 1);
             }
+            let operation = self.operations.get(position);
             let is_timed = self.head.needs_lua || work >= TIMED_WORK;
             let is_long = work >= TURN_WORK || (is_timed && time::now() >= began + TURN);
             if position > 0 && (bytes >= reply_bytes || is_long || !batch.takes(operation.is_opaque())) {

@@ -8,7 +8,7 @@
 //! ```
 //!
 //! - `executor`: one order for all writes, over the changes that are not applied yet.
-//! - `job`: a batch on its way through the executor.
+//! - `job`: a batch on its way through the executor. `commands`: that of a connection.
 //! - `operation`: what programs and the requests of clerks have in common; `requests`: the latter
 //!   as commands.
 //! - `reads`: batches without a write. `scripts`: what runs Lua, and stops it.
@@ -19,6 +19,8 @@
 mod budget;
 
 mod clock;
+
+mod commands;
 
 mod eviction;
 
@@ -77,11 +79,11 @@ use crate::runtime;
 use crate::stop::Stop;
 use clock::Clock;
 use executor::task::{JobError, Task};
-use job::{Job, Operations};
+use job::Job;
 use load::Load;
-use operation::BackgroundTask;
+use operation::{BackgroundTask, Operations};
 
-pub(crate) use operation::{Answer, Operation};
+pub(crate) use operation::{Answer, List, Operation};
 pub(crate) use options::{Forwarding, RequestOptions};
 pub(crate) use presence::Sockets;
 pub(crate) use scripts::Scripts;
@@ -371,11 +373,7 @@ impl Group {
         options: RequestOptions,
     ) -> Result<Vec<Answer<T>>, Error> {
         loop {
-            let operations = match batch {
-                [only] => Operations::from_buf([only.clone()]),
-                _ => Operations::from_vec(batch.to_vec()),
-            };
-            if let Some(answers) = self.write_once(operations, needs_lua, options)? {
+            if let Some(answers) = self.write_once(List(batch.to_vec()), needs_lua, options)? {
                 return Ok(answers);
             }
             if time::now() >= options.deadline {
@@ -388,7 +386,7 @@ impl Group {
     #[inline(always)]
     pub(crate) fn write_once<T: Operation>(
         &self,
-        operations: Operations<T>,
+        operations: impl Operations<Operation = T> + Send + 'static,
         needs_lua: bool,
         options: RequestOptions,
     ) -> Result<Option<Vec<Answer<T>>>, Error> {
@@ -412,7 +410,7 @@ impl Group {
 
     /// Queues a background task unless the queue is full, and does not wait for it.
     fn try_queue(&self, task: BackgroundTask, options: RequestOptions) {
-        let (job, _) = Job::new([task].into(), false, options);
+        let (job, _) = Job::new(List(vec![task]), false, options);
         let _ = self.jobs.try_send(job);
     }
 }

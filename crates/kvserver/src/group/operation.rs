@@ -1,6 +1,7 @@
 //! What the executor executes: programs, the requests of clerks (`requests.rs`), and background
 //! tasks.
 
+use std::ops::Deref;
 use std::time::Duration;
 
 use bytes::Bytes;
@@ -123,6 +124,45 @@ pub(crate) trait Operation: Clone + Send + Sync + 'static {
     }
 }
 
+/// The operations of a job or a read.
+pub(crate) trait Operations {
+    type Operation: Operation;
+
+    fn len(&self) -> usize;
+
+    fn get(&mut self, position: usize) -> &Self::Operation;
+
+    /// The sum of [`Operation::payload_bytes`].
+    fn payload_bytes(&self) -> usize;
+
+    /// [`Operation::prefetch`] for those from a position on.
+    fn prefetch(&self, write_batch: &WriteBatch<'_>, first: usize);
+}
+
+/// Operations that are objects of their own.
+pub(crate) struct List<L>(pub(crate) L);
+
+impl<T: Operation, L: Deref<Target = [T]>> Operations for List<L> {
+    type Operation = T;
+
+    fn len(&self) -> usize {
+        self.0.len()
+    }
+
+    #[inline(always)]
+    fn get(&mut self, position: usize) -> &T {
+        &self.0[position]
+    }
+
+    fn payload_bytes(&self) -> usize {
+        self.0.iter().map(T::payload_bytes).sum()
+    }
+
+    fn prefetch(&self, write_batch: &WriteBatch<'_>, first: usize) {
+        T::prefetch(write_batch, &self.0[first..]);
+    }
+}
+
 impl Operation for Program {
     type Output = Reply;
 
@@ -210,7 +250,7 @@ impl Operation for Program {
         now: u64,
         options: RequestOptions,
     ) -> Option<Vec<Answer<Program>>> {
-        group.read_once(batch, &mut group.read_context(false, options), now, options)
+        group.read_once(&mut List(batch), &mut group.read_context(false, options), now, options)
     }
 
     fn receipt(earlier: &[Answer<Program>], last: &Answer<Program>) -> Bytes {

@@ -30,6 +30,11 @@ const MAX_READERS: usize = 4;
 /// `SCRIPT KILL` spares a script that has run for less: it is not the one that the client means.
 const SLOW: Duration = Duration::from_millis(20);
 
+thread_local! {
+    /// Stops the program of this thread.
+    static KILLED: Arc<AtomicBool> = Arc::default();
+}
+
 /// What the scripts of a node share.
 pub(crate) struct Scripts {
     environment: Arc<Environment>,
@@ -75,9 +80,11 @@ impl Scripts {
         context: &mut Context<'_>,
     ) -> Result<Reply, Error> {
         let began = time::now();
-        let killed = Arc::<AtomicBool>::default();
+        let killed = KILLED.with(Arc::clone);
+        killed.store(false, Ordering::Relaxed);
         // The last tenth of the time is for the reply.
-        let limit = context.deadline.saturating_duration_since(began) * 9 / 10;
+        let left = context.deadline.saturating_duration_since(began);
+        let limit = left - Duration::from_nanos(left.as_nanos() as u64 / 10);
         write_batch.limit_time(CLOCK, limit, Stop::Late);
         let name = redis::name_of_program(program);
         let is_function = name.starts_with("fcall");

@@ -17,7 +17,7 @@ enum Version {
 /// Returns the lowest limit by the files below `root`. In version 1, no limit is a huge number.
 pub(super) fn memory_limit(root: &Path) -> Option<u64> {
     let mounts = read(&root.join("proc/self/mountinfo"));
-    // The status asks every few seconds, and a host may have thousands of mounts.
+    // A host may have thousands of mounts.
     let mounts: Vec<&str> = mounts.lines().filter(|mount| mount.contains(" - cgroup")).collect();
     let limit = |line: &str| {
         let (version, group) = membership(line)?;

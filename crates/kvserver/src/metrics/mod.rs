@@ -27,7 +27,7 @@ use fiber_runtime::sync::Spin;
 
 pub(crate) use distribution::Distribution;
 pub use text::Text;
-pub(crate) use value::Sample;
+pub(crate) use value::{Buckets, Sample};
 pub use value::{Counter, Gauge, Histogram};
 
 use crate::background::Failures;

@@ -2,14 +2,20 @@
 
 use std::fs;
 use std::path::Path;
+use std::time::{Duration, Instant};
 
 use fiber_runtime::sim::is_simulated;
+use fiber_runtime::sync::Spin;
+use fiber_runtime::time;
 
 use super::cgroup;
 use super::text::Text;
 
 /// Linux reports times in ticks of this length on every architecture.
 const TICKS_PER_SECOND: f64 = 100.0;
+
+/// A changed limit of the container is shown after so long.
+const LIMIT_PERIOD: Duration = Duration::from_secs(60);
 
 /// Memory and processor use of this process.
 #[derive(Clone, Copy, Debug, Default, PartialEq)]
@@ -76,7 +82,18 @@ pub(crate) fn kernel_bytes(file: &str, name: &str) -> u64 {
 
 /// The memory that this process may take: that of its container, or of the machine.
 pub(crate) fn usable_memory_bytes() -> u64 {
-    container_memory_bytes().unwrap_or_else(machine_memory_bytes)
+    /// The status asks every few seconds, and the answer takes a dozen files.
+    static LAST: Spin<Option<(Instant, u64)>> = Spin::new(None);
+    if is_simulated() {
+        return 0;
+    }
+    let now = time::now();
+    if let Some((_, bytes)) = LAST.lock(|last| *last).filter(|(read_at, _)| now < *read_at + LIMIT_PERIOD) {
+        return bytes;
+    }
+    let bytes = container_memory_bytes().unwrap_or_else(machine_memory_bytes);
+    LAST.lock(|last| *last = Some((now, bytes)));
+    bytes
 }
 
 /// The limit of its control group, if that is within the memory of the machine.

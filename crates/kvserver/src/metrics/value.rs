@@ -74,6 +74,26 @@ impl Sample {
     }
 }
 
+/// The buckets of a [`Histogram`], for an owner that has a lock.
+pub(crate) struct Buckets([u64; BUCKETS]);
+
+impl Default for Buckets {
+    fn default() -> Buckets {
+        Buckets([0; BUCKETS])
+    }
+}
+
+impl Buckets {
+    #[inline]
+    pub(crate) fn add(&mut self, sample: Sample, times: u64) {
+        self.0[sample.bucket] += times;
+    }
+
+    pub(crate) fn distribution(&self) -> Distribution {
+        Distribution::new(self.0)
+    }
+}
+
 /// A distribution of durations.
 #[derive(Debug)]
 pub struct Histogram {
@@ -119,11 +139,6 @@ impl Histogram {
     /// The counts at this moment.
     pub(crate) fn distribution(&self) -> Distribution {
         Distribution::new(self.buckets.each_ref().map(|bucket| bucket.load(Relaxed)))
-    }
-
-    /// Forgets all durations. Not for a histogram of a registry: Prometheus would see a restart.
-    pub(crate) fn clear(&self) {
-        self.buckets.iter().chain([&self.sum_ns]).for_each(|count| count.store(0, Relaxed));
     }
 
     pub(super) fn encode(&self, text: &mut Text<'_>, name: &str, labels: &str) {

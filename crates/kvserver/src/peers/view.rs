@@ -3,6 +3,7 @@
 mod outside;
 mod questions;
 
+use std::collections::BTreeMap;
 use std::net::{IpAddr, SocketAddr};
 use std::sync::Arc;
 use std::sync::atomic::AtomicBool;
@@ -38,6 +39,8 @@ impl ForwardTarget {
 
 pub(crate) struct MemberView {
     config: Arc<Config>,
+    /// The members of `config`, with their addresses as text.
+    configured: BTreeMap<u64, Member>,
     roster: Arc<Roster<KvMachine>>,
     peers: Arc<Peers>,
     group: Arc<Group>,
@@ -59,6 +62,7 @@ impl MemberView {
     ) -> Arc<MemberView> {
         Arc::new(MemberView {
             config: Arc::clone(config),
+            configured: config.nodes.keys().filter_map(|&id| Some((id, config.member(id)?))).collect(),
             roster: Arc::clone(roster),
             peers: Arc::clone(peers),
             group: Arc::clone(group),
@@ -108,8 +112,8 @@ impl MemberView {
     pub(crate) fn entry(&self, member: &RaftMember) -> MemberEntry {
         let id = member.id.0;
         let address = |index: usize| member.addresses.get(index).cloned().unwrap_or_default();
-        let Member { id, rpc, resp, http } = match (member.addresses.is_empty(), self.config.member(id)) {
-            (true, Some(configured)) => configured,
+        let Member { id, rpc, resp, http } = match (member.addresses.is_empty(), self.configured.get(&id)) {
+            (true, Some(configured)) => configured.clone(),
             _ => Member { id, rpc: address(0), resp: address(1), http: address(2) },
         };
         let votes = member.votes();
@@ -128,7 +132,7 @@ impl MemberView {
         if let Some(endpoint) = self.report().as_ref().and_then(|report| report.address(id)) {
             return target_at(endpoint);
         }
-        let Some(raft) = self.raft_channel(id) else { return target_at(&self.config.member(id.0)?.rpc) };
+        let Some(raft) = self.raft_channel(id) else { return target_at(&self.configured.get(&id.0)?.rpc) };
         // The address that Raft has found comes first: it works while the name server is down.
         Some(peer(raft).map_or_else(|| raft.target(), |address| Target::from(address).or(&raft.target())))
     }

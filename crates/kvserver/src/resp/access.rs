@@ -183,11 +183,16 @@ impl Login {
         self.user.may_back_up()
     }
 
+    /// Whether the user may do everything.
+    pub(super) fn is_free(&self) -> bool {
+        self.user.is_free()
+    }
+
     /// The program with the rights of the user, if it runs scripts and the user may not do
     /// everything.
     #[inline(always)]
     pub(super) fn limit(&self, program: Program) -> Program {
-        if self.user.is_free() || !redis::runs_scripts(&program) {
+        if self.is_free() || !redis::runs_scripts(&program) {
             return program;
         }
         Program::Limited { user: self.name.clone(), program: Box::new(program) }

@@ -10,8 +10,8 @@
 //! ```
 //!
 //! The batch has one attempt, and waits for no leader. If its outcome is unknown, so is that of all
-//! its commands. Otherwise those that it has not executed take the usual way afterwards. Reads and
-//! writes have separate batches, so no read waits for a commit.
+//! its commands. Otherwise the connections go on alone with those that it has not executed. Reads
+//! and writes have separate batches, so no read waits for a commit.
 
 use std::cell::{Cell, RefCell};
 use std::rc::{Rc, Weak};
@@ -20,14 +20,15 @@ use std::sync::atomic::{AtomicUsize, Ordering};
 use std::time::{Duration, Instant};
 
 use fiber_runtime::{Fiber, FiberBuilder, time};
-use kv_protocol::command::received::Received;
-use kv_protocol::command::{APPLICATION_VERSION, Error, Limits, Program, ReadMode, Refusal};
+use kv_protocol::command::program::MAX_PROGRAMS;
+use kv_protocol::command::received::{Checked, Received, SharedInput};
+use kv_protocol::command::{Error, Limits, Program, ReadMode, Refusal};
 use kv_store::budget::{Part, SMALL_BYTES};
-use kv_store::redis::spec::{FAST, LUA};
+use kv_store::redis::spec::FAST;
 use kv_store::tunable::Tunable;
 
 use super::reply::Answer;
-use crate::group::{Forwarding, Group, Operation, RequestOptions};
+use crate::group::{Forwarding, Group, List, Operation, RequestOptions};
 
 /// A batch begins only if so many other commands may join it, because its fiber has a cost, too.
 const MIN_EXPECTED: Tunable = Tunable::new(3, &[3, 0, 0]);
@@ -49,28 +50,29 @@ thread_local! {
 
 pub(super) struct Combiner {
     group: Arc<Group>,
-    /// A command of up to so many bytes is within all limits of the node.
-    command_bytes: usize,
+    limits: Limits,
+    /// Most bytes of the commands of one job.
+    job_bytes: usize,
     /// The commands of the last batch of writes, whose clients tend to return together. Relaxed: it
     /// is a hint.
     last_writes: AtomicUsize,
 }
 
 /// What has become of a command in a batch.
+#[derive(Clone, Copy)]
 pub(super) enum Combined {
-    Answered(Answer),
+    /// Its waiter has the answer.
+    Answered,
     /// It has no effect, and its connection may execute it until `deadline`. Unless the batch
     /// `has_failed`, it has only ended before this command.
-    NotExecuted {
-        deadline: Instant,
-        has_failed: bool,
-    },
+    NotExecuted { deadline: Instant, has_failed: bool },
 }
 
 /// Where a connection waits for its command.
 pub(super) struct Waiter {
     fiber: Fiber,
     outcome: Cell<Option<Combined>>,
+    pub(super) answer: Cell<Option<Answer>>,
     /// Whether its last command was the first of its batch.
     pub(super) is_first: Cell<bool>,
 }
@@ -84,11 +86,21 @@ struct Batch {
 }
 
 impl Combiner {
-    pub(super) fn new(group: &Arc<Group>, limits: Limits) -> Arc<Combiner> {
-        // Each word counts at least one byte.
-        let command_bytes =
-            MAX_COMMAND_BYTES.min(limits.value_bytes).min(limits.command_bytes).min(limits.keys);
-        Arc::new(Combiner { group: Arc::clone(group), command_bytes, last_writes: AtomicUsize::new(0) })
+    pub(super) fn new(group: &Arc<Group>, limits: Limits, job_bytes: usize) -> Arc<Combiner> {
+        Arc::new(Combiner { group: Arc::clone(group), limits, job_bytes, last_writes: AtomicUsize::new(0) })
+    }
+
+    /// Returns the group, if it takes the commands of one connection as they are.
+    #[inline]
+    pub(super) fn group_for(&self, commands: &[Checked]) -> Option<&Group> {
+        let mut bytes = 0;
+        let is_usual = |command: &Checked| {
+            bytes += command.payload_bytes();
+            command.is_short(&self.limits)
+        };
+        let fit =
+            self.group.executes_all() && commands.len() <= MAX_PROGRAMS && commands.iter().all(is_usual);
+        (fit && bytes <= self.job_bytes).then_some(&self.group)
     }
 
     /// Executes a command together with those of other connections. `None` if it does not join
@@ -96,16 +108,15 @@ impl Combiner {
     #[inline]
     pub(super) fn execute(
         self: &Arc<Self>,
-        program: &Program,
+        input: &SharedInput,
+        command: &Checked,
         waiter: &Rc<Waiter>,
         timeout: impl FnOnce() -> Duration,
     ) -> Option<Combined> {
-        let Program::Received(received) = program else { return None };
-        let row = received.signature();
-        let writes = row.writes();
+        let writes = command.writes();
         // The executor runs one write at a time in any case. A slow read would delay the others.
-        let is_quick = !row.has(LUA) && (writes || row.has(FAST));
-        if !is_quick || program.payload_bytes() > self.command_bytes {
+        let is_quick = !command.needs_lua() && (writes || command.signature().has(FAST));
+        if !is_quick || command.payload_bytes() > MAX_COMMAND_BYTES || !command.is_short(&self.limits) {
             return None;
         }
         // Only the fiber of a batch may hold it while others run.
@@ -116,7 +127,7 @@ impl Combiner {
             None if self.expected(writes) < MIN_EXPECTED.get() => return None,
             None => self.open(writes, timeout())?,
         };
-        batch.add(received, waiter);
+        batch.add(input, command, waiter);
         drop(batch);
         loop {
             fiber_runtime::park();
@@ -129,9 +140,7 @@ impl Combiner {
     /// Begins a batch, if this node executes all commands itself.
     #[inline(never)]
     fn open(self: &Arc<Self>, writes: bool, timeout: Duration) -> Option<Rc<Batch>> {
-        let group = &self.group;
-        let is_usual = group.store.routes().is_none() && group.understands(APPLICATION_VERSION);
-        if !is_usual || !group.leads() || group.is_stopping() {
+        if !self.group.executes_all() {
             return None;
         }
         let expected = MAX_COMMANDS.get().min(1 + self.expected(writes));
@@ -159,8 +168,15 @@ impl Waiter {
         Rc::new(Waiter {
             fiber: fiber_runtime::current(),
             outcome: Cell::new(None),
+            answer: Cell::new(None),
             is_first: Cell::new(false),
         })
+    }
+
+    #[inline(always)]
+    fn give(&self, answer: Answer) {
+        self.answer.set(Some(answer));
+        self.wake(Combined::Answered);
     }
 
     #[inline(always)]
@@ -176,10 +192,10 @@ impl Batch {
     }
 
     #[inline(always)]
-    fn add(&self, received: &Received, waiter: &Rc<Waiter>) {
+    fn add(&self, input: &SharedInput, command: &Checked, waiter: &Rc<Waiter>) {
         let (programs, waiters) = &mut *self.members.borrow_mut();
         waiter.is_first.set(waiters.is_empty());
-        programs.push(Program::Received(received.clone()));
+        programs.push(Program::Received(Received::new(input, *command)));
         waiters.push(Rc::clone(waiter));
     }
 
@@ -212,12 +228,12 @@ impl Batch {
         let programs = std::mem::take(programs);
         let answers = if self.writes {
             last_writes.store(programs.len(), Ordering::Relaxed);
-            match group.write_once(programs.into(), false, options) {
+            match group.write_once(List(programs), false, options) {
                 Err(error @ Error::OutcomeUnknown { .. }) => Some(vec![Err(error); waiters.len()]),
                 result => result.unwrap_or(None),
             }
         } else {
-            group.read_without_executor(&{ programs }, options)
+            group.read_without_executor(&mut List(programs), options).unwrap_or(None)
         };
         let mut answers = answers.unwrap_or_default();
         // No command is executed after such an error.
@@ -225,10 +241,7 @@ impl Batch {
         let has_failed = answers.is_empty();
         let bytes = answers.iter().map(Program::answer_memory).sum();
         let mut waiters = waiters.drain(..);
-        answers
-            .into_iter()
-            .zip(&mut waiters)
-            .for_each(|(answer, waiter)| waiter.wake(Combined::Answered(answer)));
+        answers.into_iter().zip(&mut waiters).for_each(|(answer, waiter)| waiter.give(answer));
         waiters.for_each(|waiter| waiter.wake(Combined::NotExecuted { deadline: self.deadline, has_failed }));
         if bytes >= SMALL_BYTES {
             // They count until their connections have run.
@@ -242,10 +255,10 @@ impl Drop for Batch {
     /// Waiters are left only if the fiber of the batch is cancelled.
     fn drop(&mut self) {
         for waiter in &self.members.get_mut().1 {
-            waiter.wake(Combined::Answered(Err(match self.writes {
+            waiter.give(Err(match self.writes {
                 true => Error::OutcomeUnknown { reason: "the node stopped".to_owned() },
                 false => Error::refused(Refusal::Stopping),
-            })));
+            }));
         }
     }
 }

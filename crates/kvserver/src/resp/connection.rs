@@ -8,6 +8,7 @@
 
 mod permit;
 
+mod direct;
 mod execute;
 
 mod failure;
@@ -29,6 +30,7 @@ use std::time::Instant;
 
 use bytes::{Bytes, BytesMut};
 use fiber_runtime::time;
+use kv_store::redis::Spec;
 
 use super::access::{self, Login};
 use super::backlog::{self, Backlog};
@@ -45,7 +47,9 @@ use crate::stream::Stream;
 /// Bytes of the first read, and of reads from a client that sends little.
 const MIN_READ: usize = 4 * 1024;
 
-/// The room for the copies of such reads. Short requests then seldom have to reclaim it.
+/// Reads of up to so many bytes are copied, into at least the second room. They then seldom have to
+/// reclaim it.
+const COPIED_BYTES: usize = 1024;
 const MIN_BUFFER: usize = 512;
 
 /// Bytes of the first read of a batch from a client that sends much.
@@ -82,8 +86,10 @@ pub(super) fn serve(server: &Arc<ServerState>, stream: &Stream, connection: &Con
         },
         buffer: BytesMut::new(),
         read_bytes: MIN_READ,
+        was_short: true,
         short_read: Vec::new(),
         spare: None,
+        last_row: None,
         waiter: Waiter::for_this_fiber(),
         partial: None,
         output: Output::new(),
@@ -117,9 +123,13 @@ struct Serving<'a> {
     decoder: Decoder,
     buffer: BytesMut,
     read_bytes: usize,
+    /// The last read has brought at most [`COPIED_BYTES`].
+    was_short: bool,
     /// The memory of a read of [`MIN_READ`] bytes, and that of the last plan.
     short_read: Vec<u8>,
     spare: Option<Box<plan::Planned>>,
+    /// The row of the last request, if that has gone to the node as a command of its own.
+    last_row: Option<&'static Spec>,
     waiter: Rc<Waiter>,
     /// When the request that is not complete began, and how many bytes of it have arrived.
     partial: Option<(Instant, usize)>,
@@ -266,8 +276,10 @@ impl Serving<'_> {
         self.stream.set_read_deadline(deadline);
         // A read into a `Vec` needs no zeros there first. An unshared buffer keeps its memory when
         // it becomes one, but for a short read that costs more than a copy.
-        let is_short =
-            self.buffer.is_empty() && self.read_bytes == MIN_READ && self.buffer.capacity() <= MIN_READ;
+        let is_short = self.was_short
+            && self.buffer.is_empty()
+            && self.read_bytes == MIN_READ
+            && self.buffer.capacity() <= MIN_READ;
         let mut buffer = if is_short {
             std::mem::take(&mut self.short_read)
         } else {
@@ -298,7 +310,8 @@ impl Serving<'_> {
         if let Some((_, bytes)) = &mut self.partial {
             *bytes += buffer.len() - before;
         }
-        if is_short && buffer.capacity() <= MIN_READ {
+        self.was_short = read <= COPIED_BYTES;
+        if is_short && self.was_short && buffer.capacity() <= MIN_READ {
             if self.buffer.capacity() < buffer.len() {
                 self.buffer.reserve(buffer.len().max(MIN_BUFFER));
             }

@@ -21,15 +21,15 @@
 //! [`Limits`] first, and the buffer grows with the bytes that came.
 
 use std::ops::Range;
-use std::sync::Arc;
 
 use bytes::{Bytes, BytesMut};
+use kv_protocol::command::CommandError;
 use kv_protocol::command::inline::split_words;
 use kv_protocol::command::program::is_payload;
-use kv_protocol::command::received::{Input, Received};
+use kv_protocol::command::received::{Checked, Flags, Input, Received, SharedInput};
+use kv_protocol::command::span::Span;
 use kv_protocol::command::write::MAX_VALUE_BYTES;
-use kv_protocol::command::{CommandError, Program};
-use kv_store::redis::{AsWords, Spec};
+use kv_store::redis::AsWords;
 
 /// What one client may send.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -56,6 +56,10 @@ pub(super) const PROTOCOL_LIMITS: Limits = Limits {
     inline_bytes: 64 * 1024,
     batch_requests: usize::MAX,
 };
+
+/// No request of a batch begins later, and none is longer. So a [`Span`] reaches all its words.
+const MAX_BATCH_BYTES: usize = 1 << 30;
+const MAX_REQUEST_BYTES: usize = Span::MAX - MAX_BATCH_BYTES;
 
 impl Default for Limits {
     fn default() -> Self {
@@ -109,9 +113,9 @@ pub enum ProtocolError {
 #[derive(Debug, Default)]
 pub struct Batch {
     /// Shared with the [`Received`] commands that are being executed.
-    input: Arc<Input>,
+    input: SharedInput,
     /// An empty range stands for a request that was not kept.
-    requests: Vec<Range<usize>>,
+    requests: Vec<Span>,
     /// Why requests were not kept, by their index.
     refusals: Vec<(usize, CommandError)>,
 }
@@ -135,19 +139,23 @@ impl Batch {
     /// Request `index`. Panics when there is none.
     #[inline]
     pub(super) fn request(&self, index: usize) -> Arguments<'_> {
-        Arguments { input: &self.input.bytes, spans: &self.input.spans[self.requests[index].clone()] }
+        Arguments { input: &self.input.bytes, spans: &self.input.spans[self.requests[index].range()] }
     }
 
     /// Request `index` for the node. It was checked against its row.
     #[inline(always)]
-    pub(super) fn program(&self, index: usize, spec: &Spec, database: u8) -> Program {
-        Program::Received(Received::new(
-            &self.input,
-            self.requests[index].clone(),
-            database,
-            spec.id,
-            spec.begins_with_key(),
-        ))
+    pub(super) fn checked(&self, index: usize, row: usize, flags: Flags, database: u8) -> Checked {
+        Checked::new(&self.input, self.requests[index], database, row, flags)
+    }
+
+    pub(super) fn input(&self) -> &SharedInput {
+        &self.input
+    }
+
+    /// Returns one of its commands as an object of its own.
+    #[inline]
+    pub(super) fn received(&self, command: Checked) -> Received {
+        Received::new(&self.input, command)
     }
 
     /// Why request `index` was not kept, if it was not.
@@ -179,14 +187,14 @@ impl Batch {
         // One pipeline of huge requests must not hold its bookkeeping for the life of the
         // connection.
         self.requests.shrink_to(1024);
-        match Arc::get_mut(&mut self.input) {
+        match SharedInput::get_mut(&mut self.input) {
             Some(Input { bytes, spans }) => {
                 *bytes = Bytes::new();
                 spans.clear();
                 spans.shrink_to(4096);
             }
             // A job that has timed out still has it.
-            None => self.input = Arc::default(),
+            None => self.input = SharedInput::default(),
         }
     }
 }
@@ -196,7 +204,7 @@ impl Batch {
 #[derive(Clone, Copy, Debug)]
 pub struct Arguments<'a> {
     input: &'a Bytes,
-    spans: &'a [Range<usize>],
+    spans: &'a [Span],
 }
 
 impl AsWords for Arguments<'_> {
@@ -219,12 +227,12 @@ impl<'a> Arguments<'a> {
     /// Word `index` for looking at. Panics when there is none: arity is checked before.
     #[inline]
     pub fn get(&self, index: usize) -> &'a [u8] {
-        &self.input[self.spans[index].clone()]
+        &self.input[self.spans[index].range()]
     }
 
     /// Word `index` for keeping: shares the memory the request arrived in.
     pub fn bytes(&self, index: usize) -> Bytes {
-        self.input.slice(self.spans[index].clone())
+        self.input.slice(self.spans[index].range())
     }
 
     /// The words as the function of a command takes them.
@@ -234,11 +242,11 @@ impl<'a> Arguments<'a> {
 
     /// A copy that lasts longer than the batch, without the rest of it.
     pub(super) fn keep(&self) -> Kept {
-        let mut input = Vec::with_capacity(self.spans.iter().map(Range::len).sum());
+        let mut input = Vec::with_capacity(self.spans.iter().map(|span| span.len()).sum());
         let spans = self.spans.iter().map(|span| {
             let start = input.len();
-            input.extend_from_slice(&self.input[span.clone()]);
-            start..input.len()
+            input.extend_from_slice(&self.input[span.range()]);
+            Span::from(start..input.len())
         });
         Kept { spans: spans.collect(), input: input.into() }
     }
@@ -249,16 +257,16 @@ impl<'a> Arguments<'a> {
     }
 
     /// The bytes from the first word to the last, and the positions of the words in their batch.
-    pub(super) fn as_received(&self) -> (&'a [u8], &'a [Range<usize>]) {
-        let start = self.spans.first().map_or(0, |span| span.start);
-        let end = self.spans.last().map_or(0, |span| span.end);
+    pub(super) fn as_received(&self) -> (&'a [u8], &'a [Span]) {
+        let start = self.spans.first().map_or(0, |span| span.start());
+        let end = self.spans.last().map_or(0, |span| span.end());
         (&self.input[start..end], self.spans)
     }
 
     /// The words from `first` on.
     pub fn tail(&self, first: usize) -> impl ExactSizeIterator<Item = &'a [u8]> + use<'a> {
         let input = self.input;
-        self.spans[first.min(self.spans.len())..].iter().map(move |span| &input[span.clone()])
+        self.spans[first.min(self.spans.len())..].iter().map(move |span| &input[span.range()])
     }
 }
 
@@ -266,7 +274,7 @@ impl<'a> Arguments<'a> {
 #[derive(Debug)]
 pub(super) struct Kept {
     input: Bytes,
-    spans: Vec<Range<usize>>,
+    spans: Vec<Span>,
 }
 
 impl Kept {
@@ -352,15 +360,15 @@ impl Decoder {
         if buffer.is_empty() {
             return Ok(());
         }
-        let input = Arc::get_mut(&mut batch.input).expect("an empty batch shares nothing");
+        let input = SharedInput::get_mut(&mut batch.input).expect("an empty batch shares nothing");
         let mut start = 0; // of the request in progress
         let mut outcome = Ok(());
-        while batch.requests.len() < self.limits.batch_requests && start < buffer.len() {
+        while batch.requests.len() < self.limits.batch_requests && start < buffer.len().min(MAX_BATCH_BYTES) {
             let first = input.spans.len();
             if let State::Start = self.state
                 && let Some(end) = short_request(buffer, start, &self.kept, &mut input.spans)
             {
-                batch.requests.push(first..input.spans.len());
+                batch.requests.push((first..input.spans.len()).into());
                 self.cursor = end;
                 start = end;
                 continue;
@@ -372,10 +380,10 @@ impl Decoder {
 
                     if let Some(error) = self.refusal.take() {
                         batch.refusals.push((batch.requests.len(), error));
-                        batch.requests.push(first..first);
+                        batch.requests.push((first..first).into());
                     } else if !self.spans.is_empty() {
-                        input.spans.append(&mut self.spans);
-                        batch.requests.push(first..input.spans.len());
+                        input.spans.extend(self.spans.drain(..).map(Span::from));
+                        batch.requests.push((first..input.spans.len()).into());
                     }
                 }
                 Ok(false) => {
@@ -487,7 +495,9 @@ impl Decoder {
                         return Err(ProtocolError::InvalidLength);
                     }
                     let request_bytes = (next - start).saturating_add(length + 2);
-                    if self.refusal.is_none() && request_bytes > self.limits.request_bytes {
+                    if self.refusal.is_none()
+                        && request_bytes > self.limits.request_bytes.min(MAX_REQUEST_BYTES)
+                    {
                         return Err(ProtocolError::RequestTooBig);
                     }
                     let word = |index: usize| &buffer[self.spans[index].clone()];
@@ -560,18 +570,13 @@ impl Decoder {
 /// Adds the words of a complete array of short bulks within `limits`, and returns its end. That is
 /// nearly every request. `None` leaves it to [`Decoder::request`], which can resume and refuse.
 #[inline]
-fn short_request(
-    buffer: &[u8],
-    start: usize,
-    limits: &Limits,
-    spans: &mut Vec<Range<usize>>,
-) -> Option<usize> {
+fn short_request(buffer: &[u8], start: usize, limits: &Limits, spans: &mut Vec<Span>) -> Option<usize> {
     let (count, mut rest) = short_header(b'*', &buffer[start..])?;
     for _ in 0..count {
         let (length, word) = short_header(b'$', rest)?;
         let ([b'\r', b'\n'], after) = word.get(length..)?.split_first_chunk()? else { return None };
         let offset = buffer.len() - word.len();
-        spans.push(offset..offset + length);
+        spans.push((offset..offset + length).into());
         rest = after;
     }
     let end = buffer.len() - rest.len();

@@ -195,6 +195,7 @@ impl Output {
     }
 
     /// A bulk string, shared when it is long.
+    #[inline]
     pub fn value(&mut self, value: &Bytes) {
         if value.len() < LARGE_BYTES {
             return self.bulk(value);
@@ -379,7 +380,7 @@ impl Output {
         self.sent = 0;
     }
 
-    #[inline]
+    #[inline(always)]
     fn header(&mut self, kind: u8, length: usize) {
         match length {
             ..10 => self.raw(&[kind, b'0' + length as u8, b'\r', b'\n']),

@@ -1,33 +1,37 @@
 //! How often each command is called, how long it takes and how often it fails, for `LATENCY` and
 //! the sections `commandstats` and `latencystats` of `INFO`.
 //!
-//! The time is that of the [slow log](super::slow). All atomics are relaxed: they only count.
+//! The time is that of the [slow log](super::slow).
 
 use std::collections::VecDeque;
-use std::sync::OnceLock;
+use std::sync::atomic::AtomicBool;
 use std::sync::atomic::Ordering::Relaxed;
-use std::sync::atomic::{AtomicBool, AtomicU64};
 use std::time::Duration;
 
 use fiber_runtime::sync::Spin;
 use kv_store::redis::{self, Spec};
 
-use crate::metrics::{Distribution, Histogram, Sample};
+use crate::metrics::{Buckets, Distribution, Sample};
 
 /// Seconds with a spike that are kept, as in Redis.
 pub(super) const SPIKES: usize = 160;
 
 /// The figures of one row since the start, or since `CONFIG RESETSTAT`.
-#[derive(Default)]
+#[derive(Clone, Copy, Default)]
 pub(super) struct Figures {
     /// Requests that were executed, and their time together.
-    pub(super) calls: AtomicU64,
-    pub(super) nanoseconds: AtomicU64,
+    pub(super) calls: u64,
+    pub(super) nanoseconds: u64,
     /// Requests that were refused, and calls that got an error.
-    pub(super) rejected: AtomicU64,
-    pub(super) failed: AtomicU64,
+    pub(super) rejected: u64,
+    pub(super) failed: u64,
+}
+
+#[derive(Default)]
+struct Row {
+    figures: Figures,
     /// Most rows are never called.
-    histogram: OnceLock<Box<Histogram>>,
+    buckets: Option<Box<Buckets>>,
 }
 
 /// The commands that took longer than `latency-monitor-threshold`.
@@ -40,9 +44,9 @@ pub(super) struct Spikes {
 
 pub(super) struct Latencies {
     /// By the `id` of the row.
-    pub(super) rows: Box<[Figures]>,
+    rows: Box<[Spin<Row>]>,
     pub(super) spikes: Spin<Spikes>,
-    /// `latency-tracking`: whether calls go into the histograms.
+    /// `latency-tracking`: whether calls go into the histograms. Relaxed: it publishes nothing.
     pub(super) is_tracking: AtomicBool,
     /// `latency-tracking-info-percentiles`
     pub(super) percentiles: Spin<Vec<f64>>,
@@ -51,7 +55,7 @@ pub(super) struct Latencies {
 impl Default for Latencies {
     fn default() -> Latencies {
         Latencies {
-            rows: redis::rows().iter().map(|_| Figures::default()).collect(),
+            rows: redis::rows().iter().map(|_| Spin::default()).collect(),
             spikes: Spin::default(),
             is_tracking: AtomicBool::new(true),
             percentiles: Spin::new(vec![50.0, 99.0, 99.9]),
@@ -63,12 +67,14 @@ impl Latencies {
     /// Counts calls that have each taken so long.
     #[inline]
     pub(super) fn count(&self, spec: &Spec, took: Sample, calls: u64) {
-        let row = &self.rows[spec.id];
-        row.calls.fetch_add(calls, Relaxed);
-        row.nanoseconds.fetch_add(took.nanos * calls, Relaxed);
-        if self.is_tracking.load(Relaxed) {
-            row.histogram.get_or_init(Box::default).add(took, calls);
-        }
+        let is_tracking = self.is_tracking.load(Relaxed);
+        self.rows[spec.id].lock(|Row { figures, buckets }| {
+            figures.calls += calls;
+            figures.nanoseconds = figures.nanoseconds.wrapping_add(took.nanos * calls);
+            if is_tracking {
+                buckets.get_or_insert_default().add(took, calls);
+            }
+        });
     }
 
     /// Counts one call.
@@ -80,24 +86,24 @@ impl Latencies {
     }
 
     pub(super) fn count_rejected(&self, spec: &Spec) {
-        self.rows[spec.id].rejected.fetch_add(1, Relaxed);
+        self.rows[spec.id].lock(|row| row.figures.rejected += 1);
     }
 
     pub(super) fn count_failed(&self, spec: &Spec) {
-        self.rows[spec.id].failed.fetch_add(1, Relaxed);
+        self.rows[spec.id].lock(|row| row.figures.failed += 1);
     }
 
     pub(super) fn reset(&self) {
-        for Figures { calls, nanoseconds, rejected, failed, histogram } in &self.rows {
-            [calls, nanoseconds, rejected, failed].into_iter().for_each(|count| count.store(0, Relaxed));
-            histogram.get().into_iter().for_each(|histogram| histogram.clear());
-        }
+        self.rows.iter().for_each(|row| drop(row.lock(std::mem::take)));
+    }
+
+    pub(super) fn figures(&self, spec: &Spec) -> Figures {
+        self.rows[spec.id].lock(|row| row.figures)
     }
 
     /// The rows with tracked calls, each with the distribution of their times.
     pub(super) fn distributions(&self) -> impl Iterator<Item = (&'static Spec, Distribution)> {
         let rows = redis::rows().iter().zip(&self.rows);
-        let all = rows.filter_map(|(spec, row)| Some((spec, row.histogram.get()?.distribution())));
-        all.filter(|(_, distribution)| distribution.count() > 0)
+        rows.filter_map(|(spec, row)| row.lock(|row| Some((spec, row.buckets.as_ref()?.distribution()))))
     }
 }

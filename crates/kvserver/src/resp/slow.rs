@@ -77,9 +77,9 @@ impl Words {
         if wire.len() > SHORT_BYTES {
             return self.set_beginnings(words);
         }
-        self.offset = spans.first().map_or(0, |span| span.start);
+        self.offset = spans.first().map_or(0, |span| span.start());
         self.bytes.extend_from_slice(wire);
-        self.spans.extend(spans.iter().cloned());
+        self.spans.extend(spans.iter().map(|span| span.range()));
     }
 
     #[inline(never)]

@@ -99,7 +99,9 @@ impl ServerState {
         let budget = group.map(|group| Arc::clone(group.current_budget())).unwrap_or_default();
         let config = Arc::new(config);
         let timeouts = Timeouts::new(&node, &config);
-        let combiner = group.zip(node.settings()).map(|(group, it)| Combiner::new(group, it.limits()));
+        let combiner = group
+            .zip(node.settings())
+            .map(|(group, it)| Combiner::new(group, it.limits(), it.max_frame_bytes / 2));
         let settings = Arc::<Settings>::default();
         let metrics = Arc::new(Metrics::new(registry));
         let access = Access::new(&node, &timeouts);

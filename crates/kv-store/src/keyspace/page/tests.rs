@@ -26,7 +26,7 @@ fn random_version(random: &mut Random) -> Version {
 }
 
 fn put(page: &mut Page, model: &mut Model, sort_key: u64, key: Vec<u8>, version: Version) {
-    match page.find(sort_key, &key) {
+    match page.find(sort_key, sort_key as u8, &key) {
         Ok((index, _)) => page.replace(index, &key, &Held::of(&version)),
         Err(index) => page.insert(index, sort_key, &key, &Held::of(&version)),
     }
@@ -38,7 +38,7 @@ fn assert_equal(page: &Page, model: &Model) {
     assert_eq!(page.start(model.len()), page.bodies.len());
     assert_eq!(page.large_before(model.len()), page.large.len());
     for (index, ((sort_key, key), (revision, expected))) in model.iter().enumerate() {
-        let (position, record) = page.find(*sort_key, key).unwrap();
+        let (position, record) = page.find(*sort_key, 128, key).unwrap();
         assert_eq!((position, record.key()), (index, &key[..]));
         let (since, found) = record.held().version();
         assert_eq!(since, *revision);
@@ -61,7 +61,7 @@ fn a_page_agrees_with_a_model() {
         let key = vec![b'k'; [0, 1, 2, 1024, 1025][random.below(5) as usize]];
         if random.below(4) > 0 {
             put(&mut page, &mut model, sort_key, key, random_version(&mut random));
-        } else if let Ok((index, _)) = page.find(sort_key, &key) {
+        } else if let Ok((index, _)) = page.find(sort_key, sort_key as u8, &key) {
             page.remove(index);
             model.remove(&(sort_key, key));
         } else if let Some((first, second)) = page.divide() {

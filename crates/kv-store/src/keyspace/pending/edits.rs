@@ -1,17 +1,26 @@
 //! When a collection is edited in place. The second edit of a key in a set begins an [`EditRun`],
-//! and further ones extend it. So a set copies each node of a tree about once.
+//! and further ones extend it. So a set copies a packed collection at most twice, and the store
+//! gets only its last version.
 
 use super::Pending;
-use crate::keyspace::change_set::{Content, Step};
+use crate::keyspace::change_set::{Change, Content, Step};
 use crate::keyspace::edit_run::EditRun;
 use crate::keyspace::hashes;
 use crate::keyspace::item::Item;
 use crate::keyspace::key::HashedKey;
 use crate::value::{Collection, Kind, Value};
 
-/// The number of the change whose version a command has borrowed. Valid until that command changes
-/// the key.
-pub(crate) struct Loan(usize);
+/// Where a command has found the collection that it edits. Valid until it changes the key.
+#[derive(Clone, Copy)]
+pub(crate) enum Origin {
+    /// It has borrowed the version of the change with this number.
+    Lent(usize),
+    /// The key has held it, without a field that has a TTL.
+    Steady,
+    /// The same, by the change of the open set that has this number.
+    Follows(usize),
+    Other,
+}
 
 /// The memory for the edits of the next commands. A command has at most two collections open.
 pub(super) type Spares = [Vec<u8>; 2];
@@ -34,110 +43,96 @@ impl Pending {
         }
     }
 
-    /// Takes the collection of a key out of its run, with its deadline. `None` unless the key holds
-    /// the newest version of a run at `time`.
+    /// Takes the collection of a change out of its run, with its deadline. `None` unless the open
+    /// entry may edit it in place at `time`.
     #[inline(always)]
     pub(in crate::keyspace) fn lend(
         &mut self,
-        database: u8,
-        key: HashedKey<'_>,
+        number: usize,
         kind: Kind,
         time: u64,
-    ) -> Option<(Collection, u64, Loan)> {
-        let number = self.editable(database, key)?;
-        let step = *self.last_step(number, kind, time)?;
+    ) -> Option<(Collection, u64, Origin)> {
+        let change = &self.open.changes[number];
+        let Content::Edited(step) = change.content else { return None };
+        let is_needed = self.is_needed(change);
         let run = self.open.run_mut(&step);
-        Some((run.lend()?, run.deadline, Loan(number)))
+        if is_needed || !run.goes_on(step.version as usize, kind) || (1..=time).contains(&run.deadline) {
+            run.rest();
+            return None;
+        }
+        Some((run.lend()?, run.deadline, Origin::Lent(number)))
     }
 
     /// Takes back a collection without changes.
     #[inline]
-    pub(in crate::keyspace) fn give_back(&mut self, Loan(number): Loan, collection: Collection) {
-        let step = self.lent_step(number, collection.kind());
-        self.open.run_mut(&step).give_back(collection);
+    pub(in crate::keyspace) fn give_back(&mut self, origin: Origin, collection: Collection) {
+        let Origin::Lent(number) = origin else { return };
+        self.lent_run(number, collection.kind()).1.give_back(collection);
     }
 
-    /// Sets a key to the collection that `edits` have made of what it has held at `time`. That is
-    /// not empty, and has no field that expires. A `loan` saves the search for the key.
-    #[inline]
+    /// Sets a key to the collection that `edits` have made of what it has held. That is not empty,
+    /// and has no field that expires.
+    #[inline(always)]
     pub(in crate::keyspace) fn put_edited(
         &mut self,
         database: u8,
         key: HashedKey<'_>,
-        (edited, deadline, loan): (Collection, u64, Option<Loan>),
+        (edited, deadline, origin): (Collection, u64, Origin),
         edits: &[u8],
-        time: u64,
     ) {
-        let is_first_change = loan.as_ref().is_some_and(|Loan(number)| *number < self.entry.changes);
-        let step = match loan {
-            Some(Loan(number)) => Some(self.continue_run(number, self.lent_step(number, edited.kind()))),
-            None => self.next_step(database, key, edited.kind(), time),
+        let (number, (run, own)) = match origin {
+            Origin::Lent(number) => (number, self.lent_run(number, edited.kind())),
+            Origin::Follows(number) => (number, self.begin_run(number)),
+            Origin::Steady | Origin::Other => {
+                let item = Item { value: Value::Collection(edited), deadline };
+                return self.put_first(database, key, item, matches!(origin, Origin::Steady));
+            }
         };
-        let Some(mut step) = step else {
-            return self.put(database, key, Some(Item { value: Value::Collection(edited), deadline }));
-        };
-        let run = self.open.run_mut(&step);
-        assert_eq!(run.deadline, deadline, "an edit keeps the deadline");
-        step.version = run.push(edits, edited);
-        if is_first_change {
-            debug_assert_eq!(self.in_open_entry(database, key), None, "changed during a loan");
-            self.push(database, key, Content::Edited(step));
-        } else {
-            self.set(database, key, Content::Edited(step));
+        assert_eq!(own.deadline, deadline, "an edit keeps the deadline");
+        let version = own.push(edits, edited).try_into().expect("no entry has 4 GiB");
+        let content = Content::Edited(Step { run, version });
+        if number >= self.entry.changes {
+            return self.replace(number, content, true);
         }
-    }
-
-    /// The step of a change that has a [`Loan`].
-    #[inline]
-    fn lent_step(&self, number: usize, kind: Kind) -> Step {
-        match self.open.changes[number].content {
-            Content::Edited(step) if self.open.run(&step).goes_on(step.version, kind) => step,
-            _ => unreachable!("the key of change {number} has changed during a loan"),
-        }
-    }
-
-    /// Notes that the open entry edits the version of a change in place. Returns its `step`.
-    #[inline]
-    fn continue_run(&mut self, number: usize, step: Step) -> Step {
-        if number < self.entry.changes {
+        debug_assert_eq!(self.in_open_entry(database, key), None, "changed during an edit");
+        let former = self.open.changes[number];
+        if !self.is_needed(&former) {
             self.entry.replaced.push(number);
         }
-        step
+        self.push(Change { index: self.entry.index, is_plain: true, content, ..former });
     }
 
-    /// The number of the change in the open set that says what a key holds.
-    #[inline(always)]
-    fn editable(&self, database: u8, key: HashedKey<'_>) -> Option<usize> {
-        self.in_open_set(database, key, 0)
-            .filter(|number| self.open.changes[*number].index >= self.emptied_at(database))
-    }
-
-    /// The step of a change, if the open entry may edit its version in place.
-    #[inline(always)]
-    fn last_step(&self, number: usize, kind: Kind, time: u64) -> Option<&Step> {
-        let change = &self.open.changes[number];
-        let Content::Edited(step) = &change.content else { return None };
-        let is_needed = change.index < self.entry.index
-            && (!step.is_plain || hashes::is_compared(change.index..self.entry.index));
-        let run = self.open.run(step);
-        (!is_needed && run.goes_on(step.version, kind) && !(1..=time).contains(&run.deadline)).then_some(step)
-    }
-
-    /// Returns the step that follows the change of a key in the open set, in its run or in a new
-    /// one. It lacks its version.
     #[inline(never)]
-    fn next_step(&mut self, database: u8, key: HashedKey<'_>, kind: Kind, time: u64) -> Option<Step> {
-        let number = self.editable(database, key)?;
-        if let Some(&step) = self.last_step(number, kind, time) {
-            return Some(self.continue_run(number, step));
+    fn put_first(&mut self, database: u8, key: HashedKey<'_>, item: Item, is_plain: bool) {
+        let content = self.open.keep_item(Some(item));
+        self.set(database, key, &[], content, is_plain);
+    }
+
+    /// The run of a change whose version is lent, with its number.
+    #[inline(always)]
+    fn lent_run(&mut self, number: usize, kind: Kind) -> (u32, &mut EditRun) {
+        if let Content::Edited(step) = self.open.changes[number].content {
+            let run = self.open.run_mut(&step);
+            if run.goes_on(step.version as usize, kind) {
+                return (step.run, run);
+            }
         }
-        let item = self.open.change(number).item().filter(|item| !item.has_expired(time))?;
-        let Value::Collection(base) = item.value else { return None };
-        if base.kind() != kind || base.next_expiry() != 0 {
-            return None;
-        }
-        let is_sealed = number < self.entry.changes;
-        self.open.runs.push(Some(EditRun::new(base, item.deadline)));
-        Some(Step { run: self.open.runs.len() - 1, version: 0, is_plain: is_sealed, replaced_at: u64::MAX })
+        unreachable!("the key of change {number} has changed during an edit")
+    }
+
+    /// Begins a run at the version of a change, and returns it with its number.
+    #[inline(never)]
+    fn begin_run(&mut self, number: usize) -> (u32, &mut EditRun) {
+        let Some(Item { value: Value::Collection(base), deadline }) = self.open.change(number).item() else {
+            unreachable!("the key of change {number} has changed during an edit")
+        };
+        (self.open.runs.len() as u32, self.open.runs.push_mut(None).insert(EditRun::new(base, deadline)))
+    }
+
+    /// Whether the store must get the version of a change although the open entry edits it.
+    #[inline(always)]
+    fn is_needed(&self, change: &Change) -> bool {
+        change.index < self.entry.index
+            && (!change.is_plain || hashes::is_compared(change.index..self.entry.index))
     }
 }

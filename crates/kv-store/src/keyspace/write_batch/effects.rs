@@ -70,11 +70,18 @@ impl WriteBatch<'_> {
                 self.put(database, key, self.item(database, key).map(|item| Item { deadline, ..item }));
             }
             Effect::Copy { database, key, from_database, from } => {
-                self.put(database, self.hashed(key), self.get_from(from_database, from))
+                // A copy at rest must not keep the journal of the original.
+                let item = self.get_from(from_database, from).map(|item| match item.value {
+                    Value::Collection(own) => Item { value: Value::Collection(own.for_reading()), ..item },
+                    Value::String(_) => item,
+                });
+                self.put(database, self.hashed(key), item)
             }
             Effect::Remove { database, key } => self.put(database, self.hashed(key), None),
             Effect::Flush { database } => self.empty(database),
-            Effect::Edit { database, key, kind, edits } => self.edit(database, self.hashed(key), kind, edits),
+            Effect::Edit { database, key, kind, edits } => {
+                self.edit(database, self.hashed_again(key), kind, edits)
+            }
             Effect::Swap { one, other } => self.swap(one, other),
             Effect::Message(message) => self.note(Note::Message(message)),
             Effect::Served { request_id, reply } => {

@@ -2,7 +2,9 @@
 
 use std::cell::Cell;
 
+use bytes::Bytes;
 use kv_protocol::command::program::DATABASES;
+use kv_protocol::command::received::Checked;
 use kv_protocol::command::{Program, position};
 
 use super::WriteBatch;
@@ -23,6 +25,7 @@ pub(super) struct FirstKey {
 }
 
 /// Where to find what a key holds.
+#[derive(Clone, Copy)]
 pub(super) enum Source<'a> {
     Change(Changed<'a>),
     /// This pending entry empties its database.
@@ -34,7 +37,7 @@ fn address(key: &[u8]) -> (usize, usize) {
     (key.as_ptr().addr(), key.len())
 }
 
-impl WriteBatch<'_> {
+impl<'a> WriteBatch<'a> {
     /// Runs a command whose first argument is `key`, with the hash of that if it is known.
     #[inline(always)]
     pub(crate) fn with_first_key<T>(
@@ -59,6 +62,15 @@ impl WriteBatch<'_> {
         HashedKey { bytes: key, hash }
     }
 
+    /// The same for a key that is likely to be that of the last change.
+    #[inline(always)]
+    pub(super) fn hashed_again<'k>(&self, key: &'k [u8]) -> HashedKey<'k> {
+        match self.pending().and_then(Pending::last_change).filter(|last| last.key() == key) {
+            Some(last) => HashedKey { bytes: key, hash: last.hash() },
+            None => self.hashed(key),
+        }
+    }
+
     /// What a key holds.
     #[inline]
     pub(crate) fn get(&self, key: &[u8]) -> Option<Item> {
@@ -78,23 +90,58 @@ impl WriteBatch<'_> {
         }
     }
 
+    /// As [`WriteBatch::item`], and whether it has had no field with a TTL.
+    #[inline(always)]
+    pub(super) fn item_to_edit(
+        &self,
+        source: Source<'_>,
+        database: u8,
+        key: HashedKey<'_>,
+    ) -> Option<(Item, bool)> {
+        let is_own = matches!(source, Source::Change(change) if self.is_own(change));
+        let (_, item) = self.with_expired(source, database, key)?;
+        let is_steady = item.value.next_expiry() == 0;
+        let is_current = is_own || (is_steady && item.deadline == 0);
+        Some((if is_current { item } else { self.unexpired(item)? }, is_steady))
+    }
+
     /// The integer that a key holds and its deadline, without a copy; zeros if it does not exist.
     /// `None` leaves the rarer cases to [`WriteBatch::get`].
     #[inline]
     pub(crate) fn counter(&self, key: &[u8]) -> Option<(i64, u64)> {
+        self.with_string(key, (0, 0), |held| Some((parse_integer(held.value)?, held.deadline)))
+    }
+
+    /// The same for a string; `Some(None)` if the key does not exist.
+    #[inline(always)]
+    pub(crate) fn plain_string(&self, key: &[u8]) -> Option<Option<(Bytes, u64)>> {
+        self.with_string(
+            key,
+            None,
+            #[inline(always)]
+            |held| Some(Some((held.to_bytes(), held.deadline))),
+        )
+    }
+
+    /// Returns what `read` makes of a string that has not expired, or `missing`.
+    #[inline(always)]
+    fn with_string<T>(&self, key: &[u8], missing: T, read: impl Fn(HeldValue<'_>) -> Option<T>) -> Option<T> {
         let key = self.hashed(key);
-        let parse = |held: HeldValue<'_>| {
-            let is_unexpired = held.deadline == 0 || held.deadline > self.now.max(self.time);
-            (held.kind.is_none() && is_unexpired)
-                .then(|| Some((parse_integer(held.value)?, held.deadline)))?
+        let is_plain = |held: &HeldValue<'_>| {
+            held.kind.is_none() && (held.deadline == 0 || held.deadline > self.now.max(self.time))
         };
         match self.source(self.database, key) {
-            Source::Change(change) => parse(change.short()?),
+            Source::Change(change) => read(change.short().filter(is_plain)?),
             Source::Flush(_) => None,
             Source::Store => {
                 self.has_looked_up.set(true);
-                let database = self.contents.database(self.database);
-                database.read(key, self.revision, |_, held| parse(held)).unwrap_or(Some((0, 0)))
+                let found = self.contents.database(self.database).read(
+                    key,
+                    self.revision,
+                    #[inline(always)]
+                    |_, held| if is_plain(&held) { read(held) } else { None },
+                );
+                found.unwrap_or(Some(missing))
             }
         }
     }
@@ -107,7 +154,11 @@ impl WriteBatch<'_> {
 
     #[inline(always)]
     pub(super) fn source(&self, database: u8, key: HashedKey<'_>) -> Source<'_> {
-        self.source_by(database, |pending| pending.newest(database, key))
+        self.source_by(
+            database,
+            #[inline(always)]
+            |pending| pending.newest(database, key),
+        )
     }
 
     #[inline(always)]
@@ -126,18 +177,28 @@ impl WriteBatch<'_> {
 
     #[inline(always)]
     fn read(&self, source: Source<'_>, database: u8, key: HashedKey<'_>) -> Option<(u64, Item)> {
-        let (revision, item) = match source {
-            Source::Change(change) => (change.index(), change.item()?),
-            Source::Flush(_) => return None,
-            Source::Store => self.stored(database, key)?,
-        };
+        let (revision, item) = self.with_expired(source, database, key)?;
+        Some((revision, self.unexpired(item)?))
+    }
+
+    #[inline(always)]
+    fn with_expired(&self, source: Source<'_>, database: u8, key: HashedKey<'_>) -> Option<(u64, Item)> {
+        match source {
+            Source::Change(change) => Some((change.index(), change.item()?)),
+            Source::Flush(_) => None,
+            Source::Store => self.stored(database, key),
+        }
+    }
+
+    #[inline(always)]
+    fn unexpired(&self, item: Item) -> Option<Item> {
         if !item.may_expire() {
-            return Some((revision, item));
+            return Some(item);
         }
         if item.expires_within(self.logged_time, self.now) {
             self.needs_time.set(true);
         }
-        Some((revision, item.at(self.time)?))
+        item.at(self.time)
     }
 
     /// What a key holds in the store, whether it has expired or not, and since which revision.
@@ -217,16 +278,23 @@ impl WriteBatch<'_> {
 
     /// Loads the keys that programs are likely to read into the cache.
     pub fn prefetch(&self, programs: &[Program]) {
-        // Most batches use one database, and the first argument of most commands is their key.
-        if let [Program::Received(first), rest @ ..] = programs {
-            let hash = |it: &Program| if let Program::Received(it) = it { it.key_hash() } else { None };
-            if !rest.is_empty() {
-                self.contents.database(first.database()).prefetch_hashes(programs.iter().filter_map(hash));
-            }
-            return;
+        if let Some(Program::Received(_)) = programs.first() {
+            let checked = programs
+                .iter()
+                .filter_map(|it| if let Program::Received(it) = it { Some(&**it) } else { None });
+            return self.prefetch_checked(checked);
         }
         let calls = programs.iter().flat_map(Program::calls);
         let database = calls.clone().next().map_or(0, |call| call.database);
         self.contents.database(database).prefetch(calls.filter_map(|call| call.words.get(1)));
+    }
+
+    /// The same for commands. Most use one database, and their first argument is their key.
+    #[inline]
+    pub fn prefetch_checked<'c>(&self, commands: impl Iterator<Item = &'c Checked> + Clone) {
+        let mut first = commands.clone();
+        if let [Some(first), Some(_)] = [first.next(), first.next()] {
+            self.contents.database(first.database()).prefetch_hashes(commands.filter_map(Checked::key_hash));
+        }
     }
 }

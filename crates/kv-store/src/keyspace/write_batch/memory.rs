@@ -105,7 +105,7 @@ impl<'a> WriteBatch<'a> {
         {
             by_position.insert(database, key.bytes);
         }
-        self.stamping.note_change(database, key.bytes);
+        self.pending_mut().stamping.note_change(database, key.bytes);
         self.pending_mut().count_allocated(CHANGE_BYTES + key.bytes.len() + allocated);
         if self.counts_memory() {
             self.count_growth(database, key, new());

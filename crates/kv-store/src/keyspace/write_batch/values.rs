@@ -5,25 +5,55 @@ use bytes::{Bytes, BytesMut};
 use kv_protocol::command::edit::Edit;
 use kv_protocol::command::effect::Effect;
 
+use super::lookup::Source;
 use super::{CHANGE_WORK, KEY_WORK, WriteBatch};
 use crate::keyspace::contents::Item;
 use crate::keyspace::footprint::Footprint;
 use crate::keyspace::key::HashedKey;
-use crate::keyspace::pending::Loan;
+use crate::keyspace::pending::Origin;
 use crate::keyspace::reserved::{RESERVED_DATABASE, is_hidden};
 use crate::value::{Collection, Editor, Kind, Pace, Value};
 
 impl WriteBatch<'_> {
-    /// Returns the collection of a key and its deadline, if a command can edit it as a `kind` in
-    /// place: nothing shares it.
+    /// Returns the collection of a key and its deadline, for a command that edits it as a `kind`.
+    /// The error is whether the key exists, with another type.
     #[inline(always)]
-    pub(crate) fn lend(
+    pub(crate) fn open(
         &mut self,
         database: u8,
         key: HashedKey<'_>,
         kind: Kind,
-    ) -> Option<(Collection, u64, Loan)> {
-        self.pending.as_mut()?.lend(database, key, kind, self.time)
+    ) -> Result<(Collection, u64, Origin), bool> {
+        let source = self.source(database, key);
+        let Source::Change(change) = source else { return self.open_shared(source, database, key, kind) };
+        let Some(number) = self.pending().and_then(|pending| pending.number_in_open_set(change)) else {
+            return self.open_shared(source, database, key, kind);
+        };
+        let time = self.time;
+        if let Some(lent) = self.pending_mut().lend(number, kind, time) {
+            return Ok(lent);
+        }
+        let source = Source::Change(self.pending().expect("it has the change").open_change(number));
+        let (own, deadline, origin) = self.open_shared(source, database, key, kind)?;
+        Ok((own, deadline, if matches!(origin, Origin::Steady) { Origin::Follows(number) } else { origin }))
+    }
+
+    /// The same for a version that stays where it is.
+    #[inline(never)]
+    fn open_shared(
+        &self,
+        source: Source<'_>,
+        database: u8,
+        key: HashedKey<'_>,
+        kind: Kind,
+    ) -> Result<(Collection, u64, Origin), bool> {
+        let (item, is_steady) = self.item_to_edit(source, database, key).ok_or(false)?;
+        match item.value {
+            Value::Collection(own) if own.kind() == kind => {
+                Ok((own.for_editing(), item.deadline, if is_steady { Origin::Steady } else { Origin::Other }))
+            }
+            _ => Err(true),
+        }
     }
 
     /// Returns an editor that has the memory of an earlier one.
@@ -34,51 +64,46 @@ impl WriteBatch<'_> {
 
     /// Takes back an editor without changes. That only saves work.
     #[inline]
-    pub(crate) fn give_back(&mut self, Editor { collection, edits, .. }: Editor, loan: Option<Loan>) {
+    pub(crate) fn give_back(&mut self, Editor { collection, edits, .. }: Editor, origin: Origin) {
         let Some(pending) = &mut self.pending else { return };
         pending.keep_spare(edits);
-        if let Some(loan) = loan {
-            pending.give_back(loan, collection);
-        }
+        pending.give_back(origin, collection);
     }
 
     /// Makes the edits of a command that has begun with what `key` holds now, and keeps `deadline`.
     /// It equals [`Effect::Edit`], whose result the editor has already.
     #[inline]
-    pub(crate) fn save(&mut self, key: HashedKey<'_>, editor: Editor, deadline: u64, loan: Option<Loan>) {
+    pub(crate) fn save(&mut self, key: HashedKey<'_>, editor: Editor, deadline: u64, origin: Origin) {
         let Editor { collection, edits, .. } = editor;
         let database = self.database;
         let is_logged =
             self.log(&Effect::Edit { database, key: key.bytes, kind: collection.kind(), edits: &edits });
         if is_logged {
-            self.put_edited(database, key, (collection, deadline, loan), &edits);
+            self.put_edited(database, key, (collection, deadline, origin), &edits);
             self.pending_mut().keep_spare(edits);
         }
     }
 
     pub(super) fn edit(&mut self, database: u8, key: HashedKey<'_>, kind: Kind, edits: &[u8]) {
-        let lent = self.lend(database, key, kind).map(|(own, deadline, loan)| (own, deadline, Some(loan)));
-        let found = lent.or_else(|| match self.item(database, key)? {
-            Item { value: Value::Collection(own), deadline } if own.kind() == kind => {
-                Some((own, deadline, None))
-            }
-            _ => None,
-        });
-        let edited = match found {
-            Some((mut own, deadline, loan)) => {
+        let edited = match self.open(database, key, kind) {
+            Ok((mut own, deadline, origin)) => {
                 // They were checked when the entry was read.
                 for edit in Edit::all(edits).map_while(Result::ok) {
                     self.take_turn(4 * KEY_WORK);
                     own.apply(&edit);
                 }
-                (own, deadline, loan)
+                (own, deadline, origin)
             }
-            None => {
+            Err(_) => {
                 let pass = || {
                     self.take_turn(4 * KEY_WORK);
                     true
                 };
-                (Collection::of_edits(kind, edits, &Pace::new(&pass)).expect("nothing stops it"), 0, None)
+                (
+                    Collection::of_edits(kind, edits, &Pace::new(&pass)).expect("nothing stops it"),
+                    0,
+                    Origin::Other,
+                )
             }
         };
         self.put_edited(database, key, edited, edits);
@@ -89,7 +114,7 @@ impl WriteBatch<'_> {
         &mut self,
         database: u8,
         key: HashedKey<'_>,
-        (mut edited, deadline, loan): (Collection, u64, Option<Loan>),
+        (mut edited, deadline, origin): (Collection, u64, Origin),
         edits: &[u8],
     ) {
         if edited.is_empty() || edited.next_expiry() != 0 {
@@ -98,8 +123,7 @@ impl WriteBatch<'_> {
         }
         let allocated = edited.take_allocated();
         self.count_change(database, key, allocated, || Some(Footprint::of(&edited, deadline)));
-        let time = self.time;
-        self.pending_mut().put_edited(database, key, (edited, deadline, loan), edits, time);
+        self.pending_mut().put_edited(database, key, (edited, deadline, origin), edits);
     }
 
     pub(super) fn patch(&mut self, database: u8, key: HashedKey<'_>, offset: usize, bytes: &[u8]) {

@@ -13,8 +13,9 @@ use raft_core::replica::StateMachine;
 use super::programs::{START, single};
 use super::{Driver, Random};
 use crate::keyspace::apply_events::ApplyEvent;
-use crate::keyspace::{Bounds, ChangeSet, Dump, Pending, SubscriberCounts, WatchCursor, WriteBatch};
+use crate::keyspace::{Bounds, ChangeSet, Dump, Pending, Pin, SubscriberCounts, WatchCursor, WriteBatch};
 use crate::machine::KvMachine;
+use crate::machine::entries::alone;
 use crate::redis::spec::{INTERNAL, LUA, WRITE};
 use crate::redis::syntax::examples;
 use crate::redis::{self, Spec};
@@ -53,15 +54,16 @@ impl Leader {
         let mut batch = WriteBatch::for_reads(&pin, &summary, time, bounds)
             .for_writes(&mut self.pending, &mut entry, summary.time)
             .with_subscriber_counts(&mut counts);
-        let mut entries = Vec::new();
+        let mut runs = Vec::new();
         for (program, is_kept) in programs {
-            batch.begin(self.committed + self.log.len() as u64 + 1);
+            let id = EntryId { term: self.term, index: self.committed + self.log.len() as u64 + 1 };
+            batch.begin(id.index);
             batch.claim_revision();
             let reply = redis::run(&mut batch, &program);
             assert_eq!(batch.stopped(), None, "{program:?}");
             if is_kept {
                 let entry = Bytes::copy_from_slice(batch.entry().unwrap());
-                entries.push(entry.clone());
+                runs.push(alone(id, entry.clone()));
                 self.log.push_back(Executed {
                     entry,
                     program,
@@ -72,7 +74,7 @@ impl Leader {
                 batch.seal();
             }
         }
-        batch.close().inspect(|set| store.offers.offer(Arc::clone(set), &entries))
+        batch.close().inspect(|set| store.offers.offer(Arc::clone(set), &runs))
     }
 
     fn commit_next(&mut self) -> (EntryId, Executed) {
@@ -132,13 +134,41 @@ fn seen(machine: &mut KvMachine, since: u64, index: u64) -> impl PartialEq + std
         events = format!("{all:?}");
     });
     let summary = store.summary();
-    let dump = Bytes::from(Dump::new(store.view().pin_one()).flatten().collect::<Vec<u8>>());
+    let dump = dump(store.view().pin_one());
     (summary.state_hash, summary.revision, summary.live_bytes, summary.ended_keys, dump, changes, events)
 }
 
-/// The reference executes and stores each committed entry alone.
+/// Ends the packed form of what [`supply`] makes.
+fn enlarge(group: &str) -> Option<String> {
+    let command = match group {
+        "hash" => "HSET hash0 long",
+        "list" => "RPUSH list0",
+        "set" => "SADD set0",
+        "sorted-set" => "ZADD sorted-set0 9",
+        "geo" => "GEOADD geo0 9 9",
+        _ => return None,
+    };
+    Some(format!("{command} {}", "x".repeat(100)))
+}
+
+fn dump(pin: Pin) -> Bytes {
+    Dump::new(pin).flatten().collect::<Vec<u8>>().into()
+}
+
 #[test]
 fn every_row_leaves_one_state_whatever_is_undone_adopted_or_lost() {
+    execute_every_row(false);
+}
+
+#[test]
+fn every_row_leaves_one_state_of_collections_that_have_a_journal() {
+    crate::tunable::use_small_limits();
+    execute_every_row(true);
+}
+
+/// The reference executes and stores each committed entry alone. A reader of the leader stays at
+/// one revision while later entries are executed, stored or lost.
+fn execute_every_row(is_large: bool) {
     let rows: Vec<&Spec> =
         redis::rows().iter().filter(|it| it.writes() && it.has(WRITE) && !it.has(LUA | INTERNAL)).collect();
     let mut unused: BTreeSet<_> = rows.iter().map(|row| row.name).collect();
@@ -151,11 +181,14 @@ fn every_row_leaves_one_state_whatever_is_undone_adopted_or_lost() {
         machine.store().apply_events.caches.store(1, Ordering::SeqCst);
     }
     let mut compared = 0;
+    let mut reader = None;
     for (time, row) in (START..).step_by(4).zip(rows.iter().cycle().take(8 * rows.len())) {
         let near: Vec<_> =
             rows.iter().filter(|it| it.group == row.group || ["pexpire", "del"].contains(&it.name)).collect();
         let mut programs: Vec<_> = supply(row.group)
             .iter()
+            .copied()
+            .chain(enlarge(row.group).as_deref().filter(|_| is_large))
             .map(|line| {
                 (Program::Transaction { watched: Vec::new(), calls: single(line).calls().to_vec() }, true)
             })
@@ -211,6 +244,11 @@ fn every_row_leaves_one_state_whatever_is_undone_adopted_or_lost() {
                 );
             }
             compared = leader.committed;
+            let pins = [&leader.machine, &reference.machine].map(|it| it.store().view().pin_one());
+            let [pin, expected] = pins;
+            if let Some((pin, expected)) = reader.replace((pin, dump(expected))) {
+                assert_eq!(dump(pin), expected);
+            }
         }
         if random.below(16) == 0 {
             leader.begin_term();

@@ -12,7 +12,7 @@ use crate::{legacy, redis};
 
 /// Answers a read. `None` if the log must have the time first.
 pub(super) fn read(view: &View, program: &Program, now: u64) -> Option<Reply> {
-    let (pin, summary) = view.pin_with_summary();
+    let (pin, summary) = view.clone().pin_with_summary();
     let mut write_batch = WriteBatch::for_reads(&pin, &summary, now, Bounds::WIDEST);
     Some(redis::run(&mut write_batch, program)).filter(|_| !write_batch.needs_time())
 }

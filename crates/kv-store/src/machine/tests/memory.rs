@@ -1,7 +1,7 @@
 //! What entries allocate, and what they leave in memory.
 
 use kv_protocol::command::Program;
-use raft_core::core::{Entry, EntryId, EntryKind};
+use raft_core::core::EntryId;
 use raft_core::replica::StateMachine;
 
 use super::programs::{START, call};
@@ -100,7 +100,6 @@ fn flushed_keys_leave_memory_as_fast_as_short_keys_arrive() {
         for line in ["FLUSHDB".to_owned()].into_iter().chain(writes) {
             let data = leader.effects(START, &line);
             let id = EntryId { term: 1, index: leader.index };
-            follower.look_ahead(&[Entry { id, kind: EntryKind::Command, data: data.clone() }]);
             follower.try_apply(id, data).unwrap();
         }
         follower.publish(leader.index);

@@ -10,15 +10,14 @@
 
 use std::cmp::Ordering;
 use std::ops::Range;
-use std::sync::Arc;
 
 use fiber_runtime::cache::prefetch;
 
-use crate::value::allocation::{ARC_BYTES, allocation_bytes, make_mut};
+use crate::value::allocation::{SHARED_BYTES, Shared, allocation_bytes, make_mut};
 use crate::value::record::{self, Record, Records};
 
 /// Most bytes of the records and their starts, unless a leaf has only one record.
-pub(super) const LEAF_BYTES: usize = 1024 - ARC_BYTES;
+pub(super) const LEAF_BYTES: usize = 1024 - SHARED_BYTES;
 
 pub(super) const START_BYTES: usize = size_of::<u16>();
 
@@ -28,7 +27,7 @@ pub(super) const START_BYTES: usize = size_of::<u16>();
 /// A leaf has at least one record.
 #[derive(Clone)]
 pub(super) struct Leaf {
-    buffer: Arc<[u8]>,
+    buffer: Shared<[u8]>,
     record_bytes: u32,
     len: u16,
 }
@@ -60,9 +59,11 @@ impl Leaf {
         Some(leaf)
     }
 
-    pub(super) fn of_one(record: Record<'_>) -> Leaf {
+    /// See [`Splice::keeps_room`].
+    pub(super) fn of_one(record: Record<'_>, keeps_room: bool) -> Leaf {
         let bytes = record::size(record);
-        let mut leaf = Leaf::zeroed(bytes, 1, bytes + START_BYTES);
+        let mut leaf =
+            Leaf::zeroed(bytes, 1, (bytes + START_BYTES).max(if keeps_room { LEAF_BYTES } else { 0 }));
         record::write(leaf.parts_mut().0, record);
         leaf
     }
@@ -72,7 +73,7 @@ impl Leaf {
         let capacity = if used_bytes > LEAF_BYTES {
             used_bytes
         } else {
-            allocation_bytes(ARC_BYTES + used_bytes) - ARC_BYTES
+            allocation_bytes(SHARED_BYTES + used_bytes) - SHARED_BYTES
         };
         Leaf {
             buffer: std::iter::repeat_n(0, capacity).collect(),
@@ -100,11 +101,11 @@ impl Leaf {
     }
 
     pub(super) fn memory_bytes(&self) -> usize {
-        allocation_bytes(ARC_BYTES + self.buffer.len())
+        allocation_bytes(SHARED_BYTES + self.buffer.len())
     }
 
     pub(super) fn is_shared(&self) -> bool {
-        Arc::strong_count(&self.buffer) > 1
+        !self.buffer.is_unique()
     }
 
     #[inline]
@@ -194,7 +195,7 @@ impl Leaf {
         }
 
         // The starts move first, because the records may need the room of removed ones.
-        let buffer = make_mut(&mut self.buffer);
+        let buffer = make_mut(&mut self.buffer, |bytes| bytes.into());
         let old_table = buffer.len() - old_len * START_BYTES;
         let table = buffer.len() - len * START_BYTES;
         if table != old_table && slots.start > 0 {
@@ -231,7 +232,7 @@ impl Leaf {
     /// The records and their starts.
     fn parts_mut(&mut self) -> (&mut [u8], &mut [[u8; START_BYTES]]) {
         let table = self.capacity() - self.len() * START_BYTES;
-        let (records, starts) = Arc::make_mut(&mut self.buffer).split_at_mut(table);
+        let (records, starts) = make_mut(&mut self.buffer, |bytes| bytes.into()).split_at_mut(table);
         (&mut records[..self.record_bytes as usize], starts.as_chunks_mut().0)
     }
 }

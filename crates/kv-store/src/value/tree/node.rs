@@ -4,13 +4,11 @@
 //! memory or the first field of the leaf changes, a second pass repairs the nodes above it. If a
 //! node overflows, is emptied or can join a neighbour, that pass builds its parent anew.
 
-use std::sync::Arc;
-
 use fiber_runtime::cache::prefetch;
 
 use super::leaf::{LEAF_BYTES, Leaf, Splice};
 use super::{MAX_DEPTH, Path};
-use crate::value::allocation::{ARC_BYTES, allocation_bytes, make_mut};
+use crate::value::allocation::{SHARED_BYTES, Shared, allocation_bytes, make_mut};
 use crate::value::reclaimer::Dropped;
 use crate::value::record;
 
@@ -34,7 +32,7 @@ pub(super) struct Node {
 #[derive(Clone)]
 pub(super) enum Body {
     Leaf(Leaf),
-    Branch(Arc<[Node]>),
+    Branch(Shared<[Node]>),
 }
 
 /// The first 16 bytes of a field, filled with zeros.
@@ -54,7 +52,7 @@ impl Node {
         Node { len: leaf.len(), memory_bytes: leaf.memory_bytes(), head, body: Body::Leaf(leaf) }
     }
 
-    fn branch(children: Arc<[Node]>) -> Node {
+    fn branch(children: Shared<[Node]>) -> Node {
         assert!((1..=FANOUT).contains(&children.len()), "a branch of {} children", children.len());
         let below: usize = children.iter().map(|child| child.memory_bytes).sum();
         Node {
@@ -97,7 +95,7 @@ impl Node {
     fn is_shared(&self) -> bool {
         match &self.body {
             Body::Leaf(leaf) => leaf.is_shared(),
-            Body::Branch(children) => Arc::strong_count(children) > 1,
+            Body::Branch(children) => !children.is_unique(),
         }
     }
 
@@ -138,12 +136,23 @@ impl Node {
         let mut level = 0;
         let leaf = loop {
             node.len = node.len.wrapping_add_signed(added);
-            if node.is_shared() {
-                *copied_bytes += node.memory_bytes.min(LEAF_BYTES);
-            }
             match &mut node.body {
-                Body::Leaf(leaf) => break leaf,
-                Body::Branch(children) => node = &mut make_mut(children)[usize::from(path[level])],
+                Body::Leaf(leaf) => {
+                    if leaf.is_shared() {
+                        std::hint::cold_path();
+                        *copied_bytes += node.memory_bytes.min(LEAF_BYTES);
+                    }
+                    break leaf;
+                }
+                Body::Branch(children) => {
+                    if !children.is_unique() {
+                        std::hint::cold_path();
+                        *copied_bytes += node.memory_bytes.min(LEAF_BYTES);
+                        *children = copy(children);
+                    }
+                    let children = Shared::get_mut(children).expect("nothing shares a copy");
+                    node = &mut children[usize::from(path[level])];
+                }
             }
             level += 1;
         };
@@ -160,7 +169,7 @@ impl Node {
     /// edit has made `leaf` of the last one. Returns what has become of this node.
     pub(super) fn repair(&mut self, path: &[u8], leaf: Edited) -> Edited {
         let children = match &mut self.body {
-            Body::Branch(children) => make_mut(children),
+            Body::Branch(children) => make_mut(children, copy),
             Body::Leaf(own) => {
                 if let Edited::Replaced(parts) = leaf {
                     return self.replace(parts);
@@ -268,12 +277,16 @@ pub(super) fn head(field: &[u8]) -> Head {
     (record::ordinal_of(field), record::ordinal_of(field.get(8..).unwrap_or_default()))
 }
 
+fn copy(children: &[Node]) -> Shared<[Node]> {
+    children.iter().cloned().collect()
+}
+
 fn first_field(leaf: &Leaf) -> &[u8] {
     leaf.records_from(0).next().expect("no leaf is empty").0
 }
 
 fn branch_bytes(children: &[Node]) -> usize {
-    allocation_bytes(ARC_BYTES + size_of_val(children))
+    allocation_bytes(SHARED_BYTES + size_of_val(children))
 }
 
 #[inline(never)]
@@ -290,7 +303,9 @@ fn unshared_branch_bytes(children: &[Node], limit: usize) -> usize {
 #[cold]
 fn split(leaf: &Leaf, splice: &Splice<'_>) -> Vec<Node> {
     let before = leaf.part(0..splice.slots.start);
-    let new = splice.new.map(Leaf::of_one);
+    let new = splice.new.map(|new| {
+        Leaf::of_one(new, splice.keeps_room && (before.is_none() || splice.slots.end == leaf.len()))
+    });
     let after = leaf.part(splice.slots.end..leaf.len());
     let parts: Vec<Node> = [before, new, after].into_iter().flatten().map(Node::leaf).collect();
     joined(&[&parts])
@@ -312,6 +327,9 @@ fn joined(runs: &[&[Node]]) -> Vec<Node> {
 /// Divides nodes evenly among the fewest branches that hold them.
 fn parents(mut children: Vec<Node>) -> Vec<Node> {
     let count = children.len().div_ceil(FANOUT);
+    if count == 1 {
+        return vec![Node::branch(children.into())];
+    }
     let mut parents = Vec::with_capacity(count);
     for left in (1..=count).rev() {
         let taken = children.len().div_ceil(left);

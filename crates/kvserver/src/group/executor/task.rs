@@ -46,7 +46,7 @@ pub(in crate::group) enum JobError {
 /// How a batch has ended well.
 #[derive(Clone, Copy)]
 pub(in crate::group) enum End<'a> {
-    /// Its entries are applied, with these outcomes.
+    /// Its entries are applied, with these outcomes if some are opaque.
     Committed(&'a [Outcome]),
     /// It has no entry, and all before it are applied. It was executed in this term.
     Unconfirmed(Term),

@@ -3,7 +3,7 @@
 use bytes::BytesMut;
 use fiber_runtime::JoinHandle;
 use fiber_runtime::sim::Sim;
-use kv_protocol::command::Reply;
+use kv_protocol::command::{APPLICATION_VERSION, Reply};
 use kv_store::redis;
 
 use super::*;
@@ -12,8 +12,10 @@ use crate::resp::decode::{self, Decoder};
 
 const TIMEOUT: Duration = Duration::from_secs(2);
 
+type Connection = JoinHandle<Option<(Combined, Option<Answer>)>>;
+
 fn combiner(node: &Arc<Group>) -> Arc<Combiner> {
-    Combiner::new(node, Limits { value_bytes: 100, ..Limits::default() })
+    Combiner::new(node, Limits { value_bytes: 100, ..Limits::default() }, 1 << 20)
 }
 
 /// Runs a test with the leader of three nodes, and with batches that gather for a while.
@@ -33,23 +35,30 @@ fn with_leader(test: fn(&Arc<Network>, &Arc<Combiner>)) {
 }
 
 /// Starts a connection with one command.
-fn send(combiner: &Arc<Combiner>, line: &str) -> JoinHandle<Option<Combined>> {
+fn send(combiner: &Arc<Combiner>, line: &str) -> Connection {
     let mut batch = decode::Batch::default();
     let mut input = BytesMut::from(format!("{line}\r\n").as_str());
     Decoder::new(decode::Limits::default()).decode(&mut input, &mut batch).unwrap();
-    let program = batch.program(0, redis::find(&batch.request(0)).unwrap(), 0);
+    let spec = redis::find(&batch.request(0)).unwrap();
+    let command = batch.checked(0, spec.id, spec.request_flags(), 0);
     let combiner = Arc::clone(combiner);
-    fiber_runtime::spawn(move || combiner.execute(&program, &Waiter::for_this_fiber(), || TIMEOUT))
+    fiber_runtime::spawn(move || {
+        let waiter = Waiter::for_this_fiber();
+        let combined = combiner.execute(batch.input(), &command, &waiter, || TIMEOUT);
+        combined.map(|combined| (combined, waiter.answer.take()))
+    })
 }
 
-fn answer(connection: JoinHandle<Option<Combined>>) -> Answer {
-    let Some(Combined::Answered(answer)) = connection.join().unwrap() else { panic!("it has no answer") };
+fn answer(connection: Connection) -> Answer {
+    let Some((Combined::Answered, Some(answer))) = connection.join().unwrap() else {
+        panic!("it has no answer")
+    };
     answer
 }
 
 /// Returns whether the batch of a command that it has not executed has failed.
-fn has_failed(connection: JoinHandle<Option<Combined>>) -> bool {
-    let Some(Combined::NotExecuted { has_failed, .. }) = connection.join().unwrap() else {
+fn has_failed(connection: Connection) -> bool {
+    let Some((Combined::NotExecuted { has_failed, .. }, None)) = connection.join().unwrap() else {
         panic!("it was executed, or has joined no batch")
     };
     has_failed

@@ -3,13 +3,12 @@
 //! The requests become steps in their order: replies that are there already, and requests that the
 //! node executes together.
 
-use std::collections::VecDeque;
 use std::time::{Duration, Instant};
 
-use fiber_rpc::trace::TraceContext;
 use fiber_runtime::time;
 use kv_protocol::command::events::Topic;
-use kv_protocol::command::{Error, Program, ReadMode, Refusal, Reply};
+use kv_protocol::command::received::{Checked, Flags};
+use kv_protocol::command::{Error, Program, ReadMode, Reply};
 use kv_store::budget::SMALL_BYTES;
 use kv_store::legacy;
 use kv_store::redis::monitor::Line;
@@ -23,10 +22,8 @@ use super::{Gone, Serving};
 use crate::date::unix_time;
 use crate::group::RequestOptions;
 use crate::metrics::Sample;
-use crate::resp::combiner::Combined;
 use crate::resp::decode::{Arguments, Batch};
 use crate::resp::local::{self, Context, Replies, Taken};
-use crate::resp::pipeline::Pipeline;
 use crate::resp::reply::{Answer, Transaction};
 use crate::shards::Port;
 use crate::traces::{Traces, names};
@@ -40,6 +37,16 @@ const STALL_NANOS: u64 = 1_000_000_000;
 
 /// A connection keeps the memory for a plan of so many requests.
 const KEPT_REQUESTS: usize = 32;
+
+/// What the requests of a series have in common.
+#[derive(Clone, Copy)]
+struct Row {
+    spec: &'static Spec,
+    flags: Flags,
+    has_one_key: bool,
+    /// They may take the [short way](super::direct).
+    is_plain: bool,
+}
 
 /// What has to be done before the next request is planned.
 enum Next {
@@ -81,14 +88,14 @@ impl Serving<'_> {
         self.follow_users()?;
         self.connection.data.note_input(batch.input_bytes());
         let mut planned = self.spare.take().unwrap_or_default();
-        planned.programs.reserve(batch.len());
-        let mut request = 0;
+        planned.commands.reserve(batch.len());
         if self.session.tracking.is_some()
             && let Ok(deadline) = self.session.pipeline.deadline(&self.server.timeouts)
         {
             self.server.registrar.await_invalidations(deadline);
         }
         self.hold_pushes(self.session.tracking.is_some());
+        let mut request = self.plan_series(batch, 0, &mut planned);
         while request < batch.len() && !self.session.quit {
             if self.barrier.is_some() && !shares_barrier(batch.request(request)) {
                 self.end_subscribing();
@@ -100,7 +107,7 @@ impl Serving<'_> {
                 self.execute_planned(batch, &mut planned, read_mode)?;
                 self.wait_for_pause(writes)?;
             }
-            if !planned.programs.is_empty() && self.changes_execution(batch.request(request)) {
+            if planned.len() > 0 && self.changes_execution(batch.request(request)) {
                 self.execute_planned(batch, &mut planned, read_mode)?;
             }
             let had_tracking = self.session.tracking.is_some();
@@ -132,7 +139,7 @@ impl Serving<'_> {
         }
         self.end_subscribing();
         self.execute_planned(batch, &mut planned, self.session.read_mode)?;
-        if planned.programs.capacity() <= KEPT_REQUESTS {
+        if planned.commands.capacity().max(planned.programs.capacity()) <= KEPT_REQUESTS {
             self.spare = Some(planned);
         }
         self.end_failure();
@@ -198,41 +205,20 @@ impl Serving<'_> {
         asks_cluster || is(b"readonly") || (self.session.tracking.is_some() && is(b"client"))
     }
 
-    /// Has the [combiner](crate::resp::combiner) execute the only one of some programs, whose wait
-    /// has begun at `start`. `None` if it takes the usual way.
-    #[inline(always)]
-    fn combine(&mut self, programs: &[Program], mode: ReadMode, start: Instant) -> Option<Answer> {
-        let [program] = programs else { return None };
-        let session = &self.session;
-        let has_usual_options = mode == ReadMode::Configured
-            && session.tracking.is_none()
-            && session.local_reads.is_none()
-            && (self.server.traces.is_none() || TraceContext::current().is_none());
-        if !has_usual_options || !session.pipeline.is_ready() || self.outage.is_some() {
-            return None;
-        }
-        match self
-            .server
-            .combiner
-            .as_ref()?
-            .execute(program, &self.waiter, || self.server.timeouts.request())?
-        {
-            Combined::Answered(answer) => Some(answer),
-            Combined::NotExecuted { deadline, has_failed } => {
-                self.session.pipeline = Pipeline::Waiting { deadline };
-                (has_failed && self.has_left_since(start)).then(|| Err(Error::refused(Refusal::NoLeader)))
-            }
-        }
-    }
-
     /// Has the node execute the first of some programs, or refuses them.
     #[inline(never)]
     fn run_first(&mut self, programs: &[Program], mode: ReadMode) -> Vec<Answer> {
-        match self.admit(programs) {
+        let mut answers = match self.admit(programs) {
             Ok((count, deadline)) => self.run_admitted(&programs[..count], deadline, mode),
             Err(error) if self.outage.is_some() => vec![Err(error)],
             Err(error) => vec![Err(error); programs.len()],
+        };
+        for (program, answer) in programs.iter().zip(&mut answers) {
+            if let Ok(reply @ Reply::Array(_)) = answer {
+                legacy::restore_types(program, reply);
+            }
         }
+        answers
     }
 
     fn run_admitted(&mut self, programs: &[Program], deadline: Instant, mode: ReadMode) -> Vec<Answer> {
@@ -258,7 +244,7 @@ impl Serving<'_> {
         )
     }
 
-    fn options(&self, deadline: Instant, mode: ReadMode) -> RequestOptions {
+    pub(super) fn options(&self, deadline: Instant, mode: ReadMode) -> RequestOptions {
         let mut options = self.server.node.options(deadline, REPLY_BYTES, mode);
         options.origin.client = self.connection.id;
         if self.session.tracking.as_ref().is_some_and(|it| it.no_loop)
@@ -275,57 +261,75 @@ impl Serving<'_> {
 
     /// Has the node execute requests, and encodes their replies and those in between.
     fn execute_planned(&mut self, batch: &Batch, planned: &mut Planned, mode: ReadMode) -> Result<(), Gone> {
-        let Planned { steps, programs, charges, local_bytes } = planned;
-        let mut left = &programs[..];
-        while !left.is_empty() {
-            left = &left[self.execute_first(batch, steps, left, mode)?..];
-            if !left.is_empty() {
+        let mut answered = 0;
+        while answered < planned.len() {
+            if answered > 0 {
                 fiber_runtime::yield_now();
             }
+            answered += self.execute_first(batch, planned, answered, mode)?;
         }
-        programs.clear();
-        charges.clear();
-        *local_bytes = 0;
+        planned.commands.clear();
+        planned.programs.clear();
+        planned.charges.clear();
+        planned.local_bytes = 0;
         Ok(())
     }
 
-    /// The same for the first of its `programs`. Returns how many have their replies.
+    /// The same for the first of those from position `first` on. Returns how many have their
+    /// replies.
     #[inline(always)]
     fn execute_first(
         &mut self,
         batch: &Batch,
-        steps: &mut VecDeque<Step>,
-        programs: &[Program],
+        planned: &mut Planned,
+        first: usize,
         mode: ReadMode,
     ) -> Result<usize, Gone> {
         self.wait_for_turn()?;
         let start = time::recent();
-        let mut combined = self.combine(programs, mode, start);
+        let mut combined = None;
+        let mut own = Vec::new();
+        if planned.programs.is_empty() {
+            combined = self.combine(batch, &planned.commands[first..], mode, start);
+            if combined.is_none() {
+                own = self.run_here(batch, &planned.commands[first..], mode, start);
+            }
+        }
+        if combined.is_none() && own.is_empty() {
+            planned.make_programs(batch);
+            own = self.run_first(&planned.programs[first..], mode);
+        }
         let is_behind = combined.is_some() && !self.waiter.is_first.get();
-        let mut own;
-        let answers = if combined.is_some() {
-            combined.as_mut_slice()
-        } else {
-            own = self.run_first(programs, mode);
-            &mut own[..]
-        };
+        let answers = if combined.is_some() { combined.as_slice() } else { &own[..] };
         let count = answers.len();
         let took = Sample::of(time::now().saturating_duration_since(start));
         self.server.metrics.duration.add(took, count as u64);
-        assert!((1..=programs.len()).contains(&count), "{count} answers to {} requests", programs.len());
-        for (program, answer) in programs.iter().zip(&mut *answers) {
-            if let Ok(reply @ Reply::Array(_)) = answer {
-                legacy::restore_types(program, reply);
-            }
+        assert!(
+            (1..=planned.len() - first).contains(&count),
+            "{count} answers to {} requests",
+            planned.len() - first
+        );
+        if took.nanos < STALL_NANOS && answers.iter().all(Result::is_ok) {
+            self.session.pipeline.renew();
+        } else {
+            planned.make_programs(batch);
+            self.note_trouble(&planned.programs[first..][..count], answers, start, took);
+        }
+        self.note_slow(batch, &planned.steps, took, is_behind);
+        self.encode(batch, &mut planned.steps, answers, took)?;
+        Ok(count)
+    }
+
+    /// Notes answers that have taken long since `start`, or of which some are errors.
+    #[cold]
+    fn note_trouble(&mut self, programs: &[Program], answers: &[Answer], start: Instant, took: Sample) {
+        for (program, answer) in programs.iter().zip(answers) {
             self.note_answer(program, answer.as_ref().err());
         }
-        let has_stalled = took.nanos >= STALL_NANOS && !programs[..count].iter().any(redis::runs_scripts);
+        let has_stalled = took.nanos >= STALL_NANOS && !programs.iter().any(redis::runs_scripts);
         if has_stalled && self.has_left_since(start) {
             self.session.pipeline.fail();
         }
-        self.note_slow(batch, steps, took, is_behind);
-        self.encode(batch, steps, answers, took)?;
-        Ok(count)
     }
 
     /// Has the node execute one program.
@@ -379,6 +383,7 @@ impl Serving<'_> {
 
     /// Turns one request into a step: a reply of its own, or something for the node.
     fn plan(&mut self, batch: &Batch, request: usize, planned: &mut Planned) -> Next {
+        self.last_row = None;
         let words = batch.request(request);
         let found = match batch.refusal(request) {
             Some(error) => Err(format!("ERR {error}")),
@@ -409,59 +414,85 @@ impl Serving<'_> {
         next
     }
 
-    /// Adds the requests from `first` on to the series before them, as long as they repeat its
-    /// command. Only their words need a check. Returns the index of the next request.
+    /// Plans the requests from `first` on, as long as they repeat the last command. That has left
+    /// the session as it was, so only their words and the node need a check. Returns the index of
+    /// the next request.
     #[inline(never)]
     fn plan_series(&mut self, batch: &Batch, first: usize, planned: &mut Planned) -> usize {
-        let Some(Step::Node(Series { transaction: None, requests, spec, .. })) = planned.steps.back_mut()
-        else {
+        let Some(spec) = self.last_row else { return first };
+        let words = batch.request(first);
+        if words.len() == 0 || !words.get(0).eq_ignore_ascii_case(spec.name.as_bytes()) {
             return first;
-        };
+        }
         let is_watched = self.session.tracking.is_some()
             || self.server.monitors.are_there()
             || self.server.pause.may_be_on();
-        let is_ready = self.has_newest_users && self.session.pipeline.failure().is_none();
-        if requests.end != first
-            || is_watched
-            || !is_ready
-            || spec.has(BLOCKING)
-            || spec.id != spec.command_id
-        {
+        if is_watched || self.session.quit || !self.is_still_permitted() {
             return first;
         }
-        let spec = *spec;
-        let name = batch.request(first - 1).get(0);
+        let name = words.get(0);
+        let row = self.row(spec);
         let mut end = first;
         while end < batch.len() {
             let words = batch.request(end);
             let is_next = spec.fits(words.len())
-                && words.get(0) == name
+                && (end == first || words.get(0) == name)
                 && !spec.lacks_subcommand(&words)
                 && spec.check_reserved(self.session.database, &words).is_ok()
                 && self.session.login.check(&words).is_ok();
             if !is_next {
                 break;
             }
-            planned.programs.push(self.program(batch, end, spec));
+            self.add_command(batch, self.checked(batch, end, row), row, planned);
             end += 1;
         }
-        requests.end = end;
+        match planned.steps.back_mut() {
+            _ if end == first => return first,
+            // It has the last request.
+            Some(Step::Node(series)) => series.requests.end = end,
+            _ => {
+                let version = self.session.version;
+                planned.steps.push_back(Step::Node(Series {
+                    transaction: None,
+                    version,
+                    requests: first..end,
+                    spec,
+                }));
+            }
+        }
         self.server.metrics.requests[spec.command_id].add((end - first) as u64);
         end
     }
 
+    #[inline(always)]
+    fn row(&self, spec: &'static Spec) -> Row {
+        Row {
+            spec,
+            flags: spec.request_flags(),
+            has_one_key: spec.has_one_key(),
+            is_plain: !spec.has(LUA)
+                || (spec.runs_scripts() && spec.writes() && self.session.login.is_free()),
+        }
+    }
+
     /// Returns a permitted request as the node gets it.
     #[inline(always)]
-    fn program(&self, batch: &Batch, request: usize, spec: &Spec) -> Program {
+    fn checked(&self, batch: &Batch, request: usize, Row { spec, flags, has_one_key, .. }: Row) -> Checked {
         let database = self.session.database;
-        let has_one_key = spec.has_one_key() || (spec.has(MULTI_SHARD) && batch.request(request).len() == 2);
+        let has_one_key = has_one_key || (spec.has(MULTI_SHARD) && batch.request(request).len() == 2);
         if !has_one_key && let Some(hazards) = self.server.node.hazards() {
             hazards.note_command(spec, database, batch.request(request), self.port() == Port::Plain);
         }
-        if spec.has(LUA) {
-            return self.session.login.limit(batch.program(request, spec, database));
+        batch.checked(request, spec.id, flags, database)
+    }
+
+    #[inline(always)]
+    fn add_command(&self, batch: &Batch, command: Checked, row: Row, planned: &mut Planned) {
+        if row.is_plain {
+            planned.push(batch, command);
+        } else {
+            planned.programs.push(self.session.login.limit(Program::Received(batch.received(command))));
         }
-        batch.program(request, spec, database)
     }
 
     /// Answers a request that is not executed.
@@ -523,14 +554,16 @@ impl Serving<'_> {
         let error = match spec.run {
             Run::Read(_) | Run::Write(_) => {
                 self.session.note_reads(self.server, self.connection.id, spec, words);
-                planned.programs.push(self.program(batch, request, spec));
+                let row = self.row(spec);
+                let command = self.checked(batch, request, row);
                 if spec.has(BLOCKING)
                     && let Some(timeout) = blocking::timeout_of(spec, &words.borrowed())
                 {
-                    planned.programs.pop();
                     return Next::Block(spec, timeout);
                 }
+                self.add_command(batch, command, row, planned);
                 planned.steps.push_back(step(None));
+                self.last_row = Some(spec).filter(|spec| !spec.has(BLOCKING) && spec.id == spec.command_id);
                 return Next::Request;
             }
             Run::Local(Local::Subscribe(topic)) => return Next::Subscribe(spec, topic),

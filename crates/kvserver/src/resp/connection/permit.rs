@@ -84,6 +84,16 @@ impl Serving<'_> {
         Ok(())
     }
 
+    /// Whether nothing outside the session speaks against a row that was [permitted](Self::permit).
+    #[inline]
+    pub(super) fn is_still_permitted(&self) -> bool {
+        self.has_newest_users
+            && self.session.pipeline.failure().is_none()
+            && !self.is_stranger()
+            && !self.server.lifecycle.is_loading()
+            && self.busy_script().is_none()
+    }
+
     /// Asks the leader for the users, because this node may lack changes of them. The request
     /// gets what is left of the deadline.
     fn await_users(&mut self) -> Result<Arc<Directory>, Error> {
@@ -95,21 +105,20 @@ impl Serving<'_> {
 
     /// Refuses a request while a script runs beyond `busy-reply-threshold`.
     fn check_busy(&self, spec: &Spec) -> Result<(), String> {
-        let threshold = self.server.settings.get(Setting::BusyThreshold) as u64;
-        if threshold == 0 {
-            return Ok(());
-        }
-        let group = self.server.node.raft_group();
-        let Some(is_function) = group.and_then(|group| group.slow_script(Duration::from_millis(threshold)))
-        else {
-            return Ok(());
-        };
+        let Some(is_function) = self.busy_script() else { return Ok(()) };
         let (kill, other) =
             if is_function { ("FUNCTION", "script|kill") } else { ("SCRIPT", "function|kill") };
         if spec.has(ALLOW_BUSY) && spec.name != other {
             return Ok(());
         }
         Err(format!("BUSY Redis is busy running a script. You can only call {kill} KILL."))
+    }
+
+    /// If a script runs beyond `busy-reply-threshold`: whether it is a function.
+    #[inline]
+    fn busy_script(&self) -> Option<bool> {
+        let threshold = Some(self.server.settings.get(Setting::BusyThreshold) as u64).filter(|it| *it > 0)?;
+        self.server.node.raft_group()?.slow_script(Duration::from_millis(threshold))
     }
 
     /// Whether a request must be judged by the users of the cluster, and not by those of a node

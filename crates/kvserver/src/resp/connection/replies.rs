@@ -90,8 +90,11 @@ impl Serving<'_> {
         if spec.has(LOOKUP) {
             let (found, asked) =
                 answers.iter().map(reply::lookups).fold((0, 0), |sum, one| (sum.0 + one.0, sum.1 + one.1));
-            metrics.hits.add(found);
-            metrics.misses.add(asked - found);
+            for (counter, count) in [(&metrics.hits, found), (&metrics.misses, asked - found)] {
+                if count > 0 {
+                    counter.add(count);
+                }
+            }
         }
     }
 

@@ -19,6 +19,7 @@ use crate::background::Job;
 use crate::date::unix_time;
 use crate::metrics::process::{self, kernel_bytes};
 use crate::resp::decode::Arguments;
+use crate::resp::latency::Figures;
 use crate::resp::ports::PortKind;
 use crate::resp::state::ServerState;
 use crate::shards::Port;
@@ -316,10 +317,9 @@ fn cpu_section(_: &Source<'_>, put: Put<'_>) {
 
 /// How often each command was called, and how long the node took for it.
 fn commands_section(source: &Source<'_>, put: Put<'_>) {
-    for (spec, row) in redis::rows().iter().zip(&source.server.statistics.latencies.rows) {
-        let [calls, nanoseconds, rejected, failed] =
-            [&row.calls, &row.nanoseconds, &row.rejected, &row.failed]
-                .map(|count| count.load(Ordering::Relaxed));
+    for spec in redis::rows() {
+        let Figures { calls, nanoseconds, rejected, failed } =
+            source.server.statistics.latencies.figures(spec);
         let microseconds = nanoseconds / 1000;
         if calls + rejected > 0 {
             let each = microseconds as f64 / calls.max(1) as f64;

@@ -23,7 +23,7 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
-use fiber_rpc::{CallContext, Channel, Status};
+use fiber_rpc::{CallContext, Channel, Code, Status};
 use fiber_runtime::sync::Mutex;
 use fiber_runtime::time;
 use kv_protocol::command::Member;
@@ -193,6 +193,8 @@ impl KvHistory for HistoryService {
         let limit = (self.0.config.settings.reply_bytes() / SAMPLE_BYTES).clamp(1, MAX_SAMPLES);
         let update =
             self.0.journal.with_history(|history| history.update_for(&known, self.0.group.id().0, limit));
-        Ok(HistoryResponse { json: json!(update).to_string() })
+        let json =
+            serde_json::to_string(&update).map_err(|error| Status::new(Code::Internal, error.to_string()))?;
+        Ok(HistoryResponse { json })
     }
 }
