@@ -1,4 +1,4 @@
-// One round of bench/jobs against the server at HOST:PORT. Prints the jobs per second: added, processed, and both.
+// One round of bench/harness/jobs.py against the server at HOST:PORT. Prints the jobs per second: added, processed, and both.
 
 const { Queue, Worker } = require("bullmq");
 

@@ -82,14 +82,14 @@ class Pipelines:
     keys: int = 100_000
 
     def run_for(self, server: Server, node: Node, seconds: int) -> Result:
-        throughput = self.throughput(node, server.needs_waitaof, "--duration", seconds)
-        return Result(throughput, throughput * seconds)
+        result = self.run(node, server.needs_waitaof, "--duration", seconds)
+        return dataclasses.replace(result, commands=result.throughput * seconds)
 
     def run_count(self, node: Node, commands: int, in_order: bool = False) -> Result:
         """Sends a number of commands, without WAITAOF. `in_order` counts through the keys instead of drawing them."""
-        return Result(self.throughput(node, False, "-n", commands, *(["--sequential"] if in_order else [])), commands)
+        return dataclasses.replace(self.run(node, False, "-n", commands, *(["--sequential"] if in_order else [])), commands=commands)
 
-    def throughput(self, node: Node, with_waitaof: bool, *options: object) -> float:
+    def run(self, node: Node, with_waitaof: bool, *options: object) -> Result:
         load = ["-p", node.port, "-c", self.connections, "-d", self.value_bytes, "-r", self.keys, "--csv", *options]
         if with_waitaof:
             load += ["--", self.depth, *self.command, ";", "WAITAOF", 1, 1, 0]
@@ -98,7 +98,8 @@ class Pipelines:
         text = programs.output(programs.valkey("valkey-benchmark"), *load, timeout=FILL_TIMEOUT)
         # The first column repeats the command without escaping it, so the columns are counted from the end.
         heading, figures = list(csv.reader(text.splitlines()))[-2:]
-        replies = float(figures[heading.index("rps") - len(heading)])
+        columns = ("rps", "p50_latency_ms", "p99_latency_ms", "max_latency_ms")
+        replies, *latencies = (float(figures[heading.index(column) - len(heading)]) for column in columns)
         if not replies:
             raise Failure("no command has finished")
-        return replies * self.depth / (self.depth + with_waitaof)
+        return Result(replies * self.depth / (self.depth + with_waitaof), 0, *latencies)
