@@ -166,6 +166,7 @@ impl Run {
     }
 
     /// The bytes of its payloads.
+    #[cfg(feature = "replica")]
     pub(crate) fn payload_bytes(&self) -> usize {
         self.span(0..self.len()).len()
     }
