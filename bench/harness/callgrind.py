@@ -129,18 +129,22 @@ class Node:
         self.process.wait()
 
     def call(self, commands: Iterable[Command]) -> str:
-        """Sends a pipeline in one piece, and returns its last reply."""
+        """Sends a pipeline in one piece, and returns its last reply or the last element of that."""
         if self.stream is None:
             with socket.create_connection(("127.0.0.1", self.port), TIMEOUT_S) as connection:
                 self.stream = cast(io.BufferedIOBase, connection.makefile("rwb", buffering=1 << 20))
         requests = [f"*{len(words)}\r\n" + "".join(f"${len(str(word))}\r\n{word}\r\n" for word in words) for words in commands]
         self.stream.write("".join(requests).encode())
         self.stream.flush()
-        for _ in requests:
+        replies = len(requests)
+        while replies:
+            replies -= 1
             reply = self.stream.readline()
             if not reply or reply.startswith(b"-"):
                 raise ErrorReply(reply.decode() or "the connection is closed")
-            if reply.startswith(b"$") and int(reply[1:]) >= 0:
+            if reply.startswith(b"*"):
+                replies += max(int(reply[1:]), 0)
+            elif reply.startswith(b"$") and int(reply[1:]) >= 0:
                 reply = self.stream.read(int(reply[1:]) + 2)
         return reply.decode()
 

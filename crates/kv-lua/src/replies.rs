@@ -97,6 +97,7 @@ pub(crate) unsafe fn push(state: State, reply: &Reply, is_resp3: bool) {
                 }
                 set_field();
             }
+            Reply::Strings(..) => raise(state, "a script has got the reply to a connection"),
             Reply::Map(pairs) | Reply::Table(pairs) if is_resp3 => {
                 make_room();
                 open("map");

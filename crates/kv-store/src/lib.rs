@@ -15,6 +15,7 @@
 
 pub mod acl;
 pub mod budget;
+mod checksum;
 pub mod clock;
 pub mod contain;
 pub mod hash;

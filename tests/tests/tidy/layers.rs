@@ -57,7 +57,7 @@ const LAYERS: [(&str, &[&[&str]]); 5] = [
     (
         "kv-store",
         &[
-            &["budget", "clock", "contain", "hash", "per_thread", "tunable"],
+            &["budget", "checksum", "clock", "contain", "hash", "per_thread", "tunable"],
             &["value"],
             &["keyspace", "rdb", "script"],
             &["replication"],

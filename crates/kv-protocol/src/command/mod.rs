@@ -47,6 +47,8 @@ pub mod reserved;
 pub mod span;
 pub mod stop;
 
+pub mod strings;
+
 pub mod cursor;
 
 pub mod glob;

@@ -8,6 +8,7 @@ use bytes::Bytes;
 
 use super::codec::{DecodeError, Reader, put_bytes, put_signed, put_varint};
 use super::limits::MAX_VALUE_BYTES;
+use super::strings::{Shape, Strings};
 
 /// Arrays in arrays that a decoder follows.
 const MAX_DEPTH: usize = 32;
@@ -60,6 +61,10 @@ pub enum Reply {
         /// One line.
         text: Bytes,
     },
+    /// The form that some aggregates have on their way to a connection of their own node. No
+    /// backend returns it, and no script gets it.
+    #[doc(hidden)]
+    Strings(Shape, Strings),
 }
 
 /// Which types a reader of the binary form knows.
@@ -80,8 +85,10 @@ impl Reply {
 
     /// Returns a string with a copy of `text`.
     #[doc(hidden)]
+    #[inline]
     pub fn text(text: impl AsRef<[u8]>) -> Reply {
-        Reply::Bulk(Bytes::copy_from_slice(text.as_ref()))
+        // A `Box` becomes `Bytes` in fewer steps than the `Vec` of `copy_from_slice`.
+        Reply::Bulk(Box::<[u8]>::from(text.as_ref()).into())
     }
 
     /// Returns an error or a status with any bytes but line ends.
@@ -105,7 +112,7 @@ impl Reply {
     pub fn bytes(&self) -> usize {
         16 + match self {
             Reply::Status(text) | Reply::Error(text) => text.len(),
-            Reply::Bulk(text) => text.len(),
+            Reply::Bulk(text) | Reply::Double(text) => text.len(),
             Reply::Integer(_) | Reply::Null => 0,
             _ => self.content_bytes(),
         }
@@ -121,28 +128,47 @@ impl Reply {
             Reply::Array(replies) | Reply::Set(replies) => replies.iter().map(Reply::bytes).sum(),
             Reply::Map(pairs) | Reply::Pairs(pairs) => pairs.iter().map(|(a, b)| a.bytes() + b.bytes()).sum(),
             Reply::Table(pairs) => pairs.iter().map(|(a, b)| 16 + a.bytes() + b.bytes()).sum(),
+            Reply::Strings(_, strings) => 16 * strings.count() + strings.text_bytes(),
             Reply::Integer(_) | Reply::Boolean(_) | Reply::Null | Reply::NullArray => 0,
         }
     }
 
     /// About how much memory the reply and its encoded form take together.
     #[doc(hidden)]
+    #[inline]
     pub fn memory_bytes(&self) -> usize {
         Reply::ELEMENT_BYTES
             + match self {
-                Reply::Bulk(text) => 2 * text.len(),
-                Reply::Array(replies) | Reply::Set(replies) => replies.iter().map(Reply::memory_bytes).sum(),
-                Reply::Map(pairs) | Reply::Pairs(pairs) | Reply::Table(pairs) => {
-                    pairs.iter().map(|(a, b)| a.memory_bytes() + b.memory_bytes()).sum()
-                }
-                _ => 2 * (self.bytes() - 16),
+                Reply::Bulk(text) | Reply::Double(text) => 2 * text.len(),
+                Reply::Integer(_) | Reply::Null => 0,
+                _ => self.content_memory_bytes(),
             }
+    }
+
+    fn content_memory_bytes(&self) -> usize {
+        match self {
+            Reply::Array(replies) | Reply::Set(replies) => replies.iter().map(Reply::memory_bytes).sum(),
+            Reply::Map(pairs) | Reply::Pairs(pairs) | Reply::Table(pairs) => {
+                pairs.iter().map(|(a, b)| a.memory_bytes() + b.memory_bytes()).sum()
+            }
+            // That of the objects, so a limit is the same at every node.
+            Reply::Strings(_, strings) => Reply::ELEMENT_BYTES * strings.count() + 2 * strings.text_bytes(),
+            _ => 2 * self.content_bytes(),
+        }
     }
 
     /// Whether it consists of other replies.
     #[doc(hidden)]
     pub fn is_aggregate(&self) -> bool {
-        matches!(self, Reply::Array(_) | Reply::Set(_) | Reply::Map(_) | Reply::Pairs(_) | Reply::Table(_))
+        matches!(
+            self,
+            Reply::Array(_)
+                | Reply::Set(_)
+                | Reply::Map(_)
+                | Reply::Pairs(_)
+                | Reply::Table(_)
+                | Reply::Strings(..)
+        )
     }
 
     pub(crate) fn put(&self, out: &mut Vec<u8>, types: Types) {
@@ -199,6 +225,7 @@ impl Reply {
                 let flat = String::from_utf8_lossy(text);
                 put_bytes(out, if types == Types::All { text } else { flat.as_bytes() });
             }
+            Reply::Strings(shape, strings) => strings.to_objects(*shape).put(out, types),
         }
     }
 

@@ -21,7 +21,6 @@ pub use super::item::{Datum, Item};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 
-use bytes::Bytes;
 use kv_protocol::command::DatabaseCounts;
 use kv_protocol::command::program::DATABASES;
 
@@ -122,7 +121,7 @@ impl Contents {
     }
 
     /// What a key holds at a revision, unless its time has come.
-    pub(super) fn item(&self, database: u8, key: &Bytes, at: u64) -> Option<Item> {
+    pub(super) fn item(&self, database: u8, key: &[u8], at: u64) -> Option<Item> {
         let item = self.database(database).get(key, at)?.1.item;
         if item.may_expire() { item.at(self.time(at)) } else { Some(item) }
     }

@@ -677,26 +677,30 @@ impl Database {
     /// A page of about `limit` keys in the order of their positions, from `position` on. `exists`
     /// says which of them to take. The others count, too, so that the cost of a page has a bound,
     /// unless the page `is_exact`: which of them are still there differs between the nodes.
+    ///
+    /// `exists` also learns whether the key has a value without any deadline at the revision `at`.
     pub(crate) fn scan(
         &self,
         position: u64,
         limit: u32,
+        at: u64,
         is_exact: bool,
-        exists: impl Fn(&Bytes) -> bool,
+        exists: impl Fn(&[u8], bool) -> bool,
     ) -> KeyPage {
         const UNUSED_BITS: u32 = 64 - POSITION_BITS;
         let mut page = KeyPageBuilder::new(limit);
         let mut visited = 0_usize;
-        self.newest.visit(position << UNUSED_BITS, |hash, key, _| {
+        self.newest.visit(position << UNUSED_BITS, |hash, key, newest| {
             visited += 1;
             if visited.is_multiple_of(TURN_KEYS) {
                 fiber_runtime::yield_now();
             }
-            let key = Some(Bytes::copy_from_slice(key)).filter(&exists);
-            if is_exact && key.is_none() {
+            let is_lasting = self.resolve(key, newest, at, |_, held| held.due() == 0).unwrap_or(false);
+            let exists = exists(key, is_lasting);
+            if is_exact && !exists {
                 return true;
             }
-            page.push(hash >> UNUSED_BITS, || key)
+            page.push(hash >> UNUSED_BITS, || exists.then(|| Box::<[u8]>::from(key).into()))
         });
         page.finish()
     }

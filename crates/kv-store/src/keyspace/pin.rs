@@ -74,7 +74,7 @@ impl Pin {
     }
 
     /// Whether a key exists, with any type.
-    pub(super) fn has(&self, key: &Bytes) -> bool {
+    pub(super) fn has(&self, key: &[u8]) -> bool {
         self.contents.item(0, key, self.revision).is_some()
     }
 

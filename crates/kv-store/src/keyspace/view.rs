@@ -169,7 +169,7 @@ impl View {
     /// whichever replica gives each page.
     pub fn scan(&self, position: u64, limit: u32) -> KeyPage {
         let pin = self.pin();
-        pin.contents.database(0).scan(position, limit, false, |key| pin.has(key))
+        pin.contents.database(0).scan(position, limit, pin.revision(), false, |key, _| pin.has(key))
     }
 
     /// Whether the next entry removes some of what emptied databases have left in memory. It cannot

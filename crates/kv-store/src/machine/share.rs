@@ -3,13 +3,11 @@
 
 use xxhash_rust::xxh3::xxh3_64_with_seed;
 
+use crate::checksum::checksum;
 use crate::keyspace::database::Share;
 use crate::keyspace::due::Due;
 use crate::keyspace::page::HeldValue;
 use crate::keyspace::reserved::counted_bytes;
-
-/// XXH3 uses vector instructions only beyond this length.
-const MAX_SHORT_BYTES: usize = 240;
 
 /// What a version of a key adds to the counts and the hash.
 #[inline(always)]
@@ -50,25 +48,5 @@ fn hash_key(
 
 #[inline(never)]
 fn hash_pair(key: &[u8], value: &[u8], revision: u64) -> u64 {
-    let seed = xxh3_64_with_seed(key, revision);
-    if value.len() > MAX_SHORT_BYTES { hash_long(value, seed) } else { xxh3_64_with_seed(value, seed) }
-}
-
-/// The same hash, from a library that chooses its vector instructions when the program runs.
-#[inline(never)]
-fn hash_long(value: &[u8], seed: u64) -> u64 {
-    twox_hash::XxHash3_64::oneshot_with_seed(seed, value)
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn both_libraries_compute_one_hash() {
-        let bytes = Vec::from_iter((0..5000_u32).map(|number| (number * number / 7) as u8));
-        for (length, seed) in (0..bytes.len()).zip([0, 1, u64::MAX, 0x1234_5678_9abc].into_iter().cycle()) {
-            assert_eq!(hash_long(&bytes[..length], seed), xxh3_64_with_seed(&bytes[..length], seed));
-        }
-    }
+    checksum(value, xxh3_64_with_seed(key, revision))
 }

@@ -8,6 +8,8 @@
 //!
 //! A result is incomplete if the write batch is stopped.
 
+use std::iter::Peekable;
+
 use super::WriteBatch;
 use super::collections::{change, metered};
 use super::extent::{Extent, Output};
@@ -28,6 +30,11 @@ const MEMBER_BYTES: usize = 40;
 /// A difference walks a set if the first one is so many times as long. In the other sets it looks
 /// up the members of the first, which takes no memory.
 const WALKED_RATIO: usize = 4;
+
+/// An intersection merges its shortest set with those that are at most so many times as long, among
+/// so many first ones. In the others it looks up the members.
+const MERGED_RATIO: usize = 6;
+const MAX_MERGED: usize = 16;
 
 /// How sets are combined.
 #[derive(Clone, Copy, PartialEq, Eq)]
@@ -145,14 +152,37 @@ pub(super) fn intersection<'a, S: Scoring>(
     scoring: &S,
 ) -> impl Iterator<Item = (&'a [u8], S::Score)> {
     let shortest = (0..sets.len()).min_by_key(|index| sets[*index].len()).unwrap_or(0);
+    let mut positions = sets[shortest].sorted_members();
+    let most_merged = if positions.is_some() { MERGED_RATIO * sets[shortest].len() } else { 0 };
+    let merged = |set: &'a Collection| (set.len() <= most_merged).then(|| set.sorted_members()).flatten();
+    let mut cursors =
+        Vec::from_iter(sets.iter().take(MAX_MERGED).map(|set| merged(set).map(Iterator::peekable)));
     metered(batch, sets[shortest].iter()).filter_map(move |(member, own)| {
+        let position = positions.as_mut().and_then(Iterator::next);
         let mut scores = sets.iter().enumerate().map(|(index, set)| {
-            let value = if index == shortest { own } else { look_up(batch, set, member)? };
+            let value = match (cursors.get_mut(index), position) {
+                _ if index == shortest => own,
+                (Some(Some(cursor)), Some(position)) => advance(batch, cursor, position).then_some(own)?,
+                _ => look_up(batch, set, member)?,
+            };
             Some(scoring.score(index, value))
         });
         let first = scores.next()??;
         Some((member, scores.try_fold(first, |sum, score| Some(scoring.aggregate(sum, score?)))?))
     })
+}
+
+/// Moves through the members of a set up to `position`. Returns whether the set has that one.
+fn advance<'a>(
+    batch: &WriteBatch<'_>,
+    cursor: &mut Peekable<impl Iterator<Item = (u32, &'a [u8])>>,
+    position: (u32, &'a [u8]),
+) -> bool {
+    while cursor.next_if(|other| *other < position).is_some() {
+        batch.take_turn(CHANGE_WORK);
+    }
+    batch.count_work(position.1.len());
+    change(batch) && cursor.next_if_eq(&position).is_some()
 }
 
 fn difference<'a>(batch: &WriteBatch<'_>, sets: &'a [Collection]) -> impl Iterator<Item = Record<'a>> {

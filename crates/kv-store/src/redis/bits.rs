@@ -1,5 +1,6 @@
 //! Commands on the bits of a string. Bit 0 is the highest one of the first byte.
 
+use fiber_runtime::cpu::with_wide_vectors;
 use kv_protocol::command::CommandError;
 
 use super::spec::*;
@@ -108,8 +109,17 @@ fn bitcount(batch: &WriteBatch<'_>, words: Words<'_>) -> Result {
 
 fn count_ones(bytes: &[u8]) -> usize {
     let (words, rest) = bytes.as_chunks();
-    let words = words.iter().map(|word| u64::from_le_bytes(*word).count_ones());
-    words.chain(rest.iter().map(|byte| byte.count_ones())).sum::<u32>() as usize
+    let in_words = with_wide_vectors(
+        #[inline(always)]
+        || {
+            let mut ones = 0;
+            for word in words {
+                ones += u64::from_le_bytes(*word).count_ones() as usize;
+            }
+            ones
+        },
+    );
+    in_words + rest.iter().map(|byte| byte.count_ones() as usize).sum::<usize>()
 }
 
 fn bitpos(batch: &WriteBatch<'_>, words: Words<'_>) -> Result {
@@ -131,7 +141,8 @@ fn bitpos(batch: &WriteBatch<'_>, words: Words<'_>) -> Result {
     let empty = if wanted { 0 } else { 0xff };
     let mut start = range.start / 8;
     for slice in value.slices(start..range.end.div_ceil(8)) {
-        for (index, byte) in (start..).zip(slice).filter(|(_, byte)| **byte != empty) {
+        let skipped = 32 * slice.as_chunks().0.iter().take_while(|bytes| **bytes == [empty; 32]).count();
+        for (index, byte) in (start + skipped..).zip(&slice[skipped..]).filter(|(_, byte)| **byte != empty) {
             let is_wanted = |bit: &usize| range.contains(bit) && (byte & (0x80 >> (bit % 8)) != 0) == wanted;
             if let Some(bit) = (8 * index..8 * index + 8).find(is_wanted) {
                 return Ok(count(bit));

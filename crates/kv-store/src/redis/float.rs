@@ -7,6 +7,10 @@
 
 use std::cmp::Ordering;
 
+use smallvec::SmallVec;
+
+use super::number::fixed_point;
+
 /// Bytes of a number in text, with more Redis refuses it.
 const MAX_TEXT: usize = 255;
 
@@ -75,22 +79,11 @@ impl Float {
         } else {
             scaled.shift(shift.unsigned_abs())
         }
-        let mut bits = 0_u128;
-        let mut steps: Vec<Natural> = vec![scaled];
-        for _ in 0..67 {
-            let mut next = steps[steps.len() - 1].clone();
-            next.shift(1);
-            steps.push(next);
-        }
-        for step in steps.iter().rev() {
-            bits <<= 1;
-            if dividend.compare(step) != Ordering::Less {
-                dividend.subtract(step);
-                bits |= 1;
-            }
-        }
-        bits = bits << 1 | u128::from(!dividend.is_zero());
-        Float::rounded(is_negative, bits, -shift - 1)
+        let (bits, is_exact) = match (dividend.short(), scaled.short()) {
+            (Some(dividend), Some(divisor)) => (dividend / divisor, dividend.is_multiple_of(divisor)),
+            _ => dividend.divide(scaled),
+        };
+        Float::rounded(is_negative, bits << 1 | u128::from(!is_exact), -shift - 1)
     }
 
     /// The number nearest to `bits` times a power of two. The lowest bit may stand for others below
@@ -132,21 +125,35 @@ impl Float {
     }
 }
 
+impl From<f64> for Float {
+    /// The number must be finite.
+    fn from(number: f64) -> Float {
+        let exponent = (number.to_bits() >> 52 & 0x7ff) as i32;
+        let mantissa = (number.to_bits() % (1 << 52)) | u64::from(exponent > 0) << 52;
+        Float::rounded(number < 0.0, mantissa.into(), exponent.max(1) - 1075)
+    }
+}
+
 /// With up to 17 digits behind the point, and no zeros at the end.
 impl std::fmt::Display for Float {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        let mut buffer = [0; 40];
+        let long;
         let text = if self.exponent >= 0 {
             let mut whole = Natural::from(self.mantissa);
             whole.shift(self.exponent.unsigned_abs());
-            whole.digits()
+            long = whole.digits();
+            &long
         } else {
             const ONE: u128 = 10_u128.pow(DIGITS);
             let units = round(u128::from(self.mantissa) * ONE, self.exponent.unsigned_abs());
-            let text = format!("{}.{:017}", units / ONE, units % ONE);
-            text.trim_end_matches('0').trim_end_matches('.').to_owned()
+            let text = fixed_point((units / ONE) as u64, (units % ONE) as u64, DIGITS, &mut buffer);
+            text.trim_end_matches('0').trim_end_matches('.')
         };
-        let sign = if self.is_negative && text != "0" { "-" } else { "" };
-        write!(f, "{sign}{text}")
+        if self.is_negative && text != "0" {
+            f.write_str("-")?;
+        }
+        f.write_str(text)
     }
 }
 
@@ -163,11 +170,11 @@ fn round(bits: u128, surplus: u32) -> u128 {
 
 /// A natural number of any size: digits to the base 2^32, the lowest first, the highest not 0.
 #[derive(Clone, Debug, Default)]
-struct Natural(Vec<u32>);
+struct Natural(SmallVec<[u32; 6]>);
 
 impl From<u64> for Natural {
     fn from(number: u64) -> Natural {
-        let mut natural = Natural(vec![number as u32, (number >> 32) as u32]);
+        let mut natural = Natural(SmallVec::from_slice(&[number as u32, (number >> 32) as u32]));
         natural.trim();
         natural
     }
@@ -186,6 +193,27 @@ impl Natural {
 
     fn bits(&self) -> u32 {
         self.0.last().map_or(0, |last| self.0.len() as u32 * 32 - last.leading_zeros())
+    }
+
+    /// The number, if it has at most 128 bits.
+    fn short(&self) -> Option<u128> {
+        let add = |number: u128, digit: &u32| number << 32 | u128::from(*digit);
+        (self.0.len() <= 4).then(|| self.0.iter().rev().fold(0, add))
+    }
+
+    /// Returns a quotient of at most 68 bits, and whether it is exact.
+    fn divide(mut self, mut divisor: Natural) -> (u128, bool) {
+        divisor.shift(67);
+        let mut quotient = 0;
+        for _ in 0..68 {
+            quotient <<= 1;
+            if self.compare(&divisor) != Ordering::Less {
+                self.subtract(&divisor);
+                quotient |= 1;
+            }
+            self.multiply(2, 0);
+        }
+        (quotient, self.is_zero())
     }
 
     fn multiply(&mut self, factor: u32, mut carry: u32) {
@@ -214,7 +242,7 @@ impl Natural {
         if carry > 0 {
             self.0.push(carry);
         }
-        self.0.splice(0..0, (0..bits / 32).map(|_| 0));
+        self.0.insert_many(0, (0..bits / 32).map(|_| 0));
     }
 
     fn compare(&self, other: &Natural) -> Ordering {
@@ -249,5 +277,32 @@ impl Natural {
         }
         let first = groups.pop().unwrap_or(0).to_string();
         groups.iter().rev().fold(first, |text, group| text + &format!("{group:09}"))
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::machine::tests::Random;
+
+    #[test]
+    fn a_double_keeps_its_digits() {
+        for number in [13.361_389_338_970_184, -179.999_999_9, 0.000_002_682_209_014_892_578, 85.0, 0.0] {
+            let expected = format!("{number:.17}");
+            assert_eq!(Float::from(number).to_string(), expected.trim_end_matches('0').trim_end_matches('.'));
+        }
+    }
+
+    #[test]
+    fn the_long_division_agrees_with_that_of_short_numbers() {
+        let mut random = Random(1);
+        for round in 0..1000 {
+            let mut dividend = Natural::from(random.next());
+            dividend.shift(40);
+            let divisor = if round % 10 == 0 { 1 << 39 } else { 1 << 39 | random.next() >> 10 };
+            let short = dividend.short().unwrap();
+            let expected = (short / u128::from(divisor), short.is_multiple_of(divisor.into()));
+            assert_eq!(dividend.divide(divisor.into()), expected, "{short} / {divisor}");
+        }
     }
 }

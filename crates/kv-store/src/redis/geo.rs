@@ -6,7 +6,8 @@ use std::ops::Range;
 use kv_protocol::command::since::TYPES_SINCE;
 
 use super::collections::{metered, replies, sorted, store};
-use super::number::{NOT_A_FLOAT, parse_double};
+use super::float::Float;
+use super::number::{NOT_A_FLOAT, fixed_point, parse_double};
 use super::sorted_sets::{Addition, set};
 use super::spec::*;
 use super::{Options, Reply, Result, SYNTAX, Words, WriteBatch, count};
@@ -55,10 +56,26 @@ fn cell(degrees: f64, limit: f64) -> u64 {
     ((degrees + limit) / (2.0 * limit) * f64::from(1 << BITS)) as u64
 }
 
+/// Each step moves half of the bits of a number apart, until a zero stands between any two.
+const SPREAD: [(u32, u64); 5] = [
+    (16, 0x0000_ffff_0000_ffff),
+    (8, 0x00ff_00ff_00ff_00ff),
+    (4, 0x0f0f_0f0f_0f0f_0f0f),
+    (2, 0x3333_3333_3333_3333),
+    (1, 0x5555_5555_5555_5555),
+];
+
 fn interleave(longitude: u64, latitude: u64) -> u64 {
-    (0..=BITS).fold(0, |hash, bit| {
-        hash | (longitude >> bit & 1) << (2 * bit + 1) | (latitude >> bit & 1) << (2 * bit)
-    })
+    let spread = |cell: u64| {
+        SPREAD.iter().fold(cell % (2 << BITS), |bits, (shift, mask)| (bits | bits << shift) & mask)
+    };
+    spread(longitude) << 1 | spread(latitude)
+}
+
+/// Returns every other bit, from the lowest one on.
+fn even_bits(hash: u64) -> u64 {
+    let bits = SPREAD.iter().rev().fold(hash, |bits, (shift, mask)| (bits & mask) | (bits & mask) >> shift);
+    bits & u64::from(u32::MAX)
 }
 
 impl Point {
@@ -74,7 +91,7 @@ impl Point {
     fn of(score: &[u8]) -> Point {
         let hash = record::score(score) as u64;
         let middle = |first: u32, limit: f64| {
-            let cell = (0..32).fold(0, |cell, bit| cell | (hash >> (2 * bit + first) & 1) << bit);
+            let cell = even_bits(hash >> first);
             let edge = |cell: u64| -limit + cell as f64 / f64::from(1 << BITS) * (2.0 * limit);
             ((edge(cell) + edge(cell + 1)) / 2.0).clamp(-limit, limit)
         };
@@ -95,11 +112,7 @@ impl Point {
     }
 
     fn reply(self) -> Reply {
-        let number = |degrees: f64| {
-            Reply::Double(
-                format!("{degrees:.17}").trim_end_matches('0').trim_end_matches('.').to_owned().into(),
-            )
-        };
+        let number = |degrees: f64| Reply::Double(Float::from(degrees).to_string().into());
         Reply::Array(vec![number(self.longitude), number(self.latitude)])
     }
 
@@ -122,8 +135,10 @@ fn metres(unit: &[u8]) -> Result<f64> {
     }
 }
 
+/// With four decimals. As in Redis, the product is rounded, and not the exact number.
 fn length(distance: f64) -> Reply {
-    Reply::Bulk(format!("{distance:.4}").into())
+    let units = (distance * 1e4).round_ties_even() as u64;
+    Reply::text(fixed_point(units / 10_000, units % 10_000, 4, &mut [0; 40]))
 }
 
 fn add(batch: &mut WriteBatch<'_>, words: Words<'_>) -> Result {
@@ -210,13 +225,15 @@ impl Shape {
         Ok(Shape { east: east * unit, north: north * unit, is_box, unit })
     }
 
-    fn contains(self, centre: Point, point: Point) -> bool {
+    /// Returns the metres from the centre to a point that is within it.
+    fn distance(self, centre: Point, point: Point) -> Option<f64> {
         if !self.is_box {
-            return centre.distance(point) <= self.east;
+            return Some(centre.distance(point)).filter(|distance| *distance <= self.east);
         }
         let corner = Point { longitude: centre.longitude, latitude: point.latitude };
-        EARTH * (point.latitude - centre.latitude).to_radians().abs() <= self.north
-            && point.distance(corner) <= self.east
+        let is_within = EARTH * (point.latitude - centre.latitude).to_radians().abs() <= self.north
+            && point.distance(corner) <= self.east;
+        is_within.then(|| centre.distance(point))
     }
 
     /// Returns ranges of scores that have all its points, in ascending order.
@@ -246,7 +263,8 @@ impl Shape {
         }
         cells.sort_unstable();
         cells.dedup();
-        cells.into_iter().map(|cell| cell << (2 * shift)..(cell + 1) << (2 * shift)).collect()
+        let runs = cells.chunk_by(|one, next| one + 1 == *next);
+        runs.map(|run| run[0] << (2 * shift)..(run[0] + run.len() as u64) << (2 * shift)).collect()
     }
 }
 
@@ -348,8 +366,7 @@ impl<'a> Search<'a> {
         let near =
             shape.cover(centre).into_iter().flat_map(|cell| set.range(rank(cell.start)..rank(cell.end)));
         let within = metered(batch, near).filter_map(|(member, score)| {
-            let point = Point::of(score);
-            shape.contains(centre, point).then(|| (member, score, centre.distance(point) / shape.unit))
+            Some((member, score, shape.distance(centre, Point::of(score))? / shape.unit))
         });
         let within = within.take_while(|found| batch.hold(2 * size_of_val(found)));
         let mut found = within.take(if self.takes_any { most } else { usize::MAX }).collect();
@@ -367,11 +384,14 @@ impl<'a> Search<'a> {
             if !self.shown.contains(&true) {
                 return Reply::text(member);
             }
-            let parts =
-                [length(distance), Reply::Integer(record::score(score) as i64), Point::of(score).reply()];
-            let parts =
-                parts.into_iter().zip(self.shown).filter_map(|(part, is_shown)| is_shown.then_some(part));
-            Reply::Array([Reply::text(member)].into_iter().chain(parts).collect())
+            let [with_distance, with_hash, with_point] = self.shown;
+            let parts = [
+                Some(Reply::text(member)),
+                with_distance.then(|| length(distance)),
+                with_hash.then(|| Reply::Integer(record::score(score) as i64)),
+                with_point.then(|| Point::of(score).reply()),
+            ];
+            Reply::Array(parts.into_iter().flatten().collect())
         });
         Reply::Array(replies(batch, described))
     }
@@ -391,4 +411,30 @@ fn keep(batch: &mut WriteBatch<'_>, words: Words<'_>, form: Form) -> Result {
     });
     let event = if form == Form::SearchStore { "geosearchstore" } else { "georadiusstore" };
     store(batch, (key, Kind::SortedSet), records, event).map(count)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::machine::tests::Random;
+
+    #[test]
+    fn the_bits_of_both_coordinates_take_turns() {
+        let mut random = Random(1);
+        for _ in 0..1000 {
+            let hash = random.next();
+            let slowly = (0..32).fold(0, |cell, bit| cell | (hash >> (2 * bit) & 1) << bit);
+            assert_eq!(even_bits(hash), slowly, "{hash:x}");
+            assert_eq!(interleave(even_bits(hash >> 1), even_bits(hash)), hash % (4 << (2 * BITS)));
+        }
+    }
+
+    #[test]
+    fn a_length_has_four_decimals() {
+        for (distance, text) in
+            [(0.0, "0.0000"), (0.00126, "0.0013"), (9.99996, "10.0000"), (166.27415, "166.2742")]
+        {
+            assert_eq!(length(distance + 1e-9), Reply::text(text));
+        }
+    }
 }

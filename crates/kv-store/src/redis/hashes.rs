@@ -3,10 +3,13 @@
 use kv_protocol::command::CommandError;
 use kv_protocol::command::since::{REDIS_8_SINCE, TYPES_SINCE};
 
-use super::collections::{self, at_least, change, find, open, pairs, replies, within};
+use super::collections::{self, at_least, change, find, open, replies, within};
 use super::extent::Extent;
+use super::listed::listed;
 use super::spec::*;
-use super::{Options, Reply, Result, Words, WriteBatch, count, flag, number, parse_integer, wrong_arguments};
+use super::{
+    Options, Reply, Result, Shape, Words, WriteBatch, count, flag, number, parse_integer, wrong_arguments,
+};
 use crate::value::record::{Record, split_deadline, with_deadline};
 use crate::value::{Collection, Kind};
 
@@ -29,8 +32,8 @@ pub(super) fn rows() -> Vec<Spec> {
             .flags(FAST | LOOKUP).doc("Returns the value of a field."),
         gets("hmget key field...", mget).flags(FAST).doc("Returns the values of several fields."),
         gets("hgetall key", getall).doc("Returns all fields with their values."),
-        gets("hkeys key", |batch, words| column(batch, words, |(field, _)| Reply::text(field))).doc("Returns all fields."),
-        gets("hvals key", |batch, words| column(batch, words, |(_, own)| value(own))).doc("Returns all values."),
+        gets("hkeys key", |batch, words| column(batch, words, |(field, _)| field)).doc("Returns all fields."),
+        gets("hvals key", |batch, words| column(batch, words, |(_, own)| split_deadline(own).1)).doc("Returns all values."),
         read("hlen key", |batch, words| Ok(count(hash(batch, words)?.len()))).key(1, RO).flags(FAST).doc("Counts the fields."),
         read("hexists key field", |batch, words| Ok(flag(hash(batch, words)?.get(words.get(2)).is_some())))
             .key(1, RO).flags(FAST).doc("Returns whether a field exists."),
@@ -153,14 +156,15 @@ fn mget(batch: &WriteBatch<'_>, words: Words<'_>) -> Result {
 fn getall(batch: &WriteBatch<'_>, words: Words<'_>) -> Result {
     let hash = hash(batch, words)?;
     let ranks = Extent { elements: 2 * hash.len(), ..Extent::of(&hash) }.admit(batch, 0..hash.len());
-    Ok(Reply::Map(pairs(batch, hash.range(ranks).map(|(field, own)| (Reply::text(field), value(own))))))
+    let records = || hash.range(ranks.clone()).map(|(field, own)| (field, split_deadline(own).1));
+    Ok(listed(batch, Shape::Map, records))
 }
 
 /// `HKEYS` and `HVALS`. The size of the hash does not show which of the two has its bytes.
-fn column(batch: &WriteBatch<'_>, words: Words<'_>, part: impl Fn(Record<'_>) -> Reply) -> Result {
+fn column(batch: &WriteBatch<'_>, words: Words<'_>, part: impl Fn(Record<'_>) -> &[u8]) -> Result {
     let hash = hash(batch, words)?;
     let ranks = Extent { elements: hash.len(), bytes: 0 }.admit(batch, 0..hash.len());
-    Ok(Reply::Array(replies(batch, hash.range(ranks).map(part))))
+    Ok(listed(batch, Shape::Array, || hash.range(ranks.clone()).map(|record| (part(record), &[][..]))))
 }
 
 /// Reads `FIELDS numfields field...` from `index` on.

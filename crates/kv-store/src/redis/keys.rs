@@ -186,8 +186,12 @@ fn scan(batch: &WriteBatch<'_>, words: Words<'_>) -> Result {
     ]))
 }
 
-/// Returns a key of the page at a random position. In an old entry the time chooses it.
+/// If a draw fails, it returns a key of the page at a random position. In an old entry the time
+/// chooses it.
 fn randomkey(batch: &WriteBatch<'_>, _: Words<'_>) -> Result {
+    if let Some(key) = batch.draw_key() {
+        return Ok(Reply::Bulk(key));
+    }
     let random = if batch.is_old() { hash(&batch.now().to_be_bytes()) } else { random::any() };
     let index = random >> (64 - POSITION_BITS);
     // In a small database the first key would seldom be chosen among the few after the position.

@@ -9,8 +9,9 @@ use super::collections::{
     side, signed,
 };
 use super::extent::admitted;
+use super::listed::listed;
 use super::spec::*;
-use super::{Options, Reply, Result, SYNTAX, Words, WriteBatch, count};
+use super::{Options, Reply, Result, SYNTAX, Shape, Words, WriteBatch, count};
 use crate::value::{Collection, Kind};
 
 #[rustfmt::skip]
@@ -169,7 +170,7 @@ fn range(batch: &WriteBatch<'_>, words: Words<'_>) -> Result {
     let stop = words.integer(3)?;
     let list = list(batch, words)?;
     let ranks = admitted(batch, &list, ranks(list.len(), start, stop));
-    Ok(Reply::Array(fields(batch, list.range(ranks))))
+    Ok(listed(batch, Shape::Array, || list.range(ranks.clone())))
 }
 
 /// The ranks of the elements that equal `element`, among the first `most` from one side.

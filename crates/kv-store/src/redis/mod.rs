@@ -19,6 +19,7 @@ mod collections;
 mod extent;
 pub mod give_back;
 mod hazards;
+mod listed;
 mod local;
 #[cfg(test)]
 mod manual;
@@ -72,6 +73,7 @@ use kv_protocol::command::effect::Effect;
 use kv_protocol::command::program::Reply;
 use kv_protocol::command::since::EFFECTS_SINCE;
 use kv_protocol::command::stop::Stop;
+use kv_protocol::command::strings::Shape;
 use smallvec::SmallVec;
 
 use crate::contain::contain_with;

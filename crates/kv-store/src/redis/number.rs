@@ -59,11 +59,41 @@ pub(super) fn parse_double(text: &[u8]) -> Option<f64> {
         .then_some(number)
 }
 
-/// The shortest text that reads as this number, in the form of Redis 7.2 and later.
-pub(super) fn text(number: f64) -> String {
-    if number.fract() == 0.0 && number.abs() < (1_u64 << 62) as f64 {
-        return (number as i64).to_string();
+/// Calls `read` with the shortest text that reads as this number, in the form of Redis 7.2 and
+/// later.
+#[inline]
+pub(super) fn with_text<T>(number: f64, read: impl FnOnce(&[u8]) -> T) -> T {
+    if let Some(integer) = whole(number) {
+        return read(digits(integer, &mut [0; 20]));
     }
+    // Most scores need no exponent, and no allocation.
+    if (1e-3..1e15).contains(&number.abs()) {
+        let mut buffer = zmij::Buffer::new();
+        let plain = buffer.format_finite(number).as_bytes();
+        let decimals = plain.iter().rev().take_while(|byte| **byte != b'.').count();
+        // Only a last 5 is cut off then. `zmij` rounds that to an even digit, and Redis rounds up.
+        let is_tie = exact_decimals(number) == decimals + 1;
+        if !is_tie && (number.abs() < 1e4 || decimals < 7) {
+            return read(plain);
+        }
+    }
+    read(by_exponent(number).as_bytes())
+}
+
+/// The number, if it is written as an integer.
+#[inline]
+fn whole(number: f64) -> Option<i64> {
+    Some(number as i64).filter(|integer| *integer as f64 == number && integer.unsigned_abs() < 1 << 62)
+}
+
+/// The decimals of a normal number that is no integer: one for each binary digit after the point.
+fn exact_decimals(number: f64) -> usize {
+    let exponent = (number.to_bits() >> 52 & 0x7ff) as usize;
+    1075 - exponent - (number.to_bits() | 1 << 52).trailing_zeros() as usize
+}
+
+/// Chooses between the plain and the scientific notation.
+fn by_exponent(number: f64) -> String {
     let scientific = format!("{number:e}");
     let Some((mantissa, exponent)) = scientific.split_once('e') else { return scientific };
     let exponent: i32 = exponent.parse().expect("it is a number");
@@ -76,23 +106,39 @@ pub(super) fn text(number: f64) -> String {
 }
 
 pub(super) fn double(number: f64) -> Reply {
-    Reply::Double(text(number).into())
+    Reply::Double(with_text(number, |text| Box::<[u8]>::from(text)).into())
 }
 
 /// Writes an integer in decimal, and returns that part of `buffer`.
 pub(super) fn digits(number: i64, buffer: &mut [u8; 20]) -> &[u8] {
-    let mut rest = number.unsigned_abs();
-    let mut first = buffer.len();
-    while rest > 0 || first == buffer.len() {
-        first -= 1;
-        buffer[first] = b'0' + (rest % 10) as u8;
-        rest /= 10;
-    }
+    let mut first = put_before(buffer, number.unsigned_abs());
     if number < 0 {
         first -= 1;
         buffer[first] = b'-';
     }
     &buffer[first..]
+}
+
+/// Writes decimal digits at the end of `buffer`, and returns where they begin.
+#[inline]
+pub(super) fn put_before(buffer: &mut [u8], mut number: u64) -> usize {
+    let mut first = buffer.len();
+    while number > 0 || first == buffer.len() {
+        first -= 1;
+        buffer[first] = b'0' + (number % 10) as u8;
+        number /= 10;
+    }
+    first
+}
+
+/// Writes a number and the `units` of the last of its `decimals` into `buffer`.
+#[inline]
+pub(super) fn fixed_point(whole: u64, units: u64, decimals: u32, buffer: &mut [u8; 40]) -> &str {
+    // The point replaces the 1 that keeps the leading zeros.
+    let point = put_before(buffer, 10_u64.pow(decimals) + units);
+    buffer[point] = b'.';
+    let first = put_before(&mut buffer[..point], whole);
+    str::from_utf8(&buffer[first..]).expect("digits are ASCII")
 }
 
 #[cfg(test)]
@@ -120,6 +166,23 @@ mod tests {
             assert!(add(b"1", bad.as_bytes()).is_err(), "{bad:?}");
         }
         assert!(add(b"1", b"inf").is_err());
+    }
+
+    #[test]
+    fn the_short_ways_to_a_text_choose_the_notation_of_the_long_one() {
+        for exponent in -12..20 {
+            for mantissa in ["1", "1.5", "-9.999999", "1.2345678", "-1.2345678901", "9.99999999999999"] {
+                let number: f64 = format!("{mantissa}e{exponent}").parse().unwrap();
+                let is_whole = number.fract() == 0.0 && number.abs() < 4.6e18;
+                let expected = if is_whole { (number as i64).to_string() } else { by_exponent(number) };
+                assert_eq!(with_text(number, <[u8]>::to_vec), expected.as_bytes(), "{expected}");
+            }
+        }
+        assert_eq!(double(1.0 + 0.5_f64.powi(17)), Reply::Double("1.0000076293945313".into()));
+        assert_eq!(double(2.0_f64.powi(49) + 0.25), Reply::Double("562949953421312.3".into()));
+        for (number, text) in [(-0.0, "0"), (f64::INFINITY, "inf"), (f64::NEG_INFINITY, "-inf")] {
+            assert_eq!(double(number), Reply::Double(text.into()));
+        }
     }
 
     #[test]

@@ -323,6 +323,12 @@ impl Calls<'_, '_> {
         if self.only_reads && spec.writes() {
             return Err("ERR Write commands are not allowed from read-only scripts.".into());
         }
+        let clock = self.session.limits.clock;
+        let start = script::now(clock);
+        if start >= self.session.limits.until {
+            self.batch.stop(Stop::Late);
+            return Ok(Reply::Null);
+        }
         self.note_reach(spec, words);
         let now = self.batch.now();
         match spec.run {
@@ -343,11 +349,10 @@ impl Calls<'_, '_> {
             }
             Run::Local(_) => Err(NOT_ALLOWED.into()),
             _ => {
-                let clock = self.session.limits.clock;
-                let start = clock.now();
                 let reply = self.on_keys(spec, words);
                 if let Some(listener) = self.session.environment.listener.get() {
-                    listener.note_call(spec, clock.now() - start, matches!(reply, Reply::Error(_)));
+                    let took = clock.now().saturating_duration_since(start);
+                    listener.note_call(spec, took, matches!(reply, Reply::Error(_)));
                 }
                 Ok(reply)
             }

@@ -7,8 +7,9 @@ use super::collections::{
     self, at_least, change, fields, find, open, positive, replies, sample, sorted, store,
 };
 use super::extent::{Output, admitted};
+use super::listed::listed;
 use super::spec::*;
-use super::{Reply, Result, SYNTAX, Words, WriteBatch, count, flag, look_up_all};
+use super::{Reply, Result, SYNTAX, Shape, Words, WriteBatch, count, flag, look_up_all};
 use crate::value::{Collection, Kind, parse_integer};
 
 #[rustfmt::skip]
@@ -104,7 +105,8 @@ fn transfer(batch: &mut WriteBatch<'_>, words: Words<'_>) -> Result {
 
 fn members(batch: &WriteBatch<'_>, words: Words<'_>) -> Result {
     let set = set(batch, words)?;
-    Ok(Reply::Set(fields(batch, set.range(admitted(batch, &set, 0..set.len())))))
+    let ranks = admitted(batch, &set, 0..set.len());
+    Ok(listed(batch, Shape::Set, || set.range(ranks.clone())))
 }
 
 fn are_members(batch: &WriteBatch<'_>, words: Words<'_>) -> Result {
@@ -127,7 +129,7 @@ fn show(batch: &WriteBatch<'_>, words: Words<'_>, operation: Operation) -> Resul
     if sets.iter().all(Collection::has_only_integers) {
         members = sorted(batch, members, |one, other| parse_integer(one.0).cmp(&parse_integer(other.0)));
     }
-    Ok(Reply::Set(replies(batch, members.into_iter().map(|(member, ())| Reply::text(member)))))
+    Ok(listed(batch, Shape::Set, || members.iter().map(|(member, ())| (*member, &[][..]))))
 }
 
 fn keep(batch: &mut WriteBatch<'_>, words: Words<'_>, operation: Operation, event: &'static str) -> Result {

@@ -47,7 +47,7 @@ impl Link<'_> {
         if let Err(text) = put_words(&mut words, arguments, self.digits) {
             return Ok(Reply::Error(text.into()));
         }
-        meter::check()?;
+        meter::check_killed()?;
         let reply = match request {
             Request::Call | Request::ProtectedCall => self.commands.call(&words),
             Request::CheckRights => match self.commands.permits(&words) {

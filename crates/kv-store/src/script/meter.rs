@@ -128,6 +128,13 @@ pub(super) fn check() -> mlua::Result<()> {
     }
 }
 
+/// The same without the clock, before a command. That reads the clock for its statistics, and stops
+/// a script that is late.
+pub(super) fn check_killed() -> mlua::Result<()> {
+    let is_killed = LIMITS.with_borrow(|limits| limits.as_ref().is_some_and(ScriptLimits::is_killed));
+    if is_killed || stopped().is_some() { check() } else { Ok(()) }
+}
+
 /// Counts work, in bytes that are copied or looked at, and fails if the script has to end.
 #[inline]
 pub(super) fn spend(work: usize) -> mlua::Result<()> {

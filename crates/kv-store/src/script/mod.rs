@@ -101,8 +101,12 @@ pub struct ScriptLimits {
 }
 
 impl ScriptLimits {
+    fn is_killed(&self) -> bool {
+        self.killed.load(Ordering::Relaxed)
+    }
+
     fn over(&self) -> Option<Stop> {
-        if self.killed.load(Ordering::Relaxed) {
+        if self.is_killed() {
             return Some(Stop::Killed);
         }
         (meter::now(self.clock) >= self.until).then_some(Stop::Late)

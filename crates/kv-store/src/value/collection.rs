@@ -14,7 +14,7 @@ use super::packed::{Outline, Packed, Span};
 use super::record::{self, Record, Records};
 use super::{Kind, Pace};
 
-/// Records that a walk in descending order looks up at a time.
+/// Most records that a walk in descending order looks up at a time.
 const BACKWARD_STEP: usize = 64;
 
 /// After so many expired fields the other fibers of the worker go on, for the sake of heartbeats.
@@ -242,12 +242,16 @@ impl Collection {
         // One record has no order, and needs no buffer.
         let mut forward = (!descends || ranks.len() == 1).then(|| self.range(ranks.clone()));
         let mut step = Vec::new();
+        // Many walks over a long range end early.
+        let mut step_len = if ranks.len() > BACKWARD_STEP { 4 } else { BACKWARD_STEP };
         std::iter::from_fn(move || {
             if let Some(forward) = &mut forward {
                 return forward.next();
             }
             if step.is_empty() {
-                let start = ranks.end.saturating_sub(BACKWARD_STEP).max(ranks.start);
+                let start = ranks.end.saturating_sub(step_len).max(ranks.start);
+                step_len = BACKWARD_STEP.min(4 * step_len);
+                step.reserve(ranks.end.saturating_sub(start));
                 step.extend(self.range(start..ranks.end));
                 ranks.end = start;
             }
@@ -261,6 +265,13 @@ impl Collection {
 
     pub(crate) fn at(&self, rank: usize) -> Option<Record<'_>> {
         self.range(rank..rank.saturating_add(1)).next()
+    }
+
+    /// Returns the members of a large set as [`Collection::iter`] does, each after its sort key.
+    /// These pairs ascend, so two such sets can be merged.
+    pub(crate) fn sorted_members(&self) -> Option<impl Iterator<Item = (u32, &[u8])>> {
+        let large = self.as_large().filter(|_| self.kind == Kind::Set)?;
+        Some(large.after(0).map(|(sort_key, (member, _))| (sort_key, member)))
     }
 
     /// Returns about `count` records from a cursor on, and the next cursor, which is 0 at the end.

@@ -22,6 +22,7 @@ use super::Kind;
 use super::allocation::{SHARED_BYTES, allocation_bytes};
 use super::record::{self, Record};
 use super::tree::{Position, Tree};
+use crate::checksum::checksum;
 pub(super) use bulk::Additions;
 
 /// Bytes of the hash before a field, and of the score or the deadline.
@@ -149,13 +150,13 @@ fn hash((field, value): Record<'_>) -> u64 {
 
 #[inline]
 fn field_hash(field: &[u8]) -> u64 {
-    xxh3_64_with_seed(field, 0)
+    checksum(field, 0)
 }
 
 /// The hash of a record, from that of its field.
 #[inline]
 fn value_hash(field_hash: u64, value: &[u8]) -> u64 {
-    xxh3_64_with_seed(value, field_hash)
+    checksum(value, field_hash)
 }
 
 /// Reading.

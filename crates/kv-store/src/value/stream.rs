@@ -19,6 +19,7 @@ use std::fmt;
 use std::ops::Range;
 
 use kv_protocol::command::codec::{put_varint, take_varint};
+use smallvec::SmallVec;
 
 use super::record::{self, Record, Records};
 use super::{Collection, Editor};
@@ -191,9 +192,12 @@ impl<'a> Stream<'a> {
 
     /// The ranks of the fields that consist of `prefix` and an ID from `first` to `last`.
     fn between(self, prefix: &[u8], first: Id, last: Id) -> Range<usize> {
-        let rank = |id: Id, after: &[u8]| self.0.rank(0, &[prefix, &id.0.to_be_bytes(), after].concat());
-        let start = rank(first, &[]);
-        start..rank(last, &[0]).max(start)
+        let mut field = SmallVec::<[u8; 64]>::from_slice(prefix);
+        field.extend_from_slice(&first.0.to_be_bytes());
+        let start = self.0.rank(0, &field);
+        field[prefix.len()..].copy_from_slice(&last.0.to_be_bytes());
+        field.push(0);
+        start..self.0.rank(0, &field).max(start)
     }
 
     pub(crate) fn facts(self) -> Facts {
@@ -207,7 +211,7 @@ impl<'a> Stream<'a> {
     }
 
     pub(crate) fn len(self) -> usize {
-        self.ranks(Id::ZERO, Id::MAX).len()
+        self.0.rank(0, b"f") - self.0.rank(0, b"e")
     }
 
     pub(crate) fn entries(

@@ -8,6 +8,7 @@ use std::io::{self, IoSlice, Write};
 
 use bytes::Bytes;
 use kv_protocol::command::Reply;
+use kv_protocol::command::strings::{self, Shape, Strings};
 
 /// Which dialect a connection speaks. `HELLO` switches it.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
@@ -176,8 +177,7 @@ impl Output {
             return self.header(b':', positive);
         }
         self.raw(b":-");
-        self.decimal(value.unsigned_abs());
-        self.crlf();
+        strings::put_number(&mut self.buffer, value.unsigned_abs());
     }
 
     /// A count as an integer; what lies above the protocol's integers is sent as the largest of
@@ -322,7 +322,31 @@ impl Output {
                     self.reply(second, version);
                 }
             }
+            Reply::Strings(shape, strings) => self.strings(*shape, strings, version),
             _ => kv_protocol::unknown_variant(),
+        }
+    }
+
+    fn strings(&mut self, shape: Shape, strings: &Strings, version: Version) {
+        match shape {
+            Shape::Scores if version == Version::Three => return self.scores(strings),
+            Shape::Array | Shape::Scores => self.array(strings.count()),
+            Shape::Set => self.set(strings.count(), version),
+            Shape::Map => self.map(strings.count() / 2, version),
+        }
+        self.raw(strings.resp());
+    }
+
+    /// In RESP3 each member is in an array with its score, which is a double.
+    fn scores(&mut self, strings: &Strings) {
+        self.array(strings.count() / 2);
+        let mut texts = strings.texts();
+        while let (Some(member), Some(score)) = (texts.next(), texts.next()) {
+            self.array(2);
+            self.bulk(member);
+            self.buffer.push(b',');
+            self.raw(score);
+            self.crlf();
         }
     }
 
@@ -382,34 +406,11 @@ impl Output {
 
     #[inline(always)]
     fn header(&mut self, kind: u8, length: usize) {
-        match length {
-            ..10 => self.raw(&[kind, b'0' + length as u8, b'\r', b'\n']),
-            10..100 => self.raw(&[kind, b'0' + length as u8 / 10, b'0' + length as u8 % 10, b'\r', b'\n']),
-            _ => {
-                self.buffer.push(kind);
-                self.decimal(length as u64);
-                self.crlf();
-            }
-        }
+        strings::put_header(&mut self.buffer, kind, length);
     }
 
     fn crlf(&mut self) {
         self.raw(b"\r\n");
-    }
-
-    #[inline(never)]
-    fn decimal(&mut self, mut value: u64) {
-        let mut digits = [0; 20];
-        let mut first = digits.len();
-        loop {
-            first -= 1;
-            digits[first] = b'0' + (value % 10) as u8;
-            value /= 10;
-            if value == 0 {
-                break;
-            }
-        }
-        self.buffer.extend_from_slice(&digits[first..]);
     }
 }
 

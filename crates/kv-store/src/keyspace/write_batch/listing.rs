@@ -134,10 +134,15 @@ impl WriteBatch<'_> {
         let mut page = KeyPage::default();
         let has_unstored = self.unstored_count() > 0;
         if !self.is_emptied(self.database) {
-            let exists = |key: &Bytes| self.is_shown(key) && (!has_unstored || self.is_stored(key));
+            let exists = |key: &[u8], is_lasting| match has_unstored {
+                true => self.is_shown(key) && self.is_stored(key),
+                false if is_lasting => !is_hidden(self.database, key) && self.serves(key),
+                false => self.is_shown(key),
+            };
             // An old entry must have the same reply on every node: its size decides how many
             // programs are executed. Which removed keys are still in memory differs.
-            page = self.contents.database(self.database).scan(from, limit, self.is_old(), exists);
+            page =
+                self.contents.database(self.database).scan(from, limit, self.revision, self.is_old(), exists);
         }
         if has_unstored && !matches!(self.role, Role::OldEntry(Rules::Original)) {
             let added = self.added(from, page.next.unwrap_or(u64::MAX), limit);
@@ -150,6 +155,15 @@ impl WriteBatch<'_> {
         self.count_work(page.keys.len() * KEY_WORK);
         self.take_turn(limit as usize * KEY_WORK);
         page
+    }
+
+    /// Draws a stored key at random. `None` if that one does not exist, or if other keys may be
+    /// missing in the store.
+    pub(crate) fn draw_key(&self) -> Option<Bytes> {
+        if self.is_old() || self.unstored_count() > 0 {
+            return None;
+        }
+        self.contents.database(self.database).sample(false).filter(|key| self.is_shown(key))
     }
 
     /// Returns a page of the keys with positions in `from..to` that exist and are not stored.

@@ -22,6 +22,8 @@ use crate::value::parse_integer;
 pub(super) struct FirstKey {
     address: (usize, usize),
     hash: Cell<Option<u64>>,
+    /// See [`WriteBatch::answers_connection`].
+    is_received: bool,
 }
 
 /// Where to find what a key holds.
@@ -38,7 +40,7 @@ fn address(key: &[u8]) -> (usize, usize) {
 }
 
 impl<'a> WriteBatch<'a> {
-    /// Runs a command whose first argument is `key`, with the hash of that if it is known.
+    /// Runs a command whose first argument is `key`. Only a received command brings its `hash`.
     #[inline(always)]
     pub(crate) fn with_first_key<T>(
         &mut self,
@@ -46,10 +48,17 @@ impl<'a> WriteBatch<'a> {
         hash: Option<u64>,
         run: impl FnOnce(&mut Self) -> T,
     ) -> T {
-        self.first_key = FirstKey { address: address(key), hash: Cell::new(hash) };
+        self.first_key =
+            FirstKey { address: address(key), hash: Cell::new(hash), is_received: hash.is_some() };
         let result = run(self);
         self.first_key = FirstKey::default();
         result
+    }
+
+    /// Whether the reply to the command that runs goes straight to a connection of this node, and
+    /// not to a script, a transaction or another node.
+    pub(crate) fn answers_connection(&self) -> bool {
+        self.first_key.is_received
     }
 
     #[inline]

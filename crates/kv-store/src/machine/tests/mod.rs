@@ -18,6 +18,8 @@ mod work;
 
 mod history;
 
+mod listings;
+
 mod memory;
 
 mod model;

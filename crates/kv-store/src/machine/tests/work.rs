@@ -15,11 +15,11 @@ use crate::keyspace::{Bounds, Pending, WriteBatch};
 use crate::redis;
 
 /// Returns `pattern` for each number below `count`, which replaces its `#`.
-fn each(count: usize, pattern: &str) -> String {
+pub(super) fn each(count: usize, pattern: &str) -> String {
     (0..count).map(|number| pattern.replace('#', &number.to_string())).collect::<Vec<_>>().join(" ")
 }
 
-fn commit(driver: &mut Driver, line: &str) -> Reply {
+pub(super) fn commit(driver: &mut Driver, line: &str) -> Reply {
     let (entry, mut replies) =
         driver.entry_after(&mut Pending::default(), driver.index + 1, START, &[single(line)]);
     driver.apply(entry);

@@ -11,11 +11,11 @@ use super::algebra::Operation::{Difference, Intersection, Union};
 use super::blocking::timeout;
 use super::collections::{self, change, end, find, open, pairs, positive, replies, several};
 use super::extent::admitted;
+use super::listed::scored;
 use super::number::{self, parse_double};
 use super::spec::*;
 use super::{Reply, Result, SYNTAX, Words, WriteBatch, count};
-use crate::value::record::{self, Record};
-use crate::value::{Collection, Kind};
+use crate::value::{Collection, Kind, record};
 use ranges::By;
 
 #[rustfmt::skip]
@@ -100,10 +100,6 @@ pub(super) fn set(batch: &WriteBatch<'_>, key: &[u8]) -> Result<Collection> {
 
 fn score(record: &[u8]) -> Reply {
     number::double(record::score(record))
-}
-
-fn scored((member, own): Record<'_>) -> (Reply, Reply) {
-    (Reply::text(member), score(own))
 }
 
 /// The options of `ZADD`.
@@ -218,7 +214,7 @@ fn scan(batch: &WriteBatch<'_>, words: Words<'_>) -> Result {
         batch,
         words,
         Kind::SortedSet,
-        Some(|own| Reply::text(number::text(record::score(own)))),
+        Some(|own| number::with_text(record::score(own), |text| Reply::text(text))),
     )
 }
 

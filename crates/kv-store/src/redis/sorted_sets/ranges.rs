@@ -2,11 +2,14 @@
 
 use std::ops::Range;
 
-use super::{scored, set};
-use crate::redis::collections::{self, fields, open, pairs, store};
+use super::set;
+use crate::redis::collections::{self, open, store};
 use crate::redis::extent::{Extent, Output, admitted};
+use crate::redis::listed::listed;
 use crate::redis::number::parse_bound;
-use crate::redis::{NOT_AN_INTEGER, Options, Reply, Result, SYNTAX, Words, WriteBatch, count, parse_integer};
+use crate::redis::{
+    NOT_AN_INTEGER, Options, Reply, Result, SYNTAX, Shape, Words, WriteBatch, count, parse_integer,
+};
 use crate::value::{Collection, Kind, record};
 
 #[derive(Clone, Copy, PartialEq, Eq)]
@@ -146,12 +149,9 @@ fn choose(
 
 pub(super) fn show(batch: &WriteBatch<'_>, words: Words<'_>, fixed: Option<(By, bool)>) -> Result {
     let Chosen { set, ranks, descends, with_scores } = choose(batch, words, 1, fixed)?;
-    let members = set.walk(admitted(batch, &set, ranks), descends);
-    Ok(if with_scores {
-        Reply::Pairs(pairs(batch, members.map(scored)))
-    } else {
-        Reply::Array(fields(batch, members))
-    })
+    let ranks = admitted(batch, &set, ranks);
+    let shape = if with_scores { Shape::Scores } else { Shape::Array };
+    Ok(listed(batch, shape, || set.walk(ranks.clone(), descends)))
 }
 
 pub(super) fn keep(batch: &mut WriteBatch<'_>, words: Words<'_>) -> Result {

@@ -10,6 +10,7 @@ mod references;
 use kv_protocol::command::since::{REDIS_8_SINCE, TYPES_SINCE};
 
 use super::collections::{Opened, at_least, change, find, open, remove_ranks, replies};
+use super::number::put_before;
 use super::spec::*;
 use super::{Options, Reply, Result, SYNTAX, Words, WriteBatch, count, wrong_arguments};
 use crate::value::record::Records;
@@ -120,7 +121,10 @@ fn bound(word: &[u8], is_last: bool) -> Result<Id> {
 }
 
 fn text(id: Id) -> Reply {
-    Reply::Bulk(id.to_string().into())
+    let mut buffer = [b'-'; 41];
+    let dash = put_before(&mut buffer, id.sequence()) - 1;
+    let first = put_before(&mut buffer[..dash], id.milliseconds());
+    Reply::text(&buffer[first..])
 }
 
 fn entry((id, pairs): (Id, Records<'_>)) -> Reply {

@@ -176,3 +176,22 @@ fn typed_replies_are_flat_in_resp2() {
         }
     }
 }
+
+#[test]
+fn strings_that_are_written_already_are_sent_as_their_objects() {
+    let mut strings = Strings::new();
+    for text in ["", "1.5", "$2\r\n", "-inf", &"x".repeat(10), "7", &"y".repeat(1234), "0"] {
+        strings.push(text.as_bytes());
+    }
+    for shape in [Shape::Array, Shape::Set, Shape::Map, Shape::Scores] {
+        for version in [Version::Two, Version::Three] {
+            let [written, objects] =
+                [Reply::Strings(shape, strings.clone()), strings.to_objects(shape)].map(|reply| {
+                    let mut out = Output::new();
+                    out.reply(&reply, version);
+                    (out.take().escape_ascii().to_string(), reply.bytes(), reply.memory_bytes())
+                });
+            assert_eq!(written, objects, "{shape:?}, {version:?}");
+        }
+    }
+}

@@ -79,6 +79,20 @@ pub(super) fn run(run: &Run) {
     execute(reads.collect(), &mut |request| Outcome::Done(ask_healthy(run, request)));
     let journal = ask_healthy(run, &format!("LRANGE {tag}journal 0 -1"));
     replay(tag, &journal.texts(), &transactions.lock(std::mem::take));
+    compare_listings(run, tag);
+}
+
+/// A command of its own has its reply written as RESP, and one in a transaction gets objects.
+fn compare_listings(run: &Run, tag: &str) {
+    for read in ["HGETALL @hash", "LRANGE @list 0 -1", "SMEMBERS @set", "ZRANGE @zset 0 -1 REV WITHSCORES"] {
+        let read = read.replace('@', tag);
+        let transaction = format!("MULTI\n{read}\nEXEC");
+        let [before, alone, after] = [&transaction, &read, &transaction].map(|it| ask_healthy(run, it));
+        // Otherwise something has expired meanwhile.
+        if before == after {
+            assert_eq!(alone, before.items()[0], "{read} differs from its reply in a transaction");
+        }
+    }
 }
 
 fn expand(template: &str) -> String {
