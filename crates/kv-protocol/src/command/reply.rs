@@ -107,6 +107,21 @@ impl Reply {
         Reply::Map(fields.into_iter().map(|(name, value)| (Reply::Bulk(name.into()), value)).collect())
     }
 
+    /// Returns what [`Reply::Strings`] stands for, with an object for each string.
+    #[doc(hidden)]
+    pub fn objects(shape: Shape, strings: &Strings) -> Reply {
+        let mut texts = strings.texts().map(Bytes::copy_from_slice);
+        let mut pairs = |second: fn(Bytes) -> Reply| {
+            std::iter::from_fn(|| Some((Reply::Bulk(texts.next()?), second(texts.next()?)))).collect()
+        };
+        match shape {
+            Shape::Array => Reply::Array(texts.map(Reply::Bulk).collect()),
+            Shape::Set => Reply::Set(texts.map(Reply::Bulk).collect()),
+            Shape::Map => Reply::Map(pairs(Reply::Bulk)),
+            Shape::Scores => Reply::Pairs(pairs(Reply::Double)),
+        }
+    }
+
     /// About how many bytes the reply takes when it is sent. It is the same for its flat form.
     #[inline]
     pub fn bytes(&self) -> usize {
@@ -225,7 +240,7 @@ impl Reply {
                 let flat = String::from_utf8_lossy(text);
                 put_bytes(out, if types == Types::All { text } else { flat.as_bytes() });
             }
-            Reply::Strings(shape, strings) => strings.to_objects(*shape).put(out, types),
+            Reply::Strings(shape, strings) => Reply::objects(*shape, strings).put(out, types),
         }
     }
 

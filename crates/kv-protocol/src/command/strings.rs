@@ -3,18 +3,14 @@
 //!
 //! The header is left out, because it depends on the version of RESP.
 
-use bytes::Bytes;
-
-use super::reply::Reply;
-
-/// The [`Reply`] that the strings stand for.
+/// The variant of `Reply` that the strings stand for.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Shape {
     Array,
     Set,
     /// Keys and values in turn.
     Map,
-    /// [`Reply::Pairs`] of a member and a [`Reply::Double`], in turn.
+    /// `Pairs` of a member and a `Double`, in turn.
     Scores,
 }
 
@@ -73,20 +69,6 @@ impl Strings {
             rest = &rest[end + length + 4..];
             text
         })
-    }
-
-    /// Returns the same reply with an object for each string.
-    pub fn to_objects(&self, shape: Shape) -> Reply {
-        let mut texts = self.texts().map(Bytes::copy_from_slice);
-        let mut pairs = |second: fn(Bytes) -> Reply| {
-            std::iter::from_fn(|| Some((Reply::Bulk(texts.next()?), second(texts.next()?)))).collect()
-        };
-        match shape {
-            Shape::Array => Reply::Array(texts.map(Reply::Bulk).collect()),
-            Shape::Set => Reply::Set(texts.map(Reply::Bulk).collect()),
-            Shape::Map => Reply::Map(pairs(Reply::Bulk)),
-            Shape::Scores => Reply::Pairs(pairs(Reply::Double)),
-        }
     }
 }
 

@@ -9,7 +9,7 @@ use std::cmp::Ordering;
 
 use smallvec::SmallVec;
 
-use super::number::fixed_point;
+use super::decimal::fixed_point;
 
 /// Bytes of a number in text, with more Redis refuses it.
 const MAX_TEXT: usize = 255;

@@ -16,6 +16,7 @@ mod algebra;
 pub mod blocking;
 mod catalog;
 mod collections;
+mod decimal;
 mod extent;
 pub mod give_back;
 mod hazards;

@@ -6,6 +6,7 @@ use kv_protocol::command::effect::Effect;
 use kv_protocol::command::since::REDIS_8_SINCE;
 
 use super::collections::at_least;
+use super::decimal::digits;
 use super::expiry::Deadline;
 use super::spec::*;
 use super::{
@@ -382,7 +383,7 @@ fn add(batch: &mut WriteBatch<'_>, words: Words<'_>, delta: i64) -> Result {
         }
     };
     let sum = current.checked_add(delta).ok_or(CommandError::Overflow)?;
-    put_as(batch, "incrby", words.get(1), number::digits(sum, &mut [0; _]), deadline)?;
+    put_as(batch, "incrby", words.get(1), digits(sum, &mut [0; _]), deadline)?;
     Ok(Reply::Integer(sum))
 }
 

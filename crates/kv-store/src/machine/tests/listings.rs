@@ -43,7 +43,8 @@ fn a_connection_gets_as_resp_what_others_get_as_objects_unless_it_is_long() {
         for line in lines.split(',') {
             let reply = read(&view, &received(line), START).unwrap();
             assert_eq!(matches!(reply, Reply::Strings(..)), is_written, "{line} of {length}");
-            let objects = if let Reply::Strings(shape, own) = reply { own.to_objects(shape) } else { reply };
+            let objects =
+                if let Reply::Strings(shape, own) = reply { Reply::objects(shape, &own) } else { reply };
             assert!(Some(objects) == read(&view, &single(line), START), "{line} of {length}");
         }
     }

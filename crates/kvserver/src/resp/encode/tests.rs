@@ -186,7 +186,7 @@ fn strings_that_are_written_already_are_sent_as_their_objects() {
     for shape in [Shape::Array, Shape::Set, Shape::Map, Shape::Scores] {
         for version in [Version::Two, Version::Three] {
             let [written, objects] =
-                [Reply::Strings(shape, strings.clone()), strings.to_objects(shape)].map(|reply| {
+                [Reply::Strings(shape, strings.clone()), Reply::objects(shape, &strings)].map(|reply| {
                     let mut out = Output::new();
                     out.reply(&reply, version);
                     (out.take().escape_ascii().to_string(), reply.bytes(), reply.memory_bytes())
