@@ -335,9 +335,15 @@ impl Progress {
                 continue;
             };
             if self.position.is_none_or(|own| own.order() < position.order()) {
-                self.position = Some(position);
+                let former = self.position.replace(position);
                 self.yields_until = None;
                 self.status.until_ms = other.until_ms;
+                let is_same = former.is_some_and(|own| own.name.timeline == position.name.timeline);
+                if !is_same || !self.is_restorable() {
+                    // The other writer may leave the archive to this one before it has a base.
+                    self.next_upkeep = None;
+                    self.base_check = None;
+                }
                 self.status.from_ms = other.from_ms;
                 self.status.gaps = other.gaps;
                 self.status.problem.clear();
@@ -384,6 +390,30 @@ fn is_chosen(members: &[FullStatus]) -> bool {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::archive::format::{Link, LogBuilder};
+
+    #[test]
+    fn a_writer_surveys_at_once_when_it_learns_a_position_that_may_lack_a_base() {
+        let text = |began_ms, last, time_ms| {
+            let timeline = Timeline { cluster: 1, shard: 0, began_ms, group: 1 };
+            let (name, _) = LogBuilder::new(last, Link::default()).finish(timeline, time_ms, false);
+            format!("{name} 1 1")
+        };
+        for (began_ms, until_ms, is_due) in
+            [(100, 500, false), (100, 300, true), (400, 300, true), (400, 500, true)]
+        {
+            let mut progress = Progress {
+                home: Some(Timeline { cluster: 1, shard: 0, began_ms: 0, group: 1 }),
+                position: Some(Position::parse(&text(100, 7, 300)).unwrap()),
+                next_upkeep: Some((time::now() + Duration::from_secs(3600), 1)),
+                ..Progress::default()
+            };
+            let archive =
+                ArchiveStatus { position: text(began_ms, 9, 500), until_ms, ..ArchiveStatus::default() };
+            progress.learn(&[FullStatus { node: Default::default(), archive: Some(archive) }]);
+            assert_eq!(progress.next_upkeep.is_none(), is_due, "timeline {began_ms}, until {until_ms}");
+        }
+    }
 
     #[test]
     fn one_follower_writes_until_it_is_unable_and_all_try_if_none_is_able() {
