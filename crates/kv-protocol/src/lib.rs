@@ -7,6 +7,7 @@
 #![allow(missing_docs, rustdoc::private_intra_doc_links, reason = "the crate is internal")]
 
 pub mod command;
+pub mod decimal;
 pub mod password;
 pub mod secret;
 pub mod slots;

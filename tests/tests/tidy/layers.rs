@@ -52,7 +52,12 @@ const LAYERS: [(&str, &[&[&str]]); 5] = [
     ),
     (
         "kv-protocol",
-        &[&["command", "password", "text", "throttle"], &["secret", "slots"], &["source", "table", "wire"]],
+        &[
+            &["decimal"],
+            &["command", "password", "text", "throttle"],
+            &["secret", "slots"],
+            &["source", "table", "wire"],
+        ],
     ),
     (
         "kv-store",

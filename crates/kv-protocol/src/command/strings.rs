@@ -3,6 +3,8 @@
 //!
 //! The header is left out, because it depends on the version of RESP.
 
+use crate::decimal::put_before;
+
 /// The variant of `Reply` that the strings stand for.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Shape {
@@ -89,16 +91,8 @@ pub fn put_header(out: &mut Vec<u8>, kind: u8, number: usize) {
 
 /// Appends a decimal number and the end of its line.
 #[inline(never)]
-pub fn put_number(out: &mut Vec<u8>, mut number: u64) {
+pub fn put_number(out: &mut Vec<u8>, number: u64) {
     let mut line = *b"18446744073709551615\r\n";
-    let mut first = line.len() - 2;
-    loop {
-        first -= 1;
-        line[first] = b'0' + (number % 10) as u8;
-        number /= 10;
-        if number == 0 {
-            break;
-        }
-    }
+    let first = put_before(&mut line[..20], number);
     out.extend_from_slice(&line[first..]);
 }

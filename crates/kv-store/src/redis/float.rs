@@ -7,9 +7,8 @@
 
 use std::cmp::Ordering;
 
+use kv_protocol::decimal::fixed_point;
 use smallvec::SmallVec;
-
-use super::decimal::fixed_point;
 
 /// Bytes of a number in text, with more Redis refuses it.
 const MAX_TEXT: usize = 255;

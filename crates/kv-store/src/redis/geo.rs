@@ -4,9 +4,9 @@
 use std::ops::Range;
 
 use kv_protocol::command::since::TYPES_SINCE;
+use kv_protocol::decimal::fixed_point;
 
 use super::collections::{metered, replies, sorted, store};
-use super::decimal::fixed_point;
 use super::float::Float;
 use super::number::{NOT_A_FLOAT, parse_double};
 use super::sorted_sets::{Addition, set};

@@ -16,7 +16,6 @@ mod algebra;
 pub mod blocking;
 mod catalog;
 mod collections;
-mod decimal;
 mod extent;
 pub mod give_back;
 mod hazards;

@@ -2,7 +2,8 @@
 
 use std::borrow::Cow;
 
-use super::decimal::digits;
+use kv_protocol::decimal::digits;
+
 use super::float::{Float, Parsed};
 use super::{ErrorReply, Reply, WriteBatch};
 pub use crate::value::parse_integer;

@@ -4,9 +4,9 @@ use bytes::Bytes;
 use kv_protocol::command::CommandError;
 use kv_protocol::command::effect::Effect;
 use kv_protocol::command::since::REDIS_8_SINCE;
+use kv_protocol::decimal::digits;
 
 use super::collections::at_least;
-use super::decimal::digits;
 use super::expiry::Deadline;
 use super::spec::*;
 use super::{

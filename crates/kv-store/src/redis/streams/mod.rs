@@ -8,9 +8,9 @@ mod reads;
 mod references;
 
 use kv_protocol::command::since::{REDIS_8_SINCE, TYPES_SINCE};
+use kv_protocol::decimal::put_before;
 
 use super::collections::{Opened, at_least, change, find, open, remove_ranks, replies};
-use super::decimal::put_before;
 use super::spec::*;
 use super::{Options, Reply, Result, SYNTAX, Words, WriteBatch, count, wrong_arguments};
 use crate::value::record::Records;

@@ -1,7 +1,8 @@
 //! Decimal digits in a buffer on the stack. `format!` takes several times the instructions.
 
 /// Writes an integer in decimal, and returns that part of `buffer`.
-pub(super) fn digits(number: i64, buffer: &mut [u8; 20]) -> &[u8] {
+#[inline]
+pub fn digits(number: i64, buffer: &mut [u8; 20]) -> &[u8] {
     let mut first = put_before(buffer, number.unsigned_abs());
     if number < 0 {
         first -= 1;
@@ -12,7 +13,7 @@ pub(super) fn digits(number: i64, buffer: &mut [u8; 20]) -> &[u8] {
 
 /// Writes decimal digits at the end of `buffer`, and returns where they begin.
 #[inline]
-pub(super) fn put_before(buffer: &mut [u8], mut number: u64) -> usize {
+pub fn put_before(buffer: &mut [u8], mut number: u64) -> usize {
     let mut first = buffer.len();
     while number > 0 || first == buffer.len() {
         first -= 1;
@@ -24,7 +25,7 @@ pub(super) fn put_before(buffer: &mut [u8], mut number: u64) -> usize {
 
 /// Writes a number and the `units` of the last of its `decimals` into `buffer`.
 #[inline]
-pub(super) fn fixed_point(whole: u64, units: u64, decimals: u32, buffer: &mut [u8; 40]) -> &str {
+pub fn fixed_point(whole: u64, units: u64, decimals: u32, buffer: &mut [u8; 40]) -> &str {
     // The point replaces the 1 that keeps the leading zeros.
     let point = put_before(buffer, 10_u64.pow(decimals) + units);
     buffer[point] = b'.';
