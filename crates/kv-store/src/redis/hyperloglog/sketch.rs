@@ -130,12 +130,20 @@ fn check_end(rest: &[u8], registers: usize) -> Result<()> {
     if rest.is_empty() && registers == REGISTERS { Ok(()) } else { Err(DAMAGED.into()) }
 }
 
-/// As [`take_run`], but takes eight runs of one byte as one if they have at most `most` registers.
-/// The value then only shows whether the last run is one of zeros.
+/// As [`take_run`], but takes several runs as one if they have at most `most` registers: a value
+/// and the many zeros after it, or eight runs of one byte. The value then only shows whether the
+/// last run is one of zeros.
 #[inline(always)]
 fn take_runs(body: &mut &[u8], most: usize) -> Result<Run> {
     const EACH: u64 = 0x0101_0101_0101_0101;
     const EACH_PAIR: u64 = 0x0001_0001_0001_0001;
+    if let [value @ 0x80..=0xff, high @ 0x40..0x80, low, rest @ ..] = *body
+        && let count = usize::from(value & 3) + (usize::from(high & 63) << 8 | usize::from(*low)) + 2
+        && count <= most
+    {
+        *body = rest;
+        return Ok((0, count));
+    }
     if let Some((eight, rest)) = body.split_first_chunk()
         && let bytes = u64::from_le_bytes(*eight)
         && bytes >> 6 & !(bytes >> 7) & EACH == 0
