@@ -21,7 +21,8 @@ use super::footprint::Footprint;
 use super::item::{Datum, Item};
 use super::key::HashedKey;
 use super::page::HeldValue;
-use crate::value::Value;
+use super::patched::Patched;
+use crate::value::Kind;
 
 /// Most changes and bytes for which a set takes memory in advance, or keeps it.
 const RESERVED_CHANGES: usize = 2048;
@@ -75,8 +76,8 @@ pub(super) struct Change {
     pub(super) start: usize,
     pub(super) key_bytes: u32,
     pub(super) database: u8,
-    /// Its entry has only edited a collection that has no field with a TTL. So it leaves no trace
-    /// in the state once it is replaced.
+    /// Its entry has only edited a value that has no field with a TTL. So it leaves no trace in the
+    /// state once it is replaced.
     pub(super) is_plain: bool,
     /// If so, the distance to the entry that has edited this version; otherwise 0.
     pub(super) replaced_after: u16,
@@ -156,9 +157,7 @@ impl ChangeSet {
     /// Keeps what a key holds, or that it is removed.
     pub(super) fn keep_item(&mut self, item: Option<Item>) -> Content {
         let Some(mut item) = item else { return Content::Removed };
-        if let Value::Collection(collection) = &mut item.value {
-            collection.rest();
-        }
+        item.value.rest();
         self.data.push(Some(Datum { item, hash: None }));
         Content::Whole(self.data.len() - 1)
     }
@@ -235,7 +234,7 @@ impl<'a> Changed<'a> {
         }
     }
 
-    /// Whether its entry has edited a collection, and so has read the key.
+    /// Whether its entry has edited a value, and so has read the key.
     #[inline]
     pub(crate) fn is_edit(self) -> bool {
         self.change.is_plain
@@ -270,6 +269,24 @@ impl<'a> Changed<'a> {
         match &self.change.content {
             Content::Edited(step) => Some(self.set.run(step).item(step.version as usize)),
             _ => self.value(&mut None).map(|value| value.datum().item),
+        }
+    }
+
+    /// What an [edit](Changed::is_edit) has made of a string, and its deadline; `None` for a
+    /// collection.
+    #[inline(always)]
+    pub(super) fn patched(self) -> Option<(Patched, u64)> {
+        match &self.change.content {
+            Content::Edited(step) => {
+                let run = self.set.run(step);
+                Some((run.patched(step.version as usize)?, run.deadline))
+            }
+            Content::Whole(index) => {
+                let Item { value, deadline } =
+                    &self.set.data[*index].as_ref().expect("a change has its value").item;
+                (value.kind() == Kind::Pieces).then(|| (Patched::whole(value), *deadline))
+            }
+            content => unreachable!("an edit has left {content:?}"),
         }
     }
 

@@ -13,7 +13,7 @@
 //! Each node has the changes that it has applied since its start or its last snapshot from a
 //! leader, as many as the limit allows. They are no part of the state.
 
-use std::collections::VecDeque;
+use std::collections::{BTreeSet, VecDeque};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
 
@@ -22,10 +22,10 @@ use fiber_runtime::sync::{Notified, Notify, Semaphore, Spin};
 use kv_protocol::command::change::{Change, Event, Scope};
 use kv_protocol::slots::SlotEpoch;
 
-use super::change_set::make_room;
+use super::change_set::{Changed, make_room};
 use super::page::HeldValue;
+use super::patched::{Patched, Replay};
 use crate::budget::{Budget, Charge, Part};
-use crate::value::Value;
 
 /// Bytes of changes that are kept unless the node says otherwise.
 const DEFAULT_LIMIT: usize = 32 << 20;
@@ -74,7 +74,7 @@ struct Record {
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Kind {
     Set,
-    /// The value stands in [`Batch::large`].
+    /// The value is long or was patched, and stands in [`Batch::large`].
     SetLarge,
     /// A collection. Its versions are not kept.
     Changed,
@@ -87,7 +87,7 @@ enum Kind {
 struct Batch {
     records: Vec<Record>,
     packed: Vec<u8>,
-    large: Vec<Value>,
+    large: Vec<Patched>,
     large_bytes: usize,
 }
 
@@ -95,12 +95,13 @@ impl Batch {
     /// Memory that it takes.
     fn bytes(&self) -> usize {
         let records = self.records.capacity() * size_of::<Record>();
-        records + self.packed.capacity() + self.large_bytes + BATCH_BYTES
+        let large = self.large.capacity() * size_of::<Patched>();
+        records + self.packed.capacity() + large + self.large_bytes + BATCH_BYTES
     }
 
     /// Bytes of its changes.
     fn filled_bytes(&self) -> usize {
-        size_of_val(&self.records[..]) + self.packed.len() + self.large_bytes
+        size_of_val(&self.records[..]) + self.packed.len() + size_of_val(&self.large[..]) + self.large_bytes
     }
 
     fn last_revision(&self) -> u64 {
@@ -117,14 +118,15 @@ impl Batch {
         self.records.push(Record { revision, deadline, start, key_bytes, value_bytes, kind });
     }
 
+    /// `bytes` is the memory of the value that no other one of the batch shares.
     #[inline(never)]
-    fn push_large(&mut self, revision: u64, key: &[u8], deadline: u64, value: &Value) {
+    fn push_large(&mut self, revision: u64, key: &[u8], deadline: u64, value: Patched, bytes: usize) {
         self.push(revision, Kind::SetLarge, key, deadline, &[]);
         if let Some(record) = self.records.last_mut() {
             record.value_bytes = self.large.len() as u32;
         }
-        self.large_bytes += value.len() + size_of::<Bytes>();
-        self.large.push(value.clone());
+        self.large_bytes += bytes;
+        self.large.push(value);
     }
 
     /// Adds the changes of a later batch, which is empty then.
@@ -158,6 +160,7 @@ impl Batch {
     fn read(&self, cursor: WatchCursor, scope: &Scope, bytes: usize) -> (Vec<Change>, WatchCursor) {
         let mut found = Vec::new();
         let mut gathered = 0;
+        let mut replay = Replay::default();
         // Changes of the scope at the revision that is looked at.
         let mut revision = 0;
         let mut seen = 0;
@@ -176,11 +179,11 @@ impl Batch {
                 seen += 1;
                 continue;
             }
-            if gathered >= bytes {
+            if gathered + replay.patch_bytes >= bytes {
                 return (found, WatchCursor { revision, seen });
             }
             seen += 1;
-            let event = self.event(record, Bytes::copy_from_slice(key));
+            let event = self.event(record, Bytes::copy_from_slice(key), &mut replay);
             gathered += 32
                 + match &event {
                     Event::Set { key, value, .. } => key.len() + value.len(),
@@ -193,7 +196,7 @@ impl Batch {
         (found, WatchCursor::at(self.last_revision() + 1))
     }
 
-    fn event(&self, record: &Record, key: Bytes) -> Event {
+    fn event(&self, record: &Record, key: Bytes, replay: &mut Replay) -> Event {
         let deadline = record.deadline;
         match record.kind {
             Kind::Set => {
@@ -201,11 +204,9 @@ impl Batch {
                 let value = Bytes::copy_from_slice(&self.packed[start..start + record.value_bytes as usize]);
                 Event::Set { key, value, deadline }
             }
-            Kind::SetLarge => Event::Set {
-                key,
-                value: self.large[record.value_bytes as usize].string().unwrap_or_default(),
-                deadline,
-            },
+            Kind::SetLarge => {
+                Event::Set { key, value: replay.string(&self.large[record.value_bytes as usize]), deadline }
+            }
             Kind::Changed => Event::Changed { key },
             Kind::Removed => Event::Removed { key },
             Kind::AllRemoved => Event::AllRemoved,
@@ -217,6 +218,8 @@ impl Batch {
 #[derive(Debug, Default)]
 pub(crate) struct Fresh {
     batch: Batch,
+    /// The [runs](Patched::run) whose memory the batch counts.
+    runs: BTreeSet<usize>,
     /// Changes until this revision were too many to keep.
     lost: u64,
     epochs: Vec<Arc<SlotEpoch>>,
@@ -239,14 +242,30 @@ impl Fresh {
         let is_short_string = held.kind.is_none() && held.value.len() < LARGE_BYTES;
         match held.datum.map(|datum| &datum.item.value) {
             Some(value) if !is_short_string && value.string_len().is_some() => {
-                self.batch.push_large(revision, key, held.deadline, value)
+                self.batch.push_large(revision, key, held.deadline, Patched::whole(value), value.len())
             }
             _ if held.kind.is_none() => self.batch.push(revision, Kind::Set, key, held.deadline, held.value),
             _ => self.note_changed(revision, key),
         }
     }
 
-    pub(crate) fn note_changed(&mut self, revision: u64, key: &[u8]) {
+    /// Notes a version that the store does not get.
+    #[inline(always)]
+    pub(crate) fn note_skipped(&mut self, change: Changed<'_>) {
+        match change.patched() {
+            Some((value, deadline)) => self.note_patched(change.index(), change.key(), deadline, value),
+            None => self.note_changed(change.index(), change.key()),
+        }
+    }
+
+    #[inline(never)]
+    fn note_patched(&mut self, revision: u64, key: &[u8], deadline: u64, value: Patched) {
+        let is_first = value.run().is_none_or(|run| self.runs.insert(run));
+        let bytes = if is_first { value.bytes() } else { 0 };
+        self.batch.push_large(revision, key, deadline, value, bytes);
+    }
+
+    fn note_changed(&mut self, revision: u64, key: &[u8]) {
         self.batch.push(revision, Kind::Changed, key, 0, &[]);
     }
 
@@ -264,6 +283,7 @@ impl Fresh {
     pub(crate) fn bound(&mut self, revision: u64, limit: usize) {
         if self.batch.filled_bytes() > limit.saturating_mul(2).min(MAX_FRESH_BYTES) {
             self.batch = Batch::default();
+            self.runs.clear();
             self.lost = revision;
         }
     }
@@ -404,6 +424,7 @@ impl Changes {
     /// Everything until entry `index` is applied, and `fresh` has the changes since the last call.
     pub(crate) fn publish(&self, index: u64, fresh: &mut Fresh, data_bytes: u64) {
         let lost = std::mem::take(&mut fresh.lost);
+        fresh.runs.clear();
         let has_news = !fresh.batch.records.is_empty() || lost > 0 || !fresh.epochs.is_empty();
         let mut limit = self.limit();
         if self.limit.load(Ordering::Relaxed) <= DEFAULT_LIMIT && !self.was_watched.load(Ordering::Relaxed) {

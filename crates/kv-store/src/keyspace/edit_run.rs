@@ -1,4 +1,4 @@
-//! `EditRun`: consecutive versions of a collection, of which only the first and the last exist.
+//! `EditRun`: consecutive versions of a value, of which only the first and the last exist.
 //!
 //! ```text
 //!   base ── edits ──► version ── edits ──► version ── edits ──► newest
@@ -6,16 +6,23 @@
 //!
 //! A command borrows the newest version and edits it in place, because nothing shares it. If the
 //! command fails, or an earlier version is needed, that version is made again from the edits.
+//! The edits of a string are [patches].
 
+use std::sync::OnceLock;
+
+use bytes::Bytes;
 use fiber_runtime::sync::Spin;
 use kv_protocol::command::edit::Edit;
 
 use super::footprint::Footprint;
 use super::item::Item;
-use crate::value::{Collection, Kind, Value};
+use super::patched::Patched;
+use crate::value::{Collection, Kind, Value, patches};
 
 /// A run with so many bytes of edits ends.
 const MAX_EDIT_BYTES: usize = 1 << 20;
+/// The same for a string, because a watch applies the patches again for each part that it sends.
+pub(super) const MAX_PATCH_BYTES: usize = 16 << 10;
 /// A run begins with room for so many.
 const FIRST_EDIT_BYTES: usize = 128;
 /// Other fibers of the worker get their turn after so many edits were repeated.
@@ -24,41 +31,53 @@ const TURN_EDITS: usize = 1024;
 /// A version is named by the bytes of the edits that lead to it.
 ///
 /// # Invariants
-/// All versions have one deadline. None is empty, and none has a field that expires.
+/// All versions have one deadline and one [kind](Value::kind). None is an empty collection, and
+/// none has a field that expires.
 #[derive(Debug)]
 pub(super) struct EditRun {
-    base: Collection,
+    base: Value,
+    kind: Kind,
     edits: Vec<u8>,
     /// `None` while it is lent, and if the command has not given it back.
-    newest: Option<Collection>,
+    newest: Option<Value>,
     /// That of the newest version.
     footprint: Footprint,
     pub(super) deadline: u64,
     /// The version that was last made again. So ascending versions repeat each edit once.
-    rebuilt: Spin<Option<(usize, Collection)>>,
+    rebuilt: Spin<Option<(usize, Value)>>,
+    /// The copy of `edits` that all [`Patched`] share. It is made when no edit follows.
+    shared_edits: OnceLock<Bytes>,
 }
 
 impl EditRun {
-    pub(super) fn new(base: Collection, deadline: u64) -> EditRun {
-        let footprint = Footprint::of(&base, deadline);
-        let edits = Vec::with_capacity(FIRST_EDIT_BYTES);
-        EditRun { base, edits, newest: None, footprint, deadline, rebuilt: Spin::new(None) }
+    pub(super) fn new(base: Value, deadline: u64) -> EditRun {
+        EditRun {
+            kind: base.kind(),
+            footprint: Footprint::of(&base, deadline),
+            base,
+            edits: Vec::with_capacity(FIRST_EDIT_BYTES),
+            newest: None,
+            deadline,
+            rebuilt: Spin::new(None),
+            shared_edits: OnceLock::new(),
+        }
     }
 
     /// Whether edits of `kind` can follow a version.
     #[inline]
     pub(super) fn goes_on(&self, version: usize, kind: Kind) -> bool {
-        version == self.edits.len() && version < MAX_EDIT_BYTES && kind == self.base.kind()
+        let max_bytes = if kind == Kind::Pieces { MAX_PATCH_BYTES } else { MAX_EDIT_BYTES };
+        version == self.edits.len() && version < max_bytes && kind == self.kind
     }
 
     #[inline(always)]
-    pub(super) fn lend(&mut self) -> Option<Collection> {
-        self.newest.take().map(Collection::for_editing)
+    pub(super) fn lend(&mut self) -> Option<Value> {
+        self.newest.take()
     }
 
     /// Takes back the newest version as it was lent.
     #[inline]
-    pub(super) fn give_back(&mut self, newest: Collection) {
+    pub(super) fn give_back(&mut self, newest: Value) {
         self.newest = Some(newest);
     }
 
@@ -66,17 +85,17 @@ impl EditRun {
     pub(super) fn discard(self) {
         let EditRun { base, newest, .. } = self;
         drop(base);
-        newest.into_iter().for_each(Collection::discard);
+        newest.into_iter().for_each(Value::discard);
     }
 
     /// Prepares its newest version for readers.
     pub(super) fn rest(&mut self) {
-        self.newest.iter_mut().for_each(Collection::rest);
+        self.newest.iter_mut().for_each(Value::rest);
     }
 
     /// Adds the version that `edits` have made of the newest one, and returns its name.
     #[inline(always)]
-    pub(super) fn push(&mut self, edits: &[u8], edited: Collection) -> usize {
+    pub(super) fn push(&mut self, edits: &[u8], edited: Value) -> usize {
         self.edits.extend_from_slice(edits);
         self.footprint = Footprint::of(&edited, self.deadline);
         self.newest = Some(edited);
@@ -84,30 +103,56 @@ impl EditRun {
     }
 
     pub(super) fn item(&self, version: usize) -> Item {
-        let collection = match &self.newest {
+        let value = match &self.newest {
             Some(newest) if version == self.edits.len() => newest.clone(),
             _ => self.rebuild(version),
         };
-        Item { value: Value::Collection(collection), deadline: self.deadline }
+        Item { value, deadline: self.deadline }
     }
 
     pub(super) fn footprint(&self, version: usize) -> Footprint {
         if version == self.edits.len() { self.footprint } else { self.item(version).footprint() }
     }
 
+    /// Returns a version if it is one of a string. The set of the run must be closed.
+    #[inline]
+    pub(super) fn patched(&self, version: usize) -> Option<Patched> {
+        (self.kind == Kind::Pieces).then(|| {
+            let patches = self.shared_edits.get_or_init(|| Bytes::copy_from_slice(&self.edits));
+            Patched::new(self.base.clone(), patches.clone(), version)
+        })
+    }
+
     #[cold]
-    fn rebuild(&self, version: usize) -> Collection {
+    fn rebuild(&self, version: usize) -> Value {
         let earlier = self.rebuilt.lock(Option::take).filter(|(earlier, _)| *earlier <= version);
-        let (start, mut collection) = earlier.unwrap_or_else(|| (0, self.base.clone().for_reading()));
-        for (count, (_, edit)) in (1..).zip(Edit::with_offsets(&self.edits[start..version])) {
-            collection.apply(&edit);
-            if count % TURN_EDITS == 0 {
+        let (start, old) =
+            earlier.unwrap_or_else(|| (0, self.base.clone().map_collection(Collection::for_reading)));
+        let edits = &self.edits[start..version];
+        let pass = |count: usize| {
+            if count.is_multiple_of(TURN_EDITS) {
                 fiber_runtime::yield_now();
             }
-        }
+        };
+        let mut value = match old {
+            Value::Collection(mut collection) if self.kind != Kind::Pieces => {
+                for (count, (_, edit)) in (1..).zip(Edit::with_offsets(edits)) {
+                    collection.apply(&edit);
+                    pass(count);
+                }
+                Value::Collection(collection)
+            }
+            mut string => {
+                for (count, (offset, bytes)) in (1..).zip(patches(edits)) {
+                    string = string.patched(offset, bytes, false);
+                    pass(count);
+                }
+                string
+            }
+        };
         // The entries of these edits have counted it.
-        collection.take_allocated();
-        drop(self.rebuilt.lock(|rebuilt| rebuilt.replace((version, collection.clone()))));
-        collection
+        value.take_allocated();
+        drop(self.rebuilt.lock(|rebuilt| rebuilt.replace((version, value.clone()))));
+        value
     }
 }

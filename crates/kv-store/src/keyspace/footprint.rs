@@ -13,7 +13,7 @@
 use super::item::Item;
 use super::page::{HeldValue, Large, MAX_PACKED_BYTES};
 use super::reserved::counted_bytes;
-use crate::value::{Collection, allocation_bytes};
+use crate::value::{Value, allocation_bytes};
 
 /// The head of a record, its kind, length and revision, and its share of the page itself.
 const RECORD_BYTES: usize = 19;
@@ -33,21 +33,17 @@ const _: () = assert!(MAX_PACKED_BYTES <= crate::value::MAX_UNINDEXED_BYTES);
 /// The sizes that decide what a value takes.
 #[derive(Clone, Copy, Debug)]
 pub struct Footprint {
-    /// See [`Value::len`](crate::value::Value::len).
+    /// See [`Value::len`].
     pub value_bytes: usize,
-    /// See [`Value::memory_bytes`](crate::value::Value::memory_bytes).
+    /// See [`Value::memory_bytes`].
     pub tree_bytes: Option<usize>,
     pub has_ttl: bool,
 }
 
 impl Footprint {
     #[inline(always)]
-    pub(super) fn of(collection: &Collection, deadline: u64) -> Footprint {
-        Footprint {
-            value_bytes: collection.bytes(),
-            tree_bytes: collection.memory_bytes(),
-            has_ttl: deadline != 0,
-        }
+    pub(super) fn of(value: &Value, deadline: u64) -> Footprint {
+        Footprint { value_bytes: value.len(), tree_bytes: value.memory_bytes(), has_ttl: deadline != 0 }
     }
 
     /// The memory of the record and the value.
@@ -74,11 +70,7 @@ fn with_slack(bytes: usize) -> usize {
 
 impl Item {
     pub(crate) fn footprint(&self) -> Footprint {
-        Footprint {
-            value_bytes: self.value.len(),
-            tree_bytes: self.value.memory_bytes(),
-            has_ttl: self.deadline != 0,
-        }
+        Footprint::of(&self.value, self.deadline)
     }
 
     /// See [`Footprint::bytes`].

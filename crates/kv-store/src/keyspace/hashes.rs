@@ -7,7 +7,7 @@ use std::collections::VecDeque;
 
 use fiber_runtime::sync::Spin;
 
-/// A node notes the hash at the multiples of this index, unless it skips a version of a collection
+/// A node notes the hash at the multiples of this index, unless it skips a version of a value
 /// there: see [`edit_run`](super::edit_run).
 pub(crate) const STEP: u64 = 64;
 /// No node skips one at the multiples of this index.

@@ -27,6 +27,7 @@ mod keyset;
 mod names;
 pub mod page;
 mod past;
+mod patched;
 mod preserved;
 mod recent;
 pub(crate) mod table;

@@ -147,9 +147,7 @@ impl Pending {
             run.discard();
         }
         for datum in self.open.data.drain(self.entry.data..).rev().flatten() {
-            if let Value::Collection(collection) = datum.item.value {
-                collection.discard();
-            }
+            datum.item.value.discard();
         }
         self.entry.replaced.clear();
     }

@@ -159,7 +159,7 @@ impl KvMachine {
         }
         if change.replaced_at() <= storing.last {
             storing.skips_until = storing.skips_until.max(change.replaced_at());
-            return self.skip_edit(change.index(), change.database(), change.key());
+            return self.skip_edit(change);
         }
         self.write_change(change, storing.notes_vanishing);
     }

@@ -12,6 +12,7 @@ use bytes::Bytes;
 use super::share::share;
 use super::{KvMachine, Totals};
 use crate::keyspace::apply_events::ApplyEvent;
+use crate::keyspace::change_set::Changed;
 use crate::keyspace::database::Share;
 use crate::keyspace::due::Due;
 use crate::keyspace::item::Datum;
@@ -149,10 +150,11 @@ impl KvMachine {
         old_deadline
     }
 
-    /// Reports the edit of a collection whose result a later entry replaces before the publication.
-    pub(super) fn skip_edit(&mut self, index: u64, database: u8, key: &[u8]) {
+    /// Reports an edit whose result a later entry replaces before the publication.
+    pub(super) fn skip_edit(&mut self, change: Changed<'_>) {
+        let (index, database, key) = (change.index(), change.database(), change.key());
         if database == 0 && !self.shard.is_foreign(key) {
-            self.fresh.note_changed(index, key);
+            self.fresh.note_skipped(change);
         }
         self.report_change(index, database, key);
     }

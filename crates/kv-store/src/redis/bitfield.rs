@@ -1,7 +1,7 @@
 //! `BITFIELD`: a string as an array of integers of any width.
 
 use super::spec::*;
-use super::strings::{patch, window};
+use super::strings::{Window, patch, window};
 use super::{Options, Reply, Result, SYNTAX, Words, WriteBatch, long_string, number};
 
 #[rustfmt::skip]
@@ -146,14 +146,14 @@ fn parse(words: Words<'_>) -> Result<Vec<(Field, Action, Overflow)>> {
 
 /// Returns the bytes that hold a field, and the field within them. `None` if the write batch is
 /// stopped.
-fn load(batch: &WriteBatch<'_>, key: &[u8], field: Field) -> Result<Option<(Vec<u8>, Field)>> {
+fn load(batch: &WriteBatch<'_>, key: &[u8], field: Field) -> Result<Option<(Window, Field)>> {
     // Each field looks its key up again.
     batch.count_work(if batch.is_old() { 0 } else { 8 * key.len() });
     if !batch.affords(0) {
         return Ok(None);
     }
     Ok(Some((
-        window(batch, key, field.offset / 8..field.end())?,
+        window(&long_string(batch, key)?.0, field.offset / 8..field.end()),
         Field { offset: field.offset % 8, ..field },
     )))
 }
@@ -179,10 +179,10 @@ fn bitfield(batch: &mut WriteBatch<'_>, words: Words<'_>) -> Result {
     let needed = actions.iter().filter(|(_, action, _)| writes(action)).map(|(field, ..)| field.end()).max();
     let key = words.get(1);
     // The string gets its length first, even if no field is changed.
-    let last = needed.map_or(0..0, |end| end - 1..end);
-    let byte = window(batch, key, last.clone())?;
-    if needed.is_some() {
-        patch(batch, key, last.start, &byte)?;
+    let string = long_string(batch, key)?;
+    if let Some(end) = needed {
+        let byte = window(&string.0, end - 1..end);
+        patch(batch, key, string, end - 1, &byte)?;
     }
     let mut replies = Vec::with_capacity(actions.len());
     for (field, action, overflow) in actions {
@@ -202,7 +202,7 @@ fn bitfield(batch: &mut WriteBatch<'_>, words: Words<'_>) -> Result {
         };
         if let Some(new) = new {
             field.set(&mut bytes, new);
-            patch(batch, key, first, &bytes)?;
+            patch(batch, key, long_string(batch, key)?, first, &bytes)?;
             batch.notify(b'$', "setbit", key);
         }
         replies.push(reply.map_or(Reply::Null, Reply::Integer));

@@ -45,11 +45,11 @@ fn setbit(batch: &mut WriteBatch<'_>, words: Words<'_>) -> Result {
     };
     let index = offset / 8;
     let mask = 0x80 >> (offset % 8);
-    let byte = window(batch, words.get(1), index..index + 1)?[0];
+    let (value, length) = long_string(batch, words.get(1))?;
+    let byte = window(&value, index..index + 1)[0];
     let before = byte & mask != 0;
-    let has_event =
-        batch.notifies(b'$') && (before != is_set || long_string(batch, words.get(1))?.1 <= index);
-    patch(batch, words.get(1), index, &[if is_set { byte | mask } else { byte & !mask }])?;
+    let has_event = batch.notifies(b'$') && (before != is_set || length <= index);
+    patch(batch, words.get(1), (value, length), index, &[if is_set { byte | mask } else { byte & !mask }])?;
     if has_event {
         batch.notify(b'$', "setbit", words.get(1));
     }
@@ -58,7 +58,8 @@ fn setbit(batch: &mut WriteBatch<'_>, words: Words<'_>) -> Result {
 
 fn getbit(batch: &WriteBatch<'_>, words: Words<'_>) -> Result {
     let offset = offset(words.get(2))?;
-    Ok(flag(window(batch, words.get(1), offset / 8..offset / 8 + 1)?[0] & (0x80 >> (offset % 8)) != 0))
+    let (value, _) = long_string(batch, words.get(1))?;
+    Ok(flag(window(&value, offset / 8..offset / 8 + 1)[0] & (0x80 >> (offset % 8)) != 0))
 }
 
 /// The part of a value that `start end [BYTE | BIT]` names, in bits.

@@ -12,7 +12,8 @@ use smallvec::SmallVec;
 
 use super::spec::*;
 use super::strings::patch;
-use super::{Reply, Result, Words, WriteBatch, flag, put, string};
+use super::{Reply, Result, Words, WriteBatch, flag, long_string, put, string};
+use crate::value::Value;
 use sketch::{DENSE_BYTES, HEADER_BYTES, Histogram, INDEX_BITS, REGISTERS, Register};
 
 #[rustfmt::skip]
@@ -73,18 +74,18 @@ fn add(batch: &mut WriteBatch<'_>, words: Words<'_>) -> Result {
     Ok(flag(has_changed))
 }
 
-fn patch_dense(batch: &mut WriteBatch<'_>, key: &[u8], mut dense: Bytes, raises: &[Register]) -> Result<()> {
+fn patch_dense(batch: &mut WriteBatch<'_>, key: &[u8], dense: Bytes, raises: &[Register]) -> Result<()> {
     if !raises.is_empty() && dense[HEADER_BYTES - 1] < 0x80 {
         // The count that Redis has left in the header becomes stale.
-        patch(batch, key, HEADER_BYTES - 1, &[0x80])?;
+        patch(batch, key, long_string(batch, key)?, HEADER_BYTES - 1, &[0x80])?;
     }
-    for (number, register) in raises.iter().enumerate() {
-        // Neighbours share their bytes.
-        if number > 0 {
-            dense = find(batch, key)?.map_or(dense, |(patched, _)| patched);
-        }
+    let mut known = Some(dense);
+    for register in raises {
+        // Neighbours share their bytes, so each but the first reads the sketch again.
+        let found = if known.is_some() { known.take() } else { find(batch, key)?.map(|(dense, _)| dense) };
+        let Some(dense) = found else { break };
         if let Some((offset, bytes)) = sketch::dense_patch(&dense, *register) {
-            patch(batch, key, offset, &bytes)?;
+            patch(batch, key, (Value::String(dense), DENSE_BYTES), offset, &bytes)?;
         }
     }
     Ok(())

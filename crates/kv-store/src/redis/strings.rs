@@ -5,6 +5,7 @@ use kv_protocol::command::CommandError;
 use kv_protocol::command::effect::Effect;
 use kv_protocol::command::since::REDIS_8_SINCE;
 use kv_protocol::decimal::digits;
+use smallvec::SmallVec;
 
 use super::collections::at_least;
 use super::expiry::Deadline;
@@ -205,7 +206,8 @@ fn append(batch: &mut WriteBatch<'_>, words: Words<'_>) -> Result {
     let bytes = words.get(2);
     let (value, offset) = long_string(batch, key)?;
     let length = offset + bytes.len();
-    batch.count_work(value.patch_cost(length));
+    batch.count_work(value.patch_cost(offset, length));
+    drop(value);
     batch.check(key, length)?;
     note_new(batch, key);
     batch.apply(Effect::Patch { database: batch.database(), key, offset, bytes });
@@ -214,11 +216,7 @@ fn append(batch: &mut WriteBatch<'_>, words: Words<'_>) -> Result {
 }
 
 fn strlen(batch: &WriteBatch<'_>, words: Words<'_>) -> Result {
-    Ok(count(length(batch, words.get(1))?))
-}
-
-fn length(batch: &WriteBatch<'_>, key: &[u8]) -> Result<usize> {
-    Ok(long_string(batch, key)?.1)
+    Ok(count(long_string(batch, words.get(1))?.1))
 }
 
 fn getrange(batch: &WriteBatch<'_>, words: Words<'_>) -> Result {
@@ -244,7 +242,7 @@ pub fn range(length: usize, start: i64, end: i64) -> std::ops::Range<usize> {
 
 fn setrange(batch: &mut WriteBatch<'_>, words: Words<'_>) -> Result {
     let offset = usize::try_from(words.integer(2)?).map_err(|_| "ERR offset is out of range")?;
-    let length = length(batch, words.get(1))?;
+    let (value, length) = long_string(batch, words.get(1))?;
     let part = words.get(3);
     if part.is_empty() {
         return Ok(count(length));
@@ -256,33 +254,45 @@ fn setrange(batch: &mut WriteBatch<'_>, words: Words<'_>) -> Result {
             if batch.is_old() || end > 512 << 20 { "proto-max-bulk-len" } else { "max_value_bytes" };
         return Err(format!("ERR string exceeds maximum allowed size ({setting})").into());
     }
-    let length = patch(batch, words.get(1), offset, part)?;
+    let length = patch(batch, words.get(1), (value, length), offset, part)?;
     batch.notify(b'$', "setrange", words.get(1));
     Ok(count(length))
 }
 
 /// Overwrites a part of a string, if it stays within the limits. Returns its length.
-pub(super) fn patch(batch: &mut WriteBatch<'_>, key: &[u8], offset: usize, bytes: &[u8]) -> Result<usize> {
-    let (value, before) = long_string(batch, key)?;
+///
+/// It takes the [present value](long_string) from the caller, whose clone would force a copy.
+pub(super) fn patch(
+    batch: &mut WriteBatch<'_>,
+    key: &[u8],
+    (value, before): (Value, usize),
+    offset: usize,
+    bytes: &[u8],
+) -> Result<usize> {
     let length = before.max(offset + bytes.len());
     if length > batch.bounds().value_bytes {
         return Err(CommandError::ValueTooLarge.into());
     }
     // An old entry copies a value once, unless it grows.
     if !batch.is_old() || length > before || !batch.has_set(key) {
-        batch.count_work(value.patch_cost(length));
+        batch.count_work(value.patch_cost(before, length));
     }
+    drop(value);
     batch.check(key, length)?;
     note_new(batch, key);
     batch.apply(Effect::Patch { database: batch.database(), key, offset, bytes });
     Ok(length)
 }
 
+/// The bytes of a bit field.
+pub(super) type Window = SmallVec<[u8; 16]>;
+
 /// Returns a copy of a part of a string. Bytes after its end are 0.
-pub(super) fn window(batch: &WriteBatch<'_>, key: &[u8], part: std::ops::Range<usize>) -> Result<Vec<u8>> {
-    let mut window = long_string(batch, key)?.0.part(part.clone()).to_vec();
+pub(super) fn window(string: &Value, part: std::ops::Range<usize>) -> Window {
+    let mut window = Window::new();
+    string.slices(part.clone()).for_each(|slice| window.extend_from_slice(slice));
     window.resize(part.len(), 0);
-    Ok(window)
+    window
 }
 
 fn mget(batch: &WriteBatch<'_>, words: Words<'_>) -> Result {

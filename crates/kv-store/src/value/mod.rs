@@ -43,6 +43,7 @@ pub use collection::Collection;
 pub use editor::Editor;
 pub use pace::Pace;
 pub(crate) use packed::{MAX_UNINDEXED_BYTES, Outline};
+pub(crate) use pieces::{patches, put_patch, with_patches};
 pub use reclaimer::{Reclaimer, lazily_freed};
 
 /// The value of a key.
@@ -55,6 +56,7 @@ pub enum Value {
 
 impl Value {
     /// The bytes of the string or of the records. Equal on every node, and stated in snapshots.
+    #[inline]
     pub fn len(&self) -> usize {
         match self {
             Value::String(value) => value.len(),
@@ -71,6 +73,7 @@ impl Value {
     }
 
     /// The same, and also the memory of a packed collection that has an index.
+    #[inline]
     pub fn memory_bytes(&self) -> Option<usize> {
         match self {
             Value::String(_) => None,
@@ -86,11 +89,38 @@ impl Value {
         }
     }
 
+    /// The kind of its edits. Those of any string are patches, which have [`Kind::Pieces`].
+    #[inline]
+    pub(crate) fn kind(&self) -> Kind {
+        match self {
+            Value::String(_) => Kind::Pieces,
+            Value::Collection(collection) => collection.kind(),
+        }
+    }
+
     /// What `TYPE` returns.
     pub(crate) fn type_name(&self) -> &'static str {
-        match self {
-            Value::String(_) => "string",
-            Value::Collection(collection) => collection.kind().name(),
+        self.kind().name()
+    }
+
+    /// Changes a collection, and leaves a whole string as it is.
+    #[inline(always)]
+    pub(crate) fn map_collection(self, change: impl FnOnce(Collection) -> Collection) -> Value {
+        if let Value::Collection(collection) = self { Value::Collection(change(collection)) } else { self }
+    }
+
+    /// See [`Collection::rest`].
+    #[inline]
+    pub(crate) fn rest(&mut self) {
+        if let Value::Collection(collection) = self {
+            collection.rest();
+        }
+    }
+
+    /// See [`Collection::discard`].
+    pub(crate) fn discard(self) {
+        if let Value::Collection(collection) = self {
+            collection.discard();
         }
     }
 

@@ -4,6 +4,7 @@
 use std::ops::Range;
 
 use bytes::Bytes;
+use kv_protocol::command::codec::{put_bytes, put_varint, take_bytes, take_varint};
 use kv_protocol::command::edit::Edit;
 
 use super::{Collection, Kind, Value};
@@ -65,28 +66,27 @@ impl Value {
         if part.len() < value.len() / 2 { Bytes::copy_from_slice(&part) } else { part }
     }
 
-    /// The bytes that a patch up to `end` copies beside its own.
-    pub(crate) fn patch_cost(&self, end: usize) -> usize {
-        let length = self.string_len().unwrap_or(0);
+    /// The most bytes that a patch up to `end` copies beside its own, if the string has `length`.
+    pub(crate) fn patch_cost(&self, length: usize, end: usize) -> usize {
         if self.pieces().is_some() { PIECE_BYTES + end.saturating_sub(length) } else { length.max(end) }
     }
 
     /// Overwrites a part of a string, which is first filled with zeros up to `offset`. Entries of
-    /// older releases keep it whole.
+    /// older releases keep it whole. A string that nothing shares is not copied.
     pub fn patched(self, offset: usize, bytes: &[u8], stays_whole: bool) -> Value {
-        let length = self.string_len().unwrap_or(0);
         let end = offset + bytes.len();
         let mut pieces = match self {
             Value::Collection(pieces) if pieces.kind() == Kind::Pieces => pieces,
             other => {
                 let old = other.into_string().unwrap_or_default();
-                if stays_whole || length.max(end) <= WHOLE_BYTES {
+                if stays_whole || old.len().max(end) <= WHOLE_BYTES {
                     return Value::String(overwritten(old.into(), offset, bytes).into());
                 }
                 Collection::of_pieces(old.chunks(PIECE_BYTES))
             }
         };
-        for rank in offset.min(length) / PIECE_BYTES..end.div_ceil(PIECE_BYTES) {
+        let last = pieces.len().saturating_sub(1);
+        for rank in last.min(offset / PIECE_BYTES)..end.div_ceil(PIECE_BYTES) {
             let start = rank * PIECE_BYTES;
             let old = pieces.at(rank).unwrap_or_default().1.to_vec();
             let [from, to] = [start, start + PIECE_BYTES].map(|index| index.clamp(offset, end) - offset);
@@ -98,6 +98,26 @@ impl Value {
         }
         Value::Collection(pieces)
     }
+}
+
+/// Adds a patch to a list of them. Such a list exists only in memory.
+#[inline]
+pub(crate) fn put_patch(patches: &mut Vec<u8>, offset: usize, bytes: &[u8]) {
+    put_varint(patches, offset as u64);
+    put_bytes(patches, bytes);
+}
+
+/// Returns the offset and the bytes of each patch in a list.
+pub(crate) fn patches(mut list: &[u8]) -> impl Iterator<Item = (usize, &[u8])> {
+    std::iter::from_fn(move || {
+        let offset = take_varint(&mut list).ok()? as usize;
+        Some((offset, take_bytes(&mut list, "patch", usize::MAX).expect("a list has whole patches")))
+    })
+}
+
+/// Returns what a list of patches makes of a string, in one piece.
+pub(crate) fn with_patches(string: Bytes, list: &[u8]) -> Bytes {
+    patches(list).fold(string.into(), |string, (offset, bytes)| overwritten(string, offset, bytes)).into()
 }
 
 /// The bytes of `range` in a piece that begins at `start`, counted from there.

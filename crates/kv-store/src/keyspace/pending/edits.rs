@@ -1,6 +1,6 @@
-//! When a collection is edited in place. The second edit of a key in a set begins an [`EditRun`],
-//! and further ones extend it. So a set copies a packed collection at most twice, and the store
-//! gets only its last version.
+//! When a value is edited in place. The second edit of a key in a set begins an [`EditRun`], and
+//! further ones extend it. So a run copies a string or a packed collection once, and the store gets
+//! only the last version of a set.
 
 use super::Pending;
 use crate::keyspace::change_set::{Change, Content, Step};
@@ -8,9 +8,9 @@ use crate::keyspace::edit_run::EditRun;
 use crate::keyspace::hashes;
 use crate::keyspace::item::Item;
 use crate::keyspace::key::HashedKey;
-use crate::value::{Collection, Kind, Value};
+use crate::value::{Kind, Value};
 
-/// Where a command has found the collection that it edits. Valid until it changes the key.
+/// Where a command has found the value that it edits. Valid until it changes the key.
 #[derive(Clone, Copy)]
 pub(crate) enum Origin {
     /// It has borrowed the version of the change with this number.
@@ -43,7 +43,7 @@ impl Pending {
         }
     }
 
-    /// Takes the collection of a change out of its run, with its deadline. `None` unless the open
+    /// Takes the value of a change out of its run, with its deadline. `None` unless the open
     /// entry may edit it in place at `time`.
     #[inline(always)]
     pub(in crate::keyspace) fn lend(
@@ -51,7 +51,7 @@ impl Pending {
         number: usize,
         kind: Kind,
         time: u64,
-    ) -> Option<(Collection, u64, Origin)> {
+    ) -> Option<(Value, u64, Origin)> {
         let change = &self.open.changes[number];
         let Content::Edited(step) = change.content else { return None };
         let is_needed = self.is_needed(change);
@@ -63,28 +63,28 @@ impl Pending {
         Some((run.lend()?, run.deadline, Origin::Lent(number)))
     }
 
-    /// Takes back a collection without changes.
+    /// Takes back a value without changes.
     #[inline]
-    pub(in crate::keyspace) fn give_back(&mut self, origin: Origin, collection: Collection) {
+    pub(in crate::keyspace) fn give_back(&mut self, origin: Origin, value: Value) {
         let Origin::Lent(number) = origin else { return };
-        self.lent_run(number, collection.kind()).1.give_back(collection);
+        self.lent_run(number, value.kind()).1.give_back(value);
     }
 
-    /// Sets a key to the collection that `edits` have made of what it has held. That is not empty,
-    /// and has no field that expires.
+    /// Sets a key to the value that `edits` have made of what it has held. That is no empty
+    /// collection, and has no field that expires.
     #[inline(always)]
     pub(in crate::keyspace) fn put_edited(
         &mut self,
         database: u8,
         key: HashedKey<'_>,
-        (edited, deadline, origin): (Collection, u64, Origin),
+        (edited, deadline, origin): (Value, u64, Origin),
         edits: &[u8],
     ) {
         let (number, (run, own)) = match origin {
             Origin::Lent(number) => (number, self.lent_run(number, edited.kind())),
             Origin::Follows(number) => (number, self.begin_run(number)),
             Origin::Steady | Origin::Other => {
-                let item = Item { value: Value::Collection(edited), deadline };
+                let item = Item { value: edited, deadline };
                 return self.put_first(database, key, item, matches!(origin, Origin::Steady));
             }
         };
@@ -123,7 +123,7 @@ impl Pending {
     /// Begins a run at the version of a change, and returns it with its number.
     #[inline(never)]
     fn begin_run(&mut self, number: usize) -> (u32, &mut EditRun) {
-        let Some(Item { value: Value::Collection(base), deadline }) = self.open.change(number).item() else {
+        let Some(Item { value: base, deadline }) = self.open.change(number).item() else {
             unreachable!("the key of change {number} has changed during an edit")
         };
         (self.open.runs.len() as u32, self.open.runs.push_mut(None).insert(EditRun::new(base, deadline)))

@@ -11,7 +11,7 @@ use crate::keyspace::change_set::Note;
 use crate::keyspace::item::Item;
 use crate::keyspace::key::HashedKey;
 use crate::keyspace::page::{HeldValue, MAX_PACKED_BYTES};
-use crate::value::Value;
+use crate::value::{Collection, Value};
 
 /// The changes of an entry at one moment. Only an old entry undoes a part of its changes.
 pub(crate) struct Savepoint {
@@ -71,10 +71,9 @@ impl WriteBatch<'_> {
             }
             Effect::Copy { database, key, from_database, from } => {
                 // A copy at rest must not keep the journal of the original.
-                let item = self.get_from(from_database, from).map(|item| match item.value {
-                    Value::Collection(own) => Item { value: Value::Collection(own.for_reading()), ..item },
-                    Value::String(_) => item,
-                });
+                let item = self
+                    .get_from(from_database, from)
+                    .map(|item| Item { value: item.value.map_collection(Collection::for_reading), ..item });
                 self.put(database, self.hashed(key), item)
             }
             Effect::Remove { database, key } => self.put(database, self.hashed(key), None),

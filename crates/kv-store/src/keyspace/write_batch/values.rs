@@ -8,11 +8,12 @@ use kv_protocol::command::effect::Effect;
 use super::lookup::Source;
 use super::{CHANGE_WORK, KEY_WORK, WriteBatch};
 use crate::keyspace::contents::Item;
+use crate::keyspace::edit_run::MAX_PATCH_BYTES;
 use crate::keyspace::footprint::Footprint;
 use crate::keyspace::key::HashedKey;
 use crate::keyspace::pending::Origin;
 use crate::keyspace::reserved::{RESERVED_DATABASE, is_hidden};
-use crate::value::{Collection, Editor, Kind, Pace, Value};
+use crate::value::{Collection, Editor, Kind, Pace, Value, put_patch};
 
 impl WriteBatch<'_> {
     /// Returns the collection of a key and its deadline, for a command that edits it as a `kind`.
@@ -24,6 +25,21 @@ impl WriteBatch<'_> {
         key: HashedKey<'_>,
         kind: Kind,
     ) -> Result<(Collection, u64, Origin), bool> {
+        match self.open_value(database, key, kind)? {
+            (Value::Collection(own), deadline, origin) => Ok((own.for_editing(), deadline, origin)),
+            // Edits of pieces replace a whole string.
+            (Value::String(_), ..) => Err(true),
+        }
+    }
+
+    /// The same for a value of that [kind](Value::kind).
+    #[inline(always)]
+    fn open_value(
+        &mut self,
+        database: u8,
+        key: HashedKey<'_>,
+        kind: Kind,
+    ) -> Result<(Value, u64, Origin), bool> {
         let source = self.source(database, key);
         let Source::Change(change) = source else { return self.open_shared(source, database, key, kind) };
         let Some(number) = self.pending().and_then(|pending| pending.number_in_open_set(change)) else {
@@ -46,14 +62,10 @@ impl WriteBatch<'_> {
         database: u8,
         key: HashedKey<'_>,
         kind: Kind,
-    ) -> Result<(Collection, u64, Origin), bool> {
-        let (item, is_steady) = self.item_to_edit(source, database, key).ok_or(false)?;
-        match item.value {
-            Value::Collection(own) if own.kind() == kind => {
-                Ok((own.for_editing(), item.deadline, if is_steady { Origin::Steady } else { Origin::Other }))
-            }
-            _ => Err(true),
-        }
+    ) -> Result<(Value, u64, Origin), bool> {
+        let (Item { value, deadline }, is_steady) = self.item_to_edit(source, database, key).ok_or(false)?;
+        let origin = if is_steady { Origin::Steady } else { Origin::Other };
+        if value.kind() == kind { Ok((value, deadline, origin)) } else { Err(true) }
     }
 
     /// Returns an editor that has the memory of an earlier one.
@@ -67,7 +79,7 @@ impl WriteBatch<'_> {
     pub(crate) fn give_back(&mut self, Editor { collection, edits, .. }: Editor, origin: Origin) {
         let Some(pending) = &mut self.pending else { return };
         pending.keep_spare(edits);
-        pending.give_back(origin, collection);
+        pending.give_back(origin, Value::Collection(collection));
     }
 
     /// Makes the edits of a command that has begun with what `key` holds now, and keeps `deadline`.
@@ -117,16 +129,39 @@ impl WriteBatch<'_> {
         (mut edited, deadline, origin): (Collection, u64, Origin),
         edits: &[u8],
     ) {
-        if edited.is_empty() || edited.next_expiry() != 0 {
+        // The run of a string holds patches, and no edits of its pieces.
+        if edited.is_empty() || edited.next_expiry() != 0 || edited.kind() == Kind::Pieces {
             let item = (!edited.is_empty()).then_some(Item { value: Value::Collection(edited), deadline });
             return self.put(database, key, item);
         }
         let allocated = edited.take_allocated();
+        let edited = Value::Collection(edited);
         self.count_change(database, key, allocated, || Some(Footprint::of(&edited, deadline)));
         self.pending_mut().put_edited(database, key, (edited, deadline, origin), edits);
     }
 
     pub(super) fn patch(&mut self, database: u8, key: HashedKey<'_>, offset: usize, bytes: &[u8]) {
+        let may_run = !self.is_old() && bytes.len() < MAX_PATCH_BYTES;
+        let Some(Ok((old, deadline, origin))) = may_run.then(|| self.open_value(database, key, Kind::Pieces))
+        else {
+            return self.patch_copy(database, key, offset, bytes);
+        };
+        // If a reply or another key shares a lent string, that has counted the version it keeps.
+        let kept_bytes =
+            if let (Value::String(old), Origin::Lent(_)) = (&old, origin) { old.len() } else { 0 };
+        let mut patched = old.patched(offset, bytes, false);
+        let allocated = patched.take_allocated().saturating_sub(kept_bytes);
+        self.count_change(database, key, allocated, || Some(Footprint::of(&patched, deadline)));
+        let pending = self.pending_mut();
+        let mut patches = pending.take_spare();
+        put_patch(&mut patches, offset, bytes);
+        pending.put_edited(database, key, (patched, deadline, origin), &patches);
+        pending.keep_spare(patches);
+    }
+
+    /// The same without an [edit run](crate::keyspace::edit_run).
+    #[inline(never)]
+    fn patch_copy(&mut self, database: u8, key: HashedKey<'_>, offset: usize, bytes: &[u8]) {
         let end = offset + bytes.len();
         let is_old = self.is_old();
         // The commands of an old entry that change the same long value copy it once.

@@ -6,6 +6,8 @@ use std::sync::atomic::Ordering;
 
 use bytes::Bytes;
 use kv_protocol::command::change::Scope;
+use kv_protocol::command::edit::{Edit, Kind};
+use kv_protocol::command::effect::{self, Effect};
 use kv_protocol::command::{Program, Reply};
 use raft_core::core::EntryId;
 use raft_core::replica::StateMachine;
@@ -266,6 +268,91 @@ fn a_leader_edits_in_place_and_stores_what_it_has_executed() {
         leader.commit_next();
     }
     assert_eq!(leader.machine.summary().versions, 2);
+}
+
+#[test]
+fn a_leader_patches_a_string_in_place() {
+    let mut leader = Leader::default();
+    let lines = ["SETBIT bits 100000 1", "APPEND bits x", "SETRANGE bits 7 y", "BITFIELD bits INCRBY u8 0 1"];
+    let set = leader.execute(START, lines.repeat(25).into_iter().map(|line| (single(line), true))).unwrap();
+    let allocated: usize = set.entries.iter().map(|entry| entry.allocated).sum();
+    assert!(allocated < 6 * 12_500, "{allocated} bytes");
+    for _ in 0..100 {
+        leader.commit_next();
+    }
+    assert_eq!(leader.machine.summary().versions, 2);
+}
+
+/// Strings grow into pieces. Runs end at their limit, at a compared index, and with an undo.
+#[test]
+fn watches_and_readers_get_each_version_of_a_string_that_is_patched_in_place() {
+    let mut random = Random(7);
+    let mut leader = Leader::default();
+    let mut follower = KvMachine::new();
+    let mut reference = Driver::new();
+    for machine in [&leader.machine, &follower, &reference.machine] {
+        machine.store().changes().set_limit(1 << 30);
+    }
+    let mut compared = 0;
+    for time in (START..).take(100) {
+        let line = |random: &mut Random| {
+            let key = random.below(2);
+            let offset = [random.below(50), random.below(66_000)][usize::from(random.below(8) == 0)];
+            let text = "abc".repeat([1, 1, 1, 1, 1, 1, 2000, 6000][random.below(8) as usize]);
+            match random.below(40) {
+                0 => format!("SET {key} short"),
+                1 => format!("PEXPIRE {key} 2"),
+                2 => format!("COPY {key} {} REPLACE", 1 - key),
+                3 => format!("DEL {key}"),
+                4..8 => format!("GET {key}"),
+                8..20 => format!("APPEND {key} {text}"),
+                20..30 => format!("SETRANGE {key} {offset} {text}"),
+                _ => format!("SETBIT {key} {} 1", 8 * offset),
+            }
+        };
+        let programs = Vec::from_iter((0..30).map(|_| {
+            let calls =
+                (0..=random.below(3)).flat_map(|_| single(&line(&mut random)).calls().to_vec()).collect();
+            (Program::Transaction { watched: Vec::new(), calls }, random.below(10) > 0)
+        }));
+        leader.execute(time, programs);
+        for _ in 0..leader.log.len().saturating_sub(random.below(20) as usize) {
+            let (id, Executed { entry, program, time, reply, .. }) = leader.commit_next();
+            let (_, expected) = reference.entry_after(&mut Pending::default(), id.index, time, &[program]);
+            assert!(reply == expected[0], "the reply of entry {}", id.index);
+            follower.try_apply(id, entry.clone()).unwrap();
+            reference.apply(entry);
+        }
+        let machines = [&mut leader.machine, &mut follower, &mut reference.machine];
+        let [at_leader, at_follower, expected] = machines.map(|it| seen(it, compared, leader.committed));
+        assert!(at_leader == expected && at_follower == expected, "after entry {compared}");
+        compared = leader.committed;
+        if random.below(16) == 0 {
+            leader.begin_term();
+        }
+    }
+    assert!(compared > 2048, "only {compared} entries");
+}
+
+#[test]
+fn edits_of_pieces_and_patches_of_one_string_may_alternate() {
+    let mut edits = Vec::new();
+    Edit::Put { field: &[0; 4], value: &[b'e'; 4096] }.put(&mut edits);
+    let edit = Effect::Edit { database: 0, key: &b"key"[..], kind: Kind::Pieces, edits: &edits };
+    let patch = |offset| Effect::Patch { database: 0, key: &b"key"[..], offset, bytes: b"p" };
+    let effects = [patch(70_000), patch(1), patch(2), edit.clone(), edit, patch(3), patch(4), patch(5)];
+    let mut together = KvMachine::new();
+    let mut alone = Driver::new();
+    for (index, effect) in (1..).zip(effects) {
+        let mut entry = Vec::new();
+        effect::put_header(&mut entry, Some(START));
+        effect.put(&mut entry);
+        together.try_apply(EntryId { term: 1, index }, entry.clone().into()).unwrap();
+        alone.apply(entry.into());
+    }
+    let [found, expected] = [&mut together, &mut alone.machine].map(|it| seen(it, 0, 8));
+    assert!(found == expected);
+    assert_eq!(alone.get("key").unwrap()[..7], *b"eeepppe");
 }
 
 #[test]

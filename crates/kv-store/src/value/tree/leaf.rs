@@ -175,7 +175,8 @@ impl Leaf {
 
 /// Changes.
 impl Leaf {
-    /// Returns false, with nothing changed, if the edit keeps no record or overfills the leaf.
+    /// Returns false, with nothing changed, if the edit keeps no record or overfills the leaf. A
+    /// record may always replace one of the same size.
     #[inline]
     pub(super) fn splice(&mut self, &Splice { ref slots, new, keeps_room }: &Splice<'_>) -> bool {
         let old_len = self.len();
@@ -187,7 +188,8 @@ impl Leaf {
         let following = old_len - slots.end;
         let len = slots.start + usize::from(new.is_some()) + following;
         let used_bytes = record_bytes + len * START_BYTES;
-        if slots.len() == old_len || used_bytes > LEAF_BYTES {
+        if (slots.len() == old_len || used_bytes > LEAF_BYTES) && (len, record_bytes) != (old_len, old_bytes)
+        {
             return false;
         }
         if used_bytes > self.capacity() {
