@@ -61,6 +61,17 @@ pub fn since_boot() -> Duration {
     Duration::new(time.tv_sec.unsigned_abs(), time.tv_nsec.unsigned_abs() as u32)
 }
 
+/// Returns a number that changes with each tick of the kernel, so every 1 to 10 ms. It costs a
+/// fraction of [`Instant::now`], because it reads no counter of the CPU.
+#[inline(always)]
+pub(crate) fn kernel_tick() -> u64 {
+    let mut time = libc::timespec { tv_sec: 0, tv_nsec: 0 };
+    // SAFETY: the pointer is to a timespec that lives during the call. Linux has had this clock
+    // since version 2.6.32, so the call does not fail.
+    unsafe { libc::clock_gettime(libc::CLOCK_MONOTONIC_COARSE, &raw mut time) };
+    (time.tv_sec ^ time.tv_nsec).cast_unsigned()
+}
+
 /// The current time: virtual in a simulation, `Instant::now()` elsewhere.
 #[inline]
 pub fn now() -> Instant {

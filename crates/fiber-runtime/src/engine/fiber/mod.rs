@@ -284,6 +284,10 @@ pub fn ready_fibers() -> usize {
 
 /// Yields: every other ready fiber of this worker runs before this one continues. So do up to 64
 /// new fibers that only this worker can start. In a plain thread, `std::thread::yield_now`.
+///
+/// The worker also looks at its sockets and timers, at the latest at the first yield after a tick
+/// of the kernel, which comes every 1 to 10 ms. After many runs of under 250 ns it may be the
+/// fourth yield. The fibers that the worker then wakes join the ready queue.
 #[inline(always)]
 pub fn yield_now() {
     park::yield_now();

@@ -231,6 +231,7 @@ fn yield_in(
         fiber.since.set(worker.last_look());
         // No signal may put it into another queue.
         fiber.mask.set(Signals::NONE);
+        worker.note_yield();
         switch(fiber, Suspend::Park);
     } else {
         switch(fiber, Suspend::Yield);

@@ -10,7 +10,8 @@
 //!
 //! - [`worker`]: the state of a worker. [`run_loop`]: takes a fiber, resumes it, and puts it back.
 //! - [`run_queues`]: which fiber is next. [`idle`]: steals fibers or sleeps. [`random`]: choices
-//!   among workers. [`poll_pace`]: when a busy worker asks for events.
+//!   among workers. [`poll_pace`]: when a busy worker asks for events. [`yield_clock`]: lets a
+//!   yield notice that a run was long.
 //! - [`port`]: the part of a worker that other threads may use. [`inbox`]: fibers that they have
 //!   woken. [`running`]: the fiber that runs. [`alarm`]: wakes the monitor.
 //! - [`shared`]: what the workers of a runtime have in common. [`balance`]: places fibers by load.
@@ -34,3 +35,4 @@ pub(crate) mod running;
 pub(crate) mod shared;
 pub(crate) mod simulated;
 pub(crate) mod worker;
+mod yield_clock;

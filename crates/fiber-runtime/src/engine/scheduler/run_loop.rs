@@ -5,6 +5,9 @@
 //! when [`PollPace`](super::poll_pace::PollPace) says so, asks the kernel for events: a worker that
 //! is never idle still learns of sockets and deadlines. What it finds joins the end of the ready
 //! queue, so it may run that queue first: see [`next_interval`].
+//!
+//! The number of resumes follows from earlier ones, so it is too high when long runs begin. A yield
+//! therefore ends the budget when a look is overdue: see [`Worker::note_yield`].
 
 use std::mem::ManuallyDrop;
 use std::ptr::{NonNull, null};
@@ -114,11 +117,35 @@ impl Worker {
                 } else {
                     self.queues.unstarted.push_yielded(fiber);
                 }
+                self.note_yield();
             }
             // The fiber is off its stack: from here on it can be woken.
             CoroutineResult::Yield(Suspend::Park) => header.phase.set(Phase::Parked),
             CoroutineResult::Return(()) => self.end(fiber),
         }
+    }
+
+    /// Called at each yield. Makes the worker look around before its next resume, if the kernel has
+    /// ticked since the last yield and a look is overdue. The exact clock costs more than a whole
+    /// yield, so it is read only once a tick.
+    #[inline(always)]
+    pub(crate) fn note_yield(&self) {
+        if self.yield_clock.has_ticked() {
+            self.end_overdue_budget();
+        }
+    }
+
+    #[cold]
+    #[inline(never)]
+    fn end_overdue_budget(&self) {
+        // The order of a simulation must not depend on a real clock.
+        if self.sim().is_some() || self.now_nanos().saturating_sub(self.last_look.get()) <= LOOK_NANOS {
+            return;
+        }
+        // The next interval follows from the resumes that were made.
+        let resumes = self.interval.get().saturating_sub(self.budget.get());
+        self.interval.set(resumes.max(1));
+        self.budget.set(0);
     }
 
     /// Fetches what the next fibers will touch, once for each group.
@@ -285,6 +312,7 @@ impl Worker {
         // A simulation has no cost to save, and high priority does not wait for the queue.
         let is_in_order = self.sim().is_none() && !self.has_had_high_priority();
         let queued = if is_in_order { self.queues.started.len() } else { 0 };
+        self.yield_clock.note_runs(self.interval.get(), spent);
         self.interval.set(next_interval(self.interval.get(), spent, queued));
         self.budget.set(self.interval.get());
         self.publish();

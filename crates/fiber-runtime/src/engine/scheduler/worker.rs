@@ -19,6 +19,7 @@ use super::port::Port;
 use super::run_queues::RunQueues;
 use super::shared::{Shared, SharedRef};
 use super::simulated::SimState;
+use super::yield_clock::YieldClock;
 use crate::engine::clock::Clock;
 use crate::engine::fiber::Placement;
 use crate::engine::fiber::blocks::BlockCache;
@@ -70,6 +71,7 @@ pub(crate) struct Worker {
     pub(super) operation_budget: Cell<u32>,
     pub(super) last_look: Cell<u64>,
     pub(super) last_poll: Cell<u64>,
+    pub(super) yield_clock: YieldClock,
     /// The last reading of the system's clock, with the count of switches then.
     reading: Cell<Option<(u64, Instant)>>,
     pub(crate) poll_pace: PollPace,
@@ -130,6 +132,7 @@ impl Worker {
             operation_budget: Cell::new(OPERATION_BUDGET),
             last_look: Cell::new(now),
             last_poll: Cell::new(now),
+            yield_clock: YieldClock::default(),
             reading: Cell::new(None),
             poll_pace: PollPace::new(),
             has_cancelled: Cell::new(false),

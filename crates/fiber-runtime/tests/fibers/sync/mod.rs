@@ -5,6 +5,7 @@ mod broadcast;
 mod channel;
 mod fairness;
 mod locks;
+mod long_runs;
 mod mpmc;
 mod notify;
 mod once;
