@@ -274,12 +274,6 @@ impl Database {
         (revision >= self.emptied(at)).then_some((revision, datum?))
     }
 
-    /// The first deadline of a key and its fields now.
-    pub(crate) fn due(&self, key: &[u8]) -> Due {
-        let due = |_, held: HeldValue<'_>| Due { time: held.due(), has_ttl: held.deadline != 0 };
-        self.read(key.into(), u64::MAX, due).unwrap_or_default()
-    }
-
     /// The sizes of what a key holds at a revision, without a copy of it.
     pub(crate) fn footprint<'k>(&self, key: impl Into<HashedKey<'k>>, at: u64) -> Option<Footprint> {
         self.read(key.into(), at, |_, held| held.footprint())

@@ -1,8 +1,12 @@
 //! The keys of a database that have a deadline, in the order in which they expire.
 //!
-//! A cache sets a TTL with each write, and nearly always a later one. So a key whose deadline
-//! moves later stays where it is, and is filed again when that time comes. All nodes still remove
-//! keys in the order of their deadlines and names, which is part of the state machine.
+//! Many clients extend the TTL of a key with each write. So a key whose deadline has just moved
+//! later keeps its entry, and a small table has its deadline. The key is filed again when another
+//! key needs its slot in that table, or when the time of its entry comes. The size of the table
+//! therefore bounds the search for the next expired key, however far the clock has jumped.
+//!
+//! All nodes remove keys in the order of their deadlines and names, which is part of the state
+//! machine. The table is not.
 
 use std::sync::Arc;
 
@@ -10,16 +14,19 @@ use bytes::Bytes;
 
 use super::database::Database;
 use super::due::{Due, Entry, entry, parts};
+use super::key::HashedKey;
 use super::keyset::{KeySet, Sorter};
+use crate::tunable::Tunable;
 
-/// Entries that are checked for each one that was left without its key.
-const CHECKS_PER_ORPHAN: usize = 3;
+/// Most keys whose entry is before their deadline. A further one displaces one of them.
+const MAX_POSTPONED: Tunable = Tunable::new(1024, &[4, 1, 1024]);
 
-/// Other fibers of the worker get their turn after so many entries were filed again.
-const TURN_ENTRIES: usize = 4096;
+/// A longer key is filed again at once.
+const MAX_POSTPONED_KEY_BYTES: usize = 256;
 
 /// # Invariants
-/// Each key that is [`Due`] has an entry that is not later, in the set of its kind.
+/// Each key that is [`Due`] has one entry, in the set of its kind, and there is no other entry. It
+/// has the deadline of the key, unless the key is in `postponed`.
 #[derive(Debug)]
 pub(crate) struct Deadlines {
     /// The keys with a TTL. Eviction samples them, see [`Database::sample`].
@@ -28,9 +35,17 @@ pub(crate) struct Deadlines {
     without_ttl: KeySet,
     /// The time of the first entry; `u64::MAX` if there is none.
     first: u64,
-    /// How many entries [`Deadlines::tidy`] is to check, and the last one that it has.
-    checks: usize,
-    checked: Entry,
+    /// The hash of a key chooses its slot. There are no slots until a deadline moves later.
+    postponed: Vec<Option<Postponed>>,
+}
+
+/// A key whose entry is before its deadline.
+#[derive(Clone, Debug)]
+struct Postponed {
+    key: Box<[u8]>,
+    /// The time of its entry.
+    filed: u64,
+    due: Due,
 }
 
 /// Keys with their deadlines in any order, for [`Deadlines::fill`].
@@ -52,7 +67,7 @@ impl Deadlines {
     pub(crate) fn new(database: &Database) -> Deadlines {
         let with_ttl = Arc::new(KeySet::new());
         database.set_volatile(Arc::clone(&with_ttl));
-        Deadlines { with_ttl, without_ttl: KeySet::new(), first: u64::MAX, checks: 0, checked: Entry::new() }
+        Deadlines { with_ttl, without_ttl: KeySet::new(), first: u64::MAX, postponed: Vec::new() }
     }
 
     /// Sets the keys, of which it has none yet.
@@ -72,26 +87,49 @@ impl Deadlines {
 
     /// Notes that the deadline of a key has changed.
     #[inline]
-    pub(crate) fn change(&mut self, key: &[u8], old: Due, new: Due) {
-        let stays = match old.time {
-            0 => new.time == 0,
-            _ => new.time >= old.time && new.has_ttl == old.has_ttl,
-        };
+    pub(crate) fn change(&mut self, key: HashedKey<'_>, old: Due, new: Due) {
+        let stays = new.time == old.time && (new.time == 0 || new.has_ttl == old.has_ttl);
         if !stays {
-            self.refile(key, old, new);
+            self.move_key(key, old, new);
         }
     }
 
-    fn refile(&mut self, key: &[u8], old: Due, new: Due) {
-        if old.time != 0 {
-            let was_filed_there = self.remove(old.time, key);
-            if !was_filed_there {
-                self.checks += CHECKS_PER_ORPHAN;
-            }
+    #[inline(never)]
+    fn move_key(&mut self, key: HashedKey<'_>, old: Due, new: Due) {
+        if old.time == 0 {
+            return self.insert(new, key.bytes);
         }
-        if new.time != 0 {
-            self.insert(new, key);
+        let is_extended = new.time > old.time && new.has_ttl == old.has_ttl;
+        if is_extended && key.bytes.len() <= MAX_POSTPONED_KEY_BYTES {
+            return self.postpone(key, old.time, new);
         }
+        let filed = self.take_postponed(key).map_or(old.time, |postponed| postponed.filed);
+        self.refile(key.bytes, filed, new);
+    }
+
+    /// Notes the later deadline of a key whose deadline was `old`, and leaves its entry.
+    fn postpone(&mut self, key: HashedKey<'_>, old: u64, due: Due) {
+        if self.postponed.is_empty() {
+            self.postponed = vec![None; MAX_POSTPONED.get()];
+        }
+        let slot = self.slot(key).expect("the table has slots");
+        if let Some(own) = slot.as_mut().filter(|it| *it.key == *key.bytes) {
+            own.due = due;
+            return;
+        }
+        let displaced = slot.replace(Postponed { key: key.bytes.into(), filed: old, due });
+        if let Some(Postponed { key, filed, due }) = displaced {
+            self.refile(&key, filed, due);
+        }
+    }
+
+    fn take_postponed(&mut self, key: HashedKey<'_>) -> Option<Postponed> {
+        self.slot(key)?.take_if(|it| *it.key == *key.bytes)
+    }
+
+    fn slot(&mut self, key: HashedKey<'_>) -> Option<&mut Option<Postponed>> {
+        let index = (key.hash as usize).checked_rem(self.postponed.len())?;
+        Some(&mut self.postponed[index])
     }
 
     /// No key expires before this. After [`Deadlines::reached`], one does if this is not after the
@@ -100,40 +138,17 @@ impl Deadlines {
         self.first
     }
 
-    /// The first key of `database` whose deadline is not after `time`.
-    pub(crate) fn reached(&mut self, time: u64, database: &Database) -> Option<Bytes> {
-        let mut filed = 0_usize;
+    /// Returns the first key whose deadline is not after `time`.
+    pub(crate) fn reached(&mut self, time: u64) -> Option<Bytes> {
         while self.first <= time {
             let first = self.after(&[])?;
-            let is_due = self.check(&first, database);
-            if is_due {
-                return Some(Bytes::copy_from_slice(parts(&first).1));
-            }
-            filed += 1;
-            if filed.is_multiple_of(TURN_ENTRIES) {
-                fiber_runtime::yield_now();
+            let (_, key) = parts(&first);
+            match self.take_postponed(key.into()) {
+                Some(Postponed { filed, due, .. }) => self.refile(key, filed, due),
+                None => return Some(Bytes::copy_from_slice(key)),
             }
         }
         None
-    }
-
-    /// Goes round the entries and removes those of removed keys, faster than they come.
-    #[inline]
-    pub(crate) fn tidy(&mut self, database: &Database) {
-        if self.checks > 0 {
-            self.check_some(database);
-        }
-    }
-
-    #[inline(never)]
-    fn check_some(&mut self, database: &Database) {
-        let checks = self.checks.min(TURN_ENTRIES);
-        self.checks -= checks;
-        for _ in 0..checks {
-            let Some(next) = self.after(&self.checked).or_else(|| self.after(&[])) else { return };
-            self.check(&next, database);
-            self.checked = next;
-        }
     }
 
     /// Frees the memory of about `keys` keys. After this the rest can only be freed. False at the
@@ -142,32 +157,23 @@ impl Deadlines {
         self.with_ttl.discard(keys) || self.without_ttl.discard(keys)
     }
 
-    /// Returns whether an entry has the deadline of its key, and otherwise moves or removes it.
-    fn check(&mut self, filed: &[u8], database: &Database) -> bool {
-        let (time, key) = parts(filed);
-        let due = database.due(key);
-        if due.time > time {
+    /// Removes the entry that a key has at the time `filed`, and adds one if the key is `due`.
+    fn refile(&mut self, key: &[u8], filed: u64, due: Due) {
+        let entry = entry(filed, key);
+        let is_removed = self.with_ttl.remove(&entry) || self.without_ttl.remove(&entry);
+        assert!(is_removed, "a key that is now {due:?} has no entry at {filed}");
+        if filed == self.first {
+            self.find_first();
+        }
+        if due.time != 0 {
             self.insert(due, key);
         }
-        if due.time != time {
-            self.remove(time, key);
-        }
-        due.time == time
     }
 
     fn insert(&mut self, due: Due, key: &[u8]) {
         let keys = if due.has_ttl { &*self.with_ttl } else { &self.without_ttl };
         keys.insert(&entry(due.time, key));
         self.first = self.first.min(due.time);
-    }
-
-    fn remove(&mut self, time: u64, key: &[u8]) -> bool {
-        let entry = entry(time, key);
-        let is_removed = self.with_ttl.remove(&entry) || self.without_ttl.remove(&entry);
-        if is_removed && time == self.first {
-            self.find_first();
-        }
-        is_removed
     }
 
     fn find_first(&mut self) {
@@ -182,8 +188,10 @@ impl Deadlines {
         }
     }
 
+    /// Counts the entries that are not after `time`.
     #[cfg(test)]
-    pub(crate) fn len(&self) -> usize {
-        std::iter::successors(self.after(&[]), |entry| self.after(entry)).count()
+    pub(crate) fn entries_until(&self, time: u64) -> usize {
+        let entries = std::iter::successors(self.after(&[]), |entry| self.after(entry));
+        entries.take_while(|entry| parts(entry).0 <= time).count()
     }
 }

@@ -24,7 +24,7 @@ impl KvMachine {
         if !self.has_expired_keys(database) {
             return None;
         }
-        self.databases[usize::from(database)].deadlines.reached(self.time, self.contents.database(database))
+        self.databases[usize::from(database)].deadlines.reached(self.time)
     }
 
     pub(super) fn set_time(&mut self, index: u64, time: u64) {
@@ -54,6 +54,10 @@ impl KvMachine {
                 self.ended_keys += u64::from(item.has_expired(self.time));
                 left -= 1;
             }
+        }
+        if left == 0 {
+            // Many such entries may be stored together.
+            fiber_runtime::yield_now();
         }
     }
 

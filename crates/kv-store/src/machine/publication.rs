@@ -22,7 +22,6 @@ impl KvMachine {
         let allocated = std::mem::take(&mut self.allocated);
 
         for database in 0..DATABASES {
-            self.databases[usize::from(database)].deadlines.tidy(self.contents.database(database));
             // It makes `has_ended` exact.
             self.next_expired(database);
         }

@@ -136,7 +136,7 @@ impl KvMachine {
         );
         let (old_deadline, old_due) =
             replaced.share.as_ref().map_or((0, Due::default()), |old| (old.deadline, old.due));
-        self.databases[usize::from(database)].deadlines.change(key, old_due, due);
+        self.databases[usize::from(database)].deadlines.change(hashed, old_due, due);
         if let Some(old) = replaced.share {
             self.discount(database, key, &old);
         }

@@ -15,8 +15,9 @@ const PERIOD: Duration = Duration::from_millis(100);
 /// The same while no key has a deadline.
 const IDLE_PERIOD: Duration = Duration::from_secs(1);
 
-/// Entries that the leader appends at once to remove expired keys. Each removes some.
-const REMOVALS: usize = 8;
+/// Entries that the leader appends at once to remove expired keys. Each removes some, and the
+/// writes of clients wait for all of them.
+const REMOVALS: usize = 4;
 
 /// Even an idle master sends a `PING` every ten seconds.
 const STALLED: &str = "run `kvctl import` with --follow, or with --detach";

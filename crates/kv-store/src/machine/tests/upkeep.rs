@@ -7,6 +7,7 @@ use raft_core::replica::StateMachine;
 
 use super::effects::read;
 use super::programs::{START, call};
+use super::work::each;
 use super::{Driver, Random};
 use crate::machine::KvMachine;
 
@@ -102,8 +103,22 @@ fn the_deadlines_of_removed_keys_do_not_pile_up() {
             driver.effects(START, &format!("DEL {session}"));
         }
     }
-    let entries = driver.machine.databases[0].deadlines.len();
-    assert!((100..200).contains(&entries), "{entries} entries for 100 keys");
+    assert_eq!(driver.machine.databases[0].deadlines.entries_until(u64::MAX), 100);
+}
+
+#[test]
+fn a_deadline_that_many_keys_have_left_keeps_few_of_their_entries() {
+    const KEYS: usize = 5000;
+    let mut driver = Driver::new();
+    for deadline in [START + 1000, START + 1001, START + 9000] {
+        driver.effects(START, &format!("MSETEX {KEYS} {} PXAT {deadline}", each(KEYS, "key# v")));
+    }
+    driver.effects(START, &format!("SET last v PXAT {}", START + 1001));
+    let entries = driver.machine.databases[0].deadlines.entries_until(START + 2000);
+    assert!((2..=1025).contains(&entries), "the search passes {entries} entries");
+    driver.effects(START + 2000, "PING");
+    let summary = driver.machine.summary();
+    assert_eq!((summary.keys, summary.has_ended, summary.next_deadline), (KEYS as u64, false, START + 9000));
 }
 
 #[test]
