@@ -461,6 +461,14 @@ impl Database {
         })
     }
 
+    /// Gives a key another form of the value that it holds since `revision`. Readers of any
+    /// revision may find either.
+    pub(crate) fn exchange(&self, key: HashedKey<'_>, revision: u64, value: HeldValue<'_>) {
+        let new = Held { revision, string: Some(value) };
+        let former = self.newest.put(key.hash, key.bytes, &new, |record| record.held().revision);
+        assert_eq!(former, Some(revision), "only the newest version is exchanged");
+    }
+
     /// Removes recent values, and keeps those that a reader may need. `moved` is called for each
     /// that enters the past. A few stay while a brief reader needs them: it ends soon.
     #[inline]

@@ -31,22 +31,20 @@ impl Item {
     /// Whether the key or one of its fields expires after `after`, and not after `until`.
     pub fn expires_within(&self, after: u64, until: u64) -> bool {
         let is_within = |deadline| deadline > after && deadline <= until;
-        let fields = || match self.value.next_expiry() {
-            next if (1..=after).contains(&next) => {
-                self.clone().at(after).map_or(0, |item| item.value.next_expiry())
-            }
+        let fields = |hash: &Collection| match hash.next_expiry() {
             _ if self.has_expired(after) => 0,
+            next if (1..=after).contains(&next) => hash.expiry_after(after),
             next => next,
         };
         after < until
             && (is_within(self.deadline)
-                || (matches!(self.value, Value::Collection(_)) && is_within(fields())))
+                || matches!(&self.value, Value::Collection(hash) if is_within(fields(hash))))
     }
 
     /// Whether something is left of it at a time.
     pub(crate) fn lasts(&self, time: u64) -> bool {
         let is_emptied = |hash: &Collection| {
-            (1..=time).contains(&hash.next_expiry()) && hash.expired(time).count() == hash.len()
+            (1..=time).contains(&hash.next_expiry()) && hash.count_expired(time) == hash.len()
         };
         !self.has_expired(time) && !matches!(&self.value, Value::Collection(hash) if is_emptied(hash))
     }

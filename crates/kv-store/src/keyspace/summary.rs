@@ -32,7 +32,8 @@ pub struct Summary {
     /// No key expires after `time` and before this; `u64::MAX` only if none has a deadline. It may
     /// be earlier than the next deadline, and then differ between replicas.
     pub next_deadline: u64,
-    /// Whether keys have expired and wait to be removed.
+    /// Whether keys or fields have expired and wait to be removed. For the fields of large hashes,
+    /// it may differ between replicas.
     pub has_ended: bool,
     /// Keys that were removed because they had expired, since the start or the last restore.
     pub ended_keys: u64,

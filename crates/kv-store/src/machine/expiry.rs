@@ -3,19 +3,28 @@
 //! Keys expire by the clock of the log: an entry may carry the leader's time, and from then on the
 //! keys whose deadline it has reached do not exist. They are removed later, some with each such
 //! entry. Only an entry of its own kind sets that clock back, and only when all of them are gone.
+//!
+//! The expired fields of a hash are one step, however many they are. A large hash only masks them.
+//! Each publication frees some masked fields, which is no part of the state.
 
 use bytes::Bytes;
 use kv_protocol::command::program::DATABASES;
 
 use super::KvMachine;
 use super::garbage::Version;
+use super::share::share;
 use crate::keyspace::key::HashedKey;
 use crate::keyspace::page::HeldValue;
 use crate::keyspace::{Item, is_hidden};
+use crate::value::Value;
 
 /// Keys that one entry removes because they have expired. Part of the state machine: equal on every
 /// node.
 const EXPIRY_STEP: usize = 256;
+
+/// Masked fields that a publication frees for each of its entries, and at most.
+const PURGED_PER_ENTRY: usize = 64;
+pub(super) const MAX_PURGED: usize = 1024;
 
 impl KvMachine {
     /// The first key of a database that has expired and waits to be removed.
@@ -59,6 +68,50 @@ impl KvMachine {
             // Many such entries may be stored together.
             fiber_runtime::yield_now();
         }
+    }
+
+    #[cold]
+    pub(super) fn note_unpurged(&mut self, database: u8, key: &[u8]) {
+        self.databases[usize::from(database)].unpurged.insert(Bytes::copy_from_slice(key));
+    }
+
+    /// Whether expired fields may still take memory.
+    pub(super) fn has_unpurged(&self) -> bool {
+        self.databases.iter().any(|totals| !totals.unpurged.is_empty())
+    }
+
+    /// Frees some masked fields, for a publication of so many entries.
+    #[cold]
+    pub(super) fn purge(&mut self, entries: usize) {
+        let mut left = entries.saturating_mul(PURGED_PER_ENTRY).min(MAX_PURGED);
+        for database in 0..DATABASES {
+            while left > 0
+                && let Some(key) = self.databases[usize::from(database)].unpurged.pop_first()
+            {
+                left -= self.purge_key(database, &key, left).max(1);
+            }
+        }
+    }
+
+    /// Frees up to `most` masked fields of a key, and returns their number.
+    fn purge_key(&mut self, database: u8, key: &[u8], most: usize) -> usize {
+        let Some((revision, old)) = self.contents.database(database).get(key, u64::MAX) else { return 0 };
+        let mut new = old.clone();
+        let Value::Collection(hash) = &mut new.item.value else { return 0 };
+        let masked = hash.masked_fields();
+        if masked == 0 {
+            return 0;
+        }
+        hash.purge(most);
+        // The nodes that these replace are freed at once.
+        hash.take_allocated();
+        if masked > most {
+            self.note_unpurged(database, key);
+        }
+        self.contents.database(database).exchange(key.into(), revision, HeldValue::of(&new));
+        self.discount(database, key, &share(database, key, revision, HeldValue::of(&old)));
+        self.count(database, key, &share(database, key, revision, HeldValue::of(&new)));
+        masked.min(most)
     }
 
     /// Whether some keys or fields of a database may have expired, and were not removed yet.

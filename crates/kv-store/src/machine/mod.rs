@@ -31,6 +31,7 @@ pub mod tests;
 
 pub use snapshot::{Frozen, SnapshotError};
 
+use std::collections::BTreeSet;
 use std::io;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
@@ -112,11 +113,14 @@ struct Totals {
     hash: u64,
     /// Each key under its first deadline.
     deadlines: Deadlines,
+    /// The hashes that may have [masked fields](crate::value::Collection::masked_fields).
+    unpurged: BTreeSet<Bytes>,
 }
 
 impl Totals {
     fn new(database: &Database) -> Totals {
-        Totals { counts: DatabaseCounts::default(), hash: 0, deadlines: Deadlines::new(database) }
+        let deadlines = Deadlines::new(database);
+        Totals { counts: DatabaseCounts::default(), hash: 0, deadlines, unpurged: BTreeSet::new() }
     }
 }
 

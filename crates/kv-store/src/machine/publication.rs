@@ -25,6 +25,9 @@ impl KvMachine {
             // It makes `has_ended` exact.
             self.next_expired(database);
         }
+        if self.has_unpurged() {
+            self.purge((self.index - self.contents.summary().applied_index) as usize);
+        }
         if let Some(counter) = &mut self.shard.counter {
             counter.publish(&self.contents, self.index);
         }
@@ -89,7 +92,7 @@ impl KvMachine {
             databases,
             time: self.time,
             next_deadline: first.max(self.time.saturating_add(1)),
-            has_ended: first <= self.time,
+            has_ended: first <= self.time || self.has_unpurged(),
             ended_keys: self.ended_keys,
             is_sweeping: self.sweeps.first().is_some(),
         }

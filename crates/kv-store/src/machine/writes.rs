@@ -88,6 +88,9 @@ impl KvMachine {
             }
             self.fresh.note_set(index, key.bytes, &value);
         }
+        if value.large().is_some_and(|large| large.masked_fields() > 0) {
+            self.note_unpurged(database, key.bytes);
+        }
         let added = share(database, key.bytes, index, value);
         self.count(database, key.bytes, &added);
         self.revision = index;
@@ -193,7 +196,7 @@ impl KvMachine {
 
     /// Takes a version that is not live any more out of the counts and the hash.
     #[inline(always)]
-    fn discount(&mut self, database: u8, key: &[u8], share: &Share) {
+    pub(super) fn discount(&mut self, database: u8, key: &[u8], share: &Share) {
         if let Some(counter) = &mut self.shard.counter {
             counter.count(database, key, share, -1);
         }

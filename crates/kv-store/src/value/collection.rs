@@ -17,9 +17,6 @@ use super::{Kind, Pace};
 /// Most records that a walk in descending order looks up at a time.
 const BACKWARD_STEP: usize = 64;
 
-/// After so many expired fields the other fibers of the worker go on, for the sake of heartbeats.
-const EXPIRY_TURN: usize = 1024;
-
 /// See [the table of types](super). A large collection never becomes packed again.
 #[derive(Clone)]
 pub struct Collection {
@@ -315,6 +312,37 @@ impl Collection {
     pub(crate) fn next_expiry(&self) -> u64 {
         self.total(Packed::next_expiry, Large::next_expiry, |it| it.next_expiry)
     }
+
+    /// The first deadline of a field that is after `time`; 0 if there is none.
+    pub(crate) fn expiry_after(&self, time: u64) -> u64 {
+        match self.layout() {
+            Layout::Packed(_) => self.packed_deadlines().filter(|it| *it > time).min().unwrap_or(0),
+            Layout::Large(large) => large.expiring(large.count_expired(time)).next().map_or(0, |it| it.0),
+        }
+    }
+
+    /// Counts the fields whose deadline `time` has reached.
+    pub(crate) fn count_expired(&self, time: u64) -> usize {
+        match self.layout() {
+            Layout::Packed(_) => self.packed_deadlines().filter(|it| (1..=time).contains(it)).count(),
+            Layout::Large(large) => large.count_expired(time),
+        }
+    }
+
+    fn packed_deadlines(&self) -> impl Iterator<Item = u64> {
+        self.packed_fields().map(|(_, value)| record::split_deadline(value).0)
+    }
+
+    /// The records of a packed hash; none for another collection.
+    fn packed_fields(&self) -> Records<'_> {
+        Records(if self.kind == Kind::Hash { self.packed().unwrap_or_default() } else { &[] })
+    }
+
+    /// Counts the fields that have expired and still take memory.
+    #[inline]
+    pub(crate) fn masked_fields(&self) -> usize {
+        if let Form::Large(large) = &self.form { large.masked_fields() } else { 0 }
+    }
 }
 
 /// Changes.
@@ -363,25 +391,28 @@ impl Collection {
 
     /// Returns the fields whose deadline `time` has reached.
     pub(crate) fn expired(&self, time: u64) -> impl Iterator<Item = &[u8]> {
-        let packed = Records(if self.kind == Kind::Hash { self.packed().unwrap_or_default() } else { &[] });
+        let packed = self.packed_fields();
         let packed = packed.filter(move |(_, value)| (1..=time).contains(&record::split_deadline(value).0));
-        let large = self.as_large().into_iter().flat_map(Large::expiring);
+        let large = self.as_large().into_iter().flat_map(|large| large.expiring(0));
         let large = large.take_while(move |(deadline, _)| *deadline <= time);
         packed.map(|(field, _)| field).chain(large.map(|(_, field)| field))
     }
 
-    /// Removes them. It may yield.
+    /// Removes them. A large hash keeps their memory until they are [purged](Collection::purge).
     pub fn expire(&mut self, time: u64) {
         if let (Kind::Hash, Form::Packed(packed)) = (self.kind, &mut self.form) {
             *packed = Shared::new(packed.unexpired(time));
             return;
         }
-        let before = self.clone();
-        for (count, field) in (1..).zip(before.expired(time)) {
-            self.delete(&self.find(field), field);
-            if count % EXPIRY_TURN == 0 {
-                fiber_runtime::yield_now();
-            }
+        if (1..=time).contains(&self.next_expiry()) {
+            self.grown().expire(time);
+        }
+    }
+
+    /// Frees up to `most` of the [masked fields](Collection::masked_fields). The contents stay.
+    pub(crate) fn purge(&mut self, most: usize) {
+        if self.masked_fields() > 0 {
+            self.grown().purge(most);
         }
     }
 

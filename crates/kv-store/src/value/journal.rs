@@ -92,7 +92,8 @@ pub(super) struct Writer {
 impl Bookmark {
     /// Begins a journal, if that is worth it.
     pub(super) fn first(large: &mut Shared<Large>) -> Option<Bookmark> {
-        if !large.is_hashed() || large.memory_bytes() < MIN_BYTES.get() {
+        // An edit among masked fields may yield, which it must not do under the lock.
+        if !large.is_hashed() || large.memory_bytes() < MIN_BYTES.get() || large.masked_fields() > 0 {
             return None;
         }
         if large.pause_versions > 0 {

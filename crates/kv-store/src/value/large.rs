@@ -7,9 +7,11 @@
 //! | sorted set | hash of the member, member → score | score, member |
 //! | list, stream, long string | | the records |
 //!
-//! The hash is that of `SCAN`, so the order and the cursors depend on the contents alone.
+//! The hash is that of `SCAN`, so the order and the cursors depend on the contents alone. The trees
+//! of a hash may also have fields that have [expired](expiry).
 
 mod bulk;
+mod expiry;
 
 use std::ops::Range;
 
@@ -24,6 +26,7 @@ use super::record::{self, Record};
 use super::tree::{Position, Tree};
 use crate::checksum::checksum;
 pub(super) use bulk::Additions;
+use expiry::Expiry;
 
 /// Bytes of the hash before a field, and of the score or the deadline.
 const HASH_BYTES: usize = 4;
@@ -39,6 +42,8 @@ pub(super) struct Large {
     kind: Kind,
     by_hash: Tree,
     ordered: Tree,
+    /// Only for a hash whose `ordered` has records.
+    expiry: Option<Box<Expiry>>,
     /// Of the packed records in both trees.
     pub(super) bytes: usize,
     /// The sum of the hashes of the records; for a list, of the pairs of neighbours. It does not
@@ -68,11 +73,13 @@ pub(super) struct Found {
     /// The field as its tree has it.
     key: Key,
     position: Position,
+    /// The tree has the field, but it has expired.
+    is_masked: bool,
 }
 
 impl Found {
     pub(super) fn exists(&self) -> bool {
-        self.position.is_found
+        self.position.is_found && !self.is_masked
     }
 
     pub(super) fn is_at_long_record(&self) -> bool {
@@ -166,6 +173,7 @@ impl Large {
             kind,
             by_hash: Tree::default(),
             ordered: Tree::default(),
+            expiry: None,
             bytes: 0,
             sum: 0,
             allocated: 0,
@@ -180,6 +188,7 @@ impl Large {
         allocation_bytes(SHARED_BYTES + size_of::<Large>())
             + self.by_hash.memory_bytes()
             + self.ordered.memory_bytes()
+            + self.expiry.as_ref().map_or(0, |expiry| expiry.memory_bytes())
     }
 
     pub(super) fn totals(&self) -> Totals {
@@ -197,13 +206,13 @@ impl Large {
         matches!(self.kind, Kind::Hash | Kind::Set | Kind::SortedSet)
     }
 
-    /// The tree that gives the ranks.
+    /// The tree that gives the ranks, unless fields are masked.
     fn ranked(&self) -> &Tree {
         if matches!(self.kind, Kind::Hash | Kind::Set) { &self.by_hash } else { &self.ordered }
     }
 
     pub(super) fn len(&self) -> usize {
-        self.ranked().len()
+        self.ranked().len() - self.masked_fields()
     }
 
     /// The tree that finds fields.
@@ -214,12 +223,14 @@ impl Large {
     #[inline]
     pub(super) fn find(&self, field: &[u8]) -> Found {
         let key = if self.is_hashed() { key(&sort_key(field).to_be_bytes(), field) } else { key(&[], field) };
-        Found { position: self.fields().find(&key), key }
+        let position = self.fields().find(&key);
+        let masks = |expiry: &Expiry| self.by_hash.value(&position).is_some_and(|value| expiry.masks(value));
+        Found { is_masked: self.expiry.as_deref().is_some_and(masks), position, key }
     }
 
     #[inline]
     pub(super) fn value(&self, found: &Found) -> Option<&[u8]> {
-        self.fields().value(&found.position)
+        if found.is_masked { None } else { self.fields().value(&found.position) }
     }
 
     /// See [`Collection::rank`](super::Collection::rank).
@@ -231,7 +242,8 @@ impl Large {
     }
 
     pub(super) fn range(&self, ranks: Range<usize>) -> impl Iterator<Item = Record<'_>> {
-        self.ranked().range(ranks).map(|(field, value)| match self.kind {
+        let tree = if self.masked_fields() == 0 { self.ranked() } else { self.visible() };
+        tree.range(ranks).map(|(field, value)| match self.kind {
             Kind::Hash | Kind::Set => (&field[HASH_BYTES..], value),
             Kind::SortedSet => (&field[ORDER_BYTES..], record::trimmed(field)),
             Kind::List | Kind::Stream | Kind::Pieces => (field, value),
@@ -240,24 +252,8 @@ impl Large {
 
     /// Returns the records from a [`sort_key`] on, each with its own.
     pub(super) fn after(&self, sort_key: u32) -> impl Iterator<Item = (u32, Record<'_>)> {
-        let ranks = self.by_hash.rank(&sort_key.to_be_bytes())..self.by_hash.len();
-        self.by_hash
-            .range(ranks)
+        self.visible_from(self.by_hash.rank(&sort_key.to_be_bytes()))
             .map(|(key, value)| ((record::ordinal_of(key) >> 32) as u32, (&key[HASH_BYTES..], value)))
-    }
-
-    #[inline]
-    pub(super) fn next_expiry(&self) -> u64 {
-        if self.kind != Kind::Hash || self.ordered.len() == 0 {
-            return 0;
-        }
-        self.expiring().next().map_or(0, |(deadline, _)| deadline)
-    }
-
-    /// The fields of a hash that expire, each after its deadline, the first one first.
-    pub(super) fn expiring(&self) -> impl Iterator<Item = (u64, &[u8])> {
-        let ranks = 0..if self.kind == Kind::Hash { self.ordered.len() } else { 0 };
-        self.ordered.range(ranks).map(|(key, _)| (record::ordinal_of(key), &key[ORDER_BYTES..]))
     }
 }
 
@@ -265,6 +261,7 @@ impl Large {
 impl Large {
     /// Sets the value of a field, or removes the field. `found` is the result of a search for it.
     /// `undo` gets the inverse edit.
+    #[inline(always)]
     pub(super) fn set(
         &mut self,
         found: &Found,
@@ -272,6 +269,15 @@ impl Large {
         value: Option<&[u8]>,
         undo: Option<&mut Vec<u8>>,
     ) {
+        if self.masked_fields() == 0 {
+            return self.set_found(found, field, value, undo);
+        }
+        assert!(undo.is_none(), "a hash with {} masked fields has a journal", self.masked_fields());
+        self.set_among_masked(field, value);
+    }
+
+    /// As [`Large::set`], for a field that is not masked and does not become so.
+    fn set_found(&mut self, found: &Found, field: &[u8], value: Option<&[u8]>, undo: Option<&mut Vec<u8>>) {
         let old = self.value(found);
         if old == value {
             return;
@@ -295,6 +301,9 @@ impl Large {
         self.count(removed, added);
         if old_ordinal != new_ordinal {
             self.reorder(field, old_ordinal, new_ordinal);
+        }
+        if self.kind == Kind::Hash && old_ordinal.or(new_ordinal).is_some() {
+            self.count_deadlines(field, (old_ordinal, removed), (new_ordinal, added));
         }
     }
 

@@ -155,11 +155,17 @@ fn write_varint(mut out: &mut [u8], mut number: usize) -> &mut [u8] {
 /// The bytes that a record takes when it is packed.
 #[inline]
 pub(super) fn size((field, value): Record<'_>) -> usize {
+    size_of_lengths(field.len(), value.len())
+}
+
+/// The bytes of a packed record whose field and value have these lengths.
+#[inline]
+pub(super) fn size_of_lengths(field: usize, value: usize) -> usize {
     let varint = |number: usize| match number {
         0..0x80 => usize::from(number > 0),
         _ => number.ilog2() as usize / 7 + 1,
     };
-    varint(field.len() << 1 | 1) + field.len() + varint(value.len()) + value.len()
+    varint(field << 1 | 1) + field + varint(value) + value
 }
 
 /// The value of a record of a hash. `deadline` is 0 for no expiry.

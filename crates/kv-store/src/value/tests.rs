@@ -372,3 +372,58 @@ fn a_short_ordinal_is_filled_with_zeros() {
         assert_eq!(record::ordinal_of(&bytes[..length]), u64::from_be_bytes(bytes));
     }
 }
+
+/// Clocks that go back bring deadlines that are before those of masked fields.
+#[test]
+fn a_hash_that_masks_expired_fields_equals_one_from_which_they_were_deleted() {
+    let mut random = Random(11);
+    let mut masking = Collection::large(Kind::Hash);
+    let mut deleting = Collection::large(Kind::Hash);
+    let mut time = 100;
+    let mut masked_steps = 0;
+    for step in 0..6000 {
+        let field = word(&mut random, 400);
+        let deadline = if below(&mut random, 5) == 0 { 0 } else { time + 1 + random.below(6) };
+        let value = record::with_deadline(deadline, &word(&mut random, 9));
+        match below(&mut random, 200) {
+            0..3 => {
+                time += random.below(6);
+                let expired: Vec<_> = deleting.expired(time).map(<[u8]>::to_vec).collect();
+                assert_eq!(masking.count_expired(time), expired.len(), "step {step}");
+                expired.iter().for_each(|field| deleting.apply(&Edit::Delete { field }));
+                assert_eq!(masking.expiry_after(time), deleting.next_expiry(), "step {step}");
+                masking.expire(time);
+            }
+            3 => time -= 3,
+            4..6 => masking.purge(5),
+            6 => {
+                let mut edits = Vec::new();
+                deleting.iter().for_each(|(field, value)| Edit::Put { field, value }.put(&mut edits));
+                let loaded = Collection::of_edits(Kind::Hash, &edits, &Pace::new(&|| true)).unwrap();
+                masking = if loaded.packed().is_some() { masking } else { loaded };
+            }
+            7..30 => [&mut masking, &mut deleting]
+                .into_iter()
+                .for_each(|it| it.apply(&Edit::Delete { field: &field })),
+            _ => [&mut masking, &mut deleting]
+                .into_iter()
+                .for_each(|it| it.apply(&Edit::Put { field: &field, value: &value })),
+        }
+        let [found, expected] =
+            [&masking, &deleting].map(|it| (it.len(), it.bytes(), it.sum(), it.next_expiry()));
+        assert_eq!(found, expected, "step {step}");
+        if masking.masked_fields() > 0 {
+            masked_steps += 1;
+            let field = word(&mut random, 400);
+            let cursor = random.next() as u32;
+            assert_eq!(masking.get(&field), deleting.get(&field), "step {step}");
+            assert_eq!(masking.page(cursor, 5), deleting.page(cursor, 5), "step {step}");
+            assert!(masking == deleting, "step {step}");
+        }
+    }
+    assert!(masked_steps > 300, "{masked_steps}");
+    masking.expire(u64::MAX);
+    masking.purge(usize::MAX);
+    assert_eq!((masking.masked_fields(), masking.next_expiry()), (0, 0));
+    assert_rebuilds(&masking);
+}

@@ -12,6 +12,8 @@ mod commands;
 
 mod effects;
 
+mod fields;
+
 mod upkeep;
 mod watch;
 mod work;

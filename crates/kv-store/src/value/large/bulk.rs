@@ -3,6 +3,7 @@
 
 use kv_protocol::command::edit::Edit;
 
+use super::expiry::{Expiry, share_of};
 use super::{Chain, Large, Share, hash, key, ordinal, sort_key};
 use crate::value::record::{self, Record};
 use crate::value::tree::Leaves;
@@ -80,11 +81,18 @@ impl<'a> Additions<'a> {
 
         pace.sort(&mut ordered, |one, other| self.compare(one, other))?;
         let mut leaves = Leaves::default();
-        for (number, offset) in ordered {
+        for &(number, offset) in &ordered {
             pace.step()?;
             let own = key(&number.to_be_bytes(), self.record_at(offset).0);
             leaves.push((&own, &[]));
             large.bytes += record::size((&own, &[]));
+        }
+        if self.kind == Kind::Hash {
+            let shares = ordered.into_iter().map_while(|(deadline, offset)| {
+                pace.step().map(|()| (deadline, share_of(self.record_at(offset))))
+            });
+            large.expiry = Expiry::of(shares);
+            pace.step()?;
         }
         Some(Large { by_hash: fields.into_tree(), ordered: leaves.into_tree(), ..large })
     }
