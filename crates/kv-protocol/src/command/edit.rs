@@ -135,7 +135,37 @@ impl<'a> Edit<'a> {
         )
     }
 
-    /// The same for edits that were checked or written here, each after its offset in `bytes`.
+    /// Reads edits that were checked or written here. Removals of adjacent ranks, in descending
+    /// order, become one edit with the same result.
+    pub fn joined(mut bytes: &'a [u8]) -> impl Iterator<Item = Edit<'a>> {
+        std::iter::from_fn(
+            #[inline(always)]
+            move || {
+                if bytes.is_empty() {
+                    return None;
+                }
+                let mut edit = Edit::take(&mut bytes, usize::MAX).ok()?;
+                if let Edit::Remove { ranks } = &mut edit {
+                    Edit::take_adjacent(&mut bytes, ranks);
+                }
+                Some(edit)
+            },
+        )
+    }
+
+    /// Takes the removals that continue `ranks` downwards, and adds them to it.
+    fn take_adjacent(bytes: &mut &'a [u8], ranks: &mut Range<usize>) {
+        let mut rest = *bytes;
+        while !rest.is_empty()
+            && let Ok(Edit::Remove { ranks: next }) = Edit::take(&mut rest, usize::MAX)
+            && next.end == ranks.start
+        {
+            ranks.start = next.start;
+            *bytes = rest;
+        }
+    }
+
+    /// Reads edits that were checked or written here, each after its offset in `bytes`.
     pub fn with_offsets(bytes: &'a [u8]) -> impl Iterator<Item = (usize, Edit<'a>)> {
         let mut rest = bytes;
         std::iter::from_fn(move || Some((bytes.len() - rest.len(), Edit::take(&mut rest, bytes.len()).ok()?)))

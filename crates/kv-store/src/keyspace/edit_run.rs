@@ -136,7 +136,7 @@ impl EditRun {
         };
         let mut value = match old {
             Value::Collection(mut collection) if self.kind != Kind::Pieces => {
-                for (count, (_, edit)) in (1..).zip(Edit::with_offsets(edits)) {
+                for (count, edit) in (1..).zip(Edit::joined(edits)) {
                     collection.apply(&edit);
                     pass(count);
                 }

@@ -345,21 +345,14 @@ pub(super) fn delete_fields(batch: &WriteBatch<'_>, editor: &mut Editor, fields:
     removed
 }
 
-/// Removes a range of ranks in steps, between which other fibers of the worker go on, here and at
-/// the followers. It ends early if the write batch is stopped.
+/// Removes a range of ranks, unless the write batch is stopped.
 pub(super) fn remove_ranks(batch: &WriteBatch<'_>, editor: &mut Editor, ranks: Range<usize>) {
-    if !batch.affords(ranks.len() * CHANGE_WORK) {
-        return;
+    if editor.kind() == Kind::SortedSet {
+        batch.take_turn(ranks.len() * 4 * KEY_WORK);
     }
-    let step = if editor.kind() == Kind::SortedSet { 16 } else { 1024 };
-    for start in ranks.clone().step_by(step).rev() {
-        let some = start..ranks.end.min(start + step);
-        batch.take_turn(some.len() * (64 * KEY_WORK / step));
-        batch.count_work(some.len() * CHANGE_WORK);
-        if !batch.affords(0) {
-            return;
-        }
-        editor.remove(some);
+    batch.count_work(ranks.len() * CHANGE_WORK);
+    if batch.affords(0) {
+        editor.remove(ranks);
     }
 }
 

@@ -241,13 +241,16 @@ fn rem(batch: &mut WriteBatch<'_>, words: Words<'_>) -> Result {
     let wanted = words.integer(2)?;
     let mut list = open(batch, words.get(1), Kind::List)?;
     let most = if wanted == 0 { usize::MAX } else { wanted.unsigned_abs() as usize };
-    let mut found: Vec<usize> =
-        equal(batch, &list, words.get(3), wanted < 0, usize::MAX).take(most).collect();
-    found.sort_unstable();
-    for run in found.chunk_by(|one, next| one + 1 == *next).rev().take_while(|_| change(batch)) {
-        remove_ranks(batch, &mut list, run[0]..run[0] + run.len());
-    }
-    list.save(batch, &["lrem"]).map(|()| count(found.len()))
+    let removed = batch.clean_up(|| {
+        let mut found: Vec<usize> =
+            equal(batch, &list, words.get(3), wanted < 0, usize::MAX).take(most).collect();
+        found.sort_unstable();
+        for run in found.chunk_by(|one, next| one + 1 == *next).rev().take_while(|_| change(batch)) {
+            remove_ranks(batch, &mut list, run[0]..run[0] + run.len());
+        }
+        found.len()
+    });
+    list.save(batch, &["lrem"]).map(|()| count(removed))
 }
 
 fn trim(batch: &mut WriteBatch<'_>, words: Words<'_>) -> Result {
@@ -256,8 +259,10 @@ fn trim(batch: &mut WriteBatch<'_>, words: Words<'_>) -> Result {
     let mut list = open(batch, words.get(1), Kind::List)?;
     let length = list.len();
     let kept = ranks(list.len(), start, stop);
-    remove_ranks(batch, &mut list, kept.end..length);
-    remove_ranks(batch, &mut list, 0..kept.start);
+    batch.clean_up(|| {
+        remove_ranks(batch, &mut list, kept.end..length);
+        remove_ranks(batch, &mut list, 0..kept.start);
+    });
     if length > 0 && !list.has_changed() {
         batch.notify(b'l', "ltrim", words.get(1));
     }

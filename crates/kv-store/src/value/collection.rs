@@ -17,6 +17,11 @@ use super::{Kind, Pace};
 /// Most records that a walk in descending order looks up at a time.
 const BACKWARD_STEP: usize = 64;
 
+/// Other fibers of the worker get their turn after so many adjacent records were removed, or so
+/// many that each need a search.
+const TURN_RECORDS: usize = 8192;
+const TURN_FIELDS: usize = 512;
+
 /// See [the table of types](super). A large collection never becomes packed again.
 #[derive(Clone)]
 pub struct Collection {
@@ -368,7 +373,8 @@ impl Collection {
         Collection { kind: Kind::Pieces, form: Form::Large(Shared::new(Large::of_pieces(pieces))) }
     }
 
-    /// Makes a change. One that does not fit the type or the length does less, or nothing.
+    /// Makes a change. One that does not fit the type or the length does less, or nothing. The
+    /// removal of many records yields.
     pub fn apply(&mut self, edit: &Edit<'_>) {
         match (edit, self.kind) {
             (Edit::Put { .. } | Edit::Delete { .. }, Kind::List) => {}
@@ -460,13 +466,33 @@ impl Collection {
                 return;
             }
         }
-        if !matches!(self.kind, Kind::Hash | Kind::Set | Kind::SortedSet) {
-            return self.grown().splice(ranks, element);
+        match self.kind {
+            _ if length > TURN_FIELDS && ranks.len() == length => *self = Collection::large(self.kind),
+            Kind::SortedSet if large::is_worth_a_pass(ranks.len(), length) => {
+                self.grown().remove_members(ranks)
+            }
+            Kind::Hash | Kind::Set | Kind::SortedSet => self.delete_at(ranks),
+            Kind::List | Kind::Stream | Kind::Pieces => {
+                let mut end = ranks.end;
+                while end - ranks.start > TURN_RECORDS {
+                    self.grown().splice(end - TURN_RECORDS..end, None);
+                    end -= TURN_RECORDS;
+                    fiber_runtime::yield_now();
+                }
+                self.grown().splice(ranks.start..end, element);
+            }
         }
-        for rank in ranks.rev() {
+    }
+
+    /// Deletes the fields with these ranks one by one.
+    fn delete_at(&mut self, ranks: Range<usize>) {
+        for (count, rank) in (1_usize..).zip(ranks.rev()) {
             let (field, _) = self.at(rank).expect("the rank is below the length");
             let field = SmallVec::<[u8; 64]>::from_slice(field);
             self.delete(&self.find(&field), &field);
+            if count.is_multiple_of(TURN_FIELDS) {
+                fiber_runtime::yield_now();
+            }
         }
     }
 

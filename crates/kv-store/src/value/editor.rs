@@ -7,6 +7,13 @@ use kv_protocol::command::edit::Edit;
 use super::Kind;
 use super::collection::{Collection, Found};
 
+/// One edit removes so many members of a sorted set, or other records.
+const STEP_MEMBERS: usize = 16;
+const STEP_RECORDS: usize = 1024;
+
+/// A range that would take more edits has longer steps.
+const MAX_STEPS: usize = 32 << 10;
+
 /// Dropping it leaves the key as it was.
 pub struct Editor {
     pub(crate) collection: Collection,
@@ -96,10 +103,23 @@ impl Editor {
         self.apply(&Edit::Insert { rank, element });
     }
 
+    /// Removes the records with these ranks. It may yield.
+    ///
+    /// The log gets a long range in descending steps, because a node of 0.4.0 yields only between
+    /// edits. [`Edit::joined`] makes one edit of them again.
     pub(crate) fn remove(&mut self, ranks: Range<usize>) {
-        if !ranks.is_empty() {
-            self.apply(&Edit::Remove { ranks });
+        if ranks.is_empty() {
+            return;
         }
+        let least = if self.kind() == Kind::SortedSet { STEP_MEMBERS } else { STEP_RECORDS };
+        let step = least.max(ranks.len() / MAX_STEPS);
+        let mut end = ranks.end;
+        while end > ranks.start {
+            let start = ranks.start.max(end.saturating_sub(step));
+            self.log(&Edit::Remove { ranks: start..end });
+            end = start;
+        }
+        self.collection.apply(&Edit::Remove { ranks });
     }
 }
 

@@ -12,6 +12,7 @@
 
 mod bulk;
 mod expiry;
+mod ranges;
 
 use std::ops::Range;
 
@@ -27,6 +28,7 @@ use super::tree::{Position, Tree};
 use crate::checksum::checksum;
 pub(super) use bulk::Additions;
 use expiry::Expiry;
+pub(super) use ranges::is_worth_a_pass;
 
 /// Bytes of the hash before a field, and of the score or the deadline.
 const HASH_BYTES: usize = 4;

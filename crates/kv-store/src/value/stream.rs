@@ -309,6 +309,11 @@ impl<'a> Stream<'a> {
         self.between(&prefix, first, last)
     }
 
+    /// Returns the consumers of the pending entries that have these ranks in a group.
+    pub(crate) fn owners(self, ranks: Range<usize>) -> impl Iterator<Item = &'a [u8]> {
+        self.0.range(ranks).map(|(_, value)| numbers::<2>(value).1)
+    }
+
     /// The IDs at such ranks.
     pub(crate) fn ids(self, ranks: Range<usize>) -> impl Iterator<Item = Id> + use<'a> {
         self.0.range(ranks).map(|(field, _)| Id::of(field))

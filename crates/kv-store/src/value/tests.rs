@@ -427,3 +427,38 @@ fn a_hash_that_masks_expired_fields_equals_one_from_which_they_were_deleted() {
     assert_eq!((masking.masked_fields(), masking.next_expiry()), (0, 0));
     assert_rebuilds(&masking);
 }
+
+#[test]
+fn a_long_range_is_removed_as_if_record_by_record() {
+    let mut random = Random(13);
+    for (kind, len) in [(Kind::SortedSet, 3000), (Kind::List, 10_000), (Kind::Stream, 10_000)] {
+        let mut builder = Builder::new(kind);
+        for number in 0..len {
+            // Many members have the same score.
+            let value = if kind == Kind::List {
+                Vec::new()
+            } else {
+                record::from_score(random.below(9) as f64).to_vec()
+            };
+            builder.add((format!("m{number}").as_bytes(), &value));
+        }
+        let whole = builder.finish(&Pace::new(&|| true)).unwrap().collection;
+        for ranks in [0..len, 0..len - 7, 5..len, 400..len - 300, 20..700] {
+            let mut editor = Editor::new(whole.clone());
+            editor.remove(ranks.clone());
+            assert!(Edit::joined(&editor.edits).eq([Edit::Remove { ranks: ranks.clone() }]));
+            let mut stepped = whole.clone();
+            Edit::with_offsets(&editor.edits).for_each(|(_, edit)| stepped.apply(&edit));
+            assert_eq!(
+                (editor.sum(), editor.bytes()),
+                (stepped.sum(), stepped.bytes()),
+                "{kind:?} {ranks:?}"
+            );
+            assert!(editor.iter().eq(whole.range(0..ranks.start).chain(whole.range(ranks.end..len))));
+            if kind == Kind::SortedSet {
+                let has = |(rank, (member, _))| editor.get(member).is_some() != ranks.contains(&rank);
+                assert!(whole.iter().enumerate().all(has), "{ranks:?}");
+            }
+        }
+    }
+}

@@ -124,7 +124,7 @@ impl<'a> Mirror<'a> {
 fn edited(value: Value, effect: &Effect) -> Option<Value> {
     match (effect, value) {
         (Effect::Edit { kind, edits, .. }, Value::Collection(mut own)) if own.kind() == *kind => {
-            Edit::all(edits).map_while(Result::ok).for_each(|edit| own.apply(&edit));
+            Edit::joined(edits).for_each(|edit| own.apply(&edit));
             (!own.is_empty()).then_some(Value::Collection(own))
         }
         (Effect::Patch { offset, bytes, .. }, own) if own.string_len().is_some() => {

@@ -49,6 +49,16 @@ pub(super) struct Meter {
     allows_effects: bool,
     /// See [`WriteBatch::allow_payload`].
     payload_bytes: usize,
+    cleanup: Cell<Cleanup>,
+}
+
+/// See [`WriteBatch::clean_up`].
+#[derive(Clone, Copy, Default, PartialEq, Eq)]
+enum Cleanup {
+    #[default]
+    Allowed,
+    Running,
+    Used,
 }
 
 impl WriteBatch<'_> {
@@ -79,7 +89,7 @@ impl WriteBatch<'_> {
     /// Whether `bytes` of further work are within the limit. Stops the entry if they are not.
     #[inline]
     pub(crate) fn affords(&self, bytes: usize) -> bool {
-        if !self.is_old() && self.work().saturating_add(bytes) > MAX_WORK {
+        if !self.is_old() && self.work().saturating_add(bytes) > MAX_WORK && !self.is_cleaning_up() {
             self.stop(Stop::Work);
         }
         self.is_old() || self.stopped().is_none()
@@ -120,9 +130,42 @@ impl WriteBatch<'_> {
         let now = clock.now();
         let began = self.meter.began.get().unwrap_or(now);
         self.meter.began.set(Some(began));
-        if now - began >= limit {
+        // A script has the time of its request, which nothing extends.
+        if now - began >= limit && !(stop == Stop::Time && self.is_cleaning_up()) {
             self.stop(stop);
         }
+    }
+
+    /// Runs a step that only removes data, and whose work is in proportion to one collection. The
+    /// limits on work and time do not apply to the first long one of an entry. They would refuse
+    /// each retry, too, while the data grows.
+    pub(crate) fn clean_up<T>(&self, remove: impl FnOnce() -> T) -> T {
+        let meter = &self.meter;
+        if meter.cleanup.get() != Cleanup::Allowed {
+            return remove();
+        }
+        // Many short ones must not pass the limits together.
+        if meter.began.get().is_some() {
+            self.check_time();
+        }
+        let work = self.work();
+        if self.affords(0) {
+            meter.cleanup.set(Cleanup::Running);
+        }
+        let result = remove();
+        meter.cleanup.set(Cleanup::Allowed);
+        if self.work() - work >= TURN_WORK {
+            meter.cleanup.set(Cleanup::Used);
+            meter.work.set(work);
+            if matches!(meter.time_limit, Some((_, _, Stop::Time))) {
+                meter.began.set(None);
+            }
+        }
+        result
+    }
+
+    fn is_cleaning_up(&self) -> bool {
+        self.meter.cleanup.get() == Cleanup::Running
     }
 
     /// Lets other fibers go on now and then while a command goes through many keys.

@@ -100,7 +100,7 @@ impl WriteBatch<'_> {
         let edited = match self.open(database, key, kind) {
             Ok((mut own, deadline, origin)) => {
                 // They were checked when the entry was read.
-                for edit in Edit::all(edits).map_while(Result::ok) {
+                for edit in Edit::joined(edits) {
                     self.take_turn(4 * KEY_WORK);
                     own.apply(&edit);
                 }

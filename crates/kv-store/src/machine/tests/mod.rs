@@ -6,6 +6,8 @@ mod changes;
 
 mod choices;
 
+mod cleanups;
+
 mod clock;
 
 mod commands;

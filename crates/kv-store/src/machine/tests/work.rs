@@ -45,7 +45,6 @@ fn a_long_command_ends_soon_after_its_time() {
     commit(&mut driver, &format!("ZADD z {}", each(4000, "# #")));
     commit(&mut driver, "SETRANGE s 1000000 x");
     for line in [
-        "ZREMRANGEBYRANK z 1 -1",
         "ZINTERSTORE d 2 z z",
         "ZRANGESTORE d z 0 -1",
         "SORT z STORE d",

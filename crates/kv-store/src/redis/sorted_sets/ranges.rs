@@ -171,6 +171,6 @@ pub(super) fn remove(batch: &mut WriteBatch<'_>, words: Words<'_>, by: By, event
     let bounds = Bounds::parse(words.get(2), words.get(3), by)?;
     let mut set = open(batch, words.get(1), Kind::SortedSet)?;
     let ranks = bounds.ranks(&set, false);
-    collections::remove_ranks(batch, &mut set, ranks.clone());
+    batch.clean_up(|| collections::remove_ranks(batch, &mut set, ranks.clone()));
     set.save(batch, &[event]).map(|()| count(ranks.len()))
 }

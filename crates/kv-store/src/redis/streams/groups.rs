@@ -1,7 +1,7 @@
 //! Consumer groups: `XGROUP`, and the commands on pending entries.
 
 use super::{at_least_zero, bound, edit, entry, id, stream, text};
-use crate::redis::collections::{Opened, at_least, change, open, replies, within};
+use crate::redis::collections::{Opened, at_least, change, open, remove_ranks, replies, within};
 use crate::redis::{
     ErrorReply, Options, Reply, Result, SYNTAX, Words, WriteBatch, count, flag, too_many_arguments,
 };
@@ -100,12 +100,39 @@ pub(super) fn delete_consumer(batch: &mut WriteBatch<'_>, words: Words<'_>) -> R
     let mut opened = existing(batch, words, true)?;
     let group = words.get(3);
     let consumer = words.get(4);
-    let before = opened.collection.clone();
-    let ids = Stream(&before).ids(Stream(&before).pending_ranks(group, Some(consumer), Id::ZERO, Id::MAX));
-    let released =
-        ids.take_while(|_| change(batch)).filter(|id| edit(&mut opened).release(group, *id)).count();
+    let released = batch.clean_up(|| release_consumer(batch, &mut opened, group, consumer));
     edit(&mut opened).delete_consumer(group, consumer);
     opened.save(batch, &["xgroup-delconsumer"]).map(|()| count(released))
+}
+
+/// Removes the pending entries of a consumer, and counts them.
+fn release_consumer(batch: &WriteBatch<'_>, opened: &mut Opened<'_>, group: &[u8], consumer: &[u8]) -> usize {
+    let before = opened.collection.clone();
+    let stream = Stream(&before);
+    let own = stream.pending_ranks(group, Some(consumer), Id::ZERO, Id::MAX);
+    let mut ids = stream.ids(own.clone()).peekable();
+    // The ranks are those before the first removal. Adjacent entries of the group go together.
+    let mut removed = 0;
+    while let Some(&first) = ids.peek()
+        && change(batch)
+    {
+        let ranks = stream.pending_ranks(group, None, first, Id::MAX);
+        let start = ranks.start - removed;
+        let mut count = 0;
+        for id in stream.ids(ranks) {
+            batch.pass_key();
+            let Some(_) = ids.next_if_eq(&id) else { break };
+            count += 1;
+        }
+        if count == 0 {
+            // A stream that is imported in parts may still lack the group's record.
+            ids.next();
+        }
+        remove_ranks(batch, opened, start..start + count);
+        removed += count;
+    }
+    remove_ranks(batch, opened, own);
+    removed
 }
 
 pub(super) fn ack(batch: &mut WriteBatch<'_>, words: Words<'_>) -> Result {

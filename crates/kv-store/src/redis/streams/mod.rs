@@ -219,15 +219,17 @@ impl<'a> Trimming<'a> {
             removed = removed.min(limit);
             removed -= if removed == all.len() { 0 } else { removed % NODE_ENTRIES };
         }
-        match self.references {
-            Some(References::Acknowledged) => {
-                return references::trim_acknowledged(batch, opened, removed, kept.err());
+        batch.clean_up(|| {
+            match self.references {
+                Some(References::Acknowledged) => {
+                    return references::trim_acknowledged(batch, opened, removed, kept.err());
+                }
+                Some(References::Deleted) => references::release_first(batch, opened, removed),
+                Some(References::Kept) | None => {}
             }
-            Some(References::Deleted) => references::release_first(batch, opened, removed),
-            Some(References::Kept) | None => {}
-        }
-        remove_ranks(batch, opened, all.start..all.start + removed);
-        removed
+            remove_ranks(batch, opened, all.start..all.start + removed);
+            removed
+        })
     }
 }
 

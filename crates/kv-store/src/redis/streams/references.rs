@@ -1,9 +1,12 @@
 //! The commands that remove or release entries with regard to the groups that refer to them:
 //! `XDELEX`, `XACKDEL`, `XNACK`, and trimming with `DELREF` or `ACKED`.
 
+use std::collections::BTreeSet;
+
 use super::groups::group;
 use super::{edit, id, save_deletion};
-use crate::redis::collections::{Opened, at_least, change, open, within};
+use crate::keyspace::write_batch::CHANGE_WORK;
+use crate::redis::collections::{Opened, at_least, change, open, remove_ranks, within};
 use crate::redis::{Options, Reply, Result, SYNTAX, Words, WriteBatch, count};
 use crate::value::Kind;
 use crate::value::stream::{Id, Pending, Stream};
@@ -54,11 +57,21 @@ fn is_needed(batch: &WriteBatch<'_>, stream: Stream<'_>, id: Id) -> bool {
 
 /// Removes the pending entries of all groups from `first` to `last`.
 fn release_all(batch: &WriteBatch<'_>, opened: &mut Opened<'_>, first: Id, last: Id) {
-    let before = opened.collection.clone();
-    let stream = Stream(&before);
-    for (name, _) in stream.groups().take_while(|_| change(batch)) {
-        for id in stream.ids(stream.pending_ranks(name, None, first, last)).take_while(|_| change(batch)) {
-            edit(opened).release(name, id);
+    let groups = Stream(opened).groups().take_while(|_| change(batch));
+    let groups: Vec<_> = groups.map(|(name, _)| name.to_vec()).collect();
+    for group in groups.iter().take_while(|_| change(batch)) {
+        let ranks = Stream(opened).pending_ranks(group, None, first, last);
+        let mut consumers = BTreeSet::new();
+        for consumer in Stream(opened).owners(ranks.clone()) {
+            batch.count_work(CHANGE_WORK);
+            if !consumers.contains(consumer) {
+                consumers.insert(consumer.to_vec());
+            }
+        }
+        remove_ranks(batch, opened, ranks);
+        for consumer in consumers.iter().take_while(|_| change(batch)) {
+            let ranks = Stream(opened).pending_ranks(group, Some(consumer), first, last);
+            remove_ranks(batch, opened, ranks);
         }
     }
 }
@@ -85,9 +98,30 @@ pub(super) fn trim_acknowledged(
     let stream = Stream(&before);
     let delivered =
         stream.groups().take_while(|_| change(batch)).map(|(_, group)| group.last_delivered).min();
-    let ids = stream.ids(stream.ranks(Id::ZERO, delivered.unwrap_or(Id::MAX)));
-    let ids = ids.take_while(|id| end.is_none_or(|end| *id < end) && change(batch));
-    ids.filter(|id| !is_needed(batch, stream, *id)).take(most).filter(|id| edit(opened).delete(*id)).count()
+    let mut left = stream.ranks(Id::ZERO, delivered.unwrap_or(Id::MAX));
+    if let Some(end) = end {
+        left.end = left.end.min(stream.ranks(end, Id::MAX).start);
+    }
+    // The ranks are those before the first removal.
+    let mut removed = 0;
+    while removed < most
+        && change(batch)
+        && let Some(id) = stream.ids(left.clone()).next()
+    {
+        let needed = first_pending(batch, stream, id).map_or(left.end, |id| stream.ranks(id, Id::MAX).start);
+        let count = (needed.min(left.end) - left.start).min(most - removed);
+        let start = left.start - removed;
+        remove_ranks(batch, opened, start..start + count);
+        removed += count;
+        left.start += count.max(1);
+    }
+    removed
+}
+
+/// Returns the first ID from `from` on that is pending in a group.
+fn first_pending(batch: &WriteBatch<'_>, stream: Stream<'_>, from: Id) -> Option<Id> {
+    let groups = stream.groups().take_while(|_| change(batch));
+    groups.filter_map(|(name, _)| stream.ids(stream.pending_ranks(name, None, from, Id::MAX)).next()).min()
 }
 
 /// Reads `[KEEPREF|DELREF|ACKED] IDS numids id...` from `index` on, in any order.
