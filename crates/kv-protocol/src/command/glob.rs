@@ -1,28 +1,60 @@
 //! Patterns of `KEYS`, `SCAN MATCH` and `CONFIG GET`: `*`, `?`, `[a-c]`, `[^a]` and `\` as in
 //! Redis, over bytes.
 
-/// Whether `text` as a whole matches `pattern`.
-///
-/// Takes time in the order of the product of both lengths at worst: of several stars only the last
-/// one is ever taken back, so a pattern like `*a*a*a*b` cannot be used to hold a worker.
-pub fn matches(pattern: &[u8], text: &[u8]) -> bool {
-    matches_within(pattern, text, |_| true)
+/// Other fibers of the worker get their turn after so many steps, which take about a millisecond.
+const TURN_STEPS: usize = 256 << 10;
+
+/// A match takes about so many steps beside those for its bytes.
+const CALL_STEPS: usize = 4;
+
+/// Matches many patterns or texts, and lets other fibers of the worker go on meanwhile.
+#[derive(Default)]
+pub struct Matcher {
+    /// Since the last turn.
+    steps: usize,
 }
 
-/// As [`matches()`]. Reports to `spend` the steps that it takes beyond a few for each byte of
-/// `text`, and gives up with false when `spend` does.
+impl Matcher {
+    /// As [`matches()`].
+    pub fn matches(&mut self, pattern: &[u8], text: &[u8]) -> bool {
+        matches_within(pattern, text, |steps| {
+            self.count(steps);
+            true
+        })
+    }
+
+    /// Counts steps, such as the comparison of a byte. It may yield.
+    #[inline]
+    pub fn count(&mut self, steps: usize) {
+        self.steps += steps;
+        if self.steps >= TURN_STEPS {
+            self.steps = 0;
+            fiber_runtime::yield_now();
+        }
+    }
+}
+
+/// Whether `text` as a whole matches `pattern`. It may yield. A loop uses a [`Matcher`].
+///
+/// Takes time in the order of the product of both lengths at worst: of several stars only the last
+/// one is ever taken back, so a pattern like `*a*a*a*b` does not take exponential time.
+pub fn matches(pattern: &[u8], text: &[u8]) -> bool {
+    Matcher::default().matches(pattern, text)
+}
+
+/// As [`matches()`], but never yields. Reports its steps to `spend` now and then and at its end,
+/// and gives up with false when `spend` does.
 pub fn matches_within(pattern: &[u8], text: &[u8], mut spend: impl FnMut(usize) -> bool) -> bool {
     let mut p = 0;
     let mut t = 0;
     let mut star: Option<(usize, usize)> = None;
-    let mut steps = 0;
-    let mut paid = 4 * text.len() + 64;
+    let mut steps = CALL_STEPS;
     while t < text.len() || pattern.get(p) == Some(&b'*') {
-        if steps > paid {
-            if !spend(steps - paid + text.len()) {
+        if steps >= TURN_STEPS {
+            if !spend(steps) {
                 return false;
             }
-            paid = steps + text.len();
+            steps = 0;
         }
         if pattern.get(p) == Some(&b'*') {
             p += 1;
@@ -31,7 +63,7 @@ pub fn matches_within(pattern: &[u8], text: &[u8], mut spend: impl FnMut(usize) 
             continue;
         }
         let (is_hit, length) = one(&pattern[p..], text[t]);
-        steps += length;
+        steps += length.max(1);
         if is_hit {
             p += length;
             t += 1;
@@ -43,7 +75,7 @@ pub fn matches_within(pattern: &[u8], text: &[u8], mut spend: impl FnMut(usize) 
         t = taken + 1;
         star = Some((after_star, t));
     }
-    (steps <= paid || spend(steps - paid)) && t == text.len() && p == pattern.len()
+    spend(steps) && t == text.len() && p == pattern.len()
 }
 
 /// The bytes every match must begin with.
@@ -144,6 +176,19 @@ mod tests {
         let text = vec![b'a'; 3000];
         let pattern = [&b"*a".repeat(100)[..], b"*b"].concat();
         assert!(!matches(&pattern, &text));
+    }
+
+    #[test]
+    fn all_steps_are_reported_in_bounded_parts() {
+        let text = vec![b'a'; 4 * TURN_STEPS];
+        for pattern in [&b"*"[..], b"*b", b"*aaaab"] {
+            let mut parts = Vec::new();
+            matches_within(pattern, &text, |steps| {
+                parts.push(steps);
+                true
+            });
+            assert!(parts.iter().sum::<usize>() >= text.len() && parts.iter().all(|it| *it <= TURN_STEPS));
+        }
     }
 
     #[test]

@@ -6,6 +6,7 @@ use std::time::Duration;
 use kv_protocol::command::{Program, Reply};
 
 use super::*;
+use crate::machine::tests::turns::turns_during;
 
 const NOW: Duration = Duration::from_secs(1_700_000_000);
 
@@ -219,4 +220,15 @@ fn the_command_behind_once_needs_its_own_rights() {
     assert!(!may(&users, "ONCE request:1 10 INCR m"), "another key");
     assert!(!may(&users, "ONCE m 10 INCR n"), "a reply in another key");
     may(&users, &("ONCE request:1 10 ".repeat(40_000) + "INCR n"));
+}
+
+#[test]
+fn the_check_of_many_keys_against_many_rules_yields() {
+    let numbered =
+        |prefix: &str, count| (0..count).map(|number| format!(" {prefix}{number}")).collect::<String>();
+    let users =
+        initial().change(b"u", &rules(&format!("+@all{} ~k*", numbered("~other", 1000))), NOW).unwrap();
+    let line = format!("MGET{}", numbered("k", 500));
+    let turns = turns_during(move || assert!(may(&users, &line)));
+    assert!(turns >= 4, "{turns} turns");
 }

@@ -4,7 +4,7 @@
 use std::collections::BTreeMap;
 
 use bytes::Bytes;
-use kv_protocol::command::glob;
+use kv_protocol::command::glob::Matcher;
 use sha2::{Digest, Sha256};
 use subtle::{Choice, ConstantTimeEq as _};
 
@@ -282,7 +282,7 @@ impl User {
         self.rights.has_all_commands && self.rights.has_all_keys
     }
 
-    /// Checks a request whose command exists. Any other one fails without this.
+    /// Checks a request whose command exists. Any other one fails without this. It may yield.
     ///
     /// # Errors
     /// What the user may not do.
@@ -293,12 +293,13 @@ impl User {
 
     fn check_rights(&self, words: &impl AsWords) -> Result<(), Denied> {
         // The set that allows most of the request reports why it is denied.
-        let (mut furthest, mut denied) = match self.rights.check(words) {
+        let mut matcher = Matcher::default();
+        let (mut furthest, mut denied) = match self.rights.check(words, &mut matcher) {
             Ok(()) => return Ok(()),
             Err(denied) => denied,
         };
         for selector in &self.selectors {
-            match selector.check(words) {
+            match selector.check(words, &mut matcher) {
                 Ok(()) => return Ok(()),
                 Err((index, reason)) if index > furthest => {
                     furthest = index;
@@ -319,12 +320,14 @@ impl User {
     pub(super) fn reads_all_with(&self, prefix: &[u8]) -> bool {
         let get = [Bytes::from_static(b"get"), Bytes::copy_from_slice(prefix)];
         // A last star takes any continuation, unless it is escaped or inside brackets.
-        let covers = |(used, pattern): &(u8, Bytes)| {
+        let covers = |(used, pattern): &(u8, Bytes), matcher: &mut Matcher| {
             let is_plain = !pattern.iter().any(|byte| matches!(byte, b'[' | b'\\'));
-            used & READ != 0 && is_plain && pattern.ends_with(b"*") && glob::matches(pattern, prefix)
+            used & READ != 0 && is_plain && pattern.ends_with(b"*") && matcher.matches(pattern, prefix)
         };
+        let mut matcher = Matcher::default();
         [&self.rights].into_iter().chain(&self.selectors).any(|selector| {
-            selector.check(&&get[..]).is_ok() && (selector.has_all_keys || selector.keys.iter().any(covers))
+            selector.check(&&get[..], &mut matcher).is_ok()
+                && (selector.has_all_keys || selector.keys.iter().any(|rule| covers(rule, &mut matcher)))
         })
     }
 
@@ -462,8 +465,8 @@ impl Selector {
         Ok(())
     }
 
-    /// Checks a request. An error has the index of the word that is not allowed.
-    fn check(&self, words: &impl AsWords) -> Result<(), (usize, Denied)> {
+    /// Checks a request. An error has the index of the word that is not allowed. It may yield.
+    fn check(&self, words: &impl AsWords, matcher: &mut Matcher) -> Result<(), (usize, Denied)> {
         let Some(spec) = redis::find(words) else { return Ok(()) };
         let is_named = |(row, argument): &(usize, String)| {
             *row == spec.id && words.count() > 1 && words.word(1).eq_ignore_ascii_case(argument.as_bytes())
@@ -480,15 +483,16 @@ impl Selector {
         if let Some(inner) = spec.inner(words)
             && redis::find(&inner).is_none_or(|other| other.id != spec.id)
         {
-            self.check(&inner).map_err(|(index, denied)| (index + inner.1, denied))?;
+            self.check(&inner, matcher).map_err(|(index, denied)| (index + inner.1, denied))?;
         }
         for (index, is_pattern) in spec.channels_of(words).filter(|_| !self.has_all_channels) {
             let name = words.word(index);
+            matcher.count(self.channels.list.len());
             // A pattern must be one of the rules, letter by letter.
             if !self
                 .channels
                 .iter()
-                .any(|(_, own)| if is_pattern { own == name } else { glob::matches(own, name) })
+                .any(|(_, own)| if is_pattern { own == name } else { matcher.matches(own, name) })
             {
                 return Err((index, Denied::Channel(Bytes::copy_from_slice(name))));
             }
@@ -503,7 +507,9 @@ impl Selector {
             let right = |needs: u8, right: u8| if uses & needs != 0 { right } else { 0 };
             let key = words.word(index);
             let needed = right(ACCESS, READ) | right(UPDATE | INSERT | DELETE, WRITE);
-            if !self.keys.iter().any(|(own, pattern)| own & needed == needed && glob::matches(pattern, key)) {
+            matcher.count(self.keys.list.len());
+            if !self.keys.iter().any(|(own, pattern)| own & needed == needed && matcher.matches(pattern, key))
+            {
                 return Err((index, Denied::Key(Bytes::copy_from_slice(key))));
             }
         }

@@ -327,13 +327,18 @@ impl Database {
 
     /// The same in any order, for the keys with a prefix and maybe others.
     pub(crate) fn visit_prefix(&self, prefix: &[u8], at: u64, mut visit: impl FnMut(&[u8]) -> bool) {
-        let sorted = if prefix.is_empty() { None } else { self.names.for_search(&self.newest) };
+        let sorted = if prefix.is_empty() { None } else { self.names.for_search() };
         match sorted {
             Some(keys) => self.visit_sorted(&keys, Bound::Included(prefix), at, |key, _, _| {
                 key.starts_with(prefix) && visit(key)
             }),
             None => self.visit_stored(at, false, |key, _, _| visit(key)),
         }
+    }
+
+    /// Builds the index of [names](super::names) if searches have asked for it. It may yield.
+    pub(super) fn index_names(&self) {
+        self.names.build_if_wanted(&self.newest);
     }
 
     fn visit_sorted(

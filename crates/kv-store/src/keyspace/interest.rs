@@ -9,7 +9,7 @@ use std::collections::{BTreeSet, VecDeque};
 use bytes::Bytes;
 use kv_protocol::command::codec::{Reader, put_bytes, put_varint};
 use kv_protocol::command::events::{Message, Topic};
-use kv_protocol::command::glob;
+use kv_protocol::command::glob::Matcher;
 
 use crate::tunable::Tunable;
 
@@ -121,11 +121,8 @@ impl Filter {
         if *is_sharded {
             return names(Topic::Shard).contains(channel);
         }
-        let take_turn = |_| {
-            fiber_runtime::yield_now();
-            true
-        };
+        let mut matcher = Matcher::default();
         names(Topic::Channel).contains(channel)
-            || names(Topic::Pattern).iter().any(|pattern| glob::matches_within(pattern, channel, take_turn))
+            || names(Topic::Pattern).iter().any(|pattern| matcher.matches(pattern, channel))
     }
 }

@@ -1,9 +1,10 @@
 //! `Names`: the keys of a database in ascending order, for as long as somebody scans in that order.
 //! Redis clients seldom do, and the order makes each new key half as dear again. Its memory does
-//! not count as data, because a read must not evict keys.
+//! not count as data, because a read must not evict keys. A scan builds a missing index itself.
+//! `KEYS` leaves that to a background job, because a script or a transaction may be running it.
 //!
 //! ```text
-//!   Absent ── a reader sorts the table ──► Building ── it adds the changes since ──► Built
+//!   Absent ── a fiber sorts the table ───► Building ── it adds the changes since ──► Built
 //!     ▲                                                                                │
 //!     └────────────── many keys have come or gone without a reader ─────── ─────────────┘
 //! ```
@@ -33,6 +34,8 @@ pub(super) struct Names {
     is_permanent: bool,
     /// A search for a prefix has passed over all keys. Relaxed: no other data depends on it.
     was_missed: AtomicBool,
+    /// A second one has done so. Relaxed for the same reason.
+    is_wanted: AtomicBool,
 }
 
 enum State {
@@ -64,6 +67,7 @@ impl Names {
             is_followed: is_permanent.into(),
             turn: Mutex::new(()),
             was_missed: AtomicBool::new(false),
+            is_wanted: AtomicBool::new(false),
             is_permanent,
         }
     }
@@ -111,16 +115,25 @@ impl Names {
         })
     }
 
-    /// The same for a search that can do without it, and must not wait. The second one builds it.
-    pub(super) fn for_search(&self, table: &Table) -> Option<Arc<KeySet>> {
-        self.built().or_else(|| {
+    /// The same for a search that can do without it, and must not wait. The second one asks for it.
+    pub(super) fn for_search(&self) -> Option<Arc<KeySet>> {
+        let keys = self.built();
+        if keys.is_none() {
             let is_repeated = self.was_missed.swap(true, Ordering::Relaxed);
-            let _turn = self.turn.try_lock().filter(|_| is_repeated)?;
-            self.built().or_else(|| Some(Build(self).run(table)))
-        })
+            self.is_wanted.fetch_or(is_repeated, Ordering::Relaxed);
+        }
+        keys
     }
 
-    /// The same, but it builds a missing index, or waits for the reader that does.
+    /// Builds the index if searches have asked for it.
+    pub(super) fn build_if_wanted(&self, table: &Table) {
+        if self.is_wanted.load(Ordering::Relaxed) {
+            self.of(table);
+            self.is_wanted.store(false, Ordering::Relaxed);
+        }
+    }
+
+    /// Returns the index. It builds a missing one, or waits for the fiber that does.
     pub(super) fn of(&self, table: &Table) -> Arc<KeySet> {
         self.built().unwrap_or_else(|| {
             let _turn = self.turn.lock();
@@ -237,9 +250,15 @@ mod tests {
         let table = Table::new();
         let names = Names::new(false);
         set(&table, &names, 0, true);
-        assert!(names.for_search(&table).is_none());
-        assert_eq!(names.for_search(&table).unwrap().len(), 1);
+        assert!(names.for_search().is_none());
+        names.build_if_wanted(&table);
+        for _ in 0..2 {
+            assert!(names.for_search().is_none(), "a search builds nothing, and one search asks for nothing");
+        }
+        names.build_if_wanted(&table);
+        assert_eq!(names.for_search().unwrap().len(), 1);
         (0..SPARE_CHANGES.get() + 4).for_each(|step| names.note(b"key", step % 2 == 0));
-        assert!(names.for_search(&table).is_none());
+        names.build_if_wanted(&table);
+        assert!(names.for_search().is_none());
     }
 }

@@ -6,6 +6,7 @@ use std::sync::Arc;
 use std::sync::atomic::{Ordering, fence};
 
 use bytes::Bytes;
+use kv_protocol::command::program::DATABASES;
 use kv_protocol::command::{KeyPage, Read, ReadOutcome};
 use kv_protocol::slots;
 use kv_protocol::source::Source;
@@ -177,6 +178,12 @@ impl View {
     pub fn can_sweep(&self) -> bool {
         let next = self.contents.next_sweep.load(Ordering::Relaxed);
         next < u64::MAX && next <= self.contents.horizon().revision
+    }
+
+    /// Builds the indices of names that repeated searches for a prefix have asked for. That passes
+    /// all keys of their databases, and yields.
+    pub fn index_names(&self) {
+        (0..DATABASES).for_each(|database| self.contents.database(database).index_names());
     }
 
     /// Whether the next entry counts some of the keys that the cluster had before it was a shard.

@@ -234,6 +234,7 @@ fn reply(response: Response, shape: Shape) -> Reply {
 }
 
 fn matching(keys: impl Iterator<Item = Bytes>, pattern: Option<&Bytes>) -> Reply {
-    let is_match = |key: &Bytes| pattern.is_none_or(|pattern| glob::matches(pattern, key));
+    let mut matcher = glob::Matcher::default();
+    let is_match = |key: &Bytes| pattern.is_none_or(|pattern| matcher.matches(pattern, key));
     Reply::Array(keys.filter(is_match).map(Reply::Bulk).collect())
 }

@@ -1,6 +1,6 @@
 //! `COMMAND`: describes the rows to clients.
 
-use kv_protocol::command::glob;
+use kv_protocol::command::glob::Matcher;
 use kv_protocol::table::keys::{KeySpec, Positions, use_names};
 
 use super::spec::*;
@@ -49,20 +49,24 @@ fn set<T: Into<std::borrow::Cow<'static, str>>>(names: impl Iterator<Item = T>) 
 
 fn list(words: Words<'_>) -> Result {
     let wanted = if words.len() == 5 { words.text(4).to_ascii_lowercase() } else { String::new() };
-    let is_wanted: fn(&Spec, &str) -> bool = match words.len() {
-        2 => |_, _| true,
+    let is_wanted: fn(&Spec, &str, &mut Matcher) -> bool = match words.len() {
+        2 => |_, _, _| true,
         5 if !words.is(2, "filterby") => return Err(SYNTAX),
-        5 if words.is(3, "module") => |_, _| false,
-        5 if words.is(3, "pattern") => |row, pattern| glob::matches(pattern.as_bytes(), row.name.as_bytes()),
+        5 if words.is(3, "module") => |_, _, _| false,
+        5 if words.is(3, "pattern") => {
+            |row, pattern, matcher| matcher.matches(pattern.as_bytes(), row.name.as_bytes())
+        }
         // The group or a flag of a command counts as well.
-        5 if words.is(3, "aclcat") => |row, name| {
+        5 if words.is(3, "aclcat") => |row, name, _| {
             row.is_in(name)
                 || row.id == row.command_id && row.flag_names().chain([row.group]).any(|own| own == name)
         },
         _ => return Err(SYNTAX),
     };
     let rows = listed().flat_map(|row| [row].into_iter().chain(subcommands(row)));
-    Ok(Reply::Array(rows.filter(|row| is_wanted(row, &wanted)).map(|row| Reply::text(row.name)).collect()))
+    let mut matcher = Matcher::default();
+    let rows = rows.filter(|row| is_wanted(row, &wanted, &mut matcher));
+    Ok(Reply::Array(rows.map(|row| Reply::text(row.name)).collect()))
 }
 
 fn info(words: Words<'_>) -> Result {

@@ -145,10 +145,15 @@ fn keys(batch: &WriteBatch<'_>, words: Words<'_>) -> Result {
     Ok(Reply::Array(found.into_iter().map(Reply::Bulk).collect()))
 }
 
-/// Matching may take as long as the product of both lengths, so it counts as work.
+/// Matching may take as long as the product of both lengths. So the steps beyond a few for each
+/// byte of the key count as work.
 pub(super) fn matches(batch: &WriteBatch<'_>, pattern: &[u8], key: &[u8]) -> bool {
+    let mut free_steps = if batch.is_old() { usize::MAX } else { 4 * key.len() + 64 };
     glob::matches_within(pattern, key, |steps| {
-        batch.count_work(if batch.is_old() { 0 } else { steps * STEP_WORK });
+        let free = steps.min(free_steps);
+        free_steps -= free;
+        batch.take_turn(free * STEP_WORK);
+        batch.count_work((steps - free) * STEP_WORK);
         batch.affords(0)
     })
 }

@@ -33,6 +33,7 @@ mod job;
 mod load;
 
 mod memory;
+mod names;
 
 mod operation;
 mod options;
@@ -209,11 +210,12 @@ impl Group {
         });
         crate::panics::fail_simulation_on_panic();
         runtime::start_reclaimer();
-        let fibers: [(_, fn(&Group)); 6] = [
+        let fibers: [(_, fn(&Group)); 7] = [
             (runtime::beside_executor().name("executor"), executor::run),
             (runtime::in_background("keep-time"), clock::keep_time),
             (runtime::in_background("budget"), budget::keep_current),
             (runtime::in_background("expiry"), expiry::remove_keys),
+            (runtime::in_background("index-names"), names::index_names),
             (runtime::in_background("lease-ticks"), ticks::count_ticks),
             (runtime::in_background("tell-watches"), watches::notify_watches),
         ];

@@ -14,6 +14,7 @@ use crate::keyspace::change_set::Changed;
 use crate::keyspace::item::Item;
 use crate::keyspace::pending::Pending;
 use crate::keyspace::reserved::{RESERVED, RESERVED_DATABASE, is_hidden};
+use crate::value::Pace;
 
 /// Changed keys by their databases and positions. Without it, a script that scans and writes in
 /// turns would look at all its changes for each page.
@@ -118,7 +119,11 @@ impl WriteBatch<'_> {
         if is_too_much(found.len(), bytes) {
             return None;
         }
-        found.sort_unstable();
+        let pass = || {
+            self.take_turn(4 * KEY_WORK);
+            true
+        };
+        Pace::new(&pass).sort(&mut found, Ord::cmp)?;
         found.dedup();
         found.retain(|key| {
             self.pass_key();

@@ -16,6 +16,8 @@ mod effects;
 
 mod fields;
 
+pub(crate) mod turns;
+
 mod upkeep;
 mod watch;
 mod work;

@@ -6,7 +6,7 @@
 use std::sync::atomic::Ordering;
 
 use kv_protocol::command::events::{EVENTS_SETTING, Events};
-use kv_protocol::command::glob;
+use kv_protocol::command::glob::Matcher;
 use kv_protocol::command::program::DATABASES;
 use kv_store::redis::{Config, wrong_arguments};
 
@@ -113,7 +113,8 @@ fn files(server: &ServerState) -> Vec<(&'static str, String)> {
 fn get(context: &mut Context<'_>, words: Arguments<'_>) {
     let patterns: Vec<Vec<u8>> = words.tail(2).map(<[u8]>::to_ascii_lowercase).collect();
     let mut chosen = all(context);
-    chosen.retain(|(name, _)| patterns.iter().any(|pattern| glob::matches(pattern, name.as_bytes())));
+    let mut matcher = Matcher::default();
+    chosen.retain(|(name, _)| patterns.iter().any(|pattern| matcher.matches(pattern, name.as_bytes())));
     context.out.map(chosen.len(), context.session.version);
     for (name, value) in chosen {
         context.out.bulk(name.as_bytes());

@@ -7,7 +7,7 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use bytes::Bytes;
 use fiber_runtime::sync::Spin;
 use kv_protocol::command::events::{Message, Topic};
-use kv_protocol::command::glob;
+use kv_protocol::command::glob::Matcher;
 use kv_protocol::slots::ShardId;
 use kv_store::keyspace::interest::Interest;
 
@@ -160,11 +160,8 @@ impl Subscriptions {
         self.send(entry, (Topic::Channel, channel), &[b"message", channel, payload]);
         let patterns: Vec<Bytes> =
             self.0.lock(|table| table.names[Topic::Pattern as usize].keys().cloned().collect());
-        let take_turn = |_| {
-            fiber_runtime::yield_now();
-            true
-        };
-        for pattern in patterns.iter().filter(|pattern| glob::matches_within(pattern, channel, take_turn)) {
+        let mut matcher = Matcher::default();
+        for pattern in patterns.iter().filter(|pattern| matcher.matches(pattern, channel)) {
             self.send(entry, (Topic::Pattern, pattern), &[b"pmessage", pattern, channel, payload]);
         }
     }
