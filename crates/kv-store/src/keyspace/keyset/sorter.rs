@@ -10,8 +10,8 @@ use std::ops::Range;
 use super::{Block, Keys, entry};
 use crate::tunable::Tunable;
 
-/// A run ends with so many bytes of keys and their positions.
-const RUN_BYTES: Tunable = Tunable::new(2 << 20, &[4 << 10, 64]);
+/// A run ends with so many bytes of keys and their positions. Its sort does not yield.
+const RUN_BYTES: Tunable = Tunable::new(512 << 10, &[4 << 10, 64]);
 
 /// Other fibers of the worker get their turn after so many keys.
 const TURN_KEYS: usize = 4096;
