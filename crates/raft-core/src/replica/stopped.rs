@@ -77,7 +77,7 @@ impl<D: Disk> Stopped<D> {
         let mut members = self.identity.as_ref().map(|identity| identity.members.clone()).unwrap_or_default();
         let mut applied = self.snapshot().index;
         if self.log.snapshot.is_some() {
-            let config = SnapshotStoreConfig { max_bytes: u64::MAX, ..SnapshotStoreConfig::default() };
+            let config = SnapshotStoreConfig::default();
             let store = SnapshotStore::read_only(Arc::clone(&self.disk), self.dir.join("snapshots"), config);
             let named = snapshots::restore(&store, self.snapshot(), machine, 0)?;
             members = if named.is_empty() { members } else { named };

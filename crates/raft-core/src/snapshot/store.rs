@@ -31,13 +31,13 @@ pub(super) const PART: &str = ".part";
 pub struct SnapshotStoreConfig {
     /// Snapshots kept, the newest included. At least 1.
     pub keep: usize,
-    /// The largest file that is written, read or received.
+    /// The largest file that is written, read or received. By default there is no limit.
     pub max_bytes: u64,
 }
 
 impl Default for SnapshotStoreConfig {
     fn default() -> SnapshotStoreConfig {
-        SnapshotStoreConfig { keep: 2, max_bytes: 64 << 30 }
+        SnapshotStoreConfig { keep: 2, max_bytes: u64::MAX }
     }
 }
 

@@ -235,6 +235,16 @@ fn a_transfer_that_finds_the_disk_full_leaves_nothing_behind() {
 }
 
 #[test]
+fn by_default_a_snapshot_of_any_size_is_received() {
+    let store = SnapshotStore::open(Arc::new(SimDisk::new(1)), DIR, SnapshotStoreConfig::default()).unwrap();
+    let total = 1 << 50;
+    let (offset, data) = (total - CHECKSUM_BYTES, vec![0; CHECKSUM_BYTES as usize].into());
+    let checksum =
+        SnapshotChunk { from: NodeId(0), to: NodeId(2), term: 7, meta: meta(2, 40), total, offset, data };
+    assert_eq!(Spool::new(Arc::new(store)).receive(&checksum).unwrap(), SnapshotAck::Wanted { offset: 0 });
+}
+
+#[test]
 fn chunks_in_order_make_a_snapshot() {
     let (leader, receiver) = (store(&SimDisk::new(1)), SimDisk::new(2));
     let state = state(5000, 3);
