@@ -300,6 +300,7 @@ impl<S: StateMachine, D: Disk> Apply<S, D> {
         }
         let (store, id, sizes) = (self.store.clone(), meta.last, self.sizes.clone());
         let durable = self.durable;
+        self.shared.disk.note_received(self.shared.wal_written());
         self.set_activity(Activity::Restore);
         let (restored, result) = snapshots::load_aside(move || {
             let result = snapshots::restore(&store, id, &mut machine, durable);
@@ -328,7 +329,8 @@ impl<S: StateMachine, D: Disk> Apply<S, D> {
         let since = Since { entries: self.entries_since, command_bytes: self.bytes_since, wal_bytes };
         let sizes = self.sizes.lock(|sizes| *sizes);
         // The log cannot be shortened before the snapshot is complete that is being written.
-        let is_late = self.shared.is_saving.load(Ordering::SeqCst) && sizes.is_late(&self.config, since);
+        let is_late = self.shared.is_saving.load(Ordering::SeqCst)
+            && (sizes.is_late(&self.config, since) || self.shared.disk.is_urgent());
         self.is_late.store(is_late, Ordering::Relaxed);
         if sizes.is_due(&self.config, since) || sizes.is_quicker_than_replay(machine.replay_bytes()) {
             self.snapshot(machine);
@@ -337,7 +339,8 @@ impl<S: StateMachine, D: Disk> Apply<S, D> {
 
     /// Freezes the state and starts to write it in the background, one snapshot at a time.
     fn snapshot(&mut self, machine: &mut S) {
-        let is_new = self.entries_since > 0 || self.is_missing.load(Ordering::SeqCst);
+        let is_new = self.is_missing.load(Ordering::SeqCst)
+            || self.entries_since > 0 && !self.shared.disk.postpones_snapshot();
         // The file names the members and the last entry of its state.
         let is_described = !self.members.is_empty() && self.last.index >= self.durable;
         if !is_new || !is_described || self.shared.is_saving.swap(true, Ordering::SeqCst) {
@@ -346,7 +349,8 @@ impl<S: StateMachine, D: Disk> Apply<S, D> {
         self.entries_since = 0;
         self.bytes_since = 0;
         self.wal_mark = self.shared.wal_written();
-        let frozen = snapshots::counting_steps(self.freeze(machine), self.shared.clone());
+        self.shared.disk.begin_save(self.wal_mark, self.shared.saved_bytes.load(Ordering::Relaxed));
+        let frozen = snapshots::counting_bytes(self.freeze(machine), self.shared.clone());
         let members = self.members.clone();
         let meta = SnapshotMeta { last: self.last, conf: members.conf_state() };
         let (store, events) = (self.store.clone(), self.events.clone());
@@ -366,6 +370,7 @@ impl<S: StateMachine, D: Disk> Apply<S, D> {
                 failures.save = reason;
             });
             is_missing.store(written.is_err(), Ordering::SeqCst);
+            shared.disk.end_save(written.is_ok());
             shared.is_saving.store(false, Ordering::SeqCst);
             match written {
                 Ok(bytes) => {

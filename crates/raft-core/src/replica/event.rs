@@ -10,6 +10,7 @@ use crate::core::{EntryId, Index, Membership, Message, NodeId, Run, SnapshotMeta
 
 use super::appender::Broken;
 use super::apply::ApplyJob;
+use super::disk_use::Release;
 use super::error::{ProposeError, ReadError};
 use super::evicted::Loaded;
 use super::members::{ChangeRequest, TransferRequest};
@@ -48,6 +49,8 @@ pub(super) enum ReplicaEvent<O> {
     SnapshotSent { to: NodeId, end: TransferEnd },
     /// Take a snapshot now.
     TriggerSnapshot,
+    /// The disk needs the room of files that are kept for followers.
+    ReleaseFiles(Release),
     /// Transfer the leadership.
     Transfer(NodeId),
     /// The same, for a client that waits for the result.

@@ -335,7 +335,8 @@ impl<S: StateMachine> Replica<S> {
     }
 
     fn deliver_with(&self, messages: Vec<Message>, spans: Vec<(Index, OpenSpan)>) {
-        let Err(messages) = self.shared.set_aside(messages) else { return };
+        let Err(mut messages) = self.shared.set_aside(messages) else { return };
+        self.shared.disk.drop_paused(&mut messages);
         let count = messages.len() as u64;
         let bytes = messages.iter().map(entry_bytes).sum();
         // Relaxed: this is a limit, and publishes no other data.

@@ -79,6 +79,7 @@ impl<S: StateMachine> Replica<S> {
 pub(super) trait Files: Send + Sync {
     fn entries(&self, first: Index) -> Result<Option<Vec<Entry>>, WalError>;
     fn hold_after(&self, index: Index, max_bytes: u64);
+    fn obsolete_log_bytes(&self) -> u64;
     fn snapshot(&self, last: EntryId) -> Result<SnapshotCopy, SnapshotError>;
 }
 
@@ -94,6 +95,10 @@ impl<D: Disk> Files for OnDisk<D> {
 
     fn hold_after(&self, index: Index, max_bytes: u64) {
         self.log.hold_after(index, max_bytes);
+    }
+
+    fn obsolete_log_bytes(&self) -> u64 {
+        self.log.obsolete_bytes()
     }
 
     fn snapshot(&self, last: EntryId) -> Result<SnapshotCopy, SnapshotError> {

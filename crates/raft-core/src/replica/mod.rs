@@ -30,6 +30,7 @@ mod transport;
 
 mod appender;
 mod apply;
+mod disk_use;
 mod event;
 mod evicted;
 mod failures;
@@ -79,6 +80,7 @@ const MANY_WORKERS: usize = 4;
 
 pub use appender::{Appender, Appending};
 pub use config::ReplicaConfig;
+pub use disk_use::{DiskPressure, DiskUse, Release};
 pub use error::{ProposeError, ReadError, ReplicaError};
 pub use failures::Failures;
 pub use handle::Replica;

@@ -11,6 +11,7 @@ use fiber_runtime::{Handle, time};
 use crate::core::{Body, EntryId, Index, Membership, Message, NodeId, Role, Term, Ticket};
 use crate::wal::WalStats;
 
+use super::disk_use::DiskState;
 use super::error::ReplicaError;
 use super::failures::{Activity, Hangs};
 use super::pending::Gauge;
@@ -77,8 +78,9 @@ pub(super) struct Shared {
     pub(super) activity: Spin<Activity>,
     /// A snapshot is being frozen or written.
     pub(super) is_saving: AtomicBool,
-    /// Grows with each write of a frozen state. Relaxed: it publishes nothing.
-    pub(super) save_steps: AtomicU64,
+    /// The bytes that all frozen states have written. Relaxed: it publishes nothing.
+    pub(super) saved_bytes: AtomicU64,
+    pub(super) disk: DiskState,
     /// The last entry that the state machine has taken, also within a batch. Relaxed, too.
     pub(super) apply_position: AtomicU64,
     /// The snapshot that the next start needs; zero if there is none. Written by the owner.
@@ -170,7 +172,8 @@ impl Shared {
             log_read_failure: Spin::default(),
             activity: Spin::default(),
             is_saving: AtomicBool::new(false),
-            save_steps: AtomicU64::new(0),
+            saved_bytes: AtomicU64::new(0),
+            disk: DiskState::default(),
             apply_position: AtomicU64::new(0),
             newest_snapshot: Spin::default(),
             restored: AtomicU64::new(applied),
@@ -369,6 +372,10 @@ impl Shared {
     /// Bytes written to the log since the start, and those that it had then. Only grows.
     pub(super) fn wal_written(&self) -> u64 {
         self.wal.lock(|wal| wal.bytes + wal.opened_bytes)
+    }
+
+    pub(super) fn wal_stats(&self) -> WalStats {
+        self.wal.lock(|wal| *wal)
     }
 
     pub(super) fn set_wal_stats(&self, stats: WalStats) {

@@ -97,20 +97,21 @@ impl<W: Write> Write for Paced<W> {
     }
 }
 
-/// Counts the writes of a frozen state in [`Shared::save_steps`].
-pub(super) fn counting_steps(frozen: Box<dyn FrozenState>, shared: Arc<Shared>) -> Box<dyn FrozenState> {
-    Box::new(move |sink: &mut dyn Write| frozen.write_to(&mut Counted { sink, steps: &shared.save_steps }))
+/// Counts the bytes of a frozen state in [`Shared::saved_bytes`].
+pub(super) fn counting_bytes(frozen: Box<dyn FrozenState>, shared: Arc<Shared>) -> Box<dyn FrozenState> {
+    Box::new(move |sink: &mut dyn Write| frozen.write_to(&mut Counted { sink, bytes: &shared.saved_bytes }))
 }
 
 struct Counted<'a> {
     sink: &'a mut dyn Write,
-    steps: &'a AtomicU64,
+    bytes: &'a AtomicU64,
 }
 
 impl Write for Counted<'_> {
     fn write(&mut self, bytes: &[u8]) -> io::Result<usize> {
-        self.steps.fetch_add(1, Ordering::Relaxed);
-        self.sink.write(bytes)
+        let written = self.sink.write(bytes)?;
+        self.bytes.fetch_add(written as u64, Ordering::Relaxed);
+        Ok(written)
     }
 
     fn flush(&mut self) -> io::Result<()> {
@@ -178,7 +179,7 @@ impl<D: Disk, O: Send + 'static> SnapshotFiles for Receiving<D, O> {
         if chunk.term < self.shared.term() {
             return SnapshotAck::Refused(ChunkRefusal::Stale);
         }
-        if self.shared.is_stopping() {
+        if self.shared.is_stopping() || !self.shared.disk.may_receive() {
             return SnapshotAck::Refused(ChunkRefusal::Unavailable);
         }
         let (from, term) = (chunk.from, chunk.term);

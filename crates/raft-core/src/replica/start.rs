@@ -391,6 +391,7 @@ fn start_log<D: Disk, O: Send + 'static>(
             }
             WalEvent::Compacted { named, stats } => {
                 shared.set_wal_stats(stats);
+                shared.disk.note_named(named);
                 // If the queue is full, the next snapshot removes as much.
                 let _ = events.try_send(ReplicaEvent::SnapshotNamed(named));
             }

@@ -138,6 +138,7 @@ pub(crate) use reader::LogReader;
 pub(crate) use record::{entry_kind, entry_kind_byte};
 pub use recovered::{Recovered, TornTail};
 pub(crate) use recovery::inspect;
+pub(crate) use removal::unfreed_bytes;
 pub(crate) use replay::Evicted;
 pub use stats::WalStats;
 pub(crate) use writer::{Job, serve};

@@ -73,12 +73,19 @@ pub(super) struct Catalog {
     kept_after: AtomicU64,
     /// See [`LogReader::hold_after`]: the index and the bytes.
     pub(super) hold: Spin<(Index, u64)>,
+    /// See [`LogReader::obsolete_bytes`]. Relaxed: it publishes nothing.
+    pub(super) obsolete_bytes: AtomicU64,
 }
 
 impl Catalog {
     pub(super) fn new(spans: Spans) -> Arc<Catalog> {
         let kept_after = AtomicU64::new(Index::MAX);
-        Arc::new(Catalog { spans: Spin::new(spans), kept_after, hold: Spin::new((Index::MAX, 0)) })
+        Arc::new(Catalog {
+            spans: Spin::new(spans),
+            kept_after,
+            hold: Spin::new((Index::MAX, 0)),
+            obsolete_bytes: AtomicU64::new(0),
+        })
     }
 
     pub(super) fn kept_after(&self) -> Index {
@@ -103,6 +110,11 @@ impl<D: Disk> LogReader<D> {
     /// The same for a second reader, while the segments that only it needs have at most `bytes`.
     pub(crate) fn hold_after(&self, index: Index, bytes: u64) {
         self.catalog.hold.lock(|hold| *hold = (index, bytes));
+    }
+
+    /// Returns the size of the spare files, and of the covered segments that are not removed yet.
+    pub(crate) fn obsolete_bytes(&self) -> u64 {
+        self.catalog.obsolete_bytes.load(Ordering::Relaxed)
     }
 
     /// Returns the durable entry at `first` and some after it; `None` if the log does not hold it

@@ -9,6 +9,7 @@ use std::io;
 use std::os::unix::fs::MetadataExt as _;
 use std::path::{Path, PathBuf};
 use std::sync::LazyLock;
+use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::mpsc::{self, Receiver, SyncSender};
 use std::thread;
 use std::time::Duration;
@@ -23,10 +24,35 @@ const PAUSE: Duration = Duration::from_millis(1);
 /// at once.
 const MAX_WAITING: usize = 24;
 
+/// See [`unfreed_bytes`]. Relaxed: it publishes nothing.
+static UNFREED_BYTES: AtomicU64 = AtomicU64::new(0);
+
 /// A file without a name, and the directory that had it.
 struct Nameless {
     file: File,
     dir: PathBuf,
+    /// Its part of [`UNFREED_BYTES`].
+    bytes: u64,
+}
+
+impl Nameless {
+    fn new(file: File, dir: &Path, bytes: u64) -> Nameless {
+        UNFREED_BYTES.fetch_add(bytes, Ordering::Relaxed);
+        Nameless { file, dir: dir.to_owned(), bytes }
+    }
+
+    fn free_step(&mut self) -> io::Result<()> {
+        self.file.set_len(self.bytes - STEP_BYTES)?;
+        self.bytes -= STEP_BYTES;
+        UNFREED_BYTES.fetch_sub(STEP_BYTES, Ordering::Relaxed);
+        Ok(())
+    }
+}
+
+impl Drop for Nameless {
+    fn drop(&mut self) {
+        UNFREED_BYTES.fetch_sub(self.bytes, Ordering::Relaxed);
+    }
 }
 
 /// The way to the thread, which serves all logs of the process. `None` if it could not be started.
@@ -36,35 +62,38 @@ static THREAD: LazyLock<Option<SyncSender<Nameless>>> = LazyLock::new(|| {
     thread.is_ok().then_some(sender)
 });
 
+/// Returns the bytes of the files that this process has removed, and whose room is not free yet.
+pub(crate) fn unfreed_bytes() -> u64 {
+    UNFREED_BYTES.load(Ordering::Relaxed)
+}
+
 /// Removes the name of a file now, and frees its room soon. No other program or thread must read
 /// the file.
 pub(super) fn remove(path: &Path) -> io::Result<()> {
     let file = OpenOptions::new().write(true).open(path).ok();
+    let bytes = file.as_ref().and_then(|file| file.metadata().ok()).map_or(0, |data| data.len());
+    // It counts as unfreed before its name is gone, so that no measurement misses its room.
+    let nameless = file.zip(path.parent()).map(|(file, dir)| Nameless::new(file, dir, bytes));
     std::fs::remove_file(path)?;
     // With another name, its contents are still wanted.
     let is_useless = |data: std::fs::Metadata| data.nlink() == 0 && data.len() > STEP_BYTES;
-    if let (Some(file), Some(dir)) = (file, path.parent())
-        && file.metadata().is_ok_and(is_useless)
+    if let Some(nameless) = nameless
+        && nameless.file.metadata().is_ok_and(is_useless)
         && let Some(thread) = &*THREAD
     {
         // Otherwise the file is freed here, where it is closed.
-        let _ = thread.try_send(Nameless { file, dir: dir.to_owned() });
+        let _ = thread.try_send(nameless);
     }
     Ok(())
 }
 
 fn free_all(files: &Receiver<Nameless>) {
-    for Nameless { file, dir } in files {
+    for mut nameless in files {
         // After a power failure the name must not return with half a file.
-        if File::open(dir).and_then(|dir| dir.sync_all()).is_err() {
+        if File::open(&nameless.dir).and_then(|dir| dir.sync_all()).is_err() {
             continue;
         }
-        let mut left = file.metadata().map_or(0, |data| data.len());
-        while left > STEP_BYTES {
-            left -= STEP_BYTES;
-            if file.set_len(left).is_err() {
-                break;
-            }
+        while nameless.bytes > STEP_BYTES && nameless.free_step().is_ok() {
             thread::sleep(PAUSE);
         }
     }

@@ -154,6 +154,7 @@ impl<D: Disk, J: Into<Job>> Writer<'_, D, J> {
     /// Waits for jobs, or until files are to be removed or checked: a node with a full disk may get
     /// no job. Returns false when the queue is closed and empty.
     fn gather(&mut self, report: &mut impl FnMut(WalEvent)) -> bool {
+        self.wal.publish_obsolete_bytes();
         if !self.wal.has_spares() && !self.wal.has_obsolete_files() {
             return self.jobs.recv_many(&mut self.gathered, MAX_GATHERED_JOBS).is_ok();
         }
@@ -251,6 +252,7 @@ impl<D: Disk, J: Into<Job>> Writer<'_, D, J> {
     }
 
     fn report_compacted(&self, report: &mut impl FnMut(WalEvent)) {
+        self.wal.publish_obsolete_bytes();
         let named = self.wal.snapshot().map_or_else(EntryId::default, |meta| meta.last);
         report(WalEvent::Compacted { named, stats: self.wal.stats() });
     }

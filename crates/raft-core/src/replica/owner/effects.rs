@@ -4,6 +4,7 @@ use std::sync::atomic::Ordering;
 
 use crate::core::{Effect, EntryId, NodeId, RejectReason, Role, Run, SnapshotMeta, Tag, Term};
 use crate::replica::apply::ApplyJob;
+use crate::replica::disk_use::Release;
 use crate::replica::error::ReplicaError;
 use crate::replica::group::Client;
 use crate::replica::pending::Expectation;
@@ -123,6 +124,15 @@ impl<O: Send + 'static, D: Disk> Owner<O, D> {
     pub(super) fn compact(&mut self, meta: SnapshotMeta) {
         self.loads.reader.keep_after(self.core.stored_after());
         self.wal.push(Job::Compact { meta });
+    }
+
+    /// See [`Replica::release_files`](crate::replica::Replica::release_files).
+    pub(super) fn release_files(&mut self, release: Release) {
+        let newest = self.snapshots.release(release, &self.core);
+        if let Some(meta) = newest.filter(|_| release == Release::All) {
+            self.loads.reader.keep_after(meta.last.index);
+            self.wal.push(Job::Compact { meta });
+        }
     }
 
     fn role_changed(&mut self, role: Role, term: Term, leader: Option<NodeId>) {

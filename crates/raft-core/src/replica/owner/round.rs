@@ -167,6 +167,7 @@ impl<O: Send + 'static, D: Disk> Owner<O, D> {
                 self.snapshots.prune(&self.core);
             }
             ReplicaEvent::TriggerSnapshot => self.apply.push(ApplyJob::Snapshot { is_needed: false }),
+            ReplicaEvent::ReleaseFiles(release) => self.release_files(release),
             ReplicaEvent::Transfer(to) => self.core.step(Event::TransferLeadership { to }),
             ReplicaEvent::TransferTo(request) => self.steward.transfer(request),
             ReplicaEvent::ChangeMembers(request) => self.steward.change(request),

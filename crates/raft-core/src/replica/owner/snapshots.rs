@@ -9,6 +9,7 @@ use fiber_runtime::sync::channel::Sender;
 use crate::core::{Core, EntryId, Index, NodeId, SnapshotMeta, Term};
 use crate::replica::apply::ApplyJob;
 use crate::replica::config::ReplicaConfig;
+use crate::replica::disk_use::Release;
 use crate::replica::event::ReplicaEvent;
 use crate::replica::outbox::Outbox;
 use crate::replica::shared::Shared;
@@ -45,6 +46,7 @@ impl<D: Disk> Snapshots<D> {
         transport: Arc<dyn Transport>,
         newest: Option<SnapshotMeta>,
     ) -> Snapshots<D> {
+        shared.disk.note_named(newest.as_ref().map_or_else(EntryId::default, |meta| meta.last));
         Snapshots {
             config,
             shared,
@@ -135,6 +137,18 @@ impl<D: Disk> Snapshots<D> {
             Some(part) => self.parts.insert(to, part),
             None => self.parts.remove(&to),
         };
+    }
+
+    /// Removes the old snapshots that `release` names. Returns the newest one, if the log names it.
+    pub(super) fn release(&mut self, release: Release, core: &Core) -> Option<SnapshotMeta> {
+        let newest_index = self.newest_index();
+        self.parts.retain(|to, part| {
+            part.last.index >= newest_index || release == Release::Unused && self.transfers.contains(to)
+        });
+        // The log's event is lost if the queue is full, and the next snapshot may need the room.
+        self.named = Some(self.shared.disk.named());
+        self.prune(core);
+        self.newest.clone().filter(|newest| Some(newest.last) == self.named)
     }
 
     /// Removes old snapshots in the background, because removing a large file takes long. Snapshots

@@ -60,7 +60,7 @@ impl Watchdog {
         let durable = core.persisted_index();
         self.log.advance(ticks, (durable < core.last().index).then_some(durable));
         let is_saving = shared.is_saving.load(Ordering::SeqCst) && freezing.is_none();
-        self.save.advance(ticks, is_saving.then(|| shared.save_steps.load(Ordering::Relaxed)));
+        self.save.advance(ticks, is_saving.then(|| shared.saved_bytes.load(Ordering::Relaxed)));
 
         let hangs = |ticks| ticks >= self.timeout_ticks;
         let now = Hangs {

@@ -3,6 +3,7 @@
 
 mod appender;
 mod cluster;
+mod disk_use;
 mod durable;
 mod evicted;
 mod failures;

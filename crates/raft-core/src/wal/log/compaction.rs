@@ -1,5 +1,7 @@
 //! Compaction: records a snapshot, and removes or retires the segments that it covers.
 
+use std::sync::atomic::Ordering;
+
 use crate::core::{Index, SnapshotMeta};
 use crate::wal::disk::Disk;
 use crate::wal::error::WalError;
@@ -49,6 +51,12 @@ impl<D: Disk> Wal<D> {
     /// Whether [`Wal::reclaim`] has something to do.
     pub(in crate::wal) fn has_obsolete_files(&self) -> bool {
         self.covered > 0 || self.spares.has_surplus()
+    }
+
+    /// Reports the size of the spare files and of the covered segments to the readers.
+    pub(in crate::wal) fn publish_obsolete_bytes(&self) {
+        let covered: u64 = self.sealed[..self.covered].iter().map(|segment| segment.bytes).sum();
+        self.catalog.obsolete_bytes.store(covered + self.spares.bytes(), Ordering::Relaxed);
     }
 
     /// Removes or retires up to `files` files that are no longer needed, oldest first.
