@@ -13,6 +13,9 @@ pub(crate) struct FullStatus {
     /// The continuous archive of its shard; nothing if this node has none.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(crate) archive: Option<ArchiveStatus>,
+    /// The bytes a second by which its log may grow, if its disk sets a limit.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(crate) max_log_rate: Option<u64>,
 }
 
 /// The continuous archive of a shard, as one of its members knows it.
@@ -41,7 +44,7 @@ pub struct ArchiveStatus {
 
 impl From<NodeStatus> for FullStatus {
     fn from(node: NodeStatus) -> FullStatus {
-        FullStatus { node, archive: None }
+        FullStatus { node, ..FullStatus::default() }
     }
 }
 

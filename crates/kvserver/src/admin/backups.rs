@@ -35,7 +35,7 @@ use crate::durable::{self, NewFile};
 use crate::full_status::FullStatus;
 use crate::group::Group;
 use crate::runtime::spawn_for;
-use crate::storage::space::needed_bytes;
+use crate::storage::forecast::needed_bytes;
 use crate::storage::volume::Volume;
 use crate::telemetry::dashboard::journal::Journal;
 use crate::telemetry::status::StatusReporter;

@@ -1,12 +1,17 @@
-//! Measures the free [`Space`], and makes room on a full disk by snapshots or another leader.
+//! Measures the free [`Space`] and carries out the [rule for the disk](crate::storage::forecast):
+//! starts snapshots and slows writers. On a full disk it makes room, or lets another node lead.
 
+mod files;
+mod followers;
+
+use std::io;
 use std::sync::Arc;
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 use fiber_runtime::{offload, time};
 use kv_store::machine::KvMachine;
 use raft_core::core::{Member, Role};
-use raft_core::replica::Replica;
+use raft_core::replica::{DiskPressure, Replica};
 
 use crate::background::Job;
 use crate::conf::Config;
@@ -14,20 +19,37 @@ use crate::group::Group;
 use crate::peers::view::MemberView;
 use crate::runtime::spawn_for;
 use crate::storage::directory;
-use crate::storage::space::{Space, measure, needed_bytes};
+use crate::storage::forecast::{self, Facts, Plan, Stage, needed_bytes};
+use crate::storage::space::{Space, measure};
 use crate::telemetry::dashboard::journal::Journal;
+use files::SnapshotFiles;
+use followers::Followers;
 
 /// Interval between two checks of the free space.
 const PERIOD: Duration = Duration::from_millis(200);
 
-/// The interval while more is free than can be written in it, so that an idle node seldom wakes up.
+/// The interval while the log grows and its rate is limited.
+const BUSY_PERIOD: Duration = Duration::from_millis(50);
+
+/// The interval while more is free than can be written in it and the log hardly grows, so that an
+/// idle node seldom wakes up.
 const IDLE_PERIOD: Duration = Duration::from_secs(1);
 
 /// More than a disk can write in [`IDLE_PERIOD`].
 const PLENTY: u64 = 16 << 30;
 
+/// A log that grows by so many bytes between two checks is busy.
+const BUSY_BYTES: u64 = 128 << 10;
+
 /// Interval in which a node with a full disk takes a snapshot, and a leader looks for a successor.
+/// Files are released no more often.
 const RELIEF_PERIOD: Duration = Duration::from_secs(2);
+
+/// An urgent snapshot that has failed is retried after this time.
+const RETRY_PERIOD: Duration = Duration::from_secs(10);
+
+/// A snapshot that is neither written nor received for so long has stopped.
+const STALL_TIME: Duration = Duration::from_secs(10);
 
 pub(crate) struct SpaceWatch {
     config: Arc<Config>,
@@ -61,42 +83,119 @@ impl SpaceWatch {
     /// Watches the disk from the start of the replica until the node stops.
     fn watch_space(&self) {
         let replica = self.group.replica();
-        let mut relieved = time::now();
-        let mut growth = LogGrowth::default();
+        let mut history = History::new(time::now());
+        let mut followers = Followers::default();
         while !self.group.is_stopping() {
-            let path = directory::path(&self.config.settings.data, self.group.id());
-            let space = Arc::clone(&self.space);
-            let live_bytes = self.group.store.summary().live_bytes;
-            // Without an answer the log finds out by itself, and waits.
+            let facts = self.gather(replica, &mut history);
+            self.group.failures.note(Job::DiskSpace, &facts);
+            let status = replica.status();
+            let mut own_rate = None;
             let mut has_plenty = false;
-            let measured = offload(move || measure(&space, &path, live_bytes));
-            self.group.failures.note(Job::DiskSpace, &measured);
-            if let Ok((free, total)) = measured {
-                self.look(free, total);
-                let status = replica.status();
-                let grown = growth.since_snapshot(status.snapshot_index, status.wal_bytes);
-                if is_snapshot_urgent(
-                    free,
-                    needed_bytes(live_bytes, total),
-                    grown,
-                    replica.config().snapshot_log_bytes,
-                ) {
-                    replica.trigger_snapshot();
-                    growth.wal_bytes = status.wal_bytes;
+            match facts {
+                Ok(facts) => {
+                    let plan = forecast::plan(&facts);
+                    self.carry_out(replica, &facts, &plan, &mut history);
+                    own_rate = plan.own_rate;
+                    has_plenty = facts.free >= plan.min_free + PLENTY && history.saving.is_none();
                 }
-                has_plenty = free >= needed_bytes(live_bytes, total) + PLENTY;
+                // Without an answer the log finds out by itself, and waits.
+                Err(_) => self.end_restraints(replica),
             }
-            if self.space.is_full() && time::now() >= relieved + RELIEF_PERIOD {
+            let rate = own_rate.into_iter().chain(followers.rate(&status, &self.members)).min();
+            // A full disk refuses what adds data, and removals are what it needs.
+            self.group.throttle.set_rate(rate.filter(|_| !self.space.is_full()));
+            if self.space.is_full() && time::now() >= history.relieved + RELIEF_PERIOD {
                 self.relieve(replica);
-                relieved = time::now();
+                history.relieved = time::now();
             }
-            self.group.stop.tick(if has_plenty { IDLE_PERIOD } else { PERIOD });
+            let is_busy = status.wal_bytes >= history.wal_bytes + BUSY_BYTES;
+            history.wal_bytes = status.wal_bytes;
+            self.group.stop.tick(match (is_busy, has_plenty) {
+                (true, _) if rate.is_some() => BUSY_PERIOD,
+                (false, true) => IDLE_PERIOD,
+                _ => PERIOD,
+            });
         }
+        self.end_restraints(replica);
+        self.group.throttle.set_rate(None);
     }
 
-    pub(crate) fn look(&self, free: u64, total: u64) {
-        let needed = needed_bytes(self.group.store.summary().live_bytes, total);
+    /// Measures the disk, and what the node has on it.
+    fn gather(&self, replica: &Replica<KvMachine>, history: &mut History) -> io::Result<Facts> {
+        let path = directory::path(&self.config.settings.data, self.group.id());
+        let store = &self.group.store;
+        let snapshot = forecast::snapshot_bytes(&store.summary());
+        let (files, obsolete, (free, total)) = offload(|| {
+            // Bytes move between files and the free space meanwhile. One of the two sums has them.
+            let reclaimable = || {
+                let files =
+                    SnapshotFiles::measure(self.space.volume(), &path, replica.disk_use().named_snapshot);
+                (files, replica.disk_use().obsolete_bytes)
+            };
+            let before = reclaimable();
+            let space = measure(&self.space, &path, snapshot)?;
+            let sum = |(files, obsolete): &(SnapshotFiles, u64)| files.own + files.part + obsolete;
+            let (files, obsolete) = std::cmp::max_by_key(before, reclaimable(), sum);
+            io::Result::Ok((files, obsolete, space))
+        })?;
+        let now = time::now();
+        let used = replica.disk_use();
+        history.part.note(Some(files.part), now);
+        history.saved.note(used.saving.map(|(bytes, _)| bytes), now);
+        // A snapshot in progress keeps its size when keys are removed.
+        let (frozen_snapshot, frozen_data) = history.saving.unwrap_or_default();
+        let snapshot = snapshot.max(frozen_snapshot);
+        let data = store.view().memory_bytes().max(frozen_data);
+        history.saving = used.saving.map(|_| (snapshot, data));
+        // The next snapshot first removes the part of a transfer that has stopped.
+        let abandoned = if history.part.has_stalled(now) { files.part } else { 0 };
+        Ok(Facts {
+            free: free + abandoned,
+            total,
+            reclaimable: files.own + files.part - abandoned + obsolete,
+            snapshot,
+            log: used.log_bytes,
+            uncovered: used.uncovered_bytes,
+            log_limit: forecast::log_limit(data, replica.config().snapshot_log_bytes),
+            stage: match used.saving {
+                Some((bytes, elapsed)) => Stage::Saving { bytes, elapsed },
+                None => Stage::Idle { blocked: history.blocked_since.map_or(Duration::ZERO, |at| now - at) },
+            },
+        })
+    }
 
+    fn carry_out(&self, replica: &Replica<KvMachine>, facts: &Facts, plan: &Plan, history: &mut History) {
+        let now = time::now();
+        self.space.note_scarcity(facts.free, needed_bytes(facts.snapshot, facts.total));
+        self.look(facts.free, plan.min_free);
+        replica.set_disk_pressure(plan.pressure);
+        let is_saving = history.saving.is_some();
+        let is_blocked = plan.pressure == DiskPressure::NoSnapshot && !is_saving;
+        history.blocked_since = is_blocked.then(|| history.blocked_since.unwrap_or(now));
+
+        let has_failed = replica.snapshot_failures().save.is_some();
+        if plan.starts_snapshot && (!has_failed || now >= history.triggered + RETRY_PERIOD) {
+            replica.trigger_snapshot();
+            history.triggered = now;
+        }
+        if let Some(release) = plan.release.filter(|_| now >= history.released + RELIEF_PERIOD) {
+            replica.release_files(release);
+            history.released = now;
+        }
+        // A follower whose snapshots do not end must not slow the cluster.
+        let is_stuck = has_failed || is_saving && history.saved.has_stalled(now);
+        self.space.set_asked_rate(plan.asked_rate.filter(|_| !is_stuck));
+        replica.pause_catch_up(plan.pauses_catch_up && !is_stuck);
+    }
+
+    fn end_restraints(&self, replica: &Replica<KvMachine>) {
+        replica.set_disk_pressure(DiskPressure::None);
+        replica.pause_catch_up(false);
+        self.space.set_asked_rate(None);
+    }
+
+    /// Notes whether the disk is full, and reports a change.
+    fn look(&self, free: u64, needed: u64) {
         if !self.space.note(free, needed) {
             return;
         }
@@ -135,39 +234,52 @@ impl SpaceWatch {
     }
 }
 
-/// The newest snapshot, and how much the log had written then.
-#[derive(Default)]
-struct LogGrowth {
-    snapshot_index: u64,
+/// What the watch remembers from one check to the next.
+struct History {
+    /// While a snapshot is in progress: the most that a snapshot and the data have taken since.
+    saving: Option<(u64, u64)>,
+    /// The bytes of the snapshot in progress, and of the one that is being received.
+    saved: Progress,
+    part: Progress,
+    /// Since when files that will be freed take the room of the next snapshot.
+    blocked_since: Option<Instant>,
+    /// What the log had written at the last check.
     wal_bytes: u64,
+    /// When the watch has last started a snapshot, released files, and relieved a full disk.
+    triggered: Instant,
+    released: Instant,
+    relieved: Instant,
 }
 
-impl LogGrowth {
-    fn since_snapshot(&mut self, snapshot_index: u64, wal_bytes: u64) -> u64 {
-        if snapshot_index != self.snapshot_index {
-            *self = LogGrowth { snapshot_index, wal_bytes };
+impl History {
+    fn new(now: Instant) -> History {
+        History {
+            saving: None,
+            saved: Progress { bytes: None, since: now },
+            part: Progress { bytes: None, since: now },
+            blocked_since: None,
+            wal_bytes: 0,
+            triggered: now,
+            released: now,
+            relieved: now,
         }
-        wal_bytes.saturating_sub(self.wal_bytes)
     }
 }
 
-/// The log may grow as large as the data before a snapshot is due. A disk without room for that
-/// gets one after each `snapshot_log_bytes`, and not only when it is full.
-fn is_snapshot_urgent(free: u64, needed: u64, grown: u64, snapshot_log_bytes: u64) -> bool {
-    (needed..needed + needed / 2).contains(&free) && grown >= snapshot_log_bytes
+/// The size of a file that should grow, and since when it has that size.
+struct Progress {
+    bytes: Option<u64>,
+    since: Instant,
 }
 
-#[cfg(test)]
-mod tests {
-    use super::*;
+impl Progress {
+    fn note(&mut self, bytes: Option<u64>, now: Instant) {
+        if bytes != self.bytes {
+            *self = Progress { bytes, since: now };
+        }
+    }
 
-    #[test]
-    fn a_disk_without_room_for_a_long_log_gets_snapshots_before_it_is_full() {
-        let is_urgent = |free, grown| is_snapshot_urgent(free, 1000, grown, 64);
-        assert!(is_urgent(1400, 64) && !is_urgent(1400, 63) && !is_urgent(1500, 900));
-        let mut growth = LogGrowth::default();
-        let grown =
-            [(0, 10), (7, 50), (7, 80)].map(|(snapshot, written)| growth.since_snapshot(snapshot, written));
-        assert_eq!(grown, [10, 0, 30]);
+    fn has_stalled(&self, now: Instant) -> bool {
+        now >= self.since + STALL_TIME
     }
 }

@@ -15,6 +15,7 @@
 //! - `clock`: the time by which keys expire. `expiry`: their removal.
 //! - `versions`: what all members understand. `memory`: `max_memory`; `eviction`; `budget`.
 //! - `presence`: the blocked clients of all nodes. `load`: the slots that are written most.
+//! - `throttle`: delays writes while a snapshot is late.
 
 mod budget;
 
@@ -49,6 +50,7 @@ pub(crate) mod requests;
 mod scripts;
 
 mod summary;
+mod throttle;
 mod ticks;
 mod transfer;
 mod versions;
@@ -166,6 +168,7 @@ pub(crate) struct Group {
     /// When it has last refused a write at the limit on memory.
     refused_for_memory: Spin<Option<Instant>>,
     pub(crate) load: Load,
+    pub(crate) throttle: throttle::Throttle,
     pub(crate) permits: permits::Permits,
     pub(crate) sockets: Arc<Sockets>,
     /// See [`Group::round_trip`], in microseconds.
@@ -202,6 +205,7 @@ impl Group {
             has_caught_up: AtomicBool::new(false),
             refused_for_memory: Spin::default(),
             load: Load::new(),
+            throttle: Default::default(),
             permits: Default::default(),
             sockets: Arc::default(),
             round_trip_us: AtomicU64::new(0),
@@ -392,6 +396,9 @@ impl Group {
         needs_lua: bool,
         options: RequestOptions,
     ) -> Result<Option<Vec<Answer<T>>>, Error> {
+        if T::IS_THROTTLED {
+            self.throttle_write(&options);
+        }
         let (job, handle) = Job::new(operations, needs_lua, options);
         match self.jobs.send_until(job, options.deadline) {
             Ok(()) => {}

@@ -28,6 +28,9 @@ pub(crate) type Answer<T> = Result<<T as Operation>::Output, Error>;
 pub(crate) trait Operation: Clone + Send + Sync + 'static {
     type Output: Clone + Send + 'static;
 
+    /// Whether it waits while a snapshot is late.
+    const IS_THROTTLED: bool = true;
+
     fn needs(&self) -> Needs;
 
     /// What it weighs in queues.
@@ -319,6 +322,9 @@ pub(super) enum BackgroundTask {
 
 impl Operation for BackgroundTask {
     type Output = ();
+
+    /// Reads may wait for it.
+    const IS_THROTTLED: bool = false;
 
     fn needs(&self) -> Needs {
         Needs { writes: true, lua: false }

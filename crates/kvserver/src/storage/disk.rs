@@ -159,9 +159,9 @@ mod tests {
         let file = NodeDisk::new(SyncMode::Full, space.clone(), &Registry::new())
             .create(&folder.path().join("file"))
             .unwrap();
-        space.note(3 << 30, 1 << 30);
+        space.note_scarcity(3 << 30, 1 << 30);
         assert!(file.is_reusable());
-        space.note(3 << 30, 2 << 30);
-        assert!(!file.is_reusable() && !space.is_full());
+        space.note_scarcity(3 << 30, 2 << 30);
+        assert!(!file.is_reusable());
     }
 }

@@ -3,6 +3,7 @@
 pub(crate) mod check;
 pub(crate) mod directory;
 pub(crate) mod disk;
+pub(crate) mod forecast;
 pub(crate) mod ledger;
 pub(crate) mod space;
 pub(crate) mod volume;

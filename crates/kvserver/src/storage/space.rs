@@ -6,6 +6,7 @@
 //!              ──► more than that, and a margin ──────────────────► writes are taken again
 //! ```
 //!
+//! [`forecast`](super::forecast) has the rule, which also slows writers before it comes to that.
 //! Reads, and writes that remove data, go on. A leader with a full disk transfers its leadership to
 //! a follower that has room.
 //!
@@ -17,14 +18,11 @@ use std::io;
 use std::path::Path;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 
-use kv_store::tunable::Tunable;
 use raft_core::core::NodeId;
 use raft_core::wal::{self, Disk as _, DiskFile as _};
 
+use super::forecast::needed_bytes;
 use super::volume::Volume;
-
-/// Room for the log: the bytes that may be written between two checks, and the next segments.
-const LOG_ROOM: Tunable = Tunable::new(32 << 20, &[64 << 10]);
 
 /// Name of the file in the directory of a node that keeps room for removals.
 const BALLAST: &str = "ballast";
@@ -38,6 +36,8 @@ pub(crate) struct Space {
     is_scarce: AtomicBool,
     /// The file system has refused a write, and the ballast is not back.
     is_refused: AtomicBool,
+    /// See [`Space::asked_rate`]; 0 is no limit.
+    asked_rate: AtomicU64,
 }
 
 impl Space {
@@ -49,6 +49,7 @@ impl Space {
             is_full: AtomicBool::new(false),
             is_scarce: AtomicBool::new(false),
             is_refused: AtomicBool::new(false),
+            asked_rate: AtomicU64::new(0),
         }
     }
 
@@ -69,6 +70,15 @@ impl Space {
         self.is_full.load(Ordering::Relaxed)
     }
 
+    /// The bytes a second by which this node asks its leader to let the log grow at most.
+    pub(crate) fn asked_rate(&self) -> Option<u64> {
+        Some(self.asked_rate.load(Ordering::Relaxed)).filter(|rate| *rate > 0)
+    }
+
+    pub(crate) fn set_asked_rate(&self, rate: Option<u64>) {
+        self.asked_rate.store(rate.unwrap_or(0), Ordering::Relaxed);
+    }
+
     /// The error of node `id` for writes that add data, if the disk is full.
     pub(crate) fn refusal(&self, id: NodeId) -> Option<String> {
         self.is_full().then(|| {
@@ -85,6 +95,11 @@ impl Space {
     /// Whether the disk may be full soon. The log then keeps no spare files.
     pub(super) fn is_scarce(&self) -> bool {
         self.is_scarce.load(Ordering::Relaxed)
+    }
+
+    /// Notes what is free, and what the next snapshot and its reserve need.
+    pub(crate) fn note_scarcity(&self, free: u64, needed: u64) {
+        self.is_scarce.store(free / 2 < needed, Ordering::Relaxed);
     }
 
     /// Notes that a write in the directory of the node found no room, and gives up the ballast.
@@ -111,7 +126,6 @@ impl Space {
     /// Notes what is free and needed. Returns whether the disk has become full or has room again.
     pub(crate) fn note(&self, free: u64, needed: u64) -> bool {
         self.free_bytes.store(free, Ordering::Relaxed);
-        self.is_scarce.store(free / 2 < needed, Ordering::Relaxed);
         let was_full = self.is_full();
         // A margin keeps the answer from changing with every write.
         let margin = if was_full { needed / 8 } else { 0 };
@@ -123,18 +137,13 @@ impl Space {
 
 /// Returns [`Volume::free_and_total`] for the directory of a node, and keeps its ballast. Blocks
 /// the thread.
-pub(crate) fn measure(space: &Space, dir: &Path, live_bytes: u64) -> io::Result<(u64, u64)> {
+pub(crate) fn measure(space: &Space, dir: &Path, snapshot_bytes: u64) -> io::Result<(u64, u64)> {
     let (free, total) = space.volume.free_and_total(dir)?;
     space.total_bytes.store(total, Ordering::Relaxed);
-    if free >= needed_bytes(live_bytes, total) {
+    if free >= needed_bytes(snapshot_bytes, total) {
         space.keep_ballast(dir, needed_bytes(0, total) / 4);
     }
     Ok((free, total))
-}
-
-/// What a node must be able to write to make room: a snapshot of its data, and its log meanwhile.
-pub(crate) fn needed_bytes(live_bytes: u64, total: u64) -> u64 {
-    live_bytes + live_bytes / 8 + (LOG_ROOM.get() as u64).min(total / 8)
 }
 
 #[cfg(test)]
@@ -164,11 +173,5 @@ mod tests {
         assert!(ballast().is_none() && space.note(1 << 40, 1) && space.is_full());
         space.keep_ballast(folder.path(), 4096);
         assert!(ballast().is_some() && space.note(1 << 40, 1) && !space.is_full());
-    }
-
-    #[test]
-    fn a_small_disk_keeps_less_for_the_log() {
-        assert_eq!(needed_bytes(0, 1 << 40), 32 << 20);
-        assert_eq!(needed_bytes(8 << 20, 64 << 20), 17 << 20);
     }
 }

@@ -6,7 +6,7 @@ use raft_core::sim::{SimDisk, SimFile};
 
 use std::fs::File;
 use std::io;
-use std::os::unix::fs::{OpenOptionsExt as _, PermissionsExt};
+use std::os::unix::fs::{MetadataExt as _, OpenOptionsExt as _, PermissionsExt};
 use std::path::{Path, PathBuf};
 
 use raft_core::wal::{Disk, DiskFile, RealDisk};
@@ -96,6 +96,15 @@ impl Volume {
         // File systems that make inodes on demand report none at all.
         let has_inodes = disk.f_files == 0 || disk.f_favail >= MIN_INODES;
         Ok((if has_inodes { disk.f_bavail * disk.f_frsize } else { 0 }, disk.f_blocks * disk.f_frsize))
+    }
+
+    /// Bytes that a file takes on the disk. XFS allocates ahead for a file that grows.
+    pub(crate) fn allocated_bytes(&self, path: &Path) -> io::Result<u64> {
+        #[cfg(feature = "sim")]
+        if let Volume::Simulated(disk) = self {
+            return disk.open(path)?.size();
+        }
+        Ok(path.metadata()?.blocks() * 512)
     }
 
     /// Makes a file that takes `bytes` of the disk, if twice as many fit.

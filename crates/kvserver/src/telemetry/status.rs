@@ -224,7 +224,11 @@ impl StatusReporter {
     }
 
     pub(crate) fn full_status(&self) -> FullStatus {
-        FullStatus { node: self.status_now(), archive: self.archive_status() }
+        FullStatus {
+            node: self.status_now(),
+            archive: self.archive_status(),
+            max_log_rate: self.space.asked_rate(),
+        }
     }
 
     /// The states of the members, this node first.

@@ -31,7 +31,8 @@ use crate::full_status::{ArchiveStatus, FullStatus};
 use crate::group::Group;
 use crate::runtime::spawn_for;
 use crate::stop::Stop;
-use crate::storage::space::{Space, needed_bytes};
+use crate::storage::forecast::needed_bytes;
+use crate::storage::space::Space;
 use crate::telemetry::status::StatusReporter;
 use log::Position;
 use upkeep::Survey;
@@ -410,7 +411,7 @@ mod tests {
             };
             let archive =
                 ArchiveStatus { position: text(began_ms, 9, 500), until_ms, ..ArchiveStatus::default() };
-            progress.learn(&[FullStatus { node: Default::default(), archive: Some(archive) }]);
+            progress.learn(&[FullStatus { archive: Some(archive), ..FullStatus::default() }]);
             assert_eq!(progress.next_upkeep.is_none(), is_due, "timeline {began_ms}, until {until_ms}");
         }
     }
@@ -424,6 +425,7 @@ mod tests {
                 FullStatus {
                     node: kv_protocol::command::NodeStatus { id, role, ..Default::default() },
                     archive: Some(archive),
+                    ..FullStatus::default()
                 }
             };
             let mut members: Vec<FullStatus> = (0..).zip(states).map(member).collect();

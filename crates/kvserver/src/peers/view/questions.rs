@@ -99,7 +99,16 @@ impl MemberView {
         self.status_at(id, self.group.call_deadline(STATUS_TIMEOUT)).is_ok_and(|status| !status.disk_full)
     }
 
+    /// The bytes a second by which the log of another node may grow, if it answers and has a limit.
+    pub(crate) fn log_rate_of(&self, id: NodeId) -> Option<u64> {
+        self.full_status_at(id, self.group.call_deadline(STATUS_TIMEOUT)).ok()?.max_log_rate
+    }
+
     pub(crate) fn status_at(&self, node: NodeId, deadline: Instant) -> Result<NodeStatus, Error> {
+        self.full_status_at(node, deadline).map(|status| status.node)
+    }
+
+    fn full_status_at(&self, node: NodeId, deadline: Instant) -> Result<FullStatus, Error> {
         let unreachable = || Error::NotExecuted { reason: Refusal::LeaderUnreachable, leader: Some(node) };
         let address = self.target(node).ok_or_else(unreachable)?;
         let client = KvClient::new(self.peers.counted_to(&address));

@@ -77,6 +77,11 @@ impl StatusReporter {
             "Size of the disk of the data directory.",
             self.space.total_bytes(),
         );
+        text.counter(
+            "kv_disk_throttled_writes_total",
+            "Batches of writes that were delayed because a snapshot was late.",
+            self.group.throttle.delayed(),
+        );
         let used = self.group.store.view().memory_bytes();
         text.gauge("kv_memory_used_bytes", "Memory of the data, as it counts against max_memory.", used);
         text.gauge("kv_max_memory_bytes", "The limit max_memory; 0 is none.", self.group.memory_limit());
