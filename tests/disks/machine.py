@@ -122,15 +122,15 @@ class Node:
     """The only node of a cluster, which runs inside a `with` statement and is killed at its end."""
 
     def __init__(self, program: Path, folder: Path, data: Path) -> None:
-        self.program, self.conf, self.log = program, folder / "kv.conf", folder / "log"
+        self.program, self.number, self.conf, self.log = program, 0, folder / "kv.conf", folder / "log"
         with socket.create_server(("127.0.0.1", 0)) as peer, socket.create_server(("127.0.0.1", 0)) as resp:
             self.port = resp.getsockname()[1]
             ports = f"node0ip=127.0.0.1\nnode0port={peer.getsockname()[1]}\nnode0resp={self.port}\n"
         self.conf.write_text(f"{ports}data={data}\nelection_ms=50\nheartbeat_ms=10\nrequest_timeout_ms=60000\nsnapshot_log_bytes=8MiB\n")
 
     def __enter__(self) -> None:
-        with self.log.open("w") as log:
-            self.process = subprocess.Popen([self.program, "--id", "0", "-f", self.conf], stdout=log, stderr=log)
+        self.log.write_text("")
+        self.start()
         try:
             wait("the node serves", self.serves)
         except BaseException:
@@ -138,6 +138,13 @@ class Node:
             raise
 
     def __exit__(self, *_: object) -> None:
+        self.kill()
+
+    def start(self) -> None:
+        with self.log.open("a") as log:
+            self.process = subprocess.Popen([self.program, "--id", str(self.number), "-f", self.conf], stdout=log, stderr=log)
+
+    def kill(self) -> None:
         self.process.kill()
         self.process.wait()
 
