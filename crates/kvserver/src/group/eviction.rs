@@ -35,9 +35,8 @@ const POOL_KEYS: usize = 16;
 /// If so many draws give no key that may be evicted, the indices are searched.
 const MAX_DRAWS: usize = 64;
 
-/// An entry ends after so many evicted keys, or bytes of effects. While the data is above the
-/// limit, a write waits for a few such entries.
-const ENTRY_KEYS: usize = 256;
+/// An entry ends after so many evicted keys, or bytes of effects.
+const ENTRY_KEYS: usize = 1024;
 const ENTRY_BYTES: usize = 256 << 10;
 
 /// One of so many keys is evicted before its room is needed, up to so many bytes. Otherwise each
