@@ -113,8 +113,8 @@ impl<S: StateMachine> Appender<S> {
 }
 
 impl<O> Appending<O> {
-    /// Waits until the commands are applied here, or cannot be, or the replica stops. Returns their
-    /// results.
+    /// Waits until the commands are applied here, or an entry or a snapshot of a later term is, or
+    /// the replica stops. Returns their results.
     ///
     /// # Errors
     /// As [`Replica::propose`]. A batch whose place is taken gets [`ProposeError::Overloaded`]: it

@@ -318,7 +318,7 @@ impl<S: StateMachine, D: Disk> Apply<S, D> {
         self.entries_since = 0;
         self.bytes_since = 0;
         self.wal_mark = self.shared.wal_written();
-        self.waiting.restored(self.last.index);
+        self.waiting.restored(self.last, self.shared.leader());
         self.shared.snapshots_installed.fetch_add(1, Ordering::Relaxed);
         self.show(&mut machine);
         Ok(machine)

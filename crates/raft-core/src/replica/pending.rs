@@ -1,6 +1,6 @@
 //! The clients that wait for entries. An entry does not name its client: a waiting client is
-//! matched by the index and term at which its command was appended. If another entry was committed
-//! there, the client gets an error.
+//! matched by the index and term at which its command was appended. Terms never fall along a log,
+//! so a client whose term has ended gets its answer with the first entry of a later term.
 
 use std::collections::VecDeque;
 use std::sync::Arc;
@@ -9,7 +9,7 @@ use std::time::Instant;
 
 use fiber_rpc::trace::{OpenSpan, SpanKind};
 
-use crate::core::{EntryId, Index, NodeId};
+use crate::core::{EntryId, Index, NodeId, Term};
 
 use super::error::ProposeError;
 use super::event::{ProposalReply, ReadReply};
@@ -114,11 +114,10 @@ type Answer<O> = (ProposalReply<O>, Result<(Index, Vec<O>), ProposeError>);
 /// All batches that wait, on the apply fiber.
 ///
 /// # Invariants
-/// `current` is of one term and ascends by index without overlap. `earlier` holds the batches of
-/// older leaderships of this node, in no order; it is short, and mostly empty.
+/// `batches` ascends by term, and within a term by index without overlap. No batch is of an earlier
+/// term than the last applied entry.
 pub(super) struct Waiting<O> {
-    current: VecDeque<Expectation<O>>,
-    earlier: Vec<Expectation<O>>,
+    batches: VecDeque<Expectation<O>>,
     /// Answers that are sent once readers can see the applied state.
     due: Vec<Answer<O>>,
     /// For traces: when the entries that are being applied came.
@@ -127,17 +126,15 @@ pub(super) struct Waiting<O> {
 
 impl<O> Waiting<O> {
     pub(super) fn new() -> Waiting<O> {
-        Waiting { current: VecDeque::new(), earlier: Vec::new(), due: Vec::new(), began: None }
+        Waiting { batches: VecDeque::new(), due: Vec::new(), began: None }
     }
 
     /// Adds a batch that the core has appended.
     pub(super) fn expect(&mut self, expectation: Expectation<O>) {
-        if self.current.back().is_some_and(|last| last.first.term != expectation.first.term) {
-            self.earlier.extend(self.current.drain(..));
-            // The clients of these have given up.
-            self.earlier.retain(|earlier| !earlier.reply.is_closed());
-        }
-        self.current.push_back(expectation);
+        let last = self.batches.back().map(|last| (last.first.term, last.first.index));
+        let EntryId { term, index } = expectation.first;
+        assert!(last < Some((term, index)), "the batch at {:?} follows {last:?}", expectation.first);
+        self.batches.push_back(expectation);
     }
 
     /// Says when the entries came that are applied next. Only needed for traces.
@@ -146,13 +143,13 @@ impl<O> Waiting<O> {
     }
 
     pub(super) fn is_empty(&self) -> bool {
-        self.current.is_empty() && self.earlier.is_empty()
+        self.batches.is_empty()
     }
 
     /// Takes the outputs of the commands from `first` on, if they all belong to the oldest batch.
     /// Otherwise each must be given to [`Waiting::applied`].
     pub(super) fn take_all(&mut self, first: EntryId, outputs: &mut Vec<O>) -> bool {
-        let Some(front) = self.current.front_mut().filter(|front| front.next() == first) else {
+        let Some(front) = self.batches.front_mut().filter(|front| front.next() == first) else {
             return false;
         };
         let applied = front.applied + outputs.len() as u64;
@@ -170,75 +167,45 @@ impl<O> Waiting<O> {
     /// Called when the entry `id` was applied, with this output if it was a command. Returns the
     /// output if no batch waits for it.
     pub(super) fn applied(&mut self, id: EntryId, output: Option<O>, leader: Option<NodeId>) -> Option<O> {
-        if let Some(front) = self.current.front_mut()
-            && front.next().index == id.index
-        {
-            if front.first.term != id.term {
-                self.lose_current(leader);
-            } else if let Some(output) = output {
-                let is_complete = front.add(output);
-                if is_complete {
-                    self.complete_front();
-                }
-                return None;
-            }
+        self.end_terms_before(id.term, leader);
+        let Some(front) = self.batches.front_mut().filter(|front| front.next() == id) else {
+            return output;
+        };
+        let is_complete = front.add(output.expect("a batch has only commands"));
+        if is_complete {
+            self.complete_front();
         }
-        if self.earlier.is_empty() { output } else { self.applied_earlier(id, output, leader) }
+        None
     }
 
     /// Called when the oldest batch has all its outputs.
     #[inline(never)]
     fn complete_front(&mut self) {
-        let done = self.current.pop_front().expect("a batch has its outputs");
+        let done = self.batches.pop_front().expect("a batch has its outputs");
         if let (Some(span), Some(began)) = (&done.span, self.began) {
             span.child("raft apply", SpanKind::Internal).began(began);
         }
         self.due.push(done.answer());
     }
 
-    /// Called when another leader's entry is committed in the place of the oldest batch. A log that
-    /// has it cannot have any later entry of this node's term either: the term's entries are
-    /// contiguous (log matching, paper §5.3).
-    #[cold]
-    fn lose_current(&mut self, leader: Option<NodeId>) {
-        self.due.extend(self.current.drain(..).map(|lost| lose(lost, leader)));
-    }
-
-    #[cold]
-    fn applied_earlier(&mut self, id: EntryId, mut output: Option<O>, leader: Option<NodeId>) -> Option<O> {
-        let mut position = 0;
-        while position < self.earlier.len() {
-            let expectation = &mut self.earlier[position];
-            let is_decided = if expectation.next() == id {
-                output.take().is_some_and(|output| expectation.add(output))
-            } else {
-                expectation.next().index == id.index
-            };
-            if !is_decided {
-                position += 1;
-                continue;
-            }
-            let decided = self.earlier.swap_remove(position);
-            if decided.applied == decided.count {
-                self.due.push(decided.answer());
-            } else {
-                self.due.push(lose(decided, leader));
-            }
+    /// Called when an entry of `term` is committed. No entry of an earlier term can follow it.
+    fn end_terms_before(&mut self, term: Term, leader: Option<NodeId>) {
+        while let Some(lost) = self.batches.pop_front_if(|batch| batch.first.term < term) {
+            self.due.push(lose(lost, leader));
         }
-        output
     }
 
-    /// Called when the state was replaced by a snapshot up to `index`: the outcome of earlier
-    /// batches is not known here.
-    pub(super) fn restored(&mut self, index: Index) {
-        let everything = self.earlier.drain(..).chain(self.current.drain(..));
-        let (unknown, later): (Vec<_>, Vec<_>) =
-            everything.partition(|expectation| expectation.next().index <= index);
+    /// Called when the state was replaced by a snapshot up to `last`. The outcome of the batches up
+    /// to its index is not known here.
+    pub(super) fn restored(&mut self, last: EntryId, leader: Option<NodeId>) {
+        let (unknown, later): (VecDeque<_>, _) =
+            self.batches.drain(..).partition(|batch| batch.next().index <= last.index);
         let reason = "a snapshot replaced the log";
         self.due.extend(
             unknown.into_iter().map(|lost| (lost.reply, Err(ProposeError::OutcomeUnknown { reason }))),
         );
-        self.earlier = later;
+        self.batches = later;
+        self.end_terms_before(last.term, leader);
     }
 
     /// Sends the answers that are due.
@@ -286,6 +253,7 @@ impl Readers {
 }
 
 /// The answer to a batch whose next entry will never commit.
+#[cold]
 fn lose<O>(mut lost: Expectation<O>, leader: Option<NodeId>) -> Answer<O> {
     if let Some(span) = &mut lost.span {
         span.fail("leader_changed");

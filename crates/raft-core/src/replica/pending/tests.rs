@@ -105,11 +105,37 @@ fn a_batch_of_an_earlier_leadership_may_still_commit() {
 fn a_snapshot_leaves_the_outcome_unknown() {
     let mut bench = Bench::new();
     let (before, after) = (bench.expect(3, 5, 1), bench.expect(3, 9, 1));
-    bench.waiting.restored(7);
+    bench.waiting.restored(EntryId { term: 3, index: 7 }, None);
     bench.waiting.answer();
     assert!(matches!(before.try_recv().unwrap(), Err(ProposeError::OutcomeUnknown { .. })));
     bench.apply(3, 9..=9);
     assert_eq!(after.try_recv().unwrap().unwrap(), (9, vec![90]));
+}
+
+#[test]
+fn a_snapshot_of_a_later_term_decides_the_batches_beyond_it() {
+    let mut bench = Bench::new();
+    let (before, after) = (bench.expect(3, 5, 1), bench.expect(3, 9, 2));
+    bench.waiting.restored(EntryId { term: 4, index: 7 }, Some(NodeId(8)));
+    bench.waiting.answer();
+    assert!(matches!(before.try_recv().unwrap(), Err(ProposeError::OutcomeUnknown { .. })));
+    assert_eq!(after.try_recv().unwrap(), lost());
+    assert_eq!(bench.gauge.commands(), 0);
+
+    let new = bench.expect(5, 9, 2);
+    bench.apply(5, 9..=10);
+    assert_eq!(new.try_recv().unwrap().unwrap(), (9, vec![90, 100]));
+}
+
+#[test]
+fn the_first_entry_of_a_later_term_decides_batches_at_any_index() {
+    let mut bench = Bench::new();
+    let old = [bench.expect(2, 900, 1), bench.expect(3, 50, 1), bench.expect(3, 51, 3)];
+    let new = bench.expect(5, 8, 1);
+    bench.waiting.applied(EntryId { term: 5, index: 7 }, None, Some(NodeId(8)));
+    bench.waiting.answer();
+    old.iter().for_each(|client| assert_eq!(client.try_recv().unwrap(), lost()));
+    assert!(new.try_recv().is_err());
 }
 
 #[test]
