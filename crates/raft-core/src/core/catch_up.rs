@@ -43,6 +43,11 @@ impl CatchUp {
         self.is_done |= is_of_this_term && self.target.is_some_and(|target| applied >= target);
     }
 
+    /// The entry that the node must still apply, if it has heard a leader.
+    pub(super) fn target(&self) -> Option<Index> {
+        self.target.filter(|_| !self.is_done)
+    }
+
     /// Whether the node has caught up once.
     pub(super) fn is_done(&self) -> bool {
         self.is_done

@@ -131,12 +131,15 @@ pub enum TransferRefused {
         /// The node that should lead.
         to: NodeId,
     },
-    /// The state machine of the node has work and makes no progress.
-    #[error("the state machine of node {to} makes no progress")]
+    /// The node cannot serve: its state machine loads, lags, or makes no progress.
+    #[error("node {to} cannot serve yet: it is loading, or makes no progress")]
     Stalled {
         /// The node that should lead.
         to: NodeId,
     },
+    /// No other voter answers and can serve.
+    #[error("no other voter can take over")]
+    NoSuccessor,
 }
 
 /// Why the core refused a proposal or a read. Nothing was appended: the client may retry.

@@ -140,6 +140,8 @@ pub use message::{
     AppendEntries, AppendRejection, AppendResponse, Body, Heartbeat, HeartbeatResponse, Message, ReadToken,
     RequestVote, VoteResponse,
 };
+#[cfg(feature = "replica")]
+pub(crate) use node::is_about_apply;
 pub use node::{Core, FORCED_TERM_GAP, Restored};
 pub use progress::ReplicationState;
 pub use quorum::{Joint, Majority, VoteResult};

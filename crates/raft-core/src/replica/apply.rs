@@ -60,6 +60,9 @@ impl<O> ApplyJob<O> {
 /// Entries applied before other fibers of the worker may run.
 const ENTRIES_PER_SLICE: usize = 32;
 
+/// A slice also ends with the run that takes it beyond so many bytes.
+const BYTES_PER_SLICE: u64 = 32 << 10;
+
 /// Bytes of entries that are applied before readers see them, rounded up to whole slices. Until
 /// then a state machine may have to keep the old state beside the new one.
 const BYTES_PER_SHOW: u64 = 64 << 10;
@@ -196,7 +199,7 @@ impl<S: StateMachine, D: Disk> Apply<S, D> {
         }
     }
 
-    /// Applies the first entries of `runs`, up to [`ENTRIES_PER_SLICE`].
+    /// Applies the first entries of `runs`, up to [`ENTRIES_PER_SLICE`] and [`BYTES_PER_SLICE`].
     fn apply_slice(
         &mut self,
         machine: &mut S,
@@ -211,7 +214,9 @@ impl<S: StateMachine, D: Disk> Apply<S, D> {
         if self.last.index < self.durable {
             last = last.min(self.durable);
         }
+        let last_byte = self.bytes_since + BYTES_PER_SLICE;
         while self.last.index < last
+            && self.bytes_since < last_byte
             && let Some(mut run) = runs.pop_front()
         {
             if run.last().index > last {
@@ -300,10 +305,12 @@ impl<S: StateMachine, D: Disk> Apply<S, D> {
         }
         let (store, id, sizes) = (self.store.clone(), meta.last, self.sizes.clone());
         let durable = self.durable;
+        let progress = self.shared.progress.clone();
         self.shared.disk.note_received(self.shared.wal_written());
         self.set_activity(Activity::Restore);
         let (restored, result) = snapshots::load_aside(move || {
-            let result = snapshots::restore(&store, id, &mut machine, durable);
+            let result = snapshots::restore(&store, id, &mut machine, durable, &progress);
+            progress.end_read(id.index);
             let bytes = store.file(id).map_or(0, |file| file.bytes());
             sizes.lock(|sizes| *sizes = Sizes::new(bytes));
             (machine, result)

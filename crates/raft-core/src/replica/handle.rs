@@ -20,7 +20,7 @@ use super::config::ReplicaConfig;
 use super::error::{ProposeError, ReadError, ReplicaError};
 use super::event::{Commands, Delivery, Proposal, ReadRequest, ReplicaEvent};
 use super::history::Files;
-use super::members::{ChangeError, ChangeRequest, TransferError, TransferRequest};
+use super::members::{ChangeError, ChangeRequest, Successor, TransferError, TransferRequest};
 use super::pending::Admission;
 use super::shared::Shared;
 use super::snapshots::SnapshotFiles;
@@ -423,6 +423,26 @@ impl<S: StateMachine> Replica<S> {
     /// # Errors
     /// Why it does not lead, as far as that is known at `deadline`.
     pub fn transfer_to(&self, to: NodeId, deadline: Instant) -> Result<(), TransferError> {
+        self.transfer(Successor::Node(to), deadline)
+    }
+
+    /// Transfers the leadership to the voter with the longest log that answers and can serve, and
+    /// waits until it leads. The nodes of `except` are not chosen.
+    ///
+    /// # Errors
+    /// As [`Replica::transfer_to`], or that there was no such voter until `deadline`.
+    pub fn step_aside(&self, except: &[NodeId], deadline: Instant) -> Result<(), TransferError> {
+        self.transfer(Successor::AnyExcept(except.to_vec()), deadline)
+    }
+
+    /// Sets whether this node avoids the leadership, because its application cannot serve. It then
+    /// accepts no transfer, is not promoted, and campaigns later than the others. A leader stays
+    /// until [`Replica::step_aside`].
+    pub fn decline_leadership(&self, declines: bool) {
+        self.shared.declines.store(declines, Ordering::Relaxed);
+    }
+
+    fn transfer(&self, to: Successor, deadline: Instant) -> Result<(), TransferError> {
         let (reply, client) = oneshot::channel();
         let event = ReplicaEvent::TransferTo(TransferRequest { to, deadline, reply });
         match self.events.send_until(event, deadline) {
@@ -430,7 +450,7 @@ impl<S: StateMachine> Replica<S> {
             Err(SendTimeoutError::Timeout(_)) => return Err(TransferError::TimedOut),
             Err(SendTimeoutError::Closed(_)) => return Err(TransferError::Stopped),
         }
-        // The owner answers at the deadline at the latest.
+        // The owner answers at its first tick after the deadline.
         client.recv().unwrap_or(Err(TransferError::Stopped))
     }
 

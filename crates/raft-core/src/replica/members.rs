@@ -95,9 +95,16 @@ pub(super) struct ChangeRequest {
 
 /// The request of a client to transfer the leadership.
 pub(super) struct TransferRequest {
-    pub(super) to: NodeId,
+    pub(super) to: Successor,
     pub(super) deadline: Instant,
     pub(super) reply: oneshot::Sender<Result<(), TransferError>>,
+}
+
+/// The node that is to lead.
+pub(super) enum Successor {
+    Node(NodeId),
+    /// The best voter that is none of these. It is chosen as soon as one answers and can serve.
+    AnyExcept(Vec<NodeId>),
 }
 
 /// See the module's documentation.
@@ -157,9 +164,20 @@ impl Steward {
                 None => self.changes.push((request, appended)),
             }
         }
-        for (request, mut begun) in std::mem::take(&mut self.transfers) {
-            let ended = transfer_ended(core, request.to, &mut begun);
-            match ended.or_else(|| (now >= request.deadline).then_some(Err(TransferError::TimedOut))) {
+        for (mut request, mut begun) in std::mem::take(&mut self.transfers) {
+            if let Successor::AnyExcept(except) = &request.to
+                && let Some(chosen) = core.successor(except)
+            {
+                request.to = Successor::Node(chosen);
+            }
+            let (ended, late) = match &request.to {
+                Successor::Node(to) => (transfer_ended(core, *to, &mut begun), TransferError::TimedOut),
+                Successor::AnyExcept(except) => {
+                    let refusal = refusal_to_step_aside(core, id, except).map(TransferError::Refused);
+                    (refusal.map(Err), TransferError::Refused(TransferRefused::NoSuccessor))
+                }
+            };
+            match ended.or_else(|| (now >= request.deadline).then_some(Err(late))) {
                 // The client may have given up.
                 Some(result) => {
                     let _ = request.reply.send(result);
@@ -285,6 +303,15 @@ fn change_ended(core: &Core, id: NodeId, entry: EntryId) -> Changed {
     // entry is committed.
     let is_certain = core.commit_index() >= entry.index && (is_over || !stays);
     is_certain.then(|| Ok(Arc::new(members.clone())))
+}
+
+/// Why it is of no use to wait for a successor.
+fn refusal_to_step_aside(core: &Core, id: NodeId, except: &[NodeId]) -> Option<TransferRefused> {
+    if core.role() != Role::Leader {
+        return Some(TransferRefused::NotLeader { leader: core.leader() });
+    }
+    let has_others = core.membership().quorum().voters().any(|voter| voter != id && !except.contains(&voter));
+    (!has_others).then_some(TransferRefused::NoSuccessor)
 }
 
 fn transfer_ended(

@@ -1,9 +1,9 @@
 //! Transfers the leadership to a member of higher [priority](Member::priority).
 //!
-//! A leader transfers to the voter of the highest priority that keeps up with it. A node that loses
-//! the leadership does not get it again for a while. This time doubles each time the node soon
-//! loses it again, so a node that cannot lead costs clients little. Every node records the leaders,
-//! because the next leader needs this information as well.
+//! A leader transfers to the voter of the highest priority that keeps up with it and can serve. A
+//! node that loses the leadership does not get it again for a while. This time doubles each time
+//! the node soon loses it again, so a node that cannot lead costs clients little. Every node
+//! records the leaders, because the next leader needs this information as well.
 
 use std::collections::BTreeMap;
 use std::time::{Duration, Instant};
@@ -135,7 +135,8 @@ impl Preference {
             }
             let limit = self.election_timeout / 2 + transport.round_trip(member.id).unwrap_or_default() * 2;
             let is_fed = peer.is_some_and(|peer| peer.state == ReplicationState::Replicate);
-            if !is_fed || now.saturating_duration_since(trial.heard.min(trial.round_began)) > limit {
+            let is_ready = is_fed && !core.is_peer_stalled(member.id);
+            if !is_ready || now.saturating_duration_since(trial.heard.min(trial.round_began)) > limit {
                 trial.since = now;
             }
             if peer.is_none_or(|peer| peer.match_index < trial.last) {

@@ -2,7 +2,8 @@
 //!
 //! Replication to a learner is measured in rounds. A round ends when the learner holds all entries
 //! that the leader's log had when the round began. If a round is short enough, the learner keeps
-//! up, and a majority that needs it loses little time.
+//! up, and a majority that needs it loses little time. A learner that reports that it still loads
+//! is not promoted: it could not take over from a leader.
 
 use std::collections::BTreeMap;
 use std::time::{Duration, Instant};
@@ -50,7 +51,7 @@ impl Promoter {
                 continue;
             }
             let limit = self.limit + transport.round_trip(learner.id).unwrap_or_default() * 2;
-            if now.saturating_duration_since(round.began) <= limit {
+            if now.saturating_duration_since(round.began) <= limit && !core.is_peer_stalled(learner.id) {
                 ready = ready.or(Some(learner.id));
             }
             *round = Round { began: now, last: status.last.index };

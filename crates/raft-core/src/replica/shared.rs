@@ -8,12 +8,13 @@ use std::time::{Duration, Instant};
 use fiber_runtime::sync::{Notify, Spin, WaitGroup, oneshot};
 use fiber_runtime::{Handle, time};
 
-use crate::core::{Body, EntryId, Index, Membership, Message, NodeId, Role, Term, Ticket};
+use crate::core::{Body, EntryId, Index, Membership, Message, NodeId, Role, Term, Ticket, is_about_apply};
 use crate::wal::WalStats;
 
 use super::disk_use::DiskState;
 use super::error::ReplicaError;
 use super::failures::{Activity, Hangs};
+use super::loading::LoadProgress;
 use super::pending::Gauge;
 use super::published::{Apart, Copies, Numbers};
 use super::reads::{Freshness, Stamp};
@@ -76,6 +77,10 @@ pub(super) struct Shared {
     pub(super) log_read_failure: Spin<Option<String>>,
     /// Written by the apply fiber.
     pub(super) activity: Spin<Activity>,
+    pub(super) progress: LoadProgress,
+    /// See [`Replica::decline_leadership`](super::Replica::decline_leadership). Relaxed: it
+    /// publishes nothing.
+    pub(super) declines: AtomicBool,
     /// A snapshot is being frozen or written.
     pub(super) is_saving: AtomicBool,
     /// The bytes that all frozen states have written. Relaxed: it publishes nothing.
@@ -121,6 +126,7 @@ impl Shared {
         gauge: Gauge,
         applied: Index,
         members: &Membership,
+        progress: LoadProgress,
         nudge: Box<dyn Fn() + Send + Sync>,
     ) -> Shared {
         let status = ReplicaStatus {
@@ -171,6 +177,8 @@ impl Shared {
             hangs: Spin::default(),
             log_read_failure: Spin::default(),
             activity: Spin::default(),
+            progress,
+            declines: AtomicBool::new(false),
             is_saving: AtomicBool::new(false),
             saved_bytes: AtomicU64::new(0),
             disk: DiskState::default(),
@@ -213,8 +221,11 @@ impl Shared {
     /// many.
     pub(super) fn set_aside(&self, messages: Vec<Message>) -> Result<(), Vec<Message>> {
         let term = self.term();
-        let can_wait =
-            |message: &Message| matches!(message.body, Body::HeartbeatResponse(_)) && message.term == term;
+        // Reports of stalls must keep their order.
+        let can_wait = |message: &Message| {
+            matches!(message.body, Body::HeartbeatResponse(it) if !is_about_apply(it.read_token))
+                && message.term == term
+        };
         if !self.answers_may_wait.load(Ordering::SeqCst) || !messages.iter().all(can_wait) {
             return Err(messages);
         }

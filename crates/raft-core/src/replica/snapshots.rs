@@ -17,6 +17,7 @@ use crate::wal::Disk;
 
 use super::error::ReplicaError;
 use super::event::ReplicaEvent;
+use super::loading::{LoadProgress, LoadStage, Reported};
 use super::shared::Shared;
 use super::snapshot_health::SnapshotCheck;
 use super::state_machine::{FrozenState, StateMachine};
@@ -135,15 +136,19 @@ pub(super) fn restore<D: Disk, S: StateMachine>(
     id: EntryId,
     machine: &mut S,
     durable: Index,
+    progress: &LoadProgress,
 ) -> Result<Membership, ReplicaError> {
     if id.index <= durable {
         // The state includes the snapshot already.
         return Ok(store.file(id)?.members().clone());
     }
-    let mut reader = store.reader(id)?;
+    let mut reader =
+        store.reader_with(id, &|done, total| progress.note_read(LoadStage::Check, done, total))?;
+    let total = reader.state_bytes();
     let (meta, members) = (reader.meta().clone(), reader.members().clone());
-    let mut buffered = io::BufReader::with_capacity(1 << 16, &mut reader);
-    match machine.restore(&mut buffered) {
+    let buffered = io::BufReader::with_capacity(1 << 16, &mut reader);
+    let restored = machine.restore(&mut Reported::new(buffered, total, progress));
+    match restored {
         Ok(()) => Ok(members),
         Err(source) => Err(reader.take_damage().map_or(ReplicaError::Restore { meta, source }, Into::into)),
     }
@@ -184,6 +189,7 @@ impl<D: Disk, O: Send + 'static> SnapshotFiles for Receiving<D, O> {
         }
         let (from, term) = (chunk.from, chunk.term);
         let index = chunk.meta.last.index;
+        let total = chunk.total;
         match self.store_chunk(chunk) {
             Ok((SnapshotAck::Complete(meta), members)) => {
                 self.shared.snapshot_failures.lock(|failures| failures.receive = None);
@@ -193,7 +199,12 @@ impl<D: Disk, O: Send + 'static> SnapshotFiles for Receiving<D, O> {
                     Err(_) => SnapshotAck::Refused(ChunkRefusal::Unavailable),
                 }
             }
-            Ok((ack, _)) => ack,
+            Ok((ack, _)) => {
+                if let SnapshotAck::Wanted { offset } = ack {
+                    self.shared.progress.note_received(index, offset, total);
+                }
+                ack
+            }
             Err(error) => {
                 tracing::warn!(%error, %from, "cannot store a snapshot");
                 let reason = error.to_string();

@@ -20,6 +20,7 @@ use super::event::ReplicaEvent;
 use super::evicted::{Backlog, LOG_MEMORY_BYTES};
 use super::handle::{Replica, StopWhenDropped};
 use super::history::OnDisk;
+use super::loading::{LoadProgress, LoadStage};
 use super::observer::Observer;
 use super::origin::{self, Origin};
 use super::owner::{Owner, Parts};
@@ -47,6 +48,7 @@ const STALL_TIMEOUT: Duration = Duration::from_secs(5);
 pub struct Prepared<S: StateMachine, D: Disk> {
     config: Arc<ReplicaConfig>,
     storage: Storage<S, D>,
+    progress: LoadProgress,
     log_memory: u64,
     unapplied_memory: u64,
     asks_for_lease: bool,
@@ -126,27 +128,47 @@ impl<S: StateMachine> Replica<S> {
         machine: S,
         disk: Arc<D>,
     ) -> Result<Prepared<S, D>, ReplicaError> {
-        Replica::prepare_within(origin, config, machine, disk, None)
+        Replica::prepare_showing(origin, config, machine, disk, LoadProgress::default())
     }
 
-    /// As [`Replica::prepare`]. Simulations set the memory of applied entries, so that short logs
+    /// As [`Replica::prepare`]. `progress` shows what the node loads, during this call and as long
+    /// as the replica runs.
+    ///
+    /// # Errors
+    /// As [`Replica::prepare`].
+    pub fn prepare_showing<D: Disk>(
+        origin: Origin,
+        config: ReplicaConfig,
+        machine: S,
+        disk: Arc<D>,
+        progress: LoadProgress,
+    ) -> Result<Prepared<S, D>, ReplicaError> {
+        Replica::prepare_within(origin, config, machine, disk, progress, None)
+    }
+
+    /// As [`Replica::prepare_showing`]. Simulations set the memory of applied entries, so that short logs
     /// are read from disk.
     pub(crate) fn prepare_within<D: Disk>(
         origin: Origin,
         config: ReplicaConfig,
         machine: S,
         disk: Arc<D>,
+        progress: LoadProgress,
         log_memory: Option<u64>,
     ) -> Result<Prepared<S, D>, ReplicaError> {
         let log_memory = log_memory.unwrap_or(LOG_MEMORY_BYTES);
         config.validate().map_err(ReplicaError::Config)?;
         let config = Arc::new(config);
         let opened = config.clone();
-        let storage =
-            super::snapshots::load_aside(move || storage::open(&opened, &origin, machine, disk, log_memory))?;
+        let shown = progress.clone();
+        progress.note_read(LoadStage::Open, 0, 0);
+        let open = move || storage::open(&opened, &origin, machine, disk, log_memory, &shown);
+        let storage = super::snapshots::load_aside(open);
+        progress.end_read(0);
         Ok(Prepared {
             config,
-            storage,
+            storage: storage?,
+            progress,
             log_memory,
             unapplied_memory: u64::MAX,
             asks_for_lease: false,
@@ -225,6 +247,7 @@ impl<S: StateMachine, D: Disk> Prepared<S, D> {
         let Prepared {
             config,
             storage,
+            progress,
             log_memory,
             unapplied_memory,
             asks_for_lease,
@@ -259,7 +282,7 @@ impl<S: StateMachine, D: Disk> Prepared<S, D> {
             let _ = nudger.try_send(ReplicaEvent::Nudge);
         });
         let gauge = Gauge::new(config.max_pending_commands, config.max_pending_bytes);
-        let shared = Arc::new(Shared::new(id, gauge, last.index, &members, nudge));
+        let shared = Arc::new(Shared::new(id, gauge, last.index, &members, progress, nudge));
         shared.set_wal_stats(wal.stats());
         shared.newest_snapshot.lock(|newest| *newest = last);
 

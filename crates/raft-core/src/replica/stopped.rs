@@ -79,7 +79,7 @@ impl<D: Disk> Stopped<D> {
         if self.log.snapshot.is_some() {
             let config = SnapshotStoreConfig::default();
             let store = SnapshotStore::read_only(Arc::clone(&self.disk), self.dir.join("snapshots"), config);
-            let named = snapshots::restore(&store, self.snapshot(), machine, 0)?;
+            let named = snapshots::restore(&store, self.snapshot(), machine, 0, &Default::default())?;
             members = if named.is_empty() { members } else { named };
             machine.applied(applied);
         }

@@ -11,6 +11,7 @@ use crate::wal::{Disk, Evicted, Identity, Recovered, Wal, WalConfig, WalError, t
 
 use super::config::ReplicaConfig;
 use super::error::ReplicaError;
+use super::loading::LoadProgress;
 use super::origin::{self, Origin};
 use super::snapshots;
 use super::state_machine::StateMachine;
@@ -38,6 +39,7 @@ pub(super) fn open<S: StateMachine, D: Disk>(
     mut machine: S,
     disk: Arc<D>,
     log_memory: u64,
+    progress: &LoadProgress,
 ) -> Result<Storage<S, D>, ReplicaError> {
     let wal_config = WalConfig {
         node: config.core.id,
@@ -59,7 +61,7 @@ pub(super) fn open<S: StateMachine, D: Disk>(
         origin::check_cluster(&config.dir, origin, identity)?;
         let mut present = identity.map_or(origin.founders(), Identity::founders);
         if let Some(id) = recovered.snapshot.as_ref().map(|meta| meta.last) {
-            let named = snapshots::restore(&store, id, &mut machine, durable)?;
+            let named = snapshots::restore(&store, id, &mut machine, durable, progress)?;
             present = if named.is_empty() { present } else { named };
             machine.applied(id.index.max(durable));
             snapshot_bytes = store.file(id)?.bytes();

@@ -302,7 +302,8 @@ impl<M: SimMachine> SimCluster<M> {
             let transport: Arc<dyn Transport> = Arc::new(End { network: Arc::clone(&self.network), node });
             let (config, disk) = (config.clone(), Arc::new(self.disk(node)));
             let replica = group.spawn(move || {
-                Replica::prepare_within(origin, config, machine, disk, log_memory)?.start(transport)
+                Replica::prepare_within(origin, config, machine, disk, Default::default(), log_memory)?
+                    .start(transport)
             });
             match replica.join() {
                 Ok(result) => Some(result),

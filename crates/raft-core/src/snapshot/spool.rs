@@ -129,7 +129,7 @@ impl<F: DiskFile> Active<F> {
         // The last bytes are received again, since their chunk completes the file.
         let offset = file.size()?.min(transfer.total - CHECKSUM_BYTES);
         let covered = offset.min(transfer.total - format::TRAILER_BYTES as u64);
-        let crc = checksum_of(&file, covered)?;
+        let crc = checksum_of(&file, covered, &|_, _| {})?;
         Ok(Active { transfer, checksum, file, offset, crc, synced: 0, early: BTreeMap::new() })
     }
 

@@ -168,8 +168,17 @@ impl<D: Disk> SnapshotStore<D> {
     /// # Errors
     /// [`SnapshotError::Corrupt`], [`SnapshotError::Missing`], or errors of the file system.
     pub fn reader(&self, id: EntryId) -> Result<SnapshotReader<D>, SnapshotError> {
+        self.reader_with(id, &|_, _| {})
+    }
+
+    /// As [`SnapshotStore::reader`]. `verified` gets the bytes that are verified, and their total.
+    pub(crate) fn reader_with(
+        &self,
+        id: EntryId,
+        verified: &dyn Fn(u64, u64),
+    ) -> Result<SnapshotReader<D>, SnapshotError> {
         let file = self.file(id)?;
-        let state = file.verify()?;
+        let state = file.verify(verified)?;
         if file.meta.last != id {
             let found = format!("snapshot of {:?}", file.meta.last);
             return Err(SnapshotError::corrupt(&file.path, format!("the snapshot of {id:?}"), found));
@@ -432,9 +441,9 @@ impl<D: Disk> SnapshotFile<D> {
     }
 
     /// Reads the whole file and checks the checksum. Returns the range of the state.
-    pub(super) fn verify(&self) -> Result<std::ops::Range<u64>, SnapshotError> {
+    fn verify(&self, verified: &dyn Fn(u64, u64)) -> Result<std::ops::Range<u64>, SnapshotError> {
         let end = self.bytes - format::TRAILER_BYTES as u64;
-        let crc = checksum_of(&self.file, end).map_err(SnapshotError::read("read", &self.path))?;
+        let crc = checksum_of(&self.file, end, verified).map_err(SnapshotError::read("read", &self.path))?;
         self.check(crc)
     }
 
@@ -464,8 +473,8 @@ impl<D: Disk> SnapshotFile<D> {
     }
 }
 
-/// The checksum of a file up to `end`.
-pub(super) fn checksum_of(file: &impl DiskFile, end: u64) -> io::Result<u32> {
+/// The checksum of a file up to `end`. `has_read` gets the bytes so far, and `end`.
+pub(super) fn checksum_of(file: &impl DiskFile, end: u64, has_read: &dyn Fn(u64, u64)) -> io::Result<u32> {
     let mut buffer = vec![0; BUFFER_BYTES.min(end as usize)];
     let (mut at, mut crc) = (0, 0);
     while at < end {
@@ -474,6 +483,7 @@ pub(super) fn checksum_of(file: &impl DiskFile, end: u64) -> io::Result<u32> {
         twice(|| file.read_exact_at(part, at))?;
         crc = crc32c::crc32c_append(crc, part);
         at += step as u64;
+        has_read(at, end);
     }
     Ok(crc)
 }

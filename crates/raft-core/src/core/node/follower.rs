@@ -17,6 +17,7 @@ use crate::core::message::{
 use crate::core::types::{Entry, EntryId, EntryKind, Index, NodeId, SnapshotMeta, Tag, Term};
 
 use super::forced::OVERRULED;
+use super::loading::{ApplyRound, TakeOver};
 use super::{Core, RoleState, stalls};
 
 /// A follower's state within one term.
@@ -30,6 +31,9 @@ pub(super) struct Follower {
     /// The highest commit index that the leader has named beside its messages.
     leader_commit: Index,
     answer: Answer,
+    /// Whether the last report to the leader said that this node is stalled.
+    pub(super) has_reported_stall: bool,
+    pub(super) take_over: Option<TakeOver>,
 }
 
 /// When to acknowledge.
@@ -46,7 +50,14 @@ impl Follower {
     /// Committed entries are the same on every leader (paper §5.4.3), so a term starts with them
     /// verified.
     pub(super) fn new(commit: Index) -> Follower {
-        Follower { verified: commit, acknowledged: 0, leader_commit: 0, answer: Answer::NotDue }
+        Follower {
+            verified: commit,
+            acknowledged: 0,
+            leader_commit: 0,
+            answer: Answer::NotDue,
+            has_reported_stall: false,
+            take_over: None,
+        }
     }
 
     /// Notes that the log agrees with the leader's up to `index`.
@@ -203,7 +214,7 @@ impl Core {
         self.commit_to(heartbeat.commit_index.min(shared));
         let response = HeartbeatResponse { read_token: self.answer_token(heartbeat.read_token) };
         self.send(leader, Body::HeartbeatResponse(response));
-        self.report_if_stalled(leader);
+        self.report_stall(true);
         if heartbeat.commit_index > shared {
             // This node has lost those entries, or does not know that it has them.
             self.reject_append(EntryId { term: self.term, index: heartbeat.commit_index });
@@ -247,19 +258,13 @@ impl Core {
             let keeps_suffix = self.log.contains(meta.last);
             let valid = self.log.restore(meta.last);
             self.gate.cut(valid);
+            self.apply_round = ApplyRound::loading(self.log.applied(), meta.last.index);
             self.members.restore(meta.last.index, members, keeps_suffix);
             self.effects.push(Effect::Restore { meta: meta.clone() });
             self.snapshot = Some(meta);
         }
         let RoleState::Follower(follower) = &mut self.role else { return };
         follower.verify(self.log.commit(), self.log.persisted());
-    }
-
-    /// Handles the leader's request to take over the leadership (thesis §3.10).
-    pub(super) fn handle_timeout_now(&mut self, from: NodeId) {
-        if matches!(self.role, RoleState::Follower(_)) && self.leader == Some(from) && !self.is_stalled() {
-            self.campaign(true);
-        }
     }
 
     /// Refuses a request that only a leader serves.

@@ -582,6 +582,18 @@ impl Core {
         }
     }
 
+    /// As a leader: the voter with the longest log that answers and can serve, and is none of
+    /// `except`.
+    #[cfg(feature = "replica")]
+    pub(crate) fn successor(&self, except: &[NodeId]) -> Option<NodeId> {
+        let votes = |id| self.membership().get(id).is_some_and(Member::votes);
+        let can_lead = |peer: &PeerStatus| {
+            let is_fed = peer.recent_active && peer.state != ReplicationState::Snapshot;
+            is_fed && votes(peer.id) && !except.contains(&peer.id) && !self.is_peer_stalled(peer.id)
+        };
+        self.peers().filter(can_lead).max_by_key(|peer| peer.match_index).map(|peer| peer.id)
+    }
+
     /// The node that the leadership is being transferred to.
     pub fn transferring(&self) -> Option<NodeId> {
         match &self.role {

@@ -19,11 +19,14 @@ mod forced;
 mod forgotten;
 mod leader;
 mod lease;
+mod loading;
 mod members;
 mod output;
 mod stalls;
 
 pub use forced::FORCED_TERM_GAP;
+#[cfg(feature = "replica")]
+pub(crate) use stalls::is_about_apply;
 
 use std::collections::VecDeque;
 
@@ -132,6 +135,7 @@ pub struct Core {
     promise: lease::Promise,
     distance: distance::Distance,
     apply_watch: stalls::ApplyWatch,
+    apply_round: loading::ApplyRound,
     /// See [`Core::limit_unapplied_memory`].
     max_unapplied_memory: u64,
     /// Those that write or apply entries lack them.
@@ -251,6 +255,7 @@ impl Core {
             promise: lease::Promise::default(),
             distance: distance::Distance::default(),
             apply_watch: stalls::ApplyWatch::default(),
+            apply_round: loading::ApplyRound::loading(applied, commit),
             max_unapplied_memory: u64::MAX,
             effects: Vec::new(),
             effect_runs: VecDeque::new(),
@@ -453,7 +458,11 @@ impl Core {
             RoleState::Leader(leader) => self.log.applied() < leader.first_index,
             _ => false,
         };
-        is_new || !self.catch_up.is_done() || self.log.applying() < self.log.applicable()
+        is_new
+            || !self.catch_up.is_done()
+            || self.log.applying() < self.log.applicable()
+            || self.has_backlog()
+            || self.waits_to_take_over()
     }
 
     fn tick(&mut self) {
@@ -462,6 +471,7 @@ impl Core {
         self.election_elapsed += 1;
         self.distance.holds_back = self.distance.holds_back.saturating_sub(1);
         self.tick_apply_watch();
+        self.tick_apply_round();
         self.catch_up.tick(self.leader.is_some());
         if matches!(self.role, RoleState::Leader(_)) {
             self.tick_leader();
@@ -508,7 +518,8 @@ impl Core {
                 self.handle_apply_report(from, response.read_token);
             }
             Body::HeartbeatResponse(response) => self.handle_heartbeat_response(from, response.read_token),
-            Body::TimeoutNow => self.handle_timeout_now(from),
+            Body::TimeoutNow if self.leader == Some(from) => self.handle_timeout_now(),
+            Body::TimeoutNow => {}
         }
     }
 
@@ -650,6 +661,8 @@ impl Core {
         }
         self.log.applied_to(index);
         self.log.evict(self.membership().members().len() == 1);
+        self.end_apply_round();
+        self.take_over_if_applied();
     }
 
     fn snapshot_saved(&mut self, meta: &SnapshotMeta) {

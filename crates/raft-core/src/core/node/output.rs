@@ -19,6 +19,8 @@ impl Core {
         }
         self.flush_persist();
         self.flush_replication();
+        // A leader that sees the acknowledgement first would take this node for ready.
+        self.report_stall(false);
         self.flush_acknowledgement();
         self.flush_apply();
         let applied = self.log.applied();

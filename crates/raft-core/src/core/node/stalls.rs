@@ -10,15 +10,18 @@
 //! The leader waits for the timeout and for 2 W more, and any progress ends the wait. So a command
 //! that is slow on all nodes causes no election. Without a "yes" the leader stays.
 //!
-//! After a fifth of the timeout without progress, a node is *stalled*. It reports that to its
+//! A node is *stalled* after a fifth of the timeout without progress, while it [loads or
+//! lags](super::loading), and while its application declines the leadership. It reports that to its
 //! leader, accepts no transfer, and campaigns later than the others. It still campaigns, because it
-//! may have the only log that can win. None of this affects safety.
+//! may have the only log that can win. If it wins with a backlog, it asks in the same way, and
+//! transfers an election timeout after the first "yes". None of this affects safety.
 //!
 //! # The token
 //!
 //! Questions are heartbeats whose commit index is the entry in question, and reports are answers to
 //! heartbeats. Their token names a round that no leader reaches, see `lease`. So leaders of earlier
-//! releases ignore a report. Their followers echo a question, which is no report.
+//! releases ignore a report. Their followers echo a question, which is no report. A node that is no
+//! longer stalled reports that it has applied entry 0.
 //!
 //! ```text
 //!   bit 44       set
@@ -57,6 +60,14 @@ pub(super) struct ApplyWatch {
     ticks: u32,
     /// While the state machine freezes: the ticks that it took the last time.
     freezing: Option<u32>,
+    /// Whether the application declines the leadership.
+    declines: bool,
+}
+
+impl ApplyWatch {
+    pub(super) fn is_on(&self) -> bool {
+        self.timeout.is_some()
+    }
 }
 
 /// What a leader knows about the state machines of its peers.
@@ -67,11 +78,11 @@ pub(super) struct Stalls {
     check: Option<ApplyCheck>,
 }
 
-/// Compares the own state machine with those of the peers, while it makes no progress.
+/// Compares the own state machine with those of the peers, while it loads or makes no progress.
 #[derive(Debug, Default)]
 struct ApplyCheck {
-    /// The end of the own batches. Each node cuts its own, so a peer may report an earlier entry
-    /// without being faster.
+    /// The first entry of the term, or the end of the own batches. Each node cuts its own, so a
+    /// peer may report an earlier entry without being faster.
     index: Index,
     /// Ticks since the check began.
     ticks: u32,
@@ -95,14 +106,15 @@ impl Stalls {
 }
 
 /// Whether a token belongs to this module, and not to a round of reads.
-pub(super) fn is_about_apply(token: ReadToken) -> bool {
+pub(crate) fn is_about_apply(token: ReadToken) -> bool {
     matches!(token & !INDEX, QUESTION | APPLIED | STALLED)
 }
 
 impl Core {
     /// Lets this node transfer its leadership if its state machine makes no progress for
     /// `timeout_ticks` after another voter has applied the same entries. After a fifth of that time
-    /// without progress, it accepts no transfer and campaigns late. Off by default.
+    /// without progress, and while it has a long backlog of entries or a snapshot to apply, it
+    /// accepts no transfer and campaigns late. Off by default.
     pub fn watch_apply(&mut self, timeout_ticks: u32) {
         self.apply_watch.timeout = Some(timeout_ticks);
     }
@@ -123,8 +135,21 @@ impl Core {
         self.apply_watch.ticks
     }
 
+    /// Lets this node count as stalled, for a reason that only its application sees.
+    #[cfg(feature = "replica")]
+    pub(crate) fn set_declining(&mut self, declines: bool) {
+        self.apply_watch.declines = declines;
+    }
+
+    /// As a leader: whether a peer has reported that it is stalled.
+    #[cfg(feature = "replica")]
+    pub(crate) fn is_peer_stalled(&self, peer: NodeId) -> bool {
+        matches!(&self.role, RoleState::Leader(leader) if leader.stalls.is_stalled(peer))
+    }
+
     pub(super) fn is_stalled(&self) -> bool {
-        self.apply_watch.timeout.is_some_and(|timeout| self.apply_watch.ticks > timeout / STALL_DIVISOR)
+        let ApplyWatch { timeout, ticks, declines, .. } = self.apply_watch;
+        timeout.is_some_and(|timeout| ticks > timeout / STALL_DIVISOR || declines || self.has_backlog())
     }
 
     /// Ticks that this node waits longer before it campaigns.
@@ -144,16 +169,22 @@ impl Core {
 
     /// Handles a tick of a leader: advances the check, and begins a transfer when it is due.
     pub(super) fn step_aside_for_working_machines(&mut self) {
+        let has_backlog = self.has_backlog();
         let RoleState::Leader(leader) = &mut self.role else { return };
         leader.stalls.expire_reports();
         let Some(timeout) = self.apply_watch.timeout else { return };
-        if self.apply_watch.ticks < self.config.election_ticks || self.log.applied() == self.log.applying() {
+        let hangs =
+            self.apply_watch.ticks >= self.config.election_ticks && self.log.applied() < self.log.applying();
+        // No client is served before the first entry of the term is applied.
+        let loads = has_backlog && leader.has_committed() && self.log.applied() < leader.first_index;
+        if !hangs && !loads {
             leader.stalls.check = None;
             return;
         }
+        let index = if loads { leader.first_index } else { self.log.applying() };
         let is_transferring = leader.transferring().is_some();
         let Stalls { reports, check } = &mut leader.stalls;
-        let check = check.get_or_insert(ApplyCheck { index: self.log.applying(), ..ApplyCheck::default() });
+        let check = check.get_or_insert(ApplyCheck { index, ..ApplyCheck::default() });
         check.ticks = check.ticks.saturating_add(1);
 
         let votes = |id: &NodeId| self.members.current().get(*id).is_some_and(Member::votes);
@@ -165,7 +196,8 @@ impl Core {
         let applied_after = *check.applied_after.get_or_insert(check.ticks);
         let usual = applied_after.max(self.apply_watch.freezing.unwrap_or(0));
         let extra = usual.saturating_mul(2).min(timeout.saturating_mul(MAX_EXTRA_TIMEOUTS));
-        if check.ticks - applied_after >= timeout.saturating_add(extra) && !is_transferring {
+        let wait = if loads { self.config.election_ticks } else { timeout.saturating_add(extra) };
+        if check.ticks - applied_after >= wait && !is_transferring {
             let transferee = ahead[check.attempts % ahead.len()];
             check.attempts += 1;
             self.transfer_leadership(transferee);
@@ -190,9 +222,16 @@ impl Core {
         }
     }
 
-    pub(super) fn report_if_stalled(&mut self, leader: NodeId) {
-        if self.is_stalled() {
-            self.send(leader, Body::HeartbeatResponse(HeartbeatResponse { read_token: STALLED }));
+    /// As a follower: reports the beginning or the end of a stall. A report that `is_repeated` is
+    /// also sent while the stall lasts.
+    pub(super) fn report_stall(&mut self, is_repeated: bool) {
+        let Some(leader) = self.leader.filter(|leader| *leader != self.config.id) else { return };
+        let is_stalled = self.is_stalled();
+        let RoleState::Follower(follower) = &mut self.role else { return };
+        let was_stalled = std::mem::replace(&mut follower.has_reported_stall, is_stalled);
+        if is_stalled != was_stalled || is_stalled && is_repeated {
+            let read_token = if is_stalled { STALLED } else { APPLIED };
+            self.send(leader, Body::HeartbeatResponse(HeartbeatResponse { read_token }));
         }
     }
 

@@ -182,6 +182,17 @@ impl<O: Send + 'static, D: Disk> Owner<O, D> {
         Ok(owner)
     }
 
+    fn publish_load(&self) {
+        let Shared { progress, apply_position, .. } = &*self.shared;
+        let loads_until = self.core.loads_until();
+        if loads_until.is_some() || progress.is_loading() {
+            let applied = self.applied.max(apply_position.load(Ordering::Relaxed));
+            // No transfer continues without a leader.
+            let needless = self.core.leader().map_or(Index::MAX, |_| self.core.commit_index());
+            progress.note_core(applied, loads_until, needless);
+        }
+    }
+
     fn publish(&mut self) {
         let core = &self.core;
         let role = core.role();
@@ -189,6 +200,7 @@ impl<O: Send + 'static, D: Disk> Owner<O, D> {
         let mut peers = std::mem::take(&mut self.peers);
         peers.extend(core.peers());
         let snapshot_index = self.snapshots.newest_index();
+        self.publish_load();
         self.shared.set_caught_up(self.core.is_caught_up());
         self.shared.set_remembers(self.core.remembers());
         self.shared.set_last_entry(core.last());

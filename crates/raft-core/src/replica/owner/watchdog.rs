@@ -7,6 +7,7 @@ use std::time::Duration;
 use crate::core::{Core, NodeId, ReplicationState};
 use crate::replica::config::ReplicaConfig;
 use crate::replica::failures::{Activity, Hangs};
+use crate::replica::loading::{LoadStage, Loading};
 use crate::replica::shared::Shared;
 
 /// The shortest stall timeout, in election timeouts.
@@ -16,8 +17,8 @@ pub(super) struct Watchdog {
     id: NodeId,
     tick: Duration,
     pub(super) timeout_ticks: u32,
-    /// [`Shared::apply_position`] at the last look.
-    apply_position: u64,
+    /// [`Shared::apply_position`] and the progress of a restore at the last look.
+    apply_position: (u64, Option<Loading>),
     log: Job,
     save: Job,
 }
@@ -38,7 +39,7 @@ impl Watchdog {
             id: config.core.id,
             tick: config.tick,
             timeout_ticks: in_ticks(timeout, config.tick).max(shortest),
-            apply_position: 0,
+            apply_position: (0, None),
             log: Job::default(),
             save: Job::default(),
         }
@@ -52,7 +53,10 @@ impl Watchdog {
             Activity::Restore => ("`restore`", None),
         };
         core.set_freezing(freezing);
-        let position = shared.apply_position.load(Ordering::Relaxed);
+        core.set_declining(shared.declines.load(Ordering::Relaxed));
+        let restoring =
+            shared.progress.get().filter(|it| matches!(it.stage, LoadStage::Check | LoadStage::Restore));
+        let position = (shared.apply_position.load(Ordering::Relaxed), restoring);
         if position != self.apply_position {
             self.apply_position = position;
             core.note_apply_progress();

@@ -305,7 +305,14 @@ impl Cluster {
             .spawn(move || match joins {
                 _ if log_memory.is_some() || has_lease => {
                     let origin = Origin::new(crate::core::Membership::of_voters(&config.core.voters));
-                    let prepared = Replica::prepare_within(origin, config, ledger, disk, log_memory)?;
+                    let prepared = Replica::prepare_within(
+                        origin,
+                        config,
+                        ledger,
+                        disk,
+                        Default::default(),
+                        log_memory,
+                    )?;
                     if has_lease { prepared.with_lease() } else { prepared }.start(transport)
                 }
                 true => Replica::join(config, ledger, disk, transport),

@@ -178,8 +178,7 @@ fn a_node_that_hangs_and_has_the_longest_log_wins_and_steps_aside() {
         time::sleep(2 * SECOND);
         run.cluster.crash(leader);
         run.cluster.start(lagging);
-        time::sleep(3 * SECOND);
-        assert_eq!(run.leader(), hung);
+        assert_eq!(run.replica(lagging).wait_leader(time::now() + 3 * SECOND), Some(hung));
         time::sleep(6 * SECOND);
         run.write(lagging, SECOND).unwrap();
     });
