@@ -22,6 +22,7 @@ pub mod hash;
 pub mod keyspace;
 pub mod legacy;
 pub mod machine;
+pub mod pace;
 pub mod per_thread;
 pub mod rdb;
 pub mod redis;

@@ -9,7 +9,9 @@ use std::time::{Duration, Instant};
 
 use bytes::Bytes;
 use kv_protocol::command::since::TYPES_SINCE;
-use kv_protocol::command::{DatabaseCounts, Error, Health, KeyPage, NodeStatus, Program, ReadMode, Request};
+use kv_protocol::command::{
+    DatabaseCounts, Error, Health, KeyPage, NodeStatus, Program, ReadMode, Refusal, Request,
+};
 use kv_protocol::slots::{Lineup, Routes, ShardId, Slots};
 use kv_protocol::wire::proto::{ClientsResponse, RelayRequest, RelayResponse};
 use kv_protocol::wire::shards::Description;
@@ -161,6 +163,15 @@ pub(crate) trait NodeApi: Send + Sync + 'static {
     /// Whether its log has all that the leader had [`Group::max_lag`] ago.
     fn has_current_log(&self) -> bool {
         true
+    }
+
+    /// Refuses a client whose replies come from the entries that this node applies.
+    ///
+    /// # Errors
+    /// The node [loads for long](Group::loads_for_long).
+    fn check_loaded(&self) -> Result<(), Error> {
+        let loads = self.raft_group().is_some_and(|group| group.loads_for_long());
+        if loads { Err(Error::refused(Refusal::Starting)) } else { Ok(()) }
     }
 
     /// Returns a state with every write that was acknowledged before the call.

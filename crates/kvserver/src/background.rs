@@ -11,7 +11,7 @@ use std::time::{Duration, Instant};
 use fiber_runtime::sync::Spin;
 use fiber_runtime::time;
 
-/// For a job whose next attempt may be far off.
+/// For a job whose next attempt may be far off, or that has a watchdog.
 const AT_ONCE: Duration = Duration::ZERO;
 /// Longer than a failover.
 const GRACE_PERIOD: Duration = Duration::from_secs(10);
@@ -37,7 +37,7 @@ macro_rules! jobs {
                 match self { $(Job::$job => $grace_period),* }
             }
 
-            fn symptom(self) -> &'static str {
+            pub(crate) fn symptom(self) -> &'static str {
                 match self { $(Job::$job => $symptom),* }
             }
         }
@@ -45,9 +45,12 @@ macro_rules! jobs {
 }
 
 jobs! {
-    Log: "log", GRACE_PERIOD, "the log cannot be written";
+    Executor: "executor", AT_ONCE, "the executor answers nothing";
+    Log: "log", AT_ONCE, "the log cannot be written";
+    Replication: "replication", AT_ONCE, "entries are not committed";
+    Apply: "apply", AT_ONCE, "committed entries are not applied";
+    Replier: "replier", AT_ONCE, "the replier answers nothing";
     LogFiles: "log_files", GRACE_PERIOD, "the files of the log are not whole";
-    Apply: "apply", LONG_GRACE_PERIOD, "committed entries are not applied";
     SnapshotSave: "snapshot_save", AT_ONCE, "snapshots cannot be saved";
     SnapshotFile: "snapshot_file", GRACE_PERIOD, "the snapshot that the next start needs is unusable";
     SnapshotSend: "snapshot_send", GRACE_PERIOD, "a snapshot cannot be sent";
@@ -76,6 +79,11 @@ jobs! {
     ShardLineup: "shard_lineup", GRACE_PERIOD, "the members of a shard cannot be recorded in the map";
     Traces: "traces", GRACE_PERIOD, "traces cannot be sent";
     Logging: "logging", GRACE_PERIOD, "log lines cannot be written";
+}
+
+impl Job {
+    /// The stages on the way of a request. The watchdog of the group reports them.
+    pub(crate) const STAGES: [Job; 5] = [Job::Executor, Job::Log, Job::Replication, Job::Apply, Job::Replier];
 }
 
 /// The jobs of one node whose last attempt has failed. All clones are the same table.

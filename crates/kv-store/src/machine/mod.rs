@@ -54,6 +54,7 @@ use crate::keyspace::database::Database;
 use crate::keyspace::deadlines::Deadlines;
 use crate::keyspace::sessions::SessionTable;
 use crate::keyspace::{Pin, Store};
+use crate::pace::{self, Work};
 use entries::Unstored;
 use garbage::Garbage;
 use shard::Shard;
@@ -240,6 +241,7 @@ impl StateMachine for KvMachine {
     /// To skip a command that another release knows would give this node another state than the
     /// others.
     fn apply_run(&mut self, commands: &Run, results: &mut impl Extend<Outcome>) -> io::Result<()> {
+        pace::take_time(Work::Apply(commands.first().index..commands.last().index + 1));
         self.take_run(commands, results).map_err(of_newer_release)
     }
 
@@ -262,6 +264,8 @@ impl StateMachine for KvMachine {
     }
 
     fn restore(&mut self, source: &mut dyn io::Read) -> io::Result<()> {
+        #[cfg(any(test, feature = "sim"))]
+        let source = &mut pace::Paced::new(source);
         self.restore_from(source).map_err(|error| io::Error::new(io::ErrorKind::InvalidData, error))
     }
 }
@@ -269,6 +273,8 @@ impl StateMachine for KvMachine {
 impl FrozenState for Frozen {
     fn write_to(mut self: Box<Self>, sink: &mut dyn io::Write) -> io::Result<()> {
         self.is_last = true;
+        #[cfg(any(test, feature = "sim"))]
+        let sink = &mut pace::Paced::new(sink);
         self.write(sink)
     }
 }

@@ -10,7 +10,7 @@ use std::time::{Duration, Instant};
 
 use fiber_runtime::{offload, time};
 use kv_store::machine::KvMachine;
-use raft_core::core::{Member, Role};
+use raft_core::core::Role;
 use raft_core::replica::{DiskPressure, Replica};
 
 use crate::background::Job;
@@ -222,14 +222,11 @@ impl SpaceWatch {
         if status.role != Role::Leader {
             return;
         }
-        let members = replica.members();
-        let votes = |id| members.get(id).is_some_and(Member::votes);
-        let alive = status.peers.iter().filter(|peer| peer.recent_active && votes(peer.id));
-        let transferee =
-            alive.filter(|peer| self.members.has_room(peer.id)).max_by_key(|peer| peer.match_index);
-        if let Some(transferee) = transferee {
-            tracing::info!(to = %transferee.id, "transferring the leadership to a node whose disk has room");
-            replica.transfer_leadership(transferee.id);
+        let peers = status.peers.iter().map(|peer| peer.id);
+        let without_room = Vec::from_iter(peers.filter(|id| !self.members.has_room(*id)));
+        if without_room.len() < status.peers.len() {
+            tracing::info!("transferring the leadership to a node whose disk has room");
+            self.group.transfer_leadership(&without_room);
         }
     }
 }

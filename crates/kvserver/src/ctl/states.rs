@@ -186,7 +186,8 @@ impl Output {
 
 fn notes_on(node: &NodeStatus, health: &Health) -> Vec<String> {
     let mut notes = Vec::new();
-    if health.is_down(node.id) {
+    // A leader that loads or is stalled counts as down, and its note says why.
+    if health.is_down(node.id) && node.leader_id != Some(node.id) {
         notes.push(format!("node {}: down: it does not answer the leader", node.id));
     }
     if !node.note.is_empty() {

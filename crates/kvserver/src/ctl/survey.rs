@@ -169,9 +169,10 @@ impl Survey {
 "kvctl: these nodes belong to {} clusters: {}. Correct the addresses, or stop the nodes of the wrong cluster", parts.len(), parts.join("; ")))
     }
 
-    /// Whether a node answers and follows `leader`.
+    /// Whether a node answers, follows `leader`, and neither loads nor is stalled.
     pub(super) fn follows(&self, id: u64, leader: u64) -> bool {
-        let mut states = self.nodes.iter().filter_map(|look| look.status.as_ref().ok());
+        let able = self.nodes.iter().filter(|look| !look.vitals.as_ref().is_some_and(Vitals::is_hindered));
+        let mut states = able.filter_map(|look| look.status.as_ref().ok());
         states.any(|status| status.id == id && status.leader_id == Some(leader))
     }
 }

@@ -28,8 +28,8 @@ use crate::storage::directory;
 use crate::storage::disk::NodeDisk;
 use crate::storage::space::Space;
 
-/// A leader that applies nothing for this time transfers the leadership. The store waits for no
-/// disk, so a shorter pause is a large command or a busy machine.
+/// A load that stands still for this time counts as a hang. A shorter pause is the end of a large
+/// snapshot, or a busy machine. While a node serves, the watchdog of its group acts sooner.
 const STALL_TIMEOUT: Duration = Duration::from_secs(30);
 
 /// What the agent of the member code works with.
@@ -94,7 +94,9 @@ impl Host for NodeHost {
         tracing::info!(%id, data = %path.display(), "recovering");
         let begin = time::now();
         let replica = replica_config(&config.settings, id, config, path);
-        let prepared = Replica::prepare(origin, replica, KvMachine::behind(store.clone()), self.disk())?;
+        let machine = KvMachine::behind(store.clone());
+        let prepared =
+            Replica::prepare_showing(origin, replica, machine, self.disk(), self.group.loading.clone())?;
         let summary = store.summary();
         let took = time::now().saturating_duration_since(begin);
         tracing::info!(

@@ -75,7 +75,7 @@ impl Running {
         if let Some(archiver) = &self.node.archiver {
             archiver.close(deadline.saturating_duration_since(time::now()) / 2);
         }
-        self.node.group.transfer_leadership(None);
+        self.node.group.transfer_leadership(&[]);
         self.node.begin_stop();
         self.rpc.shutdown(deadline.min(time::now() + LAST_CALLS));
         let last_sync = deadline.max(time::now() + LAST_SYNC);

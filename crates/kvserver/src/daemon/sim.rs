@@ -38,6 +38,18 @@ pub fn shrink_limits(choice: u64) {
     tunable::CHOICE.set(Some(choice));
 }
 
+pub use kv_store::pace::Work;
+
+/// Lets the work of the nodes on this thread take time: `pace` sleeps for it, on the node's host.
+pub fn set_pace(pace: fn(Work)) {
+    kv_store::pace::PACE.set(Some(pace));
+}
+
+/// The JSON of `/verdict`. Called in a fiber of the node's host.
+pub fn verdict(node: &Node) -> serde_json::Value {
+    node.api().verdict().expect("a node has one")
+}
+
 /// Returns the hash slot of a key.
 pub fn slot(key: &str) -> u16 {
     kv_protocol::slots::slot(key.as_bytes())

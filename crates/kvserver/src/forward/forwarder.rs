@@ -201,6 +201,9 @@ impl Forwarder {
                 Destination::Shard(shard) => self.locate(shard, options.deadline - began)?,
             };
             let (result, call) = match location {
+                Location::Unknown if to == Destination::Own && self.group.loads_for_long() => {
+                    return Err(Error::refused(Refusal::Starting));
+                }
                 Location::Here => match failure.take().map_or_else(|| request.local(options), Err) {
                     Ok(output) => return Ok(output),
                     failed => (failed, None),

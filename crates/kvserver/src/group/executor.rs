@@ -29,6 +29,7 @@ use kv_store::budget::{Budget, Charge, Part};
 use kv_store::keyspace::write_batch::MAX_WORK;
 use kv_store::keyspace::{Bounds, ChangeSet, Pending, Store, SubscriberCounts, Usage, WriteBatch};
 use kv_store::machine::KvMachine;
+use kv_store::pace::{self, Work};
 use kv_store::tunable::Tunable;
 use kv_store::{legacy, redis};
 use raft_core::core::{EntryId, Packer, Term};
@@ -101,7 +102,9 @@ pub(super) fn run(group: &Group) {
     let (batches, executed) = channel::bounded(MAX_WAITING);
     let queue = &group.queue;
     let has_failed = Arc::clone(&group.has_failed);
-    runtime::beside_executor().name("replier").spawn(move || answer_batches(&executed, &has_failed)).detach();
+    let signs = Arc::clone(&group.signs);
+    let reply = move || answer_batches(&executed, &has_failed, &signs);
+    runtime::beside_executor().name("replier").spawn(reply).detach();
     let mut executor = Executor {
         group,
         batches,
@@ -127,12 +130,15 @@ pub(super) fn run(group: &Group) {
             Err(RecvTimeoutError::Closed) => return,
         }
         let is_idle = taken.is_empty();
+        group.signs.set_has_jobs(!is_idle);
         let mut jobs = Jobs::from_iter(taken.drain(..));
         while let Some(deadline) = jobs.iter().map(|job| job.head().deadline).max() {
             if let Err(error) = executor.batch(&mut jobs, deadline) {
+                group.signs.note_refusal(&error);
                 jobs.drain(..).for_each(|job| job.finish(Err(JobError::Final(error.clone()))));
             }
         }
+        group.signs.set_has_jobs(false);
         executor.continue_eviction(is_idle);
     }
 }
@@ -153,6 +159,7 @@ impl Executor<'_> {
     /// No job can be executed until `deadline`.
     fn batch(&mut self, jobs: &mut Jobs, deadline: Instant) -> Result<(), Error> {
         let group = self.group;
+        group.await_load(deadline)?;
         let version = self.group.version();
         if self.pipeline.is_none() && version >= Program::SINCE {
             // A new leader asks for the dates while its first entry is committed.
@@ -215,6 +222,7 @@ impl Executor<'_> {
                     bytes: 0,
                     store: &group.store,
                     allocated: 0,
+                    deadline: None,
                 };
                 let full_disk = full_disk.as_deref();
                 JobBatch {
@@ -231,7 +239,14 @@ impl Executor<'_> {
                 }
                 .run(jobs);
             };
-            if needs_lua { runtime::offload_scripts(Some(&self.script_thread), execute) } else { execute() }
+            group.signs.set_executing(true);
+            pace::take_time(Work::Execute);
+            if needs_lua {
+                runtime::offload_scripts(Some(&self.script_thread), execute)
+            } else {
+                execute()
+            }
+            group.signs.set_executing(false);
         });
         group.blocked_clients.lock(|counts| *counts = self.blocked_clients.counts());
         self.entry.clear();
@@ -353,7 +368,12 @@ impl JobBatch<'_> {
                     // The log has had no room for them.
                     self.serve_clients(0);
                 }
+                let deadline = head.deadline;
+                let entries_before = self.output.entries.len();
                 job.run(&mut self);
+                if self.output.entries.len() > entries_before {
+                    self.output.note_deadline(deadline);
+                }
                 self.output.jobs.push(job);
                 if let Some(trace) = trace {
                     trace.in_scope(|| self.flush());
@@ -626,6 +646,8 @@ struct Output<'a> {
     store: &'a Store,
     /// What the write batches of the entries have allocated.
     allocated: usize,
+    /// The earliest deadline of the jobs that have made entries.
+    deadline: Option<Instant>,
 }
 
 impl Output<'_> {
@@ -641,6 +663,10 @@ impl Output<'_> {
         self.appender.has_room(self.entries.len() + entries, self.bytes + bytes)
     }
 
+    fn note_deadline(&mut self, deadline: Instant) {
+        self.deadline = Some(self.deadline.map_or(deadline, |earlier| earlier.min(deadline)));
+    }
+
     /// Adds an entry, and returns its position.
     #[inline(always)]
     fn push(&mut self, entry: &[u8]) -> usize {
@@ -651,7 +677,10 @@ impl Output<'_> {
 
     /// Queues the entries for the log, their changes for apply, and the jobs for their answers.
     fn flush(&mut self, changes: Option<Arc<ChangeSet>>) {
-        let Some(deadline) = self.jobs.iter().map(|job| job.head().deadline).max() else {
+        // No write may enter the log after its deadline. If one is late, the log refuses the batch,
+        // and the other jobs are executed again.
+        let latest = || self.jobs.iter().map(|job| job.head().deadline).max();
+        let Some(deadline) = self.deadline.take().or_else(latest) else {
             assert!(self.entries.is_empty(), "{} entries have no job", self.entries.len());
             return;
         };
@@ -665,10 +694,10 @@ impl Output<'_> {
         let appending =
             (!entries.is_empty()).then(|| self.appender.append_runs(entries, wants_outcomes, deadline));
         let jobs = std::mem::take(&mut self.jobs);
-        let term = self.appender.next().term;
+        let next = self.appender.next();
         let write_batches =
             self.store.budget.charge(Part::WriteBatches).of(std::mem::take(&mut self.allocated));
         // Without a replier the node stops, and the clients learn that.
-        let _ = self.batches.send(Executed { jobs, appending, write_batches, pipeline: self.pipeline, term });
+        let _ = self.batches.send(Executed { jobs, appending, write_batches, pipeline: self.pipeline, next });
     }
 }

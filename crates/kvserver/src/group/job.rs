@@ -61,7 +61,7 @@ impl<T: Operation, O: Operations<Operation = T>> Job<T, O> {
         let job = Job {
             head: Head {
                 arrived,
-                deadline,
+                deadline: origin.start_by(deadline),
                 needs_lua,
                 operations: operations.len(),
                 payload_bytes,
@@ -100,7 +100,7 @@ impl<T: Operation, O: Operations<Operation = T> + Send> Task for Job<T, O> {
         let mut bytes = 0;
         let mut work = 0;
         let mut logged = 0;
-        if began >= self.head.origin.start_by(self.head.deadline) {
+        if began >= self.head.deadline {
             tracing::debug!("a batch reaches the executor after its deadline");
             return self.answers.push(Err(Error::refused(Refusal::DeadlineExceeded)));
         }

@@ -15,6 +15,7 @@
 //! - `clock`: the time by which keys expire. `expiry`: their removal.
 //! - `versions`: what all members understand. `memory`: `max_memory`; `eviction`; `budget`.
 //! - `presence`: the blocked clients of all nodes. `load`: the slots that are written most.
+//! - `loading`, `watchdog`: whether this node can serve. `transfer`: a leader that cannot.
 //! - `throttle`: delays writes while a snapshot is late.
 
 mod budget;
@@ -32,6 +33,8 @@ mod expiry;
 mod job;
 
 mod load;
+
+mod loading;
 
 mod memory;
 mod names;
@@ -54,6 +57,7 @@ mod throttle;
 mod ticks;
 mod transfer;
 mod versions;
+mod watchdog;
 mod watches;
 
 #[cfg(test)]
@@ -73,7 +77,7 @@ use kv_store::keyspace::{Bounds, Store, Usage};
 use kv_store::machine::KvMachine;
 use kv_store::redis::{Needs, Route};
 use raft_core::core::{Membership, NodeId, Role, Term};
-use raft_core::replica::{ProposeError, ReadError, Replica};
+use raft_core::replica::{LoadProgress, ProposeError, ReadError, Replica};
 
 use crate::background::Failures;
 use crate::conf::stored::Declared;
@@ -144,6 +148,8 @@ pub(crate) struct Group {
     pub(crate) store: Store,
     /// Set once the replica has recovered.
     pub(crate) replica: OnceLock<Replica<KvMachine>>,
+    /// What the replica loads, also before it is set.
+    pub(crate) loading: LoadProgress,
     pub(crate) clock: Clock,
     /// Begins when the node stops.
     pub(crate) stop: Stop,
@@ -175,6 +181,7 @@ pub(crate) struct Group {
     round_trip_us: AtomicU64,
     /// A batch has failed, so the clients that it has served are not served.
     has_failed: Arc<AtomicBool>,
+    signs: Arc<watchdog::Signs>,
     /// As of the last batch.
     blocked_clients: Spin<presence::Counts>,
 }
@@ -190,6 +197,7 @@ impl Group {
             log_charge: Spin::new(store.budget.charge(Part::Log)),
             store,
             replica: OnceLock::new(),
+            loading: LoadProgress::default(),
             clock: Clock::new(),
             stop: Stop::default(),
             failures: host.failures(),
@@ -210,11 +218,12 @@ impl Group {
             sockets: Arc::default(),
             round_trip_us: AtomicU64::new(0),
             has_failed: Arc::default(),
+            signs: Arc::default(),
             blocked_clients: Spin::default(),
         });
         crate::panics::fail_simulation_on_panic();
         runtime::start_reclaimer();
-        let fibers: [(_, fn(&Group)); 7] = [
+        let fibers: [(_, fn(&Group)); 8] = [
             (runtime::beside_executor().name("executor"), executor::run),
             (runtime::in_background("keep-time"), clock::keep_time),
             (runtime::in_background("budget"), budget::keep_current),
@@ -222,6 +231,7 @@ impl Group {
             (runtime::in_background("index-names"), names::index_names),
             (runtime::in_background("lease-ticks"), ticks::count_ticks),
             (runtime::in_background("tell-watches"), watches::notify_watches),
+            (runtime::in_background("watchdog"), watchdog::watch),
         ];
         for (builder, run) in fibers {
             let group = Arc::clone(&group);
@@ -311,8 +321,9 @@ impl Group {
     /// Waits until the store has everything that was acknowledged before this call.
     ///
     /// # Errors
-    /// This node does not lead, or no majority confirms it until `deadline`.
+    /// This node loads or does not lead, or no majority confirms it until `deadline`.
     pub(crate) fn confirm(&self, deadline: Instant, mode: ReadMode) -> Result<(), Error> {
+        self.await_load(deadline)?;
         let barrier = if self.may_use_lease(mode) { Replica::lease_barrier } else { Replica::read_barrier };
         barrier(self.replica(), deadline).map(drop).map_err(from_read)
     }

@@ -41,16 +41,24 @@ pub(crate) struct Scripts {
     hazards: Arc<Hazards>,
     users: Arc<Cache>,
     pub(super) readers: Semaphore,
-    /// For each program that runs: since when, what stops it, and whether it calls a function.
-    running: Spin<Vec<(Instant, Arc<AtomicBool>, bool)>>,
+    running: Spin<Vec<Running>>,
+}
+
+/// A program with scripts that runs.
+struct Running {
+    began: Instant,
+    /// The end of its time limit.
+    until: Instant,
+    killed: Arc<AtomicBool>,
+    is_function: bool,
 }
 
 impl Group {
     /// If a script has run for `least` or longer: whether it is a function.
     pub(crate) fn slow_script(&self, least: Duration) -> Option<bool> {
-        self.scripts
-            .running
-            .lock(|running| running.iter().find(|(began, ..)| time::now() >= *began + least).map(|it| it.2))
+        self.scripts.running.lock(|running| {
+            running.iter().find(|it| time::now() >= it.began + least).map(|it| it.is_function)
+        })
     }
 
     /// Lets scripts call `INFO`, and counts their commands. Only the first call counts.
@@ -103,10 +111,11 @@ impl Scripts {
             rights: if let Program::Limited { user, .. } = program { Some(self.rights(user)) } else { None },
             notes: Default::default(),
         };
-        self.running.lock(|running| running.push((began, Arc::clone(&killed), is_function)));
+        let program_run = Running { began, until: began + limit, killed: Arc::clone(&killed), is_function };
+        self.running.lock(|running| running.push(program_run));
         // The state of a script is in thread-locals, and all simulated nodes share one thread.
         let (reply, notes) = no_yield(|| session.run(|| redis::run(write_batch, program)));
-        self.running.lock(|running| running.retain(|(_, other, _)| !Arc::ptr_eq(other, &killed)));
+        self.running.lock(|running| running.retain(|other| !Arc::ptr_eq(&other.killed, &killed)));
         if context.version >= RESERVED_SINCE && !notes.texts.is_empty() {
             context.texts.get_or_insert_default().extend(notes.texts);
         }
@@ -147,12 +156,21 @@ impl Scripts {
         })
     }
 
+    pub(super) fn has_running(&self) -> bool {
+        self.running.lock(|running| !running.is_empty())
+    }
+
+    /// Whether a script runs beyond its time limit.
+    pub(super) fn has_overdue(&self) -> bool {
+        self.running.lock(|running| running.iter().any(|it| time::now() >= it.until))
+    }
+
     /// Stops the scripts that have run for `least` or longer. Returns whether there are any.
     pub(super) fn kill(&self, least: Duration) -> bool {
         self.running.lock(|running| {
-            let slow = running.iter().filter(|(began, ..)| time::now() >= *began + least);
+            let slow = running.iter().filter(|it| time::now() >= it.began + least);
             // Relaxed: no other data depends on it.
-            slow.map(|(_, killed, _)| killed.store(true, Ordering::Relaxed)).count() > 0
+            slow.map(|it| it.killed.store(true, Ordering::Relaxed)).count() > 0
         })
     }
 

@@ -42,6 +42,8 @@ struct Observed {
     peers: BTreeMap<u64, Peer>,
     /// When this node last led, heard a leader, or got a report.
     last_contact: Instant,
+    /// The leader, if it has reported that it cannot serve.
+    hindered_leader: Option<NodeId>,
     own_lag: Lag,
     /// On the leader: those of the other voters.
     lags: BTreeMap<u64, Lag>,
@@ -59,7 +61,13 @@ struct Peer {
 
 impl Observed {
     fn new(now: Instant) -> Observed {
-        Observed { peers: BTreeMap::new(), last_contact: now, own_lag: Lag::new(now), lags: BTreeMap::new() }
+        Observed {
+            peers: BTreeMap::new(),
+            last_contact: now,
+            hindered_leader: None,
+            own_lag: Lag::new(now),
+            lags: BTreeMap::new(),
+        }
     }
 
     /// Takes a look of the leader. A member that was down under the former leader stays down until
@@ -124,6 +132,12 @@ impl FailureDetector {
     /// Whether the log of this node is [current](super::lag).
     pub(crate) fn has_current_log(&self) -> bool {
         !self.observed.lock(|observed| observed.own_lag).exceeds(self.group.max_lag(), time::now())
+    }
+
+    /// The leader of this node, if it has reported that it loads or is stalled.
+    pub(crate) fn hindered_leader(&self) -> Option<NodeId> {
+        let leader = self.group.replica.get()?.standing().2;
+        self.observed.lock(|observed| observed.hindered_leader).filter(|id| Some(*id) == leader)
     }
 
     /// Compares the logs with that of the leader. `report` is its answer to a question at `asked`.
@@ -323,6 +337,8 @@ impl FailureDetector {
                 }
             };
             self.observed.lock(|observed| {
+                let is_down = |id: &NodeId| report.iter().flatten().any(|it| it.id == id.0 && !it.is_up);
+                observed.hindered_leader = leader.filter(is_down);
                 if let Some(members) = &report {
                     observed.note_report(members);
                 }

@@ -12,7 +12,7 @@ use std::time::{Duration, Instant};
 use bytes::Bytes;
 use fiber_runtime::sync::{Mutex, Spin};
 use fiber_runtime::time;
-use kv_protocol::command::{Error, Program};
+use kv_protocol::command::{Error, Program, Refusal};
 use kv_store::acl::{Cache, DEFAULT, Denied, Directory, User, record};
 use kv_store::redis::{self, AsWords};
 
@@ -120,10 +120,14 @@ impl Login {
         }
         // The user may be new, and this node may be behind. Wrong passwords cost the leader one
         // question at a time.
-        let _turn = access.node.knows_users().then(|| access.asking.lock());
-        let deadline =
-            pipeline.deadline(&access.timeouts).map(|deadline| deadline.min(access.login_deadline()));
-        if let Ok(newest) = deadline.and_then(|deadline| access.newest_users(deadline)) {
+        let ask = |deadline: Instant| {
+            let turn = access.node.knows_users().then(|| access.asking.lock_until(deadline));
+            if matches!(turn, Some(None)) {
+                return Err(Error::refused(Refusal::DeadlineExceeded));
+            }
+            access.newest_users(deadline.min(access.login_deadline()))
+        };
+        if let Ok(newest) = pipeline.deadline(&access.timeouts).and_then(ask) {
             pipeline.renew();
             return found(newest);
         }

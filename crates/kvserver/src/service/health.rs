@@ -13,7 +13,10 @@ impl KvHealth for KvService {
             return Err(Status::new(Code::Unavailable, "no leader is known"));
         }
         let Health { members, mut zones, .. } = self.detector.health_now();
+        // So the followers of a leader that loads or is stalled learn that nobody is served.
+        let hindered = self.group.hindrance().map(|_| self.group.id().0);
         let entry = |MemberHealth { id, votes, is_up, match_index, lag, round_trip_us, .. }| {
+            let is_up = is_up && hindered != Some(id);
             let zone = zones.remove(&id).unwrap_or_default();
             HealthEntry { id, votes, is_up, match_index, lag, round_trip_us, zone }
         };

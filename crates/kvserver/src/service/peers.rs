@@ -105,7 +105,7 @@ impl KvPeer for PeerService {
 
     fn end_term(&self, _: &CallContext, request: EndTermRequest) -> Result<EndTermResponse, Status> {
         if self.group.replica.get().is_some_and(|replica| replica.status().term <= request.term) {
-            self.group.transfer_leadership(Some(NodeId(request.from)));
+            self.group.transfer_leadership(&[NodeId(request.from)]);
         }
         Ok(EndTermResponse {})
     }

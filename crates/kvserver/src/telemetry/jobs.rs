@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use kv_store::machine::KvMachine;
 use raft_core::core::{NodeId, PeerStatus};
-use raft_core::replica::{Replica, ReplicaStatus};
+use raft_core::replica::Replica;
 
 use crate::auth::certificates::Certificates;
 use crate::background::{Failures, Job};
@@ -44,34 +44,21 @@ impl JobWatch {
     /// Returns when the node stops.
     fn watch_jobs(&self) {
         let failures = &self.group.failures;
-        let mut before = None;
         while !self.group.is_stopping() {
             failures.set(Job::Certificates, self.certificates.certificate_error());
             failures.set(Job::Logging, logging::write_error().map(|error| error.to_string()));
             failures.set(Job::Members, self.roster.upkeep_error());
             if let Some(replica) = self.group.replica.get() {
                 let status = replica.status();
-                note_progress(failures, before.as_ref().unwrap_or(&status), &status);
                 let waiting = note_snapshots(failures, replica, &status.peers);
                 if failures.is_lasting(Job::SnapshotSend) {
                     // Another leader may have a snapshot that it can send.
-                    self.group.transfer_leadership(waiting);
+                    self.group.transfer_leadership(waiting.as_slice());
                 }
-                before = Some(status);
             }
             self.group.stop.tick(PERIOD);
         }
     }
-}
-
-/// The log and apply fail if they have work and make no progress.
-fn note_progress(failures: &Failures, before: &ReplicaStatus, now: &ReplicaStatus) {
-    let durable = now.persisted_index;
-    let is_stuck = durable == before.persisted_index && durable < now.last_log_index;
-    failures.set(Job::Log, is_stuck.then(|| format!("the disk is full or hangs after entry {durable}")));
-    let applied = now.applied_index;
-    let is_stuck = applied == before.applied_index && applied < now.commit_index;
-    failures.set(Job::Apply, is_stuck.then(|| format!("no progress after entry {applied}")));
 }
 
 /// Returns a peer that waits for a snapshot in vain.

@@ -131,9 +131,10 @@ impl StatusReporter {
             status.wal_bytes = raft.wal_bytes;
         }
         let note = Some(self.check_result.add_note(status.note)).filter(|note| !note.is_empty());
+        let note = note.into_iter().chain(self.group.loading_note());
         let failures = self.group.failures.lasting().into_iter().map(|failure| failure.to_string());
         let source = self.group.store.view().source().map(|source| source.to_string());
-        status.note = Vec::from_iter(note.into_iter().chain(source).chain(failures)).join("; ");
+        status.note = Vec::from_iter(note.chain(source).chain(failures)).join("; ");
         if self.check_result.differs() {
             status.role = Role::Follower;
             status.leader_id = None;
@@ -162,6 +163,7 @@ impl StatusReporter {
             learners: members.iter().filter(|member| !member.votes).map(|member| member.id).collect(),
             failing_jobs: failures.iter().map(|it| (it.job.name().to_owned(), it.to_string())).collect(),
             is_sharded: self.group.store.routes().is_some(),
+            is_loading: self.group.loading.is_loading(),
         }
     }
 
@@ -183,7 +185,7 @@ impl StatusReporter {
     }
 
     /// Whether clients can be served: the node has caught up once since its start, it leads or
-    /// follows a live leader, and its log is current.
+    /// follows a live leader, its log is current, and neither of the two loads or is stalled.
     pub(crate) fn readiness(&self) -> Result<(), String> {
         self.serves().map_err(|reason| self.check_result.add_note(reason))
     }
@@ -195,12 +197,18 @@ impl StatusReporter {
         if self.group.is_stopping() {
             return Err("node is stopping".to_owned());
         }
+        if let Some(hindrance) = self.group.hindrance() {
+            return Err(hindrance);
+        }
         let Some(replica) = self.group.replica.get() else {
             let reason = Some(self.roster.note()).filter(|reason| !reason.is_empty());
             return Err(reason.unwrap_or_else(|| "node is starting".to_owned()));
         };
         if let Some(outside) = self.members.outside() {
             return Err(outside);
+        }
+        if let Some(leader) = self.detector.hindered_leader() {
+            return Err(format!("the leader, node {leader}, is loading or stalled"));
         }
         if replica.caught_up() {
             if !self.detector.has_current_log() {

@@ -6,6 +6,7 @@ use kv_protocol::command::{BackupStatus, Health, NodeStatus, Role};
 use kv_protocol::slots::{Breach, ShardId};
 use serde::{Deserialize, Serialize};
 
+use crate::background::Job;
 use crate::full_status::FullStatus;
 use crate::members::NO_MAJORITY;
 
@@ -69,6 +70,15 @@ pub(crate) struct Vitals {
     /// The parts of its note that are about background jobs, by the name of the job.
     pub(crate) failing_jobs: BTreeMap<String, String>,
     pub(crate) is_sharded: bool,
+    /// Whether it loads a snapshot or replays its log. Its note has the progress.
+    pub(crate) is_loading: bool,
+}
+
+impl Vitals {
+    /// Whether the node loads or is stalled.
+    pub(crate) fn is_hindered(&self) -> bool {
+        self.is_loading || Job::STAGES.iter().any(|job| self.failing_jobs.contains_key(job.name()))
+    }
 }
 
 impl Facts {
@@ -99,8 +109,11 @@ impl ShardFacts {
 
     /// The leader, unless it reports that no majority answers it.
     pub(crate) fn leader(&self) -> Option<u64> {
-        let has_majority = self.health.members.is_empty() || self.health.spare_voters().is_some();
-        self.newest()?.status.as_ref()?.leader_id.filter(|_| has_majority)
+        let newest = self.newest()?;
+        // A leader that cannot serve reports itself as down.
+        let has_majority =
+            self.health.members.is_empty() || self.health.spare_voters().is_some() || newest.is_hindered();
+        newest.status.as_ref()?.leader_id.filter(|_| has_majority)
     }
 
     pub(crate) fn votes(&self, id: u64) -> bool {
@@ -113,6 +126,7 @@ impl ShardFacts {
     pub(crate) fn is_up(&self, node: &NodeFacts) -> bool {
         match (self.leader(), self.health.get(node.id)) {
             (None, _) => node.status.is_some(),
+            (Some(leader), _) if leader == node.id && node.is_hindered() => true,
             (Some(_), Some(member)) => member.is_up,
             (Some(_), None) => node.status.as_ref().is_some_and(|status| status.leader_id.is_some()),
         }
@@ -127,7 +141,16 @@ impl ShardFacts {
 
 impl NodeFacts {
     pub(crate) fn is_starting(&self) -> bool {
-        self.status.as_ref().is_some_and(|status| status.role == Role::Starting)
+        self.status.as_ref().is_some_and(|status| status.role == Role::Starting) || self.is_loading()
+    }
+
+    pub(super) fn is_loading(&self) -> bool {
+        self.status.is_some() && self.vitals.as_ref().is_some_and(|vitals| vitals.is_loading)
+    }
+
+    /// Whether it answers, and says that it loads or is stalled.
+    pub(crate) fn is_hindered(&self) -> bool {
+        self.status.is_some() && self.vitals.as_ref().is_some_and(Vitals::is_hindered)
     }
 
     /// Whether it says that the voters with data are no majority.

@@ -18,6 +18,7 @@ mod tests;
 use kv_protocol::slots::{Breach, BreachKind, ShardId};
 use serde::Serialize;
 
+use crate::full_status::FullStatus;
 use crate::sorting::SharedSort as _;
 
 pub(crate) use facts::{Facts, NodeFacts, ShardFacts, Vitals};
@@ -94,6 +95,8 @@ pub(crate) enum Kind {
     NoLeader,
     Unreachable,
     NodeDown,
+    Loading,
+    Stalled,
     OutOfMemory,
     Memory,
     DiskFull,
@@ -194,9 +197,14 @@ fn judge_shard(examination: &mut Examination<'_>, breaches: &[Breach]) -> ShardV
     }
 
     let mut breaches = breaches.iter().filter(|it| it.shard == shard.id && it.kind != BreachKind::Fenced);
+    // A full disk holds the log, but reads go on.
+    let serves_nothing = |(node, status): (&NodeFacts, &FullStatus)| {
+        Some(node.id) == leader && (node.is_loading() || node.is_hindered() && !status.disk_full)
+    };
     let verdict = if is_starting {
         State::Starting
-    } else if leader.is_none() || breaches.clone().any(closes_slots) {
+    } else if leader.is_none() || shard.answering().any(serves_nothing) || breaches.clone().any(closes_slots)
+    {
         State::Unavailable
     } else if examination.problems.is_empty() && breaches.next().is_none() {
         State::Healthy

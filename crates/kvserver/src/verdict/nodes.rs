@@ -4,6 +4,7 @@
 use kv_protocol::command::NodeStatus;
 
 use super::{Examination, Facts, Kind, NodeFacts, Problem, Vitals};
+use crate::background::Job;
 
 /// From this percentage on, memory is nearly full.
 const NEARLY_FULL: u64 = 90;
@@ -51,21 +52,24 @@ fn presence(examination: &mut Examination<'_>, node: &NodeFacts) {
 /// Splits the note of a node into its failing jobs and the rest.
 fn note(examination: &mut Examination<'_>, status: &NodeStatus, vitals: Option<&Vitals>) {
     let id = status.id;
+    let leads = examination.shard.leader() == Some(id);
     let mut rest = status.note.clone();
     for (job, text) in vitals.iter().flat_map(|vitals| &vitals.failing_jobs) {
         let kind = match job.split('_').next() {
+            _ if Job::STAGES.iter().any(|stage| stage.name() == job) => Kind::Stalled,
             Some("backup") => Kind::Backup,
             Some("archive") => Kind::Archive,
             Some("certificates") => Kind::Certificate,
             Some("slot") => Kind::Move,
             _ => Kind::Node,
         };
-        examination.warn(kind, Some(id), &format!("node {id}: {text}"));
+        examination.add(kind, kind == Kind::Stalled && leads, Some(id), &format!("node {id}: {text}"));
         rest = rest.replace(text, "");
     }
     let rest = rest.trim_end_matches([';', ' ']);
     if !rest.is_empty() {
-        examination.warn(Kind::Node, Some(id), &format!("node {id}: {rest}"));
+        let kind = if vitals.is_some_and(|vitals| vitals.is_loading) { Kind::Loading } else { Kind::Node };
+        examination.add(kind, kind == Kind::Loading && leads, Some(id), &format!("node {id}: {rest}"));
     }
     // Before 0.4.0 the note lacks it.
     if let Some(backup) = status.backup.as_ref().filter(|backup| !status.note.contains(&backup.problem)) {

@@ -212,3 +212,37 @@ fn closed_slots_are_an_outage_and_a_fenced_shard_is_not() {
         |kind| judge(&Facts { breaches: vec![Breach::new(kind, 1, Slots::default())], ..store(2) }).verdict;
     assert_eq!([BreachKind::Lost, BreachKind::Fenced].map(with), [State::Unavailable, State::Degraded]);
 }
+
+/// The verdict on a store in which `node` loads, or else has a stalled replier.
+fn with_hindered(mut facts: Facts, node: usize, is_loading: bool) -> Verdict {
+    let shard = &mut facts.shards[0];
+    let NodeFacts { status: Some(status), vitals: Some(vitals), .. } = &mut shard.nodes[node] else {
+        panic!()
+    };
+    status.node.note = if is_loading { "loading: 7 %" } else { "the replier answers nothing" }.to_owned();
+    vitals.is_loading = is_loading;
+    vitals.failing_jobs.extend((!is_loading).then(|| ("replier".to_owned(), status.note.clone())));
+    shard.health.members[node].is_up = node != 0;
+    judge(&facts)
+}
+
+#[test]
+fn a_leader_that_loads_or_is_stalled_serves_nobody() {
+    for (is_loading, kind) in [(true, Kind::Loading), (false, Kind::Stalled)] {
+        for (node, state) in [(0, State::Unavailable), (1, State::Degraded)] {
+            let verdict = with_hindered(store(1), node, is_loading);
+            let problems = Vec::from_iter(verdict.problems.iter().map(|it| (it.kind, it.is_critical)));
+            assert_eq!((verdict.verdict, problems), (state, vec![(kind, node == 0)]));
+        }
+    }
+}
+
+#[test]
+fn a_single_node_that_replays_its_log_is_starting() {
+    let mut facts = store(1);
+    facts.shards[0].nodes.truncate(1);
+    facts.shards[0].health.members.truncate(1);
+    let verdict = with_hindered(facts, 0, true);
+    assert_eq!(verdict.summary, "1 of 1 node is up, but the cluster serves no requests yet.");
+    assert_eq!(messages(&verdict), ["Node 0: loading: 7 %."]);
+}

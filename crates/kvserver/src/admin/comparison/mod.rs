@@ -199,7 +199,7 @@ impl ConsistencyCheck {
         self.check_result.set_difference(report.to_owned());
         self.group.close();
         self.roster.stop();
-        self.group.transfer_leadership(None);
+        self.group.transfer_leadership(&[]);
         let deadline = self.group.call_deadline(TRANSFER_TIMEOUT);
         while replica.standing().0 == Role::Leader && time::now() < deadline {
             time::sleep(TRANSFER_TIMEOUT / 100);

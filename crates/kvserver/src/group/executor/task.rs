@@ -25,6 +25,7 @@ pub(in crate::group) trait Task: Send {
 /// What the executor must know before it runs a job.
 pub(in crate::group) struct Head {
     pub(in crate::group) arrived: Instant,
+    /// From this time on, no entry of the job enters the log.
     pub(in crate::group) deadline: Instant,
     pub(in crate::group) needs_lua: bool,
     pub(in crate::group) operations: usize,

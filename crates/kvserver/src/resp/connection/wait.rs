@@ -96,9 +96,11 @@ impl Serving<'_> {
             _ => None,
         };
         let program = Program::Single(call.clone());
-        if self.outage.is_some()
-            && let Err(error) = self.admit(std::slice::from_ref(&program))
-        {
+        let admitted = match self.outage {
+            Some(_) => self.admit(std::slice::from_ref(&program)).map(drop),
+            None => Ok(()),
+        };
+        if let Err(error) = admitted.and_then(|()| self.server.node.check_loaded()) {
             self.note_answer(&program, Some(&error));
             self.output.error(&self.error_line(words, &error));
             return Ok(());

@@ -11,6 +11,7 @@ use kv_protocol::command::{DatabaseCounts, Reply, Role};
 use kv_store::budget::{Budget, Part};
 use kv_store::redis;
 use kv_store::script::digest;
+use raft_core::replica::{LoadStage, Loading};
 
 use super::layout::Endpoint;
 use super::role::{self, Link};
@@ -195,7 +196,16 @@ fn persistence_section(source: &Source<'_>, put: Put<'_>) {
     let failing = source.server.node.failing_jobs();
     let verdict =
         |jobs: [Job; 2]| if jobs.iter().any(|job| failing.contains_key(job.name())) { "err" } else { "ok" };
-    put("loading", &u8::from(status.role == Role::Starting || source.server.lifecycle.is_loading()));
+    let loading = source.server.node.raft_group().and_then(|group| group.loading.get());
+    let is_starting = status.role == Role::Starting || source.server.lifecycle.is_loading();
+    put("loading", &u8::from(is_starting || loading.is_some()));
+    if let Some(Loading { stage, done, total, .. }) = loading {
+        let unit = if stage == LoadStage::Replay { "entries" } else { "bytes" };
+        put("loading_stage", &format!("{stage:?}").to_lowercase());
+        put(&format!("loading_total_{unit}"), &total);
+        put(&format!("loading_loaded_{unit}"), &done);
+        put("loading_loaded_perc", &format!("{:.2}", 100.0 * done as f64 / total.max(1) as f64));
+    }
     put("aof_enabled", &1);
     put("aof_last_write_status", &verdict([Job::Log, Job::LogFiles]));
     if let Some(file) = &source.server.rdb_file {
