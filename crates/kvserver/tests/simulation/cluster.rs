@@ -22,6 +22,7 @@ use serde_json::json;
 use crate::archive::Archive;
 use crate::draw::pick;
 use crate::machine::{Machine, RESP_PORT, RPC_PORT};
+use crate::pace::{self, Size};
 use crate::simulate::{SETTLE_TIME, within};
 
 /// Time for one call of the operator.
@@ -39,14 +40,26 @@ pub(crate) struct Layout {
     pub(crate) uses_names: bool,
     /// Whether the nodes write an [`Archive`].
     pub(crate) archives: bool,
-    /// Further lines of these files, separated by blanks.
+    pub(crate) size: Size,
+    /// The node whose zone is preferred. With one, the nodes are in three zones.
+    pub(crate) preferred: Option<u64>,
+    /// Further lines of the configuration files, separated by blanks.
     pub(crate) settings: String,
 }
 
 impl Default for Layout {
     fn default() -> Layout {
         let latency = Duration::from_micros(200)..=Duration::from_millis(1);
-        Layout { shards: 1, nodes: 3, latency, uses_names: false, archives: false, settings: String::new() }
+        Layout {
+            shards: 1,
+            nodes: 3,
+            latency,
+            uses_names: false,
+            archives: false,
+            size: Size::default(),
+            preferred: None,
+            settings: String::new(),
+        }
     }
 }
 
@@ -98,6 +111,7 @@ impl Cluster {
     pub(crate) fn boot(&self, machine: &Machine) {
         let mut options = Options::default();
         options.joins = machine.id >= self.layout.nodes;
+        pace::begin(machine, self.layout.size);
         machine.start(self.config(machine), options);
     }
 
@@ -116,6 +130,12 @@ impl Cluster {
             let Machine { id, .. } = **peer;
             let host = self.host_of(peer);
             writeln!(text, "node{id}ip={host}\nnode{id}port={RPC_PORT}\nnode{id}resp={RESP_PORT}").unwrap();
+            if self.layout.preferred.is_some() {
+                writeln!(text, "node{id}zone=zone{}", id % 3).unwrap();
+            }
+        }
+        if let Some(id) = self.layout.preferred {
+            writeln!(text, "preferred_zone=zone{}", id % 3).unwrap();
         }
         if let Some(archive) = &self.archive {
             writeln!(text, "archive={}", archive.setting(machine).display()).unwrap();
@@ -123,6 +143,12 @@ impl Cluster {
         text += &self.layout.settings.replace(' ', "\n");
         let (config, _) = Config::parse("simulated.conf".as_ref(), &text, [], []).unwrap();
         config
+    }
+
+    /// How long anything may take without faults. A node may load its own snapshot and that of its
+    /// leader, replay, and wait for the saving of a snapshot.
+    pub(crate) fn settle_time(&self) -> Duration {
+        SETTLE_TIME + self.layout.size.longest * 4
     }
 
     fn host_of(&self, machine: &Machine) -> String {
@@ -157,7 +183,9 @@ impl Cluster {
     /// Waits for such a node.
     #[track_caller]
     pub(crate) fn leader(&self, shard: usize) -> Arc<Machine> {
-        within(SETTLE_TIME, || self.current_leader(shard).ok_or(format!("shard {shard} has no leader")))
+        within(self.settle_time(), || {
+            self.current_leader(shard).ok_or(format!("shard {shard} has no leader"))
+        })
     }
 
     /// The other members.
@@ -176,7 +204,7 @@ impl Cluster {
             let has_only_source = note.starts_with("read-only: follows") && !note.contains(';');
             if note.is_empty() || has_only_source { Ok(()) } else { Err(format!("{machine}: {note}")) }
         };
-        within(SETTLE_TIME, || self.machines().iter().filter(|it| it.is_member()).try_for_each(check));
+        within(self.settle_time(), || self.machines().iter().filter(|it| it.is_member()).try_for_each(check));
     }
 
     /// Sets the latency between a machine and all others.
@@ -187,6 +215,11 @@ impl Cluster {
     /// Cuts a machine off from all other nodes. Clients still reach it.
     pub(crate) fn isolate(&self, machine: &Machine) {
         self.links_of(machine, |from, to| network::cut(&from.host, &to.host));
+    }
+
+    /// Resets all connections between a machine and the other nodes. Bytes in flight are lost.
+    pub(crate) fn reset_connections(&self, machine: &Machine) {
+        self.links_of(machine, |from, to| network::reset(&from.host, &to.host));
     }
 
     /// Heals all links of a machine.
@@ -225,17 +258,26 @@ impl Cluster {
             votes: true,
             ..MemberEntry::default()
         };
+        // With zones, the change may cost the tolerance for the loss of one.
+        let force = self.layout.preferred.is_some();
         let request =
-            ChangeMemberRequest { change: change.into(), member: Some(member), ..Default::default() };
+            ChangeMemberRequest { change: change.into(), member: Some(member), force, ..Default::default() };
         let votes = (change != MemberChange::Remove).then_some(change != MemberChange::Demote);
         let clerk = self.clerk(machine.shard);
-        within(SETTLE_TIME, || {
+        within(self.settle_time(), || {
             let result = clerk.change_member(&request);
             let members = clerk.members().map_err(|error| error.to_string())?;
             let found = members.iter().find(|it| it.id == machine.id).map(|it| it.votes);
             (found == votes).then_some(()).ok_or(format!("{change:?} of {machine}: {result:?}"))
         });
         machine.set_member(votes.is_some());
+    }
+
+    pub(crate) fn set_priority(&self, machine: &Machine, priority: i32) -> Result<(), String> {
+        let member = Some(MemberEntry { id: machine.id, priority, ..MemberEntry::default() });
+        let request =
+            ChangeMemberRequest { change: MemberChange::Prioritize.into(), member, ..Default::default() };
+        self.clerk(machine.shard).change_member(&request).map(drop).map_err(|error| error.to_string())
     }
 
     /// Asks for the slot of `key` to be moved, and does not wait for the move.
@@ -251,7 +293,7 @@ impl Cluster {
             (report["is_settled"] == true).then_some(()).ok_or(format!("slots still move: {report}"))
         };
         if self.layout.shards > 1 {
-            within(SETTLE_TIME, check);
+            within(self.settle_time(), check);
         }
     }
 

@@ -1,7 +1,7 @@
 //! The faults of a run. Each one begins, lasts for a while, and is repaired. Up to two overlap, so
 //! a shard can lose its majority. No fault destroys a majority of the disks.
 
-use std::collections::BTreeSet;
+use std::collections::BTreeMap;
 use std::net::IpAddr;
 use std::sync::Arc;
 use std::time::Duration;
@@ -17,7 +17,7 @@ use crate::draw::{below, millis, one_in, pause, pick};
 use crate::machine::Machine;
 use crate::run::{Run, TAGS};
 use crate::simulate::concurrently;
-use crate::{invariants, trace};
+use crate::{invariants, trace, traffic};
 
 /// No fault begins later than this after the first.
 const FAULT_TIME: Duration = Duration::from_secs(8);
@@ -27,6 +27,8 @@ enum Begins {
     AtAnyTime,
     /// In a healthy cluster, and no other fault begins before its end.
     Alone,
+    /// The same, and it may hit any member of the shard.
+    AloneOnShard,
 }
 
 #[derive(Clone, Copy)]
@@ -36,7 +38,7 @@ pub(crate) struct Fault {
     inject: fn(&Cluster, &Machine),
 }
 
-pub(crate) const FAULTS: [Fault; 20] = [
+pub(crate) const FAULTS: [Fault; 22] = [
     fault("power-loss", |cluster, machine| restart(cluster, machine, Machine::crash)),
     fault("kill", |cluster, machine| restart(cluster, machine, Machine::kill)),
     fault("graceful-restart", |cluster, machine| restart(cluster, machine, Machine::stop)),
@@ -49,11 +51,13 @@ pub(crate) const FAULTS: [Fault; 20] = [
     fault("slow-disk", slow_disk),
     fault("hanging-disk", hang_disk),
     fault("full-disk", fill_disk),
-    fault("transfer", |cluster, machine| drop(cluster.clerk(machine.shard).transfer_leadership(machine.id))),
+    fault("transfer", transfer),
+    fault("priority", |cluster, machine| drop(cluster.set_priority(machine, pick(&[-5, 0, 10, 100])))),
     fault("drift", |_, machine| machine.host.set_drift(pick(&[-10_000, 10_000]))),
     alone("date-jump", jump_date),
-    alone("failover", fail_leader),
-    alone("outage", cut_all_power),
+    Fault { begins: Begins::AloneOnShard, ..fault("failover", fail_leader) },
+    Fault { begins: Begins::AloneOnShard, ..fault("outage", cut_all_power) },
+    Fault { begins: Begins::AloneOnShard, ..fault("return-to-power", depose_and_reinstate) },
     alone("replaced-disk", replace_disk),
     alone("learner", demote),
     alone("removal", replace_member),
@@ -67,6 +71,21 @@ const fn alone(name: &'static str, inject: fn(&Cluster, &Machine)) -> Fault {
     Fault { name, begins: Begins::Alone, inject }
 }
 
+/// For each machine that a fault has hit: when that was repaired.
+#[derive(Default)]
+pub(crate) struct Victims(Spin<BTreeMap<IpAddr, Duration>>);
+
+impl Victims {
+    /// `Duration::MAX` during a fault.
+    pub(crate) fn repaired(&self, machine: &Machine) -> Duration {
+        self.0.lock(|victims| victims.get(&machine.host.ip()).copied().unwrap_or_default())
+    }
+
+    fn set_repaired(&self, machines: &[Arc<Machine>], moment: Duration) {
+        self.0.lock(|victims| victims.extend(machines.iter().map(|machine| (machine.host.ip(), moment))));
+    }
+}
+
 /// Injects some kinds of faults, and moves slots meanwhile. Returns when all are repaired.
 pub(crate) fn inject(run: &Run) {
     let cluster = &run.cluster;
@@ -76,18 +95,26 @@ pub(crate) fn inject(run: &Run) {
     }
     let end = trace::now() + FAULT_TIME;
     let turn = RwLock::new(());
-    let victims = Spin::<BTreeSet<IpAddr>>::default();
+    let has_bursts = one_in(3);
     let strike = |fault: Fault| {
         let shard = below(cluster.layout.shards);
         let leader = if one_in(3) { cluster.current_leader(shard) } else { None };
         let machine = leader.unwrap_or_else(|| pick(&cluster.members(shard)));
-        let is_free = victims.lock(|victims| victims.insert(machine.host.ip()));
-        if is_free {
+        if run.victims.repaired(&machine) == Duration::MAX {
+            return;
+        }
+        let hits_shard = fault.begins == Begins::AloneOnShard;
+        let victims = if hits_shard { cluster.members(shard) } else { vec![Arc::clone(&machine)] };
+        run.victims.set_repaired(&victims, Duration::MAX);
+        concurrently(1 + usize::from(has_bursts), |part| {
+            if part > 0 {
+                return traffic::burst(cluster, &machine);
+            }
             tracing::info!(%machine, "fault {}", fault.name);
             (fault.inject)(cluster, &machine);
             tracing::info!(%machine, fault = fault.name, "repaired");
-            victims.lock(|victims| victims.remove(&machine.host.ip()));
-        }
+            run.victims.set_repaired(&victims, trace::now());
+        });
     };
     let moves_slots = cluster.layout.shards > 1 && !one_in(4);
     concurrently(2 + below(2), |part| {
@@ -102,7 +129,7 @@ pub(crate) fn inject(run: &Run) {
                     let _shared = turn.read();
                     strike(fault);
                 }
-                (_, Begins::Alone) => {
+                (_, Begins::Alone | Begins::AloneOnShard) => {
                     let _exclusive = turn.write();
                     cluster.await_health();
                     strike(fault);
@@ -121,6 +148,16 @@ fn restart(cluster: &Cluster, machine: &Machine, end: fn(&Machine)) {
     end(machine);
     last();
     cluster.boot(machine);
+    if one_in(3) {
+        // An operator gives it the leadership, perhaps too early.
+        pause(100..2000);
+        transfer(cluster, machine);
+    }
+}
+
+/// A refusal is as good as a transfer.
+fn transfer(cluster: &Cluster, machine: &Machine) {
+    drop(cluster.clerk(machine.shard).transfer_leadership(machine.id));
 }
 
 fn freeze(cluster: &Cluster, machine: &Machine) {
@@ -137,6 +174,9 @@ fn freeze(cluster: &Cluster, machine: &Machine) {
 fn isolate(cluster: &Cluster, machine: &Machine) {
     cluster.isolate(machine);
     last();
+    if one_in(2) {
+        cluster.reset_connections(machine);
+    }
     cluster.reconnect(machine);
 }
 
@@ -238,6 +278,19 @@ fn fail_leader(cluster: &Cluster, machine: &Machine) {
     leader.crash();
     cluster.reconnect(&leader);
     cluster.boot(&leader);
+}
+
+/// Cuts a leader off during a burst, and lets it lead again as soon as it has caught up.
+fn depose_and_reinstate(cluster: &Cluster, machine: &Machine) {
+    let leader = cluster.leader(machine.shard);
+    cluster.isolate(&leader);
+    traffic::burst(cluster, &leader);
+    last();
+    cluster.reset_connections(&leader);
+    cluster.reconnect(&leader);
+    pause(1000..3000);
+    cluster.await_health();
+    transfer(cluster, &leader);
 }
 
 fn cut_all_power(cluster: &Cluster, machine: &Machine) {

@@ -228,6 +228,11 @@ impl Machine {
         answer.map_err(|reason| format!("{self} is not ready: {reason}"))
     }
 
+    /// The first field of `/verdict`.
+    pub(crate) fn verdict(&self) -> Option<String> {
+        self.ask(sim::verdict)?["verdict"].as_str().map(str::to_owned)
+    }
+
     /// The sum of the samples of `/metrics` that begin with `name`.
     #[track_caller]
     pub(crate) fn metric(&self, name: &str) -> f64 {

@@ -5,7 +5,10 @@
 //!   seeds ──► run ──┬─► cluster     nodes, from their start-up code on
 //!                   ├─► faults      crashes, partitions, disks, clocks, members, moves
 //!                   ├─► workloads   clients, each kind with its invariant
-//!                   └─► invariants  what holds for the nodes in every run
+//!                   ├─► traffic     bursts and silences
+//!                   ├─► invariants  what holds for the nodes in every run
+//!                   ├─► progress    no long pause, and no wrong status
+//!                   └─► turns       at the end, every voter leads and serves
 //!   seeds ──► disasters ─► cluster  lost shards, and an operator who repairs them
 //!   commands ─────────► cluster     expiry and transactions, step by step
 //! ```
@@ -28,6 +31,9 @@ mod idle;
 mod invariants;
 #[allow(dead_code, reason = "two test programs share it")]
 mod machine;
+#[allow(dead_code, reason = "two test programs share it")]
+mod pace;
+mod progress;
 mod run;
 mod scenario;
 mod seeds;
@@ -35,6 +41,8 @@ mod seeds;
 mod simulate;
 #[allow(dead_code, reason = "two test programs share it")]
 mod trace;
+mod traffic;
+mod turns;
 mod workloads;
 
 /// The allocator of the program `kvserver`.

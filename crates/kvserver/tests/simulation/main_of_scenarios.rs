@@ -17,12 +17,15 @@ mod draw;
 mod idle;
 #[allow(dead_code, reason = "two test programs share it")]
 mod machine;
+#[allow(dead_code, reason = "two test programs share it")]
+mod pace;
 mod scenario;
 mod scenarios;
 #[allow(dead_code, reason = "two test programs share it")]
 mod simulate;
 #[allow(dead_code, reason = "two test programs share it")]
 mod trace;
+mod turns;
 
 /// The allocator of the program `kvserver`.
 #[global_allocator]

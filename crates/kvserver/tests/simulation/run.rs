@@ -1,7 +1,7 @@
 //! One run: the seed draws a cluster, its limits, its workloads and its faults.
 //!
 //! ```text
-//!   start ──► faults, while clients work ──► calm: clients go on ──► final checks
+//!   start ──► faults, while clients work ──► calm: clients go on ──► each voter leads ──► final checks
 //! ```
 
 use std::time::Duration;
@@ -14,10 +14,12 @@ use kvserver::internal::sim::shrink_limits;
 use crate::archive::{await_moment, date_ms};
 use crate::cluster::{Cluster, Layout};
 use crate::draw::{below, one_in, pick};
+use crate::faults::Victims;
+use crate::pace::Size;
 use crate::simulate::{SETTLE_TIME, concurrently, simulate, within};
 use crate::trace::{self, Trace};
 use crate::workloads::{WORKLOADS, migration, moments};
-use crate::{faults, idle, invariants};
+use crate::{faults, idle, invariants, progress, traffic, turns};
 
 /// All keys have one of these hash tags, so workloads share slots, and each move concerns several.
 pub(crate) const TAGS: [&str; 4] = ["{a}", "{b}", "{c}", "{d}"];
@@ -31,12 +33,18 @@ const MIGRATION_PERIOD: u64 = 8;
 /// One of so many seeds writes an archive, and restores moments from it.
 const ARCHIVE_PERIOD: u64 = 4;
 
+/// How long a load takes at most, in seconds, for one seed after the other. Long loads make long
+/// runs, so they are rare.
+const LOAD_SECONDS: [u64; 17] = [0, 0, 2, 20, 0, 0, 20, 0, 2, 0, 20, 0, 120, 0, 2, 20, 0];
+
 pub(crate) struct Run {
     pub(crate) cluster: Cluster,
     /// The setting `request_timeout_ms`.
     pub(crate) request_timeout: Duration,
     /// Whether keys with a TTL may be evicted.
     pub(crate) evicts: bool,
+    pub(crate) victims: Victims,
+    is_silent: Spin<bool>,
     ended: Spin<Option<Duration>>,
 }
 
@@ -44,6 +52,15 @@ impl Run {
     /// Whether clients are to go on. After that the cluster is healthy, and stays so.
     pub(crate) fn is_on(&self) -> bool {
         self.ended().is_none()
+    }
+
+    /// Whether sessions send nothing now.
+    pub(crate) fn is_silent(&self) -> bool {
+        self.is_on() && self.is_silent.lock(|is_silent| *is_silent)
+    }
+
+    pub(crate) fn set_silent(&self, new: bool) {
+        self.is_silent.lock(|is_silent| *is_silent = new);
     }
 
     pub(crate) fn ended(&self) -> Option<Duration> {
@@ -54,7 +71,8 @@ impl Run {
 /// Panics if an invariant is violated.
 pub(crate) fn run(seed: u64) -> Trace {
     simulate(seed, || {
-        let run = start(seed % ARCHIVE_PERIOD == 3);
+        let longest_load = Duration::from_secs(LOAD_SECONDS[seed as usize % LOAD_SECONDS.len()]);
+        let run = start(seed % ARCHIVE_PERIOD == 3, Size::loading_in(longest_load));
         let certain = below(WORKLOADS.len());
         let is_chosen = |index: &usize| *index == certain || one_in(2);
         let mut chosen: Vec<_> =
@@ -67,7 +85,7 @@ pub(crate) fn run(seed: u64) -> Trace {
         if run.cluster.layout.archives {
             chosen.push(("moments", moments::run));
         }
-        concurrently(2 + chosen.len(), |part| match part {
+        concurrently(4 + chosen.len(), |part| match part {
             0 => {
                 faults::inject(&run);
                 tracing::info!("the faults have ended");
@@ -77,17 +95,20 @@ pub(crate) fn run(seed: u64) -> Trace {
                 run.ended.lock(|ended| *ended = Some(trace::now()));
             }
             1 => invariants::observe(&run),
+            2 => progress::demand(&run),
+            3 => traffic::impose_silences(&run),
             _ => {
-                let (name, workload) = chosen[part - 2];
+                let (name, workload) = chosen[part - 4];
                 tracing::info!("workload {name}");
                 workload(&run);
             }
         });
+        turns::take_turns(&run.cluster, &TAGS);
         idle::check_idle(&run.cluster);
     })
 }
 
-fn start(archives: bool) -> Run {
+fn start(archives: bool, size: Size) -> Run {
     shrink_limits(random_u64());
     network::set_buffer_bytes(pick(&[4 << 10, 64 << 10, 1 << 20]));
     let request_timeout = Duration::from_millis(pick(&[1500, 5000]));
@@ -109,6 +130,8 @@ fn start(archives: bool) -> Run {
         latency: longest / 5..=longest,
         uses_names: one_in(4),
         archives,
+        size,
+        preferred: one_in(3).then(|| below(3) as u64),
         settings: settings.join(" "),
     };
     tracing::info!(?layout, "a run starts");
@@ -119,5 +142,13 @@ fn start(archives: bool) -> Run {
     if archives {
         await_moment(&cluster, date_ms());
     }
-    Run { cluster, request_timeout, evicts: shards == 1 && one_in(4), ended: Spin::new(None) }
+    let evicts = shards == 1 && one_in(4);
+    Run {
+        cluster,
+        request_timeout,
+        evicts,
+        victims: Victims::default(),
+        is_silent: Spin::default(),
+        ended: Spin::default(),
+    }
 }

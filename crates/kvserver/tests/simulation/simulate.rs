@@ -11,7 +11,7 @@ use kvserver::internal::Settings;
 use crate::trace::{self, Trace};
 
 /// A simulation that has not ended after so much virtual time fails.
-const TIME_LIMIT: Duration = Duration::from_secs(900);
+const TIME_LIMIT: Duration = Duration::from_secs(3600);
 
 /// How long a cluster without faults may take for anything. A failed move waits for up to 30 s.
 pub(crate) const SETTLE_TIME: Duration = Duration::from_secs(60);

@@ -67,6 +67,7 @@ pub(crate) fn run(seed: u64) -> Trace {
             uses_names: one_in(4),
             archives: false,
             settings,
+            ..Layout::default()
         };
         tracing::info!(?layout, "a run starts");
         let cluster = Cluster::start(layout);

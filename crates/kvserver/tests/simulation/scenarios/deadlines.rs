@@ -1,13 +1,16 @@
 //! How long a pipeline waits, and how late a write can start.
 
+use std::cell::Cell;
 use std::time::Duration;
 
 use fiber_runtime::sim::network;
 use fiber_runtime::time;
+use kvserver::internal::sim::Work;
 
 use super::scenario;
 use crate::client::{Silence, Value};
 use crate::cluster::{Cluster, Layout};
+use crate::pace;
 
 const SECOND: Duration = Duration::from_secs(1);
 
@@ -179,4 +182,38 @@ fn a_forwarded_pipeline_is_answered_from_the_log_when_the_leaders_disk_hangs() {
             leader.repair_disk();
         });
     }
+}
+
+#[test]
+fn a_write_does_not_enter_the_log_late_with_a_younger_one() {
+    scenario(Layout { nodes: 1, ..layout(1, "request_timeout_ms=2000") }, |cluster| {
+        let node = cluster.leader(0);
+        let mut clients = Vec::from_iter((0..3).map(|_| node.connect()));
+        // The first write holds the executor, so that the other two share a batch. Its fsync then
+        // holds that batch until the deadline of the older one has passed.
+        pace::hold(&node, Some(|work| *work == Work::Execute));
+        for (client, (request, pause_ms)) in
+            clients.iter_mut().zip([("first", 100), ("old", 1200), ("young", 100)])
+        {
+            client.send(&format!("SET {request} 1"));
+            time::sleep(Duration::from_millis(pause_ms));
+        }
+        node.disk().set_sync_latency(SECOND, SECOND);
+        pace::hold(&node, Some(has_begun_to_write));
+        time::sleep(SECOND / 5);
+        node.repair_disk();
+        pace::hold(&node, None);
+        assert_eq!(clients[2].reply().text(), "OK");
+        assert!(clients[1].reply().error_code().is_some());
+        assert_eq!(
+            node.connect().call("MGET first old young").items(),
+            [Value::Text("1".into()), Value::Null, Value::Text("1".into())]
+        );
+    });
+}
+
+/// Lets the executor pass once, and holds it the next time.
+fn has_begun_to_write(work: &Work) -> bool {
+    thread_local!(static HAS_PASSED: Cell<bool> = const { Cell::new(false) });
+    *work == Work::Execute && HAS_PASSED.replace(true)
 }

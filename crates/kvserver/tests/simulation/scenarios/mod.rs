@@ -9,6 +9,7 @@ mod forwarding;
 mod greedy;
 mod hazards;
 mod isolation;
+mod loading;
 mod memory;
 mod moves;
 mod owners;
@@ -16,6 +17,7 @@ mod power;
 mod scale;
 mod scripts;
 mod sentinel;
+mod stalls;
 mod subscribers;
 
 use crate::scenario::scenario;

@@ -72,6 +72,9 @@ impl<'a> Session<'a> {
 
     /// Sends such requests in one write. Checks that a running node answers in time.
     pub(super) fn pipeline(&mut self, requests: &[&str]) -> Vec<Outcome> {
+        while self.run.is_silent() {
+            pause(100..500);
+        }
         let limit = self.run.request_timeout + SLACK;
         let timeout = self.timeout;
         let client = self.client();
