@@ -6,7 +6,7 @@ use std::sync::atomic::Ordering;
 use fiber_runtime::time;
 use kv_protocol::command::DatabaseCounts;
 
-use super::{Executor, JobBatch};
+use super::{Executor, IDLE, JobBatch, PAUSE};
 use crate::group::Group;
 use crate::group::eviction::{Evicted, Policy, Pool};
 use crate::group::operation::BackgroundTask;
@@ -50,9 +50,22 @@ impl Executor<'_> {
         };
         if self.room.is_behind || (is_idle && has_new_settings()) {
             self.room.is_behind = false;
+            self.await_pending_entries();
             let options = RequestOptions::until(time::now() + group.leader_timeout());
             // If the queue is full, its jobs evict.
             group.try_queue(BackgroundTask::Evict, options);
+        }
+    }
+
+    /// Waits until the entries so far are applied, or a job comes. Otherwise the executor would
+    /// evict ahead of the log, and a write would wait for all of those entries.
+    fn await_pending_entries(&self) {
+        let Some(pipeline) = &self.pipeline else { return };
+        let group = self.group;
+        let deadline = time::now() + IDLE;
+        let is_pending = || group.store.summary().applied_index + 1 < pipeline.appender.next().index;
+        while is_pending() && group.queue.is_empty() && time::now() < deadline {
+            time::sleep(PAUSE);
         }
     }
 }
