@@ -13,7 +13,7 @@ use tempfile::TempDir;
 use crate::client::Value;
 use crate::cluster::Cluster;
 use crate::machine::Machine;
-use crate::simulate::{SETTLE_TIME, within};
+use crate::simulate::within;
 
 #[derive(Debug)]
 pub(crate) struct Archive(TempDir);
@@ -67,7 +67,7 @@ pub(crate) fn newest_status(cluster: &Cluster, shard: usize) -> ArchiveStatus {
 pub(crate) fn await_moment(cluster: &Cluster, moment_ms: u64) -> Duration {
     let began = time::now();
     for shard in 0..cluster.layout.shards {
-        within(SETTLE_TIME, || match newest_status(cluster, shard) {
+        within(cluster.settle_time(), || match newest_status(cluster, shard) {
             status if status.until_ms >= moment_ms => Ok(()),
             status => Err(format!("the archive of shard {shard} lacks {moment_ms}: {status:?}")),
         });
