@@ -8,6 +8,7 @@
 - `servers`: kvserver and its rivals.
 - `loads`: the load generators.
 - `turns`: runs in turns, and their medians.
+- `callgrind`, `holds`: counts of instructions, and the longest hold of a job.
 - `tables`, `plot`: the output.
 """
 
