@@ -294,6 +294,10 @@ pub(super) fn random_fields(
         return Err("ERR value is out of range".into());
     }
     let collection = find(batch, words.get(1), kind)?;
+    if collection.masked_fields() > 0 {
+        // A draw passes all fields then, so the time limit must see it.
+        batch.take_turn(collection.len() * KEY_WORK);
+    }
     let mut chosen = sample(&collection, count.unwrap_or(1));
     Ok(match words.len() {
         2 => chosen.next().map_or(Reply::Null, |(field, _)| Reply::text(field)),

@@ -1,7 +1,8 @@
 //! The commands that remove or release entries with regard to the groups that refer to them:
 //! `XDELEX`, `XACKDEL`, `XNACK`, and trimming with `DELREF` or `ACKED`.
 
-use std::collections::BTreeSet;
+use std::cmp::Reverse;
+use std::collections::{BTreeSet, BinaryHeap};
 
 use super::groups::group;
 use super::{edit, id, save_deletion};
@@ -102,13 +103,14 @@ pub(super) fn trim_acknowledged(
     if let Some(end) = end {
         left.end = left.end.min(stream.ranks(end, Id::MAX).start);
     }
+    let mut pending = PendingIds::of(batch, stream);
     // The ranks are those before the first removal.
     let mut removed = 0;
     while removed < most
         && change(batch)
         && let Some(id) = stream.ids(left.clone()).next()
     {
-        let needed = first_pending(batch, stream, id).map_or(left.end, |id| stream.ranks(id, Id::MAX).start);
+        let needed = pending.first_from(batch, id).map_or(left.end, |id| stream.ranks(id, Id::MAX).start);
         let count = (needed.min(left.end) - left.start).min(most - removed);
         let start = left.start - removed;
         remove_ranks(batch, opened, start..start + count);
@@ -118,10 +120,31 @@ pub(super) fn trim_acknowledged(
     removed
 }
 
-/// Returns the first ID from `from` on that is pending in a group.
-fn first_pending(batch: &WriteBatch<'_>, stream: Stream<'_>, from: Id) -> Option<Id> {
-    let groups = stream.groups().take_while(|_| change(batch));
-    groups.filter_map(|(name, _)| stream.ids(stream.pending_ranks(name, None, from, Id::MAX)).next()).min()
+/// The pending IDs of all groups, in ascending order. A walk passes each of them at most once.
+struct PendingIds<'a> {
+    stream: Stream<'a>,
+    /// For each group, a lower bound of its next ID. A bound other than zero is pending there.
+    next: BinaryHeap<Reverse<(Id, &'a [u8])>>,
+}
+
+impl<'a> PendingIds<'a> {
+    fn of(batch: &WriteBatch<'_>, stream: Stream<'a>) -> PendingIds<'a> {
+        let groups = stream.groups().take_while(|_| change(batch));
+        PendingIds { stream, next: groups.map(|(name, _)| Reverse((Id::ZERO, name))).collect() }
+    }
+
+    /// Returns the first pending ID from `from` on, which is that of an entry and never falls.
+    fn first_from(&mut self, batch: &WriteBatch<'_>, from: Id) -> Option<Id> {
+        while let Some(&Reverse((id, group))) = self.next.peek() {
+            if id >= from || !change(batch) {
+                return Some(id.max(from));
+            }
+            self.next.pop();
+            let next = self.stream.ids(self.stream.pending_ranks(group, None, from, Id::MAX)).next();
+            self.next.extend(next.map(|next| Reverse((next, group))));
+        }
+        None
+    }
 }
 
 /// Reads `[KEEPREF|DELREF|ACKED] IDS numids id...` from `index` on, in any order.
