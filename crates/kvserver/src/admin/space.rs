@@ -134,13 +134,15 @@ impl SpaceWatch {
             };
             let before = reclaimable();
             let space = measure(&self.space, &path, snapshot)?;
-            let sum = |(files, obsolete): &(SnapshotFiles, u64)| files.own + files.part + obsolete;
+            let sum =
+                |(files, obsolete): &(SnapshotFiles, u64)| files.own + files.newer + files.part + obsolete;
             let (files, obsolete) = std::cmp::max_by_key(before, reclaimable(), sum);
             io::Result::Ok((files, obsolete, space))
         })?;
         let now = time::now();
         let used = replica.disk_use();
         history.part.note(Some(files.part), now);
+        history.newer.note(Some(files.newer), now);
         history.saved.note(used.saving.map(|(bytes, _)| bytes), now);
         // A snapshot in progress keeps its size when keys are removed.
         let (frozen_snapshot, frozen_data) = history.saving.unwrap_or_default();
@@ -149,10 +151,12 @@ impl SpaceWatch {
         history.saving = used.saving.map(|_| (snapshot, data));
         // The next snapshot first removes the part of a transfer that has stopped.
         let abandoned = if history.part.has_stalled(now) { files.part } else { 0 };
+        // Only a later snapshot removes one that a crash has kept the log from naming.
+        let newer = if history.newer.has_stalled(now) { 0 } else { files.newer };
         Ok(Facts {
             free: free + abandoned,
             total,
-            reclaimable: files.own + files.part - abandoned + obsolete,
+            reclaimable: files.own + newer + files.part - abandoned + obsolete,
             snapshot,
             log: used.log_bytes,
             uncovered: used.uncovered_bytes,
@@ -185,7 +189,10 @@ impl SpaceWatch {
         // A follower whose snapshots do not end must not slow the cluster.
         let is_stuck = has_failed || is_saving && history.saved.has_stalled(now);
         self.space.set_asked_rate(plan.asked_rate.filter(|_| !is_stuck));
-        replica.pause_catch_up(plan.pauses_catch_up && !is_stuck);
+        // Without new entries no snapshot begins, so nothing would end the pause.
+        let status = replica.status();
+        let can_save = is_saving || status.applied_index > status.snapshot_index;
+        replica.pause_catch_up(plan.pauses_catch_up && can_save && !is_stuck);
     }
 
     fn end_restraints(&self, replica: &Replica<KvMachine>) {
@@ -238,6 +245,8 @@ struct History {
     /// The bytes of the snapshot in progress, and of the one that is being received.
     saved: Progress,
     part: Progress,
+    /// See [`SnapshotFiles::newer`].
+    newer: Progress,
     /// Since when files that will be freed take the room of the next snapshot.
     blocked_since: Option<Instant>,
     /// What the log had written at the last check.
@@ -254,6 +263,7 @@ impl History {
             saving: None,
             saved: Progress { bytes: None, since: now },
             part: Progress { bytes: None, since: now },
+            newer: Progress { bytes: None, since: now },
             blocked_since: None,
             wal_bytes: 0,
             triggered: now,

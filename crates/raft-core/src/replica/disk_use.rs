@@ -101,9 +101,9 @@ impl<S: StateMachine> Replica<S> {
         }
     }
 
-    /// While `is_paused`, this node drops appends whose entries are all committed already. No
-    /// client waits for these, and the leader sends them again. It keeps a follower that catches up
-    /// from filling the room that its own snapshot needs.
+    /// While `is_paused`, this node drops appends whose entries are all committed already, and
+    /// the leader sends them again. It keeps a follower that catches up from filling the room that
+    /// its own snapshot needs. If the majority needs this node meanwhile, later entries wait.
     pub fn pause_catch_up(&self, is_paused: bool) {
         self.shared.disk.pauses_catch_up.store(is_paused, Ordering::Relaxed);
     }
