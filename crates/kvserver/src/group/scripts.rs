@@ -160,9 +160,9 @@ impl Scripts {
         self.running.lock(|running| !running.is_empty())
     }
 
-    /// Whether a script runs beyond its time limit.
-    pub(super) fn has_overdue(&self) -> bool {
-        self.running.lock(|running| running.iter().any(|it| time::now() >= it.until))
+    /// Whether a script has run for `overtime` beyond its time limit.
+    pub(super) fn has_overdue(&self, overtime: Duration) -> bool {
+        self.running.lock(|running| running.iter().any(|it| time::now() >= it.until + overtime))
     }
 
     /// Stops the scripts that have run for `least` or longer. Returns whether there are any.

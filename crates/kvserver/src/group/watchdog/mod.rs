@@ -29,7 +29,7 @@ use rule::{Executor, Facts, Stage, Watch};
 /// Pause between two looks.
 const PERIOD: Duration = Duration::from_millis(500);
 
-/// A leader stays for so long beyond the time limit of a command.
+/// A script may take so long to end after its time limit.
 const OVERTIME: Duration = Duration::from_secs(2);
 
 /// What the executor and the replier show the watchdog. Relaxed: it publishes nothing. Each batch
@@ -108,7 +108,7 @@ impl Group {
             applied: status.applied_index,
             loads: self.loading.is_loading() && replica.failures().apply.is_none(),
             executor,
-            has_overdue_script: self.scripts.has_overdue(),
+            has_overdue_script: self.scripts.has_overdue(OVERTIME),
             awaited: Some(signs.awaited.load(Ordering::Relaxed)).filter(|index| *index > 0),
             answers: signs.answers.load(Ordering::Relaxed),
         }
@@ -165,17 +165,18 @@ pub(super) fn watch(group: &Group) {
         let facts = group.facts(replica);
         let (stage, waited) =
             watch.look(facts).map_or((None, Duration::ZERO), |it| (Some(it.0), PERIOD * it.1));
-        let limit = if stage == Some(Stage::Script) { OVERTIME } else { group.max_lag() };
+        let limit = if stage == Some(Stage::Script) { PERIOD } else { group.max_lag() };
         let stalled = stage.filter(|_| waited >= limit);
         group.report(stalled, &facts);
         // The replica sees the other stages itself.
         replica.decline_leadership(matches!(stalled, Some(Stage::Executor | Stage::Script | Stage::Replier)));
         group.probe();
 
-        // Another leader would only begin a long command again.
+        // Another leader would only begin a long command again. A cleanup may take the whole time
+        // of its request, which is twice that of other commands.
         let has_time_left = stalled == Some(Stage::Executor)
             && facts.executor == Executor::Executes
-            && (group.scripts.has_running() || waited < group.config.write_time.saturating_add(OVERTIME));
+            && (group.scripts.has_running() || waited < group.config.write_time.saturating_mul(2));
         if stalled.is_some() && facts.leads && !has_time_left && time::now() >= next_transfer {
             tracing::warn!("a stalled leader steps aside");
             group.transfer_leadership(&[]);
