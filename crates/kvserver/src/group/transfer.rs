@@ -10,8 +10,8 @@ use super::Group;
 const TRANSFER_TIMEOUT: Duration = Duration::from_millis(500);
 
 impl Group {
-    /// Transfers the leadership to a voter that can serve and is none of `except`, so that no client
-    /// waits for an election timeout. Waits for that for about [`TRANSFER_TIMEOUT`].
+    /// Transfers the leadership to a voter that can serve and is none of `except`, so that no
+    /// client waits for an election timeout. Waits for that for about [`TRANSFER_TIMEOUT`].
     pub(crate) fn transfer_leadership(&self, except: &[NodeId]) {
         if self.leads()
             && let Err(error) = self.replica().step_aside(except, self.call_deadline(TRANSFER_TIMEOUT))

@@ -146,8 +146,8 @@ impl<S: StateMachine> Replica<S> {
         Replica::prepare_within(origin, config, machine, disk, progress, None)
     }
 
-    /// As [`Replica::prepare_showing`]. Simulations set the memory of applied entries, so that short logs
-    /// are read from disk.
+    /// As [`Replica::prepare_showing`]. Simulations set the memory of applied entries, so that
+    /// short logs are read from disk.
     pub(crate) fn prepare_within<D: Disk>(
         origin: Origin,
         config: ReplicaConfig,
