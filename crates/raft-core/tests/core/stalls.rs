@@ -1,7 +1,7 @@
 //! Nodes whose state machine hangs or loads, and followers of earlier releases.
 
 use crate::harness::{Node, accepted, append, at, bodies, echo, entry, id, snapshot};
-use raft_core::core::{Body, Event, Role};
+use raft_core::core::{Body, Event, Role, TransferRefused};
 
 #[test]
 fn an_echoed_question_moves_no_leadership_and_confirms_no_read() {
@@ -96,4 +96,18 @@ fn a_node_that_makes_progress_far_behind_its_log_reports_that() {
     assert!(bodies(node.take_sent()).contains(&echo(STALLED)));
     node.apply();
     assert_eq!(bodies(node.take_sent()), [echo(APPLIED)]);
+}
+
+#[test]
+fn a_transfer_is_refused_only_after_a_load_has_lasted() {
+    for (ticks, expected) in [(1, Ok(())), (50, Err(TransferRefused::Stalled { to: id(2) }))] {
+        let mut node = Node::fresh(3);
+        node.lead_steadily();
+        let term = node.core.term();
+        for _ in 0..ticks {
+            node.receive(2, term, echo(STALLED));
+            node.tick(1);
+        }
+        assert_eq!(node.core.transfer(id(2)), expected);
+    }
 }

@@ -541,15 +541,15 @@ impl Core {
         }
     }
 
-    /// Transfers the leadership (thesis §3.10). Does nothing if this node does not lead, or `to` is
-    /// stalled or not another voter.
+    /// Transfers the leadership (thesis §3.10). Does nothing if this node does not lead, or `to` has
+    /// been stalled for an election timeout, or is not another voter.
     pub(super) fn transfer_leadership(&mut self, to: NodeId) {
         let votes = self.membership().get(to).is_some_and(Member::votes);
         let RoleState::Leader(leader) = &mut self.role else { return };
         if !votes
             || leader.find(to).is_none()
             || leader.transferring() == Some(to)
-            || leader.stalls.is_stalled(to)
+            || leader.stalls.is_stalled_for(to, self.config.election_ticks)
         {
             return;
         }
@@ -573,7 +573,9 @@ impl Core {
             Some(progress) if progress.state == ReplicationState::Snapshot => {
                 Err(TransferRefused::Behind { to })
             }
-            Some(_) if leader.stalls.is_stalled(to) => Err(TransferRefused::Stalled { to }),
+            Some(_) if leader.stalls.is_stalled_for(to, self.config.election_ticks) => {
+                Err(TransferRefused::Stalled { to })
+            }
             Some(_) if votes => {
                 self.transfer_leadership(to);
                 Ok(())

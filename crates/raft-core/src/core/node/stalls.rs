@@ -75,6 +75,8 @@ impl ApplyWatch {
 pub(super) struct Stalls {
     /// The newest report of each peer, and the ticks until it expires.
     reports: BTreeMap<NodeId, (ReadToken, u32)>,
+    /// For each stalled peer, the ticks since it has reported that.
+    stalled_ticks: BTreeMap<NodeId, u32>,
     check: Option<ApplyCheck>,
 }
 
@@ -97,11 +99,21 @@ impl Stalls {
         self.reports.get(&peer).is_some_and(|(token, _)| *token == STALLED)
     }
 
+    /// Whether a peer has been stalled for `ticks`. A shorter stall may end during a transfer, as
+    /// the load of a small state does.
+    pub(super) fn is_stalled_for(&self, peer: NodeId, ticks: u32) -> bool {
+        self.is_stalled(peer) && self.stalled_ticks.get(&peer).is_some_and(|stalled| *stalled >= ticks)
+    }
+
     fn expire_reports(&mut self) {
         self.reports.retain(|_, (_, ticks)| {
             *ticks -= 1;
             *ticks > 0
         });
+        let stalled = self.reports.keys().filter(|peer| self.is_stalled(**peer));
+        let count =
+            |peer: &NodeId| (*peer, self.stalled_ticks.get(peer).map_or(1, |ticks| ticks.saturating_add(1)));
+        self.stalled_ticks = stalled.map(count).collect();
     }
 }
 
@@ -183,7 +195,7 @@ impl Core {
         }
         let index = if loads { leader.first_index } else { self.log.applying() };
         let is_transferring = leader.transferring().is_some();
-        let Stalls { reports, check } = &mut leader.stalls;
+        let Stalls { reports, check, .. } = &mut leader.stalls;
         let check = check.get_or_insert(ApplyCheck { index, ..ApplyCheck::default() });
         check.ticks = check.ticks.saturating_add(1);
 
