@@ -541,8 +541,8 @@ impl Core {
         }
     }
 
-    /// Transfers the leadership (thesis §3.10). Does nothing if this node does not lead, or `to` has
-    /// been stalled for an election timeout, or is not another voter.
+    /// Transfers the leadership (thesis §3.10). Does nothing if this node does not lead, or `to`
+    /// has been stalled for an election timeout, or is not another voter.
     pub(super) fn transfer_leadership(&mut self, to: NodeId) {
         let votes = self.membership().get(to).is_some_and(Member::votes);
         let RoleState::Leader(leader) = &mut self.role else { return };
