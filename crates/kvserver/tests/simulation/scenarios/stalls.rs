@@ -129,7 +129,8 @@ fn a_deposed_leader_that_catches_up_by_a_snapshot_serves_when_it_leads_again() {
             assert_eq!(client.call(&format!("SET large {}", "x".repeat(100_000))).text(), "OK");
             time::sleep(SECOND / 10);
         }
-        assert!(deposed.status().unwrap().last_log_index > 1000);
+        let [lost, kept] = [&deposed, &cluster.leader(0)].map(|it| it.status().unwrap().last_log_index);
+        assert!(lost > kept + 100, "the log that is lost ends at {lost}, and the other at {kept}");
         cluster.reset_connections(&deposed);
         cluster.reconnect(&deposed);
         cluster.await_health();
