@@ -15,7 +15,7 @@
 use super::{Read, Request, Write};
 
 /// The version of this program.
-pub const APPLICATION_VERSION: u16 = 8;
+pub const APPLICATION_VERSION: u16 = 9;
 
 /// The version of programs that do not report theirs.
 pub const FIRST_APPLICATION_VERSION: u16 = 1;
