@@ -54,6 +54,12 @@ pub fn set_buffer_bytes(bytes: usize) {
     with_network(|network| network.buffer_bytes = bytes);
 }
 
+/// Sets whether one in eight reads, writes and packets is cut at a random byte. Without that, a
+/// write that fits into the buffer arrives in one piece. Default: true.
+pub fn set_splits(splits: bool) {
+    with_network(|network| network.splits = splits);
+}
+
 /// Cuts one direction between two hosts, in silence. Bytes are held, as by retransmission, and
 /// arrive at [`heal`]. Connects time out, whichever of the two hosts begins them.
 pub fn cut(from: &Host, to: &Host) {

@@ -149,7 +149,7 @@ impl Network {
 
     /// Returns `count`, or sometimes a smaller number that is not zero.
     fn split(&self, count: usize) -> usize {
-        if count > 1 && self.random.below(SPLIT_ONE_IN) == 0 {
+        if self.splits && count > 1 && self.random.below(SPLIT_ONE_IN) == 0 {
             1 + self.random.below(count - 1)
         } else {
             count

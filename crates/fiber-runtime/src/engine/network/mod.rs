@@ -59,6 +59,8 @@ pub(crate) struct Network {
     pub(crate) link_latency_nanos: BTreeMap<Link, RangeInclusive<u64>>,
     /// Bytes that a new connection takes in each direction before a write waits for the reader.
     pub(crate) buffer_bytes: usize,
+    /// Whether some reads, writes and packets are cut.
+    pub(crate) splits: bool,
 }
 
 /// A host as the network sees it.
@@ -83,6 +85,7 @@ impl Network {
             cuts: BTreeSet::new(),
             latency_nanos: DEFAULT_LATENCY_NANOS,
             link_latency_nanos: BTreeMap::new(),
+            splits: true,
             buffer_bytes: DEFAULT_BUFFER_BYTES,
         }
     }

@@ -55,6 +55,18 @@ fn some_vectored_writes_and_reads_are_short() {
 }
 
 #[test]
+fn without_splits_a_write_arrives_in_one_piece() {
+    Sim::new(1).run(|| {
+        network::set_splits(false);
+        let Pair { mut near, mut far, .. } = pair();
+        for _ in 0..100 {
+            assert_eq!(near.write(b"abcdef").unwrap(), 6);
+            assert_eq!(far.read(&mut [0; 10]).unwrap(), 6);
+        }
+    });
+}
+
+#[test]
 fn full_buffer_stops_the_writer_until_the_peer_reads() {
     explore(SEEDS, || {
         network::set_buffer_bytes(4);
