@@ -19,6 +19,9 @@ use crate::value::{Collection, Kind, Value};
 /// A string of up to so many bytes is always sent whole.
 const SHORT_BYTES: usize = 256;
 
+/// Other fibers of the worker get their turn after so many touched fields.
+const TURN_FIELDS: usize = 4096;
+
 pub(super) struct Key {
     pub(super) database: u8,
     pub(super) name: Bytes,
@@ -124,7 +127,7 @@ fn replay(mut value: Value, effects: &[Effect], time: u64) -> Option<(Value, BTr
                             touched.insert(field.to_vec());
                         }
                         Edit::Remove { ranks } => {
-                            touched.extend(own.range(ranks.clone()).map(|it| it.0.to_vec()))
+                            touch(&mut touched, own.range(ranks.clone()).map(|it| it.0))
                         }
                         Edit::Insert { .. } => {}
                     }
@@ -140,10 +143,20 @@ fn replay(mut value: Value, effects: &[Effect], time: u64) -> Option<(Value, BTr
     if let Value::Collection(hash) = &mut value
         && (1..=time).contains(&hash.next_expiry())
     {
-        touched.extend(hash.expired(time).map(<[u8]>::to_vec));
+        touch(&mut touched, hash.expired(time));
         hash.expire(time);
     }
     Some((value, touched))
+}
+
+/// Adds the fields of a cleanup, which may be millions. It may yield.
+fn touch<'a>(touched: &mut BTreeSet<Vec<u8>>, fields: impl Iterator<Item = &'a [u8]>) {
+    for (count, field) in (1_usize..).zip(fields) {
+        touched.insert(field.to_vec());
+        if count.is_multiple_of(TURN_FIELDS) {
+            fiber_runtime::yield_now();
+        }
+    }
 }
 
 /// Large collections are compared by their hashes.
