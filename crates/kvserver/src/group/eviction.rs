@@ -35,9 +35,14 @@ const POOL_KEYS: usize = 16;
 /// If so many draws give no key that may be evicted, the indices are searched.
 const MAX_DRAWS: usize = 64;
 
-/// An entry ends after so many evicted keys, or bytes of effects.
-const ENTRY_KEYS: usize = 1024;
+/// An entry ends after so many draws, which take some milliseconds, or bytes of effects. Other
+/// writes wait for it.
+const ENTRY_DRAWS: usize = 1024;
 const ENTRY_BYTES: usize = 256 << 10;
+
+/// Each entry first passes all pending changes. So that this stays a small share of its time, it
+/// may draw once more for so many of them.
+const CHANGES_PER_DRAW: usize = 64;
 
 /// One of so many keys is evicted before its room is needed, up to so many bytes. Otherwise each
 /// write would be executed twice.
@@ -118,7 +123,7 @@ impl Pool {
         let entry_bytes = ENTRY_BYTES.min(write_batch.bounds().effect_bytes / 4);
         write_batch.allow_effects();
         let mut keys = 0;
-        while keys < ENTRY_KEYS && write_batch.effect_bytes() < entry_bytes {
+        while population.draws_left > 0 && write_batch.effect_bytes() < entry_bytes {
             let wanted = if keys < spare_keys { bytes + spare_bytes } else { bytes };
             let next = if write_batch.excess_bytes(wanted) > 0 {
                 self.choose(write_batch, &mut population)
@@ -165,11 +170,14 @@ struct Population<'a> {
     stored: Vec<(u8, &'a Database, usize)>,
     /// Further keys: at first those that pending entries have set.
     listed: Vec<(u8, Bytes)>,
+    /// Until the entry ends.
+    draws_left: usize,
 }
 
 impl<'a> Population<'a> {
     fn of(write_batch: &WriteBatch<'a>, policy: Policy) -> Population<'a> {
-        let mut population = Population { policy, stored: Vec::new(), listed: Vec::new() };
+        let draws_left = ENTRY_DRAWS + write_batch.unstored_count() / CHANGES_PER_DRAW;
+        let mut population = Population { policy, stored: Vec::new(), listed: Vec::new(), draws_left };
         for number in 0..DATABASES {
             if let Some((database, counts)) = write_batch.stored_database(number) {
                 let keys = if policy.needs_ttl { counts.ending } else { counts.keys };
@@ -188,7 +196,8 @@ impl<'a> Population<'a> {
     }
 
     /// Draws one key, and returns it if it may be evicted.
-    fn draw(&self, write_batch: &WriteBatch<'_>) -> Option<Candidate> {
+    fn draw(&mut self, write_batch: &WriteBatch<'_>) -> Option<Candidate> {
+        self.draws_left = self.draws_left.saturating_sub(1);
         let mut index = random::below(self.len().max(1));
         for &(number, database, keys) in &self.stored {
             if index < keys {
@@ -212,7 +221,7 @@ impl<'a> Population<'a> {
                 if write_batch.is_evictable(number, &key, needs_ttl) {
                     self.listed.push((number, key));
                 }
-                self.listed.len() < ENTRY_KEYS
+                self.listed.len() < ENTRY_DRAWS
             });
         }
         self.listed

@@ -34,7 +34,7 @@ impl WriteBatch<'_> {
     }
 
     /// How many there are in all databases, at most.
-    fn unstored_count(&self) -> usize {
+    pub fn unstored_count(&self) -> usize {
         self.pending().map_or(0, Pending::len)
     }
 

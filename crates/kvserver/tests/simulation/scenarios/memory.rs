@@ -104,6 +104,20 @@ fn a_lower_limit_evicts_without_a_write_and_refuses_none() {
 }
 
 #[test]
+fn an_entry_evicts_few_keys_so_that_other_writes_do_not_wait() {
+    single(|cluster, client| {
+        client.call(&format!("MSET{}", numbered(" key# 1", 0..6000)));
+        let applied = || cluster.leader(0).status().unwrap().applied_index;
+        let before = applied();
+        client.call("CONFIG SET maxmemory-policy allkeys-lru maxmemory 20000");
+        time::sleep(Duration::from_millis(500));
+        let evicted = 6000 - client.call("DBSIZE").number() as u64;
+        let entries = applied() - before;
+        assert!(evicted > 5000 && evicted / entries < 256, "{entries} entries have evicted {evicted} keys");
+    });
+}
+
+#[test]
 fn fields_get_a_ttl_at_the_limit() {
     single(|_, client| {
         let reply = client.call("HSET hash field 1\nCONFIG SET maxmemory 1\nHEXPIRE hash 9 FIELDS 1 field");
