@@ -27,6 +27,13 @@ impl Clerk {
         self.ask_members(|client, deadline| Ok(client.list(&ListMembersRequest {}, deadline)?.members))
     }
 
+    /// The members as one node knows them.
+    #[doc(hidden)]
+    pub fn members_at(&self, node: SocketAddr) -> Result<Vec<MemberEntry>, CallError> {
+        let client = KvMembersClient::new(self.shared.endpoints.channel(node));
+        Ok(client.list(&ListMembersRequest {}, time::now() + self.shared.config.attempt_timeout)?.members)
+    }
+
     /// Changes one member, and waits until the change is committed.
     ///
     /// # Errors

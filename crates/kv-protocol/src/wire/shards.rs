@@ -10,6 +10,7 @@ use super::proto::{
     KvRelayClient, KvShardsClient, NoticesRequest, RelayRequest, RelayResponse, ShardsRequest, ShardsResponse,
 };
 use crate::command::{Health, Member, NodeStatus};
+use crate::slots::limits::Memory;
 use crate::slots::{self, Breach, Lineup, Loss, Map, Ownership, ReshardRequest, ShardId, Slots};
 
 /// Name of the metadata with which a caller names a shard.
@@ -123,6 +124,20 @@ pub struct Planned {
     pub from: ShardId,
     pub to: ShardId,
     pub bytes: u64,
+}
+
+impl Listed {
+    /// Checks that the shard has room for all that it gets, once it has given away what it is to
+    /// give.
+    ///
+    /// # Errors
+    /// It has not.
+    pub fn check_room(&self, planned: &[Planned]) -> Result<(), String> {
+        let arriving = planned.iter().filter(|it| it.to == self.id).map(|it| it.bytes).sum();
+        let leaving: u64 = planned.iter().filter(|it| it.from == self.id).map(|it| it.bytes).sum();
+        let memory = Memory { used: self.used_memory.unwrap_or(0), limit: self.max_memory.unwrap_or(0) };
+        memory.without(leaving + self.imported_bytes).check_room(self.id, arriving)
+    }
 }
 
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]

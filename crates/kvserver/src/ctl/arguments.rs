@@ -158,14 +158,14 @@ pub(super) enum Command {
         #[arg(default_value_t = 1, allow_negative_numbers = true)]
         delta: i64,
     },
-    /// List keys that begin with a prefix, with their values
+    /// List keys that begin with a prefix, with the values of strings
     Scan {
         /// The prefix; all keys without it
         #[arg(default_value = "")]
         prefix: String,
-        /// Maximum number of keys
-        #[arg(long, default_value_t = 1000)]
-        limit: u32,
+        /// Maximum number of keys. Without it, the command fails after 1000 keys if there are more
+        #[arg(long)]
+        limit: Option<u32>,
         /// Leave the values out
         #[arg(long)]
         keys_only: bool,
@@ -401,6 +401,34 @@ fn read_mode(text: &str) -> Result<ReadMode, String> {
         "quorum" => Ok(ReadMode::Quorum),
         "lease" => Ok(ReadMode::Lease),
         _ => Err("it is `quorum` or `lease`".to_owned()),
+    }
+}
+
+impl Command {
+    /// Whether it is known to change nothing.
+    pub(super) fn only_reads(&self) -> bool {
+        matches!(
+            self,
+            Command::Get { .. }
+                | Command::Ttl { .. }
+                | Command::Scan { .. }
+                | Command::Watch { .. }
+                | Command::Status
+                | Command::Health { .. }
+                | Command::Top { .. }
+                | Command::Member { action: MemberCommand::List }
+                | Command::Shard { action: ShardCommand::List }
+        )
+    }
+
+    pub(super) fn reads_standard_input(&self) -> bool {
+        match self {
+            Command::Batch { file: None } | Command::Txn { file: None } => true,
+            Command::Batch { file: Some(file) }
+            | Command::Txn { file: Some(file) }
+            | Command::Put { from: Some(file), .. } => file.as_os_str() == "-",
+            _ => false,
+        }
     }
 }
 

@@ -41,6 +41,10 @@ impl LoginArguments {
         let from_file =
             |path: &Path| ClusterSecret::from_file(path).map(Credentials::Secret).map_err(unreadable);
         if let Some(path) = &self.secret_file {
+            // clap does not compare a flag before the subcommand with one after it.
+            if self.user.is_some() || self.password_file.is_some() {
+                return Err("--secret-file cannot be used with --user or --password-file".to_owned());
+            }
             return from_file(path);
         }
         let user = self.user.clone().or_else(|| variable(USER_VARIABLE));

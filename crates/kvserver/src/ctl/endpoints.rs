@@ -7,6 +7,7 @@ use std::time::Duration;
 
 use kv_client::BlockingClerk;
 use kv_protocol::command::Health;
+use kv_protocol::wire::proto::MemberEntry;
 use kv_protocol::wire::shards::Report;
 
 use crate::conf::{Config, is_address, look_up, node_lines};
@@ -135,6 +136,14 @@ impl Endpoint {
     /// Which members are up, if the node reports that.
     pub(super) fn health(&self, clerk: &BlockingClerk) -> Option<Health> {
         self.found.iter().flatten().find_map(|&address| clerk.run(move |clerk| clerk.health(address)).ok())
+    }
+
+    /// The members as the node knows them.
+    pub(super) fn members(&self, clerk: &BlockingClerk) -> Option<Vec<MemberEntry>> {
+        self.found
+            .iter()
+            .flatten()
+            .find_map(|&address| clerk.run(move |clerk| clerk.members_at(address)).ok())
     }
 
     /// The node's report on all shards, or why there is none.

@@ -58,6 +58,12 @@ fn show(output: &Output, surveys: &Surveys, verdict: &Verdict) -> u8 {
     }
 }
 
+/// False if the nodes are those of one shard, and none of them has reported the others.
+pub(super) fn covers_all_shards(surveys: &Surveys) -> bool {
+    let facts = Facts { shards: surveys.each().map(shard_facts).collect(), ..Facts::default() };
+    surveys.report.is_some() || !facts.has_sharded_node()
+}
+
 pub(super) fn verdict(surveys: &Surveys) -> Verdict {
     let mut facts = Facts { shards: surveys.each().map(shard_facts).collect(), ..Facts::default() };
     match &surveys.report {

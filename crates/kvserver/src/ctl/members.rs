@@ -24,11 +24,16 @@ pub(super) fn run(session: &Session, action: &MemberCommand) -> Result<u8, CtlEr
         MemberEntry { rpc: rpc.clone(), resp, http, votes: true, ..named(id) }
     };
     let (change, entry, force) = match action {
-        MemberCommand::List => {
-            output.members(&clerk.run(Clerk::members)?);
-            return Ok(OK);
-        }
+        MemberCommand::List => return list(session, end),
         MemberCommand::Add { node, rpc, resp, http, learner } => {
+            let is_to_vote = |member: &MemberEntry| member.id == *node && (member.votes || member.joins);
+            if *learner && current_members(session).is_some_and(|members| members.iter().any(is_to_vote)) {
+                let message = format!(
+                    "node {node} votes, or will when it has caught up. To make it a learner: kvctl member demote {node}"
+                );
+                output.error("is_member", &message);
+                return Ok(FAILED);
+            }
             (MemberChange::Add, MemberEntry { votes: !learner, ..voter(*node, rpc, resp, http) }, false)
         }
         MemberCommand::Replace { old, node, rpc, .. } if old == node => {
@@ -79,6 +84,28 @@ pub(super) fn run(session: &Session, action: &MemberCommand) -> Result<u8, CtlEr
     Ok(OK)
 }
 
+/// Shows the members that the leader knows. If none leads until `end`, it shows those that some
+/// node knows, and fails.
+fn list(session: &Session, end: Instant) -> Result<u8, CtlError> {
+    let known = session.clerk.run(Clerk::members)?;
+    loop {
+        if let Some(members) = current_members(session) {
+            session.output.members(&members);
+            return Ok(OK);
+        } else if Instant::now() >= end {
+            session.output.members(&known);
+            say!("kvctl: no leader answers, so this list may be old: see `kvctl status`");
+            return Ok(FAILED);
+        }
+        std::thread::sleep(PAUSE);
+    }
+}
+
+/// Returns the members that the leader knows. Any other node may lag.
+fn current_members(Session { clerk, endpoints, .. }: &Session) -> Option<Vec<MemberEntry>> {
+    Survey::take(clerk, endpoints).leader()?.members(clerk)
+}
+
 /// Executes `kvctl transfer`; without a node, `kvctl transfer --away`.
 pub(super) fn transfer(session: &Session, to: Option<u64>) -> Result<u8, CtlError> {
     let Some(to) = to.map_or_else(|| transferee(session), |to| Ok(Some(to)))? else { return Ok(OK) };
@@ -119,12 +146,13 @@ fn is_member(session: &Session, known: &[MemberEntry], id: u64) -> bool {
 /// Makes one change. A node that is to vote is waited for until it does; false if that took too
 /// long.
 fn change_member(
-    Session { clerk, output, .. }: &Session,
+    session: &Session,
     change: MemberChange,
     entry: MemberEntry,
     force: bool,
     end: Instant,
 ) -> Result<bool, CtlError> {
+    let Session { clerk, output, .. } = session;
     let id = entry.id;
     let votes = change == MemberChange::Promote || (change == MemberChange::Add && entry.votes);
     let request =
@@ -132,7 +160,9 @@ fn change_member(
     clerk.run(move |clerk| clerk.change_member(&request))?;
     warn_of_typos(&entry);
     // It is a learner now, and the cluster makes it a voter.
-    while votes && !clerk.run(Clerk::members)?.iter().any(|member| member.id == id && member.votes) {
+    let has_voter = |members: Vec<MemberEntry>| members.iter().any(|member| member.id == id && member.votes);
+    while votes && !(has_voter(clerk.run(Clerk::members)?) && current_members(session).is_none_or(has_voter))
+    {
         if Instant::now() >= end {
             let message =
                 format!("node {id} does not vote yet. It will as soon as it is up and has caught up");

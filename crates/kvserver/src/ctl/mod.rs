@@ -51,7 +51,7 @@ pub use pages::Pages;
 pub use shards::join_shards;
 
 use std::ffi::OsString;
-use std::io::Read as _;
+use std::io::{IsTerminal as _, Read as _};
 use std::path::Path;
 use std::process::ExitCode;
 use std::time::Duration;
@@ -73,6 +73,8 @@ use endpoints::{Endpoint, addresses};
 use output::Output;
 use survey::Surveys;
 
+#[doc(hidden)]
+pub use terminal::{output_failure, print};
 pub use terminal::{say, show_usage};
 
 /// Exit status: done.
@@ -82,6 +84,9 @@ const OK: u8 = 0;
 const FAILED: u8 = 1;
 /// Exit status: whether the write took effect is not known.
 const UNKNOWN: u8 = 3;
+
+/// Without `--limit`, `scan` fails after so many keys.
+const SCAN_KEYS: u32 = 1000;
 
 /// Does what the arguments say, of which the first is the program's name, and returns its exit
 /// status.
@@ -112,7 +117,7 @@ fn main_with(arguments: impl IntoIterator<Item = OsString>, new_machine: NewMach
         };
     }
     if let Command::Archive { action } = &arguments.command {
-        return ExitCode::from(report(&output, action.run(&output)));
+        return ExitCode::from(with_output(report(&output, action.run(&output)), &arguments.command));
     }
     let session = match Session::open(&arguments, output, new_machine) {
         Ok(session) => session,
@@ -122,7 +127,16 @@ fn main_with(arguments: impl IntoIterator<Item = OsString>, new_machine: NewMach
     if status != OK && session.is_default && !session.endpoints.iter().any(Endpoint::is_listening) {
         say!("kvctl: {}", endpoints::no_local_node(endpoints::PACKAGE_CONF.as_ref()));
     }
-    ExitCode::from(status)
+    ExitCode::from(with_output(status, &arguments.command))
+}
+
+/// Returns the exit status of a command whose output may be incomplete.
+fn with_output(status: u8, command: &Command) -> u8 {
+    let Some(failure) = output_failure() else { return status };
+    let is_executed = status == OK && !command.only_reads();
+    say!("kvctl: {failure}{}", if is_executed { ". The command was executed" } else { "" });
+    // After status 1, a script may repeat a write.
+    if is_executed { UNKNOWN } else { status.max(FAILED) }
 }
 
 /// Shows an error, and gives the exit status.
@@ -245,6 +259,9 @@ impl Session {
         let database = Database { clerk, number: self.database };
         let bytes = |text: &String| Bytes::copy_from_slice(text.as_bytes());
         match command {
+            _ if self.is_prompt && command.reads_standard_input() && !std::io::stdin().is_terminal() => {
+                Err(CtlError::Usage("standard input has the commands of the prompt: name a file".to_owned()))
+            }
             Command::Get { key, read_mode } => {
                 let value = database.get(bytes(key), read_mode.unwrap_or_default())?;
                 output.value(key, value.as_ref());
@@ -324,14 +341,15 @@ impl Session {
                 Ok(OK)
             }
             Command::Scan { prefix, limit, keys_only } => {
-                let page = database.scan(bytes(prefix), *limit, !keys_only)?;
+                let page = database.scan(bytes(prefix), limit.unwrap_or(SCAN_KEYS), !keys_only)?;
                 output.entries(&page.entries, page.more);
-                Ok(OK)
+                Ok(if page.more && limit.is_none() { FAILED } else { OK })
             }
             Command::Status => {
                 let surveys = Surveys::take(clerk, endpoints, None);
                 output.nodes(&surveys);
-                let is_sound = surveys.report.iter().all(|report| report.breaches.is_empty());
+                let is_sound = surveys.report.iter().all(|report| report.breaches.is_empty())
+                    && health::covers_all_shards(&surveys);
                 Ok(if is_sound && surveys.each().all(|(_, survey)| survey.is_healthy()) {
                     OK
                 } else {

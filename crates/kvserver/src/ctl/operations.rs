@@ -117,7 +117,7 @@ fn at<T>(number: usize, result: Result<T, String>) -> Result<T, String> {
 
 /// The words of each line that has some, with its number.
 fn lines(text: &[u8]) -> impl Iterator<Item = (usize, Result<Vec<Bytes>, String>)> {
-    let lines = read_lines(text).map(|line| words(&line.expect("a slice can be read")));
+    let lines = read_lines(text).map(|line| words(&line.map_err(|error| error.to_string())?));
     (1..).zip(lines).filter(|(_, words)| words.as_ref().map_or(true, |words| !words.is_empty()))
 }
 
@@ -127,8 +127,8 @@ pub(super) fn read_lines<'a>(mut input: impl BufRead + 'a) -> impl Iterator<Item
     let is_utf16 = input.fill_buf().is_ok_and(|start| from_utf16(&start[..start.len().min(2)]).is_some());
     let lines: Box<dyn Iterator<Item = io::Result<Vec<u8>>>> = if is_utf16 {
         let mut bytes = Vec::new();
-        match input.read_to_end(&mut bytes) {
-            Ok(_) => Box::new(io::Cursor::new(from_utf16(&bytes).unwrap_or_default()).split(b'\n')),
+        match input.read_to_end(&mut bytes).and_then(|_| whole_utf16(&bytes)) {
+            Ok(text) => Box::new(io::Cursor::new(text).split(b'\n')),
             Err(error) => Box::new([Err(error)].into_iter()),
         }
     } else {
@@ -138,6 +138,15 @@ pub(super) fn read_lines<'a>(mut input: impl BufRead + 'a) -> impl Iterator<Item
         Ok(line) => split_at_carriage_returns(&line).into_iter().map(Ok).collect(),
         Err(error) => vec![Err(error)],
     })
+}
+
+/// Decodes UTF-16. A damaged character would change a value, so it is an error.
+fn whole_utf16(bytes: &[u8]) -> io::Result<String> {
+    let text = from_utf16(bytes).unwrap_or_default();
+    let spelled = bytes.chunks(2).filter(|unit| matches!(unit, [0xfd, 0xff] | [0xff, 0xfd])).count();
+    let is_whole =
+        bytes.len().is_multiple_of(2) && text.matches(char::REPLACEMENT_CHARACTER).count() <= spelled;
+    if is_whole { Ok(text) } else { Err(io::Error::other("the text is UTF-16 with a damaged character")) }
 }
 
 /// Splits at each CR that ends a line. One between quotes belongs to a value.

@@ -5,7 +5,7 @@
 //! count or time.
 
 use std::borrow::Cow;
-use std::io::{self, IsTerminal as _, Write};
+use std::io::{self, IsTerminal as _};
 use std::ops::ControlFlow;
 use std::path::Path;
 use std::time::Duration;
@@ -103,8 +103,8 @@ impl Output {
         }
     }
 
-    /// One line for each change. Breaks off with the reason if they cannot be written.
-    pub(super) fn changes(&self, changes: &[Change]) -> ControlFlow<io::Error> {
+    /// One line for each change. Breaks off if they cannot be written.
+    pub(super) fn changes(&self, changes: &[Change]) -> ControlFlow<()> {
         let mut lines = Vec::new();
         for Change { revision, event } in changes {
             if self.json {
@@ -124,10 +124,9 @@ impl Output {
             }
             lines.push(b'\n');
         }
-        let mut out = std::io::stdout().lock();
-        match out.write_all(&self.harmless(&lines)).and_then(|()| out.flush()) {
+        match terminal::print(&self.harmless(&lines)) {
             Ok(()) => ControlFlow::Continue(()),
-            Err(error) => ControlFlow::Break(error),
+            Err(_) => ControlFlow::Break(()),
         }
     }
 
@@ -308,7 +307,7 @@ impl Output {
             }
         }
         if more {
-            say!("kvctl: there are more keys; raise --limit");
+            say!("kvctl: there are more keys: raise --limit");
         }
     }
 
@@ -328,12 +327,11 @@ impl Output {
     }
 
     pub(super) fn line(&self, bytes: &[u8]) {
-        let _ = self.write(bytes); // a reader that went away does not want the rest
+        let _ = self.write(bytes); // the exit status reports a failure
     }
 
     pub(super) fn write(&self, bytes: &[u8]) -> io::Result<()> {
-        let mut out = std::io::stdout().lock();
-        out.write_all(&self.harmless(bytes)).and_then(|()| out.write_all(b"\n"))
+        terminal::print(&[&self.harmless(bytes)[..], b"\n"].concat())
     }
 }
 

@@ -1,10 +1,11 @@
 //! Completions for shells, and manual pages, from the arguments of a program.
 
-use std::io;
 use std::path::PathBuf;
 
 use clap::{Command, Subcommand};
 use clap_complete::Shell;
+
+use super::terminal;
 
 /// The subcommands that every program has.
 #[derive(Subcommand)]
@@ -35,9 +36,8 @@ impl Pages {
                 let name = program.get_name().to_owned();
                 let mut text = Vec::new();
                 clap_complete::generate(*shell, &mut program, name, &mut text);
-                // A reader such as `head` may have enough before the end.
-                let _ = io::Write::write_all(&mut io::stdout(), &text);
-                Ok(())
+                let _ = terminal::print(&text);
+                terminal::output_failure().map_or(Ok(()), |failure| Err(failure.to_owned()))
             }
             Pages::Manual { folder } => clap_mangen::generate_to(program, folder)
                 .map_err(|error| format!("cannot write manual pages to {}: {error}", folder.display())),

@@ -9,7 +9,7 @@ use clap::{CommandFactory as _, Parser};
 use super::arguments::{Command, parse};
 use super::editor::Editor;
 use super::operations::{read_lines, words};
-use super::{CtlError, FAILED, OK, Session, help, report, show_usage};
+use super::{CtlError, FAILED, OK, Session, UNKNOWN, help, output_failure, report, show_usage};
 
 /// A line of the prompt.
 #[derive(Parser)]
@@ -25,15 +25,20 @@ struct Line {
 }
 
 /// Executes commands until there are no more. From a terminal the status is 0, otherwise that of
-/// the last command that has failed.
+/// the last command that has failed, or that of an unknown outcome.
 pub(super) fn run(session: &Session) -> Result<u8, CtlError> {
     if !io::stdin().is_terminal() {
         let mut status = OK;
         for line in read_lines(io::stdin().lock()) {
             match execute(session, &line.map_err(failed)?) {
                 Some(OK) => {}
+                Some(_) if status == UNKNOWN => {}
                 Some(failure) => status = failure,
                 None => break,
+            }
+            if output_failure().is_some() {
+                // Further lines are not executed, and earlier ones may have written.
+                return Ok(UNKNOWN);
             }
         }
         return Ok(status);
@@ -62,7 +67,12 @@ fn execute(session: &Session, line: &[u8]) -> Option<u8> {
     match words.first().map(|word| word.to_ascii_lowercase()).as_deref() {
         None => return Some(OK),
         Some(b"quit" | b"exit") => return None,
-        Some(b"prompt") => return Some(OK),
+        Some(b"prompt") => {
+            return Some(report(
+                &session.output,
+                Err(CtlError::Usage("this is the prompt already".to_owned())),
+            ));
+        }
         Some(_) => {}
     }
     let words = words.into_iter().map(|word| OsString::from_vec(word.to_vec()));

@@ -13,7 +13,7 @@ use kv_protocol::wire::shards::{Listed, Report};
 use super::endpoints::{Endpoint, address};
 use super::output::Output;
 use super::progress::Progress;
-use super::{CtlError, OK, Session};
+use super::{CtlError, FAILED, OK, Session};
 
 /// Pause between two looks at the progress.
 const PAUSE: Duration = Duration::from_millis(100);
@@ -142,6 +142,9 @@ pub(super) fn run(session: &Session, action: &ShardCommand) -> Result<u8, CtlErr
     };
     // A new shard may be the remedy for a move that is stuck, so `add` does not wait for that.
     let waits = !dry_run && !no_wait && !matches!(request, ReshardRequest::Enable | ReshardRequest::Add(_));
+    if let ReshardRequest::Reopen(slots) = &request {
+        check_closed(slots, &clerk.run(Clerk::shards)?).map_err(invalid)?;
+    }
     let sent = request.clone();
     let mut report = clerk.run(move |clerk| clerk.change_shards(&sent, dry_run))?;
     warn(&report);
@@ -157,7 +160,58 @@ pub(super) fn run(session: &Session, action: &ShardCommand) -> Result<u8, CtlErr
     if dry_run {
         say!("kvctl: dry run: nothing was changed");
     }
-    Ok(OK)
+    let objection = match waits {
+        true => check_goal(&request, &first, &report).err(),
+        false => check_plan(&request, &report).err().filter(|_| dry_run),
+    };
+    // The report is the output, also with `--json`.
+    Ok(objection.inspect(|objection| say!("kvctl: {objection}")).map_or(OK, |_| FAILED))
+}
+
+fn invalid(message: String) -> ClerkError {
+    ClerkError::Invalid { message }
+}
+
+/// Refuses to reopen slots that serve while others are closed. A repeated request passes.
+fn check_closed(slots: &Slots, report: &Report) -> Result<(), String> {
+    let lost = report.breaches.iter().filter(|breach| breach.kind == BreachKind::Lost);
+    let closed = lost.fold(Slots::default(), |all, breach| all.with(&breach.slots));
+    if closed.is_empty() || !closed.within(slots).is_empty() {
+        return Ok(());
+    }
+    Err(format!("none of the slots {slots} is closed. The closed slots are {closed}"))
+}
+
+/// Checks that the settled shards are those that a request has asked for, whose own report is
+/// `first`.
+fn check_goal(request: &ReshardRequest, first: &Report, last: &Report) -> Result<(), String> {
+    let slots_of = |id| last.shards.iter().find(|shard| shard.id == id).map(|shard| &shard.slots);
+    let is_reached = match request {
+        ReshardRequest::Remove(id) => slots_of(*id).is_none(),
+        ReshardRequest::Move(slots, to) => slots_of(*to).is_some_and(|own| slots.without(own).is_empty()),
+        ReshardRequest::Rebalance | ReshardRequest::RebalanceBySize => first
+            .shards
+            .iter()
+            .all(|shard| slots_of(shard.id).map_or(shard.goal.is_empty(), |own| *own == shard.goal)),
+        _ => true,
+    };
+    let advice = "another command has changed the goal meanwhile. Check the shards, and repeat this one";
+    if is_reached { Ok(()) } else { Err(advice.to_owned()) }
+}
+
+/// Checks that the moves of a dry run are known to fit.
+fn check_plan(request: &ReshardRequest, report: &Report) -> Result<(), String> {
+    use ReshardRequest::{Move, Rebalance, RebalanceBySize, Remove};
+    if !matches!(request, Move(..) | Rebalance | RebalanceBySize | Remove(_)) {
+        return Ok(());
+    }
+    report.shards.iter().try_for_each(|shard| {
+        if shard.leader.is_none() && shard.slots != shard.goal {
+            return Err(format!("the plan is not checked, because shard {} has no leader", shard.id));
+        }
+        let too_small = |_| format!("the plan does not fit into shard {}", shard.id);
+        shard.check_room(&report.planned).map_err(too_small)
+    })
 }
 
 /// Enables the shards of the clerk's cluster. If there are `new` clusters, given by their peer
@@ -266,9 +320,7 @@ fn settle(
         let obstacle =
             report.breaches.first().filter(|it| !it.kind.passes() && it.kind != BreachKind::Fenced);
         if let Some(obstacle) = obstacle.filter(|_| changed.elapsed() > STUCK_TIME) {
-            return Err(ClerkError::Invalid {
-                message: format!("the goal is set, but {}", obstacle.message),
-            });
+            return Err(invalid(format!("the goal is set, but {}", obstacle.message)));
         }
         std::thread::sleep(PAUSE);
         if unasked.is_empty() {
@@ -393,5 +445,59 @@ fn abridged(slots: &Slots) -> String {
         Some((end, _)) => format!("{},...", &text[..end]),
         None if text.is_empty() => "-".to_owned(),
         None => text,
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use kv_protocol::slots::Breach;
+    use kv_protocol::wire::shards::Planned;
+
+    use super::*;
+
+    /// A report whose shards have these slots and goals.
+    fn report(shards: &[(&str, &str)]) -> Report {
+        let listed = |(id, (own, goal)): (ShardId, &(&str, &str))| Listed {
+            id,
+            slots: own.parse().unwrap(),
+            goal: goal.parse().unwrap(),
+            leader: Some("leader".to_owned()),
+            ..Listed::default()
+        };
+        Report { shards: (0..).zip(shards).map(listed).collect(), ..Report::default() }
+    }
+
+    #[test]
+    fn a_goal_that_another_command_has_replaced_is_not_reached() {
+        let first = report(&[("0-9", "0-19"), ("10-19", "")]);
+        let reached = report(&[("0-19", "0-19")]);
+        let replaced = report(&[("0-14", "0-14"), ("15-19", "15-19")]);
+        let moved = ReshardRequest::Move(slots("10-19").unwrap(), 0);
+        for request in [ReshardRequest::Remove(1), moved, ReshardRequest::Rebalance] {
+            assert_eq!(check_goal(&request, &first, &reached), Ok(()), "{request:?}");
+            assert!(check_goal(&request, &first, &replaced).is_err(), "{request:?}");
+        }
+    }
+
+    #[test]
+    fn a_plan_passes_only_if_it_is_known_to_fit() {
+        let mut plan = report(&[("0-9", "0-19"), ("10-19", "")]);
+        plan.planned.push(Planned { from: 1, to: 0, bytes: 200 << 20 });
+        let check = |plan: &Report| check_plan(&ReshardRequest::Remove(1), plan);
+        assert_eq!(check(&plan), Ok(()));
+        plan.shards[0].max_memory = Some(100 << 20);
+        assert_eq!(check(&plan).unwrap_err(), "the plan does not fit into shard 0");
+        plan.planned.clear();
+        plan.shards[1].leader = None;
+        assert_eq!(check(&plan).unwrap_err(), "the plan is not checked, because shard 1 has no leader");
+    }
+
+    #[test]
+    fn slots_that_serve_are_not_reopened_in_place_of_closed_ones() {
+        let mut report = Report::default();
+        assert_eq!(check_closed(&slots("0").unwrap(), &report), Ok(()));
+        report.breaches.push(Breach::new(BreachKind::Lost, 1, slots("10-19").unwrap()));
+        assert_eq!(check_closed(&slots("5-10").unwrap(), &report), Ok(()));
+        assert!(check_closed(&slots("0").unwrap(), &report).unwrap_err().ends_with("are 10-19"));
     }
 }

@@ -21,7 +21,7 @@ impl Output {
             self.line(b"");
         }
         let more = [("health", json!(verdict))];
-        // A reader that went away does not want the rest.
+        // The exit status reports a failure.
         let _ = self.shards(surveys, &more, nodes_json, |survey| {
             self.nodes_table(survey);
             Ok(())

@@ -142,6 +142,12 @@ impl Survey {
             && self.split().is_none()
     }
 
+    /// The leader with the highest term, if one answers.
+    pub(super) fn leader(&self) -> Option<Endpoint> {
+        let (address, status) = newest(&self.nodes)?;
+        (status.role == Role::Leader).then(|| Endpoint::new(address.to_owned()))
+    }
+
     /// Where other machines reach the Redis port of the leader.
     pub(super) fn redis_address(&self) -> Option<String> {
         let (_, status) = newest(&self.nodes)?;

@@ -3,6 +3,7 @@
 
 use std::fmt::Write as _;
 use std::io::{self, IsTerminal as _, Write as _};
+use std::sync::OnceLock;
 use std::time::{Duration, Instant};
 
 use rustix::termios::{
@@ -12,6 +13,32 @@ use rustix::termios::{
 use crate::logging::{escaped, is_control};
 
 pub(super) const CTRL_C: u8 = 3;
+
+/// Why standard output lacks a part of what was printed.
+static OUTPUT_FAILURE: OnceLock<String> = OnceLock::new();
+
+/// Prints on standard output. A program may ignore the result if it calls [`output_failure`] before
+/// it ends.
+///
+/// # Errors
+/// The bytes cannot be written.
+pub fn print(bytes: &[u8]) -> io::Result<()> {
+    note_failure(io::stdout().lock().write_all(bytes))
+}
+
+fn note_failure(written: io::Result<()>) -> io::Result<()> {
+    written.and_then(|()| io::stdout().flush()).inspect_err(|error| {
+        // A reader such as `head` may have enough before the end.
+        if error.kind() != io::ErrorKind::BrokenPipe {
+            OUTPUT_FAILURE.get_or_init(|| format!("cannot write the output: {error}"));
+        }
+    })
+}
+
+/// Returns why the output is incomplete, unless its reader has left.
+pub fn output_failure() -> Option<&'static str> {
+    OUTPUT_FAILURE.get().map(String::as_str)
+}
 
 /// Prints a message on standard error, without control characters and without the passwords of
 /// URLs. Unlike `eprintln`, it does not panic when the terminal is closed.
@@ -23,8 +50,8 @@ pub fn say(message: &str) {
 /// Prints the help or an error in the arguments, and returns the exit status.
 pub fn show_usage(error: &clap::Error) -> u8 {
     if !error.use_stderr() {
-        let _ = error.print(); // a reader such as `head` may have enough
-        return 0;
+        let _ = note_failure(error.print());
+        return u8::from(output_failure().inspect(|failure| say(failure)).is_some());
     }
     // The error repeats an argument.
     say(error.render().to_string().trim_end());

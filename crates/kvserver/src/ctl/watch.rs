@@ -1,7 +1,5 @@
 //! `kvctl watch`: prints changes of keys.
 
-use std::io;
-use std::sync::mpsc;
 use std::time::Duration;
 
 use kv_client::{Watch, WatchError};
@@ -14,7 +12,6 @@ use super::{CtlError, FAILED, OK, Session};
 pub(super) fn show(session: &Session, watch: Watch, from: Option<u64>) -> Result<u8, CtlError> {
     let output = session.output;
     let keys = session.is_prompt.then(StopKeys::listen).flatten();
-    let (failed, failure) = mpsc::channel();
     let watcher = session.clerk.run(move |clerk| {
         let clerk = clerk.clone();
         let mut has_begun = false;
@@ -24,7 +21,7 @@ pub(super) fn show(session: &Session, watch: Watch, from: Option<u64>) -> Result
                     let first = from.or_else(|| Some(changes.first()?.revision)).unwrap_or(next);
                     say!("kvctl: watching from revision {first}");
                 }
-                output.changes(changes).map_break(|error| drop(failed.send(error)))
+                output.changes(changes)
             })
         })
     });
@@ -37,12 +34,7 @@ pub(super) fn show(session: &Session, watch: Watch, from: Option<u64>) -> Result
     }
     match session.clerk.run(|_| watcher.join()) {
         _ if is_stopped => Ok(OK),
-        Ok(Ok(())) => match failure.try_recv() {
-            Ok(error) if error.kind() != io::ErrorKind::BrokenPipe => {
-                Err(CtlError::Start(format!("the changes cannot be written: {error}")))
-            }
-            _ => Ok(OK),
-        },
+        Ok(Ok(())) => Ok(OK),
         Ok(Err(error @ WatchError::Compacted { .. })) => {
             output.error("compacted", &error.to_string());
             Ok(FAILED)

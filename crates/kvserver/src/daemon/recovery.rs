@@ -127,7 +127,8 @@ impl Recovery {
     ///
     /// # Errors
     /// The node runs, or its files cannot be moved. Unless it `ignores_members`, also if the
-    /// recovered cluster has further members.
+    /// recovered cluster has further members. If there is nothing to undo, also if the directory
+    /// has no data, or belongs to another recovery.
     pub fn undo(
         config: &Config,
         id: u64,
@@ -137,7 +138,13 @@ impl Recovery {
         config.nodes.get(&id).ok_or(RecoverError::UnknownNode(id))?;
         let path = directory::path(&config.settings.data, NodeId(id));
         let replica = replica_config(&config.settings, NodeId(id), config, path);
-        members::undo(replica, KvMachine::new(), &Arc::new(Volume::REAL), cluster, ignores_members)
+        let dir = replica.dir.clone();
+        let undone =
+            members::undo(replica, KvMachine::new(), &Arc::new(Volume::REAL), cluster, ignores_members)?;
+        if undone == Undone::Nothing {
+            members::check_unaffected(&Volume::REAL, &dir, cluster)?;
+        }
+        Ok(undone)
     }
 }
 

@@ -14,6 +14,14 @@ pub(super) fn kept_path(dir: &Path, cluster: u64) -> PathBuf {
     dir.join(format!("before-{cluster:016x}"))
 }
 
+/// The clusters for which `dir` has a [`kept_path`]. It reads the real file system, because a
+/// [`Disk`] lists no folders.
+pub(super) fn kept_clusters(dir: &Path) -> io::Result<Vec<u64>> {
+    let entries = std::fs::read_dir(dir)?.collect::<io::Result<Vec<_>>>()?;
+    let cluster = |name: &str| u64::from_str_radix(name.strip_prefix("before-")?, 16).ok();
+    Ok(entries.iter().filter_map(|entry| cluster(entry.file_name().to_str()?)).collect())
+}
+
 /// Gives `to` the same notes as `from`.
 pub(super) fn copy_notes<D: Disk>(disk: &D, from: &Path, to: &Path) -> io::Result<()> {
     for name in notes::ALL {

@@ -76,7 +76,7 @@ pub(crate) use rules::NO_MAJORITY;
 pub use rules::VOTE_FLAG;
 pub(crate) use start::Start;
 pub use undo::Undone;
-pub(crate) use undo::undo;
+pub(crate) use undo::{check_unaffected, undo};
 
 /// Returns a number that no other start, directory or cluster has. Never 0.
 pub(crate) fn random_number() -> u64 {

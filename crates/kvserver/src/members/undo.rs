@@ -10,7 +10,7 @@ use raft_core::replica::{ReplicaConfig, StateMachine, set_aside};
 use raft_core::wal::Disk;
 
 use super::facts::{ids, numbers};
-use super::kept::{copy_notes, kept_path};
+use super::kept::{copy_notes, kept_clusters, kept_path};
 use super::notes;
 use super::recover::{RecoverError, Recoverable, has_log};
 
@@ -57,6 +57,25 @@ pub(crate) fn undo<S: StateMachine, D: Disk>(
         }
         _ => Ok(Undone::Restored(restore(&**disk, &dir, &kept)?)),
     }
+}
+
+/// Checks a directory in which [`undo`] has found nothing. It must have data, and no other
+/// recovery may have changed or stopped it: otherwise the path or the cluster ID is likely wrong.
+pub(crate) fn check_unaffected<D: Disk>(disk: &D, dir: &Path, cluster: u64) -> Result<(), RecoverError> {
+    if !has_log(disk, &dir.join("wal")) {
+        return Err(RecoverError::NoData(dir.to_owned()));
+    }
+    let has_files = |other: &u64| has_log(disk, &kept_path(dir, *other).join("wal"));
+    let others =
+        Vec::from_iter(kept_clusters(dir)?.into_iter().filter(has_files).map(|it| format!("{it:016x}")));
+    let cause = if others.is_empty() {
+        notes::read(disk, &dir.join(notes::REFUSED))?
+            .map(|reason| format!("the node is stopped: {}", reason.trim()))
+    } else {
+        Some(format!("it has files from before the cluster {}", others.join(" and ")))
+    };
+    let refusal = |cause| format!("there is nothing to undo for the cluster {cluster:016x}, but {cause}");
+    cause.map(refusal).map_or(Ok(()), |refusal| Err(RecoverError::Refused(refusal)))
 }
 
 /// The log comes back last: until then the undo counts as not done.

@@ -126,14 +126,18 @@ fn run(options: &Options, command: &[Vec<u8>]) -> Result<(), String> {
     if command.is_empty() && options.rdb.is_none() && io::stdin().is_terminal() {
         return Err(format!("this redis-cli has no prompt: give it a command\n\n{HELP}"));
     }
+    if options.rdb.is_some() && !command.is_empty() {
+        return Err("--rdb cannot be used with a command".to_owned());
+    }
     let mut server = Server::connect(options)?;
     if let Some(password) = options.password.as_ref().filter(|password| !password.is_empty()) {
         let words = [b"AUTH".to_vec()].into_iter().chain(options.user.clone()).chain([password.clone()]);
-        server.prepare("AUTH", &Vec::from_iter(words))?;
+        // Health checks give a password to servers that have none.
+        server.prepare("AUTH", &Vec::from_iter(words), options.fails_on_error)?;
     }
     if let Some(database) = options.database.as_ref().filter(|database| *database != b"0") {
         let what = format!("SELECT {}", database.escape_ascii());
-        server.prepare(&what, &[b"SELECT".to_vec(), database.clone()])?;
+        server.prepare(&what, &[b"SELECT".to_vec(), database.clone()], true)?;
     }
     if let Some(path) = &options.rdb {
         return server.save_keys(path);
@@ -144,6 +148,7 @@ fn run(options: &Options, command: &[Vec<u8>]) -> Result<(), String> {
         match split(&line.map_err(|error| format!("cannot read standard input: {error}"))?) {
             Ok(words) if words.is_empty() => {}
             Ok(words) => server.execute(&words, options)?,
+            Err(_) if options.fails_on_error => return Err("Invalid argument(s)".to_owned()),
             Err(_) => print(b"Invalid argument(s)\n")?,
         }
     }
@@ -193,25 +198,28 @@ impl Server {
         Ok(Server { socket: BufReader::new(socket), parser: Parser::new() })
     }
 
-    /// Sends a command that precedes that of the user. A refusal is shown, and stops nothing.
-    fn prepare(&mut self, what: &str, words: &[Vec<u8>]) -> Result<(), String> {
+    /// Sends a command that precedes that of the user. A refusal is an error if the command
+    /// `is_needed`, and only shown otherwise.
+    fn prepare(&mut self, what: &str, words: &[Vec<u8>], is_needed: bool) -> Result<(), String> {
         self.send(words)?;
-        if let Some(error) = error_text(&self.reply()?) {
-            say(&format!("{what} failed: {error}"));
+        match error_text(&self.reply()?).map(|error| format!("{what} failed: {error}")) {
+            Some(refusal) if is_needed => return Err(refusal),
+            Some(refusal) => say(&refusal),
+            None => {}
         }
         Ok(())
     }
 
     /// Gets an RDB file as a replica does. `path` keeps its old contents until that is complete.
     fn save_keys(&mut self, path: &[u8]) -> Result<(), String> {
-        self.prepare("REPLCONF", &["REPLCONF", "capa", "eof", "rdb-only", "1"].map(Vec::from))?;
+        self.prepare("REPLCONF", &["REPLCONF", "capa", "eof", "rdb-only", "1"].map(Vec::from), false)?;
         self.send(&[b"SYNC".to_vec()])?;
         let mut save = || {
             if path == b"-" {
                 let mut file = tempfile::tempfile()?;
                 receive_file(&mut self.socket, &mut file)?;
                 file.rewind()?;
-                return io::copy(&mut file, &mut io::stdout()).map(drop);
+                return io::copy(&mut file, &mut io::stdout()).and_then(|_| io::stdout().flush());
             }
             let new = NewFile::to_replace(path_of(path))?;
             receive_file(&mut self.socket, &mut new.file().try_clone()?)?;

@@ -21,7 +21,7 @@ mod load;
 pub mod cli;
 
 use std::ffi::OsString;
-use std::io::{self, Write as _};
+use std::io;
 use std::os::unix::ffi::OsStringExt as _;
 use std::path::{Path, PathBuf};
 use std::process::ExitCode;
@@ -95,8 +95,10 @@ pub fn check(directives: &[Directive]) -> Result<String, String> {
 }
 
 fn show(text: &str) -> ExitCode {
-    let _ = io::stdout().write_all(text.as_bytes()); // a reader such as `head` may have enough
-    ExitCode::SUCCESS
+    let _ = crate::ctl::print(text.as_bytes());
+    crate::ctl::output_failure()
+        .inspect(|failure| crate::ctl::say(failure))
+        .map_or(ExitCode::SUCCESS, |_| ExitCode::FAILURE)
 }
 
 fn run(words: &[Vec<u8>], is_valkey: bool) -> Result<ExitCode, String> {

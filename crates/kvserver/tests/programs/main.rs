@@ -30,6 +30,7 @@ mod redis_server;
 mod reference;
 mod restore;
 mod shards;
+mod statuses;
 mod terminal;
 
 use std::io::{BufRead, BufReader, Read, Write as _};

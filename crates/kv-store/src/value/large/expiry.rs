@@ -114,7 +114,7 @@ impl Large {
 
     /// Returns the records of `by_hash` from a rank on, without the masked ones. It may yield.
     pub(super) fn visible_from(&self, rank: usize) -> impl Iterator<Item = Record<'_>> {
-        let expiry = self.expiry.as_ref().filter(|expiry| expiry.masked > 0);
+        let expiry = self.expiry.as_deref().filter(|expiry| expiry.masked > 0);
         unmasked(self.by_hash.range(rank..self.by_hash.len()), expiry)
     }
 

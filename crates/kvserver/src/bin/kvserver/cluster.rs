@@ -106,10 +106,8 @@ pub(crate) fn run(
         }
         End::AllExited => Err("every node has exited".to_owned()),
     };
-    if announcer.join().is_err() {
-        return Err("the thread that announces the cluster panicked".to_owned());
-    }
-    result
+    let announced = announcer.join().map_err(|_| "the thread that announces the cluster panicked")?;
+    result.and(announced)
 }
 
 /// The settings with a conf file: the given one, or that of the data directory, which is written if
@@ -332,7 +330,10 @@ fn stop(mut nodes: Vec<Node<'_>>, deadline: Instant, signals: &mut Signals) -> R
 
 /// Waits for the leaders, with `joins` makes one store of the shards, and prints the addresses of
 /// all nodes.
-fn announce(shards: &[Shard], joins: bool, pids: &[u32], stopping: &AtomicBool) {
+///
+/// # Errors
+/// The shards were not set up. The nodes keep running.
+fn announce(shards: &[Shard], joins: bool, pids: &[u32], stopping: &AtomicBool) -> Result<(), String> {
     let is_stopping = || stopping.load(Ordering::Acquire);
     let config = &shards[0].config;
     let attempt_timeout = Duration::from_millis(500);
@@ -343,18 +344,23 @@ fn announce(shards: &[Shard], joins: bool, pids: &[u32], stopping: &AtomicBool) 
     });
     let clerk = match clerk {
         Ok(clerk) => clerk,
-        Err(error) => return say!("kvserver: cannot ask the nodes for their state: {error}"),
+        Err(error) => {
+            say!("kvserver: cannot ask the nodes for their state: {error}");
+            return if joins { Err("the shards were not set up".to_owned()) } else { Ok(()) };
+        }
     };
     let await_one = |(shard, pids)| await_leader(&clerk, shard, pids, stopping);
     let states = shards.iter().zip(pids.chunks(config.nodes.len())).map(await_one).collect();
-    let Some::<Vec<_>>(states) = states else { return };
+    let Some::<Vec<_>>(states) = states else { return Ok(()) };
     if joins && let Err(problem) = shards::join(shards, &clerk, TIMEOUT, &is_stopping) {
-        if !is_stopping() {
-            say!("kvserver: cannot set up the shards: {problem}. The nodes keep running");
+        if is_stopping() {
+            return Ok(());
         }
-        return;
+        say!("kvserver: cannot set up the shards: {problem}. The nodes keep running");
+        return Err(format!("the shards were not set up: {problem}"));
     }
     print_table(shards, &states);
+    Ok(())
 }
 
 /// The peer ports of the nodes.

@@ -14,7 +14,6 @@ mod recover;
 mod shards;
 
 use std::ffi::{OsStr, OsString};
-use std::io::{self, Write as _};
 use std::path::{Path, PathBuf};
 use std::process::ExitCode;
 
@@ -262,7 +261,7 @@ fn main() -> ExitCode {
             return ctl::main_in_server([OsString::from("kvserver ctl")].into_iter().chain(arguments));
         }
     };
-    match result {
+    match result.and_then(|()| ctl::output_failure().map_or(Ok(()), |failure| Err(failure.to_owned()))) {
         Ok(()) => ExitCode::SUCCESS,
         Err(message) => {
             say!("kvserver: {message}");
@@ -327,9 +326,9 @@ fn check(settings: &SettingArguments) -> Result<(), String> {
     Ok(())
 }
 
-/// Prints a text. A reader such as `head` may have enough before its end, which is no error.
+/// Prints a text. The exit status reports a failure.
 fn show(text: &str) {
-    let _ = io::stdout().write_all(text.as_bytes());
+    let _ = ctl::print(text.as_bytes());
 }
 
 fn print_config(config: &Config) {

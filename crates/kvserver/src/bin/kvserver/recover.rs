@@ -80,10 +80,9 @@ fn recover(config: &Config, &Arguments { id, force, ignore_members, .. }: &Argum
         );
     }
     if !force {
-        if let Err(refusal) = recovery.check() {
-            show(&format!("With --force, the recovery would be refused: {refusal}.\n"));
-            return Ok(());
-        }
+        recovery
+            .check()
+            .map_err(|refusal| format!("with --force, the recovery would be refused: {refusal}"))?;
         show(&format!(
             "Nothing was changed. With --force, node {id} becomes the only voter of a new cluster, at {address}.\n"
         ));

@@ -33,6 +33,10 @@ fn a_recovery_beside_a_leader_is_refused_and_an_overridden_one_can_be_undone() {
         cluster.restart(2);
         wait("the refusal", || cluster.directory(0).join("refused").exists().then_some(()));
         (0..3).for_each(|node| cluster.stop(node));
+        for node in [0, 2] {
+            let refusal = Recovery::undo(&config, node, id >> 4, false).unwrap_err().to_string();
+            assert!(refusal.contains(&format!("cluster {id:016x}")), "{refusal}");
+        }
         let undone = [0, 1, 2, 2].map(|node| Recovery::undo(&config, node, id, false).unwrap());
         assert!(
             matches!(undone, [Undone::Readmitted, _, Undone::Restored(_), Undone::Nothing]),

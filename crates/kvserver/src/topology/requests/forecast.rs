@@ -4,7 +4,7 @@
 use std::time::Duration;
 
 use fiber_rpc::{Code, Status};
-use kv_protocol::slots::limits::{Memory, check_clocks};
+use kv_protocol::slots::limits::check_clocks;
 use kv_protocol::slots::{Map, Sizes};
 use kv_protocol::wire::shards::{Description, Listed, Planned, Report};
 
@@ -30,7 +30,7 @@ impl Resharder {
     pub(super) fn forecast(&self, mut report: Report) -> Report {
         report.planned = at_once(&report.shards, |source| self.plan_of(source, &report.shards)).concat();
         let Report { shards, planned, warnings, .. } = &mut report;
-        warnings.extend(shards.iter().filter_map(|shard| check_room(shard, planned).err()));
+        warnings.extend(shards.iter().filter_map(|shard| shard.check_room(planned).err()));
         if let Some((first, base)) = shards.iter().find_map(|it| Some((it.id, it.clock_offset_ms?))) {
             for shard in shards {
                 let Some(offset) = &mut shard.clock_offset_ms else { continue };
@@ -72,12 +72,4 @@ impl Resharder {
         }
         Ok(all)
     }
-}
-
-/// Checks that a shard has room for all that it gets, once it has given away what it is to give.
-fn check_room(shard: &Listed, planned: &[Planned]) -> Result<(), String> {
-    let arriving = planned.iter().filter(|it| it.to == shard.id).map(|it| it.bytes).sum();
-    let leaving: u64 = planned.iter().filter(|it| it.from == shard.id).map(|it| it.bytes).sum();
-    let memory = Memory { used: shard.used_memory.unwrap_or(0), limit: shard.max_memory.unwrap_or(0) };
-    memory.without(leaving + shard.imported_bytes).check_room(shard.id, arriving)
 }
