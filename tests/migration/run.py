@@ -15,6 +15,7 @@ import time
 from pathlib import Path
 
 from data import await_equal, random_writes
+from every_write import every_write, lacks, released
 from jobs import Queue
 from servers import HOST, PORTS, TIMEOUT, Client, Machine, Moon, Redis, kill, passes, wait
 
@@ -229,6 +230,7 @@ def main(kvserver: str, *words: str) -> bool:
     cases = [(test, server) for test in (there_and_back, replica) for server in servers]
     cases += [(stops, "redis-8.8"), (logins, "redis-7.0"), (sentinel, "redis-8.8"), (cluster, "valkey-9.1")]
     cases += [(slow_replica, "valkey-9.1")]
+    cases += [(every_write, "redis-8.8"), (every_write, "valkey-9.1"), (lacks, "redis-8.8"), (released, "redis-7.0")]
     named = {f"{test.__name__} {server}": (test, str(servers[server])) for test, server in cases}
     chosen = [name for name in named if all(word in name for word in words)]
     results = [passes(name, named[name][0], os.path.abspath(kvserver), named[name][1]) for name in chosen]

@@ -9,10 +9,11 @@ use moon_tests::cluster::{Cluster, Options};
 use crate::redis::Redis;
 
 /// Commands that Redis 7.0 does not have.
-const OWN: &str = "cas client|no-touch client|read-mode client|setinfo cluster|myshardid delex delifeq hexpire hexpireat hexpiretime \
-    hgetdel hgetex hpersist hpexpire hpexpireat hpexpiretime hpttl hsetex httl msetex once \
+const OWN: &str = "cas client|no-touch client|read-mode client|setinfo cluster|myshardid delex delifeq digest hexpire hexpireat \
+    hexpiretime hgetdel hgetex hpersist hpexpire hpexpireat hpexpiretime hpttl hsetex httl msetex once \
     sentinel sentinel|ckquorum sentinel|failover sentinel|get-master-addr-by-name sentinel|help sentinel|master \
-    sentinel|masters sentinel|myid sentinel|replicas sentinel|sentinels sentinel|slaves waitaof xackdel xcfgset xdelex xnack";
+    sentinel|masters sentinel|myid sentinel|replicas sentinel|sentinels sentinel|slaves waitaof xackdel xcfgset xdelex \
+    xidmprecord xnack";
 
 /// The fields of `COMMAND INFO` that are compared, with their places.
 const FIELDS: [(usize, &str); 8] = [

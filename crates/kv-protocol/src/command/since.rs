@@ -64,6 +64,9 @@ pub const REPAIRS_SINCE: u16 = 8;
 /// The first version that has commands of Redis 8, such as `HSETEX` and `XACKDEL`.
 pub const REDIS_8_SINCE: u16 = 8;
 
+/// The first version that has `DIGEST` and `XIDMPRECORD`.
+pub const DIGESTS_SINCE: u16 = 9;
+
 /// The first version that can follow a [source](crate::source).
 pub const SOURCES_SINCE: u16 = 8;
 

@@ -170,7 +170,9 @@ fn streams(words: &dyn AsWords) -> Range<usize> {
 /// A `SET` whose reply shows nothing of the value needs no right to read.
 fn set_uses(words: &dyn AsWords) -> Option<u8> {
     let reads = |index| {
-        ["get", "ifeq", "ifne"].iter().any(|it| words.word(index).eq_ignore_ascii_case(it.as_bytes()))
+        ["get", "ifeq", "ifne", "ifdeq", "ifdne"]
+            .iter()
+            .any(|it| words.word(index).eq_ignore_ascii_case(it.as_bytes()))
     };
     (!(3..words.count()).any(reads)).then_some(OW | UPDATE)
 }

@@ -55,3 +55,20 @@ pub fn read(payload: &[u8], longest: usize, pass: Pass<'_>) -> Result<Value, &'s
         .filter(|value| !matches!(value, Value::Collection(own) if own.is_empty()))
         .ok_or("ERR Bad data format")
 }
+
+/// Names the type of a payload's value, in the plural, if the store does not have that type.
+pub(crate) fn foreign_type(payload: &[u8]) -> Option<String> {
+    /// The ID of a module's type has nine of these letters, and then 10 bits for a version.
+    const LETTERS: &[u8; 64] = b"ABCDEFGHIJKLMNOPQRSTUVWXYZabcdefghijklmnopqrstuvwxyz0123456789-_";
+    let (body, version) = open(payload).ok()?;
+    let mut reader = Reader::of_records(body, 0);
+    match reader.byte().ok()? {
+        7 => {
+            let id = reader.length().ok()?;
+            let letter = |index: u64| char::from(LETTERS[(id >> (58 - 6 * index)) as usize % 64]);
+            Some(format!("values of the module type {}", String::from_iter((0..9).map(letter))))
+        }
+        28 if version < VALKEY => Some("arrays".to_owned()),
+        _ => None,
+    }
+}

@@ -24,6 +24,11 @@ impl Target {
         self.is_since((7, 0), (0, 0))
     }
 
+    /// Whether its append-only files are in a directory, with a manifest.
+    pub fn has_manifest(self) -> bool {
+        self.is_since((7, 0), (0, 0))
+    }
+
     pub(super) fn has_field_expiry(self) -> bool {
         self.is_since((7, 4), (9, 0))
     }

@@ -9,9 +9,11 @@ use kv_protocol::command::stop::Stop;
 use kv_protocol::slots::{self, FIRST_SHARD};
 use kv_protocol::source::{FOLLOW, FOLLOW_LOAD, Link, Phase, Source, Step};
 
+use super::missing::lack;
 use super::shards::require_no_keys;
 use super::spec::*;
 use super::{ErrorReply, Reply, Result, Route, Words, WriteBatch, execute, find, optional, parse_integer};
+use crate::rdb::payload::foreign_type;
 use crate::replication::stream::take_unit;
 
 #[rustfmt::skip]
@@ -176,7 +178,8 @@ fn apply_units(batch: &mut WriteBatch<'_>, link: &mut Link, mut stream: &[u8]) -
 fn apply_command(batch: &mut WriteBatch<'_>, link: &mut Link, words: &[&[u8]]) -> Result<(), String> {
     let is_one_of = |names: &[&str]| names.iter().any(|name| Words(words).is(0, name));
     // Changes of functions come with `Step::Permit`, because they need Lua and concern all shards.
-    if is_one_of(&["multi", "exec", "ping", "replconf", "function", "script"]) {
+    // `PFDEBUG` changes only the encoding of a value.
+    if is_one_of(&["multi", "exec", "ping", "replconf", "function", "script", "pfdebug"]) {
         return Ok(());
     } else if is_one_of(&["select"]) {
         link.database =
@@ -184,10 +187,13 @@ fn apply_command(batch: &mut WriteBatch<'_>, link: &mut Link, words: &[&[u8]]) -
         return Ok(());
     } else if link.slots.is_some() && is_one_of(&["restore-asking", "trimslots", "cluster"]) {
         return Err("slots of the Redis Cluster move, and its streams have no common order".to_owned());
+    } else if is_one_of(&["restore-asking"]) {
+        return apply_command(batch, link, &[&[&b"restore"[..]], &words[1..]].concat());
     }
     let database = u8::try_from(link.database).ok().filter(|database| *database < DATABASES);
     let database = database.ok_or_else(|| format!("there is no database {}", link.database))?;
-    let spec = find(&words).filter(|spec| !spec.has(INTERNAL | LUA | LOCAL)).ok_or("unknown command")?;
+    let spec = find(&words).filter(|spec| !spec.has(INTERNAL | LUA | LOCAL));
+    let spec = spec.ok_or_else(|| format!("unknown command: {}", lack(words[0])))?;
     spec.check_reserved(database, &words)?;
     let own = batch.ownership();
     let is_own = match spec.route(database, &words) {
@@ -204,7 +210,12 @@ fn apply_command(batch: &mut WriteBatch<'_>, link: &mut Link, words: &[&[u8]]) -
             batch.take_stop();
             Err(stop.error("command"))
         }
-        (None, Reply::Error(error)) => Err(error.into_owned()),
+        (None, Reply::Error(error)) => {
+            let payload = words.get(3).filter(|_| spec.name == "restore");
+            Err(payload
+                .and_then(|it| foreign_type(it))
+                .map_or(error.into_owned(), |it| format!("Moon has no {it}")))
+        }
         (None, _) => Ok(()),
     }
 }

@@ -1,7 +1,7 @@
 //! Points in a sorted set. A score is a geohash of 52 bits, as in Redis: the bits of longitude and
 //! latitude in turns.
 
-use std::ops::Range;
+mod shape;
 
 use kv_protocol::command::since::TYPES_SINCE;
 use kv_protocol::decimal::fixed_point;
@@ -9,10 +9,12 @@ use kv_protocol::decimal::fixed_point;
 use super::collections::{metered, replies, sorted, store};
 use super::float::Float;
 use super::number::{NOT_A_FLOAT, parse_double};
+use super::quicksort::sorted_as_source;
 use super::sorted_sets::{Addition, set};
 use super::spec::*;
 use super::{Options, Reply, Result, SYNTAX, Words, WriteBatch, count};
 use crate::value::{Collection, Kind, record};
+use shape::Shape;
 
 #[rustfmt::skip]
 pub(super) fn rows() -> Vec<Spec> {
@@ -24,9 +26,9 @@ pub(super) fn rows() -> Vec<Spec> {
         gets("geopos key [member...]", |batch, words| describe(batch, words, Reply::NullArray, Point::reply)).doc("Returns the coordinates of places."),
         gets("geohash key [member...]", |batch, words| describe(batch, words, Reply::Null, Point::geohash)).doc("Returns the geohashes of places."),
         gets("geodist key member1 member2 [M|KM|FT|MI]", dist).doc("Returns the distance between two places."),
-        gets("geosearch key (FROMMEMBER member|FROMLONLAT longitude latitude) (BYRADIUS radius unit|BYBOX width height unit) [ASC|DESC] [COUNT count [ANY]] [WITHCOORD] [WITHDIST] [WITHHASH]", |batch, words| show(batch, words, Form::Search))
-            .arity(-7).doc("Returns the places in a circle or a box."),
-        write("geosearchstore destination source (FROMMEMBER member|FROMLONLAT longitude latitude) (BYRADIUS radius unit|BYBOX width height unit) [ASC|DESC] [COUNT count [ANY]] [STOREDIST]", |batch, words| keep(batch, words, Form::SearchStore))
+        gets("geosearch key [FROMMEMBER member|FROMLONLAT longitude latitude] (BYRADIUS radius unit|BYBOX width height unit|BYPOLYGON count (longitude latitude)...) [ASC|DESC] [COUNT count [ANY]] [WITHCOORD] [WITHDIST] [WITHHASH]", |batch, words| show(batch, words, Form::Search))
+            .arity(-7).doc("Returns the places in a circle, a box or a polygon.").differs("`BYPOLYGON` as in Valkey 9, without a centre. The other shapes need one."),
+        write("geosearchstore destination source [FROMMEMBER member|FROMLONLAT longitude latitude] (BYRADIUS radius unit|BYBOX width height unit|BYPOLYGON count (longitude latitude)...) [ASC|DESC] [COUNT count [ANY]] [STOREDIST]", |batch, words| keep(batch, words, Form::SearchStore))
             .arity(-8).key(1, OW | UPDATE).key(2, RO | ACCESS).flags(DENYOOM).doc("Stores the result of GEOSEARCH."),
         stores("georadius key longitude latitude radius unit [option...]", |batch, words| keep(batch, words, Form::Point), 6)
             .doc("As GEOSEARCH around a point, with STORE and STOREDIST."),
@@ -122,6 +124,9 @@ impl Point {
         let [from, to] = [self, other].map(|point| point.latitude.to_radians());
         let north = ((to - from) / 2.0).sin();
         let east = ((other.longitude.to_radians() - self.longitude.to_radians()) / 2.0).sin();
+        if east == 0.0 {
+            return EARTH * (to - from).abs();
+        }
         2.0 * EARTH * (north * north + from.cos() * to.cos() * east * east).sqrt().min(1.0).asin()
     }
 }
@@ -192,82 +197,8 @@ enum Form {
     SearchStore,
 }
 
-/// A circle or a box around the centre.
-#[derive(Clone, Copy, Default)]
-struct Shape {
-    /// In metres from the centre.
-    east: f64,
-    north: f64,
-    is_box: bool,
-    /// The metres in the unit of the reply.
-    unit: f64,
-}
-
-impl Shape {
-    /// Reads `radius unit`, or `width height unit`.
-    fn parse(words: &[&[u8]], is_box: bool) -> Result<Shape> {
-        let number = |index: usize, name: &str| {
-            parse_double(words[index]).ok_or_else(|| format!("ERR need numeric {name}"))
-        };
-        let (east, north) = if is_box {
-            (number(0, "width")? / 2.0, number(1, "height")? / 2.0)
-        } else {
-            (number(0, "radius")?, number(0, "radius")?)
-        };
-        if east.min(north) < 0.0 {
-            return Err(if is_box {
-                "ERR height or width cannot be negative"
-            } else {
-                "ERR radius cannot be negative"
-            }
-            .into());
-        }
-        let unit = metres(words[1 + usize::from(is_box)])?;
-        Ok(Shape { east: east * unit, north: north * unit, is_box, unit })
-    }
-
-    /// Returns the metres from the centre to a point that is within it.
-    fn distance(self, centre: Point, point: Point) -> Option<f64> {
-        if !self.is_box {
-            return Some(centre.distance(point)).filter(|distance| *distance <= self.east);
-        }
-        let corner = Point { longitude: centre.longitude, latitude: point.latitude };
-        let is_within = EARTH * (point.latitude - centre.latitude).to_radians().abs() <= self.north
-            && point.distance(corner) <= self.east;
-        is_within.then(|| centre.distance(point))
-    }
-
-    /// Returns ranges of scores that have all its points, in ascending order.
-    fn cover(self, centre: Point) -> Vec<Range<u64>> {
-        // A little more, because a point is in the middle of its cell.
-        let north = (self.north / EARTH).to_degrees() + 1e-5;
-        let narrowest = (centre.latitude.abs() + north).min(90.0).to_radians().cos();
-        let sine = (self.east / EARTH / 2.0).min(std::f64::consts::FRAC_PI_2).sin() / narrowest;
-        let east = if sine < 1.0 { 2.0 * sine.asin().to_degrees() + 1e-5 } else { 180.0 };
-        let span = |middle: f64, reach: f64, limit: f64| {
-            [middle - reach, middle + reach]
-                .map(|degrees| ((degrees + limit) / (2.0 * limit) * f64::from(1 << BITS)).floor() as i64)
-        };
-        let [west, east] = span(centre.longitude, east, 180.0);
-        let [south, north] = span(centre.latitude, north.min(180.0), MAX_LATITUDE);
-        let shift = (((east - west).max(north - south) / 4).max(1).ilog2() + 1).min(BITS);
-        let last = 1 << (BITS - shift);
-        let mut cells = Vec::new();
-        for column in (west >> shift..=east >> shift).map(|column| column.rem_euclid(last)) {
-            // The longitude 180 and the highest latitude are beyond the last cell.
-            for column in [column].into_iter().chain((column == 0).then_some(last)) {
-                cells.extend(
-                    ((south >> shift).max(0)..=(north >> shift).min(last))
-                        .map(|row| interleave(column as u64, row as u64)),
-                );
-            }
-        }
-        cells.sort_unstable();
-        cells.dedup();
-        let runs = cells.chunk_by(|one, next| one + 1 == *next);
-        runs.map(|run| run[0] << (2 * shift)..(run[0] + run.len() as u64) << (2 * shift)).collect()
-    }
-}
+/// A member, its score, and its distance.
+type Found<'a> = (&'a [u8], &'a [u8], f64);
 
 #[derive(Default)]
 struct Search<'a> {
@@ -307,8 +238,11 @@ impl<'a> Search<'a> {
                 3
             }
         };
+        // The options that have given the centre and the shape. As in Redis, each may come again.
+        let mut given = [own.centre.map(|_| "radius"); 2];
         let mut options = Options::new(words, first);
         while let Some(option) = options.next() {
+            let may_give = |part: usize| given[part].is_none_or(|name| name == option.as_str());
             match (option.as_str(), options.left()) {
                 ("withdist", _) => own.shown[0] = true,
                 ("withhash", _) => own.shown[1] = true,
@@ -328,16 +262,26 @@ impl<'a> Search<'a> {
                     own.destination = Some(words.get(options.value()?));
                     own.stores_distance = option.as_str() == "storedist";
                 }
-                ("frommember", 1..) if own.centre.is_none() => own.centre = Some(member(options.value()?)?),
-                ("fromlonlat", 2..) if own.centre.is_none() => {
+                ("frommember", 1..) if may_give(0) => {
+                    own.centre = Some(member(options.value()?)?);
+                    given[0] = Some("frommember");
+                }
+                ("fromlonlat", 2..) if may_give(0) => {
                     own.centre =
                         Some(Point::parse(words.get(options.value()?), words.get(options.value()?))?);
+                    given[0] = Some("fromlonlat");
                 }
-                ("byradius", left @ 2..) | ("bybox", left @ 3..) if own.shape.is_none() => {
+                ("byradius", 2..) | ("bybox", 3..) if may_give(1) => {
+                    let is_box = option.as_str() == "bybox";
                     own.shape =
-                        Some(Shape::parse(words.tail(words.len() - left), option.as_str() == "bybox")?);
-                    (0..2 + usize::from(option.as_str() == "bybox"))
-                        .try_for_each(|_| options.value().map(drop))?;
+                        Some(Shape::parse(options.values(2 + usize::from(is_box)).ok_or(SYNTAX)?, is_box)?);
+                    given[1] = Some(if is_box { "bybox" } else { "byradius" });
+                }
+                ("bypolygon", 2..) if may_give(0) && may_give(1) => {
+                    let (shape, centre) = Shape::parse_polygon(&mut options)?;
+                    own.shape = Some(shape);
+                    own.centre = Some(centre);
+                    given = [Some("bypolygon"); 2];
                 }
                 _ => return Err(SYNTAX),
             }
@@ -359,24 +303,33 @@ impl<'a> Search<'a> {
     }
 
     /// Returns the members that it finds, each with its score and its distance in the unit.
-    fn run<'s>(&self, batch: &WriteBatch<'_>, set: &'s Collection) -> Vec<(&'s [u8], &'s [u8], f64)> {
+    fn run<'s>(&self, batch: &WriteBatch<'_>, set: &'s Collection) -> Vec<Found<'s>> {
         let centre = self.centre.unwrap_or_default();
-        let shape = self.shape.unwrap_or_default();
+        let Some(shape) = &self.shape else { return Vec::new() };
         let most = self.most.unwrap_or(usize::MAX);
+        // The stored points must be those that the source has chosen.
+        let is_of_source = batch.has_source() && self.destination.is_some();
+        let cells = if is_of_source { shape.cells_of_redis(centre) } else { shape.cover(centre) };
         let rank = |hash: u64| set.rank(record::ordinal(hash as f64), &[]);
-        let near =
-            shape.cover(centre).into_iter().flat_map(|cell| set.range(rank(cell.start)..rank(cell.end)));
+        let near = cells.into_iter().flat_map(|cell| set.range(rank(cell.start)..rank(cell.end)));
         let within = metered(batch, near).filter_map(|(member, score)| {
-            Some((member, score, shape.distance(centre, Point::of(score))? / shape.unit))
+            batch.count_work(shape.work());
+            batch.take_turn(shape.work());
+            Some((member, score, shape.distance(centre, Point::of(score))?))
         });
         let within = within.take_while(|found| batch.hold(2 * size_of_val(found)));
-        let mut found = within.take(if self.takes_any { most } else { usize::MAX }).collect();
+        let mut found: Vec<Found<'s>> = within.take(if self.takes_any { most } else { usize::MAX }).collect();
         if let Some(descends) = self.descends.or((self.most.is_some() && !self.takes_any).then_some(false)) {
-            found = sorted(batch, found, |one, other| {
+            let order = |one: &Found<'_>, other: &Found<'_>| {
                 if descends { other.2.total_cmp(&one.2) } else { one.2.total_cmp(&other.2) }
-            });
+            };
+            found = match is_of_source {
+                true => sorted_as_source(batch, found, &(0..most), order),
+                false => sorted(batch, found, order),
+            };
         }
         found.truncate(most);
+        found.iter_mut().for_each(|(.., distance)| *distance /= shape.unit);
         found
     }
 

@@ -192,11 +192,29 @@ fn deadline(
 ) -> Result<u64> {
     let time = u64::try_from(words.integer(index)?).map_err(|_| "ERR invalid expire time, must be >= 0")?;
     let when = time.saturating_mul(unit).saturating_add(if is_absolute { 0 } else { batch.now() });
-    if when > MAX_DEADLINE {
+    // Valkey has no such limit.
+    if when > if batch.has_source() { i64::MAX as u64 } else { MAX_DEADLINE } {
         let name = words.text(0).to_ascii_lowercase();
         return Err(format!("ERR invalid expire time in '{name}' command").into());
     }
     Ok(when)
+}
+
+/// Reads the words of `HEXPIRE` after its time. Redis 8 takes the condition before or after the
+/// fields, and Valkey takes `XX` together with `GT` or `LT`.
+fn conditions_and_fields(words: Words<'_>) -> Result<(Vec<&'static str>, &[&[u8]])> {
+    const CONDITIONS: [&str; 4] = ["nx", "xx", "gt", "lt"];
+    let is_condition = |index: &usize| CONDITIONS.iter().any(|name| words.is(*index, name));
+    let first = (3..words.len() - 2).find(|index| !is_condition(index)).unwrap_or(words.len() - 2);
+    let count = parse_integer(words.get(first + 1)).and_then(|count| usize::try_from(count).ok());
+    let end = (first + 2).saturating_add(count.unwrap_or(0)).min(words.len());
+    let end = if (end..words.len()).all(|index| is_condition(&index)) { end } else { words.len() };
+    let is_given = |name: &&str| (3..first).chain(end..words.len()).any(|index| words.is(index, name));
+    let conditions = Vec::from_iter(CONDITIONS.into_iter().filter(is_given));
+    if !matches!(conditions[..], [] | [_] | ["xx", _]) {
+        return Err("ERR Multiple condition flags specified".into());
+    }
+    Ok((conditions, named(Words(&words.0[..end]), first)?))
 }
 
 /// For each field: -2 if there is none, 0 if the condition fails, 1 if it is set, 2 if it is
@@ -204,19 +222,20 @@ fn deadline(
 fn expire(batch: &mut WriteBatch<'_>, words: Words<'_>, unit: u64, is_absolute: bool) -> Result {
     let mut hash = open(batch, words.get(1), Kind::Hash)?;
     let when = deadline(batch, words, 2, unit, is_absolute)?;
-    let condition = ["nx", "xx", "gt", "lt"].into_iter().find(|condition| words.is(3, condition));
+    let (conditions, names) = conditions_and_fields(words)?;
     let mut replies = Vec::new();
-    for name in named(words, 3 + usize::from(condition.is_some()))? {
+    for name in names {
         // The edit has the value of the field, which may be far longer than its name.
         if !within(batch, hash.edits.len(), 0) {
             break;
         }
-        let holds = |deadline| match condition {
-            Some("nx") => deadline == 0,
-            Some("xx") => deadline != 0,
-            Some("gt") => deadline != 0 && when > deadline,
-            Some(_) => deadline == 0 || when < deadline,
-            None => true,
+        let holds = |deadline| {
+            conditions.iter().all(|condition| match *condition {
+                "nx" => deadline == 0,
+                "xx" => deadline != 0,
+                "gt" => deadline != 0 && when > deadline,
+                _ => deadline == 0 || when < deadline,
+            })
         };
         let field = hash.field(name);
         replies.push(Reply::Integer(match field.value().map(split_deadline) {
@@ -310,11 +329,11 @@ impl<'a> FieldOptions<'a> {
                     own.fields = fields.ok_or("ERR wrong number of arguments")?;
                     continue;
                 }
-                "nx" | "xx" if sets && own.needs_key.is_none() => {
+                "nx" | "xx" if sets && own.needs_key != Some(option.as_str() == "nx") => {
                     own.needs_key = Some(option.as_str() == "xx");
                     continue;
                 }
-                "fnx" | "fxx" if sets && own.needs_fields.is_none() => {
+                "fnx" | "fxx" if sets && (own.needs_fields.is_none() || batch.has_source()) => {
                     own.needs_fields = Some(option.as_str() == "fxx");
                     continue;
                 }
@@ -323,7 +342,8 @@ impl<'a> FieldOptions<'a> {
                 }
                 _ => return Err(format!("ERR unknown argument: {:.128}", words.text(index)).into()),
             };
-            if own.expiry.is_some() {
+            // Valkey takes an option twice, and sends both to its replicas.
+            if own.expiry.is_some() && !batch.has_source() {
                 let last = if sets { "KEEPTTL" } else { "PERSIST" };
                 return Err(format!(
                     "ERR Only one of EX, PX, EXAT, PXAT or {last} arguments can be specified"

@@ -4,12 +4,22 @@
 use super::spec::{ADMIN, Spec, missing};
 
 const COMMANDS: &str = "debug failover migrate pfdebug pfselftest replicaof restore-asking slaveof cluster|links \
-    memory|malloc-stats client|capa client|import-source clusterscan digest increx script|show trimslots xidmprecord \
+    memory|malloc-stats client|capa client|import-source clusterscan increx script|show trimslots \
     commandlog commandlog|get commandlog|len commandlog|reset \
-    hotkeys hotkeys|get hotkeys|reset hotkeys|start hotkeys|stop \
-    arcount ardel ardelrange arget argetrange argrep arinfo arinsert arlastitems arlen armget armset arnext arop \
-    arring arscan arseek arset \
-    vadd vcard vdim vemb vgetattr vinfo vismember vlinks vrandmember vrange vrem vsetattr vsim";
+    hotkeys hotkeys|get hotkeys|reset hotkeys|start hotkeys|stop";
+
+/// The types that the store lacks, with their commands.
+const TYPES: [(&str, &str); 2] = [
+    (
+        "arrays",
+        "arcount ardel ardelrange arget argetrange argrep arinfo arinsert arlastitems arlen armget armset arnext arop \
+        arring arscan arseek arset",
+    ),
+    (
+        "vector sets",
+        "vadd vcard vdim vemb vgetattr vinfo vismember vlinks vrandmember vrange vrem vsetattr vsim",
+    ),
+];
 
 /// The rights to some of these decide what a user may do with `kvctl`.
 const CLUSTER: &str = "addslots addslotsrange bumpepoch cancelslotmigrations count-failure-reports delslots \
@@ -17,5 +27,32 @@ const CLUSTER: &str = "addslots addslotsrange bumpepoch cancelslotmigrations cou
     saveconfig set-config-epoch setslot slot-stats syncslots";
 
 pub(super) fn rows() -> Vec<Spec> {
-    missing("", COMMANDS, 0).chain(missing("cluster|", CLUSTER, ADMIN)).collect()
+    let of_types = TYPES.iter().flat_map(|(_, names)| missing("", names, 0));
+    missing("", COMMANDS, 0).chain(of_types).chain(missing("cluster|", CLUSTER, ADMIN)).collect()
+}
+
+/// Names the type or the module that an unknown command needs.
+pub(super) fn lack(command: &[u8]) -> String {
+    let has_it =
+        |names: &str| names.split_ascii_whitespace().any(|it| command.eq_ignore_ascii_case(it.as_bytes()));
+    if let Some((name, _)) = TYPES.iter().find(|(_, names)| has_it(names)) {
+        return format!("Moon has no {name}");
+    }
+    // The commands of a module begin with its name and a dot.
+    match command.iter().take(32).position(|byte| *byte == b'.') {
+        Some(dot) => format!("Moon has no module {}", command[..dot].to_ascii_uppercase().escape_ascii()),
+        None => "it is of a module, or Moon does not implement it".to_owned(),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_type_or_the_module_of_an_unknown_command_is_named() {
+        assert_eq!(lack(b"ARSET"), "Moon has no arrays");
+        assert_eq!(lack(b"vadd"), "Moon has no vector sets");
+        assert_eq!(lack(b"json.set"), "Moon has no module JSON");
+    }
 }

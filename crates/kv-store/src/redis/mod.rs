@@ -25,6 +25,7 @@ mod local;
 mod manual;
 pub mod monitor;
 mod programs;
+mod quicksort;
 mod reserved_keys;
 mod routines;
 pub mod session;

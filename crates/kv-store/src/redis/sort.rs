@@ -8,8 +8,11 @@ use super::collections::{change, metered, replies, sorted, store};
 use super::extent::{Extent, Output};
 use super::hazards::has_foreign_pattern;
 use super::number::parse_bound;
+use super::quicksort::sorted_as_source;
 use super::spec::*;
-use super::{AsWords, Options, Reply, Result, SYNTAX, Words, WriteBatch, count, optional, wrong_type};
+use super::{
+    AsWords, Options, Reply, Result, SYNTAX, Words, WriteBatch, count, optional, parse_integer, wrong_type,
+};
 use crate::keyspace::is_hidden;
 use crate::keyspace::write_batch::CHANGE_WORK;
 use crate::value::record::{ordinal, split_deadline};
@@ -116,6 +119,24 @@ fn weigh<'a>(
     Ok(weighed)
 }
 
+/// Whether all Redis servers that hold a collection have its elements in the same order. With `BY`
+/// and `ALPHA`, elements of equal weight keep that order.
+fn has_order_in_redis(collection: &Collection) -> bool {
+    /// The default of `set-max-intset-entries`.
+    const MAX_ORDERED_MEMBERS: usize = 512;
+    collection.kind() == Kind::List
+        || (collection.kind() == Kind::Set && collection.len() <= MAX_ORDERED_MEMBERS)
+}
+
+/// Redis has a small set of integers in ascending order.
+fn in_order_of_redis<'a>(collection: &Collection, mut weighed: Vec<Weighed<'a>>) -> Vec<Weighed<'a>> {
+    let number = |(.., element): &Weighed<'_>| parse_integer(element);
+    if collection.kind() == Kind::Set && weighed.iter().all(|it| number(it).is_some()) {
+        weighed.sort_unstable_by_key(number);
+    }
+    weighed
+}
+
 /// Returns the values of the result, and where they are to be stored.
 fn result<'a>(
     batch: &WriteBatch<'_>,
@@ -178,8 +199,16 @@ fn result<'a>(
     }
     let elements: Vec<&[u8]> = if sorts {
         let weighed = weigh(batch, &collection, by, is_text)?;
-        let weighed =
-            sorted(batch, weighed, |one, other| if descends { other.cmp(one) } else { one.cmp(other) });
+        let keeps_ties = is_text && by.is_some() && has_order_in_redis(&collection);
+        let weighed = if keeps_ties { in_order_of_redis(&collection, weighed) } else { weighed };
+        let order = |one: &Weighed<'_>, other: &Weighed<'_>| {
+            let ascending = if keeps_ties { one.1.cmp(&other.1) } else { one.cmp(other) };
+            if descends { ascending.reverse() } else { ascending }
+        };
+        let weighed = match keeps_ties && batch.has_source() && destination.is_some() {
+            true => sorted_as_source(batch, weighed, &chosen, order),
+            false => sorted(batch, weighed, order),
+        };
         weighed.into_iter().take(chosen.end).skip(first).map(|(.., element)| element).collect()
     } else {
         let descends = descends && collection.kind() != Kind::Set;

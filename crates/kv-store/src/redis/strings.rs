@@ -3,16 +3,18 @@
 use bytes::Bytes;
 use kv_protocol::command::CommandError;
 use kv_protocol::command::effect::Effect;
-use kv_protocol::command::since::REDIS_8_SINCE;
+use kv_protocol::command::since::{DIGESTS_SINCE, REDIS_8_SINCE};
 use kv_protocol::decimal::digits;
 use smallvec::SmallVec;
+use xxhash_rust::xxh3::xxh3_64;
 
 use super::collections::at_least;
 use super::expiry::Deadline;
 use super::spec::*;
 use super::{
-    ErrorReply, NOT_AN_INTEGER, Options, Reply, Result, SYNTAX, Words, WriteBatch, count, delete, expire_at,
-    flag, long_string, look_up_all, note_new, number, optional, put_as, string, wrong_arguments, wrong_type,
+    ErrorReply, NOT_AN_INTEGER, OptionName, Options, Reply, Result, SYNTAX, Words, WriteBatch, count, delete,
+    expire_at, flag, long_string, look_up_all, note_new, number, optional, put_as, string, wrong_arguments,
+    wrong_type,
 };
 use crate::keyspace::item::Item;
 use crate::value::Value;
@@ -22,9 +24,9 @@ pub(super) fn rows() -> Vec<Spec> {
     const CHANGES: u8 = RW | ACCESS | UPDATE;
     family("string", "string", 2, [
         read("get key", get).key(1, RO | ACCESS).flags(FAST | LOOKUP).doc("Returns the value of a key."),
-        write("set key value [NX|XX|IFEQ expected|IFNE other] [GET] [EX seconds|PX milliseconds|EXAT unix-time-seconds|PXAT unix-time-milliseconds|KEEPTTL]", set)
+        write("set key value [NX|XX|IFEQ expected|IFNE other|IFDEQ digest|IFDNE other-digest] [GET] [EX seconds|PX milliseconds|EXAT unix-time-seconds|PXAT unix-time-milliseconds|KEEPTTL]", set)
             .key(1, CHANGES).narrowed(Narrowing::Set).flags(DENYOOM)
-            .doc("Sets the value of a key, with optional conditions and TTL.").differs("`IFEQ` as in Valkey 8.1, `IFNE` as in Redis 8.4."),
+            .doc("Sets the value of a key, with optional conditions and TTL.").differs("`IFEQ` as in Valkey 8.1, `IFNE`, `IFDEQ` and `IFDNE` as in Redis 8.4."),
         write("setnx key value", setnx).key(1, OW | INSERT).flags(DENYOOM | FAST)
             .doc("Sets the value of a key that does not exist."),
         write("setex key seconds value", |batch, words| set_until(batch, words, 1000, "setex"))
@@ -38,6 +40,8 @@ pub(super) fn rows() -> Vec<Spec> {
             .key(1, CHANGES).flags(FAST).doc("Returns the value of a key and sets its expiry."),
         write("append key value", append).key(1, RW | INSERT).flags(DENYOOM | FAST).doc("Appends to the value of a key."),
         read("strlen key", strlen).key(1, RO).flags(FAST).doc("Returns the length of a key's value."),
+        read("digest key", |batch, words| Ok(optional(string(batch, words.get(1))?.map(|(value, _)| digest(batch, &value).into()))))
+            .key(1, RO | ACCESS).flags(FAST).since(DIGESTS_SINCE).doc("Returns a hash of a key's value, for IFDEQ and IFDNE.").differs("As in Redis 8.4."),
         read("getrange key start end", getrange).key(1, RO | ACCESS).doc("Returns a part of a key's value."),
         read("substr key start end", getrange).key(1, RO | ACCESS).doc("Returns a part of a key's value."),
         write("setrange key offset value", setrange).key(1, RW | UPDATE).flags(DENYOOM).doc("Replaces a part of a key's value."),
@@ -60,7 +64,7 @@ pub(super) fn rows() -> Vec<Spec> {
             .doc("Sets the value of a key if it has the expected one.").differs("Not in Redis."),
         write("delifeq key expected", delifeq).key(1, RW | ACCESS | DELETE)
             .doc("Removes a key if it has the expected value.").differs("As in Valkey 9."),
-        write("delex key [IFEQ expected|IFNE other]", delex)
+        write("delex key [IFEQ expected|IFNE other|IFDEQ digest|IFDNE other-digest]", delex)
             .key(1, RW | ACCESS | DELETE).narrowed(Narrowing::Delex)
             .doc("Removes a key, with an optional condition.").differs("As in Redis 8.4."),
     ])
@@ -71,20 +75,55 @@ enum Condition {
     Always,
     Absent,
     Present,
-    /// It is a string and equal to this word.
-    Equal(usize),
-    /// There is no key, or it is a string that differs from this word.
-    Different(usize),
+    /// The value compares so with the word at this index.
+    Compared(Comparison, usize),
+}
+
+/// `IFEQ`, `IFNE`, `IFDEQ` or `IFDNE`. A key that does not exist differs from every word.
+#[derive(Clone, Copy, PartialEq, Eq)]
+struct Comparison {
+    is_equal: bool,
+    of_digest: bool,
+}
+
+impl Comparison {
+    const EQUAL: Comparison = Comparison { is_equal: true, of_digest: false };
+
+    /// Reads an option in lower case. The releases that wrote old entries had no digests.
+    fn of(batch: &WriteBatch<'_>, option: &str) -> Result<Comparison> {
+        match option {
+            "ifeq" | "ifne" => Ok(Comparison { is_equal: option == "ifeq", of_digest: false }),
+            "ifdeq" | "ifdne" if !batch.is_old() => {
+                Ok(Comparison { is_equal: option == "ifdeq", of_digest: true })
+            }
+            _ => Err(SYNTAX),
+        }
+    }
+
+    fn holds(self, batch: &WriteBatch<'_>, word: &[u8], current: Option<&[u8]>) -> Result<bool> {
+        let is_equal = match current {
+            None => false,
+            Some(value) if !self.of_digest => value == word,
+            Some(_) if word.len() != 16 => return Err("ERR must be exactly 16 hexadecimal characters".into()),
+            Some(value) => word.eq_ignore_ascii_case(digest(batch, value).as_bytes()),
+        };
+        Ok(is_equal == self.is_equal)
+    }
+}
+
+fn digest(batch: &WriteBatch<'_>, value: &[u8]) -> String {
+    batch.count_work(value.len());
+    format!("{:016x}", xxh3_64(value))
 }
 
 impl Condition {
-    fn holds(&self, words: Words<'_>, current: Option<&[u8]>) -> bool {
+    #[inline]
+    fn holds(&self, batch: &WriteBatch<'_>, words: Words<'_>, current: Option<&[u8]>) -> Result<bool> {
         match self {
-            Condition::Always => true,
-            Condition::Absent => current.is_none(),
-            Condition::Present => current.is_some(),
-            Condition::Equal(index) => current == Some(words.get(*index)),
-            Condition::Different(index) => current != Some(words.get(*index)),
+            Condition::Always => Ok(true),
+            Condition::Absent => Ok(current.is_none()),
+            Condition::Present => Ok(current.is_some()),
+            Condition::Compared(comparison, index) => comparison.holds(batch, words.get(*index), current),
         }
     }
 }
@@ -97,19 +136,27 @@ struct SetOptions {
 }
 
 impl SetOptions {
-    fn read(words: Words<'_>) -> Result<SetOptions> {
+    fn read(batch: &WriteBatch<'_>, words: Words<'_>) -> Result<SetOptions> {
+        const NAMES: &[&str] =
+            &["ex", "px", "nx", "xx", "get", "keepttl", "exat", "pxat", "ifeq", "ifne", "ifdeq", "ifdne"];
         let mut condition = Condition::Always;
         let mut deadline = Deadline::Unsaid;
         let mut returns_old = false;
         let mut options = Options::new(words, 3);
-        while let Some(option) =
-            options.next_of(&["ex", "px", "nx", "xx", "get", "keepttl", "exat", "pxat", "ifeq", "ifne"])?
-        {
+        while let Some(option) = options.next_of(NAMES)? {
             match (option, &condition) {
                 ("nx", Condition::Always | Condition::Absent) => condition = Condition::Absent,
                 ("xx", Condition::Always | Condition::Present) => condition = Condition::Present,
-                ("ifeq", Condition::Always) => condition = Condition::Equal(options.value()?),
-                ("ifne", Condition::Always) => condition = Condition::Different(options.value()?),
+                ("ifeq" | "ifne" | "ifdeq" | "ifdne", before) => {
+                    let comparison = Comparison::of(batch, option)?;
+                    match before {
+                        Condition::Always => {}
+                        // As in Redis, the same option may come twice.
+                        Condition::Compared(same, _) if *same == comparison && !batch.is_old() => {}
+                        _ => return Err(SYNTAX),
+                    }
+                    condition = Condition::Compared(comparison, options.value()?);
+                }
                 ("get", _) => returns_old = true,
                 ("keepttl", _) if matches!(deadline, Deadline::Unsaid | Deadline::Kept) => {
                     deadline = Deadline::Kept;
@@ -127,9 +174,9 @@ fn get(batch: &WriteBatch<'_>, words: Words<'_>) -> Result {
 
 fn set(batch: &mut WriteBatch<'_>, words: Words<'_>) -> Result {
     let key = words.get(1);
-    let SetOptions { condition, deadline, returns_old } = SetOptions::read(words)?;
+    let SetOptions { condition, deadline, returns_old } = SetOptions::read(batch, words)?;
     let named = deadline.resolve(words, batch.now(), 0, "set")?;
-    let current = if returns_old || matches!(condition, Condition::Equal(_) | Condition::Different(_)) {
+    let current = if returns_old || matches!(condition, Condition::Compared(..)) {
         string(batch, key)?
     } else if !matches!(condition, Condition::Always) || deadline == Deadline::Kept {
         // The value may have any type, and nothing looks at it.
@@ -142,7 +189,7 @@ fn set(batch: &mut WriteBatch<'_>, words: Words<'_>) -> Result {
         _ => named,
     };
     let before = current.map(|(value, _)| value);
-    let is_set = condition.holds(words, before.as_deref());
+    let is_set = condition.holds(batch, words, before.as_deref())?;
     if is_set {
         put_as(batch, "set", key, words.get(2), until)?;
         if matches!(deadline, Deadline::At { .. }) {
@@ -330,6 +377,10 @@ fn msetex(batch: &mut WriteBatch<'_>, words: Words<'_>) -> Result {
         match option {
             "nx" | "xx" if needs_keys != Some(option == "nx") => needs_keys = Some(option == "xx"),
             "keepttl" if matches!(deadline, Deadline::Unsaid | Deadline::Kept) => deadline = Deadline::Kept,
+            // Of a repeated option, a master replaces only the last one by `PXAT`.
+            "pxat" if batch.has_source() => {
+                deadline = Deadline::Unsaid.take(option, &mut options)?.ok_or(SYNTAX)?
+            }
             _ => deadline = deadline.take(option, &mut options)?.ok_or(SYNTAX)?,
         }
     }
@@ -405,8 +456,7 @@ fn incrbyfloat(batch: &mut WriteBatch<'_>, words: Words<'_>) -> Result {
 }
 
 fn cas(batch: &mut WriteBatch<'_>, words: Words<'_>) -> Result {
-    let is_set =
-        Condition::Equal(2).holds(words, string(batch, words.get(1))?.as_ref().map(|(value, _)| &value[..]));
+    let is_set = string(batch, words.get(1))?.is_some_and(|(value, _)| value == words.get(2));
     if is_set {
         put_as(batch, "set", words.get(1), words.get(3), 0)?;
     }
@@ -414,14 +464,13 @@ fn cas(batch: &mut WriteBatch<'_>, words: Words<'_>) -> Result {
 }
 
 fn delifeq(batch: &mut WriteBatch<'_>, words: Words<'_>) -> Result {
-    remove_if(batch, words, &Condition::Equal(2))
+    remove_if(batch, words, &Condition::Compared(Comparison::EQUAL, 2))
 }
 
 fn delex(batch: &mut WriteBatch<'_>, words: Words<'_>) -> Result {
     let condition = match words.len() {
         2 => Condition::Always,
-        4 if words.is(2, "ifeq") => Condition::Equal(3),
-        4 if words.is(2, "ifne") => Condition::Different(3),
+        4 => Condition::Compared(Comparison::of(batch, OptionName::of(words.get(2)).as_str())?, 3),
         _ => return Err(SYNTAX),
     };
     remove_if(batch, words, &condition)
@@ -432,7 +481,7 @@ fn remove_if(batch: &mut WriteBatch<'_>, words: Words<'_>, condition: &Condition
         return Ok(flag(delete(batch, words.get(1))));
     }
     let current = string(batch, words.get(1))?.map(|(value, _)| value);
-    let is_removed = current.is_some() && condition.holds(words, current.as_deref());
+    let is_removed = current.is_some() && condition.holds(batch, words, current.as_deref())?;
     if is_removed {
         delete(batch, words.get(1));
     }

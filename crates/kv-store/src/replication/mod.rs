@@ -5,7 +5,7 @@
 //! ```
 //!
 //! A replica does not get the commands of clients, but what makes one state of the store into a
-//! later one. Redis 7.0 has all of these commands but `HPEXPIREAT`.
+//! later one. Redis 7.0 has all of these commands but `HPEXPIREAT` and `XNACK`.
 
 pub mod stream;
 

@@ -42,7 +42,7 @@ pub fn write_round(
         let (database, key) = effect.key().expect("only effects with a key are noted");
         effects.entry((database, key.clone())).or_default().push(effect);
     }
-    let mut expiring = Vec::new();
+    let mut postponed = Vec::new();
     for (database, name) in changed.into_keys() {
         if is_hidden(database, &name) {
             write_library(commands, old, new, (database, &name))?;
@@ -56,7 +56,7 @@ pub fn write_round(
             let before = old.stored(database, &name).filter(|item| is_known && item.lasts(old.time()));
             let key = Key { database, name: name.clone() };
             let after = new.item(database, &name);
-            expiring.extend(values::write(
+            postponed.extend(values::write(
                 commands,
                 key,
                 before.map(|it| (it, &effects[..])),
@@ -67,7 +67,7 @@ pub fn write_round(
     }
     commands.put(&[b"EXEC"])?;
     // A replica that does not know the command would discard the whole transaction.
-    expiring.iter().try_for_each(|fields| fields.write(commands))
+    postponed.iter().try_for_each(|fields| fields.write(commands))
 }
 
 fn write_library(

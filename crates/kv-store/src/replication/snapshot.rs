@@ -7,7 +7,7 @@ use kv_protocol::command::program::DATABASES;
 use kv_protocol::slots::slot;
 
 use super::commands::Commands;
-use super::values::{self, Expiring, Key};
+use super::values::{self, Key, Postponed};
 use crate::keyspace::reserved::{self, LIBRARY};
 use crate::keyspace::{Item, Pin, is_hidden};
 use crate::rdb::{self, Report, Target, Writer};
@@ -19,7 +19,7 @@ const PART_BYTES: usize = 256 << 10;
 #[derive(Default)]
 pub struct Remainder {
     disputed: Vec<(Key, Item)>,
-    expiring: Vec<Expiring>,
+    postponed: Vec<Postponed>,
 }
 
 impl Remainder {
@@ -27,9 +27,9 @@ impl Remainder {
     /// Those of `commands`.
     pub fn write(self, commands: &mut Commands<impl Write>) -> io::Result<()> {
         for (key, item) in self.disputed {
-            values::write(commands, key, None, Some(item), 0)?;
+            values::write(commands, key, None, Some(item), 0)?.map_or(Ok(()), |rest| rest.write(commands))?;
         }
-        self.expiring.iter().try_for_each(|fields| fields.write(commands))
+        self.postponed.iter().try_for_each(|fields| fields.write(commands))
     }
 }
 
@@ -53,7 +53,7 @@ pub fn write_for_replica(pin: &Pin, out: impl Write) -> io::Result<Remainder> {
         if is_disputed {
             remainder.disputed.push((key, item.clone()));
         } else {
-            remainder.expiring.extend(Expiring::of(key, item.value.clone()));
+            remainder.postponed.extend(Postponed::of(key, item.value.clone(), None));
         }
         !is_disputed
     })?;

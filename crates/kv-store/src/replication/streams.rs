@@ -3,12 +3,25 @@
 //! Their order matters. Redis makes an entry pending only while the entry exists. So entries are
 //! added first and removed last, and one that is pending and already removed is added empty.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::io::{self, Write};
 
 use super::commands::{Commands, text};
-use crate::value::stream::{Id, Stream, Subject};
+use crate::value::stream::{Id, Pending, Stream, Subject};
 use crate::value::{Collection, Kind};
+
+/// Releases entries that a replica has got for the consumer with the empty name, and removes that
+/// consumer if it only stood in. A replica does not report whether it has `XNACK`, and one without
+/// it would count the command as a lost write. So a script tries it.
+///
+/// The arguments are the group, whether the consumer stays, and IDs with their deliveries.
+const RELEASE: &[u8] = b"\
+for i = 3, #ARGV, 2 do \
+  redis.pcall('XNACK', KEYS[1], ARGV[1], 'FAIL', 'IDS', 1, ARGV[i], 'RETRYCOUNT', ARGV[i + 1]) \
+end \
+if ARGV[2] == '0' and #redis.call('XPENDING', KEYS[1], ARGV[1], '-', '+', 1, '') == 0 then \
+  redis.call('XGROUP', 'DELCONSUMER', KEYS[1], ARGV[1], '') \
+end";
 
 /// The records of a stream that may have changed.
 #[derive(Default)]
@@ -41,21 +54,25 @@ impl<'a> Touched<'a> {
     }
 }
 
-/// Makes a key hold `new`. With `old`, the replica has that, and only those fields differ.
-/// Otherwise the key does not exist there.
-pub(super) fn write(
+/// Whether a replica that has `old` needs no entry before its last one. Only `fields` differ.
+pub(super) fn only_appends(old: Stream<'_>, new: Stream<'_>, fields: &BTreeSet<Vec<u8>>) -> bool {
+    let touched = Touched::of(fields.iter().map(Vec::as_slice));
+    touched.additions(old, new).first().is_none_or(|first| *first > old.facts().last)
+}
+
+/// Makes a key that holds `old` hold `new`, which [only appends](only_appends).
+pub(super) fn write_touched(
     commands: &mut Commands<impl Write>,
     key: &[u8],
-    old: Option<(Stream<'_>, &BTreeSet<Vec<u8>>)>,
+    old: Stream<'_>,
     new: Stream<'_>,
+    fields: &BTreeSet<Vec<u8>>,
 ) -> io::Result<()> {
-    if let Some((old, fields)) = old {
-        let touched = Touched::of(fields.iter().map(Vec::as_slice));
-        if touched.additions(old, new).first().is_none_or(|first| *first > old.facts().last) {
-            return write_changes(commands, key, old, new, &touched);
-        }
-        commands.put(&[b"UNLINK", key])?;
-    }
+    write_changes(commands, key, old, new, &Touched::of(fields.iter().map(Vec::as_slice)))
+}
+
+/// Makes a key that does not exist hold `new`.
+pub(super) fn write(commands: &mut Commands<impl Write>, key: &[u8], new: Stream<'_>) -> io::Result<()> {
     // No other command makes a stream without an entry.
     commands.put(&[b"XGROUP", b"CREATE", key, b"", b"0", b"MKSTREAM"])?;
     commands.put(&[b"XGROUP", b"DESTROY", key, b""])?;
@@ -147,6 +164,43 @@ fn write_groups(
         } else if old.pending(group, *id).is_some() {
             commands.put(&[b"XACK", key, group, &word])?;
         }
+    }
+    Ok(())
+}
+
+/// Returns for each group the entries that `XNACK` has released, with their deliveries. With
+/// `fields`, it looks only at those records.
+pub(super) fn released<'a>(
+    stream: Stream<'a>,
+    fields: Option<&'a BTreeSet<Vec<u8>>>,
+) -> BTreeMap<&'a [u8], Vec<(Id, u64)>> {
+    let ownerless = |(group, _)| {
+        stream.ids(stream.pending_ranks(group, Some(b""), Id::ZERO, Id::MAX)).map(move |id| (group, id))
+    };
+    let candidates = match fields {
+        Some(fields) => Touched::of(fields.iter().map(Vec::as_slice)).pending,
+        None => stream.groups().flat_map(ownerless).collect(),
+    };
+    let mut groups: BTreeMap<_, Vec<_>> = BTreeMap::new();
+    for (group, id) in candidates {
+        if let Some(own) = stream.pending(group, id).filter(Pending::is_released) {
+            groups.entry(group).or_default().push((id, own.deliveries.min(i64::MAX as u64)));
+        }
+    }
+    groups
+}
+
+/// Writes the [`released`] entries.
+pub(super) fn write_releases(
+    commands: &mut Commands<impl Write>,
+    key: &[u8],
+    stream: Stream<'_>,
+    fields: Option<&BTreeSet<Vec<u8>>>,
+) -> io::Result<()> {
+    for (group, entries) in released(stream, fields) {
+        let stays = text(u8::from(stream.consumer(group, b"").is_some()));
+        let entries = entries.into_iter().map(|(id, deliveries)| [text(id), text(deliveries)]);
+        commands.put_all(&[b"EVAL", RELEASE, b"1", key, group, &stays], entries)?;
     }
     Ok(())
 }

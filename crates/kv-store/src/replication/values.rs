@@ -27,23 +27,37 @@ pub(super) struct Key {
     pub(super) name: Bytes,
 }
 
-/// Fields of a hash that a replica has got without their deadlines.
-pub(super) struct Expiring {
+/// What a replica gets after the transaction with a value, because not every server has the
+/// commands: the deadlines of a hash's fields, and the entries that a stream has released.
+pub(super) struct Postponed {
     key: Key,
-    hash: Collection,
+    value: Collection,
     /// `None` stands for all of them.
     fields: Option<BTreeSet<Vec<u8>>>,
 }
 
-impl Expiring {
-    /// All fields of a value, if it is a hash in which some expire.
-    pub(super) fn of(key: Key, value: Value) -> Option<Expiring> {
-        let Value::Collection(hash) = value else { return None };
-        (hash.next_expiry() != 0).then_some(Expiring { key, hash, fields: None })
+impl Postponed {
+    /// `None` if these fields of the value need nothing.
+    pub(super) fn of(key: Key, value: Value, fields: Option<BTreeSet<Vec<u8>>>) -> Option<Postponed> {
+        let Value::Collection(value) = value else { return None };
+        let is_needed = match value.kind() {
+            Kind::Stream => !streams::released(Stream(&value), fields.as_ref()).is_empty(),
+            _ => value.next_expiry() != 0,
+        };
+        is_needed.then_some(Postponed { key, value, fields })
     }
 
     pub(super) fn write(&self, commands: &mut Commands<impl Write>) -> io::Result<()> {
-        for (field, value) in records(&self.hash, self.fields.as_ref()) {
+        if self.value.kind() == Kind::Stream {
+            commands.select(self.key.database)?;
+            return streams::write_releases(
+                commands,
+                &self.key.name,
+                Stream(&self.value),
+                self.fields.as_ref(),
+            );
+        }
+        for (field, value) in records(&self.value, self.fields.as_ref()) {
             if let (deadline @ 1.., _) = split_deadline(value) {
                 commands.select(self.key.database)?;
                 commands.put(&[b"HPEXPIREAT", &self.key.name, &text(deadline), b"FIELDS", b"1", field])?;
@@ -70,14 +84,22 @@ pub(super) fn write(
     old: Option<(Item, &[Effect])>,
     new: Option<Item>,
     time: u64,
-) -> io::Result<Option<Expiring>> {
+) -> io::Result<Option<Postponed>> {
     commands.select(key.database)?;
     let name = &key.name[..];
     let Some(Item { value, deadline }) = new else { return commands.put(&[b"UNLINK", name]).map(|()| None) };
     let is_short = value.string_len().is_some_and(|length| length <= SHORT_BYTES);
     let replayed = old.filter(|_| !is_short).and_then(|(old, effects)| {
         let (result, touched) = replay(old.value.clone(), effects, time)?;
-        is_same(&result, &value).then_some((old, effects, touched))
+        let can_follow = match (&old.value, &value) {
+            (Value::Collection(old), Value::Collection(new))
+                if new.kind() == Kind::Stream && old.kind() == Kind::Stream =>
+            {
+                streams::only_appends(Stream(old), Stream(new), &touched)
+            }
+            _ => true,
+        };
+        (is_same(&result, &value) && can_follow).then_some((old, effects, touched))
     });
     match (&value, &replayed) {
         (Value::Collection(new), Some((Item { value: Value::Collection(old), .. }, effects, touched)))
@@ -85,7 +107,7 @@ pub(super) fn write(
         {
             match new.kind() {
                 Kind::List => write_list(commands, name, old.clone(), effects)?,
-                Kind::Stream => streams::write(commands, name, Some((Stream(old), touched)), Stream(new))?,
+                Kind::Stream => streams::write_touched(commands, name, Stream(old), Stream(new), touched)?,
                 _ => write_members(commands, name, new, Some(touched))?,
             }
         }
@@ -95,7 +117,7 @@ pub(super) fn write(
                 Kind::List => {
                     commands.put_all(&[b"RPUSH", name], new.iter().map(|(element, _)| [element]))?
                 }
-                Kind::Stream => streams::write(commands, name, None, Stream(new))?,
+                Kind::Stream => streams::write(commands, name, Stream(new))?,
                 _ => write_members(commands, name, new, None)?,
             }
         }
@@ -110,7 +132,7 @@ pub(super) fn write(
         commands.put(&[b"PERSIST", name])?;
     }
     let fields = replayed.map(|(.., touched)| touched);
-    Ok(Expiring::of(key, value).map(|all| Expiring { fields, ..all }))
+    Ok(Postponed::of(key, value, fields))
 }
 
 /// Returns what effects and the time make of a value, and the fields that they touch. `None` if

@@ -192,3 +192,44 @@ fn a_message_of_a_producer_is_added_once_while_it_is_remembered() {
     expect(&mut driver, START + 5000, &["XADD s IDMP p m * f v => 1700000000000-0"]);
     expect(&mut driver, START + 5001, &["XADD s IDMP p m * f v => 1700000005001-0", "XLEN s => 4"]);
 }
+
+#[test]
+fn a_digest_is_a_condition_of_set_and_delex() {
+    let lines = [
+        "SET k hello IFDEQ 9555e8555c62dcfd => nil",
+        "SET k hello IFDNE 9555e8555c62dcfd => OK",
+        "DIGEST k => 9555e8555c62dcfd",
+        "SET k new IFDNE 9555E8555C62DCFD => nil",
+        "SET k new IFDEQ 95 => ERR must be exactly 16 hexadecimal characters",
+        "SET k new IFDEQ 9555e8555c62dcfd IFEQ hello => ERR syntax error",
+        "DELEX k IFDNE 9555e8555c62dcfd => 0",
+        "DELEX k IFDEQ 9555e8555c62dcfd => 1",
+        "DIGEST k => nil",
+    ];
+    expect(&mut Driver::new(), START, &lines);
+}
+
+#[test]
+fn the_conditions_of_hexpire_may_follow_the_fields() {
+    let lines = [
+        "HSET h a 1 nx 2 => 2",
+        "HEXPIRE h 100 FIELDS 2 a nx XX => [0 0]",
+        "HEXPIRE h 100 FIELDS 1 nx NX => [1]",
+        "HEXPIRE h 50 XX LT FIELDS 2 a nx => [0 1]",
+        "HEXPIRE h 50 NX FIELDS 1 a GT => ERR Multiple condition flags specified",
+        "HEXPIRE h 50 FIELDS 1 a b => ERR The `numfields` parameter must match the number of arguments",
+        "HEXPIRE h 50 NX NX NX => ERR Mandatory argument FIELDS is missing or not at the right position",
+    ];
+    expect(&mut Driver::new(), START, &lines);
+}
+
+#[test]
+fn a_recorded_message_is_not_added_again() {
+    let lines = [
+        "XADD s * f v => 1700000000000-0",
+        "XIDMPRECORD s p m 1-1 => ERR No such message in stream",
+        "XIDMPRECORD s p m 1700000000000-0 => OK",
+        "XADD s IDMP p m * f w => 1700000000000-0",
+    ];
+    expect(&mut Driver::new(), START, &lines);
+}

@@ -26,6 +26,8 @@ struct Combination {
     sets: Vec<Collection>,
     weights: Vec<f64>,
     aggregate: fn(f64, f64) -> f64,
+    /// `AGGREGATE COUNT`: each member has the score 1.
+    counts: bool,
     with_scores: bool,
 }
 
@@ -33,7 +35,8 @@ impl Scoring for Combination {
     type Score = f64;
 
     fn score(&self, index: usize, value: &[u8]) -> f64 {
-        let score = if self.sets[index].kind() == Kind::Set { 1.0 } else { record::score(value) };
+        let score =
+            if self.counts || self.sets[index].kind() == Kind::Set { 1.0 } else { record::score(value) };
         zero_if_nan(self.weights[index] * score)
     }
 
@@ -56,6 +59,7 @@ fn parse(
     let sets = sources(batch, words, index)?;
     let mut weights = vec![1.0; sets.len()];
     let mut with_scores = false;
+    let mut counts = false;
     let mut aggregate: fn(f64, f64) -> f64 = |one, other| one + other;
     let mut options = Options::new(words, index + 1 + sets.len());
     while let Some(option) = options.next() {
@@ -68,12 +72,15 @@ fn parse(
                         parse_double(words.get(options.value()?)).ok_or("ERR weight value is not a float")?;
                 }
             }
-            "aggregate" => match options.next().as_ref().map(|name| name.as_str()) {
-                Some("sum") => aggregate = |one, other| one + other,
-                Some("min") => aggregate = f64::min,
-                Some("max") => aggregate = f64::max,
-                _ => return Err(SYNTAX),
-            },
+            "aggregate" => {
+                let name = options.next_of(&["sum", "min", "max", "count"])?.ok_or(SYNTAX)?;
+                counts = name == "count";
+                aggregate = match name {
+                    "min" => f64::min,
+                    "max" => f64::max,
+                    _ => |one, other| one + other,
+                };
+            }
             _ => return Err(SYNTAX),
         }
     }
@@ -83,7 +90,7 @@ fn parse(
         weighted.sort_by_key(|(set, _)| set.len());
     }
     let (sets, weights) = weighted.into_iter().unzip();
-    Ok(Combination { sets, weights, aggregate, with_scores })
+    Ok(Combination { sets, weights, aggregate, counts, with_scores })
 }
 
 pub(super) fn show(batch: &WriteBatch<'_>, words: Words<'_>, operation: Operation) -> Result {

@@ -78,16 +78,16 @@ pub(super) fn rows() -> Vec<Spec> {
         removes("zremrangebylex key min max", |batch, words| ranges::remove(batch, words, By::Member, "zremrangebylex"))
             .doc("Removes a range of names."),
 
-        combines("zunion numkeys key... [WEIGHTS weight...] [AGGREGATE (SUM|MIN|MAX)] [WITHSCORES]", |batch, words| combinations::show(batch, words, Union))
+        combines("zunion numkeys key... [WEIGHTS weight...] [AGGREGATE (SUM|MIN|MAX|COUNT)] [WITHSCORES]", |batch, words| combinations::show(batch, words, Union))
             .doc("Returns the union of sets."),
-        combines("zinter numkeys key... [WEIGHTS weight...] [AGGREGATE (SUM|MIN|MAX)] [WITHSCORES]", |batch, words| combinations::show(batch, words, Intersection))
+        combines("zinter numkeys key... [WEIGHTS weight...] [AGGREGATE (SUM|MIN|MAX|COUNT)] [WITHSCORES]", |batch, words| combinations::show(batch, words, Intersection))
             .doc("Returns the intersection of sets."),
         combines("zdiff numkeys key... [WITHSCORES]", |batch, words| combinations::show(batch, words, Difference))
             .doc("Returns the difference: the members that only the first set has."),
         combines("zintercard numkeys key... [LIMIT limit]", combinations::length).doc("Counts the members of the intersection."),
-        stores("zunionstore destination numkeys key... [WEIGHTS weight...] [AGGREGATE (SUM|MIN|MAX)]", |batch, words| combinations::keep(batch, words, Union, "zunionstore"))
+        stores("zunionstore destination numkeys key... [WEIGHTS weight...] [AGGREGATE (SUM|MIN|MAX|COUNT)]", |batch, words| combinations::keep(batch, words, Union, "zunionstore"))
             .doc("Stores the result of ZUNION."),
-        stores("zinterstore destination numkeys key... [WEIGHTS weight...] [AGGREGATE (SUM|MIN|MAX)]", |batch, words| combinations::keep(batch, words, Intersection, "zinterstore"))
+        stores("zinterstore destination numkeys key... [WEIGHTS weight...] [AGGREGATE (SUM|MIN|MAX|COUNT)]", |batch, words| combinations::keep(batch, words, Intersection, "zinterstore"))
             .doc("Stores the result of ZINTER."),
         stores("zdiffstore destination numkeys key...", |batch, words| combinations::keep(batch, words, Difference, "zdiffstore"))
             .doc("Stores the result of ZDIFF."),

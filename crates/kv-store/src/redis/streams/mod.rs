@@ -7,7 +7,7 @@ mod producers;
 mod reads;
 mod references;
 
-use kv_protocol::command::since::{REDIS_8_SINCE, TYPES_SINCE};
+use kv_protocol::command::since::{DIGESTS_SINCE, REDIS_8_SINCE, TYPES_SINCE};
 use kv_protocol::decimal::put_before;
 
 use super::collections::{Opened, at_least, change, find, open, remove_ranks, replies};
@@ -33,6 +33,8 @@ pub(super) fn rows() -> Vec<Spec> {
         write("xcfgset key [IDMP-DURATION seconds] [IDMP-MAXSIZE count]", producers::configure).key(1, RW | UPDATE).flags(FAST).since(REDIS_8_SINCE)
             .doc("Sets for how long XADD recognises a message that is sent again.")
             .differs("As in Redis 8.6, but all messages of that time are remembered: `IDMP-MAXSIZE` has no effect."),
+        write("xidmprecord key producer message entry-id", producers::record).key(1, RW | UPDATE).flags(DENYOOM | FAST).since(DIGESTS_SINCE)
+            .doc("Records that an entry was added for a message of a producer.").differs("As in Redis 8.8."),
         write("xsetid key last-id [ENTRIESADDED entries-added] [MAXDELETEDID max-deleted-id]", setid)
             .key(1, RW | UPDATE).flags(DENYOOM | FAST).doc("Sets the last ID of a stream."),
         read("xlen key", |batch, words| Ok(count(Stream(&stream(batch, words.get(1))?).len()))).key(1, RO).flags(FAST)

@@ -2,7 +2,7 @@
 
 use xxhash_rust::xxh3::{xxh3_64, xxh3_128_with_seed};
 
-use super::edit;
+use super::{edit, id};
 use crate::redis::collections::open;
 use crate::redis::{Options, Reply, Result, SYNTAX, Words, WriteBatch};
 use crate::value::Kind;
@@ -71,6 +71,27 @@ impl Identity<'_> {
 fn oldest(batch: &WriteBatch<'_>, stream: Stream<'_>) -> Id {
     let seconds = stream.memory_seconds().unwrap_or(DEFAULT_SECONDS);
     Id::new(batch.now().saturating_sub(seconds.saturating_mul(1000)), 0)
+}
+
+/// `XIDMPRECORD`.
+pub(super) fn record(batch: &mut WriteBatch<'_>, words: Words<'_>) -> Result {
+    let mut opened = open(batch, words.get(1), Kind::Stream)?;
+    if opened.is_empty() {
+        return Err("ERR no such key".into());
+    }
+    let id = id(words.get(4), 0)?;
+    if words.get(2).is_empty() || words.get(3).is_empty() {
+        return Err("ERR the IDs of the producer and of the message must not be empty".into());
+    } else if Stream(&opened).entry(id).is_none() {
+        return Err("ERR No such message in stream".into());
+    }
+    let message = Identity(words.get(2), words.get(3).to_vec());
+    // A source may have forgotten the message earlier.
+    if message.entry(batch, Stream(&opened)).is_some_and(|known| known != id) && !batch.has_source() {
+        return Err("ERR IID already exists for this producer with a different stream ID".into());
+    }
+    message.remember(batch, &mut edit(&mut opened), id);
+    opened.save(batch, &[]).map(|()| Reply::OK)
 }
 
 /// `XCFGSET`.
