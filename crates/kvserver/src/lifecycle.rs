@@ -23,6 +23,8 @@ pub(crate) struct Lifecycle {
     started: Stop,
     /// Begins with `SHUTDOWN`.
     pub(crate) shutdown: Stop,
+    /// The client has said `SAVE`.
+    pub(crate) demands_save: AtomicBool,
     /// The client has said `NOSAVE`.
     pub(crate) skips_save: AtomicBool,
     /// The next start undoes changes of some users. It is set before clients are admitted.

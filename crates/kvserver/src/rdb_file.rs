@@ -5,6 +5,9 @@
 //!   pinned state ──► NAME.part ──► checksum into the ledger ──► renamed to NAME ──► LASTSAVE advances
 //! ```
 //!
+//! With `appendonly yes`, Redis ignores that file. A stop then also writes the keys as the base of
+//! the [append-only files](AppendOnly).
+//!
 //! The node never reads the file: its data is in its log and its snapshots.
 
 use std::collections::BTreeSet;
@@ -17,17 +20,18 @@ use std::time::{Duration, Instant};
 use fiber_runtime::sync::Spin;
 use fiber_runtime::{FiberBuilder, offload, time};
 use kv_store::keyspace::Pin;
-use kv_store::rdb::Report;
+use kv_store::rdb::{Report, Target};
 use kv_store::replication::write_snapshot;
 
+use crate::conf::Config;
 use crate::conf::redis_values::SavePoints;
-use crate::conf::{Config, Settings};
 use crate::date::unix_time;
 use crate::durable::NewFile;
 use crate::forward::barrier::ReadBarrier;
 use crate::group::Group;
 use crate::lifecycle::Lifecycle;
 use crate::runtime::spawn_for;
+use crate::storage::append_only::AppendOnly;
 use crate::storage::directory;
 use crate::storage::ledger::{self, Ledger};
 
@@ -64,7 +68,20 @@ pub(crate) struct SaveStatus {
     pub(crate) saved_at: u64,
     /// The revision in the file. `None` before the first save of this process.
     revision: Option<u64>,
+    /// The revision in the append-only files. `None` before this process has written them.
+    base_revision: Option<u64>,
     saved: Instant,
+}
+
+/// Whether a stop writes the RDB file. As in Redis, the append-only files get all writes anyway.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(crate) enum Saving {
+    /// `SHUTDOWN SAVE`
+    Always,
+    /// With save points or `appendonly yes`, or if the file exists: Redis would load its old keys.
+    IfUsed,
+    /// `SHUTDOWN NOSAVE`
+    Never,
 }
 
 /// The right to write the file. There is one at a time.
@@ -91,6 +108,7 @@ impl RdbFile {
                 saves: 0,
                 saved_at: unix_time().as_secs(),
                 revision: None,
+                base_revision: None,
                 saved: time::now(),
             }),
         }))
@@ -119,22 +137,92 @@ impl RdbFile {
         (!was_saving).then(|| Save(Arc::clone(self)))
     }
 
-    /// Writes the file before the node stops, unless it has all changes. Without `is_demanded` and
-    /// without save points, only a file that exists is written: Redis would load its old keys.
+    /// Writes the files that Redis would load, unless they have all changes. Returns whether the
+    /// RDB file has all of them.
     ///
     /// # Errors
-    /// As [`Save::run`].
-    pub(crate) fn save_for_stop(self: &Arc<Self>, is_demanded: bool) -> Result<(), String> {
+    /// Why one of the files may lack writes.
+    pub(crate) fn save_for_stop(self: &Arc<Self>, saving: Saving) -> Result<bool, String> {
+        let ledger = self.ledger()?;
+        let append_only = ledger.as_ref().and_then(|ledger| ledger.append_only.as_deref());
+        let append_only = append_only.filter(|_| self.lifecycle.is_redis_server).map(AppendOnly::at);
+        let is_used = append_only.is_some()
+            || self.save_points.lock(|points| !points.is_empty())
+            || offload(|| self.path.exists());
+        let writes_rdb = saving == Saving::Always || (saving == Saving::IfUsed && is_used);
+        if !writes_rdb && append_only.is_none() {
+            return Ok(false);
+        } else if self.lifecycle.is_loading() {
+            return match ledger.is_none_or(|ledger| ledger.is_importing || ledger.is_stopped) {
+                true => Ok(false),
+                false => {
+                    Err("the node had not loaded its log yet. Start it again, and stop it when it is ready"
+                        .to_owned())
+                }
+            };
+        }
         let save = loop {
             match self.try_begin() {
                 Some(save) => break save,
                 None => time::sleep(POLL),
             }
         };
-        let exists = offload(|| self.path.exists());
-        let is_wanted = is_demanded || exists || self.save_points.lock(|points| !points.is_empty());
-        let is_current = exists && self.status().revision.is_some() && self.changes() == 0;
-        if !is_wanted || is_current || self.lifecycle.is_loading() { Ok(()) } else { save.run() }
+        let saved = if writes_rdb && !self.is_current() { save.write() } else { Ok(()) };
+        let is_saved = writes_rdb && saved.is_ok();
+        let appended = append_only.map_or(Ok(()), |files| self.save_base(&files, is_saved));
+        saved.and(appended).map(|()| is_saved)
+    }
+
+    /// Records that the RDB file has all keys, and that the node takes no more writes. A different
+    /// file at the next start then replaces no write of the node.
+    ///
+    /// # Errors
+    /// The ledger cannot be written.
+    pub(crate) fn record_stop(&self) -> Result<(), String> {
+        let Some(ledger) = self.ledger()? else { return Ok(()) };
+        offload(|| Ledger { is_stopped: true, ..ledger }.write(&self.directory()))
+            .map_err(|error| error.to_string())
+    }
+
+    /// Whether the file is the last one that this process has written, and has all changes.
+    fn is_current(&self) -> bool {
+        let is_own =
+            |checksum| self.ledger().is_ok_and(|ledger| ledger.is_none_or(|it| it.dumps.contains(&checksum)));
+        self.status().revision.is_some()
+            && self.changes() == 0
+            && offload(|| ledger::checksum_of(&self.path)).is_ok_and(|checksum| checksum.is_some_and(is_own))
+    }
+
+    /// Writes the append-only files. With `is_saved`, the RDB file is one of this process.
+    fn save_base(&self, files: &AppendOnly, is_saved: bool) -> Result<(), String> {
+        let pin = self.pin()?;
+        let revision = Some(pin.revision());
+        let status = self.status();
+        if status.base_revision == revision {
+            return Ok(());
+        }
+        let same = (is_saved && status.revision == revision).then_some(&*self.path);
+        let target = self.config.settings.rdb_format;
+        let base = offload(|| write_base(&pin, same, files, target, &self.directory()));
+        let base = base.map_err(|error| format!("{files}: {error}"));
+        let base = base.inspect_err(|problem| tracing::error!(problem, "cannot write the RDB file"))?;
+        tracing::info!(file = %base.display(), "append-only base saved on disk");
+        self.status.lock(|status| status.base_revision = revision);
+        Ok(())
+    }
+
+    /// The directory of the node.
+    fn directory(&self) -> PathBuf {
+        directory::path(&self.config.settings.data, self.group.id())
+    }
+
+    fn ledger(&self) -> Result<Option<Ledger>, String> {
+        offload(|| Ledger::read(&self.directory())).map_err(|error| error.to_string())
+    }
+
+    fn pin(&self) -> Result<Pin, String> {
+        let deadline = time::now() + self.config.settings.request_timeout_ms;
+        self.barrier.state_now(deadline).map_err(|error| error.to_string())
     }
 
     fn follow_save_points(self: &Arc<Self>) {
@@ -153,11 +241,8 @@ impl RdbFile {
 
     /// Returns the revision in the new file.
     fn save(&self) -> Result<u64, String> {
-        let settings = &self.config.settings;
-        let pin = self.barrier.state_now(time::now() + settings.request_timeout_ms);
-        let pin = pin.map_err(|error| error.to_string())?;
-        let directory = directory::path(&settings.data, self.group.id());
-        let report = offload(|| write(&pin, &self.path, settings, &directory));
+        let pin = self.pin()?;
+        let report = offload(|| write(&pin, &self.path, self.config.settings.rdb_format, &self.directory()));
         let report = report.map_err(|error| error.to_string())?;
         report.warnings().iter().for_each(|warning| tracing::warn!("{warning}"));
         tracing::info!(file = %self.path.display(), keys = report.keys, loaders = report.loaders(), "DB saved on disk");
@@ -171,6 +256,10 @@ impl Save {
     /// # Errors
     /// Why there is no new file. The old one stays.
     pub(crate) fn run(self) -> Result<(), String> {
+        self.write()
+    }
+
+    fn write(&self) -> Result<(), String> {
         let result = self.0.save();
         self.0.status.lock(|status| {
             status.has_failed = result.is_err();
@@ -185,7 +274,7 @@ impl Save {
         result.map(drop).inspect_err(|problem| tracing::error!(%file, problem, "cannot write the RDB file"))
     }
 
-    /// Does the same on a fiber of its own. The log and `INFO` have the result.
+    /// Does what [`Save::run`] does, on a fiber of its own. The log and `INFO` have the result.
     pub(crate) fn spawn(self) {
         FiberBuilder::new().name("bgsave").spawn(move || drop(self.run())).detach();
     }
@@ -198,16 +287,13 @@ impl Drop for Save {
 }
 
 /// Called on a thread that may wait for the disk. `directory` is that of the node.
-fn write(pin: &Pin, path: &Path, settings: &Settings, directory: &Path) -> io::Result<Report> {
+fn write(pin: &Pin, path: &Path, target: Target, directory: &Path) -> io::Result<Report> {
     let ledger = Ledger::read(directory)?;
     if ledger.as_ref().is_some_and(|ledger| ledger.is_importing) {
         return Err(io::Error::other("its import is not complete: start redis-server to complete it"));
     }
     let new = NewFile::to_replace(path)?;
-    let mut out = BufWriter::with_capacity(WRITE_BYTES, new.file());
-    let report = write_snapshot(pin, &mut out, settings.rdb_format, true)?;
-    out.flush()?;
-    drop(out);
+    let report = write_keys(pin, &new, target)?;
     let old = match File::open(path) {
         Err(error) if error.kind() == io::ErrorKind::NotFound => None,
         old => Some(old?),
@@ -228,4 +314,45 @@ fn write(pin: &Pin, path: &Path, settings: &Settings, directory: &Path) -> io::R
     new.replace(path)?;
     ledger.dumps = BTreeSet::from([checksum]);
     ledger.write(directory).map(|()| report)
+}
+
+/// Replaces the append-only files by one base, and returns its path. `same` is an RDB file with the
+/// keys of `pin`. Called on a thread that may wait for the disk.
+fn write_base(
+    pin: &Pin,
+    same: Option<&Path>,
+    files: &AppendOnly,
+    target: Target,
+    directory: &Path,
+) -> io::Result<PathBuf> {
+    let mut ledger = Ledger::read(directory)?.unwrap_or_default();
+    if let Some(file) = files.find_foreign(|checksum| ledger.bases.contains(&checksum))? {
+        let file = file.display();
+        return Err(io::Error::other(format!(
+            "another program has written {file}, and it may have newer keys: move it away"
+        )));
+    }
+    let base = files.prepare_base(target)?;
+    let new = NewFile::to_replace(&base)?;
+    match same {
+        Some(path) => _ = io::copy(&mut File::open(path)?, &mut new.file())?,
+        None => _ = write_keys(pin, &new, target)?,
+    }
+    let checksum = ledger::checksum(new.file())?;
+    ledger.bases.insert(checksum);
+    ledger.write(directory)?;
+    new.replace(&base)?;
+    files.commit(&base)?;
+    ledger.bases = BTreeSet::from([checksum]);
+    ledger.write(directory).map(|()| base)
+}
+
+/// Writes the keys and functions of `pin` in the RDB format.
+///
+/// # Errors
+/// Errors of the file system.
+pub(crate) fn write_keys(pin: &Pin, new: &NewFile, target: Target) -> io::Result<Report> {
+    let mut out = BufWriter::with_capacity(WRITE_BYTES, new.file());
+    let report = write_snapshot(pin, &mut out, target, true)?;
+    out.flush().map(|()| report)
 }

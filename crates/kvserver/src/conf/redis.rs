@@ -34,7 +34,7 @@ const ROWS: &[(&str, Action, &str)] = &[
     ("dbfilename", Translate, "Load an RDB file with `kvctl import`. `SAVE` and `BGSAVE` write `rdb_file=FILE`."),
     ("save", Translate, "Remove it: snapshots are automatic. For scheduled backups use `backup_dir=DIRECTORY`, or `rdb_save=POINTS` for an RDB file."),
     ("appendonly", Translate, "Remove it: with the default `sync=full`, a majority has fsynced each write before its reply."),
-    ("appenddirname appendfilename", Translate, "Remove it: append-only files are neither read nor written."),
+    ("appenddirname appendfilename", Translate, "Remove it: `kvserver` neither reads nor writes append-only files."),
     ("appendfsync no-appendfsync-on-rewrite", Ignore, "Remove it: with the default `sync=full`, each write is fsynced."),
     ("auto-aof-rewrite-*", Ignore, "Use `snapshot_log_bytes=SIZE`."),
     ("aof-* rdbchecksum rdbcompression rdb-del-sync-files rdb-key-save-delay rdb-save-incremental-fsync rdb-version-check \

@@ -10,6 +10,7 @@ use fiber_runtime::{FiberBuilder, JoinHandle, time};
 
 use super::Node;
 use crate::error::NodeError;
+use crate::rdb_file::Saving;
 use crate::{http, resp};
 
 /// Time limit for the calls of other nodes that are in flight.
@@ -41,16 +42,30 @@ impl Running {
         &self.node
     }
 
-    /// Ends the connections of Redis clients, and writes the RDB file with all their writes.
+    /// Ends the connections of clients, and writes the files for Redis with all their writes.
     /// Returns at once without `rdb_file`. Called in a fiber.
     pub(super) fn save(&mut self, grace: Duration) -> Result<(), String> {
-        let skips_save = self.node.lifecycle.skips_save.load(Ordering::SeqCst);
-        let Some(file) = self.node.rdb_file.as_ref().filter(|_| !skips_save) else { return Ok(()) };
+        let Some(file) = &self.node.rdb_file else { return Ok(()) };
         if let Some((handle, served)) = self.resp.take() {
             // A listener that was cancelled is closed, too.
             let _ = shutdown(move || handle.shutdown(grace), served).join();
         }
-        file.save_for_stop(false)
+        let lifecycle = &self.node.lifecycle;
+        let replica = self.node.group.replica.get();
+        let is_alone =
+            lifecycle.is_redis_server && replica.is_some_and(|it| it.members().members().len() == 1);
+        if is_alone {
+            // `kvctl` and the Rust client write through the peer port.
+            self.rpc.shutdown(time::now() + LAST_CALLS);
+        }
+        let saving =
+            match [&lifecycle.demands_save, &lifecycle.skips_save].map(|it| it.load(Ordering::SeqCst)) {
+                [true, _] => Saving::Always,
+                [_, true] => Saving::Never,
+                _ => Saving::IfUsed,
+            };
+        let has_all_keys = file.save_for_stop(saving)?;
+        if has_all_keys && is_alone { file.record_stop() } else { Ok(()) }
     }
 
     /// Lets running requests finish, transfers the leadership, and ends everything. Called in a

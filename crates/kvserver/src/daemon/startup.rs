@@ -30,6 +30,7 @@ use crate::service::clients::ClientsService;
 use crate::service::gate::Gate;
 use crate::service::login::LoginService;
 use crate::storage::directory;
+use crate::storage::ledger::Ledger;
 use crate::storage::volume::Volume;
 use crate::telemetry::dashboard::HistoryService;
 use crate::{http, resp};
@@ -63,6 +64,10 @@ pub(super) fn start_on(
 
     if !has_data && !options.joins && !options.is_redis_server {
         directory::check_for_redis(&settings)?;
+    }
+    if has_data && !options.is_redis_server {
+        // Otherwise `redis-server` would take a file of Redis for newer than the coming writes.
+        Ledger::forget_stop(&path).map_err(|source| NodeError::Data { path: path.clone(), source })?;
     }
 
     let config = Arc::new(config);

@@ -6,14 +6,17 @@
 //! | the RDB file | the node has no keys | it has keys |
 //! |---|---|---|
 //! | is missing, or is one that the ledger knows | serves | serves |
-//! | is another one | imports | refuses: there are two truths |
+//! | is another one, after a stop that saved all keys | imports | saves them aside, and imports |
+//! | is another one otherwise | imports | refuses: there are two truths |
 //! | is there after an interrupted import | imports | removes the keys, and imports |
 //! | is missing after an interrupted import | serves | refuses |
+//!
+//! Append-only files are not imported. A start accepts only those without writes of Redis.
 
 use std::collections::BTreeSet;
 use std::fs::File;
-use std::io::{self, Read as _, Write as _};
-use std::path::Path;
+use std::io::{self, Read as _};
+use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::{Duration, Instant};
@@ -26,6 +29,7 @@ use kv_protocol::command::{Call, Error, Program, Reply};
 use kv_store::acl::{DEFAULT, record};
 use kv_store::rdb::Target;
 
+use super::home;
 use super::plan::{HEADER, Plan};
 use super::process::{self, CONF_NAME, PidFile};
 use crate::api::NodeApi;
@@ -36,10 +40,15 @@ use crate::ctl::load::Loaded;
 use crate::date::unix_time;
 use crate::durable::NewFile;
 use crate::lifecycle::Lifecycle;
+use crate::rdb_file::write_keys;
+use crate::storage::append_only::AppendOnly;
 use crate::storage::ledger::{self, Ledger};
 
 /// The time for one change of users or settings, and for removing the keys of an import.
 const TIMEOUT: Duration = Duration::from_secs(60);
+
+/// The file in the directory of the node that has its keys from before an import.
+const REPLACED_NAME: &str = "replaced.rdb";
 
 /// The first bytes of an RDB file, in which its writer names itself.
 const HEAD_BYTES: u64 = 64;
@@ -49,6 +58,8 @@ pub(super) struct Start {
     pub(super) config: Config,
     /// The server that has written the imported file.
     pub(super) format: Option<Target>,
+    /// The path of the append-only files, unless they belong to another instance.
+    pub(super) append_only: Option<PathBuf>,
     pub(super) pid_file: Arc<PidFile>,
 }
 
@@ -57,6 +68,7 @@ pub(super) struct Start {
 enum Step {
     Serve,
     Import,
+    Replace,
     RefuseTwoTruths,
     RefusePart,
 }
@@ -68,6 +80,7 @@ fn next_step(ledger: &Ledger, dump: Option<u128>, has_keys: bool) -> Step {
         None => Step::Serve,
         Some(_) if ledger.is_importing => Step::Import,
         Some(checksum) if ledger.dumps.contains(&checksum) => Step::Serve,
+        Some(_) if has_keys && ledger.is_stopped => Step::Replace,
         Some(_) if has_keys => Step::RefuseTwoTruths,
         Some(_) => Step::Import,
     }
@@ -84,7 +97,8 @@ impl Start {
         let directory = self.plan.node_directory();
         let ledger = offload(|| Ledger::read(&directory)).map_err(|error| error.to_string())?;
         let mut ledger = ledger.unwrap_or_default();
-        let dump = offload(|| checksum_of(&file)).map_err(|error| format!("{}: {error}", file.display()))?;
+        let dump =
+            offload(|| ledger::checksum_of(&file)).map_err(|error| format!("{}: {error}", file.display()))?;
         let has_keys = node.databases().iter().any(|counts| counts.keys > 0);
         let step = next_step(&ledger, dump, has_keys);
         let (file, directory) = (file.display(), directory.display());
@@ -101,17 +115,21 @@ impl Start {
                      to start without keys"
                 ));
             }
+            Step::Replace => self.save_aside(node)?,
             Step::Serve | Step::Import => {}
         }
         self.declare(node, &mut ledger)?;
         lifecycle.declares_users.store(!self.plan.users.is_empty(), Ordering::Relaxed);
-        if step == Step::Import {
+        self.adopt_append_only(&mut ledger, dump)
+            .map_err(|error| format!("cannot use the append-only files: {error}"))?;
+        if step != Step::Serve {
             ledger.is_importing = true;
             self.record(&ledger)?;
             lifecycle.admit();
             self.import(node)?;
         }
         ledger.is_importing = false;
+        ledger.is_stopped = false;
         ledger.dumps = BTreeSet::from_iter(dump);
         ledger.format = self.format;
         self.record(&ledger)?;
@@ -121,6 +139,42 @@ impl Start {
         lifecycle.serve();
         tracing::info!("Ready to accept connections");
         process::report_ready();
+        Ok(())
+    }
+
+    /// Keeps the keys that an import is about to replace. The new file may be one of a Redis that
+    /// has not loaded them.
+    fn save_aside(&self, node: &dyn NodeApi) -> Result<(), String> {
+        let path = self.plan.node_directory().join(REPLACED_NAME);
+        let failed = |error: &dyn std::fmt::Display| format!("cannot write {}: {error}", path.display());
+        let pin = node.state_now(deadline()).map_err(|error| failed(&error))?;
+        let write = || {
+            let new = NewFile::to_replace(&path)?;
+            write_keys(&pin, &new, Target::default())?;
+            new.replace(&path)
+        };
+        offload(write).map_err(|error| failed(&error))?;
+        let file = self.plan.rdb_file();
+        tracing::warn!(
+            file = %file.display(),
+            kept = %path.display(),
+            "another program has written the file since the node stopped, and its keys replace those of the node"
+        );
+        Ok(())
+    }
+
+    /// Records the append-only files that a stop is to replace. With `appendonly no` it removes
+    /// those of an earlier stop, because nothing would keep them up to date.
+    fn adopt_append_only(&self, ledger: &mut Ledger, dump: Option<u128>) -> io::Result<()> {
+        ledger.append_only = self.append_only.clone().filter(|_| self.plan.instance().append_only.is_some());
+        let Some(files) = self.append_only.as_deref().map(AppendOnly::at) else { return Ok(()) };
+        if ledger.append_only.is_some() {
+            // The start has also accepted a base that is equal to the RDB file.
+            ledger.bases.extend(dump);
+        } else if !ledger.bases.is_empty() {
+            offload(|| files.remove())?;
+            ledger.bases.clear();
+        }
         Ok(())
     }
 
@@ -203,7 +257,7 @@ impl Start {
 
     /// Writes the equal conf file, unless a person has put another one there.
     fn write_conf(&self) -> io::Result<()> {
-        let path = self.plan.directory.join(CONF_NAME);
+        let path = self.plan.home.join(CONF_NAME);
         let text = self.plan.conf();
         match std::fs::read(&path) {
             Ok(old) if old == text.as_bytes() => return Ok(()),
@@ -212,31 +266,29 @@ impl Start {
             }
             _ => {}
         }
-        let new = NewFile::to_replace(&path)?;
-        new.file().write_all(text.as_bytes())?;
-        new.replace(&path)
+        home::replace(&path, &text)
     }
 }
 
-/// Refuses a directory with append-only files. They are newer than the RDB file.
+/// Refuses append-only files with writes that neither the node nor the RDB file has.
 ///
 /// # Errors
-/// Names them, and the way out.
-pub(super) fn refuse_append_only_files(plan: &Plan) -> Result<(), String> {
-    let has_data = |path: &Path| match path.read_dir() {
-        Ok(mut files) => files.next().is_some(),
-        Err(_) => path.metadata().is_ok_and(|file| file.is_dir() || file.len() > 0),
+/// Names such a file, and the way out.
+pub(super) fn refuse_foreign_append_only(path: &Path, plan: &Plan, ledger: &Ledger) -> Result<(), String> {
+    let rdb = plan.rdb_file();
+    let is_known = |checksum| {
+        ledger.bases.contains(&checksum) || ledger::checksum_of(&rdb).is_ok_and(|own| own == Some(checksum))
     };
-    let paths = plan.append_only_names.iter().map(|name| plan.directory.join(name));
-    let found = Vec::from_iter(paths.filter(|path| has_data(path)).map(|path| path.display().to_string()));
-    if found.is_empty() {
-        return Ok(());
-    }
-    let found = found.join(" and ");
+    let own = AppendOnly::at(path);
+    let found = own.find_foreign(is_known).map_err(|error| format!("cannot read {own}: {error}"))?;
+    let Some(file) = found else { return Ok(()) };
+    let directory = file.parent().filter(|directory| Some(*directory) == path.parent());
+    let files = directory.map_or_else(|| file.display().to_string(), |_| own.to_string());
     Err(format!(
-        "{found} may have writes that {} lacks, and append-only files are not imported. Start Redis in this directory \
-         once more with --appendonly yes, send it SHUTDOWN SAVE, move {found} away, and start again",
-        plan.rdb_file().display()
+        "{} may have writes that {} lacks, and append-only files are not imported. Start Redis in this directory \
+         once more with --appendonly yes, send it SHUTDOWN SAVE, move {files} away, and start again",
+        directory.unwrap_or(&file).display(),
+        rdb.display()
     ))
 }
 
@@ -276,13 +328,6 @@ fn explain(problem: String) -> String {
     }
 }
 
-fn checksum_of(path: &Path) -> io::Result<Option<u128>> {
-    match File::open(path) {
-        Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(None),
-        file => ledger::checksum(&file?).map(Some),
-    }
-}
-
 fn deadline() -> Instant {
     time::now() + TIMEOUT
 }
@@ -302,5 +347,8 @@ mod tests {
         assert_eq!(steps(false, Some(3)), [Step::Import, Step::RefuseTwoTruths]);
         assert_eq!(steps(true, Some(2)), [Step::Import, Step::Import]);
         assert_eq!(steps(true, None), [Step::Serve, Step::RefusePart]);
+        let stopped = Ledger { is_stopped: true, dumps: BTreeSet::from([1]), ..Ledger::default() };
+        let steps = [None, Some(1), Some(3)].map(|dump| next_step(&stopped, dump, true));
+        assert_eq!(steps, [Step::Serve, Step::Serve, Step::Replace]);
     }
 }

@@ -2,9 +2,9 @@
 //! flags and the `redis.conf` of Redis.
 //!
 //! ```text
-//!   redis.conf, flags ──► syntax ──► plan ──► process ──► the node starts ──► load ──► Ready
-//!                         directives  a conf file,  daemon, user,             users, settings,
-//!                                     users         directory                 dump.rdb
+//!   redis.conf ──► syntax ────► plan ───────► process ─────► home ───────► load ──► Ready
+//!   and flags      directives   a conf file,  daemon, user,  the node of   users, settings,
+//!                               users         directory      the instance  dump.rdb
 //! ```
 //!
 //! `conf/redis.rs` says what becomes of each setting. `cli` is the program under the name
@@ -12,9 +12,13 @@
 
 pub mod syntax;
 
+mod instance;
+
 mod plan;
 
 mod process;
+
+mod home;
 
 mod load;
 
@@ -33,6 +37,7 @@ use crate::conf::Config;
 use crate::ctl::say;
 use crate::daemon::{Loading, Options, run_process};
 use crate::storage::ledger::Ledger;
+use home::Home;
 use load::Start;
 use plan::{Defaults, Plan};
 use process::PidFile;
@@ -111,22 +116,30 @@ fn run(words: &[Vec<u8>], is_valkey: bool) -> Result<ExitCode, String> {
         return Ok(ExitCode::SUCCESS);
     }
     process::enter(&mut plan, image_user)?;
-    load::refuse_append_only_files(&plan)?;
-
+    let mut home = Home::find(&plan.directory, plan.instance())?;
+    plan.set_home(home.path.clone(), home.instance.has_private_rdb);
     let ledger = Ledger::read(&plan.node_directory()).map_err(|error| error.to_string())?.unwrap_or_default();
+    let is_of_other = home.taken_append_only.contains(&plan.append_only_name());
+    let append_only = (!is_of_other).then(|| plan.directory.join(plan.append_only_name()));
+    if let Some(path) = &append_only {
+        load::refuse_foreign_append_only(path, &plan, &ledger)?;
+    }
+    let warnings = std::mem::take(&mut home.warnings);
+    let _running = home.enter()?;
+
     let format = load::writer_of(&plan.rdb_file()).or(ledger.format);
     let usual = if is_valkey { "valkey".parse()? } else { Default::default() };
     plan.set("rdb_format", &format.unwrap_or(usual).to_string());
-    plan.set("cluster_secret_file", &process::secret_file(&plan.directory)?.to_string_lossy());
+    plan.set("cluster_secret_file", &process::secret_file(&plan.home)?.to_string_lossy());
     plan.take_environment(std::env::vars_os());
     plan.choose_ports(process::free_port);
     let config = plan.config()?;
 
     let pid_file = Arc::new(PidFile::new(plan.pid_file.clone()));
     let notes = plan.notes();
-    let start = Start { plan, config: config.clone(), format, pid_file: Arc::clone(&pid_file) };
+    let start = Start { plan, config: config.clone(), format, append_only, pid_file: Arc::clone(&pid_file) };
     let loading = Loading {
-        announce: Box::new(move || announce(&notes, image_user.is_some())),
+        announce: Box::new(move || announce(&notes, &warnings, image_user.is_some())),
         load: Box::new(move |node, lifecycle| start.load(node, lifecycle)),
     };
     // SIGHUP reopens the log file, and changes nothing else.
@@ -137,11 +150,12 @@ fn run(words: &[Vec<u8>], is_valkey: bool) -> Result<ExitCode, String> {
     result.map(|()| ExitCode::SUCCESS).map_err(|error| error.to_string())
 }
 
-fn announce(notes: &plan::Notes, is_image: bool) {
+fn announce(notes: &plan::Notes, warnings: &[String], is_image: bool) {
     tracing::info!(
         "Moon {} runs as redis-server: one node, durable but not replicated",
         env!("CARGO_PKG_VERSION")
     );
+    warnings.iter().for_each(|warning| tracing::warn!("{warning}"));
     if notes.disables_append_only {
         tracing::info!("appendonly no has no effect: every write is on disk before its reply");
     }

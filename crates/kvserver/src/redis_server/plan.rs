@@ -11,6 +11,7 @@ use kv_protocol::text;
 use kv_store::acl::{Directory, record};
 use raft_core::core::NodeId;
 
+use super::instance::Instance;
 use super::syntax::{self, Directive, Files as _, MAX_BYTES, RealFiles, path_of};
 use crate::conf::redis::{self, Action};
 use crate::conf::stored::{MEMORY_SETTING, Stored, stored_setting};
@@ -76,9 +77,13 @@ pub(super) struct Plan {
     /// `None` before the first `save`.
     save_points: Option<String>,
     pub(super) directory: PathBuf,
+    /// The directory with the node, the conf file and the secret.
+    pub(super) home: PathBuf,
     rdb_name: PathBuf,
-    /// The names of the append-only directory, and of the append-only file of Redis 6.
-    pub(super) append_only_names: [PathBuf; 2],
+    has_private_rdb: bool,
+    is_append_only: bool,
+    /// The values of `appenddirname` and `appendfilename`.
+    append_only_names: [PathBuf; 2],
     pub(super) daemonizes: bool,
     is_supervised: bool,
     pub(super) pid_file: Option<PathBuf>,
@@ -113,7 +118,10 @@ impl Plan {
             addresses: addresses("* -::*")?,
             save_points: None,
             directory: PathBuf::from("."),
+            home: PathBuf::from("."),
             rdb_name: "dump.rdb".into(),
+            has_private_rdb: false,
+            is_append_only: false,
             append_only_names: ["appendonlydir".into(), "appendonly.aof".into()],
             daemonizes: false,
             is_supervised: false,
@@ -150,17 +158,42 @@ impl Plan {
     }
 
     pub(super) fn set_directory(&mut self, directory: PathBuf) {
-        self.directory = directory;
-        self.set("data", &self.directory.clone().to_string_lossy());
+        self.directory.clone_from(&directory);
+        self.set_home(directory, false);
+    }
+
+    pub(super) fn set_home(&mut self, home: PathBuf, has_private_rdb: bool) {
+        self.set("data", &home.to_string_lossy());
+        self.home = home;
+        self.has_private_rdb = has_private_rdb;
         self.set("rdb_file", &self.rdb_file().to_string_lossy());
     }
 
     pub(super) fn rdb_file(&self) -> PathBuf {
-        self.directory.join(&self.rdb_name)
+        if self.has_private_rdb { self.node_directory() } else { self.directory.clone() }.join(&self.rdb_name)
     }
 
     pub(super) fn node_directory(&self) -> PathBuf {
-        directory::path(&self.directory, NodeId(0))
+        directory::path(&self.home, NodeId(0))
+    }
+
+    /// `APPENDDIRNAME/APPENDFILENAME`, whatever `appendonly` says.
+    pub(super) fn append_only_name(&self) -> String {
+        PathBuf::from_iter(&self.append_only_names).to_string_lossy().into_owned()
+    }
+
+    pub(super) fn instance(&self) -> Instance {
+        let address = match self.keys.get("unix_socket").filter(|_| self.port == 0) {
+            Some(socket) => format!("socket {socket}"),
+            None => format!("port {}", self.port),
+        };
+        Instance {
+            address,
+            rdb: self.rdb_name.to_string_lossy().into_owned(),
+            append_only: self.is_append_only.then(|| self.append_only_name()),
+            has_save_points: self.save_points.as_ref().is_none_or(|points| !points.is_empty()),
+            has_private_rdb: self.has_private_rdb,
+        }
     }
 
     pub(super) fn has_password(&self) -> bool {
@@ -350,7 +383,10 @@ impl Plan {
             "dbfilename" => self.rdb_name = file_name(value)?,
             "appenddirname" => self.append_only_names[0] = file_name(value)?,
             "appendfilename" => self.append_only_names[1] = file_name(value)?,
-            "appendonly" => self.disables_append_only = !yes_or_no(value)?,
+            "appendonly" => {
+                self.is_append_only = yes_or_no(value)?;
+                self.disables_append_only = !self.is_append_only;
+            }
             "save" if matches!(value.trim(), "" | "\"\"" | "''") => self.save_points = Some(String::new()),
             "save" => {
                 let points: conf::redis_values::SavePoints = value.parse()?;
@@ -490,86 +526,4 @@ fn file_name(value: &str) -> Result<PathBuf, &'static str> {
 }
 
 #[cfg(test)]
-mod tests {
-    use super::*;
-    use crate::redis_server::syntax::tests::read;
-
-    fn plan(text: &str) -> Result<Plan, String> {
-        let mut plan = Plan::new(&read(&[("f", text.as_bytes())], &["f"])?, Defaults::default())?;
-        plan.choose_ports(|port| port.unwrap_or(1));
-        plan.config().map(|_| plan)
-    }
-
-    #[test]
-    fn settings_become_keys() {
-        for (text, expected) in [
-            ("", "node0http=127.0.0.1:21940 node0port=21920 node0resp=0.0.0.0:6379 resp_addresses=-::"),
-            (
-                "port 7000\nbind -::1 127.0.0.1",
-                "node0port=17000 node0resp=127.0.0.1:7000 resp_addresses=-::1",
-            ),
-            ("maxmemory 1g\ntimeout 5", "max_memory=1000000000 idle_timeout_ms=5s"),
-            ("maxmemory 100MB\nproto-max-bulk-len 512mb", "max_memory=104857600 max_value_bytes=32505856"),
-            (
-                "dir /a\ndir b\ndbfilename x.rdb\nlogfile none",
-                "data=/a/b rdb_file=/a/b/x.rdb log_file=./none",
-            ),
-            ("port 0\nunixsocket /s\nunixsocketperm 770", "unix_socket=/s unix_socket_mode=770"),
-        ] {
-            let conf = plan(text).unwrap().conf();
-            expected
-                .split(' ')
-                .for_each(|line| assert!(conf.lines().any(|it| it == line), "{line}:\n{conf}"));
-        }
-    }
-
-    #[test]
-    fn save_points_add_up_until_an_empty_one() {
-        let points = |text| plan(text).unwrap().config().unwrap().settings.rdb_save.to_string();
-        assert_eq!(points(""), SAVE_POINTS);
-        assert_eq!(points("save 900 1\nsave \"300 10\""), "900 1 300 10");
-        assert_eq!(points("save 900 1\nsave \"\""), "");
-    }
-
-    #[test]
-    fn a_password_stays_as_it_is_and_is_not_shown() {
-        for password in ["a#b$c", "it's # ${HOME} \"x\"", " x ", "none", "\u{201c}x\u{201d}"] {
-            let plan = plan(&format!("requirepass \"{}\"", password.replace('"', "\\\""))).unwrap();
-            assert_eq!(plan.config().unwrap().settings.password.reveal(), Some(password));
-            assert!(!plan.shown_conf().contains("password="), "{}", plan.shown_conf());
-        }
-    }
-
-    #[test]
-    fn what_would_be_less_safe_is_refused_with_its_line() {
-        plan("cluster-enabled no\ntls-port 0\nmin-replicas-to-write 0\nreplicaof NO ONE").unwrap();
-        for (text, expected) in [
-            ("\nrename-command FLUSHALL hunter2", "f:2: rename-command is refused. Deny"),
-            ("replicaof a 1\nloadmodule b", "\nf:2: loadmodule is refused"),
-            ("cluster-enabled yes", "is refused"),
-            ("tls-port 6380", "is refused"),
-            ("min-slaves-to-write 1", "is refused"),
-            ("requirpass hunter2", "f:1: unknown setting requirpass"),
-            ("hunter2", "f:1: unknown setting"),
-            ("requirepass hunter2 # main", "takes one value"),
-            ("user app on >hunter2 +nothing", "user app: "),
-            ("user a\nuser a", "declared twice"),
-            ("user a\naclfile b", "use one of them"),
-            ("maxmemory-policy lru", "f:1: maxmemory-policy: is not a policy"),
-            ("loglevel loud", "f:1: loglevel: "),
-            ("dbfilename ../a", "without a directory"),
-            ("port 0", "no client could connect"),
-        ] {
-            let error = plan(text).err().unwrap_or_else(|| panic!("{text} is taken"));
-            assert!(error.contains(expected) && !error.contains("hunter2"), "{text}: {error}");
-        }
-    }
-
-    #[test]
-    fn every_row_that_is_translated_has_a_translation() {
-        for name in redis::translated().filter(|name| *name != "include") {
-            let result = plan(&format!("{name} 1"));
-            assert!(!result.is_err_and(|error| error.contains("is not kept with the data")), "{name}");
-        }
-    }
-}
+mod tests;

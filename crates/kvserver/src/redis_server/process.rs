@@ -84,8 +84,14 @@ pub(super) fn enter(plan: &mut Plan, image_user: Option<u32>) -> Result<(), Stri
     plan.set_directory(directory.clone());
     let Some(id) = image_user.filter(|_| rustix::process::geteuid().is_root()) else { return Ok(()) };
     // The directory may be one of the host, with files that are not the node's.
-    let own =
-        [plan.node_directory(), plan.rdb_file(), directory.join(CONF_NAME), directory.join(SECRET_NAME)];
+    let append_only = directory.join(plan.append_only_name());
+    let own = [
+        plan.node_directory(),
+        plan.rdb_file(),
+        append_only.parent().expect("it has the name of a directory").to_owned(),
+        directory.join(CONF_NAME),
+        directory.join(SECRET_NAME),
+    ];
     let taken =
         lchown(&directory, Some(id), Some(id)).and_then(|()| own.iter().try_for_each(|it| take(it, id)));
     if let Err(error) = taken {

@@ -5,6 +5,9 @@
 //!   version 1
 //!   importing                an import has begun, and has not ended
 //!   dump 9f3c...             the checksum of an RDB file that this node has imported or written
+//!   append-only /data/d/f    with `appendonly yes`: dir, appenddirname and appendfilename
+//!   base 41d0...             the checksum of an append-only file that this node has written
+//!   stopped                  a stop has saved all keys, and the node has not served since
 //!   format redis-7.0         the server that wrote the imported file
 //!   user 617070              a user that the configuration has declared, in hexadecimal digits
 //!   setting slowlog-max-len  the same for a setting
@@ -16,7 +19,7 @@
 use std::collections::BTreeSet;
 use std::fs::File;
 use std::io::{self, Read as _, Seek as _, Write as _};
-use std::path::Path;
+use std::path::{Path, PathBuf};
 
 use kv_store::rdb::Target;
 use xxhash_rust::xxh3::Xxh3;
@@ -32,7 +35,10 @@ const READ_BYTES: usize = 1 << 20;
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub(crate) struct Ledger {
     pub(crate) is_importing: bool,
+    pub(crate) is_stopped: bool,
     pub(crate) dumps: BTreeSet<u128>,
+    pub(crate) append_only: Option<PathBuf>,
+    pub(crate) bases: BTreeSet<u128>,
     pub(crate) format: Option<Target>,
     pub(crate) users: BTreeSet<Vec<u8>>,
     pub(crate) settings: BTreeSet<String>,
@@ -67,11 +73,23 @@ impl Ledger {
         new.replace(&path)
     }
 
+    /// Records that a node may change its keys, if it has a ledger.
+    ///
+    /// # Errors
+    /// As [`Ledger::read`] and [`Ledger::write`].
+    pub(crate) fn forget_stop(directory: &Path) -> io::Result<()> {
+        let ledger = Ledger::read(directory)?.filter(|ledger| ledger.is_stopped);
+        ledger.map_or(Ok(()), |ledger| Ledger { is_stopped: false, ..ledger }.write(directory))
+    }
+
     fn text(&self) -> String {
         let hex = |name: &Vec<u8>| String::from_iter(name.iter().map(|byte| format!("{byte:02x}")));
         let mut lines = vec![VERSION.to_owned()];
         lines.extend(self.is_importing.then(|| "importing".to_owned()));
         lines.extend(self.dumps.iter().map(|checksum| format!("dump {checksum:032x}")));
+        lines.extend(self.append_only.iter().map(|path| format!("append-only {}", path.display())));
+        lines.extend(self.bases.iter().map(|checksum| format!("base {checksum:032x}")));
+        lines.extend(self.is_stopped.then(|| "stopped".to_owned()));
         lines.extend(self.format.map(|format| format!("format {format}")));
         lines.extend(self.users.iter().map(|name| format!("user {}", hex(name))));
         lines.extend(self.settings.iter().map(|name| format!("setting {name}")));
@@ -86,6 +104,9 @@ impl Ledger {
             match line.split_once(' ').unwrap_or((line, "")) {
                 ("importing", "") => ledger.is_importing = true,
                 ("dump", digits) => _ = ledger.dumps.insert(u128::from_str_radix(digits, 16).ok()?),
+                ("append-only", path) => ledger.append_only = Some(path.into()),
+                ("base", digits) => _ = ledger.bases.insert(u128::from_str_radix(digits, 16).ok()?),
+                ("stopped", "") => ledger.is_stopped = true,
                 ("format", format) => ledger.format = Some(format.parse().ok()?),
                 ("user", digits) => {
                     let byte = |at| u8::from_str_radix(digits.get(at..at + 2)?, 16).ok();
@@ -115,6 +136,17 @@ pub(crate) fn checksum(mut file: &File) -> io::Result<u128> {
     }
 }
 
+/// As [`checksum`], by the path. `None` if the file does not exist.
+///
+/// # Errors
+/// The file cannot be read.
+pub(crate) fn checksum_of(path: &Path) -> io::Result<Option<u128>> {
+    match File::open(path) {
+        Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(None),
+        file => checksum(&file?).map(Some),
+    }
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;
@@ -123,7 +155,10 @@ mod tests {
     fn a_ledger_is_read_as_it_was_written_and_other_text_is_refused() {
         let ledger = Ledger {
             is_importing: true,
+            is_stopped: true,
             dumps: BTreeSet::from([1, u128::MAX]),
+            append_only: Some("/data/my files/appendonly.aof".into()),
+            bases: BTreeSet::from([2]),
             format: Some(Target::REDIS_7),
             users: BTreeSet::from([b"app".to_vec(), vec![0xff, b'\n']]),
             settings: BTreeSet::from(["maxmemory-policy".to_owned()]),

@@ -1,5 +1,6 @@
 //! The data directory of a node: its file system, its free space, and the checks of its files.
 
+pub(crate) mod append_only;
 pub(crate) mod check;
 pub(crate) mod directory;
 pub(crate) mod disk;

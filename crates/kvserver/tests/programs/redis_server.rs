@@ -1,12 +1,13 @@
 //! The program under the names `redis-server` and `redis-cli`.
 
 use std::os::unix::fs::{PermissionsExt as _, symlink};
+use std::rc::Rc;
 
 use super::*;
 
 /// A directory for the data, with the links to the program beside it.
 struct Volume {
-    folder: TempDir,
+    folder: Rc<TempDir>,
     ports: Ports,
 }
 
@@ -22,6 +23,15 @@ impl Volume {
             symlink(server_path(), folder.path().join(name)).unwrap();
         }
         std::fs::create_dir(folder.path().join("data")).unwrap();
+        Volume::in_folder(Rc::new(folder))
+    }
+
+    /// The same directory, for a second instance.
+    fn with_other_ports(&self) -> Volume {
+        Volume::in_folder(Rc::clone(&self.folder))
+    }
+
+    fn in_folder(folder: Rc<TempDir>) -> Volume {
         let free = free_ports(3);
         Volume { folder, ports: Ports { rpc: free[0], resp: free[1], http: free[2] } }
     }
@@ -141,7 +151,12 @@ fn the_flags_of_compose_files_work_and_a_write_survives_a_crash() {
         "maxmemory\n0\nmaxmemory-policy\nnoeviction"
     );
     server.stop();
+    assert!(volume.path("appendonlydir/appendonly.aof.manifest").exists());
+    // Nothing would keep these files up to date.
+    std::fs::remove_file(volume.path("dump.rdb")).unwrap();
+    volume.start(&["--save", ""]).stop();
     assert!(!volume.path("dump.rdb").exists());
+    assert_eq!(volume.path("appendonlydir").read_dir().unwrap().count(), 0);
 }
 
 #[test]
@@ -190,6 +205,121 @@ fn redis_and_moon_load_each_others_files_and_two_truths_are_refused() {
     server.stop();
     let _redis = volume.start_redis(&[]).unwrap();
     assert_eq!(volume.ask("get later"), "2");
+}
+
+#[test]
+fn after_a_graceful_stop_the_writes_of_redis_replace_the_keys_unless_the_node_has_run_since() {
+    let volume = Volume::new();
+    let server = volume.start(&[]);
+    assert_eq!(volume.ask("set key-of-the-node 1"), "OK");
+    server.stop();
+    volume.write("dump.rdb", dump("k", 3));
+    let server = volume.start(&[]);
+    assert_eq!(volume.ask("dbsize"), "3");
+    let replaced = std::fs::read(volume.path("node-0/replaced.rdb")).unwrap();
+    assert!(String::from_utf8_lossy(&replaced).contains("key-of-the-node"));
+    server.stop();
+
+    let mut node = Guard::start(&mut volume.command(server_path(), &["--id", "0", "-f", "kvserver.conf"]));
+    wait_until("the write", || volume.ask("set k0 new") == "OK");
+    node.signal("KILL");
+    node.wait_for_end();
+    volume.write("dump.rdb", dump("k", 4));
+    volume.assert_refused(&[], "another program has written");
+}
+
+#[test]
+fn redis_starts_with_unchanged_flags_after_each_kind_of_stop() {
+    let volume = Volume::new();
+    let flags =
+        ["--appendonly", "yes", "--save", "", "--appendfilename", "it's é.aof", "--appenddirname", "log"];
+    for (count, stop) in ["", "shutdown", "shutdown nosave"].into_iter().enumerate() {
+        let mut server = volume.start(&flags);
+        assert_eq!(volume.ask("-n 2 rpush list x"), (count + 1).to_string());
+        if stop.is_empty() {
+            server.process.signal("TERM");
+        } else {
+            assert_eq!(volume.ask(stop), "");
+        }
+        assert!(server.process.wait_for_end().success());
+        let Some(redis) = volume.start_redis(&flags) else { return };
+        assert_eq!(volume.ask("-n 2 llen list"), (count + 1).to_string());
+        redis.stop();
+    }
+    volume.start(&flags).stop();
+
+    let redis = volume.start_redis(&flags).unwrap();
+    assert_eq!(volume.ask("-n 2 rpush list y"), "4");
+    redis.stop();
+    volume.assert_refused(&flags, "log may have writes");
+    let mut redis = volume.start_redis(&flags).unwrap();
+    assert_eq!(volume.ask("shutdown save"), "");
+    redis.process.wait_for_end();
+    std::fs::remove_dir_all(volume.path("log")).unwrap();
+    let _server = volume.start(&flags);
+    assert_eq!(volume.ask("-n 2 llen list"), "4");
+}
+
+#[test]
+fn a_stop_that_cannot_write_the_append_only_files_fails() {
+    let volume = Volume::new();
+    let mut server = volume.start(&["--appendonly", "yes"]);
+    volume.write("appendonlydir", "not a directory");
+    assert!(volume.ask("shutdown nosave").starts_with("ERR Errors trying"));
+    assert_eq!(volume.ask("shutdown force"), "");
+    assert_eq!(server.process.wait_for_end().code(), Some(1));
+}
+
+#[test]
+fn instances_in_one_directory_have_their_own_keys_whichever_starts_first() {
+    let kinds: [[&[&str]; 2]; 3] = [
+        [&["--dbfilename", "a.rdb"], &["--dbfilename", "a"]],
+        [&["--appendonly", "yes"], &["--appendonly", "yes", "--appendfilename", "b.aof"]],
+        [&["--save", ""], &["--save", ""]],
+    ];
+    for [first, second] in kinds {
+        let volume = Volume::new();
+        let other = volume.with_other_ports();
+        let servers = [volume.start(first), other.start(second)];
+        assert_eq!([volume.ask("set k first"), other.ask("set k second")], ["OK"; 2]);
+        drop(servers);
+        let servers = [other.start(second), volume.start(first)];
+        assert_eq!([volume.ask("get k"), other.ask("get k")], ["first", "second"]);
+        servers.into_iter().for_each(Server::stop);
+    }
+}
+
+#[test]
+fn an_instance_keeps_its_keys_at_a_new_port_unless_both_ports_were_started_at_once() {
+    let volume = Volume::new();
+    let other = volume.with_other_ports();
+    let server = volume.start(&[]);
+    assert_eq!(volume.ask("set k v"), "OK");
+    other.assert_refused(&[], "Give this instance its own dbfilename");
+    drop(server);
+    other.assert_refused(&[], "node-0/redis-twins");
+    std::fs::remove_file(volume.path("node-0/redis-twins")).unwrap();
+    let _server = other.start(&[]);
+    assert_eq!(other.ask("get k"), "v");
+}
+
+#[test]
+fn a_node_without_a_record_belongs_to_the_name_in_its_conf_file_or_of_its_rdb_file() {
+    for has_conf in [true, false] {
+        let volume = Volume::new();
+        let server = volume.start(&["--dbfilename", "queue.rdb"]);
+        assert_eq!([volume.ask("save"), volume.ask("set k v")], ["OK"; 2]);
+        drop(server);
+        // As 0.4.0 has left it.
+        std::fs::remove_file(volume.path("node-0/redis-instance")).unwrap();
+        std::fs::remove_file(volume.path(if has_conf { "queue.rdb" } else { "kvserver.conf" })).unwrap();
+        let server = volume.start(&[]);
+        assert_eq!(volume.ask("dbsize"), "0");
+        drop(server);
+        let other = volume.with_other_ports();
+        let _server = other.start(&["--dbfilename", "queue.rdb"]);
+        assert_eq!(other.ask("get k"), "v");
+    }
 }
 
 #[test]

@@ -5,6 +5,7 @@ use std::sync::atomic::Ordering;
 
 use super::{Context, lower};
 use crate::date::unix_time;
+use crate::rdb_file::Saving;
 use crate::resp::decode::Arguments;
 
 const IN_PROGRESS: &str = "ERR Background save already in progress";
@@ -56,12 +57,18 @@ pub(super) fn shutdown(context: &mut Context<'_>, words: Arguments<'_>) {
     if has("abort") {
         return context.out.error("ERR No shutdown in progress.");
     }
-    let file = context.server.rdb_file.as_ref().filter(|_| !has("nosave"));
-    let saved = file.map_or(Ok(()), |file| file.save_for_stop(has("save")));
+    let saving = match (has("save"), has("nosave")) {
+        (true, _) => Saving::Always,
+        (_, true) => Saving::Never,
+        _ => Saving::IfUsed,
+    };
+    let saved = context.server.rdb_file.as_ref().map_or(Ok(false), |file| file.save_for_stop(saving));
     if saved.is_err() && !has("force") {
         return context.out.error("ERR Errors trying to SHUTDOWN. Check logs.");
     }
-    lifecycle.skips_save.store(has("nosave") || saved.is_err(), Ordering::SeqCst);
+    // The stop saves again what has changed or has failed, and its exit status has the result.
+    lifecycle.demands_save.store(has("save"), Ordering::SeqCst);
+    lifecycle.skips_save.store(has("nosave"), Ordering::SeqCst);
     lifecycle.shutdown.begin();
     context.session.quit = true;
 }
