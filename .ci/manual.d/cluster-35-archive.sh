@@ -19,6 +19,8 @@ follow docs/archive.md#bring-back-some-keys
 has_users 192.0.2.10 'new Edsger'
 follow docs/archive.md#verify
 grep -q 'problems: 0' "$printed"
+follow docs/archive.md#order-a-base-or-make-room
+if kvctl -f "$CONF" archive prune --timeline ID 2>/dev/null; then fail 'an unknown timeline is pruned'; fi
 kvctl -f "$CONF" restore "$ARCHIVE" --at "$before" --match '*' >/dev/null 2>&1
 real=()
 

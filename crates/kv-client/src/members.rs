@@ -64,6 +64,12 @@ impl Clerk {
         shards::list(self.shared.endpoints.channel(node), time::now() + REPORT_TIME)
     }
 
+    /// The connection to one node, for calls that this crate does not know.
+    #[doc(hidden)]
+    pub fn channel_to(&self, node: SocketAddr) -> Channel {
+        self.shared.endpoints.channel(node)
+    }
+
     /// Sets the goal of the shards, and does not wait until it is reached.
     #[doc(hidden)]
     pub fn change_shards(&self, request: &ReshardRequest, dry_run: bool) -> Result<Report, ClerkError> {

@@ -61,6 +61,7 @@ jobs! {
     BackupPrune: "backup_prune", AT_ONCE, "old backups cannot be removed";
     Archive: "archive", GRACE_PERIOD, "the archive cannot be written";
     ArchiveBase: "archive_base", GRACE_PERIOD, "the archive gets no new base";
+    ArchiveCheck: "archive_check", GRACE_PERIOD, "the archive fails a check";
     ArchivePrune: "archive_prune", GRACE_PERIOD, "old objects of the archive are not removed";
     Expiry: "expiry", GRACE_PERIOD, "expired keys cannot be removed";
     Follow: "follow", LONG_GRACE_PERIOD, "nothing arrives from the Redis server that the store follows";

@@ -15,6 +15,7 @@ use raft_core::core::{NodeId, TransferRefused};
 use raft_core::replica::leader::Failed;
 use raft_core::replica::{Replica, TransferError};
 
+use crate::archive::sharing::Sharing;
 use crate::conf::{Config, is_address, look_up};
 use crate::forward::decision::Retry;
 use crate::forward::forwarder::{Destination, Forwarder, LeaderCall, LeaderRequest};
@@ -36,6 +37,7 @@ pub(crate) struct MemberChanges {
     group: Arc<Group>,
     members: Arc<MemberView>,
     forwarder: Arc<Forwarder>,
+    sharing: Arc<Sharing>,
 }
 
 impl MemberChanges {
@@ -46,6 +48,7 @@ impl MemberChanges {
         group: &Arc<Group>,
         members: &Arc<MemberView>,
         forwarder: &Arc<Forwarder>,
+        sharing: &Arc<Sharing>,
     ) -> Arc<MemberChanges> {
         Arc::new(MemberChanges {
             config: Arc::clone(config),
@@ -54,6 +57,7 @@ impl MemberChanges {
             group: Arc::clone(group),
             members: Arc::clone(members),
             forwarder: Arc::clone(forwarder),
+            sharing: Arc::clone(sharing),
         })
     }
 
@@ -144,7 +148,11 @@ impl MemberChanges {
         };
         let ask =
             |id, address: &str, end| Ok(self.members.ask_peer(id, address, &Question::default(), end)?.node);
-        members::change(&self.roster, &ask, id, change, request.force, deadline).map_err(|failure| {
+        let admit = |address: &str| match self.peers.pooled_channel(address) {
+            Some(channel) => self.sharing.admit(&channel, address, deadline),
+            None => Ok(()),
+        };
+        members::change(&self.roster, &ask, &admit, id, change, request.force, deadline).map_err(|failure| {
             match failure {
                 members::ChangeFailure::Again(reason) => again(reason),
                 members::ChangeFailure::Refused(reason) => refused(reason),

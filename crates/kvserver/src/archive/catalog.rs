@@ -10,12 +10,15 @@
 //! Objects of two writers may overlap. The shards of a cluster at a moment are those whose states
 //! have its slots then; a shard without a range at that moment may not have existed.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
+use std::io;
 
 use kv_protocol::slots::ShardId;
 use raft_core::core::Index;
 
-use super::format::{Kind, Name};
+use super::clock::{self, Crossing, Reading, Source};
+use super::format::{Kind, Name, Timeline, is_damage};
+use super::history::shown;
 use crate::sorting::SharedSort as _;
 
 #[derive(Debug, Default)]
@@ -38,6 +41,15 @@ pub(crate) struct Shard {
     pub(crate) objects: Vec<Stored>,
     /// In the order of their first moments.
     pub(crate) ranges: Vec<Range>,
+    /// The bases that no log object reaches. Each has one revision, but no moment: its last entry
+    /// may be much older than its name.
+    pub(crate) lone_bases: Vec<Range>,
+    /// The timelines that have a [note](Timeline::branch_note).
+    pub(crate) branches: BTreeSet<Timeline>,
+    /// What [`rivals`](super::branches::rivals) has found, if it was asked.
+    pub(crate) rivals: Vec<[Timeline; 2]>,
+    /// The timelines whose ranges end at a [`fork`](super::branches::fork).
+    pub(crate) forks: Vec<(Timeline, Index)>,
 }
 
 /// Bases and log objects of one timeline, between which no entry is missing.
@@ -48,10 +60,12 @@ pub(crate) struct Range {
     pub(crate) until_ms: u64,
     /// Its last entry.
     pub(crate) last: Index,
-    /// At least one, in the order of their times.
+    /// At least one, in the order of their entries.
     pub(crate) bases: Vec<Stored>,
     /// In the order of their first entries, with markers.
     pub(crate) logs: Vec<Stored>,
+    /// The times of its objects, in the order of their last entries.
+    pub(crate) readings: Vec<Reading>,
 }
 
 impl Catalog {
@@ -61,16 +75,21 @@ impl Catalog {
         let mut catalog = Catalog::default();
         for (text, bytes) in listing {
             if let Some(name) = Name::parse(text.as_ref()) {
-                let shards = catalog.clusters.entry(name.timeline.cluster).or_default();
-                shards.entry(name.timeline.shard).or_default().objects.push(Stored { name, bytes });
+                catalog.shard_of(name.timeline).objects.push(Stored { name, bytes });
+            } else if let Some(timeline) = Timeline::of_branch_note(text.as_ref()) {
+                catalog.shard_of(timeline).branches.insert(timeline);
             }
         }
-        for shard in catalog.clusters.values_mut().flat_map(BTreeMap::values_mut) {
-            shard.objects.shared_sort_by_key(|it| (it.name.timeline, it.name.after(), it.name));
-            shard.ranges = shard.timelines().flat_map(ranges_of).collect();
-            shard.ranges.shared_sort_by_key(|range| range.from_ms);
+        for shards in catalog.clusters.values_mut() {
+            shards.retain(|_, shard| !shard.objects.is_empty());
+            shards.values_mut().for_each(Shard::arrange);
         }
+        catalog.clusters.retain(|_, shards| !shards.is_empty());
         catalog
+    }
+
+    fn shard_of(&mut self, timeline: Timeline) -> &mut Shard {
+        self.clusters.entry(timeline.cluster).or_default().entry(timeline.shard).or_default()
     }
 }
 
@@ -78,13 +97,30 @@ impl Shard {
     /// Adds what the shard has archived under a former cluster ID.
     pub(crate) fn join(&mut self, former: Shard) {
         self.objects.extend(former.objects);
+        self.branches.extend(former.branches);
         self.ranges.extend(former.ranges);
+        self.lone_bases.extend(former.lone_bases);
         self.ranges.shared_sort_by_key(|range| range.from_ms);
     }
 
-    /// The range that restores a moment. Of several, it is the one that has begun last.
-    pub(crate) fn range_at(&self, moment_ms: u64) -> Option<&Range> {
-        self.ranges.iter().rfind(|range| (range.from_ms..=range.until_ms).contains(&moment_ms))
+    /// Ends the ranges of a timeline with the entry `index`, after which it has two histories.
+    pub(crate) fn end_at_fork(&mut self, timeline: Timeline, index: Index) {
+        self.forks.push((timeline, index));
+        self.arrange();
+    }
+
+    fn arrange(&mut self) {
+        self.objects.shared_sort_by_key(|it| (it.name.timeline, it.name.after(), it.name));
+        let is_common = |name: &Name| {
+            let is_after = |index: Index| name.last > index || (name.last == index && name.is_marker());
+            !self.forks.iter().any(|&(timeline, index)| timeline == name.timeline && is_after(index))
+        };
+        let ranges =
+            self.timelines().flat_map(|objects| ranges_of(objects.iter().filter(|it| is_common(&it.name))));
+        let (lone_bases, ranges) = ranges.partition(|range| range.logs.is_empty());
+        self.lone_bases = lone_bases;
+        self.ranges = ranges;
+        self.ranges.shared_sort_by_key(|range| range.from_ms);
     }
 
     /// The periods between the ranges: the last moment before each, and the first one after it.
@@ -103,43 +139,75 @@ impl Shard {
     /// The time up to which entries are stored after the last range. They cannot be restored,
     /// because an object before them is missing, or because their base has not arrived.
     pub(crate) fn stranded_until(&self) -> Option<u64> {
-        let until_ms = self.ranges.iter().map(|range| range.until_ms).max()?;
-        let is_in_range = |name: &Name| {
-            let has =
-                |range: &Range| range.bases[0].name.timeline == name.timeline && name.last <= range.last;
-            self.ranges.iter().any(has)
-        };
-        let later = self.objects.iter().map(|it| it.name).filter(|name| name.time_ms > until_ms);
-        later.filter(|name| name.kind != Kind::Base && !is_in_range(name)).map(|name| name.time_ms).max()
+        let newest = self.ranges.iter().max_by_key(|range| (range.timeline().began_ms, range.last))?;
+        self.stranded_after(newest, |_| true)
     }
 
-    /// Returns the oldest base that the moments since `oldest_ms` need, and the objects that they
-    /// do not need if that base is whole.
-    pub(crate) fn obsolete(&self, oldest_ms: u64) -> Option<(Stored, Vec<Name>)> {
-        let range = self.ranges.iter().find(|range| range.until_ms >= oldest_ms)?;
-        let kept = *range.base_at(oldest_ms).unwrap_or(&range.bases[0]);
-        let mut obsolete = Vec::new();
-        for objects in self.timelines() {
-            let names = objects.iter().map(|object| object.name);
-            if objects[0].name.timeline == kept.name.timeline {
-                let is_old = |name: &Name| name.kind != Kind::Base || name.time_ms < kept.name.time_ms;
-                obsolete.extend(names.filter(|name| name.last < kept.name.last && is_old(name)));
-            } else if names.clone().all(|name| name.time_ms < oldest_ms) {
-                obsolete.extend(names);
+    /// The same for the entries after one range, in the timelines that count.
+    pub(crate) fn stranded_after(&self, range: &Range, counts: impl Fn(Timeline) -> bool) -> Option<u64> {
+        let own = range.timeline();
+        let is_later = |name: &Name| match name.timeline {
+            other if other == own => name.last > range.last,
+            other if other.group == own.group && !self.has_branch_between([own, other]) => {
+                name.last > range.last && other.began_ms > own.began_ms
+                    || name.time_ms > range.until_ms && !self.ranges.iter().any(|it| it.timeline() == other)
             }
-        }
-        Some((kept, obsolete))
+            other => other.began_ms > own.began_ms,
+        };
+        let logs = self.objects.iter().map(|it| it.name).filter(|name| name.kind != Kind::Base);
+        logs.filter(|name| counts(name.timeline) && is_later(name)).map(|name| name.time_ms).max()
     }
 
-    fn timelines(&self) -> impl Iterator<Item = &[Stored]> {
+    /// Whether the later of two timelines of one group is known to lack entries of the earlier.
+    pub(crate) fn has_branch_between(&self, [one, other]: [Timeline; 2]) -> bool {
+        let (earlier, later) = (one.began_ms.min(other.began_ms), one.began_ms.max(other.began_ms));
+        self.branches.iter().any(|it| it.group == one.group && earlier < it.began_ms && it.began_ms <= later)
+    }
+
+    /// The objects of each timeline, in the order of their first entries.
+    pub(crate) fn timelines(&self) -> impl Iterator<Item = &[Stored]> {
         self.objects.chunk_by(|one, next| one.name.timeline == next.name.timeline)
+    }
+
+    pub(crate) fn objects_of(&self, timeline: Timeline) -> &[Stored] {
+        self.timelines().find(|objects| objects[0].name.timeline == timeline).unwrap_or_default()
     }
 }
 
 impl Range {
-    /// The newest base that has no entry after a moment.
-    pub(crate) fn base_at(&self, moment_ms: u64) -> Option<&Stored> {
-        self.bases.iter().rfind(|base| base.name.time_ms <= moment_ms)
+    pub(crate) fn timeline(&self) -> Timeline {
+        self.bases[0].name.timeline
+    }
+
+    /// Returns each crossing in the log that a time may mean.
+    pub(crate) fn crossings(&self, time_ms: u64) -> Vec<Crossing> {
+        let is_steady = clock::passes(&self.readings).nth(1).is_none();
+        if is_steady && time_ms < self.from_ms {
+            Vec::new()
+        } else {
+            clock::crossings(&self.readings, time_ms)
+        }
+    }
+
+    /// Explains an error in the log object after entry `last`, and what can be restored without
+    /// that object.
+    pub(crate) fn explain(&self, last: Index, error: &io::Error) -> String {
+        if !is_damage(error) {
+            return error.to_string();
+        }
+        let mut others = Vec::new();
+        if last >= self.bases[0].name.last {
+            others.push(format!("revision {last} of this shard"));
+            let before = self.readings.iter().rfind(|reading| reading.last <= last);
+            others.extend(before.map(|reading| format!("the moments until {}", shown(reading.time_ms))));
+        }
+        let damaged = self.logs_after(last).next().map_or(last, |log| log.name.last);
+        let next = self.bases.iter().find(|base| base.name.last >= damaged);
+        others.extend(next.map(|base| format!("the moments from {} on", shown(base.name.time_ms))));
+        if others.is_empty() {
+            return error.to_string();
+        }
+        format!("{error}. These do not need it: {}", others.join("; "))
     }
 
     /// The log objects that have the entries after `index`, in order and without markers. Each may
@@ -155,94 +223,65 @@ impl Range {
     }
 }
 
-/// Takes the objects of one timeline, in the order of their first entries.
-fn ranges_of(objects: &[Stored]) -> Vec<Range> {
+/// Takes the objects of one timeline, in the order of their first entries. A lone base becomes a
+/// range without log objects.
+fn ranges_of<'a>(objects: impl Iterator<Item = &'a Stored>) -> Vec<Range> {
     let (mut bases, logs): (Vec<Stored>, Vec<Stored>) =
-        objects.iter().partition(|object| object.name.kind == Kind::Base);
-    bases.shared_sort_by_key(|base| base.name.time_ms);
-    let mut runs: Vec<Range> = Vec::new();
+        objects.partition(|object| object.name.kind == Kind::Base);
+    let mut runs: Vec<(Index, Vec<Stored>)> = Vec::new();
     for log in logs {
-        let Name { last, time_ms, .. } = log.name;
-        match runs.last_mut().filter(|run| log.name.after() <= run.last) {
-            Some(run) => {
-                // The last entry decides: the clock may have been set back.
-                (run.last, run.until_ms) = (run.last, run.until_ms).max((last, time_ms));
-                run.logs.push(log);
+        match runs.last_mut().filter(|(last, _)| log.name.after() <= *last) {
+            Some((last, logs)) => {
+                *last = log.name.last.max(*last);
+                logs.push(log);
             }
-            None => {
-                runs.push(Range { from_ms: 0, until_ms: time_ms, last, bases: Vec::new(), logs: vec![log] })
-            }
+            None => runs.push((log.name.last, vec![log])),
         }
     }
-    let with_bases = |mut run: Range| {
-        let indices = run.logs[0].name.after()..=run.last;
-        let fits = |base: &&Stored| indices.contains(&base.name.last) && base.name.time_ms <= run.until_ms;
-        run.bases = bases.iter().filter(fits).copied().collect();
-        run.from_ms = run.bases.first()?.name.time_ms;
-        Some(run)
+    let mut ranges = Vec::new();
+    for (last, logs) in runs {
+        let indices = logs[0].name.after()..=last;
+        let own;
+        (own, bases) =
+            bases.into_iter().partition::<Vec<Stored>, _>(|base| indices.contains(&base.name.last));
+        if !own.is_empty() {
+            ranges.push(range_of(own, logs, last));
+        }
+    }
+    let lone = |base: Stored| {
+        let Name { last, time_ms, .. } = base.name;
+        Range {
+            from_ms: time_ms,
+            until_ms: time_ms,
+            last,
+            bases: vec![base],
+            logs: Vec::new(),
+            readings: Vec::new(),
+        }
     };
-    runs.into_iter().filter_map(with_bases).collect()
+    ranges.extend(bases.into_iter().map(lone));
+    ranges
 }
 
-#[cfg(test)]
-mod tests {
-    use super::*;
-    use crate::archive::format::Timeline;
-
-    fn base(began_ms: u64, last: Index, time_ms: u64) -> Name {
-        Name {
-            timeline: Timeline { cluster: 1, shard: 0, began_ms, group: 1 },
-            kind: Kind::Base,
-            last,
-            time_ms,
-        }
+fn range_of(bases: Vec<Stored>, logs: Vec<Stored>, last: Index) -> Range {
+    let reading = |name: Name| {
+        let source = if name.is_marker() { Source::Marker } else { Source::Entries };
+        Reading { last: name.last, time_ms: name.time_ms, source }
+    };
+    // Before 0.5.0, an object whose entries name no time may have the time 0.
+    let is_dated = |it: &&Stored| it.name.time_ms > 0 || it.name.last == last;
+    let mut readings = Vec::from_iter(logs.iter().filter(is_dated).map(|log| reading(log.name)));
+    readings.shared_sort_by_key(|it| (it.last, it.time_ms, it.source == Source::Marker));
+    let base = bases[0].name;
+    let first = readings.partition_point(|reading| reading.last < base.last);
+    let is_between = base.time_ms < readings[first].time_ms
+        && readings[..first].last().is_none_or(|before| before.time_ms <= base.time_ms);
+    if is_between {
+        readings.insert(first, Reading { source: Source::Base, ..reading(base) });
     }
-
-    fn log(began_ms: u64, after: Index, last: Index, time_ms: u64) -> Name {
-        Name { kind: Kind::Log { after, has_flush: false }, ..base(began_ms, last, time_ms) }
-    }
-
-    fn shard(names: &[Name]) -> Shard {
-        let listing = names.iter().map(Name::to_string).chain(["notes.txt".to_owned()]);
-        Catalog::new(listing.map(|name| (name, 1))).clusters.remove(&1).unwrap().remove(&0).unwrap()
-    }
-
-    #[test]
-    fn objects_that_overlap_form_one_range_and_a_marker_extends_it() {
-        let logs = [log(1, 4, 9, 20), log(1, 6, 8, 19), log(1, 7, 12, 30), log(1, 12, 12, 50)];
-        let shard = shard(&[&logs[..], &[base(1, 5, 10)]].concat());
-        let range = shard.range_at(50).unwrap();
-        assert!(range.logs_after(5).map(|it| it.name).eq([logs[0], logs[2]]));
-        assert!(shard.range_at(9).is_none() && shard.range_at(51).is_none() && shard.gaps().is_empty());
-    }
-
-    #[test]
-    fn a_missing_object_is_a_gap_that_another_timeline_does_not_fill() {
-        let names =
-            [base(1, 5, 10), log(1, 5, 9, 20), log(2, 9, 12, 30), log(1, 12, 20, 50), base(1, 15, 40)];
-        assert_eq!(shard(&names).gaps(), [(20, 40)]);
-    }
-
-    #[test]
-    fn entries_after_a_missing_object_or_without_a_base_are_stranded() {
-        let range = [base(1, 5, 10), log(1, 5, 9, 20)];
-        let stranded = |more| shard(&[&range[..], &[more]].concat()).stranded_until();
-        assert_eq!(stranded(log(1, 9, 12, 30)), None);
-        assert_eq!(stranded(base(1, 12, 30)), None);
-        assert_eq!(stranded(log(1, 10, 12, 30)), Some(30));
-        assert_eq!(stranded(log(1, 12, 12, 30)), Some(30));
-        assert_eq!(stranded(log(2, 20, 24, 40)), Some(40));
-    }
-
-    #[test]
-    fn retention_keeps_what_the_oldest_moment_needs_and_the_last_base() {
-        let old = [base(1, 5, 10), log(1, 5, 9, 20)];
-        let new = [base(2, 20, 30), log(2, 20, 24, 35), log(2, 24, 30, 45), base(2, 26, 40)];
-        let shard = shard(&[&old[..], &new].concat());
-        let obsolete = |oldest_ms| shard.obsolete(oldest_ms).map(|(kept, names)| (kept.name, names));
-        assert_eq!(obsolete(20), Some((old[0], vec![])));
-        assert_eq!(obsolete(39), Some((new[0], old.to_vec())));
-        assert_eq!(obsolete(40), Some((new[3], [&old[..], &new[..2]].concat())));
-        assert_eq!(obsolete(46), None);
-    }
+    // The last entries decide: the clock may have been set back.
+    let newest = clock::passes(&readings[first..]).next_back().expect("a log object reaches the base");
+    let until_ms = clock::peak(newest);
+    let from_ms = Some(readings[first].time_ms).filter(|it| *it <= until_ms).unwrap_or(newest[0].time_ms);
+    Range { from_ms, until_ms, last, bases, logs, readings }
 }

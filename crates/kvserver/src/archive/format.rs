@@ -3,6 +3,7 @@
 //! ```text
 //!   CLUSTER/SHARD/BEGAN-GROUP/base/INDEX-TIME               a snapshot file, unchanged
 //!   CLUSTER/SHARD/BEGAN-GROUP/log/FIRST-LAST-TIME[.flush]   committed entries
+//!   CLUSTER/SHARD/BEGAN-GROUP/branch                        empty: see [`Timeline::branch_note`]
 //! ```
 //!
 //! `CLUSTER` and `GROUP` have 16 hexadecimal digits, indices 20 decimal ones, and times 13: they
@@ -11,7 +12,8 @@
 //! The time of a base is not before that of any entry in it. The time of a log object says that the
 //! entries up to `LAST` include every write that was acknowledged before it. So an idle shard
 //! writes a *marker*: a log object without entries, whose `FIRST` is `LAST` + 1. The next object
-//! replaces it, so a marker may be gone soon after a listing.
+//! replaces it, so a marker may be gone soon after a listing. A marker stays if no later name has
+//! its information: before a jump of the clock, and before entries whose time stands still.
 //!
 //! ```text
 //!   "MOONARCH" | version u32 | bytes of the name u16 | the name | link: term u64, checksum u32 |
@@ -108,6 +110,8 @@ pub(crate) struct LogBuilder {
     after: (Index, Link),
     last: EntryId,
     has_flush: bool,
+    /// Whether its entries set the time of the log back.
+    sets_back: bool,
     /// The latest time that an entry has named; 0 if none has.
     time_ms: u64,
     body: Vec<u8>,
@@ -119,6 +123,38 @@ impl Timeline {
     /// The prefix of all objects of a shard.
     pub(crate) fn prefix(cluster: u64, shard: ShardId) -> String {
         format!("{cluster:016x}/{shard}/")
+    }
+
+    /// Its name for `--timeline`.
+    pub(crate) fn id(&self) -> String {
+        format!("{:013}-{:016x}", self.began_ms, self.group)
+    }
+
+    /// What it shares with the other timelines of its Raft group and shard.
+    pub(crate) fn home(self) -> Timeline {
+        Timeline { began_ms: 0, ..self }
+    }
+
+    /// The prefix of its objects.
+    pub(crate) fn folder(&self) -> String {
+        format!("{}{}/", Timeline::prefix(self.cluster, self.shard), self.id())
+    }
+
+    /// A text that sorts just before the names of the log objects that begin after an entry.
+    pub(crate) fn before_log(&self, after: Index) -> String {
+        format!("{}log/{:020}", self.folder(), after + 1)
+    }
+
+    /// The name of the object which says that this timeline is a *branch*: the earlier timelines
+    /// of its group have entries that its history lacks. Release 0.4.0 ignores the object.
+    pub(crate) fn branch_note(&self) -> String {
+        self.folder() + "branch"
+    }
+
+    /// The inverse of [`Timeline::branch_note`].
+    pub(crate) fn of_branch_note(text: &str) -> Option<Timeline> {
+        let folder = text.strip_suffix("branch")?;
+        Some(Name::parse(&format!("{folder}base/{:020}-{:013}", 0, 0))?.timeline)
     }
 }
 
@@ -167,8 +203,8 @@ impl Name {
 
 impl fmt::Display for Name {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let Name { timeline: Timeline { cluster, shard, began_ms, group }, kind, last, time_ms } = *self;
-        write!(f, "{}{began_ms:013}-{group:016x}/", Timeline::prefix(cluster, shard))?;
+        let Name { timeline, kind, last, time_ms } = *self;
+        f.write_str(&timeline.folder())?;
         match kind {
             Kind::Base => write!(f, "base/{last:020}-{time_ms:013}"),
             Kind::Log { after, has_flush } => {
@@ -207,6 +243,7 @@ impl LogBuilder {
             after: (after, link),
             last,
             has_flush: false,
+            sets_back: false,
             time_ms: 0,
             body: Vec::new(),
             last_data: 0,
@@ -226,17 +263,34 @@ impl LogBuilder {
         self.last = id;
         self.time_ms = time_of(entry).unwrap_or(self.time_ms);
         self.has_flush |= flushes(entry);
+        self.sets_back = sets_back(entry);
     }
 
     /// Begins the object after this one, in the same memory.
     pub(crate) fn begin_next(&mut self) {
         self.after = (self.last.index, self.link());
         self.has_flush = false;
+        self.sets_back = false;
         self.body.clear();
     }
 
-    pub(crate) fn is_full(&self) -> bool {
-        self.body.len() >= FULL_BYTES
+    /// Whether `entry` belongs into this object. Entries that set the time back get an object of
+    /// their own, so that the names show both times.
+    pub(crate) fn takes(&self, entry: &Entry) -> bool {
+        self.is_empty() || (self.body.len() < FULL_BYTES && sets_back(entry) == self.sets_back)
+    }
+
+    pub(crate) fn is_empty(&self) -> bool {
+        self.body.is_empty()
+    }
+
+    pub(crate) fn sets_back(&self) -> bool {
+        self.sets_back
+    }
+
+    /// Returns a marker at the entry before the first one.
+    pub(crate) fn marker_before(&self) -> LogBuilder {
+        LogBuilder::new(self.after.0, self.after.1)
     }
 
     /// The index of the last entry.
@@ -387,6 +441,11 @@ pub(crate) fn read_base(
     Ok(Link::of_snapshot(last))
 }
 
+/// Whether the object is at fault, and not the connection.
+pub(crate) fn is_damage(error: &io::Error) -> bool {
+    matches!(error.kind(), io::ErrorKind::InvalidData | io::ErrorKind::NotFound)
+}
+
 fn refused(name: &Name, problem: String) -> io::Error {
     io::Error::new(io::ErrorKind::InvalidData, format!("the object {name} is refused: {problem}"))
 }
@@ -401,6 +460,14 @@ pub(crate) fn time_of(entry: &Entry) -> Option<u64> {
         Some((time, _)) => time,
         None => program::Entry::decode(entry.data.clone()).ok()?.time,
     }
+}
+
+/// Whether an entry sets the time of the log back.
+#[inline]
+pub(crate) fn sets_back(entry: &Entry) -> bool {
+    /// Its tags and its time take no more.
+    const MAX_BYTES: usize = 12;
+    entry.data.len() <= MAX_BYTES && time_of(entry).is_some_and(|time| entry.data == program::set_back(time))
 }
 
 /// Whether an entry empties a database.

@@ -5,6 +5,7 @@ use raft_core::replica::StateMachine as _;
 
 use super::catalog::Catalog;
 use super::format::{Kind, Log, Name, flushes, read_base, time_of};
+use super::retention::obsolete;
 
 /// Reads a listing with a name on each line, and `object` under the first name. The checksum at the
 /// end of the object is corrected first, since a fuzzer cannot guess it.
@@ -16,15 +17,17 @@ pub fn read_archive(listing: &str, object: &[u8]) {
     for shard in catalog.clusters.values().flat_map(|shards| shards.values()) {
         assert!(shard.gaps().iter().all(|(before, after)| before < after));
         for range in &shard.ranges {
-            let base = range.base_at(range.until_ms).expect("a range has a base for each of its moments");
-            let mut index = base.name.last;
+            let mut index = range.bases[0].name.last;
             for log in range.logs_after(index) {
                 assert!(log.name.after() <= index, "entries are missing before {}", log.name);
                 index = log.name.last;
             }
             assert_eq!(index, range.last);
-            let (kept, obsolete) = shard.obsolete(range.until_ms).expect("a range has that moment");
-            assert!(!obsolete.contains(&kept.name));
+            assert!(
+                range.crossings(range.from_ms).iter().all(|crossing| crossing.before.last <= crossing.end)
+            );
+            let parts = obsolete(shard, range.timeline(), range.until_ms, range.until_ms);
+            assert!(parts.iter().all(|one| parts.iter().all(|other| !other.objects.contains(&one.kept))));
         }
     }
     let Some(name) = listing.lines().next().and_then(Name::parse) else { return };

@@ -1,32 +1,61 @@
-//! What people look for in a log: the entries that have emptied databases, and their times.
+//! What people look for in a log: the times of entries, and the entries that have emptied
+//! databases.
 
 use jiff::Timestamp;
 use kv_protocol::command::effect::{self, Effect, Effects};
 use kv_protocol::command::program::DATABASES;
+use kv_protocol::command::reserved::{RESERVED_DATABASE, SOURCE};
 use raft_core::core::{Entry, EntryKind, Index};
 
-use super::format::{self, time_of};
+use super::format::{self, sets_back, time_of};
+
+/// The time of the log after some entries.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub(crate) struct LogTime {
+    /// `None` until an entry names a time.
+    pub(crate) time_ms: Option<u64>,
+    /// Whether the store follows a [source](kv_protocol::source). The time stands still then, so
+    /// an entry may have been written at any later time.
+    pub(crate) is_frozen: bool,
+}
 
 /// An entry of `FLUSHALL` or `FLUSHDB`.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct Flush {
     pub(crate) revision: Index,
-    /// `None` if it has the time of an entry before those that were searched.
-    pub(crate) time_ms: Option<u64>,
+    /// Its time is `None` if it is that of an entry before those that were searched.
+    pub(crate) time: LogTime,
     pub(crate) databases: Vec<u8>,
 }
 
-impl Flush {
-    /// Returns the flushes among consecutive entries.
-    pub(crate) fn among(entries: &[Entry]) -> Vec<Flush> {
-        let database = |effect| if let Effect::Flush { database } = effect { Some(database) } else { None };
-        let found = entries.iter().enumerate().filter(|(_, entry)| format::flushes(entry));
-        let flush = |(position, entry): (usize, &Entry)| Flush {
-            revision: entry.id.index,
-            time_ms: entries[..=position].iter().rev().find_map(time_of),
-            databases: effects_of(entry).into_iter().filter_map(database).collect(),
+impl LogTime {
+    /// Goes on to the next entry, and returns the time of that entry.
+    pub(crate) fn pass(&mut self, entry: &Entry) -> LogTime {
+        let named = time_of(entry).filter(|own| Some(*own) >= self.time_ms || sets_back(entry));
+        let has_moved = named.zip(self.time_ms).is_some_and(|(own, former)| own != former);
+        let source = has_source_after(entry);
+        let own = LogTime {
+            time_ms: named.or(self.time_ms),
+            is_frozen: !has_moved && source.unwrap_or(self.is_frozen),
         };
-        found.map(flush).collect()
+        *self = LogTime { is_frozen: source.unwrap_or(own.is_frozen), ..own };
+        own
+    }
+}
+
+impl Flush {
+    /// Returns the flushes among consecutive entries. `time` is that before the first one.
+    pub(crate) fn among(entries: &[Entry], mut time: LogTime) -> Vec<Flush> {
+        let database = |effect| if let Effect::Flush { database } = effect { Some(database) } else { None };
+        let mut found = Vec::new();
+        for entry in entries {
+            let own = time.pass(entry);
+            if format::flushes(entry) {
+                let databases = effects_of(entry).into_iter().filter_map(database).collect();
+                found.push(Flush { revision: entry.id.index, time: own, databases });
+            }
+        }
+        found
     }
 
     /// The command that has this effect.
@@ -42,6 +71,25 @@ impl Flush {
 pub(super) fn effects_of(entry: &Entry) -> Effects {
     let effects = || effect::read_entry(&entry.data).ok()??.1.into_owned().ok();
     (entry.kind == EntryKind::Command).then(effects).flatten().unwrap_or_default()
+}
+
+/// Whether the store has a source after an entry, if the entry writes or removes its record.
+pub(super) fn has_source_after(entry: &Entry) -> Option<bool> {
+    effects_of(entry).into_iter().rev().find_map(|effect| match effect {
+        Effect::Set { database: RESERVED_DATABASE, key, .. } if key == SOURCE => Some(true),
+        Effect::Remove { database: RESERVED_DATABASE, key } if key == SOURCE => Some(false),
+        _ => None,
+    })
+}
+
+/// Whether an entry may change what a restore brings back.
+pub(crate) fn changes_data(entry: &Entry) -> bool {
+    let is_change = |effect: &Effect| match effect.key() {
+        Some((database, key)) => database != RESERVED_DATABASE || *key != SOURCE,
+        None => matches!(effect, Effect::Flush { .. } | Effect::Swap { .. }),
+    };
+    let has_commands = matches!(effect::read_entry(&entry.data), Ok(None));
+    entry.kind == EntryKind::Command && (has_commands || effects_of(entry).iter().any(is_change))
 }
 
 /// Returns a time in milliseconds since 1970 as RFC 3339 in UTC, which `--at` reads.

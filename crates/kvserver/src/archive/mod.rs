@@ -4,15 +4,36 @@
 //! | file | mechanism |
 //! |---|---|
 //! | `format` | the names and the bytes of objects |
-//! | `catalog` | which moments a listing can restore, and which objects are obsolete |
-//! | `history` | the flushes in a log, and times as people read them |
-//! | `reader` | the objects of one cluster: the replay of a shard, and their verification |
+//! | `history` | the times and flushes of entries, and times as people read them |
+//! | `clock` | where a clock that may have been wrong has shown a time |
+//! | `catalog` | which moments a listing can restore |
+//! | `objects` | the reading of single objects |
+//! | `branches` | the histories that copies of a node have written |
+//! | `retention` | the removal of obsolete objects |
+//! | `locator` | the one revision that a time selects in a shard |
+//! | `reader` | the objects of one cluster, and the replay of a shard |
 //! | `restore` | the state of all shards at a moment |
+//! | `flushes` | the flushes of a cluster, and the arguments that undo each |
+//! | `verify` | the check of all objects |
+//! | `sharing` | whether two nodes have the same archive |
+//! | `calls` | what nodes and `kvctl` ask a node about its archive |
 //! | `fuzz` | the entry of the fuzz target |
 
+pub(crate) mod branches;
+pub(crate) mod calls;
 pub(crate) mod catalog;
+pub(crate) mod clock;
+pub(crate) mod flushes;
 pub(crate) mod format;
 pub(crate) mod fuzz;
 pub(crate) mod history;
+pub(crate) mod locator;
+pub(crate) mod objects;
 pub(crate) mod reader;
 pub(crate) mod restore;
+pub(crate) mod retention;
+pub(crate) mod sharing;
+pub(crate) mod verify;
+
+#[cfg(test)]
+pub(crate) mod tests;

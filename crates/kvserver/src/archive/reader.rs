@@ -1,17 +1,19 @@
-//! `Reader`: the objects of one cluster in an archive. It replays one shard, finds flushes, and
-//! verifies all objects.
+//! `Reader`: the objects of one cluster in an archive. It replays one shard.
 
 use std::collections::BTreeMap;
 use std::io;
 
 use kv_protocol::slots::{FIRST_SHARD, ShardId};
 use kv_store::machine::KvMachine;
-use raft_core::core::{Entry, EntryKind, Index};
+use raft_core::core::EntryKind;
 use raft_core::replica::StateMachine as _;
 
-use super::catalog::{Catalog, Range, Shard, Stored};
-use super::format::{Kind, Link, Log, read_base, time_of};
-use super::history::{Flush, shown};
+use super::branches;
+use super::catalog::{Catalog, Shard, Stored};
+use super::format::{Link, Timeline, is_damage, read_base};
+use super::history::shown;
+use super::locator::{Locator, Point};
+use super::objects::read_log;
 use crate::bucket::Bucket;
 use crate::sorting::SharedSort as _;
 
@@ -26,7 +28,7 @@ pub(crate) type NewMachine = fn() -> KvMachine;
 
 /// One cluster of an archive, as it was listed.
 pub(crate) struct Reader {
-    bucket: Bucket,
+    pub(crate) bucket: Bucket,
     new_machine: NewMachine,
     pub(crate) cluster: u64,
     pub(crate) shards: BTreeMap<ShardId, Shard>,
@@ -40,35 +42,19 @@ pub(crate) enum Event {
     Damage(String),
 }
 
-/// Where the replay of a shard ends.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum Stop {
-    /// Before the first entry with a later time.
-    Time(u64),
-    /// After this entry.
-    Revision(Index),
-}
-
-impl Stop {
-    /// Whether a replay may begin with `base`.
-    pub(super) fn follows(self, base: &Stored) -> bool {
-        match self {
-            Stop::Time(time_ms) => base.name.time_ms <= time_ms,
-            Stop::Revision(revision) => base.name.last <= revision,
-        }
-    }
-}
-
 impl Reader {
     /// Lists the archive, and returns a reader for each cluster, or for the `chosen` one.
     ///
     /// # Errors
     /// The archive cannot be listed, or has no such cluster.
-    pub(crate) fn all(bucket: &Bucket, chosen: Option<u64>) -> Result<Vec<Reader>, String> {
+    pub(crate) fn all(
+        bucket: &Bucket,
+        chosen: Option<u64>,
+        new_machine: NewMachine,
+    ) -> Result<Vec<Reader>, String> {
         let listing = bucket.list("").map_err(|error| error.to_string())?;
         let mut clusters = Catalog::new(listing.into_iter().map(|it| (it.name, it.bytes))).clusters;
         join_former_clusters(&mut clusters, chosen);
-        let new_machine = KvMachine::without_commands;
         let reader = |(cluster, shards)| Reader { bucket: bucket.clone(), new_machine, cluster, shards };
         let mut all: Vec<Reader> = clusters.into_iter().map(reader).collect();
         all.shared_sort_by_key(Reader::period);
@@ -80,6 +66,9 @@ impl Reader {
             return Err(format!("{location} has no cluster {chosen:016x}, but these:{}", lines(&all)));
         }
         all.retain(|it| chosen.is_none_or(|chosen| chosen == it.cluster));
+        for shard in all.iter_mut().flat_map(|reader| reader.shards.values_mut()) {
+            find_copies(bucket, shard).map_err(|error| error.to_string())?;
+        }
         Ok(all)
     }
 
@@ -92,9 +81,39 @@ impl Reader {
         chosen: Option<u64>,
         new_machine: NewMachine,
     ) -> Result<Reader, String> {
-        <[Reader; 1]>::try_from(Reader::all(bucket, chosen)?)
-            .map(|[only]| Reader { new_machine, ..only })
+        <[Reader; 1]>::try_from(Reader::all(bucket, chosen, new_machine)?)
+            .map(|[only]| only)
             .map_err(|all| format!("{} has several clusters. Choose one:{}", bucket.location(), lines(&all)))
+    }
+
+    /// Returns the timeline that `--timeline` names.
+    ///
+    /// # Errors
+    /// The cluster has no such timeline.
+    pub(crate) fn timeline(&self, id: &str) -> Result<Timeline, String> {
+        let all = self.shards.values().flat_map(Shard::timelines).map(|objects| objects[0].name.timeline);
+        let all = Vec::from_iter(all);
+        all.iter().copied().find(|timeline| timeline.id() == id).ok_or_else(|| {
+            let ids = Vec::from_iter(all.iter().map(Timeline::id)).join(", ");
+            format!("the archive has no timeline {id}, but these: {ids}")
+        })
+    }
+
+    /// # Errors
+    /// The archive has no base of that shard.
+    pub(crate) fn locator<'a>(
+        &'a self,
+        id: ShardId,
+        timelines: &'a [Timeline],
+    ) -> Result<Locator<'a>, String> {
+        let shard = self.shards.get(&id).filter(|it| !it.ranges.is_empty() || !it.lone_bases.is_empty());
+        let shard = shard.ok_or_else(|| format!("the archive has no complete base of shard {id}"))?;
+        Ok(Locator {
+            bucket: &self.bucket,
+            shard,
+            is_sharded: self.shards.len() > 1 || id != FIRST_SHARD,
+            timelines,
+        })
     }
 
     /// The first and the last moment of any shard.
@@ -103,18 +122,17 @@ impl Reader {
         ranges().map(|range| range.from_ms).min().zip(ranges().map(|range| range.until_ms).max())
     }
 
-    /// Returns the state of a shard at `stop`, which is in `range`. If a base is damaged, the
-    /// replay begins with the one before it.
+    /// Returns the state of a shard at a point. If a base is damaged, the replay begins with the
+    /// one before it.
     ///
     /// # Errors
     /// An object that is needed cannot be read.
     pub(super) fn replay(
         &self,
-        range: &Range,
-        stop: Stop,
+        Point { range, revision }: Point<'_>,
         report: &mut dyn FnMut(Event),
     ) -> Result<KvMachine, String> {
-        let mut bases = range.bases.iter().rev().filter(|base| stop.follows(base)).peekable();
+        let mut bases = range.bases.iter().rev().filter(|base| base.name.last <= revision).peekable();
         let (base, mut machine, mut link) = loop {
             let base = bases.next().ok_or("the archive has no base before this moment")?;
             let mut machine = (self.new_machine)();
@@ -128,25 +146,17 @@ impl Reader {
         };
         let mut applied = base.name.last;
         machine.applied(applied);
-        let is_needed = |log: &&Stored| match stop {
-            Stop::Time(time_ms) => log.name.time_ms <= time_ms,
-            Stop::Revision(revision) => log.name.after() < revision,
+        let needed = || {
+            let logs = range.logs_after(base.name.last);
+            logs.take_while(|log| base.name.last < revision && log.name.after() < revision)
         };
-        let total =
-            base.bytes + range.logs_after(applied).take_while(is_needed).map(|it| it.bytes).sum::<u64>();
+        let total = base.bytes + needed().map(|it| it.bytes).sum::<u64>();
         let mut bytes = base.bytes;
-        for object in range.logs_after(applied) {
-            if stop == Stop::Revision(applied) {
-                break;
-            }
-            let explain = |error| without(range, applied, &machine, &error);
-            let log = self.log(object).map_err(explain)?;
+        for object in needed() {
+            let explain = |error| range.explain(applied, &error);
+            let log = read_log(&self.bucket, &object.name).map_err(explain)?;
             let entries = log.continuation(applied, link).ok_or_else(|| explain(foreign(object)))?;
-            let is_included = |entry: &&Entry| match stop {
-                Stop::Time(time_ms) => time_of(entry).is_none_or(|own| own <= time_ms),
-                Stop::Revision(revision) => entry.id.index <= revision,
-            };
-            for entry in entries.iter().take_while(is_included) {
+            for entry in entries.iter().take_while(|entry| entry.id.index <= revision) {
                 applied = entry.id.index;
                 if entry.kind == EntryKind::Command {
                     if !machine.can_apply(&entry.data) {
@@ -160,7 +170,7 @@ impl Reader {
                 }
             }
             machine.applied(applied);
-            if applied < object.name.last {
+            if applied == revision {
                 break;
             }
             link = log.link_at(applied).expect("the object has its last entry");
@@ -170,95 +180,7 @@ impl Reader {
         Ok(machine)
     }
 
-    /// Searches the entries of `range` from `last` backwards, until `find` returns something.
-    ///
-    /// # Errors
-    /// An object cannot be read.
-    pub(super) fn find_back<T>(
-        &self,
-        range: &Range,
-        last: Index,
-        mut find: impl FnMut(&Entry) -> Option<T>,
-    ) -> Result<Option<T>, String> {
-        let objects = Vec::from_iter(range.logs_after(0).filter(|it| !it.name.is_marker()));
-        for object in objects.into_iter().rev().filter(|it| it.name.after() < last) {
-            let log = self.log(object).map_err(|error| error.to_string())?;
-            let found = log.entries.iter().rev().filter(|entry| entry.id.index <= last).find_map(&mut find);
-            if found.is_some() {
-                return Ok(found);
-            }
-        }
-        Ok(None)
-    }
-
-    /// Returns the flushes that a restore from `range` can undo. It reads only their objects.
-    pub(crate) fn flushes(&self, range: &Range, report: &mut dyn FnMut(Event)) -> Vec<Flush> {
-        let first = range.bases[0].name;
-        let mut all = BTreeMap::new();
-        for object in range.logs.iter().filter(|it| it.name.has_flush()) {
-            match self.log(object) {
-                Ok(log) => all.extend(Flush::among(&log.entries).into_iter().map(|it| (it.revision, it))),
-                Err(error) => report(Event::Damage(format!("{error}. Its flushes are not listed"))),
-            }
-        }
-        let with_time = |flush: Flush| {
-            let earlier = || self.find_back(range, flush.revision, time_of).ok().flatten();
-            Flush { time_ms: flush.time_ms.or_else(earlier), ..flush }
-        };
-        all.into_values().filter(|flush| flush.revision > first.last).map(with_time).collect()
-    }
-
-    /// Reads all objects of a shard, and reports each that is damaged, missing, or no continuation
-    /// of the one before it.
-    ///
-    /// # Errors
-    /// The bucket fails.
-    pub(crate) fn verify(&self, shard: &Shard, report: &mut dyn FnMut(Event)) -> Result<(), String> {
-        let total = shard.objects.iter().map(|object| object.bytes).sum();
-        let mut bytes = 0;
-        for objects in shard.objects.chunk_by(|one, next| one.name.timeline == next.name.timeline) {
-            // The log object that reaches furthest so far, with its entries if it is whole.
-            let mut furthest: Option<(Index, Option<Log>)> = None;
-            for object in objects {
-                let Stored { name, .. } = object;
-                let mut log = None;
-                let link = match name.kind {
-                    Kind::Base => self.base(object, &mut |_| {}, |_| Ok(())).map(Some),
-                    Kind::Log { after, .. } => self.log(object).map(|it| log.insert(it).link_at(after)),
-                };
-                let expected = furthest.as_ref().and_then(|(_, log)| log.as_ref()?.link_at(name.after()));
-                match link {
-                    Ok(link) if link.zip(expected).is_some_and(|(own, other)| !own.matches(other)) => {
-                        report(Event::Damage(foreign(object).to_string()));
-                    }
-                    Ok(_) => {}
-                    // The writer has replaced a marker, or retention has removed the object.
-                    Err(error) if error.kind() == io::ErrorKind::NotFound => {}
-                    Err(error) if is_damage(&error) => report(Event::Damage(error.to_string())),
-                    Err(error) => return Err(error.to_string()),
-                }
-                if name.kind != Kind::Base {
-                    let last = furthest.as_ref().map_or(name.after(), |(last, _)| *last);
-                    if last < name.after() {
-                        let entries = format!("entries {} to {}", last + 1, name.after());
-                        report(Event::Damage(format!("the {entries} before the object {name} are missing")));
-                    }
-                    if furthest.is_none() || last < name.last {
-                        furthest = Some((name.last, log));
-                    }
-                }
-                bytes += object.bytes;
-                report(Event::Read { shard: name.timeline.shard, bytes, total });
-            }
-        }
-        Ok(())
-    }
-
-    fn log(&self, object: &Stored) -> io::Result<Log> {
-        Log::read(&object.name, self.bucket.get(&object.name.to_string())?)
-    }
-
-    fn base(
+    pub(super) fn base(
         &self,
         object: &Stored,
         report: &mut dyn FnMut(Event),
@@ -285,6 +207,19 @@ impl<R: io::Read> io::Read for Counted<'_, R> {
         (self.report)(Event::Read { shard, bytes: self.bytes, total: self.object.bytes });
         Ok(read)
     }
+}
+
+/// Notes where copies of a node have written into the archive of a shard.
+fn find_copies(bucket: &Bucket, shard: &mut Shard) -> io::Result<()> {
+    let mut forks = Vec::new();
+    for objects in shard.timelines() {
+        forks.extend(
+            branches::fork(bucket, objects, |_| true)?.map(|index| (objects[0].name.timeline, index)),
+        );
+    }
+    forks.into_iter().for_each(|(timeline, index)| shard.end_at_fork(timeline, index));
+    shard.rivals = branches::rivals(bucket, shard)?;
+    Ok(())
 }
 
 /// A shard has been a cluster of its own before it was added. What shard 0 has archived then is the
@@ -316,27 +251,8 @@ fn lines(all: &[Reader]) -> String {
     all.iter().map(line).collect()
 }
 
-/// Whether the object is at fault, and not the connection.
-fn is_damage(error: &io::Error) -> bool {
-    matches!(error.kind(), io::ErrorKind::InvalidData | io::ErrorKind::NotFound)
-}
-
-fn foreign(object: &Stored) -> io::Error {
+pub(super) fn foreign(object: &Stored) -> io::Error {
     let problem =
         format!("the object {} is refused: it does not continue the entries before it", object.name);
     io::Error::new(io::ErrorKind::InvalidData, problem)
-}
-
-/// Explains an error in the log object after entry `applied`, and what can be restored without it.
-fn without(range: &Range, applied: Index, machine: &KvMachine, error: &io::Error) -> String {
-    if !is_damage(error) {
-        return error.to_string();
-    }
-    let before_ms = machine.store().summary().time.saturating_sub(1);
-    let mut others = vec![format!("revision {applied} of this shard")];
-    others.extend((before_ms >= range.from_ms).then(|| format!("the moments until {}", shown(before_ms))));
-    let damaged = range.logs_after(applied).next().map_or(applied, |log| log.name.last);
-    let next = range.bases.iter().find(|base| base.name.last >= damaged);
-    others.extend(next.map(|base| format!("the moments from {} on", shown(base.name.time_ms))));
-    format!("{error}. These do not need it: {}", others.join("; "))
 }

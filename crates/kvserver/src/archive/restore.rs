@@ -15,14 +15,19 @@ use std::io;
 
 use kv_protocol::command::effect::Effect;
 use kv_protocol::command::reserved::{OWNERSHIP, RESERVED_DATABASE};
-use kv_protocol::slots::{self, FIRST_SHARD, Map, Move, Ownership, Phase, ShardId, Slots, Standing};
+use kv_protocol::slots::{self, FIRST_SHARD, Loss, Map, Move, Ownership, Phase, ShardId, Slots, Standing};
 use kv_store::keyspace::Dump;
 use raft_core::core::{Entry, Index};
 
-use super::catalog::{Range, Shard};
+use super::catalog::Range;
+use super::format::Timeline;
 use super::history::{effects_of, shown};
-use super::reader::{Event, Reader, Stop};
+use super::locator::Point;
+use super::reader::{Event, Reader};
 use crate::sorting::SharedSort as _;
+
+/// The archives of shards that work end closer together than this.
+pub(crate) const MAX_SPREAD_MS: u64 = 60_000;
 
 /// A time as `--at` names it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -40,6 +45,8 @@ pub(crate) struct Goal {
     pub(crate) time: Option<Time>,
     /// The last entry that is included.
     pub(crate) revisions: BTreeMap<ShardId, Index>,
+    /// In their shards, only these count.
+    pub(crate) timelines: Vec<Timeline>,
     /// Only these must be in the archive.
     pub(crate) slots: Slots,
 }
@@ -69,7 +76,8 @@ pub(crate) fn restore<T>(
     report: &mut dyn FnMut(Event),
     keep: impl FnMut(Dump) -> io::Result<T>,
 ) -> Result<Vec<Piece<T>>, String> {
-    let mut restore = Restore { reader, goal, report, keep, map: Map::default(), pieces: Vec::new() };
+    let points = reader.shards.keys().map(|&id| (id, locate(reader, goal, id))).collect();
+    let mut restore = Restore { reader, goal, report, keep, points, map: Map::default(), pieces: Vec::new() };
     for &shard in goal.revisions.keys() {
         restore.locate(shard)?;
     }
@@ -78,10 +86,10 @@ pub(crate) fn restore<T>(
     }
     for &shard in reader.shards.keys() {
         let is_removed = shard <= restore.map.last_id && !restore.map.shards.contains_key(&shard);
-        if let Ok((range, stop)) = restore.locate(shard)
+        if let Ok(point) = restore.locate(shard)
             && (!is_removed || restore.map.shards.is_empty())
         {
-            restore.add(range, stop)?;
+            restore.add(point)?;
             restore.check_owners()?;
         }
     }
@@ -89,7 +97,24 @@ pub(crate) fn restore<T>(
     while !missing.is_empty() {
         missing = missing.without(&restore.add_released(&missing)?);
     }
+    if goal.time == Some(Time::Latest) {
+        restore.check_losses()?;
+        restore.check_ends()?;
+    }
     Ok(restore.pieces)
+}
+
+/// Returns where the archive has the goal for a shard, or why it does not.
+fn locate<'a>(reader: &'a Reader, goal: &'a Goal, id: ShardId) -> Result<Point<'a>, String> {
+    let locator = reader.locator(id, &goal.timelines)?;
+    match (goal.revisions.get(&id), goal.time) {
+        (Some(&revision), _) => locator.at_revision(revision),
+        (None, Some(Time::At(time_ms))) => locator.at_time(time_ms),
+        (None, Some(Time::Latest)) => locator.latest(),
+        (None, None) => Err(format!(
+            "each shard has its own revisions: add --at-revision {id}:REVISION, or --at TIME for the others"
+        )),
+    }
 }
 
 struct Restore<'a, T, K> {
@@ -97,48 +122,28 @@ struct Restore<'a, T, K> {
     goal: &'a Goal,
     report: &'a mut dyn FnMut(Event),
     keep: K,
+    /// Of each shard in the archive.
+    points: BTreeMap<ShardId, Result<Point<'a>, String>>,
     /// The newest one in the states so far; empty without shards.
     map: Map,
     pieces: Vec<Piece<T>>,
 }
 
 impl<'a, T, K: FnMut(Dump) -> io::Result<T>> Restore<'a, T, K> {
-    /// Returns where the archive has the goal for a shard, or why it does not.
-    fn locate(&self, id: ShardId) -> Result<(&'a Range, Stop), String> {
-        let Some(shard) = self.reader.shards.get(&id).filter(|shard| !shard.ranges.is_empty()) else {
-            return Err(format!("the archive has no complete base of shard {id}"));
-        };
-        let whose = if self.reader.shards.len() > 1 { format!(" of shard {id}") } else { String::new() };
-        match (self.goal.revisions.get(&id), self.goal.time) {
-            (Some(&revision), _) => {
-                let stop = Stop::Revision(revision);
-                let has_it =
-                    |it: &&Range| revision <= it.last && it.bases.iter().any(|base| stop.follows(base));
-                shard.ranges.iter().rfind(has_it).map(|range| (range, stop)).ok_or_else(|| {
-                    let ranges =
-                        shard.ranges.iter().map(|it| format!("{} to {}", it.bases[0].name.last, it.last));
-                    let ranges = Vec::from_iter(ranges).join(", ");
-                    format!("the archive{whose} has no revision {revision}, but the revisions {ranges}")
-                })
-            }
-            (None, Some(Time::At(time_ms))) => {
-                let range = shard.range_at(time_ms).ok_or_else(|| nearest(shard, &whose, time_ms))?;
-                Ok((range, Stop::Time(time_ms)))
-            }
-            (None, Some(Time::Latest)) => {
-                let range = shard.ranges.last().expect("it has ranges");
-                Ok((range, Stop::Revision(range.last)))
-            }
-            (None, None) => Err(format!(
-                "each shard has its own revisions: add --at-revision {id}:REVISION, or --at TIME for the others"
-            )),
-        }
+    fn locate(&self, id: ShardId) -> Result<Point<'a>, String> {
+        self.points.get(&id).cloned().unwrap_or_else(|| {
+            Err(format!(
+                "the archive has no object of shard {id}: its nodes lack the setting `archive`, or name another one. \
+                 Choose a moment before the shard got its slots, or leave them out with --slots"
+            ))
+        })
     }
 
     /// Replays a shard, and adds a piece with all slots that it has then.
-    fn add(&mut self, range: &Range, stop: Stop) -> Result<&mut Piece<T>, String> {
-        let shard = range.bases[0].name.timeline.shard;
-        let machine = self.reader.replay(range, stop, self.report)?;
+    fn add(&mut self, point: Point<'_>) -> Result<&mut Piece<T>, String> {
+        let Point { range, revision: last } = point;
+        let shard = range.timeline().shard;
+        let machine = self.reader.replay(point, self.report)?;
         let pin = machine.store().view().pin();
         let own = match pin.routes() {
             Some(routes) => {
@@ -153,10 +158,11 @@ impl<'a, T, K: FnMut(Dump) -> io::Result<T>> Restore<'a, T, K> {
         let slots = if own.standing == Standing::Fenced { Slots::default() } else { own.slots.clone() };
         let slots = slots.within(&self.goal.slots);
         let revision = pin.revision();
-        let time_ms = match stop {
-            Stop::Time(time_ms) => time_ms,
-            Stop::Revision(revision) if revision == range.last => range.until_ms,
-            Stop::Revision(_) => pin.time(),
+        let is_goal = !self.goal.revisions.contains_key(&shard) && self.locate(shard)?.revision == last;
+        let time_ms = match self.goal.time {
+            Some(Time::At(time_ms)) if is_goal => time_ms,
+            _ if last == range.last && !range.logs.is_empty() => range.until_ms,
+            _ => pin.time(),
         };
         let served = Ownership { slots: slots.clone(), ..Ownership::default() };
         let backup = (self.keep)(Dump::of_shard(pin, &served).with_shared());
@@ -166,17 +172,63 @@ impl<'a, T, K: FnMut(Dump) -> io::Result<T>> Restore<'a, T, K> {
     }
 
     /// Fails if the archive lacks the goal for a shard that has wanted slots, or may have taken
-    /// over frozen ones. At the end of the archive, a new shard may have archived nothing yet,
-    /// while its source still has the keys.
+    /// over frozen ones.
     fn check_owners(&self) -> Result<(), String> {
-        if self.goal.time == Some(Time::Latest) {
-            return Ok(());
-        }
         let frozen = self.pieces.iter().filter_map(|piece| piece.own.moving(Phase::Frozen));
         let owners = self.map.shards.iter().map(|(&id, shard)| (id, &shard.slots));
         let owners = owners.chain(frozen.map(|moved| (moved.to, &moved.slots)));
         let mut needed = owners.filter(|(_, slots)| !slots.within(&self.goal.slots).is_empty());
         needed.try_for_each(|(shard, _)| self.locate(shard).map(drop))
+    }
+
+    /// Fails if the goal is to refill slots, and the latest state has given them up.
+    fn check_losses(&self) -> Result<(), String> {
+        let is_wanted = |loss: &&Loss| !loss.slots.within(&self.goal.slots).is_empty();
+        let Some(Loss { shard: id, slots }) = self.map.losses.iter().rfind(is_wanted) else { return Ok(()) };
+        let is_chosen =
+            !self.goal.revisions.is_empty() || self.goal.timelines.iter().any(|it| it.shard == *id);
+        let Some(shard) =
+            self.reader.shards.get(id).filter(|_| self.goal.slots != Slots::all() && !is_chosen)
+        else {
+            return Ok(());
+        };
+        let successor = self.locate(*id).ok().filter(|_| self.map.shards.contains_key(id));
+        let is_former =
+            |it: &&Range| successor.is_none_or(|point| point.range.timeline().group != it.timeline().group);
+        let Some(former) = shard.ranges.iter().filter(is_former).max_by_key(|it| it.until_ms) else {
+            return Ok(());
+        };
+        let piece =
+            self.pieces.iter().find(|piece| !piece.slots.is_empty()).expect("a piece has the wanted slots");
+        let present = self.reader.locator(piece.shard, &[])?.arguments(self.locate(piece.shard)?);
+        Err(format!(
+            "slots {slots} were emptied when shard {id} was lost, so their latest state lacks its keys. The archive of \
+             the lost shard ends at {0}: restore its keys with --at {0}. For the state after the loss, add {present}",
+            shown(former.until_ms)
+        ))
+    }
+
+    /// Fails if the archive of a shard ends long before that of another. The shard may have taken
+    /// writes since.
+    fn check_ends(&self) -> Result<(), String> {
+        let is_open = |id: &ShardId| !self.goal.revisions.contains_key(id);
+        let ends = self.map.shards.iter().filter(|(id, _)| is_open(id));
+        let ends = Vec::from_iter(ends.filter_map(|(id, shard)| Some((*id, shard, self.locate(*id).ok()?))));
+        let newest_ms = ends.iter().map(|(.., point)| point.range.until_ms).max().unwrap_or(0);
+        for (id, shard, point) in ends {
+            let is_needed = !shard.slots.within(&self.goal.slots).is_empty()
+                || self.pieces.iter().any(|piece| piece.shard == id && !piece.slots.is_empty());
+            if is_needed && point.range.until_ms + MAX_SPREAD_MS < newest_ms {
+                return Err(format!(
+                    "the archive of shard {id} ends at {0}, and that of another shard at {1}, so later writes of shard \
+                     {id} may be missing. To accept that, add {2}. --at {0} restores all shards as of that moment",
+                    shown(point.range.until_ms),
+                    shown(newest_ms),
+                    self.reader.locator(id, &[])?.arguments(point)
+                ));
+            }
+        }
+        Ok(())
     }
 
     /// Leaves each slot to the piece that has gained it last. Returns the slots that none has.
@@ -204,9 +256,10 @@ impl<'a, T, K: FnMut(Dump) -> io::Result<T>> Restore<'a, T, K> {
             if piece.own.number() <= number {
                 break;
             }
-            let (range, _) = self.locate(piece.shard)?;
+            let range = self.locate(piece.shard)?.range;
+            let locator = self.reader.locator(piece.shard, &[])?;
             let is_wanted = |(_, moved): &(Index, Move)| !moved.slots.within(missing).is_empty();
-            let found = self.reader.find_back(range, piece.revision, |it| freeze_in(it).filter(is_wanted))?;
+            let found = locator.find_back(range, piece.revision, |it| freeze_in(it).filter(is_wanted))?;
             if let Some((revision, moved)) = found.filter(|(_, moved)| moved.number > number) {
                 last_freeze = Some((range, revision, moved));
             }
@@ -227,13 +280,11 @@ impl<'a, T, K: FnMut(Dump) -> io::Result<T>> Restore<'a, T, K> {
         // Once the target has owned the slots, the keys of the source are out of date.
         match self.pieces.iter().find(|piece| piece.shard == moved.to) {
             Some(target) if target.own.gained >= moved.number => return Err(lost()),
-            None if self.goal.time != Some(Time::Latest) || self.locate(moved.to).is_ok() => {
-                return Err(self.locate(moved.to).err().unwrap_or_else(lost));
-            }
-            _ => {}
+            Some(_) => {}
+            None => return Err(self.locate(moved.to).err().unwrap_or_else(lost)),
         }
         let slots = moved.slots.within(missing);
-        self.add(range, Stop::Revision(revision))?.slots = slots.clone();
+        self.add(Point { range, revision })?.slots = slots.clone();
         Ok(slots)
     }
 }
@@ -248,24 +299,4 @@ fn freeze_in(entry: &Entry) -> Option<(Index, Move)> {
         _ => None,
     })?;
     Some((entry.id.index, own.moving(Phase::Frozen)?.clone()))
-}
-
-/// Explains that a shard has no range at a time, and names the nearest moments that it has.
-fn nearest(shard: &Shard, whose: &str, time_ms: u64) -> String {
-    let before = shard.ranges.iter().map(|range| range.until_ms).filter(|until| *until < time_ms).max();
-    let after = shard.ranges.iter().map(|range| range.from_ms).filter(|from| *from > time_ms).min();
-    let time = shown(time_ms);
-    match (before.map(shown), after.map(shown)) {
-        (Some(before), None) if shard.stranded_until().is_some() => format!(
-            "{time} is in a gap of the archive{whose}: an object or a base is missing. The nearest moment is {before}"
-        ),
-        (Some(before), Some(after)) => {
-            format!("{time} is in a gap of the archive{whose}. The nearest moments are {before} and {after}")
-        }
-        (None, Some(after)) => format!("{time} is before the archive{whose}. Its first moment is {after}"),
-        (before, None) => format!(
-            "{time} is after the end of the archive{whose}. Its last moment is {}, and --at latest restores it",
-            before.unwrap_or_default()
-        ),
-    }
 }

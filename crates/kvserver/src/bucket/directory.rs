@@ -13,6 +13,7 @@ use ring::rand::SystemRandom;
 
 use super::{NewObject, Object, Store};
 use crate::durable::{self, NewFile};
+use crate::sorting::SharedSort as _;
 
 const PARTS: &str = ".parts";
 
@@ -62,22 +63,46 @@ impl Directory {
         Ok(new)
     }
 
-    /// Adds the files in `folder` whose names begin with `prefix`. `folder` is empty, or has a `/`.
-    fn collect(&self, folder: &str, prefix: &str, objects: &mut Vec<Object>) -> io::Result<()> {
+    /// Adds the files in `folder` that are wanted, in the order of their names. `folder` is empty,
+    /// or has a `/`. Of the other files it reads only the names.
+    fn collect(&self, folder: &str, wanted: &Wanted<'_>, objects: &mut Vec<Object>) -> io::Result<()> {
         let Some(entries) = if_found(fs::read_dir(self.root.join(folder)))? else { return Ok(()) };
+        let mut names = Vec::new();
         for entry in entries {
             let entry = entry?;
-            let Some(name) = name_of(&entry, folder).filter(|name| name.starts_with(prefix)) else {
-                continue;
+            let may_be_wanted = |name: &String| {
+                name.starts_with(wanted.prefix)
+                    && (name.as_str() > wanted.after || wanted.after.starts_with(name.as_str()))
             };
-            match if_found(fs::metadata(entry.path()))? {
-                Some(file) if file.is_dir() => self.collect(&format!("{name}/"), prefix, objects)?,
-                Some(file) if file.is_file() => objects.push(Object { name, bytes: file.len() }),
-                _ => {}
+            if let Some(name) = name_of(&entry, folder).filter(may_be_wanted) {
+                let is_folder = if_found(entry.file_type())?
+                    .is_some_and(|it| it.is_dir() || it.is_symlink() && entry.path().is_dir());
+                names.push(if is_folder { name + "/" } else { name });
+            }
+        }
+        names.shared_sort();
+        for name in names {
+            if objects.len() >= wanted.limit {
+                break;
+            }
+            if name.ends_with('/') {
+                self.collect(&name, wanted, objects)?;
+            } else if let Some(file) = if_found(fs::metadata(self.root.join(&name)))?
+                && file.is_file()
+                && name.as_str() > wanted.after
+            {
+                objects.push(Object { name, bytes: file.len() });
             }
         }
         Ok(())
     }
+}
+
+/// The arguments of a list.
+struct Wanted<'a> {
+    prefix: &'a str,
+    after: &'a str,
+    limit: usize,
 }
 
 impl Store for Directory {
@@ -91,10 +116,10 @@ impl Store for Directory {
         Ok(Box::new(BufReader::with_capacity(BUFFER_BYTES, file)))
     }
 
-    fn list(&self, prefix: &str) -> io::Result<Vec<Object>> {
+    fn list(&self, prefix: &str, after: &str, limit: usize) -> io::Result<Vec<Object>> {
         let folder = &prefix[..prefix.rfind('/').map_or(0, |slash| slash + 1)];
         let mut objects = Vec::new();
-        offload(|| self.collect(folder, prefix, &mut objects))?;
+        offload(|| self.collect(folder, &Wanted { prefix, after, limit }, &mut objects))?;
         Ok(objects)
     }
 

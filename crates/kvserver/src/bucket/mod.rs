@@ -66,7 +66,8 @@ pub(crate) struct Bucket {
 trait Store: Send + Sync {
     fn create(self: Arc<Self>, name: &str) -> io::Result<Box<dyn NewObject>>;
     fn get(self: Arc<Self>, name: &str) -> io::Result<Box<dyn Read + Send>>;
-    fn list(&self, prefix: &str) -> io::Result<Vec<Object>>;
+    /// Returns at least the first `limit` objects after the name `after`, in any order.
+    fn list(&self, prefix: &str, after: &str, limit: usize) -> io::Result<Vec<Object>>;
     fn delete(&self, name: &str) -> io::Result<()>;
 }
 
@@ -146,10 +147,24 @@ impl Bucket {
     /// # Errors
     /// The list would be incomplete.
     pub(crate) fn list(&self, prefix: &str) -> Result<Vec<Object>, BucketError> {
-        let objects = check_name(&format!("{prefix}x")).and_then(|()| self.store.list(prefix));
+        self.list_after(prefix, "", usize::MAX)
+    }
+
+    /// Returns the first `limit` objects of [`Bucket::list`] whose names sort after `after`.
+    ///
+    /// # Errors
+    /// The list would be incomplete.
+    pub(crate) fn list_after(
+        &self,
+        prefix: &str,
+        after: &str,
+        limit: usize,
+    ) -> Result<Vec<Object>, BucketError> {
+        let objects = check_name(&format!("{prefix}x")).and_then(|()| self.store.list(prefix, after, limit));
         let mut objects = objects.map_err(|cause| self.error("list", prefix, cause))?;
-        objects.retain(|object| check_name(&object.name).is_ok());
+        objects.retain(|object| *object.name > *after && check_name(&object.name).is_ok());
         objects.shared_sort_by(|a, b| a.name.cmp(&b.name));
+        objects.truncate(limit);
         Ok(objects)
     }
 

@@ -78,6 +78,10 @@ fn a_directory_lists_only_whole_objects() {
     assert!(read(&bucket, "a/log/1").unwrap() == large);
     assert_eq!(names(&bucket, "a"), ["a/base/1", "a/log/1", "ab"]);
     assert_eq!(bucket.list("a/b").unwrap(), [Object { name: "a/base/1".to_owned(), bytes: 4 }]);
+    let after = |after, limit| {
+        Vec::from_iter(bucket.list_after("a", after, limit).unwrap().into_iter().map(|it| it.name))
+    };
+    assert_eq!([after("a/base/1", 9), after("a/log/0", 1)], [vec!["a/log/1", "ab"], vec!["a/log/1"]]);
     assert_eq!(folder.path().join("new/.parts").read_dir().unwrap().count(), 0);
     bucket.delete("ab").unwrap();
     bucket.delete("ab").unwrap();

@@ -1,4 +1,8 @@
-//! `kvctl archive list` and `verify`, and the flags with which `kvctl restore` chooses a moment.
+//! `kvctl archive`, and the flags with which `kvctl restore` chooses a moment.
+
+mod base;
+mod list;
+mod prune;
 
 use std::fs::File;
 use std::io::Write as _;
@@ -7,27 +11,29 @@ use std::path::{Path, PathBuf};
 use clap::{Args, Subcommand};
 use kv_protocol::slots::{FIRST_SHARD, ShardId, Slots};
 use kv_store::keyspace::Dump;
-use serde_json::{Value, json};
+use serde_json::json;
 
 use super::output::Output;
 use super::progress::Progress;
-use super::{CtlError, FAILED, OK, files, moment, table};
-use crate::archive::catalog::Shard;
-use crate::archive::history::{Flush, shown};
+use super::{CtlError, FAILED, OK, Session, files, moment};
+use crate::archive::history::shown;
 use crate::archive::reader::{Event, NewMachine, Reader};
-use crate::archive::restore::{Goal, Piece, Time, restore};
+use crate::archive::restore::{Goal, MAX_SPREAD_MS, Piece, Time, restore};
+use crate::archive::verify::{self, Totals};
 use crate::bucket::Bucket;
-use crate::sorting::SharedSort as _;
-
-/// The archives of shards that work end closer together than this.
-const MAX_SPREAD_MS: u64 = 60_000;
+use crate::conf::Config;
 
 #[derive(Subcommand)]
 pub(super) enum ArchiveCommand {
     /// Show the moments that an archive can restore, its gaps, and each FLUSHALL and FLUSHDB in it
     List(Address),
-    /// Read all objects of an archive; fails if one is damaged or missing
+    /// Read all objects of an archive; fails if one is damaged or missing, or if the latest moment
+    /// of all shards cannot be restored
     Verify(Address),
+    /// Have each shard of the running cluster upload a new base, and wait until it is read back
+    Base,
+    /// Remove the objects that the retention does not need, or the timeline of a copied node
+    Prune(prune::Prune),
 }
 
 #[derive(Args)]
@@ -50,6 +56,10 @@ pub(super) struct Choice {
     /// each shard, separated by commas; --at applies to the others
     #[arg(long, value_name = "REVISION", value_parser = revision, value_delimiter = ',')]
     at_revision: Vec<(ShardId, u64)>,
+    /// The timeline to restore, if several have the moment. `kvctl archive list` shows the IDs.
+    /// With shards, name one for each shard that needs it, separated by commas
+    #[arg(long = "timeline", value_name = "ID", value_delimiter = ',')]
+    timelines: Vec<String>,
     /// The cluster to restore, if the archive has several
     #[arg(long = "cluster", value_name = "ID", value_parser = cluster_id)]
     cluster_id: Option<u64>,
@@ -72,11 +82,9 @@ impl Choice {
         new_machine: NewMachine,
     ) -> Result<Vec<(Slots, File)>, String> {
         let reader = Reader::open(&bucket(url)?, self.cluster_id, new_machine)?;
-        let goal = Goal { time: self.at, revisions: self.at_revision.iter().copied().collect(), slots };
-        if self.at == Some(Time::Latest) {
-            let mut open = reader.shards.iter().filter(|(id, _)| !goal.revisions.contains_key(id));
-            open.try_for_each(|(id, shard)| check_end(*id, shard))?;
-        }
+        let timelines = self.timelines.iter().map(|id| reader.timeline(id)).collect::<Result<_, _>>()?;
+        let goal =
+            Goal { time: self.at, revisions: self.at_revision.iter().copied().collect(), timelines, slots };
         let keep = |mut dump: Dump| {
             let mut file = files::temporary()?;
             dump.try_for_each(|part| file.write_all(&part)).map_err(files::of_temporary)?;
@@ -99,29 +107,31 @@ impl Choice {
     }
 }
 
-/// Fails if the last state that a shard can restore is older than its last archived write.
-fn check_end(id: ShardId, shard: &Shard) -> Result<(), String> {
-    let (Some(stranded_ms), Some(range)) = (shard.stranded_until(), shard.ranges.last()) else {
-        return Ok(());
-    };
-    Err(format!(
-        "the archive of shard {id} has writes until {} that cannot be restored, because an object or a base is \
-         missing. To accept their loss and restore the state of {}, add --at-revision {id}:{}",
-        shown(stranded_ms),
-        shown(range.until_ms),
-        range.last
-    ))
-}
-
 impl ArchiveCommand {
-    pub(super) fn run(&self, output: &Output) -> Result<u8, CtlError> {
-        let (ArchiveCommand::List(address) | ArchiveCommand::Verify(address)) = self;
-        let readers = bucket(&address.url).and_then(|bucket| Reader::all(&bucket, address.cluster_id));
-        let readers = readers.map_err(CtlError::Start)?;
-        match self {
-            ArchiveCommand::List(_) => Ok(list(&readers, output)),
-            ArchiveCommand::Verify(_) => verify(&readers, output).map_err(CtlError::Start),
-        }
+    /// Executes the command, unless it needs a running cluster.
+    pub(super) fn run_alone(
+        &self,
+        output: &Output,
+        config: &dyn Fn() -> Result<Option<Config>, CtlError>,
+        new_machine: NewMachine,
+    ) -> Option<Result<u8, CtlError>> {
+        let open = |address: &Address| Reader::all(&bucket(&address.url)?, address.cluster_id, new_machine);
+        let result = match self {
+            ArchiveCommand::List(address) => {
+                open(address).map(|readers| list::run(&readers, address.cluster_id.is_some(), output))
+            }
+            ArchiveCommand::Verify(address) => open(address).and_then(|readers| verify(&readers, output)),
+            ArchiveCommand::Prune(prune) => {
+                return Some(config().and_then(|it| prune.run(it.as_ref(), output)));
+            }
+            ArchiveCommand::Base => return None,
+        };
+        Some(result.map_err(CtlError::Start))
+    }
+
+    pub(super) fn run(&self, session: &Session) -> Result<u8, CtlError> {
+        let alone = self.run_alone(&session.output, &|| Ok(None), session.new_machine);
+        alone.unwrap_or_else(|| base::run(session))
     }
 }
 
@@ -151,129 +161,14 @@ impl Watcher {
     }
 }
 
-fn list(readers: &[Reader], output: &Output) -> u8 {
-    let mut watcher = Watcher::new("warning: ");
-    let mut clusters = Vec::new();
-    let mut sections = Vec::new();
-    for reader in readers {
-        let mut flushes = Vec::new();
-        for (&id, shard) in &reader.shards {
-            let found = shard.ranges.iter().flat_map(|range| reader.flushes(range, &mut watcher.report()));
-            flushes.extend(found.map(|flush| (id, flush)));
-        }
-        flushes.shared_sort_by_key(|(_, flush)| flush.time_ms);
-        clusters.push(cluster_json(reader, &flushes));
-        sections.push(cluster_lines(reader, &flushes).join("\n"));
-    }
-    let text =
-        if output.is_json() { json!({ "clusters": clusters }).to_string() } else { sections.join("\n\n") };
-    output.line(text.as_bytes());
-    OK
-}
-
-fn cluster_lines(reader: &Reader, flushes: &[(ShardId, Flush)]) -> Vec<String> {
-    let mut rows = vec![["shard", "kind", "from", "until", "revisions", "bases", "size"].map(str::to_owned)];
-    for (id, shard) in &reader.shards {
-        let first = rows.len();
-        for range in &shard.ranges {
-            let bytes: u64 = range.bases.iter().chain(&range.logs).map(|object| object.bytes).sum();
-            rows.push([
-                id.to_string(),
-                "range".to_owned(),
-                shown(range.from_ms),
-                shown(range.until_ms),
-                format!("{}-{}", range.bases[0].name.last, range.last),
-                range.bases.len().to_string(),
-                mebibytes(bytes),
-            ]);
-        }
-        let row = |cells: [&str; 3]| {
-            [&*id.to_string(), cells[0], cells[1], cells[2], "", "", ""].map(str::to_owned)
-        };
-        rows.extend(shard.gaps().into_iter().map(|(from, until)| row(["gap", &shown(from), &shown(until)])));
-        let stranded = shard.ranges.last().zip(shard.stranded_until());
-        rows.extend(stranded.map(|(range, until)| row(["no base", &shown(range.until_ms), &shown(until)])));
-        rows.extend(shard.ranges.is_empty().then(|| row(["no base", "", ""])));
-        rows[first..].shared_sort_by(|one, other| one[2..4].cmp(&other[2..4]));
-    }
-    let mut lines = vec![format!("cluster {:016x}", reader.cluster)];
-    lines.extend(table::lines(&rows, &[], None));
-    if flushes.is_empty() {
-        lines.push("no FLUSHALL or FLUSHDB".to_owned());
-        return lines;
-    }
-    let mut rows = vec![["shard", "flush", "time", "revision", "the state before it"].map(str::to_owned)];
-    for (id, flush @ Flush { revision, time_ms, .. }) in flushes {
-        let by_revision = match reader.shards.len() {
-            1 => format!("--at-revision {}", revision - 1),
-            _ => format!("--at-revision {id}:{}", revision - 1),
-        };
-        let by_time = before(flush).map(|time| format!("--at {time} or ")).unwrap_or_default();
-        let time = time_ms.map(shown).unwrap_or_default();
-        rows.push([id.to_string(), flush.command(), time, revision.to_string(), by_time + &by_revision]);
-    }
-    lines.push(String::new());
-    lines.extend(table::lines(&rows, &[], None));
-    lines
-}
-
-fn cluster_json(reader: &Reader, flushes: &[(ShardId, Flush)]) -> Value {
-    let shard = |(id, shard): (&ShardId, &Shard)| {
-        let ranges = shard.ranges.iter().map(|range| {
-            json!({
-                "from": shown(range.from_ms),
-                "until": shown(range.until_ms),
-                "first_revision": range.bases[0].name.last,
-                "last_revision": range.last,
-                "bases": range.bases.len(),
-            })
-        });
-        let gaps = shard
-            .gaps()
-            .into_iter()
-            .map(|(from, until)| json!({ "from": shown(from), "until": shown(until) }));
-        let bytes: u64 = shard.objects.iter().map(|object| object.bytes).sum();
-        json!({ "shard": id, "bytes": bytes, "ranges": Value::from_iter(ranges), "gaps": Value::from_iter(gaps),
-            "stranded_until": shard.stranded_until().map(shown) })
-    };
-    let flush = |(id, flush): &(ShardId, Flush)| {
-        json!({
-            "shard": id,
-            "time": flush.time_ms.map(shown),
-            "before": before(flush),
-            "revision": flush.revision,
-            "databases": flush.databases,
-        })
-    };
-    json!({
-        "cluster": format!("{:016x}", reader.cluster),
-        "shards": Value::from_iter(reader.shards.iter().map(shard)),
-        "flushes": Value::from_iter(flushes.iter().map(flush)),
-    })
-}
-
-/// The last moment before a flush.
-fn before(flush: &Flush) -> Option<String> {
-    flush.time_ms.map(|time_ms| shown(time_ms - 1))
-}
-
 fn verify(readers: &[Reader], output: &Output) -> Result<u8, String> {
     let mut watcher = Watcher::new("");
-    let mut objects = 0;
-    let mut bytes = 0;
-    let mut gaps = 0;
+    let mut totals = Totals::default();
     for reader in readers {
-        for (id, shard) in &reader.shards {
-            reader.verify(shard, &mut watcher.report())?;
-            if shard.ranges.is_empty() {
-                let problem = format!("shard {id} of cluster {:016x} has no complete base", reader.cluster);
-                watcher.report()(Event::Damage(problem));
-            }
-            objects += shard.objects.len();
-            bytes += shard.objects.iter().map(|object| object.bytes).sum::<u64>();
-            gaps += shard.gaps().len();
-        }
+        verify::verify(reader, &mut totals, &mut watcher.report()).map_err(|error| error.to_string())?;
     }
+    let Totals { objects, bytes } = totals;
+    let gaps: usize = readers.iter().flat_map(|it| it.shards.values()).map(|shard| shard.gaps().len()).sum();
     watcher.progress.end_line();
     let problems = watcher.damage;
     let text = match output.is_json() {

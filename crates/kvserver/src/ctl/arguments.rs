@@ -263,7 +263,7 @@ pub(super) enum Command {
     /// The source is verified first. If it is damaged, nothing is written.
     #[command(after_help = restore::EXAMPLES)]
     Restore(Restore),
-    /// List or verify an archive; needs no running cluster
+    /// List, verify or prune an archive, or order a new base
     Archive {
         #[command(subcommand)]
         action: ArchiveCommand,
@@ -418,6 +418,7 @@ impl Command {
                 | Command::Top { .. }
                 | Command::Member { action: MemberCommand::List }
                 | Command::Shard { action: ShardCommand::List }
+                | Command::Archive { action: ArchiveCommand::List(_) | ArchiveCommand::Verify(_) }
         )
     }
 

@@ -5,11 +5,13 @@ use std::net::{SocketAddr, TcpStream};
 use std::path::Path;
 use std::time::Duration;
 
+use fiber_runtime::time;
 use kv_client::BlockingClerk;
 use kv_protocol::command::Health;
 use kv_protocol::wire::proto::MemberEntry;
 use kv_protocol::wire::shards::Report;
 
+use crate::archive::calls::{BASE, Order, call};
 use crate::conf::{Config, is_address, look_up, node_lines};
 use crate::full_status::FullStatus;
 use crate::verdict::Vitals;
@@ -152,6 +154,25 @@ impl Endpoint {
         for &address in self.found.as_ref().map_err(String::clone)? {
             match clerk.run(move |clerk| clerk.shards_at(address)) {
                 Ok(report) => return Ok(report),
+                Err(error) => problem = error.to_string(),
+            }
+        }
+        Err(problem)
+    }
+
+    /// Orders a base of the archive, or looks at that order. `None` from a node before 0.5.0.
+    pub(super) fn order_base(
+        &self,
+        clerk: &BlockingClerk,
+        number: Option<u64>,
+        timeout: Duration,
+    ) -> Result<Option<Order>, String> {
+        let mut problem = String::new();
+        for &address in self.found.as_ref().map_err(String::clone)? {
+            match clerk
+                .run(move |clerk| call(&clerk.channel_to(address), BASE, &number, time::now() + timeout))
+            {
+                Ok(order) => return Ok(order),
                 Err(error) => problem = error.to_string(),
             }
         }

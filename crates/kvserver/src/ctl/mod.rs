@@ -116,8 +116,10 @@ fn main_with(arguments: impl IntoIterator<Item = OsString>, new_machine: NewMach
             }
         };
     }
-    if let Command::Archive { action } = &arguments.command {
-        return ExitCode::from(with_output(report(&output, action.run(&output)), &arguments.command));
+    if let Command::Archive { action } = &arguments.command
+        && let Some(result) = action.run_alone(&output, &|| arguments.cluster.config(), new_machine)
+    {
+        return ExitCode::from(with_output(report(&output, result), &arguments.command));
     }
     let session = match Session::open(&arguments, output, new_machine) {
         Ok(session) => session,
@@ -365,7 +367,7 @@ impl Session {
                 Ok(OK)
             }
             Command::Restore(restore) => restore.run(self),
-            Command::Archive { action } => action.run(output),
+            Command::Archive { action } => action.run(self),
             Command::Import { source, force, skip_others, one_node, redis_tls, live } => {
                 let Some(source) = source else {
                     clerk.run(follow::detach).map_err(CtlError::Start)?;

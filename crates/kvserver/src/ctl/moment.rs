@@ -1,6 +1,8 @@
 //! Reads a time as people write it. A time whose zone is unclear is refused: an hour's error would
 //! restore the wrong data.
 
+use std::path::PathBuf;
+
 use jiff::fmt::{rfc2822, strtime};
 use jiff::tz::TimeZone;
 use jiff::{Span, Timestamp};
@@ -16,11 +18,12 @@ pub(super) fn parse(text: &str) -> Result<Time, String> {
 }
 
 fn parse_at(text: &str, now: Timestamp) -> Result<Time, String> {
-    let text = Vec::from_iter(text.split_whitespace()).join(" ").to_ascii_uppercase();
+    let in_zone = in_named_zone(text).transpose()?;
+    let text = normal(text);
     if text == "LATEST" {
         return Ok(Time::Latest);
     }
-    let found = unix(&text).or_else(|| relative(&text, now)).or_else(|| calendar(&text));
+    let found = in_zone.or_else(|| unix(&text)).or_else(|| relative(&text, now)).or_else(|| calendar(&text));
     if let Some(time) = found {
         return u64::try_from(time.as_millisecond()).map(Time::At).map_err(|_| "it is before 1970".into());
     }
@@ -29,12 +32,51 @@ fn parse_at(text: &str, now: Timestamp) -> Result<Time, String> {
         text.split(' ').find(|word| word.bytes().all(|it| it.is_ascii_alphabetic()) && with_offset(word));
     let problem = match abbreviation {
         Some(zone) if !["", "AM", "PM"].contains(&zone) => {
-            format!("the offset of {zone} is unclear: the only names of zones are UTC, GMT and Z")
+            format!("the offset of {zone} is unclear: write UTC, an offset, or a zone such as Europe/Berlin")
         }
         _ if calendar(&format!("{text} +00:00")).is_some() => "it has no time zone".to_owned(),
         _ => "it is no date with a time of day and a zone".to_owned(),
     };
     Err(format!("{problem}. {EXAMPLES}"))
+}
+
+/// Returns the words in capitals, with one blank between them, and with the hours from 0 to 23.
+fn normal(text: &str) -> String {
+    let text = text.to_ascii_uppercase();
+    let mut words = Vec::from_iter(text.split_whitespace().map(str::to_owned));
+    let half = words.iter().position(|word| ["AM", "PM"].contains(&&**word));
+    let clock = words.iter().position(|word| word.contains(':') && !is_offset(word));
+    if let Some((half, clock)) = half.zip(clock)
+        && let Some((hour, rest)) = words[clock].split_once(':')
+        && let Ok(hour @ 1..=12) = hour.parse::<u8>()
+    {
+        words[clock] = format!("{:02}:{rest}", hour % 12 + if words[half] == "PM" { 12 } else { 0 });
+        words.remove(half);
+    }
+    words.join(" ")
+}
+
+/// Reads a time whose last word is a zone of this machine, such as `Europe/Berlin`.
+fn in_named_zone(text: &str) -> Option<Result<Timestamp, String>> {
+    let (local, name) = text.trim().rsplit_once(' ')?;
+    let is_part = |part: &str| part.starts_with(|it: char| it.is_ascii_alphabetic()) && !part.contains('.');
+    if !name.contains('/') || !name.split('/').all(is_part) {
+        return None;
+    }
+    let local = calendar(&format!("{} +00:00", normal(local)))?.to_zoned_datetime(TimeZone::UTC).datetime();
+    let folder =
+        std::env::var_os("TZDIR").map_or_else(|| PathBuf::from("/usr/share/zoneinfo"), PathBuf::from);
+    let Some(zone) = std::fs::read(folder.join(name)).ok().and_then(|data| TimeZone::tzif(name, &data).ok())
+    else {
+        return Some(Err(format!(
+            "{} has no zone {name}: write its offset, such as +01:00",
+            folder.display()
+        )));
+    };
+    let time = zone.to_ambiguous_timestamp(local).unambiguous();
+    Some(time.map_err(|_| {
+        format!("the clocks of {name} skip or repeat this time: write its offset, such as +01:00")
+    }))
 }
 
 /// Reads seconds, milliseconds, microseconds or nanoseconds since 1970. The number of digits shows
@@ -61,13 +103,14 @@ fn relative(text: &str, now: Timestamp) -> Option<Timestamp> {
     span.is_negative().then_some(time)
 }
 
-/// Reads RFC 3339 and its relatives, RFC 2822, and the output of `date`.
+/// Reads RFC 3339 and its relatives, RFC 2822, and the output of `date` and of systemd.
 fn calendar(text: &str) -> Option<Timestamp> {
     let mut words: Vec<String> = text.split(' ').map(numeric_zone).collect();
     // Go and Docker repeat the offset by its name.
     if let [.., offset, name] = &words[..]
         && is_offset(offset)
         && (name == offset || name.bytes().all(|it| it.is_ascii_alphabetic()))
+        && !["AM", "PM"].contains(&&**name)
     {
         words.pop();
     }
@@ -76,7 +119,14 @@ fn calendar(text: &str) -> Option<Timestamp> {
     let joined = if is_offset(last) { others.join(" ") + last } else { spaced.clone() };
     // RFC 2822 has names of American zones, which mean other zones elsewhere.
     let of_mail = || rfc2822::parse(&spaced).ok().filter(|_| is_offset(last)).map(|time| time.timestamp());
-    let of_date = || strtime::parse("%a %b %e %H:%M:%S %z %Y", &spaced).ok()?.to_timestamp().ok();
+    let formats = [
+        "%a %b %e %H:%M:%S %z %Y",
+        "%a %Y-%m-%d %H:%M:%S %z",
+        "%a %e %b %Y %H:%M:%S %z",
+        "%a %e %b %H:%M:%S %z %Y",
+    ];
+    let of_date =
+        || formats.iter().find_map(|format| strtime::parse(format, &spaced).ok()?.to_timestamp().ok());
     joined.parse().ok().or_else(of_mail).or_else(of_date)
 }
 
@@ -119,7 +169,9 @@ mod tests {
             |2026-12-29 15:30:00 +0100 CET|2026-12-29 14:30:00.000 +0000 UTC|2026-12-29T143000Z\
             |20261229T143000Z|2026-12-29T14:30:00.000999Z|Tue, 29 Dec 2026 14:30:00 GMT\
             |Tue, 29 Dec 2026 15:30:00 +0100|Tue Dec 29 14:30:00 UTC 2026|1798554600|@1798554600\
-            |1798554600000|1798554600000000|60 minutes ago|1h ago|an hour ago|-1h|59 min 60 s ago";
+            |1798554600000|1798554600000000|60 minutes ago|1h ago|an hour ago|-1h|59 min 60 s ago\
+            |Tue Dec 29 02:30:00 PM UTC 2026|Tue 2026-12-29 14:30:00 UTC|Tue 29 Dec 2026 02:30:00 PM UTC\
+            |2026-12-29 02:30:00 +00:00 PM|2026-12-29 2:30 pm UTC|2026-12-29 12:30 AM -14:00|2026-12-29 12:30 PM -2";
         for text in spellings.split('|') {
             assert_eq!(read(text), Ok(Time::At(MOMENT_MS)), "{text}");
         }
@@ -131,6 +183,19 @@ mod tests {
     }
 
     #[test]
+    fn a_named_zone_is_read_unless_its_clocks_change() {
+        let berlin = |time| read(&format!("{time} Europe/Berlin"));
+        if berlin("2026-12-29 15:30").is_err_and(|error| error.contains("has no zone")) {
+            return println!("skipped: this machine has no time zones");
+        }
+        assert_eq!(berlin("2026-12-29 15:30"), Ok(Time::At(MOMENT_MS)));
+        assert_eq!(berlin("2026-07-01 15:30"), read("2026-07-01 13:30 UTC"));
+        for time in ["2026-10-25 02:30", "2026-03-29 02:30"] {
+            assert!(berlin(time).unwrap_err().contains("skip or repeat"), "{time}");
+        }
+    }
+
+    #[test]
     fn a_time_that_may_mean_several_moments_is_refused() {
         let refusals = [
             ("2026-12-29 14:30|2026-12-29T14:30:00.5|Tue, 29 Dec 2026 14:30:00", "it has no time zone"),
@@ -139,7 +204,11 @@ mod tests {
                 "|14:30|14:30 UTC|2026-12-29|20261229|10 minutes|yesterday|2026-02-30 14:30Z|é",
                 "it is no date",
             ),
-            ("2026-12-29 02:30 PM UTC|2026-12-29 02:30 PM|12/29/2026 14:30 UTC", "it is no date"),
+            (
+                "2026-12-29 14:30 +00:00 AM|2026-12-29T02:30:00 +00:00 PM|12/29/2026 14:30 UTC",
+                "it is no date",
+            ),
+            ("2026-12-29 14:30 Europe/Atlantis", "has no zone Europe/Atlantis"),
             ("1969-12-31T23:00Z", "before 1970"),
         ];
         for (texts, reason) in refusals {

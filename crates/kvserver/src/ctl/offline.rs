@@ -14,8 +14,9 @@ use raft_core::wal::WalError;
 
 use super::load::counted;
 use super::{files, moment};
+use crate::archive::clock::{Reading, Source, crossings};
 use crate::archive::format::time_of;
-use crate::archive::history::{Flush, shown};
+use crate::archive::history::{Flush, LogTime, changes_data, shown};
 use crate::archive::restore::Time;
 
 /// The arguments of `kvserver backup`.
@@ -104,11 +105,20 @@ impl OfflineBackup {
                 Err(format!("the log has the revisions {first} to {end}, and not {revision}"))
             }
             (None, Some(Time::At(before_ms))) => {
-                let is_late = |entry: &&Entry| time_of(entry).is_some_and(|time_ms| time_ms >= before_ms);
-                Ok(stopped.log.entries.iter().find(is_late).map_or(end, |entry| end.min(entry.id.index - 1)))
+                let entries =
+                    stopped.log.entries.iter().filter(|entry| (first + 1..=end).contains(&entry.id.index));
+                select(&Vec::from_iter(entries), first, Self::first_time(stopped)?, before_ms)
             }
             (None, _) => Ok(end),
         }
+    }
+
+    /// The time of the log in the snapshot.
+    fn first_time(stopped: &Stopped) -> Result<LogTime, String> {
+        let mut machine = KvMachine::new();
+        stopped.replay(&mut machine, snapshot_index(stopped)).map_err(|error| error.to_string())?;
+        let time_ms = Some(machine.store().summary().time).filter(|time_ms| *time_ms > 0);
+        Ok(LogTime { time_ms, is_frozen: machine.store().view().has_source() })
     }
 
     /// Refuses a time of `--before` that the log does not reach. The state after entry `until` has
@@ -153,8 +163,9 @@ impl OfflineBackup {
         if let Some((first_ms, last_ms)) = times().next().zip(times().next_back()) {
             lines.push(format!("writes:   from {} until {}", shown(first_ms), shown(last_ms)));
         }
-        for flush in Flush::among(&stopped.log.entries) {
-            let time = flush.time_ms.map(|time_ms| format!(" at {}", shown(time_ms))).unwrap_or_default();
+        for flush in Flush::among(&stopped.log.entries, LogTime::default()) {
+            let time_ms = flush.time.time_ms.filter(|_| !flush.time.is_frozen);
+            let time = time_ms.map(|time_ms| format!(" at {}", shown(time_ms))).unwrap_or_default();
             let (command, revision) = (flush.command(), flush.revision);
             let advice = match revision <= until {
                 true => format!("--at-revision {} leaves it out", revision - 1),
@@ -170,6 +181,58 @@ impl OfflineBackup {
             lines.push("Other nodes may have later writes: prefer the log that ends with the highest term, then entry.".into());
         }
         lines.join("\n")
+    }
+}
+
+/// Returns the last entry before a time. The `entries` follow the entry `first`, which has `time`.
+///
+/// # Errors
+/// The time may mean several entries.
+fn select(entries: &[&Entry], first: Index, mut time: LogTime, before_ms: u64) -> Result<Index, String> {
+    let reading = |last, time_ms| Reading { last, time_ms, source: Source::Entries };
+    let mut readings = vec![reading(first, 0)];
+    let frozen_ms = time.time_ms.filter(|_| time.is_frozen);
+    // The entries that change data while the time stands still.
+    let mut undated = Vec::new();
+    for entry in entries {
+        let own = time.pass(entry);
+        if own.is_frozen && changes_data(entry) {
+            undated.push(entry.id.index);
+        }
+        readings.push(reading(entry.id.index, own.time_ms.unwrap_or(0)));
+    }
+    readings.push(reading(entries.last().map_or(first, |entry| entry.id.index), u64::MAX));
+    let mut revisions = Vec::new();
+    let mut cause =
+        "the clock of the cluster was set back, so it was wrong for the earlier or for the later state";
+    for crossing in crossings(&readings, before_ms.saturating_sub(1)) {
+        let later = readings.iter().skip_while(|it| **it != crossing.before);
+        let included = later.take_while(|it| it.time_ms <= crossing.time_ms && it.last <= crossing.end);
+        let last = included.last().unwrap_or(&crossing.before).last;
+        if frozen_ms.is_some_and(|it| (crossing.before.time_ms..=crossing.time_ms).contains(&it)) {
+            return Err(format!(
+                "--before {} selects no single state: the store followed Redis, and the writes in its snapshot have no \
+                 times. Choose with --at-revision {first} or a later one",
+                shown(before_ms)
+            ));
+        }
+        if let Some(index) = undated.iter().find(|index| (crossing.before.last..=last).contains(index)) {
+            cause = "the store followed Redis, and its writes of that time have no times";
+            revisions.push(index - 1);
+        }
+        revisions.push(last);
+    }
+    revisions.dedup();
+    match revisions[..] {
+        [only] => Ok(only),
+        _ => {
+            let choices =
+                Vec::from_iter(revisions.iter().map(|it| format!("--at-revision {it}"))).join(" or ");
+            Err(format!(
+                "--before {} selects no single state: {cause}. Choose with {choices}",
+                shown(before_ms)
+            ))
+        }
     }
 }
 
@@ -198,5 +261,30 @@ fn node_directory(data: &Path, id: Option<u64>) -> Result<PathBuf, String> {
         _ => {
             Err(format!("{} has the directories of the nodes {ids:?}: choose one with --id", data.display()))
         }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::archive::tests::entries;
+
+    /// Takes entries as [`entries`] does, and seconds.
+    fn before(log: &str, seconds: u64) -> Result<Index, String> {
+        let selected = select(&Vec::from_iter(&entries(1, log)), 0, LogTime::default(), seconds * 1000);
+        selected.map_err(|error| error.split_once("Choose with ").unwrap().1.replace("--at-revision ", ""))
+    }
+
+    #[test]
+    fn a_time_selects_one_entry_or_is_refused_with_the_candidates() {
+        let right = "set@100 set set@110 flush@120";
+        assert_eq!([100, 101, 120, 121].map(|it| before(right, it)), [Ok(0), Ok(2), Ok(3), Ok(4)]);
+        let ahead = "set@90 set@100 set@7305 back@110 set@111 flush@120";
+        assert_eq!(before(ahead, 95), Ok(1));
+        assert_eq!([107, 120].map(|it| before(ahead, it).unwrap_err()), ["2 or 3", "2 or 5"]);
+        let behind = "set@8000 back@805 flush@806 set@8020 set@8030";
+        assert_eq!((before(behind, 8003), before(behind, 8025)), (Err("2 or 3".to_owned()), Ok(4)));
+        let following = "set@90 follow@100 follow set flush detach@200 set@210";
+        assert_eq!([95, 150, 205].map(|it| before(following, it)), [Ok(1), Err("3 or 5".to_owned()), Ok(6)]);
     }
 }

@@ -11,6 +11,7 @@ use super::output::Output;
 use super::survey::{Look, Survey, Surveys};
 use super::top::Figures;
 use super::{health, shards, table, terminal};
+use crate::background::Job;
 
 impl Output {
     /// The state of each node. A terminal gets the verdict first.
@@ -21,9 +22,11 @@ impl Output {
             self.line(b"");
         }
         let more = [("health", json!(verdict))];
+        let is_archived =
+            surveys.nodes().any(|look| look.status.as_ref().is_ok_and(|it| it.archive.is_some()));
         // The exit status reports a failure.
         let _ = self.shards(surveys, &more, nodes_json, |survey| {
-            self.nodes_table(survey);
+            self.nodes_table(survey, is_archived);
             Ok(())
         });
     }
@@ -82,7 +85,7 @@ impl Output {
         notes.iter().try_for_each(|note| self.write(note.as_bytes()))
     }
 
-    fn nodes_table(&self, survey: &Survey) {
+    fn nodes_table(&self, survey: &Survey, is_archived: bool) {
         let mut rows = vec![
             [
                 "node",
@@ -139,7 +142,8 @@ impl Output {
         let silent = survey.nodes.iter().filter_map(Look::silence);
         let spare_voters = survey.health.spare_voters().filter(|_| !self.is_terminal());
         let tolerance = spare_voters.map(|spare| health::tolerance(spare, &survey.health));
-        for line in silent.chain(survey.split()).chain(archive(survey)).chain(tolerance) {
+        for line in silent.chain(survey.split()).chain(is_archived.then(|| archive(survey))).chain(tolerance)
+        {
             say!("{line}");
         }
     }
@@ -247,12 +251,18 @@ fn figures_json(figures: &[Figures], health: &Health) -> Value {
 }
 
 /// Says how far the archive is behind, by the member that knows the latest state of it.
-fn archive(survey: &Survey) -> Option<String> {
+fn archive(survey: &Survey) -> String {
     let archives = || {
         let nodes = survey.nodes.iter().filter_map(|look| look.status.as_ref().ok());
         nodes.filter_map(|node| Some((node.id, node.archive.as_ref()?)))
     };
-    let (_, newest) = archives().max_by_key(|(_, archive)| archive.until_ms)?;
+    let Some((_, newest)) = archives().max_by_key(|(_, archive)| archive.until_ms) else {
+        let answers = survey.nodes.iter().any(|look| look.status.is_ok());
+        return format!(
+            "archive: {}",
+            if answers { "none: this shard lacks the setting" } else { "unknown" }
+        );
+    };
     let gaps = match newest.gaps {
         0 => "no gaps".to_owned(),
         1 => "1 gap".to_owned(),
@@ -260,7 +270,7 @@ fn archive(survey: &Survey) -> Option<String> {
     };
     let failed = archives().find(|(_, archive)| !archive.problem.is_empty());
     if let (0, Some((id, archive))) = (newest.until_ms, failed) {
-        return Some(format!("archive: unknown: node {id}: {}", archive.problem));
+        return format!("archive: unknown: node {id}: {}", archive.problem);
     }
     let mut line = match newest.until_ms {
         0 => "archive: no moment can be restored yet".to_owned(),
@@ -272,7 +282,11 @@ fn archive(survey: &Survey) -> Option<String> {
     if let Some((id, archive)) = failed {
         line += &format!("; node {id}: {}", archive.problem);
     }
-    Some(line)
+    let jobs = survey.nodes.iter().filter_map(|look| Some((look.id?, &look.vitals.as_ref()?.failing_jobs)));
+    for (id, problem) in jobs.filter_map(|(id, jobs)| Some((id, jobs.get(Job::ArchiveCheck.name())?))) {
+        line += &format!("; node {id}: {problem}");
+    }
+    line
 }
 
 /// Whether a node that answers takes part: it knows a leader, and is not down for that leader.

@@ -61,6 +61,7 @@ use crate::admin::members::MemberChanges;
 use crate::admin::settings::StoredSettings;
 use crate::admin::space::SpaceWatch;
 use crate::api::NodeApi;
+use crate::archive::sharing::Sharing;
 use crate::auth::certificates::Certificates;
 use crate::auth::users::{Auth, Exposure, load_password, load_secret};
 use crate::check_result::CheckResult;
@@ -134,6 +135,7 @@ pub struct Node {
     job_watch: Arc<JobWatch>,
     storage_check: Arc<StorageCheck>,
     backups: Option<Arc<Backups>>,
+    sharing: Arc<Sharing>,
     archiver: Option<Arc<Archiver>>,
     lifecycle: Arc<Lifecycle>,
     rdb_file: Option<Arc<RdbFile>>,
@@ -171,6 +173,7 @@ impl Node {
         let settings = &config.settings;
         let secret = load_secret(settings)?;
         let (backups, archive) = open_buckets(settings)?;
+        let sharing = Sharing::new(archive.clone());
         let exposure =
             Exposure::new(settings, load_password(settings)?, secret.clone(), addresses.rpc, addresses.resp);
         let metrics = Arc::new(Registry::new());
@@ -232,7 +235,7 @@ impl Node {
         let inquiries = Inquiries::new(&config, &peers, &group, &members, &auth, &corrector);
         let auditor = Auditor::new(&group, &shards, &corrector, &inquiries);
         let resharder = Resharder::new(
-            &peers, &group, &shards, &leaders, &barrier, &auth, &topology, &corrector, &inquiries,
+            &peers, &group, &shards, &leaders, &barrier, &auth, &topology, &corrector, &inquiries, &sharing,
         );
         let dumper = Dumper::new(&peers, &group, &shards, &barrier, &topology, &inquiries);
 
@@ -270,12 +273,13 @@ impl Node {
         let storage_check = StorageCheck::new(&config, &space, &group);
         let backups =
             backups.map(|bucket| Backups::new(&config, &group, &dumper, &journal, &reporter, bucket));
-        let archiver = archive.map(|bucket| Archiver::new(&config, &space, &group, &reporter, bucket));
+        let archiver =
+            archive.map(|bucket| Archiver::new(&config, &space, &group, &reporter, &sharing, bucket));
         let lifecycle = Arc::new(Lifecycle::new(options.is_redis_server, options.loads));
         let rdb_file = RdbFile::new(&config, &group, &barrier, &lifecycle);
         let consistency =
             ConsistencyCheck::new(&config, &check_result, &space, &roster, &peers, &group, &reporter);
-        let changes = MemberChanges::new(&config, &roster, &peers, &group, &members, &forwarder);
+        let changes = MemberChanges::new(&config, &roster, &peers, &group, &members, &forwarder, &sharing);
         let stored_settings = StoredSettings::new(&config, &group, &shards, &barrier);
 
         // What the listeners serve.
@@ -354,6 +358,7 @@ impl Node {
             job_watch,
             storage_check,
             backups,
+            sharing,
             archiver,
             lifecycle,
             rdb_file,

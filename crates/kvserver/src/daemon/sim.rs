@@ -123,21 +123,27 @@ pub fn list_objects(directory: &Path) -> Vec<String> {
     objects.expect("the directory can be read").into_iter().map(|object| object.name).collect()
 }
 
-/// Restores a moment from the archive in a directory. Returns backups, each with the slots whose
-/// keys count.
+/// Restores a moment, or the latest one, from the archive in a directory. Returns backups, each
+/// with the slots whose keys count.
 ///
 /// # Errors
 /// Those that `kvctl restore` would print.
-pub fn restore(directory: &Path, time_ms: u64) -> Result<Vec<(Slots, Vec<u8>)>, String> {
+pub fn restore(
+    directory: &Path,
+    time_ms: Option<u64>,
+    timeline: Option<&str>,
+    slots: Slots,
+) -> Result<Vec<(Slots, Vec<u8>)>, String> {
     let bucket = Bucket::open(&Location::Directory(directory.to_owned())).map_err(|it| it.to_string())?;
-    let goal = Goal { time: Some(Time::At(time_ms)), revisions: BTreeMap::new(), slots: Slots::all() };
+    let reader = Reader::open(&bucket, None, KvMachine::new)?;
+    let goal = Goal {
+        time: Some(time_ms.map_or(Time::Latest, Time::At)),
+        revisions: BTreeMap::new(),
+        timelines: Vec::from_iter(timeline.map(|id| reader.timeline(id)).transpose()?),
+        slots,
+    };
     let keep = |dump: Dump| Ok(Vec::from_iter(dump).concat());
-    let pieces = restore::restore(
-        &Reader::open(&bucket, None, kv_store::machine::KvMachine::new)?,
-        &goal,
-        &mut |_| {},
-        keep,
-    )?;
+    let pieces = restore::restore(&reader, &goal, &mut |_| {}, keep)?;
     Ok(pieces.into_iter().map(|piece| (piece.slots, piece.backup)).collect())
 }
 
@@ -176,4 +182,9 @@ impl Model {
 /// What a node knows of the archive, if it has one.
 pub fn archive_status(node: &Node) -> Option<ArchiveStatus> {
     node.archiver.as_ref()?.status()
+}
+
+/// Returns the answer of a node to `kvctl archive base`, as JSON.
+pub fn order_base(node: &Node, number: Option<u64>) -> serde_json::Value {
+    serde_json::json!(node.archiver.as_ref().map(|archiver| archiver.order_base(number)))
 }

@@ -26,6 +26,7 @@ use crate::conf::{Config, NodeTls, Settings, SyncMode, TlsClients};
 use crate::error::NodeError;
 use crate::listener::Socket;
 use crate::members::Agent;
+use crate::service::archive::ArchiveService;
 use crate::service::clients::ClientsService;
 use crate::service::gate::Gate;
 use crate::service::login::LoginService;
@@ -162,6 +163,7 @@ fn open_rpc(
         .service(proto::KvClientsServer::new(clients))
         .service(proto::KvHistoryServer::new(HistoryService(Arc::clone(&node.dashboard))))
         .service(proto::KvStateServer::new(StateService(Arc::clone(&node.group))))
+        .service(ArchiveService { sharing: Arc::clone(&node.sharing), archiver: node.archiver.clone() })
         .service(proto::KvServer::new(node.service.clone()))
         .service(proto::KvScanServer::new(node.service.clone()))
         .service(proto::KvStreamServer::new(node.service.clone()))

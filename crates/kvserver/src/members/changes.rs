@@ -50,10 +50,11 @@ pub(crate) enum ChangeFailure {
 
 /// Changes member `id` at the leader. Unless `is_forced`, the voters that answer must be a majority
 /// afterwards, and each zone that may fail still may. `ask` asks for a node at an address, until a
-/// deadline.
+/// deadline. `admit` may refuse the new node that has answered at an address.
 pub(crate) fn change<S: StateMachine>(
     roster: &Roster<S>,
     ask: &Ask<'_>,
+    admit: &dyn Fn(&str) -> Result<(), String>,
     id: NodeId,
     change: Change,
     is_forced: bool,
@@ -68,8 +69,12 @@ pub(crate) fn change<S: StateMachine>(
         {
             None
         }
-        (Change::Add { addresses, .. }, _) => {
-            Some(meet(ask, &roster.conf.name, replica, id, &addresses[0], deadline)?)
+        (Change::Add { addresses, .. }, known) => {
+            let node = meet(ask, &roster.conf.name, replica, id, &addresses[0], deadline)?;
+            if known.is_none() {
+                admit(&addresses[0]).map_err(ChangeFailure::Refused)?;
+            }
+            Some(node)
         }
         // Also what a repeated removal finds.
         (Change::Remove, None) => return Ok(()),

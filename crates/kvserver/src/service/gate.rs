@@ -25,6 +25,7 @@ use kv_store::redis;
 
 use super::DEFAULT_DEADLINE;
 use super::login::{Caller, Claim, Identity, identity};
+use crate::archive::calls;
 use crate::auth::users::Auth;
 use crate::metrics::{Counter, Registry};
 
@@ -55,6 +56,7 @@ const FOR_USERS: &[(&str, &str, Needs)] = &[
     ("moon.kv.KvShards", "List", Needs::Password),
     ("moon.kv.KvShards", "Change", Needs::Rights(Rights::check_shard_change)),
     ("moon.kv.KvBackup", "Dump", Needs::Rights(Rights::check_backup)),
+    (calls::SERVICE, calls::BASE, Needs::Rights(Rights::check_backup)),
 ];
 
 /// The first interceptor of the peer port. It counts and logs all refusals, also those of methods.

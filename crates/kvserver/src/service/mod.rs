@@ -8,6 +8,7 @@ mod programs;
 mod server;
 mod watch;
 
+pub(crate) mod archive;
 pub(crate) mod clients;
 pub(crate) mod gate;
 pub(crate) mod login;

@@ -21,6 +21,7 @@ use kv_protocol::wire::shards::{Description, Listed, Progress, Report};
 use super::corrections::Corrector;
 use super::inquiries::Inquiries;
 use super::lineups::Topology;
+use crate::archive::sharing::Sharing;
 use crate::auth::users::Auth;
 use crate::forward::barrier::ReadBarrier;
 use crate::forward::leaders::LeaderCache;
@@ -50,6 +51,7 @@ pub(crate) struct Resharder {
     topology: Arc<Topology>,
     corrector: Arc<Corrector>,
     inquiries: Arc<Inquiries>,
+    sharing: Arc<Sharing>,
 }
 
 impl Resharder {
@@ -64,6 +66,7 @@ impl Resharder {
         topology: &Arc<Topology>,
         corrector: &Arc<Corrector>,
         inquiries: &Arc<Inquiries>,
+        sharing: &Arc<Sharing>,
     ) -> Arc<Resharder> {
         Arc::new(Resharder {
             peers: Arc::clone(peers),
@@ -75,6 +78,7 @@ impl Resharder {
             topology: Arc::clone(topology),
             corrector: Arc::clone(corrector),
             inquiries: Arc::clone(inquiries),
+            sharing: Arc::clone(sharing),
         })
     }
 

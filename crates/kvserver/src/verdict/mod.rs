@@ -114,6 +114,8 @@ pub(crate) enum Kind {
 struct Examination<'a> {
     shard: &'a ShardFacts,
     is_sharded: bool,
+    /// Whether some node of the store has an archive.
+    is_archived: bool,
     problems: Vec<Problem>,
 }
 
@@ -136,8 +138,10 @@ impl Examination<'_> {
 pub(crate) fn judge(facts: &Facts) -> Verdict {
     let mut problems = Vec::new();
     let mut shards = Vec::new();
+    let is_archived = facts.nodes().filter_map(|node| node.status.as_ref()).any(|it| it.archive.is_some());
     for shard in &facts.shards {
-        let mut examination = Examination { shard, is_sharded: facts.is_sharded, problems: Vec::new() };
+        let mut examination =
+            Examination { shard, is_sharded: facts.is_sharded, is_archived, problems: Vec::new() };
         shards.push(judge_shard(&mut examination, &facts.breaches));
         problems.extend(examination.problems);
     }

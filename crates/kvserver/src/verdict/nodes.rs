@@ -134,6 +134,25 @@ fn backup(examination: &mut Examination<'_>) {
 }
 
 fn archive(examination: &mut Examination<'_>) {
+    let shard = examination.shard;
+    let is_archived = examination.is_archived;
+    let lacking = shard.answering().filter(|(_, status)| is_archived && status.archive.is_none());
+    match Vec::from_iter(lacking.map(|(node, _)| node.id)) {
+        all if all.len() == shard.answering().count() => {
+            examination.warn(
+                Kind::Archive,
+                None,
+                "no node has the setting `archive`, so its keys cannot be restored",
+            );
+        }
+        some => some.into_iter().for_each(|id| {
+            examination.warn(
+                Kind::Archive,
+                Some(id),
+                &format!("node {id} lacks the setting `archive` of the others"),
+            );
+        }),
+    }
     let archives = examination.shard.answering().filter_map(|(_, status)| status.archive.as_ref());
     if let Some(newest) = archives.max_by_key(|it| it.until_ms).filter(|it| it.age_ms > ARCHIVE_LATE_MS) {
         examination.warn(Kind::Archive, None, &format!("the archive is {} behind", duration(newest.age_ms)));

@@ -182,11 +182,35 @@ fn backups_archives_and_certificates_have_deadlines() {
     };
     assert_eq!([every(1000), every(1001)], [vec![(Kind::Backup, false)], vec![]]);
     let behind = |age_ms| {
-        after(1, |status, _| status.archive = Some(ArchiveStatus { age_ms, ..ArchiveStatus::default() }))
+        let verdict = judge(&archived(1, age_ms));
+        Vec::from_iter(verdict.problems.iter().map(|problem| (problem.kind, problem.is_critical)))
     };
     assert_eq!([behind(60_001), behind(60_000)], [vec![(Kind::Archive, false)], vec![]]);
     let left = |days: u64| after(1, |_, it| it.certificate_expiry_ms = Some(NOW_MS + days * 86_400_000));
     assert_eq!([left(13), left(14)], [vec![(Kind::Certificate, false)], vec![]]);
+}
+
+fn archived(shards: ShardId, age_ms: u64) -> Facts {
+    let mut facts = store(shards);
+    for status in facts.shards.iter_mut().flat_map(|it| &mut it.nodes).filter_map(|it| it.status.as_mut()) {
+        status.archive = Some(ArchiveStatus { age_ms, ..ArchiveStatus::default() });
+    }
+    facts
+}
+
+#[test]
+fn the_archive_must_cover_each_shard_and_each_node() {
+    let mut facts = archived(3, 0);
+    for (shard, node) in [(1, 0), (1, 1), (1, 2), (2, 1)] {
+        facts.shards[shard].nodes[node].status.as_mut().unwrap().archive = None;
+    }
+    assert_eq!(
+        messages(&judge(&facts)),
+        [
+            "Shard 1: no node has the setting `archive`, so its keys cannot be restored.",
+            "Shard 2: node 1 lacks the setting `archive` of the others."
+        ]
+    );
 }
 
 #[test]

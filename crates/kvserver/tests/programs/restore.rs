@@ -346,6 +346,43 @@ fn each_slot_comes_from_one_shard_wherever_their_archives_end() {
     }
 }
 
+#[test]
+fn an_operator_orders_a_base_prunes_before_it_and_removes_a_timeline() {
+    let folder = tempfile::tempdir().unwrap();
+    let archive = folder.path().to_str().unwrap();
+    let mut old = Store::archiving(archive, "old");
+    await_archive(&old, archive, 1);
+    old.ask("SET a 1");
+    let revision = &reported(&old.fixture, "archive base")["bases"][0]["revision"];
+    old.node = None;
+    let bases = || objects(folder.path(), "/base/");
+    assert!(bases()[1].to_str().unwrap().contains(&format!("/base/{:020}-", revision.as_u64().unwrap())));
+    assert_eq!(reported(&old.fixture, "archive prune")["objects"], 0);
+    printed(&old.fixture, "archive prune --retention 1ms --dry-run");
+    assert_eq!(bases().len(), 2);
+    printed(&old.fixture, "archive prune --retention 1ms");
+    assert_eq!(bases().len(), 1);
+
+    let listed = reported(&old.fixture, &format!("archive list {archive}"));
+    let own = listed["clusters"][0]["shards"][0]["ranges"][0]["timeline"].as_str().unwrap();
+    let other = format!("1000000000000{}", &own[13..]);
+    let stray = PathBuf::from(bases()[0].to_str().unwrap().replace(own, &other));
+    std::fs::create_dir_all(stray.parent().unwrap()).unwrap();
+    std::fs::write(&stray, "").unwrap();
+    assert_eq!(old.kvctl(&format!("archive prune --timeline {own}")).status.code(), Some(1));
+    assert_eq!(reported(&old.fixture, &format!("archive prune --timeline {other}"))["objects"], 1);
+
+    let new = Store::start("");
+    assert_fails(&new.kvctl("archive base"), 1, "lack the setting `archive`");
+    assert_fails(
+        &new.kvctl(&format!("restore {archive} --at latest --timeline {other}")),
+        1,
+        "has no timeline",
+    );
+    new.restore(&format!("{archive} --at latest --timeline {own}"));
+    assert_eq!(new.ask("GET a"), "1");
+}
+
 /// Release 0.4.0 has written the objects. They stay as they are when the format changes.
 #[test]
 fn an_archive_of_format_1_is_restored() {

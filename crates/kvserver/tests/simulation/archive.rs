@@ -12,8 +12,12 @@ use tempfile::TempDir;
 
 use crate::client::Value;
 use crate::cluster::Cluster;
+use crate::draw::{one_in, pick};
 use crate::machine::Machine;
 use crate::simulate::within;
+
+/// Within this time, a new base makes up for a lost or damaged object of a short log.
+pub(crate) const AUDIT_TIME: Duration = Duration::from_secs(120);
 
 #[derive(Debug)]
 pub(crate) struct Archive(TempDir);
@@ -49,6 +53,28 @@ impl Archive {
         std::fs::remove_file(&link).unwrap();
         symlink(if is_reachable { "objects" } else { "file" }, &link).unwrap();
     }
+
+    /// Gives a machine a directory of its own under the same setting.
+    pub(crate) fn set_private(&self, machine: &Machine) {
+        let link = self.setting(machine);
+        std::fs::remove_file(&link).unwrap();
+        let own = self.0.path().join(format!("{machine}-own"));
+        std::fs::create_dir(&own).unwrap();
+        symlink(own, &link).unwrap();
+    }
+
+    /// Removes or damages some object, more often a new one.
+    pub(crate) fn harm(&self) {
+        let objects = self.objects();
+        let name = pick(&objects[objects.len().saturating_sub(pick(&[4, usize::MAX]))..]);
+        if one_in(2) { std::fs::remove_file(self.path().join(name)).unwrap() } else { self.damage(&name) }
+    }
+
+    pub(crate) fn damage(&self, name: &str) {
+        let mut bytes = std::fs::read(self.path().join(name)).unwrap();
+        bytes.last_mut().into_iter().for_each(|byte| *byte ^= 1);
+        std::fs::write(self.path().join(name), bytes).unwrap();
+    }
 }
 
 /// The true date, in milliseconds since 1970.
@@ -77,7 +103,17 @@ pub(crate) fn await_moment(cluster: &Cluster, moment_ms: u64) -> Duration {
 
 /// Restores a moment, and returns the values of strings. A missing one is empty.
 pub(crate) fn restored(cluster: &Cluster, moment_ms: u64, keys: &[String]) -> Result<Vec<String>, String> {
-    let pieces = sim::restore(&cluster.archive().path(), moment_ms)?;
+    restored_from(cluster, Some(moment_ms), None, keys)
+}
+
+/// As [`restored`], also for the latest moment and for one timeline.
+pub(crate) fn restored_from(
+    cluster: &Cluster,
+    moment_ms: Option<u64>,
+    timeline: Option<&str>,
+    keys: &[String],
+) -> Result<Vec<String>, String> {
+    let pieces = sim::restore(&cluster.archive().path(), moment_ms, timeline, "0-16383".parse()?)?;
     let value = |key: &String| {
         let mut owners = pieces.iter().filter(|(slots, _)| slots.contains(sim::slot(key)));
         let mut backup = &owners.next().expect("each slot has an owner").1[..];

@@ -124,9 +124,19 @@ impl Cluster {
         Ok(())
     }
 
+    /// Starts the [copy](Machine::copy) of a single node, with its configuration.
+    pub(crate) fn boot_copy(&self, copy: &Arc<Machine>) {
+        pace::begin(copy, self.layout.size);
+        copy.start(self.config_among(copy, std::slice::from_ref(copy)), Options::default());
+    }
+
     fn config(&self, machine: &Machine) -> Config {
+        self.config_among(machine, &self.machines())
+    }
+
+    fn config_among(&self, machine: &Machine, machines: &[Arc<Machine>]) -> Config {
         let mut text = format!("data=/simulated\ncluster=shard{}\nrpc_plaintext=anywhere\n", machine.shard);
-        for peer in self.machines().iter().filter(|peer| peer.shard == machine.shard) {
+        for peer in machines.iter().filter(|peer| peer.shard == machine.shard) {
             let Machine { id, .. } = **peer;
             let host = self.host_of(peer);
             writeln!(text, "node{id}ip={host}\nnode{id}port={RPC_PORT}\nnode{id}resp={RESP_PORT}").unwrap();
@@ -241,10 +251,16 @@ impl Cluster {
 
     /// Starts a node on a new machine, and waits until it votes.
     pub(crate) fn add_member(&self, shard: usize) -> Arc<Machine> {
+        let machine = self.start_newcomer(shard);
+        self.change_member(MemberChange::Add, &machine);
+        machine
+    }
+
+    /// Starts a node on a new machine, which waits to be added.
+    pub(crate) fn start_newcomer(&self, shard: usize) -> Arc<Machine> {
         let machine = self.new_machine(shard);
         machine.set_member(false);
         self.boot(&machine);
-        self.change_member(MemberChange::Add, &machine);
         machine
     }
 

@@ -92,6 +92,9 @@ pub(crate) fn inject(run: &Run) {
     let mut kinds: Vec<Fault> = (0..2 + below(6)).map(|_| pick(&FAULTS)).collect();
     if cluster.layout.archives {
         kinds.push(fault("archive-outage", cut_archive));
+        if one_in(3) {
+            kinds.push(fault("lost-object", |cluster, _| cluster.archive().harm()));
+        }
     }
     let end = trace::now() + FAULT_TIME;
     let turn = RwLock::new(());

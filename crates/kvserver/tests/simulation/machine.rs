@@ -92,10 +92,21 @@ impl Life {
 impl Machine {
     /// A machine with an empty disk, on which nothing runs.
     pub(crate) fn new(shard: usize, id: u64) -> Machine {
+        Machine::named(&format!("s{shard}n{id}"), shard, id)
+    }
+
+    /// Another machine with an image of this one's disk, on which nothing runs.
+    pub(crate) fn copy(&self) -> Arc<Machine> {
+        let copy = Machine::named(&format!("copy{:x}", random_u64()), self.shard, self.id);
+        copy.insert_disk(self.disk().fork());
+        Arc::new(copy)
+    }
+
+    fn named(name: &str, shard: usize, id: u64) -> Machine {
         let machine = Machine {
             shard,
             id,
-            host: Host::new(&format!("s{shard}n{id}")),
+            host: Host::new(name),
             disk: Spin::new(SimDisk::new(random_u64())),
             life: Spin::default(),
             is_member: Spin::new(true),

@@ -10,6 +10,7 @@
 //!                   ├─► progress    no long pause, and no wrong status
 //!                   └─► turns       at the end, every voter leads and serves
 //!   seeds ──► disasters ─► cluster  lost shards, and an operator who repairs them
+//!   run ──► mishaps ──► cluster     wrong clocks, copies and lost objects beside an archive
 //!   commands ─────────► cluster     expiry and transactions, step by step
 //! ```
 //!
@@ -31,6 +32,7 @@ mod idle;
 mod invariants;
 #[allow(dead_code, reason = "two test programs share it")]
 mod machine;
+mod mishaps;
 #[allow(dead_code, reason = "two test programs share it")]
 mod pace;
 mod progress;

@@ -17,6 +17,7 @@ mod draw;
 mod idle;
 #[allow(dead_code, reason = "two test programs share it")]
 mod machine;
+mod mishaps;
 #[allow(dead_code, reason = "two test programs share it")]
 mod pace;
 mod scenario;

@@ -19,7 +19,7 @@ use crate::pace::Size;
 use crate::simulate::{SETTLE_TIME, concurrently, simulate, within};
 use crate::trace::{self, Trace};
 use crate::workloads::{WORKLOADS, migration, moments};
-use crate::{faults, idle, invariants, progress, traffic, turns};
+use crate::{faults, idle, invariants, mishaps, progress, traffic, turns};
 
 /// All keys have one of these hash tags, so workloads share slots, and each move concerns several.
 pub(crate) const TAGS: [&str; 4] = ["{a}", "{b}", "{c}", "{d}"];
@@ -32,6 +32,9 @@ const MIGRATION_PERIOD: u64 = 8;
 
 /// One of so many seeds writes an archive, and restores moments from it.
 const ARCHIVE_PERIOD: u64 = 4;
+
+/// One of so many seeds has only the [`mishaps`] of an archive.
+const MISHAP_PERIOD: u64 = 12;
 
 /// How long a load takes at most, in seconds, for one seed after the other. Long loads make long
 /// runs, so they are rare.
@@ -70,6 +73,9 @@ impl Run {
 
 /// Panics if an invariant is violated.
 pub(crate) fn run(seed: u64) -> Trace {
+    if seed % MISHAP_PERIOD == 4 {
+        return simulate(seed, mishaps::run);
+    }
     simulate(seed, || {
         let longest_load = Duration::from_secs(LOAD_SECONDS[seed as usize % LOAD_SECONDS.len()]);
         let run = start(seed % ARCHIVE_PERIOD == 3, Size::loading_in(longest_load));

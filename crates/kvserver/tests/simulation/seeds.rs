@@ -76,6 +76,15 @@ const RARE_PATHS: &[&str] = &[
     "fault archive-outage",
     "a moment is restored",
     "a moment is in a gap",
+    "fault lost-object",
+    "mishap wrong-clock",
+    "mishap lost-object",
+    "mishap copy",
+    "a moment is refused",
+    "a timeline is chosen",
+    "a healthy archive is restored",
+    "the archive has a damaged object",
+    "the archive has lost a log object",
 ];
 
 #[derive(Default)]

@@ -4,38 +4,54 @@
 //!   each member   asks the others for their status ──► learns where the archive ends, and keeps
 //!                                                      its own log from there on
 //!   the writer    read point ──► entries from its disk ──► log objects, or a marker     `log`
-//!                 beside that: lists the bucket ──► a base if one is due ──► retention  `upkeep`
+//!                 beside that: lists the bucket ──► retention ──► a base if one is due  `upkeep`
+//!                              reads back what the latest moment needs                  `audit`
 //! ```
 //!
 //! Members that see different peers may both write. Their objects then overlap, so the choice needs
 //! no lock. All work on entries and objects is done on the blocking pool, and no write of a client
-//! waits for it.
+//! waits for it. `lineage` recognises copies of a node, `checks` finds nodes with another archive,
+//! and `orders` has the requests of `kvctl archive base`.
 
+mod audit;
+mod checks;
+mod lineage;
 mod log;
+mod orders;
+mod position;
+mod progress;
+mod survey;
 mod upkeep;
 
 use std::io;
 use std::sync::Arc;
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
+use fiber_runtime::sync::Spin;
 use fiber_runtime::{FiberBuilder, JoinHandle, offload, time};
 use kv_protocol::command::Role;
-use kv_protocol::slots::FIRST_SHARD;
+use kv_protocol::slots::{FIRST_SHARD, Standing};
 use raft_core::replica::ReadPoint;
 
-use crate::archive::format::{Name, Timeline};
+use crate::archive::branches;
+use crate::archive::calls::Order;
+use crate::archive::format::Timeline;
+use crate::archive::sharing::Sharing;
 use crate::background::Job;
 use crate::bucket::Bucket;
 use crate::conf::Config;
-use crate::full_status::{ArchiveStatus, FullStatus};
+use crate::full_status::FullStatus;
 use crate::group::Group;
 use crate::runtime::spawn_for;
 use crate::stop::Stop;
 use crate::storage::forecast::needed_bytes;
 use crate::storage::space::Space;
 use crate::telemetry::status::StatusReporter;
-use log::Position;
-use upkeep::Survey;
+use audit::{Audit, Finding};
+use orders::Orders;
+use position::Position;
+use progress::{Outcome, Progress};
+use upkeep::Plan;
 
 /// The time between two uploads. A graceful shutdown waits as long for the last one.
 const UPLOAD_PERIOD: Duration = Duration::from_secs(2);
@@ -59,9 +75,6 @@ const YIELD_TIMEOUT: Duration = Duration::from_secs(30);
 /// The problem of that member, by which the others know that they need not wait for it.
 const CANNOT_CONTINUE: &str = "its log lacks the next entries, so it leaves the archive to another member";
 
-/// The time between two checks that the newest base is still in the bucket.
-const BASE_CHECK_PERIOD: Duration = Duration::from_secs(30);
-
 /// The kind of an error that is not caused by the bucket, and ends with the failover.
 const NO_LEADER: io::ErrorKind = io::ErrorKind::NotConnected;
 
@@ -74,37 +87,25 @@ pub(crate) struct Archiver {
     space: Arc<Space>,
     group: Arc<Group>,
     reporter: Arc<StatusReporter>,
+    sharing: Arc<Sharing>,
     bucket: Bucket,
+    orders: Spin<Orders>,
     /// Asks for the last round, and reports its end.
     closing: Stop,
     closed: Stop,
 }
 
-/// What the fiber of the archiver knows between two rounds.
-#[derive(Default)]
-struct Progress {
-    /// The cluster, shard and group that the rest is about. Its `began_ms` is 0.
-    home: Option<Timeline>,
-    position: Option<Position>,
-    /// `position` is the end of a range if `until_ms` is its time.
-    status: ArchiveStatus,
-    /// The end of the [`REST`] after the last failure.
-    rests_until: Option<Instant>,
-    /// The end of the [`YIELD_TIMEOUT`].
-    yields_until: Option<Instant>,
-    /// Whether another member may have the entries after `position`.
-    others_may_continue: bool,
-    /// The base that the end of the archive needs, and when to check that it is still there.
-    base_check: Option<(Name, Instant)>,
-    upkeep: Option<JoinHandle<io::Result<Survey>>>,
-    /// When the next upkeep is due, and after how many more bytes of log objects. `None` is now.
-    next_upkeep: Option<(Instant, u64)>,
-    base_problem: Option<String>,
+/// The instances of [`Job::ArchiveCheck`].
+#[derive(Clone, Copy)]
+enum Check {
+    Rivals,
+    Sharing,
+    Audit,
 }
 
 impl Archiver {
     #[cfg(feature = "sim")]
-    pub(crate) fn status(&self) -> Option<ArchiveStatus> {
+    pub(crate) fn status(&self) -> Option<crate::full_status::ArchiveStatus> {
         self.reporter.archive_status()
     }
 
@@ -113,6 +114,7 @@ impl Archiver {
         space: &Arc<Space>,
         group: &Arc<Group>,
         reporter: &Arc<StatusReporter>,
+        sharing: &Arc<Sharing>,
         bucket: Bucket,
     ) -> Arc<Archiver> {
         Arc::new(Archiver {
@@ -120,7 +122,9 @@ impl Archiver {
             space: Arc::clone(space),
             group: Arc::clone(group),
             reporter: Arc::clone(reporter),
+            sharing: Arc::clone(sharing),
             bucket,
+            orders: Spin::default(),
             closing: Stop::default(),
             closed: Stop::default(),
         })
@@ -128,6 +132,17 @@ impl Archiver {
 
     pub(crate) fn start(self: &Arc<Self>) {
         spawn_for(self, "archive", Self::run);
+        spawn_for(self, "archive-check", Self::check_sharing);
+    }
+
+    /// Orders a new base, or looks at the order with `number`.
+    pub(crate) fn order_base(&self, number: Option<u64>) -> Order {
+        let is_writer = self.reporter.archive_status().is_some_and(|status| status.is_writer);
+        if is_writer || number.is_some() {
+            self.orders.lock(|orders| orders.ask(number))
+        } else {
+            Order::Redirect
+        }
     }
 
     /// Uploads the last entries, and waits a short time for that unless the bucket is failing.
@@ -182,21 +197,27 @@ impl Archiver {
     fn round(self: &Arc<Self>, progress: &mut Progress) -> Duration {
         if progress.home != self.home() {
             // Shards were enabled, or this cluster has become a shard of another one.
-            *progress = Progress { home: self.home(), upkeep: progress.upkeep.take(), ..Progress::default() };
+            *progress = Progress { home: self.home(), task: progress.task.take(), ..Progress::default() };
         }
-        let is_ready = self.reporter.readiness().is_ok();
+        // The archive of a fenced shard is continued by its successor.
+        let is_fenced = self.group.store.routes().is_some_and(|it| it.own.standing == Standing::Fenced);
+        let is_ready = self.reporter.readiness().is_ok() && !is_fenced;
         self.publish(progress, is_ready);
         let members = self.reporter.overview();
-        progress.learn(&members[1..]);
-        self.collect_upkeep(progress);
+        progress.learn(&members[1..], self.group.clock_ms());
+        self.collect_task(progress);
         progress.status.is_writer = is_ready && is_chosen(&members);
         if progress.status.is_writer {
             self.write(progress);
         } else {
             progress.next_upkeep = None;
-            progress.base_check = None;
+            progress.audit = None;
             progress.base_problem = None;
+            self.orders.lock(|orders| orders.end_all(Order::Redirect));
             self.group.failures.clear(Job::ArchivePrune);
+            for check in [Check::Rivals, Check::Audit] {
+                self.group.failures.set_for(Job::ArchiveCheck, check as u64, None);
+            }
         }
         self.publish(progress, is_ready);
         match (is_ready, progress.status.is_writer && progress.is_restorable()) {
@@ -207,10 +228,10 @@ impl Archiver {
     }
 
     fn write(self: &Arc<Self>, progress: &mut Progress) {
-        match self.upload(progress).and_then(|()| self.check_base(progress)) {
+        match self.upload(progress) {
             Ok(()) => {
                 progress.status.problem.clear();
-                self.begin_upkeep(progress);
+                self.begin_task(progress);
             }
             Err(error) => {
                 let lacks_leader = error.kind() == NO_LEADER;
@@ -219,6 +240,10 @@ impl Archiver {
                 }
                 progress.status.problem = error.to_string();
                 progress.rests_until = Some(time::now() + if lacks_leader { UPLOAD_PERIOD } else { REST });
+                if !lacks_leader {
+                    self.orders.lock(|orders| orders.end_all(Order::Failed(error.to_string())));
+                    self.begin_pruning(progress);
+                }
             }
         }
     }
@@ -226,8 +251,7 @@ impl Archiver {
     /// Uploads the entries that this node has applied.
     fn upload(&self, progress: &mut Progress) -> io::Result<()> {
         if progress.position.is_none() {
-            self.publish(progress, true);
-            progress.position = offload(|| self.find_position(progress.home()))?;
+            self.find_position(progress)?;
         }
         // It is asked for after the position is known, so it is not before that position.
         let point = self.read_point();
@@ -253,41 +277,75 @@ impl Archiver {
         Err(io::Error::new(NO_LEADER, problem))
     }
 
-    /// Asks for a new base if the bucket has lost the newest one, as when it was emptied.
-    fn check_base(&self, progress: &mut Progress) -> io::Result<()> {
-        let is_due = |(_, at): &(Name, Instant)| *at <= time::now() && progress.upkeep.is_none();
-        let Some((base, _)) = progress.base_check.filter(is_due) else { return Ok(()) };
-        let is_there = !offload(|| self.bucket.list(&base.to_string()))?.is_empty();
-        progress.base_check = is_there.then(|| (base, time::now() + BASE_CHECK_PERIOD));
-        if !is_there {
-            tracing::error!(%base, "the archive has lost its newest base; was it emptied or unmounted?");
-            progress.base_problem = Some("the archive has lost its newest base".to_owned());
-            progress.status.until_ms = 0;
-            progress.next_upkeep = None;
+    /// Begins the next task beside the log, if one is due.
+    fn begin_task(self: &Arc<Self>, progress: &mut Progress) {
+        let Some(position) = progress.position.filter(|_| progress.task.is_none()) else { return };
+        let this = Arc::clone(self);
+        let fiber = FiberBuilder::new().name("archive-upkeep");
+        if let Some(audit) = progress.audit.take_if(|audit| audit.due <= time::now()) {
+            progress.task = Some(fiber.spawn(move || this.audit(audit, position)));
+        } else if progress.next_upkeep.is_none_or(|(at, bytes)| at <= time::now() || bytes == 0)
+            || self.orders.lock(|orders| orders.is_waiting())
+        {
+            let plan = Plan {
+                position,
+                is_ordered: self.orders.lock(Orders::begin),
+                damaged: progress.damaged.clone(),
+                seeks_fork: progress.audit.is_none(),
+            };
+            progress.task = Some(fiber.spawn(move || Outcome::Surveyed(this.keep_up(&plan))));
         }
-        Ok(())
     }
 
-    fn begin_upkeep(self: &Arc<Self>, progress: &mut Progress) {
-        let is_due = progress.next_upkeep.is_none_or(|(at, bytes)| at <= time::now() || bytes == 0);
-        if let Some(position) = progress.position.filter(|_| is_due && progress.upkeep.is_none()) {
+    /// Applies the retention while uploads fail, because the bucket may be full.
+    fn begin_pruning(self: &Arc<Self>, progress: &mut Progress) {
+        let is_due = progress.task.is_none() && progress.next_pruning.is_none_or(|at| at <= time::now());
+        if let Some(position) = progress.position.filter(|_| is_due && !progress.must_branch) {
             let this = Arc::clone(self);
-            progress.upkeep =
-                Some(FiberBuilder::new().name("archive-upkeep").spawn(move || this.keep_up(position)));
+            let prune = move || Outcome::Pruned(this.make_room(position));
+            progress.task = Some(FiberBuilder::new().name("archive-upkeep").spawn(prune));
         }
     }
 
-    fn collect_upkeep(&self, progress: &mut Progress) {
-        let Some(Ok(result)) = progress.upkeep.take_if(|fiber| fiber.is_finished()).map(JoinHandle::join)
-        else {
-            return;
+    fn audit(&self, mut audit: Box<Audit>, position: Position) -> Outcome {
+        let finding = match offload(|| audit.check(&self.bucket, position.name.last)) {
+            // No member has archived an entry that is not committed.
+            Ok(Finding::Whole(highest))
+                if highest > self.group.replica().applied_index()
+                    && self.read_point().is_ok_and(|_| highest > self.group.replica().applied_index()) =>
+            {
+                Ok(Finding::Forked)
+            }
+            finding => finding,
         };
-        progress.base_problem = result.as_ref().err().map(ToString::to_string);
-        match result {
-            Ok(survey) => progress.take_survey(&survey),
-            Err(error) => {
+        Outcome::Audited(audit, finding)
+    }
+
+    fn collect_task(&self, progress: &mut Progress) {
+        match progress.task.take_if(|fiber| fiber.is_finished()).map(JoinHandle::join) {
+            None | Some(Err(_)) => {}
+            Some(Ok(Outcome::Audited(audit, finding))) => {
+                let problem = finding.as_ref().err().map(ToString::to_string);
+                self.group.failures.set_for(Job::ArchiveCheck, Check::Audit as u64, problem);
+                progress.take_audit(audit, finding);
+            }
+            Some(Ok(Outcome::Pruned(result))) => {
+                let pause = if result.is_ok() { self.survey_period() } else { REST };
+                progress.next_pruning = Some(time::now() + pause);
+            }
+            Some(Ok(Outcome::Surveyed(Ok(survey)))) => {
+                let rivals = survey.rivals.map(branches::explain);
+                self.group.failures.set_for(Job::ArchiveCheck, Check::Rivals as u64, rivals);
+                let found = survey.chain.map(|chain| chain.base.name.last);
+                self.orders.lock(|orders| orders.note(survey.uploaded, found));
+                progress.take_survey(*survey);
+            }
+            Some(Ok(Outcome::Surveyed(Err(error)))) => {
                 tracing::warn!(%error, "the archive gets no new base");
                 let is_lasting = error.kind() != NO_LEADER;
+                let outcome = if is_lasting { Order::Failed(error.to_string()) } else { Order::Redirect };
+                self.orders.lock(|orders| orders.end(outcome));
+                progress.base_problem = Some(error.to_string());
                 progress.next_upkeep = is_lasting.then(|| (time::now() + REST, u64::MAX));
                 if is_lasting && !progress.is_restorable() {
                     progress.rests_until = Some(time::now() + REST);
@@ -307,70 +365,12 @@ impl Archiver {
         if let Some(position) = progress.position {
             status.index = position.name.last;
             status.position = position.to_string();
+            if progress.has_advanced {
+                self.sharing.note(position.name);
+            }
         }
         let able_until = (is_ready && !progress.is_resting()).then(|| time::now() + PROGRESS_TIMEOUT);
         self.reporter.set_archive(status, able_until);
-    }
-}
-
-impl Progress {
-    fn home(&self) -> Timeline {
-        self.home.expect("a round begins with it")
-    }
-
-    fn is_resting(&self) -> bool {
-        self.rests_until.is_some_and(|until| time::now() < until)
-    }
-
-    /// Whether the newest entries of the archive have a base.
-    fn is_restorable(&self) -> bool {
-        self.position.is_some_and(|position| position.name.time_ms == self.status.until_ms.max(1))
-    }
-
-    /// Takes over the position and the range of the member that knows the latest ones.
-    fn learn(&mut self, others: &[FullStatus]) {
-        self.others_may_continue = false;
-        for other in others.iter().filter_map(|other| other.archive.as_ref()) {
-            self.others_may_continue |= other.problem != CANNOT_CONTINUE;
-            let Some(position) = Position::parse(&other.position).filter(|it| it.is_at(self.home())) else {
-                continue;
-            };
-            if self.position.is_none_or(|own| own.order() < position.order()) {
-                let former = self.position.replace(position);
-                self.yields_until = None;
-                self.status.until_ms = other.until_ms;
-                let is_same = former.is_some_and(|own| own.name.timeline == position.name.timeline);
-                if !is_same || !self.is_restorable() {
-                    // The other writer may leave the archive to this one before it has a base.
-                    self.next_upkeep = None;
-                    self.base_check = None;
-                }
-                self.status.from_ms = other.from_ms;
-                self.status.gaps = other.gaps;
-                self.status.problem.clear();
-            }
-        }
-    }
-
-    /// Notes a log object of `bytes` that this node has uploaded.
-    fn advance(&mut self, next: Position, bytes: u64) {
-        let is_same = self.position.is_some_and(|position| position.name.timeline == next.name.timeline);
-        if is_same && self.is_restorable() {
-            self.status.until_ms = next.name.time_ms;
-        }
-        self.next_upkeep =
-            self.next_upkeep.filter(|_| is_same).map(|(at, left)| (at, left.saturating_sub(bytes)));
-        self.position = Some(next);
-        self.yields_until = None;
-    }
-
-    fn take_survey(&mut self, survey: &Survey) {
-        let Some(position) = self.position.filter(|it| it.name.timeline == survey.timeline) else { return };
-        self.base_check = survey.base.map(|base| (base, time::now() + BASE_CHECK_PERIOD));
-        self.status.from_ms = survey.from_ms;
-        self.status.gaps = survey.gaps;
-        self.status.until_ms = if survey.base.is_some() { position.name.time_ms } else { survey.until_ms };
-        self.next_upkeep = survey.next.map(|(pause, bytes)| (time::now() + pause, bytes));
     }
 }
 
@@ -391,30 +391,7 @@ fn is_chosen(members: &[FullStatus]) -> bool {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::archive::format::{Link, LogBuilder};
-
-    #[test]
-    fn a_writer_surveys_at_once_when_it_learns_a_position_that_may_lack_a_base() {
-        let text = |began_ms, last, time_ms| {
-            let timeline = Timeline { cluster: 1, shard: 0, began_ms, group: 1 };
-            let (name, _) = LogBuilder::new(last, Link::default()).finish(timeline, time_ms, false);
-            format!("{name} 1 1")
-        };
-        for (began_ms, until_ms, is_due) in
-            [(100, 500, false), (100, 300, true), (400, 300, true), (400, 500, true)]
-        {
-            let mut progress = Progress {
-                home: Some(Timeline { cluster: 1, shard: 0, began_ms: 0, group: 1 }),
-                position: Some(Position::parse(&text(100, 7, 300)).unwrap()),
-                next_upkeep: Some((time::now() + Duration::from_secs(3600), 1)),
-                ..Progress::default()
-            };
-            let archive =
-                ArchiveStatus { position: text(began_ms, 9, 500), until_ms, ..ArchiveStatus::default() };
-            progress.learn(&[FullStatus { archive: Some(archive), ..FullStatus::default() }]);
-            assert_eq!(progress.next_upkeep.is_none(), is_due, "timeline {began_ms}, until {until_ms}");
-        }
-    }
+    use crate::full_status::ArchiveStatus;
 
     #[test]
     fn one_follower_writes_until_it_is_unable_and_all_try_if_none_is_able() {

@@ -1,5 +1,5 @@
-//! The writer's work beside the log: it lists the objects of its shard, uploads a base if one is
-//! due, and removes what retention does not need.
+//! The writer's work beside the log: it lists the objects of its shard, removes what retention
+//! does not need, and uploads a base if one is due.
 
 use std::collections::BTreeSet;
 use std::io::{self, Read, Write};
@@ -10,10 +10,14 @@ use kv_protocol::slots::{FIRST_SHARD, ShardId};
 use raft_core::core::Index;
 use raft_core::replica::SnapshotCheck;
 
-use super::log::Position;
+use super::position::Position;
+use super::survey::{Chain, Survey};
 use super::{Archiver, PAUSE};
-use crate::archive::catalog::{Catalog, Range, Shard};
-use crate::archive::format::{Kind, Name, Timeline, read_base};
+use crate::archive::branches::{fork, rivals};
+use crate::archive::catalog::{Catalog, Range, Shard, Stored};
+use crate::archive::format::{Kind, Name, Timeline, is_damage, read_base};
+use crate::archive::objects::check;
+use crate::archive::retention;
 use crate::background::Job;
 use crate::date::unix_time;
 
@@ -30,59 +34,114 @@ const SNAPSHOT_LOGS_PER_BASE: u64 = 4;
 /// How long a base waits for its snapshot.
 const SNAPSHOT_TIMEOUT: Duration = Duration::from_secs(3600);
 
-/// What a listing has shown.
-pub(super) struct Survey {
-    /// The timeline of the writer, and the newest base of its end.
-    pub(super) timeline: Timeline,
-    pub(super) base: Option<Name>,
-    /// The first and the last moment of all ranges, and the gaps between them.
-    pub(super) from_ms: u64,
-    pub(super) until_ms: u64,
-    pub(super) gaps: u64,
-    /// The pause before the next upkeep, and the bytes of log objects that end it. `None` after a
-    /// new base, which becomes a part of a range with the next log object.
-    pub(super) next: Option<(Duration, u64)>,
+/// A new timeline may show only after this time that it overlaps another one.
+const SETTLE_TIME: Duration = Duration::from_secs(6);
+
+/// What an upkeep begins with.
+pub(super) struct Plan {
+    /// That of a log object that is in the bucket, or has been replaced.
+    pub(super) position: Position,
+    /// Whether an operator has asked for a base.
+    pub(super) is_ordered: bool,
+    /// The objects that audits could not read.
+    pub(super) damaged: Vec<Name>,
+    /// Whether no audit has watched the timeline so far.
+    pub(super) seeks_fork: bool,
 }
 
 impl Archiver {
-    /// `position` is that of a log object that is in the bucket, or has been replaced.
-    pub(super) fn keep_up(&self, position: Position) -> io::Result<Survey> {
-        let Name { timeline, last, time_ms: now_ms, .. } = position.name;
+    pub(super) fn keep_up(&self, plan: &Plan) -> io::Result<Box<Survey>> {
+        let Name { timeline, last, time_ms: now_ms, .. } = plan.position.name;
         let shard = offload(|| self.list(timeline))?;
-        let is_own = |range: &&Range| range.bases[0].name.timeline == timeline && range.last >= last;
-        let range = shard.ranges.iter().rfind(is_own);
-        let period = BASE_PERIOD.min(self.config.settings.archive_retention / 2);
-        let mut survey = Survey {
+        let objects = shard.objects_of(timeline);
+        let (damaged, removed): (Vec<Name>, Vec<Name>) =
+            plan.damaged.iter().partition(|name| objects.iter().any(|it| it.name == **name));
+        let mut survey = Box::new(Survey {
             timeline,
-            base: range.and_then(|range| range.bases.last()).map(|base| base.name),
+            chain: None,
+            is_forked: plan.seeks_fork && offload(|| fork(&self.bucket, objects, |_| true))?.is_some(),
+            rivals: shard.rivals.first().copied(),
+            removed,
+            uploaded: None,
             from_ms: shard.ranges.first().map_or(0, |range| range.from_ms),
             until_ms: shard.ranges.iter().map(|range| range.until_ms).max().unwrap_or(0),
-            gaps: shard.gaps().len() as u64,
+            gaps: (shard.gaps().len() + damaged.iter().filter(|name| name.kind != Kind::Base).count()) as u64,
             next: None,
-        };
-        let Some(range) = range else {
-            self.upload_base(timeline, first_index_before(&shard, position.name).max(1))?;
+        });
+        if survey.is_forked {
             return Ok(survey);
+        }
+        // A bucket that is nearly full may have room for the base only afterwards.
+        let has_pruned = self.prune(&shard, timeline, now_ms);
+        let range = shard.ranges.iter().rfind(|range| range.timeline() == timeline && range.last >= last);
+        let least = match range.map(|range| (range, *range.bases.last().expect("a range has a base"))) {
+            None => Some(first_index_before(&shard, plan.position.name).max(1)),
+            Some((range, base)) => {
+                let is_needed = |name: &&Name| **name == base.name || name.last > base.name.last;
+                let broken = damaged.iter().filter(is_needed).map(|name| name.last).max();
+                let first_after =
+                    range.logs_after(base.name.last).next().map_or(base.name.last, |it| it.name.after());
+                let newest = shard
+                    .objects
+                    .iter()
+                    .map(|it| it.name.timeline)
+                    .filter(|it| it.cluster == timeline.cluster);
+                let chain = Chain {
+                    base,
+                    first_after,
+                    newest: newest.max().unwrap_or(timeline),
+                    rivals: survey.rivals,
+                };
+                survey.chain = broken.is_none().then_some(chain);
+                if broken.is_some() {
+                    survey.until_ms = 0;
+                }
+                survey.next = self.time_for_base(range, now_ms);
+                broken.or(survey.next.is_none().then_some(base.name.last + 1))
+            }
         };
+        let ordered = plan.is_ordered.then(|| self.read_point().map(|point| point.index)).transpose()?;
+        if let Some(least) = least.max(ordered) {
+            survey.uploaded = Some(self.upload_base(timeline, least)?);
+        }
+        let is_young =
+            |it: &[Stored]| now_ms.abs_diff(it[0].name.timeline.began_ms) < SETTLE_TIME.as_millis() as u64;
+        if has_pruned || survey.uploaded.is_some() {
+            survey.next = None;
+        } else if shard.timelines().nth(1).is_some() && shard.timelines().any(is_young) {
+            survey.next = survey.next.map(|(pause, bytes)| (pause.min(SETTLE_TIME), bytes));
+        }
+        Ok(survey)
+    }
+
+    /// Applies the retention without an upload. A node that has lost its cluster, or whose history
+    /// is another one, removes nothing.
+    pub(super) fn make_room(&self, position: Position) -> io::Result<()> {
+        let now_ms = self.read_point()?.stamp;
+        if offload(|| self.descends_from(position))? {
+            let timeline = position.name.timeline;
+            self.prune(&offload(|| self.list(timeline))?, timeline, now_ms);
+        }
+        Ok(())
+    }
+
+    pub(super) fn survey_period(&self) -> Duration {
+        self.base_period() / SURVEYS_PER_BASE
+    }
+
+    fn base_period(&self) -> Duration {
+        BASE_PERIOD.min(self.config.settings.archive_retention / 2)
+    }
+
+    /// Returns [`Survey::next`], or `None` if a range needs a new base now.
+    fn time_for_base(&self, range: &Range, now_ms: u64) -> Option<(Duration, u64)> {
         let base = range.bases.last().expect("a range has a base");
         let log_bytes: u64 = range.logs_after(base.name.last).map(|log| log.bytes).sum();
         let least = SNAPSHOT_LOGS_PER_BASE * self.config.settings.snapshot_log_bytes as u64;
         let left_bytes = base.bytes.max(least).saturating_sub(log_bytes);
-        let is_old = now_ms >= base.name.time_ms + period.as_millis() as u64;
-        if left_bytes == 0 || (is_old && log_bytes > 0) {
-            self.upload_base(timeline, base.name.last + 1)?;
-        } else {
-            survey.next = Some((period / SURVEYS_PER_BASE, left_bytes));
-        }
-        let pruned = offload(|| self.prune(&shard, now_ms, base.name));
-        if let Err(error) = &pruned {
-            tracing::warn!(%error, "old objects of the archive are not removed");
-        }
-        self.group.failures.note(Job::ArchivePrune, &pruned);
-        if pruned.is_ok_and(|objects| objects > 0) {
-            survey.next = None;
-        }
-        Ok(survey)
+        // A wrong clock may have dated the base in the future.
+        let is_old = now_ms.abs_diff(base.name.time_ms) >= self.base_period().as_millis() as u64;
+        (left_bytes > 0 && !(is_old && log_bytes > 0)).then(|| (self.survey_period(), left_bytes))
     }
 
     /// Lists the objects of this shard, and those from the time when it was a cluster of its own.
@@ -97,17 +156,19 @@ impl Archiver {
             }
             shard.join(former);
         }
+        shard.rivals = rivals(&self.bucket, &shard)?;
         Ok(shard)
     }
 
-    fn list_shard(&self, cluster: u64, shard: ShardId) -> io::Result<Shard> {
+    pub(super) fn list_shard(&self, cluster: u64, shard: ShardId) -> io::Result<Shard> {
         let objects = self.bucket.list(&Timeline::prefix(cluster, shard))?;
         let mut catalog = Catalog::new(objects.into_iter().map(|object| (object.name, object.bytes)));
         Ok(catalog.clusters.get_mut(&cluster).and_then(|shards| shards.remove(&shard)).unwrap_or_default())
     }
 
-    /// Uploads a snapshot that includes the entry `least`, and verifies it on the way.
-    fn upload_base(&self, timeline: Timeline, least: Index) -> io::Result<()> {
+    /// Uploads a snapshot that includes the entry `least`, verifies it on the way and in the
+    /// bucket, and returns its last entry.
+    fn upload_base(&self, timeline: Timeline, least: Index) -> io::Result<Index> {
         let replica = self.group.replica();
         let deadline = time::now() + SNAPSHOT_TIMEOUT;
         while replica.newest_snapshot().index < least {
@@ -129,10 +190,11 @@ impl Archiver {
                 read_base(&name, bytes, Tee { archiver: self, source: snapshot, copy: &mut copy }, |_| {
                     Ok(())
                 })?;
-                io::Result::Ok(copy.finish()?)
+                copy.finish()?;
+                self.read_back(&Stored { name, bytes })
             })?;
             tracing::info!(%name, bytes, "the archive has a new base");
-            Ok(())
+            Ok(name.last)
         });
         if result.as_ref().is_err_and(|error| error.kind() == io::ErrorKind::InvalidData) {
             // The check replaces a damaged snapshot.
@@ -141,25 +203,34 @@ impl Archiver {
         result
     }
 
-    /// Removes the objects that are too old, if the base after them is whole. Returns their number.
-    fn prune(&self, shard: &Shard, leader_ms: u64, newest_base: Name) -> io::Result<usize> {
-        let clocks_ms = [leader_ms, unix_time().as_millis() as u64];
-        let oldest_ms = oldest_ms(clocks_ms, self.config.settings.archive_retention, newest_base.time_ms);
-        let Some((kept, obsolete)) = shard.obsolete(oldest_ms).filter(|(_, names)| !names.is_empty()) else {
-            return Ok(0);
-        };
-        read_base(&kept.name, kept.bytes, self.bucket.get(&kept.name.to_string())?, |_| Ok(()))?;
-        for name in obsolete.iter().take_while(|_| !self.is_closing()) {
-            self.bucket.delete(&name.to_string())?;
+    /// Removes the objects that are too old, and returns whether it has. One clock that is ahead
+    /// does not make an object older.
+    fn prune(&self, shard: &Shard, own: Timeline, leader_ms: u64) -> bool {
+        let own_ms = unix_time().as_millis() as u64;
+        let oldest_ms =
+            leader_ms.min(own_ms).saturating_sub(self.config.settings.archive_retention.as_millis() as u64);
+        let result = offload(|| {
+            let parts = retention::obsolete(shard, own, oldest_ms, leader_ms.max(own_ms));
+            retention::remove(&self.bucket, &parts, || self.is_closing())?;
+            io::Result::Ok(parts.iter().map(|part| part.objects.len()).sum::<usize>())
+        });
+        match &result {
+            Ok(0) => {}
+            Ok(objects) => tracing::info!(objects, "old objects of the archive are removed"),
+            Err(error) => tracing::warn!(%error, "old objects of the archive are not removed"),
         }
-        tracing::info!(objects = obsolete.len(), "old objects of the archive are removed");
-        Ok(obsolete.len())
+        self.group.failures.note(Job::ArchivePrune, &result);
+        result.is_ok_and(|objects| objects > 0)
     }
-}
 
-/// The oldest moment that retention keeps. One clock that is ahead does not move it.
-fn oldest_ms([leader_ms, own_ms]: [u64; 2], retention: Duration, newest_base_ms: u64) -> u64 {
-    leader_ms.min(own_ms).saturating_sub(retention.as_millis() as u64).min(newest_base_ms)
+    /// Reads a new base back, and removes it if it is damaged.
+    fn read_back(&self, base: &Stored) -> io::Result<()> {
+        let Err(error) = check(&self.bucket, base) else { return Ok(()) };
+        if is_damage(&error) {
+            self.bucket.delete(&base.name.to_string())?;
+        }
+        Err(io::Error::other(format!("the new base cannot be read back: {error}")))
+    }
 }
 
 /// The lowest index from which the log objects lead to `end` without a missing entry.
@@ -184,18 +255,5 @@ impl<R: Read, W: Write> Read for Tee<'_, R, W> {
         let read = self.source.read(buffer)?;
         self.copy.write_all(&buffer[..read])?;
         Ok(read)
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn retention_follows_the_earlier_clock_and_ends_at_the_newest_base() {
-        let retention = Duration::from_millis(100);
-        assert_eq!(oldest_ms([9000, 500], retention, 8000), 400);
-        assert_eq!(oldest_ms([500, 9000], retention, 450), 400);
-        assert_eq!(oldest_ms([9000, 9000], retention, 450), 450);
     }
 }

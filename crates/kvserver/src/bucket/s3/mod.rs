@@ -29,7 +29,10 @@ const PART_BYTES: usize = 8 << 20;
 /// S3 allows no more parts. See [`part_bytes`].
 const MAX_PARTS: usize = 10_000;
 
-/// A list with more pages, of up to 1,000 objects each, is an error.
+/// A page of a list has no more objects.
+const PAGE_OBJECTS: usize = 1000;
+
+/// A list with more pages is an error.
 const MAX_PAGES: usize = 10_000;
 
 /// Returns the value of an environment variable, unless it is empty.
@@ -74,14 +77,18 @@ impl Store for S3 {
         Ok(Box::new(BufReader::new(Resuming { s3: self, name: name.to_owned(), etag, body, offset: 0 })))
     }
 
-    fn list(&self, prefix: &str) -> io::Result<Vec<Object>> {
+    fn list(&self, prefix: &str, after: &str, limit: usize) -> io::Result<Vec<Object>> {
         let prefix = format!("{}{prefix}", self.0.prefix());
+        let start = (!after.is_empty()).then(|| format!("{}{after}", self.0.prefix()));
+        let most = (limit < PAGE_OBJECTS).then(|| limit.to_string());
         let mut objects = Vec::new();
         let mut token: Option<String> = None;
         for _ in 0..MAX_PAGES {
             let mut request = Request::new(Method::Get, None);
             request.query = vec![("list-type", "2"), ("encoding-type", "url"), ("prefix", &prefix)];
-            request.query.extend(token.as_deref().map(|token| ("continuation-token", token)));
+            let continuation = token.as_deref().map(|token| ("continuation-token", token));
+            request.query.extend(continuation.or(start.as_deref().map(|start| ("start-after", start))));
+            request.query.extend(most.as_deref().map(|most| ("max-keys", most)));
             let page = self.0.call(&request, |answer| {
                 // The parser demands this namespace, and some servers name another, or none.
                 const ROOT: &str = r#"<ListBucketResult xmlns="http://s3.amazonaws.com/doc/2006-03-01/">"#;
@@ -93,10 +100,14 @@ impl Store for S3 {
                 let name = entry.key.strip_prefix(self.0.prefix()).filter(|_| entry.key.starts_with(&prefix));
                 let name =
                     name.ok_or_else(|| io::Error::other("the server lists a key without the prefix"))?;
-                objects.push(Object { name: name.to_owned(), bytes: entry.size.unwrap_or(0) });
+                // Some tools make an empty object for each folder.
+                if name > after && !name.ends_with('/') {
+                    objects.push(Object { name: name.to_owned(), bytes: entry.size.unwrap_or(0) });
+                }
             }
             match page.next_continuation_token {
                 None => return Ok(objects),
+                _ if objects.len() >= limit => return Ok(objects),
                 next if next == token => return Err(io::Error::other("the server repeats a page")),
                 next => token = next,
             }

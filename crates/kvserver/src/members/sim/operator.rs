@@ -349,7 +349,7 @@ impl Operator {
         let text = format!("at {}: {order:?} {id}", leader.id());
         let result = leader.run(move |leader| {
             let ask = |id, address: &str, end| Ok(leader.ask(id, address, &Question::default(), end)?.node);
-            change(&leader.roster, &ask, id, order, false, time::now() + Duration::from_secs(2))
+            change(&leader.roster, &ask, &|_| Ok(()), id, order, false, time::now() + Duration::from_secs(2))
         });
         self.note(format!("{text}: {result:?}"));
         result == Some(Ok(()))

@@ -12,6 +12,7 @@ use kv_store::keyspace::USERS;
 
 use super::{Resharder, unavailable};
 use crate::peers::owners::{Inquiry, inquire};
+use crate::runtime::at_once;
 use crate::shards::{command, word};
 
 /// Time for an answer to an inquiry.
@@ -62,6 +63,7 @@ impl Resharder {
         if let keys @ 1.. = new.description.keys {
             return refuse(format!("a new shard must be empty, and this one has {keys} keys"));
         }
+        self.compare_archives(&new.description)?;
         let ask = |name, argument| {
             self.corrector.run_at(&new.leader, command(name, [Bytes::from_static(argument)]))
         };
@@ -72,6 +74,15 @@ impl Resharder {
             new.warnings.push(format!("the {what} of the new shard are replaced by those of this cluster"));
         }
         Ok(new)
+    }
+
+    /// A member that is down is checked when it runs again, by itself and by the verdict.
+    fn compare_archives(&self, new: &Description) -> Result<(), Status> {
+        let deadline = self.group.call_deadline(2 * ANSWER_TIME);
+        let up = new.members.iter().filter(|member| !new.down.contains(&member.id));
+        let channels = up.filter_map(|member| Some((self.peers.pooled_channel(&member.rpc)?, &member.rpc)));
+        let answers = at_once(channels, |(channel, address)| self.sharing.admit(&channel, address, deadline));
+        answers.into_iter().collect::<Result<(), String>>().or_else(refuse)
     }
 
     fn compare_passwords(&self, new: &mut Candidate) -> Result<(), Status> {

@@ -15,7 +15,7 @@ use crate::trace;
 /// What the manual promises.
 const MAX_LAG: Duration = Duration::from_secs(5);
 
-fn scenario(nodes: u64, settings: &str, body: impl Fn(&Cluster) + Sync) {
+pub(super) fn scenario(nodes: u64, settings: &str, body: impl Fn(&Cluster) + Sync) {
     let layout = Layout { nodes, archives: true, settings: settings.to_owned(), ..Layout::default() };
     super::scenario(layout, |cluster| {
         await_moment(cluster, 1);
@@ -24,7 +24,7 @@ fn scenario(nodes: u64, settings: &str, body: impl Fn(&Cluster) + Sync) {
 }
 
 /// Sets the key, and returns a moment at which it has that value.
-fn set(client: &mut Client, value: &str) -> u64 {
+pub(super) fn set(client: &mut Client, value: &str) -> u64 {
     assert_eq!(client.call(&format!("SET key {value}")).text(), "OK");
     time::sleep(Duration::from_millis(5));
     let moment_ms = date_ms();
@@ -32,11 +32,11 @@ fn set(client: &mut Client, value: &str) -> u64 {
     moment_ms
 }
 
-fn value_at(cluster: &Cluster, moment_ms: u64) -> Result<String, String> {
+pub(super) fn value_at(cluster: &Cluster, moment_ms: u64) -> Result<String, String> {
     restored(cluster, moment_ms, &["key".to_owned()]).map(|mut values| values.remove(0))
 }
 
-fn writer(cluster: &Cluster) -> Arc<Machine> {
+pub(super) fn writer(cluster: &Cluster) -> Arc<Machine> {
     let writes = |member: &Arc<Machine>| member.archive_status().is_some_and(|it| it.is_writer);
     let writers = || <[_; 1]>::try_from(Vec::from_iter(cluster.members(0).into_iter().filter(writes)));
     within(SETTLE_TIME, || writers().map(|[only]| only).map_err(|all| format!("{} writers", all.len())))
@@ -171,11 +171,7 @@ fn retention_removes_old_objects_only_behind_a_whole_base() {
         let objects = archive.objects();
         let mut bases = objects.iter().filter(|name| name.contains("/base/"));
         let oldest = archive.path().join(bases.next().unwrap());
-        for base in bases {
-            let mut bytes = std::fs::read(archive.path().join(base)).unwrap();
-            *bytes.last_mut().unwrap() ^= 1;
-            std::fs::write(archive.path().join(base), bytes).unwrap();
-        }
+        bases.for_each(|base| archive.damage(base));
         write_for(15);
         assert!(oldest.exists() && trace::count("old objects of the archive are not removed") > 0);
     });

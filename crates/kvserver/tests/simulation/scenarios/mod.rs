@@ -1,6 +1,7 @@
 //! Scenarios: one fault at a chosen moment, on virtual time. So they may assert durations.
 
 mod archive;
+mod archive_mishaps;
 mod blocked;
 mod connections;
 mod deadlines;

@@ -4,13 +4,15 @@
 use std::fmt::Write as _;
 
 use fiber_runtime::sync::Spin;
+use fiber_runtime::time;
 use kvserver::internal::sim::slot;
 
 use super::session::{Outcome, Session, ask_healthy};
-use crate::archive::{await_moment, date_ms, restored};
+use crate::archive::{AUDIT_TIME, await_moment, date_ms, restored};
 use crate::draw::{below, one_in, pause, pick};
 use crate::run::{Run, TAGS};
 use crate::simulate::concurrently;
+use crate::trace;
 
 /// A write reads the time of its entry from the deadline of a key with this TTL.
 const TTL_MS: u64 = 1 << 40;
@@ -18,8 +20,12 @@ const TTL_MS: u64 = 1 << 40;
 /// How many moments are restored.
 const MOMENTS: usize = 12;
 
-/// The acknowledged writes to one key: their times, and the length of the value after each.
-type Writes = Vec<(u64, usize)>;
+/// The acknowledged writes to one key: their times, the length of the value after each, and the
+/// true date of its reply.
+type Writes = Vec<(u64, usize, u64)>;
+
+/// The clock of the cluster is no further from the true date.
+const DRIFT_MS: u64 = 1000;
 
 pub(crate) fn run(run: &Run) {
     let acknowledged = TAGS.map(|_| Spin::<Writes>::default());
@@ -30,7 +36,11 @@ pub(crate) fn run(run: &Run) {
     let acknowledged = acknowledged.map(|writes| writes.lock(std::mem::take));
     let keys = TAGS.map(|tag| format!("{tag}archived"));
     let finals = keys.each_ref().map(|key| ask_healthy(run, &format!("GET {key}")).text().to_owned());
-    let times: Vec<u64> = acknowledged.iter().flatten().map(|(time_ms, _)| *time_ms).collect();
+    let times: Vec<u64> = acknowledged.iter().flatten().map(|(time_ms, ..)| *time_ms).collect();
+    let is_harmed = trace::count("fault lost-object") > 0;
+    if is_harmed {
+        time::sleep(AUDIT_TIME);
+    }
     let end_ms = times.iter().copied().fold(date_ms(), u64::max);
     await_moment(&run.cluster, end_ms);
     let moments = (0..MOMENTS.min(times.len())).map(|_| pick(&times) - below(2) as u64);
@@ -38,7 +48,10 @@ pub(crate) fn run(run: &Run) {
         let values = match restored(&run.cluster, moment_ms, &keys) {
             Ok(values) => values,
             Err(error) => {
-                assert!(error.contains("is in a gap") && moment_ms != end_ms, "{moment_ms}: {error}");
+                let is_excused = is_harmed
+                    || error.contains("is in a gap")
+                    || error.contains("was set back") && trace::count("fault drift") > 0;
+                assert!(is_excused && moment_ms != end_ms, "{moment_ms}: {error}");
                 tracing::info!("a moment is in a gap");
                 continue;
             }
@@ -47,7 +60,11 @@ pub(crate) fn run(run: &Run) {
         for (index, value) in values.iter().enumerate() {
             let key = &keys[index];
             assert!(finals[index].starts_with(value), "{key} has never been {value:?}");
-            for &(time_ms, length) in &acknowledged[index] {
+            for &(time_ms, length, replied_ms) in &acknowledged[index] {
+                // A write that was in flight at the moment may be in the lost object after it.
+                if is_harmed && length > value.len() && replied_ms + DRIFT_MS > moment_ms {
+                    continue;
+                }
                 assert_eq!(
                     length <= value.len(),
                     time_ms <= moment_ms,
@@ -71,7 +88,7 @@ fn write(run: &Run, tag: &str) -> Writes {
             .unwrap();
         if let Outcome::Done(reply) = session.ask(&request) {
             let replies = reply.items();
-            writes.push((replies[2].number() as u64 - TTL_MS, replies[0].number()));
+            writes.push((replies[2].number() as u64 - TTL_MS, replies[0].number(), date_ms()));
         }
         pause(if one_in(40) { 1000..6000 } else { 1..150 });
     }

@@ -1,0 +1,79 @@
+//! Removes the objects that the moments since some time do not need. The writer of a shard does
+//! that, and `kvctl archive prune`.
+
+use std::io;
+
+use super::catalog::{Range, Shard, Stored};
+use super::format::{Kind, Timeline};
+use super::objects::check;
+use crate::bucket::Bucket;
+
+/// Objects that are not needed if a base is whole.
+#[derive(Debug, PartialEq, Eq)]
+pub(crate) struct Obsolete {
+    pub(crate) kept: Stored,
+    pub(crate) objects: Vec<Stored>,
+}
+
+/// Returns what the moments from `oldest_ms` until `now_ms` do not need, in the timeline `own` and
+/// in those of its history. The newest base stays, however old it is.
+pub(crate) fn obsolete(shard: &Shard, own: Timeline, oldest_ms: u64, now_ms: u64) -> Vec<Obsolete> {
+    let is_related = |other: Timeline| {
+        other.group != own.group
+            || !(shard.has_branch_between([own, other])
+                || shard.rivals.iter().any(|pair| pair.contains(&own) && pair.contains(&other)))
+    };
+    let related = shard.ranges.iter().filter(|range| is_related(range.timeline()));
+    let Some(newest) = related.max_by_key(|it| (it.timeline() == own, it.timeline().began_ms, it.last))
+    else {
+        return Vec::new();
+    };
+    let newest_base = newest.bases.last().expect("a range has a base");
+    let oldest_ms = oldest_ms.min(newest_base.name.time_ms);
+    let mut main = Obsolete { kept: base_at(newest, oldest_ms, now_ms), objects: Vec::new() };
+    let mut all = Vec::new();
+    for objects in shard.timelines().filter(|objects| is_related(objects[0].name.timeline)) {
+        let timeline = objects[0].name.timeline;
+        let is_needed = |range: &&Range| range.until_ms >= oldest_ms || std::ptr::eq(*range, newest);
+        let ranges = shard.ranges.iter().filter(|range| range.timeline() == timeline);
+        if let Some(range) = ranges.filter(is_needed).min_by_key(|range| range.last) {
+            let kept = base_at(range, oldest_ms, now_ms);
+            let is_old = |it: &&Stored| match it.name.kind {
+                Kind::Base => (it.name.last, it.name.time_ms) < (kept.name.last, kept.name.time_ms),
+                Kind::Log { .. } => it.name.last < kept.name.last,
+            };
+            all.push(Obsolete { kept, objects: objects.iter().filter(is_old).copied().collect() });
+        } else if timeline != own && objects.iter().all(|object| object.name.time_ms < oldest_ms) {
+            main.objects.extend(objects);
+        }
+    }
+    all.insert(0, main);
+    all.retain(|part| !part.objects.is_empty());
+    all
+}
+
+/// Removes each part if its base is whole, until `is_cancelled` returns true.
+///
+/// # Errors
+/// A base is damaged, or the bucket fails.
+pub(crate) fn remove(bucket: &Bucket, parts: &[Obsolete], is_cancelled: impl Fn() -> bool) -> io::Result<()> {
+    let mut checked = None;
+    for Obsolete { kept, objects } in parts {
+        if checked.replace(kept) != Some(kept) {
+            check(bucket, kept)?;
+        }
+        for object in objects.iter().take_while(|_| !is_cancelled()) {
+            bucket.delete(&object.name.to_string())?;
+        }
+    }
+    Ok(())
+}
+
+/// The newest base that all moments of a range since `oldest_ms` can begin with. A base that a
+/// wrong clock has dated early is not old if a recent entry comes before it.
+fn base_at(range: &Range, oldest_ms: u64, now_ms: u64) -> Stored {
+    let recent = range.readings.iter().find(|it| oldest_ms < it.time_ms && it.time_ms <= now_ms);
+    let is_old =
+        |it: &&Stored| it.name.time_ms <= oldest_ms && recent.is_none_or(|first| it.name.last <= first.last);
+    *range.bases.iter().rfind(is_old).unwrap_or(&range.bases[0])
+}

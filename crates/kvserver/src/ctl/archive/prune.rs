@@ -1,0 +1,116 @@
+//! `kvctl archive prune`: applies the retention, or removes a timeline. It needs no running node.
+
+use std::path::PathBuf;
+use std::time::Duration;
+
+use clap::Args;
+use kv_store::machine::KvMachine;
+use serde_json::json;
+
+use super::{bucket, cluster_id, mebibytes};
+use crate::archive::branches::{self, end_of};
+use crate::archive::catalog::{Range, Shard};
+use crate::archive::format::Timeline;
+use crate::archive::history::shown;
+use crate::archive::reader::Reader;
+use crate::archive::retention::{self, Obsolete};
+use crate::conf::Config;
+use crate::ctl::operations::duration;
+use crate::ctl::output::Output;
+use crate::ctl::{CtlError, OK};
+use crate::date::unix_time;
+
+/// A timeline whose newest object is younger than this has a writer.
+const WRITER_TIME_MS: u64 = 10_000;
+
+#[derive(Args)]
+pub(in crate::ctl) struct Prune {
+    /// The archive: s3://BUCKET/PREFIX or a directory [default: `archive` of the configuration file]
+    url: Option<PathBuf>,
+    /// Keep the moments of this time, such as 12h or 2d. The newest base always stays [default:
+    /// `archive_retention` of the configuration file]
+    #[arg(long, value_name = "TIME", value_parser = duration)]
+    retention: Option<Duration>,
+    /// Remove all objects of this timeline, and no others. Its node must be stopped
+    #[arg(long, value_name = "ID", conflicts_with = "retention")]
+    timeline: Option<String>,
+    /// The cluster to prune, if the archive has several
+    #[arg(long = "cluster", value_name = "ID", value_parser = cluster_id)]
+    cluster_id: Option<u64>,
+    /// Show how much would be removed, and remove nothing
+    #[arg(long)]
+    dry_run: bool,
+}
+
+impl Prune {
+    pub(super) fn run(&self, config: Option<&Config>, output: &Output) -> Result<u8, CtlError> {
+        let settings = config.map(|config| &config.settings);
+        let usage =
+            |what: &str| CtlError::Usage(format!("name {what}, or with -f a configuration file that has it"));
+        let url =
+            self.url.as_ref().or_else(|| settings?.archive.as_ref()).ok_or_else(|| usage("the archive"))?;
+        let retention = self.retention.or(settings.map(|it| it.archive_retention));
+        let open = || Reader::open(&bucket(url)?, self.cluster_id, KvMachine::without_commands);
+        let now_ms = unix_time().as_millis() as u64;
+        let plan = match (&self.timeline, retention) {
+            (Some(id), _) => open().and_then(|it| Ok((of_timeline(&it, it.timeline(id)?, now_ms)?, it))),
+            (None, Some(retention)) => open().and_then(|it| Ok((by_retention(&it, retention, now_ms)?, it))),
+            (None, None) => return Err(usage("the time to keep with --retention")),
+        };
+        let (parts, reader) = plan.map_err(CtlError::Start)?;
+        if !self.dry_run {
+            let removed = retention::remove(&reader.bucket, &parts, || false);
+            removed.map_err(|error| CtlError::Start(format!("not all objects are removed: {error}")))?;
+        }
+        let objects: usize = parts.iter().map(|part| part.objects.len()).sum();
+        let bytes: u64 = parts.iter().flat_map(|part| &part.objects).map(|object| object.bytes).sum();
+        let verb = if self.dry_run { "would remove" } else { "removed" };
+        let text = match output.is_json() {
+            true => json!({ "objects": objects, "bytes": bytes, "dry_run": self.dry_run }).to_string(),
+            false => format!("{verb} objects: {objects}, size: {}", mebibytes(bytes)),
+        };
+        output.line(text.as_bytes());
+        Ok(OK)
+    }
+}
+
+fn by_retention(reader: &Reader, retention: Duration, now_ms: u64) -> Result<Vec<Obsolete>, String> {
+    let oldest_ms = now_ms.saturating_sub(retention.as_millis() as u64);
+    let mut parts = Vec::new();
+    for shard in reader.shards.values() {
+        if let Some(pair) = shard.rivals.first() {
+            return Err(branches::explain(*pair));
+        }
+        let Some(newest) = newest(shard, None) else { continue };
+        let own = newest.timeline();
+        parts.extend(retention::obsolete(shard, own, oldest_ms, now_ms));
+        let is_left = |it: &&Range| it.until_ms < oldest_ms && shard.has_branch_between([own, it.timeline()]);
+        for range in shard.ranges.iter().filter(is_left) {
+            let id = range.timeline().id();
+            say!("kvctl: timeline {id} stays, because it is another history. --timeline {id} removes it");
+        }
+    }
+    Ok(parts)
+}
+
+fn of_timeline(reader: &Reader, timeline: Timeline, now_ms: u64) -> Result<Vec<Obsolete>, String> {
+    let shard = &reader.shards[&timeline.shard];
+    let objects = shard.objects_of(timeline);
+    let id = timeline.id();
+    if let Some(end) = end_of(objects).filter(|end| end.time_ms.abs_diff(now_ms) < WRITER_TIME_MS) {
+        return Err(format!(
+            "a node has written timeline {id} at {}. Stop that node, and wait {} seconds",
+            shown(end.time_ms),
+            WRITER_TIME_MS / 1000
+        ));
+    }
+    let other = newest(shard, Some(timeline));
+    let other = other
+        .ok_or_else(|| format!("without timeline {id}, shard {} could not be restored", timeline.shard))?;
+    Ok(vec![Obsolete { kept: *other.bases.last().expect("a range has a base"), objects: objects.to_vec() }])
+}
+
+fn newest(shard: &Shard, except: Option<Timeline>) -> Option<&Range> {
+    let others = shard.ranges.iter().filter(|range| Some(range.timeline()) != except);
+    others.max_by_key(|range| (range.timeline().began_ms, range.last))
+}
