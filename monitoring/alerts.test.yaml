@@ -229,6 +229,25 @@ tests:
 
   - interval: 1m
     input_series:
+      - {series: 'kv_cluster_member_info{job="kvserver", instance="a", cluster="shop", cluster_id="a1", shard="0"}', values: "1x12"}
+      - {series: 'kv_cluster_member_info{job="kvserver", instance="b", cluster="shop", cluster_id="a1", shard="0"}', values: "1x12"}
+      - {series: 'kv_way_back_expected{job="kvserver", instance="a"}', values: "1x8 0x3"}
+      - {series: 'kv_way_back_expected{job="kvserver", instance="b"}', values: "1x8 0x3"}
+      - {series: 'kv_way_back_linked{job="kvserver", instance="a"}', values: "1x3 0x8"}
+      - {series: 'kv_way_back_linked{job="kvserver", instance="b"}', values: "0x12"}
+    alert_rule_test:
+      - {eval_time: 3m, alertname: KvWayBackBroken, exp_alerts: []}
+      - eval_time: 7m
+        alertname: KvWayBackBroken
+        exp_alerts:
+          - exp_labels: {severity: warning, job: kvserver, cluster: shop, cluster_id: a1}
+            exp_annotations:
+              summary: The old Redis server no longer follows shop
+              description: It may take writes as a second master. Make it a replica again, or stop it and run `kvctl import --finish`.
+      - {eval_time: 12m, alertname: KvWayBackBroken, exp_alerts: []}
+
+  - interval: 1m
+    input_series:
       - {series: 'kv_cluster_member_info{job="kvserver", instance="a", cluster="shop", cluster_id="a1", shard="0"}', values: "1x5"}
       - {series: 'kv_cluster_member_info{job="kvserver", instance="b", cluster="shop", cluster_id="a1", shard="1"}', values: "1x5"}
       - {series: 'kv_shard_breaches{job="kvserver", instance="a"}', values: "0 1 0 1 1 1"}

@@ -157,6 +157,18 @@ groups:
           summary: "The job {{ $labels.job_name }} of node {{ $labels.instance }} keeps failing"
           description: "`kvctl status` says why. If the job is about snapshots or the log, take a backup before the node stops."
 
+      - alert: KvWayBackBroken
+        # The old server may follow any node. The delay bridges a full copy after a restart.
+        expr: |
+          max by (job, cluster, cluster_id) (
+            (kv_way_back_linked and kv_way_back_expected == 1) * on (job, instance) group_left (cluster, cluster_id) kv_cluster_member_info
+          ) == 0
+        for: 2m
+        labels: {severity: warning}
+        annotations:
+          summary: "The old Redis server no longer follows {{ $labels.cluster }}"
+          description: "It may take writes as a second master. Make it a replica again, or stop it and run `kvctl import --finish`."
+
       - alert: KvShardBreach
         expr: max by (job, cluster, cluster_id) (kv_shard_breaches * on (job, instance) group_left (cluster, cluster_id, shard) kv_cluster_member_info) > 0
         for: 1m

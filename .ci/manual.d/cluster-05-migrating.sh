@@ -23,6 +23,9 @@ follow docs/migrating.md#go-back-to-redis
 exec 4>&-
 wait $queue
 cat jobs.log
+follow docs/migrating.md#take-over
+kvctl -f "$CONF" import --finish
+follow docs/migrating.md#go-back-to-redis
 kvctl -f "$CONF" import --detach
 
 says OK moon flushall

@@ -159,10 +159,10 @@ pub fn master(data: &[u8]) {
         (Source::of_reply(&reply).ok().map(|source| source.expect("the record stays").offset()), has_effects)
     };
     take(Step::Begin { copy: 1, former: None, address: String::new() });
-    let links = vec![Link { slots: None, id: String::new(), offset: 0, database: 0 }];
+    let links = vec![Link::default()];
     let mut applied = take(Step::Stream { copy: 1, links }).0.expect("the copy has begun");
     loop {
-        match take(Step::Apply { copy: 1, link: 0, id: String::new(), offset: 0 }) {
+        match take(Step::Apply { copy: 1, link: 0, id: String::new(), offset: 0, is_same_history: true }) {
             (Some(offset), true) if offset > applied && offset <= data.len() as u64 => applied = offset,
             (Some(offset), false) => break assert!(offset == applied && offset == data.len() as u64),
             outcome => break assert_eq!(outcome, (None, false), "after offset {applied}"),

@@ -7,6 +7,7 @@ Only the tests with all WORDs in their names run. REDIS8_DIR and VALKEY_DIR name
 changes the random writes.
 """
 
+import json
 import os
 import signal
 import subprocess
@@ -17,7 +18,7 @@ from pathlib import Path
 from data import await_equal, random_writes
 from every_write import every_write, lacks, released
 from jobs import Queue
-from servers import HOST, PORTS, TIMEOUT, Client, Machine, Moon, Redis, kill, passes, wait
+from servers import HOST, PORTS, TIMEOUT, Machine, Moon, Redis, Sentinel, kill, passes, wait
 
 SEED = int(os.environ.get("SEED", "1"))
 LIBRARY = "#!lua name=%s\nredis.register_function('%s', function() return 7 end)"
@@ -174,26 +175,113 @@ def logins(machine: Machine, program: str) -> None:
 
 def sentinel(machine: Machine, program: str) -> None:
     """kvctl goes on at the master that a Sentinel promotes, and the Sentinel lets go at the take-over."""
-    master, moon, port = Redis(machine, program), Moon(machine), next(PORTS)
+    master, moon = Redis(machine, program), Moon(machine)
     second = Redis(machine, program, "--replicaof", HOST, master.port)
     follows(second)
-    conf = machine.directory / "sentinel.conf"
-    conf.write_text(f"bind {HOST}\nport {port}\nsentinel monitor main {HOST} {master.port} 1\nsentinel down-after-milliseconds main 500\n")
-    machine.start("sentinel", program, conf, "--sentinel")
-    wait("the Sentinel knows the replica", lambda: "'ok'" in str(Client(port)("SENTINEL", "REPLICAS", "main")))
+    watcher = Sentinel(machine, program, master, "sentinel down-after-milliseconds main 500")
+    wait("the Sentinel knows the replica", lambda: "'ok'" in str(watcher("REPLICAS", "main")))
     with random_writes(master.client(), SEED) as load:
-        kvctl = moon.follow(f"redis://{HOST}:{port}")
+        kvctl = moon.follow(watcher.url)
         load.go_on()
     await_equal(moon.client(), master.client())
     await_equal(moon.client(), second.client())
     kill(master.process)
-    wait("the promotion", lambda: Client(port)("SENTINEL", "GET-MASTER-ADDR-BY-NAME", "main")[1] == str(second.port))
+    wait("the promotion", lambda: watcher("GET-MASTER-ADDR-BY-NAME", "main")[1] == str(second.port))
     with Queue(second.port, moon.ports[0]) as queue:
-        moon.kvctl("import", "--take-over", f"redis://{HOST}:{port}")
+        moon.kvctl("import", "--take-over", watcher.url)
         queue.go_on()
     queue.check(moves=1)
-    assert kvctl.wait(TIMEOUT) == 0 and Client(port)("SENTINEL", "MASTERS") == []
+    assert kvctl.wait(TIMEOUT) == 0 and watcher("MASTERS") == []
     await_equal(moon.client(), second.client())
+
+
+def planned_failover(machine: Machine, program: str) -> None:
+    """kvctl finds the Sentinels of a master, follows their failover beside a writer, releases them, and restores them."""
+    master, moon = Redis(machine, program, "--masterauth", "old", password="old"), Moon(machine)
+    second = Redis(machine, program, "--replicaof", HOST, master.port, "--masterauth", "old", password="old")
+    follows(second)
+    lines = ["sentinel auth-pass main old", "sentinel failover-timeout main 77000"]
+    watcher, dead = (Sentinel(machine, program, master, *lines, password="own") for _ in range(2))
+    login, url = ["--sentinel-login", "own"], f"redis://:old@{HOST}:{second.port}"
+    kvctl = moon.follow(f"redis://:old@{HOST}:{master.port}", *login)
+    wait("the Sentinel knows all", lambda: "'ok'" in str(watcher("REPLICAS", "main")) and watcher("SENTINELS", "main"))
+    kill(dead.process)
+    writer = master.client()
+    watcher("FAILOVER", "main")
+    # The old master acknowledges writes that the new one never gets.
+    wait("the failover", lambda: writer("INCR", "count") and watcher.master()["port"] == str(second.port))
+    assert writer("INCR", "count") > int(second.client()("GET", "count"))
+    second.client()("SET", "after", 1)
+    await_equal(moon.client(), second.client())
+
+    assert "--sentinel-login" in moon.kvctl("import", "--take-over", url, fails=True)
+    take_over = ["import", "--take-over", f"redis://:old@{HOST}:{watcher.port}", *login]
+    assert f"{HOST}:{dead.port} does not answer" in moon.kvctl(*take_over, fails=True)
+    assert watcher.master()["quorum"] == "1"
+    unreachable = ["--announce", f"{HOST}:{next(PORTS)}", "--skip-dead-sentinels"]
+    interrupted = machine.start("interrupted", machine.kvserver, "ctl", "-f", moon.conf, *take_over, *unreachable)
+    wait("the turn-around", lambda: second.client().info("role") == "slave")
+    kill(interrupted)
+    assert watcher.master()["quorum"] == "1000001"
+    moon.kvctl("import", "--take-over", url, *login, "--skip-dead-sentinels")
+    assert kvctl.wait(TIMEOUT) == 0 and watcher("MASTERS") == []
+    assert "--sentinel-login" in moon.kvctl("export", "--fail-back", url, fails=True)
+    moon.client()("SET", "still writable", 1)
+    moon.kvctl("export", "--fail-back", url, *login)
+    assert [watcher.master()[name] for name in ("port", "quorum", "failover-timeout")] == [str(second.port), "1", "77000"]
+    wait("the Sentinel logs in", lambda: watcher.master()["runid"] == second.client().info("run_id"))
+    assert second.client()("CONFIG", "GET", "masterauth")[1] == "old"
+
+
+def older_data(machine: Machine, program: str) -> None:
+    """A source that restarts from its file is taken over only if that file has all writes that Moon has."""
+    redis, moon = Redis(machine, program, "--rename-command", "FLUSHDB", ""), Moon(machine)
+    take_over = ["import", "--take-over", redis.url]
+
+    def restart(*last: list[object]) -> None:
+        redis.client().pipeline([["INCR", "saved"], ["SAVE"], *last])
+        end = int(redis.client().info("master_repl_offset"))
+        wait("Moon has the last byte", lambda: int(moon.client().info("source_offset")) >= end)
+        kill(redis.process)
+        redis.start()
+
+    kvctl = moon.follow(redis.url)
+    restart(["PUBLISH", "news", "x" * 1000])
+    redis.client()("SET", "after", 1)
+    await_equal(moon.client(), redis.client())
+    assert "lacks FLUSHDB" in moon.kvctl(*take_over, fails=True)
+    redis.client()("ACL", "SETUSER", "few", "on", ">few", "+info", "+client|pause", "+replicaof")
+    assert "lacks FLUSHDB. " in moon.kvctl("import", "--take-over", f"redis://few:few@{HOST}:{redis.port}", "--dry-run", fails=True)
+    checks = json.loads(moon.kvctl("--json", *take_over, "--pause", "--dry-run"))["checks"]
+    assert {it["name"]: it["outcome"] for it in checks} == {"history": "ok", "pause": "ok", "sentinels": "ok", "restart": "warning"}
+
+    restart(["SET", "lost", "x" * 1000])
+    for bytes_after_the_fork in (1, 5000):
+        redis.client()("SET", "order", "x" * bytes_after_the_fork)
+        assert "gone on from older data" in moon.kvctl(*take_over, "--pause", fails=True)
+    assert kvctl.wait(TIMEOUT) == 1 and moon.client()("EXISTS", "order") == 0
+
+
+def way_back(machine: Machine, program: str) -> None:
+    """The old server restarts as a replica, is missed meanwhile, and keeps no login of Moon after the failback."""
+    redis, moon = Redis(machine, program, has_file=True), Moon(machine, password="secret-of-moon")
+    take_over = ["import", "--take-over", redis.url, "--announce", f"redis://default:secret-of-moon@{HOST}:{moon.ports[0]}"]
+    moon.follow(redis.url)
+    moon.kvctl(*take_over)
+    moon.kvctl("health")
+    kill(redis.process)
+    wait("the verdict", lambda: "way back is broken" in moon.kvctl("health", fails=True))
+    moon.client()("SET", "meanwhile", 1)
+    redis.start()
+    wait("the verdict", lambda: moon.kvctl("health"))
+    moon.kvctl("export", "--fail-back", redis.url)
+    assert redis.client()("GET", "meanwhile") == "1"
+    assert [redis.client()("CONFIG", "GET", name)[1] for name in ("masteruser", "masterauth")] == ["", ""]
+    assert "secret-of-moon" not in redis.file.read_text() and str(moon.ports[0]) not in redis.file.read_text()
+    moon.kvctl(*take_over)
+    kill(redis.process)
+    moon.kvctl("import", "--finish")
+    moon.kvctl("health")
 
 
 def cluster(machine: Machine, program: str) -> None:
@@ -229,8 +317,8 @@ def main(kvserver: str, *words: str) -> bool:
     servers = {"redis-7.0": "/usr/bin/redis-server", "redis-8.8": programs.redis8(), "valkey-9.1": programs.valkey("valkey-server")}
     cases = [(test, server) for test in (there_and_back, replica) for server in servers]
     cases += [(stops, "redis-8.8"), (logins, "redis-7.0"), (sentinel, "redis-8.8"), (cluster, "valkey-9.1")]
-    cases += [(slow_replica, "valkey-9.1")]
     cases += [(every_write, "redis-8.8"), (every_write, "valkey-9.1"), (lacks, "redis-8.8"), (released, "redis-7.0")]
+    cases += [(slow_replica, "valkey-9.1"), (planned_failover, "redis-8.8"), (older_data, "redis-7.0"), (way_back, "valkey-9.1")]
     named = {f"{test.__name__} {server}": (test, str(servers[server])) for test, server in cases}
     chosen = [name for name in named if all(word in name for word in words)]
     results = [passes(name, named[name][0], os.path.abspath(kvserver), named[name][1]) for name in chosen]

@@ -105,12 +105,14 @@ def kill(process: "subprocess.Popen[bytes]") -> None:
 class Redis:
     """A real Redis or Valkey, which keeps nothing on disk."""
 
-    def __init__(self, machine: Machine, program: str, *flags: object, password: str = "") -> None:
+    def __init__(self, machine: Machine, program: str, *flags: object, password: str = "", has_file: bool = False) -> None:
         self.machine, self.port, self.password = machine, next(PORTS), password
         self.url = f"redis://{HOST}:{self.port}"
         self.directory = machine.directory / str(self.port)
         self.directory.mkdir()
-        self.command = [program, "--bind", HOST, "--bind-source-addr", HOST, "--port", self.port, "--dir", self.directory]
+        self.file = self.directory / "redis.conf"
+        self.file.touch()
+        self.command = [program, *[self.file] * has_file, "--bind", HOST, "--bind-source-addr", HOST, "--port", self.port, "--dir", self.directory]
         self.command += ["--protected-mode", "no", "--save", "", "--repl-diskless-sync-delay", 0, "--repl-backlog-size", "64mb"]
         self.command += ["--requirepass", password, *flags]
         self.start()
@@ -121,6 +123,26 @@ class Redis:
 
     def client(self) -> Client:
         return Client(self.port, self.password)
+
+
+class Sentinel:
+    """It watches a master under the name `main`."""
+
+    def __init__(self, machine: Machine, program: str, master: Redis, *lines: str, password: str = "") -> None:
+        self.port, self.password = next(PORTS), password
+        self.url = f"redis://{HOST}:{self.port}"
+        conf = machine.directory / f"sentinel-{self.port}.conf"
+        first = [f"bind {HOST}", f"port {self.port}", f"sentinel announce-ip {HOST}", f"sentinel monitor main {HOST} {master.port} 1"]
+        conf.write_text("\n".join([*first, f'requirepass "{password}"', *lines, ""]))
+        self.process = machine.start(f"sentinel-{self.port}", program, conf, "--sentinel")
+        wait("the Sentinel starts", self.master)
+
+    def __call__(self, *words: object) -> Any:
+        return Client(self.port, self.password)("SENTINEL", *words)
+
+    def master(self) -> dict[str, str]:
+        fields = self("MASTER", "main")
+        return dict(zip(fields[::2], fields[1::2], strict=True))
 
 
 class Moon:
@@ -160,7 +182,7 @@ class Moon:
         command = [self.machine.kvserver, "ctl", "-f", self.conf, *words]
         done = subprocess.run([str(word) for word in command], capture_output=True, text=True, timeout=TIMEOUT, check=False)
         assert bool(done.returncode) == fails, f"kvctl {words}: {done.returncode}\n{done.stdout}{done.stderr}"
-        return done.stderr if fails else done.stdout
+        return done.stdout + done.stderr if fails else done.stdout
 
     def follow(self, *words: object) -> "subprocess.Popen[bytes]":
         """Returns kvctl when it has caught up."""

@@ -10,10 +10,15 @@
 //! While the record exists, only the source changes keys: clients get `READONLY`, nothing is
 //! evicted, and the time of the log stands still. So no key expires here whose TTL the source
 //! renews in a part of its stream that is still to come. Each shard has a record of its own.
+//!
+//! A replication ID names a *history*. A server that is promoted or restarted begins a new one,
+//! which shares the bytes of the former one up to a [`Fork`]. An offset means nothing without its
+//! ID.
 
 use std::fmt;
 
 use bytes::Bytes;
+use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 
 use crate::command::{Call, Program, Reply};
@@ -51,7 +56,7 @@ pub enum Phase {
 }
 
 /// The position in the replication stream of one master.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Link {
     /// `None` unless it is a master of a Redis Cluster.
     pub slots: Option<Slots>,
@@ -61,6 +66,56 @@ pub struct Link {
     pub offset: u64,
     /// The last `SELECT`. A master does not repeat it when it continues a stream.
     pub database: u64,
+    /// The last so many bytes have changed no data: they are `PING`s and published messages.
+    #[serde(default)]
+    pub idle_bytes: u64,
+}
+
+/// The history `id` has the first `offset` bytes of the history `former`.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Fork {
+    pub former: String,
+    pub offset: u64,
+    pub id: String,
+}
+
+/// What a take-over has changed at the old servers, so that a failback can undo it. It is in a
+/// [reserved key](crate::command::reserved::WAY_BACK), and contains no password.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(default)]
+pub struct WayBack {
+    /// That of the [`Source`].
+    pub copy: u64,
+    /// The old master, as kvctl has reached it.
+    pub address: String,
+    /// Its IP address and its port, as the node has seen them at the take-over. It is `None`
+    /// before that, and for a server that stays paused.
+    pub replica: Option<String>,
+    /// Its former settings, but for `masterauth`.
+    pub settings: Vec<(String, String)>,
+    /// Whether `masterauth` was set.
+    pub had_password: bool,
+    pub sentinels: Vec<Monitoring>,
+}
+
+/// How one Sentinel has watched the old master.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Monitoring {
+    /// The host and the port of the Sentinel, and those by which it has named the master.
+    pub sentinel: (String, u16),
+    pub master: (String, u16),
+    pub name: String,
+    pub quorum: u64,
+    /// For `SENTINEL SET`.
+    pub options: Vec<(String, String)>,
+}
+
+/// A step that concerns the [`WayBack`], and returns that record.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub enum WayBackStep {
+    Look,
+    Keep(WayBack),
+    Forget,
 }
 
 /// A change of the record. Each may be sent again.
@@ -92,12 +147,25 @@ pub enum Step {
         link: usize,
         id: String,
         offset: u64,
+        /// Nothing changes unless the link has come to `offset` in the history `id`. The kvctl of
+        /// 0.4.0 does not set it, and the link then takes on `id`.
+        #[serde(default)]
+        is_same_history: bool,
+    },
+    /// Moves a link into a new history, if [that loses nothing](Link::offset_after).
+    Fork {
+        copy: u64,
+        link: usize,
+        fork: Fork,
     },
     /// Lets the rest of its transaction change functions, during the copy or at this offset of a
     /// link. At any other time the transaction gets `READONLY`.
     Permit {
         copy: u64,
         at: Option<(usize, u64)>,
+        /// The history of that offset.
+        #[serde(default)]
+        id: Option<String>,
     },
     Offer {
         copy: u64,
@@ -109,11 +177,26 @@ pub enum Step {
     TakeOver {
         id: String,
         offset: u64,
+        /// See [`WayBack::replica`].
+        #[serde(default)]
+        replica: Option<String>,
     },
     /// Removes the record.
     End {
         copy: u64,
     },
+    WayBack(WayBackStep),
+}
+
+impl Link {
+    /// The offset in the new history at which the data is that of this link. `None` if the link is
+    /// of another history, or has applied a write after the fork.
+    ///
+    /// `database` stays valid, because a new history begins with a `SELECT`.
+    pub fn offset_after(&self, fork: &Fork) -> Option<u64> {
+        let last_write = self.offset.saturating_sub(self.idle_bytes);
+        (self.id == fork.former && last_write <= fork.offset).then_some(self.offset.min(fork.offset))
+    }
 }
 
 impl Step {
@@ -125,18 +208,26 @@ impl Step {
     }
 }
 
+/// Reads the reply to a step: the record after it.
+///
+/// # Errors
+/// The step was refused.
+pub fn record_of<T: DeserializeOwned>(reply: &Reply) -> Result<Option<T>, String> {
+    match reply {
+        Reply::Null => Ok(None),
+        Reply::Bulk(record) => slots::decode(record).map(Some),
+        Reply::Error(error) => Err(error.trim_start_matches("ERR ").to_owned()),
+        _ => Err("a step has an unexpected reply".to_owned()),
+    }
+}
+
 impl Source {
-    /// Reads the reply to a step: the record after it.
+    /// See [`record_of`].
     ///
     /// # Errors
     /// The step was refused.
     pub fn of_reply(reply: &Reply) -> Result<Option<Source>, String> {
-        match reply {
-            Reply::Null => Ok(None),
-            Reply::Bulk(record) => slots::decode(record).map(Some),
-            Reply::Error(error) => Err(error.trim_start_matches("ERR ").to_owned()),
-            _ => Err("a step has an unexpected reply".to_owned()),
-        }
+        record_of(reply)
     }
 
     /// Whether it has a position from which a stream can go on.
@@ -157,5 +248,28 @@ impl fmt::Display for Source {
             Phase::FailingBack => write!(f, "read-only: fails back to Redis at {}", self.address),
             _ => write!(f, "read-only: follows Redis at {}, offset {}", self.address, self.offset()),
         }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::command::since::{SOURCES_SINCE, WAY_BACK_SINCE};
+
+    #[test]
+    fn only_the_way_back_needs_members_that_are_newer_than_following() {
+        assert_eq!(Step::WayBack(WayBackStep::Forget).program([]).since(), WAY_BACK_SINCE);
+        assert_eq!(Step::End { copy: 1 }.program([]).since(), SOURCES_SINCE);
+    }
+
+    #[test]
+    fn steps_and_records_of_the_first_release_with_sources_are_read() {
+        let apply = slots::decode(br#"{"Apply":{"copy":1,"link":0,"id":"a","offset":5}}"#);
+        assert_eq!(
+            apply,
+            Ok(Step::Apply { copy: 1, link: 0, id: "a".into(), offset: 5, is_same_history: false })
+        );
+        let link = slots::decode(br#"{"slots":null,"id":"a","offset":5,"database":0}"#);
+        assert_eq!(link, Ok(Link { id: "a".into(), offset: 5, ..Link::default() }));
     }
 }

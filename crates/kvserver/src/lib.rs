@@ -58,6 +58,7 @@ pub mod internal {
     pub use crate::archive::fuzz::read_archive;
     pub use crate::auth::certificates::check_certificates;
     pub use crate::conf::{Config, Settings};
+    pub use crate::ctl::decision;
     #[cfg(feature = "sim")]
     pub use crate::daemon::embedded::Embedded;
     #[cfg(feature = "sim")]

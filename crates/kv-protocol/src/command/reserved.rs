@@ -11,6 +11,7 @@
 //!   setting     name       the number of CONFIG SET
 //!   shard       own, map   see `slots`
 //!   source                 the Redis server that the store follows, see `source`
+//!   wayback                the Redis server that the store has taken over from, see `source`
 //!   reply       request ID what a blocked client has taken, until its node has it
 //! ```
 
@@ -34,6 +35,9 @@ pub const MAP: &[u8] = b"\xffmoon\xffshard\xffmap";
 
 /// The key that holds the [`Source`](crate::source::Source).
 pub const SOURCE: &[u8] = b"\xffmoon\xffsource";
+
+/// The key that holds the [`WayBack`](crate::source::WayBack).
+pub const WAY_BACK: &[u8] = b"\xffmoon\xffwayback";
 
 const SHARD: &str = "shard";
 pub const LIBRARY: &str = "library";
@@ -76,13 +80,13 @@ pub fn is_hidden(database: u8, key: &[u8]) -> bool {
 /// connections.
 pub fn is_data(database: u8, key: &[u8]) -> bool {
     !is_hidden(database, key)
-        || (key != SOURCE && [EVALUATED, SHARD, REPLY].iter().all(|kind| name(kind, key).is_none()))
+        || (![SOURCE, WAY_BACK].contains(&key)
+            && [EVALUATED, SHARD, REPLY].iter().all(|kind| name(kind, key).is_none()))
 }
 
 /// Whether a key of the last database is one that all shards copy from shard 0.
 pub fn is_shared(key: &[u8]) -> bool {
     key.starts_with(RESERVED)
-        && key != OWNERSHIP
-        && key != SOURCE
+        && ![OWNERSHIP, SOURCE, WAY_BACK].contains(&key)
         && [EVALUATED, REPLY].iter().all(|kind| name(kind, key).is_none())
 }

@@ -70,6 +70,12 @@ pub const DIGESTS_SINCE: u16 = 9;
 /// The first version that can follow a [source](crate::source).
 pub const SOURCES_SINCE: u16 = 8;
 
+/// The first version that keeps the [way back](crate::source::WayBack) out of its backups.
+pub const WAY_BACK_SINCE: u16 = 9;
+
+/// How the steps begin that need [`WAY_BACK_SINCE`].
+pub(crate) const WAY_BACK_STEP: &[u8] = b"{\"WayBack\"";
+
 /// The version of the application that all members understand.
 pub fn lowest_version(members: &raft_core::core::Membership) -> u16 {
     members.application().max(FIRST_APPLICATION_VERSION)

@@ -4,7 +4,9 @@ use super::flags::LUA;
 use super::{AsWords, Signature, find, signatures};
 use crate::command::program::{Call, MAX_SHORT_CALLS, Program};
 use crate::command::received::{Checked, Flags};
-use crate::command::since::{CHOICE_SINCE, LONG_TRANSACTIONS_SINCE, USERS_SINCE};
+use crate::command::since::{
+    CHOICE_SINCE, LONG_TRANSACTIONS_SINCE, USERS_SINCE, WAY_BACK_SINCE, WAY_BACK_STEP,
+};
 
 /// What commands need, whatever the state.
 #[derive(Clone, Copy, Debug, Default)]
@@ -104,6 +106,9 @@ impl Program {
 
 fn since(words: &impl AsWords) -> u16 {
     let Some(spec) = find(words) else { return Program::SINCE };
+    if spec.name == "follow" && words.count() > 1 && words.word(1).starts_with(WAY_BACK_STEP) {
+        return WAY_BACK_SINCE;
+    }
     let inner = spec.inner(words).and_then(|inner| find(&inner));
     spec.since.max(inner.map_or(0, |inner| inner.since))
 }

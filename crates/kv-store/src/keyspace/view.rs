@@ -9,14 +9,14 @@ use bytes::Bytes;
 use kv_protocol::command::program::DATABASES;
 use kv_protocol::command::{KeyPage, Read, ReadOutcome};
 use kv_protocol::slots;
-use kv_protocol::source::Source;
+use kv_protocol::source::{Source, WayBack};
 
 use super::census::Keys;
 use super::contents::Contents;
 use super::horizon::Reach;
 use super::item::Datum;
 use super::pin::Pin;
-use super::reserved::{self, RESERVED, RESERVED_DATABASE, SOURCE, USERS};
+use super::reserved::{self, RESERVED, RESERVED_DATABASE, SOURCE, USERS, WAY_BACK};
 use super::summary::Summary;
 use crate::per_thread;
 use crate::value::Value;
@@ -82,6 +82,12 @@ impl View {
         let record =
             self.has_source().then(|| self.get_from(RESERVED_DATABASE, &Bytes::from_static(SOURCE)))??;
         slots::decode(&record).ok()
+    }
+
+    /// The way back, if the old server is meant to be a replica now.
+    pub fn way_back(&self) -> Option<WayBack> {
+        let record = self.get_from(RESERVED_DATABASE, &Bytes::from_static(WAY_BACK))?;
+        slots::decode::<WayBack>(&record).ok().filter(|it| it.replica.is_some() && !self.has_source())
     }
 
     /// The value that `CONFIG SET` has given a setting.

@@ -7,7 +7,7 @@ use kv_protocol::command::program::DATABASES;
 use kv_protocol::command::since::SOURCES_SINCE;
 use kv_protocol::command::stop::Stop;
 use kv_protocol::slots::{self, FIRST_SHARD};
-use kv_protocol::source::{FOLLOW, FOLLOW_LOAD, Link, Phase, Source, Step};
+use kv_protocol::source::{FOLLOW, FOLLOW_LOAD, Link, Phase, Source, Step, WayBack, WayBackStep};
 
 use super::missing::lack;
 use super::shards::require_no_keys;
@@ -46,12 +46,31 @@ fn failure(problem: impl std::fmt::Display) -> ErrorReply {
 /// Takes a [`Step`], and returns the record after it.
 fn follow(batch: &mut WriteBatch<'_>, words: Words<'_>) -> Result {
     let step = slots::decode(words.get(1)).map_err(failure)?;
+    let replica = match &step {
+        Step::WayBack(step) => return Ok(change_way_back(batch, step)),
+        Step::TakeOver { replica, .. } => replica.clone(),
+        _ => None,
+    };
     let before = batch.source_record().map_err(failure)?;
     let after = take(batch, step, before.clone(), words.tail(3).first().copied().unwrap_or_default())?;
     if after != before {
         batch.set_source(after.as_ref());
+        if replica.is_some()
+            && let Some(way_back) = batch.way_back()
+        {
+            batch.set_way_back(Some(&WayBack { replica, ..way_back }));
+        }
     }
     Ok(optional(after.as_ref().map(slots::encode)))
+}
+
+fn change_way_back(batch: &mut WriteBatch<'_>, step: &WayBackStep) -> Reply {
+    match step {
+        WayBackStep::Look => {}
+        WayBackStep::Keep(way_back) => batch.set_way_back(Some(way_back)),
+        WayBackStep::Forget => batch.set_way_back(None),
+    }
+    optional(batch.way_back().as_ref().map(slots::encode))
 }
 
 fn take(
@@ -71,7 +90,7 @@ fn take(
         frozen_ms: batch.time(),
     };
     Ok(Some(match step {
-        Step::Look => return Ok(current),
+        Step::Look | Step::WayBack(_) => return Ok(current),
         Step::Mark => {
             batch.claim_revision();
             return Ok(current);
@@ -98,9 +117,12 @@ fn take(
             source if !source.is_streaming() => Source { phase: Phase::Streaming, links, ..source },
             source => source,
         },
-        Step::Apply { copy, link, id, offset } => {
+        Step::Apply { copy, link, id, offset, is_same_history } => {
             let mut source = streaming(copy)?;
             let link = source.links.get_mut(link).ok_or(ENDED)?;
+            if is_same_history && (link.id != id || link.offset < offset) {
+                return Ok(current);
+            }
             let applied = link.offset.checked_sub(offset).ok_or("ERR a part of the stream is missing")?;
             if let Some(rest) = stream.get(applied as usize..) {
                 apply(batch, link, rest)?;
@@ -108,9 +130,22 @@ fn take(
             }
             source
         }
-        Step::Permit { copy, at } => {
+        Step::Fork { copy, link, fork } => {
+            let mut source = streaming(copy)?;
+            let link = source.links.get_mut(link).ok_or(ENDED)?;
+            if let Some(offset) = link.offset_after(&fork) {
+                link.idle_bytes -= link.offset - offset;
+                link.offset = offset;
+                link.id = fork.id;
+            }
+            source
+        }
+        Step::Permit { copy, at, id } => {
             let is_due = |source: Source| match at {
-                Some((link, offset)) => source.links.get(link).is_some_and(|link| link.offset == offset),
+                Some((link, offset)) => source
+                    .links
+                    .get(link)
+                    .is_some_and(|link| link.offset == offset && id.is_none_or(|id| id == link.id)),
                 None => source.phase == Phase::Copying,
             };
             match of_copy(copy).is_ok_and(is_due) {
@@ -124,7 +159,7 @@ fn take(
             return Ok(None);
         }
         Step::Withdraw { copy } => Source { phase: Phase::Streaming, ..streaming(copy)? },
-        Step::TakeOver { id, offset } => {
+        Step::TakeOver { id, offset, .. } => {
             let is_there =
                 |it: &Source| matches!(&it.links[..], [link] if link.id == id && link.offset == offset);
             return Ok(current.filter(|source| source.phase != Phase::Offered || !is_there(source)));
@@ -164,15 +199,24 @@ fn apply_units(batch: &mut WriteBatch<'_>, link: &mut Link, mut stream: &[u8]) -
     batch.allow_effects();
     while !stream.is_empty() && batch.effect_bytes() < ENTRY_BYTES && batch.work() < ENTRY_WORK {
         let length = stream.len();
-        for words in take_unit(&mut stream)?.ok_or("the stream ends inside a command")? {
-            apply_command(batch, link, &words).map_err(|problem| {
+        let unit = take_unit(&mut stream)?.ok_or("the stream ends inside a command")?;
+        for words in &unit {
+            apply_command(batch, link, words).map_err(|problem| {
                 let shown = |word: &&[u8]| word[..word.len().min(64)].escape_ascii().to_string();
                 format!("`{}` fails: {problem}", Vec::from_iter(words.iter().take(2).map(shown)).join(" "))
             })?;
         }
-        link.offset += (length - stream.len()) as u64;
+        let bytes = (length - stream.len()) as u64;
+        link.offset += bytes;
+        link.idle_bytes = if unit.iter().all(|words| is_idle(words)) { link.idle_bytes + bytes } else { 0 };
     }
     Ok(())
+}
+
+/// Whether a command of the stream leaves keys and functions as they are.
+fn is_idle(words: &[&[u8]]) -> bool {
+    let names = ["ping", "replconf", "select", "publish", "spublish", "multi", "exec"];
+    names.iter().any(|name| Words(words).is(0, name))
 }
 
 fn apply_command(batch: &mut WriteBatch<'_>, link: &mut Link, words: &[&[u8]]) -> Result<(), String> {

@@ -18,3 +18,14 @@ mod values;
 pub use commands::Commands;
 pub use round::write_round;
 pub use snapshot::{Remainder, write_for_replica, write_snapshot};
+
+/// The commands that a replica must know under these names. It discards a round that has another.
+#[rustfmt::skip]
+pub const COMMANDS: [&str; 32] = [
+    "MULTI", "EXEC", "SELECT", "PING", "PUBLISH", "SWAPDB", "FLUSHDB", "FUNCTION", "UNLINK", "PEXPIREAT",
+    "PERSIST", "SET", "SETRANGE", "HSET", "HDEL", "SADD", "SREM", "ZADD", "ZREM", "LPUSH", "RPUSH", "LSET",
+    "LINSERT", "LTRIM", "LREM", "XADD", "XTRIM", "XDEL", "XSETID", "XGROUP", "XCLAIM", "XACK",
+];
+
+/// The command for TTLs of fields. It is sent outside of rounds, so a replica may lack it.
+pub const FIELD_TTL_COMMAND: &str = "HPEXPIREAT";

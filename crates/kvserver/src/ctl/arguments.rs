@@ -277,10 +277,11 @@ pub(super) enum Command {
         /// redis://[[USER]:PASSWORD@]HOST[:PORT][/DATABASE], rediss:// for TLS. A URL without a
         /// password takes it from the variable REDISCLI_AUTH. A node of a Redis Cluster stands for
         /// all its masters
-        #[arg(required_unless_present = "detach", conflicts_with = "detach")]
+        #[arg(required_unless_present_any = ["detach", "finish"], conflicts_with_all = ["detach", "finish"])]
         source: Option<PathBuf>,
         /// Also into a cluster that has keys. Those of the same name are replaced. With --follow:
-        /// remove the keys of the former copy, and begin a new one
+        /// remove the keys of the former copy, and begin a new one. With --detach: also if the
+        /// copy is not complete
         #[arg(long)]
         force: bool,
         /// Leave out the keys that the cluster cannot hold, and import the others
@@ -314,6 +315,8 @@ pub(super) enum Command {
         /// With shards: leave out the slots that no shard serves, and name them
         #[arg(long)]
         partial: bool,
+        #[command(flatten)]
+        sentinels: super::follow::SentinelFlags,
     },
     /// Reset the ACL user `default`: all permissions, and the configured password
     Unlock {

@@ -44,6 +44,7 @@ mod top;
 mod watch;
 
 pub(crate) use self::redis::{ServerAddress, TlsFiles};
+pub use follow::decision;
 pub(crate) use follow::receive_file;
 pub use offline::OfflineBackup;
 pub use pages::Pages;
@@ -370,7 +371,12 @@ impl Session {
             Command::Archive { action } => action.run(self),
             Command::Import { source, force, skip_others, one_node, redis_tls, live } => {
                 let Some(source) = source else {
-                    clerk.run(follow::detach).map_err(CtlError::Start)?;
+                    let force = *force;
+                    let done = match live.finish {
+                        true => clerk.run(follow::finish),
+                        false => clerk.run(move |clerk| follow::detach(clerk, force)),
+                    };
+                    done.map_err(CtlError::Start)?;
                     return Ok(OK);
                 };
                 let url = source.to_str().filter(|text| redis::ServerAddress::is_url(text));
@@ -400,11 +406,12 @@ impl Session {
                 output.loaded("Imported", &imported.map_err(CtlError::Start)?);
                 Ok(OK)
             }
-            Command::Export { file: None, fail_back, force, redis_tls, .. } => {
+            Command::Export { file: None, fail_back, force, redis_tls, sentinels, .. } => {
                 let url = fail_back.as_ref().expect("clap demands one of them");
                 let address = redis::ServerAddress::read(url, redis_tls).map_err(CtlError::Usage)?;
                 let force = *force;
-                let pause = clerk.run(move |clerk| follow::fail_back(clerk, &address, force));
+                let sentinels = sentinels.clone();
+                let pause = clerk.run(move |clerk| follow::fail_back(clerk, &address, force, &sentinels));
                 output.paused(pause.map_err(CtlError::Start)?);
                 Ok(OK)
             }
@@ -441,7 +448,13 @@ impl Session {
         let url = if redis::ServerAddress::is_url(&node) { node } else { format!("redis://{node}") };
         let node = redis::ServerAddress::read(&url, tls)
             .map(|node| if url.contains('@') { node } else { node.without_login() });
-        let pause = self.clerk.run(move |clerk| follow::take_over(clerk, &import, node));
+        if import.live.dry_run {
+            let plan = self.clerk.run(move |clerk| follow::rehearse(clerk, &import, &node));
+            let plan = plan.map_err(CtlError::Start)?;
+            self.output.checks(&plan);
+            return Ok(if plan.refusal().is_some() { FAILED } else { OK });
+        }
+        let pause = self.clerk.run(move |clerk| follow::take_over(clerk, &import, &node));
         self.output.paused(pause.map_err(CtlError::Start)?);
         Ok(OK)
     }

@@ -226,6 +226,15 @@ impl Output {
         self.count("pause_ms", pause_ms, &format!("Writes were paused for {}.", time(pause_ms)));
     }
 
+    /// What a take-over has checked, one line for each check.
+    pub(super) fn checks(&self, plan: &super::follow::Plan) {
+        if self.json {
+            let object = json!({ "is_ready": plan.refusal().is_none(), "checks": plan.checks });
+            return self.line(object.to_string().as_bytes());
+        }
+        plan.checks.iter().for_each(|check| self.line(check.to_string().as_bytes()));
+    }
+
     fn count(&self, what: &str, count: u64, sentence: &str) {
         if self.json {
             self.line(json!({ what: count }).to_string().as_bytes());

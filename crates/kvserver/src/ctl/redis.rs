@@ -83,6 +83,13 @@ impl ServerAddress {
         ServerAddress { user: None, password: None, ..self.clone() }
     }
 
+    /// The same server with the login `[USER:]PASSWORD`.
+    pub(super) fn with_login(&self, login: &str) -> ServerAddress {
+        let (user, password) = login.split_once(':').unwrap_or(("", login));
+        let user = Some(user.to_owned()).filter(|user| !user.is_empty());
+        ServerAddress { user, password: Some(password.to_owned()), ..self.clone() }
+    }
+
     /// The host and the port.
     pub(crate) fn socket(&self) -> (&str, u16) {
         (&self.host, self.port)

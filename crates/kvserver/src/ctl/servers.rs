@@ -1,7 +1,6 @@
-//! What Redis servers say about themselves: `INFO`, the slots of a Redis Cluster, and what a
-//! Sentinel knows.
+//! What Redis servers say about themselves: `INFO`, and the slots of a Redis Cluster.
 
-use std::collections::{HashMap, HashSet};
+use std::collections::HashSet;
 
 use kv_protocol::slots::{SLOTS, Slots};
 use redis::{Value as Reply, cmd};
@@ -26,7 +25,7 @@ impl Info {
         if is_error(&reply, "NOPERM") { Ok(Info(String::new())) } else { Info::of(reply) }
     }
 
-    fn of(reply: Reply) -> Result<Info, String> {
+    pub(super) fn of(reply: Reply) -> Result<Info, String> {
         Ok(Info(String::from_utf8_lossy(&typed::<Vec<u8>>(reply)?).into_owned()))
     }
 
@@ -145,28 +144,6 @@ impl Layout {
 fn distinct<'a>(servers: impl Iterator<Item = &'a ServerAddress>) -> Vec<ServerAddress> {
     let mut seen = HashSet::new();
     servers.filter(|server| seen.insert(server.to_string())).cloned().collect()
-}
-
-/// Connects to a Sentinel. It may have the login of its master, or none.
-pub(super) fn open_sentinel(address: &ServerAddress) -> Result<Connection, String> {
-    Connection::open(address).or_else(|problem| {
-        let mut open = Connection::open(&address.without_login()).map_err(|_| problem.clone())?;
-        if Info::ask(&mut open).is_ok_and(|info| info.is_sentinel()) { Ok(open) } else { Err(problem) }
-    })
-}
-
-/// Returns the names and the addresses in a reply to `SENTINEL MASTERS` or `SENTINEL SENTINELS`.
-pub(super) fn listed_by_sentinel(
-    sentinel: &ServerAddress,
-    words: &[&str],
-) -> Result<Vec<(String, ServerAddress)>, String> {
-    let listed: Vec<HashMap<String, String>> =
-        typed(open_sentinel(sentinel)?.ask(cmd("SENTINEL").arg(words))?)?;
-    let server = |mut fields: HashMap<String, String>| {
-        let address = sentinel.neighbour(fields.remove("ip"), fields.get("port")?.parse().ok()?);
-        Some((fields.remove("name")?, address))
-    };
-    Ok(listed.into_iter().filter_map(server).collect())
 }
 
 #[cfg(test)]

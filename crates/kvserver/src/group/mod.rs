@@ -50,6 +50,7 @@ mod reads;
 
 pub(crate) mod requests;
 
+mod redis_replicas;
 mod scripts;
 
 mod summary;
@@ -177,6 +178,7 @@ pub(crate) struct Group {
     pub(crate) throttle: throttle::Throttle,
     pub(crate) permits: permits::Permits,
     pub(crate) sockets: Arc<Sockets>,
+    pub(crate) redis_replicas: redis_replicas::RedisReplicas,
     /// See [`Group::round_trip`], in microseconds.
     round_trip_us: AtomicU64,
     /// A batch has failed, so the clients that it has served are not served.
@@ -213,6 +215,7 @@ impl Group {
             has_caught_up: AtomicBool::new(false),
             refused_for_memory: Spin::default(),
             load: Load::new(),
+            redis_replicas: redis_replicas::RedisReplicas::default(),
             throttle: Default::default(),
             permits: Default::default(),
             sockets: Arc::default(),

@@ -9,6 +9,7 @@
 //! [capture](kv_store::keyspace::capture) gives up on one that is too far behind.
 
 use std::io::{self, Write};
+use std::net::SocketAddr;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::{Duration, Instant};
 
@@ -51,6 +52,7 @@ pub(super) struct Handshake {
     takes_mark: bool,
     is_rdb_only: bool,
     is_for_functions: bool,
+    listening_port: u16,
 }
 
 impl Handshake {
@@ -63,6 +65,9 @@ impl Handshake {
             let value = words.get(index + 1);
             match &words.get(index).to_ascii_lowercase()[..] {
                 b"capa" => self.takes_mark |= value.eq_ignore_ascii_case(b"eof"),
+                b"listening-port" => {
+                    self.listening_port = parse_integer(value).and_then(|it| it.try_into().ok()).unwrap_or(0);
+                }
                 b"rdb-only" => self.is_rdb_only = value == b"1",
                 b"rdb-filter-only" => self.is_for_functions = true,
                 _ => {}
@@ -79,6 +84,7 @@ pub(super) struct Master<'a> {
     pub(super) login: Login,
     pub(super) handshake: Handshake,
     pub(super) port: Port,
+    pub(super) peer: SocketAddr,
 }
 
 /// The first state of a replica.
@@ -163,10 +169,17 @@ impl<'a> Master<'a> {
         let is_there =
             |source: Source| matches!(&source.links[..], [link] if link.id == id && link.offset == offset);
         let pin = await_state(listener, deadline, |pin| pin.source().is_some_and(is_there))?;
-        match self.step(&Step::TakeOver { id: id.to_owned(), offset }, deadline)? {
+        match self
+            .step(&Step::TakeOver { id: id.to_owned(), offset, replica: Some(self.name()) }, deadline)?
+        {
             Some(source) => Err(unavailable(source)),
             None => Ok(pin),
         }
+    }
+
+    /// What stays the same when the replica connects again, also to another node.
+    fn name(&self) -> String {
+        SocketAddr::new(self.peer.ip().to_canonical(), self.handshake.listening_port).to_string()
     }
 
     fn step(&self, step: &Step, deadline: Instant) -> Result<Option<Source>, String> {
@@ -190,13 +203,19 @@ impl<'a> Master<'a> {
         };
         let signals = Signals::default();
         let server = self.server;
+        let group = server.node.raft_group().expect("it has admitted the replica");
+        let entry = group.redis_replicas.entry(self.name());
+        if !needs_copy {
+            entry.note_acknowledgement();
+        }
         fiber_runtime::scope(|scope| {
             let sender = scope.spawn(|| {
                 let mut commands = Commands::new(out, u128::from(random()) << 64 | u128::from(random()));
                 send_first(&mut commands, needs_copy.then_some(&pin), &signals)?;
                 send_rounds(server, &listener, &mut commands, pin)
             });
-            let watched = self.watch(&listener, &signals, || sender.is_finished());
+            let watched =
+                self.watch(&listener, &signals, || entry.note_acknowledgement(), || sender.is_finished());
             sender.cancel();
             let sent = sender.join().unwrap_or(Ok(()));
             watched.and(sent.map_err(|error| error.to_string()))
@@ -208,6 +227,7 @@ impl<'a> Master<'a> {
         &mut self,
         listener: &Listener<'_>,
         signals: &Signals,
+        on_acknowledgement: impl Fn(),
         has_ended: impl Fn() -> bool,
     ) -> Result<(), String> {
         let mut heard = time::now();
@@ -223,6 +243,7 @@ impl<'a> Master<'a> {
             // While it loads the file, it sends empty lines.
             if input.contains(&b'*') {
                 signals.acknowledged.notify_one();
+                on_acknowledgement();
             }
             if !input.is_empty() || !signals.is_copied.load(Ordering::Relaxed) {
                 heard = time::now();

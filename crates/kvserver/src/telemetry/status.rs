@@ -164,6 +164,7 @@ impl StatusReporter {
             failing_jobs: failures.iter().map(|it| (it.job.name().to_owned(), it.to_string())).collect(),
             is_sharded: self.group.store.routes().is_some(),
             is_loading: self.group.loading.is_loading(),
+            way_back: self.group.way_back(),
         }
     }
 

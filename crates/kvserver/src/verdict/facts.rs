@@ -72,6 +72,9 @@ pub(crate) struct Vitals {
     pub(crate) is_sharded: bool,
     /// Whether it loads a snapshot or replays its log. Its note has the progress.
     pub(crate) is_loading: bool,
+    /// The Redis server that is kept as a replica after a take-over, and whether it follows this
+    /// node.
+    pub(crate) way_back: Option<(String, bool)>,
 }
 
 impl Vitals {

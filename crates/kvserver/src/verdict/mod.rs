@@ -107,6 +107,7 @@ pub(crate) enum Kind {
     Move,
     Slots,
     Requests,
+    WayBack,
     Node,
 }
 

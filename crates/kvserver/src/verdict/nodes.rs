@@ -35,6 +35,7 @@ pub(super) fn examine(examination: &mut Examination<'_>, lacks_voters: bool) {
         }
     }
     memory(examination);
+    way_back(examination);
     backup(examination);
     archive(examination);
 }
@@ -116,6 +117,23 @@ fn memory(examination: &mut Examination<'_>) {
         examination.add(Kind::OutOfMemory, true, None, &text);
     } else if share >= NEARLY_FULL && !vitals.evicts {
         examination.warn(Kind::Memory, None, &text);
+    }
+}
+
+/// The old server may follow any node.
+fn way_back(examination: &mut Examination<'_>) {
+    fn of(node: &NodeFacts) -> Option<&(String, bool)> {
+        node.vitals.as_ref()?.way_back.as_ref()
+    }
+    let shard = examination.shard;
+    if let Some((address, _)) = shard.newest().and_then(of)
+        && !shard.answering().filter_map(|(node, _)| of(node)).any(|(_, is_linked)| *is_linked)
+    {
+        let text = format!(
+            "the way back is broken: Redis at {address} follows no node, and may take writes as a second \
+             master. Make it a replica again, or stop it and run `kvctl import --finish`"
+        );
+        examination.warn(Kind::WayBack, None, &text);
     }
 }
 

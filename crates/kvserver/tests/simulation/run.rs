@@ -18,7 +18,7 @@ use crate::faults::Victims;
 use crate::pace::Size;
 use crate::simulate::{SETTLE_TIME, concurrently, simulate, within};
 use crate::trace::{self, Trace};
-use crate::workloads::{WORKLOADS, migration, moments};
+use crate::workloads::{WORKLOADS, histories, migration, moments};
 use crate::{faults, idle, invariants, mishaps, progress, traffic, turns};
 
 /// All keys have one of these hash tags, so workloads share slots, and each move concerns several.
@@ -85,6 +85,7 @@ pub(crate) fn run(seed: u64) -> Trace {
             (0..WORKLOADS.len()).filter(is_chosen).map(|index| WORKLOADS[index]).collect();
         match (run.cluster.layout.shards, seed % MIGRATION_PERIOD) {
             (1, 1) => chosen = vec![("follower", migration::follow_master)],
+            (1, 5) => chosen = vec![("histories", histories::run)],
             (1, 2) => chosen.push(("replica", migration::serve_replica)),
             _ => {}
         }

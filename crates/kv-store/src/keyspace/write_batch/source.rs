@@ -5,11 +5,11 @@ use std::sync::atomic::Ordering;
 
 use kv_protocol::command::effect::Effect;
 use kv_protocol::slots;
-use kv_protocol::source::Source;
+use kv_protocol::source::{Source, WayBack};
 
 use super::WriteBatch;
 use crate::keyspace::Pin;
-use crate::keyspace::reserved::{RESERVED_DATABASE, SOURCE};
+use crate::keyspace::reserved::{RESERVED_DATABASE, SOURCE, WAY_BACK};
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Following {
@@ -60,6 +60,19 @@ impl WriteBatch<'_> {
         self.pending_mut().has_changed_source = true;
         self.has_changed_records = true;
         self.load_source();
+    }
+
+    pub(crate) fn way_back(&self) -> Option<WayBack> {
+        slots::decode(&self.get_from(RESERVED_DATABASE, WAY_BACK)?.value.into_string()?).ok()
+    }
+
+    pub(crate) fn set_way_back(&mut self, way_back: Option<&WayBack>) {
+        let database = RESERVED_DATABASE;
+        match way_back.map(slots::encode) {
+            Some(value) => self.apply(Effect::Set { database, key: WAY_BACK, value: &value, deadline: 0 }),
+            None if self.get_from(database, WAY_BACK).is_none() => {}
+            None => self.apply(Effect::Remove { database, key: WAY_BACK }),
+        }
     }
 
     /// Lets commands change keys until the entry ends or is undone.

@@ -63,7 +63,7 @@ pub(super) fn prepare(
 pub(super) fn make<'scope>(
     scope: &'scope Scope<'scope, '_>,
     origin: &'scope Origin,
-    store: &Store<'_>,
+    store: &'scope Store<'_>,
     relays: &'scope [Relay],
     records: &[Option<Source>],
     import: &Import,
@@ -77,7 +77,7 @@ pub(super) fn make<'scope>(
         .and_then(|frozen| {
             let times = || frozen.iter().flatten().map(|record| record.frozen_ms);
             say!("kvctl: copying {}", import.address);
-            let files = receive_all(scope, origin, relays, times().max().unwrap_or(0))?;
+            let files = receive_all(scope, origin, store, relays, times().max().unwrap_or(0))?;
             Ok((check(store, relays, &files, times().min().unwrap_or(0), import)?, files))
         });
     let (Checked { mut loader, links, libraries }, files) = checked.inspect_err(|_| {
@@ -89,7 +89,9 @@ pub(super) fn make<'scope>(
     store.step_each(|shard| begin(former(shard)))?;
     let loads = libraries.into_iter().map(|code| vec!["FUNCTION".into(), "LOAD".into(), code]);
     for words in [vec!["FUNCTION".into(), "FLUSH".into()]].into_iter().chain(loads) {
-        store.change_functions(&Step::Permit { copy, at: None }, words).map_err(Fault::into_text)?;
+        store
+            .change_functions(&Step::Permit { copy, at: None, id: None }, words)
+            .map_err(Fault::into_text)?;
     }
     loader.copy = Some(copy);
     for (file, _) in &files {
@@ -108,17 +110,17 @@ pub(super) fn make<'scope>(
 fn receive_all<'scope>(
     scope: &'scope Scope<'scope, '_>,
     origin: &'scope Origin,
+    store: &'scope Store<'_>,
     relays: &'scope [Relay],
     frozen_ms: u64,
 ) -> Result<Vec<(File, Position)>, String> {
     let receive = move |relay: &'scope Relay| {
         let address = origin.master_of(relay.slots.as_ref())?;
         await_time(&address, frozen_ms)?;
-        let mut master = Master::open(address, &origin.psync_command, None)?;
+        let mut master = Master::open(address, &origin.psync_command, &[])?;
         let file = master.receive_file()?;
         let start = master.start.clone();
-        relay.start_at(start.clone());
-        relay.begin_receiving(scope, origin, Some(master));
+        relay.begin(scope, origin, store, Some(master));
         Ok((file, start))
     };
     let attempts = move |relay| {
@@ -178,7 +180,13 @@ fn check<'a>(
     for (relay, (file, Position { id, offset })) in relays.iter().zip(files) {
         let database =
             read(file, |part| if part == Part::Slot { Ok(()) } else { check_part(&mut preflight, part) })?;
-        links.push(Link { slots: relay.slots.clone(), id: id.clone(), offset: *offset, database });
+        links.push(Link {
+            slots: relay.slots.clone(),
+            id: id.clone(),
+            offset: *offset,
+            database,
+            idle_bytes: 0,
+        });
     }
     let libraries = preflight.take_libraries();
     Ok(Checked { loader: preflight.admit(store.clerk, import.skips_others)?, links, libraries })

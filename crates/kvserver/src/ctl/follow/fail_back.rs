@@ -2,18 +2,23 @@
 //!
 //! ```text
 //!   FailBack ──► the replica publishes its number ──► REPLICAOF NO ONE ──► Stream
+//!                                    ──► its settings ──► its Sentinels ──► forget the way back
 //! ```
 //!
 //! The message proves that the server follows this store, and has its last write. Afterwards the
-//! store is where `import --follow` goes on from, without a copy.
+//! store is where `import --follow` goes on from, without a copy. A second attempt completes the
+//! steps after `Stream`.
 
 use std::time::{Duration, Instant};
 
 use fiber_runtime::{time, with_deadline};
 use kv_client::Clerk;
-use kv_protocol::source::{FAILBACK_CHANNEL, Link, Step};
+use kv_protocol::source::{FAILBACK_CHANNEL, Link, Monitoring, Phase, Step, WayBack, WayBackStep};
 use redis::cmd;
 
+use super::plan::unended;
+use super::sentinels::{self, Sentinel, SentinelFlags};
+use super::server::Server;
 use super::store::Store;
 use super::with_large_stack;
 use crate::ctl::redis::{Connection, ServerAddress, typed};
@@ -30,57 +35,159 @@ pub(in crate::ctl) fn fail_back(
     clerk: &Clerk,
     address: &ServerAddress,
     force: bool,
+    flags: &SentinelFlags,
 ) -> Result<Duration, String> {
     with_large_stack(|| {
         let store = Store::open(clerk)?;
         if store.has_shards {
             return Err("no replica has all keys of a cluster with shards: export a file".to_owned());
         }
-        let mut redis = Connection::open(address)?;
-        if Info::ask(&mut redis)?.field("master_link_status") != Some("up") {
+        let mut server = Server::open(address.clone())?;
+        let info = server.info()?;
+        let way_back = store.way_back(WayBackStep::Look)?;
+        let is_promoted = way_back.is_some()
+            && info.field("role") == Some("master")
+            && store.look()?.iter().flatten().any(|source| {
+                source.address == address.to_string() && (source.phase == Phase::Streaming || force)
+            });
+        if !is_promoted && info.field("master_link_status") != Some("up") {
             return Err(format!(
                 "{address} is no replica with a link to its master: run REPLICAOF there, with a node"
             ));
         }
-        let check = |redis: &mut Connection| match Info::ask(redis)?.number("unexpected_error_replies") {
-            Some(refused @ 1..) if !force => Err(format!(
-                "it has refused {refused} commands of its master, and may lack writes: see its log. --force goes on"
-            )),
-            _ => Ok(()),
-        };
-        check(&mut redis).map_err(|problem| format!("{address}: {problem}"))?;
-        let mut subscriber = Connection::open(address)?;
-        typed::<(String, String, u64)>(subscriber.ask(cmd("SUBSCRIBE").arg(FAILBACK_CHANNEL))?)?;
-        let copy = fiber_runtime::random() >> 1;
-        let began = Instant::now();
-        store.step_each(|_| Step::FailBack { copy, address: address.to_string() })?;
-        let unknown = |problem| {
-            format!("{problem}. The cluster is read-only. If {address} is still a replica, try again")
-        };
-        let refusal = match await_message(&mut subscriber, copy).and_then(|()| check(&mut redis)) {
-            Ok(()) => {
-                typed::<String>(redis.ask(cmd("REPLICAOF").arg("NO").arg("ONE")).map_err(unknown)?).err()
-            }
-            Err(problem) => Some(problem),
-        };
-        if let Some(problem) = refusal {
-            store.step_each(|_| Step::End { copy }).map_err(unknown)?;
-            return Err(format!("{address}: {problem}. The cluster takes writes again"));
+        let way_back = way_back.unwrap_or_default();
+        let sentinels = find_sentinels(&way_back, address, &info, flags)?;
+        let pause = if is_promoted { Duration::ZERO } else { promote(&store, address, force)? };
+        let mut undone = Vec::from_iter(restore_settings(&mut server, &info, &way_back).err());
+        undone.extend(
+            sentinels.iter().filter_map(|(sentinel, monitoring)| sentinel.restore(monitoring, address).err()),
+        );
+        if !undone.is_empty() {
+            let undone = Vec::from_iter(undone.iter().map(|problem| unended(problem))).join(". ");
+            return Err(format!(
+                "{address} is the master and has all writes, but: {undone}. Fix that, and try again"
+            ));
+        } else if !sentinels.is_empty() {
+            say!("kvctl: the Sentinels watch {address} again");
         }
-        let pause = began.elapsed();
-        say!("kvctl: {address} is the master. The cluster is read-only");
-        if force {
-            // The two may differ, so there is no common position.
-            return Ok(pause);
-        }
-        let info = Info::ask(&mut redis)?;
-        // The first byte of its own history.
-        let link = info.field("master_replid").zip(info.number("second_repl_offset")).map(|(id, first)| {
-            Link { slots: None, id: id.to_owned(), offset: first.saturating_sub(1), database: 0 }
-        });
-        let link = link.ok_or_else(|| format!("{address} reports no position in INFO"))?;
-        store.step_each(|_| Step::Stream { copy, links: vec![link.clone()] }).map(|_| pause)
+        store.way_back(WayBackStep::Forget).map(|_| pause)
     })
+}
+
+/// The Sentinels that the take-over has released, with what each is to watch.
+///
+/// # Errors
+/// One of them cannot do that.
+fn find_sentinels(
+    way_back: &WayBack,
+    address: &ServerAddress,
+    info: &Info,
+    flags: &SentinelFlags,
+) -> Result<Vec<(Sentinel, Monitoring)>, String> {
+    let all = Vec::from_iter(way_back.sentinels.iter().map(|it| Sentinel::of(it, address, flags)));
+    let orders: [&[&str]; 2] = [&["MONITOR", "", "", "0", "0"], &["SET", "", "quorum", "1"]];
+    let views = sentinels::ask_each(&all, |sentinel| {
+        sentinel.may_run(&orders)?;
+        sentinel.watches()?.then(|| sentinel.view()).transpose()
+    });
+    let mut found = Vec::new();
+    for ((sentinel, view), mut monitoring) in all.into_iter().zip(views).zip(way_back.sentinels.clone()) {
+        if way_back.address != address.to_string() {
+            monitoring.master = (address.socket().0.to_owned(), address.socket().1);
+        }
+        let problem = match view {
+            Ok(Some(view)) if view.master != monitoring.master && !view.names(address, info) => {
+                format!("watches another server. Run SENTINEL REMOVE {} there", sentinel.name)
+            }
+            Ok(_) => {
+                found.push((sentinel, monitoring));
+                continue;
+            }
+            Err(cause) if sentinel.answers() => {
+                format!("takes no orders: {}. Give its login with --sentinel-login", unended(&cause))
+            }
+            Err(_) if flags.skip_dead_sentinels => {
+                say!(
+                    "kvctl: warning: the Sentinel {} is skipped, and will not watch {address}",
+                    sentinel.address
+                );
+                continue;
+            }
+            Err(_) => "does not answer. Start it, or use --skip-dead-sentinels".to_owned(),
+        };
+        return Err(format!("the Sentinel {} {problem}", sentinel.address));
+    }
+    Ok(found)
+}
+
+/// Removes the login of the store from the new master, also from its file.
+fn restore_settings(server: &mut Server, info: &Info, way_back: &WayBack) -> Result<(), String> {
+    let address = server.address.clone();
+    let own = if way_back.address == address.to_string() { &way_back.settings[..] } else { &[] };
+    let user = own.iter().find(|(name, _)| name == "masteruser").map_or("", |(_, user)| user);
+    // The store keeps no password. The servers of one master have the same users, as a rule.
+    let known = [address.password.clone(), server.setting("requirepass")];
+    let works = |password: &String| Server::open(address.with_login(&format!("{user}:{password}"))).is_ok();
+    let password =
+        known.into_iter().flatten().filter(|it| way_back.had_password && !it.is_empty()).find(works);
+    if way_back.had_password && password.is_none() {
+        say!("kvctl: warning: set the former masterauth at {address}, before it becomes a replica of Redis");
+    }
+    server.set("masterauth", &password.unwrap_or_default())?;
+    server.set("masteruser", user)?;
+    own.iter().try_for_each(|(name, value)| server.set(name, value))?;
+    let saved = match info.field("config_file") {
+        None | Some("") => Err("it has no configuration file".to_owned()),
+        Some(_) => server.save_settings(),
+    };
+    if let Err(cause) = saved {
+        say!(
+            "kvctl: warning: if {address} starts with replicaof and a login of the cluster, remove them: {cause}"
+        );
+    }
+    Ok(())
+}
+
+/// Makes the store read-only, and its replica the master.
+fn promote(store: &Store<'_>, address: &ServerAddress, force: bool) -> Result<Duration, String> {
+    let mut redis = Connection::open(address)?;
+    let check = |redis: &mut Connection| match Info::ask(redis)?.number("unexpected_error_replies") {
+        Some(refused @ 1..) if !force => Err(format!(
+            "it has refused {refused} commands of its master, and may lack writes: see its log. --force goes on"
+        )),
+        _ => Ok(()),
+    };
+    check(&mut redis).map_err(|problem| format!("{address}: {problem}"))?;
+    let mut subscriber = Connection::open(address)?;
+    typed::<(String, String, u64)>(subscriber.ask(cmd("SUBSCRIBE").arg(FAILBACK_CHANNEL))?)?;
+    let copy = fiber_runtime::random() >> 1;
+    let began = Instant::now();
+    store.step_each(|_| Step::FailBack { copy, address: address.to_string() })?;
+    let unknown =
+        |problem| format!("{problem}. The cluster is read-only. If {address} is still a replica, try again");
+    let refusal = match await_message(&mut subscriber, copy).and_then(|()| check(&mut redis)) {
+        Ok(()) => typed::<String>(redis.ask(cmd("REPLICAOF").arg("NO").arg("ONE")).map_err(unknown)?).err(),
+        Err(problem) => Some(problem),
+    };
+    if let Some(problem) = refusal {
+        store.step_each(|_| Step::End { copy }).map_err(unknown)?;
+        return Err(format!("{address}: {problem}. The cluster takes writes again"));
+    }
+    let pause = began.elapsed();
+    say!("kvctl: {address} is the master. The cluster is read-only");
+    if force {
+        // The two may differ, so there is no common position.
+        return Ok(pause);
+    }
+    let info = Info::ask(&mut redis)?;
+    // The first byte of its own history.
+    let link = info.field("master_replid").zip(info.number("second_repl_offset")).map(|(id, first)| Link {
+        id: id.to_owned(),
+        offset: first.saturating_sub(1),
+        ..Link::default()
+    });
+    let link = link.ok_or_else(|| format!("{address} reports no position in INFO"))?;
+    store.step_each(|_| Step::Stream { copy, links: vec![link.clone()] }).map(|_| pause)
 }
 
 fn await_message(subscriber: &mut Connection, copy: u64) -> Result<(), String> {

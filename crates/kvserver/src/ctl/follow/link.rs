@@ -1,5 +1,12 @@
-//! `Relay`: brings the stream of one master into the store. One fiber receives, one acknowledges,
-//! and one applies.
+//! `Relay`: brings the stream of one master into the store.
+//!
+//! ```text
+//!   the records ──► PSYNC ──► a session: receive ──► spool ──► apply
+//!        ▲                          │
+//!        └──────────────────────────┘ the master or the store is in another history
+//! ```
+//!
+//! A session outlasts a lost connection, as long as a master continues what the spool has.
 
 use std::time::{Duration, Instant};
 
@@ -7,14 +14,19 @@ use bytes::Bytes;
 use fiber_runtime::sync::{Notify, Spin};
 use fiber_runtime::{Scope, time};
 use kv_protocol::slots::Slots;
-use kv_protocol::source::{Source, Step};
+use kv_protocol::source::{Fork, Link, Source, Step};
 use kv_store::replication::stream::{Command, take_unit};
 
+use super::history::History;
 use super::master::{Master, Position, acknowledge};
-use super::origin::Origin;
+use super::origin::{Origin, WATCH_PERIOD};
+use super::sentinels::in_time;
+use super::server::Server;
 use super::spool::Spool;
-use super::store::Store;
+use super::store::{REPLACED, Store};
 use super::{Fault, beside_fibers, large_stack};
+use crate::ctl::redis::ServerAddress;
+use crate::ctl::servers::Info;
 
 /// About the fewest and the most bytes of the stream in one entry of the log.
 const BATCH_BYTES: [usize; 2] = [8 << 10, 256 << 10];
@@ -25,58 +37,84 @@ const BATCH_TIME: Duration = Duration::from_millis(100);
 /// Pause before the next attempt at a master or at the store.
 const RETRY_PAUSE: Duration = Duration::from_millis(250);
 
-/// The longest pause between two acknowledgements.
+/// The longest pause between two acknowledgements, and between two questions for the offset.
 const ACK_PERIOD: Duration = Duration::from_secs(1);
 
-#[derive(Default)]
+/// The lag is unknown after so long a time without a sign of the master.
+const SILENCE: Duration = Duration::from_secs(3);
+
 pub(super) struct Relay {
     /// That of its link in the record.
     index: usize,
     pub(super) slots: Option<Slots>,
     state: Spin<State>,
-    spool: Spool,
     committed: Notify,
+    loaded: Notify,
 }
 
 #[derive(Default)]
 struct State {
+    /// `None` until the first copy is loaded.
+    copy: Option<u64>,
+    /// The position of the first copy.
+    first: Position,
     received: Position,
-    /// The offset at which the spool has begun.
-    first: u64,
+    /// The forks that the spool has passed, and the records have not.
+    forks: Vec<Fork>,
+    /// The offset that the master has reported last.
+    end: u64,
     /// 0 until the first copy is loaded.
     applied: u64,
+    /// The master of the last connection.
+    master: Option<ServerAddress>,
     /// Since when it has a connection.
     connected: Option<Instant>,
+    /// The last sign of the master while there was one, or the start of the relay.
+    heard: Option<Instant>,
     problem: Option<String>,
+    /// Whether the problem is a command of the stream. No other relay gets past that either.
+    is_blocked: bool,
 }
 
 impl Relay {
     /// One for a master that is not copied yet.
     pub(super) fn new(index: usize, slots: Option<Slots>) -> Relay {
-        Relay { index, slots, ..Relay::default() }
+        let state = Spin::new(State { heard: Some(Instant::now()), ..State::default() });
+        Relay { index, slots, state, committed: Notify::new(), loaded: Notify::new() }
     }
 
     /// One for each link of a record.
     pub(super) fn resume_all(source: &Source) -> Vec<Relay> {
-        let relay = |(index, link): (usize, &kv_protocol::source::Link)| {
+        let relay = |(index, link): (usize, &Link)| {
             let relay = Relay::new(index, link.slots.clone());
-            relay.start_at(Position { id: link.id.clone(), offset: link.offset });
+            relay.allow_applying(source.copy, link.offset);
             relay
         };
         source.links.iter().enumerate().map(relay).collect()
     }
 
-    pub(super) fn start_at(&self, position: Position) {
-        self.state.lock(|state| (state.first, state.received) = (position.offset, position));
+    /// Notes that the store has a complete copy, up to `offset`.
+    pub(super) fn allow_applying(&self, copy: u64, offset: u64) {
+        self.state.lock(|state| {
+            state.copy = Some(copy);
+            state.applied = offset;
+        });
+        self.loaded.notify_one();
     }
 
     pub(super) fn applied(&self) -> u64 {
         self.state.lock(|state| state.applied)
     }
 
-    /// The bytes that are received and not applied.
-    pub(super) fn lag(&self) -> u64 {
-        self.state.lock(|state| state.received.offset.saturating_sub(state.applied))
+    /// The bytes that the master has and the store lacks.
+    ///
+    /// # Errors
+    /// For how long that has been unknown.
+    pub(super) fn lag(&self) -> Result<u64, Duration> {
+        self.state.lock(|state| match state.heard.map_or(Duration::ZERO, |heard| heard.elapsed()) {
+            silence if state.connected.is_none() || silence > SILENCE => Err(silence),
+            _ => Ok(state.received.offset.max(state.end).saturating_sub(state.applied)),
+        })
     }
 
     pub(super) fn has_caught_up(&self) -> bool {
@@ -85,7 +123,7 @@ impl Relay {
             .state
             .lock(|state| state.connected)
             .is_some_and(|since| since.elapsed() > ACK_PERIOD * 5 / 4);
-        is_live && self.lag() < BATCH_BYTES[1] as u64
+        is_live && self.lag().is_ok_and(|lag| lag < BATCH_BYTES[1] as u64)
     }
 
     /// Why it has stopped.
@@ -93,112 +131,251 @@ impl Relay {
         self.state.lock(|state| state.problem.clone())
     }
 
-    fn stop(&self, result: Result<(), String>) {
-        self.state.lock(|state| state.problem = state.problem.take().or(result.err()));
+    /// The same, if it stops all relays of this master.
+    pub(super) fn blockage(&self) -> Option<String> {
+        self.state.lock(|state| state.problem.clone().filter(|_| state.is_blocked))
     }
 
-    /// Receives from `master`, or from a new connection, and reconnects whenever that is lost.
-    pub(super) fn begin_receiving<'scope>(
+    /// Runs one session after the other. `first` is the connection that has brought the copy.
+    pub(super) fn begin<'scope>(
         &'scope self,
         scope: &'scope Scope<'scope, '_>,
         origin: &'scope Origin,
-        mut master: Option<Master>,
+        store: &'scope Store<'_>,
+        mut first: Option<Master>,
     ) {
-        let attempt = move || {
-            let position = self.state.lock(|state| state.received.clone());
-            let open = || {
-                Master::open(origin.master_of(self.slots.as_ref())?, &origin.psync_command, Some(&position))
+        let run = move || {
+            if let Some(master) = &first {
+                self.state.lock(|state| state.first = master.start.clone());
+            }
+            let problem = loop {
+                let connect = || persist(|| self.connect(origin, &self.records(store)?));
+                match first.take().map_or_else(connect, Ok).and_then(|it| self.run_session(origin, store, it))
+                {
+                    Ok(()) => time::sleep(RETRY_PAUSE),
+                    Err(problem) => break problem,
+                }
             };
-            let result = self.receive(master.take().map_or_else(open, Ok)?);
-            self.state.lock(|state| state.connected = None);
-            result
+            self.state.lock(|state| state.problem = Some(problem));
         };
-        drop(scope.spawn_with(large_stack(), || self.stop(persist(attempt))));
+        drop(scope.spawn_with(large_stack(), run));
     }
 
-    fn receive(&self, Master { address, mut input, output, start }: Master) -> Result<(), Fault> {
-        self.state.lock(|state| (state.received, state.connected) = (start, Some(Instant::now())));
+    /// Where each shard stands, or will stand when the first copy is loaded.
+    fn records(&self, store: &Store<'_>) -> Result<Vec<Link>, Fault> {
+        match self.state.lock(|state| state.copy.ok_or_else(|| link_at(&state.first))) {
+            Ok(copy) => store.links(copy, self.index),
+            Err(first) => Ok(vec![first]),
+        }
+    }
+
+    fn connect(&self, origin: &Origin, links: &[Link]) -> Result<Master, Fault> {
+        Master::open(origin.master_of(self.slots.as_ref())?, &origin.psync_command, links)
+    }
+
+    /// Returns `Ok` if the next session must begin at the records.
+    fn run_session(&self, origin: &Origin, store: &Store<'_>, master: Master) -> Result<(), String> {
+        let spool = Spool::default();
+        let start = master.start.clone();
+        self.state.lock(|state| state.forks.clear());
+        self.note_connection(&master);
+        let result = first_of(
+            || self.receive_all(origin, &spool, master),
+            || {
+                let result = self.apply(origin, store, &spool, start);
+                self.state.lock(|state| state.is_blocked = result.is_err());
+                result
+            },
+        );
+        self.state.lock(|state| state.connected = None);
+        result
+    }
+
+    fn note_connection(&self, master: &Master) {
+        self.state.lock(|state| {
+            state.received = master.start.clone();
+            state.forks.extend(master.forks.iter().cloned());
+            state.end = master.end;
+            state.master = Some(master.address.clone());
+            state.connected = Some(Instant::now());
+            state.heard = state.connected;
+        });
+    }
+
+    /// Receives and reconnects, until no master continues what is received.
+    fn receive_all(&self, origin: &Origin, spool: &Spool, mut master: Master) -> Result<(), String> {
+        loop {
+            let reason = match self.receive(origin, spool, master) {
+                Fault::Lost(reason) => reason,
+                Fault::Final(problem) => return Err(problem),
+            };
+            self.state.lock(|state| state.connected = None);
+            time::sleep(RETRY_PAUSE);
+            say!("kvctl: {reason}; trying again");
+            let received = [self.state.lock(|state| link_at(&state.received))];
+            let Ok(next) = persist(|| self.connect(origin, &received)) else { return Ok(()) };
+            self.note_connection(&next);
+            spool.wake();
+            master = next;
+        }
+    }
+
+    fn receive(&self, origin: &Origin, spool: &Spool, master: Master) -> Fault {
+        let Master { address, mut input, output, start, .. } = master;
+        let read = || loop {
+            let bytes = match input.fill_buf() {
+                Ok([]) => return Fault::Lost(format!("{address} has closed the link")),
+                Ok(bytes) => bytes,
+                Err(error) => return Fault::Lost(format!("the link to {address} is lost: {error}")),
+            };
+            let count = bytes.len();
+            if let Err(problem) = spool.push(bytes) {
+                return Fault::Final(problem);
+            }
+            input.consume(count);
+            self.state.lock(|state| {
+                state.received.offset += count as u64;
+                state.heard = Some(Instant::now());
+            });
+            fiber_runtime::yield_now();
+        };
+        let await_successor = || loop {
+            time::sleep(WATCH_PERIOD);
+            if let Some(successor) = origin.successor_of(&address) {
+                return Fault::Lost(format!("the Sentinels have replaced {address} by {successor}"));
+            }
+        };
         beside_fibers(|scope| {
             drop(scope.spawn(|| {
                 while acknowledge(&output, self.applied()).is_ok() {
                     self.committed.wait_until(time::now() + ACK_PERIOD);
                 }
             }));
-            loop {
-                let bytes = match input.fill_buf() {
-                    Ok([]) => return Err(Fault::Lost(format!("{address} has closed the link"))),
-                    Ok(bytes) => bytes,
-                    Err(error) => return Err(Fault::Lost(format!("the link to {address} is lost: {error}"))),
-                };
-                let count = bytes.len();
-                self.spool.push(bytes).map_err(Fault::Final)?;
-                input.consume(count);
-                self.state.lock(|state| state.received.offset += count as u64);
-                fiber_runtime::yield_now();
-            }
+            drop(scope.spawn_with(large_stack(), || self.ask_for_offsets(&address, &start.id)));
+            first_of(read, await_successor)
         })
     }
 
-    pub(super) fn begin_applying<'scope>(
-        &'scope self,
-        scope: &'scope Scope<'scope, '_>,
-        store: &'scope Store<'_>,
-        copy: u64,
-    ) {
-        self.state.lock(|state| state.applied = state.first);
-        drop(scope.spawn(move || self.stop(self.apply(store, copy))));
+    /// Keeps asking a master how far it has come. Its link does not show what is still on the way,
+    /// and is silent for ten seconds at a time.
+    fn ask_for_offsets(&self, address: &ServerAddress, id: &str) {
+        let mut connection = None;
+        loop {
+            time::sleep(ACK_PERIOD);
+            let info = in_time(address, || {
+                let mut server = connection.take().map_or_else(|| Server::open(address.clone()), Ok)?;
+                let info = Info::ask_if_allowed(&mut server.redis)?;
+                connection = Some(server);
+                Ok(info)
+            });
+            match info.map(|info| (History::of(&info), info.field("role").is_none())) {
+                Ok((Some(history), _)) if history.id == id => self.state.lock(|state| {
+                    state.end = history.offset;
+                    state.heard = Some(Instant::now());
+                }),
+                // The user may not ask.
+                Ok((None, true)) => self.state.lock(|state| state.heard = Some(Instant::now())),
+                _ => {}
+            }
+        }
     }
 
-    fn apply(&self, store: &Store<'_>, copy: u64) -> Result<(), String> {
-        let mut offset = self.applied();
+    /// Applies the spool, which begins at `at`. Returns `Ok` if a shard is in another history.
+    fn apply(
+        &self,
+        origin: &Origin,
+        store: &Store<'_>,
+        spool: &Spool,
+        mut at: Position,
+    ) -> Result<(), String> {
+        let copy = loop {
+            match self.state.lock(|state| state.copy) {
+                Some(copy) => break copy,
+                None => self.loaded.wait(),
+            }
+        };
         let mut buffer = Vec::new();
         let mut batch_bytes = BATCH_BYTES[0];
+        self.state.lock(|state| state.applied = at.offset);
         loop {
+            for fork in self.state.lock(|state| std::mem::take(&mut state.forks)) {
+                for shard in 0..store.shards() {
+                    persist(|| store.fork(shard, copy, self.index, &fork))?;
+                }
+                at.id = fork.id;
+            }
             let (length, functions) =
-                cut(&buffer, batch_bytes).map_err(|problem| format!("at offset {offset}, {problem}"))?;
+                cut(&buffer, batch_bytes).map_err(|problem| format!("at offset {}, {problem}", at.offset))?;
             if length == 0 {
                 let most = batch_bytes.max(buffer.len());
-                self.spool.take(&mut buffer, most)?;
+                spool.take(&mut buffer, most)?;
+                continue;
+            }
+            // The promoted replica may never get these writes, and the store cannot undo them.
+            if self.state.lock(|state| state.master.clone()).is_some_and(|it| origin.is_replacing(&it)) {
+                time::sleep(WATCH_PERIOD);
                 continue;
             }
             for words in functions {
-                let permit = Step::Permit { copy, at: Some((self.index, offset)) };
+                let permit =
+                    Step::Permit { copy, at: Some((self.index, at.offset)), id: Some(at.id.clone()) };
                 persist(|| store.change_functions(&permit, words.clone()))?;
             }
             let batch = Bytes::from_iter(buffer.drain(..length));
             let began = Instant::now();
             for shard in 0..store.shards() {
-                self.apply_in(store, shard, copy, offset, &batch)?;
+                if !self.apply_in(store, shard, copy, &at, &batch)? {
+                    return Ok(());
+                }
             }
             let next =
                 if began.elapsed() > BATCH_TIME { batch_bytes / 2 } else { 2 * length.max(batch_bytes / 2) };
             batch_bytes = next.clamp(BATCH_BYTES[0], BATCH_BYTES[1]);
-            offset += length as u64;
-            self.state.lock(|state| state.applied = offset);
+            at.offset += length as u64;
+            self.state.lock(|state| state.applied = at.offset);
             self.committed.notify_one();
         }
     }
 
-    /// Sends a shard what it lacks of a batch that begins at `start`, until it has all.
+    /// Sends a shard what it lacks of a batch that begins at `start`, until it has all. False if
+    /// the batch does not continue the shard's history.
     fn apply_in(
         &self,
         store: &Store<'_>,
         shard: usize,
         copy: u64,
-        start: u64,
+        start: &Position,
         batch: &Bytes,
-    ) -> Result<(), String> {
-        let mut offset = start;
-        while offset < start + batch.len() as u64 {
-            let id = self.state.lock(|state| state.received.id.clone());
-            let step = Step::Apply { copy, link: self.index, id, offset };
-            let rest = batch.slice((offset - start) as usize..);
+    ) -> Result<bool, String> {
+        let mut offset = start.offset;
+        while offset < start.offset + batch.len() as u64 {
+            let step =
+                Step::Apply { copy, link: self.index, id: start.id.clone(), offset, is_same_history: true };
+            let rest = batch.slice((offset - start.offset) as usize..);
             let record = persist(|| store.step(shard, &step, Some(rest.clone())))?;
-            offset =
-                record.and_then(|it| Some(it.links.get(self.index)?.offset)).ok_or("the record is gone")?;
+            let link = record.and_then(|it| it.links.into_iter().nth(self.index)).ok_or(REPLACED)?;
+            if link.id != start.id || link.offset < offset {
+                return Ok(false);
+            }
+            offset = link.offset;
         }
-        Ok(())
+        Ok(true)
     }
+}
+
+fn link_at(position: &Position) -> Link {
+    Link { id: position.id.clone(), offset: position.offset, ..Link::default() }
+}
+
+/// Runs both on fibers, returns the first result, and cancels the other.
+fn first_of<T: Send>(one: impl FnOnce() -> T + Send, other: impl FnOnce() -> T + Send) -> T {
+    let (sender, results) = fiber_runtime::sync::channel::bounded(2);
+    let second = sender.clone();
+    beside_fibers(|scope| {
+        drop(scope.spawn_with(large_stack(), move || drop(sender.try_send(one()))));
+        drop(scope.spawn_with(large_stack(), move || drop(second.try_send(other()))));
+        results.recv().expect("one of the fibers returns")
+    })
 }
 
 /// Repeats an attempt until it works or cannot work. Each new reason for that is shown.

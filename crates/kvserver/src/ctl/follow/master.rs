@@ -5,9 +5,11 @@ use std::io::{self, BufRead, Read as _, Write as _};
 use std::time::Duration;
 
 use fiber_runtime::time;
+use kv_protocol::source::{Fork, Link};
 use redis::cmd;
 
 use super::Fault;
+use super::history::{History, SHORT_BACKLOG};
 use super::spool::temporary_file;
 use crate::ctl::progress::Progress;
 use crate::ctl::redis::{Connection, ServerAddress, is_error, typed};
@@ -38,21 +40,38 @@ pub(super) struct Master {
     pub(super) output: Stream,
     /// That before the first byte of the stream.
     pub(super) start: Position,
+    /// They lead from the history that was asked for to that of `start`.
+    pub(super) forks: Vec<Fork>,
+    /// The offset that the master had come to.
+    pub(super) end: u64,
 }
 
 impl Master {
-    /// Asks for the stream after `resumed`, or for a full copy and the stream after it.
-    pub(super) fn open(
-        address: ServerAddress,
-        psync: &str,
-        resumed: Option<&Position>,
-    ) -> Result<Master, Fault> {
+    /// Asks for the stream that continues all `links`. Without any, it asks for a full copy and the
+    /// stream after it.
+    pub(super) fn open(address: ServerAddress, psync: &str, links: &[Link]) -> Result<Master, Fault> {
         let mut redis = Connection::open(&address).map_err(Fault::Lost)?;
         let info = Info::ask_if_allowed(&mut redis).map_err(Fault::Lost)?;
-        let lacks = |cause| Fault::Final(format!("{address} cannot continue the stream: {cause}"));
-        if let Some(cause) = resumed.and_then(|position| objection(&info, position)) {
-            return Err(lacks(cause));
-        }
+        let lacks = |cause: String| Fault::Final(format!("{address} cannot continue the stream: {cause}"));
+        let history = History::of(&info);
+        let slowest = links.iter().min_by_key(|link| link.offset);
+        // A server would fork for a full copy, although nobody takes it.
+        let resumed = match (slowest, &history) {
+            (Some(_), Some(history)) => {
+                let offset = history.continuation(links).map_err(|cause| lacks(cause.to_string()))?;
+                if !history.has_backlog_after(offset) {
+                    return Err(lacks(SHORT_BACKLOG.to_owned()));
+                } else if offset > history.offset {
+                    return Err(Fault::Lost(format!("{address} is a replica that is behind the cluster")));
+                }
+                Some(Position { id: history.id.clone(), offset })
+            }
+            (Some(_), None) if info.field("role").is_some() => {
+                return Err(Fault::Lost(format!("{address} is loading, or has no link to its master")));
+            }
+            (link, _) => link.map(|link| Position { id: link.id.clone(), offset: link.offset }),
+        };
+        let resumed = resumed.as_ref();
         // No `listening-port`: a Sentinel would promote this replica.
         let reply =
             redis.ask(cmd("REPLCONF").arg(&["capa", "eof", "capa", "psync2"])).map_err(Fault::Lost)?;
@@ -68,7 +87,7 @@ impl Master {
             (["+CONTINUE"], Some(position)) => position.clone(),
             (["+CONTINUE", id], Some(position)) => Position { id: (*id).to_owned(), ..position.clone() },
             (["+FULLRESYNC", ..], Some(_)) => {
-                return Err(lacks("it was restarted, or its backlog is too short"));
+                return Err(lacks("it was restarted, or its backlog is too short".to_owned()));
             }
             (["+FULLRESYNC", id, offset], None) if let Ok(offset @ 0..) = offset.parse::<i64>() => {
                 Position { id: (*id).to_owned(), offset: offset as u64 }
@@ -81,7 +100,13 @@ impl Master {
                 return Err(Fault::Final(format!("{address} answers {psync} with {line:?}. {advice}")));
             }
         };
-        Ok(Master { address, input: Box::new(input), output, start })
+        let end = history.as_ref().map_or(0, |history| history.offset).max(start.offset);
+        let known = history.and_then(|history| history.fork);
+        let mut forks = Vec::from_iter(known.filter(|fork| links.iter().any(|link| link.id == fork.former)));
+        if let Some(asked) = resumed.filter(|asked| asked.id != start.id) {
+            forks.push(Fork { former: asked.id.clone(), offset: asked.offset, id: start.id.clone() });
+        }
+        Ok(Master { address, input: Box::new(input), output, start, forks, end })
     }
 
     /// Receives the RDB file of a full copy.
@@ -102,23 +127,6 @@ pub(super) fn acknowledge(mut output: &Stream, offset: u64) -> io::Result<()> {
     output.set_write_deadline(Some(time::now() + WRITE_TIMEOUT));
     output.write_all(&cmd("REPLCONF").arg("ACK").arg(offset).get_packed_command())?;
     output.flush()
-}
-
-/// Why a server would answer with a full copy. It would fork for that, although nobody takes it.
-fn objection(info: &Info, position: &Position) -> Option<&'static str> {
-    if info.field("loading") == Some("1") || info.field("master_link_status") == Some("down") {
-        return None;
-    }
-    let has_history =
-        info.field("master_replid")? == position.id || info.field("master_replid2")? == position.id;
-    if !has_history {
-        return Some(match info.databases().is_empty() {
-            true => "it has come back empty, or is another server",
-            false => "it was restarted, or is another server",
-        });
-    }
-    (info.number("repl_backlog_first_byte_offset")? > position.offset + 1)
-        .then_some("its backlog does not reach back so far. Raise repl-backlog-size")
 }
 
 /// Reads the next line that is not empty. A master sends empty ones while it prepares the file.

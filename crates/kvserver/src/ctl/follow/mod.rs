@@ -12,9 +12,14 @@
 
 mod copy;
 mod fail_back;
+mod gather;
+mod history;
 mod link;
 mod master;
 mod origin;
+mod plan;
+mod sentinels;
+mod server;
 mod spool;
 mod store;
 mod take_over;
@@ -25,7 +30,7 @@ use clap::Args;
 use fiber_runtime::{FiberBuilder, Scope, time};
 use kv_client::Clerk;
 use kv_protocol::command::Limits;
-use kv_protocol::source::{Source, Step};
+use kv_protocol::source::{Phase, Source, Step, WayBack, WayBackStep};
 
 use super::progress::Progress;
 use super::redis::{STACK_BYTES, ServerAddress};
@@ -33,7 +38,17 @@ pub(super) use fail_back::fail_back;
 use link::Relay;
 pub(crate) use master::receive_file;
 use origin::Origin;
+pub(super) use plan::Plan;
+pub(super) use sentinels::SentinelFlags;
 use store::Store;
+
+/// The rules of following and of the take-over, for the simulator.
+pub mod decision {
+    pub use super::history::{Divergence, History};
+    pub use super::plan::{
+        Check, Facts, Outcome, Pausable, Plan, Replica, SentinelState, Sentinels, Stream, decide,
+    };
+}
 
 /// How often the state of the links is looked at, and after how many looks the store's record.
 const PERIOD: Duration = Duration::from_millis(100);
@@ -54,6 +69,13 @@ pub(super) struct Live {
     /// Make the cluster writable without asking the followed server, for when that is gone
     #[arg(long, group = "way")]
     detach: bool,
+    /// End the migration after a take-over: the cluster no longer expects the old server as a
+    /// replica
+    #[arg(long, group = "way", conflicts_with = "force")]
+    pub(super) finish: bool,
+    /// Print the checks of the take-over, and change nothing. Fails if it would be refused
+    #[arg(long, requires = "take_over", conflicts_with_all = ["follow", "detach", "finish"])]
+    pub(super) dry_run: bool,
     /// The node that the old server is to follow, as that server reaches it: HOST:PORT, or a URL
     /// with a login [default: the leader]
     #[arg(long, value_name = "NODE", requires = "take_over")]
@@ -68,6 +90,8 @@ pub(super) struct Live {
     /// The name of PSYNC, if the server has renamed it
     #[arg(long, value_name = "COMMAND", default_value = "PSYNC", requires = "way")]
     psync_command: String,
+    #[command(flatten)]
+    sentinels: SentinelFlags,
 }
 
 /// All that the command line says.
@@ -110,14 +134,16 @@ pub(super) fn follow(clerk: &Clerk, import: &Import) -> Result<(), String> {
             None => copy::prepare(&origin, &store, &records, import)?,
         };
         beside_fibers(|scope| {
-            let source = match resumed {
-                Some(source) => {
-                    relays.iter().for_each(|relay| relay.begin_receiving(scope, &origin, None));
-                    source
-                }
-                None => copy::make(scope, &origin, &store, &relays, &records, import)?,
-            };
-            relays.iter().for_each(|relay| relay.begin_applying(scope, &store, source.copy));
+            origin.begin_watching(scope);
+            if resumed.is_some() {
+                relays.iter().for_each(|relay| relay.begin(scope, &origin, &store, None));
+            } else {
+                let source = copy::make(scope, &origin, &store, &relays, &records, import)?;
+                relays
+                    .iter()
+                    .zip(&source.links)
+                    .for_each(|(relay, link)| relay.allow_applying(source.copy, link.offset));
+            }
             say!("kvctl: following {}", import.address);
             report(&store, &relays)
         })
@@ -139,10 +165,14 @@ fn report(store: &Store<'_>, relays: &[Relay]) -> Result<(), String> {
             return Err(format!("{}. {KEPT}", problem.trim_end_matches('.')));
         }
         let offset: u64 = relays.iter().map(Relay::applied).sum();
-        let lag: u64 = relays.iter().map(Relay::lag).sum();
-        let line = || format!("offset {offset}, {lag} bytes behind");
+        let lag: Result<u64, Duration> = relays.iter().map(Relay::lag).sum();
+        let line = || match lag {
+            Ok(lag) => format!("offset {offset}, {lag} bytes behind"),
+            Err(silence) => format!("offset {offset}, no link for {} s", silence.as_secs()),
+        };
         progress.show(line);
-        let has_caught_up = !is_current && relays.iter().all(Relay::has_caught_up);
+        is_current &= lag.is_ok();
+        let has_caught_up = !is_current && lag.is_ok() && relays.iter().all(Relay::has_caught_up);
         // Where nobody watches, a line every ten seconds.
         if has_caught_up || (look % (10 * LOOKS) == 0 && !progress.is_wanted) {
             progress.end_line();
@@ -158,55 +188,123 @@ fn report(store: &Store<'_>, relays: &[Relay]) -> Result<(), String> {
 const KEPT: &str = "The cluster keeps its keys, and stays read-only. Go on with --follow, begin a new copy with \
     --follow --force, or make it writable with --detach";
 
-/// Ends the following, and returns for how long the writers of the source were paused. `node` is
-/// the one that the source is to follow.
+/// Returns the checks of a take-over, and changes nothing.
 ///
 /// # Errors
-/// Why the source is still the one that takes writes.
-pub(super) fn take_over(
-    clerk: &Clerk,
-    import: &Import,
-    node: Result<ServerAddress, String>,
-) -> Result<Duration, String> {
+/// The facts cannot be gathered.
+pub(super) fn rehearse(clerk: &Clerk, import: &Import, node: &Node) -> Result<Plan, String> {
     with_large_stack(|| {
-        let origin = Origin::find(import)?;
         let store = Store::open(clerk)?;
-        let source = common(&store.look()?).ok_or_else(|| {
-            let advice = origin.sentinels().map(|(_, name)| {
-                format!(". If it has taken over, run SENTINEL REMOVE {name} at each Sentinel")
-            });
-            format!(
-                "the cluster has no complete copy that it follows: run `kvctl import --follow` first{}",
-                advice.unwrap_or_default()
-            )
-        })?;
-        let node = if import.live.pause || origin.is_cluster() { None } else { Some(node?) };
+        let source = followed(&store)?;
+        let origin = Origin::find(import)?;
+        let node = node_to_follow(import, &origin, node)?;
+        Ok(plan::decide(&gather::gather(&origin, &store, &source, &import.live, node)?.facts))
+    })
+}
+
+/// Ends the following, and returns for how long the writers of the source were paused.
+///
+/// # Errors
+/// Why the source is still the one that takes writes, or what is left to do at the old servers.
+pub(super) fn take_over(clerk: &Clerk, import: &Import, node: &Node) -> Result<Duration, String> {
+    with_large_stack(|| {
+        let store = Store::open(clerk)?;
+        let mut source = followed(&store)?;
+        let origin = Origin::find(import)?;
+        let node = node_to_follow(import, &origin, node)?;
+        if source.phase == Phase::Offered {
+            let master = &mut gather::open_masters(&origin, &source)?[0];
+            take_over::withdraw(&store, source.copy, master)?;
+            master.unpause();
+            source = followed(&store)?;
+        }
+        let gathered = gather::gather(&origin, &store, &source, &import.live, node)?;
+        let plan = plan::decide(&gathered.facts);
+        plan.refusal().map_or(Ok(()), Err)?;
+        plan.messages(plan::Outcome::Warning).for_each(|warning| say!("kvctl: warning: {warning}"));
         let relays = Relay::resume_all(&source);
         beside_fibers(|scope| {
-            for relay in &relays {
-                relay.begin_receiving(scope, &origin, None);
-                relay.begin_applying(scope, &store, source.copy);
-            }
+            origin.begin_watching(scope);
+            relays.iter().for_each(|relay| relay.begin(scope, &origin, &store, None));
             take_over::TakeOver { origin: &origin, store: &store, relays: &relays, source: &source }
-                .run(node.as_ref())
+                .run(gathered, node)
         })
+    })
+}
+
+/// The node that the source is to follow, or why there is none.
+type Node = Result<ServerAddress, String>;
+
+fn node_to_follow<'a>(
+    import: &Import,
+    origin: &Origin,
+    node: &'a Node,
+) -> Result<Option<&'a ServerAddress>, String> {
+    match node {
+        _ if origin.is_cluster() && import.live.announce.is_some() => {
+            Err("a Redis Cluster cannot become a replica: leave out --announce".to_owned())
+        }
+        _ if origin.is_cluster() || import.live.pause => Ok(None),
+        node => node.as_ref().map(Some).map_err(String::clone),
+    }
+}
+
+/// The record of the copy that a take-over needs.
+fn followed(store: &Store<'_>) -> Result<Source, String> {
+    let records = store.look()?;
+    if let Some(source) = common(&records) {
+        return Ok(source);
+    }
+    Err(match store.way_back(WayBackStep::Look)?.filter(|_| records.iter().all(Option::is_none)) {
+        Some(WayBack { address, sentinels, .. }) => {
+            let advice =
+                sentinels.first().map(|it| format!(", and SENTINEL REMOVE {} at each Sentinel", it.name));
+            format!(
+                "the cluster is writable, and follows {address} no more. If a take-over was interrupted, run CONFIG \
+                 REWRITE there{}",
+                advice.unwrap_or_default()
+            )
+        }
+        None => {
+            "the cluster has no complete copy that it follows: run `kvctl import --follow` first".to_owned()
+        }
     })
 }
 
 /// Makes the store writable with the keys that it has.
 ///
 /// # Errors
-/// It follows nothing, or does not answer.
-pub(super) fn detach(clerk: &Clerk) -> Result<(), String> {
+/// It follows nothing, has only a part of a copy, or does not answer.
+pub(super) fn detach(clerk: &Clerk, force: bool) -> Result<(), String> {
     let store = Store::open(clerk)?;
     let records = store.look()?;
     let source = records.iter().flatten().next().ok_or("the cluster follows no server")?;
+    let is_partial = records.iter().flatten().any(|record| record.phase == Phase::Copying);
+    if is_partial && !force {
+        return Err(format!(
+            "the copy of {} is not complete. Complete it with --follow, or keep a part of the keys with --detach --force",
+            source.address
+        ));
+    }
     store
         .step_each(|shard| records[shard].as_ref().map_or(Step::Look, |own| Step::End { copy: own.copy }))?;
-    let is_partial =
-        records.iter().flatten().any(|record| record.phase == kv_protocol::source::Phase::Copying);
     let extent = if is_partial { "may have only a part of the keys" } else { "lacks later writes" };
     say!("kvctl: the cluster is writable. It {extent} of {}", source.address);
+    Ok(())
+}
+
+/// Gives up the way back.
+///
+/// # Errors
+/// The store keeps none, or does not answer.
+pub(super) fn finish(clerk: &Clerk) -> Result<(), String> {
+    let store = Store::open(clerk)?;
+    if let Some(source) = store.look()?.into_iter().flatten().next() {
+        return Err(format!("the cluster is {source}. Use --take-over or --detach first"));
+    }
+    let way_back = store.way_back(WayBackStep::Look)?.ok_or("the cluster keeps no way back")?;
+    store.way_back(WayBackStep::Forget)?;
+    say!("kvctl: the cluster no longer expects {} as a replica. Stop that server", way_back.address);
     Ok(())
 }
 

@@ -1,24 +1,43 @@
 //! `Origin`: what the URL stands for, and where its masters are now.
 
+use std::time::Duration;
+
 use fiber_runtime::sync::Spin;
+use fiber_runtime::{Scope, time};
 use kv_protocol::slots::Slots;
 
-use super::{Fault, Import};
+use super::sentinels::{self, Sentinel, SentinelFlags, View};
+use super::server::Server;
+use super::{Fault, Import, large_stack};
 use crate::ctl::redis::ServerAddress;
-use crate::ctl::servers::{Info, Layout, listed_by_sentinel, open_sentinel};
+use crate::ctl::servers::{Info, Layout};
+
+/// How often each Sentinel is asked. It shows a failover for 100 ms or more before it promotes.
+pub(super) const WATCH_PERIOD: Duration = Duration::from_millis(20);
+
+/// Pause after a Sentinel has not answered.
+const RETRY_PAUSE: Duration = Duration::from_secs(1);
 
 pub(super) struct Origin {
+    url: ServerAddress,
     kind: Kind,
-    /// Those that can name the masters: the one of the URL, and the others that it has named.
-    servers: Spin<Vec<ServerAddress>>,
     pub(super) psync_command: String,
 }
 
 enum Kind {
     Server,
-    /// With the name of the master.
-    Sentinel(String),
-    Cluster,
+    Watched(Watched),
+    /// With the nodes that it has named last.
+    Cluster(Spin<Vec<ServerAddress>>),
+}
+
+/// A master under Sentinel.
+struct Watched {
+    sentinels: Vec<Sentinel>,
+    /// The last answer of each.
+    views: Spin<Vec<Result<View, String>>>,
+    /// If the URL is that of the master: the address that the Sentinels have for it.
+    alias: Option<(String, u16)>,
 }
 
 impl Origin {
@@ -26,56 +45,75 @@ impl Origin {
         if address.database.is_some_and(|database| database != 0) {
             return Err("a replica gets all databases: name none in the URL".to_owned());
         }
-        let info = Info::ask_if_allowed(&mut open_sentinel(address)?)?;
-        let mut servers = vec![address.clone()];
+        let (mut server, info) = open_url(address, &live.sentinels)?;
         let kind = if info.is_sentinel() {
-            let names =
-                Vec::from_iter(listed_by_sentinel(address, &["MASTERS"])?.into_iter().map(|(name, _)| name));
+            let names = sentinels::master_names(&mut server)?;
             let name = match (&live.master, &names[..]) {
                 (Some(name), _) if names.contains(name) => name,
                 (None, [only]) => only,
+                (_, []) => {
+                    return Err(format!("the Sentinel {address} watches no master: name the master's URL"));
+                }
                 _ => {
                     return Err(format!(
                         "the Sentinel watches the masters {names:?}: name one with --master"
                     ));
                 }
             };
-            servers.extend(
-                listed_by_sentinel(address, &["SENTINELS", name])?.into_iter().map(|(_, other)| other),
-            );
-            Kind::Sentinel(name.clone())
+            let mut all = vec![Sentinel::new(live.sentinels.log_in(address.clone()), name)];
+            sentinels::add_peers(&mut all);
+            Kind::Watched(Watched::new(all))
         } else if info.is_shard() && !is_one_node {
-            Kind::Cluster
+            Kind::Cluster(Spin::default())
+        } else if live.follow && info.field("role") == Some("master") {
+            Watched::of_master(&mut server, &info, &live.sentinels).map_or(Kind::Server, Kind::Watched)
         } else {
             Kind::Server
         };
-        Ok(Origin { kind, servers: Spin::new(servers), psync_command: live.psync_command.clone() })
+        Ok(Origin { url: address.clone(), kind, psync_command: live.psync_command.clone() })
     }
 
     pub(super) fn is_cluster(&self) -> bool {
-        matches!(self.kind, Kind::Cluster)
+        matches!(self.kind, Kind::Cluster(_))
     }
 
-    /// The Sentinels, and their name for the master.
-    pub(super) fn sentinels(&self) -> Option<(Vec<ServerAddress>, &str)> {
-        if let Kind::Sentinel(name) = &self.kind {
-            Some((self.servers.lock(|all| all.clone()), name))
-        } else {
-            None
+    /// Those that the URL has led to.
+    pub(super) fn sentinels(&self) -> &[Sentinel] {
+        if let Kind::Watched(watched) = &self.kind { &watched.sentinels } else { &[] }
+    }
+
+    /// Keeps asking the Sentinels.
+    pub(super) fn begin_watching<'scope>(&'scope self, scope: &'scope Scope<'scope, '_>) {
+        let Kind::Watched(watched) = &self.kind else { return };
+        for index in 0..watched.sentinels.len() {
+            drop(scope.spawn_with(large_stack(), move || watched.watch(index)));
         }
+    }
+
+    /// The master that the Sentinels name in place of `master`.
+    pub(super) fn successor_of(&self, master: &ServerAddress) -> Option<ServerAddress> {
+        let Kind::Watched(watched) = &self.kind else { return None };
+        watched.master(&self.url).ok().filter(|named| named != master)
+    }
+
+    /// Whether `master` is being replaced. What it sends now may be lost with it.
+    pub(super) fn is_replacing(&self, master: &ServerAddress) -> bool {
+        let Kind::Watched(watched) = &self.kind else { return false };
+        let is_choosing = |view: &View| view.is_failing_over() && !view.has_promoted();
+        watched.views.lock(|views| views.iter().flatten().any(is_choosing))
+            || self.successor_of(master).is_some()
     }
 
     /// Each master, in a Redis Cluster with its slots.
     pub(super) fn masters(&self) -> Result<Vec<(Option<Slots>, ServerAddress)>, String> {
         match &self.kind {
-            Kind::Server => Ok(vec![(None, self.servers.lock(|all| all[0].clone()))]),
-            Kind::Sentinel(name) => self.ask_any(|sentinel| {
-                let master =
-                    listed_by_sentinel(sentinel, &["MASTERS"])?.into_iter().find(|(own, _)| own == name);
-                Ok(vec![(None, master.ok_or_else(|| format!("{sentinel} does not watch {name}"))?.1)])
-            }),
-            Kind::Cluster => {
-                let layout = self.layout()?;
+            Kind::Server => Ok(vec![(None, self.url.clone())]),
+            Kind::Watched(watched) => match watched.master(&self.url) {
+                Err(_) if watched.alias.is_some() => Ok(vec![(None, self.url.clone())]),
+                master => Ok(vec![(None, master?)]),
+            },
+            Kind::Cluster(nodes) => {
+                let layout = self.layout(nodes)?;
                 Ok(layout
                     .masters()
                     .into_iter()
@@ -93,24 +131,106 @@ impl Origin {
         master.map(|(_, master)| master).ok_or_else(changed)
     }
 
-    /// Only for a Redis Cluster.
-    pub(super) fn layout(&self) -> Result<Layout, String> {
-        let layout = self.ask_any(|node| match Layout::ask(node)? {
+    /// The replicas of a Redis Cluster.
+    pub(super) fn replicas(&self) -> Result<Vec<ServerAddress>, String> {
+        if let Kind::Cluster(nodes) = &self.kind {
+            Ok(self.layout(nodes)?.replicas())
+        } else {
+            Ok(Vec::new())
+        }
+    }
+
+    /// Returns the first answer, or the error of the node of the URL.
+    fn layout(&self, nodes: &Spin<Vec<ServerAddress>>) -> Result<Layout, String> {
+        let ask = |node: &ServerAddress| match Layout::ask(node)? {
             Some(layout) if layout.is_complete() => Ok(layout),
             Some(_) => Err(format!("{node} knows no master for some slots")),
             None => {
                 Err(format!("{node} does not name the masters of its cluster: the user needs +cluster|slots"))
             }
-        })?;
-        self.servers
-            .lock(|all| all.splice(1.., layout.masters().into_iter().chain(layout.replicas())).count());
+        };
+        let others = nodes.lock(|all| all.clone());
+        let layout = ask(&self.url)
+            .or_else(|problem| others.iter().find_map(|other| ask(other).ok()).ok_or(problem))?;
+        nodes.lock(|all| *all = [layout.masters(), layout.replicas()].concat());
         Ok(layout)
     }
+}
 
-    /// Returns the first answer, or the error of the server of the URL.
-    fn ask_any<T>(&self, ask: impl Fn(&ServerAddress) -> Result<T, String>) -> Result<T, String> {
-        let servers = self.servers.lock(|all| all.clone());
-        ask(&servers[0])
-            .or_else(|problem| servers[1..].iter().find_map(|other| ask(other).ok()).ok_or(problem))
+/// Connects to the server of the URL. A Sentinel may have a login of its own.
+fn open_url(url: &ServerAddress, flags: &SentinelFlags) -> Result<(Server, Info), String> {
+    let open = |address: &ServerAddress| {
+        let mut server = sentinels::open(address)?;
+        let info = Info::ask_if_allowed(&mut server.redis)?;
+        Ok::<_, String>((server, info))
+    };
+    let own = flags.log_in(url.clone());
+    match open(url) {
+        Ok((server, info)) if own == *url || !info.is_sentinel() => Ok((server, info)),
+        Err(problem) if own == *url && problem.contains("Redis answers") => Err(format!(
+            "{}. A Sentinel with a login of its own needs --sentinel-login",
+            problem.trim_end_matches('.')
+        )),
+        Err(problem) if own == *url => Err(problem),
+        Err(problem) => open(&own).ok().filter(|(_, info)| info.is_sentinel()).ok_or(problem),
+        Ok(_) => open(&own),
+    }
+}
+
+impl Watched {
+    fn new(sentinels: Vec<Sentinel>) -> Watched {
+        let views = Spin::new(sentinels::ask_each(&sentinels, Sentinel::view));
+        Watched { sentinels, views, alias: None }
+    }
+
+    /// Finds the Sentinels of a master by their hello messages.
+    fn of_master(master: &mut Server, info: &Info, flags: &SentinelFlags) -> Option<Watched> {
+        // A user that may not ask follows the server alone. The take-over insists on an answer.
+        sentinels::count_subscribers(master).ok().filter(|count| *count > 0)?;
+        let address = &master.address;
+        let mut all = Vec::new();
+        let heard = sentinels::listen(address, flags, 1, &mut all);
+        let mut watched = Watched::new(all);
+        let views = watched.views.lock(|views| views.clone());
+        watched.alias = views.iter().flatten().find(|it| it.names(address, info)).map(|it| it.master.clone());
+        if watched.alias.is_none() {
+            let problem = heard.err().or_else(|| views.into_iter().find_map(Result::err));
+            let problem = problem.unwrap_or_else(|| "none names it as the master".to_owned());
+            say!(
+                "kvctl: warning: Sentinels watch {address}, but kvctl cannot follow their failover: {problem}"
+            );
+            return None;
+        }
+        Some(watched)
+    }
+
+    /// The master of the newest configuration.
+    fn master(&self, url: &ServerAddress) -> Result<ServerAddress, String> {
+        let named = self.views.lock(|views| {
+            let newest = views.iter().flatten().max_by_key(|view| view.recency());
+            newest.map_or_else(|| views[0].clone().map(|view| view.master), |view| Ok(view.master.clone()))
+        })?;
+        Ok(if self.alias.as_ref() == Some(&named) {
+            url.clone()
+        } else {
+            url.neighbour(Some(named.0), named.1)
+        })
+    }
+
+    fn watch(&self, index: usize) {
+        let sentinel = &self.sentinels[index];
+        let address = &sentinel.address;
+        let mut connection = None;
+        loop {
+            let view = sentinels::in_time(address, || {
+                let mut server = connection.take().map_or_else(|| sentinels::open(address), Ok)?;
+                let view = sentinel.view_at(&mut server)?;
+                connection = Some(server);
+                Ok(view)
+            });
+            let pause = if view.is_ok() { WATCH_PERIOD } else { RETRY_PAUSE };
+            self.views.lock(|views| views[index] = view);
+            time::sleep(pause);
+        }
     }
 }

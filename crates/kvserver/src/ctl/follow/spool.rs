@@ -44,23 +44,27 @@ impl Spool {
         Ok(())
     }
 
-    /// Waits for bytes, and moves at most `most` of them to the end of `buffer`.
+    /// Ends the wait of [`Spool::take`].
+    pub(super) fn wake(&self) {
+        self.filled.notify_one();
+    }
+
+    /// Moves at most `most` bytes to the end of `buffer`. If there are none, it only waits.
     pub(super) fn take(&self, buffer: &mut Vec<u8>, most: usize) -> Result<(), String> {
-        loop {
-            let mut parts = self.parts.lock();
-            if let Some(first) = parts.front_mut().filter(|first| first.read < first.written) {
-                let before = buffer.len();
-                let count = most.min((first.written - first.read) as usize);
-                buffer.resize(before + count, 0);
-                first.file.read_exact_at(&mut buffer[before..], first.read).map_err(failed)?;
-                first.read += count as u64;
-                if first.read == first.written && first.written >= FILE_BYTES {
-                    parts.pop_front();
-                }
-                return Ok(());
+        let mut parts = self.parts.lock();
+        if let Some(first) = parts.front_mut().filter(|first| first.read < first.written) {
+            let before = buffer.len();
+            let count = most.min((first.written - first.read) as usize);
+            buffer.resize(before + count, 0);
+            first.file.read_exact_at(&mut buffer[before..], first.read).map_err(failed)?;
+            first.read += count as u64;
+            if first.read == first.written && first.written >= FILE_BYTES {
+                parts.pop_front();
             }
-            drop(parts);
-            self.filled.wait();
+            return Ok(());
         }
+        drop(parts);
+        self.filled.wait();
+        Ok(())
     }
 }

@@ -1,8 +1,10 @@
-//! The take-over. At no moment do both sides take writes.
+//! The take-over, after its [plan](super::plan) has passed. At no moment do both sides take writes.
 //!
 //! ```text
-//!   catch up ──► pause the writers ──► drain ──┬─► Offer, REPLICAOF ──► its PSYNC ends the record
-//!                                              └─► lengthen the pause, drain, End
+//!   drain ──► fence the Sentinels ──► catch up ──► pause the writers ──► drain ──┐
+//!      ┌─────────────────────────────────────────────────────────────────────────┘
+//!      ├─► Offer, REPLICAOF ──► its PSYNC ends the record ─┬─► release the Sentinels
+//!      └─► lengthen the pause, drain, End ─────────────────┘
 //! ```
 //!
 //! The first pause ends by itself, in case kvctl dies. A write after it moves the offset, and the
@@ -11,16 +13,18 @@
 use std::time::{Duration, Instant};
 
 use fiber_runtime::time;
-use kv_protocol::source::{Phase, Source, Step};
-use redis::cmd;
+use kv_protocol::source::{Source, Step, WayBack, WayBackStep};
 
+use super::Fault;
+use super::gather::{self, Gathered};
+use super::history::History;
 use super::link::Relay;
 use super::origin::Origin;
+use super::plan::{SentinelState, unended, unsaved, with_advice};
+use super::server::Server;
 use super::store::Store;
-use super::{Fault, common};
 use crate::ctl::progress::Progress;
-use crate::ctl::redis::{Connection, ServerAddress, is_error, typed};
-use crate::ctl::servers::{Info, open_sentinel};
+use crate::ctl::redis::ServerAddress;
 
 /// Writers are paused only after the store has caught up with the source within this time.
 const CLOSE: Duration = Duration::from_millis(250);
@@ -31,136 +35,135 @@ const TIMEOUT: Duration = Duration::from_secs(5);
 /// The pause of a server that does not become a replica.
 const LONG_PAUSE: Duration = Duration::from_secs(365 * 24 * 3600);
 
-/// Pause between two looks at the record.
+/// Pause between two looks at the record, while writers wait and while they do not.
 const PERIOD: Duration = Duration::from_millis(1);
+const CATCH_UP_PERIOD: Duration = Duration::from_millis(10);
+
+const UNKNOWN: &str = "Both sides may be read-only: run --take-over again";
 
 pub(super) struct TakeOver<'a> {
     pub(super) origin: &'a Origin,
     pub(super) store: &'a Store<'a>,
-    /// They run in case no `--follow` does. Only a lack of progress makes their problems count.
+    /// They run in case no `--follow` does, which may have a better login or a longer spool. So
+    /// their problems with a master count only if the store makes no progress.
     pub(super) relays: &'a [Relay],
     pub(super) source: &'a Source,
 }
 
-struct Server {
-    address: ServerAddress,
-    redis: Connection,
-}
-
-impl Server {
-    fn open(address: ServerAddress) -> Result<Server, String> {
-        Ok(Server { redis: Connection::open(&address)?, address })
-    }
-
-    fn run(&mut self, words: &[&str]) -> Result<(), String> {
-        let reply = self.redis.ask(cmd(words[0]).arg(&words[1..]))?;
-        typed::<String>(reply)
-            .map(drop)
-            .map_err(|error| format!("{} at {} fails. {error}", words[0], self.address))
-    }
-
-    fn pause(&mut self, length: Duration) -> Result<(), String> {
-        self.run(&["CLIENT", "PAUSE", &length.as_millis().to_string(), "WRITE"])
-    }
-
-    fn unpause(&mut self) {
-        if let Err(problem) = self.run(&["CLIENT", "UNPAUSE"]) {
-            say!("kvctl: warning: {problem}. Its writers may still be paused");
-        }
-    }
-
-    /// Returns the former value. Nothing changes if the server lacks the setting, or hides it.
-    fn replace_setting(&mut self, name: &str, value: &str) -> Option<String> {
-        let (_, former): (String, String) =
-            typed(self.redis.ask(cmd("CONFIG").arg("GET").arg(name)).ok()?).ok()?;
-        (former != value && self.run(&["CONFIG", "SET", name, value]).is_ok()).then_some(former)
-    }
-}
-
 impl TakeOver<'_> {
     /// Takes over, and makes the source a replica of `node`. Returns how long writers had to wait.
-    pub(super) fn run(&self, node: Option<&ServerAddress>) -> Result<Duration, String> {
-        let master = |relay: &Relay| self.origin.master_of(relay.slots.as_ref()).map_err(Fault::into_text);
-        let mut masters: Vec<Server> =
-            self.relays.iter().map(|relay| Server::open(master(relay)?)).collect::<Result<_, _>>()?;
-        let (sentinels, name) = self.origin.sentinels().unwrap_or_default();
-        let open = |address| open_sentinel(&address).map(|redis| Server { address, redis });
-        let mut sentinels: Vec<Server> =
-            sentinels.into_iter().map(open).collect::<Result<_, _>>().map_err(|problem| {
-                format!("{problem}. All Sentinels must be reached, or one may promote another master")
-            })?;
+    pub(super) fn run(&self, mut old: Gathered, node: Option<&ServerAddress>) -> Result<Duration, String> {
+        // A command that the store cannot apply shows here, before a server is changed.
+        self.drain(&mut old.masters, None)?;
+        let way_back = self.way_back(&mut old, node)?;
+        let is_kept = self.store.way_back(WayBackStep::Keep(way_back.clone()))?.is_some();
+        let began = fence(&mut old).and_then(|()| self.in_pause(&mut old.masters, node, &way_back));
+        let began = began.inspect_err(|problem| self.undo(&old, problem))?;
+        let mut undone = Vec::new();
         let pause = match node {
-            _ if self.source.phase == Phase::Offered && !self.withdraw(&mut masters[0])? => Duration::ZERO,
-            Some(node) => self.make_replica(&mut masters, node)?,
-            None => self.leave_paused(&mut masters)?,
+            Some(node) => {
+                undone.extend(resume_replica(&mut old.masters[0]).err());
+                let pause = began.elapsed();
+                say!("kvctl: the cluster has taken over. {} is a replica of {node}", way_back.address);
+                if old.facts.replica.as_ref().is_some_and(|replica| replica.can_save)
+                    && let Err(problem) = old.masters[0].save_settings()
+                {
+                    say!("kvctl: warning: {}", unsaved(&way_back.address, &problem));
+                }
+                if !is_kept {
+                    say!(
+                        "kvctl: warning: nodes before 0.5.0 neither watch the way back, nor remember the Sentinels"
+                    );
+                }
+                pause
+            }
+            None => {
+                // A step that fails may still take effect, so the pause and the fence stay.
+                self.store.step_each(|_| Step::End { copy: self.source.copy }).map_err(|problem| {
+                    format!("{problem}. The old servers stay paused: run `kvctl import --detach`")
+                })?;
+                let pause = began.elapsed();
+                // One of them is promoted when its master is stopped.
+                for replica in &old.replicas {
+                    let paused = Server::open(replica.clone()).and_then(|mut it| it.pause(LONG_PAUSE));
+                    undone
+                        .extend(paused.err().map(|it| format!("{}. Stop that replica first", unended(&it))));
+                }
+                say!(
+                    "kvctl: the cluster has taken over. The old servers hold their writers back: stop them now"
+                );
+                pause
+            }
         };
-        for sentinel in &mut sentinels {
-            if let Err(problem) = sentinel.run(&["SENTINEL", "REMOVE", name]) {
-                say!("kvctl: warning: {problem}. Stop that Sentinel now, or it promotes another master");
+        for (sentinel, _) in &old.sentinels {
+            let advice = |problem: String| {
+                format!("{}. Run SENTINEL REMOVE {} there", unended(&problem), sentinel.name)
+            };
+            undone.extend(sentinel.release().err().map(advice));
+        }
+        match undone.is_empty() {
+            true => Ok(pause),
+            false => {
+                Err(format!("the cluster takes writes and has all of them, but: {}", undone.join(".\n")))
             }
         }
-        Ok(pause)
     }
 
-    /// Pauses the writers, drains the streams, and takes the `last` step. If one of these fails,
-    /// the writers go on. Returns when the pause has begun.
+    /// What a failback must restore.
+    fn way_back(&self, old: &mut Gathered, node: Option<&ServerAddress>) -> Result<WayBack, String> {
+        let master = &mut old.masters[0];
+        let mut way_back =
+            WayBack { copy: self.source.copy, address: master.address.to_string(), ..WayBack::default() };
+        // An attempt that was interrupted has changed the settings already.
+        match self.store.way_back(WayBackStep::Look)? {
+            Some(earlier) if earlier.copy == way_back.copy && earlier.address == way_back.address => {
+                way_back = earlier
+            }
+            _ => {
+                for (name, _) in node.into_iter().flat_map(ServerAddress::replica_settings) {
+                    match master.setting(name) {
+                        Some(value) if name == "masterauth" => way_back.had_password = !value.is_empty(),
+                        value => way_back.settings.extend(value.map(|value| (name.to_owned(), value))),
+                    }
+                }
+            }
+        }
+        way_back.sentinels = old.sentinels.iter().map(|(_, monitoring)| monitoring.clone()).collect();
+        Ok(way_back)
+    }
+
+    /// Lets the Sentinels fail over again, unless the store may have taken over.
+    fn undo(&self, old: &Gathered, problem: &str) {
+        if problem.ends_with(UNKNOWN) {
+            return;
+        }
+        for (sentinel, monitoring) in &old.sentinels {
+            if let Err(problem) = sentinel.set_quorum(monitoring.quorum) {
+                let (name, quorum) = (&monitoring.name, monitoring.quorum);
+                say!("kvctl: warning: {}. Run SENTINEL SET {name} quorum {quorum} there", unended(&problem));
+            }
+        }
+        // Without a take-over, a record that stays has no effect.
+        drop(self.store.way_back(WayBackStep::Forget));
+    }
+
+    /// Pauses the writers, drains the streams, and closes the source for good. If one of these
+    /// fails, the writers go on. Returns when the pause has begun.
     fn in_pause(
         &self,
         masters: &mut [Server],
-        last: impl FnOnce(&mut [Server]) -> Result<(), String>,
+        node: Option<&ServerAddress>,
+        way_back: &WayBack,
     ) -> Result<Instant, String> {
         self.catch_up(masters)?;
         let began = Instant::now();
         let paused = masters.iter_mut().try_for_each(|master| master.pause(3 * TIMEOUT));
         let result =
-            paused.and_then(|()| self.drain(masters, Some(began + TIMEOUT))).and_then(|()| last(masters));
+            paused.and_then(|()| self.drain(masters, Some(began + TIMEOUT))).and_then(|()| match node {
+                Some(node) => self.turn_around(&mut masters[0], node, way_back),
+                None => self.lengthen_pause(masters),
+            });
         result.map(|()| began).inspect_err(|_| masters.iter_mut().for_each(Server::unpause))
-    }
-
-    fn make_replica(&self, masters: &mut [Server], node: &ServerAddress) -> Result<Duration, String> {
-        self.check_node(node, &masters[0].address)?;
-        let began = self.in_pause(masters, |masters| self.turn_around(&mut masters[0], node))?;
-        let old = &mut masters[0];
-        if Info::ask(&mut old.redis).is_ok_and(|info| info.field("slave_read_only") == Some("0")) {
-            old.pause(LONG_PAUSE)?;
-            say!(
-                "kvctl: warning: {} stays paused. Set replica-read-only there, and run CLIENT UNPAUSE",
-                old.address
-            );
-        } else {
-            old.unpause();
-        }
-        say!("kvctl: the cluster has taken over. {} is a replica of {node}", old.address);
-        Ok(began.elapsed())
-    }
-
-    /// Finds out before the pause whether the node would refuse the source.
-    fn check_node(&self, node: &ServerAddress, master: &ServerAddress) -> Result<(), String> {
-        let is_local = |it: &ServerAddress| {
-            it.socket()
-                .0
-                .parse()
-                .map_or(it.socket().0 == "localhost", |ip: std::net::IpAddr| ip.is_loopback())
-        };
-        if is_local(node) && !is_local(master) {
-            say!("kvctl: warning: {master} reaches {node} only if both run on one machine");
-        }
-        // The source may reach an address that this machine does not.
-        if Connection::open(&node.without_login()).is_err() {
-            return Ok(());
-        }
-        let reply = Connection::open(node)
-            .and_then(|mut redis| redis.ask(cmd("PSYNC").arg(&self.source.links[0].id).arg(0)));
-        match reply {
-            Ok(reply) if is_error(&reply, "NOMASTERLINK") => Ok(()),
-            reply => {
-                let problem = reply
-                    .and_then(typed::<String>)
-                    .err()
-                    .unwrap_or_else(|| "it is of another cluster".to_owned());
-                Err(format!("the old server could not follow {node}: {}", with_advice(&problem)))
-            }
-        }
     }
 
     /// Waits until the rest of the streams takes little time.
@@ -176,25 +179,32 @@ impl TakeOver<'_> {
         Err("the cluster does not catch up with the writes of the source".to_owned())
     }
 
-    /// Waits until the store has all that the masters have now.
+    /// Waits until the store has all that the masters have now. With the `deadline` of a pause, it
+    /// must be level with them.
     fn drain(&self, masters: &mut [Server], deadline: Option<Instant>) -> Result<(), String> {
-        let mut ends = Vec::new();
-        for Server { address, redis } in masters {
-            let info = Info::ask(redis)?;
-            let end = info.number("master_repl_offset").filter(|_| info.field("role") == Some("master"));
-            let ids = ["master_replid", "master_replid2"]
-                .map(|name| info.field(name).unwrap_or_default().to_owned());
-            ends.push((end.ok_or_else(|| format!("{address} is not a master: name its master"))?, ids));
-        }
+        let mut goals: Vec<History> = Vec::new();
         let mut progress = Progress::new();
         let mut best = (u64::MAX, Instant::now());
         loop {
-            let source = common(&self.store.look()?).filter(|it| it.copy == self.source.copy);
-            let links = source.ok_or("another import has ended or replaced the copy")?.links;
-            let pairs = || links.iter().zip(&ends);
-            let missing: u64 = pairs().map(|(link, (end, _))| end.saturating_sub(link.offset)).sum();
-            let is_same = pairs().all(|(link, (_, ids))| ids.contains(&link.id));
-            if missing == 0 && is_same {
+            let mut missing = 0;
+            let mut is_done = true;
+            for (index, stream) in gather::streams(self.store, self.source.copy, masters)?.iter().enumerate()
+            {
+                let (history, offset) = stream.position()?;
+                if goals.len() == index {
+                    goals.push(history.clone());
+                }
+                let goal = &goals[index];
+                missing += goal.offset.saturating_sub(offset);
+                is_done &= if deadline.is_some() {
+                    stream.is_drained()?
+                } else {
+                    goal.is_applied(&stream.links, goal.offset)
+                };
+            }
+            if let Some(problem) = self.relays.iter().find_map(Relay::blockage) {
+                return Err(problem);
+            } else if is_done {
                 return Ok(());
             } else if missing < best.0 {
                 best = (missing, Instant::now());
@@ -206,14 +216,20 @@ impl TakeOver<'_> {
                 );
             }
             progress.show(|| format!("{missing} bytes behind"));
-            time::sleep(PERIOD);
+            time::sleep(if deadline.is_some() { PERIOD } else { CATCH_UP_PERIOD });
         }
     }
 
     /// Makes the master a replica of the node, or a master again if the node does not take it.
-    fn turn_around(&self, master: &mut Server, node: &ServerAddress) -> Result<(), String> {
-        let settings =
-            node.replica_settings().map(|(name, value)| (name, master.replace_setting(name, &value)));
+    fn turn_around(
+        &self,
+        master: &mut Server,
+        node: &ServerAddress,
+        way_back: &WayBack,
+    ) -> Result<(), String> {
+        let password = master.setting("masterauth").filter(|_| way_back.had_password).unwrap_or_default();
+        // The operator may have made a setting that this user cannot change.
+        node.replica_settings().iter().for_each(|(name, value)| drop(master.set(name, value)));
         let (host, port) = node.socket();
         let asked = self
             .store
@@ -226,69 +242,63 @@ impl TakeOver<'_> {
             }
             time::sleep(PERIOD);
         }
-        if !self.withdraw(master)? {
+        if !withdraw(self.store, self.source.copy, master)? {
             return Ok(());
         }
-        for (name, former) in settings {
-            former.into_iter().for_each(|value| drop(master.replace_setting(name, &value)));
-        }
+        drop(master.set("masterauth", &password));
+        way_back.settings.iter().for_each(|(name, value)| drop(master.set(name, value)));
         let problem =
             asked.err().unwrap_or_else(|| format!("{} has not reached {node}: see its log", master.address));
-        Err(with_advice(&format!("{}. It takes writes again", problem.trim_end_matches('.'))))
+        Err(with_advice(&format!("{}. It takes writes again", unended(&problem))))
     }
 
-    /// Takes back the offer, and lets the master take writes. False if the store has taken over.
-    fn withdraw(&self, master: &mut Server) -> Result<bool, String> {
-        let unknown = |problem| format!("{problem}. Both sides may be read-only: run --take-over again");
-        let is_withdrawn =
-            self.store.step_each(|_| Step::Withdraw { copy: self.source.copy }).map_err(unknown)? != [None];
-        if is_withdrawn && Info::ask(&mut master.redis).map_err(unknown)?.field("role") != Some("master") {
-            master.run(&["REPLICAOF", "NO", "ONE"]).map_err(unknown)?;
-        }
-        Ok(is_withdrawn)
-    }
-
-    fn leave_paused(&self, masters: &mut [Server]) -> Result<Duration, String> {
-        let replicas = if self.origin.is_cluster() { self.origin.layout()?.replicas() } else { Vec::new() };
-        let began = self.in_pause(masters, |masters| {
-            masters.iter_mut().try_for_each(|master| master.pause(LONG_PAUSE))?;
-            self.drain(masters, Some(Instant::now() + TIMEOUT))?;
-            self.relays.iter().zip(masters).try_for_each(|(relay, master)| {
-                let is_master =
-                    self.origin.master_of(relay.slots.as_ref()).map_err(Fault::into_text)? == master.address;
-                if is_master {
-                    Ok(())
-                } else {
-                    Err(format!("{} has ceased to be a master meanwhile", master.address))
-                }
-            })
-        })?;
-        // A step that fails may still take effect, so the pause stays.
-        self.store.step_each(|_| Step::End { copy: self.source.copy }).map_err(|problem| {
-            format!("{problem}. The old servers stay paused: run `kvctl import --detach`")
-        })?;
-        let pause = began.elapsed();
-        // One of them is promoted when its master is stopped.
-        for replica in replicas {
-            if let Err(problem) = Server::open(replica).and_then(|mut replica| replica.pause(LONG_PAUSE)) {
-                say!("kvctl: warning: {problem}. Stop that replica first");
+    fn lengthen_pause(&self, masters: &mut [Server]) -> Result<(), String> {
+        masters.iter_mut().try_for_each(|master| master.pause(LONG_PAUSE))?;
+        self.drain(masters, Some(Instant::now() + TIMEOUT))?;
+        for (relay, master) in self.relays.iter().zip(masters) {
+            if self.origin.master_of(relay.slots.as_ref()).map_err(Fault::into_text)? != master.address {
+                return Err(format!("{} has ceased to be a master meanwhile", master.address));
             }
         }
-        say!("kvctl: the cluster has taken over. The old servers hold their writers back: stop them now");
-        Ok(pause)
+        Ok(())
     }
 }
 
-/// Adds the remedy to the reason why the source cannot follow a node.
-fn with_advice(problem: &str) -> String {
-    let problem = problem.trim_end_matches('.');
-    format!("{problem}. Check the node's address and login, which --announce sets as a URL, or use --pause")
+/// Keeps the Sentinels from beginning a failover, and checks that none has begun one.
+fn fence(old: &mut Gathered) -> Result<(), String> {
+    old.sentinels.iter().try_for_each(|(sentinel, monitoring)| sentinel.fence(monitoring))?;
+    let master = &mut old.masters[0];
+    for (sentinel, _) in &old.sentinels {
+        let info = master.info()?;
+        if gather::examine(sentinel, &master.address, &info).0 != SentinelState::Ready {
+            return Err(format!(
+                "the Sentinel {} has begun a failover, or is gone: try again",
+                sentinel.address
+            ));
+        }
+    }
+    Ok(())
 }
 
-#[cfg(test)]
-mod tests {
-    #[test]
-    fn a_reply_that_is_a_sentence_gets_no_second_full_stop() {
-        assert!(super::with_advice("user is disabled.").starts_with("user is disabled. Check the node's"));
+/// Ends the pause of the old master, whose writers then get `READONLY`.
+fn resume_replica(old: &mut Server) -> Result<(), String> {
+    if old.info().is_ok_and(|info| info.field("slave_read_only") == Some("0")) {
+        old.pause(LONG_PAUSE)?;
+        return Err(format!(
+            "{} stays paused. Set replica-read-only there, and run CLIENT UNPAUSE",
+            old.address
+        ));
     }
+    old.unpause();
+    Ok(())
+}
+
+/// Takes back the offer, and lets the master take writes. False if the store has taken over.
+pub(super) fn withdraw(store: &Store<'_>, copy: u64, master: &mut Server) -> Result<bool, String> {
+    let unknown = |problem| format!("{problem}. {UNKNOWN}");
+    let is_withdrawn = store.step_each(|_| Step::Withdraw { copy }).map_err(unknown)? != [None];
+    if is_withdrawn && master.info().map_err(unknown)?.field("role") != Some("master") {
+        master.run(&["REPLICAOF", "NO", "ONE"]).map_err(unknown)?;
+    }
+    Ok(is_withdrawn)
 }

@@ -16,6 +16,7 @@ impl Serving<'_> {
             login: self.session.login.clone(),
             handshake: self.session.handshake,
             port: self.port(),
+            peer: self.connection.peer,
         };
         let start = match self.push_handle {
             Some(_) => Err("ERR a replica needs a connection without subscriptions and tracking".to_owned()),

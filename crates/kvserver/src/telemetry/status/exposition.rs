@@ -141,6 +141,7 @@ impl StatusReporter {
         if let Some(replica) = self.group.replica.get() {
             write_replica(&mut text, &replica.status());
         }
+        self.write_way_back(&mut text);
         self.write_jobs(&mut text);
         self.detector.write_health(&mut text);
         self.write_shard(&mut text);
@@ -189,6 +190,20 @@ impl StatusReporter {
             "kv_shard_busiest_slot_share",
             "The busiest slot's share of the last 7,000 writes, from 0 to 1.",
             share,
+        );
+    }
+
+    fn write_way_back(&self, text: &mut Text<'_>) {
+        let is_linked = self.group.way_back().map(|(_, is_linked)| is_linked);
+        text.gauge(
+            "kv_way_back_expected",
+            "1 from a takeover until a failback or the end of the migration.",
+            u64::from(is_linked.is_some()),
+        );
+        text.gauge(
+            "kv_way_back_linked",
+            "1 if the old Redis server has its copy, and follows this node.",
+            u64::from(is_linked == Some(true)),
         );
     }
 

@@ -6,6 +6,7 @@ mod blocked;
 mod connections;
 mod deadlines;
 mod differences;
+mod following;
 mod forwarding;
 mod greedy;
 mod hazards;

@@ -50,10 +50,7 @@ pub(crate) fn serve_replica(run: &Run) {
 pub(crate) fn follow_master(run: &Run) {
     let settle = |step: Step| within(SETTLE_TIME, || take(run, &step, Bytes::new()));
     let source = settle(Step::Begin { copy: COPY, former: None, address: ID.to_owned() }).unwrap();
-    settle(Step::Stream {
-        copy: COPY,
-        links: vec![Link { slots: None, id: ID.to_owned(), offset: 0, database: 0 }],
-    });
+    settle(Step::Stream { copy: COPY, links: vec![Link { id: ID.to_owned(), ..Link::default() }] });
     let unit = transaction(source.frozen_ms + 1);
     concurrently(3, |part| if part == 0 { read(run) } else { relay(run, &unit) });
     let offset = settle(Step::Offer { copy: COPY }).unwrap().offset();
@@ -77,7 +74,7 @@ fn transaction(deadline: u64) -> Vec<u8> {
     commands.out
 }
 
-fn take(run: &Run, step: &Step, stream: Bytes) -> Result<Option<Source>, String> {
+pub(super) fn take(run: &Run, step: &Step, stream: Bytes) -> Result<Option<Source>, String> {
     let replies = run.cluster.clerk(0).replies(&[step.program(["key".into(), stream])]);
     Source::of_reply(&replies.map_err(|error| error.to_string())?[0])
 }
@@ -86,7 +83,7 @@ fn take(run: &Run, step: &Step, stream: Bytes) -> Result<Option<Source>, String>
 fn relay(run: &Run, unit: &[u8]) {
     let mut offset = 0;
     while run.is_on() {
-        let step = Step::Apply { copy: COPY, link: 0, id: ID.to_owned(), offset };
+        let step = Step::Apply { copy: COPY, link: 0, id: ID.to_owned(), offset, is_same_history: true };
         match take(run, &step, unit.repeat(1 + below(20)).into()) {
             Ok(source) => offset = source.unwrap().offset(),
             Err(problem) => assert!(!problem.contains("offset") && !problem.contains("stream"), "{problem}"),

@@ -2,6 +2,7 @@
 
 mod appends;
 mod caches;
+pub(crate) mod histories;
 mod history;
 mod messages;
 pub(crate) mod migration;
