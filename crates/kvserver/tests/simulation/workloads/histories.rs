@@ -84,7 +84,7 @@ impl Model {
         let last = self.servers.len() - 1;
         if self.is_paused {
             return;
-        } else if one_in(40) {
+        } else if one_in(20) {
             // A replica that lags is promoted, or the master restarts from its file.
             let Server { id: former, mut units, .. } = self.master();
             units.truncate(units.len().saturating_sub(below(3) * below(8)));
@@ -92,10 +92,13 @@ impl Model {
             let fork = Fork { former, offset: units.len() as u64 * UNIT_BYTES, id: id.clone() };
             return self.servers.push(Server { id, fork: Some(fork), units });
         }
-        let is_former = last > 0 && one_in(3);
-        self.writes += 1;
-        let is_write = one_in(if is_former { 6 } else { 2 });
-        self.servers[last - usize::from(is_former)].units.push(is_write.then_some(self.writes));
+        // Bursts let either server overtake the offset of the other.
+        let is_former = last > 0 && one_in(2);
+        let is_write = one_in(if is_former { 4 } else { 2 });
+        for _ in 0..if one_in(5) { 12 } else { 1 } {
+            self.writes += 1;
+            self.servers[last - usize::from(is_former)].units.push(is_write.then_some(self.writes));
+        }
     }
 
     #[track_caller]
@@ -115,7 +118,8 @@ pub(crate) fn run(run: &Run) {
         while run.is_on() {
             match part {
                 0 => model.lock(Model::go_on),
-                1 | 2 => relay(run, &model, part == 2),
+                1 => relay(run, &model, false, 1 + below(5)),
+                2 => relay(run, &model, one_in(2), 40),
                 3 => {
                     if let Outcome::Done(value) = session.ask("GET writes") {
                         model.lock(|model| model.assert_one_history(data_of(&value)));
@@ -159,7 +163,7 @@ fn copy(run: &Run, model: &Spin<Model>, former: Option<u64>) {
 }
 
 /// One session of a relay. One that `is_stale` stays with the former master.
-fn relay(run: &Run, model: &Spin<Model>, is_stale: bool) {
+fn relay(run: &Run, model: &Spin<Model>, is_stale: bool, batches: usize) {
     let Ok(Some(source)) = take(run, &Step::Look, Bytes::new()) else { return };
     let index = model.lock(|model| model.servers.len().saturating_sub(1 + usize::from(is_stale)));
     let history = model.lock(|model| model.servers[index].history());
@@ -172,7 +176,7 @@ fn relay(run: &Run, model: &Spin<Model>, is_stale: bool) {
     {
         return;
     }
-    for _ in 0..1 + below(5) {
+    for _ in 0..batches {
         let batch = model.lock(|model| model.servers[index].stream_after(offset, 1 + below(200)));
         let step = Step::Apply { copy, link: 0, id: history.id.clone(), offset, is_same_history: true };
         match take(run, &step, batch) {
@@ -200,7 +204,7 @@ fn take_over(run: &Run, model: &Spin<Model>) -> bool {
     model.lock(|model| model.is_paused = true);
     let mut drained = Ok(false);
     while drained == Ok(false) {
-        relay(run, model, false);
+        relay(run, model, false, 2);
         drained = look().1.is_drained();
     }
     if drained.is_ok() {
