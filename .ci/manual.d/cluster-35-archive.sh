@@ -21,7 +21,7 @@ follow docs/archive.md#verify
 grep -q 'problems: 0' "$printed"
 follow docs/archive.md#order-a-base-or-make-room
 if kvctl -f "$CONF" archive prune --timeline ID 2>/dev/null; then fail 'an unknown timeline is pruned'; fi
-kvctl -f "$CONF" restore "$ARCHIVE" --at "$before" --match '*' >/dev/null 2>&1
+kvctl -f "$CONF" restore "$ARCHIVE" --at "$before" --match '*' --keep-existing >/dev/null 2>&1
 real=()
 
 blocks docs/s3.md#credentials ini >/etc/kvserver/aws-credentials

@@ -3,16 +3,21 @@
 //! The cost of a batch is not known in advance. So after an attempt that is late, the next one has
 //! half of the programs and twice the time.
 //!
+//! A transaction of a load is not safe to retry. It has a session, and the same timeouts.
+//!
 //! A script or a library whose outcome is unknown is not sent again: it may have ended its node.
 
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
+use bytes::Bytes;
 use fiber_runtime::time;
-use kv_protocol::command::{Call, Error, Program, Reply};
-use kv_protocol::table::runs_lua;
+use kv_protocol::command::{Call, Choice, Error, Program, Reply, Request, Write};
+use kv_protocol::slots::{ShardId, slot};
+use kv_protocol::table::{Route, runs_lua};
 use kv_protocol::wire::programs::{ProgramAnswer, RunError};
 
-use super::{Attempts, Clerk, ClerkError};
+use super::transactions::{outcome_of, reply_of};
+use super::{Attempts, Clerk, ClerkError, TransactionOutcome};
 
 /// A cluster that answers reads, but executes no program of a batch for so long, counts as gone.
 const MAX_STALL: Duration = Duration::from_secs(600);
@@ -28,6 +33,26 @@ struct Batch<'a> {
     /// Most programs of the next attempt.
     window: usize,
     attempt_timeout: Duration,
+}
+
+/// Lets a write go on after the clerk's timeout, as long as the slot of `key` is served.
+#[derive(Debug)]
+pub(super) struct Extension {
+    key: Bytes,
+    until: Instant,
+    attempt_timeout: Duration,
+}
+
+impl Extension {
+    /// Makes an attempt with its deadline. After one that is late, the next has twice the time.
+    pub(super) fn attempt<T>(&mut self, execute: impl FnOnce(Instant) -> T) -> T {
+        let began = time::now();
+        let result = execute(began + self.attempt_timeout);
+        if time::now() >= began + self.attempt_timeout / 2 {
+            self.attempt_timeout = (2 * self.attempt_timeout).min(MAX_ATTEMPT.max(self.attempt_timeout));
+        }
+        result
+    }
 }
 
 /// Why a batch does not advance.
@@ -55,7 +80,8 @@ impl Clerk {
             attempts.deadline = attempts.deadline.max(time::now() + batch.attempt_timeout);
             match self.advance(&mut batch, attempts) {
                 Ok(()) => progress = time::now(),
-                Err(Halt::Late(_)) if time::now() < progress + MAX_STALL && self.is_served(next) => {}
+                Err(Halt::Late(_))
+                    if time::now() < progress + MAX_STALL && self.is_served(first_key(next)) => {}
                 Err(Halt::Late(reason)) => return Err(ClerkError::OutcomeUnknown { reason }),
                 Err(Halt::Failed(error)) => return Err(error),
             }
@@ -81,14 +107,52 @@ impl Clerk {
         Ok(batch.replies)
     }
 
+    /// Executes a transaction with the slot of `key` exactly once. It waits as long as
+    /// [`Clerk::repeat_until_done`] does.
+    ///
+    /// # Errors
+    /// As [`Clerk::transact`].
+    #[doc(hidden)]
+    pub fn choose_until_done(&self, key: &Bytes, choice: Choice) -> Result<TransactionOutcome, ClerkError> {
+        let attempt_timeout = self.shared.config.attempt_timeout;
+        let extension = Extension { key: key.clone(), until: time::now() + MAX_STALL, attempt_timeout };
+        let attempts = Attempts { extension: Some(extension), ..self.attempts() };
+        let mut request = Request::Write(Write::Choose(choice).into());
+        outcome_of(reply_of(self.write_whole(&mut request, attempts)?)?)
+    }
+
+    /// The shard that has a key, by the map that the clerk knows. `None` without a map.
+    #[doc(hidden)]
+    pub fn shard_of(&self, key: &[u8]) -> Option<ShardId> {
+        self.shared.endpoints.owner(Route::Slot(slot(key)))
+    }
+
+    /// Asks a node for its map of the shards.
+    #[doc(hidden)]
+    pub fn refresh_map(&self) {
+        self.shared.endpoints.ask_for_map(self.attempt_deadline(&self.attempts()));
+    }
+
+    /// Pauses before the next attempt of a write. Returns false if no time is left for one.
+    pub(super) fn pause_for_write(&self, attempts: &mut Attempts) -> bool {
+        if attempts.pause() {
+            return true;
+        }
+        let is_extended = |it: &Extension| time::now() < it.until && self.is_served(it.key.clone());
+        let goes_on = attempts.extension.as_ref().is_some_and(is_extended);
+        if goes_on {
+            attempts.deadline = time::now() + self.shared.config.timeout;
+        }
+        goes_on
+    }
+
     fn batch_of<'a>(&self, programs: &'a [Program]) -> Batch<'a> {
         let attempt_timeout = self.shared.config.attempt_timeout.min(self.shared.config.timeout);
         Batch { rest: programs, replies: Vec::new(), window: programs.len(), attempt_timeout }
     }
 
-    /// Whether a leader answers a read of the first key of a program.
-    fn is_served(&self, program: &Program) -> bool {
-        let key = program.calls().first().and_then(|call| call.words.get(1)).cloned().unwrap_or_default();
+    /// Whether a leader answers a read of a key.
+    fn is_served(&self, key: Bytes) -> bool {
         self.replies(&[Program::Single(Call { database: 0, words: vec!["EXISTS".into(), key] })]).is_ok()
     }
 
@@ -126,6 +190,10 @@ impl Clerk {
             }
         }
     }
+}
+
+fn first_key(program: &Program) -> Bytes {
+    program.calls().first().and_then(|call| call.words.get(1)).cloned().unwrap_or_default()
 }
 
 /// Returns the cause, if an attempt has left the outcome of a program with Lua code unknown.

@@ -359,6 +359,7 @@ impl Clerk {
             nodes: self.shared.endpoints.count(),
             silent: 0,
             reason: String::new(),
+            extension: None,
         }
     }
 
@@ -366,8 +367,12 @@ impl Clerk {
         attempts.deadline.min(time::now() + self.shared.config.attempt_timeout)
     }
 
-    fn attempt(&self, shard: Option<ShardId>, batch: &[Request], attempts: &Attempts) -> Attempt {
-        self.shared.endpoints.execute(shard, batch, self.attempt_deadline(attempts), self.read_mode)
+    fn attempt(&self, shard: Option<ShardId>, batch: &[Request], attempts: &mut Attempts) -> Attempt {
+        let execute = |deadline| self.shared.endpoints.execute(shard, batch, deadline, self.read_mode);
+        match &mut attempts.extension {
+            Some(extension) => extension.attempt(execute),
+            None => execute(self.attempt_deadline(attempts)),
+        }
     }
 }
 
@@ -383,6 +388,8 @@ struct Attempts {
     silent: usize,
     /// Empty until an attempt has failed.
     reason: String,
+    /// Set for a write of a load, which may go on after `deadline`.
+    extension: Option<batches::Extension>,
 }
 
 impl Attempts {

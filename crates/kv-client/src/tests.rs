@@ -252,6 +252,7 @@ fn an_attempt_that_the_deadline_cuts_short_does_not_hide_the_cause() {
             nodes: 1,
             silent: 0,
             reason: String::new(),
+            extension: None,
         };
         attempts.note("no leader".to_owned());
         attempts.note_silence("refused".to_owned());
@@ -275,6 +276,7 @@ fn a_clerk_that_knows_many_nodes_finds_the_one_that_runs_quickly() {
             nodes: 8,
             silent: 0,
             reason: String::new(),
+            extension: None,
         };
         let mut pause = |has_answered| {
             let before = time::now();

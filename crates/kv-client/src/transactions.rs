@@ -233,23 +233,9 @@ impl Clerk {
             self.ask(&program)?
         } else {
             let Program::Choice(choice) = program else { unreachable!("it was made here") };
-            match self.write(Write::Choose(choice))? {
-                Outcome::Stored { previous: Some(replies), .. } => {
-                    let mut replies = decode_replies(replies).map_err(|error| unexpected(&error))?;
-                    replies.pop().ok_or_else(|| unexpected(&"nothing"))?
-                }
-                other => return Err(unexpected(&other)),
-            }
+            reply_of(self.write(Write::Choose(choice))?)?
         };
-        match reply {
-            Reply::Array(parts) => match <[Reply; 3]>::try_from(parts) {
-                Ok([Reply::Integer(holds), Reply::Integer(revision), Reply::Array(replies)]) => {
-                    Ok(TransactionOutcome { holds: holds == 1, revision: revision as u64, replies })
-                }
-                other => Err(unexpected(&other)),
-            },
-            other => Err(failed(other)),
-        }
+        outcome_of(reply)
     }
 
     /// Executes several operations as one, exactly once, and gives their replies. Either all have
@@ -336,6 +322,26 @@ impl Clerk {
                 return Err(ClerkError::NotAppended { reason: attempts.reason });
             }
         }
+    }
+}
+
+/// Returns the reply in the outcome of a [`Write::Choose`].
+pub(super) fn reply_of(outcome: Outcome) -> Result<Reply, ClerkError> {
+    let Outcome::Stored { previous: Some(replies), .. } = outcome else { return Err(unexpected(&outcome)) };
+    let mut replies = decode_replies(replies).map_err(|error| unexpected(&error))?;
+    replies.pop().ok_or_else(|| unexpected(&"nothing"))
+}
+
+/// Reads the reply to a transaction.
+pub(super) fn outcome_of(reply: Reply) -> Result<TransactionOutcome, ClerkError> {
+    match reply {
+        Reply::Array(parts) => match <[Reply; 3]>::try_from(parts) {
+            Ok([Reply::Integer(holds), Reply::Integer(revision), Reply::Array(replies)]) => {
+                Ok(TransactionOutcome { holds: holds == 1, revision: revision as u64, replies })
+            }
+            other => Err(unexpected(&other)),
+        },
+        other => Err(failed(other)),
     }
 }
 

@@ -38,7 +38,7 @@ impl Clerk {
     /// See [`ClerkError`].
     pub fn write(&self, write: Write) -> Result<Outcome, ClerkError> {
         let mut request = Request::Write(write.into());
-        match (self.write_whole(&mut request), request) {
+        match (self.write_whole(&mut request, self.attempts()), request) {
             (
                 Err(ClerkError::Invalid { message }),
                 Request::Write(Command { write: Write::Delete { keys }, .. }),
@@ -47,11 +47,14 @@ impl Clerk {
         }
     }
 
-    fn write_whole(&self, request: &mut Request) -> Result<Outcome, ClerkError> {
+    pub(super) fn write_whole(
+        &self,
+        request: &mut Request,
+        mut attempts: Attempts,
+    ) -> Result<Outcome, ClerkError> {
         let route = Route::of_request(request);
         let sessions = &self.shared.sessions;
         let mut shard = self.shared.endpoints.owner(route).unwrap_or(FIRST_SHARD);
-        let mut attempts = self.attempts();
         let mut redirects = 0;
         loop {
             let session =
@@ -84,7 +87,7 @@ impl Clerk {
                     }
                 }
             }
-            if !attempts.pause() {
+            if !self.pause_for_write(&mut attempts) {
                 return Err(ClerkError::NotAppended { reason: attempts.reason });
             }
         }
@@ -152,6 +155,8 @@ impl Clerk {
                         _ if !uncertain || error == Error::CrossSlot => {
                             return Err(Miss::Failed(ClerkError::Invalid { message: error.to_string() }));
                         }
+                        // Only an earlier attempt that is still in flight can change this answer.
+                        _ if !error.is_transient() => attempts.extension = None,
                         _ => {}
                     }
                 }
@@ -161,7 +166,7 @@ impl Clerk {
                     attempts.note_silence(reason);
                 }
             }
-            if !attempts.pause() {
+            if !self.pause_for_write(attempts) {
                 let reason = std::mem::take(&mut attempts.reason);
                 return Err(Miss::Failed(if uncertain {
                     ClerkError::OutcomeUnknown { reason }
@@ -189,7 +194,8 @@ impl Clerk {
         fiber_runtime::scope(|scope| {
             let work = || {
                 while let Some((_, keys)) = parts.lock(BTreeMap::pop_first) {
-                    let result = self.write_whole(&mut Request::Write(Write::Delete { keys }.into()));
+                    let mut request = Request::Write(Write::Delete { keys }.into());
+                    let result = self.write_whole(&mut request, self.attempts());
                     if result.is_err() {
                         drop(parts.lock(std::mem::take));
                     }

@@ -54,8 +54,10 @@ const PAYLOAD_FACTOR: usize = 4;
 pub fn is_payload<'a>(index: usize, word: impl Fn(usize) -> &'a [u8]) -> bool {
     let is = |index, name: &str| word(index).eq_ignore_ascii_case(name.as_bytes());
     match index {
-        3 => is(0, "restore"),
-        4 => is(0, "records"),
+        3 => is(0, "restore") || is(0, "load"),
+        4 => is(0, "records") || is(0, "loadpart") || is(0, "loadcheck"),
+        5 => is(0, "followload") && is(2, "load"),
+        6 if is(0, "followload") => is(2, "records") || is(2, "loadpart"),
         6 => is(0, "once") && is(3, "restore"),
         _ => false,
     }

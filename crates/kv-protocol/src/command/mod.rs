@@ -40,6 +40,8 @@ pub mod error;
 
 pub mod events;
 
+pub mod load;
+
 pub mod random;
 
 pub mod reserved;

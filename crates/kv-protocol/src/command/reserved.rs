@@ -13,6 +13,7 @@
 //!   source                 the Redis server that the store follows, see `source`
 //!   wayback                the Redis server that the store has taken over from, see `source`
 //!   reply       request ID what a blocked client has taken, until its node has it
+//!   staged      number     a collection that `kvctl` has loaded in part, see `load`
 //! ```
 
 use bytes::Bytes;
@@ -46,6 +47,7 @@ pub const SCRIPT: &str = "script";
 pub const EVALUATED: &str = "evaluated";
 pub const SETTING: &str = "setting";
 pub const REPLY: &str = "reply";
+pub const STAGED: &str = "staged";
 
 /// The key of a kind and a name.
 pub fn key(kind: &str, name: &[u8]) -> Bytes {
@@ -81,12 +83,12 @@ pub fn is_hidden(database: u8, key: &[u8]) -> bool {
 pub fn is_data(database: u8, key: &[u8]) -> bool {
     !is_hidden(database, key)
         || (![SOURCE, WAY_BACK].contains(&key)
-            && [EVALUATED, SHARD, REPLY].iter().all(|kind| name(kind, key).is_none()))
+            && [EVALUATED, SHARD, REPLY, STAGED].iter().all(|kind| name(kind, key).is_none()))
 }
 
 /// Whether a key of the last database is one that all shards copy from shard 0.
 pub fn is_shared(key: &[u8]) -> bool {
     key.starts_with(RESERVED)
         && ![OWNERSHIP, SOURCE, WAY_BACK].contains(&key)
-        && [EVALUATED, REPLY].iter().all(|kind| name(kind, key).is_none())
+        && [EVALUATED, REPLY, STAGED].iter().all(|kind| name(kind, key).is_none())
 }

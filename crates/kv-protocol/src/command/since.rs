@@ -33,6 +33,9 @@ pub(crate) const CHOICE_SINCE: u16 = 4;
 /// everything.
 pub const USERS_SINCE: u16 = 4;
 
+/// The first version that has the [commands of a load](super::load), and staged collections.
+pub const LOADS_SINCE: u16 = 9;
+
 /// The first version that reads transactions of more than
 /// [`MAX_SHORT_CALLS`](super::program::MAX_SHORT_CALLS) commands.
 pub const LONG_TRANSACTIONS_SINCE: u16 = 5;

@@ -5,6 +5,7 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use kv_protocol::command::change::Scope;
+use kv_protocol::command::load::{Content, Entry};
 use kv_protocol::command::{Call, Compare, Program, Read, Request, Write};
 
 use super::{Denied, Directory, User};
@@ -118,6 +119,18 @@ impl Rights {
         calls.iter().try_for_each(|call| self.check_call(call.database, &call.words))
     }
 
+    /// Checks the entries of a `LOAD`: a string counts as `SET`, and a collection as `RESTORE`.
+    fn check_load(&self, entries: &Bytes) -> Result<(), String> {
+        let none = Bytes::new();
+        Entry::take_all(entries).map_err(|error| error.to_string())?.into_iter().try_for_each(|entry| {
+            let key = entries.slice_ref(entry.key);
+            match entry.content {
+                Content::String(_) => self.check("set", [&key, &none]),
+                Content::Records(..) | Content::Staged(_) => self.check("restore", [&key, &none, &none]),
+            }
+        })
+    }
+
     /// Checks the words of `command` and `arguments` in the first database.
     fn check<'a>(
         &self,
@@ -144,6 +157,14 @@ impl Rights {
         }
         if spec.name == "records" && words.len() == 5 {
             return self.check("restore", &words[1..4]);
+        }
+        match (spec.name, words) {
+            ("load", [_, _, _, entries]) => return self.check_load(entries),
+            ("loadpart" | "loaddrop", [_, key, ..]) => {
+                return self.check("restore", [key, &Bytes::new(), &Bytes::new()]);
+            }
+            ("loadcheck", [_, key, ..]) => return self.check("dump", [key]),
+            _ => {}
         }
         if spec.name == "revision" {
             return self.check("exists", &words[1..]);
@@ -221,6 +242,25 @@ mod tests {
         let script = shop.limit(Program::Single(call("eval return 0"))).unwrap();
         assert!(matches!(&script, Program::Limited { user, .. } if user == "u"));
         assert!(shop.limit(script).is_err(), "a user cannot name the user");
+    }
+
+    #[test]
+    fn each_key_of_a_load_is_checked() {
+        let allows = |rules, keys: [&str; 2], content| {
+            let mut entries = Vec::new();
+            let expiry = kv_protocol::command::load::Expiry::Never;
+            for key in keys {
+                Entry { database: 0, key: key.as_bytes(), expiry, content }.put(&mut entries);
+            }
+            let mut load = call("load 0 a:1");
+            load.words.push(entries.into());
+            rights(rules).limit(Program::Single(load)).is_ok()
+        };
+        assert!(allows("~a:* +set", ["a:1", "a:2"], Content::String(b"v")));
+        assert!(!allows("~a:* +set", ["a:1", "b"], Content::String(b"v")));
+        assert!(allows("~a:* +restore", ["a:1", "a:2"], Content::Staged(1)));
+        assert!(!allows("~a:* +set", ["a:1", "a:2"], Content::Staged(1)));
+        assert!(!allows("~* +@all -set -restore", ["a:1", "a:2"], Content::String(b"v")));
     }
 
     #[test]

@@ -115,6 +115,11 @@ impl View {
         self.count_hidden(|key| reserved::name(reserved::REPLY, key).is_some())
     }
 
+    /// How many collections a load has staged.
+    pub fn staged_keys(&self) -> u64 {
+        self.count_hidden(|key| reserved::name(reserved::STAGED, key).is_some())
+    }
+
     fn count_hidden(&self, counts: impl Fn(&[u8]) -> bool) -> u64 {
         let mut count = 0;
         if self.summary().databases[usize::from(RESERVED_DATABASE)].keys > 0 {

@@ -52,8 +52,8 @@ impl Report {
         }
     }
 
-    /// What the file lacks, and what makes other servers than the target fail.
-    pub fn warnings(&self) -> Vec<String> {
+    /// What the file lacks.
+    pub fn losses(&self) -> Vec<String> {
         let Report { target, libraries, expiring_hashes, .. } = *self;
         let mut warnings = Vec::new();
         if libraries > 0 && !target.has_functions() {
@@ -63,6 +63,13 @@ impl Report {
             warnings
                 .push(format!("{target} has no TTLs of fields. Hashes that lose them: {expiring_hashes}"));
         }
+        warnings
+    }
+
+    /// What the file lacks, and what makes other servers than the target fail.
+    pub fn warnings(&self) -> Vec<String> {
+        let target = self.target;
+        let mut warnings = self.losses();
         warnings.extend(self.disputed.iter().map(|key| {
             let key = key[..key.len().min(128)].escape_ascii();
             format!(
@@ -119,6 +126,11 @@ impl<W: Write> Writer<W> {
         let mut record = vec![mark::LIBRARY];
         put_string(&mut record, code);
         self.put(&record)
+    }
+
+    /// What the file has so far.
+    pub fn report(&self) -> &Report {
+        &self.report
     }
 
     /// Ends the file, and returns what it was written to.

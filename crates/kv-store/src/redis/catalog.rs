@@ -25,6 +25,7 @@ const FAMILIES: &[fn() -> Vec<Spec>] = &[
     super::expiry::rows,
     super::sort::rows,
     super::payloads::rows,
+    super::load::rows,
     super::pubsub::rows,
     super::blocking::rows,
     super::connection::rows,

@@ -48,6 +48,7 @@ mod introspection;
 mod keys;
 mod lcs;
 mod lists;
+mod load;
 mod missing;
 mod number;
 mod once;

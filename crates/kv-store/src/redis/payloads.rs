@@ -1,4 +1,4 @@
-//! Whole values of any type: `DUMP` and `RESTORE` in Redis' form, and the parts that `kvctl` loads.
+//! Whole values of any type: `DUMP` and `RESTORE` in Redis' form, and the parts of a backup.
 
 use std::cell::Cell;
 

@@ -415,6 +415,11 @@ impl Collection {
         packed.map(|(field, _)| field).chain(large.map(|(_, field)| field))
     }
 
+    /// Whether there are such fields.
+    pub fn has_expired_fields(&self, time: u64) -> bool {
+        (1..=time).contains(&self.next_expiry())
+    }
+
     /// Removes them. A large hash keeps their memory until they are [purged](Collection::purge).
     pub fn expire(&mut self, time: u64) {
         if let (Kind::Hash, Form::Packed(packed)) = (self.kind, &mut self.form) {
@@ -423,6 +428,18 @@ impl Collection {
         }
         if (1..=time).contains(&self.next_expiry()) {
             self.grown().expire(time);
+        }
+    }
+
+    /// Makes each field of a hash that has a TTL expire so many milliseconds later.
+    pub fn postpone(&mut self, delay_ms: u64) {
+        if self.next_expiry() == 0 {
+            return;
+        }
+        for (field, value) in std::mem::replace(self, Collection::new(self.kind)).iter() {
+            let (deadline, value) = record::split_deadline(value);
+            let deadline = if deadline == 0 { 0 } else { deadline.saturating_add(delay_ms) };
+            self.apply(&Edit::Put { field, value: &record::with_deadline(deadline, value) });
         }
     }
 

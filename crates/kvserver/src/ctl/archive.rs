@@ -80,7 +80,7 @@ impl Choice {
         url: &Path,
         slots: Slots,
         new_machine: NewMachine,
-    ) -> Result<Vec<(Slots, File)>, String> {
+    ) -> Result<Vec<Piece<File>>, String> {
         let reader = Reader::open(&bucket(url)?, self.cluster_id, new_machine)?;
         let timelines = self.timelines.iter().map(|id| reader.timeline(id)).collect::<Result<_, _>>()?;
         let goal =
@@ -103,7 +103,7 @@ impl Choice {
         if times().max().zip(times().min()).is_some_and(|(last, first)| last - first > MAX_SPREAD_MS) {
             say!("kvctl: warning: the states of the shards are more than a minute apart");
         }
-        Ok(pieces.into_iter().map(|piece| (piece.slots, piece.backup)).collect())
+        Ok(pieces)
     }
 }
 

@@ -45,10 +45,10 @@ pub(super) struct Arguments {
     #[arg(long, value_name = "MS", default_value_t = 5000, global = true,
           value_parser = clap::value_parser!(u64).range(1..=600_000))]
     pub(super) timeout_ms: u64,
-    /// The database of the keys, from 0 to 15, as with SELECT
-    #[arg(short = 'n', long, value_name = "NUMBER", default_value_t = 0, global = true,
+    /// The database of the keys, from 0 to 15, as with SELECT. The default is 0
+    #[arg(short = 'n', long, value_name = "NUMBER", global = true,
           value_parser = clap::value_parser!(u8).range(..i64::from(DATABASES)))]
-    pub(super) database: u8,
+    pub(super) database: Option<u8>,
     #[command(subcommand)]
     pub(super) command: Command,
     #[command(flatten)]
@@ -260,7 +260,11 @@ pub(super) enum Command {
     },
     /// Restore a backup, or an archive as of a moment, into an empty cluster
     ///
-    /// The source is verified first. If it is damaged, nothing is written.
+    /// The source is verified first. If it is damaged, nothing is written. Each key appears whole,
+    /// in one step. Without --force, a key that the cluster has stays as it is: if its value
+    /// differs, the key is named, and the exit status is 4.
+    ///
+    /// With --database, the keys go into that database, beside the keys that the cluster has.
     #[command(after_help = restore::EXAMPLES)]
     Restore(Restore),
     /// List, verify or prune an archive, or order a new base
@@ -291,6 +295,8 @@ pub(super) enum Command {
         #[arg(long)]
         one_node: bool,
         #[command(flatten)]
+        flags: super::load::LoadFlags,
+        #[command(flatten)]
         redis_tls: super::redis::TlsFiles,
         #[command(flatten)]
         live: super::follow::Live,
@@ -312,6 +318,9 @@ pub(super) enum Command {
         /// The server that is to load it, such as redis-7.0, redis-8.8 or valkey-9.1
         #[arg(long = "for", value_name = "SERVER", default_value_t)]
         target: kv_store::rdb::Target,
+        /// Leave out the functions and the TTLs of fields if that server does not have them
+        #[arg(long, conflicts_with = "fail_back")]
+        skip_others: bool,
         /// With shards: leave out the slots that no shard serves, and name them
         #[arg(long)]
         partial: bool,
@@ -469,7 +478,7 @@ impl Arguments {
     /// Parses a command line, whose first word is the name of the program.
     pub(super) fn read(words: Vec<OsString>) -> Result<Arguments, clap::Error> {
         let (arguments, command): (Arguments, _) = parse(help::arranged(Arguments::command()), words)?;
-        if arguments.database != 0 && !help::takes_database(&command) {
+        if arguments.database.unwrap_or(0) != 0 && !help::takes_database(&command) {
             let message = format!("`{command}` applies to all databases: leave out --database");
             return Err(clap::Error::raw(ErrorKind::ArgumentConflict, message));
         }

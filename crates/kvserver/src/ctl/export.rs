@@ -1,7 +1,7 @@
 //! `kvctl export`: all keys in an RDB file, which a Redis server loads.
 
 use std::fs::File;
-use std::io::{BufWriter, Write as _};
+use std::io::{self, BufWriter, Write as _};
 use std::path::Path;
 
 use kv_client::{BlockingClerk, Clerk, DumpError};
@@ -15,15 +15,18 @@ use super::files;
 /// of such files.
 ///
 /// # Errors
-/// Why there is no file.
+/// Why there is no file. What the `target` lacks is such a reason, without `skips_others`.
 pub(super) fn export(
     clerk: &BlockingClerk,
     path: &Path,
     extent: Extent,
     target: Target,
+    skips_others: bool,
 ) -> Result<u64, String> {
-    let write =
-        |file| clerk.run(move |clerk| write(clerk, file, extent, target)).map_err(|error| error.to_string());
+    let write = |file| {
+        let written = clerk.run(move |clerk| write(clerk, file, extent, target, skips_others));
+        written.map_err(|error| error.to_string())
+    };
     let mut report = None;
     let keys =
         files::create(path, |file| write(file).map(|written| report.insert(written).keys), |_| Ok(()))?;
@@ -34,7 +37,13 @@ pub(super) fn export(
     Ok(keys)
 }
 
-fn write(clerk: &Clerk, file: File, extent: Extent, target: Target) -> Result<Report, DumpError> {
+fn write(
+    clerk: &Clerk,
+    file: File,
+    extent: Extent,
+    target: Target,
+    skips_others: bool,
+) -> Result<Report, DumpError> {
     let mut writer = Writer::new(BufWriter::new(file), target)?;
     let mut records = Records::new();
     receive(clerk, extent, |part| {
@@ -44,6 +53,12 @@ fn write(clerk: &Clerk, file: File, extent: Extent, target: Target) -> Result<Re
             Record::Users(_) | Record::Hidden { .. } | Record::Lacked(_) => Ok(()),
         })
     })?;
+    // Without its end, no server loads what standard output has got.
+    let losses = writer.report().losses().join(". ");
+    if !skips_others && !losses.is_empty() {
+        let message = format!("{losses}. Name a newer server with --for, or accept that with --skip-others");
+        return Err(io::Error::other(message).into());
+    }
     let (mut out, report) = writer.finish()?;
     out.flush()?;
     Ok(report)

@@ -2,7 +2,7 @@
 
 use clap::{Arg, Command};
 
-/// The commands that take `--database`, beside the prompt.
+/// The commands that take `--database`, beside the prompt and `restore`.
 const KEY_COMMANDS: &str = "get put delete append incr cas scan expire persist ttl batch txn watch";
 
 /// The titles of the groups, each with its commands.
@@ -19,7 +19,7 @@ const CONNECTION_NOTE: &str =
 
 /// Whether a command works on the keys of one database.
 pub(super) fn takes_database(command: &str) -> bool {
-    command == "prompt" || KEY_COMMANDS.split(' ').any(|name| name == command)
+    ["prompt", "restore"].contains(&command) || KEY_COMMANDS.split(' ').any(|name| name == command)
 }
 
 /// Returns `program` with this layout. It accepts the same arguments.

@@ -1,8 +1,8 @@
 //! `kvctl import`: the data of a Redis server, from an RDB file or from the running server, or
 //! that of all masters of a Redis Cluster.
 //!
-//! A source may say that it has only a part of the data. If another source has all of it, this one
-//! is refused. If the part may be what the operator wants, the import warns.
+//! A source may say that it has only a part of the data. It is refused, unless the operator has
+//! asked for that part: with `--partial`, with `--one-node`, or by naming the file of a master.
 
 use std::fs::File;
 use std::io::{self, BufReader, Seek as _};
@@ -19,7 +19,7 @@ use kv_store::value::Value;
 use redis::{Value as Reply, cmd};
 
 use super::files;
-use super::load::{Expiry, Loaded, Loader, Preflight, Size};
+use super::load::{Expiry, Loaded, Loader, Policy, Preflight, Size};
 use super::progress::Progress;
 use super::redis::{Connection, STACK_BYTES, ServerAddress, is_error, typed};
 use super::servers::{Info, Layout, ONE_SHARD};
@@ -42,6 +42,12 @@ pub(super) const WIDEST: Limits = Limits {
 const NO_AOF: &str =
     "Import from the running server (redis://HOST:PORT), or import the file that BGSAVE writes";
 
+const UNKNOWN_MASTERS: &str = "has a part of the keys of a Redis Cluster, and the user may not ask for \
+    the other masters. Give it +cluster|slots, or import each master with --one-node";
+
+const SLOTS_HAVE_MOVED: &str = "the slots of the Redis Cluster have moved meanwhile, so keys may be \
+    missing. Repeat the command with --force when no slot moves";
+
 /// Writes the keys of an RDB file into a cluster, and its functions.
 ///
 /// # Errors
@@ -51,7 +57,7 @@ pub(crate) fn import_file(
     clerk: &BlockingClerk,
     path: &Path,
     assumed: Limits,
-    skips_others: bool,
+    policy: Policy,
 ) -> Result<Loaded, String> {
     let name = path.display();
     let file = files::open(path).map_err(|error| match error.kind() {
@@ -61,7 +67,7 @@ pub(crate) fn import_file(
     let result = clerk.run(move |clerk| {
         let mut preflight = Preflight::begin(clerk, assumed)?;
         read(&file, |part| check_part(&mut preflight, part))?;
-        let mut loader = preflight.admit(clerk, skips_others)?;
+        let mut loader = preflight.admit(clerk, policy)?;
         read(&file, |part| load_part(&mut loader, part))?;
         loader.finish()
     });
@@ -122,11 +128,11 @@ pub(super) fn import_server(
     address: ServerAddress,
     only_source: bool,
     assumed: Limits,
-    skips_others: bool,
+    policy: Policy,
 ) -> Result<Loaded, String> {
     clerk.run(move |clerk| {
         let clerk = clerk.clone();
-        let copy = move || copy_servers(&clerk, &address, only_source, assumed, skips_others);
+        let copy = move || copy_servers(&clerk, &address, only_source, assumed, policy);
         FiberBuilder::new().stack_size(STACK_BYTES).spawn(copy).join().unwrap_or_else(|error| error.resume())
     })
 }
@@ -136,7 +142,7 @@ fn copy_servers(
     address: &ServerAddress,
     only_source: bool,
     assumed: Limits,
-    skips_others: bool,
+    policy: Policy,
 ) -> Result<Loaded, String> {
     let layout = if only_source { None } else { Layout::ask(address)? };
     let addresses = layout.as_ref().map_or_else(|| vec![address.clone()], Layout::masters);
@@ -146,23 +152,38 @@ fn copy_servers(
     };
     let mut preflight = Preflight::begin(clerk, assumed)?;
     if layout.as_ref().is_some_and(|layout| !layout.is_complete()) {
-        preflight.warn("some slots of the Redis Cluster have no master: their keys are missing".to_owned());
+        preflight.lack("some slots of the Redis Cluster have no master".to_owned());
     }
     // Each pass has a connection of its own, which a server would close while the others are read.
     let mut databases = Vec::new();
     for address in &addresses {
         let mut redis = Connection::open(address).map_err(in_cluster)?;
-        databases.push(check_server(&mut redis, address, layout.is_some(), &mut preflight, skips_others)?);
+        let info = Info::ask(&mut redis)?;
+        for warning in info.warnings().map_err(|problem| format!("{address} {problem}"))? {
+            match warning {
+                ONE_SHARD if layout.is_some() => {}
+                ONE_SHARD if only_source => preflight.warn(warning.to_owned()),
+                ONE_SHARD => return Err(format!("{address} {UNKNOWN_MASTERS}")),
+                _ => preflight.lack(warning.to_owned()),
+            }
+        }
+        databases.push(check_server(&mut redis, address, &info, &mut preflight, policy.skips_others)?);
     }
-    let mut loader = preflight.admit(clerk, skips_others)?;
+    if let Some(database) = address.database.filter(|_| databases.iter().all(Vec::is_empty)) {
+        return Err(format!(
+            "nothing is written, because database {database} of {address} has no keys. A URL without a \
+             database stands for all of them"
+        ));
+    }
+    let accepts_partial = policy.flags.partial;
+    let mut loader = preflight.admit(clerk, policy)?;
     for (address, databases) in addresses.iter().zip(databases) {
         copy_server(&mut Connection::open(address)?, &databases, &mut loader)?;
     }
     let mut loaded = loader.finish()?;
     if layout.is_some() && Layout::ask(address).ok().flatten() != layout {
-        loaded
-            .warnings
-            .push("the slots of the Redis Cluster have moved meanwhile: keys may be missing".to_owned());
+        let problems = if accepts_partial { &mut loaded.warnings } else { &mut loaded.shortfalls };
+        problems.push(SLOTS_HAVE_MOVED.to_owned());
     }
     Ok(loaded)
 }
@@ -171,15 +192,10 @@ fn copy_servers(
 fn check_server(
     redis: &mut Connection,
     address: &ServerAddress,
-    has_all_masters: bool,
+    info: &Info,
     preflight: &mut Preflight,
     skips_others: bool,
 ) -> Result<Vec<(u64, u64)>, String> {
-    let info = Info::ask(redis)?;
-    let warnings = info.warnings().map_err(|problem| format!("{address} {problem}"))?;
-    for warning in warnings.into_iter().filter(|warning| !has_all_masters || *warning != ONE_SHARD) {
-        preflight.warn(warning.to_owned());
-    }
     if info.field("number_of_libraries") != Some("0") {
         read_libraries(redis, preflight, skips_others)?;
     }

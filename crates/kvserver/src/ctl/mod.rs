@@ -48,6 +48,8 @@ pub use follow::decision;
 pub(crate) use follow::receive_file;
 pub use offline::OfflineBackup;
 pub use pages::Pages;
+#[cfg(feature = "sim")]
+pub use restore::restore_file;
 #[doc(hidden)]
 pub use shards::join_shards;
 
@@ -71,6 +73,7 @@ use crate::date::unix_time;
 use arguments::{Arguments, Command};
 use database::Database;
 use endpoints::{Endpoint, addresses};
+use load::{LoadFlags, Policy};
 use output::Output;
 use survey::Surveys;
 
@@ -85,6 +88,8 @@ const OK: u8 = 0;
 const FAILED: u8 = 1;
 /// Exit status: whether the write took effect is not known.
 const UNKNOWN: u8 = 3;
+/// Exit status: a load has ended, but the cluster has less than was asked for.
+const PARTLY: u8 = 4;
 
 /// Without `--limit`, `scan` fails after so many keys.
 const SCAN_KEYS: u32 = 1000;
@@ -188,8 +193,8 @@ struct Session {
     endpoints: Vec<Endpoint>,
     output: Output,
     timeout: Duration,
-    /// The database of the commands on keys.
-    database: u8,
+    /// The database of `--database`.
+    database: Option<u8>,
     /// What the cluster is assumed to take, if its nodes do not report it.
     limits: Limits,
     /// Nothing named a cluster, so the endpoints are those of a local one.
@@ -259,7 +264,7 @@ impl Session {
     /// Executes a command, and gives its exit status.
     fn run(&self, command: &Command) -> Result<u8, CtlError> {
         let Session { clerk, endpoints, output, .. } = self;
-        let database = Database { clerk, number: self.database };
+        let database = Database { clerk, number: self.database.unwrap_or(0) };
         let bytes = |text: &String| Bytes::copy_from_slice(text.as_bytes());
         match command {
             _ if self.is_prompt && command.reads_standard_input() && !std::io::stdin().is_terminal() => {
@@ -306,7 +311,7 @@ impl Session {
                 output.replies(Some((outcome.holds, outcome.revision)), &outcome.replies);
                 Ok(if outcome.holds { OK } else { FAILED })
             }
-            Command::Watch { .. } if self.database != 0 => Err(CtlError::Usage(
+            Command::Watch { .. } if database.number != 0 => Err(CtlError::Usage(
                 "a watch covers only database 0. For the others, subscribe to keyspace notifications with a Redis client".to_owned(),
             )),
             Command::Watch { key, prefix, from } => {
@@ -369,7 +374,11 @@ impl Session {
             }
             Command::Restore(restore) => restore.run(self),
             Command::Archive { action } => action.run(self),
-            Command::Import { source, force, skip_others, one_node, redis_tls, live } => {
+            Command::Import { source, force, skip_others, one_node, flags, redis_tls, live } => {
+                if (source.is_none() || live.follow || live.take_over) && *flags != LoadFlags::default() {
+                    let message = "--partial, --evict and --left-out do not apply to a server that is followed";
+                    return Err(CtlError::Usage(message.to_owned()));
+                }
                 let Some(source) = source else {
                     let force = *force;
                     let done = match live.finish {
@@ -397,14 +406,15 @@ impl Session {
                     return self.follow(import, redis_tls);
                 }
                 may_fill(clerk, None, *force)?;
+                let policy =
+                    Policy { replaces: *force, skips_others: *skip_others, is_dry: false, flags: flags.clone() };
                 let imported = match address {
-                    Some(address) => {
-                        import::import_server(clerk, address, *one_node, self.limits, *skip_others)
-                    }
-                    None => import::import_file(clerk, source, self.limits, *skip_others),
+                    Some(address) => import::import_server(clerk, address, *one_node, self.limits, policy),
+                    None => import::import_file(clerk, source, self.limits, policy),
                 };
-                output.loaded("Imported", &imported.map_err(CtlError::Start)?);
-                Ok(OK)
+                let mut imported = imported.map_err(CtlError::Start)?;
+                imported.miss_different_keys("--force replaces their new values");
+                Ok(output.loaded("Imported", &imported))
             }
             Command::Export { file: None, fail_back, force, redis_tls, sentinels, .. } => {
                 let url = fail_back.as_ref().expect("clap demands one of them");
@@ -415,8 +425,8 @@ impl Session {
                 output.paused(pause.map_err(CtlError::Start)?);
                 Ok(OK)
             }
-            Command::Export { file: Some(file), target, partial, .. } => {
-                let keys = export::export(clerk, file, extent(*partial), *target);
+            Command::Export { file: Some(file), target, skip_others, partial, .. } => {
+                let keys = export::export(clerk, file, extent(*partial), *target, *skip_others);
                 output.saved(file, keys.map_err(CtlError::Start)?);
                 Ok(OK)
             }

@@ -259,16 +259,38 @@ impl Output {
     }
 
     /// What an import or a restore has written and left out. Its sentence begins with `verb`.
-    pub(super) fn loaded(&self, verb: &str, Loaded { keys, left_out, settings, warnings }: &Loaded) {
+    /// Returns the exit status.
+    pub(super) fn loaded(&self, verb: &str, loaded: &Loaded) -> u8 {
+        let Loaded { keys, left_out, names, replaced, settings, warnings, shortfalls } = loaded;
         warnings.iter().for_each(|warning| say!("kvctl: warning: {warning}"));
         if self.json {
-            let report =
-                json!({ "keys": keys, "left_out": left_out, "settings": settings, "warnings": warnings });
-            return self.line(report.to_string().as_bytes());
+            let names = names.iter().map(|(reason, names)| (reason.clone(), names_json(names)));
+            let report = json!({
+                "keys": keys,
+                "left_out": left_out,
+                "left_out_names": Map::from_iter(names),
+                "would_replace": replaced.0,
+                "would_replace_names": names_json(&replaced.1),
+                "settings": settings,
+                "warnings": warnings,
+                "problems": shortfalls,
+            });
+            self.line(report.to_string().as_bytes());
+        } else {
+            for (reason, count) in left_out {
+                say!("kvctl: left out: {}", counted(*count, reason));
+                names.get(reason).into_iter().for_each(|names| show_names(*count, names));
+            }
+            if let (count @ 1.., names) = replaced {
+                say!("kvctl: would replace {}", counted(*count, "that the cluster has"));
+                show_names(*count, names);
+            }
+            let done = verb.to_lowercase();
+            settings.iter().for_each(|(name, value)| say!("kvctl: {done} the setting {name} \"{value}\""));
+            self.result(keys, &format!("{verb} {}.", amount(*keys, "key")));
         }
-        left_out.iter().for_each(|(reason, count)| say!("kvctl: left out: {}", counted(*count, reason)));
-        settings.iter().for_each(|(name, value)| say!("kvctl: restored the setting {name} \"{value}\""));
-        self.result(keys, &format!("{verb} {}.", amount(*keys, "key")));
+        shortfalls.iter().for_each(|problem| say!("kvctl: {problem}"));
+        if shortfalls.is_empty() { super::OK } else { super::PARTLY }
     }
 
     pub(super) fn swapped(&self, key: &str, swapped: bool, current: Option<&Bytes>) {
@@ -408,6 +430,26 @@ fn reply_json(reply: &Reply) -> Value {
         // Clerks get none of the types of RESP3.
         _ => Value::Null,
     }
+}
+
+/// Shows the first of `count` keys, with their databases.
+fn show_names(count: u64, names: &[(u64, Bytes)]) {
+    for (database, key) in names {
+        let suffix = if *database == 0 { String::new() } else { format!(" (database {database})") };
+        say!("  {:.200}{suffix}", key.escape_ascii().to_string());
+    }
+    if let more @ 1.. = count - names.len() as u64 {
+        say!("  and {more} more: --left-out FILE lists all");
+    }
+}
+
+fn names_json(names: &[(u64, Bytes)]) -> Value {
+    let object = |(database, key): &(u64, Bytes)| {
+        let mut object = Map::from_iter([("database".to_owned(), Value::from(*database))]);
+        insert_bytes(&mut object, "key", key);
+        Value::Object(object)
+    };
+    names.iter().map(object).collect()
 }
 
 /// A JSON string if the bytes are UTF-8, else `<name>_hex`.

@@ -152,6 +152,11 @@ pub fn restore(
 pub struct Model(KvMachine);
 
 impl Model {
+    /// The file that `kvctl backup` would write.
+    pub fn backup(&self) -> Vec<u8> {
+        Vec::from_iter(Dump::new(self.0.store().view().pin())).concat()
+    }
+
     /// Executes commands as one entry with the time `date_ms`, and returns the array of their
     /// replies in RESP2.
     pub fn execute(&mut self, date_ms: u64, commands: &[Vec<Bytes>]) -> Vec<u8> {

@@ -6,7 +6,9 @@ use bytes::Bytes;
 use fiber_rpc::{CallError, Caller, Code};
 use kv_protocol::command::backend::MAX_BATCH_REQUESTS;
 use kv_protocol::command::program::MAX_PROGRAMS;
-use kv_protocol::command::{Choice, CommandError, Error, Limits, Origin, Program, Refusal, Request, Write};
+use kv_protocol::command::{
+    Choice, Command, CommandError, Error, Limits, Origin, Program, Refusal, Request, Write,
+};
 use kv_protocol::table;
 use kv_protocol::wire::Tagged;
 use kv_protocol::wire::programs::{ORIGIN, RunError};
@@ -80,7 +82,12 @@ impl Routed for Request {
     }
 
     fn since(&self) -> u16 {
-        Request::since(self)
+        match self {
+            Request::Write(Command { write: Write::Choose(choice), .. }) => {
+                Program::Choice(choice.clone()).since()
+            }
+            _ => Request::since(self),
+        }
     }
 
     fn note_hazard(&self, hazards: &Hazards) {

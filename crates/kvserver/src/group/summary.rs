@@ -10,7 +10,8 @@ impl Group {
         let mut databases = self.store.summary().databases.to_vec();
         let last = &mut databases[usize::from(RESERVED_DATABASE)];
         last.keys = last.keys.saturating_sub(self.store.view().hidden_keys());
-        last.ending = last.ending.saturating_sub(self.store.view().kept_replies());
+        let expiring = self.store.view().kept_replies() + self.store.view().staged_keys();
+        last.ending = last.ending.saturating_sub(expiring);
         for (counts, foreign) in databases.iter_mut().zip(self.foreign_keys()) {
             counts.keys = counts.keys.saturating_sub(foreign);
         }

@@ -36,7 +36,7 @@ use crate::api::NodeApi;
 use crate::conf::stored::stored_setting;
 use crate::conf::{Config, Password, look_up};
 use crate::ctl::import::import_file;
-use crate::ctl::load::Loaded;
+use crate::ctl::load::{Loaded, Policy};
 use crate::date::unix_time;
 use crate::durable::NewFile;
 use crate::lifecycle::Lifecycle;
@@ -314,7 +314,7 @@ fn import_through_peer_port(config: &Config, file: &Path) -> Result<Loaded, Stri
         BlockingClerk::with_credentials(look_up(&own.rpc)?, ClerkConfig::default(), tls, secret)
     };
     let clerk = connect().map_err(|error| format!("cannot start the import: {error}"))?;
-    import_file(&clerk, file, config.settings.limits(), false)
+    import_file(&clerk, file, config.settings.limits(), Policy::at_start())
 }
 
 /// Adds the way out to an error that names a flag of `kvctl`.

@@ -163,7 +163,7 @@ fn an_import_does_not_take_a_part_of_the_data_for_all_of_it() {
     let expired = [&b"\xfc\x01\0\0\0\0\0\0\0"[..], &key("old", "1")].concat();
     let report = succeed(&import(&rdb(&[b"\xf4\x01\x02\x01", &first, &expired])));
     assert!(report.starts_with("1\nkvctl: warning: the source has a part of the keys"), "{report}");
-    assert!(report.ends_with("left out: 1 key with an expired TTL\n"), "{report}");
+    assert!(report.ends_with("left out: 1 key with an expired TTL\n  old\n"), "{report}");
 }
 
 #[test]
@@ -287,7 +287,8 @@ fn one_node_of_a_redis_cluster_stands_for_all_its_masters() {
     let import = |more: &[&str]| fixture.kvctl(&[&["import", "--force", &url], more].concat());
     let report = succeed(&import(&["--one-node"]));
     assert!(report.starts_with("2\n") && report.contains("a part of the keys"), "{report}");
-    let report = succeed(&import(&[]));
+    assert_fails(&import(&[]), 1, "have no master. --partial");
+    let report = succeed(&import(&["--partial"]));
     assert!(report.starts_with("4\n") && report.contains("have no master"), "{report}");
     assert_eq!(redis(ports.resp, "LLEN {a}list"), ":1");
     assert_eq!(redis(ports.resp, "PERSIST {a}text"), ":1");

@@ -117,7 +117,9 @@ fn a_restore_brings_the_settings_back_unless_they_could_harm_the_cluster() {
     assert_eq!(new.ask(get), defaults);
 
     new.ask("FLUSHALL;CONFIG SET slowlog-max-len 9");
-    let said = new.restore(&file);
+    assert_fails(&new.kvctl(&format!("restore {file}")), 1, "another value. --no-settings");
+    assert_eq!(new.ask("DBSIZE"), "0");
+    let said = new.restore(&format!("{file} --force"));
     assert!(said.contains("restored the setting maxmemory-policy \"allkeys-lru\""), "{said}");
     assert!(said.contains("slowlog-max-len \"5\" is left out"), "{said}");
     assert_eq!(new.ask(get), "maxmemory 104857600 maxmemory-policy allkeys-lru slowlog-max-len 9");
@@ -160,7 +162,16 @@ fn match_brings_missing_keys_back_and_replaces_others_only_by_force() {
     printed(&store.fixture, &format!("backup {file}"));
     store.ask("FLUSHALL;SET user:1 new;RPUSH user:3 new");
     let all = "MGET user:1 user:2 other;LRANGE user:3 0 -1;LRANGE user:4 0 -1;SELECT 3;GET user:5";
-    assert!(store.restore(&format!("{file} --match user:*")).contains("2 keys that the cluster has"));
+    assert_fails(
+        &store.kvctl(&format!("restore {file} --match user:*")),
+        4,
+        "2 keys that the cluster has\n  user:",
+    );
+    assert!(
+        store
+            .restore(&format!("{file} --match user:* --keep-existing"))
+            .contains("3 keys that the cluster has with")
+    );
     assert_eq!(store.ask(all), "new b nil new e OK f");
     store.restore(&format!("{file} --match user:[13] --match o* --force"));
     assert_eq!(store.ask(all), "a b c d e OK f");
@@ -168,9 +179,56 @@ fn match_brings_missing_keys_back_and_replaces_others_only_by_force() {
     assert_fails(&store.kvctl(&format!("backup file://{file}.object")), 1, "it exists");
     let missing = text(&store.kvctl(&format!("restore file://{file}.missing --force")));
     assert_eq!(missing.matches("cannot read").count(), 1, "{missing}");
-    assert!(store.restore(&format!("file://{file}.object --match nobody")).contains("no key matches"));
+    assert_fails(&store.kvctl(&format!("restore file://{file}.object --match nobody")), 1, "no key matches");
     assert_fails(&store.kvctl(&format!("restore {file} --match * --users")), 2, "cannot be used with");
     assert_fails(&store.kvctl(&format!("restore {file} --match * --at latest")), 1, "is no archive");
+}
+
+#[test]
+fn keys_that_clients_have_written_again_are_named_and_come_back_beside_the_new_ones() {
+    let store = Store::start("");
+    let file = store.path("backup");
+    let names = store.path("names");
+    let counters = |value| String::from_iter((0..25).map(|number| format!(";SET counter:{number} {value}")));
+    store.ask(&format!("RPUSH queue a b;SET idle 1{}", counters(500)));
+    printed(&store.fixture, &format!("backup {file}"));
+    store.ask(&format!("FLUSHALL;RPUSH queue new{}", counters(1)));
+
+    let report = reported(&store.fixture, &format!("restore {file} --match * --dry-run --left-out {names}"));
+    assert_eq!([&report["keys"], &report["left_out"]["that the cluster has"]], [1, 26]);
+    assert_eq!(report["left_out_names"]["that the cluster has"].as_array().unwrap().len(), 20);
+    let names = std::fs::read_to_string(names).unwrap();
+    assert!(names.lines().count() == 26 && names.contains("0\texists\tqueue\n"), "{names}");
+    let said = store.restore(&format!("{file} --match queue --force --dry-run"));
+    assert!(said.contains("would replace 1 key that the cluster has\n  queue\n"), "{said}");
+    assert_eq!(store.ask("DBSIZE;LRANGE queue 0 -1"), "26 new");
+
+    assert_fails(&store.kvctl(&format!("restore {file} --match *")), 4, "and 6 more: --left-out");
+    store.restore(&format!("{file} --match queue --prefix old:"));
+    store.restore(&format!("{file} --database 5"));
+    assert_eq!(store.ask("GET idle;LRANGE queue 0 -1;LRANGE old:queue 0 -1"), "1 new a b");
+    assert_eq!(store.ask("SELECT 5;DBSIZE;GET counter:0"), "OK 27 500");
+}
+
+#[test]
+fn keys_and_fields_that_have_expired_since_come_back_with_the_ttls_that_they_had() {
+    let store = Store::start("");
+    let file = store.path("backup");
+    let (moment, deadline) = (store.moment(), 4_000_000_000_000_u64);
+    store.ask(&format!("SET key 1 PXAT {deadline};HSET hash a 1 b 2;HPEXPIREAT hash {deadline} FIELDS 1 a"));
+    printed(&store.fixture, &format!("backup {file}"));
+    assert_fails(&store.kvctl(&format!("restore {file} --force --resume-ttls")), 2, "--resume-ttls=TIME");
+    // A day ago, both had a day more left than they have now.
+    store.restore(&format!("{file} --prefix old: --resume-ttls={}", moment - 86_400_000));
+    let times = store.ask("PEXPIRETIME old:key;HPEXPIRETIME old:hash FIELDS 2 a b");
+    let times = Vec::from_iter(times.split(' ').map(|time| time.parse::<i64>().unwrap()));
+    let hours_later = |time: i64| (time - deadline as i64 + 1_800_000) / 3_600_000;
+    assert_eq!([hours_later(times[0]), hours_later(times[1]), times[2]], [24, 24, -1]);
+
+    assert_fails(&store.kvctl(&format!("export {file}.rdb --for redis-7.0")), 1, "no TTLs of fields");
+    assert!(store.kvctl(&format!("export {file}.rdb --for redis-7.0 --skip-others")).status.success());
+    store.ask("ACL SETUSER app on >secret;FLUSHALL");
+    assert_fails(&store.kvctl(&format!("restore {file} --users")), 1, "the source has no users");
 }
 
 #[test]
@@ -183,7 +241,12 @@ fn match_evicts_no_key() {
     for flags in ["", " --force"] {
         assert_fails(&store.kvctl(&format!("restore {file} --match *{flags}")), 1, "keys could be evicted");
     }
-    store.ask("CONFIG SET maxmemory 2mb");
+    let whole = format!("{file} --force --no-settings");
+    assert_fails(&store.kvctl(&format!("restore {whole}")), 1, "do not fit into max_memory");
+    assert_eq!(store.ask("EXISTS old;EXISTS new"), "0 1");
+    store.restore(&format!("{whole} --evict"));
+    assert_eq!(store.ask("EXISTS old;EXISTS new"), "1 0");
+    store.ask("FLUSHALL;SETRANGE new 600000 x;CONFIG SET maxmemory 2mb");
     store.restore(&format!("{file} --match *"));
     assert_eq!(store.ask("EXISTS old new"), "2");
 }
@@ -251,6 +314,11 @@ fn an_archive_gives_its_moments_back_and_damage_is_refused_before_the_first_writ
     wait_until("the key has expired", || UNIX_EPOCH.elapsed().unwrap().as_millis() > deadline + 100);
     assert!(new.restore(&format!("{archive} --at {moment}")).contains("1 key with an expired TTL"));
     assert_eq!(new.ask(all), "1 nil x y slowlog-max-len 5 OK");
+    assert_fails(&new.kvctl(&format!("restore {archive} --at {moment} --match short")), 1, "have expired");
+    let resumed =
+        reported(&new.fixture, &format!("restore {archive} --at {moment} --match short --resume-ttls"));
+    assert_eq!(resumed["keys"], 1);
+    new.ask("FLUSHALL");
     new.restore(&format!("{archive} --at-revision {revision}"));
     assert_eq!(new.ask(all), "2 nil x y slowlog-max-len 5 OK");
     new.restore(&format!("{archive} --at latest"));

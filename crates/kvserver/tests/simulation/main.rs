@@ -19,6 +19,7 @@
 
 #[allow(dead_code, reason = "two test programs share it")]
 mod archive;
+mod backup;
 #[allow(dead_code, reason = "two test programs share it")]
 mod client;
 #[allow(dead_code, reason = "two test programs share it")]

@@ -8,6 +8,7 @@
 
 #[allow(dead_code, reason = "two test programs share it")]
 mod archive;
+mod backup;
 #[allow(dead_code, reason = "two test programs share it")]
 mod client;
 #[allow(dead_code, reason = "two test programs share it")]

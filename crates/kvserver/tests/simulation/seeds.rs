@@ -67,6 +67,8 @@ const RARE_PATHS: &[&str] = &[
     "a cache is disconnected",
     "a watch falls behind",
     "a key is evicted",
+    "a restore is complete",
+    "a staged collection is published",
     "a burst begins",
     "a silence begins",
     "this node is stalled",

@@ -16,7 +16,7 @@ use super::origin::Origin;
 use super::store::Store;
 use super::{Fault, Import, large_stack};
 use crate::ctl::import::{check_part, load_part, read};
-use crate::ctl::load::{Loader, Preflight, counted};
+use crate::ctl::load::{Loader, Policy, Preflight, counted};
 use crate::ctl::redis::{Connection, ServerAddress, typed};
 use crate::date::unix_time;
 
@@ -189,5 +189,9 @@ fn check<'a>(
         });
     }
     let libraries = preflight.take_libraries();
-    Ok(Checked { loader: preflight.admit(store.clerk, import.skips_others)?, links, libraries })
+    Ok(Checked {
+        loader: preflight.admit(store.clerk, Policy::of_copy(import.skips_others))?,
+        links,
+        libraries,
+    })
 }

@@ -16,6 +16,7 @@ mod memory;
 mod moves;
 mod owners;
 mod power;
+mod restores;
 mod scale;
 mod scripts;
 mod sentinel;

@@ -10,6 +10,7 @@ pub(crate) mod moments;
 mod optimistic;
 mod pages;
 mod queues;
+mod restores;
 mod session;
 mod streams;
 mod types;
@@ -21,7 +22,7 @@ use crate::run::Run;
 
 type Workload = fn(&Run);
 
-pub(crate) const WORKLOADS: [(&str, Workload); 9] = [
+pub(crate) const WORKLOADS: [(&str, Workload); 10] = [
     ("appends", appends::run),
     ("types", types::run),
     ("optimistic", optimistic::run),
@@ -31,6 +32,7 @@ pub(crate) const WORKLOADS: [(&str, Workload); 9] = [
     ("watches", watches::run),
     ("caches", caches::run),
     ("pages", pages::run),
+    ("restores", restores::run),
 ];
 
 /// After a write is acknowledged, a running node of its shard has so long to notify a subscriber or

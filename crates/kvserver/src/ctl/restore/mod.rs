@@ -1,0 +1,368 @@
+//! `kvctl restore`: writes a backup, or the state of an archive at a moment, into a cluster.
+//!
+//! ```text
+//!   backup file ─────────────────────────────┐
+//!   archive ──► a temporary file per shard ──┴─► Preflight ──► Loader ──► settings ──► users
+//! ```
+
+mod selection;
+mod settings;
+
+use std::fs::File;
+use std::io::{self, Read as _, Seek as _};
+use std::path::{Path, PathBuf};
+
+use bytes::Bytes;
+use clap::Args;
+use kv_client::Clerk;
+use kv_protocol::command::{Call, Limits, Program, Reply};
+use kv_protocol::slots::{Slots, slot};
+use kv_store::acl::record;
+use kv_store::keyspace::reserved::{self, FUNCTION, SETTING};
+use kv_store::keyspace::{RESERVED_DATABASE, Totals, USERS};
+use kv_store::value::Value;
+
+use super::archive::Choice;
+use super::backup::{self, Record, Records};
+use super::load::{Expiry, LoadFlags, Loaded, Policy, Preflight, Size, Skip};
+use super::progress::Progress;
+use super::{CtlError, Session, files, may_fill, moment, run_one};
+use crate::archive::reader::NewMachine;
+use crate::archive::restore::Time;
+use crate::bucket::BucketError;
+use crate::date::unix_time;
+use selection::{Found, Selection};
+use settings::Settings;
+
+/// Bytes that are read from a file at a time.
+const READ_BYTES: usize = 1 << 20;
+
+pub(super) const EXAMPLES: &str = "Examples:\n  \
+    kvctl restore monday.backup\n  \
+    kvctl restore s3://bucket/moon --at latest --users\n  \
+    kvctl restore s3://bucket/moon --at '2026-12-29 14:30 UTC'\n  \
+    kvctl restore /var/lib/kvserver/archive --at '10 minutes ago' --match 'user:*'\n  \
+    kvctl restore /var/lib/kvserver/archive --at '10 minutes ago' --match queue --prefix old:";
+
+const DIFFERENT_KEYS: &str = "--prefix or --database restores such keys beside the new ones, --force replaces \
+    the new ones, and --keep-existing accepts them";
+
+const EXPIRED_KEYS: &str = "--resume-ttls restores keys that have expired since";
+
+#[derive(Args, Clone)]
+pub(super) struct Restore {
+    /// A file of `kvctl backup`, also as s3://BUCKET/NAME, or - for standard input. With --at: an
+    /// archive, as s3://BUCKET/PREFIX or a directory
+    #[arg(value_name = "FILE|URL")]
+    file: PathBuf,
+    #[command(flatten)]
+    choice: Choice,
+    /// Give keys and fields the TTLs that they had left at the moment, also those that have
+    /// expired since. A backup file needs the time at which it was made
+    #[arg(long, value_name = "TIME", value_parser = moment::parse, require_equals = true)]
+    #[allow(clippy::option_option, reason = "clap reads a flag with an optional value so")]
+    resume_ttls: Option<Option<Time>>,
+    #[command(flatten)]
+    job: Job,
+}
+
+/// What is done with the sources.
+#[derive(Args, Clone, Default)]
+struct Job {
+    #[command(flatten)]
+    selection: Selection,
+    /// Also into a cluster that has keys. Those of the same name are replaced, and settings that
+    /// could harm the cluster are left out
+    #[arg(long)]
+    force: bool,
+    /// Exit with 0 also if keys are left out because the cluster has them with other values
+    #[arg(long, conflicts_with = "force")]
+    keep_existing: bool,
+    /// Restore the ACL users as well, in place of those of the cluster
+    #[arg(long)]
+    users: bool,
+    /// Leave out the settings of CONFIG SET. A cluster without keys gets them otherwise
+    #[arg(long)]
+    no_settings: bool,
+    /// Leave out the keys that exceed the limits of the cluster, and restore the others
+    #[arg(long)]
+    skip_others: bool,
+    /// Change nothing, and show what would be restored, left out and replaced
+    #[arg(long)]
+    dry_run: bool,
+    #[command(flatten)]
+    flags: LoadFlags,
+}
+
+/// A backup whose checksum is right.
+struct Source {
+    file: File,
+    /// The slots whose keys count.
+    slots: Slots,
+    /// With `--resume-ttls`: the time of its state, in milliseconds since 1970.
+    paused_ms: Option<u64>,
+}
+
+/// What a source has beside its keys, functions and scripts.
+#[derive(Default)]
+struct Rest {
+    users: Option<Bytes>,
+    settings: Settings,
+}
+
+impl Restore {
+    /// Nothing is written if the source is damaged, or has keys that are not to be left out.
+    pub(super) fn run(&self, session: &Session) -> Result<u8, CtlError> {
+        let Session { clerk, limits, .. } = session;
+        let mut job = self.job.clone();
+        // The database of a prompt is that of its commands on single keys.
+        job.selection.database = session.database.filter(|_| !session.is_prompt);
+        if job.users && !job.selection.is_whole() {
+            return Err(CtlError::Usage("--database cannot be used with --users".to_owned()));
+        }
+        let file_time_ms = self.file_time_ms().map_err(|message| CtlError::Usage(message.to_owned()))?;
+        if !job.selection.is_beside_keys() {
+            may_fill(clerk, job.selection.slots.as_ref(), job.force)?;
+        }
+        let sources = self.open(file_time_ms, session.new_machine).map_err(CtlError::Start)?;
+        let has_keys =
+            job.force && job.selection.is_whole() && !backup::is_empty(clerk, None).unwrap_or(false);
+        let limits = *limits;
+        let loaded = clerk.run(move |clerk| job.run(clerk, &sources, limits, has_keys));
+        let verb = if self.job.dry_run { "Would restore" } else { "Restored" };
+        Ok(session.output.loaded(verb, &loaded.map_err(CtlError::Start)?))
+    }
+
+    /// The time of `--resume-ttls`. Only a backup file has one, and it must.
+    fn file_time_ms(&self) -> Result<Option<u64>, &'static str> {
+        match (self.resume_ttls, self.choice.has_moment()) {
+            (None, _) | (Some(None), true) => Ok(None),
+            (Some(Some(Time::At(time_ms))), false) => Ok(Some(time_ms)),
+            (Some(_), false) => Err("a backup file does not have its time: name it with --resume-ttls=TIME"),
+            (Some(_), true) => Err("an archive has the time of its moment: give --resume-ttls without one"),
+        }
+    }
+
+    fn open(&self, file_time_ms: Option<u64>, new_machine: NewMachine) -> Result<Vec<Source>, String> {
+        if !self.choice.has_moment() {
+            let file = open_backup(&self.file)?;
+            return Ok(vec![Source { file, slots: Slots::all(), paused_ms: file_time_ms }]);
+        }
+        let slots = self.job.selection.slots.clone().unwrap_or_else(Slots::all);
+        let sources = self.choice.backups(&self.file, slots, new_machine)?.into_iter().map(|piece| Source {
+            paused_ms: self.resume_ttls.map(|_| piece.time_ms),
+            file: piece.backup,
+            slots: piece.slots,
+        });
+        Ok(sources.collect())
+    }
+}
+
+impl Job {
+    /// `has_keys` says that a whole source goes into a cluster that has keys.
+    fn run(
+        &self,
+        clerk: &Clerk,
+        sources: &[Source],
+        assumed: Limits,
+        has_keys: bool,
+    ) -> Result<Loaded, String> {
+        let mut preflight = Preflight::begin(clerk, assumed)?;
+        let now_ms = preflight.time_ms();
+        let mut rest = self.check_keys(sources, &mut preflight)?;
+        self.check_rest(clerk, &mut rest, has_keys, &mut preflight)?;
+        let flags = self.flags.clone();
+        let policy =
+            Policy { replaces: self.force, skips_others: self.skip_others, is_dry: self.dry_run, flags };
+        let mut loader = preflight.admit(clerk, policy)?;
+        self.read(sources, "written", |source, record| match record {
+            Record::Key { database, key, mut value, deadline } => {
+                let (database, key) = self.selection.destination(database, key);
+                if let (Some(paused_ms), Value::Collection(collection)) = (source.paused_ms, &mut value) {
+                    collection.postpone(now_ms.saturating_sub(paused_ms));
+                }
+                loader.key(database.into(), key, Ok(value), source.expiry(deadline))
+            }
+            // `FUNCTION LOAD` has made the keys of functions.
+            Record::Hidden { key, value }
+                if [FUNCTION, SETTING].iter().all(|kind| reserved::name(kind, &key).is_none()) =>
+            {
+                loader.hidden(key, value)
+            }
+            _ => Ok(()),
+        })?;
+        let mut loaded = loader.finish()?;
+        rest.settings.write(clerk, self.dry_run, &mut loaded);
+        // The users come last: they may take rights from this client.
+        if let Some(users) = rest.users.filter(|_| self.users && !self.dry_run) {
+            record::replace(|program| run_one(clerk, program), &users, unix_time())
+                .map_err(|error| format!("the keys are restored, but not the users: {error}"))?;
+        }
+        if !self.keep_existing && !self.dry_run {
+            loaded.miss_different_keys(DIFFERENT_KEYS);
+        }
+        if loaded.skipped(Skip::Expired) > 0 && sources.iter().all(|source| source.paused_ms.is_none()) {
+            loaded.warnings.push(EXPIRED_KEYS.to_owned());
+        }
+        Ok(loaded)
+    }
+
+    /// The first pass.
+    fn check_keys(&self, sources: &[Source], preflight: &mut Preflight) -> Result<Rest, String> {
+        let selection = &self.selection;
+        let mut rest = Rest::default();
+        let mut found = Found::default();
+        let mut missing = Slots::default();
+        if selection.is_beside_keys() || (selection.slots.is_some() && !self.force) {
+            preflight.keep_present_keys();
+        }
+        self.read(sources, "checked", |source, record| {
+            match record {
+                Record::Lacked(lacked) => {
+                    missing = lacked.within(selection.slots.as_ref().unwrap_or(&lacked))
+                }
+                Record::Key { database, key, value, deadline } => {
+                    selection.note(&mut found, database, &key);
+                    let (database, key) = selection.destination(database, key);
+                    preflight.key(database.into(), &key, Ok(Size::of(&value)), source.expiry(deadline));
+                }
+                // A part of a larger buffer would keep all of it in memory.
+                Record::Library(code) => preflight.library(Bytes::copy_from_slice(&code)),
+                Record::Users(record) => rest.users = Some(record),
+                Record::Hidden { .. } if self.no_settings => {}
+                Record::Hidden { key, value } => rest.settings.add(&key, &value),
+            }
+            Ok(())
+        })?;
+        let lack = (!missing.is_empty()).then(|| format!("the backup is partial, and lacks slots {missing}"));
+        selection.check(&found).map_err(|problem| match &lack {
+            Some(lack) => format!("nothing is written, because {lack}, and {problem}"),
+            None => format!("nothing is written, because {problem}"),
+        })?;
+        if !selection.is_whole() && !preflight.has_live_keys() {
+            return Err(format!("nothing is written, because all chosen keys have expired. {EXPIRED_KEYS}"));
+        }
+        lack.into_iter().for_each(|lack| preflight.lack(lack));
+        Ok(rest)
+    }
+
+    /// Refuses settings and users that cannot be restored, unless `--force` accepts that.
+    fn check_rest(
+        &self,
+        clerk: &Clerk,
+        rest: &mut Rest,
+        has_keys: bool,
+        preflight: &mut Preflight,
+    ) -> Result<(), String> {
+        let mut objections = rest.settings.check(clerk, has_keys, preflight.least_memory_bytes());
+        let mut remedy = "--no-settings leaves out all settings";
+        if self.users {
+            let words = vec!["GET".into(), Bytes::from_static(USERS)];
+            let own = run_one(clerk, Program::Single(Call { database: RESERVED_DATABASE, words }))
+                .map_err(|error| format!("nothing is written, because the users cannot be read: {error}"))?;
+            if rest.users.is_none() && own != Reply::Null {
+                objections.push("the source has no users to replace those of the cluster".to_owned());
+                remedy = "Leave out --users";
+            }
+        }
+        if !self.force && !objections.is_empty() {
+            let objections = objections.join("; ");
+            return Err(format!(
+                "nothing is written, because {objections}. {remedy}, and --force accepts this"
+            ));
+        }
+        objections.into_iter().for_each(|objection| preflight.warn(objection));
+        Ok(())
+    }
+
+    /// Gives `take` the chosen records of all sources. What is no key comes from the first one.
+    fn read(
+        &self,
+        sources: &[Source],
+        step: &str,
+        mut take: impl FnMut(&Source, Record) -> Result<(), String>,
+    ) -> Result<(), String> {
+        let mut read_all = || {
+            let lengths = sources.iter().map(|source| source.file.metadata().map(|file| file.len()));
+            let total = lengths.sum::<io::Result<u64>>()?;
+            let mut done = 0;
+            let mut progress = Progress::new();
+            let mut bytes = vec![0; READ_BYTES];
+            for (index, source) in sources.iter().enumerate() {
+                let is_chosen = |record: &Record| match record {
+                    Record::Key { database, key, .. } => {
+                        source.slots.contains(slot(key)) && self.selection.chooses(*database, key)
+                    }
+                    Record::Lacked(_) => true,
+                    _ => index == 0 && self.selection.is_whole(),
+                };
+                let mut file = &source.file;
+                file.rewind()?;
+                let mut records = Records::new();
+                while let read @ 1.. = file.read(&mut bytes)? {
+                    records.add(&bytes[..read], |record| {
+                        if is_chosen(&record) {
+                            take(source, record).map_err(io::Error::other)
+                        } else {
+                            Ok(())
+                        }
+                    })?;
+                    done += read as u64;
+                    progress.show(|| format!("{} of {} MiB {step}", done >> 20, total >> 20));
+                }
+            }
+            io::Result::Ok(())
+        };
+        read_all().map_err(|error| error.to_string())
+    }
+}
+
+impl Source {
+    /// When a key expires that has `deadline` in the file.
+    fn expiry(&self, deadline: Option<u64>) -> Expiry {
+        match (deadline, self.paused_ms) {
+            (None, _) => Expiry::Never,
+            (Some(deadline), Some(paused_ms)) if deadline > paused_ms => Expiry::After(deadline - paused_ms),
+            (Some(deadline), _) => Expiry::At(deadline),
+        }
+    }
+}
+
+/// `kvctl restore FILE --match PATTERN` in a fiber of the simulator. Returns how many keys it has
+/// written, and those that it has named because the cluster has other values.
+///
+/// # Errors
+/// Those that `kvctl` would print.
+#[cfg(feature = "sim")]
+pub fn restore_file(
+    clerk: &Clerk,
+    path: &Path,
+    pattern: &str,
+    force: bool,
+) -> Result<(u64, Vec<Bytes>), String> {
+    let mut job = Job { force, ..Job::default() };
+    job.selection.patterns.push(pattern.to_owned());
+    let source = Source { file: open_backup(path)?, slots: Slots::all(), paused_ms: None };
+    let loaded = job.run(clerk, &[source], super::import::WIDEST, false)?;
+    Ok((loaded.keys, loaded.names.into_values().flatten().map(|(_, key)| key).collect()))
+}
+
+fn open_backup(path: &Path) -> Result<File, String> {
+    let name = files::name(path)?;
+    let unreadable = |error: io::Error| {
+        let may_be_archive = error.kind() == io::ErrorKind::IsADirectory
+            || (error.kind() == io::ErrorKind::NotFound && files::is_url(path));
+        let advice = if may_be_archive { ". An archive needs --at TIME, or --at latest" } else { "" };
+        // The error of a bucket names the object itself.
+        match error.get_ref().is_some_and(|cause| cause.is::<BucketError>()) {
+            true => format!("{error}{advice}"),
+            false => format!("cannot read {name}: {error}{advice}"),
+        }
+    };
+    let file = files::open(path).map_err(unreadable)?;
+    if Totals::of_file(&file).map_err(unreadable)?.is_none() {
+        let advice = "it is truncated, damaged or another file. `kvctl import` reads RDB files";
+        return Err(format!("{name} is no complete backup: {advice}"));
+    }
+    Ok(file)
+}
