@@ -351,7 +351,7 @@ fn write_base(
 ///
 /// # Errors
 /// Errors of the file system.
-pub(crate) fn write_keys(pin: &Pin, new: &NewFile, target: Target) -> io::Result<Report> {
+fn write_keys(pin: &Pin, new: &NewFile, target: Target) -> io::Result<Report> {
     let mut out = BufWriter::with_capacity(WRITE_BYTES, new.file());
     let report = write_snapshot(pin, &mut out, target, true)?;
     out.flush().map(|()| report)

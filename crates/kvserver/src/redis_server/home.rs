@@ -123,15 +123,23 @@ pub(super) fn node_of(home: &Path) -> PathBuf {
     directory::path(home, NodeId(0))
 }
 
-/// Returns the instances that have run in a directory, with their homes.
-fn survey(top: &Path, start: &Instance) -> io::Result<Vec<(PathBuf, Known)>> {
-    let mut homes = BTreeSet::from([top.to_owned()]);
+/// Returns the homes in a directory that have a node.
+pub(super) fn further_homes(top: &Path) -> io::Result<Vec<PathBuf>> {
+    let mut homes = Vec::new();
     for entry in top.read_dir()? {
         let entry = entry?;
         if entry.file_name().as_encoded_bytes().starts_with(PREFIX.as_bytes()) && entry.path().is_dir() {
-            homes.insert(entry.path());
+            homes.push(entry.path());
         }
     }
+    // A home that cannot be read may have one.
+    homes.retain(|home| node_of(home).try_exists().unwrap_or(true));
+    Ok(homes)
+}
+
+/// Returns the instances that have run in a directory, with their homes.
+fn survey(top: &Path, start: &Instance) -> io::Result<Vec<(PathBuf, Known)>> {
+    let homes = BTreeSet::from_iter(further_homes(top)?.into_iter().chain([top.to_owned()]));
     let mut found = Vec::new();
     for home in homes {
         let node = node_of(&home);
@@ -145,10 +153,14 @@ fn survey(top: &Path, start: &Instance) -> io::Result<Vec<(PathBuf, Known)>> {
     let node = node_of(top);
     if !node.join(RECORD_NAME).exists() && directory::has_data(&Volume::REAL, &node)? {
         // 0.4.0 had one instance for all settings, and recorded none.
-        let rdb = former_rdb_name(top, &start.rdb)?.unwrap_or_else(|| start.rdb.clone());
-        let is_this = rdb == start.rdb && found.iter().all(|(_, known)| known.instance.rdb != rdb);
-        let other = Instance { address: "an unknown port".to_owned(), rdb, ..Instance::default() };
-        let instance = if is_this { start.clone() } else { other };
+        let config = former_config(top)?;
+        let rdb = former_rdb_name(top, config.as_ref(), &start.rdb)?.unwrap_or_else(|| start.rdb.clone());
+        let is_unclaimed = found.iter().all(|(_, known)| known.instance.rdb != rdb);
+        let instance = match config.and_then(|config| as_before(start, &config)) {
+            Some(before) if rdb == start.rdb => before,
+            None if rdb == start.rdb && is_unclaimed => start.clone(),
+            _ => Instance { address: "an unknown port".to_owned(), rdb, ..Instance::default() },
+        };
         found.push((
             top.to_owned(),
             Known { instance, is_running: is_locked(&node.join("wal/LOCK")), twins: Vec::new() },
@@ -157,15 +169,25 @@ fn survey(top: &Path, start: &Instance) -> io::Result<Vec<(PathBuf, Known)>> {
     Ok(found)
 }
 
-/// Returns the `dbfilename` of a node that has recorded no instance. Its conf file has the name,
-/// and without that file its ledger knows the RDB file. `likely` is tried first.
-fn former_rdb_name(top: &Path, likely: &str) -> io::Result<Option<String>> {
-    let name_of = |path: &Path| Some(path.file_name()?.to_str()?.to_owned());
+/// Returns the conf file that the last start has written.
+fn former_config(top: &Path) -> io::Result<Option<Config>> {
     let conf = top.join(CONF_NAME);
     let text = read(&conf)?.filter(|text| text.starts_with(HEADER));
-    let config = text.and_then(|text| Config::parse(&conf, &text, [], []).ok());
-    if let Some(path) = config.and_then(|(config, _)| config.settings.rdb_file) {
-        return Ok(name_of(&path));
+    Ok(text.and_then(|text| Config::parse(&conf, &text, [], []).ok()).map(|(config, _)| config))
+}
+
+/// Returns the instance with the port and the save points of a conf file, if that has a port.
+fn as_before(start: &Instance, config: &Config) -> Option<Instance> {
+    let address = format!("port {}", config.nodes.get(&0)?.resp?.port());
+    Some(Instance { address, has_save_points: !config.settings.rdb_save.is_empty(), ..start.clone() })
+}
+
+/// Returns the `dbfilename` of a node that has recorded no instance. Its conf file has the name,
+/// and without that file its ledger knows the RDB file. `likely` is tried first.
+fn former_rdb_name(top: &Path, config: Option<&Config>, likely: &str) -> io::Result<Option<String>> {
+    let name_of = |path: &Path| Some(path.file_name()?.to_str()?.to_owned());
+    if let Some(path) = config.and_then(|config| config.settings.rdb_file.as_ref()) {
+        return Ok(name_of(path));
     }
     let dumps = Ledger::read(&node_of(top))?.unwrap_or_default().dumps;
     let is_known = |path: &PathBuf| -> io::Result<bool> {

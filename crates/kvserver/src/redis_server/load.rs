@@ -6,8 +6,7 @@
 //! | the RDB file | the node has no keys | it has keys |
 //! |---|---|---|
 //! | is missing, or is one that the ledger knows | serves | serves |
-//! | is another one, after a stop that saved all keys | imports | saves them aside, and imports |
-//! | is another one otherwise | imports | refuses: there are two truths |
+//! | is another one | imports | refuses: there are two truths |
 //! | is there after an interrupted import | imports | removes the keys, and imports |
 //! | is missing after an interrupted import | serves | refuses |
 //!
@@ -38,17 +37,12 @@ use crate::conf::{Config, Password, look_up};
 use crate::ctl::import::import_file;
 use crate::ctl::load::{Loaded, Policy};
 use crate::date::unix_time;
-use crate::durable::NewFile;
 use crate::lifecycle::Lifecycle;
-use crate::rdb_file::write_keys;
 use crate::storage::append_only::AppendOnly;
 use crate::storage::ledger::{self, Ledger};
 
 /// The time for one change of users or settings, and for removing the keys of an import.
 const TIMEOUT: Duration = Duration::from_secs(60);
-
-/// The file in the directory of the node that has its keys from before an import.
-const REPLACED_NAME: &str = "replaced.rdb";
 
 /// The first bytes of an RDB file, in which its writer names itself.
 const HEAD_BYTES: u64 = 64;
@@ -68,7 +62,6 @@ pub(super) struct Start {
 enum Step {
     Serve,
     Import,
-    Replace,
     RefuseTwoTruths,
     RefusePart,
 }
@@ -80,7 +73,6 @@ fn next_step(ledger: &Ledger, dump: Option<u128>, has_keys: bool) -> Step {
         None => Step::Serve,
         Some(_) if ledger.is_importing => Step::Import,
         Some(checksum) if ledger.dumps.contains(&checksum) => Step::Serve,
-        Some(_) if has_keys && ledger.is_stopped => Step::Replace,
         Some(_) if has_keys => Step::RefuseTwoTruths,
         Some(_) => Step::Import,
     }
@@ -115,7 +107,6 @@ impl Start {
                      to start without keys"
                 ));
             }
-            Step::Replace => self.save_aside(node)?,
             Step::Serve | Step::Import => {}
         }
         self.declare(node, &mut ledger)?;
@@ -139,27 +130,6 @@ impl Start {
         lifecycle.serve();
         tracing::info!("Ready to accept connections");
         process::report_ready();
-        Ok(())
-    }
-
-    /// Keeps the keys that an import is about to replace. The new file may be one of a Redis that
-    /// has not loaded them.
-    fn save_aside(&self, node: &dyn NodeApi) -> Result<(), String> {
-        let path = self.plan.node_directory().join(REPLACED_NAME);
-        let failed = |error: &dyn std::fmt::Display| format!("cannot write {}: {error}", path.display());
-        let pin = node.state_now(deadline()).map_err(|error| failed(&error))?;
-        let write = || {
-            let new = NewFile::to_replace(&path)?;
-            write_keys(&pin, &new, Target::default())?;
-            new.replace(&path)
-        };
-        offload(write).map_err(|error| failed(&error))?;
-        let file = self.plan.rdb_file();
-        tracing::warn!(
-            file = %file.display(),
-            kept = %path.display(),
-            "another program has written the file since the node stopped, and its keys replace those of the node"
-        );
         Ok(())
     }
 
@@ -284,9 +254,16 @@ pub(super) fn refuse_foreign_append_only(path: &Path, plan: &Plan, ledger: &Ledg
     let Some(file) = found else { return Ok(()) };
     let directory = file.parent().filter(|directory| Some(*directory) == path.parent());
     let files = directory.map_or_else(|| file.display().to_string(), |_| own.to_string());
+    let saving = match plan.instance().has_private_rdb {
+        true => format!(
+            " and a --dbfilename of its own, send it SHUTDOWN SAVE, move that file to {}",
+            rdb.display()
+        ),
+        false => ", send it SHUTDOWN SAVE".to_owned(),
+    };
     Err(format!(
         "{} may have writes that {} lacks, and append-only files are not imported. Start Redis in this directory \
-         once more with --appendonly yes, send it SHUTDOWN SAVE, move {files} away, and start again",
+         once more with --appendonly yes{saving}, move {files} away, and start again",
         directory.unwrap_or(&file).display(),
         rdb.display()
     ))
@@ -349,6 +326,6 @@ mod tests {
         assert_eq!(steps(true, None), [Step::Serve, Step::RefusePart]);
         let stopped = Ledger { is_stopped: true, dumps: BTreeSet::from([1]), ..Ledger::default() };
         let steps = [None, Some(1), Some(3)].map(|dump| next_step(&stopped, dump, true));
-        assert_eq!(steps, [Step::Serve, Step::Serve, Step::Replace]);
+        assert_eq!(steps, [Step::Serve, Step::Serve, Step::RefuseTwoTruths]);
     }
 }

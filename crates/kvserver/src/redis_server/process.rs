@@ -13,6 +13,7 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use kv_protocol::secret;
 use rustix::process::{DumpableBehavior, Gid, Uid};
 
+use super::home;
 use super::plan::Plan;
 use crate::ctl::say;
 use crate::durable::NewFile;
@@ -92,8 +93,9 @@ pub(super) fn enter(plan: &mut Plan, image_user: Option<u32>) -> Result<(), Stri
         directory.join(CONF_NAME),
         directory.join(SECRET_NAME),
     ];
-    let taken =
-        lchown(&directory, Some(id), Some(id)).and_then(|()| own.iter().try_for_each(|it| take(it, id)));
+    let taken = lchown(&directory, Some(id), Some(id))
+        .and_then(|()| home::further_homes(&directory))
+        .and_then(|homes| own.iter().chain(&homes).try_for_each(|it| take(it, id)));
     if let Err(error) = taken {
         say(&format!("redis-server: warning: cannot give {} to user {id}: {error}", directory.display()));
     }

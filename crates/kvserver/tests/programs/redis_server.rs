@@ -208,24 +208,31 @@ fn redis_and_moon_load_each_others_files_and_two_truths_are_refused() {
 }
 
 #[test]
-fn after_a_graceful_stop_the_writes_of_redis_replace_the_keys_unless_the_node_has_run_since() {
+fn a_file_of_another_program_never_replaces_the_keys_of_a_stopped_node() {
     let volume = Volume::new();
     let server = volume.start(&[]);
     assert_eq!(volume.ask("set key-of-the-node 1"), "OK");
     server.stop();
     volume.write("dump.rdb", dump("k", 3));
-    let server = volume.start(&[]);
-    assert_eq!(volume.ask("dbsize"), "3");
-    let replaced = std::fs::read(volume.path("node-0/replaced.rdb")).unwrap();
-    assert!(String::from_utf8_lossy(&replaced).contains("key-of-the-node"));
-    server.stop();
-
-    let mut node = Guard::start(&mut volume.command(server_path(), &["--id", "0", "-f", "kvserver.conf"]));
-    wait_until("the write", || volume.ask("set k0 new") == "OK");
-    node.signal("KILL");
-    node.wait_for_end();
-    volume.write("dump.rdb", dump("k", 4));
     volume.assert_refused(&[], "another program has written");
+    std::fs::remove_file(volume.path("dump.rdb")).unwrap();
+    let _server = volume.start(&[]);
+    assert_eq!(volume.ask("keys *"), "key-of-the-node");
+}
+
+#[test]
+fn a_new_instance_that_starts_first_does_not_take_a_node_without_a_record() {
+    let queue = Volume::new();
+    let server = queue.start(&[]);
+    assert_eq!(queue.ask("rpush jobs 1"), "1");
+    server.stop();
+    // As 0.4.0 has left it.
+    std::fs::remove_file(queue.path("node-0/redis-instance")).unwrap();
+    let cache = queue.with_other_ports();
+    let _cache = cache.start(&["--save", ""]);
+    assert_eq!(cache.ask("dbsize"), "0");
+    let _queue = queue.start(&[]);
+    assert_eq!(queue.ask("llen jobs"), "1");
 }
 
 #[test]
