@@ -32,6 +32,8 @@ pub(crate) struct Reader {
     new_machine: NewMachine,
     pub(crate) cluster: u64,
     pub(crate) shards: BTreeMap<ShardId, Shard>,
+    /// How long the listing has taken. A shard that was listed first lacks the objects since.
+    pub(crate) listing_ms: u64,
 }
 
 /// What a long read reports while it runs.
@@ -52,10 +54,13 @@ impl Reader {
         chosen: Option<u64>,
         new_machine: NewMachine,
     ) -> Result<Vec<Reader>, String> {
+        let began = fiber_runtime::time::now();
         let listing = bucket.list("").map_err(|error| error.to_string())?;
+        let listing_ms = (fiber_runtime::time::now() - began).as_millis() as u64;
         let mut clusters = Catalog::new(listing.into_iter().map(|it| (it.name, it.bytes))).clusters;
         join_former_clusters(&mut clusters, chosen);
-        let reader = |(cluster, shards)| Reader { bucket: bucket.clone(), new_machine, cluster, shards };
+        let reader =
+            |(cluster, shards)| Reader { bucket: bucket.clone(), new_machine, cluster, shards, listing_ms };
         let mut all: Vec<Reader> = clusters.into_iter().map(reader).collect();
         all.shared_sort_by_key(Reader::period);
         let location = bucket.location();

@@ -218,7 +218,7 @@ impl<'a, T, K: FnMut(Dump) -> io::Result<T>> Restore<'a, T, K> {
         for (id, shard, point) in ends {
             let is_needed = !shard.slots.within(&self.goal.slots).is_empty()
                 || self.pieces.iter().any(|piece| piece.shard == id && !piece.slots.is_empty());
-            if is_needed && point.range.until_ms + MAX_SPREAD_MS < newest_ms {
+            if is_needed && point.range.until_ms + MAX_SPREAD_MS + self.reader.listing_ms < newest_ms {
                 return Err(format!(
                     "the archive of shard {id} ends at {0}, and that of another shard at {1}, so later writes of shard \
                      {id} may be missing. To accept that, add {2}. --at {0} restores all shards as of that moment",

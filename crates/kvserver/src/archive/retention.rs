@@ -43,7 +43,10 @@ pub(crate) fn obsolete(shard: &Shard, own: Timeline, oldest_ms: u64, now_ms: u64
                 Kind::Log { .. } => it.name.last < kept.name.last,
             };
             all.push(Obsolete { kept, objects: objects.iter().filter(is_old).copied().collect() });
-        } else if timeline != own && objects.iter().all(|object| object.name.time_ms < oldest_ms) {
+        } else if timeline != own
+            && timeline.began_ms < newest.timeline().began_ms
+            && objects.iter().all(|object| object.name.time_ms < oldest_ms)
+        {
             main.objects.extend(objects);
         }
     }

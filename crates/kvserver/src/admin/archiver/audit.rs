@@ -113,7 +113,13 @@ impl Audit {
             self.last_entry = time::now();
         }
         self.period = (self.period * 2).min(if self.is_idle() { PERIOD * 2 } else { PERIOD });
+        let finding = self.examine(bucket, end);
+        // With a slow bucket, audits must leave time for the upkeep.
         self.due = time::now() + self.period;
+        finding
+    }
+
+    fn examine(&mut self, bucket: &Bucket, end: Index) -> io::Result<Finding> {
         let base = self.chain.base;
         if bucket.list(&base.name.to_string())?.is_empty() {
             return Ok(Finding::Missing("the archive has lost its newest base"));

@@ -34,6 +34,9 @@ pub(in crate::ctl) struct Prune {
     /// Remove all objects of this timeline, and no others. Its node must be stopped
     #[arg(long, value_name = "ID", conflicts_with = "retention")]
     timeline: Option<String>,
+    /// Remove the timeline also if it has older moments than all others
+    #[arg(long, requires = "timeline")]
+    force: bool,
     /// The cluster to prune, if the archive has several
     #[arg(long = "cluster", value_name = "ID", value_parser = cluster_id)]
     cluster_id: Option<u64>,
@@ -53,7 +56,9 @@ impl Prune {
         let open = || Reader::open(&bucket(url)?, self.cluster_id, KvMachine::without_commands);
         let now_ms = unix_time().as_millis() as u64;
         let plan = match (&self.timeline, retention) {
-            (Some(id), _) => open().and_then(|it| Ok((of_timeline(&it, it.timeline(id)?, now_ms)?, it))),
+            (Some(id), _) => {
+                open().and_then(|it| Ok((of_timeline(&it, it.timeline(id)?, now_ms, self.force)?, it)))
+            }
             (None, Some(retention)) => open().and_then(|it| Ok((by_retention(&it, retention, now_ms)?, it))),
             (None, None) => return Err(usage("the time to keep with --retention")),
         };
@@ -87,13 +92,20 @@ fn by_retention(reader: &Reader, retention: Duration, now_ms: u64) -> Result<Vec
         let is_left = |it: &&Range| it.until_ms < oldest_ms && shard.has_branch_between([own, it.timeline()]);
         for range in shard.ranges.iter().filter(is_left) {
             let id = range.timeline().id();
-            say!("kvctl: timeline {id} stays, because it is another history. --timeline {id} removes it");
+            say!(
+                "kvctl: timeline {id} stays, because it is another history. --timeline {id} --force removes it"
+            );
         }
     }
     Ok(parts)
 }
 
-fn of_timeline(reader: &Reader, timeline: Timeline, now_ms: u64) -> Result<Vec<Obsolete>, String> {
+fn of_timeline(
+    reader: &Reader,
+    timeline: Timeline,
+    now_ms: u64,
+    force: bool,
+) -> Result<Vec<Obsolete>, String> {
     let shard = &reader.shards[&timeline.shard];
     let objects = shard.objects_of(timeline);
     let id = timeline.id();
@@ -107,6 +119,15 @@ fn of_timeline(reader: &Reader, timeline: Timeline, now_ms: u64) -> Result<Vec<O
     let other = newest(shard, Some(timeline));
     let other = other
         .ok_or_else(|| format!("without timeline {id}, shard {} could not be restored", timeline.shard))?;
+    // A copy that has started first has continued the timeline of the original.
+    let oldest = shard.ranges.iter().min_by_key(|range| range.from_ms);
+    if let Some(oldest) = oldest.filter(|range| range.timeline() == timeline && !force) {
+        return Err(format!(
+            "timeline {id} has the oldest moments, from {} on, which may be those of the original. When they are no \
+             longer needed, add --force",
+            shown(oldest.from_ms)
+        ));
+    }
     Ok(vec![Obsolete { kept: *other.bases.last().expect("a range has a base"), objects: objects.to_vec() }])
 }
 
