@@ -9,6 +9,7 @@
 //! store is where `import --follow` goes on from, without a copy. A second attempt completes the
 //! steps after `Stream`.
 
+use std::net::IpAddr;
 use std::time::{Duration, Instant};
 
 use fiber_runtime::{time, with_deadline};
@@ -45,12 +46,16 @@ pub(in crate::ctl) fn fail_back(
         let mut server = Server::open(address.clone())?;
         let info = server.info()?;
         let way_back = store.way_back(WayBackStep::Look)?;
-        let is_promoted = way_back.is_some()
-            && info.field("role") == Some("master")
-            && store.look()?.iter().flatten().any(|source| {
-                source.address == address.to_string() && (source.phase == Phase::Streaming || force)
-            });
-        if !is_promoted && info.field("master_link_status") != Some("up") {
+        let begun = store.look()?.into_iter().flatten().find(|source| source.address == address.to_string());
+        let phase = begun.filter(|_| info.field("role") == Some("master")).map(|source| source.phase);
+        let is_promoted = way_back.is_some() && phase.is_some_and(|phase| phase == Phase::Streaming || force);
+        if !is_promoted && phase == Some(Phase::FailingBack) {
+            let rest =
+                if way_back.is_some() { ". --force restores its settings and its Sentinels" } else { "" };
+            return Err(format!(
+                "an earlier failback has made {address} the master, so it may have newer writes than the cluster{rest}"
+            ));
+        } else if !is_promoted && info.field("master_link_status") != Some("up") {
             return Err(format!(
                 "{address} is no replica with a link to its master: run REPLICAOF there, with a node"
             ));
@@ -93,6 +98,12 @@ fn find_sentinels(
     let mut found = Vec::new();
     for ((sentinel, view), mut monitoring) in all.into_iter().zip(views).zip(way_back.sentinels.clone()) {
         if way_back.address != address.to_string() {
+            if is_loopback(address) && !is_loopback(&sentinel.address) {
+                let sentinel = &sentinel.address;
+                return Err(format!(
+                    "the Sentinel {sentinel} does not reach {address}: name the address that it knows"
+                ));
+            }
             monitoring.master = (address.socket().0.to_owned(), address.socket().1);
         }
         let problem = match view {
@@ -118,6 +129,11 @@ fn find_sentinels(
         return Err(format!("the Sentinel {} {problem}", sentinel.address));
     }
     Ok(found)
+}
+
+fn is_loopback(address: &ServerAddress) -> bool {
+    let (host, _) = address.socket();
+    host.eq_ignore_ascii_case("localhost") || host.parse().is_ok_and(|ip: IpAddr| ip.is_loopback())
 }
 
 /// Removes the login of the store from the new master, also from its file.

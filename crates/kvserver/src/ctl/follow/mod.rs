@@ -214,6 +214,14 @@ pub(super) fn take_over(clerk: &Clerk, import: &Import, node: &Node) -> Result<D
         let node = node_to_follow(import, &origin, node)?;
         if source.phase == Phase::Offered {
             let master = &mut gather::open_masters(&origin, &source)?[0];
+            // Any other replica would become a second master.
+            let earlier = store.way_back(WayBackStep::Look)?.filter(|it| it.copy == source.copy);
+            if let Some(earlier) = earlier.filter(|it| it.address != master.address.to_string()) {
+                return Err(format!(
+                    "a take-over from {} was interrupted: repeat it with that address",
+                    earlier.address
+                ));
+            }
             take_over::withdraw(&store, source.copy, master)?;
             master.unpause();
             source = followed(&store)?;

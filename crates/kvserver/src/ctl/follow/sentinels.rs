@@ -301,7 +301,8 @@ pub(super) fn listen(
             if let [host, port, id, _epoch, name, ..] = hello.split(',').collect::<Vec<_>>()[..]
                 && let Ok(port) = port.parse()
             {
-                let address = flags.log_in(master.neighbour(Some(host.to_owned()), port));
+                // Any client may publish such a message, so the host gets no login of the master.
+                let address = flags.log_in(master.neighbour(Some(host.to_owned()), port).without_login());
                 add(all, Sentinel { id: id.to_owned(), is_heard: true, ..Sentinel::new(address, name) });
             }
         }

@@ -22,7 +22,7 @@ use super::link::Relay;
 use super::origin::Origin;
 use super::plan::{SentinelState, unended, unsaved, with_advice};
 use super::server::Server;
-use super::store::Store;
+use super::store::{REPLACED, Store};
 use crate::ctl::progress::Progress;
 use crate::ctl::redis::ServerAddress;
 
@@ -78,17 +78,17 @@ impl TakeOver<'_> {
                 pause
             }
             None => {
-                // A step that fails may still take effect, so the pause and the fence stay.
-                self.store.step_each(|_| Step::End { copy: self.source.copy }).map_err(|problem| {
-                    format!("{problem}. The old servers stay paused: run `kvctl import --detach`")
-                })?;
-                let pause = began.elapsed();
                 // One of them is promoted when its master is stopped.
                 for replica in &old.replicas {
                     let paused = Server::open(replica.clone()).and_then(|mut it| it.pause(LONG_PAUSE));
                     undone
                         .extend(paused.err().map(|it| format!("{}. Stop that replica first", unended(&it))));
                 }
+                // A step that fails may still take effect, so the pause and the fence stay.
+                self.store.step_each(|_| Step::End { copy: self.source.copy }).map_err(|problem| {
+                    format!("{problem}. The old servers stay paused: run `kvctl import --detach`")
+                })?;
+                let pause = began.elapsed();
                 say!(
                     "kvctl: the cluster has taken over. The old servers hold their writers back: stop them now"
                 );
@@ -134,7 +134,9 @@ impl TakeOver<'_> {
 
     /// Lets the Sentinels fail over again, unless the store may have taken over.
     fn undo(&self, old: &Gathered, problem: &str) {
-        if problem.ends_with(UNKNOWN) {
+        let is_followed =
+            |record: &Option<Source>| record.as_ref().is_some_and(|it| it.copy == self.source.copy);
+        if problem.ends_with(UNKNOWN) || self.store.look().is_ok_and(|all| !all.iter().all(is_followed)) {
             return;
         }
         for (sentinel, monitoring) in &old.sentinels {
@@ -163,7 +165,11 @@ impl TakeOver<'_> {
                 Some(node) => self.turn_around(&mut masters[0], node, way_back),
                 None => self.lengthen_pause(masters),
             });
-        result.map(|()| began).inspect_err(|_| masters.iter_mut().for_each(Server::unpause))
+        // Another take-over has ended the copy, and relies on its own pause.
+        if result.as_ref().is_err_and(|problem| !problem.contains(REPLACED)) {
+            masters.iter_mut().for_each(Server::unpause);
+        }
+        result.map(|()| began)
     }
 
     /// Waits until the rest of the streams takes little time.
