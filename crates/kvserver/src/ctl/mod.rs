@@ -405,7 +405,7 @@ impl Session {
                     };
                     return self.follow(import, redis_tls);
                 }
-                may_fill(clerk, None, *force)?;
+                may_fill(clerk, None, *force || flags.keep_existing)?;
                 let policy =
                     Policy { replaces: *force, skips_others: *skip_others, is_dry: false, flags: flags.clone() };
                 let imported = match address {
@@ -413,7 +413,9 @@ impl Session {
                     None => import::import_file(clerk, source, self.limits, policy),
                 };
                 let mut imported = imported.map_err(CtlError::Start)?;
-                imported.miss_different_keys("--force replaces their new values");
+                if !flags.keep_existing {
+                    imported.miss_different_keys("--force replaces their new values, and --keep-existing accepts them");
+                }
                 Ok(output.loaded("Imported", &imported))
             }
             Command::Export { file: None, fail_back, force, redis_tls, sentinels, .. } => {
@@ -477,7 +479,8 @@ fn may_fill(clerk: &BlockingClerk, slots: Option<&Slots>, force: bool) -> Result
     }
     let address = if slots.is_some() { " in these slots" } else { "" };
     Err(CtlError::Start(format!(
-        "the cluster has keys{address}. With --force, keys of the same name are replaced, and its other keys stay"
+        "the cluster has keys{address}. With --force, keys of the same name are replaced, and its other keys stay. \
+         With --keep-existing, all its keys stay"
     )))
 }
 

@@ -51,6 +51,7 @@ fn keys_come_from_redis_and_go_back() {
     let _node = Guard::start(fixture.kvserver(&["--id", "0"]).stdout(Stdio::null()).stderr(Stdio::null()));
     fixture.wait_until_served();
     assert_fails(&fixture.kvctl(&["import", OF_REDIS]), 1, "the cluster has keys");
+    assert_fails(&fixture.kvctl(&["import", OF_REDIS, "--keep-existing"]), 0, "that the cluster has");
     succeed(&fixture.kvctl(&["delete", "ready"]));
 
     assert_fails(&fixture.kvctl(&["import", OF_REDIS]), 1, "1 key in databases from 16 on; --skip-others");

@@ -37,6 +37,10 @@ const BYTES: usize = 4 << 20;
 /// The flags that `import` and `restore` share.
 #[derive(Args, Clone, Debug, Default, PartialEq, Eq)]
 pub(crate) struct LoadFlags {
+    /// Also into a cluster that has keys, which all stay as they are. Exit with 0 also if they have
+    /// other values than those of the source
+    #[arg(long, conflicts_with = "force")]
+    pub(super) keep_existing: bool,
     /// Accept a source that is known to lack keys
     #[arg(long)]
     pub(super) partial: bool,
@@ -205,7 +209,8 @@ impl Loader<'_> {
             ),
             false => (problem.trim_end_matches('.'), "repeat the command"),
         };
-        let force = if self.policy.replaces { "" } else { ", with --force if it asks for an empty cluster" };
+        let force =
+            if self.policy.replaces { "" } else { ", with --keep-existing if it asks for an empty cluster" };
         format!("{problem}. The cluster has a part of the keys, each of them whole: {remedy}{force}")
     }
 }

@@ -75,9 +75,6 @@ struct Job {
     /// could harm the cluster are left out
     #[arg(long)]
     force: bool,
-    /// Exit with 0 also if keys are left out because the cluster has them with other values
-    #[arg(long, conflicts_with = "force")]
-    keep_existing: bool,
     /// Restore the ACL users as well, in place of those of the cluster
     #[arg(long)]
     users: bool,
@@ -121,12 +118,13 @@ impl Restore {
             return Err(CtlError::Usage("--database cannot be used with --users".to_owned()));
         }
         let file_time_ms = self.file_time_ms().map_err(|message| CtlError::Usage(message.to_owned()))?;
+        let accepts_keys = job.force || job.flags.keep_existing;
         if !job.selection.is_beside_keys() {
-            may_fill(clerk, job.selection.slots.as_ref(), job.force)?;
+            may_fill(clerk, job.selection.slots.as_ref(), accepts_keys)?;
         }
         let sources = self.open(file_time_ms, session.new_machine).map_err(CtlError::Start)?;
         let has_keys =
-            job.force && job.selection.is_whole() && !backup::is_empty(clerk, None).unwrap_or(false);
+            accepts_keys && job.selection.is_whole() && !backup::is_empty(clerk, None).unwrap_or(false);
         let limits = *limits;
         let loaded = clerk.run(move |clerk| job.run(clerk, &sources, limits, has_keys));
         let verb = if self.job.dry_run { "Would restore" } else { "Restored" };
@@ -198,7 +196,7 @@ impl Job {
             record::replace(|program| run_one(clerk, program), &users, unix_time())
                 .map_err(|error| format!("the keys are restored, but not the users: {error}"))?;
         }
-        if !self.keep_existing && !self.dry_run {
+        if !self.flags.keep_existing && !self.dry_run {
             loaded.miss_different_keys(DIFFERENT_KEYS);
         }
         if loaded.skipped(Skip::Expired) > 0 && sources.iter().all(|source| source.paused_ms.is_none()) {
@@ -212,6 +210,7 @@ impl Job {
         let selection = &self.selection;
         let mut rest = Rest::default();
         let mut found = Found::default();
+        let mut live = Found::default();
         let mut missing = Slots::default();
         if selection.is_beside_keys() || (selection.slots.is_some() && !self.force) {
             preflight.keep_present_keys();
@@ -223,6 +222,9 @@ impl Job {
                 }
                 Record::Key { database, key, value, deadline } => {
                     selection.note(&mut found, database, &key);
+                    if !matches!(source.expiry(deadline), Expiry::At(time_ms) if time_ms <= preflight.time_ms()) {
+                        selection.note(&mut live, database, &key);
+                    }
                     let (database, key) = selection.destination(database, key);
                     preflight.key(database.into(), &key, Ok(Size::of(&value)), source.expiry(deadline));
                 }
@@ -241,6 +243,11 @@ impl Job {
         })?;
         if !selection.is_whole() && !preflight.has_live_keys() {
             return Err(format!("nothing is written, because all chosen keys have expired. {EXPIRED_KEYS}"));
+        }
+        if let Some(pattern) = selection.unmatched(&live) {
+            return Err(format!(
+                "nothing is written, because all keys of \"{pattern}\" have expired. {EXPIRED_KEYS}"
+            ));
         }
         lack.into_iter().for_each(|lack| preflight.lack(lack));
         Ok(rest)

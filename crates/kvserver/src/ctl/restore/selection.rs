@@ -78,19 +78,26 @@ impl Selection {
         }
     }
 
+    /// Returns a pattern that no noted key matches.
+    pub(super) fn unmatched(&self, found: &Found) -> Option<&str> {
+        (0..self.patterns.len())
+            .find(|index| !found.patterns.contains(index))
+            .map(|index| &*self.patterns[index])
+    }
+
     /// Refuses a selection of which a part has no key, or whose keys have no clear destination.
     pub(super) fn check(&self, found: &Found) -> Result<(), String> {
         let mut scope = String::new();
         scope.extend(self.from_database.map(|database| format!(" of database {database}")));
         scope.extend(self.slots.as_ref().map(|slots| format!(" in slots {slots}")));
         let advice = "Check the flags, or choose another backup or moment";
-        if let Some(index) = (0..self.patterns.len()).find(|index| !found.patterns.contains(index)) {
-            return Err(format!("no key{scope} matches \"{}\". {advice}", self.patterns[index]));
+        if let Some(pattern) = self.unmatched(found) {
+            return Err(format!("no key{scope} matches \"{pattern}\". {advice}"));
         }
         let databases = Vec::from_iter(found.databases.iter().map(u8::to_string)).join(", ");
         match (self.database, self.target(), found.databases.len()) {
             (_, _, 0) if !self.is_whole() => Err(format!("the source has no key{scope}. {advice}")),
-            (_, Some(_), 2..) => {
+            (Some(_), _, 2..) if self.is_beside_keys() => {
                 Err(format!("the keys are of the databases {databases}: choose one with --from-database"))
             }
             (Some(0), None, 1) if !found.databases.contains(&0) => Err(format!(
@@ -130,6 +137,7 @@ mod tests {
             ("a b", None, Some(5), "5:a 5:b"),
             ("", None, Some(5), "the keys are of the databases 0, 3"),
             ("c", None, Some(0), "the keys are of database 3: add --from-database 3"),
+            ("a c", None, Some(0), "the keys are of the databases 0, 3"),
             ("", Some(4), None, "the source has no key of database 4"),
             ("a x", None, None, "no key matches \"x\""),
             ("a", Some(3), None, "no key of database 3 matches \"a\""),
