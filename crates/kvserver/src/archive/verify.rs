@@ -1,6 +1,6 @@
 //! Reads all objects of a cluster, and checks that its latest moment can be restored.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::{BTreeMap, BTreeSet, btree_map};
 use std::io;
 
 use kv_protocol::slots::{ShardId, Slots};
@@ -130,11 +130,11 @@ impl Check<'_> {
         let mut listed = BTreeMap::new();
         for (name, error) in absent {
             let timeline = name.timeline;
-            if !listed.contains_key(&timeline) {
+            if let btree_map::Entry::Vacant(entry) = listed.entry(timeline) {
                 let objects = self.reader.bucket.list(&timeline.folder())?;
                 let names = BTreeSet::from_iter(objects.iter().filter_map(|it| Name::parse(&it.name)));
                 let first_base = names.iter().find(|it| it.kind == Kind::Base).copied();
-                listed.insert(timeline, (names, first_base));
+                entry.insert((names, first_base));
             }
             let (names, first_base) = &listed[&timeline];
             let has_successor =

@@ -147,7 +147,7 @@ mod tests {
     fn a_start_gets_the_keys_of_no_other_instance() {
         let shared = |own| Ok(Choice { own, has_private_rdb: false });
         let private = |own| Ok(Choice { own, has_private_rdb: true });
-        let cases: [(&[&str], &str, bool, Result<Choice, Conflict>); 20] = [
+        let cases: [(&[&str], &str, bool, _); 20] = [
             (&[], "1 a save", false, shared(None)),
             (&["1 a save"], "2 b save", true, shared(None)),
             (&["1 a save"], "1 b save", true, shared(None)),
