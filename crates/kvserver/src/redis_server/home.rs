@@ -15,8 +15,7 @@ use std::path::{Path, PathBuf};
 use raft_core::core::NodeId;
 
 use super::instance::{Choice, Conflict, Instance, Known};
-use super::plan::HEADER;
-use super::process::CONF_NAME;
+use super::plan::{CONF_NAME, HEADER};
 use crate::conf::Config;
 use crate::durable::{self, NewFile};
 use crate::storage::directory;

@@ -29,8 +29,8 @@ use kv_store::acl::{DEFAULT, record};
 use kv_store::rdb::Target;
 
 use super::home;
-use super::plan::{HEADER, Plan};
-use super::process::{self, CONF_NAME, PidFile};
+use super::plan::{CONF_NAME, HEADER, Plan};
+use super::process::{self, PidFile};
 use crate::api::NodeApi;
 use crate::conf::stored::stored_setting;
 use crate::conf::{Config, Password, look_up};

@@ -42,6 +42,9 @@ const MAX_USERS: usize = 1000;
 /// The first line of a conf file that the next start may replace.
 pub(super) const HEADER: &str = "# Written by redis-server at each start. Change a copy of it.";
 
+/// The name of the equal conf file.
+pub(super) const CONF_NAME: &str = "kvserver.conf";
+
 /// The keys that other nodes of the cluster must not share. They end the conf file.
 const OWN_KEYS: [&str; 8] = [
     "data",

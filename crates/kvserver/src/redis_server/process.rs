@@ -14,7 +14,7 @@ use kv_protocol::secret;
 use rustix::process::{DumpableBehavior, Gid, Uid};
 
 use super::home;
-use super::plan::Plan;
+use super::plan::{CONF_NAME, Plan};
 use crate::ctl::say;
 use crate::durable::NewFile;
 
@@ -27,7 +27,6 @@ const DAEMON_VARIABLE: &str = "MOON_DAEMON";
 /// The line by which a daemon lets the process end that has started it.
 const READY: &str = "ready";
 
-pub(super) const CONF_NAME: &str = "kvserver.conf";
 const SECRET_NAME: &str = "kvserver.secret";
 
 /// Returns the user of the container image. `None` outside of it.

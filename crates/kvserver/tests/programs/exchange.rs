@@ -51,12 +51,13 @@ fn keys_come_from_redis_and_go_back() {
     let _node = Guard::start(fixture.kvserver(&["--id", "0"]).stdout(Stdio::null()).stderr(Stdio::null()));
     fixture.wait_until_served();
     assert_fails(&fixture.kvctl(&["import", OF_REDIS]), 1, "the cluster has keys");
-    assert_fails(&fixture.kvctl(&["import", OF_REDIS, "--keep-existing"]), 0, "that the cluster has");
     succeed(&fixture.kvctl(&["delete", "ready"]));
 
     assert_fails(&fixture.kvctl(&["import", OF_REDIS]), 1, "1 key in databases from 16 on; --skip-others");
     assert_eq!(redis(ports.resp, "DBSIZE"), ":0");
     let report = succeed(&fixture.kvctl(&["--json", "import", "--skip-others", OF_REDIS]));
+    let completed = fixture.kvctl(&["import", OF_REDIS, "--keep-existing", "--skip-others"]);
+    assert_fails(&completed, 0, "that the cluster has");
     assert!(report.contains("\"keys\":16") && report.contains("from 16 on\":1"), "{report}");
     assert_eq!(succeed(&fixture.kvctl(&["get", "int16"])), "-300\n");
     assert_eq!(redis(ports.resp, "STRLEN long"), ":2000");

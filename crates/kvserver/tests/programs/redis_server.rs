@@ -263,6 +263,8 @@ fn redis_starts_with_unchanged_flags_after_each_kind_of_stop() {
     assert_eq!(volume.ask("shutdown save"), "");
     redis.process.wait_for_end();
     std::fs::remove_dir_all(volume.path("log")).unwrap();
+    volume.assert_refused(&flags, "another program has written");
+    std::fs::remove_dir_all(volume.path("node-0")).unwrap();
     let _server = volume.start(&flags);
     assert_eq!(volume.ask("-n 2 llen list"), "4");
 }
