@@ -198,8 +198,11 @@ fn a_backup_is_restored_into_any_number_of_shards() {
     };
     check(clusters.plain(1));
     expect(&mut client, &["ACL DELUSER ann => 1"]);
+    expect(&mut client, &["FLUSHALL => OK"]);
+    let refusal = kvctl(&plain, "restore --users sharded");
+    assert!(refusal.contains("nothing is written, because the setting maxmemory"), "{refusal}");
     let warning = "\nkvctl: warning: the setting maxmemory \"250000\" is left out: the keys need more";
-    for (command, warning) in [("restore --users sharded", warning), ("import sharded.rdb", "")] {
+    for (command, warning) in [("restore --force --users sharded", warning), ("import sharded.rdb", "")] {
         expect(&mut client, &["FLUSHALL => OK", "FUNCTION FLUSH => OK"]);
         assert_eq!(kvctl(&plain, command), format!("301{warning}"));
         check(plain.client(0));

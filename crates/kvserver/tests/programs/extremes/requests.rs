@@ -48,7 +48,7 @@ const TEXTS: &[(&str, &str)] = &[
     ("all", "section"), ("command", "event"), ("slowlog-max-len", "config|set:name"),
     ("default", "username"), ("guest", "acl|setuser:username acl|deluser:username"), ("~k", "rule"),
     ("capa", "replconf:option"), ("?", "replication-id"),
-    ("id", "filter"), ("nowhere:1", "address"),
+    ("id", "filter"), ("nowhere:1", "address"), ("0123456789abcdef", "digest other-digest"),
     ("moon", "name function node-id"), ("other", "sentinel|failover:name"), ("payload", "payload serialized-value"),
     (SCRIPT, "script"), (SCRIPT_DIGEST, "sha1"), (LIBRARY, "code"),
 ];
