@@ -219,8 +219,13 @@ impl Frozen {
 }
 
 fn write_parts(sink: &mut dyn io::Write, collection: &Collection) -> io::Result<()> {
-    let head = [KIND_PART, collection.kind() as u8];
-    collection.parts(0, BLOCK_BYTES).try_for_each(|(part, _)| write_joined(sink, &head, &part))
+    let mut rank = 0;
+    while rank < collection.len() {
+        let part;
+        (part, rank) = collection.part(rank, BLOCK_BYTES);
+        write_joined(sink, &[KIND_PART, collection.kind() as u8], &part)?;
+    }
+    Ok(())
 }
 
 /// What the trailer states.

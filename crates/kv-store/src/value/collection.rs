@@ -295,27 +295,16 @@ impl Collection {
     /// Returns the records from a rank on, packed, and the next rank. They are at least one, and
     /// take about `bytes`. [`Collection::extend`] makes the collection of all parts again.
     pub fn part(&self, rank: usize, bytes: usize) -> (Vec<u8>, usize) {
-        self.parts(rank, bytes).next().unwrap_or((Vec::new(), rank))
-    }
-
-    /// Returns each [`Collection::part`] from a rank on, in one pass.
-    pub fn parts(&self, mut rank: usize, bytes: usize) -> impl Iterator<Item = (Vec<u8>, usize)> {
-        let mut records = self.range(rank..usize::MAX).peekable();
-        std::iter::from_fn(move || {
-            let mut part = Vec::new();
-            while let Some(record) =
-                records.next_if(|it| part.is_empty() || part.len() + record::size(*it) <= bytes)
-            {
-                record::put(&mut part, record);
-                rank += 1;
+        let mut part = Vec::new();
+        let mut next = rank;
+        for record in self.range(rank..usize::MAX) {
+            if next > rank && part.len() + record::size(record) > bytes {
+                break;
             }
-            (!part.is_empty()).then_some((part, rank))
-        })
-    }
-
-    #[cfg(test)]
-    pub(crate) fn has_visible_copy(&self) -> bool {
-        self.as_large().is_some_and(Large::has_visible_copy)
+            record::put(&mut part, record);
+            next += 1;
+        }
+        (part, next)
     }
 
     /// Whether it is a packed set of integers.

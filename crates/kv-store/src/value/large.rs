@@ -244,13 +244,8 @@ impl Large {
     }
 
     pub(super) fn range(&self, ranks: Range<usize>) -> impl Iterator<Item = Record<'_>> {
-        let (tree, ranks, masking) = match self.masked_fields() {
-            0 => (self.ranked(), ranks, None),
-            // A pass over all fields needs no copy that gives their ranks.
-            _ if ranks == (0..self.len()) => (&self.by_hash, 0..self.by_hash.len(), self.expiry.as_deref()),
-            _ => (self.visible(), ranks, None),
-        };
-        expiry::unmasked(tree.range(ranks), masking).map(|(field, value)| match self.kind {
+        let tree = if self.masked_fields() == 0 { self.ranked() } else { self.visible() };
+        tree.range(ranks).map(|(field, value)| match self.kind {
             Kind::Hash | Kind::Set => (&field[HASH_BYTES..], value),
             Kind::SortedSet => (&field[ORDER_BYTES..], record::trimmed(field)),
             Kind::List | Kind::Stream | Kind::Pieces => (field, value),

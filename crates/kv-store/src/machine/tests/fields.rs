@@ -7,7 +7,7 @@ use super::effects::read;
 use super::programs::{START, single};
 use super::work::{commit, each};
 use crate::machine::expiry::MAX_PURGED;
-use crate::value::{Collection, Value};
+use crate::value::Value;
 
 const FIELDS: usize = 3000;
 const DEADLINE: u64 = START + 1000;
@@ -20,14 +20,10 @@ fn with_hash() -> Driver {
     driver
 }
 
-fn stored_hash(driver: &Driver) -> Collection {
+fn masked_fields(driver: &Driver) -> usize {
     let (_, datum) = driver.machine.contents.database(0).get(&b"h"[..], u64::MAX).unwrap();
     let Value::Collection(hash) = datum.item.value else { panic!("{datum:?}") };
-    hash
-}
-
-fn masked_fields(driver: &Driver) -> usize {
-    stored_hash(driver).masked_fields()
+    hash.masked_fields()
 }
 
 fn ask(driver: &Driver, line: &str) -> Reply {
@@ -79,18 +75,4 @@ fn masked_fields_are_no_part_of_the_state() {
             assert_eq!(ask(&masking, "HGETALL h"), ask(other, "HGETALL h"), "{line}");
         }
     }
-}
-
-#[test]
-fn a_pass_over_all_fields_does_not_copy_a_hash_with_masked_ones() {
-    let mut driver = with_hash();
-    driver.effects(DEADLINE, "PING");
-    for line in ["HGETALL h", "HKEYS h", "HVALS h", "HSCAN h 0", "DUMP h"] {
-        ask(&driver, line);
-        assert!(!stored_hash(&driver).has_visible_copy(), "{line}");
-    }
-    driver.snapshot();
-    assert!(!stored_hash(&driver).has_visible_copy());
-    ask(&driver, "HRANDFIELD h");
-    assert!(stored_hash(&driver).has_visible_copy());
 }

@@ -86,11 +86,6 @@ impl Large {
         self.expiry.as_ref().map_or(0, |expiry| expiry.masked)
     }
 
-    #[cfg(test)]
-    pub(in crate::value) fn has_visible_copy(&self) -> bool {
-        self.expiry.as_ref().is_some_and(|expiry| expiry.visible.get().is_some())
-    }
-
     /// The first deadline of a field; 0 if none has one.
     #[inline]
     pub(in crate::value) fn next_expiry(&self) -> u64 {
@@ -114,8 +109,16 @@ impl Large {
 
     /// Returns the records of `by_hash` from a rank on, without the masked ones. It may yield.
     pub(super) fn visible_from(&self, rank: usize) -> impl Iterator<Item = Record<'_>> {
-        let expiry = self.expiry.as_deref().filter(|expiry| expiry.masked > 0);
-        unmasked(self.by_hash.range(rank..self.by_hash.len()), expiry)
+        let expiry = self.expiry.as_ref().filter(|expiry| expiry.masked > 0);
+        let mut passed = 0_usize;
+        self.by_hash.range(rank..self.by_hash.len()).filter(move |(_, value)| {
+            let Some(expiry) = expiry else { return true };
+            passed += 1;
+            if passed.is_multiple_of(TURN_RECORDS) {
+                fiber_runtime::yield_now();
+            }
+            !expiry.masks(value)
+        })
     }
 
     /// Returns `by_hash` without the masked fields. The first call passes all fields, and may
@@ -229,23 +232,6 @@ impl Large {
             self.allocated += expiry.count(deadline, Share::default(), added);
         }
     }
-}
-
-/// Leaves out the records of `by_hash` that `expiry` masks. It may yield.
-#[inline]
-pub(super) fn unmasked<'a>(
-    records: impl Iterator<Item = Record<'a>>,
-    expiry: Option<&'a Expiry>,
-) -> impl Iterator<Item = Record<'a>> {
-    let mut passed = 0_usize;
-    records.filter(move |(_, value)| {
-        let Some(expiry) = expiry else { return true };
-        passed += 1;
-        if passed.is_multiple_of(TURN_RECORDS) {
-            fiber_runtime::yield_now();
-        }
-        !expiry.masks(value)
-    })
 }
 
 /// Returns what a field with a deadline adds to its hash.
