@@ -27,10 +27,10 @@ use crate::conf::Config;
     about = "Reads and writes the keys of a cluster, and monitors and administers it",
     after_help = "Exit status:\n  \
         0  success\n  \
-        1  error, missing key or failed comparison; only the `else` branch of `txn` may have written\n  \
+        1  error, missing key or failed comparison; `restore`, `import` and the `else` of `txn` may have written\n  \
         2  usage error\n  \
         3  outcome unknown: the write may have taken effect\n  \
-        4  `health` finds the store degraded\n\n\
+        4  `health` finds the store degraded, or `restore` or `import` has written less than was asked for\n\n\
         Examples:\n  \
         kvctl put greeting hello\n  \
         kvctl get greeting --json -f conf/test.conf\n  \
@@ -61,6 +61,10 @@ pub(super) struct Arguments {
 
 /// Environment variable with addresses of nodes. Both flags win over it.
 const ENDPOINTS_VARIABLE: &str = "KVCTL_ENDPOINTS";
+
+/// Flags that require `--take-over`. clap drops that requirement beside a flag that conflicts with
+/// `--take-over`, so such a flag must conflict with these, too.
+const TAKE_OVER_FLAGS: [&str; 2] = ["dry_run", "pause"];
 
 // The names of the fields are the ids of global flags, which no argument of a subcommand may have.
 #[derive(Args)]
@@ -251,8 +255,8 @@ pub(super) enum Command {
     },
     /// Write a consistent backup of the running cluster to a new file
     Backup {
-        /// The file, s3://BUCKET/NAME, or - for standard output. It contains Redis commands,
-        /// which `redis-cli --pipe` takes as well
+        /// The file, s3://BUCKET/NAME, or - for standard output. If all keys are strings,
+        /// `redis-cli --pipe` takes the file as well
         file: PathBuf,
         /// With shards: leave out the slots that no shard serves, and name them
         #[arg(long)]
@@ -286,10 +290,10 @@ pub(super) enum Command {
         /// Also into a cluster that has keys. Those of the same name are replaced. With --follow:
         /// remove the keys of the former copy, and begin a new one. With --detach: also if the
         /// copy is not complete
-        #[arg(long)]
+        #[arg(long, conflicts_with_all = TAKE_OVER_FLAGS)]
         force: bool,
         /// Leave out the keys that the cluster cannot hold, and import the others
-        #[arg(long)]
+        #[arg(long, conflicts_with_all = TAKE_OVER_FLAGS)]
         skip_others: bool,
         /// Of a Redis Cluster, read only the node of the URL, and not all masters
         #[arg(long)]

@@ -376,7 +376,7 @@ impl Session {
             Command::Archive { action } => action.run(self),
             Command::Import { source, force, skip_others, one_node, flags, redis_tls, live } => {
                 if (source.is_none() || live.follow || live.take_over) && *flags != LoadFlags::default() {
-                    let message = "--partial, --evict and --left-out do not apply to a server that is followed";
+                    let message = "--keep-existing, --partial, --evict and --left-out do not apply to a server that is followed";
                     return Err(CtlError::Usage(message.to_owned()));
                 }
                 let Some(source) = source else {

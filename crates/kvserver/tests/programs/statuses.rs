@@ -71,6 +71,17 @@ fn a_command_that_would_do_a_part_of_its_work_fails() {
 }
 
 #[test]
+fn an_import_does_not_ignore_the_flags_of_a_take_over() {
+    let fixture = fixture_at(&own_host(), 1, "");
+    for flag in ["--dry-run", "--pause"] {
+        for other in ["--force", "--skip-others", "--keep-existing"] {
+            let output = kvctl(&fixture, &format!("import dump.rdb {other} {flag}")).output().unwrap();
+            assert_fails(&output, 2, flag);
+        }
+    }
+}
+
+#[test]
 fn a_list_of_members_without_a_leader_may_be_old() {
     let fixture = fixture_at(&own_host(), 3, "");
     let _node = Guard::start(fixture.kvserver(&["--id", "0"]).stdout(Stdio::null()).stderr(Stdio::null()));
