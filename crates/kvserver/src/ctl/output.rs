@@ -261,7 +261,7 @@ impl Output {
     /// What an import or a restore has written and left out. Its sentence begins with `verb`.
     /// Returns the exit status.
     pub(super) fn loaded(&self, verb: &str, loaded: &Loaded) -> u8 {
-        let Loaded { keys, left_out, names, replaced, settings, warnings, shortfalls } = loaded;
+        let Loaded { keys, left_out, names, replaced, trimmed, settings, warnings, shortfalls } = loaded;
         warnings.iter().for_each(|warning| say!("kvctl: warning: {warning}"));
         if self.json {
             let names = names.iter().map(|(reason, names)| (reason.clone(), names_json(names)));
@@ -269,6 +269,8 @@ impl Output {
                 "keys": keys,
                 "left_out": left_out,
                 "left_out_names": Map::from_iter(names),
+                "trimmed": trimmed.0,
+                "trimmed_names": names_json(&trimmed.1),
                 "would_replace": replaced.0,
                 "would_replace_names": names_json(&replaced.1),
                 "settings": settings,
@@ -280,6 +282,10 @@ impl Output {
             for (reason, count) in left_out {
                 say!("kvctl: left out: {}", counted(*count, reason));
                 names.get(reason).into_iter().for_each(|names| show_names(*count, names));
+            }
+            if let (count @ 1.., names) = trimmed {
+                say!("kvctl: left out: the expired fields of {}", amount(*count, "key"));
+                show_names(*count, names);
             }
             if let (count @ 1.., names) = replaced {
                 say!("kvctl: would replace {}", counted(*count, "that the cluster has"));

@@ -118,11 +118,15 @@ impl Loader<'_> {
         }
         let mut value = value.expect("other types meet an objection");
         if let Value::Collection(collection) = &mut value {
-            if collection.has_expired_fields(self.capacity.time_ms) {
+            let has_expired_fields = collection.has_expired_fields(self.capacity.time_ms);
+            if has_expired_fields {
                 collection.expire(self.capacity.time_ms);
             }
             if collection.is_empty() {
                 return self.tally.skip(Skip::Expired, database, &key);
+            }
+            if has_expired_fields {
+                self.tally.trim(database, &key)?;
             }
         }
         self.bytes += key.len() + value.len();

@@ -1,7 +1,7 @@
 //! `Preflight`: the first pass over a source. It refuses a load before its first write.
 
 use bytes::Bytes;
-use kv_client::Clerk;
+use kv_client::{Clerk, ClerkError};
 use kv_protocol::command::backend::Capacity;
 use kv_protocol::command::program::{Call, DATABASES};
 use kv_protocol::command::{DatabaseCounts, Limits, Program};
@@ -195,14 +195,9 @@ impl Preflight {
             check_memory(&whose, counts, present(shard.used_memory), shard.max_memory.unwrap_or(0))?;
         }
         check_memory("", &counts, present(used_memory), capacity.memory_bytes)?;
-        let tally = Tally::new(loaded, policy.flags.left_out.as_deref())?;
+        let mut tally = Tally::new(loaded, policy.flags.left_out.as_deref())?;
         for code in libraries.into_iter().filter(|_| !policy.is_dry) {
-            let first_line =
-                code.split(|byte| *byte == b'\n').next().unwrap_or_default().escape_ascii().to_string();
-            let words = vec!["FUNCTION".into(), "LOAD".into(), "REPLACE".into(), code];
-            clerk.repeat_until_done(&[Program::Single(Call { database: 0, words })]).map_err(|error| {
-                format!("no key is written, because the library \"{first_line:.80}\" is refused: {error}")
-            })?;
+            load_library(clerk, code, policy.flags.keep_existing, &mut tally.loaded)?;
         }
         let writer = Writer::new(clerk, capacity, !shards.is_empty(), &policy);
         Ok(Loader {
@@ -216,6 +211,23 @@ impl Preflight {
             bytes: 0,
             tally,
         })
+    }
+}
+
+/// Loads a library of functions. It replaces one of the same name, unless it `keeps_existing`.
+fn load_library(clerk: &Clerk, code: Bytes, keeps_existing: bool, loaded: &mut Loaded) -> Result<(), String> {
+    let first_line = code.split(|byte| *byte == b'\n').next().unwrap_or_default().escape_ascii().to_string();
+    let library = format!("the library \"{first_line:.80}\"");
+    let command = ["FUNCTION", "LOAD"].into_iter().chain((!keeps_existing).then_some("REPLACE"));
+    let words = command.map(Bytes::from).chain([code]).collect();
+    match clerk.repeat_until_done(&[Program::Single(Call { database: 0, words })]) {
+        Err(ClerkError::Invalid { message })
+            if message.starts_with("ERR Library ") && message.ends_with(" already exists") =>
+        {
+            loaded.warnings.push(format!("{library} is left out: the cluster has one of that name"));
+            Ok(())
+        }
+        result => result.map_err(|error| format!("no key is written, because {library} is refused: {error}")),
     }
 }
 

@@ -21,6 +21,8 @@ pub(crate) struct Loaded {
     pub(crate) names: BTreeMap<String, Vec<(u64, Bytes)>>,
     /// Of a dry run: how many of `keys` would replace another value, and the first of them.
     pub(crate) replaced: (u64, Vec<(u64, Bytes)>),
+    /// How many hashes have lost some fields with an expired TTL, and the first of these hashes.
+    pub(crate) trimmed: (u64, Vec<(u64, Bytes)>),
     /// The settings of `CONFIG SET` that were written, with their values.
     pub(crate) settings: BTreeMap<&'static str, String>,
     /// What the operator has accepted, and should know.
@@ -99,6 +101,13 @@ impl Tally {
         self.loaded.replaced.0 += 1;
         keep(&mut self.loaded.replaced.1, database, key);
         self.list("replaced", database, key)
+    }
+
+    /// Counts a hash of which some fields have expired.
+    pub(super) fn trim(&mut self, database: u64, key: &[u8]) -> Result<(), String> {
+        self.loaded.trimmed.0 += 1;
+        keep(&mut self.loaded.trimmed.1, database, key);
+        self.list("trimmed", database, key)
     }
 
     /// Adds a line to the file, if there is one.

@@ -8,7 +8,9 @@
 mod selection;
 mod settings;
 
+use std::collections::HashSet;
 use std::fs::File;
+use std::hash::{BuildHasher as _, RandomState};
 use std::io::{self, Read as _, Seek as _};
 use std::path::{Path, PathBuf};
 
@@ -17,6 +19,7 @@ use clap::Args;
 use kv_client::Clerk;
 use kv_protocol::command::{Call, Limits, Program, Reply};
 use kv_protocol::slots::{Slots, slot};
+use kv_protocol::wire::Extent;
 use kv_store::acl::record;
 use kv_store::keyspace::reserved::{self, FUNCTION, SETTING};
 use kv_store::keyspace::{RESERVED_DATABASE, Totals, USERS};
@@ -37,6 +40,9 @@ use settings::Settings;
 /// Bytes that are read from a file at a time.
 const READ_BYTES: usize = 1 << 20;
 
+/// How far the time of a backup may be ahead of this machine's clock.
+const MAX_SKEW_MS: u64 = 60_000;
+
 pub(super) const EXAMPLES: &str = "Examples:\n  \
     kvctl restore monday.backup\n  \
     kvctl restore s3://bucket/moon --at latest --users\n  \
@@ -47,7 +53,7 @@ pub(super) const EXAMPLES: &str = "Examples:\n  \
 const DIFFERENT_KEYS: &str = "--prefix or --database restores such keys beside the new ones, --force replaces \
     the new ones, and --keep-existing accepts them";
 
-const EXPIRED_KEYS: &str = "--resume-ttls restores keys that have expired since";
+const EXPIRED_KEYS: &str = "--resume-ttls restores keys and fields that have expired since";
 
 #[derive(Args, Clone)]
 pub(super) struct Restore {
@@ -133,8 +139,12 @@ impl Restore {
 
     /// The time of `--resume-ttls`. Only a backup file has one, and it must.
     fn file_time_ms(&self) -> Result<Option<u64>, &'static str> {
+        let latest_ms = unix_time().as_millis() as u64 + MAX_SKEW_MS;
         match (self.resume_ttls, self.choice.has_moment()) {
             (None, _) | (Some(None), true) => Ok(None),
+            (Some(Some(Time::At(time_ms))), false) if time_ms > latest_ms => {
+                Err("the time of --resume-ttls is in the future: name the time at which the backup was made")
+            }
             (Some(Some(Time::At(time_ms))), false) => Ok(Some(time_ms)),
             (Some(_), false) => Err("a backup file does not have its time: name it with --resume-ttls=TIME"),
             (Some(_), true) => Err("an archive has the time of its moment: give --resume-ttls without one"),
@@ -168,7 +178,8 @@ impl Job {
         let mut preflight = Preflight::begin(clerk, assumed)?;
         let now_ms = preflight.time_ms();
         let mut rest = self.check_keys(sources, &mut preflight)?;
-        self.check_rest(clerk, &mut rest, has_keys, &mut preflight)?;
+        let has_own_keys = || has_keys && !self.is_unfinished(clerk, sources);
+        self.check_rest(clerk, &mut rest, has_own_keys, &mut preflight)?;
         let flags = self.flags.clone();
         let policy =
             Policy { replaces: self.force, skips_others: self.skip_others, is_dry: self.dry_run, flags };
@@ -199,7 +210,8 @@ impl Job {
         if !self.flags.keep_existing && !self.dry_run {
             loaded.miss_different_keys(DIFFERENT_KEYS);
         }
-        if loaded.skipped(Skip::Expired) > 0 && sources.iter().all(|source| source.paused_ms.is_none()) {
+        let has_expired = loaded.skipped(Skip::Expired) > 0 || loaded.trimmed.0 > 0;
+        if has_expired && sources.iter().all(|source| source.paused_ms.is_none()) {
             loaded.warnings.push(EXPIRED_KEYS.to_owned());
         }
         Ok(loaded)
@@ -253,12 +265,35 @@ impl Job {
         Ok(rest)
     }
 
+    /// Whether the cluster is known to have a part of the keys of the sources and no other key, as
+    /// after an interrupted restore.
+    fn is_unfinished(&self, clerk: &Clerk, sources: &[Source]) -> bool {
+        let hasher = RandomState::new();
+        let digest = |record| match record {
+            Record::Key { database, key, .. } => Some(hasher.hash_one((database, key))),
+            _ => None,
+        };
+        let mut missing = HashSet::new();
+        let listed = self.read(sources, "listed", |_, record| {
+            missing.extend(digest(record));
+            Ok(())
+        });
+        let mut records = Records::new();
+        let compared = backup::receive(clerk, Extent::Whole, |part| {
+            records.add(part, |record| {
+                let is_of_source = digest(record).is_none_or(|digest| missing.remove(&digest));
+                if is_of_source { Ok(()) } else { Err(io::ErrorKind::Interrupted.into()) }
+            })
+        });
+        listed.is_ok() && compared.is_ok() && !missing.is_empty()
+    }
+
     /// Refuses settings and users that cannot be restored, unless `--force` accepts that.
     fn check_rest(
         &self,
         clerk: &Clerk,
         rest: &mut Rest,
-        has_keys: bool,
+        has_keys: impl FnOnce() -> bool,
         preflight: &mut Preflight,
     ) -> Result<(), String> {
         let mut objections = rest.settings.check(clerk, has_keys, preflight.least_memory_bytes());

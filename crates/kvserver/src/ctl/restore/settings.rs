@@ -1,6 +1,8 @@
 //! The settings of `CONFIG SET` in a restore. They are checked before the keys are written, and
 //! written after them, so that no limit stops the restore.
 
+use std::cell::LazyCell;
+
 use bytes::Bytes;
 use kv_client::Clerk;
 use kv_protocol::command::{Call, Program, Reply};
@@ -35,7 +37,14 @@ impl Settings {
 
     /// Keeps the settings that the cluster lacks, and that cannot harm it. Returns why the others
     /// are left out. `memory_bytes` is the least that the keys take in the fullest shard.
-    pub(super) fn check(&mut self, clerk: &Clerk, has_keys: bool, memory_bytes: u64) -> Vec<String> {
+    /// `has_keys` may read the whole cluster, so it is called only if a setting depends on it.
+    pub(super) fn check(
+        &mut self,
+        clerk: &Clerk,
+        has_keys: impl FnOnce() -> bool,
+        memory_bytes: u64,
+    ) -> Vec<String> {
+        let has_keys = LazyCell::new(has_keys);
         let mut objections = std::mem::take(&mut self.objections);
         self.known.retain(|&setting| {
             let is_too_low =
@@ -43,7 +52,7 @@ impl Settings {
             let reason = match run(clerk, "GET", setting, &[]) {
                 Ok(Reply::Bulk(own)) if own == value_of(setting) => return false,
                 Ok(Reply::Bulk(_)) => "CONFIG SET has given the cluster another value".to_owned(),
-                _ if has_keys => "the cluster had keys".to_owned(),
+                _ if *has_keys => "the cluster had keys".to_owned(),
                 _ if is_too_low => "the keys need more".to_owned(),
                 Ok(_) => return true,
                 Err(error) => error,
