@@ -233,6 +233,71 @@ def planned_failover(machine: Machine, program: str) -> None:
     assert second.client()("CONFIG", "GET", "masterauth")[1] == "old"
 
 
+def failover_command(machine: Machine, program: str) -> None:
+    """FAILOVER does not choose kvctl, although that is the first replica. WAIT and a shutdown still count it."""
+    master, moon = Redis(machine, program), Moon(machine)
+    moon.follow(master.url)
+    second, writer = Redis(machine, program, "--replicaof", HOST, master.port, "--shutdown-timeout", 10 * TIMEOUT), master.client()
+    follows(second)
+    assert writer.pipeline([["INCR", "count"], ["WAIT", 2, 0]]) == [1, 2]
+    writer("INCR", "count")
+    await_equal(moon.client(), writer)
+    writer("FAILOVER")
+    wait("the failover", lambda: second.client()("INCR", "count"))
+    await_equal(moon.client(), second.client())
+    moon.follow(second.url)
+    second.process.terminate()
+    assert second.process.wait(TIMEOUT) == 0
+
+
+def moving_slot(machine: Machine, program: str) -> None:
+    """A key that has moved to a master without slots is in no stream, so the take-over is refused."""
+    old, new = (Redis(machine, program, "--cluster-enabled", "yes") for _ in range(2))
+    moon, source, target = Moon(machine), old.client(), new.client()
+    source.pipeline([["CLUSTER", "ADDSLOTSRANGE", 0, 16383], ["CLUSTER", "MEET", HOST, new.port]])
+    wait("the Redis Cluster", lambda: all("cluster_state:ok" in client("CLUSTER", "INFO") for client in (source, target)))
+    source("SET", "key", 1)
+    moon.follow(old.url)
+    slot = source("CLUSTER", "KEYSLOT", "key")
+    target("CLUSTER", "SETSLOT", slot, "IMPORTING", source("CLUSTER", "MYID"))
+    source("CLUSTER", "SETSLOT", slot, "MIGRATING", target("CLUSTER", "MYID"))
+    source("MIGRATE", HOST, new.port, "key", 0, 1000 * TIMEOUT)
+    for flags in (["--dry-run"], []):
+        assert f"is moving slot {slot}" in moon.kvctl("import", "--take-over", old.url, *flags, fails=True)
+    for client in (target, source):
+        client("CLUSTER", "SETSLOT", slot, "NODE", target("CLUSTER", "MYID"))
+    moon.follow(old.url, "--force")
+    moon.kvctl("import", "--take-over", old.url)
+    assert moon.client()("GET", "key") == "1"
+
+
+def failback_refusals(machine: Machine, program: str) -> None:
+    """Each refusal of a failback names a step that leads on, also after --pause and for a user with few rights."""
+    redis, moon = Redis(machine, program), Moon(machine)
+    watcher, source = Sentinel(machine, program, redis), redis.client()
+    moon.follow(redis.url)
+    assert "cannot be used with" in moon.kvctl("import", "--detach", "--pause", fails=True)
+    moon.kvctl("import", "--take-over", watcher.url, "--pause")
+    assert "is a Sentinel" in moon.kvctl("export", "--fail-back", watcher.url, fails=True)
+    assert "replaces its keys" in moon.kvctl("export", "--fail-back", redis.url, fails=True)
+    source("REPLICAOF", HOST, moon.ports[0])
+    follows(redis)
+    source("ACL", "SETUSER", "few", "on", ">few", "+info", "+replicaof", "+config", "+client|unpause")
+    fail_back = ["export", "--fail-back", f"redis://few:few@{HOST}:{redis.port}"]
+    for advice in ("Name a user who also has", "The user needs"):
+        source("ACL", "SETUSER", "few", *moon.kvctl(*fail_back, fails=True).split(advice)[1].split())
+        moon.client()("INCR", "count")
+    moon.kvctl(*fail_back)
+    assert source("INCR", "count") == 3
+
+    moon.kvctl("import", "--take-over", watcher.url)
+    moon.client()("FLUSHALL")
+    other = Redis(machine, program)
+    moon.follow(other.url)
+    assert "is no replica" in moon.kvctl("export", "--fail-back", other.url, fails=True)
+    assert watcher("MASTERS") == []
+
+
 def older_data(machine: Machine, program: str) -> None:
     """A source that restarts from its file is taken over only if that file has all writes that Moon has."""
     redis, moon = Redis(machine, program, "--rename-command", "FLUSHDB", ""), Moon(machine)
@@ -319,6 +384,7 @@ def main(kvserver: str, *words: str) -> bool:
     cases += [(stops, "redis-8.8"), (logins, "redis-7.0"), (sentinel, "redis-8.8"), (cluster, "valkey-9.1")]
     cases += [(every_write, "redis-8.8"), (every_write, "valkey-9.1"), (lacks, "redis-8.8"), (released, "redis-7.0")]
     cases += [(slow_replica, "valkey-9.1"), (planned_failover, "redis-8.8"), (older_data, "redis-7.0"), (way_back, "valkey-9.1")]
+    cases += [(test, server) for test in (failover_command, moving_slot, failback_refusals) for server in servers]
     named = {f"{test.__name__} {server}": (test, str(servers[server])) for test, server in cases}
     chosen = [name for name in named if all(word in name for word in words)]
     results = [passes(name, named[name][0], os.path.abspath(kvserver), named[name][1]) for name in chosen]

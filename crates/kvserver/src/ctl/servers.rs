@@ -141,6 +141,17 @@ impl Layout {
     }
 }
 
+/// Returns a slot that a master of a Redis Cluster is migrating or importing. Some keys of such a
+/// slot are at a node that the [`Layout`] does not name for it.
+///
+/// # Errors
+/// The master does not answer, or the user may not ask.
+pub(super) fn moving_slot(master: &mut Connection) -> Result<Option<u16>, String> {
+    let nodes: String = typed(master.ask(cmd("CLUSTER").arg("NODES"))?)?;
+    // Only the master's own line has `[SLOT->-NODE]` and `[SLOT-<-NODE]`.
+    Ok(nodes.split_whitespace().find_map(|word| word.strip_prefix('[')?.split_once('-')?.0.parse().ok()))
+}
+
 fn distinct<'a>(servers: impl Iterator<Item = &'a ServerAddress>) -> Vec<ServerAddress> {
     let mut seen = HashSet::new();
     servers.filter(|server| seen.insert(server.to_string())).cloned().collect()

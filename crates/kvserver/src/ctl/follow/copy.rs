@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use fiber_runtime::{Scope, time};
-use kv_protocol::source::{Link, Phase, Source, Step};
+use kv_protocol::source::{Link, Phase, Source, Step, WayBackStep};
 use kv_store::rdb::Part;
 use redis::cmd;
 
@@ -87,6 +87,8 @@ pub(super) fn make<'scope>(
         }
     })?;
     store.step_each(|shard| begin(former(shard)))?;
+    // A failback must not give this source the settings and the Sentinels of an earlier one.
+    store.way_back(WayBackStep::Forget)?;
     let loads = libraries.into_iter().map(|code| vec!["FUNCTION".into(), "LOAD".into(), code]);
     for words in [vec!["FUNCTION".into(), "FLUSH".into()]].into_iter().chain(loads) {
         store

@@ -56,12 +56,18 @@ pub(in crate::ctl) fn fail_back(
                 "an earlier failback has made {address} the master, so it may have newer writes than the cluster{rest}"
             ));
         } else if !is_promoted && info.field("master_link_status") != Some("up") {
-            return Err(format!(
-                "{address} is no replica with a link to its master: run REPLICAOF there, with a node"
-            ));
+            return Err(format!("{address} {}", why_no_replica(&info)));
         }
         let way_back = way_back.unwrap_or_default();
         let sentinels = find_sentinels(&way_back, address, &info, flags)?;
+        if info.field("slave_read_only") == Some("1") {
+            // The pause of `--take-over --pause` holds the stream back. Other failbacks do not need
+            // the command, so the user may lack it.
+            server.ask(&["CLIENT", "UNPAUSE"])?;
+        }
+        if !sentinels.is_empty() {
+            sentinels::check_login(address)?;
+        }
         let pause = if is_promoted { Duration::ZERO } else { promote(&store, address, force)? };
         let mut undone = Vec::from_iter(restore_settings(&mut server, &info, &way_back).err());
         undone.extend(
@@ -77,6 +83,18 @@ pub(in crate::ctl) fn fail_back(
         }
         store.way_back(WayBackStep::Forget).map(|_| pause)
     })
+}
+
+/// Returns what a server without a link to a master is, and the next step.
+fn why_no_replica(info: &Info) -> &'static str {
+    match info.field("role") {
+        _ if info.is_sentinel() => "is a Sentinel: name the server that follows the cluster",
+        Some("master") => {
+            "is no replica, and may have writes that the cluster lacks. Save those first: REPLICAOF with a node \
+             makes it a replica, and replaces its keys"
+        }
+        _ => "is no replica with a link to its master: run REPLICAOF there, with a node",
+    }
 }
 
 /// The Sentinels that the take-over has released, with what each is to watch.
@@ -175,7 +193,8 @@ fn promote(store: &Store<'_>, address: &ServerAddress, force: bool) -> Result<Du
     };
     check(&mut redis).map_err(|problem| format!("{address}: {problem}"))?;
     let mut subscriber = Connection::open(address)?;
-    typed::<(String, String, u64)>(subscriber.ask(cmd("SUBSCRIBE").arg(FAILBACK_CHANNEL))?)?;
+    typed::<(String, String, u64)>(subscriber.ask(cmd("SUBSCRIBE").arg(FAILBACK_CHANNEL))?)
+        .map_err(|problem| format!("{}. The user needs +subscribe &{FAILBACK_CHANNEL}", unended(&problem)))?;
     let copy = fiber_runtime::random() >> 1;
     let began = Instant::now();
     store.step_each(|_| Step::FailBack { copy, address: address.to_string() })?;

@@ -14,7 +14,7 @@ use super::server::Server;
 use super::store::{REPLACED, Store};
 use super::{Fault, Live};
 use crate::ctl::redis::{ServerAddress, is_error, typed};
-use crate::ctl::servers::Info;
+use crate::ctl::servers::{Info, moving_slot};
 
 /// How long the records are watched for a sign of a running `--follow`, and how often.
 const WATCH_TIME: Duration = Duration::from_secs(3);
@@ -57,6 +57,8 @@ pub(super) fn gather(
         true => Default::default(),
         false => find_sentinels(known, &mut masters[0], &live.sentinels)?,
     };
+    let with_slots = masters.iter_mut().filter(|_| origin.is_cluster());
+    let moving_slots = with_slots.map(|it| (it.address.to_string(), moving_slot(&mut it.redis))).collect();
     let replicas = origin.replicas()?;
     let mut paused = Vec::from_iter(masters.iter_mut().map(pausable));
     paused.extend(replicas.iter().map(|address| match Server::open(address.clone()) {
@@ -74,7 +76,7 @@ pub(super) fn gather(
         );
     }
     Ok(Gathered {
-        facts: Facts { streams, is_followed, paused, sentinels: found, replica },
+        facts: Facts { streams, is_followed, moving_slots, paused, sentinels: found, replica },
         masters,
         replicas,
         sentinels,

@@ -63,6 +63,8 @@ struct State {
     forks: Vec<Fork>,
     /// The offset that the master has reported last.
     end: u64,
+    /// Whether the master waits for its replicas before it shuts down.
+    is_master_stopping: bool,
     /// 0 until the first copy is loaded.
     applied: u64,
     /// The master of the last connection.
@@ -104,6 +106,15 @@ impl Relay {
 
     pub(super) fn applied(&self) -> u64 {
         self.state.lock(|state| state.applied)
+    }
+
+    /// Returns the offset to acknowledge, which is one byte short of what is applied.
+    ///
+    /// `FAILOVER` chooses any replica with exactly the master's offset, and blocks all writers for
+    /// good if that is kvctl. `WAIT` does not need the last byte, because it appends a `GETACK` to
+    /// the stream. A shutdown does.
+    fn acknowledged(&self) -> u64 {
+        self.state.lock(|state| state.applied.saturating_sub(u64::from(!state.is_master_stopping)))
     }
 
     /// The bytes that the master has and the store lacks.
@@ -196,6 +207,7 @@ impl Relay {
             state.received = master.start.clone();
             state.forks.extend(master.forks.iter().cloned());
             state.end = master.end;
+            state.is_master_stopping = false;
             state.master = Some(master.address.clone());
             state.connected = Some(Instant::now());
             state.heard = state.connected;
@@ -247,7 +259,7 @@ impl Relay {
         };
         beside_fibers(|scope| {
             drop(scope.spawn(|| {
-                while acknowledge(&output, self.applied()).is_ok() {
+                while acknowledge(&output, self.acknowledged()).is_ok() {
                     self.committed.wait_until(time::now() + ACK_PERIOD);
                 }
             }));
@@ -268,6 +280,11 @@ impl Relay {
                 connection = Some(server);
                 Ok(info)
             });
+            let is_stopping = info.as_ref().is_ok_and(|it| it.field("shutdown_in_milliseconds").is_some());
+            self.state.lock(|state| state.is_master_stopping = is_stopping);
+            if is_stopping {
+                self.committed.notify_one();
+            }
             match info.map(|info| (History::of(&info), info.field("role").is_none())) {
                 Ok((Some(history), _)) if history.id == id => self.state.lock(|state| {
                     state.end = history.offset;

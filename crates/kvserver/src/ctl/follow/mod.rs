@@ -78,11 +78,11 @@ pub(super) struct Live {
     pub(super) dry_run: bool,
     /// The node that the old server is to follow, as that server reaches it: HOST:PORT, or a URL
     /// with a login [default: the leader]
-    #[arg(long, value_name = "NODE", requires = "take_over")]
+    #[arg(long, value_name = "NODE", requires = "take_over", conflicts_with_all = ["follow", "detach", "finish"])]
     pub(super) announce: Option<String>,
     /// Leave the writers of the old server paused, and do not make it a replica. A Redis Cluster
     /// is always left so
-    #[arg(long, requires = "take_over", conflicts_with = "announce")]
+    #[arg(long, requires = "take_over", conflicts_with_all = ["announce", "follow", "detach", "finish"])]
     pause: bool,
     /// The name of the master, if the Sentinel watches several
     #[arg(long, value_name = "NAME", requires = "way")]

@@ -32,6 +32,8 @@ pub struct Facts {
     pub streams: Vec<Stream>,
     /// Whether the records have moved while they were watched.
     pub is_followed: bool,
+    /// For each master of a Redis Cluster: a slot that it moves, or why that is unknown.
+    pub moving_slots: Vec<(String, Result<Option<u16>, String>)>,
     /// The servers whose writers must wait: the masters, and the replicas of a Redis Cluster.
     pub paused: Vec<Pausable>,
     pub sentinels: Sentinels,
@@ -174,6 +176,7 @@ impl Stream {
 pub fn decide(facts: &Facts) -> Plan {
     let mut plan = Plan::default();
     facts.streams.iter().for_each(|stream| plan.add("history", history(stream, facts.is_followed)));
+    facts.moving_slots.iter().for_each(|(address, moving)| plan.add("slots", slots(address, moving)));
     facts.paused.iter().for_each(|server| plan.add("pause", pause(server)));
     let Sentinels { found, skips_dead, .. } = &facts.sentinels;
     found.iter().for_each(|(address, state)| plan.add("sentinel", sentinel(address, state, *skips_dead)));
@@ -207,6 +210,28 @@ fn history(stream: &Stream, is_followed: bool) -> (Outcome, String) {
         return (Outcome::Refused, problem);
     }
     (Outcome::Ok, format!("the cluster has the history of {address}, and is {lag} bytes behind"))
+}
+
+fn slots(address: &str, moving: &Result<Option<u16>, String>) -> (Outcome, String) {
+    match moving {
+        Ok(None) => (Outcome::Ok, format!("{address} moves no slot")),
+        Ok(Some(slot)) => (Outcome::Refused, moves_slot(address, *slot)),
+        Err(cause) => (
+            Outcome::Refused,
+            format!(
+                "{address} does not show whether it moves slots: {}. The user needs +cluster|nodes",
+                unended(cause)
+            ),
+        ),
+    }
+}
+
+/// The refusal of a master that moves a slot. Its stream shows the moved keys as deleted.
+pub(super) fn moves_slot(address: &str, slot: u16) -> String {
+    format!(
+        "{address} is moving slot {slot}, so the cluster may lack keys of that slot. Complete the move, and begin \
+         a new copy with --follow --force"
+    )
 }
 
 fn pause(Pausable { address, version, refusal }: &Pausable) -> (Outcome, String) {

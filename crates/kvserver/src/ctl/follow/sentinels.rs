@@ -273,6 +273,37 @@ fn add(all: &mut Vec<Sentinel>, new: Sentinel) {
     }
 }
 
+/// Checks that a Sentinel with the login of `master` could fail over. The commands are only queued,
+/// in a transaction that is never executed.
+///
+/// # Errors
+/// The user may not run one of them.
+pub(super) fn check_login(master: &ServerAddress) -> Result<(), String> {
+    const COMMANDS: [&[&str]; 8] = [
+        // Without a transaction, it fails in any case.
+        &["EXEC"],
+        &["MULTI"],
+        &["PING"],
+        &["SLAVEOF", "?", "?"],
+        &["CLIENT", "KILL", "?"],
+        &["PUBLISH", HELLO_CHANNEL, ""],
+        &["CONFIG", "REWRITE"],
+        &["SUBSCRIBE", HELLO_CHANNEL],
+    ];
+    let mut server = Server::open(master.clone())?;
+    for words in COMMANDS {
+        if typed::<String>(server.ask(words)?).is_err_and(|problem| problem.contains("NOPERM")) {
+            return Err(format!(
+                "the Sentinels get the login of the URL, and could not fail over with it, because it may not run \
+                 {}. Name a user who also has +multi +exec +ping +slaveof +client|kill +config|rewrite +publish \
+                 +subscribe &{HELLO_CHANNEL}",
+                words[0]
+            ));
+        }
+    }
+    Ok(())
+}
+
 /// How many Sentinels are connected to a server.
 ///
 /// # Errors

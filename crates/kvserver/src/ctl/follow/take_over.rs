@@ -20,11 +20,12 @@ use super::gather::{self, Gathered};
 use super::history::History;
 use super::link::Relay;
 use super::origin::Origin;
-use super::plan::{SentinelState, unended, unsaved, with_advice};
+use super::plan::{SentinelState, moves_slot, unended, unsaved, with_advice};
 use super::server::Server;
 use super::store::{REPLACED, Store};
 use crate::ctl::progress::Progress;
 use crate::ctl::redis::ServerAddress;
+use crate::ctl::servers::moving_slot;
 
 /// Writers are paused only after the store has caught up with the source within this time.
 const CLOSE: Duration = Duration::from_millis(250);
@@ -262,6 +263,11 @@ impl TakeOver<'_> {
         masters.iter_mut().try_for_each(|master| master.pause(LONG_PAUSE))?;
         self.drain(masters, Some(Instant::now() + TIMEOUT))?;
         for (relay, master) in self.relays.iter().zip(masters) {
+            if self.origin.is_cluster()
+                && let Some(slot) = moving_slot(&mut master.redis)?
+            {
+                return Err(moves_slot(&master.address.to_string(), slot));
+            }
             if self.origin.master_of(relay.slots.as_ref()).map_err(Fault::into_text)? != master.address {
                 return Err(format!("{} has ceased to be a master meanwhile", master.address));
             }

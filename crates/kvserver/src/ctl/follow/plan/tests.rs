@@ -16,6 +16,7 @@ fn ready() -> Facts {
     Facts {
         streams: vec![Stream { address: address(), links, history: Some(history) }],
         is_followed: false,
+        moving_slots: Vec::new(),
         paused: vec![Pausable { address: address(), version, refusal: None }],
         sentinels: Sentinels { found, subscribers: 1, ..Sentinels::default() },
         replica: Some(Replica {
