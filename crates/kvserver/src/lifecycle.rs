@@ -23,7 +23,7 @@ pub(crate) struct Lifecycle {
     started: Stop,
     /// Begins with `SHUTDOWN`.
     pub(crate) shutdown: Stop,
-    /// The client has said `SAVE`.
+    /// The client, or `shutdown-on-sigterm`, has said `SAVE`.
     pub(crate) demands_save: AtomicBool,
     /// The client has said `NOSAVE`.
     pub(crate) skips_save: AtomicBool,

@@ -151,6 +151,11 @@ impl RdbFile {
             || offload(|| self.path.exists());
         let writes_rdb = saving == Saving::Always || (saving == Saving::IfUsed && is_used);
         if !writes_rdb && append_only.is_none() {
+            if saving == Saving::IfUsed && self.lifecycle.is_redis_server {
+                tracing::info!(
+                    "no save points: Redis would start without keys, unless SHUTDOWN SAVE stops the node"
+                );
+            }
             return Ok(false);
         } else if self.lifecycle.is_loading() {
             return match ledger.is_none_or(|ledger| ledger.is_importing || ledger.is_stopped) {
@@ -173,8 +178,8 @@ impl RdbFile {
         saved.and(appended).map(|()| is_saved)
     }
 
-    /// Records that the RDB file has all keys, and that the node takes no more writes. A different
-    /// file at the next start then replaces no write of the node.
+    /// Records that the RDB file has all keys, and that the node takes no more writes. A stop
+    /// while the next start still loads then has nothing to save.
     ///
     /// # Errors
     /// The ledger cannot be written.

@@ -33,6 +33,7 @@ const ROWS: &[(&str, Action, &str)] = &[
     ("dir", Translate, "Use `data=DIRECTORY`."),
     ("dbfilename", Translate, "Load an RDB file with `kvctl import`. `SAVE` and `BGSAVE` write `rdb_file=FILE`."),
     ("save", Translate, "Remove it: snapshots are automatic. For scheduled backups use `backup_dir=DIRECTORY`, or `rdb_save=POINTS` for an RDB file."),
+    ("shutdown-on-sigint shutdown-on-sigterm", Translate, "Remove it: a graceful shutdown writes `rdb_file=FILE` if that file exists or has save points."),
     ("appendonly", Translate, "Remove it: with the default `sync=full`, a majority has fsynced each write before its reply."),
     ("appenddirname appendfilename", Translate, "Remove it: `kvserver` neither reads nor writes append-only files."),
     ("appendfsync no-appendfsync-on-rewrite", Ignore, "Remove it: with the default `sync=full`, each write is fsynced."),
@@ -99,7 +100,7 @@ const ROWS: &[(&str, Action, &str)] = &[
         "Remove it: Moon has no such tuning."),
     ("latency-tracking*", Ignore, "Run `CONFIG SET` on each node. The value holds until the node restarts."),
     ("always-show-logo set-proc-title proc-title-template locale-collate crash-* ignore-warnings hide-user-data-from-log \
-      log-timestamp-format extended-redis-compatibility slowlog-entry-* key-memory-histograms propagation-error-behavior shutdown-on-*",
+      log-timestamp-format extended-redis-compatibility slowlog-entry-* key-memory-histograms propagation-error-behavior",
         Ignore, "Remove it: Moon has no such option."),
 ];
 

@@ -21,6 +21,7 @@ pub(super) struct Instance {
     pub(super) rdb: String,
     /// `APPENDDIRNAME/APPENDFILENAME`, with `appendonly yes`.
     pub(super) append_only: Option<String>,
+    /// `shutdown-on-sigterm save` counts as a save point.
     pub(super) has_save_points: bool,
     /// The RDB file is in the directory of the node, because another instance has that name.
     pub(super) has_private_rdb: bool,

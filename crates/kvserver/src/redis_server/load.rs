@@ -127,6 +127,7 @@ impl Start {
         if let Err(error) = offload(|| self.write_conf()) {
             tracing::warn!(%error, "cannot write {CONF_NAME}");
         }
+        lifecycle.demands_save.fetch_or(self.plan.saves_at_signal(), Ordering::SeqCst);
         lifecycle.serve();
         tracing::info!("Ready to accept connections");
         process::report_ready();

@@ -79,6 +79,8 @@ pub(super) struct Plan {
     addresses: Vec<(IpAddr, bool)>,
     /// `None` before the first `save`.
     save_points: Option<String>,
+    /// Whether `shutdown-on-sigint` and `shutdown-on-sigterm` say `save`.
+    saving_signals: [bool; 2],
     pub(super) directory: PathBuf,
     /// The directory with the node, the conf file and the secret.
     pub(super) home: PathBuf,
@@ -120,6 +122,7 @@ impl Plan {
             port: REDIS_PORT,
             addresses: addresses("* -::*")?,
             save_points: None,
+            saving_signals: [false; 2],
             directory: PathBuf::from("."),
             home: PathBuf::from("."),
             rdb_name: "dump.rdb".into(),
@@ -194,9 +197,15 @@ impl Plan {
             address,
             rdb: self.rdb_name.to_string_lossy().into_owned(),
             append_only: self.is_append_only.then(|| self.append_only_name()),
-            has_save_points: self.save_points.as_ref().is_none_or(|points| !points.is_empty()),
+            has_save_points: self.save_points.as_ref().is_none_or(|points| !points.is_empty())
+                || self.saves_at_signal(),
             has_private_rdb: self.has_private_rdb,
         }
+    }
+
+    /// Whether a stop by a signal writes the RDB file, also without save points.
+    pub(super) fn saves_at_signal(&self) -> bool {
+        self.saving_signals.contains(&true)
     }
 
     pub(super) fn has_password(&self) -> bool {
@@ -358,7 +367,7 @@ impl Plan {
         if name == "user" {
             return self.declare(values);
         }
-        let has_several = matches!(name, "save" | "bind");
+        let has_several = matches!(name, "save" | "bind" | "shutdown-on-sigint" | "shutdown-on-sigterm");
         if values.is_empty() || (values.len() > 1 && !has_several) {
             return Err("takes one value; put quotes around a value with blanks".to_owned());
         }
@@ -394,6 +403,10 @@ impl Plan {
             "save" => {
                 let points: conf::redis_values::SavePoints = value.parse()?;
                 self.save_points.get_or_insert_default().push_str(&format!(" {points}"));
+            }
+            "shutdown-on-sigint" | "shutdown-on-sigterm" => {
+                let saves = value.split(' ').any(|word| word.eq_ignore_ascii_case("save"));
+                self.saving_signals[usize::from(name == "shutdown-on-sigterm")] = saves;
             }
             "maxmemory" => {
                 let bytes = size(value)?;

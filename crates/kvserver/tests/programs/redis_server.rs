@@ -270,6 +270,19 @@ fn redis_starts_with_unchanged_flags_after_each_kind_of_stop() {
 }
 
 #[test]
+fn a_signal_saves_without_save_points_if_the_configuration_says_so() {
+    let volume = Volume::new();
+    volume.start(&["--save", "", "--shutdown-on-sigterm", "nosave now"]).stop();
+    assert!(!volume.path("dump.rdb").exists());
+    let flags = ["--save", "", "--shutdown-on-sigterm", "save", "now", "--shutdown-on-sigint", "default"];
+    let server = volume.start(&flags);
+    assert_eq!(volume.ask("set k v"), "OK");
+    server.stop();
+    let Some(_redis) = volume.start_redis(&flags) else { return };
+    assert_eq!(volume.ask("get k"), "v");
+}
+
+#[test]
 fn a_stop_that_cannot_write_the_append_only_files_fails() {
     let volume = Volume::new();
     let mut server = volume.start(&["--appendonly", "yes"]);
