@@ -9,7 +9,8 @@
 //! ```
 //!
 //! So a time has a [`Crossing`] in each *pass* between two set-backs that includes it. A time
-//! that the clock may have jumped over has a second one, as far away as the clock was wrong.
+//! that the clock may have jumped over has a second one, as far away as the clock was wrong. That
+//! distance is an estimate, so the set-back itself is a third one.
 
 use raft_core::core::Index;
 
@@ -17,8 +18,12 @@ use raft_core::core::Index;
 /// of two leaders may differ by as much.
 pub(crate) const TOLERANCE_MS: u64 = 1000;
 
-/// A set-back after a marker is larger than the readings show by no more than this.
+/// A set-back after a marker is larger than the readings show by no more than this, unless the
+/// uploads have paused.
 const SLACK_MS: u64 = 5000;
+
+/// Between two readings that are further apart than this, the clock may have jumped.
+const PAUSE_MS: u64 = 10_000;
 
 /// The clock has shown a time, and the entries up to `last` were written before that.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -63,24 +68,38 @@ pub(crate) fn crossings(readings: &[Reading], time_ms: u64) -> Vec<Crossing> {
     let [index] = including[..] else { return found };
     let pass = passes[index];
     let is_inside = |step: &[Reading]| (step[0].time_ms..step[1].time_ms).contains(&time_ms);
+    // A clock may jump in several steps, of which none is as large as the set-back.
+    let shares_pause = |other_ms: u64| {
+        let has_other = |step: &[Reading]| (step[0].time_ms..step[1].time_ms).contains(&other_ms);
+        jumps(pass, PAUSE_MS).any(|step| is_inside(step) && has_other(step))
+    };
     if let Some(next) = passes.get(index + 1) {
         let (least_ms, most_ms) = set_back(pass, next);
-        if jumps(pass, least_ms).next_back().is_some_and(is_inside) {
+        if jumps(pass, least_ms).next_back().is_some_and(is_inside)
+            || (time_ms < next[0].time_ms && shares_pause(next[0].time_ms))
+        {
             if time_ms >= next[0].time_ms {
                 // The corrected clock has not come so far.
                 return Vec::new();
             }
             found.push(crossing(pass, time_ms.saturating_add(most_ms).min(peak(pass))));
+            // The first reading after the set-back may be long after it, and after some entries.
+            let before = Reading { time_ms, ..pass[pass.len() - 1] };
+            found.push(Crossing { time_ms, before, after: next[0], end: next[0].last });
         }
     }
     if let Some(former) = passes[..index].last() {
         let (least_ms, most_ms) = set_back(former, pass);
-        if jumps(pass, least_ms).next().is_some_and(is_inside) {
+        if jumps(pass, least_ms).next().is_some_and(is_inside)
+            || (time_ms > peak(former) && shares_pause(peak(former)))
+        {
             if time_ms <= peak(former) {
                 // The right clock had shown it before the first reading.
                 return Vec::new();
             }
             found.insert(0, crossing(pass, time_ms.saturating_sub(most_ms).max(pass[0].time_ms)));
+            // Even the entries of the first reading may have been written after the time.
+            found.insert(0, crossing(former, peak(former)));
         }
     }
     found
@@ -125,7 +144,9 @@ mod tests {
             Reading { last, time_ms: seconds * 1000, source }
         };
         let readings = Vec::from_iter(readings.iter().enumerate().map(reading));
-        crossings(&readings, seconds * 1000).iter().map(|crossing| crossing.before.last).collect()
+        let mut found = Vec::from_iter(crossings(&readings, seconds * 1000).iter().map(|it| it.before.last));
+        found.dedup();
+        found
     }
 
     #[test]
@@ -143,15 +164,23 @@ mod tests {
     }
 
     #[test]
-    fn a_clock_that_was_behind_leaves_two_crossings_until_its_jump() {
+    fn a_clock_that_was_behind_leaves_several_crossings_until_its_jump() {
         let readings = [(1, 8000), (1, 8004), (2, 806), (3, 810), (4, 8014), (5, 8020)];
         let all = [5000, 8002, 8008, 8015].map(|seconds| found(&readings, seconds));
-        assert_eq!(all, [vec![], vec![1, 3], vec![2, 3], vec![4]]);
+        assert_eq!(all, [vec![], vec![1, 3], vec![1, 2, 3], vec![4]]);
+    }
+
+    #[test]
+    fn a_clock_that_jumps_in_two_steps_leaves_several_crossings() {
+        let behind = [(1, 8000), (1, 8004), (2, 806), (3, 7410), (4, 8020), (5, 8022)];
+        assert_eq!([8010, 8021].map(|seconds| found(&behind, seconds)), [vec![1, 2, 3], vec![4]]);
+        let ahead = [(1, 100), (1, 104), (2, 706), (3, 7310), (3, 7312), (4, 116)];
+        assert_eq!([102, 110].map(|seconds| found(&ahead, seconds)), [vec![1], vec![1, 3]]);
     }
 
     #[test]
     fn a_clock_that_began_ahead_has_one_crossing_until_it_repeats_its_times() {
-        let readings = [(1, 5500), (2, 5510), (3, 112), (4, 120), (5, 3000), (6, 5600)];
+        let readings = [(1, 5500), (2, 5510), (3, 112), (4, 120), (5, 3000), (5, 5520), (6, 5600)];
         assert_eq!(
             [115, 5505, 5550].map(|seconds| found(&readings, seconds)),
             [vec![3], vec![1, 5], vec![5]]

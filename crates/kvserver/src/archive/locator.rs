@@ -87,6 +87,26 @@ impl<'a> Locator<'a> {
         Ok(Point { range, revision: range.last })
     }
 
+    /// Checks that the history of the latest state has all archived writes of its Raft group. An
+    /// archive that fails this is whole, but only an operator knows which history counts.
+    ///
+    /// # Errors
+    /// A copy of a node, or an older data directory, has begun a branch.
+    pub(crate) fn check_branches(&self) -> Result<(), String> {
+        let timelines = || self.all().map(Range::timeline);
+        let Some(newest) = timelines().max_by_key(|it| it.began_ms) else { return Ok(()) };
+        let own = || timelines().filter(|it| it.group == newest.group);
+        // A timeline with a fork ends with the entries that both histories have.
+        let is_forked = |timeline: Timeline| self.shard.forks.iter().any(|(it, _)| *it == timeline);
+        let hides_writes = |branch: Timeline| own().any(|it| it.began_ms < branch.began_ms && !is_forked(it));
+        if own().filter(|it| self.shard.branches.contains(it)).any(hides_writes) {
+            return Err(
+                self.choose("a last write", self.all().filter(|it| it.timeline().group == newest.group))
+            );
+        }
+        Ok(())
+    }
+
     /// Returns the state after the entries of a millisecond.
     ///
     /// # Errors
@@ -219,7 +239,9 @@ impl<'a> Locator<'a> {
     fn check_rivals(&self, time_ms: u64, what: &str) -> Result<(), String> {
         let has_begun = |it: &Timeline| it.began_ms <= time_ms.saturating_add(START_TIME_MS);
         let rivals = Vec::from_iter(self.rivals().filter(|pair| pair.iter().all(has_begun)).flatten());
-        let ranges = self.all().filter(|range| rivals.contains(&&range.timeline()));
+        // Either node may have gone on in a later timeline.
+        let ranges =
+            self.all().filter(|range| rivals.iter().any(|it| it.began_ms <= range.timeline().began_ms));
         if rivals.is_empty() { Ok(()) } else { Err(self.choose(what, ranges)) }
     }
 

@@ -204,6 +204,14 @@ fn a_time_that_the_clock_has_shown_twice_is_refused_with_both_revisions() {
 }
 
 #[test]
+fn a_write_in_the_first_object_after_a_set_back_is_a_candidate() {
+    let ahead = [(100, "a@99"), (104, ""), (706, ""), (130, "b@115")];
+    Archive::new().write(timeline(1), &ahead).assert_refuses(120, "--at-revision 1 or --at-revision 2");
+    let behind = [(100, "a@99"), (1000, ""), (500, "b@499"), (1200, "")];
+    Archive::new().write(timeline(1), &behind).assert_refuses(1050, "--at-revision 1 or --at-revision 2");
+}
+
+#[test]
 fn while_following_a_time_selects_a_state_only_between_writes() {
     let archive = Archive::new();
     let objects = [
@@ -248,6 +256,8 @@ fn a_moment_of_two_histories_needs_a_timeline_and_one_of_two_writers_does_not() 
     }
     assert_eq!([109, 0].map(|it| archive.at(it, &[original])), [Ok(2), Ok(4)]);
     assert_eq!(archive.advice(), "117000 Some(116999) {0: 3} 1;");
+    let later = timeline(140_000);
+    archive.write(later, &[(140, "a@89")]).assert_refuses(0, &format!("--timeline {}", later.id()));
 }
 
 #[test]

@@ -4,6 +4,7 @@ mod base;
 mod list;
 mod prune;
 
+use std::collections::BTreeMap;
 use std::fs::File;
 use std::io::Write as _;
 use std::path::{Path, PathBuf};
@@ -82,9 +83,7 @@ impl Choice {
         new_machine: NewMachine,
     ) -> Result<Vec<Piece<File>>, String> {
         let reader = Reader::open(&bucket(url)?, self.cluster_id, new_machine)?;
-        let timelines = self.timelines.iter().map(|id| reader.timeline(id)).collect::<Result<_, _>>()?;
-        let goal =
-            Goal { time: self.at, revisions: self.at_revision.iter().copied().collect(), timelines, slots };
+        let goal = self.goal(&reader, slots)?;
         let keep = |mut dump: Dump| {
             let mut file = files::temporary()?;
             dump.try_for_each(|part| file.write_all(&part)).map_err(files::of_temporary)?;
@@ -104,6 +103,23 @@ impl Choice {
             say!("kvctl: warning: the states of the shards are more than a minute apart");
         }
         Ok(pieces)
+    }
+
+    /// Refuses flags that may mean several states of a shard.
+    fn goal(&self, reader: &Reader, slots: Slots) -> Result<Goal, String> {
+        let timelines = self.timelines.iter().map(|id| reader.timeline(id)).collect::<Result<Vec<_>, _>>()?;
+        let revisions = BTreeMap::from_iter(self.at_revision.iter().copied());
+        if let Some((shard, _)) = self.at_revision.iter().find(|(shard, it)| revisions[shard] != *it) {
+            return Err(format!(
+                "--at-revision names several revisions of shard {shard}. Name one for each shard, as SHARD:REVISION"
+            ));
+        }
+        if self.at == Some(Time::Latest) {
+            let open = reader.shards.keys().filter(|id| !revisions.contains_key(id));
+            open.filter_map(|id| reader.locator(*id, &timelines).ok())
+                .try_for_each(|it| it.check_branches())?;
+        }
+        Ok(Goal { time: self.at, revisions, timelines, slots })
     }
 }
 

@@ -109,8 +109,7 @@ fn calendar(text: &str) -> Option<Timestamp> {
     // Go and Docker repeat the offset by its name.
     if let [.., offset, name] = &words[..]
         && is_offset(offset)
-        && (name == offset || name.bytes().all(|it| it.is_ascii_alphabetic()))
-        && !["AM", "PM"].contains(&&**name)
+        && (name == offset || is_abbreviation(name))
     {
         words.pop();
     }
@@ -128,6 +127,11 @@ fn calendar(text: &str) -> Option<Timestamp> {
     let of_date =
         || formats.iter().find_map(|format| strtime::parse(format, &spaced).ok()?.to_timestamp().ok());
     joined.parse().ok().or_else(of_mail).or_else(of_date)
+}
+
+/// Whether a word looks like `CET` or `MSK`. Another word, such as `yesterday`, changes the time.
+fn is_abbreviation(word: &str) -> bool {
+    (3..=5).contains(&word.len()) && word.bytes().all(|it| it.is_ascii_alphabetic())
 }
 
 fn is_offset(word: &str) -> bool {
@@ -209,6 +213,7 @@ mod tests {
                 "it is no date",
             ),
             ("2026-12-29 14:30 Europe/Atlantis", "has no zone Europe/Atlantis"),
+            ("2026-12-29 14:30 UTC yesterday|2026-12-29 02:30 +00:00 p", "is unclear"),
             ("1969-12-31T23:00Z", "before 1970"),
         ];
         for (texts, reason) in refusals {

@@ -283,7 +283,7 @@ mod tests {
         assert_eq!(before(ahead, 95), Ok(1));
         assert_eq!([107, 120].map(|it| before(ahead, it).unwrap_err()), ["2 or 3", "2 or 5"]);
         let behind = "set@8000 back@805 flush@806 set@8020 set@8030";
-        assert_eq!((before(behind, 8003), before(behind, 8025)), (Err("2 or 3".to_owned()), Ok(4)));
+        assert_eq!((before(behind, 8003), before(behind, 8025)), (Err("1 or 2 or 3".to_owned()), Ok(4)));
         let following = "set@90 follow@100 follow set flush detach@200 set@210";
         assert_eq!([95, 150, 205].map(|it| before(following, it)), [Ok(1), Err("3 or 5".to_owned()), Ok(6)]);
     }

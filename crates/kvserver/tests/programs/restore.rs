@@ -126,6 +126,60 @@ fn a_restore_brings_the_settings_back_unless_they_could_harm_the_cluster() {
 }
 
 #[test]
+fn a_restore_that_completes_an_interrupted_one_brings_the_settings_back() {
+    let old = Store::start("");
+    let file = old.path("backup");
+    old.ask("MSET a 1 b 2 c 3;CONFIG SET slowlog-max-len 5");
+    printed(&old.fixture, &format!("backup {file}"));
+    for flag in ["--force", "--keep-existing"] {
+        let new = Store::start("");
+        new.ask("MSET a 1 own 1");
+        let said = text(&new.kvctl(&format!("restore {file} {flag} --dry-run")));
+        assert!(said.contains("is left out: the cluster had keys"), "{said}");
+        new.ask("DEL own");
+        new.restore(&format!("{file} {flag}"));
+        assert_eq!(new.ask("DBSIZE;CONFIG GET slowlog-max-len"), "3 slowlog-max-len 5");
+    }
+}
+
+#[test]
+fn keep_existing_keeps_a_library_that_a_client_has_loaded() {
+    let store = Store::start("");
+    let file = store.path("backup");
+    let load = |name: &str, result: u8| {
+        let function = format!("redis.register_function('{name}', function() return {result} end)");
+        assert_eq!(store.ask(&format!(r##"FUNCTION LOAD "#!lua name={name}\n{function}""##)), name);
+    };
+    load("kept", 1);
+    load("lost", 1);
+    printed(&store.fixture, &format!("backup {file}"));
+    store.ask("FUNCTION FLUSH");
+    load("kept", 2);
+    assert!(store.restore(&format!("{file} --keep-existing")).contains("name=kept\" is left out"));
+    assert_eq!(store.ask("FCALL kept 0;FCALL lost 0"), "2 1");
+    store.restore(&format!("{file} --force"));
+    assert_eq!(store.ask("FCALL kept 0"), "1");
+}
+
+#[test]
+fn a_hash_that_comes_back_without_its_expired_fields_is_named() {
+    let store = Store::start("");
+    let file = store.path("backup");
+    wait_until("a backup has the field", || {
+        let _ = std::fs::remove_file(&file);
+        store.ask("HSET hash a 1 b 2;HPEXPIRE hash 1500 FIELDS 1 a");
+        printed(&store.fixture, &format!("backup {file}"));
+        store.ask("HEXISTS hash a") == "1"
+    });
+    let said = wait_for("the name of the hash", TIMEOUT, || {
+        let said = store.restore(&format!("{file} --force"));
+        said.contains("the expired fields of 1 key\n  hash\n").then_some(said)
+    });
+    assert!(said.contains("--resume-ttls"), "{said}");
+    assert_eq!(store.ask("HKEYS hash"), "b");
+}
+
+#[test]
 fn config_set_takes_precedence_over_the_file_until_it_sets_the_value_of_the_file() {
     let mut store =
         Store::start("maxmemory_policy=allkeys-lru\nnotify_keyspace_events=Ex\nslowlog_max_len=7\n");
@@ -218,6 +272,8 @@ fn keys_and_fields_that_have_expired_since_come_back_with_the_ttls_that_they_had
     store.ask(&format!("SET key 1 PXAT {deadline};HSET hash a 1 b 2;HPEXPIREAT hash {deadline} FIELDS 1 a"));
     printed(&store.fixture, &format!("backup {file}"));
     assert_fails(&store.kvctl(&format!("restore {file} --force --resume-ttls")), 2, "--resume-ttls=TIME");
+    let tomorrow = moment + 86_400_000;
+    assert_fails(&store.kvctl(&format!("restore {file} --force --resume-ttls={tomorrow}")), 2, "the future");
     // A day ago, both had a day more left than they have now.
     store.restore(&format!("{file} --prefix old: --resume-ttls={}", moment - 86_400_000));
     let times = store.ask("PEXPIRETIME old:key;HPEXPIRETIME old:hash FIELDS 2 a b");
@@ -328,6 +384,7 @@ fn an_archive_gives_its_moments_back_and_damage_is_refused_before_the_first_writ
         (" --at 2020-01-01T00:00Z", "is before the archive. Its first moment is"),
         (" --at 2200-01-01T00:00Z", "is after the end of the archive. Its last moment is"),
         (" --at-revision 99999", "has no revision 99999"),
+        (" --at-revision 3,4", "several revisions of shard 0"),
         (" --at latest --cluster 7", "has no cluster 0000000000000007"),
     ] {
         assert_fails(&new.kvctl(&format!("restore {archive}{flags}")), 1, error);
@@ -339,6 +396,7 @@ fn an_archive_gives_its_moments_back_and_damage_is_refused_before_the_first_writ
         let name = object.file_name().unwrap().to_str().unwrap();
         assert_fails(&new.kvctl(&format!("restore {archive} --at latest")), 1, name);
         assert_fails(&new.kvctl(&format!("archive verify {archive}")), 1, name);
+        assert_eq!(new.kvctl(&format!("archive list {archive}")).status.success(), part != ".flush");
         assert_eq!(new.ask("DBSIZE"), "0");
         flip_a_bit(&object);
     }
@@ -426,6 +484,13 @@ fn an_operator_orders_a_base_prunes_before_it_and_removes_a_timeline() {
     let bases = || objects(folder.path(), "/base/");
     assert!(bases()[1].to_str().unwrap().contains(&format!("/base/{:020}-", revision.as_u64().unwrap())));
     assert_eq!(reported(&old.fixture, "archive prune")["objects"], 0);
+    flip_a_bit(&bases()[1]);
+    assert_fails(
+        &old.kvctl("archive prune --retention 1ms --dry-run"),
+        1,
+        "not all objects would be removed",
+    );
+    flip_a_bit(&bases()[1]);
     printed(&old.fixture, "archive prune --retention 1ms --dry-run");
     assert_eq!(bases().len(), 2);
     printed(&old.fixture, "archive prune --retention 1ms");
@@ -441,6 +506,7 @@ fn an_operator_orders_a_base_prunes_before_it_and_removes_a_timeline() {
     assert_eq!(reported(&old.fixture, &format!("archive prune --timeline {other}"))["objects"], 1);
 
     let new = Store::start("");
+    assert_fails(&new.kvctl(&format!("archive prune {archive}")), 2, "--retention");
     assert_fails(&new.kvctl("archive base"), 1, "lack the setting `archive`");
     assert_fails(
         &new.kvctl(&format!("restore {archive} --at latest --timeline {other}")),
@@ -449,6 +515,38 @@ fn an_operator_orders_a_base_prunes_before_it_and_removes_a_timeline() {
     );
     new.restore(&format!("{archive} --at latest --timeline {own}"));
     assert_eq!(new.ask("GET a"), "1");
+}
+
+#[test]
+fn latest_needs_a_timeline_after_an_older_copy_has_run_in_place_of_the_original() {
+    let folder = tempfile::tempdir().unwrap();
+    let archive = folder.path().to_str().unwrap();
+    let mut store = Store::archiving(archive, "old");
+    await_archive(&store, archive, 1);
+    store.node = None;
+    let image = store.path("image");
+    assert!(Command::new("cp").arg("-a").arg(store.fixture.data()).arg(&image).status().unwrap().success());
+    let run_as = |store: &mut Store, owner: &str| {
+        store.node = Some(start_node(&store.fixture));
+        store.ask(&format!("SET owner {owner}"));
+        await_archive(store, archive, 1);
+        store.node = None;
+    };
+    run_as(&mut store, "production");
+    std::fs::remove_dir_all(store.fixture.data()).unwrap();
+    std::fs::rename(image, store.fixture.data()).unwrap();
+    run_as(&mut store, "staging");
+
+    let new = Store::start("");
+    let refused = new.kvctl(&format!("restore {archive} --at latest"));
+    assert_fails(&refused, 1, "several timelines");
+    let refusal = text(&refused);
+    let ids = refusal.lines().filter_map(|line| line.strip_prefix("  --timeline ")?.split(' ').next());
+    let owner = |id: &str| {
+        new.restore(&format!("{archive} --at latest --timeline {id} --force"));
+        new.ask("GET owner")
+    };
+    assert_eq!(Vec::from_iter(ids.map(owner)), ["production", "staging"]);
 }
 
 /// Release 0.4.0 has written the objects. They stay as they are when the format changes.

@@ -10,12 +10,13 @@ use crate::archive::flushes::{self, Found, Undo};
 use crate::archive::history::shown;
 use crate::archive::reader::Reader;
 use crate::ctl::output::Output;
-use crate::ctl::{OK, table};
+use crate::ctl::{FAILED, OK, table};
 use crate::sorting::SharedSort as _;
 
-/// `is_chosen` says that `--cluster` has chosen the only reader.
+/// `is_chosen` says that `--cluster` has chosen the only reader. Fails after the output if an
+/// object with flushes cannot be read.
 pub(super) fn run(readers: &[Reader], is_chosen: bool, output: &Output) -> u8 {
-    let mut watcher = Watcher::new("warning: ");
+    let mut watcher = Watcher::new("");
     let mut clusters = Vec::new();
     let mut sections = Vec::new();
     for reader in readers {
@@ -30,7 +31,7 @@ pub(super) fn run(readers: &[Reader], is_chosen: bool, output: &Output) -> u8 {
     let text =
         if output.is_json() { json!({ "clusters": clusters }).to_string() } else { sections.join("\n\n") };
     output.line(text.as_bytes());
-    OK
+    if watcher.damage.is_empty() { OK } else { FAILED }
 }
 
 /// One cluster.
@@ -83,7 +84,9 @@ impl Listing<'_> {
 
     fn flush_lines(&self) -> Vec<String> {
         if self.flushes.is_empty() {
-            return vec!["no FLUSHALL or FLUSHDB".to_owned()];
+            let mut objects = self.reader.shards.values().flat_map(|shard| &shard.objects);
+            let which = if objects.any(|it| it.name.has_flush()) { " that can be undone" } else { "" };
+            return vec![format!("no FLUSHALL or FLUSHDB{which}")];
         }
         let mut rows = vec![["shard", "flush", "time", "revision", "the state before it"].map(str::to_owned)];
         for (Found { timeline, flush }, undo) in &self.flushes {

@@ -12,6 +12,7 @@ use crate::archive::branches::{self, end_of};
 use crate::archive::catalog::{Range, Shard};
 use crate::archive::format::Timeline;
 use crate::archive::history::shown;
+use crate::archive::objects::check;
 use crate::archive::reader::Reader;
 use crate::archive::retention::{self, Obsolete};
 use crate::conf::Config;
@@ -48,11 +49,16 @@ pub(in crate::ctl) struct Prune {
 impl Prune {
     pub(super) fn run(&self, config: Option<&Config>, output: &Output) -> Result<u8, CtlError> {
         let settings = config.map(|config| &config.settings);
-        let usage =
-            |what: &str| CtlError::Usage(format!("name {what}, or with -f a configuration file that has it"));
+        let usage = |what: &str| {
+            CtlError::Usage(format!(
+                "name {what}, or with -f the configuration file of the nodes that write the archive"
+            ))
+        };
         let url =
             self.url.as_ref().or_else(|| settings?.archive.as_ref()).ok_or_else(|| usage("the archive"))?;
-        let retention = self.retention.or(settings.map(|it| it.archive_retention));
+        // The configuration file of another cluster says nothing about this archive.
+        let own = settings.filter(|it| it.archive.as_ref() == Some(url));
+        let retention = self.retention.or(own.map(|it| it.archive_retention));
         let open = || Reader::open(&bucket(url)?, self.cluster_id, KvMachine::without_commands);
         let now_ms = unix_time().as_millis() as u64;
         let plan = match (&self.timeline, retention) {
@@ -63,7 +69,10 @@ impl Prune {
             (None, None) => return Err(usage("the time to keep with --retention")),
         };
         let (parts, reader) = plan.map_err(CtlError::Start)?;
-        if !self.dry_run {
+        if self.dry_run {
+            let checked = parts.iter().try_for_each(|part| check(&reader.bucket, &part.kept));
+            checked.map_err(|error| CtlError::Start(format!("not all objects would be removed: {error}")))?;
+        } else {
             let removed = retention::remove(&reader.bucket, &parts, || false);
             removed.map_err(|error| CtlError::Start(format!("not all objects are removed: {error}")))?;
         }
