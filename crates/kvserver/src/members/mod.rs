@@ -47,7 +47,7 @@ mod facts;
 mod gate;
 mod inquiry;
 mod kept;
-mod notes;
+pub(crate) mod notes;
 mod occasion;
 mod premise;
 mod recover;

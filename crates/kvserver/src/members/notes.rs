@@ -186,7 +186,7 @@ fn push<T>(list: &mut Vec<T>, item: T) {
 }
 
 /// Reads a file of the directory; `None` if there is none. Blocks the thread.
-pub(super) fn read<D: Disk>(disk: &D, path: &Path) -> io::Result<Option<String>> {
+pub(crate) fn read<D: Disk>(disk: &D, path: &Path) -> io::Result<Option<String>> {
     let file = match disk.open(path) {
         Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(None),
         file => file?,
@@ -222,7 +222,7 @@ pub(super) fn peers_to_text(peers: &[PeerAddress]) -> String {
 }
 
 /// Replaces a file of the directory, durably. Blocks the thread.
-pub(super) fn write<D: Disk>(disk: &D, dir: &Path, name: &str, text: &str) -> io::Result<()> {
+pub(crate) fn write<D: Disk>(disk: &D, dir: &Path, name: &str, text: &str) -> io::Result<()> {
     let temporary = dir.join(format!("{name}.tmp"));
     remove(disk, &temporary)?;
     let file = disk.create(&temporary)?;

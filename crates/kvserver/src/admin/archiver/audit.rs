@@ -5,7 +5,7 @@
 //! |---|---|---|
 //! | comes every | 30 s | 60 s |
 //! | lists the base, the new log objects, and of the others | 4,000 | 1,000 |
-//! | reads the new log objects, and of the others | 64, or 2 MiB | 1 |
+//! | reads the new log objects, and of the others | 64, or 2 MiB | the same |
 //! | reads the base, at most every | 30 s, and 8 s for each MiB | ten times that |
 
 use std::collections::BTreeSet;
@@ -178,8 +178,7 @@ impl Audit {
         let mut chosen = first_of(unread.iter(), NEW_OBJECTS, NEW_BYTES);
         let old = Vec::from_iter(old.iter().filter(|it| it.name.last <= self.new.reached));
         let (earlier, later) = old.split_at(self.turn % old.len().max(1));
-        let count = if self.is_idle() { 1 } else { OLD_OBJECTS };
-        let old = first_of(later.iter().chain(earlier).copied(), count, OLD_BYTES);
+        let old = first_of(later.iter().chain(earlier).copied(), OLD_OBJECTS, OLD_BYTES);
         self.turn += old.len();
         chosen.extend(old);
         let pause = PERIOD.max(Duration::from_secs(self.chain.base.bytes / BASE_BYTES_PER_SECOND));

@@ -11,10 +11,11 @@
 //! Members that see different peers may both write. Their objects then overlap, so the choice needs
 //! no lock. All work on entries and objects is done on the blocking pool, and no write of a client
 //! waits for it. `lineage` recognises copies of a node, `checks` finds nodes with another archive,
-//! and `orders` has the requests of `kvctl archive base`.
+//! `horizon` says how far retention may go, and `orders` has the requests of `kvctl archive base`.
 
 mod audit;
 mod checks;
+mod horizon;
 mod lineage;
 mod log;
 mod orders;
@@ -40,14 +41,17 @@ use crate::archive::sharing::Sharing;
 use crate::background::Job;
 use crate::bucket::Bucket;
 use crate::conf::Config;
+use crate::date::unix_time;
 use crate::full_status::FullStatus;
 use crate::group::Group;
 use crate::runtime::spawn_for;
 use crate::stop::Stop;
+use crate::storage::directory;
 use crate::storage::forecast::needed_bytes;
 use crate::storage::space::Space;
 use crate::telemetry::status::StatusReporter;
 use audit::{Audit, Finding};
+use horizon::Horizon;
 use orders::Orders;
 use position::Position;
 use progress::{Outcome, Progress};
@@ -90,6 +94,8 @@ pub(crate) struct Archiver {
     sharing: Arc<Sharing>,
     bucket: Bucket,
     orders: Spin<Orders>,
+    /// It is opened in the first round.
+    horizon: Spin<Horizon>,
     /// Asks for the last round, and reports its end.
     closing: Stop,
     closed: Stop,
@@ -125,6 +131,7 @@ impl Archiver {
             sharing: Arc::clone(sharing),
             bucket,
             orders: Spin::default(),
+            horizon: Spin::default(),
             closing: Stop::default(),
             closed: Stop::default(),
         })
@@ -195,6 +202,9 @@ impl Archiver {
 
     /// Returns the period of the next round.
     fn round(self: &Arc<Self>, progress: &mut Progress) -> Duration {
+        if progress.home.is_none() {
+            self.open_horizon();
+        }
         if progress.home != self.home() {
             // Shards were enabled, or this cluster has become a shard of another one.
             *progress = Progress { home: self.home(), task: progress.task.take(), ..Progress::default() };
@@ -205,6 +215,7 @@ impl Archiver {
         self.publish(progress, is_ready);
         let members = self.reporter.overview();
         progress.learn(&members[1..], self.group.clock_ms());
+        self.observe_date(progress);
         self.collect_task(progress);
         progress.status.is_writer = is_ready && is_chosen(&members);
         if progress.status.is_writer {
@@ -225,6 +236,22 @@ impl Archiver {
             (_, false) => LOOK_PERIOD,
             (_, true) => UPLOAD_PERIOD,
         }
+    }
+
+    fn open_horizon(&self) {
+        let settings = &self.config.settings;
+        let dir = directory::path(&settings.data, self.group.id());
+        let date_ms = unix_time().as_millis() as u64;
+        let opened =
+            offload(|| Horizon::open(self.space.volume(), &dir, settings.archive_retention, date_ms));
+        self.horizon.lock(|horizon| *horizon = opened);
+    }
+
+    fn observe_date(&self, progress: &Progress) {
+        let Some(position) = progress.position else { return };
+        let date_ms = unix_time().as_millis() as u64;
+        let now = time::now();
+        self.horizon.lock(|horizon| horizon.observe(date_ms, position.name.time_ms, now));
     }
 
     fn write(self: &Arc<Self>, progress: &mut Progress) {
@@ -252,6 +279,7 @@ impl Archiver {
     fn upload(&self, progress: &mut Progress) -> io::Result<()> {
         if progress.position.is_none() {
             self.find_position(progress)?;
+            self.observe_date(progress);
         }
         // It is asked for after the position is known, so it is not before that position.
         let point = self.read_point();
@@ -291,7 +319,6 @@ impl Archiver {
                 position,
                 is_ordered: self.orders.lock(Orders::begin),
                 damaged: progress.damaged.clone(),
-                seeks_fork: progress.audit.is_none(),
             };
             progress.task = Some(fiber.spawn(move || Outcome::Surveyed(this.keep_up(&plan))));
         }

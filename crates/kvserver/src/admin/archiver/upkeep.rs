@@ -45,8 +45,6 @@ pub(super) struct Plan {
     pub(super) is_ordered: bool,
     /// The objects that audits could not read.
     pub(super) damaged: Vec<Name>,
-    /// Whether no audit has watched the timeline so far.
-    pub(super) seeks_fork: bool,
 }
 
 impl Archiver {
@@ -59,7 +57,8 @@ impl Archiver {
         let mut survey = Box::new(Survey {
             timeline,
             chain: None,
-            is_forked: plan.seeks_fork && offload(|| fork(&self.bucket, objects, |_| true))?.is_some(),
+            // An audit does not see a fork before the newest base.
+            is_forked: offload(|| fork(&self.bucket, objects, |_| true))?.is_some(),
             rivals: shard.rivals.first().copied(),
             removed,
             uploaded: None,
@@ -130,7 +129,7 @@ impl Archiver {
     }
 
     fn base_period(&self) -> Duration {
-        BASE_PERIOD.min(self.config.settings.archive_retention / 2)
+        BASE_PERIOD.min(self.horizon.lock(|horizon| horizon.retention()) / 2)
     }
 
     /// Returns [`Survey::next`], or `None` if a range needs a new base now.
@@ -203,12 +202,10 @@ impl Archiver {
         result
     }
 
-    /// Removes the objects that are too old, and returns whether it has. One clock that is ahead
-    /// does not make an object older.
+    /// Removes the objects that are too old, and returns whether it has.
     fn prune(&self, shard: &Shard, own: Timeline, leader_ms: u64) -> bool {
         let own_ms = unix_time().as_millis() as u64;
-        let oldest_ms =
-            leader_ms.min(own_ms).saturating_sub(self.config.settings.archive_retention.as_millis() as u64);
+        let oldest_ms = self.horizon.lock(|horizon| horizon.oldest_ms(leader_ms));
         let result = offload(|| {
             let parts = retention::obsolete(shard, own, oldest_ms, leader_ms.max(own_ms));
             retention::remove(&self.bucket, &parts, || self.is_closing())?;

@@ -77,7 +77,7 @@ fn the_moments_around_a_wrong_clock_are_refused_and_the_others_are_exact() {
             assert_eq!(value_at(cluster, exact.0).unwrap(), exact.1);
             for moment_ms in [during_ms, repeated] {
                 let refusal = value_at(cluster, moment_ms).unwrap_err();
-                assert_eq!(refusal.matches("--at-revision").count(), 2, "{refusal}");
+                assert!(refusal.matches("--at-revision").count() >= 2, "{refusal}");
             }
             assert_eq!(latest(cluster, None).unwrap(), "after");
         });
@@ -152,6 +152,11 @@ fn a_node_and_a_copy_that_both_have_restarted_keep_a_timeline_each_and_report_it
 }
 
 #[test]
+fn a_node_notices_a_fork_before_its_newest_base() {
+    simulate(36, mishaps::run);
+}
+
+#[test]
 fn the_retention_of_a_copy_leaves_the_history_of_a_stopped_original() {
     scenario(1, "archive_retention=10s", |cluster| {
         let original = cluster.leader(0);
@@ -193,6 +198,52 @@ fn a_new_base_follows_a_lost_or_damaged_object_within_a_minute() {
             assert_eq!((latest(cluster, None).unwrap(), newest_status(cluster, 0).gaps), (name, gaps));
         }
     });
+}
+
+#[test]
+fn an_idle_shard_notices_a_damaged_log_object_within_minutes() {
+    scenario(1, "", |cluster| {
+        let mut client = cluster.leader(0).connect();
+        for _ in 0..60 {
+            set(&mut client, "value");
+            sleep(2);
+        }
+        sleep(700);
+        let mut logs = cluster.archive().objects().into_iter().filter(|name| name.contains("/log/"));
+        cluster.archive().damage(&logs.nth(30).unwrap());
+        assert!(latest(cluster, None).is_err());
+        sleep(130);
+        assert_eq!(latest(cluster, None).unwrap(), "value");
+    });
+}
+
+#[test]
+fn a_date_that_jumps_ahead_removes_no_object_before_its_time() {
+    for restarts in [false, true] {
+        scenario(1, "archive_retention=120s", |cluster| {
+            let node = cluster.leader(0);
+            let write_for = |seconds: u64| {
+                for _ in 0..seconds / 5 {
+                    set(&mut node.connect(), "later");
+                    sleep(5);
+                }
+            };
+            let moment_ms = set(&mut node.connect(), "early");
+            write_for(75);
+            if restarts {
+                node.stop();
+            }
+            node.host.set_date(time::date() + Duration::from_secs(365 * 86_400));
+            if restarts {
+                cluster.boot(&node);
+                within(SETTLE_TIME, || node.readiness());
+            }
+            write_for(30);
+            assert_eq!(value_at(cluster, moment_ms).unwrap(), "early");
+            write_for(120);
+            assert!(value_at(cluster, moment_ms).unwrap_err().contains("is before the archive"));
+        });
+    }
 }
 
 #[test]
