@@ -2,7 +2,8 @@
 //!
 //! The sort is not stable, and a master sends its replicas the command and not its result. So a
 //! store that follows a source must move equal items in the same way. The algorithm is that of
-//! Bentley and McIlroy, "Engineering a Sort Function".
+//! Bentley and McIlroy, "Engineering a Sort Function", with the thresholds and the order of swaps
+//! that `pqsort.c` of Redis and Valkey has from NetBSD's `qsort` (BSD licence).
 
 use std::cmp::Ordering;
 use std::ops::Range;

@@ -1,4 +1,8 @@
 //! `Shape`: the area of a search, and the ranges of scores that hold its points.
+//!
+//! A master replicates a search and not its result. So the size of the searched cells and the
+//! centre of a polygon follow the formulas in Valkey's `geohash_helper.c` (BSD licence). The test
+//! for a point in a polygon is W. Randolph Franklin's PNPOLY, as in Valkey.
 
 use std::ops::Range;
 
