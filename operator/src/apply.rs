@@ -15,7 +15,7 @@ use serde::Serialize;
 use serde::de::DeserializeOwned;
 use serde_json::{Value, json};
 
-use crate::cluster::{Cluster, MANAGER, NUMBER, RESTORING, SERVING, SOURCE, hex, shard_of};
+use crate::cluster::{Cluster, MANAGER, NUMBER, RESTORING, SERVING, SOURCE, STRICT_PORTS, hex, shard_of};
 use crate::error::Error;
 use crate::nodes::Credentials;
 use crate::objects::{self, typed};
@@ -110,6 +110,7 @@ pub async fn objects(
     cluster: &Cluster<'_>,
     credentials: &Credentials,
     record: &Record,
+    ready_pods: &[&Pod],
     keeps_templates: bool,
     applied: &mut Applied,
 ) -> Result<(), Error> {
@@ -120,7 +121,7 @@ pub async fn objects(
     note_on_claims(cluster, record).await?;
     applied.versions.clear();
     applied.apply(cluster, objects::nodes_service(cluster), |_, _| {}).await?;
-    for service in objects::client_services(cluster) {
+    for service in objects::client_services(cluster, ready_pods) {
         applied.apply(cluster, service, |_, _| {}).await?;
     }
     cluster.spec.check()?;
@@ -145,19 +146,21 @@ pub async fn objects(
 
 /// Notes the cluster numbers and the restore on the claims, before any client writes. A later
 /// resource of the same name then knows that it must not found these shards, which backup they
-/// have, and whether that is complete.
+/// have, whether that is complete, and whether their clients expect strict ports.
 async fn note_on_claims(cluster: &Cluster<'_>, record: &Record) -> Result<(), Error> {
     let claims = cluster.api::<PersistentVolumeClaim>();
     let restoring = record.is_restoring.then_some("true");
+    let strict = cluster.has_strict_ports_by_default.then_some("true");
     for claim in claims.list_metadata(&cluster.of_shards()).await? {
         let number = shard_of(&claim).and_then(|id| record.shards.get(&id)?.number.as_deref());
         let noted = |key| claim.annotations().get(key).map(String::as_str);
         let source = record.filled_by.as_deref();
-        if number.is_some() && [NUMBER, RESTORING, SOURCE].map(noted) != [number, restoring, source] {
+        if number.is_some()
+            && [NUMBER, RESTORING, SOURCE, STRICT_PORTS].map(noted) != [number, restoring, source, strict]
+        {
             // A null removes the annotation.
-            let patch = Patch::Merge(
-                json!({"metadata": {"annotations": {NUMBER: number, RESTORING: restoring, SOURCE: source}}}),
-            );
+            let notes = json!({NUMBER: number, RESTORING: restoring, SOURCE: source, STRICT_PORTS: strict});
+            let patch = Patch::Merge(json!({"metadata": {"annotations": notes}}));
             claims.patch(&claim.name_any(), &PatchParams::default(), &patch).await?;
         }
     }

@@ -41,6 +41,8 @@ pub const REVISION: &str = "moon.internal/revision";
 pub const NUMBER: &str = "moon.internal/cluster-number";
 /// The annotation that a claim has until the restore is complete.
 pub const RESTORING: &str = "moon.internal/restoring";
+/// The annotation on the claims of a cluster that has strict ports by default.
+pub const STRICT_PORTS: &str = "moon.internal/strict-ports";
 /// The annotation with the time at which the shard of a claim was removed.
 pub const RETIRED: &str = "moon.internal/retired";
 
@@ -50,6 +52,8 @@ pub struct Cluster<'a> {
     pub spec: &'a Spec,
     pub name: String,
     pub namespace: String,
+    /// Each pass sets it first, from `ports::is_strict_by_default`.
+    pub has_strict_ports_by_default: bool,
     client: &'a Client,
     domain: &'a str,
 }
@@ -58,7 +62,15 @@ impl<'a> Cluster<'a> {
     /// `domain` is the DNS domain of Kubernetes.
     pub fn new(resource: &'a MoonCluster, client: &'a Client, domain: &'a str) -> Self {
         let (name, namespace) = (resource.name_any(), resource.namespace().unwrap_or_default());
-        Cluster { resource, spec: &resource.spec, name, namespace, client, domain }
+        Cluster {
+            resource,
+            spec: &resource.spec,
+            name,
+            namespace,
+            has_strict_ports_by_default: false,
+            client,
+            domain,
+        }
     }
 
     /// The objects of one kind in the namespace of the resource.

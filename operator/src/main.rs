@@ -6,7 +6,7 @@
 //! ```
 //!
 //! - `resource`, `status`: the custom resource. `schema`: its rules. `quantity`: sizes. `error`.
-//! - `cluster`: names, labels and API handles of one resource.
+//! - `cluster`: names, labels and API handles of one resource. `ports`: the ports of its nodes.
 //! - `objects`, `pod`, `overlay`: the Kubernetes objects, as a function of the spec and the record.
 //! - `nodes`: `/metrics`, `/readyz` and `kvctl`.
 //! - `verdict`, `obstacles`, `capacity`: what nodes say, why a pod waits, and how much data fits.
@@ -25,6 +25,7 @@ mod nodes;
 mod objects;
 mod overlay;
 mod pod;
+mod ports;
 mod verdict;
 
 mod apply;

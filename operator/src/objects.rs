@@ -1,13 +1,15 @@
 //! The Kubernetes objects of a cluster, as a function of its spec and its record.
 
 use k8s_openapi::api::apps::v1::StatefulSet;
-use k8s_openapi::api::core::v1::{ConfigMap, Service};
+use k8s_openapi::api::core::v1::{ConfigMap, Pod, Service};
 use k8s_openapi::api::policy::v1::PodDisruptionBudget;
+use kube::ResourceExt as _;
 use moon_plan::{Entry, Phase, ShardId};
 use serde::de::DeserializeOwned;
 use serde_json::{Value, json};
 
-use crate::cluster::{CLUSTER_PORT, Cluster, HTTP_PORT, PEER_PORT, REDIS_PORT, SERVING, SHARD};
+use crate::cluster::{Cluster, HTTP_PORT, PEER_PORT, REDIS_PORT, SERVING, SHARD};
+use crate::ports::{Ports, REDIS, STRICT_CLUSTER, STRICT_SENTINEL};
 
 /// Turns JSON that this program has written into an object of Kubernetes.
 pub fn typed<K: DeserializeOwned>(value: Value) -> K {
@@ -16,43 +18,48 @@ pub fn typed<K: DeserializeOwned>(value: Value) -> K {
 
 /// The headless service, which gives each pod a name before it is ready.
 pub fn nodes_service(cluster: &Cluster<'_>) -> Service {
-    let ports = [("rpc", PEER_PORT), ("redis", REDIS_PORT), ("http", HTTP_PORT), ("cluster", CLUSTER_PORT)];
+    let ports = Ports::of(cluster).all().into_iter().map(|(name, port)| json!({"name": name, "port": port}));
     typed(json!({
         "metadata": cluster.owned(cluster.nodes_name(), cluster.labels()),
         "spec": {
             "clusterIP": "None",
             "publishNotReadyAddresses": true,
             "selector": cluster.labels(),
-            "ports": ports.map(|(name, port)| json!({"name": name, "port": port})),
+            "ports": Vec::from_iter(ports),
         },
     }))
 }
 
 /// The services for plain, cluster and Sentinel clients.
 ///
-/// Cluster clients ask any port for the slots, and the answer names the cluster ports once sharding
-/// is on. So their service leads to the plain port, which is always open.
-pub fn client_services(cluster: &Cluster<'_>) -> [Service; 3] {
-    [("", 6379, None), ("-cluster", 6379, None), ("-sentinel", 26379, Some(0))].map(
-        |(suffix, port, shard)| {
-            let mut selector = cluster.labels();
-            selector.insert(SERVING.to_owned(), "true".to_owned());
-            selector.extend(shard.map(|shard: ShardId| (SHARD.to_owned(), shard.to_string())));
-            // Only plain clients can be outside Kubernetes: the others connect to pods by name.
-            let wanted = cluster.spec.service.clone().filter(|_| suffix.is_empty()).unwrap_or_default();
-            let mut metadata = cluster.owned(format!("{}{suffix}", cluster.name), cluster.labels());
-            metadata.annotations = wanted.annotations;
-            typed(json!({
-                "metadata": metadata,
-                "spec": {
-                    "type": wanted.type_,
-                    "loadBalancerSourceRanges": wanted.load_balancer_source_ranges,
-                    "selector": selector,
-                    "ports": [{"name": "redis", "port": port, "targetPort": "redis"}],
-                },
-            }))
-        },
-    )
+/// Without strict ports, all lead to the Redis port, which then answers every kind of client.
+pub fn client_services(cluster: &Cluster<'_>, ready_pods: &[&Pod]) -> [Service; 3] {
+    [
+        ("", 6379, REDIS, None),
+        ("-cluster", 6379, STRICT_CLUSTER, None),
+        ("-sentinel", 26379, STRICT_SENTINEL, Some(0)),
+    ]
+    .map(|(suffix, port, target, shard)| {
+        let mut selector = cluster.labels();
+        selector.insert(SERVING.to_owned(), "true".to_owned());
+        selector.extend(shard.map(|shard: ShardId| (SHARD.to_owned(), shard.to_string())));
+        let mut selected = ready_pods.to_vec();
+        selected.retain(|pod| selector.iter().all(|(key, value)| pod.labels().get(key) == Some(value)));
+        let target = Ports::of(cluster).target(target, &selected);
+        // Only plain clients can be outside Kubernetes: the others connect to pods by name.
+        let wanted = cluster.spec.service.clone().filter(|_| suffix.is_empty()).unwrap_or_default();
+        let mut metadata = cluster.owned(format!("{}{suffix}", cluster.name), cluster.labels());
+        metadata.annotations = wanted.annotations;
+        typed(json!({
+            "metadata": metadata,
+            "spec": {
+                "type": wanted.type_,
+                "loadBalancerSourceRanges": wanted.load_balancer_source_ranges,
+                "selector": selector,
+                "ports": [{"name": "redis", "port": port, "targetPort": target}],
+            },
+        }))
+    })
 }
 
 /// The conf file of a shard, and the flag that says whether its nodes may found a group.

@@ -25,7 +25,7 @@ use crate::error::Error;
 use crate::nodes::{Answer, Credentials, Metrics, Nodes};
 use crate::overlay::NODE_CONTAINER;
 use crate::verdict::{self, NodeStatus};
-use crate::{capacity, obstacles, pod};
+use crate::{capacity, obstacles, pod, ports};
 
 /// How long the volumes of a removed shard are kept.
 const KEEP_RETIRED: SignedDuration = SignedDuration::from_hours(24);
@@ -45,6 +45,18 @@ pub struct Observation {
     pub obsolete_jobs: Vec<Job>,
     /// Why a leader that serves its metrics does not answer `kvctl`.
     pub problem: Option<Error>,
+    /// Whether a ready node runs a release without strict ports.
+    pub lacks_strict_ports: bool,
+}
+
+impl Observation {
+    /// Returns the pods to which a service that selects them sends clients.
+    pub fn ready_pods(&self) -> Vec<&Pod> {
+        self.pods
+            .values()
+            .filter(|pod| passes_probe(pod) && pod.metadata.deletion_timestamp.is_none())
+            .collect()
+    }
 }
 
 /// The counters of each node at the previous sample, to compute rates.
@@ -174,6 +186,8 @@ pub async fn store(cluster: &Cluster<'_>, nodes: &Nodes<'_>, samples: &mut Sampl
         let pod = shard.pods.entry(node).or_default();
         match answer {
             Ok(Answer::Ready(metrics)) => {
+                seen.lacks_strict_ports |=
+                    metrics.label("kv_build_info", "version").is_some_and(ports::lacks_strict_ports);
                 shard.has_cross_slot_commands |= metrics.value("kv_cross_slot_commands_total") > Some(0.0);
                 let clients =
                     metrics.series("kv_connections").filter(|(labels, _)| !labels.contains("door=\"http\""));

@@ -10,12 +10,11 @@ use moon_plan::{NodeId, ShardId};
 use ring::{digest, hmac};
 use serde_json::{Value, json};
 
-use crate::cluster::{
-    CLUSTER_PORT, Cluster, HTTP_PORT, PEER_PORT, RECOVERY, REDIS_PORT, REVISION, SERVING, hex,
-};
+use crate::cluster::{Cluster, RECOVERY, REVISION, SERVING, hex};
 use crate::nodes::Credentials;
 use crate::objects::typed;
 use crate::overlay::{self, NODE_CONTAINER};
+use crate::ports::Ports;
 use crate::resource::{Backups, Restore, S3, Spec, text};
 
 /// The user of the image.
@@ -96,22 +95,23 @@ fn node(cluster: &Cluster<'_>, shard: ShardId) -> Value {
         volumes.push(json!({"name": "backups", "persistentVolumeClaim": {"claimName": claim}}));
     }
     let ordinal = json!({"fieldPath": "metadata.labels['apps.kubernetes.io/pod-index']"});
+    // Read at each start of the container, so the founders get `--join`, too.
+    let start = json!({"configMapKeyRef": {"name": cluster.set_name(shard), "key": "start"}});
+    let mut variables = vec![
+        json!({"name": "NODE", "valueFrom": {"fieldRef": ordinal}}),
+        json!({"name": "START", "valueFrom": start}),
+    ];
+    let ports = Ports::of(cluster);
+    variables.extend(ports.variables());
+    let container_ports =
+        ports.all().into_iter().map(|(name, port)| json!({"name": name, "containerPort": port}));
     let mut pod = base(spec, volumes);
     pod["containers"] = json!([{
         "name": NODE_CONTAINER,
         "image": spec.image,
         "args": arguments,
-        "env": [
-            {"name": "NODE", "valueFrom": {"fieldRef": ordinal}},
-            // Read at each start of the container, so the founders get `--join`, too.
-            {"name": "START", "valueFrom": {"configMapKeyRef": {"name": cluster.set_name(shard), "key": "start"}}},
-        ],
-        "ports": [
-            {"name": "rpc", "containerPort": PEER_PORT},
-            {"name": "redis", "containerPort": REDIS_PORT},
-            {"name": "http", "containerPort": HTTP_PORT},
-            {"name": "cluster", "containerPort": CLUSTER_PORT},
-        ],
+        "env": variables,
+        "ports": Vec::from_iter(container_ports),
         // Reading a large log takes time.
         "startupProbe": probe("/livez", 1, 1800),
         "livenessProbe": probe("/livez", 10, 6),

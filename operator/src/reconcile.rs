@@ -21,7 +21,7 @@ use crate::resource::MoonCluster;
 use crate::status::Status;
 use crate::users::Users;
 use crate::verdict::Wording;
-use crate::{backup, capacity, pod};
+use crate::{backup, capacity, pod, ports};
 
 /// The time between two passes while something changes.
 const BUSY_INTERVAL: Duration = Duration::from_secs(1);
@@ -87,14 +87,14 @@ pub async fn reconcile(
     let Some(resource) = resource.filter(|it| it.metadata.deletion_timestamp.is_none()) else {
         return Ok(controller::Action::await_change());
     };
-    let cluster = Cluster::new(&resource, &operator.client, &operator.options.cluster_domain);
+    let mut cluster = Cluster::new(&resource, &operator.client, &operator.options.cluster_domain);
     let uid = resource.uid().unwrap_or_default();
     let mut memory = operator.memories().remove(&uid).map(|(memory, _)| memory).unwrap_or_default();
     let before = resource.status.clone().unwrap_or_default();
     let mut status = Status { observed_generation: resource.metadata.generation, ..before.clone() };
 
     let start = Instant::now();
-    let outcome = pass(&cluster, &operator, &mut memory, &mut status).await;
+    let outcome = pass(&mut cluster, &operator, &mut memory, &mut status).await;
     operator.monitor.count_pass(start.elapsed());
     if outcome.is_err() {
         operator.monitor.count_error();
@@ -127,11 +127,13 @@ pub async fn reconcile(
 
 /// Returns the step that was taken. `status` gets the new record and the report.
 async fn pass(
-    cluster: &Cluster<'_>,
+    cluster: &mut Cluster<'_>,
     operator: &Operator,
     memory: &mut Memory,
     status: &mut Status,
 ) -> Result<Step, Error> {
+    cluster.has_strict_ports_by_default = ports::is_strict_by_default(cluster, status).await?;
+    let cluster = &*cluster;
     let (record, is_paused) = (status.record(), cluster.spec.paused);
     // Without the Secrets the pods are still reported.
     let credentials = apply::credentials(cluster).await;
@@ -147,6 +149,9 @@ async fn pass(
     if let Some(nodes) = &nodes {
         observe::store(cluster, nodes, &mut memory.samples, &mut seen).await;
     }
+    // The first nodes of a cluster show a release that the tag of their image does not name.
+    let has_old_founder = status.cluster_number.is_empty() && seen.lacks_strict_ports;
+    status.strict_ports_by_default = Some(cluster.has_strict_ports_by_default && !has_old_founder);
     seen.state.problems = seen.state.problems.take().map(|problems| memory.wording.steady(problems));
     seen.state.unapplied.clone_from(&memory.unapplied);
     let wish = cluster.resource.wish(capacity::of_template(&pod::extended_node(cluster, 0)));
@@ -161,7 +166,7 @@ async fn pass(
         )),
         Ok(credentials) if !is_paused && !record.shards.is_empty() => {
             let is_held = held_template(facts, &memory.trends).is_some();
-            apply::objects(cluster, credentials, &record, is_held, &mut memory.applied).await
+            apply::objects(cluster, credentials, &record, &seen.ready_pods(), is_held, &mut memory.applied).await
         }
         _ => Ok(()),
     };

@@ -131,8 +131,9 @@ fn restrict_own_containers(container: &mut Value) {
         "the operator owns the mounts /data, /etc/kvserver, /secrets, /backups and /s3",
     );
     own(
-        "!has(self.ports) || self.ports.all(it, !has(it.name) || !(it.name in ['rpc', 'redis', 'http', 'cluster']))",
-        "the operator owns the ports rpc, redis, http and cluster",
+        "!has(self.ports) || self.ports.all(it, !has(it.name) \
+         || !(it.name in ['rpc', 'redis', 'http', 'cluster', 'redis-cluster', 'redis-sentinel', 'redis-replica']))",
+        "the operator owns the ports rpc, redis, http, cluster, redis-cluster, redis-sentinel and redis-replica",
     );
     for probe in ["startupProbe", "livenessProbe", "readinessProbe"] {
         let requests = ["httpGet", "exec", "tcpSocket", "grpc"].map(|it| format!("!has(self.{probe}.{it})"));

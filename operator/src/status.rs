@@ -63,6 +63,9 @@ pub struct Status {
     pub filled_by: Option<String>,
     /// Whether clients have used commands that sharding refuses.
     pub cross_slot_commands: bool,
+    /// Whether the cluster was created with strict ports. settings.strict_ports overrides it.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub strict_ports_by_default: Option<bool>,
 }
 
 /// The state of one shard.

@@ -1297,8 +1297,10 @@ spec:
                             rule: "!(self.name in ['kvserver', 'kvctl']) || !has(self.env) || self.env.all(it, !(it.name in ['NODE', 'START']) && !it.name.startsWith('KVSERVER_'))"
                           - message: the operator owns the mounts /data, /etc/kvserver, /secrets, /backups and /s3
                             rule: "!(self.name in ['kvserver', 'kvctl']) || !has(self.volumeMounts) || self.volumeMounts.all(it, !(it.mountPath in ['/data', '/etc/kvserver', '/secrets', '/backups', '/s3']))"
-                          - message: the operator owns the ports rpc, redis, http and cluster
-                            rule: "!(self.name in ['kvserver', 'kvctl']) || !has(self.ports) || self.ports.all(it, !has(it.name) || !(it.name in ['rpc', 'redis', 'http', 'cluster']))"
+                          - message: >-
+                              the operator owns the ports rpc, redis, http, cluster, redis-cluster,
+                              redis-sentinel and redis-replica
+                            rule: "!(self.name in ['kvserver', 'kvctl']) || !has(self.ports) || self.ports.all(it, !has(it.name) || !(it.name in ['rpc', 'redis', 'http', 'cluster', 'redis-cluster', 'redis-sentinel', 'redis-replica']))"
                           - message: "the operator owns the request of startupProbe: only its times can change"
                             rule: "!(self.name in ['kvserver', 'kvctl']) || !has(self.startupProbe) || !has(self.startupProbe.httpGet) && !has(self.startupProbe.exec) && !has(self.startupProbe.tcpSocket) && !has(self.startupProbe.grpc)"
                           - message: "the operator owns the request of livenessProbe: only its times can change"
@@ -3268,8 +3270,8 @@ spec:
                   x-kubernetes-int-or-string: true
                 default: {}
                 description: >-
-                  Keys of the configuration file, such as max_memory. A change restarts the pods one by
-                  one.
+                  Keys of the configuration file, such as max_memory. A change restarts the pods
+                  one by one.
                 maxProperties: 64
                 type: object
                 x-kubernetes-validations:
@@ -3662,6 +3664,12 @@ spec:
                 default: ""
                 description: What the operator does, or waits for. Empty if everything is as in the spec.
                 type: string
+              strictPortsByDefault:
+                description: >-
+                  Whether the cluster was created with strict ports. settings.strict_ports
+                  overrides it.
+                nullable: true
+                type: boolean
               users:
                 description: The ACL users that the operator manages.
                 items:

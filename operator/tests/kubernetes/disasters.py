@@ -64,7 +64,8 @@ def lose_shard() -> None:
     moon.create(shards=2)
     moon.settle(2, shards=2)
     moon.client().pipeline([("SET", n, n) for n in range(100)])
-    kept = {str(n) for n, slot in enumerate(moon.client().pipeline([("CLUSTER", "KEYSLOT", n) for n in range(100)])) if slot < 8192}
+    slots = moon.client("-cluster").pipeline([("CLUSTER", "KEYSLOT", n) for n in range(100)])
+    kept = {str(n) for n, slot in enumerate(slots) if slot < 8192}
     lose(moon, 1, 0)
     condition = moon.reports("Ready", "False", "ShardLost", "allow=replace-")
     throughout("the shard stays lost", 5, lambda: moon.condition("Ready")["reason"] == "ShardLost")

@@ -151,7 +151,7 @@ def hot_slot() -> None:
     """Writes to one slot are reported, and add no shard."""
     demo.patch(sharding=True, autoscaling={"shards": {"max": 2, "writesPerSecond": 400}, **DELAYS})
     until("sharding is on", lambda: any(reason == "EnableSharding" for reason, _ in demo.events()))
-    slot = demo.client().call("CLUSTER", "KEYSLOT", "hot")
+    slot = demo.client("-cluster").call("CLUSTER", "KEYSLOT", "hot")
     with traffic("demo.default.svc", demo.password(), [("INCR", "hot")] * 200):
         until("the slot is reported", lambda: f"slot {slot} " in demo.condition("ScalingLimited").get("message", ""))
         throughout("there is one shard", 2 * DELAYS["scaleUpAfterSeconds"], lambda: len(demo.status()["shards"]) == 1)
@@ -178,7 +178,7 @@ def memory() -> None:
     assert [shard["slots"] for shard in status["shards"]] == [8192, 8192], status
     print(kubectl("get", "mooncluster", "-o", "wide"))
     assert client.pipeline([("GET", key) for key in keys]) == [key.ljust(8000) for key in keys]
-    slot = client.call("CLUSTER", "KEYSLOT", keys[0])
+    slot = demo.client("-cluster").call("CLUSTER", "KEYSLOT", keys[0])
     for first, last, (host, port, *_), *_ in demo.client("-cluster").call("CLUSTER", "SLOTS"):
         node = Redis(host, demo.password(), port)
         exists = partial(node.call, "EXISTS", keys[0])

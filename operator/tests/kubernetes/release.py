@@ -2,6 +2,7 @@
 
 from cluster import IMAGE, Moon, claim, install, kubectl, throughout, until
 from load import LONGEST_PAUSE_SECONDS
+from ports import serves_all_clients
 
 OLD_IMAGE = "kvserver:0.3.0"
 
@@ -34,6 +35,7 @@ def from_release() -> None:
         until("all nodes are new", lambda: not containers & (plain.containers() | sharded.containers()))
         assert identities() == before
         assert {pod["spec"]["containers"][0]["image"] for pod in plain.items("pods") + sharded.items("pods")} == {IMAGE}
+        serves_all_clients(plain, is_strict=False)
     for moon in (plain, sharded):
         kubectl("delete", "mooncluster", moon.name)
     assert load.longest_ever <= LONGEST_PAUSE_SECONDS, f"writes paused for {load.longest_ever:.2f} s"

@@ -19,6 +19,7 @@ import encryption
 import life
 import operators
 import options
+import ports
 import release
 import scaling
 import static
@@ -34,8 +35,9 @@ PARTS_AT_ONCE = 4
 FIRST: list[Part] = [release.from_release]
 # Each has clusters of its own, and mostly waits. The longest come first.
 INDEPENDENT: list[Part] = [scaling.drain, scaling.hpa, backups.bucket, backups.restore, disasters.lose_majority, disasters.recover_by_hand]
-INDEPENDENT += [disasters.lose_shard, encryption.tls, backups.restore_over_data, conditions.blind, conditions.low_limit]
-INDEPENDENT += [conditions.waiting_pod, scaling.sharding_guard, options.pod_template, options.declarations, static.static_manifests]
+INDEPENDENT += [ports.strict_ports, disasters.lose_shard, encryption.tls, backups.restore_over_data, conditions.blind]
+INDEPENDENT += [conditions.low_limit, conditions.waiting_pod, scaling.sharding_guard, options.pod_template, options.declarations]
+INDEPENDENT += [static.static_manifests]
 # They change the cluster `demo`, one after the other, under a checked load.
 LOADED: list[Part] = [life.refuse, life.upgrade, life.rollout_restart, life.drop_status, life.kill_leader, life.lose_volume]
 LOADED += [life.members, life.reads, life.hot_slot, life.memory]
