@@ -65,7 +65,7 @@ def main(program: str, *commands: str) -> bool:
         conf, log = Path(directory, "kv.conf"), Path(directory, "log")
         nodes = (f"node{id}ip={HOST}\nnode{id}port={PEER_PORT + id}\nnode{id}resp={REDIS_PORT + id}\n" for id in range(NODES))
         # A busy machine must not cause an election, which clients would notice.
-        conf.write_text("".join(nodes) + f"election_ms=1000\ncluster_port_offset={CLUSTER_PORT - REDIS_PORT}\n")
+        conf.write_text("".join(nodes) + f"election_ms=1000\nstrict_ports=on\ncluster_port_offset={CLUSTER_PORT - REDIS_PORT}\n")
         start = [program, "cluster", "--shards", "3", "-f", str(conf), "--data", directory]
         with log.open("w") as file:
             cluster = subprocess.Popen(start, stdin=subprocess.DEVNULL, stdout=file, stderr=file)

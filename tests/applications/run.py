@@ -57,7 +57,10 @@ def wait(what, look):
 
 
 class Cluster:
-    """Three nodes."""
+    """Three nodes with a configuration file of release 0.4.0.
+
+    The file must not get `strict_ports`: it shows that cluster and Sentinel clients keep working at the Redis port.
+    """
 
     def __init__(self, program, directory):
         self.program, self.directory = program, directory

@@ -153,7 +153,7 @@ class Moon:
         self.ports = [first + 10 + id for id in range(nodes)]
         self.conf = machine.directory / f"{first}.conf"
         lines = [f"node{id}ip={HOST}\nnode{id}port={first + id}\nnode{id}resp={port}\n" for id, port in enumerate(self.ports)]
-        lines += [f"password={password}\n" if password else "", "cluster_port_offset=10\n" if shards else "", "protected_mode=off\n"]
+        lines += [f"password={password}\n" if password else "", "strict_ports=on\ncluster_port_offset=10\n", "protected_mode=off\n"]
         self.conf.write_text("".join(lines) + settings)
         self.flags = ["-f", self.conf, "--data", f"data-{first}"]
         if shards:

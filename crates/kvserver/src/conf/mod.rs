@@ -10,6 +10,8 @@ mod modes;
 
 mod nodes;
 
+mod ports;
+
 mod credentials;
 
 #[doc(hidden)]

@@ -87,7 +87,7 @@ fn is_name(text: &str) -> bool {
 }
 
 /// Whether only programs on the same machine reach such a host.
-fn is_loopback(host: &str) -> bool {
+pub(super) fn is_loopback(host: &str) -> bool {
     let name = host.trim_end_matches('.').to_ascii_lowercase();
     host.parse().map_or(name == "localhost" || name.ends_with(".localhost"), |ip: IpAddr| ip.is_loopback())
 }

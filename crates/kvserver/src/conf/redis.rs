@@ -65,7 +65,7 @@ const ROWS: &[(&str, Action, &str)] = &[
         "Remove it: with `tls_cert=FILE`, all connections use TLS with fixed protocol versions and ciphers."),
     ("replicaof slaveof", RefuseUnless("no one"),
         "List all nodes in the configuration file: `kvserver reference -n 3` prints one. The nodes elect their leader."),
-    ("sentinel", Refuse, "Remove it: failover is built in, and every node answers Sentinel clients."),
+    ("sentinel", Refuse, "Remove it: failover is built in, and every node answers Sentinel clients at `sentinel_port_offset=NUMBER`."),
     ("replica-priority slave-priority", Ignore, "Run `kvctl member priority`, or use `preferred_zone=ZONE`."),
     ("availability-zone", Ignore, "Use `node0zone=ZONE`, with the id of the node."),
     ("*-announce-ip *-announce-hostname", Ignore,
@@ -77,7 +77,7 @@ const ROWS: &[(&str, Action, &str)] = &[
     ("repl-* replica-* slave-* min-replicas-max-lag min-slaves-max-lag dual-channel-*", Ignore,
         "Remove it: Raft replicates the data, and every node accepts reads and writes."),
     ("cluster-enabled", RefuseUnless("no"),
-        "Remove it: every node serves every key. Shards are added at run time, and Redis Cluster clients then use `cluster_port_offset=NUMBER`."),
+        "Remove it: every node serves every key. Shards are added at run time, and Redis Cluster clients use `cluster_port_offset=NUMBER`."),
     ("cluster-allow-* cluster-announce-* cluster-blacklist-ttl cluster-compatibility-* cluster-config-* cluster-databases cluster-link-* \
       cluster-manual-failover-timeout cluster-migration-* cluster-port cluster-preferred-* cluster-replica-* cluster-require-* \
       cluster-slave-* cluster-slot-* slot-migration-*", Ignore, "Remove it: shards have no such setting."),

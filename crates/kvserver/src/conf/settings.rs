@@ -136,10 +136,12 @@ macro_rules! with_keys { ($make:ident) => { $make! {
         "Who may connect to unix_socket. 770 admits the group of the node's user.";
     + hello_server: String = "moon", "text", text,
         "What HELLO returns as the name of the server. Set it to redis for clients that check it, as redis-py does before it enables client-side caching.";
+    + strict_ports: bool = "off", "on or off", switch,
+        "Whether each port has one identity: a standalone Redis, a node of a Redis Cluster, or a Sentinel. With off the Redis port answers as all three, so some libraries choose a wrong mode. With on, Redis Cluster clients need the cluster port, and Sentinel clients need sentinel_port_offset. Equal on all nodes.";
     + cluster_port_offset: u16 = "10000", "0 to 65535", |text| count(0, 65_535)(text).map(|offset| offset as u16),
-        "In a cluster with shards, each node also listens for Redis Cluster clients: on the port of nodeNresp plus this. 0 opens no such listener. Equal on all nodes of a shard.";
+        "With strict_ports or with shards, each node also listens for Redis Cluster clients: on the port of nodeNresp plus this. 0 opens no such listener. Equal on all nodes of a shard.";
     + sentinel_port_offset: u16 = "0", "0 to 65535", |text| count(0, 65_535)(text).map(|offset| offset as u16),
-        "Each node also listens as a Sentinel: on the port of nodeNresp plus this. For clients that check the mode of a Sentinel, as StackExchange.Redis does. Other clients can ask the Redis port. 0 opens no such listener. Equal on all nodes of a shard.";
+        "Each node also listens as a Sentinel: on the port of nodeNresp plus this. Without strict_ports, clients that do not check the mode of a Sentinel can also ask the Redis port. 0 opens no such listener. Equal on all nodes of a shard.";
     + replica_port_offset: u16 = "0", "0 to 65535", |text| count(0, 65_535)(text).map(|offset| offset as u16),
         "Each node also listens as a replica: on the port of nodeNresp plus this. SENTINEL REPLICAS lists these ports, for clients that read from replicas. 0 opens no such listener, and lists no replicas. Equal on all nodes of a shard.";
     + preferred_zone: Option<String> = "", "the nodeNzone of some node, none for no preference", zone,
@@ -162,6 +164,8 @@ macro_rules! with_keys { ($make:ident) => { $make! {
         "Idle time of a Redis connection after which the kernel sends TCP keepalive probes. The connection to a dead machine is closed after about twice this time.";
     stop_timeout_ms: Duration = "5000", "milliseconds, 0 to 600000", milliseconds(0, 600_000),
         "How long a graceful shutdown (SIGTERM or SIGINT) waits for requests in flight.";
+    + drain_ms: Duration = "2000", "milliseconds, 0 to 600000", milliseconds(0, 600_000),
+        "How long a node sends its Redis clients to other nodes before a graceful shutdown begins. It is not ready meanwhile, and still serves. Make it longer than your load balancer needs to notice that. It applies with strict_ports, or if the cluster has Sentinel clients.";
     snapshot_log_bytes: usize = "64MiB", "bytes, 64KiB to 64GiB", bytes(64 << 10, 64 << 30),
         "A snapshot is taken, and the log before it removed, when so many bytes of commands were written, but not before the log is as large as the last snapshot. While the data is small, that happens earlier: when they are eight times as many as the data has, but at least 8 MiB. Smaller saves disk space and makes restarts faster, larger writes fewer snapshots. A node needs a disk of about four times its data, four times this value, and 64 MiB. When less is free than the next snapshot needs, it refuses writes that add data.";
     trailing_entries: usize = "10000", "entries, 0 to 10000000", count(0, 10_000_000),
@@ -459,6 +463,8 @@ fn conf_file(nodes: usize, has_secret: bool) -> String {
          # nodeNzone: the data centre or availability zone of node N, such as eu-west-1a. Each node uses the value in its own file.\n",
     );
     out.push_str(&node_lines(nodes));
+    // The Sentinel ports and the replica ports are above the ports of all nodes.
+    let offset = (nodes.div_ceil(PORT_GROUP) * 3 * PORT_GROUP).next_multiple_of(100);
     for key in KEYS {
         out.push('\n');
         let mut line = String::from("#");
@@ -475,7 +481,9 @@ fn conf_file(nodes: usize, has_secret: bool) -> String {
         // Other keys are comments, so that they can be added, and follow the defaults of later
         // releases.
         let (mark, value) = match key.name {
-            "protected_mode" => ("", "on".to_owned()),
+            "protected_mode" | "strict_ports" => ("", "on".to_owned()),
+            "sentinel_port_offset" => ("", offset.to_string()),
+            "replica_port_offset" => ("", (2 * offset).to_string()),
             "hello_server" => ("", "redis".to_owned()),
             "cluster_secret" if has_secret => ("", secret::generate()),
             _ => ("#", key.default.to_owned()),

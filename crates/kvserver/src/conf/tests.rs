@@ -23,6 +23,9 @@ fn assert_error(text: &str, expected: &str) {
     assert_eq!(parse(text).expect_err("must be refused").to_string(), expected);
 }
 
+/// The lines for clients that all new files have.
+const NEW: &str = "hello_server=redis\nstrict_ports=on\nsentinel_port_offset=100\nreplica_port_offset=200\n";
+
 fn conf_file(name: &str) -> std::path::PathBuf {
     Path::new(env!("CARGO_MANIFEST_DIR")).join("../../conf").join(name)
 }
@@ -36,7 +39,7 @@ fn the_seeds_conf_file_has_three_nodes_with_four_keys_each() {
         assert_eq!(node.resp, Some(format!("127.0.0.1:{}", 21930 + id).parse().unwrap()));
         assert_eq!(node.http, Some(format!("127.0.0.1:{}", 21940 + id).parse().unwrap()));
     }
-    assert_eq!(config.settings, parse(&format!("{NODES}hello_server=redis\n")).unwrap().settings);
+    assert_eq!(config.settings, parse(&format!("{NODES}{NEW}")).unwrap().settings);
 }
 
 #[test]
@@ -53,14 +56,16 @@ fn the_reference_lists_exactly_the_known_keys_with_their_defaults() {
         given.iter().map(|(key, (value, _))| (key.as_str(), value.as_str())).collect();
     // New files turn on what files of earlier releases do without.
     let value = |key: &Key| match key.name {
-        "protected_mode" => "on",
+        "protected_mode" | "strict_ports" => "on",
+        "sentinel_port_offset" => "100",
+        "replica_port_offset" => "200",
         "hello_server" => "redis",
         _ => key.default,
     };
     let mut known: Vec<(&str, &str)> = KEYS.iter().map(|key| (key.name, value(key))).collect();
     known.sort_unstable();
     assert_eq!(given, known);
-    let settings = parse(&format!("{NODES}protected_mode=on\nhello_server=redis\n")).unwrap().settings;
+    let settings = parse(&format!("{NODES}protected_mode=on\n{NEW}")).unwrap().settings;
     assert_eq!(parse(&text).unwrap().settings, settings);
     assert_eq!(parse(&uncommented).unwrap().settings, settings);
 }
@@ -68,7 +73,7 @@ fn the_reference_lists_exactly_the_known_keys_with_their_defaults() {
 #[test]
 fn keys_can_be_added_to_a_reference() {
     for Key { name, default, .. } in
-        KEYS.iter().filter(|key| !["protected_mode", "hello_server"].contains(&key.name))
+        KEYS.iter().filter(|key| key.name != "protected_mode" && !NEW.contains(&format!("{}=", key.name)))
     {
         parse(&format!("{}{name}={default}\n", reference())).unwrap();
     }

@@ -141,6 +141,7 @@ impl Plan {
         };
         plan.set("node0ip", "127.0.0.1");
         plan.set("hello_server", "redis");
+        plan.set("strict_ports", "on");
         plan.set("log_file", "/dev/stdout");
         plan.set("protected_mode", if defaults.is_protected { "on" } else { "off" });
         let problems: Vec<String> = directives.iter().filter_map(|it| plan.apply(it).err()).collect();
@@ -229,6 +230,10 @@ impl Plan {
             if http != peer {
                 self.set("node0http", &format!("127.0.0.1:{http}"));
             }
+        }
+        // Strict ports would open the cluster port, which Redis does not have.
+        if self.config().is_ok_and(|config| config.settings.strict_ports) {
+            self.keys.entry("cluster_port_offset".into()).or_insert_with(|| "0".into());
         }
     }
 

@@ -25,6 +25,7 @@ mod members;
 mod memory;
 mod monitoring;
 mod operator;
+mod port_layout;
 mod prompt;
 mod redis_server;
 mod reference;
@@ -338,7 +339,7 @@ fn check_and_reference_print_the_settings() {
 
 #[test]
 fn a_reader_that_has_enough_is_no_error() {
-    let fixture = Fixture::new(3, "");
+    let fixture = Fixture::new(3, "strict_ports=on\ncluster_port_offset=0\n");
     let mut check = fixture.kvserver(&["check"]).spawn().unwrap();
     drop(check.stdout.take());
     let output = check.wait_with_output().unwrap();

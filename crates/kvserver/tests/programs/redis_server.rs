@@ -531,3 +531,19 @@ fn check_prints_the_conf_file_that_is_equal_to_a_redis_conf() {
     assert_fails(&check("kv.conf"), 0, "resp 0.0.0.0:7000");
     assert_fails(&check("kv.conf"), 0, "\nmax_memory=1MiB\n");
 }
+
+#[test]
+fn probes_for_a_cluster_or_a_sentinel_are_refused_unless_strict_ports_are_off() {
+    let volume = Volume::new();
+    let refusals = || ["cluster info", "sentinel masters"].map(|probe| volume.ask(probe).contains("ERR"));
+    let settings = || text(&volume.command(server_path(), &["check", "kvserver.conf"]).output().unwrap());
+    let server = volume.start(&[]);
+    assert_eq!(refusals(), [true; 2]);
+    assert_eq!(settings().matches("_port_offset=0\n").count(), 3);
+    server.stop();
+
+    let mut server = Server::of(Guard::start(volume.server(&[]).env("KVSERVER_STRICT_PORTS", "off")));
+    server.log.wait_for("Ready to accept connections");
+    assert_eq!(refusals(), [false; 2]);
+    assert!(settings().contains("\ncluster_port_offset=10000\n"));
+}

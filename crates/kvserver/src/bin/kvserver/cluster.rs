@@ -69,7 +69,7 @@ pub(crate) fn run(
     }
     let shard_count = shards::count(&config, wanted_shards)?;
     let settings = with_shared_machine(settings, &config, shard_count.unwrap_or(1));
-    let stop_time = config.settings.stop_timeout_ms + STOP_MARGIN;
+    let stop_time = config.settings.drain_ms + config.settings.stop_timeout_ms + STOP_MARGIN;
     let shards = shards::lay_out(settings, config, shard_count)?;
     if let Some(dir) = &log_dir {
         std::fs::create_dir_all(dir)
@@ -452,7 +452,7 @@ fn print_table(shards: &[Shard], states: &[Vec<NodeStatus>]) {
     let shown = |address: String| if address.is_empty() { "-".to_owned() } else { address };
     for (number, (shard, states)) in shards.iter().zip(states).enumerate() {
         for (Member { id, rpc, resp, http }, state) in members(&shard.config).into_iter().zip(states) {
-            let cluster = shown(shard.cluster_address(&resp).unwrap_or_default());
+            let cluster = shown(beside(&resp, config.settings.cluster_port_offset).unwrap_or_default());
             let number = number.to_string();
             let id = id.to_string();
             let pid = state.pid.to_string();
@@ -460,6 +460,7 @@ fn print_table(shards: &[Shard], states: &[Vec<NodeStatus>]) {
                 &line([&number, &id, state.role.as_str(), &rpc, &shown(resp), &cluster, &shown(http), &pid]);
         }
     }
+    out += &further_ports(first, &nodes);
     out += &hint;
     // As this program was started, so that the line works in the same place.
     let program = std::env::args_os().next().map_or_else(|| "kvserver".into(), PathBuf::from);
@@ -467,4 +468,29 @@ fn print_table(shards: &[Shard], states: &[Vec<NodeStatus>]) {
     out += &format!("\n     {}\nCtrl-C stops all nodes.\n", command_line(&program, &status));
     // Standard output may be closed; the cluster runs anyway.
     let _ = std::io::stdout().lock().write_all(out.as_bytes());
+}
+
+/// Returns the lines with the cluster ports, Sentinel ports and replica ports that a shard has.
+fn further_ports(shard: &Shard, nodes: &[Member]) -> String {
+    let settings = &shard.config.settings;
+    let has_cluster_port = settings.strict_ports || shard.number.is_some();
+    let master = format!(" (master name: {})", settings.cluster);
+    let mut lines = String::new();
+    for (title, offset, note) in [
+        ("Cluster ports:", if has_cluster_port { settings.cluster_port_offset } else { 0 }, ""),
+        ("Sentinel ports:", settings.sentinel_port_offset, master.as_str()),
+        ("Replica ports:", settings.replica_port_offset, ""),
+    ] {
+        let addresses: Vec<String> = nodes.iter().filter_map(|node| beside(&node.resp, offset)).collect();
+        if !addresses.is_empty() {
+            lines += &format!("\n{title:<15} {}{note}", addresses.join(" "));
+        }
+    }
+    if lines.is_empty() { lines } else { lines + "\n" }
+}
+
+/// Returns the address whose port is `offset` above that of `redis`. An offset of 0 is no port.
+fn beside(redis: &str, offset: u16) -> Option<String> {
+    let (host, port) = redis.rsplit_once(':').filter(|_| offset > 0)?;
+    Some(format!("{host}:{}", port.parse::<u16>().ok()?.checked_add(offset)?))
 }

@@ -12,6 +12,7 @@ mod cluster;
 mod habits;
 mod recover;
 mod shards;
+mod single;
 
 use std::ffi::{OsStr, OsString};
 use std::path::{Path, PathBuf};
@@ -20,7 +21,7 @@ use std::process::ExitCode;
 use clap::builder::TypedValueParser;
 use clap::error::ErrorKind;
 use clap::{Arg, Args, CommandFactory, Parser, Subcommand};
-use kvserver::config::{ENVIRONMENT_PREFIX, MAX_NODE_ID, local_cluster, quote, reference_for};
+use kvserver::config::{ENVIRONMENT_PREFIX, MAX_NODE_ID, quote, reference_for};
 use kvserver::internal::{self, Config};
 use kvserver::{ctl, node, redis_server};
 
@@ -28,8 +29,10 @@ use kvserver::{ctl, node, redis_server};
 #[global_allocator]
 static ALLOCATOR: mimalloc::MiMalloc = mimalloc::MiMalloc;
 
-/// The data directory of a node without a conf file. `data/node-0` is for `kvserver cluster`.
-const SINGLE_DATA: &str = "data/single";
+/// What `kvserver check` says about a configuration without strict ports.
+const STRICT_PORTS_ADVICE: &str = "strict_ports is off, so clients that detect the kind of server, such as \
+    rueidis, take the Redis port for a cluster. Set strict_ports=on, sentinel_port_offset=100 and \
+    replica_port_offset=200. Cluster and Sentinel clients then need their own ports: see docs/upgrading.md";
 
 #[derive(Parser)]
 #[command(
@@ -178,10 +181,7 @@ impl SettingArguments {
     fn load(&self) -> Result<Config, String> {
         let loaded = match &self.file {
             Some(file) => Config::load_with_remarks(file, environment(), self.flags()?),
-            None => {
-                let text = format!("{}data={SINGLE_DATA}\n", local_cluster(1));
-                Config::parse_with_remarks(Path::new("the defaults"), &text, environment(), self.flags()?)
-            }
+            None => single::load(&self.flags()?),
         };
         let (config, remarks) = loaded.map_err(|error| error.to_string())?;
         for remark in remarks {
@@ -285,16 +285,8 @@ fn run_node(arguments: &NodeArguments) -> Result<(), String> {
             missing("--id <ID>, because there are several nodes; `kvserver cluster` runs all of them")
         }
     };
-    if arguments.settings.file.is_none()
-        && let Some(resp) = config.nodes[&id].resp
-    {
-        say!(
-            "kvserver: no configuration file: starting a single node, with its data in {}\n\
-             Try: redis-cli -h {} -p {} set greeting hello\n     kvctl status",
-            config.settings.data.display(),
-            resp.ip(),
-            resp.port()
-        );
+    if arguments.settings.file.is_none() {
+        single::prepare(&config, id)?;
     }
     let mut options = node::Options::default();
     options.stop_with_stdin = arguments.stop_with_stdin;
@@ -316,6 +308,10 @@ fn check(settings: &SettingArguments) -> Result<(), String> {
         error + "\nStandard output has the equal configuration file. Under the name redis-server, this program reads the file as it is."
     })?;
     internal::check(&config).map_err(|error| error.to_string())?;
+    config.check_ports()?;
+    if !config.settings.strict_ports && config.nodes.values().any(|node| node.resp.is_some()) {
+        say!("kvserver: note: {STRICT_PORTS_ADVICE}");
+    }
     for remark in internal::check_certificates(&config).map_err(|error| error.to_string())? {
         say!("kvserver: note: {remark}");
     }

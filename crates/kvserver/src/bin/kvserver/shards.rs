@@ -11,9 +11,6 @@ use kvserver::internal::Config;
 
 use crate::SettingArguments;
 
-/// The ports of two shards differ by a multiple of this.
-const PORT_STEP: u32 = 100;
-
 /// A file in the data directory of a shard that has been added and has got its slots.
 const JOINED_FILE: &str = "joined";
 
@@ -32,11 +29,15 @@ impl Shard {
         self.number.map_or(format!("node {id}"), |shard| format!("shard {shard} node {id}"))
     }
 
-    /// Returns the cluster port of a node whose Redis port is at `address`.
-    pub(crate) fn cluster_address(&self, address: &str) -> Option<String> {
-        let offset = Some(self.config.settings.cluster_port_offset).filter(|offset| *offset > 0)?;
-        let (host, port) = address.rsplit_once(':')?;
-        Some(format!("{host}:{}", port.parse::<u16>().ok()?.checked_add(offset)?))
+    /// Returns this shard with other values for some keys.
+    fn with(&self, keys: Vec<(String, String)>) -> Result<Shard, String> {
+        let mut settings = self.settings.clone();
+        settings
+            .set
+            .retain(|(key, _)| !keys.iter().any(|(own, _)| key.replace('-', "_").eq_ignore_ascii_case(own)));
+        settings.set.extend(keys);
+        let config = Config::load(settings.conf_file(), crate::environment(), settings.flags()?);
+        Ok(Shard { number: self.number, config: config.map_err(|error| error.to_string())?.0, settings })
     }
 
     fn joined_file(&self) -> PathBuf {
@@ -67,16 +68,21 @@ pub(crate) fn lay_out(
     config: Config,
     count: Option<usize>,
 ) -> Result<Vec<Shard>, String> {
-    let first = Shard { number: count.map(|_| 0), settings, config };
+    config.check_ports()?;
+    let mut first = Shard { number: count.map(|_| 0), settings, config };
+    if let Some(count @ 2..) = count {
+        for (key, offset) in first.config.offsets_for_shards(count as u32)? {
+            say!("kvserver: note: using {key}={offset}, so that the ports of {count} shards do not collide");
+            first = first.with(vec![(key.to_owned(), offset.to_string())])?;
+        }
+    }
     let others: Result<Vec<_>, _> = (1..count.unwrap_or(1)).map(|number| derive(&first, number)).collect();
     Ok([vec![first], others?].concat())
 }
 
-fn derive(Shard { settings, config, .. }: &Shard, number: usize) -> Result<Shard, String> {
-    let listeners = config.nodes.values().flat_map(|node| [Some(node.rpc), node.resp, node.http]).flatten();
-    let ports = || listeners.clone().map(|address| u32::from(address.port()));
-    let span = ports().max().unwrap_or(0) - ports().min().unwrap_or(0) + 1;
-    let shift = span.next_multiple_of(PORT_STEP) * number as u32;
+fn derive(first: &Shard, number: usize) -> Result<Shard, String> {
+    let config = &first.config;
+    let shift = config.shard_port_step() * number as u32;
 
     let mut own = vec![("cluster".to_owned(), quote(&format!("{}-{number}", config.settings.cluster)))];
     for (id, node) in &config.nodes {
@@ -91,14 +97,10 @@ fn derive(Shard { settings, config, .. }: &Shard, number: usize) -> Result<Shard
             own.push((format!("node{id}{field}"), value));
         }
     }
-    let mut settings = SettingArguments { data: Some(directory(config, number)), ..settings.clone() };
-    let is_replaced = |key: &str| {
-        own.iter().map(|(own, _)| &**own).chain(["data"]).any(|own| own.eq_ignore_ascii_case(key))
-    };
-    settings.set.retain(|(key, _)| !is_replaced(key));
-    settings.set.extend(own);
-    let config = Config::load(settings.conf_file(), crate::environment(), settings.flags()?);
-    Ok(Shard { number: Some(number), config: config.map_err(|error| error.to_string())?.0, settings })
+    let mut shard = Shard { number: Some(number), ..first.clone() };
+    shard.settings.data = Some(directory(config, number));
+    shard.settings.set.retain(|(key, _)| !key.eq_ignore_ascii_case("data"));
+    shard.with(own)
 }
 
 /// Makes one store of the running shards. Those that an earlier start has joined stay as they are,
