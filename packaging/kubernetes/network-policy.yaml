@@ -18,3 +18,6 @@ spec:
     - ports:
         - port: redis
         - port: http
+        - port: redis-cluster
+        - port: redis-sentinel
+        - port: redis-replica

@@ -17,6 +17,12 @@ spec:
       port: 21930
     - name: http
       port: 21940
+    - name: redis-cluster
+      port: 31930
+    - name: redis-sentinel
+      port: 22030
+    - name: redis-replica
+      port: 22130
 ---
 # For Redis clients: any node that is ready.
 apiVersion: v1
@@ -32,3 +38,9 @@ spec:
     - name: redis
       port: 6379
       targetPort: redis
+    - name: redis-cluster
+      port: 16379
+      targetPort: redis-cluster
+    - name: redis-sentinel
+      port: 26379
+      targetPort: redis-sentinel

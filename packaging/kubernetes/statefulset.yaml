@@ -90,6 +90,12 @@ spec:
               containerPort: 21930
             - name: http
               containerPort: 21940
+            - name: redis-cluster
+              containerPort: 31930
+            - name: redis-sentinel
+              containerPort: 22030
+            - name: redis-replica
+              containerPort: 22130
           readinessProbe:
             httpGet:
               path: /readyz

@@ -18,7 +18,9 @@ def static_manifests() -> None:
     kubectl("create", "-n", "plain", "secret", "generic", "kvserver-cluster", "--from-literal=secret=0123456789abcdef0123")
     kubectl("apply", "-k", str(path))
     kubectl("scale", "-n", "plain", "statefulset/kvserver", "--replicas=4")
-    [[_, _, [host, port, *_], *_]] = until("it serves", lambda: Redis("kvserver-redis.plain.svc", "plain").call("CLUSTER", "SLOTS"))
+    service = "kvserver-redis.plain.svc"
+    [[_, _, [host, port, *_], *_]] = until("it serves", lambda: Redis(service, "plain", 16379).call("CLUSTER", "SLOTS"))
+    assert Redis(service, "plain", 26379).call("SENTINEL", "GET-MASTER-ADDR-BY-NAME", "moon") == [host, "21930"]
     assert Redis(host, "plain", port).call("SET", "a", "1") == "OK", "the name resolves in another namespace"
     member = ["exec", "-n", "plain", "kvserver-0", "--", "kvctl", "-e", "127.0.0.1:21920", "member"]
     host = "kvserver-3.kvserver.plain.svc"
@@ -28,4 +30,4 @@ def static_manifests() -> None:
     assert "KVSERVER_REDIS" not in kubectl("logs", "-n", "plain", "kvserver-3")
     kubectl(*member, "remove", "3")
     kubectl("scale", "-n", "plain", "statefulset/kvserver", "--replicas=3")
-    assert until("it serves", lambda: Redis("kvserver-redis.plain.svc", "plain").call("GET", "a")) == "1"
+    assert until("it serves", lambda: Redis(service, "plain").call("GET", "a")) == "1"
