@@ -1,7 +1,7 @@
 //! The ports that follow from the Redis port and an offset: cluster, Sentinel and replica port.
 //! `kvserver check` finds their collisions, and `kvserver cluster` keeps those of shards apart.
 
-use std::collections::HashSet;
+use std::collections::BTreeSet;
 use std::net::SocketAddr;
 
 use super::Config;
@@ -83,7 +83,7 @@ impl Config {
         let step = self.shard_port_step();
         let in_all_shards =
             |address: SocketAddr| (0..count).map(move |shard| u32::from(address.port()) + shard * step);
-        let mut taken: HashSet<u32> =
+        let mut taken: BTreeSet<u32> =
             self.declared_listeners().iter().flat_map(|it| in_all_shards(it.address)).collect();
         let redis: Vec<u32> =
             self.nodes.values().filter_map(|node| node.resp).flat_map(in_all_shards).collect();

@@ -28,7 +28,7 @@ pub(crate) fn load(flags: &[(String, String)]) -> Result<(Config, Vec<String>), 
     parse(node_lines(1) + "protected_mode=on\nhello_server=redis\n")
 }
 
-/// Records the ports of a new node, and tells the user how to reach it.
+/// Records the ports of a new node, and prints how to reach it.
 pub(crate) fn prepare(config: &Config, id: u64) -> Result<(), String> {
     let data = &config.settings.data;
     if is_new(config) && config.settings.strict_ports {
