@@ -4,7 +4,7 @@
 //! | the change | may be | so for one retention period |
 //! |---|---|---|
 //! | The date has jumped ahead. | a wrong date | the monotonic clock measures the age |
-//! | The data directory is at another place. | a copy of the node | the former retention applies |
+//! | The data directory is at another location. | a copy of the node | the former retention applies |
 //!
 //! The file `retention` in the data directory has the four numbers of a [`Record`] in one line.
 
@@ -35,9 +35,9 @@ pub(super) struct Horizon {
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 struct Record {
     /// A checksum of the host name and the path.
-    place: u64,
+    location: u64,
     retention_ms: u64,
-    /// The retention at the former place, and the date until which it applies if it is longer.
+    /// The retention at the former location, and the date until which it applies if it is longer.
     former_ms: u64,
     until_ms: u64,
 }
@@ -48,7 +48,8 @@ impl Horizon {
         let text = notes::read(volume, &dir.join(FILE))
             .inspect_err(|error| tracing::warn!(%error, "the former retention of the archive is unknown"));
         let stored = text.ok().flatten().as_deref().and_then(Record::parse);
-        let record = stored.unwrap_or_default().renewed(place_of(dir), retention.as_millis() as u64, date_ms);
+        let record =
+            stored.unwrap_or_default().renewed(location_of(dir), retention.as_millis() as u64, date_ms);
         if stored != Some(record)
             && let Err(error) = notes::write(volume, dir, FILE, &record.text())
         {
@@ -95,21 +96,21 @@ impl Record {
     fn parse(text: &str) -> Option<Record> {
         let numbers: Vec<u64> =
             text.split_whitespace().map(|word| word.parse().ok()).collect::<Option<_>>()?;
-        let [place, retention_ms, former_ms, until_ms] = numbers[..] else { return None };
-        Some(Record { place, retention_ms, former_ms, until_ms })
+        let [location, retention_ms, former_ms, until_ms] = numbers[..] else { return None };
+        Some(Record { location, retention_ms, former_ms, until_ms })
     }
 
     fn text(self) -> String {
-        format!("{:010} {} {} {}\n", self.place, self.retention_ms, self.former_ms, self.until_ms)
+        format!("{:010} {} {} {}\n", self.location, self.retention_ms, self.former_ms, self.until_ms)
     }
 
-    /// The record after a start at `place`.
-    fn renewed(self, place: u64, retention_ms: u64, date_ms: u64) -> Record {
-        if place == self.place {
+    /// The record after a start at `location`.
+    fn renewed(self, location: u64, retention_ms: u64, date_ms: u64) -> Record {
+        if location == self.location {
             return Record { retention_ms, ..self };
         }
         let former_ms = self.retention_at(date_ms);
-        Record { place, retention_ms, former_ms, until_ms: date_ms.saturating_add(former_ms) }
+        Record { location, retention_ms, former_ms, until_ms: date_ms.saturating_add(former_ms) }
     }
 
     fn retention_at(self, date_ms: u64) -> u64 {
@@ -117,7 +118,7 @@ impl Record {
     }
 }
 
-fn place_of(dir: &Path) -> u64 {
+fn location_of(dir: &Path) -> u64 {
     let host = std::fs::read_to_string("/proc/sys/kernel/hostname").unwrap_or_default();
     let path = std::path::absolute(dir).unwrap_or_else(|_| dir.to_owned());
     crc32c::crc32c(format!("{host}{}", path.display()).as_bytes()).into()
