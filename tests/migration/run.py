@@ -264,6 +264,7 @@ def moving_slot(machine: Machine, program: str) -> None:
     source("MIGRATE", HOST, new.port, "key", 0, 1000 * TIMEOUT)
     for flags in (["--dry-run"], []):
         assert f"is moving slot {slot}" in moon.kvctl("import", "--take-over", old.url, *flags, fails=True)
+    assert f"is moving slot {slot}" in Moon(machine).kvctl("import", old.url, fails=True)
     for client in (target, source):
         client("CLUSTER", "SETSLOT", slot, "NODE", target("CLUSTER", "MYID"))
     moon.follow(old.url, "--force")

@@ -159,6 +159,11 @@ fn copy_servers(
     for address in &addresses {
         let mut redis = Connection::open(address).map_err(in_cluster)?;
         let info = Info::ask(&mut redis)?;
+        if layout.is_some()
+            && let Ok(Some(slot)) = super::servers::moving_slot(&mut redis)
+        {
+            preflight.lack(format!("{address} is moving slot {slot}"));
+        }
         for warning in info.warnings().map_err(|problem| format!("{address} {problem}"))? {
             match warning {
                 ONE_SHARD if layout.is_some() => {}
