@@ -244,10 +244,9 @@ impl<'a> Stream<'a> {
             .then(|| added.saturating_sub(length) + u64::from(id == first))
     }
 
-    /// Whether an entry from `id` on may have been deleted.
-    pub(crate) fn has_gaps(self, id: Id) -> bool {
-        let deleted = self.facts().last_deleted;
-        deleted != Id::ZERO && id <= deleted && self.len() > 0 && self.first() <= deleted
+    /// Whether an entry from `id` on may have been trimmed or deleted. The stream is not empty.
+    pub(crate) fn has_gaps(self, facts: &Facts, id: Id) -> bool {
+        id <= facts.last_deleted || id < self.first()
     }
 
     pub(crate) fn group(self, name: &[u8]) -> Option<Group> {

@@ -24,9 +24,12 @@ fn pending(stream: Stream<'_>, group: &[u8], consumer: Option<&[u8]>) -> Reply {
 /// Where a group stands.
 fn progress(stream: Stream<'_>, Group { last_delivered: id, read }: Group) -> [(&'static str, Reply); 3] {
     let facts = stream.facts();
-    let is_empty = stream.len() == 0;
-    let known = read.filter(|_| !is_empty && id >= stream.first() && !stream.has_gaps(id));
-    let lag = known.or_else(|| stream.added_until(id)).map(|read| facts.added.saturating_sub(read));
+    let passed = match read {
+        _ if id == facts.last || stream.len() == 0 => Some(facts.added),
+        Some(read) if !stream.has_gaps(&facts, id) => Some(read),
+        _ => stream.added_until(id),
+    };
+    let lag = passed.map(|passed| facts.added.saturating_sub(passed));
     let optional = |known: Option<u64>| known.map_or(Reply::Null, number);
     [("last-delivered-id", text(id)), ("entries-read", optional(read)), ("lag", optional(lag))]
 }

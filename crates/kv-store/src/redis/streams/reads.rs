@@ -264,17 +264,23 @@ pub(super) fn read_group(batch: &mut WriteBatch<'_>, words: Words<'_>) -> Result
                 .next()
                 .into_iter()
                 .flat_map(|first| stream.entries(first, Id::MAX, false));
+            let facts = stream.facts();
+            // Once the group is past all gaps, no further entry needs the check.
+            let mut has_gaps = true;
             for (id, pairs) in new.take(request.most - entries.len()) {
                 let reply = described(entry((id, pairs)), 0, 0);
                 let fits = portion.take(batch, &reply, effect_bytes);
                 if !fits {
                     break;
                 }
-                state.last_delivered = id;
+                has_gaps = has_gaps && id != facts.last && stream.has_gaps(&facts, state.last_delivered);
                 state.read = match state.read {
-                    Some(read) if !stream.has_gaps(id) => Some(read.saturating_add(1)),
+                    // 0.4.0 may have stored a count that is too low. The last entry corrects it.
+                    _ if id == facts.last => Some(facts.added),
+                    Some(read) if !has_gaps => Some(read.saturating_add(1)),
                     _ => stream.added_until(id),
                 };
+                state.last_delivered = id;
                 if request.needs_ack {
                     editor.assign(group, id, &pending(1));
                 }
