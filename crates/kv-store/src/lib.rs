@@ -18,6 +18,7 @@ pub mod budget;
 mod checksum;
 pub mod clock;
 pub mod contain;
+mod double;
 pub mod hash;
 pub mod keyspace;
 pub mod legacy;

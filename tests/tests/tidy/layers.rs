@@ -62,7 +62,7 @@ const LAYERS: [(&str, &[&[&str]]); 5] = [
     (
         "kv-store",
         &[
-            &["budget", "checksum", "clock", "contain", "hash", "pace", "per_thread", "tunable"],
+            &["budget", "checksum", "clock", "contain", "double", "hash", "pace", "per_thread", "tunable"],
             &["value"],
             &["keyspace", "rdb", "script"],
             &["replication"],

@@ -180,6 +180,8 @@ fn bitfield(batch: &mut WriteBatch<'_>, words: Words<'_>) -> Result {
     let key = words.get(1);
     // The string gets its length first, even if no field is changed.
     let string = long_string(batch, key)?;
+    let grows = needed.is_some_and(|end| end > string.1);
+    let mut has_changed = false;
     if let Some(end) = needed {
         let byte = window(&string.0, end - 1..end);
         patch(batch, key, string, end - 1, &byte)?;
@@ -203,9 +205,12 @@ fn bitfield(batch: &mut WriteBatch<'_>, words: Words<'_>) -> Result {
         if let Some(new) = new {
             field.set(&mut bytes, new);
             patch(batch, key, long_string(batch, key)?, first, &bytes)?;
-            batch.notify(b'$', "setbit", key);
+            has_changed |= grows || new != before;
         }
         replies.push(reply.map_or(Reply::Null, Reply::Integer));
+    }
+    if has_changed {
+        batch.notify(b'$', "setbit", key);
     }
     Ok(Reply::Array(replies))
 }

@@ -10,6 +10,7 @@ use super::{
     wrong_type,
 };
 use crate::keyspace::contents::Item;
+use crate::value::Value;
 
 #[rustfmt::skip]
 pub(super) fn rows() -> Vec<Spec> {
@@ -62,41 +63,64 @@ fn getbit(batch: &WriteBatch<'_>, words: Words<'_>) -> Result {
     Ok(flag(window(&value, offset / 8..offset / 8 + 1)[0] & (0x80 >> (offset % 8)) != 0))
 }
 
-/// The part of a value that `start end [BYTE | BIT]` names, in bits.
-fn part(words: Words<'_>, first: usize, bytes: usize) -> Result<std::ops::Range<usize>> {
-    let start = words.integer(first)?;
-    let end = if words.len() > first + 1 { words.integer(first + 1)? } else { -1 };
-    let unit = match words.len() {
-        length if length <= first + 2 => 8,
-        length if length == first + 3 && words.is(first + 2, "bit") => 1,
-        length if length == first + 3 && words.is(first + 2, "byte") => 8,
-        _ => return Err(SYNTAX),
-    };
-    let length = (bytes * 8 / unit) as i64;
-    let absolute = |index: i64| if index < 0 { index.saturating_add(length).max(0) } else { index };
-    let first = absolute(start);
-    let last = absolute(end).min(length - 1);
-    if first > last {
-        return Ok(0..0);
+/// The words `start [end [BYTE | BIT]]`.
+#[derive(Clone, Copy)]
+struct Part {
+    start: i64,
+    end: i64,
+    unit_bits: usize,
+}
+
+impl Part {
+    /// Reads the words from `first` on. Without any, the part is the whole value.
+    fn parse(batch: &WriteBatch<'_>, words: Words<'_>, first: usize) -> Result<Part> {
+        let count = words.len() - first;
+        if count > 3 && !batch.is_old() {
+            return Err(SYNTAX);
+        }
+        let start = if count > 0 { words.integer(first)? } else { 0 };
+        let end = if count > 1 { words.integer(first + 1)? } else { -1 };
+        let unit_bits = match count {
+            ..3 => 8,
+            3 if words.is(first + 2, "bit") => 1,
+            3 if words.is(first + 2, "byte") => 8,
+            _ => return Err(SYNTAX),
+        };
+        Ok(Part { start, end, unit_bits })
     }
-    Ok(first as usize * unit..(last as usize + 1) * unit)
+
+    /// The bits that it names in a value of so many bytes.
+    fn bits(self, bytes: usize) -> std::ops::Range<usize> {
+        let length = (bytes * 8 / self.unit_bits) as i64;
+        let absolute = |index: i64| if index < 0 { index.saturating_add(length).max(0) } else { index };
+        let first = absolute(self.start);
+        let last = absolute(self.end).min(length - 1);
+        if first > last {
+            return 0..0;
+        }
+        first as usize * self.unit_bits..(last as usize + 1) * self.unit_bits
+    }
+}
+
+/// Returns the string of a key and the bits that `part` names. `None` if there is no such key.
+fn bitmap(
+    batch: &WriteBatch<'_>,
+    key: &[u8],
+    part: Result<Part>,
+) -> Result<Option<(Value, std::ops::Range<usize>)>> {
+    // An old entry reports wrong words only if the key has a string.
+    let part = if batch.is_old() { part } else { Ok(part?) };
+    let Some(Item { value, .. }) = batch.get(key) else { return Ok(None) };
+    let length = value.string_len().ok_or_else(wrong_type)?;
+    Ok(Some((value, part?.bits(length))))
 }
 
 fn bitcount(batch: &WriteBatch<'_>, words: Words<'_>) -> Result {
-    let Some(Item { value, .. }) = batch.get(words.get(1)) else { return Ok(Reply::Integer(0)) };
-    let length = value.string_len().ok_or_else(wrong_type)?;
-    let range = match words.len() {
-        2 => 0..length * 8,
-        3 => return Err(SYNTAX),
-        _ => {
-            let range = part(words, 2, length)?;
-            // BITPOS does not compare negative positions with each other.
-            let start = words.integer(2)?;
-            let end = words.integer(3)?;
-            if start < 0 && end < 0 && start > end { 0..0 } else { range }
-        }
-    };
-    if range.is_empty() {
+    let part = if words.len() == 3 { Err(SYNTAX) } else { Part::parse(batch, words, 2) };
+    // BITPOS does not compare negative positions with each other.
+    let is_reversed = part.as_ref().is_ok_and(|part| part.start < 0 && part.start > part.end);
+    let Some((value, range)) = bitmap(batch, words.get(1), part)? else { return Ok(Reply::Integer(0)) };
+    if is_reversed || range.is_empty() {
         return Ok(Reply::Integer(0));
     }
     batch.count_work(range.len() / 8);
@@ -129,11 +153,9 @@ fn bitpos(batch: &WriteBatch<'_>, words: Words<'_>) -> Result {
         1 => true,
         _ => return Err("ERR The bit argument must be 1 or 0.".into()),
     };
-    let Some(Item { value, .. }) = batch.get(words.get(1)) else {
+    let Some((value, range)) = bitmap(batch, words.get(1), Part::parse(batch, words, 3))? else {
         return Ok(Reply::Integer(if wanted { -1 } else { 0 }));
     };
-    let length = value.string_len().ok_or_else(wrong_type)?;
-    let range = if words.len() == 3 { 0..length * 8 } else { part(words, 3, length)? };
     if range.is_empty() {
         return Ok(Reply::Integer(-1));
     }

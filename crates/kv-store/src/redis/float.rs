@@ -11,7 +11,7 @@ use kv_protocol::decimal::fixed_point;
 use smallvec::SmallVec;
 
 /// Bytes of a number in text, with more Redis refuses it.
-const MAX_TEXT: usize = 255;
+const MAX_TEXT: usize = 5119;
 
 /// Decimal exponents beyond these are no numbers of 80 bits.
 const EXPONENTS: std::ops::RangeInclusive<i64> = -4950..=4932;

@@ -417,7 +417,7 @@ fn read_and_expire(batch: &mut WriteBatch<'_>, words: Words<'_>, names: &[&[u8]]
         };
         let reply = Reply::text(value);
         match expiry.resolve(batch, current) {
-            Some(deadline) if deadline == current => {}
+            Some(deadline) if deadline == current && !matches!(expiry, Expiry::At(_)) => {}
             Some(deadline) => {
                 let record = with_deadline(deadline, value);
                 field.put(&record);

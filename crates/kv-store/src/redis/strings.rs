@@ -191,9 +191,14 @@ fn set(batch: &mut WriteBatch<'_>, words: Words<'_>) -> Result {
     let before = current.map(|(value, _)| value);
     let is_set = condition.holds(batch, words, before.as_deref())?;
     if is_set {
-        put_as(batch, "set", key, words.get(2), until)?;
-        if matches!(deadline, Deadline::At { .. }) {
-            batch.notify(b'g', "expire", key);
+        let has_time = matches!(deadline, Deadline::At { .. });
+        if has_time && until <= batch.time() && !batch.is_old() {
+            delete(batch, key);
+        } else {
+            put_as(batch, "set", key, words.get(2), until)?;
+            if has_time {
+                batch.notify(b'g', "expire", key);
+            }
         }
     }
     Ok(match (returns_old, is_set) {
@@ -242,7 +247,8 @@ fn getex(batch: &mut WriteBatch<'_>, words: Words<'_>) -> Result {
     }
     let Some((value, current)) = string(batch, words.get(1))? else { return Ok(Reply::Null) };
     let until = deadline.resolve(words, batch.now(), current, "getex")?;
-    if deadline != Deadline::Unsaid && until != current {
+    let is_renewed = matches!(deadline, Deadline::At { .. }) && !batch.is_old();
+    if is_renewed || (deadline != Deadline::Unsaid && until != current) {
         expire_at(batch, words.get(1), until);
     }
     Ok(Reply::Bulk(value))
@@ -450,7 +456,7 @@ fn add(batch: &mut WriteBatch<'_>, words: Words<'_>, delta: i64) -> Result {
 
 fn incrbyfloat(batch: &mut WriteBatch<'_>, words: Words<'_>) -> Result {
     let (value, deadline) = counter(batch, words.get(1), number::NOT_A_FLOAT.into())?;
-    let sum = Bytes::from(number::add(&value, &number::increment(batch, words.get(2)))?);
+    let sum = Bytes::from(number::add_in(batch, &value, &number::increment(batch, words.get(2)))?);
     put_as(batch, "incrbyfloat", words.get(1), &sum, deadline)?;
     Ok(Reply::Bulk(sum))
 }

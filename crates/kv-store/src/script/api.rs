@@ -79,7 +79,7 @@ fn put_words<'a>(
                 meter::room(meter::MAX_BYTES - room).map_err(|_| "ERR the script was stopped")?;
             }
             Argument::Number(number) => {
-                numbers::put_general(digits, *number, numbers::EXACT_DIGITS);
+                numbers::put_argument(digits, *number);
                 digits.push(b' ');
             }
             Argument::Other => return Err("ERR Lua redis lib command arguments must be strings or integers"),
@@ -198,7 +198,7 @@ fn log(lua: &Lua, _: &Settings, arguments: &[Value]) -> Result<Value> {
         0 | 1 => tracing::debug!(target: "kvserver::script::api", text, "from a script"),
         2 => tracing::info!(target: "kvserver::script::api", text, "from a script"),
         3 => tracing::warn!(target: "kvserver::script::api", text, "from a script"),
-        _ => return Err(refusal("Invalid debug level.")),
+        _ => return Err(refusal("Invalid log level.")),
     }
     Ok(Value::Nil)
 }

@@ -2,14 +2,26 @@
 
 use std::io::Write as _;
 
-/// Digits of a number in a command or a reply, at most.
-pub(super) const EXACT_DIGITS: usize = 17;
+use crate::double::with_text;
 
-/// A number with so many digits.
+/// Appends a number as an argument of a command.
+#[inline]
+pub(super) fn put_argument(out: &mut Vec<u8>, number: f64) {
+    if number.is_nan() {
+        return put_general(out, number, 1);
+    }
+    with_text(number, |text| out.extend_from_slice(text));
+}
+
+/// A number as a reply. Unlike in an argument, zero has a sign and NaN has none.
 pub(super) fn text(number: f64) -> Vec<u8> {
-    let mut out = Vec::with_capacity(24);
-    put_general(&mut out, number, EXACT_DIGITS);
-    out
+    if number.is_nan() {
+        b"nan".to_vec()
+    } else if number == 0.0 && number.is_sign_negative() {
+        b"-0".to_vec()
+    } else {
+        with_text(number, <[u8]>::to_vec)
+    }
 }
 
 /// Appends a number as `%.{digits}g` of C does. `digits` is 1 to 17.
@@ -103,7 +115,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn numbers_are_written_as_by_redis() {
+    fn numbers_are_written_and_cast_as_in_c() {
         let texts = [
             (10.0, "10"),
             (1.5, "1.5"),
@@ -117,7 +129,9 @@ mod tests {
             (-0.0001, "-0.0001"),
         ];
         for (number, expected) in texts {
-            assert_eq!(text(number), expected.as_bytes());
+            let mut text = Vec::new();
+            put_general(&mut text, number, 17);
+            assert_eq!(text, expected.as_bytes());
         }
         let unsigned = [1.5, 1e19, 2e19, f64::INFINITY].map(truncated_unsigned);
         assert_eq!(unsigned, [1, 10_000_000_000_000_000_000, 0, 0]);

@@ -233,3 +233,31 @@ fn a_recorded_message_is_not_added_again() {
     ];
     expect(&mut Driver::new(), START, &lines);
 }
+
+#[test]
+fn a_count_of_read_entries_that_is_too_low_ends_with_the_last_entry() {
+    let lines = [
+        "XADD s 1 a b => 1-0",
+        "XADD s 2 a b => 2-0",
+        "XGROUP CREATE s g 2 ENTRIESREAD 1 => OK",
+        "XINFO GROUPS s => [[name g consumers 0 pending 0 last-delivered-id 2-0 entries-read 1 lag 0]]",
+        "XADD s 3 a b => 3-0",
+        "XREADGROUP GROUP g c STREAMS s > => [[s [[3-0 [a b]]]]]",
+        "XADD s 4 a b => 4-0",
+        "XINFO GROUPS s => [[name g consumers 1 pending 1 last-delivered-id 3-0 entries-read 3 lag 1]]",
+    ];
+    expect(&mut Driver::new(), START, &lines);
+}
+
+#[test]
+fn old_entries_keep_their_limit_for_floats_and_their_order_of_checks() {
+    let long = format!("INCRBYFLOAT f 1.{}", "0".repeat(300));
+    for (line, old, new) in [
+        (&long[..], "ERR value is not a valid float", "1"),
+        ("BITCOUNT none 0", "0", "ERR syntax error"),
+        ("BITPOS none 1 0 1 x", "-1", "ERR syntax error"),
+    ] {
+        assert_eq!(shown(&Driver::new().run(START, &[single(line)])[0]), old, "{line}");
+        expect(&mut Driver::new(), START, &[&format!("{line} => {new}")]);
+    }
+}
