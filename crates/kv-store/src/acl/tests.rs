@@ -38,35 +38,38 @@ fn may(users: &Directory, line: &str) -> bool {
 #[test]
 fn rules_are_shown_as_redis_shows_them() {
     for (line, expected) in [
-        ("", "user u off resetchannels -@all"),
-        ("on nopass allkeys allchannels allcommands", "user u on nopass ~* &* +@all"),
-        ("~k* %R~r* %RW~b &c* +get +@read", "user u off ~k* %R~r* ~b resetchannels &c* -@all +get +@read"),
-        ("%R~a %W~a", "user u off ~a resetchannels -@all"),
-        ("%RW~*", "user u off ~* resetchannels -@all"),
-        ("+GET -get +get", "user u off resetchannels -@all +get"),
-        ("+config|get -config", "user u off resetchannels -@all -config"),
-        ("+get +@all -@dangerous +keys", "user u off resetchannels +@all -@dangerous +keys"),
-        ("+lpush +select|0", "user u off resetchannels -@all +lpush +select|0"),
+        ("", "user u off sanitize-payload resetchannels -@all"),
+        ("on nopass allkeys allchannels allcommands", "user u on nopass sanitize-payload ~* &* +@all"),
+        (
+            "~k* %R~r* %RW~b &c* +get +@read",
+            "user u off sanitize-payload ~k* %R~r* ~b resetchannels &c* -@all +get +@read",
+        ),
+        ("%R~a %W~a", "user u off sanitize-payload ~a resetchannels -@all"),
+        ("%RW~*", "user u off sanitize-payload ~* resetchannels -@all"),
+        ("+GET -get +get", "user u off sanitize-payload resetchannels -@all +get"),
+        ("+config|get -config", "user u off sanitize-payload resetchannels -@all -config"),
+        ("+get +@all -@dangerous +keys", "user u off sanitize-payload resetchannels +@all -@dangerous +keys"),
+        ("+lpush +select|0", "user u off sanitize-payload resetchannels -@all +lpush +select|0"),
         (
             "(+get ~x) (~y %R~z +set )",
-            "user u off resetchannels -@all (~x resetchannels -@all +get) (~y %R~z resetchannels -@all +set)",
+            "user u off sanitize-payload resetchannels -@all (~x resetchannels -@all +get) (~y %R~z resetchannels -@all +set)",
         ),
-        ("(+get ~x) clearselectors", "user u off resetchannels -@all"),
+        ("(+get ~x) clearselectors", "user u off sanitize-payload resetchannels -@all"),
         ("on ~a +get >p reset", "user u off sanitize-payload resetchannels -@all"),
-        (">p >p nopass", "user u off nopass resetchannels -@all"),
+        (">p >p nopass", "user u off nopass sanitize-payload resetchannels -@all"),
     ] {
         assert_eq!(after(line), expected, "{line}");
     }
     let hash = "2d711642b726b04401627ca9fbac32f5c8530fb1903cc4db02258717921a4881";
-    assert_eq!(after("nopass >x"), format!("user u off #{hash} resetchannels -@all"));
-    assert_eq!(after(&format!("#{hash} <x")), "user u off resetchannels -@all");
+    assert_eq!(after("nopass >x"), format!("user u off sanitize-payload #{hash} resetchannels -@all"));
+    assert_eq!(after(&format!("#{hash} <x")), "user u off sanitize-payload resetchannels -@all");
 }
 
 #[test]
 fn rules_of_redis_8_and_valkey_9_are_taken_unless_they_limit_databases() {
-    assert_eq!(after("alldbs +@all"), "user u off resetchannels +@all");
+    assert_eq!(after("alldbs +@all"), "user u off sanitize-payload resetchannels +@all");
     let newer = "+@all -hgetdel -vadd -commandlog|get -cluster|slot-stats -@json";
-    assert_eq!(after(newer), format!("user u off resetchannels {newer}"));
+    assert_eq!(after(newer), format!("user u off sanitize-payload resetchannels {newer}"));
     let users = initial().change(b"u", &rules(&format!("~* {newer}")), NOW).unwrap();
     assert!(may(&users, "HGETEX h FIELDS 1 f") && !may(&users, "HGETDEL h FIELDS 1 f"));
     for rule in ["db=0,1", "resetdbs"] {
@@ -148,7 +151,7 @@ fn rules_of_a_newer_release_are_kept() {
     let index = record.windows(4).position(|part| part == b"+get").unwrap();
     record[index + 1..index + 4].copy_from_slice(b"new");
     let users = Directory::read(Some(&record.into()), &Password::default()).unwrap();
-    assert_eq!(shown(&users, "u"), "user u off resetchannels -@all +new");
+    assert_eq!(shown(&users, "u"), "user u off sanitize-payload resetchannels -@all +new");
 }
 
 /// `record` with other rules in place of one, which are as long.
@@ -166,11 +169,14 @@ fn rules_of_an_older_release_can_be_read() {
     for line in ["-hset|x", "-get|x", "(-hset|x)"] {
         assert!(initial().change(b"u", &rules(line), NOW).is_err(), "{line}");
     }
-    assert_eq!(after("+hset|x -xgroup|destroy"), "user u off resetchannels -@all +hset|x -xgroup|destroy");
+    assert_eq!(
+        after("+hset|x -xgroup|destroy"),
+        "user u off sanitize-payload resetchannels -@all +hset|x -xgroup|destroy"
+    );
     let record = initial().change(b"u", &rules("+@all -getdel"), NOW).unwrap().record();
     let record = replaced(&record, "-getdel", "-get|ab");
     let users = Directory::read(Some(&record), &Password::default()).unwrap();
-    assert_eq!(shown(&users, "u"), "user u off resetchannels +@all -get|ab");
+    assert_eq!(shown(&users, "u"), "user u off sanitize-payload resetchannels +@all -get|ab");
 }
 
 #[test]

@@ -37,6 +37,20 @@ pub enum Denied {
     Channel(Bytes),
 }
 
+impl Denied {
+    /// The reason in the words of Redis, without the code of an error.
+    pub fn reason(&self, user: &[u8]) -> String {
+        match self {
+            Denied::Command(name) => {
+                let user = String::from_utf8_lossy(user);
+                format!("User {user} has no permissions to run the '{name}' command")
+            }
+            Denied::Key(_) => "No permissions to access a key".to_owned(),
+            Denied::Channel(_) => "No permissions to access a channel".to_owned(),
+        }
+    }
+}
+
 /// See the module's documentation.
 #[derive(Clone, Debug)]
 pub struct User {
@@ -46,7 +60,7 @@ pub struct User {
     is_on: bool,
     takes_any_password: bool,
     /// Shown only; there is nothing to sanitize.
-    sanitizes: Option<bool>,
+    sanitizes: bool,
     /// Hashes.
     passwords: Vec<String>,
     /// The password is that of the conf file, which is not part of the replicated state.
@@ -116,7 +130,7 @@ impl User {
             since,
             is_on: false,
             takes_any_password: false,
-            sanitizes: None,
+            sanitizes: true,
             passwords: Vec::new(),
             follows_conf: false,
             rights: Selector::new(),
@@ -164,6 +178,8 @@ impl User {
     /// Whether the password is that of the conf file, and the rules that make the user.
     pub(super) fn stored(&self) -> (bool, Vec<Bytes>) {
         let mut rules = self.flags().into_iter().map(str::to_owned).collect::<Vec<_>>();
+        // A new user has this flag.
+        rules.retain(|rule| rule != "sanitize-payload");
         if self.follows_conf {
             rules.retain(|rule| rule != "nopass");
         } else {
@@ -194,10 +210,10 @@ impl User {
                 self.follows_conf = false;
             }
             b"sanitize-payload" | b"skip-sanitize-payload" => {
-                self.sanitizes = Some(lower == b"sanitize-payload");
+                self.sanitizes = lower == b"sanitize-payload";
             }
             b"clearselectors" => self.selectors.clear(),
-            b"reset" => *self = User { sanitizes: Some(true), ..User::new(self.since) },
+            b"reset" => *self = User::new(self.since),
             [b'>', ..] => self.add_password(hash(&rule[1..])),
             [b'<', ..] => self.remove_password(&hash(&rule[1..]))?,
             [b'#' | b'!', ..] => {
@@ -337,11 +353,7 @@ impl User {
         if self.takes_any_password {
             flags.push("nopass");
         }
-        match self.sanitizes {
-            Some(true) => flags.push("sanitize-payload"),
-            Some(false) => flags.push("skip-sanitize-payload"),
-            None => {}
-        }
+        flags.push(if self.sanitizes { "sanitize-payload" } else { "skip-sanitize-payload" });
         flags
     }
 

@@ -16,7 +16,7 @@ use super::{Hazard, Reach, Result, Spec, WriteBatch};
 use crate::script::{self, ScriptLimits};
 
 /// Checks whether a user may execute a command. The error is the one that a script gets.
-pub(crate) type Permit = Box<dyn Fn(&[&[u8]]) -> std::result::Result<(), &'static str>>;
+pub(crate) type Permit = Box<dyn Fn(&[&[u8]]) -> std::result::Result<(), String>>;
 
 /// Returns the [`Permit`] of a user, by the users that a write batch has.
 pub type FindPermit = Box<dyn Fn(&WriteBatch<'_>) -> Permit>;

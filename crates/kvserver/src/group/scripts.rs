@@ -11,7 +11,7 @@ use fiber_runtime::{no_yield, time};
 use kv_protocol::command::since::RESERVED_SINCE;
 use kv_protocol::command::stop::Stop;
 use kv_protocol::command::{Error, Program, Refusal, Reply};
-use kv_store::acl::{Cache, Denied, User};
+use kv_store::acl::{Cache, User};
 use kv_store::keyspace::{RESERVED_DATABASE, USERS, WriteBatch};
 use kv_store::redis::monitor::Monitors;
 use kv_store::redis::session::{Environment, FindPermit, Listener, Session};
@@ -144,14 +144,10 @@ impl Scripts {
             let users =
                 users.directory(record.and_then(|item| item.value.into_string()), &Password::default());
             let user = users.user(&name).map_or_else(|| Arc::new(User::without_rights()), Arc::clone);
+            let name = name.clone();
             Box::new(move |words| {
-                user.check(&words).map_err(|denied| match denied {
-                    Denied::Command(_) => "ERR The user executing the script can't run this command or subcommand",
-                    Denied::Channel(_) => "ERR The user executing the script can't publish to the channel mentioned in the command",
-                    Denied::Key(_) => {
-                        "ERR The user executing the script can't access at least one of the keys mentioned in the command arguments"
-                    }
-                })
+                user.check(&words)
+                    .map_err(|denied| format!("ERR ACL failure in script: {}", denied.reason(&name)))
             })
         })
     }

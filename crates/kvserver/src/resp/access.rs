@@ -203,19 +203,6 @@ impl Login {
     }
 }
 
-/// The reply to a request that the user may not make, in the words of Redis.
-pub(super) fn refusal(denied: &Denied) -> String {
-    match denied {
-        Denied::Command(name) => format!("NOPERM this user has no permissions to run the '{name}' command"),
-        Denied::Channel(_) => {
-            "NOPERM this user has no permissions to access one of the channels used as arguments".to_owned()
-        }
-        Denied::Key(_) => {
-            "NOPERM this user has no permissions to access one of the keys used as arguments".to_owned()
-        }
-    }
-}
-
 /// The rules of one listener.
 pub(super) struct Access {
     node: Arc<dyn NodeApi>,

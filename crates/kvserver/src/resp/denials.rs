@@ -1,11 +1,14 @@
 //! What clients were not allowed to do, for `ACL LOG`. Each node has its own list.
 
 use std::collections::{BTreeMap, VecDeque};
+use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::{Duration, Instant};
 
 use bytes::Bytes;
 use fiber_runtime::sync::Spin;
 use fiber_runtime::time;
+
+use crate::date::unix_time;
 
 /// Equal ones within this time count as one.
 const TOGETHER: Duration = Duration::from_secs(60);
@@ -16,6 +19,8 @@ const OBJECT_BYTES: usize = 256;
 /// One denial, or several that are equal.
 #[derive(Clone, Debug)]
 pub(super) struct Entry {
+    /// [`Denials::note`] numbers the entries.
+    pub(super) id: u64,
     pub(super) count: u64,
     /// `command`, `key`, `channel` or `auth`.
     pub(super) reason: &'static str,
@@ -26,6 +31,9 @@ pub(super) struct Entry {
     pub(super) user: Bytes,
     /// When the last of them happened.
     pub(super) at: Instant,
+    /// The Unix times of the first and of the last of them.
+    pub(super) created_ms: u64,
+    pub(super) updated_ms: u64,
     /// The last client, as in `CLIENT LIST`.
     pub(super) client: String,
 }
@@ -39,7 +47,19 @@ impl Entry {
         client: String,
     ) -> Entry {
         let cut = |text: &[u8]| Bytes::copy_from_slice(&text[..text.len().min(OBJECT_BYTES)]);
-        Entry { count: 1, reason, context, object: cut(object), user: cut(user), at: time::now(), client }
+        let now_ms = unix_time().as_millis() as u64;
+        Entry {
+            id: 0,
+            count: 1,
+            reason,
+            context,
+            object: cut(object),
+            user: cut(user),
+            at: time::now(),
+            created_ms: now_ms,
+            updated_ms: now_ms,
+            client,
+        }
     }
 
     fn is_like(&self, other: &Entry) -> bool {
@@ -53,6 +73,8 @@ impl Entry {
 #[derive(Debug, Default)]
 pub(super) struct Denials {
     entries: Spin<VecDeque<Entry>>,
+    /// Relaxed: it changes under the lock of `entries`.
+    next_id: AtomicU64,
     /// By their reason.
     counts: Spin<BTreeMap<&'static str, u64>>,
 }
@@ -64,9 +86,11 @@ impl Denials {
         let oldest = self.entries.lock(|entries| {
             if let Some(known) = entries.iter_mut().find(|known| known.is_like(&new)) {
                 let count = known.count + new.count;
-                return Some(std::mem::replace(known, Entry { count, ..new }));
+                let merged = Entry { id: known.id, count, created_ms: known.created_ms, ..new };
+                return Some(std::mem::replace(known, merged));
             }
-            entries.push_front(new);
+            let id = self.next_id.fetch_add(1, Ordering::Relaxed);
+            entries.push_front(Entry { id, ..new });
             entries.truncate(most);
             None
         });

@@ -33,7 +33,7 @@ fn a_client_needs_the_password_for_everything_but_greeting() {
     assert_eq!(
         client.call("ACL LIST").array(),
         [Reply::bulk(
-            "user default on #41ef4bb0b23661e66301aac36066912dac037827b4ae63a7b1165a5aa93ed4eb ~* &* +@all"
+            "user default on sanitize-payload #41ef4bb0b23661e66301aac36066912dac037827b4ae63a7b1165a5aa93ed4eb ~* &* +@all"
         )]
     );
     assert_eq!(client.call("RESET"), Reply::Simple("RESET".to_owned()));

@@ -2,7 +2,7 @@
 
 use crate::support::{Client, Node, Reply, request};
 
-const NO_KEY: &str = "NOPERM this user has no permissions to access one of the keys used as arguments";
+const NO_KEY: &str = "NOPERM No permissions to access a key";
 
 fn ok() -> Reply {
     Reply::Simple("OK".to_owned())
@@ -36,7 +36,7 @@ fn rights_hold_in_pipelines_and_transactions() {
     assert_eq!(client.reply(), ok());
     assert_eq!(client.reply().error(), NO_KEY);
     assert_eq!(client.reply().error(), NO_KEY);
-    assert_eq!(client.reply().error(), "NOPERM this user has no permissions to run the 'keys' command");
+    assert_eq!(client.reply().error(), "NOPERM User app has no permissions to run the 'keys' command");
     assert_eq!(client.reply(), Reply::bulk("1"));
 
     do_all(&mut client, &["MULTI"]);

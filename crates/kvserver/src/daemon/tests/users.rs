@@ -69,9 +69,9 @@ fn all_nodes_know_the_users_also_after_a_restart() {
             let script = "return redis.call('set', ARGV[1], 'w')";
             assert_eq!(app.call(&["EVAL", script, "0", "app:k"]), "+OK");
             let error = app.call(&["EVAL", script, "0", "other"]);
-            assert!(error.contains("can't access at least one of the keys"), "{error}");
+            assert!(error.contains("No permissions to access a key"), "{error}");
             let error = app.call(&["EVAL", "return redis.call('flushall')", "0"]);
-            assert!(error.contains("can't run this command or subcommand"), "{error}");
+            assert!(error.contains("User app has no permissions to run"), "{error}");
             let error = app.call(&["EVAL", "return redis.call('revision', ARGV[1])", "0", "other"]);
             assert!(error.contains("Unknown Redis command"), "{error}");
             let allowed = "return redis.acl_check_cmd('get', ARGV[1]) and 1 or 0";
@@ -79,7 +79,7 @@ fn all_nodes_know_the_users_also_after_a_restart() {
             assert_eq!(app.call(&["EVAL", allowed, "0", "other"]), ":0");
             assert_eq!(app.call(&["MULTI"]), "+OK");
             assert_eq!(app.call(&["EVAL", script, "0", "other"]), "+QUEUED");
-            assert!(app.call(&["EXEC"]).contains("can't access at least one of the keys"));
+            assert!(app.call(&["EXEC"]).contains("No permissions to access a key"));
         }
         cluster.assert_equal_states();
         let mut temporary = Redis::connect(ports[1]);
@@ -131,7 +131,7 @@ fn no_user_is_made_while_a_member_does_not_check_rights() {
         let error = admin.call(&["ACL", "SETUSER", "app", "on"]);
         assert!(error.contains("node 0 runs an older one"), "{error}");
         assert_eq!(admin.call(&["SET", "k", "v"]), "+OK");
-        assert_eq!(admin.call(&["ACL", "LIST"]), "[user default on nopass ~* &* +@all]");
+        assert_eq!(admin.call(&["ACL", "LIST"]), "[user default on nopass sanitize-payload ~* &* +@all]");
         cluster.stop(0);
         cluster.restart(0);
         wait("the version of the upgraded node", || {

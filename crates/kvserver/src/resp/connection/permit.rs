@@ -71,7 +71,7 @@ impl Serving<'_> {
         self.session.login.check(&words).map_err(|denied| {
             let context = if self.session.is_in_transaction() { "multi" } else { "toplevel" };
             local::note_refusal(self.server, self.connection, context, &self.session.login, &denied);
-            access::refusal(&denied)
+            format!("NOPERM {}", denied.reason(&self.session.login.name))
         })?;
         if self.session.is_in_transaction()
             && let Some(error) = spec.refusal_in_multi()
@@ -162,7 +162,10 @@ fn unknown_command(words: Arguments<'_>) -> String {
         let word = word.split(|byte| *byte == 0).next().unwrap_or_default();
         String::from_utf8_lossy(&word[..word.len().min(SHOWN)]).into_owned()
     };
-    let mut message = format!("ERR unknown command '{}', with args beginning with: ", show(words.get(0)));
+    let mut message = format!("ERR unknown command '{}'", show(words.get(0)));
+    if words.len() > 1 {
+        message.push_str(", with args beginning with: ");
+    }
     let mut left = SHOWN;
     for word in words.tail(1) {
         if left == 0 {

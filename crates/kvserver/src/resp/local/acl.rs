@@ -180,13 +180,12 @@ fn dry_run(context: &mut Context<'_>, words: Arguments<'_>) {
     }
     match User::check(user, &&request[..]) {
         Ok(()) => context.out.ok(),
-        Err(Denied::Command(name)) => {
-            let text = format!("This user has no permissions to run the '{name}' command");
-            context.out.bulk(text.as_bytes());
-        }
+        Err(denied @ Denied::Command(_)) => context.out.bulk(denied.reason(words.get(2)).as_bytes()),
         Err(ref denied @ (Denied::Key(ref name) | Denied::Channel(ref name))) => {
             let what: &[u8] = if matches!(denied, Denied::Key(_)) { b"' key" } else { b"' channel" };
-            context.out.bulk(&[&b"This user has no permissions to access the '"[..], name, what].concat());
+            context.out.bulk(
+                &[&b"User "[..], words.get(2), b" has no permissions to access the '", name, what].concat(),
+            );
         }
     }
 }
@@ -210,9 +209,9 @@ fn log(context: &mut Context<'_>, words: Arguments<'_>) {
     let out = &mut *context.out;
     let entries = denials.newest(count);
     out.array(entries.len());
-    for Entry { count, reason, context, object, user, at, client } in entries {
+    for Entry { id, count, reason, context, object, user, at, created_ms, updated_ms, client } in entries {
         let age = fiber_runtime::time::now().saturating_duration_since(at).as_secs_f64();
-        out.map(7, version);
+        out.map(10, version);
         out.bulk(b"count");
         out.count(count);
         for (field, value) in [
@@ -225,6 +224,12 @@ fn log(context: &mut Context<'_>, words: Arguments<'_>) {
         ] {
             out.bulk(field.as_bytes());
             out.bulk(value);
+        }
+        for (field, number) in
+            [("entry-id", id), ("timestamp-created", created_ms), ("timestamp-last-updated", updated_ms)]
+        {
+            out.bulk(field.as_bytes());
+            out.count(number);
         }
     }
 }
