@@ -34,6 +34,7 @@ pub(super) struct Engine {
     /// See [`Link::digits`].
     digits: Vec<u8>,
     state: libraries::State,
+    footprint: meter::Footprint,
 }
 
 /// Scripts by their digests, or functions by their names in lower case.
@@ -68,6 +69,7 @@ impl Engine {
             settings,
             digits: Vec::new(),
             state,
+            footprint: meter::Footprint::default(),
         })
     }
 
@@ -78,11 +80,16 @@ impl Engine {
         if meter::stopped().is_some() {
             return false;
         }
-        if growth < LARGE_BYTES && self.lua.used_memory() <= KEPT_BYTES {
-            return true;
+        let mut bytes = self.lua.used_memory();
+        if growth >= LARGE_BYTES || bytes > KEPT_BYTES {
+            let collected = self.runner.forget_words().and_then(|()| self.lua.gc_collect());
+            bytes = self.lua.used_memory();
+            if collected.is_err() || bytes > KEPT_BYTES {
+                return false;
+            }
         }
-        self.runner.forget_words().and_then(|()| self.lua.gc_collect()).is_ok()
-            && self.lua.used_memory() <= KEPT_BYTES
+        self.footprint.set(bytes);
+        true
     }
 
     /// Compiles a script, unless it was compiled before.

@@ -2,6 +2,7 @@
 //! neither.
 
 use std::cell::{Cell, RefCell};
+use std::sync::atomic::{AtomicUsize, Ordering};
 use std::time::{Duration, Instant};
 
 use fiber_runtime::sim;
@@ -86,6 +87,39 @@ pub(super) fn end(lua: &Lua) -> usize {
     let growth = lua.used_memory().saturating_sub(BASE.replace(usize::MAX));
     budget::note_peak(growth);
     growth
+}
+
+/// The sum of all footprints. Relaxed: no other data depends on it.
+static FOOTPRINTS: AtomicUsize = AtomicUsize::new(0);
+
+/// The memory of all virtual machines of this process after their last scripts.
+pub fn memory_bytes() -> usize {
+    // Simulations share a process, and each must depend only on its seed.
+    if cfg!(feature = "sim") && sim::is_simulated() { 0 } else { FOOTPRINTS.load(Ordering::Relaxed) }
+}
+
+/// The share of one virtual machine in [`memory_bytes`].
+#[derive(Default)]
+pub(super) struct Footprint(usize);
+
+impl Footprint {
+    /// The share changes in these steps, so that few scripts write to the shared counter.
+    const STEP_BYTES: usize = 16 << 10;
+
+    #[inline]
+    pub(super) fn set(&mut self, bytes: usize) {
+        let bytes = bytes - bytes % Footprint::STEP_BYTES;
+        if bytes != self.0 {
+            FOOTPRINTS.fetch_add(bytes.wrapping_sub(self.0), Ordering::Relaxed);
+            self.0 = bytes;
+        }
+    }
+}
+
+impl Drop for Footprint {
+    fn drop(&mut self) {
+        self.set(0);
+    }
 }
 
 /// The meter of the virtual machine itself. It also charges the machine's growth.

@@ -42,7 +42,7 @@ use crate::clock::Clock;
 pub(crate) use digests::cached_digest;
 use engine::Engine;
 pub(crate) use meter::begin_program;
-pub use meter::{now, stopped};
+pub use meter::{memory_bytes, now, stopped};
 
 /// What a script asks of the store. `words` begin with the name of a command.
 pub trait Commands {

@@ -10,7 +10,7 @@ use super::Group;
 use crate::background::Job;
 
 /// How often the leader looks for expired keys.
-const PERIOD: Duration = Duration::from_millis(100);
+pub(crate) const PERIOD: Duration = Duration::from_millis(100);
 
 /// The same while no key has a deadline.
 const IDLE_PERIOD: Duration = Duration::from_secs(1);

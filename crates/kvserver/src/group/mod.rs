@@ -91,6 +91,7 @@ use job::Job;
 use load::Load;
 use operation::{BackgroundTask, Operations};
 
+pub(crate) use expiry::PERIOD as EXPIRY_PERIOD;
 pub(crate) use operation::{Answer, List, Operation};
 pub(crate) use options::{Forwarding, RequestOptions};
 pub(crate) use presence::Sockets;

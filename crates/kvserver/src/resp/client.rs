@@ -1,6 +1,7 @@
 //! `Client`: the part of a connection that other fibers see.
 
 use std::collections::BTreeSet;
+use std::sync::Weak;
 use std::sync::atomic::{AtomicUsize, Ordering};
 
 use bytes::Bytes;
@@ -39,8 +40,12 @@ pub(super) struct Shown {
     pub(super) is_replica: bool,
     /// How many commands wait for EXEC, in a transaction.
     pub(super) queued: Option<usize>,
+    /// How many keys it watches. The count ends with the watch.
+    pub(super) watched: Weak<usize>,
     /// See `redirection` in `local/tracking.rs`.
     pub(super) redirect: Option<i64>,
+    /// It tracks keys with `BCAST`.
+    pub(super) has_broadcasts: bool,
 }
 
 impl Client {

@@ -47,6 +47,10 @@ impl History {
         if info.field("loading") == Some("1") || info.field("master_link_status") == Some("down") {
             return None;
         }
+        // Moon's ID and offset describe its log, and not the stream that a replica gets.
+        if info.field("moon_version").is_some() {
+            return None;
+        }
         let id = info.field("master_replid")?.to_owned();
         // Redis names first bytes, which it counts from 1. Without a fork, the offset is -1.
         let before = |name| info.number(name).map(|first| first.saturating_sub(1));
@@ -156,5 +160,11 @@ mod tests {
             "role:master master_replid:new master_replid2:0000 master_repl_offset:0 second_repl_offset:-1";
         assert_eq!(history(fresh).unwrap().continuation(&[link("0000", 0, 0)]), Err(Divergence::Empty));
         assert!(history(&format!("loading:1 {fresh}")).is_none());
+    }
+
+    #[test]
+    fn the_position_of_moon_is_no_history() {
+        let fields = format!("moon_version:0.5.0 {PROMOTED}").replace(' ', "\r\n");
+        assert!(History::of(&Info::of(Value::BulkString(fields.into())).unwrap()).is_none());
     }
 }

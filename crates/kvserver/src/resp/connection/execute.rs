@@ -92,6 +92,9 @@ impl Serving<'_> {
         if self.session.tracking.is_some()
             && let Ok(deadline) = self.session.pipeline.deadline(&self.server.timeouts)
         {
+            if self.session.may_cache(batch) {
+                self.server.registrar.await_acknowledged(deadline);
+            }
             self.server.registrar.await_invalidations(deadline);
         }
         self.hold_pushes(self.session.tracking.is_some());
@@ -366,6 +369,7 @@ impl Serving<'_> {
                         self.session.watched.add(database, key, revision as u64);
                     }
                 }
+                self.session.watched.show(&self.connection.data);
                 self.output.ok();
                 return Ok(());
             }

@@ -102,7 +102,7 @@ pub(super) fn find(context: &Context<'_>, id: u64) -> Result<Option<Receiver>, S
     }
 }
 
-/// One line of `CLIENT LIST`, with the fields of Redis 7.0. What the server does not keep a count
+/// One line of `CLIENT LIST`, with the fields of Redis 7.4. What the server does not keep a count
 /// of is 0.
 pub(super) fn describe(connection: &Connection<Client>) -> String {
     let Shown {
@@ -115,25 +115,30 @@ pub(super) fn describe(connection: &Connection<Client>) -> String {
         is_monitor,
         is_replica,
         queued,
+        watched,
         redirect,
+        has_broadcasts,
     } = connection.data.shown.lock(|shown| shown.clone());
     let command = if command.is_empty() { "NULL" } else { command };
     let [channels, patterns, shards] =
         connection.data.change_subscriptions(|all| all.each_ref().map(BTreeSet::len));
     let redirect = redirect.unwrap_or(-1);
+    let watched = watched.upgrade().map_or(0, |count| *count);
     let flags = [
         (is_monitor, 'O'),
         (is_replica, 'S'),
         (connection.data.is_subscriber(), 'P'),
         (queued.is_some(), 'x'),
+        (!connection.data.awaited_keys().is_empty(), 'b'),
         (redirect >= 0, 't'),
+        (has_broadcasts, 'B'),
     ];
     let flags: String = flags.into_iter().filter_map(|(is_set, flag)| is_set.then_some(flag)).collect();
     let flags = if flags.is_empty() { "N" } else { &flags };
     let mut line = String::new();
     writeln!(
         line,
-        "id={} addr={} laddr={} fd=0 name={} age={} idle={} flags={flags} db={database} sub={channels} psub={patterns} ssub={shards} multi={} qbuf={} \
+        "id={} addr={} laddr={} fd=0 name={} age={} idle={} flags={flags} db={database} sub={channels} psub={patterns} ssub={shards} multi={} watch={watched} qbuf={} \
          qbuf-free=0 argv-mem=0 multi-mem=0 rbs=0 rbp=0 obl=0 oll=0 omem=0 tot-mem=0 events=r cmd={command} \
          user={} redir={redirect} resp={} lib-name={} lib-ver={}",
         connection.id,

@@ -10,7 +10,7 @@ use kv_protocol::command::since::COMPATIBLE_REDIS;
 use kv_protocol::command::{DatabaseCounts, Reply, Role};
 use kv_store::budget::{Budget, Part};
 use kv_store::redis;
-use kv_store::script::digest;
+use kv_store::script::{self, digest};
 use raft_core::replica::{LoadStage, Loading};
 
 use super::layout::Endpoint;
@@ -18,6 +18,7 @@ use super::role::{self, Link};
 use super::{Context, lower, sentinel};
 use crate::background::Job;
 use crate::date::unix_time;
+use crate::group::EXPIRY_PERIOD;
 use crate::metrics::process::{self, kernel_bytes};
 use crate::resp::decode::Arguments;
 use crate::resp::latency::Figures;
@@ -103,6 +104,10 @@ fn server_section(source: &Source<'_>, put: Put<'_>) {
     put("tcp_port", &source.local.port());
     put("uptime_in_seconds", &uptime);
     put("uptime_in_days", &(uptime / 86_400));
+    put("server_time_usec", &unix_time().as_micros());
+    for name in ["hz", "configured_hz"] {
+        put(name, &(1000 / EXPIRY_PERIOD.as_millis()));
+    }
     let executable = std::env::current_exe().unwrap_or_default();
     put("executable", &executable.display());
 }
@@ -133,6 +138,7 @@ fn memory_section(source: &Source<'_>, put: Put<'_>) {
         ("used_memory_rss", resident),
         ("used_memory_peak", peak),
         ("total_system_memory", total),
+        ("used_memory_lua", script::memory_bytes() as u64),
         ("maxmemory", source.server.max_memory()),
     ] {
         put(name, &bytes);
@@ -150,6 +156,8 @@ fn memory_section(source: &Source<'_>, put: Put<'_>) {
     put("mem_budget_used", &budget.used());
     budget.parts().for_each(|(name, bytes)| put(&format!("mem_budget_{name}"), &bytes));
     put("mem_fragmentation_ratio", &format_args!("{:.2}", resident as f64 / used.max(1) as f64));
+    put("mem_fragmentation_bytes", &(resident.cast_signed() - used.cast_signed()));
+    put("mem_allocator", &"mimalloc");
     put("lazyfree_pending_objects", &kv_store::value::lazily_freed().0);
     put("lazyfreed_objects", &source.server.statistics.totals().lazily_freed);
 }
@@ -207,6 +215,10 @@ fn persistence_section(source: &Source<'_>, put: Put<'_>) {
         put("loading_loaded_perc", &format!("{:.2}", 100.0 * done as f64 / total.max(1) as f64));
     }
     put("aof_enabled", &1);
+    // The log is never rewritten: a snapshot replaces its oldest files.
+    put("aof_rewrite_in_progress", &0);
+    put("aof_rewrite_scheduled", &0);
+    put("aof_last_bgrewrite_status", &verdict([Job::SnapshotSave, Job::SnapshotFile]));
     put("aof_last_write_status", &verdict([Job::Log, Job::LogFiles]));
     if let Some(file) = &source.server.rdb_file {
         let save = file.status();
@@ -288,6 +300,9 @@ fn replication_section(source: &Source<'_>, put: Put<'_>) {
             &format_args!("ip={host},port={port},state=online,offset={offset},lag=0"),
         );
     }
+    // The offset is an index of the log, which all members of a cluster share.
+    let replica = source.server.node.raft_group().and_then(|group| group.replica.get());
+    put("master_replid", &format_args!("{:040x}", replica.map_or(0, |replica| replica.cluster())));
     put("master_repl_offset", &offset);
     let Some(store) = source.server.node.raft_group().map(|group| &group.store) else { return };
     put("connected_redis_replicas", &store.capture.replicas());

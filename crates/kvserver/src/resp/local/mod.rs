@@ -61,7 +61,6 @@ impl Client {
             shown.command = command;
             shown.database = session.database;
             shown.queued = session.queued();
-            shown.redirect = Some(tracking::redirection(session));
         });
     }
 }
@@ -175,6 +174,7 @@ impl Session {
         }
         if self.tracking.is_some() {
             self.tracking = None;
+            tracking::show(self, &connection.data);
             server.tracking_table.track(connection.id, None);
             server.registrar.need_all();
         }

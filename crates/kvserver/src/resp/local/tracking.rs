@@ -3,12 +3,13 @@
 use std::sync::Arc;
 
 use bytes::Bytes;
-use kv_store::redis::Spec;
 use kv_store::redis::spec::{LUA, READONLY};
+use kv_store::redis::{self, Spec};
 
 use super::{Context, Session, connections, integer, lower};
 use crate::api::not_replicated;
-use crate::resp::decode::Arguments;
+use crate::resp::client::Client;
+use crate::resp::decode::{Arguments, Batch};
 use crate::resp::push::tracking::Tracking;
 use crate::resp::reply;
 use crate::resp::state::ServerState;
@@ -17,6 +18,15 @@ use crate::resp::state::ServerState;
 const MAX_PREFIXES: usize = 1024;
 
 impl Session {
+    /// Whether a client with tracking may cache a linearizable read of a batch.
+    #[inline(never)]
+    pub(in crate::resp) fn may_cache(&self, batch: &Batch) -> bool {
+        let must_opt = !self.has_opted && self.tracking.as_ref().is_some_and(|it| it.opts_in == Some(true));
+        let caches =
+            |spec: &Spec| if must_opt { spec.name == "client|caching" } else { spec.has(READONLY | LUA) };
+        self.local_reads.is_none() && batch.iter().any(|words| redis::find(&words).is_some_and(caches))
+    }
+
     /// Notes the keys of a request that is about to be executed, if the client caches them.
     #[inline(always)]
     pub(in crate::resp) fn note_reads(
@@ -41,6 +51,7 @@ pub(super) fn tracking(context: &mut Context<'_>, words: Arguments<'_>) {
         Ok(tracking) => {
             context.session.tracking = tracking.map(Arc::new);
             context.session.has_opted = false;
+            show(context.session, &context.connection.data);
             context.server.tracking_table.track(context.connection.id, context.session.tracking.as_ref());
             context.server.registrar.need_all();
             context.out.ok();
@@ -145,6 +156,14 @@ pub(super) fn caching(context: &mut Context<'_>, words: Arguments<'_>) {
 /// The connection that gets the invalidations: 0 for this one, -1 without tracking.
 pub(super) fn redirection(session: &Session) -> i64 {
     session.tracking.as_ref().map_or(-1, |tracking| tracking.redirect.as_ref().map_or(0, |it| it.id as i64))
+}
+
+/// Shows the tracking of a session in `CLIENT LIST`.
+pub(super) fn show(session: &Session, client: &Client) {
+    client.shown.lock(|shown| {
+        shown.redirect = Some(redirection(session));
+        shown.has_broadcasts = session.tracking.as_ref().is_some_and(|it| it.prefixes.is_some());
+    });
 }
 
 pub(super) fn information(context: &mut Context<'_>) {

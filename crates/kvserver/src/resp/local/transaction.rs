@@ -57,11 +57,18 @@ pub(in crate::resp) struct Taken {
 #[derive(Debug, Default)]
 pub(in crate::resp) struct Watching {
     keys: BTreeMap<(u8, Bytes), u64>,
+    shown: Option<Arc<usize>>,
     bytes: usize,
     has_failed: bool,
 }
 
 impl Watching {
+    /// Shows the number of keys in `CLIENT LIST`, until this watch ends.
+    pub(in crate::resp) fn show(&mut self, client: &Client) {
+        let count = Arc::downgrade(self.shown.insert(Arc::new(self.keys.len())));
+        client.shown.lock(|shown| shown.watched = count);
+    }
+
     /// Whether all keys take at most `limit` bytes with those that `words` adds.
     pub(in crate::resp) fn has_room(&self, database: u8, words: Arguments<'_>, limit: usize) -> bool {
         let keys = words.tail(1).map(|key| (database, Bytes::copy_from_slice(key)));

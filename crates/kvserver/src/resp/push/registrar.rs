@@ -383,6 +383,15 @@ impl Registrar {
         }
     }
 
+    /// Waits until the writes that this node has acknowledged are reported. A follower applies them
+    /// a moment after their replies, and would then invalidate a value that is newer. That costs
+    /// only a cache miss, so the wait is short.
+    pub(in crate::resp) fn await_acknowledged(&self, deadline: Instant) {
+        const SLACK: Duration = Duration::from_millis(20);
+        let deadline = deadline.min(time::now() + self.node.round_trip() + SLACK);
+        let _ = self.relay.await_delivery(&self.own, self.node.shown_index(), deadline);
+    }
+
     pub(in crate::resp) fn start(self: &Arc<Self>) {
         spawn_for(self, "keep-lease", |this| this.keep_registered(&this.own));
     }

@@ -111,3 +111,19 @@ fn a_pipeline_of_subscriptions_takes_the_round_trips_of_one() {
         assert_eq!(cluster.leader(0).connect().call("PUBSUB NUMPAT").number(), 20);
     });
 }
+
+#[test]
+fn an_acknowledged_write_does_not_invalidate_a_later_read_at_a_follower() {
+    scenario(Layout::default(), |cluster| {
+        let node = cluster.followers(0).remove(0);
+        let [_, mut cache] = subscriber_and_cache(&node);
+        for round in 0..100 {
+            cache.call(&format!("SET key{round} value"));
+            assert_eq!(cache.call(&format!("GET key{round}")).text(), "value");
+            let push = cache.receive(Duration::from_millis(100));
+            assert!(push.is_err(), "round {round}: {push:?}");
+        }
+        node.connect().call("SET key0 other");
+        assert_eq!(cache.reply().texts()[0], "invalidate");
+    });
+}
