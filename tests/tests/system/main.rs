@@ -17,6 +17,7 @@ mod lua_limits;
 mod redis;
 mod redis_collections;
 mod redis_monitor;
+mod redis_reports;
 mod redis_rows;
 mod redis_scripts;
 mod redis_waiting;

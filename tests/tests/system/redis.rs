@@ -1,7 +1,11 @@
 //! The same commands for `kvserver` and for Redis: all replies must be the same.
 //!
+//! The reference is Redis 8.8, in the directory that `REDIS8_DIR` names. A test lists the cases in
+//! which Moon answers as Redis 7.0 on purpose, and compares those with `redis-server` on the path.
+//!
 //! The commands are random, with a seed for each round. `MOON_SEED=n` runs that round alone,
 //! `MOON_SEEDS=n` runs `n` rounds.
+use std::path::Path;
 use std::process::{Child, Command, Stdio};
 use std::time::Duration;
 
@@ -25,33 +29,40 @@ pub(crate) struct Redis {
 }
 
 impl Redis {
-    /// `None` if Redis is not installed.
+    /// Starts Redis 8.8. `None` if it is not installed.
     pub(crate) fn start() -> Option<Redis> {
+        Redis::start_from(Path::new(&std::env::var_os("REDIS8_DIR").unwrap_or_default()), "8.8")
+    }
+
+    /// Starts Redis 8.8 and Redis 7.0. `None` if one is not installed.
+    pub(crate) fn start_both() -> Option<[Redis; 2]> {
+        Some([Redis::start()?, Redis::start_from(Path::new(""), "7.0")?])
+    }
+
+    fn start_from(directory: &Path, version: &str) -> Option<Redis> {
         let folder = tempfile::tempdir().unwrap();
         let address = free_address();
-        let mut command = Command::new("redis-server");
+        let mut command = Command::new(directory.join("redis-server"));
         command.args(["--bind", "127.0.0.1", "--port", &address.port().to_string(), "--save", ""]);
         command.arg("--dir").arg(folder.path()).stdin(Stdio::null()).stdout(Stdio::null());
         let process = match command.spawn() {
             Ok(process) => process,
             Err(error) => {
-                println!("skipped: not compared with Redis: cannot start redis-server: {error}");
+                println!("skipped: not compared with Redis {version}: cannot start redis-server: {error}");
                 return None;
             }
         };
         let redis = Redis { process, address, _folder: folder };
         wait_until("an answer of Redis", 20 * SECOND, || redis.client().call(&["PING"]).is_ok());
         let info = redis.client().call(&["INFO", "server"]).unwrap().text().unwrap();
-        if !info.contains("redis_version:7.0.") {
-            println!(
-                "skipped: not compared with Redis: the reference is version 7.0, this is another one: {info}"
-            );
+        if !info.contains(&format!("redis_version:{version}.")) {
+            println!("skipped: needs Redis {version}: REDIS8_DIR must have 8.8, and the path 7.0");
             return None;
         }
         Some(redis)
     }
 
-    fn client(&self) -> Client {
+    pub(crate) fn client(&self) -> Client {
         Client::new(self.address, 10 * SECOND)
     }
 }
@@ -622,6 +633,13 @@ const USERS: &[&str] = &[
     "ACL SETUSER default nopass",
 ];
 
+/// Lines of [`USERS`] that have the replies of Redis 7.0.
+const USERS_AS_IN_7_0: &[&str] = &[
+    // Moon has no arrays.
+    "ACL CAT", // Redis 8.8 executes a queued command whose key the user has lost since.
+    " EXEC",
+];
+
 /// Texts of scripts that the lines name.
 const USER_TEXTS: &[(&str, &str)] = &[
     ("script", "return 1"),
@@ -643,9 +661,9 @@ const RULES: &[&str] = &[
 
 #[test]
 fn users_have_the_rights_that_redis_gives_them() {
-    let Some(redis) = Redis::start() else { return };
+    let Some([redis, old]) = Redis::start_both() else { return };
     let cluster = Cluster::start(&Options::nodes(1));
-    let mut pairs = [[cluster.client(0), redis.client()], [cluster.client(0), redis.client()]];
+    let mut clients = [(); 2].map(|()| [cluster.client(0), redis.client(), old.client()]);
     for line in USERS {
         let words: Vec<&str> = line.trim_start().split(' ').collect();
         let is_script = words[0] == "EVAL";
@@ -655,23 +673,23 @@ fn users_have_the_rights_that_redis_gives_them() {
             .enumerate()
             .map(|(place, word)| text(word).filter(|_| is_script && place == 1).unwrap_or(word))
             .collect();
-        let [found, expected] =
-            pairs[usize::from(line.starts_with(' '))].each_mut().map(|client| client.call(&words).unwrap());
-        assert_eq!(found, expected, "{line}");
+        let [found, new, old] =
+            clients[usize::from(line.starts_with(' '))].each_mut().map(|client| client.call(&words).unwrap());
+        assert_eq!(found, if USERS_AS_IN_7_0.contains(line) { old } else { new }, "{line}");
     }
 
     let mut generator = Generator { rng: Rng::new(1, "rights"), times: 0 };
     for rules in RULES {
         let set: Vec<&str> = ["ACL", "SETUSER", "u", "reset"].into_iter().chain(rules.split(' ')).collect();
-        pairs[0].iter_mut().for_each(|client| assert!(client.call(&set).unwrap().is_ok(), "{rules}"));
+        clients[0].iter_mut().for_each(|client| assert!(client.call(&set).unwrap().is_ok(), "{rules}"));
         for _ in 0..300 {
             let command = generator.command();
             let dry_run: Vec<&[u8]> = [&b"ACL"[..], b"DRYRUN", b"u"]
                 .into_iter()
                 .chain(command.iter().map(|word| &word[..]))
                 .collect();
-            let [found, expected] =
-                pairs[0].each_mut().map(|client| client.pipeline(&[&dry_run[..]]).unwrap().remove(0));
+            let [found, expected, _] =
+                clients[0].each_mut().map(|client| client.pipeline(&[&dry_run[..]]).unwrap().remove(0));
             assert_eq!(found, expected, "{rules}: {}", shown(&command));
         }
     }

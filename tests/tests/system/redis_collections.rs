@@ -266,6 +266,30 @@ fn replies_to_random_commands_on_collections_are_those_of_redis() {
 }
 
 #[test]
+fn the_lag_of_groups_is_that_of_redis_while_entries_are_trimmed_and_deleted() {
+    const FORMS: &[&str] = &[
+        "XADD s next a b",
+        "XADD s next a b",
+        "XADD s MAXLEN size next a b",
+        "XTRIM s MAXLEN count",
+        "XDEL s id",
+        "XDEL s id id id",
+        "XGROUP CREATE s group id",
+        "XREADGROUP GROUP group c COUNT count STREAMS s >",
+        "XREADGROUP GROUP group c COUNT 1 STREAMS s >",
+    ];
+    let Some(redis) = Redis::start() else { return };
+    let cluster = Cluster::start(&Options::nodes(1).set("request_timeout_ms", PATIENCE.as_millis()));
+    let [mut ours, mut reference] =
+        [cluster.addresses(0).resp, redis.address].map(|it| Client::new(it, PATIENCE));
+    let words = |line: &str| line.split(' ').map(str::to_owned).collect::<Vec<_>>();
+    for_each_seed(40, |seed| {
+        let steps = round(seed, FORMS, 3).into_iter().flat_map(|step| [step, words("XINFO GROUPS s")]);
+        compare(&mut ours, &mut reference, &Vec::from_iter([words("DEL s")].into_iter().chain(steps)))
+    });
+}
+
+#[test]
 fn collections_outlive_snapshots_restarts_and_a_replaced_disk() {
     let Some(redis) = Redis::start() else { return };
     let mut reference = Client::new(redis.address, Duration::from_secs(10));

@@ -1,19 +1,16 @@
 //! The rows of all commands, compared with `COMMAND INFO` of Redis.
 
 use std::collections::BTreeMap;
-use std::time::Duration;
 
 use moon_testkit::resp::{Client, Reply};
 use moon_tests::cluster::{Cluster, Options};
 
 use crate::redis::Redis;
 
-/// Commands that Redis 7.0 does not have.
-const OWN: &str = "cas client|no-touch client|read-mode client|setinfo cluster|myshardid delex delifeq digest hexpire hexpireat \
-    hexpiretime hgetdel hgetex hpersist hpexpire hpexpireat hpexpiretime hpttl hsetex httl msetex once \
+/// Commands that Redis 8.8 does not have.
+const OWN: &str = "cas client|read-mode delifeq once \
     sentinel sentinel|ckquorum sentinel|failover sentinel|get-master-addr-by-name sentinel|help sentinel|master \
-    sentinel|masters sentinel|myid sentinel|replicas sentinel|sentinels sentinel|slaves waitaof xackdel xcfgset xdelex \
-    xidmprecord xnack";
+    sentinel|masters sentinel|myid sentinel|replicas sentinel|sentinels sentinel|slaves";
 
 /// The fields of `COMMAND INFO` that are compared, with their places.
 const FIELDS: [(usize, &str); 8] = [
@@ -27,19 +24,36 @@ const FIELDS: [(usize, &str); 8] = [
     (8, "keys"),
 ];
 
-/// Commands, and their fields that differ on purpose.
+/// Commands, and their fields that are those of Redis 7.0.
+const AS_IN_7_0: &[(&str, &[&str])] = &[
+    // One call changes all nodes.
+    ("acl|deluser acl|setuser", &["tips"]),
+    // They are not marked for a node that is loading.
+    (
+        "cluster|info cluster|keyslot cluster|myid cluster|nodes cluster|replicas cluster|shards cluster|slaves cluster|slots",
+        &["flags"],
+    ),
+    // Subscriptions count against the memory budget, and not against `maxmemory`.
+    ("psubscribe ssubscribe subscribe", &["flags"]),
+    // Another category would change the rights of stored users.
+    ("wait", &["categories"]),
+];
+
+/// Commands, and their fields that differ from both versions.
 const DIFFERENT: &[(&str, &[&str])] = &[
-    // As in Redis 7.2: other arguments, and blocking commands in scripts.
-    ("command|getkeys command|getkeysandflags zrank zrevrank", &["arity"]),
-    ("blmove blpop brpop brpoplpush bzpopmax bzpopmin wait", &["flags"]),
-    // As in Redis 8: a client that splits it by shard breaks its condition.
-    ("msetnx", &["tips"]),
+    // Other categories would change the rights of stored users, and they follow from the flags.
+    ("delex waitaof", &["flags", "categories"]),
+    ("wait", &["flags"]),
+    // Its condition reveals the value.
+    ("delex", &["keys"]),
+    // As the other subcommands.
+    ("cluster|myshardid", &["flags"]),
+    // A client that splits it by shard breaks its condition.
+    ("msetex", &["tips"]),
     // One call changes all shards.
     ("function|delete function|load function|restore", &["tips"]),
     // It takes a bound on staleness.
     ("readonly", &["arity"]),
-    // It does not read its destination.
-    ("sinterstore", &["keys"]),
     // Every node has every channel.
     ("spublish ssubscribe sunsubscribe", &["first key", "last key", "step", "keys"]),
 ];
@@ -75,10 +89,10 @@ fn text(field: &Reply) -> String {
 
 #[test]
 fn every_row_is_that_of_redis() {
-    let Some(redis) = Redis::start() else { return };
+    let Some(both) = Redis::start_both() else { return };
     let cluster = Cluster::start(&Options::nodes(1));
-    let (mut ours, reference) =
-        (cluster.client(0), rows(&mut Client::new(redis.address, Duration::from_secs(10))));
+    let mut ours = cluster.client(0);
+    let [reference, old] = both.map(|redis| rows(&mut redis.client()));
     let (mut own, mut differences) = (Vec::new(), Vec::new());
     for (name, fields) in rows(&mut ours) {
         let Some(expected) = reference.get(&name) else {
@@ -86,10 +100,12 @@ fn every_row_is_that_of_redis() {
             continue;
         };
         for (place, field) in FIELDS {
-            let (found, expected) = (text(&fields[place]), text(&expected[place]));
             let differs = |(names, fields): &(&str, &[&str])| {
                 names.split(' ').any(|own| own == name) && fields.contains(&field)
             };
+            let found = text(&fields[place]);
+            let expected =
+                text(if AS_IN_7_0.iter().any(differs) { &old[&name][place] } else { &expected[place] });
             if (found != expected) != DIFFERENT.iter().any(differs) {
                 differences.push(format!("{name}, {field}\n  kvserver: {found}\n  Redis:    {expected}"));
             }
@@ -98,7 +114,7 @@ fn every_row_is_that_of_redis() {
     assert!(differences.is_empty(), "{}", differences.join("\n"));
     assert_eq!(own.join(" "), OWN);
 
-    for name in reference.keys() {
+    for name in reference.keys().chain(old.keys()) {
         let reply = ours.call(&["ACL", "SETUSER", "imported", "reset", &format!("-{name}")]).unwrap();
         assert!(reply.is_ok(), "a rule cannot name {name}: {reply:?}");
     }

@@ -9,6 +9,9 @@ use moon_tests::cluster::{Cluster, Options};
 
 use crate::redis::Redis;
 
+/// Redis 8.8 sends the line break of this error, which breaks the protocol.
+const AS_IN_7_0: &str = r"error({err = 'X a\r\nb'})";
+
 /// Returns the reply to each command, with escapes.
 fn replies(address: SocketAddr, protocol: &str, commands: &[Vec<&str>]) -> Vec<String> {
     const END: &str = "end of the reply";
@@ -30,13 +33,14 @@ fn replies(address: SocketAddr, protocol: &str, commands: &[Vec<&str>]) -> Vec<S
 }
 
 fn assert_same_replies(commands: &[Vec<&str>]) {
-    let Some(redis) = Redis::start() else { return };
+    let Some([redis, old]) = Redis::start_both() else { return };
     let cluster = Cluster::start(&Options::nodes(1));
     let mut differences = Vec::new();
     for protocol in ["2", "3"] {
         let found = replies(cluster.addresses(0).resp, protocol, commands);
-        let expected = replies(redis.address, protocol, commands);
-        for ((command, found), expected) in commands.iter().zip(found).zip(expected) {
+        let [new, old] = [&redis, &old].map(|it| replies(it.address, protocol, commands));
+        for ((command, found), (new, old)) in commands.iter().zip(found).zip(new.into_iter().zip(old)) {
+            let expected = if command.contains(&AS_IN_7_0) { old } else { new };
             if found != expected {
                 differences
                     .push(format!("RESP{protocol} {command:?}\n  kvserver: {found}\n  Redis:    {expected}"));
