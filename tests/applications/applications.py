@@ -203,7 +203,11 @@ def main():
             "sessions": {
                 "BACKEND": "django.core.cache.backends.redis.RedisCache",
                 "LOCATION": URL,
-                "OPTIONS": {"retry": Retry(ConstantBackoff(0.2), 25), "retry_on_error": [ClusterDownError, TryAgainError]},
+                "OPTIONS": {
+                    "retry": Retry(ConstantBackoff(0.2), 25),
+                    "retry_on_error": [ClusterDownError, TryAgainError],
+                    "socket_timeout": 10,
+                },
             },
             "django-redis": {"BACKEND": "django_redis.cache.RedisCache", "LOCATION": URL, "KEY_PREFIX": "django-redis"},
         },

@@ -28,7 +28,7 @@ async function BullMQ(client, options) {
   client.on("error", remember);
   // A script that is in flight to a killed leader fails, and so do commands during a long election on a busy machine.
   // `waitUntilFinished` does not catch these errors.
-  process.on("unhandledRejection", (error) => assert.match(error.message, /^(CLUSTERDOWN|TRYAGAIN|UNKNOWN) /));
+  process.on("unhandledRejection", (error) => assert.match(error.message, /^(CLUSTERDOWN|TRYAGAIN|NOTEXECUTED|UNKNOWN) /));
   // The expected results of the acknowledged jobs, by job ID.
   const pending = new Map();
   let stalled = 0;
@@ -62,7 +62,7 @@ async function BullMQ(client, options) {
         assert.ok(Date.now() < end, `jobs ${[...pending.keys()]} are not completed; last error: ${lastError}`);
         // A job has one attempt by default. It fails if the worker gets an error reply, and is kept for a retry.
         for (const job of await queue.getFailed()) {
-          assert.match(job.failedReason, /^(CLUSTERDOWN|TRYAGAIN|UNKNOWN) /);
+          assert.match(job.failedReason, /^(CLUSTERDOWN|TRYAGAIN|NOTEXECUTED|UNKNOWN) /);
           await job.retry();
           retried += 1;
         }

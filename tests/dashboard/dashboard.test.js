@@ -104,7 +104,7 @@ test("an outage shows as failed requests, not as no traffic", async () => {
   await shows(page, "#verdict", /^Unavailable 1 of 3 nodes is up[^]*No quorum: 1 of 3 voters is reachable/);
   await shows(page, tile("Fault tolerance"), /No quorum/);
   const call = await connect(watched);
-  assert.match(await call("SET", "a", "b"), /^(CLUSTERDOWN|TRYAGAIN|UNKNOWN)/);
+  assert.match(await call("SET", "a", "b"), /^(CLUSTERDOWN|TRYAGAIN|NOTEXECUTED|UNKNOWN)/);
   await call();
   await shows(page, "#errors .legend", /failed 0\.\d[^]*no leader/);
   await waitFor("its note", async () => (await (await fetch(`${watched.url}status`)).json()).note.includes("recover"));

@@ -161,13 +161,18 @@ impl<T> Connection<T> {
         self.state.store(IDLE, Ordering::Release);
     }
 
+    /// Whether it still answers a request that had arrived by `moment`.
+    pub(crate) fn is_busy_since(&self, moment: Instant) -> bool {
+        self.state.load(Ordering::Acquire) == BUSY && self.last_request.lock(|last| *last) <= Some(moment)
+    }
+
     /// Time since the last request.
     pub(crate) fn idle_for(&self) -> Duration {
         time::now().saturating_duration_since(self.last_request.lock(|last| *last).unwrap_or(self.opened))
     }
 
     /// Ends the connection if it is idle. Returns whether it was.
-    fn close(&self) -> bool {
+    pub(crate) fn close(&self) -> bool {
         let was_idle =
             self.state.compare_exchange(IDLE, CLOSING, Ordering::AcqRel, Ordering::Acquire).is_ok();
         if was_idle {
@@ -464,18 +469,18 @@ impl<T: Send + Sync + 'static> Listener<T> {
         served.detach();
     }
 
-    /// From now on [`Listener::is_stopping`].
-    pub(crate) fn begin_stop(&self) {
+    /// Closes the listening sockets. From now on [`Listener::is_stopping`].
+    pub(crate) fn stop_accepting(&self) {
         self.stop.begin();
+        for socket in self.sockets.lock(|sockets| sockets.clone()) {
+            let _ = socket.shutdown();
+        }
     }
 
     /// Stops accepting, ends idle connections, and waits for busy ones until `deadline` before it
     /// ends them too.
     pub(crate) fn stop(&self, deadline: Instant) {
-        self.stop.begin();
-        for socket in self.sockets.lock(|sockets| sockets.clone()) {
-            let _ = socket.shutdown();
-        }
+        self.stop_accepting();
         while self.len() > 0 && time::now() < deadline {
             for connection in self.list() {
                 connection.close();

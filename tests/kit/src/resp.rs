@@ -74,7 +74,7 @@ impl Reply {
     /// Whether it is an error which reports that the command was not appended to the log, so that
     /// it may be retried.
     pub fn is_not_appended(&self) -> bool {
-        let safe = ["CLUSTERDOWN", "TRYAGAIN", "LOADING", "MOVED"];
+        let safe = ["CLUSTERDOWN", "TRYAGAIN", "LOADING", "NOTEXECUTED", "MOVED"];
         matches!(self, Reply::Error(text) if safe.iter().any(|code| text.starts_with(code)))
     }
 }

@@ -267,7 +267,7 @@ fn the_cluster_port_answers_for_its_shard_and_names_the_owner_of_other_slots() {
     assert_eq!(replies.iter().map(text).collect::<Vec<_>>(), ["2", &moved, "3", &moved]);
     let metrics = http::get(shards.0[0].addresses(0).http, "/metrics", PATIENCE).unwrap().1;
     assert!(metrics.contains("kv_request_errors_total{kind=\"invalid\"} 0\n"), "a redirect is no failure");
-    wait_until("shard 0", PATIENCE, || !call(&mut shards.cluster(1), "GET b").starts_with("CLUSTERDOWN"));
+    wait_until("shard 0", PATIENCE, || !call(&mut shards.cluster(1), "GET b").starts_with("TRYAGAIN"));
     expect(
         &mut shards.cluster(1),
         &["SET a 1 => OK", "KEYS * => a", "DBSIZE => 1", &format!("GET b => MOVED 3300 {zero}")],

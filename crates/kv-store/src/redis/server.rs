@@ -125,7 +125,7 @@ pub(super) fn rows() -> Vec<Spec> {
     let subcommand = |line, variant| local(line, Local::Sentinel(variant)).flags(OWN | DIAGNOSTIC);
     let sentinel = family("cluster", "", 2, [
         container("sentinel").doc("Names the leader as the master of a Sentinel.")
-            .differs("Every node answers on its Redis port: see [Sentinel clients](clients.md#sentinel-clients)."),
+            .differs("Every node answers on its Sentinel port, and without `strict_ports` on all ports: see [Sentinel clients](clients.md#sentinel-clients)."),
         subcommand("sentinel|ckquorum name", Sentinel::CheckQuorum).doc("Reports whether a majority of the voters is up."),
         local("sentinel|failover name", Local::Sentinel(Sentinel::Failover)).flags(MANAGES).doc("Transfers the leadership to another voter.")
             .differs("Replies after the transfer."),

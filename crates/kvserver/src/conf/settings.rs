@@ -164,7 +164,7 @@ macro_rules! with_keys { ($make:ident) => { $make! {
         "Idle time of a Redis connection after which the kernel sends TCP keepalive probes. The connection to a dead machine is closed after about twice this time.";
     stop_timeout_ms: Duration = "5000", "milliseconds, 0 to 600000", milliseconds(0, 600_000),
         "How long a graceful shutdown (SIGTERM or SIGINT) waits for requests in flight.";
-    + drain_ms: Duration = "2000", "milliseconds, 0 to 600000", milliseconds(0, 600_000),
+    + drain_ms: Duration = "6000", "milliseconds, 0 to 600000", milliseconds(0, 600_000),
         "How long a node sends its Redis clients to other nodes before a graceful shutdown begins. It is not ready meanwhile, and still serves. Make it longer than your load balancer needs to notice that. It applies with strict_ports, or if the cluster has Sentinel clients.";
     snapshot_log_bytes: usize = "64MiB", "bytes, 64KiB to 64GiB", bytes(64 << 10, 64 << 30),
         "A snapshot is taken, and the log before it removed, when so many bytes of commands were written, but not before the log is as large as the last snapshot. While the data is small, that happens earlier: when they are eight times as many as the data has, but at least 8 MiB. Smaller saves disk space and makes restarts faster, larger writes fewer snapshots. A node needs a disk of about four times its data, four times this value, and 64 MiB. When less is free than the next snapshot needs, it refuses writes that add data.";

@@ -232,6 +232,9 @@ impl NodeApi for Api {
     }
 
     fn ready(&self) -> Result<(), String> {
+        if self.group.is_draining() {
+            return Err("node is stopping".to_owned());
+        }
         self.reporter.readiness()
     }
 

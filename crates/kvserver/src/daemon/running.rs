@@ -42,6 +42,11 @@ impl Running {
         &self.node
     }
 
+    /// Sends the Redis clients to other nodes, and serves them meanwhile. Called in a fiber.
+    pub(super) fn drain(&self) {
+        self.resp.iter().for_each(|(listener, _)| listener.drain(self.node.config.settings.drain_ms));
+    }
+
     /// Ends the connections of clients, and writes the files for Redis with all their writes.
     /// Returns at once without `rdb_file`. Called in a fiber.
     pub(super) fn save(&mut self, grace: Duration) -> Result<(), String> {

@@ -76,6 +76,9 @@ pub(super) fn supervise(
         Stop::Failed(error) => tracing::error!(%error, "stopping: the replica cannot go on"),
     }
     let is_graceful = matches!(reason, Stop::Signal(_) | Stop::InputClosed | Stop::Command);
+    if is_graceful && let Some(running) = &running {
+        running.drain();
+    }
     let saved =
         running.as_mut().filter(|_| is_graceful).map_or(Ok(()), |running| running.save(stop_timeout / 2));
     let saved = saved.map_err(|problem| NodeError::System {

@@ -1,5 +1,5 @@
-//! `Clients`: the sockets of this node's Redis clients. A batch that has waited for a leader or for
-//! a slot starts only if its client is still there.
+//! `Clients`: the sockets of this node's Redis clients. A batch that has waited for a leader, for
+//! a slot or for a frozen node starts only if its client is still there.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -38,15 +38,18 @@ impl Clients {
     #[inline]
     pub(crate) fn has_left(&self, client: u64, since: Instant) -> bool {
         let now = time::recent();
-        now > since && self.has_left_until(client, since, now)
+        let has_waited = (now > since && self.is_wait(since, now)) || self.group.freezes.is_recent(now);
+        has_waited && self.has_closed(client)
     }
 
     #[inline(never)]
-    fn has_left_until(&self, client: u64, since: Instant, now: Instant) -> bool {
+    fn is_wait(&self, since: Instant, now: Instant) -> bool {
         let short = since + SHORT_DELAY;
-        if now < short || now < short + self.group.round_trip() * 6 {
-            return false;
-        }
+        now >= short && now >= short + self.group.round_trip() * 6
+    }
+
+    #[cold]
+    fn has_closed(&self, client: u64) -> bool {
         let stream = self.sockets.lock(|all| all.get(&client).map(Stream::share));
         let has_left = stream.is_some_and(|stream| stream.is_peer_closed());
         if has_left {

@@ -53,6 +53,7 @@ pub(crate) mod requests;
 mod redis_replicas;
 mod scripts;
 
+mod freezes;
 mod summary;
 mod throttle;
 mod ticks;
@@ -155,6 +156,9 @@ pub(crate) struct Group {
     pub(crate) clock: Clock,
     /// Begins when the node stops.
     pub(crate) stop: Stop,
+    /// Begins when the node sends its clients away, before it stops.
+    drain: Stop,
+    pub(crate) freezes: freezes::Freezes,
     /// The background jobs of the node that fail.
     pub(crate) failures: Failures,
     host: Box<dyn Host>,
@@ -203,6 +207,8 @@ impl Group {
             loading: LoadProgress::default(),
             clock: Clock::new(),
             stop: Stop::default(),
+            drain: Stop::default(),
+            freezes: freezes::Freezes::default(),
             failures: host.failures(),
             host: Box::new(host),
             jobs,

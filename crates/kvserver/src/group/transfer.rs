@@ -10,6 +10,16 @@ use super::Group;
 const TRANSFER_TIMEOUT: Duration = Duration::from_millis(500);
 
 impl Group {
+    /// Makes the node avoid the leadership for good. It still serves.
+    pub(crate) fn begin_drain(&self) {
+        self.drain.begin();
+        self.replica.get().inspect(|replica| replica.decline_leadership(true));
+    }
+
+    pub(crate) fn is_draining(&self) -> bool {
+        self.drain.has_begun()
+    }
+
     /// Transfers the leadership to a voter that can serve and is none of `except`, so that no
     /// client waits for an election timeout. Waits for that for about [`TRANSFER_TIMEOUT`].
     pub(crate) fn transfer_leadership(&self, except: &[NodeId]) {

@@ -2,7 +2,7 @@
 
 use std::collections::BTreeSet;
 use std::sync::Weak;
-use std::sync::atomic::{AtomicUsize, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
 
 use bytes::Bytes;
 use fiber_runtime::sync::Spin;
@@ -17,6 +17,8 @@ pub(crate) struct Client {
     pub(super) shown: Spin<Shown>,
     /// Bytes of the requests that are executed.
     pub(super) input_bytes: AtomicUsize,
+    /// Relaxed: no other data depends on it.
+    is_in_pipeline: AtomicBool,
     login: Spin<Option<Login>>,
     pub(super) subscriptions: Spin<Names>,
     /// The command in which it is blocked.
@@ -55,6 +57,15 @@ impl Client {
         self.input_bytes.store(bytes, Ordering::Relaxed);
     }
 
+    pub(super) fn note_pipeline(&self, is_in_pipeline: bool) {
+        self.is_in_pipeline.store(is_in_pipeline, Ordering::Relaxed);
+    }
+
+    /// Whether the client had sent more than its last answered batch. It may resend all of that.
+    pub(super) fn is_in_pipeline(&self) -> bool {
+        self.is_in_pipeline.load(Ordering::Relaxed)
+    }
+
     /// Notes who the client is.
     pub(super) fn note_login(&self, login: &Login) {
         let old = self.login.lock(|own| own.replace(login.clone()));
@@ -80,6 +91,12 @@ impl Client {
         let words = self.blocked_in.lock(|words| words.clone());
         let needed = words.and_then(|words| blocking::needs(&borrow(&words))).unwrap_or_default();
         needed.into_keys().map(|(key, _)| (database, key)).collect()
+    }
+
+    /// Whether its request waits for others: it is blocked, is a replica, or asks a Sentinel.
+    pub(super) fn is_waiting(&self) -> bool {
+        self.blocked_in.lock(|words| words.is_some())
+            || self.shown.lock(|shown| shown.is_replica || shown.command.starts_with("sentinel"))
     }
 
     pub(super) fn note_blocked(&self, words: Option<Vec<Bytes>>) {

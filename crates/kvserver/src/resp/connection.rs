@@ -6,6 +6,7 @@
 //! The fiber does one thing at a time. Only when the client does not take its replies, a
 //! [`Backlog`] sends them and reads on meanwhile.
 
+mod identity;
 mod permit;
 
 mod direct;
@@ -18,6 +19,7 @@ mod memory;
 mod plan;
 mod replicate;
 mod replies;
+mod resend;
 mod send;
 
 mod subscribe;
@@ -39,6 +41,7 @@ use super::combiner::Waiter;
 use super::decode::{Batch, Decoder};
 use super::encode::Output;
 use super::local::{Replies, Session};
+use super::ports::PortKind;
 use super::push::queue::PushHandle;
 use super::state::ServerState;
 use crate::listener::Connection;
@@ -79,6 +82,7 @@ pub(super) fn serve(server: &Arc<ServerState>, stream: &Stream, connection: &Con
         server,
         stream,
         connection,
+        identity: server.ports.identity(connection.local.port()),
         decoder: if login.is_stranger() {
             Decoder::new(access::STRANGER)
         } else {
@@ -102,6 +106,7 @@ pub(super) fn serve(server: &Arc<ServerState>, stream: &Stream, connection: &Con
         push_handle: None,
         barrier: None,
         outage: None,
+        resend: resend::Resend::default(),
         is_monitoring: false,
         memory: memory::Memory::new(server.budget.client()),
     };
@@ -119,6 +124,8 @@ struct Serving<'a> {
     server: &'a Arc<ServerState>,
     stream: &'a Stream,
     connection: &'a Connection<Client>,
+    /// See [`Ports::identity`](super::ports::Ports::identity).
+    identity: Option<PortKind>,
     session: Session,
     decoder: Decoder,
     buffer: BytesMut,
@@ -150,6 +157,7 @@ struct Serving<'a> {
     barrier: Option<subscribe::Barrier>,
     /// There while the pipeline has failed for some slots only.
     outage: Option<failure::Outage>,
+    resend: resend::Resend,
     /// Whether its push queue gets the commands of others.
     is_monitoring: bool,
     memory: memory::Memory,
@@ -182,6 +190,9 @@ impl Serving<'_> {
                 if !self.begin() {
                     return if self.backlog.is_some() { self.end_after_replies() } else { Ok(()) };
                 }
+                if self.server.hold.is_on() && !self.connection.data.is_in_pipeline() {
+                    self.wait_for_hold(&batch)?;
+                }
                 let was_stranger = self.is_stranger();
                 self.memory.owes_replies = true;
                 match &self.server.traces {
@@ -196,7 +207,10 @@ impl Serving<'_> {
                     (true, true) => fiber_runtime::yield_now(),
                     (false, false) => {}
                 }
-                if self.session.quit {
+                let is_in_pipeline = !self.buffer.is_empty() || self.decoder.is_in_request();
+                self.connection.data.note_pipeline(is_in_pipeline);
+                let is_last = self.server.last_replies.has_begun() && !is_in_pipeline;
+                if self.session.quit || (is_last && self.session.transaction_bytes() == 0) {
                     return self.end_after_replies();
                 }
                 self.pause();

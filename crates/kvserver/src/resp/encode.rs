@@ -29,12 +29,16 @@ const KEPT_BYTES: usize = 16 * 1024;
 /// Slices handed to one vectored write.
 const SLICES: usize = 64;
 
+/// The code of a refusal that no library retries.
+pub(super) const NOT_EXECUTED: &str = "NOTEXECUTED";
+
 /// Codes that errors begin with.
 const CODES: &[&str] = &[
     "ERR",
     "WRONGTYPE",
     "CLUSTERDOWN",
     "TRYAGAIN",
+    NOT_EXECUTED,
     "UNKNOWN",
     "MOVED",
     "LOADING",
@@ -76,8 +80,16 @@ pub struct Output {
     large_bytes: usize,
     /// Bytes that an earlier send has sent already.
     sent: usize,
-    /// The codes of all errors since [`Output::take_errors`].
-    errors: Vec<Box<str>>,
+    /// All errors since [`Output::take_errors`].
+    errors: Vec<ErrorCode>,
+}
+
+/// The first word of an error in an [`Output`].
+#[derive(Clone, Debug)]
+struct ErrorCode {
+    code: Box<str>,
+    /// Its offset in the buffer. `None` if it is final: it is sent, or a command has returned it.
+    offset: Option<usize>,
 }
 
 /// A place between two replies of an [`Output`]. It is valid until the next send.
@@ -122,12 +134,47 @@ impl Output {
         self.buffer.extend_from_slice(&other.buffer);
         self.large.extend(other.large.into_iter().map(|(offset, value)| (offset + shift, value)));
         self.large_bytes += other.large_bytes;
-        self.errors.extend(other.errors);
+        for ErrorCode { code, offset } in other.errors {
+            self.errors.push(ErrorCode { code, offset: offset.map(|offset| offset + shift) });
+        }
     }
 
     /// The codes of all errors since the last call, as the messages have them.
     pub(super) fn take_errors(&mut self) -> Vec<Box<str>> {
-        std::mem::take(&mut self.errors)
+        std::mem::take(&mut self.errors).into_iter().map(|error| error.code).collect()
+    }
+
+    /// Whether the node has refused a request with one of `codes`.
+    pub(super) fn has_refusal(&self, codes: &[&str]) -> bool {
+        self.errors.iter().any(|error| error.offset.is_some() && codes.contains(&&*error.code))
+    }
+
+    /// Changes the code of each refusal with one of `codes` to `new`.
+    pub(super) fn reword_refusals(&mut self, codes: &[&str], new: &str) {
+        if !self.has_refusal(codes) {
+            return;
+        }
+        assert_eq!(self.sent, 0, "the output was not sent in part");
+        let former = std::mem::take(&mut self.buffer);
+        let mut large = self.large.iter_mut().map(|(offset, _)| offset).peekable();
+        let mut copy = |buffer: &mut Vec<u8>, start: usize, end: usize| {
+            while let Some(offset) = large.next_if(|offset| **offset <= end) {
+                *offset = *offset - start + buffer.len();
+            }
+            buffer.extend_from_slice(&former[start..end]);
+        };
+        let mut copied = 0;
+        for error in &mut self.errors {
+            let Some(offset) = error.offset else { continue };
+            copy(&mut self.buffer, copied, offset);
+            copied = offset + error.code.len();
+            if codes.contains(&&*error.code) {
+                error.code = new.into();
+            }
+            error.offset = Some(self.buffer.len());
+            self.buffer.extend_from_slice(error.code.as_bytes());
+        }
+        copy(&mut self.buffer, copied, former.len());
     }
 
     pub(super) fn error_count(&self) -> usize {
@@ -163,7 +210,11 @@ impl Output {
 
     /// An error; `message` starts with its code, such as `ERR`. Line ends in it become blanks.
     pub fn error(&mut self, message: &str) {
-        self.errors.extend(message.split(' ').next().map(Box::from));
+        self.error_at(message, Some(self.buffer.len() + 1));
+    }
+
+    fn error_at(&mut self, message: &str, offset: Option<usize>) {
+        self.errors.extend(message.split(' ').next().map(|code| ErrorCode { code: code.into(), offset }));
         self.buffer.push(b'-');
         self.buffer
             .extend(message.bytes().map(|byte| if matches!(byte, b'\r' | b'\n') { b' ' } else { byte }));
@@ -278,10 +329,11 @@ impl Output {
         #[deny(clippy::wildcard_enum_match_arm)]
         match reply {
             Reply::Status(text) => self.simple(text),
-            Reply::Error(text) => self.error(text),
+            Reply::Error(text) => self.error_at(text, None),
             Reply::Line { is_error, text } => {
                 let code = if *is_error { text.split(|byte| *byte == b' ').next() } else { None };
-                self.errors.extend(code.map(|code| String::from_utf8_lossy(code).into()));
+                let code = code.map(|code| String::from_utf8_lossy(code).into());
+                self.errors.extend(code.map(|code| ErrorCode { code, offset: None }));
                 self.buffer.push(if *is_error { b'-' } else { b'+' });
                 self.raw(text);
                 self.crlf();
@@ -399,6 +451,7 @@ impl Output {
     pub fn clear(&mut self) {
         self.buffer.clear();
         self.buffer.shrink_to(KEPT_BYTES);
+        self.errors.iter_mut().for_each(|error| error.offset = None);
         self.large.clear();
         self.large_bytes = 0;
         self.sent = 0;

@@ -17,8 +17,7 @@
 //!
 //! `replication` serves real Redis servers as replicas.
 //!
-//! `docs/redis-commands.md` lists the commands. Every node takes every command. `-MOVED` is sent
-//! only by a follower that does not forward (`forward=off`).
+//! `docs/redis-commands.md` lists the commands, and `docs/ports.md` the ports that take them.
 
 pub mod server;
 
@@ -61,6 +60,10 @@ mod slow;
 mod push;
 
 mod pause;
+
+mod hold;
+
+mod drain;
 
 mod totals;
 

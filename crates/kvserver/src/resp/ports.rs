@@ -1,5 +1,5 @@
-//! `Ports`: the ports of the Redis listener. All take every command. They differ in what they say
-//! about themselves, because each kind of client checks that.
+//! `Ports`: the ports of the Redis listener. They differ in what they say about themselves,
+//! because each kind of client checks that. Without `strict_ports`, all take every command.
 
 use std::io;
 use std::net::SocketAddr;
@@ -11,7 +11,7 @@ use crate::conf::Settings;
 /// What a port is to its clients.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum PortKind {
-    /// A master. It also answers as a Sentinel.
+    /// A standalone master.
     Plain,
     /// A node of Redis Cluster.
     Cluster,
@@ -25,6 +25,8 @@ pub(super) enum PortKind {
 pub(super) struct Ports {
     plain: u16,
     offsets: [(PortKind, u16); 3],
+    /// The setting `strict_ports`.
+    pub(super) is_strict: bool,
 }
 
 impl Ports {
@@ -35,7 +37,12 @@ impl Ports {
             (PortKind::Sentinel, offset(|it| it.sentinel_port_offset)),
             (PortKind::Replica, offset(|it| it.replica_port_offset)),
         ];
-        Ports { plain, offsets }
+        Ports { plain, offsets, is_strict: settings.is_some_and(|it| it.strict_ports) }
+    }
+
+    /// Returns the only kind of server as which a port answers. `None` if it answers as all.
+    pub(super) fn identity(&self, port: u16) -> Option<PortKind> {
+        self.is_strict.then(|| self.kind(port))
     }
 
     pub(super) fn kind(&self, port: u16) -> PortKind {
@@ -51,16 +58,18 @@ impl Ports {
         plain.checked_add(self.offset(kind)?)
     }
 
-    fn offset(&self, kind: PortKind) -> Option<u16> {
+    pub(super) fn offset(&self, kind: PortKind) -> Option<u16> {
         self.offsets.iter().find(|(own, offset)| *own == kind && *offset > 0).map(|(_, offset)| *offset)
     }
 
-    /// Listens on the ports for Sentinel clients. The cluster port is opened with the shards.
+    /// Listens on the ports beside the plain one. Without `strict_ports`, the cluster port is
+    /// opened with the shards.
     pub(super) fn listen(&self, plain: SocketAddr) -> io::Result<Vec<TcpListener>> {
         let mut sockets = Vec::new();
-        for (kind, key) in
-            [(PortKind::Sentinel, "sentinel_port_offset"), (PortKind::Replica, "replica_port_offset")]
-        {
+        let always =
+            [(PortKind::Sentinel, "sentinel_port_offset"), (PortKind::Replica, "replica_port_offset")];
+        let cluster = self.is_strict.then_some((PortKind::Cluster, "cluster_port_offset"));
+        for (kind, key) in always.into_iter().chain(cluster) {
             let Some(offset) = self.offset(kind) else { continue };
             let socket = match self.beside(self.plain, kind) {
                 None => Err(io::Error::other("the port is above 65535")),

@@ -91,7 +91,8 @@ pub(super) fn encode_transaction(
 ///
 /// The code decides what clients do next. They repeat a command that was answered with
 /// `CLUSTERDOWN`, `TRYAGAIN` or `LOADING`, so these stand for commands that were not appended and
-/// for nothing else. A command whose fate is unknown gets a code that no client acts upon.
+/// for nothing else. A command whose fate is unknown gets a code that no client acts upon. The
+/// connection replaces the three codes if it is not safe to resend the whole pipeline.
 pub(super) fn error_text(error: &Error) -> String {
     match error {
         Error::NotExecuted { reason, .. } => {

@@ -15,12 +15,12 @@ use kv_store::redis::monitor::Monitors;
 use kv_store::redis::session;
 
 use super::client::Client;
-use super::local::sentinel::SentinelWatch;
-use super::local::{connections, information};
+use super::hold::HOLD;
+use super::local::{connections, information, sentinel};
 use super::push::blocked::End;
 use super::push::redirects::INVALIDATE;
 use super::state::ServerState;
-use super::{Statistics, connection};
+use super::{Statistics, connection, drain};
 use crate::api::NodeApi;
 use crate::background::Job;
 use crate::conf::Password;
@@ -69,7 +69,6 @@ impl Server {
         let listener = Listener::new(options, metrics);
         let state = ServerState::new(sockets[0].local_addr()?, config, node, listener, metrics);
         if let Socket::Tcp(_) = sockets[0] {
-            // The Sentinel port and the replica port.
             sockets.extend(state.ports.listen(state.address)?.into_iter().map(Socket::Tcp));
         }
         Ok(Server { sockets, state: Arc::new(state) })
@@ -135,14 +134,7 @@ impl Server {
     /// Serves until [`ServerHandle::shutdown`]. Called in a fiber.
     pub fn serve(self) {
         let state = &self.state;
-        let sentinel = SentinelWatch::new(
-            &state.node,
-            &state.timeouts,
-            &state.listener,
-            &state.is_sentinel,
-            &state.subscriptions,
-        );
-        spawn_for(&sentinel, "sentinel", |sentinel| sentinel.act_as_sentinel());
+        spawn_for(state, "sentinel", |state| sentinel::watch::act_as_sentinel(state));
         spawn_for(state, "follow-users", |state| state.follow_users());
         spawn_for(state, "follow-shards", follow_shards);
         state.registrar.start();
@@ -174,7 +166,8 @@ impl ServerHandle {
     /// `grace`, then ends them too.
     pub fn shutdown(&self, grace: Duration) {
         let state = &self.state;
-        state.listener.begin_stop();
+        state.listener.stop_accepting();
+        state.last_replies.begin();
         state.pause.end();
         state.blocked.unblock(None, End::Stopping);
         let deadline = time::now() + grace;
@@ -215,13 +208,21 @@ impl ServerHandle {
         Arc::clone(&self.state.statistics)
     }
 
+    /// Sends the clients to other nodes before a graceful shutdown. Called in a fiber.
+    pub(crate) fn drain(&self, length: Duration) {
+        drain::drain(&self.state, length);
+    }
+
     /// Answers what another node asks about the clients of this one.
     ///
     /// # Errors
     /// The question is not known.
     pub(crate) fn answer_node(&self, words: &[Bytes]) -> Result<ClientsResponse, String> {
+        let counted = |count| ClientsResponse { count, ..ClientsResponse::default() };
         match words {
             [name, rest @ ..] if name == INVALIDATE => self.state.redirects.receive(rest),
+            [name] if name == HOLD => Ok(counted(sentinel::watch::hold_writes(&self.state))),
+            [name] if name == drain::DRAINS => Ok(counted(drain::is_draining(&self.state).into())),
             _ => connections::answer_node(&self.state, words),
         }
     }
@@ -232,8 +233,8 @@ fn accept(state: &Arc<ServerState>, socket: impl Into<Socket>) {
     state.listener.accept(socket, Client::default, move |stream, it| connection::serve(&shared, stream, it));
 }
 
-/// Once the cluster has shards: opens the cluster port, and follows the map until the server
-/// stops.
+/// Once the cluster has shards: opens the cluster port unless it is open, and follows the map
+/// until the server stops.
 fn follow_shards(state: &Arc<ServerState>) {
     /// Pause between two looks at the map, and between two attempts to listen.
     const PERIOD: Duration = Duration::from_millis(50);
@@ -243,7 +244,7 @@ fn follow_shards(state: &Arc<ServerState>) {
         group.store.apply_events.shards.wait_until(time::now() + RETRY);
     }
     let offset = state.node.settings().map_or(0, |it| it.cluster_port_offset);
-    let mut listens_at = (offset > 0).then(time::now);
+    let mut listens_at = (offset > 0 && !state.ports.is_strict).then(time::now);
     while !state.listener.is_stopping() {
         state.registrar.follow_map();
         group.store.apply_events.relay.forget_readers(time::now());

@@ -5,6 +5,7 @@ use std::sync::Arc;
 use std::sync::atomic::AtomicBool;
 use std::time::Duration;
 
+use fiber_runtime::sync::Mutex;
 use kv_store::acl::Directory;
 use kv_store::budget::Budget;
 use kv_store::redis::monitor::Monitors;
@@ -13,6 +14,7 @@ use super::access::{Access, Login};
 use super::client::Client;
 use super::combiner::Combiner;
 use super::config::{Config, Timeouts};
+use super::hold::Hold;
 use super::metrics::Metrics;
 use super::other_nodes::OtherNodes;
 use super::pause::Pause;
@@ -74,7 +76,12 @@ pub(super) struct ServerState {
     /// There if commands are traced.
     pub(super) traces: Option<Traces>,
     /// A client has asked for the master.
-    pub(super) is_sentinel: Arc<AtomicBool>,
+    pub(super) is_sentinel: AtomicBool,
+    /// The node that this one names as the master. The lock is held while that changes.
+    pub(super) master: Mutex<Option<u64>>,
+    pub(super) hold: Hold,
+    /// Once it has begun, each connection ends after its next reply.
+    pub(super) last_replies: Stop,
     /// The memory that the process had taken before it had data or clients.
     pub(super) startup_bytes: u64,
     /// It differs for each start of a node. Tools notice a restart by it.
@@ -168,7 +175,10 @@ impl ServerState {
             rdb_file: None,
             monitors: Arc::default(),
             traces: None,
-            is_sentinel: Arc::default(),
+            is_sentinel: AtomicBool::new(false),
+            master: Mutex::new(None),
+            hold: Hold::default(),
+            last_replies: Stop::default(),
             startup_bytes: crate::metrics::process::kernel_bytes("/proc/self/status", "RssAnon:"),
             run_id: fiber_runtime::random(),
             address,

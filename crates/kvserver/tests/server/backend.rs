@@ -58,7 +58,10 @@ fn each_kind_of_request_is_refused_after_a_failure_and_a_retry_is_served() {
         ("CONFIG SET slowlog-max-len 5", "TRYAGAIN"),
         ("ACL SETUSER ada; RESET; SET k 1", "TRYAGAIN - TRYAGAIN"),
     ] {
-        let commands: Vec<_> = ["SET fate:unknown 1"].into_iter().chain(rest.split("; ")).collect();
+        let mut commands: Vec<_> = ["SET fate:overloaded 1"].into_iter().chain(rest.split("; ")).collect();
+        assert_eq!(codes(&mut client, &commands).join(" "), format!("TRYAGAIN {expected}"), "{rest}");
+        commands[0] = "SET fate:unknown 1";
+        let expected = expected.replace("TRYAGAIN", "NOTEXECUTED");
         assert_eq!(codes(&mut client, &commands).join(" "), format!("UNKNOWN {expected}"), "{rest}");
         assert_eq!(client.call("GET k"), Reply::NULL, "{rest}");
     }
@@ -73,7 +76,7 @@ fn a_pipeline_of_many_batches_asks_for_a_leader_once() {
     node.backend.leaderless.store(true, Ordering::Relaxed);
     let mut found = codes(&mut node.client(), &["SET k 1"; 1000]);
     found.dedup();
-    assert_eq!(found, ["CLUSTERDOWN", "TRYAGAIN"]);
+    assert_eq!(found, ["NOTEXECUTED"]);
     assert_eq!(node.backend.batches.load(Ordering::Relaxed), 1);
 }
 

@@ -117,6 +117,12 @@ impl Client {
         self.reply()
     }
 
+    /// Returns the error codes of the replies to some lines, with `-` for a reply that is no error.
+    #[track_caller]
+    pub(crate) fn codes(&mut self, lines: &str) -> String {
+        Vec::from_iter(lines.lines().map(|_| self.reply().error_code().unwrap_or("-").to_owned())).join(" ")
+    }
+
     /// Returns the next value, which must come.
     #[track_caller]
     pub(crate) fn reply(&mut self) -> Value {
@@ -205,6 +211,16 @@ impl Value {
     /// The first word of an error.
     pub(crate) fn error_code(&self) -> Option<&str> {
         if let Value::Error(text) = self { text.split(' ').next() } else { None }
+    }
+
+    /// Whether it is an error after which some libraries resend the whole pipeline.
+    pub(crate) fn invites_retry(&self) -> bool {
+        matches!(self.error_code(), Some("LOADING" | "CLUSTERDOWN" | "TRYAGAIN"))
+    }
+
+    /// Whether it is an error which reports that the cluster has not answered.
+    pub(crate) fn is_unavailable(&self) -> bool {
+        self.invites_retry() || matches!(self.error_code(), Some("NOTEXECUTED" | "UNKNOWN"))
     }
 
     /// All strings in it, at any depth.

@@ -161,6 +161,7 @@ pub(super) fn watch(group: &Group) {
     let mut next_transfer = time::now();
     while !group.is_stopping() {
         group.stop.tick(PERIOD);
+        group.freezes.note_life(time::now());
         let Some(replica) = group.replica.get() else { continue };
         let facts = group.facts(replica);
         let (stage, waited) =
@@ -169,7 +170,8 @@ pub(super) fn watch(group: &Group) {
         let stalled = stage.filter(|_| waited >= limit);
         group.report(stalled, &facts);
         // The replica sees the other stages itself.
-        replica.decline_leadership(matches!(stalled, Some(Stage::Executor | Stage::Script | Stage::Replier)));
+        let cannot_lead = matches!(stalled, Some(Stage::Executor | Stage::Script | Stage::Replier));
+        replica.decline_leadership(cannot_lead || group.is_draining());
         group.probe();
 
         // Another leader would only begin a long command again. A cleanup may take the whole time

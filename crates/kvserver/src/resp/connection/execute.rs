@@ -84,6 +84,7 @@ impl Serving<'_> {
 
     /// Executes the requests of one read and sends their replies.
     pub(super) fn execute(&mut self, batch: &Batch) -> Result<(), Gone> {
+        self.resend.begin_batch(batch.input_bytes() + self.buffer.len());
         self.wait_for_turn()?;
         self.follow_users()?;
         self.connection.data.note_input(batch.input_bytes());
@@ -145,7 +146,7 @@ impl Serving<'_> {
         if planned.commands.capacity().max(planned.programs.capacity()) <= KEPT_REQUESTS {
             self.spare = Some(planned);
         }
-        self.end_failure();
+        self.end_batch(batch);
         self.send()?;
         self.hold_pushes(false);
         Ok(())
@@ -624,11 +625,9 @@ impl Serving<'_> {
     /// first.
     pub(super) fn show(&mut self, line: Option<Line>) {
         let Some(line) = line else { return };
-        if let Some(push_handle) = self.push_handle.as_ref()
-            && self.is_monitoring
-            && self.replies == Replies::Sent
-        {
-            push_handle.push(&mut self.output);
+        if self.is_monitoring && self.replies == Replies::Sent {
+            self.settle_errors();
+            self.push_handle.iter().for_each(|push_handle| push_handle.push(&mut self.output));
         }
         self.server.monitors.publish(&line, unix_time());
     }

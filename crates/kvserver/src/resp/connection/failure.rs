@@ -11,8 +11,9 @@ use kv_protocol::command::{Error, Program, Refusal};
 use kv_protocol::slots::Slots;
 use kv_store::redis;
 
+use super::resend::PAUSE;
 use super::{MIN_READ, Serving};
-use crate::resp::decode::Arguments;
+use crate::resp::decode::{Arguments, Batch};
 use crate::resp::pipeline::Pipeline;
 use crate::resp::reply;
 use crate::shards::Port;
@@ -42,6 +43,15 @@ impl Serving<'_> {
 
     /// Notes the answer to a program: its error, if it has one.
     pub(super) fn note_answer(&mut self, program: &Program, error: Option<&Error>) {
+        let may_be_resent = match error {
+            None => redis::only_reads(program),
+            Some(Error::OutcomeUnknown { .. }) => false,
+            // `EXEC` has ended the watch, so the transaction would run again without its condition.
+            Some(_) => program.watched().is_empty(),
+        };
+        if !may_be_resent {
+            self.resend.forbid();
+        }
         match error {
             Some(error @ (Error::NotExecuted { .. } | Error::OutcomeUnknown { .. })) => {
                 self.note_failure(program, error);
@@ -87,20 +97,75 @@ impl Serving<'_> {
         self.moved(words, error).unwrap_or_else(|| reply::error_text(error))
     }
 
-    /// Ends the failure of the pipeline if no input is left. It comes before the last replies are
-    /// sent, so that the client's retry is not refused.
-    ///
-    /// If the input does not pause within the timeout of a request, the connection is closed. To
-    /// serve it again would leave a hole.
-    #[inline]
-    pub(super) fn end_failure(&mut self) {
-        if self.session.pipeline.failure().is_some() || self.outage.is_some() {
-            self.end_or_close();
+    /// Looks for the end of the pipeline if something depends on it. It comes before the last
+    /// replies are sent, so that the client's reaction to them is not taken for a part of it.
+    #[inline(always)]
+    pub(super) fn end_batch(&mut self, batch: &Batch) {
+        if !self.has_input() {
+            self.resend.note_drained();
+        }
+        if self.resend.is_long() && (self.server.hold.is_on() || self.server.listener.is_stopping()) {
+            // If the next piece were held or dropped, the client would resend this one, too.
+            self.find_end(true);
+        } else if self.resend.depends_on_end(&self.output) {
+            // The replies of healthy shards do not wait for the sake of a code.
+            self.find_end(self.outage.is_none() || batch.len() == 1);
+        } else if self.session.watched.has_failed() {
+            self.find_end(false);
+        } else {
+            self.end_failure();
         }
     }
 
+    /// Ends the failure of the pipeline if no input is left.
+    #[inline]
+    pub(super) fn end_failure(&mut self) {
+        if self.session.pipeline.failure().is_some() || self.outage.is_some() {
+            self.find_end(false);
+        }
+    }
+
+    #[inline(always)]
+    fn has_input(&self) -> bool {
+        self.backlog.is_some() || !self.buffer.is_empty() || self.decoder.is_in_request()
+    }
+
+    /// Ends all failures of the pipeline if no input is left. With `is_patient`, it waits for the
+    /// next piece of long input.
     #[cold]
-    fn end_or_close(&mut self) {
+    fn find_end(&mut self, is_patient: bool) {
+        let must_know = is_patient || self.resend.is_promised() || self.session.watched.has_failed();
+        let waits = must_know && self.resend.is_long();
+        if !self.has_input() {
+            self.read_rest(waits);
+        }
+        if self.has_input() {
+            return self.close_if_endless();
+        }
+        self.resend.note_silence(waits);
+        self.session.pipeline = Pipeline::Ready;
+        self.outage = None;
+        self.session.forget_failed_watch();
+    }
+
+    /// Reads what has arrived, or with `waits` what arrives within [`PAUSE`].
+    fn read_rest(&mut self, waits: bool) {
+        let mut arrived = Vec::new();
+        if waits {
+            self.stream.set_read_deadline(Some(time::now() + PAUSE));
+            // The next read reports a broken connection.
+            drop(self.stream.read_append(&mut arrived, MIN_READ));
+        }
+        self.stream.append_arrived(&mut arrived, MIN_READ);
+        if !arrived.is_empty() {
+            self.resend.note_arrival();
+            self.buffer.extend_from_slice(&arrived);
+        }
+    }
+
+    /// Closes the connection if refused input has not paused within the timeout of a request. To
+    /// serve it again would leave a hole.
+    fn close_if_endless(&mut self) {
         let since = match (&self.session.pipeline, &self.outage) {
             (Pipeline::Failed { since, .. }, _) => *since,
             (_, None) => return,
@@ -110,16 +175,7 @@ impl Serving<'_> {
         if let Some(outage) = &mut self.outage {
             outage.since = since;
         }
-        if self.backlog.is_none() && self.buffer.is_empty() {
-            let mut arrived = Vec::new();
-            self.stream.append_arrived(&mut arrived, MIN_READ);
-            self.buffer.extend_from_slice(&arrived);
-        }
-        let has_input = self.backlog.is_some() || !self.buffer.is_empty() || self.decoder.is_in_request();
-        if !has_input {
-            self.session.pipeline = Pipeline::Ready;
-            self.outage = None;
-        } else if time::now() > since + self.server.timeouts.request() {
+        if time::now() > since + self.server.timeouts.request() {
             tracing::warn!(peer = %self.connection.peer, "client disconnected: its refused pipeline does not end");
             self.session.quit = true;
         }

@@ -33,6 +33,9 @@ impl Serving<'_> {
 
     /// Checks whether the client may make a request.
     pub(super) fn permit(&mut self, spec: &'static Spec, words: Arguments<'_>) -> Result<(), String> {
+        if !self.knows(spec) {
+            return Err(unknown_command(words));
+        }
         if self.session.is_listening()
             && !matches!(
                 spec.run,
@@ -53,6 +56,7 @@ impl Serving<'_> {
         if self.server.lifecycle.is_loading() && !spec.has(LOADING) {
             return Err(access::LOADING.to_owned());
         }
+        self.check_identity(spec, words)?;
         let is_ready = self.has_newest_users && self.session.pipeline.failure().is_none();
         if !is_ready && self.needs_newest_users(spec) {
             let users = self.await_users().map_err(|error| {
@@ -92,6 +96,7 @@ impl Serving<'_> {
             && !self.is_stranger()
             && !self.server.lifecycle.is_loading()
             && self.busy_script().is_none()
+            && !self.is_cluster_replica()
     }
 
     /// Asks the leader for the users, because this node may lack changes of them. The request

@@ -71,7 +71,7 @@ impl Serving<'_> {
     }
 
     /// All workers share the counters, so a series changes each of them once.
-    fn count_answers(&self, spec: &Spec, answers: &[Answer], took: Sample) {
+    fn count_answers(&mut self, spec: &Spec, answers: &[Answer], took: Sample) {
         let metrics = &self.server.metrics;
         let latencies = &self.server.statistics.latencies;
         let mut calls = answers.len() as u64;
@@ -86,6 +86,9 @@ impl Serving<'_> {
         }
         if calls > 0 {
             latencies.count(spec, took, calls);
+            if spec.writes() {
+                self.resend.forbid();
+            }
         }
         if spec.has(LOOKUP) {
             let (found, asked) =
@@ -124,6 +127,9 @@ impl Serving<'_> {
     ) {
         if let Ok(Reply::Array(replies)) = answer {
             for (spec, reply) in parts.iter().filter_map(Part::command).zip(replies) {
+                if spec.writes() {
+                    self.resend.forbid();
+                }
                 self.server.statistics.latencies.count_call(
                     spec,
                     took.duration(),

@@ -3,6 +3,7 @@
 use std::io::{self, IoSlice, Write};
 use std::sync::Arc;
 
+use super::resend::RETRIED_AT_ALL_SHARDS;
 use super::{Gone, Serving};
 use crate::listener;
 use crate::resp::backlog::{Backlog, End};
@@ -10,16 +11,14 @@ use crate::resp::decode::Arguments;
 use crate::resp::encode::{Output, known_code};
 use crate::resp::local::Replies;
 use crate::resp::push::queue::{PushHandle, PushQueue};
+use crate::shards::Port;
 use crate::stream::Stream;
 
 impl Serving<'_> {
     /// Sends the replies; what the client does not take at once goes to the backlog.
     pub(super) fn send(&mut self) -> Result<(), Gone> {
         if self.output.error_count() > 0 {
-            let errors = self.output.take_errors();
-            self.first_error.get_or_insert_with(|| known_code(&errors[0]));
-            self.server.metrics.error_replies.add(errors.len() as u64);
-            self.server.statistics.errors.note(errors);
+            self.settle_errors();
         }
         if self.replies != Replies::Sent {
             self.output = Output::new();
@@ -62,6 +61,22 @@ impl Serving<'_> {
             }
             Err(_) => Err(Gone),
         }
+    }
+
+    /// Gives the errors among the replies their final codes, and counts them.
+    #[cold]
+    pub(super) fn settle_errors(&mut self) {
+        self.resend.settle(&mut self.output, self.session.pipeline.failure().is_some());
+        // A node that has not caught up since its start may not know of the shards.
+        let may_have_shards = || self.server.node.routes().is_some() || !self.server.access.knew_users();
+        if self.port() == Port::Cluster && may_have_shards() {
+            self.output.reword_refusals(RETRIED_AT_ALL_SHARDS, "TRYAGAIN");
+        }
+        let errors = self.output.take_errors();
+        let Some(first) = errors.first() else { return };
+        self.first_error.get_or_insert_with(|| known_code(first));
+        self.server.metrics.error_replies.add(errors.len() as u64);
+        self.server.statistics.errors.note(errors);
     }
 
     /// Sends or drops the replies so far, and begins to do with the next what the client wants.

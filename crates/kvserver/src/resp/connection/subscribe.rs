@@ -120,7 +120,7 @@ impl Serving<'_> {
             let is_new =
                 self.connection.data.change_subscriptions(|all| all[topic as usize].insert(name.clone()));
             if is_new {
-                self.server.subscriptions.add(topic, &name, &push_queue, Arc::clone(&after));
+                self.server.subscriptions.add(topic, &name, &push_queue, Arc::clone(&after), self.identity);
                 self.session.subscription_bytes += weight(&name);
                 self.charge_session();
             }

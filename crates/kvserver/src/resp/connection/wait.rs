@@ -1,5 +1,5 @@
 //! Requests after which the connection waits: blocking commands, and those that `CLIENT PAUSE`
-//! holds.
+//! or a change of the master holds.
 
 use std::cell::RefCell;
 use std::rc::Rc;
@@ -14,8 +14,9 @@ use kv_store::budget::{Charge, Part};
 use kv_store::redis::{self, CROSS_SLOT, Route, Run, Spec, blocking};
 
 use super::{BATCH_BYTES, Gone, MIN_READ, Serving};
-use crate::resp::decode::Arguments;
+use crate::resp::decode::{Arguments, Batch};
 use crate::resp::local::{self, Replies};
+use crate::resp::ports::PortKind;
 use crate::resp::push::blocked::{End, Mailbox};
 use crate::resp::push::orphans::Wait;
 use crate::resp::reply;
@@ -183,6 +184,29 @@ impl Serving<'_> {
         let writes =
             if matches!(spec.run, Run::Exec) { self.session.has_queued(writes) } else { writes(spec) };
         self.server.pause.holds(writes).map(|_| writes)
+    }
+
+    /// Waits for the end of the [hold](crate::resp::hold), if that applies to a batch.
+    #[cold]
+    pub(super) fn wait_for_hold(&mut self, batch: &Batch) -> Result<(), Gone> {
+        let may_write = |words: Arguments<'_>| {
+            redis::find(&words).is_some_and(|spec| spec.writes() || matches!(spec.run, Run::Exec))
+        };
+        if self.server.ports.kind(self.connection.local.port()) != PortKind::Plain
+            || !batch.iter().any(may_write)
+        {
+            return Ok(());
+        }
+        while self.server.hold.is_on() {
+            self.pause();
+            self.server.hold.wait();
+            let has_begun = self.begin();
+            if !has_begun || self.stream.is_peer_closed() {
+                tracing::debug!("a held write is dropped");
+                return Err(Gone);
+            }
+        }
+        Ok(())
     }
 
     pub(super) fn wait_for_pause(&mut self, writes: bool) -> Result<(), Gone> {

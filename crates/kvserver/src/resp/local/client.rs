@@ -10,14 +10,13 @@ use kv_store::acl::DEFAULT;
 use kv_store::redis::Client as Subcommand;
 
 use super::connections::describe;
-use super::{Context, Replies, Session, lower, tracking};
+use super::{Context, Replies, Session, lower, role, tracking};
 use crate::forward::reads::LocalReads;
 use crate::listener::Connection;
 use crate::resp::access::Login;
 use crate::resp::client::Client;
 use crate::resp::decode::Arguments;
 use crate::resp::encode::Version;
-use crate::resp::ports::PortKind;
 
 /// Longest name a connection can be given.
 const NAME_BYTES: usize = 256;
@@ -100,6 +99,7 @@ pub(super) fn read_only(context: &mut Context<'_>, words: Arguments<'_>) {
         Some(Ok(bound @ 1..=MAX_MILLISECONDS)) => Some(Duration::from_millis(bound as u64)),
         Some(_) => return context.out.error("ERR the bound on staleness must be 1 to 86400000 milliseconds"),
     };
+    context.session.is_read_only = lower(words, 0) == "readonly";
     context.session.local_reads = staleness.map(|staleness| LocalReads { staleness, seen: None });
     context.out.ok();
 }
@@ -165,9 +165,8 @@ pub(super) fn hello(context: &mut Context<'_>, words: Arguments<'_>) {
     out.integer(if version == Version::Three { 3 } else { 2 });
     out.bulk(b"id");
     out.count(context.connection.id);
-    // Every node takes every command of its port, so to a client each of them is a master.
     let port = context.connection.local.port();
-    let role = if context.server.ports.kind(port) == PortKind::Replica { "replica" } else { "master" };
+    let role = if role::is_replica(context.server, context.connection.local) { "replica" } else { "master" };
     for (key, value) in [("mode", context.server.mode_of(port)), ("role", role)] {
         out.bulk(key.as_bytes());
         out.bulk(value.as_bytes());

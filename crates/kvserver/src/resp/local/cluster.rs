@@ -278,6 +278,22 @@ fn keys_in_slot(context: &mut Context<'_>, words: Arguments<'_>) {
     }
 }
 
+/// Returns the error that sends a cluster client from a follower to its leader. `None` if the key
+/// is of another shard, or if no other node is known to lead and to be up.
+pub(in crate::resp) fn moved_to_master(
+    server: &ServerState,
+    connection: &Connection<Client>,
+    key: &[u8],
+) -> Option<String> {
+    let slot = slot(key);
+    if server.node.routes().is_some_and(|routes| routes.owner(slot) != Some(routes.own.shard)) {
+        return None;
+    }
+    let shard = Layout::own(server, connection)?;
+    let master = shard.nodes.first().filter(|it| Some(it.id) == shard.lineup.leader && !shard.is_down(it))?;
+    (Some(master.id) != shard.own).then(|| format!("MOVED {slot} {}:{}", master.host, master.port))
+}
+
 /// A better error than `error`, if there is one. A client of the cluster port is sent to the owner
 /// of its slot, and one of a node that does not forward to the leader: cluster clients go there and
 /// retry the command. Without a leader the client hears if the node is no member.
@@ -307,11 +323,9 @@ pub(in crate::resp) fn moved(
         _ => return None,
     };
     let status = server.node.status();
-    let nodes = match server.node.routes() {
-        Some(routes) if server.port_of(connection.local.port()) == Port::Cluster => {
-            Layout::of(server, connection, routes.own.shard)?.nodes
-        }
-        _ => Endpoint::list(connection, &status),
+    let nodes = match server.port_of(connection.local.port()) {
+        Port::Cluster => Layout::own(server, connection)?.nodes,
+        Port::Plain => Endpoint::list(connection, &status),
     };
     let Endpoint { host, port, .. } =
         nodes.iter().find(|node| node.id == leader.0 && node.id != status.id)?;

@@ -47,7 +47,12 @@ pub(in crate::resp) fn text(server: &ServerState, local: SocketAddr, wanted: &[S
     let usual = every || wanted.is_empty() || is_wanted(&["default"]);
     let mut text = String::new();
     let is_sentinel = server.ports.kind(local.port()) == PortKind::Sentinel;
-    for (title, section) in SECTIONS.iter().filter(|(title, _)| is_sentinel || *title != "Sentinel") {
+    let has_section = |title| match title {
+        "Server" | "Clients" | "Stats" | "CPU" => true,
+        "Sentinel" => is_sentinel,
+        _ => !(is_sentinel && server.ports.is_strict),
+    };
+    for (title, section) in SECTIONS.iter().filter(|(title, _)| has_section(*title)) {
         // As in Redis, two sections are shown on request only.
         let is_usual = !matches!(*title, "Commandstats" | "Latencystats");
         if every || is_wanted(&[&title.to_ascii_lowercase()]) || (usual && is_usual) {

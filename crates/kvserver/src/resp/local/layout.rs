@@ -28,11 +28,7 @@ impl Layout {
     /// All shards that serve Redis clients. Each slot is in one of them at most, also during a
     /// move.
     pub(super) fn all(server: &ServerState, connection: &Connection<Client>) -> Vec<Layout> {
-        let Some(routes) = server.node.routes() else {
-            let own = Description::of(server.node.status(), &server.node.health());
-            let layout = Layout::new(connection, FIRST_SHARD, own.lineup(), Some(own.node));
-            return vec![Layout { slots: Slots::all(), ..layout }];
-        };
+        let Some(routes) = server.node.routes() else { return vec![Layout::unsharded(server, connection)] };
         let all = at_once(&routes.map.shards, |(id, shard)| {
             Some(Layout { slots: shard.slots.clone(), ..Layout::of(server, connection, *id)? })
         });
@@ -44,6 +40,21 @@ impl Layout {
             }
         }
         all
+    }
+
+    /// The shard of this node. It may lack its slots.
+    pub(super) fn own(server: &ServerState, connection: &Connection<Client>) -> Option<Layout> {
+        match server.node.routes() {
+            Some(routes) => Layout::of(server, connection, routes.own.shard),
+            None => Some(Layout::unsharded(server, connection)),
+        }
+    }
+
+    fn unsharded(server: &ServerState, connection: &Connection<Client>) -> Layout {
+        let mut own = Description::of(server.node.status(), &server.node.health());
+        own.port_offset =
+            server.ports.offset(PortKind::Cluster).filter(|_| server.ports.is_strict).unwrap_or(0);
+        Layout { slots: Slots::all(), ..Layout::new(connection, FIRST_SHARD, own.lineup(), Some(own.node)) }
     }
 
     /// One shard of a cluster with shards, without its slots.
@@ -131,7 +142,12 @@ impl Endpoint {
     }
 
     /// The same for the members of any shard, among which this node may be.
-    fn of(reached: IpAddr, members: &[Member], own: Option<u64>, leader: Option<u64>) -> Vec<Endpoint> {
+    pub(super) fn of(
+        reached: IpAddr,
+        members: &[Member],
+        own: Option<u64>,
+        leader: Option<u64>,
+    ) -> Vec<Endpoint> {
         let mut nodes: Vec<Endpoint> = members
             .iter()
             .filter_map(|member| {

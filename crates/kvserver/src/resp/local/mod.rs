@@ -50,7 +50,7 @@ use crate::forward::reads::LocalReads;
 use crate::listener::Connection;
 
 pub(super) use acl::note_refusal;
-pub(super) use cluster::moved;
+pub(super) use cluster::{moved, moved_to_master};
 pub(crate) use config::memory;
 pub(super) use transaction::{Taken, call};
 
@@ -108,6 +108,8 @@ pub(super) struct Session {
     /// What `CLIENT READ-MODE` has chosen.
     pub(super) read_mode: ReadMode,
     pub(super) local_reads: Option<LocalReads>,
+    /// It has sent `READONLY`, so a replica in a cluster does not redirect its reads.
+    pub(super) is_read_only: bool,
     /// The client is shown the commands of others.
     pub(super) is_monitor: bool,
     /// It has at least one subscription.
@@ -138,6 +140,7 @@ impl Session {
             replies: Replies::Sent,
             read_mode: ReadMode::Configured,
             local_reads: None,
+            is_read_only: false,
             is_monitor: false,
             is_subscribed: false,
             subscription_bytes: 0,

@@ -31,19 +31,35 @@ impl Role {
         let status = server.node.status();
         let health = server.node.health();
         let nodes = Endpoint::seen_from(local.ip(), &status);
+        let (master_port, replica_port) = match server.ports.identity(local.port()) {
+            Some(PortKind::Cluster) => (PortKind::Cluster, PortKind::Cluster),
+            _ => (PortKind::Plain, PortKind::Replica),
+        };
+        let at = |node: Endpoint, kind| node.at(&server.ports, kind).unwrap_or(node);
         let mut role = Role { offset: status.commit_index, follows: None, replicas: Vec::new() };
         if health.is_cut_off {
             role.follows = Some(Link::Down);
-        } else if server.ports.kind(local.port()) == PortKind::Replica {
-            role.follows = Some(nodes.into_iter().next().map_or(Link::Down, Link::Up));
+        } else if is_replica(server, local) {
+            let master = nodes.into_iter().next().map(|node| at(node, master_port));
+            role.follows = Some(master.map_or(Link::Down, Link::Up));
         } else {
             for node in nodes.into_iter().filter(|node| node.id != status.id && !health.is_down(node.id)) {
                 let offset = health.get(node.id).map_or(0, |member| member.match_index);
-                role.replicas.push((node.at(&server.ports, PortKind::Replica).unwrap_or(node), offset));
+                role.replicas.push((at(node, replica_port), offset));
             }
         }
         role
     }
+}
+
+/// Whether a port calls itself a replica. A cluster port with one identity agrees with `CLUSTER
+/// NODES`.
+pub(super) fn is_replica(server: &ServerState, local: SocketAddr) -> bool {
+    if server.ports.identity(local.port()) != Some(PortKind::Cluster) {
+        return server.ports.kind(local.port()) == PortKind::Replica;
+    }
+    let status = server.node.status();
+    Endpoint::seen_from(local.ip(), &status).first().is_some_and(|master| master.id != status.id)
 }
 
 /// `ROLE`

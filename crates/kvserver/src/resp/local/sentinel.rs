@@ -4,44 +4,31 @@
 //! Clients check that a listed replica says so in `ROLE`. Only the [replica port](PortKind) does,
 //! so without that port no replicas are listed.
 
+pub(in crate::resp) mod watch;
+
 use std::net::SocketAddr;
-use std::sync::Arc;
-use std::sync::atomic::{AtomicBool, Ordering};
-use std::time::Duration;
+use std::sync::atomic::Ordering;
 
 use fiber_runtime::time;
-use kv_protocol::command::events::Message;
 use kv_protocol::command::{Health, NodeStatus, Reply};
 use kv_store::redis::Sentinel;
 
 use super::Context;
 use super::layout::{Endpoint, node_name};
-use crate::api::{NodeApi, not_replicated};
-use crate::listener::Listener;
-use crate::resp::client::Client;
-use crate::resp::config::Timeouts;
+use crate::api::not_replicated;
 use crate::resp::decode::Arguments;
 use crate::resp::encode::{Output, Version};
 use crate::resp::ports::PortKind;
-use crate::resp::push::subscriptions::Subscriptions;
 use crate::resp::reply::error_text;
 use crate::resp::state::ServerState;
-
-/// The setting which records that a client has asked any node for the master.
-const IN_USE: &str = "sentinel";
-
-/// Pause between two looks at the leader, with clients and without.
-const PERIOD: Duration = Duration::from_millis(100);
-const IDLE_PERIOD: Duration = Duration::from_secs(1);
-
-/// A node without a leader keeps its connections for so long: it may be a slow election.
-const GRACE: Duration = Duration::from_secs(3);
 
 /// What a node knows about its master.
 struct Master<'a> {
     name: &'a str,
     status: NodeStatus,
     health: Health,
+    /// Whether clients are given the address of the first node.
+    has_address: bool,
     /// The master comes first.
     nodes: Vec<Endpoint>,
     replicas: Vec<Endpoint>,
@@ -63,7 +50,9 @@ pub(super) fn sentinel(context: &mut Context<'_>, subcommand: Sentinel, words: A
     server.is_sentinel.fetch_or(is_known && subcommand != Sentinel::MyId, Ordering::Relaxed);
     match subcommand {
         Sentinel::MyId => out.bulk(node_name(master.status.id).as_bytes()),
-        Sentinel::Address if !is_known || master.health.is_cut_off => out.reply(&Reply::NullArray, version),
+        Sentinel::Address if !is_known || !master.has_address || master.health.is_cut_off => {
+            out.reply(&Reply::NullArray, version)
+        }
         Sentinel::Masters if !is_known => out.array(0),
         _ if !is_known => out.error("ERR No such master with that name"),
         Sentinel::Address => {
@@ -126,8 +115,11 @@ impl Master<'_> {
     /// `local` is the address that the client has reached. `None` if the node has no cluster.
     fn of(server: &ServerState, local: SocketAddr) -> Option<Master<'_>> {
         let name = &server.node.settings()?.cluster;
+        let master = watch::master(server);
         let status = server.node.status();
-        let nodes = Endpoint::seen_from(local.ip(), &status);
+        let nodes = Endpoint::of(local.ip(), &status.members, Some(status.id), master);
+        // A client would leave its master for a node that has only just started.
+        let has_address = master.is_some() || !server.ports.is_strict;
         let replicas =
             nodes.iter().skip(1).filter_map(|node| node.at(&server.ports, PortKind::Replica)).collect();
         let others = nodes.iter().filter(|node| node.id != status.id);
@@ -137,7 +129,7 @@ impl Master<'_> {
             }
             _ => others.cloned().collect(),
         };
-        Some(Master { name, status, health: server.node.health(), nodes, replicas, sentinels })
+        Some(Master { name, status, health: server.node.health(), has_address, nodes, replicas, sentinels })
     }
 
     fn quorum(&self) -> usize {
@@ -189,83 +181,4 @@ fn write(out: &mut Output, version: Version, fields: &Fields) {
 fn write_all(out: &mut Output, version: Version, all: Vec<Fields>) {
     out.array(all.len());
     all.iter().for_each(|fields| write(out, version, fields));
-}
-
-pub(in crate::resp) struct SentinelWatch {
-    node: Arc<dyn NodeApi>,
-    timeouts: Arc<Timeouts>,
-    listener: Arc<Listener<Client>>,
-    is_sentinel: Arc<AtomicBool>,
-    subscriptions: Arc<Subscriptions>,
-}
-
-impl SentinelWatch {
-    pub(in crate::resp) fn new(
-        node: &Arc<dyn NodeApi>,
-        timeouts: &Arc<Timeouts>,
-        listener: &Arc<Listener<Client>>,
-        is_sentinel: &Arc<AtomicBool>,
-        subscriptions: &Arc<Subscriptions>,
-    ) -> Arc<SentinelWatch> {
-        Arc::new(SentinelWatch {
-            node: Arc::clone(node),
-            timeouts: Arc::clone(timeouts),
-            listener: Arc::clone(listener),
-            is_sentinel: Arc::clone(is_sentinel),
-            subscriptions: Arc::clone(subscriptions),
-        })
-    }
-
-    /// Announces each new leader to this node's subscribers. If the cluster has Sentinel clients, a
-    /// node that is cut off closes its connections once, because only that makes them ask again.
-    /// Returns when the server stops.
-    pub(in crate::resp) fn act_as_sentinel(&self) {
-        let Some(settings) = self.node.settings() else { return };
-        let mut master = None;
-        let mut has_closed = false;
-        let mut led_at = time::now();
-        while !self.listener.is_stopping() {
-            let is_asked = self.is_sentinel.load(Ordering::Relaxed);
-            let is_recorded = || self.node.setting(IN_USE).is_some();
-            if let Some(leader) = self.node.leader() {
-                if let Some(former) = master.replace(leader).filter(|former| *former != leader) {
-                    self.announce_master(&settings.cluster, [former, leader]);
-                }
-                if is_asked && self.node.has_types() && !is_recorded() {
-                    // After an error the next round tries again.
-                    let _ = self.node.keep_settings(&[(IN_USE, 1)], time::now() + self.timeouts.request());
-                }
-                has_closed = false;
-                led_at = time::now();
-            } else if !has_closed
-                && time::now() >= led_at + GRACE + self.node.round_trip() * 12
-                // A node can be cut off before it has applied the setting.
-                && (is_asked || is_recorded())
-                && self.node.health().is_cut_off
-            {
-                tracing::warn!(
-                    "this node is cut off, and closes its connections so that Sentinel clients ask again"
-                );
-                self.listener.list().iter().for_each(|connection| connection.kill());
-                has_closed = true;
-            }
-            self.listener.pause(if self.listener.len() == 0 { IDLE_PERIOD } else { PERIOD });
-        }
-    }
-
-    fn announce_master(&self, name: &str, old_and_new: [u64; 2]) {
-        let Some(subscriber) = self.listener.list().into_iter().find(|it| it.data.is_subscriber()) else {
-            return;
-        };
-        let nodes = Endpoint::list(&subscriber, &self.node.status());
-        let address =
-            |id| nodes.iter().find(|node| node.id == id).map(|it| format!("{} {}", it.host, it.port));
-        let [old, Some(new)] = old_and_new.map(address) else { return };
-        // The former leader may have been removed.
-        let payload = format!("{name} {} {new}", old.as_ref().unwrap_or(&new)).into();
-        self.subscriptions.deliver(
-            (None, u64::MAX),
-            &Message { is_sharded: false, channel: "+switch-master".into(), payload },
-        );
-    }
 }

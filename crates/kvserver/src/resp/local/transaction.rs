@@ -85,9 +85,13 @@ impl Watching {
         }
     }
 
-    /// Makes the next EXEC fail, because a WATCH has failed and its keys may change unseen.
+    /// Makes the next EXEC of the pipeline fail, because the keys of a WATCH may change unseen.
     pub(in crate::resp) fn fail(&mut self) {
         self.has_failed = true;
+    }
+
+    pub(in crate::resp) fn has_failed(&self) -> bool {
+        self.has_failed
     }
 
     /// Returns the keys, or the error for EXEC.
@@ -175,6 +179,13 @@ impl Session {
     pub(in crate::resp) fn forget_transaction(&mut self) {
         self.transaction = None;
         self.watched = Watching::default();
+    }
+
+    /// Ends the effect of a failed WATCH at the end of its pipeline, unless a transaction has
+    /// begun. The client sees the error before its next MULTI, which may come from another user of
+    /// a pool.
+    pub(in crate::resp) fn forget_failed_watch(&mut self) {
+        self.watched.has_failed &= self.transaction.is_some();
     }
 
     /// A command was refused: if it belongs to a transaction, EXEC will execute nothing.

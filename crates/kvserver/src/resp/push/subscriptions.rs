@@ -14,6 +14,7 @@ use kv_store::keyspace::interest::Interest;
 use super::queue::PushQueue;
 use super::registration::number;
 use crate::resp::encode::{Output, Version};
+use crate::resp::ports::PortKind;
 
 /// Most names, and about the most bytes of them, in one report to the leader.
 const REPORT_NAMES: usize = 1024;
@@ -21,6 +22,9 @@ const REPORT_BYTES: usize = 256 << 10;
 
 /// An entry of the log of a shard; `None` is the node's own shard.
 pub(in crate::resp) type Entry = (Option<ShardId>, u64);
+
+/// Stands for the entry of a message that this node publishes as a Sentinel.
+pub(in crate::resp) const OF_SENTINEL: Entry = (None, u64::MAX);
 
 #[derive(Default)]
 pub(in crate::resp) struct Subscriptions(Spin<Table>);
@@ -46,6 +50,22 @@ struct Subscription {
     after: Arc<[Entry]>,
     /// A delivery that began before its end must not follow the confirmation of that.
     has_ended: AtomicBool,
+    /// The identity of the subscriber's port, if that has only one.
+    identity: Option<PortKind>,
+}
+
+impl Subscription {
+    fn gets(&self, entry @ (shard, index): Entry, channel: &[u8]) -> bool {
+        let is_keyspace_event = || channel.starts_with(b"__keyspace@") || channel.starts_with(b"__keyevent@");
+        let is_in_scope = match self.identity {
+            None => true,
+            Some(PortKind::Sentinel) => entry == OF_SENTINEL,
+            // Cluster clients subscribe to keyspace events at each master.
+            Some(PortKind::Cluster) if shard.is_some() => !is_keyspace_event(),
+            Some(_) => entry != OF_SENTINEL,
+        };
+        is_in_scope && self.after.iter().all(|after| after.0 != shard || after.1 < index)
+    }
 }
 
 impl Subscriptions {
@@ -55,11 +75,13 @@ impl Subscriptions {
         name: &Bytes,
         push_queue: &Arc<PushQueue>,
         after: Arc<[Entry]>,
+        identity: Option<PortKind>,
     ) {
         let subscription = Arc::new(Subscription {
             push_queue: Arc::clone(push_queue),
             after,
             has_ended: AtomicBool::new(false),
+            identity,
         });
         self.0.lock(|table| {
             if !table.names[topic as usize].contains_key(name) {
@@ -155,27 +177,24 @@ impl Subscriptions {
     /// Gives the message of an entry to its subscribers.
     pub(in crate::resp) fn deliver(&self, entry: Entry, Message { is_sharded, channel, payload }: &Message) {
         if *is_sharded {
-            return self.send(entry, (Topic::Shard, channel), &[b"smessage", channel, payload]);
+            return self.send(entry, channel, (Topic::Shard, channel), &[b"smessage", channel, payload]);
         }
-        self.send(entry, (Topic::Channel, channel), &[b"message", channel, payload]);
+        self.send(entry, channel, (Topic::Channel, channel), &[b"message", channel, payload]);
         let patterns: Vec<Bytes> =
             self.0.lock(|table| table.names[Topic::Pattern as usize].keys().cloned().collect());
         let mut matcher = Matcher::default();
         for pattern in patterns.iter().filter(|pattern| matcher.matches(pattern, channel)) {
-            self.send(entry, (Topic::Pattern, pattern), &[b"pmessage", pattern, channel, payload]);
+            self.send(entry, channel, (Topic::Pattern, pattern), &[b"pmessage", pattern, channel, payload]);
         }
     }
 
-    fn send(&self, (shard, index): Entry, (topic, name): (Topic, &Bytes), parts: &[&[u8]]) {
+    fn send(&self, entry: Entry, channel: &[u8], (topic, name): (Topic, &Bytes), parts: &[&[u8]]) {
         let all = self.0.lock(|table| {
             table.names[topic as usize].get(name).map(|all| all.values().cloned().collect::<Vec<_>>())
         });
         let mut encoded = [None, None];
-        for Subscription { push_queue, has_ended, .. } in all
-            .iter()
-            .flatten()
-            .filter(|it| it.after.iter().all(|after| after.0 != shard || after.1 < index))
-            .map(Arc::as_ref)
+        for Subscription { push_queue, has_ended, .. } in
+            all.iter().flatten().filter(|it| it.gets(entry, channel)).map(Arc::as_ref)
         {
             let version = push_queue.version();
             let bytes = encoded[usize::from(version == Version::Three)].get_or_insert_with(|| {

@@ -150,7 +150,7 @@ fn attempt(nodes: &[Capped], requests: &[u8]) -> String {
     let shown = requests[..requests.len().min(200)].escape_ascii();
     assert!(nodes.iter().all(|node| survives(&node.process)), "{shown} ends a node, or passes the cap");
     let line = line.unwrap_or_else(|error| panic!("{shown}: {error}"));
-    let faults = ["-UNKNOWN", "-TRYAGAIN", "-CLUSTERDOWN", "-ERR internal error"];
+    let faults = ["-UNKNOWN", "-NOTEXECUTED", "-TRYAGAIN", "-CLUSTERDOWN", "-ERR internal error"];
     assert!(!faults.iter().any(|fault| line.starts_with(fault)), "{shown}: {line}");
     line
 }

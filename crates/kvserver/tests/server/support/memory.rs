@@ -59,6 +59,7 @@ impl Memory {
 /// The error that a test asks for with a word of a command.
 fn fate(word: &[u8]) -> Option<KvError> {
     match word {
+        b"fate:overloaded" => Some(KvError::refused(Refusal::Overloaded)),
         b"fate:unknown" => Some(KvError::OutcomeUnknown { reason: "the test wants it".into() }),
         _ if word.starts_with(b"fate:elsewhere") => {
             Some(KvError::NotAppended { reason: Refusal::NotLeader, leader: Some(NodeId(2)) })

@@ -2,6 +2,7 @@
 
 use std::time::Duration;
 
+use fiber_runtime::sim::network;
 use fiber_runtime::time;
 
 use crate::client::{Client, Value};
@@ -9,14 +10,14 @@ use crate::cluster::Layout;
 use crate::scenario::scenario;
 
 #[test]
-fn a_transaction_is_not_executed_after_its_watch_has_failed() {
+fn a_failed_watch_discards_only_a_transaction_that_has_begun_before_its_reply() {
     let ok = || Value::Text("OK".to_owned());
     let execute = |client: &mut Client| {
-        assert_eq!(client.call("MULTI"), ok());
         assert_eq!(client.call("SET k mine").text(), "QUEUED");
         client.call("EXEC")
     };
     scenario(Layout::default(), |cluster| {
+        network::set_splits(false);
         let alone = &cluster.followers(0)[0];
         // A node that has just started fails earlier, when it checks the rights.
         for restarts in [false, true] {
@@ -26,19 +27,29 @@ fn a_transaction_is_not_executed_after_its_watch_has_failed() {
                 cluster.boot(alone);
             }
             time::sleep(Duration::from_secs(3));
-            let mut client = alone.connect();
-            assert_eq!(client.call("WATCH k").error_code(), Some("CLUSTERDOWN"));
+            let [mut hasty, mut pooled] = [alone.connect(), alone.connect()];
+            hasty.send("WATCH k\nMULTI");
+            assert_eq!(hasty.codes("WATCH k\nMULTI"), "CLUSTERDOWN -");
+            assert_eq!(pooled.call("WATCH k").error_code(), Some("CLUSTERDOWN"));
             cluster.reconnect(alone);
             cluster.await_health();
-            assert_eq!(execute(&mut client).error_code(), Some("EXECABORT"));
-            assert_eq!(execute(&mut client), Value::Array(vec![ok()]), "the next transaction is a new one");
+            assert_eq!(execute(&mut hasty).error_code(), Some("EXECABORT"));
+            for client in [&mut hasty, &mut pooled] {
+                assert_eq!(client.call("MULTI"), ok());
+                assert_eq!(execute(client), Value::Array(vec![ok()]));
+            }
         }
         let mut client = alone.connect();
         let refused = format!("WATCH {}", "k".repeat(100_000));
-        assert_eq!(client.call(&refused).error_code(), Some("ERR"));
+        client.send(&refused);
+        time::sleep(Duration::from_millis(10));
+        client.send("MULTI");
+        assert_eq!(client.codes("WATCH\nMULTI"), "ERR -");
         assert_eq!(execute(&mut client).error_code(), Some("EXECABORT"));
+        assert_eq!(client.call(&format!("{refused}\nUNWATCH\nMULTI")), ok());
+        assert_eq!(execute(&mut client), Value::Array(vec![ok()]));
         assert_eq!(client.call(&refused).error_code(), Some("ERR"));
-        assert_eq!(client.call("UNWATCH"), ok());
+        assert_eq!(client.call("MULTI"), ok());
         assert_eq!(execute(&mut client), Value::Array(vec![ok()]));
     });
 }

@@ -50,10 +50,6 @@ fn call_within(limit: Duration, client: &mut Client, request: &str) -> Value {
     client.receive(limit).unwrap_or_else(|silence| panic!("{request} at {client}: {silence:?}"))
 }
 
-fn is_unavailable(reply: &Value) -> bool {
-    matches!(reply.error_code(), Some("CLUSTERDOWN" | "TRYAGAIN" | "UNKNOWN"))
-}
-
 fn await_service(node: &Arc<Machine>, key: &str, limit: Duration) {
     within(limit, || match node.connect().call(&format!("DEL {key}")) {
         Value::Error(error) => Err(error),
@@ -118,7 +114,7 @@ fn every_command_is_answered_at_once_with_each_other_shard_down() {
             } else {
                 nodes[dead].crash()
             }
-            assert!(is_unavailable(&nodes[own].connect().call(&format!("GET {}", KEYS[dead]))));
+            assert!(nodes[own].connect().call(&format!("GET {}", KEYS[dead])).is_unavailable());
             time::sleep(Duration::from_secs(1));
             let mut faults = Vec::new();
             for row in &rows {
@@ -134,7 +130,7 @@ fn every_command_is_answered_at_once_with_each_other_shard_down() {
                     client.send(&request);
                     match client.receive(AT_ONCE) {
                         Ok(reply)
-                            if is_unavailable(&reply) == needs_dead || CHANGE_SHARED.contains(&name) => {}
+                            if reply.is_unavailable() == needs_dead || CHANGE_SHARED.contains(&name) => {}
                         reply => faults.push(format!("without shard {dead}, {request} at {port}: {reply:?}")),
                     }
                 }
@@ -170,7 +166,7 @@ fn a_pipeline_goes_on_after_a_request_for_a_dead_shard() {
             client.send(&requests.map(|(request, _)| request).join("\n"));
             for (request, is_served) in requests {
                 let reply = client.reply();
-                assert_eq!(!is_unavailable(&reply), is_served, "{request}: {reply:?}");
+                assert_eq!(!reply.is_unavailable(), is_served, "{request}: {reply:?}");
                 assert!(time::now() < end, "{request} is late");
             }
         }
@@ -277,7 +273,7 @@ fn a_shard_without_a_majority_counts_as_down() {
         client.call("INCR {b}");
         let followers = cluster.followers(1);
         followers.iter().for_each(|machine| machine.freeze());
-        assert!(is_unavailable(&client.call("INCR {b}")));
+        assert!(client.call("INCR {b}").is_unavailable());
         assert_eq!(call_within(AT_ONCE, &mut client, "GET {b}").error_code(), Some("CLUSTERDOWN"));
         followers.iter().for_each(|machine| machine.thaw());
         await_service(&node, KEYS[1], Duration::from_secs(3));

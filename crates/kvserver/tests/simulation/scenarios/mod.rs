@@ -15,6 +15,7 @@ mod loading;
 mod memory;
 mod moves;
 mod owners;
+mod ports;
 mod power;
 mod restores;
 mod scale;

@@ -7,7 +7,7 @@ use fiber_runtime::sync::Spin;
 use fiber_runtime::time;
 
 use super::scenario;
-use crate::client::{Client, Value};
+use crate::client::Value;
 use crate::cluster::{Cluster, Layout};
 use crate::simulate::concurrently;
 
@@ -25,12 +25,6 @@ fn with_key(body: impl Fn(&Cluster, usize) + Sync) {
             body(cluster, shard);
         });
     }
-}
-
-/// Returns the error code of each reply to some lines, or `-` for a reply that is no error.
-fn codes(client: &mut Client, lines: &str) -> String {
-    let codes = lines.lines().map(|_| client.reply().error_code().unwrap_or("-").to_owned());
-    codes.collect::<Vec<_>>().join(" ")
 }
 
 #[test]
@@ -51,8 +45,8 @@ fn a_script_whose_leader_has_died_is_not_sent_to_the_next_one() {
             (COUNT.to_owned(), "UNKNOWN"),
             ("FCALL_RO f 1 k".to_owned(), "UNKNOWN"),
             (format!("MULTI\n{READ}\nEXEC"), "- - UNKNOWN"),
-            (format!("GET k\n{READ}\nGET k"), "CLUSTERDOWN UNKNOWN CLUSTERDOWN"),
-            (format!("INCR k\n{READ}"), "CLUSTERDOWN UNKNOWN"),
+            (format!("GET k\n{READ}\nGET k"), "NOTEXECUTED UNKNOWN NOTEXECUTED"),
+            (format!("INCR k\n{READ}"), "NOTEXECUTED UNKNOWN"),
             ("SET k 0\nGET k".to_owned(), "- -"),
         ];
         if shard == 0 {
@@ -71,7 +65,7 @@ fn a_script_whose_leader_has_died_is_not_sent_to_the_next_one() {
         network::set_splits(true);
         leader.kill();
         for (client, (lines, expected)) in clients.iter_mut().zip(&cases) {
-            assert_eq!(codes(client, lines), *expected, "{lines}");
+            assert_eq!(client.codes(lines), *expected, "{lines}");
         }
         assert_eq!(node.connect().call(COUNT), Value::Integer(1));
     });

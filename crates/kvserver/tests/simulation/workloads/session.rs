@@ -28,8 +28,8 @@ impl Outcome {
         let code = reply.error_code().unwrap();
         tracing::debug!(text, "a client gets {code}");
         match code {
-            "LOADING" | "CLUSTERDOWN" | "TRYAGAIN" => Outcome::Refused,
             "UNKNOWN" => Outcome::Unknown,
+            _ if reply.is_unavailable() => Outcome::Refused,
             "OOM" | "EXECABORT" => Outcome::Rejected,
             _ if text.contains("is full") => Outcome::Rejected,
             _ => panic!("a client gets the error {text}"),

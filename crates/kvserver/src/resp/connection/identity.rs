@@ -1,0 +1,67 @@
+//! The requests that a port with one identity does not take: see the setting `strict_ports`.
+
+use kv_store::redis::{Local, Run, Spec};
+
+use super::Serving;
+use crate::resp::decode::Arguments;
+use crate::resp::local;
+use crate::resp::ports::PortKind;
+
+/// The words of a standalone Redis. Libraries look for them.
+const NO_CLUSTER: &str = "ERR This instance has cluster support disabled";
+
+/// The commands of a Sentinel, apart from `PUBLISH`, which it takes only from other Sentinels.
+const SENTINEL_COMMANDS: &str = "acl auth client command hello info ping psubscribe punsubscribe quit reset \
+    role sentinel shutdown subscribe unsubscribe";
+
+impl Serving<'_> {
+    /// Whether the server that this port stands for has a command.
+    #[inline]
+    pub(super) fn knows(&self, spec: &Spec) -> bool {
+        match self.identity {
+            None => true,
+            Some(PortKind::Sentinel) => {
+                matches!(spec.run, Run::Local(Local::Http))
+                    || SENTINEL_COMMANDS.split(' ').any(|name| name == spec.command().name)
+            }
+            Some(_) => matches!(spec.run, Run::Read(_) | Run::Write(_)) || spec.command().name != "sentinel",
+        }
+    }
+
+    /// Refuses a known command that belongs to another port, or to the leader's cluster port.
+    #[inline]
+    pub(super) fn check_identity(&self, spec: &Spec, words: Arguments<'_>) -> Result<(), String> {
+        match (self.identity, &spec.run) {
+            (Some(PortKind::Plain | PortKind::Replica), Run::Local(_) | Run::Plain(_))
+                if matches!(spec.command().name, "cluster" | "asking") =>
+            {
+                Err(NO_CLUSTER.to_owned())
+            }
+            (_, Run::Read(_) | Run::Write(_) | Run::Watch) if self.is_cluster_replica() => {
+                self.redirection(spec, words).map_or(Ok(()), Err)
+            }
+            _ => Ok(()),
+        }
+    }
+
+    /// Whether this is the cluster port of a node that does not lead.
+    #[inline]
+    pub(super) fn is_cluster_replica(&self) -> bool {
+        self.identity == Some(PortKind::Cluster)
+            && self.server.node.raft_group().is_some_and(|group| !group.leads())
+    }
+
+    /// Returns the `MOVED` from which a client learns of its master. Without one, the request is
+    /// forwarded.
+    #[inline(never)]
+    fn redirection(&self, spec: &Spec, words: Arguments<'_>) -> Option<String> {
+        let reads_here = self.session.is_read_only && !spec.writes();
+        // Not all libraries begin a transaction again that is redirected in its middle.
+        let is_in_progress = self.session.transaction_bytes() > 0;
+        if reads_here || is_in_progress {
+            return None;
+        }
+        let (first_key, _) = spec.keys_of(&words).next()?;
+        local::moved_to_master(self.server, self.connection, words.get(first_key))
+    }
+}

@@ -1,0 +1,76 @@
+//! `Hold`: a former master executes no new write while Sentinel clients learn of the next one.
+//!
+//! Some libraries close their connections on `+switch-master`, and resend what has no reply. Others
+//! wait for their replies. Each write must be executed once for both kinds:
+//!
+//! ```text
+//!   Sentinel                     former master
+//!   sees a new leader ─────────► holds new writes, and answers those in flight
+//!   names the new master ◄────── has none in flight
+//!                                after HOLD_TIME: executes the writes of clients that have stayed
+//! ```
+
+use std::time::Duration;
+
+use fiber_runtime::time;
+
+use super::client::Client;
+use super::pause::Pause;
+use super::ports::{PortKind, Ports};
+use crate::listener::{Connection, Listener};
+
+/// The question with which a Sentinel begins a hold at another node.
+pub(super) const HOLD: &str = "hold";
+
+/// How long one question waits for the requests in flight. A Sentinel asks again if some are left.
+const ANSWER_TIME: Duration = Duration::from_millis(500);
+
+/// Time for a client to read its last reply.
+const READ_TIME: Duration = Duration::from_millis(100);
+
+/// Time for a client to learn of the new master, and to close its connections.
+const HOLD_TIME: Duration = Duration::from_millis(500);
+
+/// A node that has not returned from [`Hold::begin`] in this time, and some round trips, is silent.
+pub(super) const BEGIN_TIME: Duration = Duration::from_millis(1200);
+
+/// Pause between two looks at the requests in flight.
+const PERIOD: Duration = Duration::from_millis(5);
+
+#[derive(Default)]
+pub(super) struct Hold(Pause);
+
+impl Hold {
+    /// Begins or extends the hold, and waits for the replies to the clients of the Redis port.
+    /// Returns how many of them still lack one. A pipeline that never ends does not count.
+    pub(super) fn begin(&self, listener: &Listener<Client>, ports: &Ports, round_trip: Duration) -> u64 {
+        let read_time = READ_TIME + round_trip;
+        let hold_time = HOLD_TIME + round_trip * 2;
+        self.0.begin(hold_time, false);
+        let began = time::now();
+        let owes_reply = |connection: &Connection<Client>| {
+            ports.kind(connection.local.port()) == PortKind::Plain
+                && (connection.is_busy_since(began) || connection.data.is_in_pipeline())
+                && !connection.data.is_waiting()
+        };
+        let mut busy = listener.list();
+        while !busy.is_empty() && time::now() < began + ANSWER_TIME + round_trip * 4 {
+            time::sleep(PERIOD);
+            self.0.begin(hold_time, false);
+            busy.retain(|connection| owes_reply(connection) && listener.has(connection.id));
+        }
+        let unanswered = busy.iter().filter(|connection| connection.is_busy_since(began)).count();
+        time::sleep(read_time);
+        self.0.begin(hold_time, false);
+        unanswered as u64
+    }
+
+    #[inline]
+    pub(super) fn is_on(&self) -> bool {
+        self.0.may_be_on() && self.0.holds(true).is_some()
+    }
+
+    pub(super) fn wait(&self) {
+        self.0.wait(true);
+    }
+}
