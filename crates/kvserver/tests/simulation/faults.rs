@@ -81,6 +81,13 @@ impl Victims {
         self.0.lock(|victims| victims.get(&machine.host.ip()).copied().unwrap_or_default())
     }
 
+    /// Counts a machine as a victim while `outage` runs.
+    pub(crate) fn during(&self, machine: &Arc<Machine>, outage: impl FnOnce()) {
+        self.set_repaired(std::slice::from_ref(machine), Duration::MAX);
+        outage();
+        self.set_repaired(std::slice::from_ref(machine), trace::now());
+    }
+
     fn set_repaired(&self, machines: &[Arc<Machine>], moment: Duration) {
         self.0.lock(|victims| victims.extend(machines.iter().map(|machine| (machine.host.ip(), moment))));
     }

@@ -36,6 +36,7 @@ pub(crate) struct Life {
     state: Spin<State>,
     /// When it was last thawed.
     thawed: Spin<Duration>,
+    terminated: Spin<Option<Duration>>,
     may_be_refused: Spin<bool>,
 }
 
@@ -73,6 +74,11 @@ impl Life {
     /// Whether it runs, and was not frozen after `moment`.
     pub(crate) fn has_run_since(&self, moment: Duration) -> bool {
         self.state() == State::Running && self.thawed.lock(|thawed| *thawed <= moment)
+    }
+
+    /// When it has got SIGTERM.
+    pub(crate) fn terminated(&self) -> Option<Duration> {
+        self.terminated.lock(|terminated| *terminated)
     }
 
     /// Allows the node to end because its cluster has a successor.
@@ -157,6 +163,7 @@ impl Machine {
     /// Sends SIGTERM, and waits for the exit.
     pub(crate) fn stop(&self) {
         let life = self.life();
+        life.terminated.lock(|terminated| *terminated = Some(trace::now()));
         life.process.terminate();
         let has_exited = || life.state() == State::Exited;
         within(SETTLE_TIME, || has_exited().then_some(()).ok_or(format!("{self} has not stopped")));

@@ -11,6 +11,7 @@
 //!                   └─► turns       at the end, every voter leads and serves
 //!   seeds ──► disasters ─► cluster  lost shards, and an operator who repairs them
 //!   run ──► mishaps ──► cluster     wrong clocks, copies and lost objects beside an archive
+//!   run ──► maintenance ─► cluster  planned changes, which client libraries must not notice
 //!   commands ─────────► cluster     expiry and transactions, step by step
 //! ```
 //!
@@ -33,6 +34,7 @@ mod idle;
 mod invariants;
 #[allow(dead_code, reason = "two test programs share it")]
 mod machine;
+mod maintenance;
 mod mishaps;
 #[allow(dead_code, reason = "two test programs share it")]
 mod pace;

@@ -8,7 +8,8 @@
 //! | the node is not ready, and the client's writes and messages arrive | a false alarm |
 //! | the node calls the store unavailable, and the client gets answers | a false alarm |
 //!
-//! A node is *sound* while no fault hits it, and it neither loads nor replays.
+//! A node is *sound* while no fault hits it, and it neither loads nor replays. A node that
+//! drains before a graceful shutdown serves, and must not be ready.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -127,9 +128,7 @@ impl<'a> Witness<'a> {
         let reply = self.client.receive(PERIOD);
         self.awaits_reply = reply.is_err();
         let is_answered = match reply {
-            Ok(reply) => {
-                !matches!(reply.error_code(), Some("LOADING" | "CLUSTERDOWN" | "TRYAGAIN" | "UNKNOWN"))
-            }
+            Ok(reply) => !reply.is_unavailable(),
             Err(Silence::TimedOut) => false,
             Err(Silence::Closed) => return None,
         };
@@ -189,12 +188,17 @@ impl<'a> Witness<'a> {
         // The verdict is about all shards, as far as this node reaches them.
         let knows_all = self.run.cluster.layout.shards == 1 && self.sound_since(machine) <= trace::now();
         let is_contradicted = self.verdict.0 == "unavailable" && knows_all && is_fresh(self.answered);
+        let terminated = self.client.life.terminated();
 
+        let drains = terminated.is_some_and(|moment| trace::now() > moment + PERIOD);
+        let is_false = drains && runs && is_answered && machine.readiness().is_ok();
+        assert!(!is_false, "a false promise: {machine} is ready, and is going to stop");
         let is_false = self.false_ready.exceeds_limit(readiness.is_ok() && is_starved);
         assert!(!is_false, "a false promise: {machine} is ready, and answers no write");
         let is_false = self.false_healthy.exceeds_limit(self.verdict.0 == "healthy" && is_starved);
         assert!(!is_false, "a false promise: {machine} calls the store healthy, and answers no write");
-        let is_false = self.false_unready.exceeds_limit(readiness.is_err() && is_served);
+        let is_false =
+            self.false_unready.exceeds_limit(readiness.is_err() && is_served && terminated.is_none());
         assert!(!is_false, "a false alarm: {machine} serves, but {readiness:?}");
         let is_false = self.false_unavailable.exceeds_limit(is_contradicted);
         assert!(!is_false, "a false alarm: {machine} serves, but calls the store unavailable");

@@ -18,8 +18,8 @@ use crate::faults::Victims;
 use crate::pace::Size;
 use crate::simulate::{SETTLE_TIME, concurrently, simulate, within};
 use crate::trace::{self, Trace};
-use crate::workloads::{WORKLOADS, histories, migration, moments};
-use crate::{faults, idle, invariants, mishaps, progress, traffic, turns};
+use crate::workloads::{WORKLOADS, histories, libraries, migration, moments};
+use crate::{faults, idle, invariants, maintenance, mishaps, progress, traffic, turns};
 
 /// All keys have one of these hash tags, so workloads share slots, and each move concerns several.
 pub(crate) const TAGS: [&str; 4] = ["{a}", "{b}", "{c}", "{d}"];
@@ -36,6 +36,9 @@ const ARCHIVE_PERIOD: u64 = 4;
 /// One of so many seeds has only the [`mishaps`] of an archive.
 const MISHAP_PERIOD: u64 = 12;
 
+/// Whether the ports have one identity each, for one seed after the other.
+const STRICT_PORTS: [bool; 5] = [true, false, true, true, false];
+
 /// How long a load takes at most, in seconds, for one seed after the other. Long loads make long
 /// runs, so they are rare.
 const LOAD_SECONDS: [u64; 17] = [0, 0, 2, 20, 0, 0, 20, 0, 2, 0, 20, 0, 120, 0, 2, 20, 0];
@@ -46,6 +49,8 @@ pub(crate) struct Run {
     pub(crate) request_timeout: Duration,
     /// Whether keys with a TTL may be evicted.
     pub(crate) evicts: bool,
+    /// The setting `strict_ports`.
+    pub(crate) has_strict_ports: bool,
     pub(crate) victims: Victims,
     is_silent: Spin<bool>,
     ended: Spin<Option<Duration>>,
@@ -69,6 +74,13 @@ impl Run {
     pub(crate) fn ended(&self) -> Option<Duration> {
         self.ended.lock(|ended| *ended)
     }
+
+    fn end_after_calm(&self) {
+        self.cluster.await_health();
+        self.cluster.await_moves();
+        time::sleep(CALM_TIME);
+        self.ended.lock(|ended| *ended = Some(trace::now()));
+    }
 }
 
 /// Panics if an invariant is violated.
@@ -78,7 +90,7 @@ pub(crate) fn run(seed: u64) -> Trace {
     }
     simulate(seed, || {
         let longest_load = Duration::from_secs(LOAD_SECONDS[seed as usize % LOAD_SECONDS.len()]);
-        let run = start(seed % ARCHIVE_PERIOD == 3, Size::loading_in(longest_load));
+        let run = start(seed, seed % ARCHIVE_PERIOD == 3, Size::loading_in(longest_load));
         let certain = below(WORKLOADS.len());
         let is_chosen = |index: &usize| *index == certain || one_in(2);
         let mut chosen: Vec<_> =
@@ -96,10 +108,7 @@ pub(crate) fn run(seed: u64) -> Trace {
             0 => {
                 faults::inject(&run);
                 tracing::info!("the faults have ended");
-                run.cluster.await_health();
-                run.cluster.await_moves();
-                time::sleep(CALM_TIME);
-                run.ended.lock(|ended| *ended = Some(trace::now()));
+                run.end_after_calm();
             }
             1 => invariants::observe(&run),
             2 => progress::demand(&run),
@@ -115,13 +124,35 @@ pub(crate) fn run(seed: u64) -> Trace {
     })
 }
 
-fn start(archives: bool, size: Size) -> Run {
+/// Runs client [`libraries`]: through maintenance with an even seed, and otherwise through faults.
+pub(crate) fn run_libraries(seed: u64) -> Trace {
+    simulate(seed, || {
+        // A short pipeline arrives in one segment. The libraries cut the long ones themselves.
+        network::set_splits(false);
+        let run = start(seed, false, Size::default());
+        let is_planned = seed.is_multiple_of(2);
+        concurrently(3, |part| match part {
+            0 => {
+                if is_planned {
+                    maintenance::perform(&run)
+                } else {
+                    faults::inject(&run)
+                }
+                run.end_after_calm();
+            }
+            1 => progress::demand(&run),
+            _ => libraries::run(&run, is_planned),
+        });
+    })
+}
+
+fn start(seed: u64, archives: bool, size: Size) -> Run {
     shrink_limits(random_u64());
     network::set_buffer_bytes(pick(&[4 << 10, 64 << 10, 1 << 20]));
     let request_timeout = Duration::from_millis(pick(&[1500, 5000]));
     let (shards, nodes) = pick(&[(1, 3), (1, 3), (1, 3), (1, 5), (2, 3), (2, 3), (3, 3)]);
     let longest = Duration::from_millis(pick(&[1, 1, 5, 20]));
-    let settings = [
+    let mut settings = vec![
         format!("request_timeout_ms={}", request_timeout.as_millis()),
         format!("tick_ms={}", pick(&[25, 50])),
         format!("read_mode={}", pick(&["quorum", "lease"])),
@@ -131,6 +162,10 @@ fn start(archives: bool, size: Size) -> Run {
         format!("max_pipeline={}", pick(&[3, 1024])),
         "max_client_backlog_bytes=1MiB".to_owned(),
     ];
+    let has_strict_ports = STRICT_PORTS[seed as usize % STRICT_PORTS.len()];
+    if has_strict_ports {
+        settings.push("strict_ports=on sentinel_port_offset=100 replica_port_offset=200".to_owned());
+    }
     let layout = Layout {
         shards,
         nodes: if one_in(12) { 5 } else { nodes },
@@ -154,6 +189,7 @@ fn start(archives: bool, size: Size) -> Run {
         cluster,
         request_timeout,
         evicts,
+        has_strict_ports,
         victims: Victims::default(),
         is_silent: Spin::default(),
         ended: Spin::default(),

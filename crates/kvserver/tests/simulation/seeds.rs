@@ -19,10 +19,10 @@ use moon_testkit::effort::few_or_all;
 
 use crate::disasters;
 use crate::faults::FAULTS;
-use crate::run::run;
+use crate::run::{run, run_libraries};
 use crate::simulate::simulate;
 use crate::trace::{self, Trace};
-use crate::workloads::WORKLOADS;
+use crate::workloads::{WORKLOADS, libraries};
 
 /// The seeds of a search with `MOON_THOROUGH=1`. Without a variable it has one, because an
 /// unoptimised build takes about ten seconds for each.
@@ -47,6 +47,7 @@ const RARE_PATHS: &[&str] = &[
     "client disconnected",
     "requests in flight are abandoned",
     "a client gets UNKNOWN",
+    "a client gets NOTEXECUTED",
     "a client gets TRYAGAIN",
     "a client gets CLUSTERDOWN",
     "a client gets LOADING",
@@ -112,6 +113,11 @@ fn no_seed_violates_an_invariant() {
 #[test]
 fn no_disaster_violates_an_invariant() {
     search(disasters::run, disasters::PATHS.iter().map(ToString::to_string));
+}
+
+#[test]
+fn no_library_violates_an_invariant() {
+    search(run_libraries, libraries::PATHS.iter().map(ToString::to_string));
 }
 
 /// Tries seeds, and counts the runs that log each of `paths`.

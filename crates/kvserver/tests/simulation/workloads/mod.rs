@@ -4,6 +4,8 @@ mod appends;
 mod caches;
 pub(crate) mod histories;
 mod history;
+pub(crate) mod libraries;
+mod library;
 mod messages;
 pub(crate) mod migration;
 pub(crate) mod moments;
