@@ -11,6 +11,8 @@ cargo run -p fiber-rpc --example friend_rpc >shown.txt
 shown friend_rpc shown.txt
 says OK redis-cli -p 21930 set greeting hello
 says hello redis-cli -p 21931 get greeting
+says hello redis-cli -c -p 31930 get greeting
+says 2193 redis-cli -p 22030 sentinel get-master-addr-by-name moon
 says hello target/release/kvserver ctl -f conf/test.conf get greeting
 cargo run --release -p moon-bench --bin fiber_stress_test -- conf/test.conf 4 100 100 mixed --verify >shown.txt 2>&1
 shown fiber_stress_test shown.txt
@@ -22,9 +24,14 @@ blocks docs/clients.md#python python >visits.py
 follow docs/clients.md#python
 blocks docs/clients.md#nodejs js >visits.mjs
 follow docs/clients.md#nodejs
+# The step `build-clients` has taken both programs from the page.
+ln -s "$root"/target/clients/manual/{visits,Visits.java} .
+ln -s "$root/target/clients/jars" lib
+follow docs/clients.md#go
+follow docs/clients.md#java
 diff <(blocks docs/clients.md#rust rust) <(sed '1,/^$/d' "$root/crates/kv-client/examples/visits.rs")
 follow docs/clients.md#rust
-says 3 redis-cli -p 21930 get visits
+says 5 redis-cli -p 21930 get visits
 follow docs/retries.md#apply-a-write-only-once
 says 2 redis-cli -p 21930 get orders
 follow docs/reads.md#lease-reads
