@@ -4,7 +4,7 @@
 //! | the change | may be | so for one retention period |
 //! |---|---|---|
 //! | The date has jumped ahead. | a wrong date | the monotonic clock measures the age |
-//! | The data directory is at another location. | a copy of the node | the former retention applies |
+//! | The data directory has moved. | a copy of the node | the former retention applies |
 //!
 //! The file `retention` in the data directory has the four numbers of a [`Record`] in one line.
 
