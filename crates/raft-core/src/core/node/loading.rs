@@ -93,6 +93,7 @@ impl Core {
         self.take_over_if_applied();
     }
 
+    #[cfg(feature = "replica")]
     pub(super) fn waits_to_take_over(&self) -> bool {
         matches!(&self.role, RoleState::Follower(follower) if follower.take_over.is_some())
     }
