@@ -12,6 +12,8 @@ use std::time::Duration;
 use fiber_runtime::time;
 
 use super::local::sentinel;
+use super::ports::PortKind;
+use super::push::blocked::End;
 use super::state::ServerState;
 use crate::peers::broadcast::Heard;
 use crate::runtime::at_once;
@@ -48,6 +50,9 @@ pub(super) fn drain(server: &ServerState, length: Duration) {
         let accepted = listener.accepted.get();
         group.transfer_leadership(&[]);
         time::sleep(PERIOD);
+        if server.node.leader().is_some() && !group.leads() {
+            redirect_blocked_clients(server);
+        }
         if listener.len() > 0 || listener.accepted.get() > accepted {
             used_at = time::now();
         }
@@ -56,6 +61,13 @@ pub(super) fn drain(server: &ServerState, length: Duration) {
     close_silent_connections(server, SILENCE_WAIT);
     server.last_replies.begin();
     close_silent_connections(server, server.timeouts.request());
+}
+
+/// Ends the blocking commands at the cluster port, whose clients would otherwise get no `MOVED`.
+fn redirect_blocked_clients(server: &ServerState) {
+    let mut connections = server.listener.list();
+    connections.retain(|it| server.ports.identity(it.local.port()) == Some(PortKind::Cluster));
+    server.blocked.unblock_each(|id| connections.binary_search_by_key(&id, |it| it.id).is_ok(), End::Moved);
 }
 
 /// Whether the other voters that are up and do not drain are a majority.

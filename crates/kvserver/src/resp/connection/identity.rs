@@ -4,8 +4,8 @@ use kv_store::redis::{Local, Run, Spec};
 
 use super::Serving;
 use crate::resp::decode::Arguments;
-use crate::resp::local;
 use crate::resp::ports::PortKind;
+use crate::resp::{drain, local};
 
 /// The words of a standalone Redis. Libraries look for them.
 const NO_CLUSTER: &str = "ERR This instance has cluster support disabled";
@@ -54,8 +54,8 @@ impl Serving<'_> {
     /// Returns the `MOVED` from which a client learns of its master. Without one, the request is
     /// forwarded.
     #[inline(never)]
-    fn redirection(&self, spec: &Spec, words: Arguments<'_>) -> Option<String> {
-        let reads_here = self.session.is_read_only && !spec.writes();
+    pub(super) fn redirection(&self, spec: &Spec, words: Arguments<'_>) -> Option<String> {
+        let reads_here = self.session.is_read_only && !spec.writes() && !drain::is_draining(self.server);
         // Not all libraries begin a transaction again that is redirected in its middle.
         let is_in_progress = self.session.transaction_bytes() > 0;
         if reads_here || is_in_progress {

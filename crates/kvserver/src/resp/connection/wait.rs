@@ -13,7 +13,7 @@ use kv_protocol::command::{Program, Reply};
 use kv_store::budget::{Charge, Part};
 use kv_store::redis::{self, CROSS_SLOT, Route, Run, Spec, blocking};
 
-use super::{BATCH_BYTES, Gone, MIN_READ, Serving};
+use super::{BATCH_BYTES, Gone, MAX_READ, MIN_READ, Serving};
 use crate::resp::decode::{Arguments, Batch};
 use crate::resp::local::{self, Replies};
 use crate::resp::ports::PortKind;
@@ -25,6 +25,11 @@ use crate::stream::Stream;
 
 /// About the memory for a key that a client waits for, here and in the leader's queues.
 const WAITING_KEY_BYTES: usize = 512;
+
+/// The most input that waits in the kernels of a client and of its node, by the defaults of
+/// `tcp_wmem` and `tcp_rmem` in tcp(7), and the time to read it. Beyond these, the client is there.
+const PILED_UP_BYTES: usize = 10 << 20;
+const PILED_UP_TIME: Duration = Duration::from_millis(250);
 
 /// Reads on while a client is blocked, to notice when it leaves: no element must go to it then.
 struct Reader {
@@ -137,6 +142,7 @@ impl Serving<'_> {
             Ok(answer) => answer,
             Err(End::Timeout) => Ok(Reply::NullArray),
             Err(End::Error) => Ok(Reply::Error("UNBLOCKED client unblocked via CLIENT UNBLOCK".into())),
+            Err(End::Moved) => Ok(Reply::Error(self.redirection(spec, words).ok_or(Gone)?.into())),
             Err(End::Stopping | End::Gone) => return Err(Gone),
         };
         self.note_answer(&program, answer.as_ref().err());
@@ -200,6 +206,7 @@ impl Serving<'_> {
         while self.server.hold.is_on() {
             self.pause();
             self.server.hold.wait();
+            self.read_up_to_close();
             let has_begun = self.begin();
             if !has_begun || self.stream.is_peer_closed() {
                 tracing::debug!("a held write is dropped");
@@ -207,6 +214,20 @@ impl Serving<'_> {
             }
         }
         Ok(())
+    }
+
+    /// Reads the input that has piled up, because the close of a client arrives only after it.
+    fn read_up_to_close(&mut self) {
+        if self.backlog.is_some() {
+            return;
+        }
+        let mut arrived = Vec::new();
+        self.stream.append_arrived(&mut arrived, MIN_READ);
+        self.stream.set_read_deadline(Some(time::now() + PILED_UP_TIME));
+        while (MIN_READ..PILED_UP_BYTES).contains(&arrived.len()) {
+            let Ok(1..) = self.stream.read_append(&mut arrived, MAX_READ) else { break };
+        }
+        self.buffer.extend_from_slice(&arrived);
     }
 
     pub(super) fn wait_for_pause(&mut self, writes: bool) -> Result<(), Gone> {

@@ -19,6 +19,8 @@ pub(in crate::resp) enum End {
     Error,
     /// The server stops.
     Stopping,
+    /// The node drains, and sends this cluster client to the leader.
+    Moved,
     /// The client has left.
     Gone,
 }
@@ -123,9 +125,13 @@ impl Blocked {
 
     /// Ends the wait of a connection, or of all. Returns whether one has waited.
     pub(in crate::resp) fn unblock(&self, connection: Option<u64>, end: End) -> bool {
-        let is_meant = |own: u64| connection.is_none_or(|id| id == own);
+        self.unblock_each(|own| connection.is_none_or(|id| id == own), end)
+    }
+
+    /// Ends the waits of the connections whose ID `is_meant`. Returns whether there was one.
+    pub(in crate::resp) fn unblock_each(&self, is_meant: impl Fn(u64) -> bool, end: End) -> bool {
         let mut meant = self.all();
-        meant.retain(|mailbox| mailbox.mail.lock(|mail| mail.connection).is_some_and(is_meant));
+        meant.retain(|mailbox| mailbox.mail.lock(|mail| mail.connection).is_some_and(&is_meant));
         meant.iter().for_each(|mailbox| mailbox.end(end));
         !meant.is_empty()
     }

@@ -166,11 +166,15 @@ fn a_node_that_stops_sends_its_clients_away_and_closes_between_requests() {
             }
             let (_, mut subscriber) = use_sentinel(&node, SENTINEL_PORT);
             let [mut plain, mut of_cluster] = [RESP_PORT, CLUSTER_PORT].map(|port| connect(&node, port));
-            assert_eq!(of_cluster.call("INCR a").number(), 1);
+            assert_eq!(of_cluster.call("READONLY\nINCR a").number(), 1);
+            let mut blocked = connect(&node, CLUSTER_PORT);
+            blocked.send("BLPOP {a}jobs 0");
             assert_eq!(subscriber.reply().texts()[1], "+switch-master");
             assert!(node.readiness().unwrap_err().ends_with("node is stopping"));
             let mut count = 1;
             assert_eq!(of_cluster.call("INCR a"), moved_to(&cluster.leader(0)));
+            assert_eq!(of_cluster.call("GET a"), moved_to(&cluster.leader(0)));
+            assert_eq!(blocked.reply(), moved_to(&cluster.leader(0)));
             while plain.receive(SECOND / 20) == Err(Silence::TimedOut) {
                 count += 1;
                 assert_eq!(plain.call("INCR a").number(), count);
