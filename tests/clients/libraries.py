@@ -58,7 +58,7 @@ class Client:
 
 
 GLIDE_MODES = ("standalone", "cluster")
-REFRESH = {"cluster": "`enablePeriodicRefresh` 1 s, `nodeFilter` without `FAIL`"}
+REFRESH = {"cluster": "`enablePeriodicRefresh` 1 s, `REJECT_COMMANDS`"}
 LIBRARIES = [
     Library("go-redis", GO, "go-redis/v9", options={"cluster": "`ClusterStateReloadInterval` 1 s"}),
     Library("rueidis", GO, "rueidis"),

@@ -86,7 +86,8 @@ def main(options: argparse.Namespace) -> None:
         raise Failure("docs/clients.md has other libraries, versions or options: run with --write")
     complaints = []
     for name in select("scenario", options.scenarios, list(SCENARIOS)):
-        for (client, event), outcome in play(name, clients, options).items():
+        # The start comes last, when --write has filled the cell that it needs.
+        for (client, event), outcome in reversed(play(name, clients, options).items()):
             # The start may cost a client what the mildest event does, such as a short timeout.
             cell = table.cell(client, event if event in COLUMNS else "transfer")
             if options.write and event in COLUMNS:

@@ -1,10 +1,10 @@
+import io.lettuce.core.ClientOptions.DisconnectedBehavior;
 import io.lettuce.core.RedisClient;
 import io.lettuce.core.RedisURI;
 import io.lettuce.core.api.sync.RedisListCommands;
 import io.lettuce.core.cluster.ClusterClientOptions;
 import io.lettuce.core.cluster.ClusterTopologyRefreshOptions;
 import io.lettuce.core.cluster.RedisClusterClient;
-import io.lettuce.core.cluster.models.partitions.RedisClusterNode.NodeFlag;
 import java.time.Duration;
 import java.util.function.BiConsumer;
 
@@ -30,6 +30,7 @@ final class WithLettuce {
 
     static ClusterClientOptions tunedOptions() {
         var refresh = ClusterTopologyRefreshOptions.builder().enablePeriodicRefresh(Duration.ofSeconds(1)).build();
-        return ClusterClientOptions.builder().topologyRefreshOptions(refresh).nodeFilter(node -> !node.is(NodeFlag.FAIL)).build();
+        return ClusterClientOptions.builder().topologyRefreshOptions(refresh)
+            .disconnectedBehavior(DisconnectedBehavior.REJECT_COMMANDS).build();
     }
 }
