@@ -5,7 +5,7 @@
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
-use fiber_rpc::Channel;
+use fiber_rpc::{Channel, ChannelState};
 use fiber_runtime::sync::Spin;
 use fiber_runtime::{offload, time};
 use kv_protocol::slots::ShardId;
@@ -22,6 +22,9 @@ const SAMPLE_TIME: Duration = Duration::from_secs(10);
 
 /// So many objects are listed to find one, or its successor.
 const LISTED: usize = 64;
+
+/// Time for a channel to end its backoff, and to connect.
+const CONNECT_TIME: Duration = Duration::from_millis(500);
 
 const ADVICE: &str = "All nodes need the same `archive`, and access to it";
 
@@ -95,6 +98,9 @@ impl Sharing {
         if self.bucket.is_none() {
             return Ok(());
         }
+        // In its backoff, a channel fails calls with an error from before the node has started.
+        channel.connect();
+        channel.wait_state(ChannelState::Healthy, deadline.min(time::now() + CONNECT_TIME));
         let sample = self.sample().map(|name| name.to_string());
         let problem = match call::<Option<String>>(channel, FIND, &sample, deadline) {
             Ok(Some(problem)) => problem,
