@@ -10,6 +10,8 @@ follow docs/monitoring.md#health-of-the-members
 follow docs/monitoring.md#slow-commands
 
 ssh 192.0.2.12 'openssl rand -hex 32 >/etc/kvserver/cluster-secret && systemctl restart kvserver'
+# A node that has just started reports its replay first.
+wait_until says 'no leader is known' curl -s --cacert "$CA" https://192.0.2.12:21940/readyz
 follow docs/troubleshooting.md#find-the-failing-node
 copy_config 192.0.2.12
 rolling_restart 192.0.2.12
