@@ -19,6 +19,8 @@ pub(crate) struct Client {
     pub(super) input_bytes: AtomicUsize,
     /// Relaxed: no other data depends on it.
     is_in_pipeline: AtomicBool,
+    /// Relaxed: those who read it look again.
+    is_blocked_after_write: AtomicBool,
     login: Spin<Option<Login>>,
     pub(super) subscriptions: Spin<Names>,
     /// The command in which it is blocked.
@@ -94,12 +96,19 @@ impl Client {
     }
 
     /// Whether its request waits for others: it is blocked, is a replica, or asks a Sentinel.
+    /// A client that is blocked after a write does not count, because its wait can be interrupted.
     pub(super) fn is_waiting(&self) -> bool {
-        self.blocked_in.lock(|words| words.is_some())
+        (self.blocked_in.lock(|words| words.is_some()) && !self.is_blocked_after_write())
             || self.shown.lock(|shown| shown.is_replica || shown.command.starts_with("sentinel"))
     }
 
-    pub(super) fn note_blocked(&self, words: Option<Vec<Bytes>>) {
+    /// Whether it is blocked at a strict port, within a pipeline that must not be sent again.
+    pub(super) fn is_blocked_after_write(&self) -> bool {
+        self.is_blocked_after_write.load(Ordering::Relaxed)
+    }
+
+    pub(super) fn note_blocked(&self, words: Option<Vec<Bytes>>, is_after_write: bool) {
+        self.is_blocked_after_write.store(is_after_write, Ordering::Relaxed);
         drop(self.blocked_in.lock(|own| std::mem::replace(own, words)));
     }
 

@@ -68,6 +68,9 @@ const RESERVED: usize = 1024 * 1024;
 /// A batch that took more input than this gives the buffer back instead of keeping it for the next.
 const KEPT_INPUT: usize = 64 * 1024;
 
+/// So much input may have filled the receive window, so that more waits in the client's kernel.
+const FULL_WINDOW_BYTES: usize = 32 * 1024;
+
 /// Why a connection ends before the client wants it to. The client gets no error: the socket is
 /// gone or the time is over.
 struct Gone;
@@ -334,6 +337,9 @@ impl Serving<'_> {
             self.short_read = buffer;
         } else {
             self.buffer = Bytes::from(buffer).into();
+            if self.buffer.len() >= FULL_WINDOW_BYTES {
+                self.read_on_after_freeze();
+            }
         }
         Ok(())
     }

@@ -10,6 +10,8 @@
 //!                                after HOLD_TIME: executes the writes of clients that have stayed
 //! ```
 
+use std::collections::BTreeSet;
+use std::sync::Arc;
 use std::time::Duration;
 
 use fiber_runtime::time;
@@ -17,6 +19,7 @@ use fiber_runtime::time;
 use super::client::Client;
 use super::pause::Pause;
 use super::ports::{PortKind, Ports};
+use super::push::blocked::{Blocked, End};
 use crate::listener::{Connection, Listener};
 
 /// The question with which a Sentinel begins a hold at another node.
@@ -43,7 +46,13 @@ pub(super) struct Hold(Pause);
 impl Hold {
     /// Begins or extends the hold, and waits for the replies to the clients of the Redis port.
     /// Returns how many of them still lack one. A pipeline that never ends does not count.
-    pub(super) fn begin(&self, listener: &Listener<Client>, ports: &Ports, round_trip: Duration) -> u64 {
+    pub(super) fn begin(
+        &self,
+        listener: &Listener<Client>,
+        ports: &Ports,
+        blocked: &Blocked,
+        round_trip: Duration,
+    ) -> u64 {
         let read_time = READ_TIME + round_trip;
         let hold_time = HOLD_TIME + round_trip * 2;
         self.0.begin(hold_time, false);
@@ -58,6 +67,7 @@ impl Hold {
             time::sleep(PERIOD);
             self.0.begin(hold_time, false);
             busy.retain(|connection| owes_reply(connection) && listener.has(connection.id));
+            interrupt_pipelines(blocked, &busy);
         }
         let unanswered = busy.iter().filter(|connection| connection.is_busy_since(began)).count();
         time::sleep(read_time);
@@ -72,5 +82,15 @@ impl Hold {
 
     pub(super) fn wait(&self) {
         self.0.wait(true);
+    }
+}
+
+/// Ends the blocking commands that follow a write in their pipeline. A library resends the whole
+/// pipeline if its connection closes before the last reply.
+pub(super) fn interrupt_pipelines(blocked: &Blocked, connections: &[Arc<Connection<Client>>]) {
+    let ids =
+        BTreeSet::from_iter(connections.iter().filter(|it| it.data.is_blocked_after_write()).map(|it| it.id));
+    if !ids.is_empty() {
+        blocked.unblock_each(|id| ids.contains(&id), End::Interrupted);
     }
 }

@@ -15,7 +15,6 @@ use kv_store::redis::monitor::Line;
 use kv_store::redis::spec::{BLOCKING, LUA, MULTI_SHARD, NOT_QUEUED};
 use kv_store::redis::{self, Local, Run, Spec, blocking};
 
-use super::permit::find;
 use super::plan::{Planned, Series, Step};
 use super::subscribe::shares_barrier;
 use super::{Gone, Serving};
@@ -145,6 +144,9 @@ impl Serving<'_> {
         self.execute_planned(batch, &mut planned, self.session.read_mode)?;
         if planned.commands.capacity().max(planned.programs.capacity()) <= KEPT_REQUESTS {
             self.spare = Some(planned);
+        }
+        if self.session.tracking.is_some() {
+            self.await_own_invalidations(batch);
         }
         self.end_batch(batch);
         self.send()?;
@@ -392,7 +394,7 @@ impl Serving<'_> {
         let words = batch.request(request);
         let found = match batch.refusal(request) {
             Some(error) => Err(format!("ERR {error}")),
-            None => find(self.server, words),
+            None => self.find(words),
         };
         let spec = match found.and_then(|spec| self.permit(spec, words).map(|()| spec)) {
             Ok(spec) => spec,

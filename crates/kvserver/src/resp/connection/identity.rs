@@ -10,10 +10,6 @@ use crate::resp::{drain, local};
 /// The words of a standalone Redis. Libraries look for them.
 const NO_CLUSTER: &str = "ERR This instance has cluster support disabled";
 
-/// The commands of a Sentinel, apart from `PUBLISH`, which it takes only from other Sentinels.
-const SENTINEL_COMMANDS: &str = "acl auth client command hello info ping psubscribe punsubscribe quit reset \
-    role sentinel shutdown subscribe unsubscribe";
-
 impl Serving<'_> {
     /// Whether the server that this port stands for has a command.
     #[inline]
@@ -22,7 +18,7 @@ impl Serving<'_> {
             None => true,
             Some(PortKind::Sentinel) => {
                 matches!(spec.run, Run::Local(Local::Http))
-                    || SENTINEL_COMMANDS.split(' ').any(|name| name == spec.command().name)
+                    || local::sentinel::commands::has(spec.command().name.as_bytes())
             }
             Some(_) => matches!(spec.run, Run::Read(_) | Run::Write(_)) || spec.command().name != "sentinel",
         }

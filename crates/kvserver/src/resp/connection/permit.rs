@@ -14,7 +14,6 @@ use kv_store::redis::{self, Local, Run, Spec};
 use super::{Gone, Serving};
 use crate::resp::decode::Arguments;
 use crate::resp::settings::Setting;
-use crate::resp::state::ServerState;
 use crate::resp::{access, local};
 
 impl Serving<'_> {
@@ -31,11 +30,22 @@ impl Serving<'_> {
         if is_there { Ok(()) } else { Err(Gone) }
     }
 
+    /// The row of a command, or the error for one that this port lacks or that has wrong words.
+    #[inline(always)]
+    pub(super) fn find(&self, words: Arguments<'_>) -> Result<&'static Spec, String> {
+        let Some(spec) = redis::find(&words).filter(|spec| !spec.has(INTERNAL) && self.knows(spec)) else {
+            self.server.metrics.unknown.increment();
+            return Err(unknown_command(words));
+        };
+        if let Err(failure) = spec.check(&words) {
+            self.server.metrics.requests[spec.command_id].increment();
+            return Err(failure.0.into_owned());
+        }
+        Ok(spec)
+    }
+
     /// Checks whether the client may make a request.
     pub(super) fn permit(&mut self, spec: &'static Spec, words: Arguments<'_>) -> Result<(), String> {
-        if !self.knows(spec) {
-            return Err(unknown_command(words));
-        }
         if self.session.is_listening()
             && !matches!(
                 spec.run,
@@ -142,20 +152,6 @@ impl Serving<'_> {
             _ => true,
         }
     }
-}
-
-/// The row of a command, or the error for one that is not there or has too few or too many words.
-#[inline(always)]
-pub(super) fn find(server: &ServerState, words: Arguments<'_>) -> Result<&'static Spec, String> {
-    let Some(spec) = redis::find(&words).filter(|spec| !spec.has(INTERNAL)) else {
-        server.metrics.unknown.increment();
-        return Err(unknown_command(words));
-    };
-    if let Err(failure) = spec.check(&words) {
-        server.metrics.requests[spec.command_id].increment();
-        return Err(failure.0.into_owned());
-    }
-    Ok(spec)
 }
 
 /// Redis' words for a command that is not there. Clients look for "unknown command" to learn what a

@@ -104,6 +104,10 @@ impl Resend {
         self.is_long
     }
 
+    pub(super) fn is_forbidden(&self) -> bool {
+        self.safety == Safety::Unsafe
+    }
+
     pub(super) fn is_promised(&self) -> bool {
         self.safety == Safety::Promised
     }

@@ -1,7 +1,8 @@
-//! Requests after which the connection waits: blocking commands, and those that `CLIENT PAUSE`
-//! or a change of the master holds.
+//! Requests after which the connection waits: blocking commands, writes of a client that caches,
+//! and those that `CLIENT PAUSE` or a change of the master holds.
 
 use std::cell::RefCell;
+use std::collections::BTreeSet;
 use std::rc::Rc;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
@@ -10,11 +11,13 @@ use std::time::Duration;
 use fiber_runtime::sync::Notify;
 use fiber_runtime::{FiberBuilder, JoinHandle, time};
 use kv_protocol::command::{Program, Reply};
+use kv_protocol::slots;
 use kv_store::budget::{Charge, Part};
 use kv_store::redis::{self, CROSS_SLOT, Route, Run, Spec, blocking};
 
 use super::{BATCH_BYTES, Gone, MAX_READ, MIN_READ, Serving};
 use crate::resp::decode::{Arguments, Batch};
+use crate::resp::encode::NOT_EXECUTED;
 use crate::resp::local::{self, Replies};
 use crate::resp::ports::PortKind;
 use crate::resp::push::blocked::{End, Mailbox};
@@ -116,7 +119,8 @@ impl Serving<'_> {
         if account.is_evicted() {
             return Err(Gone);
         }
-        self.connection.data.note_blocked(Some(call.words.clone()));
+        let is_after_write = self.identity.is_some() && self.resend.is_forbidden();
+        self.connection.data.note_blocked(Some(call.words.clone()), is_after_write);
         let socket = Arc::new(self.stream.share());
         let mut wait =
             Wait::new(&self.server.orphans, (self.connection.id, self.port()), &socket, slot, call);
@@ -135,13 +139,17 @@ impl Serving<'_> {
         });
         // As in Redis, the time that the client is blocked does not count.
         let took = blocked_at.unwrap_or_else(time::now).saturating_duration_since(start);
-        self.connection.data.note_blocked(None);
+        self.connection.data.note_blocked(None, false);
         self.buffer.extend_from_slice(&reader.map(Reader::finish).unwrap_or_default());
         self.hold_pushes(self.session.tracking.is_some());
         let answer = match outcome {
             Ok(answer) => answer,
             Err(End::Timeout) => Ok(Reply::NullArray),
             Err(End::Error) => Ok(Reply::Error("UNBLOCKED client unblocked via CLIENT UNBLOCK".into())),
+            Err(End::Interrupted) => {
+                self.session.pipeline.fail();
+                Ok(Reply::Error(format!("{NOT_EXECUTED} the node sends its clients away").into()))
+            }
             Err(End::Moved) => Ok(Reply::Error(self.redirection(spec, words).ok_or(Gone)?.into())),
             Err(End::Stopping | End::Gone) => return Err(Gone),
         };
@@ -177,6 +185,26 @@ impl Serving<'_> {
         Ok(())
     }
 
+    /// Waits for the invalidations that a batch has caused, so that they leave with its replies.
+    #[inline(never)]
+    pub(super) fn await_own_invalidations(&self, batch: &Batch) {
+        let has_failed = self.session.pipeline.failure().is_some() || self.outage.is_some();
+        if has_failed || !self.session.needs_own_invalidations() || !batch.iter().any(may_write) {
+            return;
+        }
+        let mut shards = BTreeSet::new();
+        if let Some(routes) = self.server.node.routes().filter(|_| self.port() == Port::Plain) {
+            for words in batch.iter() {
+                let writer = redis::find(&words).filter(|spec| spec.writes() && spec.check(&words).is_ok());
+                let Some(spec) = writer else { continue };
+                shards.extend(
+                    spec.keys_of(&words).filter_map(|(key, _)| routes.owner(slots::slot(words.get(key)))),
+                );
+            }
+        }
+        self.server.registrar.await_written(&shards);
+    }
+
     /// Whether `CLIENT PAUSE` holds a request, and if so, whether that may write.
     pub(super) fn is_paused(&self, words: Arguments<'_>) -> Option<bool> {
         let spec =
@@ -195,9 +223,6 @@ impl Serving<'_> {
     /// Waits for the end of the [hold](crate::resp::hold), if that applies to a batch.
     #[cold]
     pub(super) fn wait_for_hold(&mut self, batch: &Batch) -> Result<(), Gone> {
-        let may_write = |words: Arguments<'_>| {
-            redis::find(&words).is_some_and(|spec| spec.writes() || matches!(spec.run, Run::Exec))
-        };
         if self.server.ports.kind(self.connection.local.port()) != PortKind::Plain
             || !batch.iter().any(may_write)
         {
@@ -206,7 +231,7 @@ impl Serving<'_> {
         while self.server.hold.is_on() {
             self.pause();
             self.server.hold.wait();
-            self.read_up_to_close();
+            self.read_up_to_close(0, PILED_UP_BYTES);
             let has_begun = self.begin();
             if !has_begun || self.stream.is_peer_closed() {
                 tracing::debug!("a held write is dropped");
@@ -216,15 +241,25 @@ impl Serving<'_> {
         Ok(())
     }
 
+    /// After a freeze of the node, lets a close arrive that waits behind the input just read.
+    #[inline(never)]
+    pub(super) fn read_on_after_freeze(&mut self) {
+        let was_frozen = self.server.node.raft_group().is_some_and(|it| it.freezes.is_recent(time::recent()));
+        if was_frozen && !self.is_stranger() {
+            self.read_up_to_close(self.buffer.len(), self.server.budget.batch_bytes(PILED_UP_BYTES));
+        }
+    }
+
     /// Reads the input that has piled up, because the close of a client arrives only after it.
-    fn read_up_to_close(&mut self) {
+    /// `read_bytes` of that input are in the buffer already.
+    fn read_up_to_close(&mut self, read_bytes: usize, max_bytes: usize) {
         if self.backlog.is_some() {
             return;
         }
         let mut arrived = Vec::new();
         self.stream.append_arrived(&mut arrived, MIN_READ);
         self.stream.set_read_deadline(Some(time::now() + PILED_UP_TIME));
-        while (MIN_READ..PILED_UP_BYTES).contains(&arrived.len()) {
+        while (MIN_READ..max_bytes).contains(&(read_bytes + arrived.len())) {
             let Ok(1..) = self.stream.read_append(&mut arrived, MAX_READ) else { break };
         }
         self.buffer.extend_from_slice(&arrived);
@@ -239,4 +274,8 @@ impl Serving<'_> {
         self.session.pipeline.renew();
         if self.has_left_since(began) { Err(Gone) } else { Ok(()) }
     }
+}
+
+fn may_write(words: Arguments<'_>) -> bool {
+    redis::find(&words).is_some_and(|spec| spec.writes() || matches!(spec.run, Run::Exec))
 }

@@ -154,8 +154,9 @@ pub(super) fn hello(context: &mut Context<'_>, words: Arguments<'_>) {
     }
     context.session.version = version;
     context.connection.data.shown.lock(|shown| shown.resp3 = version == Version::Three);
+    let has_role = !context.is_sentinel();
     let out = &mut *context.out;
-    out.map(7, version);
+    out.map(6 + usize::from(has_role), version);
     let name = context.server.node.settings().map_or("moon", |it| &it.hello_server);
     for (key, value) in [("server", name), ("version", COMPATIBLE_REDIS)] {
         out.bulk(key.as_bytes());
@@ -167,7 +168,9 @@ pub(super) fn hello(context: &mut Context<'_>, words: Arguments<'_>) {
     out.count(context.connection.id);
     let port = context.connection.local.port();
     let role = if role::is_replica(context.server, context.connection.local) { "replica" } else { "master" };
-    for (key, value) in [("mode", context.server.mode_of(port)), ("role", role)] {
+    for (key, value) in
+        [("mode", context.server.mode_of(port))].into_iter().chain(has_role.then_some(("role", role)))
+    {
         out.bulk(key.as_bytes());
         out.bulk(value.as_bytes());
     }

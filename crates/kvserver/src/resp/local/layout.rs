@@ -2,7 +2,9 @@
 //! shards is one shard with all slots.
 
 use std::net::{IpAddr, SocketAddr};
+use std::time::Duration;
 
+use fiber_runtime::time;
 use kv_protocol::command::{Member, NodeStatus};
 use kv_protocol::slots::{FIRST_SHARD, Lineup, Move, Ownership, Phase, Routes, ShardId, Slots};
 use kv_protocol::wire::shards::Description;
@@ -12,6 +14,10 @@ use crate::resp::client::Client;
 use crate::resp::ports::{PortKind, Ports};
 use crate::resp::state::ServerState;
 use crate::runtime::at_once;
+
+/// How long a slot map waits for the end of an election, and the pause between two looks.
+const ELECTION_WAIT: Duration = Duration::from_millis(100);
+const ELECTION_PERIOD: Duration = Duration::from_millis(2);
 
 /// One shard, as cluster clients see it.
 pub(super) struct Layout {
@@ -28,6 +34,9 @@ impl Layout {
     /// All shards that serve Redis clients. Each slot is in one of them at most, also during a
     /// move.
     pub(super) fn all(server: &ServerState, connection: &Connection<Client>) -> Vec<Layout> {
+        if server.ports.identity(connection.local.port()) == Some(PortKind::Cluster) {
+            await_election(server);
+        }
         let Some(routes) = server.node.routes() else { return vec![Layout::unsharded(server, connection)] };
         let all = at_once(&routes.map.shards, |(id, shard)| {
             Some(Layout { slots: shard.slots.clone(), ..Layout::of(server, connection, *id)? })
@@ -89,6 +98,15 @@ impl Layout {
 
     pub(super) fn name(&self, node: &Endpoint) -> String {
         name_in(self.id, node.id)
+    }
+}
+
+/// Waits a moment if the node knows no leader. During a transfer it would otherwise name itself
+/// as the master, to a client that another node has already sent to the new leader.
+fn await_election(server: &ServerState) {
+    let deadline = time::now() + ELECTION_WAIT + server.node.round_trip() * 2;
+    while !server.node.reaches_leader() && time::now() < deadline {
+        time::sleep(ELECTION_PERIOD);
     }
 }
 

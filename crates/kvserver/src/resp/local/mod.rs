@@ -43,6 +43,7 @@ use super::client::Client;
 use super::decode::Arguments;
 use super::encode::{Output, Version};
 use super::pipeline::Pipeline;
+use super::ports::PortKind;
 use super::push::tracking::Tracking;
 use super::replication::Handshake;
 use super::state::ServerState;
@@ -119,6 +120,7 @@ pub(super) struct Session {
     pub(super) tracking: Option<Arc<Tracking>>,
     /// `CLIENT CACHING` has come before this request.
     pub(super) has_opted: bool,
+    has_ever_opted: bool,
     /// The command in progress is part of `EXEC`, and must not wait.
     is_in_exec: bool,
     /// There since MULTI, until EXEC or DISCARD.
@@ -146,6 +148,7 @@ impl Session {
             subscription_bytes: 0,
             tracking: None,
             has_opted: false,
+            has_ever_opted: false,
             is_in_exec: false,
             transaction: None,
             watched: transaction::Watching::default(),
@@ -201,6 +204,11 @@ impl Context<'_> {
         self.session.pipeline.run(&self.server.timeouts, |deadline| request(self.server, deadline))
     }
 
+    /// Whether the client is at a strict Sentinel port.
+    fn is_sentinel(&self) -> bool {
+        self.server.ports.identity(self.connection.local.port()) == Some(PortKind::Sentinel)
+    }
+
     fn fail(&mut self, failure: ErrorReply) {
         self.out.error(&failure.0);
     }
@@ -240,7 +248,10 @@ fn answer(context: &mut Context<'_>, spec: &Spec, words: Arguments<'_>) {
             return context.out.bulk(words.tail(1).next().unwrap_or_default());
         }
         Run::Plain(run) => {
-            let reply = run(Words(&words.borrowed())).unwrap_or_else(Into::into);
+            let mut reply = run(Words(&words.borrowed())).unwrap_or_else(Into::into);
+            if context.is_sentinel() {
+                sentinel::commands::narrow(spec, words, &mut reply);
+            }
             return context.out.reply(&reply, context.session.version);
         }
         _ => unreachable!("{} is not for the connection", spec.name),

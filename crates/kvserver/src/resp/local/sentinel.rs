@@ -4,6 +4,7 @@
 //! Clients check that a listed replica says so in `ROLE`. Only the [replica port](PortKind) does,
 //! so without that port no replicas are listed.
 
+pub(in crate::resp) mod commands;
 pub(in crate::resp) mod watch;
 
 use std::net::SocketAddr;

@@ -27,6 +27,14 @@ impl Session {
         self.local_reads.is_none() && batch.iter().any(|words| redis::find(&words).is_some_and(caches))
     }
 
+    /// Whether a write of the client may invalidate its own cache. rueidis turns `OPTIN` on for
+    /// every connection, also if the application caches nothing.
+    pub(in crate::resp) fn needs_own_invalidations(&self) -> bool {
+        self.tracking
+            .as_ref()
+            .is_some_and(|it| !it.no_loop && (it.opts_in != Some(true) || self.has_ever_opted))
+    }
+
     /// Notes the keys of a request that is about to be executed, if the client caches them.
     #[inline(always)]
     pub(in crate::resp) fn note_reads(
@@ -144,6 +152,7 @@ pub(super) fn caching(context: &mut Context<'_>, words: Arguments<'_>) {
         }
         ("yes", Some(Some(true))) | ("no", Some(Some(false))) => {
             context.session.has_opted = true;
+            context.session.has_ever_opted = true;
             return context.out.ok();
         }
         ("yes", _) => "ERR CLIENT CACHING YES is only valid when tracking is enabled in OPTIN mode.",

@@ -17,6 +17,8 @@ pub(in crate::resp) enum End {
     Timeout,
     /// `CLIENT UNBLOCK ... ERROR`
     Error,
+    /// The connection may close soon, and the client would then resend an executed write.
+    Interrupted,
     /// The server stops.
     Stopping,
     /// The node drains, and sends this cluster client to the leader.

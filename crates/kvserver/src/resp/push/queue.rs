@@ -99,6 +99,11 @@ struct Waiting {
 }
 
 impl Waiting {
+    /// A block ends with the reply of a blocking command, to show whether that is sent.
+    fn may_extend(&self) -> bool {
+        self.waits.last_key_value().is_none_or(|(last, _)| last + 1 < self.blocks.len())
+    }
+
     fn charge(&mut self) {
         assert!(self.shared_bytes <= self.bytes, "{} of {} bytes are shared", self.shared_bytes, self.bytes);
         let Some((own, stake)) = &mut self.charges else { return };
@@ -226,9 +231,7 @@ impl PushQueue {
             {
                 return Some(true);
             }
-            // A block ends with the reply of a blocking command, to show whether that is sent.
-            let may_extend =
-                waiting.waits.last_key_value().is_none_or(|(last, _)| last + 1 < waiting.blocks.len());
+            let may_extend = waiting.may_extend();
             waiting.shared_bytes += block.shared_bytes();
             let blocks = match &mut waiting.held {
                 Some(held) if kind == Kind::Push => held,
@@ -416,8 +419,17 @@ impl PushHandle {
                 waiting.held.get_or_insert_default();
                 return false;
             }
-            let Some(held) = waiting.held.take() else { return false };
+            let Some(mut held) = waiting.held.take() else { return false };
             let has_pushes = !held.is_empty();
+            // One write: a cache that has the reply to its own command has the invalidation, too.
+            if waiting.may_extend()
+                && let Some(Block::Own(replies)) = waiting.blocks.back_mut()
+                && let Some(Block::Own(pushes)) = held.front()
+                && replies.len() + pushes.len() <= BLOCK_BYTES
+            {
+                replies.extend_from_slice(pushes);
+                held.pop_front();
+            }
             waiting.blocks.extend(held);
             has_pushes
         });

@@ -1,6 +1,6 @@
 //! `Registrar`: opens the [`Registration`] of each shard, and renews it while clients need it.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::{Duration, Instant};
@@ -390,6 +390,18 @@ impl Registrar {
         const SLACK: Duration = Duration::from_millis(20);
         let deadline = deadline.min(time::now() + self.node.round_trip() + SLACK);
         let _ = self.relay.await_delivery(&self.own, self.node.shown_index(), deadline);
+    }
+
+    /// Waits until the acknowledged writes to the own shard and to `shards` are reported. A node
+    /// that lags gives up, because the reply to a write waits for this.
+    pub(in crate::resp) fn await_written(&self, shards: &BTreeSet<ShardId>) {
+        const SLACK: Duration = Duration::from_millis(200);
+        let deadline = time::now() + self.node.round_trip() * 2 + SLACK;
+        for registration in self.all().iter().filter(|it| it.shard.is_some_and(|id| shards.contains(&id))) {
+            let _ = self.relay.fetch(registration, Duration::ZERO, deadline);
+        }
+        let _ = self.relay.await_delivery(&self.own, self.node.shown_index(), deadline);
+        self.await_invalidations(deadline);
     }
 
     pub(in crate::resp) fn start(self: &Arc<Self>) {

@@ -127,3 +127,28 @@ fn an_acknowledged_write_does_not_invalidate_a_later_read_at_a_follower() {
         assert_eq!(cache.reply().texts()[0], "invalidate");
     });
 }
+
+#[test]
+fn the_invalidation_of_an_own_write_arrives_with_its_reply() {
+    scenario(Layout { shards: 2, ..Layout::default() }, |cluster| {
+        network::set_splits(false);
+        for node in [cluster.leader(0), cluster.followers(0).remove(0), cluster.leader(1)] {
+            for (mode, read) in [("", "GET a"), ("BCAST", "GET a"), ("OPTIN", "CLIENT CACHING YES\nGET a")] {
+                let mut client = node.connect();
+                client.call(&format!("HELLO 3\nCLIENT TRACKING ON {mode}"));
+                // A shard that begins to track changes invalidates all keys with its next entry.
+                time::sleep(Duration::from_secs(1));
+                node.connect().call("INCR other");
+                while client.receive(Duration::from_secs(1)).is_ok() {}
+                for write in ["INCR a", "MULTI\nINCR a\nEXEC", "DEL a"] {
+                    client.call(read);
+                    let began = time::now();
+                    client.call(write);
+                    assert!(time::now() < began + Duration::from_millis(40), "{node} {mode}: {write}");
+                    assert!(client.has_partial_value(), "{node} {mode}: {write}");
+                    assert_eq!(client.reply().texts(), ["invalidate", "a"]);
+                }
+            }
+        }
+    });
+}

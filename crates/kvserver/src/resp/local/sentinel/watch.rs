@@ -90,7 +90,7 @@ fn follow_leader(server: &ServerState) -> Option<u64> {
 
 /// Begins the hold of this node. Returns how many of its clients still wait for a reply.
 pub(in crate::resp) fn hold_writes(server: &ServerState) -> u64 {
-    server.hold.begin(&server.listener, &server.ports, server.node.round_trip())
+    server.hold.begin(&server.listener, &server.ports, &server.blocked, server.node.round_trip())
 }
 
 /// Has a node of this shard [`hold_writes`]. `None` if it is down, silent or of 0.4.0.
