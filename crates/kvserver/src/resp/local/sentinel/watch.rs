@@ -76,16 +76,32 @@ pub(in crate::resp) fn act_as_sentinel(server: &ServerState) {
 /// Makes the leader the master, if there is one. Returns the master.
 fn follow_leader(server: &ServerState) -> Option<u64> {
     let mut master = server.master.lock();
-    let Some(leader) = server.node.leader() else { return *master };
+    let Some(mut leader) = server.node.leader() else { return *master };
     if let Some(former) = master.filter(|former| *former != leader) {
-        let deadline = time::now() + server.timeouts.request();
-        while is_in_use(server) && time::now() < deadline {
-            let Some(1..) = hold_writes_at(server, former) else { break };
+        leader = hold_former_masters(server, former, leader);
+        if leader != former {
+            announce(server, [former, leader]);
         }
-        announce(server, [former, leader]);
     }
     *master = Some(leader);
     *master
+}
+
+/// Begins the hold at `former`, and at each leader that is replaced meanwhile. Returns the newest
+/// leader: the name of an earlier one would make clients leave a node that holds nothing.
+fn hold_former_masters(server: &ServerState, former: u64, mut leader: u64) -> u64 {
+    let deadline = time::now() + server.timeouts.request();
+    let mut replaced = vec![former];
+    loop {
+        for id in replaced.iter().rev().filter(|id| **id != leader) {
+            while is_in_use(server) && time::now() < deadline {
+                let Some(1..) = hold_writes_at(server, *id) else { break };
+            }
+        }
+        let Some(newest) = server.node.leader().filter(|newest| *newest != leader) else { return leader };
+        replaced.push(leader);
+        leader = newest;
+    }
 }
 
 /// Begins the hold of this node. Returns how many of its clients still wait for a reply.
