@@ -201,9 +201,13 @@ def planned_failover(machine: Machine, program: str) -> None:
     second = Redis(machine, program, "--replicaof", HOST, master.port, "--masterauth", "old", password="old")
     follows(second)
     lines = ["sentinel auth-pass main old", "sentinel failover-timeout main 77000"]
-    watcher, dead = (Sentinel(machine, program, master, *lines, password="own") for _ in range(2))
+    dead = Sentinel(machine, program, master, *lines, password="own")
+    wait("the Sentinel subscribes", lambda: master.client()("PUBSUB", "CHANNELS"))
     login, url = ["--sentinel-login", "own"], f"redis://:old@{HOST}:{second.port}"
     kvctl = moon.follow(f"redis://:old@{HOST}:{master.port}", *login)
+    watcher = Sentinel(machine, program, master, *lines, password="own")
+    [log] = machine.directory.glob("follow-*.log")
+    wait("kvctl finds the later Sentinel", lambda: f"{watcher.port} has joined" in log.read_text())
     wait("the Sentinel knows all", lambda: "'ok'" in str(watcher("REPLICAS", "main")) and watcher("SENTINELS", "main"))
     kill(dead.process)
     writer = master.client()
@@ -214,6 +218,9 @@ def planned_failover(machine: Machine, program: str) -> None:
     second.client()("SET", "after", 1)
     await_equal(moon.client(), second.client())
 
+    # After the second time, the Sentinel stays away for a second.
+    for _ in range(2):
+        wait("the Sentinel subscribes", lambda: second.client()("CLIENT", "KILL", "TYPE", "pubsub"))
     assert "--sentinel-login" in moon.kvctl("import", "--take-over", url, fails=True)
     take_over = ["import", "--take-over", f"redis://:old@{HOST}:{watcher.port}", *login]
     assert f"{HOST}:{dead.port} does not answer" in moon.kvctl(*take_over, fails=True)
@@ -288,6 +295,9 @@ def failback_refusals(machine: Machine, program: str) -> None:
     for advice in ("Name a user who also has", "The user needs"):
         source("ACL", "SETUSER", "few", *moon.kvctl(*fail_back, fails=True).split(advice)[1].split())
         moon.client()("INCR", "count")
+    source("CONFIG", "SET", "maxmemory", "100kb", "maxmemory-policy", "allkeys-lru")
+    assert "raise its maxmemory" in moon.kvctl(*fail_back, fails=True)
+    source("CONFIG", "SET", "maxmemory", "1gb")
     moon.kvctl(*fail_back)
     assert source("INCR", "count") == 3
 

@@ -203,11 +203,12 @@ def passes(name: str, test: Callable[[Machine, Any], None], kvserver: str, serve
     with tempfile.TemporaryDirectory(prefix="moon-test-") as directory, Machine(kvserver, directory) as machine:
         try:
             test(machine, server)
-        except Exception:  # noqa: BLE001
+        except Exception as error:  # noqa: BLE001
             traceback.print_exc()
             for log in sorted(machine.directory.glob("*.log")):
                 print(f"--- end of {log.name}", *machine.log(log.stem).splitlines()[-8:], sep="\n")
-            print(f"{name}: FAILED", flush=True)
+            line = traceback.extract_tb(error.__traceback__)[1].lineno
+            print(f"{name}: FAILED at line {line}: {error!r}", flush=True)
             return False
     print(f"{name}: ok, {time.monotonic() - began:.0f} s", flush=True)
     return True

@@ -314,7 +314,8 @@ pub(super) enum Command {
         /// Prints for how many milliseconds neither took writes
         #[arg(long, value_name = "URL", conflicts_with_all = ["file", "target", "partial"])]
         fail_back: Option<String>,
-        /// Fail back also to a replica that has refused commands, as Redis 7.0 does TTLs of fields
+        /// Fail back also to a replica that exceeds its maxmemory, or has refused commands, as
+        /// Redis 7.0 does TTLs of fields
         #[arg(long, requires = "fail_back")]
         force: bool,
         #[command(flatten)]

@@ -185,12 +185,7 @@ fn restore_settings(server: &mut Server, info: &Info, way_back: &WayBack) -> Res
 /// Makes the store read-only, and its replica the master.
 fn promote(store: &Store<'_>, address: &ServerAddress, force: bool) -> Result<Duration, String> {
     let mut redis = Connection::open(address)?;
-    let check = |redis: &mut Connection| match Info::ask(redis)?.number("unexpected_error_replies") {
-        Some(refused @ 1..) if !force => Err(format!(
-            "it has refused {refused} commands of its master, and may lack writes: see its log. --force goes on"
-        )),
-        _ => Ok(()),
-    };
+    let check = |redis: &mut Connection| if force { Ok(()) } else { check_replica(&Info::ask(redis)?) };
     check(&mut redis).map_err(|problem| format!("{address}: {problem}"))?;
     let mut subscriber = Connection::open(address)?;
     typed::<(String, String, u64)>(subscriber.ask(cmd("SUBSCRIBE").arg(FAILBACK_CHANNEL))?)
@@ -223,6 +218,25 @@ fn promote(store: &Store<'_>, address: &ServerAddress, force: bool) -> Result<Du
     });
     let link = link.ok_or_else(|| format!("{address} reports no position in INFO"))?;
     store.step_each(|_| Step::Stream { copy, links: vec![link.clone()] }).map(|_| pause)
+}
+
+/// # Errors
+/// The replica lacks writes, or would lose keys as the master.
+fn check_replica(info: &Info) -> Result<(), String> {
+    let number = |name| info.number(name).unwrap_or(0);
+    if let refused @ 1.. = number("unexpected_error_replies") {
+        return Err(format!(
+            "it has refused {refused} commands of its master, and may lack writes: see its log. --force goes on"
+        ));
+    }
+    // A replica ignores its limit.
+    let used = number("used_memory").saturating_sub(number("mem_not_counted_for_evict"));
+    if (1..used).contains(&number("maxmemory")) {
+        return Err(format!(
+            "it uses {used} bytes, and would evict keys or refuse writes: raise its maxmemory. --force goes on"
+        ));
+    }
+    Ok(())
 }
 
 fn await_message(subscriber: &mut Connection, copy: u64) -> Result<(), String> {

@@ -130,7 +130,8 @@ fn find_sentinels(
     let address = master.address.clone();
     let examine_all = |all: &[Sentinel]| sentinels::ask_each(all, |it| examine(it, &address, &info));
     let mut states = examine_all(&all);
-    let mut subscribers = sentinels::count_subscribers(master);
+    let count = if all.is_empty() { sentinels::await_subscribers } else { sentinels::count_subscribers };
+    let mut subscribers = count(master);
     let ready = states.iter().filter(|(state, _)| *state == SentinelState::Ready).count();
     match subscribers.clone() {
         Ok(count) if count > ready => {

@@ -313,6 +313,8 @@ impl Relay {
         };
         let mut buffer = Vec::new();
         let mut batch_bytes = BATCH_BYTES[0];
+        // No failover had begun when the stream was received up to this offset.
+        let mut cleared = at.offset;
         self.state.lock(|state| state.applied = at.offset);
         loop {
             for fork in self.state.lock(|state| std::mem::take(&mut state.forks)) {
@@ -328,10 +330,15 @@ impl Relay {
                 spool.take(&mut buffer, most)?;
                 continue;
             }
-            // The promoted replica may never get these writes, and the store cannot undo them.
-            if self.state.lock(|state| state.master.clone()).is_some_and(|it| origin.is_replacing(&it)) {
-                time::sleep(WATCH_PERIOD);
-                continue;
+            if at.offset + length as u64 > cleared {
+                let (master, received) =
+                    self.state.lock(|state| (state.master.clone(), state.received.offset));
+                // The promoted replica may never get these writes, and the store cannot undo them.
+                if master.is_some_and(|master| origin.is_replacing(&master)) {
+                    time::sleep(WATCH_PERIOD);
+                    continue;
+                }
+                cleared = received;
             }
             for words in functions {
                 let permit =

@@ -1,6 +1,6 @@
 //! `Origin`: what the URL stands for, and where its masters are now.
 
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 use fiber_runtime::sync::Spin;
 use fiber_runtime::{Scope, time};
@@ -8,14 +8,14 @@ use kv_protocol::slots::Slots;
 
 use super::sentinels::{self, Sentinel, SentinelFlags, View};
 use super::server::Server;
-use super::{Fault, Import, large_stack};
+use super::{Fault, Import, beside_fibers, large_stack};
 use crate::ctl::redis::ServerAddress;
 use crate::ctl::servers::{Info, Layout};
 
-/// How often each Sentinel is asked. It shows a failover for 100 ms or more before it promotes.
+/// How often each Sentinel is asked for the master.
 pub(super) const WATCH_PERIOD: Duration = Duration::from_millis(20);
 
-/// Pause after a Sentinel has not answered.
+/// Pause after a Sentinel has not answered, and between two questions for new Sentinels.
 const RETRY_PAUSE: Duration = Duration::from_secs(1);
 
 pub(super) struct Origin {
@@ -33,11 +33,17 @@ enum Kind {
 
 /// A master under Sentinel.
 struct Watched {
+    /// The Sentinels that were known at the start.
     sentinels: Vec<Sentinel>,
-    /// The last answer of each.
-    views: Spin<Vec<Result<View, String>>>,
+    /// The last answer of each of them, and then of each that has joined them since.
+    answers: Spin<Vec<Answer>>,
     /// If the URL is that of the master: the address that the Sentinels have for it.
     alias: Option<(String, u16)>,
+}
+
+struct Answer {
+    asked: Instant,
+    view: Result<View, String>,
 }
 
 impl Origin {
@@ -85,9 +91,7 @@ impl Origin {
     /// Keeps asking the Sentinels.
     pub(super) fn begin_watching<'scope>(&'scope self, scope: &'scope Scope<'scope, '_>) {
         let Kind::Watched(watched) = &self.kind else { return };
-        for index in 0..watched.sentinels.len() {
-            drop(scope.spawn_with(large_stack(), move || watched.watch(index)));
-        }
+        drop(scope.spawn_with(large_stack(), || beside_fibers(|scope| watched.watch_all(scope))));
     }
 
     /// The master that the Sentinels name in place of `master`.
@@ -96,11 +100,16 @@ impl Origin {
         watched.master(&self.url).ok().filter(|named| named != master)
     }
 
-    /// Whether `master` is being replaced. What it sends now may be lost with it.
+    /// Whether `master` is being replaced, so that what it has sent so far may be lost with it.
+    /// Waits for a new answer of each Sentinel that answers.
     pub(super) fn is_replacing(&self, master: &ServerAddress) -> bool {
         let Kind::Watched(watched) = &self.kind else { return false };
         let is_choosing = |view: &View| view.is_failing_over() && !view.has_promoted();
-        watched.views.lock(|views| views.iter().flatten().any(is_choosing))
+        let began = Instant::now();
+        while watched.answers.lock(|all| all.iter().any(|it| it.view.is_ok() && it.asked < began)) {
+            time::sleep(WATCH_PERIOD / 10);
+        }
+        watched.answers.lock(|all| all.iter().flat_map(|it| &it.view).any(is_choosing))
             || self.successor_of(master).is_some()
     }
 
@@ -177,21 +186,27 @@ fn open_url(url: &ServerAddress, flags: &SentinelFlags) -> Result<(Server, Info)
     }
 }
 
+impl Answer {
+    fn of(sentinel: &Sentinel) -> Answer {
+        Answer { asked: Instant::now(), view: sentinel.view() }
+    }
+}
+
 impl Watched {
     fn new(sentinels: Vec<Sentinel>) -> Watched {
-        let views = Spin::new(sentinels::ask_each(&sentinels, Sentinel::view));
-        Watched { sentinels, views, alias: None }
+        let answers = Spin::new(sentinels::ask_each(&sentinels, Answer::of));
+        Watched { sentinels, answers, alias: None }
     }
 
     /// Finds the Sentinels of a master by their hello messages.
     fn of_master(master: &mut Server, info: &Info, flags: &SentinelFlags) -> Option<Watched> {
         // A user that may not ask follows the server alone. The take-over insists on an answer.
-        sentinels::count_subscribers(master).ok().filter(|count| *count > 0)?;
+        let count = sentinels::count_subscribers(master).ok().filter(|count| *count > 0)?;
         let address = &master.address;
         let mut all = Vec::new();
-        let heard = sentinels::listen(address, flags, 1, &mut all);
+        let heard = sentinels::listen(address, flags, count, &mut all);
         let mut watched = Watched::new(all);
-        let views = watched.views.lock(|views| views.clone());
+        let views = watched.answers.lock(|all| Vec::from_iter(all.iter().map(|it| it.view.clone())));
         watched.alias = views.iter().flatten().find(|it| it.names(address, info)).map(|it| it.master.clone());
         if watched.alias.is_none() {
             let problem = heard.err().or_else(|| views.into_iter().find_map(Result::err));
@@ -206,9 +221,9 @@ impl Watched {
 
     /// The master of the newest configuration.
     fn master(&self, url: &ServerAddress) -> Result<ServerAddress, String> {
-        let named = self.views.lock(|views| {
-            let newest = views.iter().flatten().max_by_key(|view| view.recency());
-            newest.map_or_else(|| views[0].clone().map(|view| view.master), |view| Ok(view.master.clone()))
+        let named = self.answers.lock(|all| {
+            let newest = all.iter().flat_map(|it| &it.view).max_by_key(|view| view.recency());
+            newest.map_or_else(|| all[0].view.clone().map(|view| view.master), |view| Ok(view.master.clone()))
         })?;
         Ok(if self.alias.as_ref() == Some(&named) {
             url.clone()
@@ -217,11 +232,28 @@ impl Watched {
         })
     }
 
-    fn watch(&self, index: usize) {
-        let sentinel = &self.sentinels[index];
+    /// Watches each Sentinel on a fiber of its own, also those that the others get to know later.
+    fn watch_all<'scope>(&'scope self, scope: &'scope Scope<'scope, '_>) {
+        let mut all = self.sentinels.clone();
+        let mut watched = 0;
+        loop {
+            for (index, sentinel) in all.iter().cloned().enumerate().skip(watched) {
+                drop(scope.spawn_with(large_stack(), move || self.watch(index, &sentinel)));
+            }
+            watched = all.len();
+            time::sleep(RETRY_PAUSE);
+            sentinels::add_peers(&mut all);
+            let answers = sentinels::ask_each(&all[watched..], Answer::of);
+            self.answers.lock(|known| known.extend(answers));
+            all[watched..].iter().for_each(|new| say!("kvctl: the Sentinel {} has joined", new.address));
+        }
+    }
+
+    fn watch(&self, index: usize, sentinel: &Sentinel) {
         let address = &sentinel.address;
         let mut connection = None;
         loop {
+            let asked = Instant::now();
             let view = sentinels::in_time(address, || {
                 let mut server = connection.take().map_or_else(|| sentinels::open(address), Ok)?;
                 let view = sentinel.view_at(&mut server)?;
@@ -229,7 +261,7 @@ impl Watched {
                 Ok(view)
             });
             let pause = if view.is_ok() { WATCH_PERIOD } else { RETRY_PAUSE };
-            self.views.lock(|views| views[index] = view);
+            self.answers.lock(|all| all[index] = Answer { asked, view });
             time::sleep(pause);
         }
     }

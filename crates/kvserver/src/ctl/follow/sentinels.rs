@@ -28,6 +28,10 @@ const HELLO_TIME: Duration = Duration::from_secs(5);
 /// How long a Sentinel may take for a connection and its first answers.
 const TIMEOUT: Duration = Duration::from_secs(3);
 
+/// A Sentinel has no connection to a master after a failover, a restart or `CLIENT KILL`. It tries
+/// to connect once a second.
+const RECONNECT_TIME: Duration = Duration::from_secs(2);
+
 /// Most Sentinels of one master. Further ones count as unknown subscribers.
 const MAX_SENTINELS: usize = 64;
 
@@ -313,6 +317,17 @@ pub(super) fn count_subscribers(server: &mut Server) -> Result<usize, String> {
         return Ok(0);
     }
     server.get::<(String, usize)>(&["PUBSUB", "NUMSUB", HELLO_CHANNEL]).map(|(_, count)| count)
+}
+
+/// Counts as [`count_subscribers`] does, but returns 0 only if no Sentinel reconnects.
+pub(super) fn await_subscribers(server: &mut Server) -> Result<usize, String> {
+    let deadline = time::now() + RECONNECT_TIME;
+    loop {
+        match count_subscribers(server)? {
+            0 if time::now() < deadline => time::sleep(RECONNECT_TIME / 20),
+            count => return Ok(count),
+        }
+    }
 }
 
 /// Adds the Sentinels that send hello messages to a master, until `expected` of them are heard, and
