@@ -8,7 +8,7 @@ use fiber_runtime::time;
 use kvserver::internal::sim::slot;
 
 use super::session::{Outcome, Session, ask_healthy};
-use crate::archive::{AUDIT_TIME, await_moment, date_ms, restored};
+use crate::archive::{AUDIT_TIME, await_moment, date_ms, newest_status, restored};
 use crate::draw::{below, one_in, pause, pick};
 use crate::run::{Run, TAGS};
 use crate::simulate::concurrently;
@@ -41,7 +41,10 @@ pub(crate) fn run(run: &Run) {
     if is_harmed {
         time::sleep(AUDIT_TIME);
     }
-    let end_ms = times.iter().copied().fold(date_ms(), u64::max);
+    // A gap that the last faults have begun ends only with the next base.
+    await_moment(&run.cluster, date_ms());
+    let archived = (0..run.cluster.layout.shards).map(|shard| newest_status(&run.cluster, shard).until_ms);
+    let end_ms = times.iter().copied().chain(archived).fold(date_ms(), u64::max);
     await_moment(&run.cluster, end_ms);
     let moments = (0..MOMENTS.min(times.len())).map(|_| pick(&times) - below(2) as u64);
     for moment_ms in moments.chain([end_ms]) {
