@@ -44,6 +44,7 @@ impl Running {
 
     /// Sends the Redis clients to other nodes, and serves them meanwhile. Called in a fiber.
     pub(super) fn drain(&self) {
+        self.node.group.begin_drain();
         self.resp.iter().for_each(|(listener, _)| listener.drain(self.node.config.settings.drain_ms));
     }
 

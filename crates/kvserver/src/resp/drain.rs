@@ -11,6 +11,7 @@ use std::time::Duration;
 
 use fiber_runtime::time;
 
+use super::hold::interrupt_pipelines;
 use super::local::sentinel;
 use super::ports::PortKind;
 use super::push::blocked::End;
@@ -43,7 +44,6 @@ pub(super) fn drain(server: &ServerState, length: Duration) {
         return;
     }
     tracing::info!(drain_ms = length.as_millis(), "sending the clients to other nodes");
-    group.begin_drain();
     let began = time::now();
     let mut used_at = began;
     while time::now() < (began + length).min(used_at + length / 3) && has_staying_majority(server) {
@@ -91,6 +91,7 @@ fn close_silent_connections(server: &ServerState, limit: Duration) {
         if open.is_empty() {
             return;
         }
+        interrupt_pipelines(&server.blocked, &open);
         let began = time::now();
         open.retain(|connection| !connection.is_busy_since(began) && !connection.data.is_in_pipeline());
         time::sleep(SILENCE);

@@ -3,6 +3,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use fiber_runtime::sim::network;
 use fiber_runtime::time;
 
 use super::scenario;
@@ -42,6 +43,11 @@ fn use_sentinel(machine: &Arc<Machine>, port: u16) -> (String, Client) {
     (name, client)
 }
 
+/// Sends more writes than the node's socket takes, and closes.
+fn send_much_and_leave(mut client: Client) {
+    client.send(&format!("RPUSH jobs {}\n", "x".repeat(1000)).repeat(1000));
+}
+
 #[test]
 fn each_port_refuses_the_probes_for_the_others() {
     scenario(strict(1), |cluster| {
@@ -60,6 +66,28 @@ fn each_port_refuses_the_probes_for_the_others() {
         assert_error(sentinel.call("GET a"), "ERR unknown command 'GET'");
         let info = sentinel.call("INFO");
         assert!(info.text().contains("sentinel_masters:1") && !info.text().contains("role:"), "{info:?}");
+    });
+}
+
+#[test]
+fn the_sentinel_port_shows_nothing_of_the_other_ports() {
+    scenario(strict(1), |cluster| {
+        let mut client = connect(&cluster.leader(0), SENTINEL_PORT);
+        let hello = client.call("HELLO 2");
+        assert!(hello.items().len() == 12 && !hello.texts().contains(&"role"), "{hello:?}");
+        for request in ["GET", "CONFIG", "CONFIG GET", "CONFIG nothing"] {
+            assert_error(client.call(request), "ERR unknown command");
+        }
+        assert_error(client.call("SENTINEL"), "ERR wrong number of arguments");
+        assert_error(cluster.leader(0).connect().call("SENTINEL"), "ERR unknown command");
+        let rows = client.call("COMMAND INFO get ping");
+        assert_eq!((&rows.items()[0], rows.texts()[0]), (&Value::Null, "ping"));
+        let count = client.call("COMMAND COUNT").number();
+        assert_eq!(client.call("COMMAND").items().len(), count);
+        assert_eq!(client.call("COMMAND DOCS").items().len(), 2 * count);
+        let names = client.call("COMMAND LIST");
+        assert!(names.texts().contains(&"client|list") && !names.texts().contains(&"get"));
+        assert_error(client.call("COMMAND GETKEYS get a"), "ERR Invalid command specified");
     });
 }
 
@@ -155,6 +183,116 @@ fn a_node_that_was_frozen_drops_the_writes_of_clients_that_have_left() {
 }
 
 #[test]
+fn a_sentinel_announces_no_leader_that_was_replaced_during_the_hold() {
+    scenario(strict(1), |cluster| {
+        let former = cluster.leader(0);
+        let followers = cluster.followers(0);
+        let (name, mut subscriber) = use_sentinel(&former, SENTINEL_PORT);
+        let mut asker = connect(&former, SENTINEL_PORT);
+        let clerk = cluster.clerk(0);
+        clerk.transfer_leadership(followers[0].id).unwrap();
+        // The question begins the hold.
+        asker.send(&format!("SENTINEL GET-MASTER-ADDR-BY-NAME {name}"));
+        time::sleep(SECOND / 100);
+        clerk.transfer_leadership(followers[1].id).unwrap();
+        let newest = followers[1].resp_address().ip().to_string();
+        assert_eq!(subscriber.reply().texts()[2].split(' ').nth(3), Some(&*newest));
+    });
+}
+
+#[test]
+fn a_former_master_sees_a_close_after_a_large_pipeline() {
+    scenario(strict(1), |cluster| {
+        // The node takes a short read for the end of the input that has arrived, as Linux allows.
+        network::set_splits(false);
+        let follower = &cluster.followers(0)[0];
+        let (name, mut subscriber) = use_sentinel(follower, SENTINEL_PORT);
+        let client = cluster.leader(0).connect();
+        connect(follower, SENTINEL_PORT).call(&format!("SENTINEL FAILOVER {name}"));
+        assert_eq!(subscriber.reply().texts()[1], "+switch-master");
+        send_much_and_leave(client);
+        time::sleep(3 * SECOND);
+        assert_eq!(follower.connect().call("LLEN jobs").number(), 0);
+    });
+}
+
+#[test]
+fn a_node_that_was_frozen_sees_a_close_after_a_large_pipeline() {
+    scenario(Layout::default(), |cluster| {
+        network::set_splits(false);
+        let node = &cluster.followers(0)[0];
+        let mut client = node.connect();
+        client.call("INCR count");
+        time::sleep(SECOND);
+        node.freeze();
+        let sender = fiber_runtime::FiberBuilder::new().spawn_local(move || send_much_and_leave(client));
+        time::sleep(2 * SECOND);
+        node.thaw();
+        assert!(sender.join().is_ok());
+        time::sleep(3 * SECOND);
+        assert_eq!(node.connect().call("LLEN jobs").number(), 0);
+    });
+}
+
+#[test]
+fn a_pipeline_that_writes_and_blocks_is_answered_before_the_master_switches() {
+    scenario(strict(1), |cluster| {
+        network::set_splits(false);
+        let follower = &cluster.followers(0)[0];
+        let (name, mut subscriber) = use_sentinel(follower, SENTINEL_PORT);
+        let [mut writer, mut worker] = [(); 2].map(|()| cluster.leader(0).connect());
+        writer.send("INCR a\nBLPOP jobs 0\nINCR a");
+        assert_eq!(writer.reply().number(), 1);
+        worker.call("INCR b");
+        worker.send("BLPOP jobs 0");
+        connect(follower, SENTINEL_PORT).call(&format!("SENTINEL FAILOVER {name}"));
+        assert_eq!(subscriber.reply().texts()[1], "+switch-master");
+        for _ in 0..2 {
+            assert_error(writer.receive(Duration::ZERO).unwrap(), "NOTEXECUTED");
+        }
+        assert_eq!(writer.call("RPUSH jobs first\nGET a").text(), "1");
+        assert_eq!(worker.reply().texts(), ["jobs", "first"]);
+    });
+}
+
+#[test]
+fn a_pipeline_that_writes_and_blocks_is_answered_before_its_node_stops() {
+    scenario(strict(1), |cluster| {
+        network::set_splits(false);
+        let node = &cluster.followers(0)[0];
+        let mut writer = node.connect();
+        writer.send("INCR a\nBLPOP jobs 0");
+        assert_eq!(writer.reply().number(), 1);
+        node.stop();
+        assert_error(writer.reply(), "NOTEXECUTED");
+    });
+}
+
+#[test]
+fn a_slot_map_names_no_third_node_as_the_master_during_a_transfer() {
+    for shards in [1, 2] {
+        scenario(strict(shards), |cluster| {
+            let followers = cluster.followers(0);
+            let [former, next] =
+                [&cluster.leader(0), &followers[0]].map(|it| it.resp_address().ip().to_string());
+            cluster.set_latency(&followers[0], &(SECOND / 100..=SECOND / 100));
+            concurrently(2, |part| {
+                if part == 0 {
+                    cluster.clerk(0).transfer_leadership(followers[0].id).unwrap();
+                    return;
+                }
+                let mut client = connect(&followers[1], CLUSTER_PORT);
+                let mut masters = (0..5000).map(|_| {
+                    time::sleep(SECOND / 1000);
+                    client.call("CLUSTER SLOTS").texts()[0].to_owned()
+                });
+                assert_eq!(masters.find(|master| *master != former).as_ref(), Some(&next));
+            });
+        });
+    }
+}
+
+#[test]
 fn a_node_that_stops_sends_its_clients_away_and_closes_between_requests() {
     scenario(Layout { preferred: Some(0), ..strict(1) }, |cluster| {
         time::sleep(10 * SECOND);
@@ -194,5 +332,24 @@ fn nodes_that_stop_together_do_not_wait_for_each_other() {
         let began = time::now();
         concurrently(nodes.len(), |index| nodes[index].stop());
         assert!(time::now() < began + 3 * SECOND, "{:?}", time::now() - began);
+    });
+}
+
+#[test]
+fn a_node_that_stops_without_a_drain_is_not_ready() {
+    scenario(Layout::default(), |cluster| {
+        let node = cluster.leader(0);
+        // A write that waits for its commit keeps the node up.
+        cluster.set_latency(&node, &(SECOND / 20..=SECOND / 20));
+        let mut client = node.connect();
+        client.send("INCR a");
+        time::sleep(SECOND / 100);
+        concurrently(2, |part| {
+            if part == 0 {
+                return node.stop();
+            }
+            time::sleep(SECOND / 100);
+            assert!(node.readiness().unwrap_err().ends_with("node is stopping"));
+        });
     });
 }
