@@ -127,6 +127,8 @@ def everything(client: Client, is_way_back: bool) -> dict[Any, Any]:
 
 
 def assert_arrives(writer: Client, reader: Client, lines: list[str], is_way_back: bool) -> None:
+    # Redis stores some keys whose deadline has passed, and removes them only when it meets them.
+    writer("SCAN", 0, "COUNT", 10**6)
     # Some commands for a replica follow their transaction.
     for _ in range(2):
         mark = str(writer("INCR", "mark"))
