@@ -353,3 +353,20 @@ fn a_node_that_stops_without_a_drain_is_not_ready() {
         });
     });
 }
+
+#[test]
+fn a_sentinel_that_has_just_restarted_announces_the_next_master() {
+    scenario(strict(1), |cluster| {
+        let (leader, node) = (cluster.leader(0), cluster.followers(0).remove(0));
+        let (name, _) = use_sentinel(&node, SENTINEL_PORT);
+        node.stop();
+        cluster.boot(&node);
+        within(SETTLE_TIME, || node.readiness());
+        // A library that reconnects subscribes again, and does not ask for the master.
+        let mut subscriber = connect(&node, SENTINEL_PORT);
+        subscriber.call("SUBSCRIBE +switch-master");
+        time::sleep(SECOND / 8);
+        connect(&leader, SENTINEL_PORT).call(&format!("SENTINEL FAILOVER {name}"));
+        assert_eq!(subscriber.reply().texts()[1], "+switch-master");
+    });
+}

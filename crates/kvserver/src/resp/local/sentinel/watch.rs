@@ -67,8 +67,10 @@ pub(in crate::resp) fn act_as_sentinel(server: &ServerState) {
             server.listener.list().iter().for_each(|connection| connection.kill());
             has_closed = true;
         }
-        // A node that notices a new leader late would cause a second hold.
-        let is_idle = server.listener.len() == 0 && !is_in_use(server);
+        // A node that notices a new leader late would cause a second hold. One that misses its
+        // first leader would not announce the next one.
+        let has_master = server.master.lock().is_some();
+        let is_idle = has_master && server.listener.len() == 0 && !is_in_use(server);
         server.listener.pause(if is_idle { IDLE_PERIOD } else { PERIOD });
     }
 }
