@@ -162,6 +162,8 @@ class Moon:
         else:
             self.nodes = [self.start(id) for id in range(nodes)]
         for id in range(nodes):
+            # A refused command would count against the verdict.
+            wait("a leader", lambda: self.client(id).info("raft_leader_id").isdigit())  # noqa: B023
             wait("Moon starts", lambda: self.client(id)("DBSIZE") == 0)  # noqa: B023
 
     def start(self, id: int) -> "subprocess.Popen[bytes]":
