@@ -1,8 +1,11 @@
 // One round of bench/harness/jobs.py against the server at HOST:PORT. Prints the jobs per second: added, processed, and both.
+// The last figure is the number of jobs.
 
 const { Queue, Worker } = require("bullmq");
 
 const connection = { url: `redis://${process.argv[2]}` };
+// The hash tag keeps all keys in one shard.
+const name = "{jobs}";
 const concurrency = 50;
 const addingMs = 2000;
 const data = { payload: "x".repeat(64) };
@@ -31,8 +34,8 @@ async function add(queue, deadline) {
 
 /** @returns {Promise<void>} */
 async function main() {
-  const queue = new Queue("bench", { connection }).on("error", fail);
-  const worker = new Worker("bench", async () => {}, { connection, concurrency, autorun: false }).on("error", fail);
+  const queue = new Queue(name, { connection }).on("error", fail);
+  const worker = new Worker(name, async () => {}, { connection, concurrency, autorun: false }).on("error", fail);
   await Promise.all([queue.waitUntilReady(), worker.waitUntilReady()]);
 
   const start = performance.now();
@@ -45,7 +48,7 @@ async function main() {
   await new Promise((done) => worker.on("completed", () => ++completed === jobs && done()).run().catch(fail));
   const processed = performance.now();
 
-  console.log([added - start, processed - added, processed - start].map((ms) => Math.round((1000 * jobs) / ms)).join(" "));
+  console.log([added - start, processed - added, processed - start].map((ms) => Math.round((1000 * jobs) / ms)).join(" "), String(jobs));
   process.exit(0);
 }
 

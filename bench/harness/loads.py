@@ -14,6 +14,13 @@ WARM_UP, ETCD_WARM_UP = 0.25, 1
 # How long it may take to put many keys, in seconds.
 FILL_TIMEOUT = 900
 
+# Commands for `Pipelines`.
+KEY = "key:__rand_int__"
+SET = ("SET", KEY, "__data__")
+GET = ("GET", KEY)
+LIMITER = "local n = redis.call('incr', KEYS[1]) if n == 1 then redis.call('expire', KEYS[1], 60) end return n"
+LUA = ("EVAL", LIMITER, "1", "limit:__rand_int__")
+
 
 @dataclasses.dataclass
 class Result:

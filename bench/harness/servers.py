@@ -1,4 +1,4 @@
-"""Starts, inspects and stops kvserver and its rivals. Every server has each write on disk before its reply."""
+"""Starts, inspects and stops kvserver and its rivals. Every server but `everysec` has each write on disk before its reply."""
 
 import contextlib
 import http.client
@@ -25,16 +25,23 @@ from harness.script import Session, progress
 PATIENCE = 120
 # Below the ports that Linux gives to outgoing connections.
 PORTS = itertools.count(24_000 + os.getpid() % 40 * 200)
+# The offset of the cluster ports: more than the ports that one run takes.
+PORT_OFFSET = 300
+# How long a change of the shards may take, in seconds.
+RESHARDING_TIMEOUT = 900
 
 CONTESTANTS = {
     "kvserver": "three nodes; a write is on the disks of two before its reply",
     "lease": "the same with read_mode=lease",
     "archived": "the same as kvserver, with a continuous archive in /dev/shm, since a bucket is not on the disk of a node",
+    "follower": "three nodes, with all clients at a follower",
+    "shards": "two shards of three nodes, with all clients at the Redis port of the first leader",
     "single": "one node of kvserver",
     "etcd": "three nodes of etcd",
     "valkey3": "Valkey with two replicas; WAITAOF 1 1 0 follows the writes that a connection sends at once",
     "redis": "the redis-server on the PATH",
     "redis8": "one Redis 8",
+    "everysec": "one Redis 8 with `appendfsync everysec`, which can lose acknowledged writes",
     "valkey": "one Valkey",
     "floor": "three processes that only write, sync and copy (bench/peers/floor): what a replicated write costs at least",
 }
@@ -164,6 +171,10 @@ class Server(contextlib.AbstractContextManager["Server"]):
         """Returns the node that leads now. That may change on a busy machine."""
         return self.wait_for("elect a leader", lambda: next(filter(self.is_leader, self.nodes), None))
 
+    def entry(self) -> Node:
+        """Returns the node to which clients connect."""
+        return self.leader()
+
     def followers(self) -> list[Node]:
         leader = self.leader()
         return [node for node in self.nodes if node is not leader]
@@ -249,12 +260,61 @@ class Kvserver(Server):
     def is_saving(self) -> bool:
         return any(self.directory.glob("node-*/snapshots/*.tmp"))
 
+    def shard_command(self, *words: object) -> dict[str, Any]:
+        """Runs `kvctl shard`, and returns its report."""
+        flags = ["-f", self.directory / "kv.conf", "--json", "--timeout-ms", 60_000]
+        return json.loads(programs.output(self.program, "ctl", *flags, "shard", *words, timeout=RESHARDING_TIMEOUT))
+
+
+class AtFollower(Kvserver):
+    """Nodes of kvserver whose clients connect to a follower."""
+
+    def entry(self) -> Node:
+        return self.followers()[0]
+
+
+class Sharded(Server):
+    """Shards of kvserver. A single one is a cluster without shards. The leader is that of the first shard."""
+
+    def __init__(self, session: Session, count: int, nodes: int, *settings: str, rebalance: bool = True) -> None:
+        super().__init__(session, f"{count} shards")
+        common = (f"cluster_port_offset={PORT_OFFSET}", "request_timeout_ms=60000", *settings)
+        self.shards = [Kvserver(session, nodes, f"cluster=shard-{id}", *common) for id in range(count)]
+        self.rebalance = rebalance
+        self.running = contextlib.ExitStack()
+
+    def __exit__(self, *_: object) -> None:
+        self.running.close()
+        super().__exit__()
+
+    def start(self) -> None:
+        for shard in self.shards:
+            self.nodes += self.running.enter_context(shard).nodes
+        first, *others = self.shards
+        if others:
+            first.shard_command("enable")
+            for shard in others:
+                first.shard_command("add", ",".join(member["rpc"] for member in shard.leader().status()["members"]))
+            if self.rebalance:
+                first.shard_command("rebalance")
+
+    def is_ready(self) -> bool:
+        return all(shard.is_ready() for shard in self.shards)
+
+    def leader(self) -> Node:
+        return self.shards[0].leader()
+
+    def is_saving(self) -> bool:
+        return any(shard.is_saving() for shard in self.shards)
+
 
 class Redis(Server):
-    """Redis or Valkey with `appendfsync always`, and maybe with replicas."""
+    """Redis or Valkey with an append-only file, and maybe with replicas."""
 
-    def __init__(self, session: Session, name: str, program: Path, replicas: int = 0) -> None:
+    def __init__(self, session: Session, name: str, program: Path, replicas: int = 0, fsync: str = "always") -> None:
         super().__init__(session, f"{name} {programs.version(program)}" + (f" x{replicas + 1}" if replicas else ""))
+        self.title += "" if fsync == "always" else f", {fsync}"
+        self.fsync = fsync
         self.program, self.replicas, self.needs_waitaof = program, replicas, replicas > 0
 
     def start(self) -> None:
@@ -262,7 +322,7 @@ class Redis(Server):
             directory, port = self.directory / str(number), free_port()
             directory.mkdir()
             command = [self.program, "--bind", "127.0.0.1", "--port", port, "--dir", directory, "--save", ""]
-            command += ["--appendonly", "yes", "--appendfsync", "always", "--repl-diskless-sync-delay", 0]
+            command += ["--appendonly", "yes", "--appendfsync", self.fsync, "--repl-diskless-sync-delay", 0]
             self.add(command + (["--replicaof", "127.0.0.1", self.nodes[0].port] if number else []), port)
 
     def is_ready(self) -> bool:
@@ -325,10 +385,13 @@ def contestant(session: Session, name: str) -> Server:
         "kvserver": lambda: Kvserver(session, 3),
         "lease": lambda: Kvserver(session, 3, "read_mode=lease", title="3 nodes with leases"),
         "archived": lambda: Kvserver(session, 3, f"archive={in_memory()}", "archive_retention=1min", title="3 nodes with archive"),
+        "follower": lambda: AtFollower(session, 3, title="3 nodes, at a follower"),
+        "shards": lambda: Sharded(session, 2, 3),
         "single": lambda: Kvserver(session, 1),
         "valkey3": lambda: Redis(session, "Valkey", programs.valkey("valkey-server"), replicas=2),
         "redis": lambda: Redis(session, "Redis", programs.installed("redis-server", "redis-server")),
         "redis8": lambda: Redis(session, "Redis", programs.redis8()),
+        "everysec": lambda: Redis(session, "Redis", programs.redis8(), fsync="everysec"),
         "valkey": lambda: Redis(session, "Valkey", programs.valkey("valkey-server")),
         "etcd": lambda: Etcd(session),
         "floor": lambda: Floor(session),

@@ -37,6 +37,11 @@ def throughput(runs: Runs) -> str:
     return f"{runs.throughput():,.0f} ({lowest:,.0f} to {highest:,.0f})"
 
 
+def thousands(runs: Runs) -> str:
+    median, lowest, highest = (f"{value / 1000:.{value < 100_000:d}f}" for value in (runs.throughput(), *runs.spread()))
+    return f"{median} ({lowest}-{highest})"
+
+
 def latency(runs: Runs) -> str:
     return f"{runs.median(lambda run: run.result.p50_ms):.2f} / {runs.p99_ms():.2f} ms"
 

@@ -10,7 +10,7 @@ from harness.loads import Result
 from harness.script import progress
 from harness.servers import Node, Server
 
-# Drives a server, given its leader.
+# Drives a server, given the node for its clients.
 Load = Callable[[Server, Node], Result]
 # All repeats together are at most these, and one for every two runs: on a host that is always busy they only cost time.
 FREE_REPEATS = 5
@@ -30,6 +30,9 @@ class Run:
     steal: float
     leader: dict[str, float]
     follower: dict[str, float]
+    # Both are for a command, and the sum of all nodes.
+    cpu_us: float
+    wake_ups: float
 
 
 class Runs(list[Run]):
@@ -46,6 +49,9 @@ class Runs(list[Run]):
 
     def leader_cpu_us(self) -> float:
         return self.median(lambda run: sum(run.leader.values()))
+
+    def cpu_us(self) -> float:
+        return self.median(lambda run: run.cpu_us)
 
     def spread(self) -> tuple[float, float]:
         """Returns the lowest and the highest throughput."""
@@ -106,13 +112,16 @@ class Turns:
 
 
 def observe(server: Server, load: Load) -> Run:
-    leader = server.leader()
+    leader, entry = server.leader(), server.entry()
+    wake_ups = usage.WakeUps([node.pid for node in server.nodes])
     followers = [usage.CpuTime(node.pid) for node in server.nodes if node is not leader]
     leading, steal = usage.CpuTime(leader.pid), usage.Steal()
-    result = load(server, leader)
+    result = load(server, entry)
     stolen = steal.percent()
     server.settle()
-    return Run(result, stolen, per_command([leading], result.commands), per_command(followers, result.commands))
+    at_leader, at_follower = per_command([leading], result.commands), per_command(followers, result.commands)
+    cpu_us = sum(at_leader.values()) + len(followers) * sum(at_follower.values())
+    return Run(result, stolen, at_leader, at_follower, cpu_us, wake_ups.count() / result.commands)
 
 
 def per_command(processes: list[usage.CpuTime], commands: float) -> dict[str, float]:

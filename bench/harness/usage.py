@@ -1,14 +1,20 @@
-"""What Linux counts for a process and for the machine: CPU time, memory, written bytes and steal time."""
+"""What Linux counts for a process and for the machine: CPU time, wake-ups, system calls, memory, written bytes and steal time."""
 
 import collections
 import contextlib
 import os
 import re
+import shutil
+import subprocess
 import time
 from pathlib import Path
+from typing import Self
+
+from harness import Failure
 
 # The name under which `CpuTime` reports threads that have ended, and child processes.
 ENDED = "ended threads and children"
+COUNT_CALLS = ["perf", "stat", "--field-separator", ";", "--event", "raw_syscalls:sys_enter"]
 
 
 def children(pid: int) -> list[int]:
@@ -48,6 +54,50 @@ class CpuTime:
             seconds[name] += now - self.threads.get(thread, (name, 0))[1]
         seconds[ENDED] = max(0, cpu_seconds(self.pid) - self.total - sum(seconds.values()))
         return seconds
+
+
+class WakeUps:
+    """Counts, from now on, how often the threads of some processes sleep. Threads that end meanwhile do not count."""
+
+    def __init__(self, pids: list[int]) -> None:
+        self.pids = pids
+        self.before = self.read()
+
+    def read(self) -> dict[str, int]:
+        sleeps = {}
+        for pid in self.pids:
+            for task in Path(f"/proc/{pid}/task").iterdir():
+                with contextlib.suppress(OSError):
+                    sleeps[task.name] = field(pid, f"task/{task.name}/status", "voluntary_ctxt_switches")
+        return sleeps
+
+    def count(self) -> int:
+        return sum(now - self.before.get(thread, 0) for thread, now in self.read().items())
+
+
+class SystemCalls:
+    """Counts the system calls of some processes within a `with` block. That slows them down."""
+
+    def __init__(self, pids: list[int]) -> None:
+        self.pids, self.count = pids, 0
+
+    @staticmethod
+    def are_countable() -> bool:
+        return bool(shutil.which("perf")) and not subprocess.run([*COUNT_CALLS, "true"], capture_output=True, check=False).returncode
+
+    def __enter__(self) -> Self:
+        # perf counts while its command runs. That reports its start, and ends with its input.
+        command = [*COUNT_CALLS, "--pid", ",".join(map(str, self.pids)), "--", "sh", "-c", "echo; cat"]
+        self.perf = subprocess.Popen(command, stdin=subprocess.PIPE, stdout=subprocess.PIPE, stderr=subprocess.PIPE, text=True)
+        assert self.perf.stdout
+        self.perf.stdout.readline()
+        return self
+
+    def __exit__(self, *_: object) -> None:
+        report = self.perf.communicate()[1]
+        if not (found := re.search(r"^(\d+);", report, re.MULTILINE)):
+            raise Failure(f"perf has counted no system calls: {report}")
+        self.count = int(found[1])
 
 
 class Steal:
