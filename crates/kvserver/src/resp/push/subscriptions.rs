@@ -116,6 +116,10 @@ impl Subscriptions {
         self.0.lock(|table| table.names[topic as usize].len())
     }
 
+    pub(in crate::resp) fn has_channel(&self, name: &[u8]) -> bool {
+        self.0.lock(|table| table.names[Topic::Channel as usize].contains_key(name))
+    }
+
     pub(in crate::resp) fn is_empty(&self) -> bool {
         self.0.lock(|table| table.names.iter().all(BTreeMap::is_empty))
     }

@@ -370,3 +370,19 @@ fn a_sentinel_that_has_just_restarted_announces_the_next_master() {
         assert_eq!(subscriber.reply().texts()[1], "+switch-master");
     });
 }
+
+#[test]
+fn a_subscriber_gets_its_hold_before_its_sentinel_knows_of_any_question() {
+    scenario(Layout::default(), |cluster| {
+        let follower = &cluster.followers(0)[0];
+        let (mut subscriber, mut leaves) = (follower.connect(), cluster.leader(0).connect());
+        subscriber.call("SUBSCRIBE +switch-master");
+        time::sleep(SECOND);
+        cluster.clerk(0).transfer_leadership(follower.id).unwrap();
+        assert_eq!(subscriber.reply().texts()[1], "+switch-master");
+        leaves.send("RPUSH jobs left");
+        drop(leaves);
+        time::sleep(SECOND);
+        assert_eq!(follower.connect().call("LLEN jobs").number(), 0);
+    });
+}

@@ -16,6 +16,8 @@ use crate::resp::state::ServerState;
 /// The setting which records that a client has asked any node for the master.
 const IN_USE: &str = "sentinel";
 
+const SWITCH_CHANNEL: &str = "+switch-master";
+
 /// Pause between two looks at the leader, with clients and without.
 const PERIOD: Duration = Duration::from_millis(100);
 const IDLE_PERIOD: Duration = Duration::from_secs(1);
@@ -93,10 +95,12 @@ fn follow_leader(server: &ServerState) -> Option<u64> {
 /// leader: the name of an earlier one would make clients leave a node that holds nothing.
 fn hold_former_masters(server: &ServerState, former: u64, mut leader: u64) -> u64 {
     let deadline = time::now() + server.timeouts.request();
+    // The first client may have asked another node, which has not stored the setting yet.
+    let has_subscriber = server.subscriptions.has_channel(SWITCH_CHANNEL.as_bytes());
     let mut replaced = vec![former];
     loop {
         for id in replaced.iter().rev().filter(|id| **id != leader) {
-            while is_in_use(server) && time::now() < deadline {
+            while (has_subscriber || is_in_use(server)) && time::now() < deadline {
                 let Some(1..) = hold_writes_at(server, *id) else { break };
             }
         }
@@ -134,6 +138,6 @@ fn announce(server: &ServerState, old_and_new: [u64; 2]) {
     let [old, Some(new)] = old_and_new.map(address) else { return };
     // The former leader may have been removed.
     let payload = format!("{} {} {new}", settings.cluster, old.as_ref().unwrap_or(&new)).into();
-    let message = Message { is_sharded: false, channel: "+switch-master".into(), payload };
+    let message = Message { is_sharded: false, channel: SWITCH_CHANNEL.into(), payload };
     server.subscriptions.deliver(OF_SENTINEL, &message);
 }
