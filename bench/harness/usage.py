@@ -93,8 +93,10 @@ class SystemCalls:
         self.perf.stdout.readline()
         return self
 
-    def __exit__(self, *_: object) -> None:
+    def __exit__(self, error: object, *_: object) -> None:
         report = self.perf.communicate()[1]
+        if error:
+            return
         if not (found := re.search(r"^(\d+);", report, re.MULTILINE)):
             raise Failure(f"perf has counted no system calls: {report}")
         self.count = int(found[1])
