@@ -13,14 +13,17 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Instant;
 
 use bytes::Bytes;
+use fiber_runtime::sync::channel::TryRecvError;
 use fiber_runtime::sync::oneshot;
 
 use crate::core::{Entry, EntryId, EntryKind, Index, Run};
 
 use super::error::ProposeError;
-use super::event::Commands;
+use super::event::{Commands, OnOutcome, ProposalResult};
 use super::handle::Replica;
 use super::state_machine::StateMachine;
+
+const STOPPED: ProposeError = ProposeError::OutcomeUnknown { reason: "the replica stopped" };
 
 /// Appends consecutive entries in one term. See [`Replica::append_at`].
 ///
@@ -30,12 +33,13 @@ pub struct Appender<S: StateMachine> {
     replica: Replica<S>,
     next: EntryId,
     broken: Broken,
+    on_outcome: Option<OnOutcome>,
 }
 
 /// The outcome of [`Appender::append`], which is not known yet.
 pub struct Appending<O>(Result<Outcome<O>, ProposeError>);
 
-pub(super) type Outcome<O> = oneshot::Receiver<Result<(Index, Vec<O>), ProposeError>>;
+pub(super) type Outcome<O> = oneshot::Receiver<ProposalResult<O>>;
 
 /// Whether a batch of an appender was refused. Relaxed: the queue of events orders the batches.
 #[derive(Clone, Default)]
@@ -45,11 +49,20 @@ impl<S: StateMachine> Replica<S> {
     /// Returns an appender whose first entry is `first`: it must directly follow the last entry of
     /// the log, and this node must lead in its term. It never forwards.
     pub fn append_at(&self, first: EntryId) -> Appender<S> {
-        Appender { replica: self.clone(), next: first, broken: Broken::default() }
+        Appender { replica: self.clone(), next: first, broken: Broken::default(), on_outcome: None }
     }
 }
 
 impl<S: StateMachine> Appender<S> {
+    /// Has `callback` called whenever a queued batch gets its outcome, so that no fiber has to wait
+    /// for it: see [`Appending::try_wait`]. The call may come before [`Appender::append`] returns,
+    /// and a batch that is refused at once may cause none.
+    ///
+    /// The callback runs on the fibers of the replica. It must be short, and must not wait.
+    pub fn on_outcome(self, callback: impl Fn() + Send + Sync + 'static) -> Appender<S> {
+        Appender { on_outcome: Some(Arc::new(callback)), ..self }
+    }
+
     /// The entry that the next command becomes.
     pub fn next(&self) -> EntryId {
         self.next
@@ -101,6 +114,7 @@ impl<S: StateMachine> Appender<S> {
                 self.replica.queue_proposal(
                     Commands::Numbered { runs, broken: self.broken.clone(), wants_results },
                     admission,
+                    self.on_outcome.clone(),
                     deadline,
                 )
             },
@@ -120,8 +134,18 @@ impl<O> Appending<O> {
     /// As [`Replica::propose`]. A batch whose place is taken gets [`ProposeError::Overloaded`]: it
     /// is not appended, and may be executed again.
     pub fn wait(self) -> Result<Vec<O>, ProposeError> {
-        let stopped = Err(ProposeError::OutcomeUnknown { reason: "the replica stopped" });
-        self.0?.recv().unwrap_or(stopped).map(|(_, outputs)| outputs)
+        self.0?.recv().unwrap_or(Err(STOPPED)).map(|(_, outputs)| outputs)
+    }
+
+    /// Takes the result of [`Appending::wait`], or returns `None` if that would have to wait. Do
+    /// not call it again after a result.
+    pub fn try_wait(&mut self) -> Option<Result<Vec<O>, ProposeError>> {
+        match self.0.as_ref().map(Outcome::try_recv) {
+            Ok(Ok(result)) => Some(result.map(|(_, outputs)| outputs)),
+            Ok(Err(TryRecvError::Empty)) => None,
+            Ok(Err(TryRecvError::Closed)) => Some(Err(STOPPED)),
+            Err(refusal) => Some(Err(refusal.clone())),
+        }
     }
 }
 

@@ -1,5 +1,6 @@
 //! Inputs of the owner fiber: a closed list, so that there is one way in.
 
+use std::sync::Arc;
 use std::time::Instant;
 
 use bytes::Bytes;
@@ -8,7 +9,7 @@ use fiber_runtime::sync::oneshot;
 
 use crate::core::{EntryId, Index, Membership, Message, NodeId, Run, SnapshotMeta, Term};
 
-use super::appender::Broken;
+use super::appender::{Broken, Outcome};
 use super::apply::ApplyJob;
 use super::disk_use::Release;
 use super::error::{ProposeError, ReadError};
@@ -96,7 +97,42 @@ impl<O> Proposal<O> {
 }
 
 /// Wakes the client of a proposal.
-pub(super) type ProposalReply<O> = oneshot::Sender<Result<(Index, Vec<O>), ProposeError>>;
+pub(super) struct ProposalReply<O> {
+    sender: oneshot::Sender<ProposalResult<O>>,
+    /// Dropped after `sender`, so the callback finds the result, or finds that none comes.
+    _notice: Option<Notice>,
+}
+
+/// The index of the first command of a proposal, and the outputs.
+pub(super) type ProposalResult<O> = Result<(Index, Vec<O>), ProposeError>;
+
+/// See [`Appender::on_outcome`](super::Appender::on_outcome).
+pub(super) type OnOutcome = Arc<dyn Fn() + Send + Sync>;
+
+/// Calls the callback when it is dropped.
+struct Notice(OnOutcome);
+
+impl<O> ProposalReply<O> {
+    pub(super) fn new(on_outcome: Option<OnOutcome>) -> (ProposalReply<O>, Outcome<O>) {
+        let (sender, client) = oneshot::channel();
+        (ProposalReply { sender, _notice: on_outcome.map(Notice) }, client)
+    }
+
+    pub(super) fn send(self, result: ProposalResult<O>) {
+        // The client may have given up.
+        let _ = self.sender.send(result);
+    }
+
+    pub(super) fn is_closed(&self) -> bool {
+        self.sender.is_closed()
+    }
+}
+
+impl Drop for Notice {
+    fn drop(&mut self) {
+        self.0();
+    }
+}
 
 /// A client that waits for the index its read must see.
 pub(super) struct ReadRequest {

@@ -17,14 +17,13 @@ use std::time::{Duration, Instant};
 
 use bytes::Bytes;
 use fiber_runtime::sync::channel::SendTimeoutError;
-use fiber_runtime::sync::oneshot;
 use fiber_runtime::time;
 
 use crate::core::{Index, NodeId};
 
 use super::apply::ApplyJob;
 use super::error::{ProposeError, ReadError};
-use super::event::ReplicaEvent;
+use super::event::{ProposalReply, ReplicaEvent};
 use super::handle::{Replica, await_results};
 use super::leader::{Failed, ForwardError, Route, until_executed};
 use super::results::Claim;
@@ -122,7 +121,7 @@ impl<S: StateMachine> Replica<S> {
                 Failed::Final(ProposeError::OutcomeUnknown { reason: "the leader did not confirm it" })
             }
         })?;
-        let (reply, client) = oneshot::channel();
+        let (reply, client) = ProposalReply::new(None);
         let claim = Claim { indices: first..first.saturating_add(commands.len() as u64), reply };
         // If it is not queued, the dropped reply makes the outcome unknown.
         drop(self.events.send_until(ReplicaEvent::Apply(ApplyJob::Claim(claim)), deadline));

@@ -18,7 +18,7 @@ use crate::wal::Identity;
 use super::appender::Outcome;
 use super::config::ReplicaConfig;
 use super::error::{ProposeError, ReadError, ReplicaError};
-use super::event::{Commands, Delivery, Proposal, ReadRequest, ReplicaEvent};
+use super::event::{Commands, Delivery, OnOutcome, Proposal, ProposalReply, ReadRequest, ReplicaEvent};
 use super::history::Files;
 use super::members::{ChangeError, ChangeRequest, Successor, TransferError, TransferRequest};
 use super::pending::Admission;
@@ -211,16 +211,20 @@ impl<S: StateMachine> Replica<S> {
         deadline: Instant,
     ) -> Result<(Index, Vec<S::Output>), ProposeError> {
         let admission = self.admit(&commands)?;
-        await_results(&self.queue_proposal(Commands::Anywhere(commands), admission, deadline)?, deadline)
+        await_results(
+            &self.queue_proposal(Commands::Anywhere(commands), admission, None, deadline)?,
+            deadline,
+        )
     }
 
     pub(super) fn queue_proposal(
         &self,
         commands: Commands,
         admission: Admission,
+        on_outcome: Option<OnOutcome>,
         deadline: Instant,
     ) -> Result<Outcome<S::Output>, ProposeError> {
-        let (reply, client) = oneshot::channel();
+        let (reply, client) = ProposalReply::new(on_outcome);
         let proposal = Proposal { commands, deadline, reply, admission, span: self.span("raft propose") };
         match self.events.send_until(ReplicaEvent::Propose(proposal), deadline) {
             Ok(()) => Ok(client),

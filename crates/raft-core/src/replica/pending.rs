@@ -211,8 +211,7 @@ impl<O> Waiting<O> {
     /// Sends the answers that are due.
     pub(super) fn answer(&mut self) {
         for (reply, result) in self.due.drain(..) {
-            // The client may have given up.
-            let _ = reply.send(result);
+            reply.send(result);
         }
     }
 }

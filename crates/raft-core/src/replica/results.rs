@@ -65,9 +65,7 @@ impl<O> Results<O> {
             let first = indices.start;
             let outputs: Option<Vec<O>> = indices.map(|index| self.kept.remove(&index)).collect();
             let reason = "the commands are applied, but this node does not have their results";
-            // The client may have given up.
-            let _ =
-                reply.send(outputs.map(|all| (first, all)).ok_or(ProposeError::OutcomeUnknown { reason }));
+            reply.send(outputs.map(|all| (first, all)).ok_or(ProposeError::OutcomeUnknown { reason }));
         }
         let mut room = self.limit;
         self.clients.retain(|(client, _)| client.upgrade().map(|it| room += it.commands()).is_some());

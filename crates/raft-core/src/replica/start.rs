@@ -41,6 +41,15 @@ const MAX_QUEUED_JOBS: usize = 1024;
 /// Stack size of the fibers that run the core and the application's state machine.
 const STACK_BYTES: usize = 256 << 10;
 
+/// Where the apply fiber runs.
+#[derive(Clone, Copy)]
+enum ApplyThread {
+    /// Only this keeps a slow state machine from heartbeats: their connections are on any worker.
+    Own,
+    AnyWorker,
+    OwnersWorker,
+}
+
 /// See [`Prepared::with_stall_timeout`].
 const STALL_TIMEOUT: Duration = Duration::from_secs(5);
 
@@ -53,7 +62,7 @@ pub struct Prepared<S: StateMachine, D: Disk> {
     unapplied_memory: u64,
     asks_for_lease: bool,
     is_guarded: bool,
-    applies_on_workers: bool,
+    applies_on: ApplyThread,
     stall_timeout: Duration,
     incarnations: (Vec<u64>, u16),
     spans: Option<Arc<dyn SpanSink>>,
@@ -173,7 +182,7 @@ impl<S: StateMachine> Replica<S> {
             unapplied_memory: u64::MAX,
             asks_for_lease: false,
             is_guarded: false,
-            applies_on_workers: false,
+            applies_on: ApplyThread::Own,
             stall_timeout: STALL_TIMEOUT,
             incarnations: (Vec::new(), 0),
             spans: None,
@@ -195,7 +204,14 @@ impl<S: StateMachine, D: Disk> Prepared<S, D> {
     /// That can save two thread switches for each batch. But a method that holds its worker for an
     /// election timeout can delay heartbeats and cause an election.
     pub fn applies_on_workers(mut self) -> Prepared<S, D> {
-        self.applies_on_workers = true;
+        self.applies_on = ApplyThread::AnyWorker;
+        self
+    }
+
+    /// As [`Prepared::applies_on_workers`], but always on worker 0, which runs the Raft core. A
+    /// commit then wakes no other thread. The state machine must yield during long work.
+    pub fn applies_beside_core(mut self) -> Prepared<S, D> {
+        self.applies_on = ApplyThread::OwnersWorker;
         self
     }
 
@@ -252,7 +268,7 @@ impl<S: StateMachine, D: Disk> Prepared<S, D> {
             unapplied_memory,
             asks_for_lease,
             is_guarded,
-            applies_on_workers,
+            applies_on,
             stall_timeout,
             incarnations,
             spans,
@@ -339,7 +355,7 @@ impl<S: StateMachine, D: Disk> Prepared<S, D> {
             is_missing: Arc::new(AtomicBool::new(false)),
         };
         let work = part(&shared, "apply", move || apply.run(machine, backlog, &apply_inbox));
-        start_apply(work, applies_on_workers)?;
+        start_apply(work, applies_on)?;
         let builder = FiberBuilder::new().name("raft-owner").worker(WORKER).stack_size(STACK_BYTES);
         drop(builder.spawn(part(&shared, "owner", move || owner.run())));
         let snapshots = Arc::new(Receiving {
@@ -432,16 +448,16 @@ fn start_log<D: Disk, O: Send + 'static>(
         .map_err(ReplicaError::Thread)
 }
 
-/// Gives the apply fiber a thread of its own, unless it runs `on_workers`. A worker other than the
-/// owner's is not enough: the connections that bring the heartbeats of peers may be on any worker.
-fn start_apply(work: impl FnOnce() + Send + 'static, on_workers: bool) -> Result<(), ReplicaError> {
-    let mut builder = FiberBuilder::new().name("raft-apply").stack_size(STACK_BYTES);
-    if !on_workers {
-        return builder.spawn_dedicated("raft-apply", work).map(drop).map_err(ReplicaError::Thread);
-    }
-    if Handle::current().workers() >= MANY_WORKERS {
-        builder = builder.worker(APPLY_WORKER);
-    }
+fn start_apply(work: impl FnOnce() + Send + 'static, thread: ApplyThread) -> Result<(), ReplicaError> {
+    let builder = FiberBuilder::new().name("raft-apply").stack_size(STACK_BYTES);
+    let builder = match thread {
+        ApplyThread::Own => {
+            return builder.spawn_dedicated("raft-apply", work).map(drop).map_err(ReplicaError::Thread);
+        }
+        ApplyThread::AnyWorker if Handle::current().workers() < MANY_WORKERS => builder,
+        ApplyThread::AnyWorker => builder.worker(APPLY_WORKER),
+        ApplyThread::OwnersWorker => builder.worker(WORKER),
+    };
     drop(builder.spawn(work));
     Ok(())
 }

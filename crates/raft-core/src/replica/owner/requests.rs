@@ -79,9 +79,7 @@ impl<O> Requests<O> {
                     self.propose_numbered(core, client, runs, &broken, deadline > now);
                 }
                 // The client may give up at this moment.
-                Commands::Anywhere(_) if deadline <= now => {
-                    drop(client.reply.send(Err(ProposeError::Overloaded)))
-                }
+                Commands::Anywhere(_) if deadline <= now => client.reply.send(Err(ProposeError::Overloaded)),
                 Commands::Anywhere(commands) => group.push(client, commands),
             }
             if group.bytes >= self.max_merged_bytes {
@@ -106,7 +104,7 @@ impl<O> Requests<O> {
         // The core refuses it if this node does not lead, and names the leader.
         if !(fits && is_in_time) && core.role() == Role::Leader {
             broken.set();
-            let _ = client.reply.send(Err(ProposeError::Overloaded));
+            client.reply.send(Err(ProposeError::Overloaded));
             return;
         }
         let tag = self.tag();
@@ -154,7 +152,7 @@ impl<O> Requests<O> {
                 RejectReason::Overloaded => ProposeError::Overloaded,
                 RejectReason::Transferring { to } => ProposeError::Transferring { to },
             };
-            let _ = client.reply.send(Err(error));
+            client.reply.send(Err(error));
         }
         let error = match reason {
             RejectReason::NotLeader { leader } => ReadError::NotLeader { leader },
@@ -184,12 +182,12 @@ impl<O> Requests<O> {
     /// Refuses the proposals that the core does not have yet, the requests in `left`, and reads.
     pub(super) fn stop(&mut self, left: Vec<ReplicaEvent<O>>) {
         for proposal in self.proposals.drain(..) {
-            let _ = proposal.reply.send(Err(ProposeError::Stopped));
+            proposal.reply.send(Err(ProposeError::Stopped));
         }
         for event in left {
             match event {
                 ReplicaEvent::Propose(proposal) => {
-                    let _ = proposal.reply.send(Err(ProposeError::Stopped));
+                    proposal.reply.send(Err(ProposeError::Stopped));
                 }
                 ReplicaEvent::Read(read) => {
                     let _ = read.reply.send(Err(ReadError::Stopped));

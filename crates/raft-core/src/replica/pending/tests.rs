@@ -17,7 +17,7 @@ impl Bench {
     }
 
     fn expect(&mut self, term: u64, index: u64, count: u64) -> Client {
-        let (reply, client) = oneshot::channel();
+        let (reply, client) = ProposalReply::new(None);
         let admission = self.gauge.admit(count as usize, 1).unwrap();
         let first = EntryId { term, index };
         self.waiting.expect(Expectation {
