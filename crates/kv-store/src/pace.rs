@@ -15,8 +15,6 @@ pub enum Work {
     Save(Range<u64>),
     /// The leader executes a batch.
     Execute,
-    /// The leader answers a batch.
-    Reply,
 }
 
 #[cfg(any(test, feature = "sim"))]

@@ -49,7 +49,7 @@ jobs! {
     Log: "log", AT_ONCE, "the log cannot be written";
     Replication: "replication", AT_ONCE, "entries are not committed";
     Apply: "apply", AT_ONCE, "committed entries are not applied";
-    Replier: "replier", AT_ONCE, "the replier answers nothing";
+    Replies: "replies", AT_ONCE, "executed writes get no reply";
     LogFiles: "log_files", GRACE_PERIOD, "the files of the log are not whole";
     SnapshotSave: "snapshot_save", AT_ONCE, "snapshots cannot be saved";
     SnapshotFile: "snapshot_file", GRACE_PERIOD, "the snapshot that the next start needs is unusable";
@@ -84,7 +84,7 @@ jobs! {
 
 impl Job {
     /// The stages on the way of a request. The watchdog of the group reports them.
-    pub(crate) const STAGES: [Job; 5] = [Job::Executor, Job::Log, Job::Replication, Job::Apply, Job::Replier];
+    pub(crate) const STAGES: [Job; 5] = [Job::Executor, Job::Log, Job::Replication, Job::Apply, Job::Replies];
 }
 
 /// The jobs of one node whose last attempt has failed. All clones are the same table.

@@ -1,13 +1,7 @@
 //! Starts the runtime of the node, and places fibers on the workers.
 //!
-//! All writes pass the Raft owner, the executor and apply, one fiber each. With enough workers they
-//! do not wait for connections:
-//!
-//! | workers | owner | apply | executor | connections and background fibers |
-//! |---|---|---|---|---|
-//! | 1 to 3 | 0 | any | any | all |
-//! | 4 or 5 | 0 | 1 | 1 | from 2 on |
-//! | 6 or more | 0 | 1 | 2 | from 3 on |
+//! All writes pass the executor, the Raft owner and apply. These fibers share worker 0, so a write
+//! wakes no thread between them. From [`MANY_WORKERS`] on, that worker has no connections.
 
 use std::cell::Cell;
 use std::io;
@@ -18,6 +12,9 @@ use fiber_runtime::OffloadThread;
 use fiber_runtime::{Builder, FiberBuilder, Handle, Runtime};
 use kv_store::budget;
 use kv_store::value::Reclaimer;
+
+/// With fewer workers, none can be spared for the writes alone.
+const MANY_WORKERS: usize = 4;
 
 /// Starts a runtime, also in a stripped program: no fiber here waits in a way that needs symbols.
 #[allow(unsafe_code, reason = "the one place where this crate starts a runtime")]
@@ -39,18 +36,13 @@ pub(crate) fn start_reclaimer() {
 
 /// The workers of the connections. Those before them are kept free.
 pub(crate) fn client_workers() -> Range<usize> {
-    match Handle::current().workers() {
-        workers @ ..4 => 0..workers,
-        workers @ 4..6 => 2..workers,
-        workers => 3..workers,
-    }
+    let workers = Handle::current().workers();
+    usize::from(workers >= MANY_WORKERS)..workers
 }
 
-pub(crate) fn beside_executor() -> FiberBuilder {
-    client_workers()
-        .start
-        .checked_sub(1)
-        .map_or_else(FiberBuilder::new, |last| FiberBuilder::new().worker(last))
+/// Returns the builder of a fiber on the worker of the Raft owner.
+pub(crate) fn beside_raft(name: &'static str) -> FiberBuilder {
+    FiberBuilder::new().name(name).worker(0)
 }
 
 /// Calls `work` for all items at the same time, on fibers of this worker.

@@ -131,13 +131,6 @@ impl Received {
         Received { input: Arc::clone(input), command, call: OnceLock::new() }
     }
 
-    /// Becomes another command of the same input.
-    #[inline(always)]
-    pub fn turn_to(&mut self, command: Checked) {
-        self.command = command;
-        drop(self.call.take());
-    }
-
     #[inline]
     pub fn words(&self) -> impl ExactSizeIterator<Item = &[u8]> {
         self.spans().iter().map(|span| &self.input.bytes[span.range()])

@@ -346,11 +346,12 @@ impl NodeApi for Api {
     }
 
     fn run_in(&self, shard: Option<ShardId>, program: Program, deadline: Instant) -> ProgramAnswer {
+        let options = RequestOptions { is_shared: true, ..RequestOptions::until(deadline) };
         match shard {
-            None => self.shards.run_here(program, deadline),
+            None => self.shards.run_here(program, options),
             // Until the node has the map, it would take any shard for its own.
             Some(_) if self.group.store.routes().is_none() => Err(Error::refused(Refusal::Starting)),
-            Some(shard) => self.shards.run_in(shard, &[program], RequestOptions::until(deadline)).remove(0),
+            Some(shard) => self.shards.run_in(shard, &[program], options).remove(0),
         }
     }
 

@@ -71,6 +71,7 @@ use crate::forward::barrier::ReadBarrier;
 use crate::forward::clients::Clients;
 use crate::forward::dispatcher::Dispatcher;
 use crate::forward::forwarder::Forwarder;
+use crate::forward::gatherer::Gatherer;
 use crate::forward::in_flight::InFlight;
 use crate::forward::leaders::LeaderCache;
 use crate::forward::reads::FollowerReads;
@@ -214,7 +215,8 @@ impl Node {
         let barrier = ReadBarrier::new(&config, &peers, &group, &members, &forwarder);
         let dispatcher = Dispatcher::new(&config, &peers, &group, &clients, &leaders, &forwarder, &reads);
         let scanner = Scanner::new(&peers, &group, &forwarder, &barrier);
-        let shards = Shards::new(&group, Arc::<Dispatcher>::clone(&dispatcher));
+        let gatherer = Gatherer { group: Arc::clone(&group), dispatcher: Arc::clone(&dispatcher) };
+        let shards = Shards::new(&group, Arc::new(gatherer));
         let clerks = ClerkRouter::new(&config, &group, &shards, &forwarder, &dispatcher);
         let auth = Auth::new(&group, &dispatcher, exposure);
         let certificates = Certificates::new(tls);

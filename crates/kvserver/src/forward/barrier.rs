@@ -15,7 +15,7 @@ use raft_core::core::{NodeId, Role};
 use super::batch::Batch;
 use super::forwarder::Forwarder;
 use crate::conf::{Config, LeaseUse};
-use crate::group::{Forwarding, Group, RequestOptions};
+use crate::group::{Forwarding, Group, Operations, RequestOptions};
 use crate::peers::connections::Peers;
 use crate::peers::view::MemberView;
 
@@ -144,7 +144,7 @@ impl ReadBarrier {
         let began = time::now();
         let options = RequestOptions::new(deadline, 1, ReadMode::Configured, Forwarding::Off);
         let batch = Batch {
-            operations: &[Request::Read(Read::Count)],
+            operations: Operations::from(&[Request::Read(Read::Count)]),
             group: &self.group,
             peers: &self.peers,
             frame_bytes: self.config.settings.max_frame_bytes,

@@ -21,7 +21,7 @@ use super::decision::{Retry, errors_after_loss, needs_other_leader};
 use super::forwarder::{LeaderCall, LeaderRequest};
 use super::in_flight::Callee;
 use super::programs::{Writing, forward};
-use crate::group::{Answer, Group, Operation, RequestOptions};
+use crate::group::{Answer, Group, Operation, Operations, RequestOptions};
 use crate::hazards::Hazards;
 use crate::peers::connections::Peers;
 
@@ -204,7 +204,7 @@ fn common_refusal<T>(answers: &[Result<T, Error>]) -> Option<Error> {
 /// Operations that fit into one call. The leader answers the first of them. There are no answers if
 /// it has died before any of them had an effect, another node leads, and none of them is a script.
 pub(crate) struct Batch<'a, T> {
-    pub(crate) operations: &'a [T],
+    pub(crate) operations: Operations<'a, T>,
     pub(crate) group: &'a Group,
     pub(crate) peers: &'a Peers,
     pub(crate) frame_bytes: usize,
@@ -221,13 +221,13 @@ impl<T: Routed> LeaderRequest for Batch<'_, T> {
     }
 
     fn local(&self, options: RequestOptions) -> Result<Vec<Answer<T>>, Error> {
-        let batch = match (self.admit)() {
-            Ok(count) => &self.operations[..count],
+        let count = match (self.admit)() {
+            Ok(count) => count,
             Err(error) => return Ok(vec![Err(error)]),
         };
-        match self.group.execute(batch, options) {
+        match self.group.execute(self.operations.prefix(count), options) {
             Err(error) if !needs_other_leader(&error) => {
-                Ok(failed(batch, &error, Error::refused(Refusal::Skipped)))
+                Ok(failed(&self.operations[..count], &error, Error::refused(Refusal::Skipped)))
             }
             result => result,
         }
@@ -304,7 +304,7 @@ fn completed<T: Routed>(batch: &[T], mut answers: Vec<Answer<T>>, refusal: &Erro
 
 /// The answers to a batch that has failed as a whole. A read without a script is never in doubt: it
 /// gets `for_reads` in place of an unknown outcome.
-pub(crate) fn failed<T: Routed>(batch: &[T], error: &Error, for_reads: Error) -> Vec<Answer<T>> {
+fn failed<T: Routed>(batch: &[T], error: &Error, for_reads: Error) -> Vec<Answer<T>> {
     let is_unknown = matches!(error, Error::OutcomeUnknown { .. });
     let is_plain_read = |operation: &T| !operation.needs().writes && !operation.runs_lua();
     let error = |operation: &T| if is_unknown && is_plain_read(operation) { &for_reads } else { error };

@@ -37,9 +37,15 @@ impl Clients {
     /// Whether a client has closed its connection while its batch has waited, from `since` on.
     #[inline]
     pub(crate) fn has_left(&self, client: u64, since: Instant) -> bool {
+        self.has_any_left([client].into_iter(), since)
+    }
+
+    /// Whether one of `clients` [has left](Clients::has_left).
+    #[inline]
+    pub(super) fn has_any_left(&self, mut clients: impl Iterator<Item = u64>, since: Instant) -> bool {
         let now = time::recent();
         let has_waited = (now > since && self.is_wait(since, now)) || self.group.freezes.is_recent(now);
-        has_waited && self.has_closed(client)
+        has_waited && clients.any(|client| self.has_closed(client))
     }
 
     #[inline(never)]

@@ -6,7 +6,7 @@ use std::time::{Duration, Instant};
 
 use bytes::Bytes;
 use fiber_runtime::time;
-use kv_protocol::command::{APPLICATION_VERSION, Error, Program, Refusal};
+use kv_protocol::command::{APPLICATION_VERSION, Error, Refusal};
 use kv_protocol::slots::ShardId;
 use kv_protocol::wire::proto::{KvShardsClient, RelayRequest, RelayResponse, ShardsRequest};
 use kv_protocol::wire::shards::{describe, fetch_events};
@@ -16,10 +16,10 @@ use kv_store::keyspace::relay;
 use super::batch::{Batch, Routed};
 use super::clients::Clients;
 use super::forwarder::{Destination, Forwarder};
-use super::leaders::{LeaderCache, identity};
+use super::leaders::LeaderCache;
 use super::reads::FollowerReads;
 use crate::conf::Config;
-use crate::group::{Answer, Group, RequestOptions};
+use crate::group::{Answer, Group, Operations, RequestOptions};
 use crate::peers::connections::{DESCRIBE_TIME, Peers};
 
 /// Time for a task. A node that dies meanwhile ends the call by itself.
@@ -59,34 +59,7 @@ impl Dispatcher {
     /// Executes the first requests or programs of a batch; see
     /// [`NodeApi::execute`](crate::api::NodeApi::execute).
     pub(crate) fn execute_first<T: Routed>(&self, batch: &[T], options: RequestOptions) -> Vec<Answer<T>> {
-        let part = match self.fitting(batch) {
-            Ok([]) => return Vec::new(),
-            Ok(part) => part,
-            Err(problem) => return vec![Err(problem)],
-        };
-        let mut answers = match self.reads.read_as_follower(part, options) {
-            Some(answers) if !answers.is_empty() => answers,
-            _ => self
-                .send_batch(Destination::Own, part, options)
-                .unwrap_or_else(|error| vec![Err(error); part.len()]),
-        };
-        if matches!(answers.last(), Some(Err(Error::NotExecuted { .. } | Error::OutcomeUnknown { .. }))) {
-            let limits = self.config.settings.limits();
-            let skipped = |operation: &T| operation.check(&limits).and(Err(Error::refused(Refusal::Skipped)));
-            answers.extend(batch[answers.len()..].iter().map(skipped));
-        }
-        answers
-    }
-
-    /// The same for programs that the router has given to the own shard.
-    pub(crate) fn execute_routed(
-        &self,
-        batch: &[Program],
-        mut options: RequestOptions,
-    ) -> Vec<Answer<Program>> {
-        options.origin.shard =
-            self.group.store.routes().map_or(0, |it| identity(it.own.cluster, it.own.shard));
-        self.execute_first(batch, options)
+        self.execute_at(Destination::Own, batch, options, time::recent())
     }
 
     /// Has another shard execute the first operations of a batch, at least one.
@@ -96,29 +69,74 @@ impl Dispatcher {
         batch: &[T],
         options: RequestOptions,
     ) -> Vec<Answer<T>> {
-        let answers =
-            self.fitting(batch).and_then(|part| self.send_batch(Destination::Shard(shard), part, options));
-        answers.unwrap_or_else(|error| vec![Err(error)])
+        self.execute_at(Destination::Shard(shard), batch, options, time::recent())
     }
 
-    #[inline(always)]
-    fn send_batch<T: Routed>(
+    /// Executes the first operations of a batch whose client has waited since `began`.
+    pub(super) fn execute_at<T: Routed>(
         &self,
         to: Destination,
-        operations: &[T],
+        batch: &[T],
         options: RequestOptions,
+        began: Instant,
+    ) -> Vec<Answer<T>> {
+        let refusal = || self.clients.has_left(options.origin.client, began).then_some(Refusal::NoLeader);
+        self.complete(to, batch, self.dispatch(to, &batch.into(), options, &refusal))
+    }
+
+    /// Turns the result of [`Dispatcher::dispatch`] into the answers to a batch. In the own shard,
+    /// all operations after a transient error are skipped.
+    #[inline]
+    pub(super) fn complete<T: Routed>(
+        &self,
+        to: Destination,
+        batch: &[T],
+        result: Result<Vec<Answer<T>>, Error>,
+    ) -> Vec<Answer<T>> {
+        if to != Destination::Own {
+            return result.unwrap_or_else(|error| vec![Err(error)]);
+        }
+        let mut answers = result.unwrap_or_else(|error| match self.fitting(batch) {
+            Ok(part) => vec![Err(error); part.len()],
+            Err(problem) => vec![Err(problem)],
+        });
+        if matches!(answers.last(), Some(Err(error)) if error.is_transient()) {
+            let limits = self.config.settings.limits();
+            let skipped = |operation: &T| operation.check(&limits).and(Err(Error::refused(Refusal::Skipped)));
+            answers.extend(batch[answers.len()..].iter().map(skipped));
+        }
+        answers
+    }
+
+    /// Has a shard answer the first `operations`. If `refusal` returns a reason before an attempt,
+    /// the first operation gets that, and none is executed.
+    ///
+    /// # Errors
+    /// The shard has taken none of them.
+    pub(super) fn dispatch<T: Routed>(
+        &self,
+        to: Destination,
+        operations: &Operations<'_, T>,
+        options: RequestOptions,
+        refusal: &dyn Fn() -> Option<Refusal>,
     ) -> Result<Vec<Answer<T>>, Error> {
-        let began = time::recent();
+        let part = match self.fitting(operations) {
+            Ok([]) => return Ok(Vec::new()),
+            Ok(part) => part,
+            Err(problem) => return Ok(vec![Err(problem)]),
+        };
+        if to == Destination::Own
+            && let Some(answers) = self.reads.read_as_follower(part, options).filter(|it| !it.is_empty())
+        {
+            return Ok(answers);
+        }
         let admit = || {
             // The node may join a cluster with older members between two attempts.
-            let understood = if to == Destination::Own { self.understood(operations)? } else { operations };
-            if self.clients.has_left(options.origin.client, began) {
-                return Err(Error::refused(Refusal::NoLeader));
-            }
-            Ok(understood.len())
+            let understood = if to == Destination::Own { self.understood(part)? } else { part };
+            refusal().map_or(Ok(understood.len()), |reason| Err(Error::refused(reason)))
         };
         let batch = Batch {
-            operations,
+            operations: operations.prefix(part.len()),
             group: &self.group,
             peers: &self.peers,
             frame_bytes: self.config.settings.max_frame_bytes,

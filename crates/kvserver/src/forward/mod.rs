@@ -1,8 +1,8 @@
 //! The way of a batch from the router to the leader of one shard.
 //!
 //! ```text
-//!   dispatcher ──► reads: a follower answers by itself
-//!              └─► batch ──► forwarder ──► the own group, or programs ──► another node
+//!   gatherer ──► dispatcher ──► reads: a follower answers by itself
+//!                           └─► batch ──► forwarder ──► the own group, or programs ──► another node
 //! ```
 //!
 //! The forwarder finds other shards through `leaders`. After a failure, `decision` chooses between
@@ -14,6 +14,7 @@ pub(crate) mod clients;
 pub(crate) mod decision;
 pub(crate) mod dispatcher;
 pub(crate) mod forwarder;
+pub(crate) mod gatherer;
 pub(crate) mod in_flight;
 pub(crate) mod leaders;
 pub(crate) mod programs;

@@ -8,16 +8,16 @@
 //! Apply stores the changes that the executor has made, once their entries are committed.
 //! When the pending entries have allocated their share of the budget, the executor waits for apply.
 
-mod replier;
+mod old_members;
+mod replies;
 mod room;
 pub(super) mod task;
 
 use std::collections::VecDeque;
 use std::sync::Arc;
-use std::sync::atomic::Ordering;
 use std::time::{Duration, Instant};
 
-use fiber_runtime::sync::channel::{self, RecvTimeoutError, Sender};
+use fiber_runtime::sync::channel::RecvTimeoutError;
 use fiber_runtime::{OffloadThread, time};
 use kv_protocol::command::effect::Effect;
 use kv_protocol::command::events::{EVENTS_SETTING, Events};
@@ -26,23 +26,23 @@ use kv_protocol::command::since::{EFFECTS_SINCE, KEPT_REPLIES_SINCE, TYPES_SINCE
 use kv_protocol::command::stop::Stop;
 use kv_protocol::command::{Error, Origin, Program, Refusal};
 use kv_store::budget::{Budget, Charge, Part};
-use kv_store::keyspace::write_batch::MAX_WORK;
 use kv_store::keyspace::{Bounds, ChangeSet, Pending, Store, SubscriberCounts, Usage, WriteBatch};
 use kv_store::machine::KvMachine;
 use kv_store::pace::{self, Work};
+use kv_store::redis;
 use kv_store::tunable::Tunable;
-use kv_store::{legacy, redis};
 use raft_core::core::{EntryId, Packer, Term};
 use raft_core::replica::Appender;
 
 use super::eviction::Policy;
-use super::operation::{Answer, Operation, Operations};
+use super::operation::{Answer, Operation};
 use super::presence::BlockedClients;
 use super::scripts::{Context, Texts};
-use super::{Group, MAX_WAITING, from_read};
+use super::{Group, from_read};
 use crate::date::CLOCK;
 use crate::runtime;
-use replier::{Executed, answer_batches};
+use old_members::Speculation;
+use replies::{Executed, Replies};
 use room::Room;
 use task::{Head, JobError, Task};
 
@@ -74,13 +74,12 @@ struct Pipeline {
     pending: Pending,
     /// The time of the log after the last entry.
     time: u64,
-    /// An opaque operation is pending: the log may give it another outcome than the executor did.
-    is_speculative: bool,
+    speculation: Speculation,
 }
 
 struct Executor<'a> {
     group: &'a Group,
-    batches: Sender<Executed>,
+    replies: Arc<Replies>,
     pipeline: Option<Pipeline>,
     pipelines: u64,
     room: Room,
@@ -99,15 +98,10 @@ struct Executor<'a> {
 
 /// Executes jobs until the queue is closed.
 pub(super) fn run(group: &Group) {
-    let (batches, executed) = channel::bounded(MAX_WAITING);
     let queue = &group.queue;
-    let has_failed = Arc::clone(&group.has_failed);
-    let signs = Arc::clone(&group.signs);
-    let reply = move || answer_batches(&executed, &has_failed, &signs);
-    runtime::beside_executor().name("replier").spawn(reply).detach();
     let mut executor = Executor {
         group,
-        batches,
+        replies: Replies::new(&group.signs),
         pipeline: None,
         pipelines: 0,
         room: Room::default(),
@@ -174,7 +168,7 @@ impl Executor<'_> {
             return Ok(());
         }
         let epoch = Some((pipeline.appender.next().term, version));
-        let has_failed = group.has_failed.swap(false, Ordering::Relaxed);
+        let has_failed = self.replies.take_failure();
         if has_failed || self.epoch != epoch {
             self.blocked_clients =
                 BlockedClients::new(group.store.receipts.base(), version >= KEPT_REPLIES_SINCE);
@@ -199,7 +193,7 @@ impl Executor<'_> {
                 operations = MAX_PROGRAMS.min(operations + head.operations);
                 payload_bytes += head.payload_bytes;
             }
-            let Pipeline { number, appender, pending, time, is_speculative } = &mut pipeline;
+            let Pipeline { number, appender, pending, time, speculation } = &mut pipeline;
             let mut execute = || {
                 let write_batch = WriteBatch::for_reads(&pin, &summary, now, bounds).for_writes(
                     pending,
@@ -215,7 +209,7 @@ impl Executor<'_> {
                 }
                 let output = Output {
                     appender,
-                    batches: &self.batches,
+                    replies: &self.replies,
                     pipeline: *number,
                     jobs: Vec::with_capacity(jobs.len()),
                     entries: &mut self.entries,
@@ -235,7 +229,7 @@ impl Executor<'_> {
                     full_disk,
                     entry_bytes,
                     time,
-                    is_speculative,
+                    speculation,
                 }
                 .run(jobs);
             };
@@ -267,15 +261,15 @@ impl Executor<'_> {
                 .take_if(|pipeline| pipeline.appender.is_broken() || pipeline.appender.next().term != term);
             match &mut self.pipeline {
                 Some(pipeline) => {
-                    pipeline.is_speculative = pipeline.is_speculative
-                        && store.summary().applied_index + 1 < pipeline.appender.next().index;
+                    pipeline.speculation.advance(store, pipeline.appender.next().index);
                     let serving_bytes = if self.blocked_clients.has_ready() { SERVING_BYTES } else { 0 };
                     if pipeline.pending.allocated_bytes() >= most_pending {
                         pipeline.pending.advance(store.view().published());
                     }
                     let has_room = pipeline.pending.allocated_bytes() < most_pending
+                        && self.replies.has_room()
                         && pipeline.appender.has_room(head.operations, head.payload_bytes + serving_bytes);
-                    if has_room && (!pipeline.is_speculative || may_speculate(head.is_opaque, version)) {
+                    if has_room && pipeline.speculation.admits(head.is_opaque, version) {
                         return Ok(self.pipeline.take().expect("it is there"));
                     }
                 }
@@ -287,13 +281,16 @@ impl Executor<'_> {
                     let summary = store.summary();
                     if summary.applied_index >= last {
                         self.pipelines += 1;
-                        let appender = replica.append_at(EntryId { term, index: summary.applied_index + 1 });
+                        let replies = Arc::clone(&self.replies);
+                        let appender = replica
+                            .append_at(EntryId { term, index: summary.applied_index + 1 })
+                            .on_outcome(move || replies.answer_decided());
                         self.pipeline = Some(Pipeline {
                             number: self.pipelines,
                             appender,
                             pending: Pending::default(),
                             time: summary.time,
-                            is_speculative: false,
+                            speculation: Speculation::default(),
                         });
                         continue;
                     }
@@ -310,11 +307,6 @@ impl Executor<'_> {
             time::sleep(PAUSE);
         }
     }
-}
-
-/// Whether an operation may be executed speculatively, because the log decides about it, too.
-fn may_speculate(is_opaque: bool, version: u16) -> bool {
-    is_opaque && version < EFFECTS_SINCE
 }
 
 /// What an operation has added to the log.
@@ -346,7 +338,7 @@ pub(super) struct JobBatch<'a> {
     /// The longest entry.
     entry_bytes: usize,
     time: &'a mut u64,
-    is_speculative: &'a mut bool,
+    speculation: &'a mut Speculation,
 }
 
 impl JobBatch<'_> {
@@ -400,17 +392,17 @@ impl JobBatch<'_> {
     /// Whether an operation may see the pending changes, overtakes no blocked client, and need not
     /// wait for apply or for eviction.
     pub(super) fn takes(&self, is_opaque: bool) -> bool {
-        (!*self.is_speculative || may_speculate(is_opaque, self.version))
+        self.speculation.admits(is_opaque, self.version)
             && !self.blocked_clients.has_ready()
             && self.write_batch.pending_bytes() < self.budget().share()
             && !self.room.is_behind
     }
 
-    /// Prefetches the keys of `operations` from `first` on, if the last operation has read the
-    /// store: a client mostly repeats one command.
-    pub(super) fn prefetch(&self, operations: &impl Operations, first: usize) {
+    /// Prefetches the keys of the next `operations`, if the last operation has read the store: a
+    /// client mostly repeats one command.
+    pub(super) fn prefetch<T: Operation>(&self, operations: &[T]) {
         if self.write_batch.has_looked_up() {
-            operations.prefetch(&self.write_batch, first);
+            T::prefetch(&self.write_batch, operations);
         }
     }
 
@@ -597,48 +589,12 @@ impl JobBatch<'_> {
         self.append(None, || operation.only_consumes());
         Appended::Entry
     }
-
-    /// Queues an entry that members before 0.3.0 understand, in place of the write batch's.
-    #[cold]
-    fn append_old<T: Operation>(
-        &mut self,
-        operation: &T,
-        answer: &mut Answer<T>,
-        is_refused: bool,
-    ) -> Appended {
-        let write_batch = &self.write_batch;
-        let time = write_batch.time();
-        let command = if is_refused || answer.is_err() { None } else { operation.old_command(answer) };
-        let entry = match command {
-            Some(command) => {
-                Ok(legacy::write_entry(self.version, time, write_batch.bounds().value_bytes, command))
-            }
-            None if write_batch.remembers() => return Appended::Nothing,
-            None => legacy::effects_entry(self.version, time, write_batch.entry().expect("it has effects")),
-        };
-        let entry = entry.and_then(|entry| {
-            let fits = entry.len() <= self.entry_bytes && write_batch.work() <= MAX_WORK;
-            if fits { Ok(entry) } else { Err(Stop::Effects) }
-        });
-        let position = match entry {
-            Ok(entry) => self.append(Some(&entry), || operation.only_consumes()),
-            Err(stop) => {
-                *answer = operation.stopped(stop);
-                return Appended::Nothing;
-            }
-        };
-        if command.is_none() || !operation.is_opaque() {
-            return Appended::Entry;
-        }
-        *self.is_speculative = true;
-        Appended::Opaque(position)
-    }
 }
 
 /// The jobs and entries of a batch that are not queued yet.
 struct Output<'a> {
     appender: &'a mut Appender<KvMachine>,
-    batches: &'a Sender<Executed>,
+    replies: &'a Replies,
     pipeline: u64,
     jobs: Vec<Box<dyn Task>>,
     entries: &'a mut Packer,
@@ -697,7 +653,6 @@ impl Output<'_> {
         let next = self.appender.next();
         let write_batches =
             self.store.budget.charge(Part::WriteBatches).of(std::mem::take(&mut self.allocated));
-        // Without a replier the node stops, and the clients learn that.
-        let _ = self.batches.send(Executed { jobs, appending, write_batches, pipeline: self.pipeline, next });
+        self.replies.add(Executed { jobs, appending, write_batches, pipeline: self.pipeline, next });
     }
 }

@@ -1,8 +1,9 @@
-//! A job is a client's list of operations on its way through the executor. Its answers wait for the
-//! commit of its batch, errors too: they show a state that may never be committed.
+//! A job is a list of operations on its way through the executor. Its answers wait for the commit
+//! of its batch, errors too: they show a state that may never be committed.
 
 mod mailbox;
 
+use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use fiber_rpc::trace::TraceContext;
@@ -25,12 +26,16 @@ const TURN: Duration = Duration::from_millis(100);
 /// A job without scripts reads the clock only after so much work.
 const TIMED_WORK: usize = 256 << 10;
 
+/// The number of operations whose keys are loaded into the cache at a time.
+const PREFETCHED: usize = 32;
+
 /// The answers, and the term of [`End::Unconfirmed`].
 type Finished<T> = Result<(Vec<Answer<T>>, Option<Term>), JobError>;
 
-pub(super) struct Job<T: Operation, O> {
+pub(super) struct Job<T: Operation> {
     head: Head,
-    operations: O,
+    /// The job has the first [`Head::operations`] of them.
+    operations: Arc<Vec<T>>,
     reply_bytes: usize,
     answers: Vec<Answer<T>>,
     /// For the answers, if they are not small.
@@ -44,17 +49,17 @@ pub(super) struct Job<T: Operation, O> {
 /// The client's end of a job.
 pub(super) struct JobHandle<T: Operation>(mailbox::Receiver<Finished<T>>);
 
-impl<T: Operation, O: Operations<Operation = T>> Job<T, O> {
+impl<T: Operation> Job<T> {
     #[inline(always)]
     pub(super) fn new(
-        mut operations: O,
+        operations: &Operations<'_, T>,
         needs_lua: bool,
         RequestOptions { deadline, reply_bytes, origin, .. }: RequestOptions,
-    ) -> (Box<Job<T, O>>, JobHandle<T>) {
+    ) -> (Box<Job<T>>, JobHandle<T>) {
         let (reply, client) = mailbox::new();
         let answers = Vec::with_capacity(operations.len());
         let arrived = time::recent();
-        let payload_bytes = operations.payload_bytes();
+        let payload_bytes = operations.iter().map(T::payload_bytes).sum();
         let trace = TraceContext::current().map(Box::new);
         // With the memory at hand, the job is not built on the stack and then copied.
         let memory = Box::new_uninit();
@@ -65,11 +70,11 @@ impl<T: Operation, O: Operations<Operation = T>> Job<T, O> {
                 needs_lua,
                 operations: operations.len(),
                 payload_bytes,
-                is_opaque: operations.get(0).is_opaque(),
+                is_opaque: operations[0].is_opaque(),
                 origin,
                 trace,
             },
-            operations,
+            operations: operations.to_owner(),
             reply_bytes,
             answers,
             charge: None,
@@ -81,7 +86,7 @@ impl<T: Operation, O: Operations<Operation = T>> Job<T, O> {
     }
 }
 
-impl<T: Operation, O: Operations<Operation = T> + Send> Task for Job<T, O> {
+impl<T: Operation> Task for Job<T> {
     fn head(&self) -> &Head {
         &self.head
     }
@@ -105,11 +110,11 @@ impl<T: Operation, O: Operations<Operation = T> + Send> Task for Job<T, O> {
             return self.answers.push(Err(Error::refused(Refusal::DeadlineExceeded)));
         }
         let reply_bytes = batch.budget().batch_bytes(self.reply_bytes);
-        for position in 0..self.operations.len() {
-            if position == 1 {
-                batch.prefetch(&self.operations, 1);
+        let operations = &self.operations[..self.head.operations];
+        for (position, operation) in operations.iter().enumerate() {
+            if position % PREFETCHED == 1 {
+                batch.prefetch(&operations[position..operations.len().min(position + PREFETCHED)]);
             }
-            let operation = self.operations.get(position);
             let is_timed = self.head.needs_lua || work >= TIMED_WORK;
             let is_long = work >= TURN_WORK || (is_timed && time::now() >= began + TURN);
             if position > 0 && (bytes >= reply_bytes || is_long || !batch.takes(operation.is_opaque())) {
@@ -131,7 +136,7 @@ impl<T: Operation, O: Operations<Operation = T> + Send> Task for Job<T, O> {
                 break;
             }
         }
-        assert!(!self.answers.is_empty(), "none of {} operations was executed", self.operations.len());
+        assert!(!self.answers.is_empty(), "none of {} operations was executed", operations.len());
         if bytes >= SMALL_BYTES {
             self.charge = Some(batch.charge_answers(self.answers.iter().map(T::answer_memory).sum()));
         }

@@ -2,13 +2,13 @@
 //! write once, and answers reads.
 //!
 //! ```text
-//!   batch with a write ──► queue ──► executor ──► entries ──► log ──► apply
-//!                                        └── answers ──► replier ◄── committed ──► client
+//!   batch with a write ──► queue ──► executor ──► entries ──► log ──► apply ──► client
+//!                                        └────────── answers ───────────┘
 //!   batch of reads ──► read barrier ──► pinned revision ──► client
 //! ```
 //!
 //! - `executor`: one order for all writes, over the changes that are not applied yet.
-//! - `job`: a batch on its way through the executor. `commands`: that of a connection.
+//! - `job`: a batch on its way through the executor.
 //! - `operation`: what programs and the requests of clerks have in common; `requests`: the latter
 //!   as commands.
 //! - `reads`: batches without a write. `scripts`: what runs Lua, and stops it.
@@ -21,8 +21,6 @@
 mod budget;
 
 mod clock;
-
-mod commands;
 
 mod eviction;
 
@@ -90,10 +88,10 @@ use clock::Clock;
 use executor::task::{JobError, Task};
 use job::Job;
 use load::Load;
-use operation::{BackgroundTask, Operations};
+use operation::BackgroundTask;
 
 pub(crate) use expiry::PERIOD as EXPIRY_PERIOD;
-pub(crate) use operation::{Answer, List, Operation};
+pub(crate) use operation::{Answer, Operation, Operations};
 pub(crate) use options::{Forwarding, RequestOptions};
 pub(crate) use presence::Sockets;
 pub(crate) use scripts::Scripts;
@@ -186,8 +184,6 @@ pub(crate) struct Group {
     pub(crate) redis_replicas: redis_replicas::RedisReplicas,
     /// See [`Group::round_trip`], in microseconds.
     round_trip_us: AtomicU64,
-    /// A batch has failed, so the clients that it has served are not served.
-    has_failed: Arc<AtomicBool>,
     signs: Arc<watchdog::Signs>,
     /// As of the last batch.
     blocked_clients: Spin<presence::Counts>,
@@ -227,14 +223,13 @@ impl Group {
             permits: Default::default(),
             sockets: Arc::default(),
             round_trip_us: AtomicU64::new(0),
-            has_failed: Arc::default(),
             signs: Arc::default(),
             blocked_clients: Spin::default(),
         });
         crate::panics::fail_simulation_on_panic();
         runtime::start_reclaimer();
         let fibers: [(_, fn(&Group)); 8] = [
-            (runtime::beside_executor().name("executor"), executor::run),
+            (runtime::beside_raft("executor"), executor::run),
             (runtime::in_background("keep-time"), clock::keep_time),
             (runtime::in_background("budget"), budget::keep_current),
             (runtime::in_background("expiry"), expiry::remove_keys),
@@ -352,25 +347,26 @@ impl Group {
     ///
     /// # Errors
     /// [`Error::OutcomeUnknown`] if any of the batch may take effect, otherwise why none does.
-    pub(crate) fn execute<T: Operation>(
+    pub(crate) fn execute<'a, T: Operation>(
         &self,
-        mut batch: &[T],
+        batch: impl Into<Operations<'a, T>>,
         options: RequestOptions,
     ) -> Result<Vec<Answer<T>>, Error> {
         let needs_of = |batch: &[T]| batch.iter().map(T::needs).fold(Needs::default(), Needs::with);
-        let mut needs = needs_of(batch);
+        let mut batch = batch.into();
+        let mut needs = needs_of(&batch);
         if needs.lua
             && let Some(answer) = batch[0].answer_at_once(&self.scripts)
         {
             return Ok(vec![Ok(answer)]);
         }
-        let together = T::together(batch, needs);
+        let together = T::together(&batch, needs);
         if together < batch.len() {
-            batch = &batch[..together];
-            needs = needs_of(batch);
+            batch = batch.prefix(together);
+            needs = needs_of(&batch);
         }
         let Needs { writes, lua } = needs;
-        if !writes && let Some(answers) = T::read(self, batch, lua, options)? {
+        if !writes && let Some(answers) = T::read(self, &batch, lua, options)? {
             return Ok(answers);
         }
         if let Some((slots, pause)) = self.store.capture.throttle()
@@ -378,7 +374,7 @@ impl Group {
         {
             time::sleep(pause);
         }
-        self.write(batch, lua, options)
+        self.write(&batch, lua, options)
     }
 
     /// Gives the log the leader's time, in `entries` entries. Each removes some expired keys.
@@ -386,7 +382,7 @@ impl Group {
     /// # Errors
     /// Never [`Error::OutcomeUnknown`]: it may be repeated.
     fn log_time(&self, entries: usize, deadline: Instant) -> Result<(), Error> {
-        match self.write(&vec![BackgroundTask::Time; entries], false, RequestOptions::until(deadline)) {
+        match self.execute(&vec![BackgroundTask::Time; entries], RequestOptions::until(deadline)) {
             Err(Error::OutcomeUnknown { .. }) => Err(Error::refused(Refusal::DeadlineExceeded)),
             result => result.map(drop),
         }
@@ -395,12 +391,12 @@ impl Group {
     /// Sends a batch through the executor.
     fn write<T: Operation>(
         &self,
-        batch: &[T],
+        batch: &Operations<'_, T>,
         needs_lua: bool,
         options: RequestOptions,
     ) -> Result<Vec<Answer<T>>, Error> {
         loop {
-            if let Some(answers) = self.write_once(List(batch.to_vec()), needs_lua, options)? {
+            if let Some(answers) = self.write_once(batch, needs_lua, options)? {
                 return Ok(answers);
             }
             if time::now() >= options.deadline {
@@ -411,9 +407,9 @@ impl Group {
 
     /// One attempt of [`Group::write`]. `None` if it has no effect, and may be made again.
     #[inline(always)]
-    pub(crate) fn write_once<T: Operation>(
+    fn write_once<T: Operation>(
         &self,
-        operations: impl Operations<Operation = T> + Send + 'static,
+        operations: &Operations<'_, T>,
         needs_lua: bool,
         options: RequestOptions,
     ) -> Result<Option<Vec<Answer<T>>>, Error> {
@@ -440,7 +436,7 @@ impl Group {
 
     /// Queues a background task unless the queue is full, and does not wait for it.
     fn try_queue(&self, task: BackgroundTask, options: RequestOptions) {
-        let (job, _) = Job::new(List(vec![task]), false, options);
+        let (job, _) = Job::new(&Operations::from(&[task]), false, options);
         let _ = self.jobs.try_send(job);
     }
 }

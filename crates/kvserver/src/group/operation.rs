@@ -2,6 +2,7 @@
 //! tasks.
 
 use std::ops::Deref;
+use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
@@ -127,42 +128,40 @@ pub(crate) trait Operation: Clone + Send + Sync + 'static {
     }
 }
 
-/// The operations of a job or a read.
-pub(crate) trait Operations {
-    type Operation: Operation;
-
-    fn len(&self) -> usize;
-
-    fn get(&mut self, position: usize) -> &Self::Operation;
-
-    /// The sum of [`Operation::payload_bytes`].
-    fn payload_bytes(&self) -> usize;
-
-    /// [`Operation::prefetch`] for those from a position on.
-    fn prefetch(&self, write_batch: &WriteBatch<'_>, first: usize);
+/// A list of operations. A job of the executor shares it if it has an owner, and else copies it.
+pub(crate) struct Operations<'a, T> {
+    list: &'a [T],
+    /// Begins with `list`.
+    owner: Option<&'a Arc<Vec<T>>>,
 }
 
-/// Operations that are objects of their own.
-pub(crate) struct List<L>(pub(crate) L);
-
-impl<T: Operation, L: Deref<Target = [T]>> Operations for List<L> {
-    type Operation = T;
-
-    fn len(&self) -> usize {
-        self.0.len()
+impl<'a, T: Clone> Operations<'a, T> {
+    pub(crate) fn shared(owner: &'a Arc<Vec<T>>) -> Operations<'a, T> {
+        Operations { list: owner, owner: Some(owner) }
     }
 
-    #[inline(always)]
-    fn get(&mut self, position: usize) -> &T {
-        &self.0[position]
+    /// Returns the first `count` operations.
+    pub(crate) fn prefix(&self, count: usize) -> Operations<'a, T> {
+        Operations { list: &self.list[..count], owner: self.owner }
     }
 
-    fn payload_bytes(&self) -> usize {
-        self.0.iter().map(T::payload_bytes).sum()
+    /// Returns a list that begins with these operations.
+    pub(super) fn to_owner(&self) -> Arc<Vec<T>> {
+        self.owner.map_or_else(|| Arc::new(self.list.to_vec()), Arc::clone)
     }
+}
 
-    fn prefetch(&self, write_batch: &WriteBatch<'_>, first: usize) {
-        T::prefetch(write_batch, &self.0[first..]);
+impl<'a, T, L: AsRef<[T]> + ?Sized> From<&'a L> for Operations<'a, T> {
+    fn from(list: &'a L) -> Operations<'a, T> {
+        Operations { list: list.as_ref(), owner: None }
+    }
+}
+
+impl<T> Deref for Operations<'_, T> {
+    type Target = [T];
+
+    fn deref(&self) -> &[T] {
+        self.list
     }
 }
 
@@ -253,7 +252,7 @@ impl Operation for Program {
         now: u64,
         options: RequestOptions,
     ) -> Option<Vec<Answer<Program>>> {
-        group.read_once(&mut List(batch), &mut group.read_context(false, options), now, options)
+        group.read_once(batch, &mut group.read_context(false, options), now, options)
     }
 
     fn receipt(earlier: &[Answer<Program>], last: &Answer<Program>) -> Bytes {

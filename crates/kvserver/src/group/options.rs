@@ -13,6 +13,8 @@ pub(crate) struct RequestOptions {
     pub(crate) read_mode: ReadMode,
     pub(crate) forwarding: Forwarding,
     pub(crate) origin: Origin,
+    /// Whether the batch may share a job with the batches of other Redis clients.
+    pub(crate) is_shared: bool,
 }
 
 /// Whether a request that this node cannot execute may be sent on.
@@ -34,7 +36,14 @@ impl RequestOptions {
         read_mode: ReadMode,
         forwarding: Forwarding,
     ) -> RequestOptions {
-        RequestOptions { deadline, reply_bytes, read_mode, forwarding, origin: Origin::default() }
+        RequestOptions {
+            deadline,
+            reply_bytes,
+            read_mode,
+            forwarding,
+            origin: Origin::default(),
+            is_shared: false,
+        }
     }
 
     /// The options of a node's own requests.

@@ -17,7 +17,7 @@ use kv_store::contain::contain;
 use kv_store::keyspace::{View, WriteBatch};
 use kv_store::redis::WRONG_TYPE;
 
-use super::operation::{Answer, BackgroundTask, List, Operation, Operations};
+use super::operation::{Answer, BackgroundTask, Operation};
 use super::requests::NOT_ROUTED;
 use super::scripts::Context;
 use super::{Group, RequestOptions};
@@ -35,7 +35,7 @@ impl Group {
         let mut context = self.read_context(has_lua, options);
         self.confirm(deadline, options.read_mode)?;
         let now = self.now(deadline)?;
-        let mut read = || self.read_once(&mut List(batch), &mut context, now, options);
+        let mut read = || self.read_once(batch, &mut context, now, options);
         let mut attempt = || -> Result<_, Error> {
             if !has_lua {
                 return Ok(read());
@@ -61,18 +61,6 @@ impl Group {
         Ok(if context.has_missed { None } else { answers })
     }
 
-    /// Answers the first programs of a batch without writes and scripts. `None` if the log must get
-    /// the time first.
-    pub(crate) fn read_without_executor(
-        &self,
-        batch: &mut impl Operations<Operation = Program>,
-        options: RequestOptions,
-    ) -> Result<Option<Vec<Answer<Program>>>, Error> {
-        self.confirm(options.deadline, options.read_mode)?;
-        let now = self.now(options.deadline)?;
-        Ok(self.read_once(batch, &mut self.read_context(false, options), now, options))
-    }
-
     pub(super) fn read_context(&self, has_lua: bool, options: RequestOptions) -> Context<'_> {
         Context {
             scripts: &self.scripts,
@@ -89,7 +77,7 @@ impl Group {
     /// See [`Operation::read_applied`].
     pub(super) fn read_once(
         &self,
-        batch: &mut impl Operations<Operation = Program>,
+        batch: &[Program],
         context: &mut Context<'_>,
         now: u64,
         options: RequestOptions,
@@ -179,18 +167,17 @@ impl Group {
 fn execute(
     write_batch: &mut WriteBatch<'_>,
     context: &mut Context<'_>,
-    batch: &mut impl Operations<Operation = Program>,
+    batch: &[Program],
     budget: &Arc<Budget>,
     reply_bytes: usize,
 ) -> Vec<Answer<Program>> {
-    batch.prefetch(write_batch, 0);
+    write_batch.prefetch(batch);
     let mut answers = Vec::with_capacity(batch.len());
     let mut bytes = 0;
     // The memory of the answers so far: other fibers may run during the next program.
     let mut held = 0;
     let mut charge = None;
-    for position in 0..batch.len() {
-        let program = batch.get(position);
+    for program in batch {
         write_batch.restart_meter();
         if held >= SMALL_BYTES {
             charge.get_or_insert_with(|| budget.charge(Part::Replies)).set(held - held % SMALL_BYTES);

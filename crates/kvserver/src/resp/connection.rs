@@ -9,7 +9,6 @@
 mod identity;
 mod permit;
 
-mod direct;
 mod execute;
 
 mod failure;
@@ -26,7 +25,6 @@ mod subscribe;
 
 mod wait;
 
-use std::rc::Rc;
 use std::sync::Arc;
 use std::time::Instant;
 
@@ -37,7 +35,6 @@ use kv_store::redis::Spec;
 use super::access::{self, Login};
 use super::backlog::{self, Backlog};
 use super::client::Client;
-use super::combiner::Waiter;
 use super::decode::{Batch, Decoder};
 use super::encode::Output;
 use super::local::{Replies, Session};
@@ -97,7 +94,6 @@ pub(super) fn serve(server: &Arc<ServerState>, stream: &Stream, connection: &Con
         short_read: Vec::new(),
         spare: None,
         last_row: None,
-        waiter: Waiter::for_this_fiber(),
         partial: None,
         output: Output::new(),
         first_error: None,
@@ -140,7 +136,6 @@ struct Serving<'a> {
     spare: Option<Box<plan::Planned>>,
     /// The row of the last request, if that has gone to the node as a command of its own.
     last_row: Option<&'static Spec>,
-    waiter: Rc<Waiter>,
     /// When the request that is not complete began, and how many bytes of it have arrived.
     partial: Option<(Instant, usize)>,
     output: Output,

@@ -148,10 +148,6 @@ impl Batch {
         Checked::new(&self.input, self.requests[index], database, row, flags)
     }
 
-    pub(super) fn input(&self) -> &SharedInput {
-        &self.input
-    }
-
     /// Returns one of its commands as an object of its own.
     #[inline]
     pub(super) fn received(&self, command: Checked) -> Received {

@@ -8,7 +8,6 @@
 //!                              └─ local commands are answered in their place ─┘
 //! ```
 //!
-//! `combiner` makes one batch of the commands of many clients that send no pipelines.
 //!
 //! A client may send any number of requests before it reads the replies: `backlog` has what waits
 //! then, and its limits.
@@ -32,8 +31,6 @@ mod metrics;
 mod client;
 
 mod connection;
-
-mod combiner;
 
 mod pipeline;
 

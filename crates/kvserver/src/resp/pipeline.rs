@@ -50,11 +50,6 @@ impl Pipeline {
         }
     }
 
-    /// Whether its next request would get a deadline of its own.
-    pub(super) fn is_ready(&self) -> bool {
-        matches!(self, Pipeline::Ready)
-    }
-
     /// Executes one such request until the deadline, unless it is refused.
     pub(super) fn run<T>(
         &mut self,

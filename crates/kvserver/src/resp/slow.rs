@@ -2,7 +2,7 @@
 //!
 //! The time is that from the request to the node's answer, with the log and its syncs. Requests
 //! that the node executes together take the time of all of them; the first one stands for them. Of
-//! those that it [combines](super::combiner), it stands only for the fast ones.
+//! the fast commands of several clients that have waited at the same time, one is kept.
 
 use std::collections::VecDeque;
 use std::net::SocketAddr;

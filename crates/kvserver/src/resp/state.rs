@@ -12,7 +12,6 @@ use kv_store::redis::monitor::Monitors;
 
 use super::access::{Access, Login};
 use super::client::Client;
-use super::combiner::Combiner;
 use super::config::{Config, Timeouts};
 use super::hold::Hold;
 use super::metrics::Metrics;
@@ -51,8 +50,6 @@ pub(super) struct ServerState {
     pub(super) node: Arc<dyn NodeApi>,
     pub(super) config: Arc<Config>,
     pub(super) timeouts: Arc<Timeouts>,
-    /// There if the node has a Raft group.
-    pub(super) combiner: Option<Arc<Combiner>>,
     pub(super) settings: Arc<Settings>,
     pub(super) budget: Arc<Budget>,
     pub(super) metrics: Arc<Metrics>,
@@ -106,9 +103,6 @@ impl ServerState {
         let budget = group.map(|group| Arc::clone(group.current_budget())).unwrap_or_default();
         let config = Arc::new(config);
         let timeouts = Timeouts::new(&node, &config);
-        let combiner = group
-            .zip(node.settings())
-            .map(|(group, it)| Combiner::new(group, it.limits(), it.max_frame_bytes / 2));
         let settings = Arc::<Settings>::default();
         let metrics = Arc::new(Metrics::new(registry));
         let access = Access::new(&node, &timeouts);
@@ -153,7 +147,6 @@ impl ServerState {
             node,
             config,
             timeouts,
-            combiner,
             settings,
             budget,
             metrics,

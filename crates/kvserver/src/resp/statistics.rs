@@ -38,6 +38,8 @@ pub(crate) struct Statistics {
     metrics: Arc<Metrics>,
     listener: Arc<Listener<Client>>,
     pub(super) slow: SlowLog,
+    /// When the last fast command in the slow log began and ended.
+    last_wait: Spin<Option<[Instant; 2]>>,
     pub(super) latencies: Latencies,
     pub(super) errors: Errors,
     rate: Spin<Rate>,
@@ -58,6 +60,7 @@ impl Statistics {
             metrics: Arc::clone(metrics),
             listener: Arc::clone(listener),
             slow: SlowLog::default(),
+            last_wait: Spin::default(),
             latencies: Latencies::default(),
             errors: Errors::default(),
             rate: Spin::new(Rate { at: time::now(), commands: 0, per_second: 0 }),
@@ -100,6 +103,25 @@ impl Statistics {
     ) {
         self.latencies.count_call(spec, took, has_failed);
         self.note_if_slow(connection, spec, || words, took.as_nanos() as u64);
+    }
+
+    /// Notes the wait of a fast command. Returns whether the slow log has that wait already: one
+    /// whose beginning and end are closer to these than the threshold of the log.
+    #[inline]
+    pub(super) fn repeats_wait(&self, start: Instant, took_nanos: u64) -> bool {
+        let threshold_us = self.settings.get(Setting::SlowThreshold).cast_unsigned();
+        if took_nanos / 1000 < threshold_us {
+            return false;
+        }
+        let wait = [start, start + Duration::from_nanos(took_nanos)];
+        let is_near = |(a, b): (Instant, Instant)| a.max(b) - a.min(b) < Duration::from_micros(threshold_us);
+        self.last_wait.lock(|last| {
+            let repeats = last.is_some_and(|last| last.into_iter().zip(wait).all(is_near));
+            if !repeats {
+                *last = Some(wait);
+            }
+            repeats
+        })
     }
 
     /// Keeps a request in the slow log and as a spike, if it has taken long enough.

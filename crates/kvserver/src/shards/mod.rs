@@ -42,7 +42,8 @@ use kv_store::keyspace::RESERVED_DATABASE;
 use serde::{Deserialize, Serialize};
 
 use crate::attempts::Attempts;
-use crate::forward::dispatcher::Dispatcher;
+use crate::forward::forwarder::Destination;
+use crate::forward::gatherer::Gatherer;
 use crate::group::{Answer, Group, RequestOptions};
 use crate::runtime::spawn_for;
 use shared::KnownScripts;
@@ -114,8 +115,8 @@ impl Shards {
     }
 
     /// Has the node's own shard execute one program, whatever its keys are.
-    pub(crate) fn run_here(&self, program: Program, deadline: Instant) -> Answer<Program> {
-        self.leaders.run_here(&[program], RequestOptions::until(deadline)).remove(0)
+    pub(crate) fn run_here(&self, program: Program, options: RequestOptions) -> Answer<Program> {
+        self.leaders.run_here(&[program], options).remove(0)
     }
 
     fn routes(&self) -> Option<Arc<Routes>> {
@@ -212,24 +213,24 @@ fn unexpected(reply: &Reply) -> String {
     format!("a shard has given an unexpected reply of {} bytes", reply.bytes())
 }
 
-impl Leaders for Dispatcher {
+impl Leaders for Gatherer {
     fn run_here(&self, batch: &[Program], options: RequestOptions) -> Vec<Answer<Program>> {
-        self.execute_routed(batch, options)
+        self.run(Destination::Own, batch, options)
     }
 
     fn run_there(&self, shard: ShardId, batch: &[Program], options: RequestOptions) -> Vec<Answer<Program>> {
-        self.execute_in(shard, batch, options)
+        self.run(Destination::Shard(shard), batch, options)
     }
 
     fn await_leader(&self, shard: ShardId, deadline: Instant) -> Result<(), Error> {
-        self.await_leader_of(shard, deadline)
+        self.dispatcher.await_leader_of(shard, deadline)
     }
 
     fn has_client_left(&self, client: u64, since: Instant) -> bool {
-        self.clients().has_left(client, since)
+        self.dispatcher.clients().has_left(client, since)
     }
 
     fn perform_there(&self, shard: ShardId, task: &ShardTask) -> Result<(), String> {
-        self.perform_in(shard, kv_protocol::slots::encode(task))
+        self.dispatcher.perform_in(shard, kv_protocol::slots::encode(task))
     }
 }

@@ -318,7 +318,7 @@ impl Resharder {
         let calls = steps.iter().flat_map(Program::calls).cloned().collect();
         let program = Program::Transaction { watched: Vec::new(), calls };
         let deadline = self.group.call_deadline(STEP_TIME);
-        self.shards.run_here(program, deadline).map_err(unavailable)?;
+        self.shards.run_here(program, RequestOptions::until(deadline)).map_err(unavailable)?;
         self.barrier.await_own_state(deadline);
         Ok(self.report_on(&map, true))
     }

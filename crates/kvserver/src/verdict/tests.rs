@@ -237,15 +237,15 @@ fn closed_slots_are_an_outage_and_a_fenced_shard_is_not() {
     assert_eq!([BreachKind::Lost, BreachKind::Fenced].map(with), [State::Unavailable, State::Degraded]);
 }
 
-/// The verdict on a store in which `node` loads, or else has a stalled replier.
+/// The verdict on a store in which `node` loads, or else sends no replies.
 fn with_hindered(mut facts: Facts, node: usize, is_loading: bool) -> Verdict {
     let shard = &mut facts.shards[0];
     let NodeFacts { status: Some(status), vitals: Some(vitals), .. } = &mut shard.nodes[node] else {
         panic!()
     };
-    status.node.note = if is_loading { "loading: 7 %" } else { "the replier answers nothing" }.to_owned();
+    status.node.note = if is_loading { "loading: 7 %" } else { "executed writes get no reply" }.to_owned();
     vitals.is_loading = is_loading;
-    vitals.failing_jobs.extend((!is_loading).then(|| ("replier".to_owned(), status.note.clone())));
+    vitals.failing_jobs.extend((!is_loading).then(|| ("replies".to_owned(), status.note.clone())));
     shard.health.members[node].is_up = node != 0;
     judge(&facts)
 }

@@ -103,7 +103,7 @@ fn take_time(work: Work) {
 impl Pace {
     fn spend(&mut self, work: Work) -> Duration {
         let span = match work {
-            Work::Execute | Work::Reply => return Duration::ZERO,
+            Work::Execute => return Duration::ZERO,
             Work::Save(bytes) => return self.size.time_of(bytes) / 2,
             Work::Load(bytes) => self.size.time_of(bytes),
             Work::Apply(entries) => self.replay(entries),

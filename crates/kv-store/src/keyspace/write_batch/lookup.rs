@@ -300,7 +300,7 @@ impl<'a> WriteBatch<'a> {
 
     /// The same for commands. Most use one database, and their first argument is their key.
     #[inline]
-    pub fn prefetch_checked<'c>(&self, commands: impl Iterator<Item = &'c Checked> + Clone) {
+    fn prefetch_checked<'c>(&self, commands: impl Iterator<Item = &'c Checked> + Clone) {
         let mut first = commands.clone();
         if let [Some(first), Some(_)] = [first.next(), first.next()] {
             self.contents.database(first.database()).prefetch_hashes(commands.filter_map(Checked::key_hash));

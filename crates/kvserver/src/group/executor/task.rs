@@ -1,4 +1,4 @@
-//! `Task`: what the executor and the replier need of a job.
+//! `Task`: what the executor needs of a job.
 
 use std::time::Instant;
 

@@ -1,7 +1,7 @@
 //! The watchdog of the whole way of a request.
 //!
 //! ```text
-//!   queue ──► executor ──► log ──► replication ──► apply ──► replier ──► client
+//!   queue ──► executor ──► log ──► replication ──► apply ──► client
 //! ```
 //!
 //! A node is *stalled* if work has waited for [`Group::max_lag`], and nothing was answered. It is
@@ -32,7 +32,7 @@ const PERIOD: Duration = Duration::from_millis(500);
 /// A script may take so long to end after its time limit.
 const OVERTIME: Duration = Duration::from_secs(2);
 
-/// What the executor and the replier show the watchdog. Relaxed: it publishes nothing. Each batch
+/// What the executor and apply show the watchdog. Relaxed: it publishes nothing. Each batch
 /// writes it, so it has its own cache lines.
 #[derive(Default)]
 #[repr(align(128))]
@@ -57,12 +57,12 @@ impl Signs {
         self.is_executing.store(is_executing, Ordering::Relaxed);
     }
 
-    /// Notes that the replier holds a batch, which builds on the log up to `last`.
+    /// Notes that the oldest batch without replies builds on the log up to `last`.
     pub(super) fn note_awaited(&self, last: Index) {
         self.awaited.store(last, Ordering::Relaxed);
     }
 
-    /// Notes that the replier is done with a batch. One that is not answered is executed again.
+    /// Notes the end of the oldest batch. One that is not answered is executed again.
     pub(super) fn note_replied(&self, is_answered: bool) {
         self.awaited.store(0, Ordering::Relaxed);
         self.note_end(is_answered);
@@ -151,7 +151,7 @@ fn describe(stage: Stage, facts: &Facts) -> (Job, String) {
         Stage::Log => (Job::Log, format!("the disk is full or hangs after entry {persisted}")),
         Stage::Replication => (Job::Replication, format!("no majority has stored entry {}", commit + 1)),
         Stage::Apply => (Job::Apply, format!("no progress after entry {applied}")),
-        Stage::Replier => (Job::Replier, "it waits for a batch that the log has decided".to_owned()),
+        Stage::Replies => (Job::Replies, "a batch waits although the log has decided it".to_owned()),
     }
 }
 
@@ -170,7 +170,7 @@ pub(super) fn watch(group: &Group) {
         let stalled = stage.filter(|_| waited >= limit);
         group.report(stalled, &facts);
         // The replica sees the other stages itself.
-        let cannot_lead = matches!(stalled, Some(Stage::Executor | Stage::Script | Stage::Replier));
+        let cannot_lead = matches!(stalled, Some(Stage::Executor | Stage::Script | Stage::Replies));
         replica.decline_leadership(cannot_lead || group.is_draining());
         group.probe();
 

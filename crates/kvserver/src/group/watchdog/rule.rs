@@ -11,7 +11,7 @@ pub(super) enum Stage {
     Log,
     Replication,
     Apply,
-    Replier,
+    Replies,
 }
 
 /// What the executor does.
@@ -36,7 +36,7 @@ pub(super) struct Facts {
     pub(super) loads: bool,
     pub(super) executor: Executor,
     pub(super) has_overdue_script: bool,
-    /// The last entry of the batch that the replier holds.
+    /// The last entry of the oldest batch without replies.
     pub(super) awaited: Option<Index>,
     /// Grows with each batch that is answered.
     pub(super) answers: u64,
@@ -78,7 +78,7 @@ fn stage(facts: &Facts) -> Option<Stage> {
         Some(Stage::Replication)
     } else if let Some(awaited) = awaited {
         // A deposed leader waits until it hears of a later term.
-        (leads || applied >= awaited).then_some(Stage::Replier)
+        (leads || applied >= awaited).then_some(Stage::Replies)
     } else {
         (executor == Executor::Waits).then_some(Stage::Executor)
     }
@@ -122,8 +122,8 @@ mod tests {
             (Facts { awaited: Some(19), ..busy }, Some(Stage::Log)),
             (Facts { awaited: Some(17), applied: 16, ..busy }, Some(Stage::Replication)),
             (Facts { awaited: Some(15), ..busy }, Some(Stage::Apply)),
-            (Facts { awaited: Some(14), ..busy }, Some(Stage::Replier)),
-            (Facts { awaited: Some(500), ..IDLE }, Some(Stage::Replier)),
+            (Facts { awaited: Some(14), ..busy }, Some(Stage::Replies)),
+            (Facts { awaited: Some(500), ..IDLE }, Some(Stage::Replies)),
             (Facts { awaited: Some(9), commit: 8, applied: 8, leads: false, ..IDLE }, None),
             (Facts { executor: Executor::Waits, ..IDLE }, Some(Stage::Executor)),
             (Facts { has_overdue_script: true, ..IDLE }, Some(Stage::Script)),

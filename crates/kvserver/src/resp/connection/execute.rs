@@ -12,7 +12,7 @@ use kv_protocol::command::{Error, Program, ReadMode, Reply};
 use kv_store::budget::SMALL_BYTES;
 use kv_store::legacy;
 use kv_store::redis::monitor::Line;
-use kv_store::redis::spec::{BLOCKING, LUA, MULTI_SHARD, NOT_QUEUED};
+use kv_store::redis::spec::{BLOCKING, MULTI_SHARD, NOT_QUEUED};
 use kv_store::redis::{self, Local, Run, Spec, blocking};
 
 use super::plan::{Planned, Series, Step};
@@ -43,8 +43,13 @@ struct Row {
     spec: &'static Spec,
     flags: Flags,
     has_one_key: bool,
-    /// They may take the [short way](super::direct).
-    is_plain: bool,
+}
+
+impl Row {
+    #[inline(always)]
+    fn of(spec: &'static Spec) -> Row {
+        Row { spec, flags: spec.request_flags(), has_one_key: spec.has_one_key() }
+    }
 }
 
 /// What has to be done before the next request is planned.
@@ -88,7 +93,7 @@ impl Serving<'_> {
         self.follow_users()?;
         self.connection.data.note_input(batch.input_bytes());
         let mut planned = self.spare.take().unwrap_or_default();
-        planned.commands.reserve(batch.len());
+        planned.programs.reserve(batch.len());
         if self.session.tracking.is_some()
             && let Ok(deadline) = self.session.pipeline.deadline(&self.server.timeouts)
         {
@@ -142,7 +147,7 @@ impl Serving<'_> {
         }
         self.end_subscribing();
         self.execute_planned(batch, &mut planned, self.session.read_mode)?;
-        if planned.commands.capacity().max(planned.programs.capacity()) <= KEPT_REQUESTS {
+        if planned.programs.capacity() <= KEPT_REQUESTS {
             self.spare = Some(planned);
         }
         if self.session.tracking.is_some() {
@@ -212,7 +217,7 @@ impl Serving<'_> {
     }
 
     /// Has the node execute the first of some programs, or refuses them.
-    #[inline(never)]
+    #[inline(always)]
     fn run_first(&mut self, programs: &[Program], mode: ReadMode) -> Vec<Answer> {
         let mut answers = match self.admit(programs) {
             Ok((count, deadline)) => self.run_admitted(&programs[..count], deadline, mode),
@@ -253,6 +258,7 @@ impl Serving<'_> {
     pub(super) fn options(&self, deadline: Instant, mode: ReadMode) -> RequestOptions {
         let mut options = self.server.node.options(deadline, REPLY_BYTES, mode);
         options.origin.client = self.connection.id;
+        options.is_shared = true;
         if self.session.tracking.as_ref().is_some_and(|it| it.no_loop)
             && let Some(group) = self.server.node.raft_group()
         {
@@ -274,15 +280,13 @@ impl Serving<'_> {
             }
             answered += self.execute_first(batch, planned, answered, mode)?;
         }
-        planned.commands.clear();
         planned.programs.clear();
         planned.charges.clear();
         planned.local_bytes = 0;
         Ok(())
     }
 
-    /// The same for the first of those from position `first` on. Returns how many have their
-    /// replies.
+    /// Executes the next requests, from position `first` on. Returns how many have their replies.
     #[inline(always)]
     fn execute_first(
         &mut self,
@@ -293,20 +297,7 @@ impl Serving<'_> {
     ) -> Result<usize, Gone> {
         self.wait_for_turn()?;
         let start = time::recent();
-        let mut combined = None;
-        let mut own = Vec::new();
-        if planned.programs.is_empty() {
-            combined = self.combine(batch, &planned.commands[first..], mode, start);
-            if combined.is_none() {
-                own = self.run_here(batch, &planned.commands[first..], mode, start);
-            }
-        }
-        if combined.is_none() && own.is_empty() {
-            planned.make_programs(batch);
-            own = self.run_first(&planned.programs[first..], mode);
-        }
-        let is_behind = combined.is_some() && !self.waiter.is_first.get();
-        let answers = if combined.is_some() { combined.as_slice() } else { &own[..] };
+        let answers = &self.run_first(&planned.programs[first..], mode);
         let count = answers.len();
         let took = Sample::of(time::now().saturating_duration_since(start));
         self.server.metrics.duration.add(took, count as u64);
@@ -318,10 +309,9 @@ impl Serving<'_> {
         if took.nanos < STALL_NANOS && answers.iter().all(Result::is_ok) {
             self.session.pipeline.renew();
         } else {
-            planned.make_programs(batch);
             self.note_trouble(&planned.programs[first..][..count], answers, start, took);
         }
-        self.note_slow(batch, &planned.steps, took, is_behind);
+        self.note_slow(batch, &planned.steps, start, took);
         self.encode(batch, &mut planned.steps, answers, took)?;
         Ok(count)
     }
@@ -438,7 +428,7 @@ impl Serving<'_> {
             return first;
         }
         let name = words.get(0);
-        let row = self.row(spec);
+        let row = Row::of(spec);
         let mut end = first;
         while end < batch.len() {
             let words = batch.request(end);
@@ -450,7 +440,7 @@ impl Serving<'_> {
             if !is_next {
                 break;
             }
-            self.add_command(batch, self.checked(batch, end, row), row, planned);
+            self.add_command(batch, self.checked(batch, end, row), planned);
             end += 1;
         }
         match planned.steps.back_mut() {
@@ -471,20 +461,9 @@ impl Serving<'_> {
         end
     }
 
-    #[inline(always)]
-    fn row(&self, spec: &'static Spec) -> Row {
-        Row {
-            spec,
-            flags: spec.request_flags(),
-            has_one_key: spec.has_one_key(),
-            is_plain: !spec.has(LUA)
-                || (spec.runs_scripts() && spec.writes() && self.session.login.is_free()),
-        }
-    }
-
     /// Returns a permitted request as the node gets it.
     #[inline(always)]
-    fn checked(&self, batch: &Batch, request: usize, Row { spec, flags, has_one_key, .. }: Row) -> Checked {
+    fn checked(&self, batch: &Batch, request: usize, Row { spec, flags, has_one_key }: Row) -> Checked {
         let database = self.session.database;
         let has_one_key = has_one_key || (spec.has(MULTI_SHARD) && batch.request(request).len() == 2);
         if !has_one_key && let Some(hazards) = self.server.node.hazards() {
@@ -494,11 +473,10 @@ impl Serving<'_> {
     }
 
     #[inline(always)]
-    fn add_command(&self, batch: &Batch, command: Checked, row: Row, planned: &mut Planned) {
-        if row.is_plain {
-            planned.push(batch, command);
-        } else {
-            planned.programs.push(self.session.login.limit(Program::Received(batch.received(command))));
+    fn add_command(&self, batch: &Batch, command: Checked, planned: &mut Planned) {
+        let program = planned.programs.push_mut(Program::Received(batch.received(command)));
+        if command.needs_lua() && !self.session.login.is_free() {
+            *program = self.session.login.limit(program.clone());
         }
     }
 
@@ -561,14 +539,13 @@ impl Serving<'_> {
         let error = match spec.run {
             Run::Read(_) | Run::Write(_) => {
                 self.session.note_reads(self.server, self.connection.id, spec, words);
-                let row = self.row(spec);
-                let command = self.checked(batch, request, row);
+                let command = self.checked(batch, request, Row::of(spec));
                 if spec.has(BLOCKING)
                     && let Some(timeout) = blocking::timeout_of(spec, &words.borrowed())
                 {
                     return Next::Block(spec, timeout);
                 }
-                self.add_command(batch, command, row, planned);
+                self.add_command(batch, command, planned);
                 planned.steps.push_back(step(None));
                 self.last_row = Some(spec).filter(|spec| !spec.has(BLOCKING) && spec.id == spec.command_id);
                 return Next::Request;

@@ -4,11 +4,9 @@ use std::collections::VecDeque;
 use std::ops::Range;
 
 use kv_protocol::command::Program;
-use kv_protocol::command::received::Checked;
 use kv_store::budget::Charge;
 use kv_store::redis::Spec;
 
-use crate::resp::decode::Batch;
 use crate::resp::encode::{Output, Version};
 use crate::resp::reply::Transaction;
 
@@ -33,9 +31,6 @@ pub(super) struct Series {
 #[derive(Default)]
 pub(super) struct Planned {
     pub(super) steps: VecDeque<Step>,
-    /// The first requests, as long as they are all plain commands.
-    pub(super) commands: Vec<Checked>,
-    /// The others.
     pub(super) programs: Vec<Program>,
     /// The bytes of the replies that are there already.
     pub(super) local_bytes: usize,
@@ -46,21 +41,7 @@ pub(super) struct Planned {
 impl Planned {
     /// The number of requests for the node.
     pub(super) fn len(&self) -> usize {
-        self.commands.len() + self.programs.len()
-    }
-
-    #[inline(always)]
-    pub(super) fn push(&mut self, batch: &Batch, command: Checked) {
-        if self.programs.is_empty() {
-            self.commands.push(command);
-        } else {
-            self.programs.push(Program::Received(batch.received(command)));
-        }
-    }
-
-    /// Makes programs of the commands, too.
-    pub(super) fn make_programs(&mut self, batch: &Batch) {
-        self.programs.splice(..0, self.commands.drain(..).map(|it| Program::Received(batch.received(it))));
+        self.programs.len()
     }
 
     /// Writes the reply to a request that needs no answer of the node. Before the first request for

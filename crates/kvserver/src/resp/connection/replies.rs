@@ -1,6 +1,7 @@
 //! From the answers of the node to the replies of a [plan](super::plan), and their statistics.
 
 use std::collections::VecDeque;
+use std::time::Instant;
 
 use kv_protocol::command::Reply;
 use kv_store::redis::Spec;
@@ -12,20 +13,17 @@ use crate::metrics::Sample;
 use crate::resp::decode::Batch;
 use crate::resp::encode::Version;
 use crate::resp::reply::{self, Answer, Part, Transaction};
-use crate::resp::settings::Setting;
 
 /// Replies are sent when so many bytes of them wait, though the batch goes on.
 const SEND_BYTES: usize = 1024 * 1024;
 
 impl Serving<'_> {
-    /// Keeps the next request in the slow log if its answer has taken long. With `is_behind` it
-    /// was combined with the request of another client.
+    /// Keeps the next request in the slow log if its answer has taken long.
     #[inline]
-    pub(super) fn note_slow(&self, batch: &Batch, steps: &VecDeque<Step>, took: Sample, is_behind: bool) {
+    pub(super) fn note_slow(&self, batch: &Batch, steps: &VecDeque<Step>, start: Instant, took: Sample) {
         let Some(Step::Node(first)) = steps.front() else { return };
-        // A fast command has only waited, as the first one shows. Many of them would push the cause
-        // out of the log.
-        if is_behind && first.spec.has(FAST) && self.server.settings.get(Setting::SlowThreshold) != 0 {
+        // Many fast commands that have only waited would push the cause out of the log.
+        if first.spec.has(FAST) && self.server.statistics.repeats_wait(start, took.nanos) {
             return;
         }
         let words = || batch.request(first.requests.start);

@@ -19,10 +19,9 @@ const STALL_TIME: Duration = Duration::from_secs(7);
 type Hold = fn(&Work) -> bool;
 
 /// Each stage that a test can hold, with the words that name it.
-const STAGES: [(Hold, &str); 3] = [
+const STAGES: [(Hold, &str); 2] = [
     (|work| *work == Work::Execute, "the executor answers nothing"),
     (|work| matches!(work, Work::Apply(_)), "committed entries are not applied"),
-    (|work| *work == Work::Reply, "the replier answers nothing"),
 ];
 
 #[test]
