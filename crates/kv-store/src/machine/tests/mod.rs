@@ -30,6 +30,8 @@ mod memory;
 
 mod model;
 
+mod old_commands;
+
 mod pins;
 
 mod programs;

@@ -30,8 +30,8 @@ fn commit(driver: &mut Driver, body: impl FnOnce(&mut WriteBatch<'_>)) {
     driver.apply(entry.into());
 }
 
-fn execute(batch: &mut WriteBatch<'_>, words: &[&str]) -> (Reply, Notes) {
-    let session = Session {
+pub(super) fn session() -> Session {
+    Session {
         limits: ScriptLimits {
             clock: Clock::new(Instant::now, Duration::default),
             until: Instant::now() + Duration::from_secs(600),
@@ -44,9 +44,12 @@ fn execute(batch: &mut WriteBatch<'_>, words: &[&str]) -> (Reply, Notes) {
         environment: Arc::new(Environment { monitors: Arc::default(), listener: OnceLock::new() }),
         rights: None,
         notes: Default::default(),
-    };
+    }
+}
+
+fn execute(batch: &mut WriteBatch<'_>, words: &[&str]) -> (Reply, Notes) {
     let words: Vec<_> = words.iter().copied().map(bytes).collect();
-    session.run(|| redis::execute(batch, &redis::borrow(&words)))
+    session().run(|| redis::execute(batch, &redis::borrow(&words)))
 }
 
 /// Executes a command and keeps its texts, as the executor does.
