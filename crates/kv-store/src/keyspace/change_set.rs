@@ -53,8 +53,6 @@ pub(crate) struct EntryChanges {
     pub(crate) emptied: u16,
     /// About the bytes that were allocated for it, also for values that were replaced again.
     pub(crate) allocated: usize,
-    /// It has read a key of the store, which is then likely to be in the cache.
-    pub(crate) has_looked_up: bool,
 }
 
 /// An [effect](kv_protocol::command::effect::Effect) that changes no key.

@@ -154,13 +154,7 @@ impl Pending {
 
     /// Ends the open entry, which has `entry_bytes` in the log. Returns what it has allocated.
     #[inline(always)]
-    pub(super) fn seal(
-        &mut self,
-        time: u64,
-        entry_bytes: usize,
-        growth: &[(u8, i64)],
-        has_looked_up: bool,
-    ) -> usize {
+    pub(super) fn seal(&mut self, time: u64, entry_bytes: usize, growth: &[(u8, i64)]) -> usize {
         let OpenEntry { index, emptied, allocated, changes, notes, .. } = self.entry;
         assert!(
             index > self.last.max(self.applied),
@@ -177,7 +171,6 @@ impl Pending {
             notes: (notes..self.open.notes.len()).into(),
             emptied,
             allocated,
-            has_looked_up,
         };
         for database in sealed.emptied() {
             self.emptied[usize::from(database)] = index;

@@ -218,7 +218,6 @@ impl<'a> WriteBatch<'a> {
         self.now = self.time;
         self.logged_time = self.time;
         self.entry_time = entry_time;
-        self.has_looked_up.set(false);
         self.pending_mut().begin(index);
     }
 
@@ -420,12 +419,7 @@ impl<'a> WriteBatch<'a> {
             Some(writer) => (writer.entry.len(), &writer.growth[..]),
             None => (0, &[][..]),
         };
-        self.pending.as_mut().expect("a read makes no entry").seal(
-            self.entry_time,
-            bytes,
-            growth,
-            self.has_looked_up.get(),
-        )
+        self.pending.as_mut().expect("a read makes no entry").seal(self.entry_time, bytes, growth)
     }
 
     /// Returns the changes of the entries that were sealed since the last call. Drops all others.

@@ -44,7 +44,8 @@ impl KvMachine {
         self.fresh.reserve(changes, set.bytes_of(changes));
         for some in entries.chunks(PREFETCHED_ENTRIES) {
             let changes = some[0].changes.start()..some[some.len() - 1].changes.end();
-            if changes.len() > 1 && !some.iter().all(|entry| entry.has_looked_up) {
+            // Also for keys that a command has read: that was an fsync ago, often on another core.
+            if changes.len() > 1 {
                 // Most entries use one database.
                 let database = self.contents.database(set.change(changes.start).database());
                 database.prefetch_hashes(set.changes(changes).filter(|it| !it.is_edit()).map(Changed::hash));
