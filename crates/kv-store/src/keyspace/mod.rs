@@ -12,6 +12,28 @@
 //!
 //! The revision of a version is the index of the log entry that made it, so it is the same on every
 //! replica.
+//!
+//! # Where a replaced value is
+//!
+//! ```text
+//!   a command replaces a value
+//!    │
+//!    ├─ that is pending ─┬─ as a whole ────────► 1 change set: the change of the earlier entry
+//!    │                   └─ by edit or patch ──► 2 edit run: the first version, and the edits
+//!    │
+//!    └─ that is stored ─── apply ──────────────► 3 recent: until the next publication
+//!                                                │
+//!                        a brief reader needs it ├─► 4 past: by key and revision
+//!                                                │   ▼
+//!                         only long pins need it └─► 5 preserved: a table for each pinned revision
+//!
+//!   a bookmark, pending or stored ─────────────► 6 journal: the newest version, and an undo log
+//! ```
+//!
+//! A [change set](change_set) and its [edit runs](edit_run) hold the versions that wait for apply.
+//! [`recent`], [`past`] and [`preserved`] hold a version as long as a reader may ask for it. A
+//! large hash, set or sorted set is edited in place, so its earlier versions are only bookmarks in
+//! its journal (`value/journal.rs`).
 
 // Each group of files imports only from itself and from the groups before it.
 
