@@ -67,7 +67,8 @@ const LAYERS: [(&str, &[&[&str]]); 5] = [
             &["keyspace", "rdb", "script"],
             &["replication"],
             &["redis"],
-            &["acl", "legacy", "machine"],
+            &["acl", "legacy"],
+            &["machine"],
         ],
     ),
     (

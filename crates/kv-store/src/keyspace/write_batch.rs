@@ -463,7 +463,8 @@ impl<'a> WriteBatch<'a> {
     }
 
     /// Whether it belongs to an entry of an older release, whose commands every node executes.
-    pub(crate) fn is_old(&self) -> bool {
+    /// Commands do not ask: those that differ have rows in `legacy/commands.rs`.
+    fn is_old(&self) -> bool {
         matches!(self.role, Role::OldEntry(_))
     }
 

@@ -134,12 +134,12 @@ impl Default for KvMachine {
 impl KvMachine {
     /// An empty state outside a node: it keeps no receipts for other shards.
     pub fn new() -> KvMachine {
-        KvMachine::create(None, Some(old_entries::execute))
+        KvMachine::create(None, Some(crate::legacy::execute))
     }
 
     /// An empty state for a node. `clock` times what its store keeps for other shards.
     pub fn with_clock(clock: Clock) -> KvMachine {
-        KvMachine::create(Some(clock), Some(old_entries::execute))
+        KvMachine::create(Some(clock), Some(crate::legacy::execute))
     }
 
     /// As [`KvMachine::new`], for a program that is to contain neither the commands nor Lua. It

@@ -3,6 +3,7 @@
 //! Logs are applied again at each start, so these entries keep their outcomes for ever. That
 //! includes the sizes of their replies and the work that they count: both decide how many programs
 //! of an entry are executed. `tests/released.rs` has the state hashes that 0.2.0 reached.
+//! [`legacy`](crate::legacy) executes their commands of Redis.
 
 use std::sync::Arc;
 
@@ -19,7 +20,7 @@ use crate::keyspace::item::Item;
 use crate::keyspace::page::own;
 use crate::keyspace::sessions::{self, Admission};
 use crate::keyspace::write_batch::WriteBatch;
-use crate::redis::{self, parse_integer};
+use crate::redis::parse_integer;
 use crate::value::Value;
 
 /// The bounds every replica shares, see [`MAX_KEY_BYTES`].
@@ -30,7 +31,7 @@ const BOUNDS: Limits = Limits {
     command_bytes: usize::MAX,
 };
 
-/// The type of [`execute`].
+/// The type of [`execute`](crate::legacy::execute).
 pub(super) type Execute = fn(&mut WriteBatch<'_>, &Batch) -> Vec<Reply>;
 
 impl KvMachine {
@@ -185,35 +186,6 @@ impl KvMachine {
         }
         item.value.string().map(|value| (value, item.deadline))
     }
-}
-
-/// Executes programs until their replies and their work reach `reply_bytes`, and at least one.
-pub(super) fn execute(
-    write_batch: &mut WriteBatch<'_>,
-    Batch { rules, reply_bytes, programs, .. }: &Batch,
-) -> Vec<Reply> {
-    let mut replies = Vec::with_capacity(programs.len());
-    let mut bytes = 0;
-    for program in programs {
-        let reply = redis::run(write_batch, program);
-        let stop = write_batch.take_stop();
-        if let Some(stop) = stop
-            && *rules >= Rules::Corrected
-        {
-            // Only the changes of the programs before it stay.
-            write_batch.undo();
-            write_batch.restart_meter();
-            programs[..replies.len()].iter().for_each(|program| drop(redis::run(write_batch, program)));
-            replies.push(Reply::Error(stop.transaction_error().into()));
-            break;
-        }
-        bytes += reply.bytes();
-        replies.push(reply);
-        if bytes.saturating_add(write_batch.work()) >= *reply_bytes {
-            break;
-        }
-    }
-    replies
 }
 
 /// The pairs without those whose key comes again later.

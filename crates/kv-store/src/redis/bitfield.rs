@@ -7,10 +7,10 @@ use super::{Options, Reply, Result, SYNTAX, Words, WriteBatch, long_string, numb
 #[rustfmt::skip]
 pub(super) fn rows() -> Vec<Spec> {
     family("bitmap", "bitmap", 2, [
-        write("bitfield key [GET encoding offset|OVERFLOW (WRAP|SAT|FAIL)|SET encoding offset value|INCRBY encoding offset increment]...", bitfield)
+        write("bitfield key [GET encoding offset|OVERFLOW (WRAP|SAT|FAIL)|SET encoding offset value|INCRBY encoding offset increment]...", |batch, words| bitfield(batch, words, LOOKUP_WORK))
             .key(1, RW | ACCESS | UPDATE).narrowed(Narrowing::Bitfield).flags(DENYOOM)
             .doc("Reads and changes integers of any width in a string."),
-        read("bitfield_ro key [GET encoding offset]...", bitfield_ro).key(1, RO | ACCESS).flags(FAST)
+        read("bitfield_ro key [GET encoding offset]...", |batch, words| bitfield_ro(batch, words, LOOKUP_WORK)).key(1, RO | ACCESS).flags(FAST)
             .doc("Reads integers of any width in a string."),
     ])
 }
@@ -21,6 +21,9 @@ const BAD_OFFSET: &str = "ERR bit offset is not an integer or out of range";
 
 /// Offsets beyond a string of 512 MiB are refused as in Redis.
 const MAX_BITS: u64 = 512 * 1024 * 1024 * 8;
+
+/// Each field looks its key up again. This is the work for each byte of the key.
+const LOOKUP_WORK: usize = 8;
 
 /// What to do with a number that does not fit.
 #[derive(Clone, Copy)]
@@ -146,9 +149,13 @@ fn parse(words: Words<'_>) -> Result<Vec<(Field, Action, Overflow)>> {
 
 /// Returns the bytes that hold a field, and the field within them. `None` if the write batch is
 /// stopped.
-fn load(batch: &WriteBatch<'_>, key: &[u8], field: Field) -> Result<Option<(Window, Field)>> {
-    // Each field looks its key up again.
-    batch.count_work(if batch.is_old() { 0 } else { 8 * key.len() });
+fn load(
+    batch: &WriteBatch<'_>,
+    key: &[u8],
+    field: Field,
+    lookup_work: usize,
+) -> Result<Option<(Window, Field)>> {
+    batch.count_work(lookup_work * key.len());
     if !batch.affords(0) {
         return Ok(None);
     }
@@ -158,7 +165,7 @@ fn load(batch: &WriteBatch<'_>, key: &[u8], field: Field) -> Result<Option<(Wind
     )))
 }
 
-fn bitfield_ro(batch: &WriteBatch<'_>, words: Words<'_>) -> Result {
+pub(crate) fn bitfield_ro(batch: &WriteBatch<'_>, words: Words<'_>, lookup_work: usize) -> Result {
     let key = words.get(1);
     let actions = parse(words)?;
     let mut replies = Vec::new();
@@ -167,13 +174,13 @@ fn bitfield_ro(batch: &WriteBatch<'_>, words: Words<'_>) -> Result {
     }
     long_string(batch, key)?;
     for (field, ..) in actions {
-        let Some((bytes, field)) = load(batch, key, field)? else { break };
+        let Some((bytes, field)) = load(batch, key, field, lookup_work)? else { break };
         replies.push(Reply::Integer(field.get(&bytes)));
     }
     Ok(Reply::Array(replies))
 }
 
-fn bitfield(batch: &mut WriteBatch<'_>, words: Words<'_>) -> Result {
+pub(crate) fn bitfield(batch: &mut WriteBatch<'_>, words: Words<'_>, lookup_work: usize) -> Result {
     let actions = parse(words)?;
     let writes = |action: &Action| !matches!(action, Action::Get);
     let needed = actions.iter().filter(|(_, action, _)| writes(action)).map(|(field, ..)| field.end()).max();
@@ -189,7 +196,7 @@ fn bitfield(batch: &mut WriteBatch<'_>, words: Words<'_>) -> Result {
     let mut replies = Vec::with_capacity(actions.len());
     for (field, action, overflow) in actions {
         let first = field.offset / 8;
-        let Some((mut bytes, field)) = load(batch, key, field)? else { break };
+        let Some((mut bytes, field)) = load(batch, key, field, lookup_work)? else { break };
         let before = field.get(&bytes);
         let (reply, new) = match action {
             Action::Get => (Some(before), None),

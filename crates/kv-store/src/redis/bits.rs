@@ -73,9 +73,9 @@ struct Part {
 
 impl Part {
     /// Reads the words from `first` on. Without any, the part is the whole value.
-    fn parse(batch: &WriteBatch<'_>, words: Words<'_>, first: usize) -> Result<Part> {
+    fn parse(words: Words<'_>, first: usize) -> Result<Part> {
         let count = words.len() - first;
-        if count > 3 && !batch.is_old() {
+        if count > 3 {
             return Err(SYNTAX);
         }
         let start = if count > 0 { words.integer(first)? } else { 0 };
@@ -103,22 +103,19 @@ impl Part {
 }
 
 /// Returns the string of a key and the bits that `part` names. `None` if there is no such key.
-fn bitmap(
-    batch: &WriteBatch<'_>,
-    key: &[u8],
-    part: Result<Part>,
-) -> Result<Option<(Value, std::ops::Range<usize>)>> {
-    // An old entry reports wrong words only if the key has a string.
-    let part = if batch.is_old() { part } else { Ok(part?) };
+fn bitmap(batch: &WriteBatch<'_>, key: &[u8], part: Part) -> Result<Option<(Value, std::ops::Range<usize>)>> {
     let Some(Item { value, .. }) = batch.get(key) else { return Ok(None) };
     let length = value.string_len().ok_or_else(wrong_type)?;
-    Ok(Some((value, part?.bits(length))))
+    Ok(Some((value, part.bits(length))))
 }
 
-fn bitcount(batch: &WriteBatch<'_>, words: Words<'_>) -> Result {
-    let part = if words.len() == 3 { Err(SYNTAX) } else { Part::parse(batch, words, 2) };
+pub(crate) fn bitcount(batch: &WriteBatch<'_>, words: Words<'_>) -> Result {
+    if words.len() == 3 {
+        return Err(SYNTAX);
+    }
+    let part = Part::parse(words, 2)?;
     // BITPOS does not compare negative positions with each other.
-    let is_reversed = part.as_ref().is_ok_and(|part| part.start < 0 && part.start > part.end);
+    let is_reversed = part.start < 0 && part.start > part.end;
     let Some((value, range)) = bitmap(batch, words.get(1), part)? else { return Ok(Reply::Integer(0)) };
     if is_reversed || range.is_empty() {
         return Ok(Reply::Integer(0));
@@ -147,13 +144,18 @@ fn count_ones(bytes: &[u8]) -> usize {
     in_words + rest.iter().map(|byte| byte.count_ones() as usize).sum::<usize>()
 }
 
-fn bitpos(batch: &WriteBatch<'_>, words: Words<'_>) -> Result {
-    let wanted = match words.integer(2)? {
-        0 => false,
-        1 => true,
-        _ => return Err("ERR The bit argument must be 1 or 0.".into()),
-    };
-    let Some((value, range)) = bitmap(batch, words.get(1), Part::parse(batch, words, 3))? else {
+/// Reads the bit that `BITPOS` searches for.
+pub(crate) fn wanted_bit(words: Words<'_>) -> Result<bool> {
+    match words.integer(2)? {
+        0 => Ok(false),
+        1 => Ok(true),
+        _ => Err("ERR The bit argument must be 1 or 0.".into()),
+    }
+}
+
+pub(crate) fn bitpos(batch: &WriteBatch<'_>, words: Words<'_>) -> Result {
+    let wanted = wanted_bit(words)?;
+    let Some((value, range)) = bitmap(batch, words.get(1), Part::parse(words, 3)?)? else {
         return Ok(Reply::Integer(if wanted { -1 } else { 0 }));
     };
     if range.is_empty() {
@@ -189,7 +191,7 @@ enum Operation {
 }
 
 impl Operation {
-    fn parse(batch: &WriteBatch<'_>, words: Words<'_>) -> Result<Operation> {
+    fn parse(words: Words<'_>) -> Result<Operation> {
         Ok(match words.get(1).to_ascii_lowercase().as_slice() {
             b"and" => Operation::Fold(|result, source| {
                 result.iter_mut().zip(source).for_each(|(byte, other)| *byte &= other);
@@ -205,7 +207,6 @@ impl Operation {
                 return Err("ERR BITOP NOT must be called with a single source key.".into());
             }
             b"not" => Operation::Compare(|first, _, _| !first),
-            _ if batch.is_old() => return Err(SYNTAX),
             b"diff" | b"diff1" | b"andor" if words.len() == 4 => {
                 let name = words.text(1).to_ascii_uppercase();
                 return Err(format!("ERR BITOP {name} must be called with at least two source keys.").into());
@@ -219,8 +220,8 @@ impl Operation {
     }
 }
 
-fn bitop(batch: &mut WriteBatch<'_>, words: Words<'_>) -> Result {
-    let operation = Operation::parse(batch, words)?;
+pub(crate) fn bitop(batch: &mut WriteBatch<'_>, words: Words<'_>) -> Result {
+    let operation = Operation::parse(words)?;
     let sources = look_up_all(batch, words.tail(3), |key| long_string(batch, key), |(_, length)| *length)?;
     let length = sources.iter().map(|(_, length)| *length).max().unwrap_or(0);
     if length == 0 {

@@ -158,7 +158,7 @@ impl Spec {
     }
 
     #[cold]
-    pub(super) fn unknown_subcommand(&self, words: &impl AsWords, most_bytes: usize) -> ErrorReply {
+    pub(crate) fn unknown_subcommand(&self, words: &impl AsWords, most_bytes: usize) -> ErrorReply {
         let word = String::from_utf8_lossy(&words.word(1)[..words.word(1).len().min(most_bytes)]);
         format!("ERR unknown subcommand '{word}'. Try {} HELP.", self.command().name.to_ascii_uppercase())
             .into()

@@ -32,7 +32,7 @@ pub(super) fn rows() -> Vec<Spec> {
 
 /// What the options of a command say about the deadline of a key.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum Deadline {
+pub(crate) enum Deadline {
     /// Nothing.
     Unsaid,
     /// The key does not end (PERSIST).
@@ -45,7 +45,7 @@ pub(super) enum Deadline {
 
 impl Deadline {
     /// Takes an option if it is one of these four, and fits those before.
-    pub(super) fn take(self, option: &str, options: &mut Options<'_>) -> Result<Option<Deadline>> {
+    pub(crate) fn take(self, option: &str, options: &mut Options<'_>) -> Result<Option<Deadline>> {
         let (unit, is_absolute) = match option {
             "ex" => (1000, false),
             "px" => (1, false),
@@ -69,7 +69,7 @@ impl Deadline {
 
     /// The deadline of a key that had `current`, 0 for none. `command` is named in errors.
     #[inline]
-    pub(super) fn resolve(self, words: Words<'_>, time: u64, current: u64, command: &str) -> Result<u64> {
+    pub(crate) fn resolve(self, words: Words<'_>, time: u64, current: u64, command: &str) -> Result<u64> {
         match self {
             Deadline::Unsaid | Deadline::Never => Ok(0),
             Deadline::Kept => Ok(current),

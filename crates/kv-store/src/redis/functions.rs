@@ -134,7 +134,7 @@ fn library_name(code: &[u8]) -> Result<String> {
 }
 
 fn fcall(batch: &mut WriteBatch<'_>, words: Words<'_>, only_reads: bool) -> Result {
-    let session = session(batch)?;
+    let session = session()?;
     let routine = find_function(batch, words.get(1))?;
     words.integer(2).map_err(|_| "ERR Bad number of keys provided")?;
     let key_count = scripts::key_count(words)?;
@@ -170,7 +170,7 @@ fn find_function(batch: &WriteBatch<'_>, name: &[u8]) -> Result<Rc<Routine>> {
 }
 
 fn delete(batch: &mut WriteBatch<'_>, words: Words<'_>) -> Result {
-    let session = session(batch)?;
+    let session = session()?;
     Library::kept(batch, &session, words.get(2))?.ok_or(NOT_FOUND)?.remove(batch, &session)?;
     Ok(Reply::OK)
 }
@@ -188,7 +188,7 @@ fn stats(batch: &mut WriteBatch<'_>, _: Words<'_>) -> Result {
 }
 
 fn load(batch: &mut WriteBatch<'_>, words: Words<'_>) -> Result {
-    let session = &*session(batch)?;
+    let session = &*session()?;
     let code = words.get(words.len() - 1);
     let replaces = words.len() > 3;
     if words.len() > 4 || (replaces && !words.is(2, "replace")) {
@@ -206,12 +206,17 @@ fn load(batch: &mut WriteBatch<'_>, words: Words<'_>) -> Result {
 }
 
 fn flush(batch: &mut WriteBatch<'_>, words: Words<'_>) -> Result {
+    check_flush(words)?;
+    remove_all(batch, &*session()?)
+}
+
+pub(crate) fn check_flush(words: Words<'_>) -> Result<()> {
     match words.len() {
         4.. => Err(too_many_arguments(&words.0)),
         3 if !words.is(2, "async") && !words.is(2, "sync") => {
             Err("ERR FUNCTION FLUSH only supports SYNC|ASYNC option".into())
         }
-        _ => remove_all(batch, &*session(batch)?),
+        _ => Ok(()),
     }
 }
 
@@ -225,7 +230,7 @@ fn remove_all(batch: &mut WriteBatch<'_>, session: &Session) -> Result {
 }
 
 fn list(batch: &mut WriteBatch<'_>, words: Words<'_>) -> Result {
-    let session = &*session(batch)?;
+    let session = &*session()?;
     let mut pattern = None;
     let mut has_code = false;
     let mut index = 2;
@@ -267,7 +272,7 @@ fn list(batch: &mut WriteBatch<'_>, words: Words<'_>) -> Result {
 }
 
 fn restore(batch: &mut WriteBatch<'_>, words: Words<'_>) -> Result {
-    let session = &*session(batch)?;
+    let session = &*session()?;
     if words.len() > 4 {
         return Err(too_many_arguments(&words.0));
     }

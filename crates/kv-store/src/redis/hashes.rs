@@ -129,7 +129,7 @@ fn incrby(batch: &mut WriteBatch<'_>, words: Words<'_>) -> Result {
 }
 
 fn incrbyfloat(batch: &mut WriteBatch<'_>, words: Words<'_>) -> Result {
-    let increment = number::increment(batch, words.get(3));
+    let increment = number::increment(words.get(3));
     if !number::is_finite(&increment).ok_or(number::NOT_A_FLOAT)? {
         return Err("ERR value is NaN or Infinity".into());
     }

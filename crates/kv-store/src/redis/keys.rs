@@ -2,7 +2,7 @@
 
 use bytes::Bytes;
 use kv_protocol::command::effect::Effect;
-use kv_protocol::command::position::{POSITION_BITS, hash};
+use kv_protocol::command::position::POSITION_BITS;
 use kv_protocol::command::program::DATABASES;
 use kv_protocol::command::read::MAX_SCAN_KEYS;
 use kv_protocol::command::since::{EFFECTS_SINCE, TYPES_SINCE};
@@ -36,9 +36,9 @@ pub(super) fn rows() -> Vec<Spec> {
         write("move key db", move_to).key(1, RW | ACCESS | UPDATE).flags(FAST | OTHER_DATABASE)
             .doc("Moves a key to another database."),
         read("randomkey", randomkey).flags(ALL_SHARDS).doc("Returns any key.").differs("Prefers some keys to others."),
-        read("keys pattern", keys).flags(ALL_SHARDS).categories("dangerous").doc("Returns the keys that match a pattern.")
+        read("keys pattern", |batch, words| keys(batch, words, matches)).flags(ALL_SHARDS).categories("dangerous").doc("Returns the keys that match a pattern.")
             .differs("The reply has at most 64 MiB. A pattern that takes too long is refused."),
-        read("scan cursor [MATCH pattern] [COUNT count] [TYPE type]", scan).flags(ALL_SHARDS).doc("Iterates over the keys page by page.")
+        read("scan cursor [MATCH pattern] [COUNT count] [TYPE type]", |batch, words| scan(batch, words, matches)).flags(ALL_SHARDS).doc("Iterates over the keys page by page.")
             .differs("A cursor works at every node, and after a restart. Other numbers than cursors are refused."),
 
         container("object").doc("Describes how a value is stored."),
@@ -79,9 +79,6 @@ const NO_SUCH_KEY: &str = "ERR no such key";
 /// Longest string that Redis keeps in the same piece of memory as its header.
 const EMBEDDED_BYTES: usize = 44;
 
-/// What `MEMORY USAGE` adds to a key and its value in an old entry, whose reply a session may keep.
-const OLD_KEY_BYTES: usize = 32;
-
 const NO_FREQUENCY: &str = "ERR An LFU maxmemory policy is not selected, access frequency not tracked. Please note that when switching between policies at runtime LRU and LFU data will take some time to adjust.";
 const DIAGNOSIS: &str = "INFO memory has the figures of this node.";
 
@@ -113,7 +110,7 @@ const MEMORY_HELP: &[&str] = &[
 ];
 
 /// A step of matching a pattern counts as work like so many bytes that are copied.
-const STEP_WORK: usize = 8;
+pub(crate) const STEP_WORK: usize = 8;
 
 fn del(batch: &mut WriteBatch<'_>, words: Words<'_>) -> Result {
     let mut removed = 0;
@@ -137,7 +134,11 @@ fn type_of(batch: &WriteBatch<'_>, words: Words<'_>) -> Result {
     Ok(Reply::Status(name.into()))
 }
 
-fn keys(batch: &WriteBatch<'_>, words: Words<'_>) -> Result {
+pub(crate) fn keys(
+    batch: &WriteBatch<'_>,
+    words: Words<'_>,
+    matches: impl Fn(&WriteBatch<'_>, &[u8], &[u8]) -> bool,
+) -> Result {
     let pattern = words.get(1);
     let prefix = Bytes::from(glob::literal_prefix(pattern));
     let found = batch.keys(&prefix, |key| matches(batch, pattern, key) && !is_hidden(batch.database(), key));
@@ -148,7 +149,7 @@ fn keys(batch: &WriteBatch<'_>, words: Words<'_>) -> Result {
 /// Matching may take as long as the product of both lengths. So the steps beyond a few for each
 /// byte of the key count as work.
 pub(super) fn matches(batch: &WriteBatch<'_>, pattern: &[u8], key: &[u8]) -> bool {
-    let mut free_steps = if batch.is_old() { usize::MAX } else { 4 * key.len() + 64 };
+    let mut free_steps = 4 * key.len() + 64;
     glob::matches_within(pattern, key, |steps| {
         let free = steps.min(free_steps);
         free_steps -= free;
@@ -158,7 +159,11 @@ pub(super) fn matches(batch: &WriteBatch<'_>, pattern: &[u8], key: &[u8]) -> boo
     })
 }
 
-fn scan(batch: &WriteBatch<'_>, words: Words<'_>) -> Result {
+pub(crate) fn scan(
+    batch: &WriteBatch<'_>,
+    words: Words<'_>,
+    matches: impl Fn(&WriteBatch<'_>, &[u8], &[u8]) -> bool,
+) -> Result {
     let position = std::str::from_utf8(words.get(1)).ok().and_then(|text| text.parse().ok());
     let position = position.and_then(cursor::position).ok_or("ERR invalid cursor")?;
     let mut limit = 10;
@@ -191,16 +196,14 @@ fn scan(batch: &WriteBatch<'_>, words: Words<'_>) -> Result {
     ]))
 }
 
-/// If a draw fails, it returns a key of the page at a random position. In an old entry the time
-/// chooses it.
+/// If a draw fails, it returns a key of the page at a random position.
 fn randomkey(batch: &WriteBatch<'_>, _: Words<'_>) -> Result {
     if let Some(key) = batch.draw_key() {
         return Ok(Reply::Bulk(key));
     }
-    let random = if batch.is_old() { hash(&batch.now().to_be_bytes()) } else { random::any() };
-    let index = random >> (64 - POSITION_BITS);
+    let index = random::any() >> (64 - POSITION_BITS);
     // In a small database the first key would seldom be chosen among the few after the position.
-    let enough = if batch.is_old() { 1 } else { 16 };
+    let enough = 16;
     let mut position = index;
     let mut has_wrapped = false;
     let mut keys = Vec::new();
@@ -216,7 +219,7 @@ fn randomkey(batch: &WriteBatch<'_>, _: Words<'_>) -> Result {
             }
         }
     }
-    if has_wrapped && !batch.is_old() {
+    if has_wrapped {
         // The second pass may have met the keys of the first.
         keys.sort_unstable();
         keys.dedup();
@@ -226,7 +229,7 @@ fn randomkey(batch: &WriteBatch<'_>, _: Words<'_>) -> Result {
         .map_or(Reply::Null, |chosen| Reply::Bulk(keys.swap_remove(chosen))))
 }
 
-fn rename(batch: &mut WriteBatch<'_>, words: Words<'_>) -> Result {
+pub(crate) fn rename(batch: &mut WriteBatch<'_>, words: Words<'_>) -> Result {
     batch.get(words.get(1)).ok_or(NO_SUCH_KEY)?;
     if words.get(1) != words.get(2) {
         copy_to(batch, words.get(1), batch.database(), words.get(2))?;
@@ -237,7 +240,7 @@ fn rename(batch: &mut WriteBatch<'_>, words: Words<'_>) -> Result {
     Ok(Reply::OK)
 }
 
-fn renamenx(batch: &mut WriteBatch<'_>, words: Words<'_>) -> Result {
+pub(crate) fn renamenx(batch: &mut WriteBatch<'_>, words: Words<'_>) -> Result {
     batch.get(words.get(1)).ok_or(NO_SUCH_KEY)?;
     if batch.get(words.get(2)).is_some() {
         return Ok(flag(false));
@@ -246,18 +249,24 @@ fn renamenx(batch: &mut WriteBatch<'_>, words: Words<'_>) -> Result {
 }
 
 /// Sets a key to what `from` holds. The value may be longer than new values may be now.
-fn copy_to(batch: &mut WriteBatch<'_>, from: &[u8], database: u8, key: &[u8]) -> Result<()> {
+pub(crate) fn copy_to(batch: &mut WriteBatch<'_>, from: &[u8], database: u8, key: &[u8]) -> Result<()> {
     batch.check(key, 0)?;
-    if !batch.is_old() {
-        // Members of 0.2.0 get a COPY, which counts this.
-        batch.count_work(batch.get(from).map_or(0, |item| item.value.string_len().unwrap_or(0)));
-    }
+    // Members of 0.2.0 get a COPY, which counts this.
+    batch.count_work(batch.get(from).map_or(0, |item| item.value.string_len().unwrap_or(0)));
     batch.within(database, |batch| batch.notify(b'n', "new", key));
     batch.apply(Effect::Copy { database, key, from_database: batch.database(), from });
     Ok(())
 }
 
 fn copy(batch: &mut WriteBatch<'_>, words: Words<'_>) -> Result {
+    let Some(database) = copy_database(batch, words)? else { return Ok(flag(false)) };
+    copy_to(batch, words.get(1), database, words.get(2))?;
+    batch.within(database, |batch| batch.notify(b'g', "copy_to", words.get(2)));
+    Ok(flag(true))
+}
+
+/// Returns the database that `COPY` writes to; `None` if the command copies nothing.
+pub(crate) fn copy_database(batch: &WriteBatch<'_>, words: Words<'_>) -> Result<Option<u8>> {
     let source = words.get(1);
     let destination = words.get(2);
     let mut database = batch.database();
@@ -273,17 +282,11 @@ fn copy(batch: &mut WriteBatch<'_>, words: Words<'_>) -> Result {
     if database == batch.database() && source == destination {
         return Err(SAME_OBJECT.into());
     }
-    let Some(item) = batch.get(source) else { return Ok(flag(false)) };
-    if !replaces && batch.get_from(database, destination).is_some() {
-        return Ok(flag(false));
-    }
-    batch.count_work(if batch.is_old() { item.value.len() } else { 0 });
-    copy_to(batch, source, database, destination)?;
-    batch.within(database, |batch| batch.notify(b'g', "copy_to", destination));
-    Ok(flag(true))
+    let copies = batch.get(source).is_some() && (replaces || batch.get_from(database, destination).is_none());
+    Ok(copies.then_some(database))
 }
 
-fn move_to(batch: &mut WriteBatch<'_>, words: Words<'_>) -> Result {
+pub(crate) fn move_to(batch: &mut WriteBatch<'_>, words: Words<'_>) -> Result {
     let key = words.get(1);
     let database = database_of(words, 2)?;
     if database == batch.database() {
@@ -368,15 +371,17 @@ fn object(batch: &WriteBatch<'_>, words: Words<'_>, answer: Result<i64>) -> Resu
     batch.get(words.get(2)).map_or(Ok(Reply::Null), |_| answer.map(Reply::Integer))
 }
 
-fn memory_usage(batch: &WriteBatch<'_>, words: Words<'_>) -> Result {
+/// Checks the words of `MEMORY USAGE`, and returns its key.
+pub(crate) fn measured_key(words: Words<'_>) -> Result<&[u8]> {
     if words.len() > 3 && !(words.len() == 5 && words.is(3, "samples") && words.integer(4)? >= 0) {
         return Err(SYNTAX);
     }
-    let key = words.get(2);
-    let bytes = |item: Item| match batch.is_old() {
-        true => key.len() + item.value.len() + OLD_KEY_BYTES,
-        false => batch.key_bytes(batch.database(), key, item.footprint()) as usize,
-    };
+    Ok(words.get(2))
+}
+
+fn memory_usage(batch: &WriteBatch<'_>, words: Words<'_>) -> Result {
+    let key = measured_key(words)?;
+    let bytes = |item: Item| batch.key_bytes(batch.database(), key, item.footprint()) as usize;
     Ok(batch.get(key).map(bytes).map_or(Reply::Null, count))
 }
 

@@ -7,8 +7,8 @@
 //! A function looks at its arguments first and applies its effects last, so that one that fails has
 //! changed nothing. Only the leader executes it. Replies and errors are Redis' own.
 //!
-//! All nodes still execute the commands in entries of older releases. For those, see
-//! [`WriteBatch::is_old`], a correction must keep the former behaviour.
+//! All nodes still execute the commands in entries of releases before 0.3.0. Before you change the
+//! reply, the effects or the work of such a command, give it a row in `legacy/commands.rs`.
 
 pub mod spec;
 
@@ -24,7 +24,7 @@ mod local;
 #[cfg(test)]
 mod manual;
 pub mod monitor;
-mod programs;
+pub(crate) mod programs;
 mod quicksort;
 mod reserved_keys;
 mod routines;
@@ -33,25 +33,25 @@ pub(crate) mod syntax;
 mod tips;
 mod wanted;
 
-mod bitfield;
-mod bits;
+pub(crate) mod bitfield;
+pub(crate) mod bits;
 mod connection;
 mod evaluated;
-mod expiry;
+pub(crate) mod expiry;
 mod float;
 mod follow;
-mod functions;
+pub(crate) mod functions;
 mod geo;
 mod hashes;
 mod hyperloglog;
 mod introspection;
-mod keys;
+pub(crate) mod keys;
 mod lcs;
 mod lists;
 mod load;
 mod missing;
-mod number;
-mod once;
+pub(crate) mod number;
+pub(crate) mod once;
 mod payloads;
 mod pubsub;
 mod scripts;
@@ -61,7 +61,7 @@ mod shards;
 mod sort;
 mod sorted_sets;
 mod streams;
-mod strings;
+pub(crate) mod strings;
 mod transactions;
 
 pub(crate) use kv_protocol::table::MAX_ROWS;
@@ -73,7 +73,6 @@ use bytes::Bytes;
 use kv_protocol::command::CommandError;
 use kv_protocol::command::effect::Effect;
 use kv_protocol::command::program::Reply;
-use kv_protocol::command::since::EFFECTS_SINCE;
 use kv_protocol::command::stop::Stop;
 use kv_protocol::command::strings::Shape;
 use smallvec::SmallVec;
@@ -110,15 +109,6 @@ fn wrong_type() -> ErrorReply {
 #[derive(Debug)]
 pub struct ErrorReply(pub Cow<'static, str>);
 
-impl ErrorReply {
-    /// The error without the name of a setting. Old entries count its bytes, and sessions keep it.
-    fn in_old_words(self) -> ErrorReply {
-        let shorter =
-            [" (max_key_bytes)", " (max_value_bytes)"].iter().find_map(|name| self.0.strip_suffix(name));
-        shorter.map(str::to_owned).map_or(self, ErrorReply::from)
-    }
-}
-
 impl From<CommandError> for ErrorReply {
     #[cold]
     fn from(error: CommandError) -> ErrorReply {
@@ -142,18 +132,15 @@ pub type Result<T = Reply, E = ErrorReply> = std::result::Result<T, E>;
 
 /// Executes one command. Stops the write batch if the command passes a limit or panics.
 pub fn execute(batch: &mut WriteBatch<'_>, words: &[&[u8]]) -> Reply {
-    // An old entry means what it meant to the release that wrote it.
-    let is_new = |spec: &Spec| batch.is_old() && spec.since >= EFFECTS_SINCE;
-    match find(&words).filter(|spec| !spec.has(spec::LOCAL) && !is_new(spec.command())) {
-        Some(spec) if batch.is_old() && (is_new(spec) || spec.lacks_subcommand(&words)) => {
-            spec.unknown_subcommand(&words, usize::MAX).into()
-        }
+    match find(&words).filter(|spec| !spec.has(spec::LOCAL)) {
         Some(spec) => spec.check(&words).map_or_else(Reply::from, |()| spec.execute(batch, words, None)),
-        None => {
-            let name = String::from_utf8_lossy(words.first().map_or(b"", |name| name));
-            Reply::Error(format!("ERR unknown command '{name}'").into())
-        }
+        None => unknown_command(words).into(),
     }
+}
+
+pub(crate) fn unknown_command(words: &[&[u8]]) -> ErrorReply {
+    let name = String::from_utf8_lossy(words.first().map_or(b"", |name| name));
+    format!("ERR unknown command '{name}'").into()
 }
 
 impl Spec {
@@ -169,7 +156,6 @@ impl Spec {
             return Reply::Null;
         }
         let effect_bytes = batch.effect_bytes();
-        // An old entry is committed. A node that cannot apply it must not go on without it.
         let key = words.get(1).unwrap_or(&words[0]);
         // Each of these calls would copy a reply that it returned.
         let mut reply = None;
@@ -178,10 +164,6 @@ impl Spec {
             key_hash,
             #[inline(always)]
             |batch| {
-                if batch.is_old() {
-                    reply = Some(self.call_as_of_old(batch, words));
-                    return;
-                }
                 contain_with(&batch.container.flag(), || {
                     reply = Some(self.call(batch, words).unwrap_or_else(Reply::from));
                 });
@@ -205,11 +187,6 @@ impl Spec {
         reply
     }
 
-    #[cold]
-    fn call_as_of_old(&self, batch: &mut WriteBatch<'_>, words: &[&[u8]]) -> Reply {
-        self.call(batch, words).unwrap_or_else(|failure| failure.in_old_words().into())
-    }
-
     /// Whether a request may change keys or functions, and is not one of the nodes' own.
     #[cold]
     fn changes_keys(&self, batch: &WriteBatch<'_>, words: &[&[u8]]) -> bool {
@@ -227,7 +204,7 @@ impl Spec {
 
     /// Calls the command's function.
     #[inline(always)]
-    fn call(&self, batch: &mut WriteBatch<'_>, words: &[&[u8]]) -> Result {
+    pub(crate) fn call(&self, batch: &mut WriteBatch<'_>, words: &[&[u8]]) -> Result {
         let result = match self.run {
             Run::Read(run) => run(batch, Words(words)),
             Run::Write(run) => run(batch, Words(words)),
@@ -374,7 +351,7 @@ impl<'a> Options<'a> {
 
 /// The value of a key that must be a string if it exists, with its deadline.
 #[inline(always)]
-fn string(batch: &WriteBatch<'_>, key: &[u8]) -> Result<Option<(Bytes, u64)>> {
+pub(crate) fn string(batch: &WriteBatch<'_>, key: &[u8]) -> Result<Option<(Bytes, u64)>> {
     batch.plain_string(key).map_or_else(|| any_string(batch, key), Ok)
 }
 
@@ -391,7 +368,7 @@ fn any_string(batch: &WriteBatch<'_>, key: &[u8]) -> Result<Option<(Bytes, u64)>
 }
 
 /// The same for a command that needs a part of it at most. An empty one if there is no key.
-fn long_string(batch: &WriteBatch<'_>, key: &[u8]) -> Result<(Value, usize)> {
+pub(crate) fn long_string(batch: &WriteBatch<'_>, key: &[u8]) -> Result<(Value, usize)> {
     let value = batch.get(key).map_or(Value::String(Bytes::new()), |item| item.value);
     let length = value.string_len().ok_or_else(wrong_type)?;
     Ok((value, length))
@@ -420,7 +397,7 @@ fn look_up_all<T>(
 
 /// Sets a key to a string, if the lengths are within the limits.
 #[inline(always)]
-fn put(batch: &mut WriteBatch<'_>, key: &[u8], value: &[u8], deadline: u64) -> Result<()> {
+pub(crate) fn put(batch: &mut WriteBatch<'_>, key: &[u8], value: &[u8], deadline: u64) -> Result<()> {
     batch.check(key, value.len())?;
     note_new(batch, key);
     batch.apply(Effect::Set { database: batch.database(), key, value, deadline });
@@ -477,7 +454,7 @@ fn expire_at(batch: &mut WriteBatch<'_>, key: &[u8], deadline: u64) {
 }
 
 /// Changes the deadline of a key that exists.
-fn set_deadline(batch: &mut WriteBatch<'_>, key: &[u8], deadline: u64) {
+pub(crate) fn set_deadline(batch: &mut WriteBatch<'_>, key: &[u8], deadline: u64) {
     batch.apply(Effect::Expire { database: batch.database(), key, deadline });
 }
 

@@ -3,14 +3,14 @@
 use std::borrow::Cow;
 
 use super::float::{Float, Parsed};
-use super::{ErrorReply, Reply, WriteBatch};
+use super::{ErrorReply, Reply};
 pub(super) use crate::double::with_text;
 pub use crate::value::parse_integer;
 
-pub(super) const NOT_A_FLOAT: &str = "ERR value is not a valid float";
+pub(crate) const NOT_A_FLOAT: &str = "ERR value is not a valid float";
 
 /// The sum of two numbers in the form that `INCRBYFLOAT` stores.
-pub(super) fn add(one: &[u8], other: &[u8]) -> Result<String, ErrorReply> {
+pub(crate) fn add(one: &[u8], other: &[u8]) -> Result<String, ErrorReply> {
     let parse = |text| Float::parse(text).ok_or(NOT_A_FLOAT);
     match (parse(one)?, parse(other)?) {
         (Parsed::Finite(one), Parsed::Finite(other)) => Ok(one.add(other).to_string()),
@@ -18,19 +18,9 @@ pub(super) fn add(one: &[u8], other: &[u8]) -> Result<String, ErrorReply> {
     }
 }
 
-/// As [`add`], with the limit that old entries have for the length of a number.
-pub(super) fn add_in(batch: &WriteBatch<'_>, one: &[u8], other: &[u8]) -> Result<String, ErrorReply> {
-    const OLD_TEXT_BYTES: usize = 255;
-    if batch.is_old() && one.len().max(other.len()) > OLD_TEXT_BYTES {
-        return Err(NOT_A_FLOAT.into());
-    }
-    add(one, other)
-}
-
-/// Returns the increment of `INCRBYFLOAT` in decimal digits. It may be a hexadecimal integer,
-/// except in old entries.
-pub(super) fn increment<'a>(batch: &WriteBatch<'_>, word: &'a [u8]) -> Cow<'a, [u8]> {
-    match str::from_utf8(word).ok().and_then(hexadecimal).filter(|_| !batch.is_old()) {
+/// Returns the increment of `INCRBYFLOAT` in decimal digits. It may be a hexadecimal integer.
+pub(super) fn increment(word: &[u8]) -> Cow<'_, [u8]> {
+    match str::from_utf8(word).ok().and_then(hexadecimal) {
         Some(number) => number.to_string().into_bytes().into(),
         None => word.into(),
     }

@@ -28,6 +28,16 @@ const MAX_REPLY_BYTES: usize = 1 << 20;
 const MAX_SECONDS: i64 = 366 * 24 * 3600;
 
 fn once(batch: &mut WriteBatch<'_>, words: Words<'_>) -> Result {
+    once_with(batch, words, Types::All, execute)
+}
+
+/// Runs `ONCE`. A kept reply may have `types`, and `execute` runs the inner command.
+pub(crate) fn once_with(
+    batch: &mut WriteBatch<'_>,
+    words: Words<'_>,
+    types: Types,
+    execute: fn(&mut WriteBatch<'_>, &[&[u8]]) -> Reply,
+) -> Result {
     let key = words.get(1);
     let seconds = words.integer(2)?;
     let command = words.tail(3);
@@ -40,7 +50,6 @@ fn once(batch: &mut WriteBatch<'_>, words: Words<'_>) -> Result {
     if command.contains(&key) {
         return Err("ERR the command of ONCE must not name the key that holds its reply".into());
     }
-    let types = if batch.is_old() { Types::Flat } else { Types::All };
     if let Some((kept, _)) = string(batch, key)? {
         return unmarked(&kept, types)
             .ok_or_else(|| ErrorReply::from("ERR the key holds something else than a reply of ONCE"));

@@ -102,10 +102,7 @@ fn limit_long_reply(batch: &WriteBatch<'_>, words: &[&[u8]], held: usize, reply:
     if bytes > MAX_REPLY_BYTES && Needs::of(words).lua {
         batch.stop(Stop::Replies);
     } else if bytes > limit && reply.is_aggregate() && !Needs::of(words).writes {
-        let problem = match batch.is_old() {
-            true => "the reply is too large".to_owned(),
-            false => format!("the reply of {bytes} bytes exceeds max_client_backlog_bytes ({limit})"),
-        };
+        let problem = format!("the reply of {bytes} bytes exceeds max_client_backlog_bytes ({limit})");
         *reply = Reply::Error(format!("ERR {problem}: ask for less at a time").into());
         return;
     }
@@ -116,43 +113,54 @@ fn transact(batch: &mut WriteBatch<'_>, watched: &[Watched], calls: &[Call]) -> 
     if !watched.iter().filter(|it| it.revision != 0).all(|it| batch.admit(it.database, &it.key)) {
         return Reply::Null;
     }
-    match watched.iter().map(|it| batch.verdict(it.database, &it.key, it.revision)).max() {
-        None | Some(Verdict::Unchanged) => {}
-        Some(Verdict::Changed) => return Reply::NullArray,
-        Some(Verdict::Unknown(reason)) => {
-            tracing::debug!(target: "kvserver::redis::programs", reason, "a watched key cannot be judged");
-            let error = "EXECABORT Transaction discarded because a watched key may have changed";
-            return Reply::Error(format!("{error}: {reason}. Retry from WATCH.").into());
-        }
+    if let Some(reply) = abort_reply(batch, watched) {
+        return reply;
     }
     let mut replies = Vec::with_capacity(calls.len());
     let mut bytes = 0;
     for one in calls {
-        // In the oldest entries, these errors are the replies to the rest.
-        let reply = if bytes > MAX_REPLY_BYTES {
-            batch.stop(Stop::Replies);
-            Reply::Error("ERR not executed: the replies of the transaction are too large".into())
-        } else if batch.work() > MAX_WORK {
-            batch.stop(Stop::Work);
-            Reply::Error("ERR not executed: the transaction takes too long".into())
-        } else {
-            let reply = call(batch, one);
-            bytes += reply.bytes();
-            reply
-        };
-        if batch.stopped().is_some() && !batch.is_old() {
+        if bytes > MAX_REPLY_BYTES || batch.work() > MAX_WORK {
+            batch.stop(if bytes > MAX_REPLY_BYTES { Stop::Replies } else { Stop::Work });
             break;
         }
+        let reply = call(batch, one);
+        if batch.stopped().is_some() {
+            break;
+        }
+        bytes += reply.bytes();
         replies.push(reply);
     }
     Reply::Array(replies)
 }
 
+/// Returns the reply of `EXEC` if a watched key may have changed.
+pub(crate) fn abort_reply(batch: &WriteBatch<'_>, watched: &[Watched]) -> Option<Reply> {
+    match watched.iter().map(|it| batch.verdict(it.database, &it.key, it.revision)).max()? {
+        Verdict::Unchanged => None,
+        Verdict::Changed => Some(Reply::NullArray),
+        Verdict::Unknown(reason) => {
+            tracing::debug!(target: "kvserver::redis::programs", reason, "a watched key cannot be judged");
+            let error = "EXECABORT Transaction discarded because a watched key may have changed";
+            Some(Reply::Error(format!("{error}: {reason}. Retry from WATCH.").into()))
+        }
+    }
+}
+
 /// Executes the commands that the conditions choose: all of them or, if one fails, none. Scripts
 /// are refused before.
 pub fn choose(batch: &mut WriteBatch<'_>, choice: &Choice) -> Reply {
-    let is_write = batch.is_old() || needs(choice.calls()).writes;
+    let is_write = needs(choice.calls()).writes;
     let revision = if is_write { batch.claim_revision() } else { batch.seen_revision() };
+    choose_with(batch, choice, revision, call)
+}
+
+/// Executes a choice whose reply names `revision`. `call` runs each of its commands.
+pub(crate) fn choose_with(
+    batch: &mut WriteBatch<'_>,
+    choice: &Choice,
+    revision: u64,
+    call: fn(&mut WriteBatch<'_>, &Call) -> Reply,
+) -> Reply {
     if !choice.compares().iter().all(|it| batch.admit(it.database, &it.key)) {
         return Reply::Null;
     }

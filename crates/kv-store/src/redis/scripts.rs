@@ -54,7 +54,7 @@ const NO_SCRIPT: &str = "NOSCRIPT No matching script. Please use EVAL.";
 const COMPARED_KEYS: usize = 16;
 
 fn eval(batch: &mut WriteBatch<'_>, words: Words<'_>, only_reads: bool) -> Result {
-    let session = session(batch)?;
+    let session = session()?;
     let key_count = key_count(words)?;
     let text = words.get(1);
     let digest = script::cached_digest(text);
@@ -71,7 +71,7 @@ fn eval(batch: &mut WriteBatch<'_>, words: Words<'_>, only_reads: bool) -> Resul
 }
 
 fn evalsha(batch: &mut WriteBatch<'_>, words: Words<'_>, only_reads: bool) -> Result {
-    let session = session(batch)?;
+    let session = session()?;
     let mut digest: [u8; 40] = words.get(1)[..].try_into().map_err(|_| NO_SCRIPT)?;
     let key_count = key_count(words)?;
     digest.make_ascii_lowercase();
@@ -102,7 +102,7 @@ fn new_script(digest: &str, text: Bytes) -> Result<Routine> {
 }
 
 fn load(batch: &mut WriteBatch<'_>, words: Words<'_>) -> Result {
-    let session = session(batch)?;
+    let session = session()?;
     let text = words.get(2);
     let digest = script::digest(text);
     header(text)?;
@@ -120,7 +120,7 @@ fn load(batch: &mut WriteBatch<'_>, words: Words<'_>) -> Result {
 }
 
 fn exists(batch: &mut WriteBatch<'_>, words: Words<'_>) -> Result {
-    let session = session(batch)?;
+    let session = session()?;
     let is_there = |index| known(batch, &session, &words.text(index).to_ascii_lowercase()).is_some();
     Ok(Reply::Array((2..words.len()).map(|index| flag(is_there(index))).collect()))
 }
@@ -153,7 +153,7 @@ fn known(batch: &WriteBatch<'_>, session: &Session, digest: &str) -> Option<Byte
 }
 
 fn flush(batch: &mut WriteBatch<'_>, words: Words<'_>) -> Result {
-    let session = &*session(batch)?;
+    let session = &*session()?;
     if words.len() > 3 || (words.len() == 3 && !words.is(2, "async") && !words.is(2, "sync")) {
         return Err("ERR SCRIPT FLUSH only support SYNC|ASYNC option".into());
     }

@@ -108,8 +108,7 @@ impl Session {
 /// Returns the session of this thread.
 ///
 /// # Errors
-/// This is no place for scripts. A script in an entry of the log has no effect on any node.
-pub(super) fn session(batch: &WriteBatch<'_>) -> Result<Rc<Session>> {
-    let session = if batch.is_old() { None } else { SESSION.with_borrow(Clone::clone) };
-    session.ok_or("ERR scripts cannot run here".into())
+/// This is no place for scripts.
+pub(super) fn session() -> Result<Rc<Session>> {
+    SESSION.with_borrow(Clone::clone).ok_or("ERR scripts cannot run here".into())
 }

@@ -174,7 +174,7 @@ fn result<'a>(
     let mut sorts = by.is_none_or(|pattern| pattern.contains(&b'*'));
     if !sorts
         && collection.kind() == Kind::Set
-        && (destination.is_some() || super::session::session(batch).is_ok())
+        && (destination.is_some() || super::session::session().is_ok())
     {
         // As in Redis, which needs the same order on its replicas.
         sorts = true;

@@ -89,13 +89,11 @@ struct Comparison {
 impl Comparison {
     const EQUAL: Comparison = Comparison { is_equal: true, of_digest: false };
 
-    /// Reads an option in lower case. The releases that wrote old entries had no digests.
-    fn of(batch: &WriteBatch<'_>, option: &str) -> Result<Comparison> {
+    /// Reads an option in lower case.
+    fn of(option: &str) -> Result<Comparison> {
         match option {
             "ifeq" | "ifne" => Ok(Comparison { is_equal: option == "ifeq", of_digest: false }),
-            "ifdeq" | "ifdne" if !batch.is_old() => {
-                Ok(Comparison { is_equal: option == "ifdeq", of_digest: true })
-            }
+            "ifdeq" | "ifdne" => Ok(Comparison { is_equal: option == "ifdeq", of_digest: true }),
             _ => Err(SYNTAX),
         }
     }
@@ -136,7 +134,7 @@ struct SetOptions {
 }
 
 impl SetOptions {
-    fn read(batch: &WriteBatch<'_>, words: Words<'_>) -> Result<SetOptions> {
+    fn read(words: Words<'_>) -> Result<SetOptions> {
         const NAMES: &[&str] =
             &["ex", "px", "nx", "xx", "get", "keepttl", "exat", "pxat", "ifeq", "ifne", "ifdeq", "ifdne"];
         let mut condition = Condition::Always;
@@ -148,11 +146,11 @@ impl SetOptions {
                 ("nx", Condition::Always | Condition::Absent) => condition = Condition::Absent,
                 ("xx", Condition::Always | Condition::Present) => condition = Condition::Present,
                 ("ifeq" | "ifne" | "ifdeq" | "ifdne", before) => {
-                    let comparison = Comparison::of(batch, option)?;
+                    let comparison = Comparison::of(option)?;
                     match before {
                         Condition::Always => {}
                         // As in Redis, the same option may come twice.
-                        Condition::Compared(same, _) if *same == comparison && !batch.is_old() => {}
+                        Condition::Compared(same, _) if *same == comparison => {}
                         _ => return Err(SYNTAX),
                     }
                     condition = Condition::Compared(comparison, options.value()?);
@@ -174,7 +172,7 @@ fn get(batch: &WriteBatch<'_>, words: Words<'_>) -> Result {
 
 fn set(batch: &mut WriteBatch<'_>, words: Words<'_>) -> Result {
     let key = words.get(1);
-    let SetOptions { condition, deadline, returns_old } = SetOptions::read(batch, words)?;
+    let SetOptions { condition, deadline, returns_old } = SetOptions::read(words)?;
     let named = deadline.resolve(words, batch.now(), 0, "set")?;
     let current = if returns_old || matches!(condition, Condition::Compared(..)) {
         string(batch, key)?
@@ -192,7 +190,7 @@ fn set(batch: &mut WriteBatch<'_>, words: Words<'_>) -> Result {
     let is_set = condition.holds(batch, words, before.as_deref())?;
     if is_set {
         let has_time = matches!(deadline, Deadline::At { .. });
-        if has_time && until <= batch.time() && !batch.is_old() {
+        if has_time && until <= batch.time() {
             delete(batch, key);
         } else {
             put_as(batch, "set", key, words.get(2), until)?;
@@ -236,7 +234,8 @@ fn getdel(batch: &mut WriteBatch<'_>, words: Words<'_>) -> Result {
     Ok(optional(before.map(|(value, _)| value)))
 }
 
-fn getex(batch: &mut WriteBatch<'_>, words: Words<'_>) -> Result {
+/// Reads the options of `GETEX`.
+pub(crate) fn getex_deadline(words: Words<'_>) -> Result<Deadline> {
     let mut deadline = Deadline::Unsaid;
     let mut options = Options::new(words, 2);
     while let Some(option) = options.next_of(&["ex", "px", "exat", "pxat", "persist"])? {
@@ -245,9 +244,14 @@ fn getex(batch: &mut WriteBatch<'_>, words: Words<'_>) -> Result {
             _ => deadline.take(option, &mut options)?.ok_or(SYNTAX)?,
         };
     }
+    Ok(deadline)
+}
+
+fn getex(batch: &mut WriteBatch<'_>, words: Words<'_>) -> Result {
+    let deadline = getex_deadline(words)?;
     let Some((value, current)) = string(batch, words.get(1))? else { return Ok(Reply::Null) };
     let until = deadline.resolve(words, batch.now(), current, "getex")?;
-    let is_renewed = matches!(deadline, Deadline::At { .. }) && !batch.is_old();
+    let is_renewed = matches!(deadline, Deadline::At { .. });
     if is_renewed || (deadline != Deadline::Unsaid && until != current) {
         expire_at(batch, words.get(1), until);
     }
@@ -303,8 +307,7 @@ fn setrange(batch: &mut WriteBatch<'_>, words: Words<'_>) -> Result {
     let end = offset.saturating_add(part.len());
     if end > batch.bounds().value_bytes {
         // Beyond Redis' own limit no setting helps.
-        let setting =
-            if batch.is_old() || end > 512 << 20 { "proto-max-bulk-len" } else { "max_value_bytes" };
+        let setting = if end > 512 << 20 { "proto-max-bulk-len" } else { "max_value_bytes" };
         return Err(format!("ERR string exceeds maximum allowed size ({setting})").into());
     }
     let length = patch(batch, words.get(1), (value, length), offset, part)?;
@@ -315,7 +318,7 @@ fn setrange(batch: &mut WriteBatch<'_>, words: Words<'_>) -> Result {
 /// Overwrites a part of a string, if it stays within the limits. Returns its length.
 ///
 /// It takes the [present value](long_string) from the caller, whose clone would force a copy.
-pub(super) fn patch(
+pub(crate) fn patch(
     batch: &mut WriteBatch<'_>,
     key: &[u8],
     (value, before): (Value, usize),
@@ -326,10 +329,7 @@ pub(super) fn patch(
     if length > batch.bounds().value_bytes {
         return Err(CommandError::ValueTooLarge.into());
     }
-    // An old entry copies a value once, unless it grows.
-    if !batch.is_old() || length > before || !batch.has_set(key) {
-        batch.count_work(value.patch_cost(before, length));
-    }
+    batch.count_patch(key, &value, before, length);
     drop(value);
     batch.check(key, length)?;
     note_new(batch, key);
@@ -432,7 +432,7 @@ fn decrby(batch: &mut WriteBatch<'_>, words: Words<'_>) -> Result {
 }
 
 /// The text of a number, with its deadline. A string in pieces is too long for one.
-fn counter(batch: &WriteBatch<'_>, key: &[u8], no_number: ErrorReply) -> Result<(Bytes, u64)> {
+pub(crate) fn counter(batch: &WriteBatch<'_>, key: &[u8], no_number: ErrorReply) -> Result<(Bytes, u64)> {
     match batch.get(key) {
         None => Ok((Bytes::from_static(b"0"), 0)),
         Some(Item { value: Value::String(text), deadline }) => Ok((text, deadline)),
@@ -456,7 +456,7 @@ fn add(batch: &mut WriteBatch<'_>, words: Words<'_>, delta: i64) -> Result {
 
 fn incrbyfloat(batch: &mut WriteBatch<'_>, words: Words<'_>) -> Result {
     let (value, deadline) = counter(batch, words.get(1), number::NOT_A_FLOAT.into())?;
-    let sum = Bytes::from(number::add_in(batch, &value, &number::increment(batch, words.get(2)))?);
+    let sum = Bytes::from(number::add(&value, &number::increment(words.get(2)))?);
     put_as(batch, "incrbyfloat", words.get(1), &sum, deadline)?;
     Ok(Reply::Bulk(sum))
 }
@@ -473,10 +473,10 @@ fn delifeq(batch: &mut WriteBatch<'_>, words: Words<'_>) -> Result {
     remove_if(batch, words, &Condition::Compared(Comparison::EQUAL, 2))
 }
 
-fn delex(batch: &mut WriteBatch<'_>, words: Words<'_>) -> Result {
+pub(crate) fn delex(batch: &mut WriteBatch<'_>, words: Words<'_>) -> Result {
     let condition = match words.len() {
         2 => Condition::Always,
-        4 => Condition::Compared(Comparison::of(batch, OptionName::of(words.get(2)).as_str())?, 3),
+        4 => Condition::Compared(Comparison::of(OptionName::of(words.get(2)).as_str())?, 3),
         _ => return Err(SYNTAX),
     };
     remove_if(batch, words, &condition)

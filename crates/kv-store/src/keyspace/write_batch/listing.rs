@@ -165,7 +165,7 @@ impl WriteBatch<'_> {
     /// Draws a stored key at random. `None` if that one does not exist, or if other keys may be
     /// missing in the store.
     pub(crate) fn draw_key(&self) -> Option<Bytes> {
-        if self.is_old() || self.unstored_count() > 0 {
+        if self.unstored_count() > 0 {
             return None;
         }
         self.contents.database(self.database).sample(false).filter(|key| self.is_shown(key))

@@ -232,7 +232,7 @@ impl<'a> WriteBatch<'a> {
     }
 
     /// Whether this entry has set a key.
-    pub(crate) fn has_set(&self, key: &[u8]) -> bool {
+    pub(super) fn has_set(&self, key: &[u8]) -> bool {
         self.changed(self.database, key).is_some_and(|change| !change.is_removal())
     }
 

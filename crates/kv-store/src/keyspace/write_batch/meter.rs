@@ -86,6 +86,14 @@ impl WriteBatch<'_> {
         self.take_turn(bytes);
     }
 
+    /// Runs `body`, and leaves the sum of the work as it was.
+    pub(crate) fn without_work<T>(&mut self, body: impl FnOnce(&mut Self) -> T) -> T {
+        let work = self.work();
+        let result = body(self);
+        self.meter.work.set(work);
+        result
+    }
+
     /// Whether `bytes` of further work are within the limit. Stops the entry if they are not.
     #[inline]
     pub(crate) fn affords(&self, bytes: usize) -> bool {

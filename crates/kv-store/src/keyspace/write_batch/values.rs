@@ -140,8 +140,20 @@ impl WriteBatch<'_> {
         self.pending_mut().put_edited(database, key, (edited, deadline, origin), edits);
     }
 
+    /// Counts the work of a patch that takes the string of `key` from `before` to `length` bytes.
+    #[inline]
+    pub(crate) fn count_patch(&self, key: &[u8], string: &Value, before: usize, length: usize) {
+        // An old entry copies a value once, unless it grows.
+        if !self.is_old() || length > before || !self.has_set(key) {
+            self.count_work(string.patch_cost(before, length));
+        }
+    }
+
     pub(super) fn patch(&mut self, database: u8, key: HashedKey<'_>, offset: usize, bytes: &[u8]) {
-        let may_run = !self.is_old() && bytes.len() < MAX_PATCH_BYTES;
+        if self.is_old() {
+            return self.patch_whole(database, key, offset, bytes);
+        }
+        let may_run = bytes.len() < MAX_PATCH_BYTES;
         let Some(Ok((old, deadline, origin))) = may_run.then(|| self.open_value(database, key, Kind::Pieces))
         else {
             return self.patch_copy(database, key, offset, bytes);
@@ -159,14 +171,19 @@ impl WriteBatch<'_> {
         pending.keep_spare(patches);
     }
 
-    /// The same without an [edit run](crate::keyspace::edit_run).
+    /// Patches a string without an [edit run](crate::keyspace::edit_run).
     #[inline(never)]
     fn patch_copy(&mut self, database: u8, key: HashedKey<'_>, offset: usize, bytes: &[u8]) {
+        let Item { value, deadline } = self.item(database, key).unwrap_or(Item::lasting(Bytes::new()));
+        self.put(database, key, Some(Item { value: value.patched(offset, bytes, false), deadline }));
+    }
+
+    /// Patches a string for an old entry, which never cuts a string into pieces.
+    #[cold]
+    fn patch_whole(&mut self, database: u8, key: HashedKey<'_>, offset: usize, bytes: &[u8]) {
         let end = offset + bytes.len();
-        let is_old = self.is_old();
-        // The commands of an old entry that change the same long value copy it once.
-        if is_old
-            && let Some(value) = self.pending_mut().string_mut(database, key)
+        // The commands that change the same long value copy it once.
+        if let Some(value) = self.pending_mut().string_mut(database, key)
             && end <= value.len()
         {
             let mut own = BytesMut::from(std::mem::take(value));
@@ -175,7 +192,7 @@ impl WriteBatch<'_> {
             return;
         }
         let Item { value, deadline } = self.item(database, key).unwrap_or(Item::lasting(Bytes::new()));
-        self.put(database, key, Some(Item { value: value.patched(offset, bytes, is_old), deadline }));
+        self.put(database, key, Some(Item { value: value.patched(offset, bytes, true), deadline }));
     }
 
     /// Whether a key of the database `from` would be hidden in the database `to`.

@@ -9,7 +9,7 @@ use super::programs::{START, call, single};
 use super::scripts::session;
 use super::{Driver, bytes};
 use crate::keyspace::{Pending, WriteBatch};
-use crate::machine::old_entries::execute;
+use crate::legacy::execute;
 use crate::redis::WRONG_TYPE;
 use crate::value::Value;
 
