@@ -283,3 +283,20 @@ fn a_payload_beyond_the_limit_on_commands_needs_room_for_its_copies() {
     assert_eq!(stop(100_000, 600_000), Some(Stop::Budget));
     assert_eq!([stop(100_000, 800_000), stop(200_000, 600_000)], [None, None]);
 }
+
+#[test]
+fn a_transaction_ends_at_its_limit_on_replies_or_work() {
+    let mut driver = Driver::new();
+    commit(&mut driver, &format!("SET k {}", "x".repeat(1 << 20)));
+    for (line, stop, executed) in [("GET k", Stop::Replies, 64), ("COPY k n REPLACE", Stop::Work, 2049)] {
+        let (pin, summary) = driver.machine.store().view().pin_with_summary();
+        let mut pending = Pending::default();
+        let mut entry = Vec::new();
+        let write_batch = WriteBatch::for_reads(&pin, &summary, START, Bounds::WIDEST);
+        let mut write_batch = write_batch.for_writes(&mut pending, &mut entry, summary.time);
+        write_batch.begin(driver.index + 1);
+        let program = Program::Transaction { watched: Vec::new(), calls: vec![call(0, line); executed + 2] };
+        let Reply::Array(replies) = redis::run(&mut write_batch, &program) else { panic!("{line}") };
+        assert_eq!((write_batch.stopped(), replies.len()), (Some(stop), executed), "{line}");
+    }
+}
