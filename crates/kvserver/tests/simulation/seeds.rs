@@ -60,6 +60,8 @@ const RARE_PATHS: &[&str] = &[
     "a forwarded write may be late, and is refused",
     "a consumer leaves",
     "a kept reply is returned again",
+    "a job has the batches of several clients",
+    "a job has ended before the batch of a client",
     "an undelivered reply was given back",
     "an offer to a blocked client has expired",
     "blocked clients are woken without the log",

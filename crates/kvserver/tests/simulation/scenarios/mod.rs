@@ -21,6 +21,7 @@ mod restores;
 mod scale;
 mod scripts;
 mod sentinel;
+mod shared_jobs;
 mod stalls;
 mod subscribers;
 
