@@ -151,7 +151,7 @@ const START_A_RUNTIME: [&str; 5] =
     ["crates/kv-client", "crates/kvserver", "bench", "tests/libraries", "tests/heavy-libraries"];
 
 #[test]
-fn unsafe_code_outside_its_two_crates_only_starts_a_runtime() {
+fn unsafe_code_outside_its_two_crates_only_starts_a_runtime_or_releases_memory() {
     let forms =
         ["unsafe {", "unsafe{", "unsafe fn", "unsafe impl", "unsafe trait", "unsafe extern", "#[unsafe("];
     let mut complaints = Vec::new();
@@ -161,7 +161,9 @@ fn unsafe_code_outside_its_two_crates_only_starts_a_runtime() {
     {
         for (number, line) in source.code() {
             let starts_a_runtime = line.matches("unsafe").count() == 1 && line.contains(".start() }");
-            if !starts_a_runtime && forms.iter().any(|form| line.contains(form)) {
+            let releases_memory = source.path == "crates/kvserver/src/bin/kvserver/main.rs"
+                && line.trim() == "unsafe { libmimalloc_sys::mi_collect(true) }";
+            if !starts_a_runtime && !releases_memory && forms.iter().any(|form| line.contains(form)) {
                 complaints.push(format!("{}:{number}: {}", source.path, line.trim()));
             }
         }

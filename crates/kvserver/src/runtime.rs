@@ -6,7 +6,7 @@
 use std::cell::Cell;
 use std::io;
 use std::ops::Range;
-use std::sync::Arc;
+use std::sync::{Arc, OnceLock};
 
 use fiber_runtime::OffloadThread;
 use fiber_runtime::{Builder, FiberBuilder, Handle, Runtime};
@@ -15,6 +15,9 @@ use kv_store::value::Reclaimer;
 
 /// With fewer workers, none can be spared for the writes alone.
 const MANY_WORKERS: usize = 4;
+
+/// See [`release_memory_with`]. A process has one allocator, so all its nodes share the function.
+static RELEASE_MEMORY: OnceLock<fn()> = OnceLock::new();
 
 /// Starts a runtime, also in a stripped program: no fiber here waits in a way that needs symbols.
 #[allow(unsafe_code, reason = "the one place where this crate starts a runtime")]
@@ -89,15 +92,17 @@ pub(crate) fn offload_scripts<T: Send>(
     }
 }
 
-/// Returns the free pages of this thread to the system. mimalloc otherwise keeps them until the
-/// same thread allocates again, so each thread of the pool would keep those of its largest script.
-///
-/// `mi_collect` has no safe wrapper. mimalloc calls it before it fails an allocation, and no
-/// address space has room for this one. `scripts_leave_no_memory_behind` tests the effect.
+/// Sets the function that returns the free pages of the calling thread to the system. The program
+/// provides it, because the program chooses the allocator. Only the first call has an effect.
+pub fn release_memory_with(release: fn()) {
+    RELEASE_MEMORY.get_or_init(|| release);
+}
+
+/// Returns the free pages of this thread to the system, if the program has a function for that.
 pub(crate) fn release_memory() {
-    let mut nothing = Vec::<u8>::new();
-    let _ = nothing.try_reserve_exact(255 << 40);
-    std::hint::black_box(&nothing);
+    if let Some(release) = RELEASE_MEMORY.get() {
+        release();
+    }
 }
 
 /// Spreads the fibers that live as long as the node over the workers of the connections. A new

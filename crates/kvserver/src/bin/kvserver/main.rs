@@ -1,5 +1,5 @@
 //! The server program: one node, or a cluster of nodes on this machine.
-#![forbid(unsafe_code)]
+#![deny(unsafe_code)]
 
 /// As `eprintln`, through [`ctl::say`].
 macro_rules! say {
@@ -225,6 +225,7 @@ impl TypedValueParser for Assignment {
 }
 
 fn main() -> ExitCode {
+    internal::release_memory_with(release_memory);
     let name = std::env::args_os().next().unwrap_or_default();
     // Packages and images install the other programs as links to this one.
     match Path::new(&name).file_name().and_then(OsStr::to_str) {
@@ -268,6 +269,15 @@ fn main() -> ExitCode {
             ExitCode::FAILURE
         }
     }
+}
+
+/// Returns the free pages of this thread to the system. mimalloc otherwise keeps them until the
+/// same thread allocates again. `scripts_leave_no_memory_behind` tests the effect.
+#[allow(unsafe_code, reason = "`mi_collect` has no safe wrapper")]
+fn release_memory() {
+    // SAFETY: any thread may call it outside the allocator, which never calls this function. It
+    // takes no pointer, and releases only pages without a live block.
+    unsafe { libmimalloc_sys::mi_collect(true) }
 }
 
 /// mimalloc asks for huge pages. With them a node takes 30 MB more, and a request may wait while
