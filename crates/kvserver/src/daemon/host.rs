@@ -34,42 +34,15 @@ const STALL_TIMEOUT: Duration = Duration::from_secs(30);
 
 /// What the agent of the member code works with.
 pub(crate) struct NodeHost {
-    config: Arc<Config>,
-    metrics: Arc<Registry>,
-    space: Arc<Space>,
-    roster: Arc<Roster<KvMachine>>,
-    peers: Arc<Peers>,
-    group: Arc<Group>,
-    members: Arc<MemberView>,
-    space_watch: Arc<SpaceWatch>,
-    raft: LateRaftService,
-}
-
-impl NodeHost {
-    #[expect(clippy::too_many_arguments, reason = "it names each part that it uses")]
-    pub(crate) fn new(
-        config: &Arc<Config>,
-        metrics: &Arc<Registry>,
-        space: &Arc<Space>,
-        roster: &Arc<Roster<KvMachine>>,
-        peers: &Arc<Peers>,
-        group: &Arc<Group>,
-        members: &Arc<MemberView>,
-        space_watch: &Arc<SpaceWatch>,
-        raft: &LateRaftService,
-    ) -> Arc<NodeHost> {
-        Arc::new(NodeHost {
-            config: Arc::clone(config),
-            metrics: Arc::clone(metrics),
-            space: Arc::clone(space),
-            roster: Arc::clone(roster),
-            peers: Arc::clone(peers),
-            group: Arc::clone(group),
-            members: Arc::clone(members),
-            space_watch: Arc::clone(space_watch),
-            raft: raft.clone(),
-        })
-    }
+    pub(super) config: Arc<Config>,
+    pub(super) metrics: Arc<Registry>,
+    pub(super) space: Arc<Space>,
+    pub(super) roster: Arc<Roster<KvMachine>>,
+    pub(super) peers: Arc<Peers>,
+    pub(super) group: Arc<Group>,
+    pub(super) members: Arc<MemberView>,
+    pub(super) space_watch: Arc<SpaceWatch>,
+    pub(super) raft: LateRaftService,
 }
 
 impl Host for NodeHost {

@@ -70,7 +70,7 @@ use crate::error::{NodeError, no_traces};
 use crate::forward::barrier::ReadBarrier;
 use crate::forward::clients::Clients;
 use crate::forward::dispatcher::Dispatcher;
-use crate::forward::forwarder::Forwarder;
+use crate::forward::forwarder::{Forwarded, Forwarder};
 use crate::forward::gatherer::Gatherer;
 use crate::forward::in_flight::InFlight;
 use crate::forward::leaders::LeaderCache;
@@ -85,6 +85,7 @@ use crate::metrics::Registry;
 use crate::metrics::clerks::ClerkMetrics;
 use crate::peers::connections::Peers;
 use crate::peers::health::FailureDetector;
+use crate::peers::ticks::TickClock;
 use crate::peers::view::MemberView;
 use crate::rdb_file::RdbFile;
 use crate::service::KvService;
@@ -209,8 +210,16 @@ impl Node {
         let leaders = LeaderCache::new(&peers, &group);
         let in_flight = InFlight::new(&peers, &group, &members, &leaders);
         let recovery = ReplyRecovery::new(&peers, &group, &leaders);
-        let forwarder =
-            Forwarder::new(&roster, &peers, &group, &members, &leaders, &in_flight, &recovery, &metrics);
+        let forwarder = Arc::new(Forwarder {
+            roster: Arc::clone(&roster),
+            peers: Arc::clone(&peers),
+            group: Arc::clone(&group),
+            members: Arc::clone(&members),
+            leaders: Arc::clone(&leaders),
+            in_flight: Arc::clone(&in_flight),
+            recovery: Arc::clone(&recovery),
+            forwarded: Forwarded::new(&metrics),
+        });
         let reads = FollowerReads::new(&config, &group, &forwarder, &metrics);
         let barrier = ReadBarrier::new(&config, &peers, &group, &members, &forwarder);
         let dispatcher = Dispatcher::new(&config, &peers, &group, &clients, &leaders, &forwarder, &reads);
@@ -222,54 +231,66 @@ impl Node {
         let certificates = Certificates::new(tls);
 
         // The owners of slots.
-        let topology = Topology::new(
-            &config,
-            &hazards,
-            &check_result,
-            &group,
-            &shards,
-            &members,
-            &detector,
-            &leaders,
-            &auth,
-        );
+        let topology = Arc::new(Topology {
+            config: Arc::clone(&config),
+            hazards: Arc::clone(&hazards),
+            check_result: Arc::clone(&check_result),
+            group: Arc::clone(&group),
+            shards: Arc::clone(&shards),
+            members: Arc::clone(&members),
+            detector: Arc::clone(&detector),
+            leaders: Arc::clone(&leaders),
+            auth: Arc::clone(&auth),
+        });
         let corrector = Corrector::new(&config, &peers, &group, &shards);
         let inquiries = Inquiries::new(&config, &peers, &group, &members, &auth, &corrector);
         let auditor = Auditor::new(&group, &shards, &corrector, &inquiries);
-        let resharder = Resharder::new(
-            &peers, &group, &shards, &leaders, &barrier, &auth, &topology, &corrector, &inquiries, &sharing,
-        );
+        let resharder = Arc::new(Resharder {
+            peers: Arc::clone(&peers),
+            group: Arc::clone(&group),
+            shards: Arc::clone(&shards),
+            leaders: Arc::clone(&leaders),
+            barrier: Arc::clone(&barrier),
+            auth: Arc::clone(&auth),
+            topology: Arc::clone(&topology),
+            corrector: Arc::clone(&corrector),
+            inquiries: Arc::clone(&inquiries),
+            sharing: Arc::clone(&sharing),
+        });
         let dumper = Dumper::new(&peers, &group, &shards, &barrier, &topology, &inquiries);
 
         // Reports and upkeep.
         let journal = Journal::new(&group);
-        let reporter = StatusReporter::new(
-            &config,
-            &metrics,
-            &check_result,
-            &space,
-            &roster,
-            &peers,
-            &group,
-            &members,
-            &detector,
-            &auth,
-            &certificates,
-            &inquiries,
-        );
+        let reporter = Arc::new(StatusReporter {
+            config: Arc::clone(&config),
+            metrics: Arc::clone(&metrics),
+            check_result: Arc::clone(&check_result),
+            space: Arc::clone(&space),
+            roster: Arc::clone(&roster),
+            peers: Arc::clone(&peers),
+            group: Arc::clone(&group),
+            members: Arc::clone(&members),
+            detector: Arc::clone(&detector),
+            auth: Arc::clone(&auth),
+            certificates: Arc::clone(&certificates),
+            inquiries: Arc::clone(&inquiries),
+            started: time::now(),
+            reported: Default::default(),
+        });
         let surveyor = Surveyor::new(&config, &peers, &group, &members, &inquiries, &journal, &reporter);
-        let dashboard = Dashboard::new(
-            &config,
-            &metrics,
-            &clerk_metrics,
-            &peers,
-            &group,
-            &members,
-            &detector,
-            &journal,
-            &reporter,
-            &surveyor,
-        );
+        let dashboard = Arc::new(Dashboard {
+            config: Arc::clone(&config),
+            metrics: Arc::clone(&metrics),
+            clerk_metrics: Arc::clone(&clerk_metrics),
+            peers: Arc::clone(&peers),
+            group: Arc::clone(&group),
+            members: Arc::clone(&members),
+            detector: Arc::clone(&detector),
+            journal: Arc::clone(&journal),
+            reporter: Arc::clone(&reporter),
+            surveyor,
+            other_shards: Default::default(),
+        });
         let job_watch = JobWatch::new(&roster, &group, &certificates);
         let space_watch = SpaceWatch::new(&config, &space, &group, &members, &journal);
         let storage_check = StorageCheck::new(&config, &space, &group);
@@ -286,57 +307,74 @@ impl Node {
 
         // What the listeners serve.
         let raft = LateRaftService::new(&roster);
-        let api = Api::new(
-            &config,
-            &hazards,
-            &peers,
-            &group,
-            &shards,
-            &clients,
-            &members,
-            &detector,
-            &leaders,
-            &forwarder,
-            &reads,
-            &barrier,
-            &dispatcher,
-            &scanner,
-            &clerks,
-            &auth,
-            &topology,
-            &resharder,
-            &reporter,
-            &dashboard,
-            &changes,
-            &stored_settings,
-        );
-        let service = KvService::from_parts(
-            &config,
-            &clerk_metrics,
-            &hazards,
-            &peers,
-            &group,
-            &shards,
-            &members,
-            &detector,
-            &leaders,
-            &forwarder,
-            &barrier,
-            &dispatcher,
-            &scanner,
-            &clerks,
-            &auth,
-            &dumper,
-            &journal,
-            &reporter,
-            &changes,
-        );
-        let shards_service = ShardsService::new(
-            &config, &group, &shards, &recovery, &clerks, &topology, &inquiries, &resharder,
-        );
+        let api = Arc::new(Api {
+            config: Arc::clone(&config),
+            hazards: Arc::clone(&hazards),
+            peers: Arc::clone(&peers),
+            group: Arc::clone(&group),
+            shards: Arc::clone(&shards),
+            clients: Arc::clone(&clients),
+            members: Arc::clone(&members),
+            detector: Arc::clone(&detector),
+            leaders: Arc::clone(&leaders),
+            forwarder: Arc::clone(&forwarder),
+            reads,
+            barrier: Arc::clone(&barrier),
+            dispatcher: Arc::clone(&dispatcher),
+            scanner: Arc::clone(&scanner),
+            clerks: Arc::clone(&clerks),
+            auth: Arc::clone(&auth),
+            topology: Arc::clone(&topology),
+            resharder: Arc::clone(&resharder),
+            reporter: Arc::clone(&reporter),
+            dashboard: Arc::clone(&dashboard),
+            changes: Arc::clone(&changes),
+            stored_settings,
+        });
+        let service = KvService {
+            config: Arc::clone(&config),
+            clerk_metrics: Arc::clone(&clerk_metrics),
+            hazards: Arc::clone(&hazards),
+            peers: Arc::clone(&peers),
+            group: Arc::clone(&group),
+            shards: Arc::clone(&shards),
+            members: Arc::clone(&members),
+            detector: Arc::clone(&detector),
+            leaders: Arc::clone(&leaders),
+            forwarder: Arc::clone(&forwarder),
+            barrier: Arc::clone(&barrier),
+            dispatcher: Arc::clone(&dispatcher),
+            scanner: Arc::clone(&scanner),
+            clerks: Arc::clone(&clerks),
+            auth: Arc::clone(&auth),
+            dumper: Arc::clone(&dumper),
+            journal: Arc::clone(&journal),
+            reporter: Arc::clone(&reporter),
+            changes: Arc::clone(&changes),
+            tick_clock: Arc::new(TickClock::start()),
+        };
+        let shards_service = ShardsService {
+            config: Arc::clone(&config),
+            group: Arc::clone(&group),
+            shards: Arc::clone(&shards),
+            recovery: Arc::clone(&recovery),
+            clerks: Arc::clone(&clerks),
+            topology: Arc::clone(&topology),
+            inquiries: Arc::clone(&inquiries),
+            resharder: Arc::clone(&resharder),
+        };
         let peer_service = PeerService::new(&roster, &group, &members);
-        let host =
-            NodeHost::new(&config, &metrics, &space, &roster, &peers, &group, &members, &space_watch, &raft);
+        let host = Arc::new(NodeHost {
+            config: Arc::clone(&config),
+            metrics: Arc::clone(&metrics),
+            space: Arc::clone(&space),
+            roster: Arc::clone(&roster),
+            peers: Arc::clone(&peers),
+            group: Arc::clone(&group),
+            members: Arc::clone(&members),
+            space_watch,
+            raft: raft.clone(),
+        });
         Ok(Node {
             id,
             config,

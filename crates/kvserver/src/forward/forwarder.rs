@@ -115,50 +115,34 @@ enum Receipts<'a> {
 }
 
 pub(crate) struct Forwarder {
-    roster: Arc<Roster<KvMachine>>,
-    peers: Arc<Peers>,
-    group: Arc<Group>,
-    members: Arc<MemberView>,
-    leaders: Arc<LeaderCache>,
-    in_flight: Arc<InFlight>,
-    recovery: Arc<ReplyRecovery>,
+    pub(crate) roster: Arc<Roster<KvMachine>>,
+    pub(crate) peers: Arc<Peers>,
+    pub(crate) group: Arc<Group>,
+    pub(crate) members: Arc<MemberView>,
+    pub(crate) leaders: Arc<LeaderCache>,
+    pub(crate) in_flight: Arc<InFlight>,
+    pub(crate) recovery: Arc<ReplyRecovery>,
+    pub(crate) forwarded: Forwarded,
+}
+
+/// What a [`Forwarder`] remembers of the batches that it has sent.
+pub(crate) struct Forwarded {
     /// An index that no answer to a forwarded program has gone beyond.
     shown_by_leader: AtomicU64,
     /// The clock of the member that this node has last forwarded a write to.
     leader_clock: Spin<Option<Reading>>,
-    forwarded: Arc<Counter>,
+    batches: Arc<Counter>,
+}
+
+impl Forwarded {
+    pub(crate) fn new(metrics: &Registry) -> Forwarded {
+        let batches =
+            metrics.counter("kv_forwarded_total", "Batches of requests forwarded to the leader.", &[]);
+        Forwarded { shown_by_leader: AtomicU64::new(0), leader_clock: Spin::default(), batches }
+    }
 }
 
 impl Forwarder {
-    #[expect(clippy::too_many_arguments, reason = "it names each part that it uses")]
-    pub(crate) fn new(
-        roster: &Arc<Roster<KvMachine>>,
-        peers: &Arc<Peers>,
-        group: &Arc<Group>,
-        members: &Arc<MemberView>,
-        leaders: &Arc<LeaderCache>,
-        in_flight: &Arc<InFlight>,
-        recovery: &Arc<ReplyRecovery>,
-        metrics: &Registry,
-    ) -> Arc<Forwarder> {
-        Arc::new(Forwarder {
-            roster: Arc::clone(roster),
-            peers: Arc::clone(peers),
-            group: Arc::clone(group),
-            members: Arc::clone(members),
-            leaders: Arc::clone(leaders),
-            in_flight: Arc::clone(in_flight),
-            recovery: Arc::clone(recovery),
-            shown_by_leader: AtomicU64::new(0),
-            leader_clock: Spin::default(),
-            forwarded: metrics.counter(
-                "kv_forwarded_total",
-                "Batches of requests forwarded to the leader.",
-                &[],
-            ),
-        })
-    }
-
     /// Has the leader of a shard execute a request. Waits for an election if it must.
     #[inline]
     pub(crate) fn send<R: LeaderRequest>(
@@ -269,7 +253,7 @@ impl Forwarder {
 
     /// An index that no answer of this node has gone beyond so far.
     pub(crate) fn newest_shown(&self) -> u64 {
-        self.shown_by_leader.load(Ordering::Relaxed).max(self.group.store.view().published())
+        self.forwarded.shown_by_leader.load(Ordering::Relaxed).max(self.group.store.view().published())
     }
 
     /// How long a request waits for a leader to appear.
@@ -417,7 +401,10 @@ impl LeaderCall<'_> {
         logged: &'a dyn Fn() -> Option<Vec<Answer<Program>>>,
     ) -> Writing<'a> {
         self.length.set(length);
-        let clock = self.remote.as_ref().map_or(&self.forwarder.leader_clock, |remote| &remote.leader_clock);
+        let clock = self
+            .remote
+            .as_ref()
+            .map_or(&self.forwarder.forwarded.leader_clock, |remote| &remote.leader_clock);
         Writing {
             clock,
             give_up: self.options.deadline + ANSWER_TIME + self.forwarder.group.round_trip() * 2,
@@ -426,14 +413,14 @@ impl LeaderCall<'_> {
     }
 
     pub(super) fn count_batch(&self) {
-        self.forwarder.forwarded.increment();
+        self.forwarder.forwarded.batches.increment();
     }
 
     /// Notes an index of the callee's log that its answers do not go beyond.
     pub(super) fn note_shown(&self, index: u64) {
         if let Callee::Member(_) = self.to {
             // Relaxed: only the fiber that has the answers depends on it.
-            self.forwarder.shown_by_leader.fetch_max(index, Ordering::Relaxed);
+            self.forwarder.forwarded.shown_by_leader.fetch_max(index, Ordering::Relaxed);
         }
     }
 

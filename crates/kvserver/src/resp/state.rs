@@ -119,28 +119,29 @@ impl ServerState {
         let tracking_table = TrackingTable::new(&node, &settings, &budget, &push_queues, &redirects);
         let delivery =
             Delivery::new(&node, &listener, &stop, &blocked, &subscriptions, &own, &tracking_table);
-        let relay = Relay::new(
-            &node,
-            &timeouts,
-            &listener,
-            &stop,
-            &blocked,
-            &subscriptions,
-            &tracking_table,
-            &delivery,
-        );
-        let registrar = Registrar::new(
-            &node,
-            &timeouts,
-            &metrics,
-            &listener,
-            &stop,
-            &blocked,
-            &subscriptions,
-            &own,
-            &tracking_table,
-            &relay,
-        );
+        let relay = Arc::new(Relay {
+            node: Arc::clone(&node),
+            timeouts: Arc::clone(&timeouts),
+            listener: Arc::clone(&listener),
+            stop: Arc::clone(&stop),
+            blocked: Arc::clone(&blocked),
+            subscriptions: Arc::clone(&subscriptions),
+            tracking_table: Arc::clone(&tracking_table),
+            delivery: Arc::clone(&delivery),
+        });
+        let registrar = Arc::new(Registrar {
+            node: Arc::clone(&node),
+            timeouts: Arc::clone(&timeouts),
+            metrics: Arc::clone(&metrics),
+            listener: Arc::clone(&listener),
+            stop: Arc::clone(&stop),
+            blocked: Arc::clone(&blocked),
+            subscriptions: Arc::clone(&subscriptions),
+            own: Arc::clone(&own),
+            tracking_table: Arc::clone(&tracking_table),
+            relay: Arc::clone(&relay),
+            others: Default::default(),
+        });
         let orphans = Orphans::new(&metrics, &listener, &stop, &registrar);
         let ports = Ports::new(address.port(), node.settings());
         ServerState {

@@ -33,39 +33,14 @@ const MAX_WAIT: Duration = Duration::from_secs(30);
 
 #[derive(Clone)]
 pub(crate) struct ShardsService {
-    config: Arc<Config>,
-    group: Arc<Group>,
-    shards: Arc<Shards>,
-    recovery: Arc<ReplyRecovery>,
-    clerks: Arc<ClerkRouter>,
-    topology: Arc<Topology>,
-    inquiries: Arc<Inquiries>,
-    resharder: Arc<Resharder>,
-}
-
-impl ShardsService {
-    #[expect(clippy::too_many_arguments, reason = "it names each part that it uses")]
-    pub(crate) fn new(
-        config: &Arc<Config>,
-        group: &Arc<Group>,
-        shards: &Arc<Shards>,
-        recovery: &Arc<ReplyRecovery>,
-        clerks: &Arc<ClerkRouter>,
-        topology: &Arc<Topology>,
-        inquiries: &Arc<Inquiries>,
-        resharder: &Arc<Resharder>,
-    ) -> ShardsService {
-        ShardsService {
-            config: Arc::clone(config),
-            group: Arc::clone(group),
-            shards: Arc::clone(shards),
-            recovery: Arc::clone(recovery),
-            clerks: Arc::clone(clerks),
-            topology: Arc::clone(topology),
-            inquiries: Arc::clone(inquiries),
-            resharder: Arc::clone(resharder),
-        }
-    }
+    pub(crate) config: Arc<Config>,
+    pub(crate) group: Arc<Group>,
+    pub(crate) shards: Arc<Shards>,
+    pub(crate) recovery: Arc<ReplyRecovery>,
+    pub(crate) clerks: Arc<ClerkRouter>,
+    pub(crate) topology: Arc<Topology>,
+    pub(crate) inquiries: Arc<Inquiries>,
+    pub(crate) resharder: Arc<Resharder>,
 }
 
 fn answer(value: &impl Serialize) -> Result<ShardsResponse, Status> {

@@ -29,19 +29,25 @@ use crate::topology::inquiries::Inquiries;
 use crate::verdict::Vitals;
 
 pub(crate) struct StatusReporter {
-    config: Arc<Config>,
-    metrics: Arc<Registry>,
-    check_result: Arc<CheckResult>,
-    space: Arc<Space>,
-    roster: Arc<Roster<KvMachine>>,
-    peers: Arc<Peers>,
-    group: Arc<Group>,
-    members: Arc<MemberView>,
-    detector: Arc<FailureDetector>,
-    auth: Arc<Auth>,
-    certificates: Arc<Certificates>,
-    inquiries: Arc<Inquiries>,
-    started: Instant,
+    pub(crate) config: Arc<Config>,
+    pub(crate) metrics: Arc<Registry>,
+    pub(crate) check_result: Arc<CheckResult>,
+    pub(crate) space: Arc<Space>,
+    pub(crate) roster: Arc<Roster<KvMachine>>,
+    pub(crate) peers: Arc<Peers>,
+    pub(crate) group: Arc<Group>,
+    pub(crate) members: Arc<MemberView>,
+    pub(crate) detector: Arc<FailureDetector>,
+    pub(crate) auth: Arc<Auth>,
+    pub(crate) certificates: Arc<Certificates>,
+    pub(crate) inquiries: Arc<Inquiries>,
+    pub(crate) started: Instant,
+    pub(crate) reported: Reported,
+}
+
+/// What other parts have reported to a [`StatusReporter`].
+#[derive(Default)]
+pub(crate) struct Reported {
     /// What the node knows of the backups in its directory.
     backup: Spin<BackupStatus>,
     /// What it knows of the archive, and until when it counts as able to write it.
@@ -51,41 +57,6 @@ pub(crate) struct StatusReporter {
 }
 
 impl StatusReporter {
-    #[expect(clippy::too_many_arguments, reason = "it names each part that it uses")]
-    pub(crate) fn new(
-        config: &Arc<Config>,
-        metrics: &Arc<Registry>,
-        check_result: &Arc<CheckResult>,
-        space: &Arc<Space>,
-        roster: &Arc<Roster<KvMachine>>,
-        peers: &Arc<Peers>,
-        group: &Arc<Group>,
-        members: &Arc<MemberView>,
-        detector: &Arc<FailureDetector>,
-        auth: &Arc<Auth>,
-        certificates: &Arc<Certificates>,
-        inquiries: &Arc<Inquiries>,
-    ) -> Arc<StatusReporter> {
-        Arc::new(StatusReporter {
-            config: Arc::clone(config),
-            metrics: Arc::clone(metrics),
-            check_result: Arc::clone(check_result),
-            space: Arc::clone(space),
-            roster: Arc::clone(roster),
-            peers: Arc::clone(peers),
-            group: Arc::clone(group),
-            members: Arc::clone(members),
-            detector: Arc::clone(detector),
-            auth: Arc::clone(auth),
-            certificates: Arc::clone(certificates),
-            inquiries: Arc::clone(inquiries),
-            started: time::now(),
-            backup: Spin::default(),
-            archive: Spin::default(),
-            requests: Spin::default(),
-        })
-    }
-
     pub(crate) fn status_now(&self) -> NodeStatus {
         let summary = self.group.store.summary();
         let mut status = NodeStatus {
@@ -143,7 +114,7 @@ impl StatusReporter {
     }
 
     pub(crate) fn vitals_now(&self) -> Vitals {
-        let (requests, failed) = self.requests.lock(|counts| *counts);
+        let (requests, failed) = self.reported.requests.lock(|counts| *counts);
         let members = self.members.member_entries();
         let failures = self.group.failures.lasting();
         Vitals {
@@ -169,7 +140,7 @@ impl StatusReporter {
     }
 
     pub(super) fn note_requests(&self, requests: u64, failed: u64) {
-        self.requests.lock(|counts| *counts = (requests, failed));
+        self.reported.requests.lock(|counts| *counts = (requests, failed));
     }
 
     fn activity(&self) -> Activity {
@@ -250,16 +221,16 @@ impl StatusReporter {
         if self.config.settings.backup_dir.is_none() || self.is_later_shard() {
             return None;
         }
-        Some(self.backup.lock(|status| status.clone()))
+        Some(self.reported.backup.lock(|status| status.clone()))
     }
 
     pub(crate) fn update_backup(&self, change: impl FnOnce(&mut BackupStatus)) {
-        self.backup.lock(change);
+        self.reported.backup.lock(change);
     }
 
     pub(crate) fn archive_status(&self) -> Option<ArchiveStatus> {
         self.config.settings.archive.as_ref()?;
-        let (mut status, able_until) = self.archive.lock(|archive| archive.clone());
+        let (mut status, able_until) = self.reported.archive.lock(|archive| archive.clone());
         status.is_able = able_until.is_some_and(|until| time::now() < until);
         if status.is_writer && able_until.is_some() && !status.is_able && status.problem.is_empty() {
             "the bucket is slow, or does not answer".clone_into(&mut status.problem);
@@ -272,7 +243,7 @@ impl StatusReporter {
     }
 
     pub(crate) fn set_archive(&self, status: ArchiveStatus, able_until: Option<Instant>) {
-        self.archive.lock(|archive| *archive = (status, able_until));
+        self.reported.archive.lock(|archive| *archive = (status, able_until));
     }
 
     pub(crate) fn is_later_shard(&self) -> bool {

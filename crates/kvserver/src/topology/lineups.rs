@@ -35,43 +35,18 @@ const AGE: Duration = Duration::from_millis(200);
 
 /// Describes the shards: their members, leaders and sizes.
 pub(crate) struct Topology {
-    config: Arc<Config>,
-    hazards: Arc<Hazards>,
-    check_result: Arc<CheckResult>,
-    group: Arc<Group>,
-    shards: Arc<Shards>,
-    members: Arc<MemberView>,
-    detector: Arc<FailureDetector>,
-    leaders: Arc<LeaderCache>,
-    auth: Arc<Auth>,
+    pub(crate) config: Arc<Config>,
+    pub(crate) hazards: Arc<Hazards>,
+    pub(crate) check_result: Arc<CheckResult>,
+    pub(crate) group: Arc<Group>,
+    pub(crate) shards: Arc<Shards>,
+    pub(crate) members: Arc<MemberView>,
+    pub(crate) detector: Arc<FailureDetector>,
+    pub(crate) leaders: Arc<LeaderCache>,
+    pub(crate) auth: Arc<Auth>,
 }
 
 impl Topology {
-    #[expect(clippy::too_many_arguments, reason = "it names each part that it uses")]
-    pub(crate) fn new(
-        config: &Arc<Config>,
-        hazards: &Arc<Hazards>,
-        check_result: &Arc<CheckResult>,
-        group: &Arc<Group>,
-        shards: &Arc<Shards>,
-        members: &Arc<MemberView>,
-        detector: &Arc<FailureDetector>,
-        leaders: &Arc<LeaderCache>,
-        auth: &Arc<Auth>,
-    ) -> Arc<Topology> {
-        Arc::new(Topology {
-            config: Arc::clone(config),
-            hazards: Arc::clone(hazards),
-            check_result: Arc::clone(check_result),
-            group: Arc::clone(group),
-            shards: Arc::clone(shards),
-            members: Arc::clone(members),
-            detector: Arc::clone(detector),
-            leaders: Arc::clone(leaders),
-            auth: Arc::clone(auth),
-        })
-    }
-
     pub(crate) fn start(self: &Arc<Self>) {
         spawn_for(self, "record-members", Self::record_members);
     }

@@ -42,46 +42,19 @@ pub(crate) fn unavailable(problem: impl ToString) -> Status {
 }
 
 pub(crate) struct Resharder {
-    peers: Arc<Peers>,
-    group: Arc<Group>,
-    shards: Arc<Shards>,
-    leaders: Arc<LeaderCache>,
-    barrier: Arc<ReadBarrier>,
-    auth: Arc<Auth>,
-    topology: Arc<Topology>,
-    corrector: Arc<Corrector>,
-    inquiries: Arc<Inquiries>,
-    sharing: Arc<Sharing>,
+    pub(crate) peers: Arc<Peers>,
+    pub(crate) group: Arc<Group>,
+    pub(crate) shards: Arc<Shards>,
+    pub(crate) leaders: Arc<LeaderCache>,
+    pub(crate) barrier: Arc<ReadBarrier>,
+    pub(crate) auth: Arc<Auth>,
+    pub(crate) topology: Arc<Topology>,
+    pub(crate) corrector: Arc<Corrector>,
+    pub(crate) inquiries: Arc<Inquiries>,
+    pub(crate) sharing: Arc<Sharing>,
 }
 
 impl Resharder {
-    #[expect(clippy::too_many_arguments, reason = "it names each part that it uses")]
-    pub(crate) fn new(
-        peers: &Arc<Peers>,
-        group: &Arc<Group>,
-        shards: &Arc<Shards>,
-        leaders: &Arc<LeaderCache>,
-        barrier: &Arc<ReadBarrier>,
-        auth: &Arc<Auth>,
-        topology: &Arc<Topology>,
-        corrector: &Arc<Corrector>,
-        inquiries: &Arc<Inquiries>,
-        sharing: &Arc<Sharing>,
-    ) -> Arc<Resharder> {
-        Arc::new(Resharder {
-            peers: Arc::clone(peers),
-            group: Arc::clone(group),
-            shards: Arc::clone(shards),
-            leaders: Arc::clone(leaders),
-            barrier: Arc::clone(barrier),
-            auth: Arc::clone(auth),
-            topology: Arc::clone(topology),
-            corrector: Arc::clone(corrector),
-            inquiries: Arc::clone(inquiries),
-            sharing: Arc::clone(sharing),
-        })
-    }
-
     /// The report on all shards. With `is_newest`, the map is that of shard 0 if it answers.
     pub(crate) fn report_shards(&self, is_newest: bool) -> Report {
         let Some(routes) = self.group.store.routes() else { return self.report_on(&self.first_map(), false) };

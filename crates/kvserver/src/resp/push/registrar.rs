@@ -50,45 +50,17 @@ pub(in crate::resp) struct Registrar {
     pub(in crate::resp) node: Arc<dyn NodeApi>,
     pub(in crate::resp) timeouts: Arc<Timeouts>,
     pub(in crate::resp) metrics: Arc<Metrics>,
-    listener: Arc<Listener<Client>>,
+    pub(in crate::resp) listener: Arc<Listener<Client>>,
     pub(in crate::resp) stop: Arc<Stop>,
     pub(in crate::resp) blocked: Arc<Blocked>,
-    subscriptions: Arc<Subscriptions>,
-    own: Arc<Registration>,
-    tracking_table: Arc<TrackingTable>,
+    pub(in crate::resp) subscriptions: Arc<Subscriptions>,
+    pub(in crate::resp) own: Arc<Registration>,
+    pub(in crate::resp) tracking_table: Arc<TrackingTable>,
     pub(in crate::resp) relay: Arc<Relay>,
-    others: Spin<BTreeMap<ShardId, Arc<Registration>>>,
+    pub(in crate::resp) others: Spin<BTreeMap<ShardId, Arc<Registration>>>,
 }
 
 impl Registrar {
-    #[expect(clippy::too_many_arguments, reason = "it names each part that it uses")]
-    pub(in crate::resp) fn new(
-        node: &Arc<dyn NodeApi>,
-        timeouts: &Arc<Timeouts>,
-        metrics: &Arc<Metrics>,
-        listener: &Arc<Listener<Client>>,
-        stop: &Arc<Stop>,
-        blocked: &Arc<Blocked>,
-        subscriptions: &Arc<Subscriptions>,
-        own: &Arc<Registration>,
-        tracking_table: &Arc<TrackingTable>,
-        relay: &Arc<Relay>,
-    ) -> Arc<Registrar> {
-        Arc::new(Registrar {
-            node: Arc::clone(node),
-            timeouts: Arc::clone(timeouts),
-            metrics: Arc::clone(metrics),
-            listener: Arc::clone(listener),
-            stop: Arc::clone(stop),
-            blocked: Arc::clone(blocked),
-            subscriptions: Arc::clone(subscriptions),
-            own: Arc::clone(own),
-            tracking_table: Arc::clone(tracking_table),
-            relay: Arc::clone(relay),
-            others: Spin::default(),
-        })
-    }
-
     /// The own one first.
     pub(in crate::resp) fn all(&self) -> Vec<Arc<Registration>> {
         self.others.lock(|others| [&self.own].into_iter().chain(others.values()).cloned().collect())

@@ -25,40 +25,17 @@ use crate::resp::config::{REMOTE_TIME, Timeouts};
 use crate::stop::Stop;
 
 pub(in crate::resp) struct Relay {
-    node: Arc<dyn NodeApi>,
-    timeouts: Arc<Timeouts>,
-    listener: Arc<Listener<Client>>,
-    stop: Arc<Stop>,
-    blocked: Arc<Blocked>,
-    subscriptions: Arc<Subscriptions>,
-    tracking_table: Arc<TrackingTable>,
-    delivery: Arc<Delivery>,
+    pub(in crate::resp) node: Arc<dyn NodeApi>,
+    pub(in crate::resp) timeouts: Arc<Timeouts>,
+    pub(in crate::resp) listener: Arc<Listener<Client>>,
+    pub(in crate::resp) stop: Arc<Stop>,
+    pub(in crate::resp) blocked: Arc<Blocked>,
+    pub(in crate::resp) subscriptions: Arc<Subscriptions>,
+    pub(in crate::resp) tracking_table: Arc<TrackingTable>,
+    pub(in crate::resp) delivery: Arc<Delivery>,
 }
 
 impl Relay {
-    #[expect(clippy::too_many_arguments, reason = "it names each part that it uses")]
-    pub(in crate::resp) fn new(
-        node: &Arc<dyn NodeApi>,
-        timeouts: &Arc<Timeouts>,
-        listener: &Arc<Listener<Client>>,
-        stop: &Arc<Stop>,
-        blocked: &Arc<Blocked>,
-        subscriptions: &Arc<Subscriptions>,
-        tracking_table: &Arc<TrackingTable>,
-        delivery: &Arc<Delivery>,
-    ) -> Arc<Relay> {
-        Arc::new(Relay {
-            node: Arc::clone(node),
-            timeouts: Arc::clone(timeouts),
-            listener: Arc::clone(listener),
-            stop: Arc::clone(stop),
-            blocked: Arc::clone(blocked),
-            subscriptions: Arc::clone(subscriptions),
-            tracking_table: Arc::clone(tracking_table),
-            delivery: Arc::clone(delivery),
-        })
-    }
-
     /// Delivers the events of another shard after `index` from now on, unless it does already.
     pub(in crate::resp) fn begin_relay(&self, registration: &Registration, index: u64) {
         let mut delivered = registration.delivered.lock();

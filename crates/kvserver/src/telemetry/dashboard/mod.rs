@@ -56,49 +56,24 @@ const SAMPLE_BYTES: usize = 4096;
 const FETCH_TIME: Duration = Duration::from_millis(1500);
 
 pub(crate) struct Dashboard {
-    config: Arc<Config>,
-    metrics: Arc<Registry>,
-    clerk_metrics: Arc<ClerkMetrics>,
-    peers: Arc<Peers>,
-    group: Arc<Group>,
-    members: Arc<MemberView>,
-    detector: Arc<FailureDetector>,
-    journal: Arc<Journal>,
-    reporter: Arc<StatusReporter>,
-    surveyor: Arc<Surveyor>,
-    /// Their histories, as far as browsers have asked for them.
-    other_shards: Mutex<BTreeMap<ShardId, History>>,
+    pub(crate) config: Arc<Config>,
+    pub(crate) metrics: Arc<Registry>,
+    pub(crate) clerk_metrics: Arc<ClerkMetrics>,
+    pub(crate) peers: Arc<Peers>,
+    pub(crate) group: Arc<Group>,
+    pub(crate) members: Arc<MemberView>,
+    pub(crate) detector: Arc<FailureDetector>,
+    pub(crate) journal: Arc<Journal>,
+    pub(crate) reporter: Arc<StatusReporter>,
+    pub(crate) surveyor: Arc<Surveyor>,
+    pub(crate) other_shards: OtherShards,
 }
 
-impl Dashboard {
-    #[expect(clippy::too_many_arguments, reason = "it names each part that it uses")]
-    pub(crate) fn new(
-        config: &Arc<Config>,
-        metrics: &Arc<Registry>,
-        clerk_metrics: &Arc<ClerkMetrics>,
-        peers: &Arc<Peers>,
-        group: &Arc<Group>,
-        members: &Arc<MemberView>,
-        detector: &Arc<FailureDetector>,
-        journal: &Arc<Journal>,
-        reporter: &Arc<StatusReporter>,
-        surveyor: &Arc<Surveyor>,
-    ) -> Arc<Dashboard> {
-        Arc::new(Dashboard {
-            config: Arc::clone(config),
-            metrics: Arc::clone(metrics),
-            clerk_metrics: Arc::clone(clerk_metrics),
-            peers: Arc::clone(peers),
-            group: Arc::clone(group),
-            members: Arc::clone(members),
-            detector: Arc::clone(detector),
-            journal: Arc::clone(journal),
-            reporter: Arc::clone(reporter),
-            surveyor: Arc::clone(surveyor),
-            other_shards: Mutex::new(BTreeMap::new()),
-        })
-    }
+/// The histories of the other shards, as far as browsers have asked for them.
+#[derive(Default)]
+pub(crate) struct OtherShards(Mutex<BTreeMap<ShardId, History>>);
 
+impl Dashboard {
     pub(crate) fn verdict_json(&self) -> Value {
         json!(self.surveyor.recent().verdict)
     }
@@ -148,7 +123,7 @@ impl Dashboard {
     /// far as the node's own, for at most [`FETCH_TIME`].
     fn map_histories<T>(&self, survey: &Survey, read: impl Fn(&History) -> T) -> Vec<(ShardId, T)> {
         let deadline = self.group.call_deadline(FETCH_TIME);
-        let mut others = self.other_shards.lock();
+        let mut others = self.other_shards.0.lock();
         let (ended_ms, own) = self.journal.with_history(|history| (history.complete_ms, read(history)));
         let mut earlier = std::mem::take(&mut *others);
         let shards = survey.shards().filter(|(shard, _)| shard.id != survey.own_shard);
