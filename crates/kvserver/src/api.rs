@@ -293,7 +293,7 @@ impl dyn NodeApi {
 
     /// Whether all members have collections, blocking commands and pub/sub.
     pub(crate) fn has_types(&self) -> bool {
-        self.raft_group().is_some_and(|group| group.understands(TYPES_SINCE))
+        self.raft_group().is_some_and(|group| group.versions.all_understand(TYPES_SINCE))
     }
 }
 

@@ -38,7 +38,7 @@ impl StoredSettings {
 
     /// See [`NodeApi::keep_settings`](crate::api::NodeApi::keep_settings).
     pub(crate) fn store_settings(&self, settings: &[(&str, i64)], deadline: Instant) -> Result<bool, Error> {
-        if self.group.version() < RESERVED_SINCE {
+        if self.group.versions.common() < RESERVED_SINCE {
             return Ok(false);
         }
         let call = |&(name, value): &(&str, i64)| {
@@ -46,7 +46,7 @@ impl StoredSettings {
             // With the value of the conf file, the conf files decide again. Those of shards may
             // differ.
             let is_own = match name {
-                MEMORY_SETTING => value.cast_unsigned() == self.group.own_memory_limit(),
+                MEMORY_SETTING => value.cast_unsigned() == self.group.memory.own_limit(),
                 _ => self.group.config.declared.get(name) == Some(value),
             };
             let words = match is_own && self.group.store.routes().is_none() {

@@ -119,7 +119,7 @@ impl Auth {
     pub(crate) fn current_users(&self, deadline: Instant) -> Result<Arc<Directory>, Error> {
         let leads =
             self.group.replica.get().is_some_and(|it| it.standing().0 == Role::Leader && it.caught_up());
-        if leads || !self.group.understands(Program::SINCE) {
+        if leads || !self.group.versions.all_understand(Program::SINCE) {
             return Ok(self.known_users());
         }
         let options = RequestOptions::until(deadline);

@@ -91,7 +91,7 @@ impl NodeApi for Api {
     }
 
     fn takes_programs(&self) -> bool {
-        self.group.understands(Program::SINCE)
+        self.group.versions.all_understand(Program::SINCE)
     }
 
     fn users(&self) -> Option<Bytes> {
@@ -103,8 +103,8 @@ impl NodeApi for Api {
     }
 
     fn keeps_users(&self) -> Result<(), Error> {
-        let is_known = self.group.version() >= USERS_SINCE;
-        if is_known { Ok(()) } else { Err(self.group.refusal_for_version(USERS_SINCE)) }
+        let is_known = self.group.versions.common() >= USERS_SINCE;
+        if is_known { Ok(()) } else { Err(self.group.versions.refusal(USERS_SINCE)) }
     }
 
     fn databases(&self) -> Vec<DatabaseCounts> {
@@ -153,17 +153,17 @@ impl NodeApi for Api {
     }
 
     fn max_memory(&self) -> Option<u64> {
-        Some(self.group.memory_limit())
+        Some(self.group.memory.limit())
     }
 
     fn refusal_to_queue(&self) -> Option<&'static str> {
         // With shards, the transaction may be for another one.
-        let is_full = self.group.is_beyond_memory() && self.group.leads();
+        let is_full = self.group.memory.is_full() && self.group.leads();
         (is_full && self.group.store.routes().is_none()).then_some(OUT_OF_MEMORY)
     }
 
     fn set_max_memory(&self, bytes: u64) {
-        self.group.set_own_memory_limit(bytes);
+        self.group.memory.set_own_limit(bytes);
     }
 
     fn setting(&self, name: &str) -> Option<i64> {

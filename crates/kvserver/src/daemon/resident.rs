@@ -45,7 +45,7 @@ fn run(group: &Group, mut container: Option<Container>) {
         let data = group.store.view().memory_bytes();
         let resident = resident_bytes();
         if let Some(container) = &mut container {
-            group.set_memory_ceiling(data + container.free_bytes(resident));
+            group.memory.set_ceiling(data + container.free_bytes(resident));
         }
         if uncounted.needs_release(resident, data + group.store.budget.used() as u64) {
             for worker in 0..Handle::current().workers() {

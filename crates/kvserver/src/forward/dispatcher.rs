@@ -230,14 +230,14 @@ impl Dispatcher {
     /// # Errors
     /// If that is the first one of all: the refusal, which names the older members.
     pub(crate) fn understood<'a, T: Routed>(&self, batch: &'a [T]) -> Result<&'a [T], Error> {
-        if self.group.understands(APPLICATION_VERSION) {
+        if self.group.versions.all_understand(APPLICATION_VERSION) {
             return Ok(batch);
         }
         std::hint::cold_path();
-        let version = self.group.version();
+        let version = self.group.versions.common();
         match batch.iter().position(|operation| operation.since() > version) {
             None => Ok(batch),
-            Some(0) => Err(self.group.refusal_for_version(batch[0].since())),
+            Some(0) => Err(self.group.versions.refusal(batch[0].since())),
             Some(index) => Ok(&batch[..index]),
         }
     }

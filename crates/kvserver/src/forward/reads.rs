@@ -84,7 +84,7 @@ impl FollowerReads {
             && matches!(replica.standing(), (Role::Follower, _, Some(_)))
             && replica.caught_up()
             && batch.iter().all(is_plain_read)
-            && !self.group.counts_reads();
+            && !self.group.memory.counts_reads();
         let uptime = || time::now().saturating_duration_since(self.started);
         // Relaxed: no other data depends on it.
         if !may_read || (uptime().as_millis() as u64) < self.rests_until_ms.load(Ordering::Relaxed) {
@@ -144,7 +144,7 @@ impl FollowerReads {
     /// The replica, if clients may see its state.
     fn readable(&self) -> Option<&Replica<KvMachine>> {
         // A node whose state differs has begun to stop.
-        if self.group.is_stopping() || !self.group.understands(FOLLOWER_READS_SINCE) {
+        if self.group.is_stopping() || !self.group.versions.all_understand(FOLLOWER_READS_SINCE) {
             return None;
         }
         self.group.replica.get()

@@ -23,8 +23,8 @@ impl Group {
         let log = self.replica.get().map_or(0, |replica| replica.log_memory_bytes());
         self.log_charge.lock(|charge| charge.set(log as usize));
         // `CONFIG SET maxmemory 0` does not make the machine larger.
-        self.store.budget.follow(match self.memory_limit() {
-            0 => self.own_memory_limit(),
+        self.store.budget.follow(match self.memory.limit() {
+            0 => self.memory.own_limit(),
             limit => limit,
         });
         &self.store.budget

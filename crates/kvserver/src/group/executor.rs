@@ -154,7 +154,7 @@ impl Executor<'_> {
     fn batch(&mut self, jobs: &mut Jobs, deadline: Instant) -> Result<(), Error> {
         let group = self.group;
         group.await_load(deadline)?;
-        let version = self.group.version();
+        let version = self.group.versions.common();
         if self.pipeline.is_none() && version >= Program::SINCE {
             // A new leader asks for the dates while its first entry is committed.
             group.now(deadline)?;
@@ -182,7 +182,7 @@ impl Executor<'_> {
             subscriber_counts.events = Events(events.unwrap_or(0) as u16);
             self.room.begin(group, version);
             if self.room.policy().is_some_and(Policy::needs_usage) {
-                group.usage.get_or_init(|| Usage::new(now));
+                group.memory.usage.get_or_init(|| Usage::new(now));
             }
             let bounds = Bounds { memory_bytes: self.room.limit, ..group.config.bounds };
             let full_disk = group.host.full_disk();
@@ -201,7 +201,7 @@ impl Executor<'_> {
                     *time,
                 );
                 let mut write_batch = write_batch.with_subscriber_counts(subscriber_counts);
-                write_batch.set_usage(group.usage.get());
+                write_batch.set_usage(group.memory.usage.get());
                 write_batch.set_budget(&group.store.budget);
                 write_batch.obey(|| group.permits.present());
                 if !needs_lua {
@@ -529,7 +529,7 @@ impl JobBatch<'_> {
             }
             // The refusal of a very large write says nothing about the others.
             if write_batch.growth_bytes() <= (self.room.limit / 10).cast_signed() {
-                self.group.note_refusal_for_memory();
+                self.group.memory.note_refusal();
             }
         }
         // If clients are ready, the log has had no room to serve them.

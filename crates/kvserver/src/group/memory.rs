@@ -1,59 +1,82 @@
 //! The limit on memory. The executor refuses what would pass it. Members never decide this when
 //! they apply an entry, so their states stay equal whatever their conf files say.
 
-use std::sync::atomic::Ordering;
-use std::time::Duration;
+use std::sync::OnceLock;
+use std::sync::atomic::{AtomicU64, Ordering};
+use std::time::{Duration, Instant};
 
+use fiber_runtime::sync::Spin;
 use fiber_runtime::time;
 use kv_protocol::command::DatabaseCounts;
 use kv_protocol::command::since::TYPES_SINCE;
+use kv_store::keyspace::{Store, Usage};
 
-use super::Group;
 use super::eviction::{POLICIES, Policy};
-use crate::conf::stored::{MEMORY_SETTING, POLICY_SETTING};
+use crate::conf::stored::{Declared, MEMORY_SETTING, POLICY_SETTING};
 
 /// For so long, the verdict on the store remembers a write that was refused.
 const REFUSAL_TIME: Duration = Duration::from_secs(60);
 
-impl Group {
-    /// The value that `CONFIG SET` has given a setting, or else that of the configuration file.
-    pub(crate) fn setting(&self, name: &str) -> Option<i64> {
-        self.store.view().setting(name).or_else(|| self.config.declared.get(name))
+/// The limit of one group, and its policy of eviction.
+pub(crate) struct MemoryLimit {
+    store: Store,
+    /// The policy of the configuration file.
+    own_policy: Option<i64>,
+    own_limit: AtomicU64,
+    ceiling: AtomicU64,
+    /// When a write was last refused at the limit.
+    refused_at: Spin<Option<Instant>>,
+    evicted_keys: AtomicU64,
+    /// Made when a policy of eviction first needs it.
+    pub(super) usage: OnceLock<Usage>,
+}
+
+impl MemoryLimit {
+    pub(super) fn new(store: Store, own_limit: u64, declared: &Declared) -> MemoryLimit {
+        MemoryLimit {
+            store,
+            own_policy: declared.get(POLICY_SETTING),
+            own_limit: AtomicU64::new(own_limit),
+            ceiling: AtomicU64::new(u64::MAX),
+            refused_at: Spin::default(),
+            evicted_keys: AtomicU64::new(0),
+            usage: OnceLock::new(),
+        }
     }
 
     /// The most bytes that keys and values may take; 0 is no limit. It is `max_memory` of the conf
     /// file, unless `CONFIG SET` has given another one.
-    pub(crate) fn memory_limit(&self) -> u64 {
-        self.store.view().setting(MEMORY_SETTING).map_or_else(|| self.own_memory_limit(), i64::cast_unsigned)
+    pub(crate) fn limit(&self) -> u64 {
+        self.store.view().setting(MEMORY_SETTING).map_or_else(|| self.own_limit(), i64::cast_unsigned)
     }
 
     /// `max_memory` of the conf file.
-    pub(crate) fn own_memory_limit(&self) -> u64 {
+    pub(crate) fn own_limit(&self) -> u64 {
         // Relaxed: no other data depends on it.
-        self.own_memory_limit.load(Ordering::Relaxed)
+        self.own_limit.load(Ordering::Relaxed)
     }
 
-    pub(crate) fn set_own_memory_limit(&self, bytes: u64) {
-        self.own_memory_limit.store(bytes, Ordering::Relaxed);
+    pub(crate) fn set_own_limit(&self, bytes: u64) {
+        self.own_limit.store(bytes, Ordering::Relaxed);
     }
 
     /// Sets the most bytes of data for which the node's container has room at present.
-    pub(crate) fn set_memory_ceiling(&self, bytes: u64) {
+    pub(crate) fn set_ceiling(&self, bytes: u64) {
         // As a limit, 0 would be none.
-        self.memory_ceiling.store(bytes.max(1), Ordering::Relaxed);
+        self.ceiling.store(bytes.max(1), Ordering::Relaxed);
     }
 
     /// The limit at which the executor refuses or evicts; 0 is none.
-    pub(super) fn enforced_memory_limit(&self) -> u64 {
-        self.memory_limit().min(self.memory_ceiling.load(Ordering::Relaxed))
+    pub(super) fn enforced_limit(&self) -> u64 {
+        self.limit().min(self.ceiling.load(Ordering::Relaxed))
     }
 
     /// `None` if nothing is evicted.
     pub(super) fn policy(&self) -> Option<Policy> {
-        *POLICIES.get(self.setting(POLICY_SETTING)? as usize)?
+        *POLICIES.get(self.store.view().setting(POLICY_SETTING).or(self.own_policy)? as usize)?
     }
 
-    /// The same for members that understand `version`.
+    /// The policy for members that understand `version`.
     pub(super) fn policy_at(&self, version: u16) -> Option<Policy> {
         if version >= TYPES_SINCE { self.policy() } else { None }
     }
@@ -68,20 +91,29 @@ impl Group {
         self.policy().is_some_and(Policy::needs_usage)
     }
 
+    /// Keys that this node has evicted as the leader.
+    pub(crate) fn evicted_keys(&self) -> u64 {
+        self.evicted_keys.load(Ordering::Relaxed)
+    }
+
+    pub(super) fn note_evicted(&self, keys: u64) {
+        self.evicted_keys.fetch_add(keys, Ordering::Relaxed);
+    }
+
     #[cold]
-    pub(super) fn note_refusal_for_memory(&self) {
+    pub(super) fn note_refusal(&self) {
         let now = time::now();
-        self.refused_for_memory.lock(|at| *at = Some(now));
+        self.refused_at.lock(|at| *at = Some(now));
     }
 
     /// Whether it has refused a write at the limit within [`REFUSAL_TIME`].
-    pub(crate) fn has_refused_for_memory(&self) -> bool {
-        self.refused_for_memory.lock(|at| *at).is_some_and(|at| time::now() < at + REFUSAL_TIME)
+    pub(crate) fn has_refused(&self) -> bool {
+        self.refused_at.lock(|at| *at).is_some_and(|at| time::now() < at + REFUSAL_TIME)
     }
 
     /// Whether there is no room for a further key, and none is made.
-    pub(crate) fn is_beyond_memory(&self) -> bool {
-        let most = self.enforced_memory_limit();
+    pub(crate) fn is_full(&self) -> bool {
+        let most = self.enforced_limit();
         most > 0
             && self.store.view().memory_bytes() + DatabaseCounts::KEY_BYTES > most
             && self.policy().is_none()

@@ -65,7 +65,7 @@ pub(crate) mod testing;
 #[cfg(test)]
 mod tests;
 
-use std::sync::atomic::{AtomicBool, AtomicU16, AtomicU64, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::sync::{Arc, OnceLock};
 use std::time::{Duration, Instant};
 
@@ -73,7 +73,7 @@ use fiber_runtime::sync::{Spin, channel};
 use fiber_runtime::time;
 use kv_protocol::command::{Error, ReadMode, Refusal};
 use kv_store::budget::{Charge, Part};
-use kv_store::keyspace::{Bounds, Store, Usage};
+use kv_store::keyspace::{Bounds, Store};
 use kv_store::machine::KvMachine;
 use kv_store::redis::{Needs, Route};
 use raft_core::core::{Membership, NodeId, Role, Term};
@@ -148,7 +148,7 @@ pub(crate) struct Group {
     /// The state that this node has applied.
     pub(crate) store: Store,
     /// Set once the replica has recovered.
-    pub(crate) replica: OnceLock<Replica<KvMachine>>,
+    pub(crate) replica: Arc<OnceLock<Replica<KvMachine>>>,
     /// What the replica loads, also before it is set.
     pub(crate) loading: LoadProgress,
     pub(crate) clock: Clock,
@@ -163,20 +163,10 @@ pub(crate) struct Group {
     jobs: channel::Sender<Box<dyn Task>>,
     queue: channel::Receiver<Box<dyn Task>>,
     scripts: Scripts,
-    /// See [`Group::memory_limit`].
-    own_memory_limit: AtomicU64,
-    /// See [`Group::set_memory_ceiling`].
-    memory_ceiling: AtomicU64,
+    pub(crate) memory: memory::MemoryLimit,
+    pub(crate) versions: versions::Versions,
     log_charge: Spin<Charge>,
-    /// See [`Group::understands`].
-    known_version: AtomicU16,
-    /// Made when a policy of eviction first needs it.
-    usage: OnceLock<Usage>,
-    /// Keys that this node has evicted as the leader.
-    pub(crate) evicted: AtomicU64,
     has_caught_up: AtomicBool,
-    /// When it has last refused a write at the limit on memory.
-    refused_for_memory: Spin<Option<Instant>>,
     pub(crate) load: Load,
     pub(crate) throttle: throttle::Throttle,
     pub(crate) permits: permits::Permits,
@@ -195,11 +185,14 @@ impl Group {
     pub(crate) fn start(config: Config, host: impl Host, scripts: Scripts) -> Arc<Group> {
         let (jobs, queue) = channel::bounded(MAX_WAITING);
         let store = KvMachine::with_clock(CLOCK).store();
+        let replica = Arc::default();
         let group = Arc::new(Group {
             config,
             log_charge: Spin::new(store.budget.charge(Part::Log)),
+            memory: memory::MemoryLimit::new(store.clone(), config.bounds.memory_bytes, &config.declared),
+            versions: versions::Versions::new(config.id, config.application, &replica),
             store,
-            replica: OnceLock::new(),
+            replica,
             loading: LoadProgress::default(),
             clock: Clock::new(),
             stop: Stop::default(),
@@ -210,13 +203,7 @@ impl Group {
             jobs,
             queue,
             scripts,
-            own_memory_limit: AtomicU64::new(config.bounds.memory_bytes),
-            memory_ceiling: AtomicU64::new(u64::MAX),
-            known_version: AtomicU16::new(0),
-            usage: OnceLock::new(),
-            evicted: AtomicU64::new(0),
             has_caught_up: AtomicBool::new(false),
-            refused_for_memory: Spin::default(),
             load: Load::new(),
             redis_replicas: redis_replicas::RedisReplicas::default(),
             throttle: Default::default(),
@@ -261,6 +248,11 @@ impl Group {
 
     pub(crate) fn id(&self) -> NodeId {
         self.config.id
+    }
+
+    /// The value that `CONFIG SET` has given a setting, or else that of the configuration file.
+    pub(crate) fn setting(&self, name: &str) -> Option<i64> {
+        self.store.view().setting(name).or_else(|| self.config.declared.get(name))
     }
 
     pub(crate) fn is_stopping(&self) -> bool {

@@ -67,7 +67,7 @@ impl Group {
             blocked_clients: None,
             arrived: time::recent(),
             deadline: options.deadline,
-            version: if has_lua { self.version() } else { 0 },
+            version: if has_lua { self.versions.common() } else { 0 },
             has_lua,
             texts: None,
             has_missed: false,
@@ -84,7 +84,7 @@ impl Group {
     ) -> Option<Vec<Answer<Program>>> {
         let (pin, summary) = self.store.view().pin_with_summary();
         let mut write_batch = WriteBatch::for_reads(&pin, &summary, now, self.config.bounds);
-        write_batch.set_usage(self.usage.get());
+        write_batch.set_usage(self.memory.usage.get());
         write_batch.set_budget(&self.store.budget);
         write_batch.obey(|| self.permits.present());
         let answers = execute(&mut write_batch, context, batch, &self.store.budget, options.reply_bytes);

@@ -165,7 +165,7 @@ impl Start {
 
         // The default of `maxmemory` is the limit of the conf file.
         let own_limit =
-            ("maxmemory", node.raft_group().map_or(0, |group| group.own_memory_limit().cast_signed()));
+            ("maxmemory", node.raft_group().map_or(0, |group| group.memory.own_limit().cast_signed()));
         let defaults =
             ledger.settings.difference(&settings).map(|name| stored_setting(name, None).unwrap_or(own_limit));
         let changes = Vec::from_iter(defaults.chain(self.plan.settings.clone()));

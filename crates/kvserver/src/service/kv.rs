@@ -80,7 +80,7 @@ impl KvService {
     pub(super) fn status_text(&self) -> String {
         let capacity = Capacity::new(
             self.config.settings.limits(),
-            self.group.memory_limit(),
+            self.group.memory.limit(),
             self.journal.cluster_time_ms(),
         );
         let mut json = serde_json::json!(self.reporter.full_status());

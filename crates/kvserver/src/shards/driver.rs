@@ -184,7 +184,7 @@ impl Shards {
 
     /// Has the source abort a move without its target. `None` if it is frozen or does not answer.
     fn withdraw(&self, open: &Move) -> Option<Decision> {
-        if !self.group.understands(REPAIRS_SINCE) {
+        if !self.group.versions.all_understand(REPAIRS_SINCE) {
             return None;
         }
         self.step(open.from, &Step::Withdraw(open.clone())).ok()?;

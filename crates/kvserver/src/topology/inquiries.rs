@@ -130,7 +130,7 @@ impl Inquiries {
         Testimony {
             own: routes.as_ref().map(|it| Ownership::clone(&it.own)),
             rank: routes.as_ref().map(|it| it.map.rank()).unwrap_or_default(),
-            is_upgraded: self.group.understands(REPAIRS_SINCE),
+            is_upgraded: self.group.versions.all_understand(REPAIRS_SINCE),
             name: self.config.settings.cluster.clone(),
             leader,
             nodes: self

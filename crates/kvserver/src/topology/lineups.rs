@@ -76,7 +76,7 @@ impl Topology {
             hazards: self.group.store.routes().is_none().then(|| self.hazards.summary()),
             has_password: self.auth.has_conf_password(),
             used_memory: self.group.store.view().memory_bytes(),
-            max_memory: self.group.memory_limit(),
+            max_memory: self.group.memory.limit(),
             clock_ms: Some(self.group.clock_ms()),
             ownership: self.group.store.routes().map(|routes| Ownership::clone(&routes.own)),
             ..Description::of(status, &self.detector.health_now())

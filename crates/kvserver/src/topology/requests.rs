@@ -136,8 +136,8 @@ impl Resharder {
         }
         let Some(routes) = self.group.store.routes() else {
             return match request {
-                ReshardRequest::Enable if !self.group.understands(SHARDS_SINCE) => {
-                    Err(Status::invalid_argument(self.group.refusal_for_version(SHARDS_SINCE).to_string()))
+                ReshardRequest::Enable if !self.group.versions.all_understand(SHARDS_SINCE) => {
+                    Err(Status::invalid_argument(self.group.versions.refusal(SHARDS_SINCE).to_string()))
                 }
                 ReshardRequest::Enable => {
                     let warnings = self.hazards_of_members();

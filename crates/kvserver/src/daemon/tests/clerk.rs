@@ -124,7 +124,7 @@ fn transactions_are_refused_while_a_member_does_not_know_them() {
         cluster.stop(0);
         cluster.restart(0);
         wait("the version of the upgraded node", || {
-            cluster.running().all(|node| node.group.version() >= 4).then_some(())
+            cluster.running().all(|node| node.group.versions.common() >= 4).then_some(())
         });
         clerk_of(&cluster, 0).put_for("k", "v", TIMEOUT).unwrap();
     });

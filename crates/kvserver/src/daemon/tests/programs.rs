@@ -183,7 +183,7 @@ fn a_node_that_joins_older_members_refuses_programs_though_it_took_them_before()
         assert!(node.takes_programs(), "it would send them to a leader");
         let clerk = Clerk::new(vec![cluster.endpoints()[0]], ClerkConfig::default()).unwrap();
         clerk.change_member(&change(MemberChange::Add, 1, &all)).unwrap();
-        wait("the list of members", || (node.group.version() == 1).then_some(()));
+        wait("the list of members", || (node.group.versions.common() == 1).then_some(()));
         assert!(!node.takes_programs());
         let error = node
             .run(&[call("SETEX k 10 v")], time::now() + TIMEOUT, 100, ReadMode::Configured)
@@ -262,9 +262,9 @@ fn a_full_container_stops_the_data_below_max_memory() {
         let node = cluster.node(cluster.leader());
         let value = "v".repeat(1000);
         let set = |number: usize| execute_one(node, put(&format!("key{number}"), &value));
-        node.group.set_memory_ceiling(0);
+        node.group.memory.set_ceiling(0);
         assert_eq!(set(0).unwrap_err().to_string(), OUT_OF_MEMORY);
-        node.group.set_memory_ceiling(20_000);
+        node.group.memory.set_ceiling(20_000);
         let taken = (0..100).take_while(|number| set(*number).is_ok()).count();
         assert!((10..=20).contains(&taken), "{taken} values of 1000 bytes");
         assert_eq!(run(node, "DEL key0"), Reply::Integer(1));
@@ -274,7 +274,7 @@ fn a_full_container_stops_the_data_below_max_memory() {
         node.keep_settings(&[("maxmemory-policy", 3)], time::now() + TIMEOUT).unwrap();
         assert!((0..100).all(|number| set(number).is_ok()));
         assert!(matches!(run(node, "DBSIZE"), Reply::Integer(10..=20)));
-        node.group.set_memory_ceiling(u64::MAX);
+        node.group.memory.set_ceiling(u64::MAX);
         assert!((0..100).all(|number| set(number).is_ok()));
         assert_eq!(run(node, "DBSIZE"), Reply::Integer(100));
     });

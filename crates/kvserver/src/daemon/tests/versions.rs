@@ -10,7 +10,7 @@ impl Cluster {
     }
 
     fn versions(&self) -> Vec<u16> {
-        self.running().map(|node| node.group.version()).collect()
+        self.running().map(|node| node.group.versions.common()).collect()
     }
 }
 
@@ -52,7 +52,7 @@ fn an_upgraded_node_does_not_call_itself_older() {
         cluster.stop(0);
         cluster.start_of_version(0, 7, false);
         cluster.assert_equal_states();
-        let refusal = cluster.node(0).group.refusal_for_version(7).to_string();
+        let refusal = cluster.node(0).group.versions.refusal(7).to_string();
         assert!(refusal.ends_with("and at least one of the nodes 1, 2 runs an older one"), "{refusal}");
     });
 }

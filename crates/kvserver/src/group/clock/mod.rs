@@ -163,7 +163,7 @@ impl Group {
     fn gather_dates(&self, setting: Option<Setting>, until: Instant) -> Result<Facts, Error> {
         let members = self.replica().members();
         let votes = |id| members.get(id).is_some_and(Member::votes);
-        let is_upgraded = self.version_among(&members) >= SET_BACK_SINCE;
+        let is_upgraded = self.versions.common_among(&members) >= SET_BACK_SINCE;
         let timeout = if is_upgraded {
             self.leader_timeout()
         } else {

@@ -1,8 +1,6 @@
 //! When the executor evicts: before an operation, when one has not fitted, and by itself after
 //! `maxmemory` was lowered. [`eviction`](crate::group::eviction) chooses the keys.
 
-use std::sync::atomic::Ordering;
-
 use fiber_runtime::time;
 use kv_protocol::command::DatabaseCounts;
 
@@ -30,11 +28,11 @@ impl Room {
 
     /// Takes the settings for a batch.
     pub(super) fn begin(&mut self, group: &Group, version: u16) {
-        let policy = group.policy_at(version);
+        let policy = group.memory.policy_at(version);
         if policy != self.policy() {
             self.pool = policy.map(Pool::new);
         }
-        self.limit = group.enforced_memory_limit();
+        self.limit = group.memory.enforced_limit();
         self.is_behind = false;
     }
 }
@@ -44,9 +42,9 @@ impl Executor<'_> {
     pub(super) fn continue_eviction(&mut self, is_idle: bool) {
         let group = self.group;
         let has_new_settings = || {
-            let policy = group.policy_at(group.version());
+            let policy = group.memory.policy_at(group.versions.common());
             policy.is_some()
-                && (policy, group.enforced_memory_limit()) != (self.room.policy(), self.room.limit)
+                && (policy, group.memory.enforced_limit()) != (self.room.policy(), self.room.limit)
         };
         if self.room.is_behind || (is_idle && has_new_settings()) {
             self.room.is_behind = false;
@@ -117,7 +115,7 @@ impl JobBatch<'_> {
         if evicted.keys == 0 || self.write_batch.stopped().is_some() {
             return None;
         }
-        self.group.evicted.fetch_add(evicted.keys as u64, Ordering::Relaxed);
+        self.group.memory.note_evicted(evicted.keys as u64);
         self.append(None, || false);
         Some(evicted)
     }

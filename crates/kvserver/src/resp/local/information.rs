@@ -259,10 +259,7 @@ fn stats_section(source: &Source<'_>, put: Put<'_>) {
     put("total_error_replies", &source.server.statistics.errors.all().values().sum::<u64>());
     put("evicted_clients", &source.server.budget.evicted_clients());
     put("budget_refused_commands", &source.server.budget.refused_commands());
-    put(
-        "evicted_keys",
-        &source.server.node.raft_group().map_or(0, |group| group.evicted.load(Ordering::Relaxed)),
-    );
+    put("evicted_keys", &source.server.node.raft_group().map_or(0, |group| group.memory.evicted_keys()));
     for (name, topic) in
         ["pubsub_channels", "pubsub_patterns", "pubsubshard_channels"].into_iter().zip(Topic::ALL)
     {

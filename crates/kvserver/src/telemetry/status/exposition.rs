@@ -1,7 +1,5 @@
 //! The node's part of `/metrics`.
 
-use std::sync::atomic::Ordering;
-
 use fiber_runtime::{Handle, Metrics, WorkerMetrics};
 use kv_protocol::command::Role;
 use kv_protocol::slots::FIRST_SHARD;
@@ -84,7 +82,7 @@ impl StatusReporter {
         );
         let used = self.group.store.view().memory_bytes();
         text.gauge("kv_memory_used_bytes", "Memory of the data, as it counts against max_memory.", used);
-        text.gauge("kv_max_memory_bytes", "The limit max_memory; 0 is none.", self.group.memory_limit());
+        text.gauge("kv_max_memory_bytes", "The limit max_memory; 0 is none.", self.group.memory.limit());
         let budget = self.group.current_budget();
         text.gauge("kv_budget_limit_bytes", "The limit memory_budget.", budget.limit());
         text.family("kv_budget_bytes", "Memory that counts against memory_budget, by part.", "gauge");
@@ -101,7 +99,7 @@ impl StatusReporter {
             "Commands that were refused at memory_budget.",
             budget.refused_commands(),
         );
-        let evicted = self.group.evicted.load(Ordering::Relaxed);
+        let evicted = self.group.memory.evicted_keys();
         text.counter("kv_evicted_keys_total", "Keys that this node has evicted as the leader.", evicted);
         text.counter("kv_expired_keys_total", "Expired keys that were removed.", summary.ended_keys);
         text.gauge(
