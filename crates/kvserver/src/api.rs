@@ -1,52 +1,64 @@
 //! `NodeApi`: the one interface between the listeners for Redis and HTTP and their node.
 //!
-//! It is a trait because programs may put a `Backend` of their own behind these listeners. Such a
-//! backend has no cluster, and keeps the default bodies.
+//! Programs may put a `Backend` of their own behind these listeners. Such a backend provides
+//! [`Execute`] and [`Status`], but no [`Cluster`]. No method waits unless it says so or has a
+//! deadline.
 
 use std::collections::BTreeMap;
+use std::ops::Deref;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use bytes::Bytes;
 use kv_protocol::command::since::TYPES_SINCE;
-use kv_protocol::command::{
-    DatabaseCounts, Error, Health, KeyPage, NodeStatus, Program, ReadMode, Refusal, Request,
-};
+use kv_protocol::command::{DatabaseCounts, Error, Health, KeyPage, NodeStatus, Program, ReadMode, Request};
 use kv_protocol::slots::{Lineup, Routes, ShardId, Slots};
 use kv_protocol::wire::proto::{ClientsResponse, RelayRequest, RelayResponse};
 use kv_protocol::wire::shards::Description;
-use kv_store::keyspace::Pin;
+use kv_store::budget::Budget;
 use kv_store::keyspace::apply_events::ApplyEvent;
+use kv_store::keyspace::{Pin, Store};
+use raft_core::core::NodeId;
+use raft_core::replica::Loading;
 
 use crate::auth::users::Admission;
 use crate::conf::Settings;
 use crate::forward::reads::LocalReads;
-use crate::group::{Answer, Forwarding, Group, RequestOptions};
+use crate::group::{Answer, Forwarding, MemoryLimit, RedisReplicas, RequestOptions, Sockets};
 use crate::hazards::Hazards;
 use crate::peers::broadcast::Heard;
 use crate::shards::Port;
 use crate::stream::Stream;
 
-/// No method waits unless it says so or has a deadline.
-pub(crate) trait NodeApi: Send + Sync + 'static {
+/// A node as its listeners see it. It dereferences to the calls that every node answers.
+pub(crate) struct NodeApi {
+    serve: Arc<dyn Serve>,
+    cluster: Option<Arc<dyn Cluster>>,
+}
+
+/// The calls that every node answers.
+pub(crate) trait Serve: Execute + Status + Send + Sync {}
+
+/// Executes the commands of clients, and keeps their users and settings.
+pub(crate) trait Execute {
     /// Executes the first programs of a batch in order, at least one. The others are not started.
     /// After a [transient](Error::is_transient) error, all that follow are answered as skipped.
     fn run(&self, programs: &[Program], options: RequestOptions, port: Port) -> Vec<Answer<Program>>;
 
-    /// The same for the requests that 0.1.0 understands.
+    /// As [`Execute::run`], for the requests that 0.1.0 understands.
     fn execute(&self, batch: &[Request], options: RequestOptions) -> Vec<Answer<Request>>;
 
     /// Returns about `limit` keys in the order of `SCAN`, from position `from` on.
     fn scan(&self, from: u64, limit: u32, options: RequestOptions) -> Result<KeyPage, Error>;
 
-    /// Whether [`NodeApi::run`] works now. It does once every node of the cluster knows programs.
+    /// Whether [`Execute::run`] works now. It does once every node of the cluster knows programs.
     fn takes_programs(&self) -> bool;
 
     /// The users that clients have made, as `View::users` gives
     /// them. `None` if they have made none.
     fn users(&self) -> Option<Bytes>;
 
-    /// Whether [`NodeApi::users`] has every change that was acknowledged before the node started.
+    /// Whether [`Execute::users`] has every change that was acknowledged before the node started.
     fn knows_users(&self) -> bool;
 
     /// Whether users can be changed now. They can once every node of the cluster checks their
@@ -56,42 +68,15 @@ pub(crate) trait NodeApi: Send + Sync + 'static {
     /// The nodes that do not.
     fn keeps_users(&self) -> Result<(), Error>;
 
-    /// Where the node stands, without waiting for anything.
-    fn status(&self) -> NodeStatus;
-
-    /// What is unsafe about the configuration, for people.
-    fn warnings(&self) -> Vec<String>;
-
-    /// The names of the background jobs that keep failing, each with its last error.
-    fn failing_jobs(&self) -> BTreeMap<&'static str, String>;
-
-    /// Which members are up, without waiting for anything.
-    fn health(&self) -> Health;
-
     /// Whether requests are sent on to the leader. If not, clients are sent there.
     fn forwards(&self) -> bool;
-
-    /// The states of all members, this node first.
-    fn cluster(&self) -> Vec<NodeStatus>;
-
-    /// The counts of each database, the first one first, without waiting for anything.
-    fn databases(&self) -> Vec<DatabaseCounts>;
-
-    /// All shards, as `kvctl shard list --json` prints them. `None` if the cluster has none.
-    fn shards(&self) -> Option<serde_json::Value>;
-
-    /// Scripts that `EVALSHA` finds.
-    fn remembered_scripts(&self) -> usize;
-
-    /// Keys that were removed because they had expired, since the start.
-    fn ended_keys(&self) -> u64;
 
     /// The most bytes that keys and values may take; 0 is no limit. `None` if the limit cannot be
     /// changed while the node runs.
     fn max_memory(&self) -> Option<u64>;
 
     /// Changes that limit of this node until its next start. One of
-    /// [`NodeApi::keep_settings`] takes precedence.
+    /// [`Execute::keep_settings`] takes precedence.
     fn set_max_memory(&self, bytes: u64);
 
     /// The value that `CONFIG SET` has given a setting on all nodes, or else that of the
@@ -107,6 +92,36 @@ pub(crate) trait NodeApi: Send + Sync + 'static {
 
     /// Why no command can be queued for a transaction now. Others may take another way.
     fn refusal_to_queue(&self) -> Option<&'static str>;
+}
+
+/// Reports on the node, for `INFO` and the HTTP pages.
+pub(crate) trait Status {
+    /// Where the node stands, without waiting for anything.
+    fn status(&self) -> NodeStatus;
+
+    /// What is unsafe about the configuration, for people.
+    fn warnings(&self) -> Vec<String>;
+
+    /// The names of the background jobs that keep failing, each with its last error.
+    fn failing_jobs(&self) -> BTreeMap<&'static str, String>;
+
+    /// Which members are up, without waiting for anything.
+    fn health(&self) -> Health;
+
+    /// The states of all members, this node first.
+    fn member_states(&self) -> Vec<NodeStatus>;
+
+    /// The counts of each database, the first one first, without waiting for anything.
+    fn databases(&self) -> Vec<DatabaseCounts>;
+
+    /// All shards, as `kvctl shard list --json` prints them. `None` if the cluster has none.
+    fn shards(&self) -> Option<serde_json::Value>;
+
+    /// Scripts that `EVALSHA` finds.
+    fn remembered_scripts(&self) -> usize;
+
+    /// Keys that were removed because they had expired, since the start.
+    fn ended_keys(&self) -> u64;
 
     /// Appends metrics in the Prometheus text format.
     fn metrics(&self, out: &mut String);
@@ -116,160 +131,178 @@ pub(crate) trait NodeApi: Send + Sync + 'static {
     /// # Errors
     /// The reason, for people.
     fn ready(&self) -> Result<(), String>;
+}
 
-    /// The Raft group of the node.
-    fn raft_group(&self) -> Option<&Arc<Group>> {
-        None
-    }
+/// The calls that need a Raft group.
+pub(crate) trait Cluster: Send + Sync {
+    fn id(&self) -> NodeId;
 
-    fn settings(&self) -> Option<&Settings> {
-        None
-    }
+    /// The ID of the cluster, or 0 until the node has recovered.
+    fn cluster_id(&self) -> u64;
 
-    fn hazards(&self) -> Option<&Hazards> {
-        None
-    }
+    /// The state that this node has applied, and its events.
+    fn store(&self) -> &Store;
+
+    fn current_budget(&self) -> &Arc<Budget>;
+
+    fn memory(&self) -> &MemoryLimit;
+
+    /// Whether every member understands a version of the application.
+    fn all_understand(&self, version: u16) -> bool;
+
+    fn leads(&self) -> bool;
+
+    /// Whether the node sends its clients away, before it stops.
+    fn is_draining(&self) -> bool;
+
+    /// If this node leads, transfers the leadership to any voter, and waits for that.
+    fn step_aside(&self);
+
+    /// The longest round trip to a member.
+    fn round_trip(&self) -> Duration;
+
+    /// How far a current log may be behind the log of the leader.
+    fn max_lag(&self) -> Duration;
+
+    fn loading(&self) -> Option<Loading>;
+
+    /// Whether the process has just resumed after a freeze.
+    fn was_frozen(&self) -> bool;
+
+    /// If a script has run for `least` or longer: whether it is a function.
+    fn slow_script(&self, least: Duration) -> Option<bool>;
+
+    fn blocked_sockets(&self) -> Arc<Sockets>;
+
+    fn redis_replicas(&self) -> &RedisReplicas;
+
+    fn settings(&self) -> &Settings;
+
+    fn hazards(&self) -> &Hazards;
 
     /// Whether a browser with this name and password may see the dashboard. It may wait for the
     /// leader.
-    fn admit_browser(&self, _login: Option<(&[u8], &[u8])>) -> Admission {
-        Admission::Admitted
-    }
+    fn admit_browser(&self, login: Option<(&[u8], &[u8])>) -> Admission;
 
     /// The [verdict](crate::verdict) on the whole store. Waits for the members of all shards.
-    fn verdict(&self) -> Option<serde_json::Value> {
-        None
-    }
+    fn verdict(&self) -> serde_json::Value;
 
     /// For the dashboard: the members with their health and resources. Waits for the members.
-    fn dashboard_overview(&self) -> Option<serde_json::Value> {
-        None
-    }
+    fn dashboard_overview(&self) -> serde_json::Value;
 
     /// For the dashboard: requests, errors and latencies of all members in the last hour.
-    fn dashboard_history(&self) -> Option<serde_json::Value> {
-        None
-    }
+    fn dashboard_history(&self) -> serde_json::Value;
 
-    fn leader(&self) -> Option<u64> {
-        None
-    }
+    fn leader(&self) -> Option<u64>;
 
     /// Whether it knows a leader, or a node that forwards to one.
-    fn reaches_leader(&self) -> bool {
-        true
-    }
+    fn reaches_leader(&self) -> bool;
 
-    /// Whether its log has all that the leader had [`Group::max_lag`] ago.
-    fn has_current_log(&self) -> bool {
-        true
-    }
+    /// Whether its log has all that the leader had [`Cluster::max_lag`] ago.
+    fn has_current_log(&self) -> bool;
 
     /// Refuses a client whose replies come from the entries that this node applies.
     ///
     /// # Errors
-    /// The node [loads for long](Group::loads_for_long).
-    fn check_loaded(&self) -> Result<(), Error> {
-        let loads = self.raft_group().is_some_and(|group| group.loads_for_long());
-        if loads { Err(Error::refused(Refusal::Starting)) } else { Ok(()) }
-    }
+    /// The node [loads for long](crate::group::Group::loads_for_long).
+    fn check_loaded(&self) -> Result<(), Error>;
 
     /// Returns a state with every write that was acknowledged before the call.
-    fn state_now(&self, _deadline: Instant) -> Result<Pin, Error> {
-        Err(not_replicated())
-    }
+    fn state_now(&self, deadline: Instant) -> Result<Pin, Error>;
 
     /// Waits until clients may learn of the entries up to this one.
-    fn announce(&self, _index: u64) {}
+    fn announce(&self, index: u64);
 
     /// An index that no answer of this node has gone beyond so far.
-    fn shown_index(&self) -> u64 {
-        0
-    }
+    fn shown_index(&self) -> u64;
 
     /// How many members are known to have an entry on disk. A follower waits for the leader.
-    fn members_with(&self, _index: u64) -> usize {
-        0
-    }
+    fn members_with(&self, index: u64) -> usize;
 
     /// Says so if the node is no member of its cluster.
-    fn outside(&self) -> Option<String> {
-        None
-    }
+    fn outside(&self) -> Option<String>;
 
-    /// Lets the node see whether a client is still there, until [`NodeApi::remove_client`].
-    fn add_client(&self, _client: u64, _stream: Stream) {}
+    /// Lets the node see whether a client is still there, until [`Cluster::remove_client`].
+    fn add_client(&self, client: u64, stream: Stream);
 
-    fn remove_client(&self, _client: u64) {}
+    fn remove_client(&self, client: u64);
 
     /// Whether a client has closed its connection during a wait that began at `since`.
-    fn has_client_left(&self, _client: u64, _since: Instant) -> bool {
-        false
-    }
+    fn has_client_left(&self, client: u64, since: Instant) -> bool;
 
     /// Asks the node with a peer port at `address` about its Redis clients.
     fn ask_about_clients(
         &self,
-        _address: &str,
-        _words: Vec<Bytes>,
-        _deadline: Instant,
-    ) -> Heard<ClientsResponse> {
-        Heard::Nothing
-    }
+        address: &str,
+        words: Vec<Bytes>,
+        deadline: Instant,
+    ) -> Heard<ClientsResponse>;
 
     /// Makes another member the leader.
     ///
     /// # Errors
     /// The reason, for people.
-    fn move_leadership(&self, _to: u64, _deadline: Instant) -> Result<(), String> {
-        Err(not_replicated().to_string())
-    }
+    fn move_leadership(&self, to: u64, deadline: Instant) -> Result<(), String>;
 
     /// What a shard has just said about itself. It may wait for that, unless the shard is down.
-    fn describe(&self, _shard: ShardId) -> Option<Arc<Description>> {
-        None
-    }
+    fn describe(&self, shard: ShardId) -> Option<Arc<Description>>;
 
     /// The nodes of a shard, from the map. Only if the map names no leader, or cannot be current,
-    /// it asks as [`NodeApi::describe`] does.
-    fn lineup(&self, _routes: &Routes, _shard: ShardId) -> Lineup {
-        Lineup::default()
-    }
+    /// it asks as [`Cluster::describe`] does.
+    fn lineup(&self, routes: &Routes, shard: ShardId) -> Lineup;
 
     /// The slots of the other shards whose leaders do not answer.
-    fn unreached_slots(&self) -> Slots {
-        Slots::default()
-    }
+    fn unreached_slots(&self) -> Slots;
 
     /// Has one shard execute a program, whatever its keys are. `None` is the node's own.
     /// It forwards also with `forward=off`: a client that waits here needs the next leader.
-    fn run_in(&self, _shard: Option<ShardId>, _program: Program, _deadline: Instant) -> Answer<Program> {
-        Err(not_replicated())
-    }
+    fn run_in(&self, shard: Option<ShardId>, program: Program, deadline: Instant) -> Answer<Program>;
 
     /// Returns events of another shard, and the response that has brought them.
     fn relayed(
         &self,
-        _shard: ShardId,
-        _request: &RelayRequest,
-        _deadline: Instant,
-    ) -> Result<(Vec<(u64, ApplyEvent)>, RelayResponse), Error> {
-        Err(not_replicated())
-    }
+        shard: ShardId,
+        request: &RelayRequest,
+        deadline: Instant,
+    ) -> Result<(Vec<(u64, ApplyEvent)>, RelayResponse), Error>;
 
     /// Answers the first programs from this node's state, if they only read and it is recent
     /// enough.
     fn read_local(
         &self,
-        _programs: &[Program],
-        _local: &mut LocalReads,
-        _options: RequestOptions,
-    ) -> Option<Vec<Answer<Program>>> {
-        None
+        programs: &[Program],
+        local: &mut LocalReads,
+        options: RequestOptions,
+    ) -> Option<Vec<Answer<Program>>>;
+}
+
+impl Deref for NodeApi {
+    type Target = dyn Serve;
+
+    fn deref(&self) -> &Self::Target {
+        &*self.serve
     }
 }
 
-impl dyn NodeApi {
+impl NodeApi {
+    pub(crate) fn new(serve: Arc<dyn Serve>, cluster: Option<Arc<dyn Cluster>>) -> Arc<NodeApi> {
+        Arc::new(NodeApi { serve, cluster })
+    }
+
+    /// `None` for a program's own backend.
+    pub(crate) fn cluster(&self) -> Option<&dyn Cluster> {
+        self.cluster.as_deref()
+    }
+
+    /// Returns the cluster, or the error for a command that needs one.
+    pub(crate) fn require_cluster(&self) -> Result<&dyn Cluster, Error> {
+        self.cluster().ok_or_else(not_replicated)
+    }
+
+    pub(crate) fn settings(&self) -> Option<&Settings> {
+        self.cluster().map(Cluster::settings)
+    }
+
     /// The options for the requests of this node's own clients.
     pub(crate) fn options(&self, deadline: Instant, reply_bytes: usize, mode: ReadMode) -> RequestOptions {
         let forwarding = if self.forwards() { Forwarding::ThroughOthers } else { Forwarding::Off };
@@ -283,17 +316,17 @@ impl dyn NodeApi {
 
     /// `None` in a cluster without shards.
     pub(crate) fn routes(&self) -> Option<Arc<Routes>> {
-        self.raft_group()?.store.routes()
+        self.cluster()?.store().routes()
     }
 
     /// The longest round trip to a member.
     pub(crate) fn round_trip(&self) -> Duration {
-        self.raft_group().map_or(Duration::ZERO, |group| group.round_trip())
+        self.cluster().map_or(Duration::ZERO, |it| it.round_trip())
     }
 
     /// Whether all members have collections, blocking commands and pub/sub.
     pub(crate) fn has_types(&self) -> bool {
-        self.raft_group().is_some_and(|group| group.versions.all_understand(TYPES_SINCE))
+        self.cluster().is_some_and(|it| it.all_understand(TYPES_SINCE))
     }
 }
 

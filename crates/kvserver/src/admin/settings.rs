@@ -36,7 +36,7 @@ impl StoredSettings {
         })
     }
 
-    /// See [`NodeApi::keep_settings`](crate::api::NodeApi::keep_settings).
+    /// See [`Execute::keep_settings`](crate::api::Execute::keep_settings).
     pub(crate) fn store_settings(&self, settings: &[(&str, i64)], deadline: Instant) -> Result<bool, Error> {
         if self.group.versions.common() < RESERVED_SINCE {
             return Ok(false);

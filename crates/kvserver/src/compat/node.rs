@@ -197,7 +197,7 @@ impl Backend for Node {
     }
 
     fn cluster(&self) -> Vec<NodeStatus> {
-        self.api().cluster()
+        self.api().member_states()
     }
 
     fn databases(&self) -> Vec<DatabaseCounts> {

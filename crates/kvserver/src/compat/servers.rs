@@ -11,7 +11,7 @@ use kv_protocol::command::{DatabaseCounts, Error, Health, KeyPage, NodeStatus, P
 
 use super::backend::Backend;
 use super::error::convert;
-use crate::api::NodeApi;
+use crate::api::{Execute, NodeApi, Serve, Status};
 use crate::group::{Answer, RequestOptions};
 use crate::metrics::Registry;
 use crate::shards::Port;
@@ -28,7 +28,7 @@ impl resp::Server {
         backend: Arc<dyn Backend>,
         metrics: &Registry,
     ) -> io::Result<resp::Server> {
-        resp::Server::open(address, config, Arc::new(Adapter(backend)), metrics)
+        resp::Server::open(address, config, NodeApi::new(Arc::new(Adapter(backend)), None), metrics)
     }
 }
 
@@ -44,13 +44,15 @@ impl http::Server {
         backend: Arc<dyn Backend>,
         metrics: &Registry,
     ) -> io::Result<http::Server> {
-        http::Server::open(address, config, Arc::new(Adapter(backend)), metrics)
+        http::Server::open(address, config, NodeApi::new(Arc::new(Adapter(backend)), None), metrics)
     }
 }
 
 struct Adapter(Arc<dyn Backend>);
 
-impl NodeApi for Adapter {
+impl Serve for Adapter {}
+
+impl Execute for Adapter {
     fn run(&self, programs: &[Program], options: RequestOptions, _: Port) -> Vec<Answer<Program>> {
         let programs: Vec<Program> = programs.iter().map(Program::to_public).collect();
         convert(self.0.run(&programs, options.deadline, options.reply_bytes, options.read_mode))
@@ -80,44 +82,8 @@ impl NodeApi for Adapter {
         self.0.keeps_users().map_err(Into::into)
     }
 
-    fn status(&self) -> NodeStatus {
-        self.0.status()
-    }
-
-    fn warnings(&self) -> Vec<String> {
-        self.0.warnings()
-    }
-
-    fn failing_jobs(&self) -> BTreeMap<&'static str, String> {
-        self.0.failing_jobs()
-    }
-
-    fn health(&self) -> Health {
-        self.0.health()
-    }
-
     fn forwards(&self) -> bool {
         self.0.forwards()
-    }
-
-    fn cluster(&self) -> Vec<NodeStatus> {
-        self.0.cluster()
-    }
-
-    fn databases(&self) -> Vec<DatabaseCounts> {
-        self.0.databases()
-    }
-
-    fn shards(&self) -> Option<serde_json::Value> {
-        self.0.shards()
-    }
-
-    fn remembered_scripts(&self) -> usize {
-        self.0.remembered_scripts()
-    }
-
-    fn ended_keys(&self) -> u64 {
-        self.0.ended_keys()
     }
 
     fn max_memory(&self) -> Option<u64> {
@@ -138,6 +104,44 @@ impl NodeApi for Adapter {
 
     fn refusal_to_queue(&self) -> Option<&'static str> {
         self.0.refusal_to_queue()
+    }
+}
+
+impl Status for Adapter {
+    fn status(&self) -> NodeStatus {
+        self.0.status()
+    }
+
+    fn warnings(&self) -> Vec<String> {
+        self.0.warnings()
+    }
+
+    fn failing_jobs(&self) -> BTreeMap<&'static str, String> {
+        self.0.failing_jobs()
+    }
+
+    fn health(&self) -> Health {
+        self.0.health()
+    }
+
+    fn member_states(&self) -> Vec<NodeStatus> {
+        self.0.cluster()
+    }
+
+    fn databases(&self) -> Vec<DatabaseCounts> {
+        self.0.databases()
+    }
+
+    fn shards(&self) -> Option<serde_json::Value> {
+        self.0.shards()
+    }
+
+    fn remembered_scripts(&self) -> usize {
+        self.0.remembered_scripts()
+    }
+
+    fn ended_keys(&self) -> u64 {
+        self.0.ended_keys()
     }
 
     fn metrics(&self, out: &mut String) {

@@ -2,9 +2,10 @@
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
-use std::time::Instant;
+use std::time::{Duration, Instant};
 
 use bytes::Bytes;
+use fiber_runtime::time;
 use kv_protocol::command::since::USERS_SINCE;
 use kv_protocol::command::stop::OUT_OF_MEMORY;
 use kv_protocol::command::{DatabaseCounts, Error, Health, KeyPage, NodeStatus, Program, Refusal, Request};
@@ -14,12 +15,15 @@ use kv_protocol::wire::proto::{
     ClientsRequest, ClientsResponse, KvClientsClient, RelayRequest, RelayResponse, TransferRequest,
 };
 use kv_protocol::wire::shards::Description;
-use kv_store::keyspace::Pin;
+use kv_store::budget::Budget;
 use kv_store::keyspace::apply_events::ApplyEvent;
+use kv_store::keyspace::{Pin, Store};
+use raft_core::core::NodeId;
+use raft_core::replica::Loading;
 
 use crate::admin::members::MemberChanges;
 use crate::admin::settings::StoredSettings;
-use crate::api::NodeApi;
+use crate::api::{Cluster, Execute, Serve, Status};
 use crate::auth::users::{Admission, Auth};
 use crate::conf::{Config, Settings};
 use crate::forward::barrier::ReadBarrier;
@@ -29,7 +33,7 @@ use crate::forward::forwarder::Forwarder;
 use crate::forward::leaders::LeaderCache;
 use crate::forward::reads::{FollowerReads, LocalReads};
 use crate::forward::scan::Scanner;
-use crate::group::{Answer, Group, RequestOptions};
+use crate::group::{Answer, Group, MemoryLimit, RedisReplicas, RequestOptions, Sockets};
 use crate::hazards::Hazards;
 use crate::peers::broadcast::Heard;
 use crate::peers::connections::Peers;
@@ -68,7 +72,9 @@ pub(crate) struct Api {
     pub(super) stored_settings: Arc<StoredSettings>,
 }
 
-impl NodeApi for Api {
+impl Serve for Api {}
+
+impl Execute for Api {
     fn run(&self, programs: &[Program], options: RequestOptions, port: Port) -> Vec<Answer<Program>> {
         self.shards.run(programs, options, port)
     }
@@ -79,15 +85,6 @@ impl NodeApi for Api {
 
     fn scan(&self, from: u64, limit: u32, options: RequestOptions) -> Result<KeyPage, Error> {
         self.scanner.scan_keys(from, limit, options)
-    }
-
-    fn read_local(
-        &self,
-        programs: &[Program],
-        local: &mut LocalReads,
-        options: RequestOptions,
-    ) -> Option<Vec<Answer<Program>>> {
-        self.reads.read_locally(programs, local, options)
     }
 
     fn takes_programs(&self) -> bool {
@@ -107,6 +104,34 @@ impl NodeApi for Api {
         if is_known { Ok(()) } else { Err(self.group.versions.refusal(USERS_SINCE)) }
     }
 
+    fn forwards(&self) -> bool {
+        self.config.settings.forward
+    }
+
+    fn max_memory(&self) -> Option<u64> {
+        Some(self.group.memory.limit())
+    }
+
+    fn refusal_to_queue(&self) -> Option<&'static str> {
+        // With shards, the transaction may be for another one.
+        let is_full = self.group.memory.is_full() && self.group.leads();
+        (is_full && self.group.store.routes().is_none()).then_some(OUT_OF_MEMORY)
+    }
+
+    fn set_max_memory(&self, bytes: u64) {
+        self.group.memory.set_own_limit(bytes);
+    }
+
+    fn setting(&self, name: &str) -> Option<i64> {
+        self.group.setting(name)
+    }
+
+    fn keep_settings(&self, settings: &[(&str, i64)], deadline: Instant) -> Result<bool, Error> {
+        self.stored_settings.store_settings(settings, deadline)
+    }
+}
+
+impl Status for Api {
     fn databases(&self) -> Vec<DatabaseCounts> {
         self.group.databases()
     }
@@ -132,11 +157,7 @@ impl NodeApi for Api {
         self.detector.health_now()
     }
 
-    fn forwards(&self) -> bool {
-        self.config.settings.forward
-    }
-
-    fn cluster(&self) -> Vec<NodeStatus> {
+    fn member_states(&self) -> Vec<NodeStatus> {
         self.reporter.overview().into_iter().map(|status| status.node).collect()
     }
 
@@ -152,28 +173,6 @@ impl NodeApi for Api {
         self.group.store.summary().ended_keys
     }
 
-    fn max_memory(&self) -> Option<u64> {
-        Some(self.group.memory.limit())
-    }
-
-    fn refusal_to_queue(&self) -> Option<&'static str> {
-        // With shards, the transaction may be for another one.
-        let is_full = self.group.memory.is_full() && self.group.leads();
-        (is_full && self.group.store.routes().is_none()).then_some(OUT_OF_MEMORY)
-    }
-
-    fn set_max_memory(&self, bytes: u64) {
-        self.group.memory.set_own_limit(bytes);
-    }
-
-    fn setting(&self, name: &str) -> Option<i64> {
-        self.group.setting(name)
-    }
-
-    fn keep_settings(&self, settings: &[(&str, i64)], deadline: Instant) -> Result<bool, Error> {
-        self.stored_settings.store_settings(settings, deadline)
-    }
-
     fn metrics(&self, out: &mut String) {
         self.reporter.write_metrics(out);
     }
@@ -184,33 +183,108 @@ impl NodeApi for Api {
         }
         self.reporter.readiness()
     }
+}
 
-    fn raft_group(&self) -> Option<&Arc<Group>> {
-        Some(&self.group)
+impl Cluster for Api {
+    fn id(&self) -> NodeId {
+        self.group.id()
     }
 
-    fn settings(&self) -> Option<&Settings> {
-        Some(&self.config.settings)
+    fn cluster_id(&self) -> u64 {
+        self.group.replica.get().map_or(0, |replica| replica.cluster())
     }
 
-    fn hazards(&self) -> Option<&Hazards> {
-        Some(&self.hazards)
+    fn store(&self) -> &Store {
+        &self.group.store
+    }
+
+    fn current_budget(&self) -> &Arc<Budget> {
+        self.group.current_budget()
+    }
+
+    fn memory(&self) -> &MemoryLimit {
+        &self.group.memory
+    }
+
+    fn all_understand(&self, version: u16) -> bool {
+        self.group.versions.all_understand(version)
+    }
+
+    fn leads(&self) -> bool {
+        self.group.leads()
+    }
+
+    fn is_draining(&self) -> bool {
+        self.group.is_draining()
+    }
+
+    fn step_aside(&self) {
+        self.group.transfer_leadership(&[]);
+    }
+
+    fn round_trip(&self) -> Duration {
+        self.group.round_trip()
+    }
+
+    fn max_lag(&self) -> Duration {
+        self.group.max_lag()
+    }
+
+    fn loading(&self) -> Option<Loading> {
+        self.group.loading.get()
+    }
+
+    fn was_frozen(&self) -> bool {
+        self.group.freezes.is_recent(time::recent())
+    }
+
+    fn slow_script(&self, least: Duration) -> Option<bool> {
+        self.group.slow_script(least)
+    }
+
+    fn blocked_sockets(&self) -> Arc<Sockets> {
+        Arc::clone(&self.group.sockets)
+    }
+
+    fn redis_replicas(&self) -> &RedisReplicas {
+        &self.group.redis_replicas
+    }
+
+    fn check_loaded(&self) -> Result<(), Error> {
+        if self.group.loads_for_long() { Err(Error::refused(Refusal::Starting)) } else { Ok(()) }
+    }
+
+    fn read_local(
+        &self,
+        programs: &[Program],
+        local: &mut LocalReads,
+        options: RequestOptions,
+    ) -> Option<Vec<Answer<Program>>> {
+        self.reads.read_locally(programs, local, options)
+    }
+
+    fn settings(&self) -> &Settings {
+        &self.config.settings
+    }
+
+    fn hazards(&self) -> &Hazards {
+        &self.hazards
     }
 
     fn admit_browser(&self, login: Option<(&[u8], &[u8])>) -> Admission {
         self.auth.admit_browser(login)
     }
 
-    fn verdict(&self) -> Option<serde_json::Value> {
-        Some(self.dashboard.verdict_json())
+    fn verdict(&self) -> serde_json::Value {
+        self.dashboard.verdict_json()
     }
 
-    fn dashboard_overview(&self) -> Option<serde_json::Value> {
-        Some(self.dashboard.overview_json())
+    fn dashboard_overview(&self) -> serde_json::Value {
+        self.dashboard.overview_json()
     }
 
-    fn dashboard_history(&self) -> Option<serde_json::Value> {
-        Some(self.dashboard.history_json())
+    fn dashboard_history(&self) -> serde_json::Value {
+        self.dashboard.history_json()
     }
 
     fn leader(&self) -> Option<u64> {

@@ -10,7 +10,6 @@ use std::time::Duration;
 
 use raft_core::core::NodeId;
 
-use super::api::Api;
 use super::running::Running;
 use super::startup::start_on;
 use super::{Node, Options};
@@ -42,7 +41,7 @@ impl Embedded {
     /// # Errors
     /// The address cannot be bound.
     pub fn listen(node: &Node, address: SocketAddr, config: resp::Config) -> io::Result<resp::Server> {
-        resp::Server::open(address, config, Arc::<Api>::clone(&node.api), &node.metrics)
+        resp::Server::open(address, config, Arc::clone(&node.api), &node.metrics)
     }
 
     /// Stops the node, without waiting for its clients or for a successor.

@@ -25,7 +25,7 @@ pub(crate) struct Loading {
     pub(crate) load: Load,
 }
 
-pub(crate) type Load = Box<dyn FnOnce(&dyn NodeApi, &Lifecycle) -> Result<(), String> + Send>;
+pub(crate) type Load = Box<dyn FnOnce(&NodeApi, &Lifecycle) -> Result<(), String> + Send>;
 
 /// Runs `load` on a fiber of its own.
 pub(super) fn spawn(node: Arc<Node>, load: Load, events: Sender<Event>) {

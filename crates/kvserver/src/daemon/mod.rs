@@ -142,7 +142,7 @@ pub struct Node {
     lifecycle: Arc<Lifecycle>,
     rdb_file: Option<Arc<RdbFile>>,
     consistency: Arc<ConsistencyCheck>,
-    api: Arc<Api>,
+    api: Arc<NodeApi>,
     host: Arc<NodeHost>,
     raft: LateRaftService,
     peer_service: PeerService,
@@ -403,7 +403,7 @@ impl Node {
             lifecycle,
             rdb_file,
             consistency,
-            api,
+            api: NodeApi::new(Arc::<Api>::clone(&api), Some(api)),
             host,
             raft,
             peer_service,
@@ -442,7 +442,7 @@ impl Node {
         self.in_flight.stop();
     }
 
-    pub(crate) fn api(&self) -> &dyn NodeApi {
-        &*self.api
+    pub(crate) fn api(&self) -> &NodeApi {
+        &self.api
     }
 }

@@ -47,7 +47,7 @@ pub fn set_pace(pace: fn(Work)) {
 
 /// The JSON of `/verdict`. Called in a fiber of the node's host.
 pub fn verdict(node: &Node) -> serde_json::Value {
-    node.api().verdict().expect("a node has one")
+    node.dashboard.verdict_json()
 }
 
 /// Returns the hash slot of a key.

@@ -11,7 +11,6 @@ use kv_protocol::wire::proto;
 use raft_core::core::NodeId;
 
 use super::Node;
-use super::api::Api;
 use super::descriptors::{ConnectionLimits, MEMBER_CONNECTIONS, limit_connections};
 use super::environment::ClockService;
 use super::host::start_failure;
@@ -202,7 +201,7 @@ fn open_http(
         ..http::Config::default()
     };
 
-    let server = http::Server::open(address, config, Arc::<Api>::clone(&node.api), &node.metrics)
+    let server = http::Server::open(address, config, Arc::clone(&node.api), &node.metrics)
         .map_err(|source| NodeError::Listen { door: "http", address, source })?;
 
     let server = match tls {
@@ -239,7 +238,7 @@ fn open_resp(
     };
 
     let exposed = sockets.iter().flat_map(Socket::local_addr).find(|address| !address.ip().is_loopback());
-    let server = resp::Server::on(sockets, config, Arc::<Api>::clone(&node.api), &node.metrics)
+    let server = resp::Server::on(sockets, config, Arc::clone(&node.api), &node.metrics)
         .map_err(|source| NodeError::System { action: "listen for Redis clients", source })?;
 
     let password = load_password(settings)?;

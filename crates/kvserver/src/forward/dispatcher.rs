@@ -57,7 +57,7 @@ impl Dispatcher {
     }
 
     /// Executes the first requests or programs of a batch; see
-    /// [`NodeApi::execute`](crate::api::NodeApi::execute).
+    /// [`Execute::execute`](crate::api::Execute::execute).
     pub(crate) fn execute_first<T: Routed>(&self, batch: &[T], options: RequestOptions) -> Vec<Answer<T>> {
         self.execute_at(Destination::Own, batch, options, time::recent())
     }
@@ -182,7 +182,7 @@ impl Dispatcher {
         })
     }
 
-    /// See [`NodeApi::relayed`](crate::api::NodeApi::relayed).
+    /// See [`Cluster::relayed`](crate::api::Cluster::relayed).
     pub(crate) fn remote_events(
         &self,
         shard: ShardId,

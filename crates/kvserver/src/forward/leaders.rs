@@ -217,7 +217,7 @@ impl LeaderCache {
         remote.known.lock(|known| known.note_poll(began, description));
     }
 
-    /// See [`NodeApi::unreached_slots`](crate::api::NodeApi::unreached_slots).
+    /// See [`Cluster::unreached_slots`](crate::api::Cluster::unreached_slots).
     pub(crate) fn slots_of_silent_shards(&self) -> Slots {
         let Some(routes) = self.group.store.routes() else { return Slots::default() };
         let is_silent = |shard| self.remote(shard).known.lock(|known| known.breaker != Breaker::Up);

@@ -45,7 +45,7 @@ impl Scanner {
         })
     }
 
-    /// See [`NodeApi::scan`](crate::api::NodeApi::scan).
+    /// See [`Execute::scan`](crate::api::Execute::scan).
     pub(crate) fn scan_keys(&self, from: u64, limit: u32, options: RequestOptions) -> Result<KeyPage, Error> {
         self.refuse_in_shard()?;
         self.forwarder.send(Destination::Own, &PageQuery { scanner: self, from, limit }, options)?

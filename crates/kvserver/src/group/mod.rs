@@ -91,9 +91,11 @@ use load::Load;
 use operation::BackgroundTask;
 
 pub(crate) use expiry::PERIOD as EXPIRY_PERIOD;
+pub(crate) use memory::MemoryLimit;
 pub(crate) use operation::{Answer, Operation, Operations};
 pub(crate) use options::{Forwarding, RequestOptions};
 pub(crate) use presence::Sockets;
+pub(crate) use redis_replicas::RedisReplicas;
 pub(crate) use scripts::Scripts;
 
 /// Batches that wait for the executor. Beyond it clients wait for room.
@@ -163,7 +165,7 @@ pub(crate) struct Group {
     jobs: channel::Sender<Box<dyn Task>>,
     queue: channel::Receiver<Box<dyn Task>>,
     scripts: Scripts,
-    pub(crate) memory: memory::MemoryLimit,
+    pub(crate) memory: MemoryLimit,
     pub(crate) versions: versions::Versions,
     log_charge: Spin<Charge>,
     has_caught_up: AtomicBool,
@@ -171,7 +173,7 @@ pub(crate) struct Group {
     pub(crate) throttle: throttle::Throttle,
     pub(crate) permits: permits::Permits,
     pub(crate) sockets: Arc<Sockets>,
-    pub(crate) redis_replicas: redis_replicas::RedisReplicas,
+    pub(crate) redis_replicas: RedisReplicas,
     /// See [`Group::round_trip`], in microseconds.
     round_trip_us: AtomicU64,
     signs: Arc<watchdog::Signs>,
@@ -189,7 +191,7 @@ impl Group {
         let group = Arc::new(Group {
             config,
             log_charge: Spin::new(store.budget.charge(Part::Log)),
-            memory: memory::MemoryLimit::new(store.clone(), config.bounds.memory_bytes, &config.declared),
+            memory: MemoryLimit::new(store.clone(), config.bounds.memory_bytes, &config.declared),
             versions: versions::Versions::new(config.id, config.application, &replica),
             store,
             replica,
@@ -205,7 +207,7 @@ impl Group {
             scripts,
             has_caught_up: AtomicBool::new(false),
             load: Load::new(),
-            redis_replicas: redis_replicas::RedisReplicas::default(),
+            redis_replicas: RedisReplicas::default(),
             throttle: Default::default(),
             permits: Default::default(),
             sockets: Arc::default(),

@@ -51,13 +51,9 @@ impl Guard {
         Guard { wrong_passwords: metrics.wrong_passwords(), log: Throttle::default() }
     }
 
-    pub(super) fn check(
-        &self,
-        node: &dyn NodeApi,
-        login: Option<&Credentials>,
-        peer: SocketAddr,
-    ) -> Admission {
-        let admission = node.admit_browser(login.map(|it| (&it.name[..], &it.password[..])));
+    pub(super) fn check(&self, node: &NodeApi, login: Option<&Credentials>, peer: SocketAddr) -> Admission {
+        let Some(cluster) = node.cluster() else { return Admission::Admitted };
+        let admission = cluster.admit_browser(login.map(|it| (&it.name[..], &it.password[..])));
         if admission == Admission::Refused && login.is_some() {
             self.wrong_passwords.increment();
             if self.log.admits() {

@@ -10,13 +10,13 @@ use serde_json::Value;
 use super::login::{Guard, challenge};
 use super::request::{Method, Request};
 use super::response::Response;
-use crate::api::NodeApi;
+use crate::api::{Cluster, NodeApi};
 use crate::auth::users::Admission;
 use crate::metrics::{fibers, process};
 
 /// The data from which the pages are made.
 pub(super) struct Pages {
-    pub(super) node: Arc<dyn NodeApi>,
+    pub(super) node: Arc<NodeApi>,
     pub(super) guard: Guard,
 }
 
@@ -24,10 +24,10 @@ type Page = fn(&Pages) -> Response;
 
 const PAGES: &[(&str, Page)] = &[
     ("/", |_| Response::file("text/html; charset=utf-8", include_str!("dashboard/index.html"))),
-    ("/overview", |pages| of_dashboard(pages.node.dashboard_overview())),
-    ("/history", |pages| of_dashboard(pages.node.dashboard_history())),
-    ("/verdict", |pages| of_dashboard(pages.node.verdict())),
-    ("/cluster", |pages| Response::json(&pages.node.cluster())),
+    ("/overview", |pages| of_dashboard(pages.node.cluster().map(Cluster::dashboard_overview))),
+    ("/history", |pages| of_dashboard(pages.node.cluster().map(Cluster::dashboard_history))),
+    ("/verdict", |pages| of_dashboard(pages.node.cluster().map(Cluster::verdict))),
+    ("/cluster", |pages| Response::json(&pages.node.member_states())),
     ("/shards", |pages| Response::json(&pages.node.shards())),
     ("/metrics", Pages::metrics),
     ("/livez", |_| Response::text(200, "ok")),
@@ -61,7 +61,7 @@ impl Pages {
     pub(super) fn answer(&self, request: &Request, peer: SocketAddr) -> Response {
         let path = &*request.path;
         if GUARDED.contains(&path) {
-            match self.guard.check(&*self.node, request.login.as_ref(), peer) {
+            match self.guard.check(&self.node, request.login.as_ref(), peer) {
                 Admission::Refused => return challenge(),
                 // The page itself has no figures, and shows `/verdict` meanwhile.
                 Admission::Undecided if path != "/" => {

@@ -30,7 +30,7 @@ impl Server {
     pub(crate) fn open(
         address: SocketAddr,
         config: Config,
-        node: Arc<dyn NodeApi>,
+        node: Arc<NodeApi>,
         metrics: &Registry,
     ) -> io::Result<Server> {
         let socket = TcpListener::bind(address)?;

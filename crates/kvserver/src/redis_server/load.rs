@@ -83,7 +83,7 @@ impl Start {
     ///
     /// # Errors
     /// Why the node must not serve.
-    pub(super) fn load(self, node: &dyn NodeApi, lifecycle: &Lifecycle) -> Result<(), String> {
+    pub(super) fn load(self, node: &NodeApi, lifecycle: &Lifecycle) -> Result<(), String> {
         offload(|| self.pid_file.write());
         let file = self.plan.rdb_file();
         let directory = self.plan.node_directory();
@@ -151,7 +151,7 @@ impl Start {
 
     /// Applies the users and the settings. Those that only an earlier start has declared are
     /// removed, as a restart of Redis removes them.
-    fn declare(&self, node: &dyn NodeApi, ledger: &mut Ledger) -> Result<(), String> {
+    fn declare(&self, node: &NodeApi, ledger: &mut Ledger) -> Result<(), String> {
         let users = BTreeSet::from_iter(self.plan.users.keys().cloned());
         let settings = BTreeSet::from_iter(self.plan.settings.keys().map(|name| (*name).to_owned()));
         if !users.is_subset(&ledger.users) || !settings.is_subset(&ledger.settings) {
@@ -164,8 +164,7 @@ impl Start {
         self.apply_users(node, gone).map_err(|error| format!("cannot apply the users: {error}"))?;
 
         // The default of `maxmemory` is the limit of the conf file.
-        let own_limit =
-            ("maxmemory", node.raft_group().map_or(0, |group| group.memory.own_limit().cast_signed()));
+        let own_limit = ("maxmemory", node.cluster().map_or(0, |it| it.memory().own_limit().cast_signed()));
         let defaults =
             ledger.settings.difference(&settings).map(|name| stored_setting(name, None).unwrap_or(own_limit));
         let changes = Vec::from_iter(defaults.chain(self.plan.settings.clone()));
@@ -178,7 +177,7 @@ impl Start {
         Ok(())
     }
 
-    fn apply_users(&self, node: &dyn NodeApi, mut gone: Vec<Vec<u8>>) -> Result<(), Error> {
+    fn apply_users(&self, node: &NodeApi, mut gone: Vec<Vec<u8>>) -> Result<(), Error> {
         let run = |program| node.run_one(program, deadline());
         let was_default_declared = gone.iter().any(|name| name == DEFAULT);
         gone.retain(|name| name != DEFAULT);
@@ -197,7 +196,7 @@ impl Start {
         record::change(run, &Password::default(), edit).map(drop)
     }
 
-    fn import(&self, node: &dyn NodeApi) -> Result<(), String> {
+    fn import(&self, node: &NodeApi) -> Result<(), String> {
         let file = self.plan.rdb_file();
         tracing::info!(file = %file.display(), "importing");
         for words in [&["FLUSHALL"][..], &["FUNCTION", "FLUSH"]] {

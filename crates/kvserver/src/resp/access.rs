@@ -205,7 +205,7 @@ impl Login {
 
 /// The rules of one listener.
 pub(super) struct Access {
-    node: Arc<dyn NodeApi>,
+    node: Arc<NodeApi>,
     timeouts: Arc<Timeouts>,
     /// That of the user `default`, until `ACL SETUSER` gives it others.
     password: Spin<Password>,
@@ -224,7 +224,7 @@ pub(super) struct Access {
 }
 
 impl Access {
-    pub(super) fn new(node: &Arc<dyn NodeApi>, timeouts: &Arc<Timeouts>) -> Access {
+    pub(super) fn new(node: &Arc<NodeApi>, timeouts: &Arc<Timeouts>) -> Access {
         Access {
             node: Arc::clone(node),
             timeouts: Arc::clone(timeouts),
@@ -293,7 +293,7 @@ impl Access {
     /// none.
     pub(super) fn user_changes(&self) -> Option<u64> {
         Some(
-            self.node.raft_group()?.store.apply_events.user_changes.load(Ordering::SeqCst)
+            self.node.cluster()?.store().apply_events.user_changes.load(Ordering::SeqCst)
                 + self.changes.load(Ordering::SeqCst),
         )
     }

@@ -73,12 +73,12 @@ impl Config {
 
 /// They grow with the round trip: on a far link, TCP needs many for the first large value.
 pub(super) struct Timeouts {
-    node: Arc<dyn NodeApi>,
+    node: Arc<NodeApi>,
     request: Duration,
 }
 
 impl Timeouts {
-    pub(super) fn new(node: &Arc<dyn NodeApi>, config: &Config) -> Arc<Timeouts> {
+    pub(super) fn new(node: &Arc<NodeApi>, config: &Config) -> Arc<Timeouts> {
         Arc::new(Timeouts { node: Arc::clone(node), request: config.request_timeout })
     }
 

@@ -109,7 +109,9 @@ pub(super) fn serve(server: &Arc<ServerState>, stream: &Stream, connection: &Con
         is_monitoring: false,
         memory: memory::Memory::new(server.budget.client()),
     };
-    server.node.add_client(connection.id, stream.share());
+    if let Some(cluster) = server.node.cluster() {
+        cluster.add_client(connection.id, stream.share());
+    }
     let admitted = if has_users { server.access.admit(connection.peer.ip()) } else { Err(access::LOADING) };
     if let Err(refusal) = admitted {
         client.output.error(refusal);
@@ -167,7 +169,9 @@ impl Drop for Serving<'_> {
             self.report_eviction();
         }
         self.session.end_pushes(self.server, self.connection);
-        self.server.node.remove_client(self.connection.id);
+        if let Some(cluster) = self.server.node.cluster() {
+            cluster.remove_client(self.connection.id);
+        }
     }
 }
 

@@ -16,6 +16,7 @@ use super::local::sentinel;
 use super::ports::PortKind;
 use super::push::blocked::End;
 use super::state::ServerState;
+use crate::api::Cluster;
 use crate::peers::broadcast::Heard;
 use crate::runtime::at_once;
 
@@ -32,25 +33,25 @@ const SILENCE: Duration = Duration::from_millis(20);
 const SILENCE_WAIT: Duration = Duration::from_secs(1);
 
 pub(super) fn is_draining(server: &ServerState) -> bool {
-    server.node.raft_group().is_some_and(|group| group.is_draining())
+    server.node.cluster().is_some_and(|it| it.is_draining())
 }
 
 /// Returns when only clients are left that wait for others, or at once if none could be sent away.
 pub(super) fn drain(server: &ServerState, length: Duration) {
     let listener = &server.listener;
-    let Some(group) = server.node.raft_group() else { return };
+    let Some(cluster) = server.node.cluster() else { return };
     let is_wanted = !length.is_zero() && (server.ports.is_strict || sentinel::watch::is_in_use(server));
-    if !is_wanted || listener.accepted.get() == 0 || !has_staying_majority(server) {
+    if !is_wanted || listener.accepted.get() == 0 || !has_staying_majority(server, cluster) {
         return;
     }
     tracing::info!(drain_ms = length.as_millis(), "sending the clients to other nodes");
     let began = time::now();
     let mut used_at = began;
-    while time::now() < (began + length).min(used_at + length / 3) && has_staying_majority(server) {
+    while time::now() < (began + length).min(used_at + length / 3) && has_staying_majority(server, cluster) {
         let accepted = listener.accepted.get();
-        group.transfer_leadership(&[]);
+        cluster.step_aside();
         time::sleep(PERIOD);
-        if server.node.leader().is_some() && !group.leads() {
+        if cluster.leader().is_some() && !cluster.leads() {
             redirect_blocked_clients(server);
         }
         if listener.len() > 0 || listener.accepted.get() > accepted {
@@ -71,13 +72,13 @@ fn redirect_blocked_clients(server: &ServerState) {
 }
 
 /// Whether the other voters that are up and do not drain are a majority.
-fn has_staying_majority(server: &ServerState) -> bool {
+fn has_staying_majority(server: &ServerState, cluster: &dyn Cluster) -> bool {
     let status = server.node.status();
     let health = server.node.health();
     let is_up_voter = |id| health.up_except(status.id).any(|member| member.id == id && member.votes);
     let others = status.members.iter().filter(|member| is_up_voter(member.id));
     let deadline = time::now() + PERIOD + server.node.round_trip() * 2;
-    let answers = at_once(others, |it| server.node.ask_about_clients(&it.rpc, vec![DRAINS.into()], deadline));
+    let answers = at_once(others, |it| cluster.ask_about_clients(&it.rpc, vec![DRAINS.into()], deadline));
     let staying = answers.iter().filter(|heard| !matches!(heard, Heard::Answer(drains) if drains.count > 0));
     2 * staying.count() > health.members.iter().filter(|member| member.votes).count()
 }

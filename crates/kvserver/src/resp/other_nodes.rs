@@ -43,12 +43,12 @@ pub(super) enum Silence {
 }
 
 pub(super) struct OtherNodes {
-    node: Arc<dyn NodeApi>,
+    node: Arc<NodeApi>,
     timeouts: Arc<Timeouts>,
 }
 
 impl OtherNodes {
-    pub(super) fn new(node: &Arc<dyn NodeApi>, timeouts: &Arc<Timeouts>) -> Arc<OtherNodes> {
+    pub(super) fn new(node: &Arc<NodeApi>, timeouts: &Arc<Timeouts>) -> Arc<OtherNodes> {
         Arc::new(OtherNodes { node: Arc::clone(node), timeouts: Arc::clone(timeouts) })
     }
 
@@ -66,7 +66,8 @@ impl OtherNodes {
     }
 
     pub(super) fn ask(&self, node: &OtherNode, words: Vec<Bytes>) -> Result<ClientsResponse, Silence> {
-        match self.node.ask_about_clients(&node.address, words, time::now() + self.timeouts.request()) {
+        let cluster = self.node.cluster().ok_or(Silence::Unreachable)?;
+        match cluster.ask_about_clients(&node.address, words, time::now() + self.timeouts.request()) {
             Heard::Answer(response) => Ok(response),
             Heard::Older => Err(Silence::Older),
             Heard::Nothing => Err(Silence::Unreachable),
@@ -75,14 +76,12 @@ impl OtherNodes {
 
     /// Returns the nodes, each with whether it is up.
     fn list(&self) -> Vec<(OtherNode, bool)> {
-        let Some(group) = self.node.raft_group() else { return Vec::new() };
+        let Some(cluster) = self.node.cluster() else { return Vec::new() };
         let routes = self.node.routes();
-        let own = (routes.as_ref().map(|routes| routes.own.shard), group.id().0);
+        let own = (routes.as_ref().map(|routes| routes.own.shard), cluster.id().0);
         let lineups = match &routes {
             None => vec![(None, Description::of(self.node.status(), &self.node.health()).lineup())],
-            Some(routes) => {
-                at_once(routes.map.shards.keys(), |id| (Some(*id), self.node.lineup(routes, *id)))
-            }
+            Some(routes) => at_once(routes.map.shards.keys(), |id| (Some(*id), cluster.lineup(routes, *id))),
         };
         let mut nodes = Vec::new();
         for (shard, Lineup { members, down, .. }) in lineups {

@@ -26,7 +26,6 @@ use super::access::Login;
 use super::decode::Arguments;
 use super::encode::Output;
 use super::state::ServerState;
-use crate::api::not_replicated;
 use crate::shards::Port;
 use crate::stream::Stream;
 
@@ -113,7 +112,7 @@ impl<'a> Master<'a> {
     /// The reply that refuses it.
     pub(super) fn admit(&self, words: Arguments<'_>) -> Result<Start<'a>, String> {
         let node = &self.server.node;
-        let group = node.raft_group().ok_or_else(|| format!("ERR {}", not_replicated()))?;
+        let cluster = node.require_cluster().map_err(|error| format!("ERR {error}"))?;
         if !self.login.may_back_up() {
             return Err(
                 "NOPERM a replica needs the right to back up: GET on all keys, and ACL LIST".to_owned()
@@ -132,13 +131,13 @@ impl<'a> Master<'a> {
         };
         if self.handshake.is_rdb_only {
             needs_mark()?;
-            let pin = node.state_now(deadline).map_err(unavailable)?;
+            let pin = cluster.state_now(deadline).map_err(unavailable)?;
             refuse_if_moving(&pin)?;
             return Ok(Start { pin, listener: None, greeting, needs_copy: true });
         } else if !is_psync {
             return Err("ERR SYNC needs REPLCONF rdb-only 1. A replica uses PSYNC".to_owned());
         }
-        let listener = group.store.capture.open_for_replica(&self.server.budget);
+        let listener = cluster.store().capture.open_for_replica(&self.server.budget);
         let listener =
             listener.ok_or_else(|| unavailable(format!("the node has {MAX_REPLICAS} replicas")))?;
         // The replica may be the source, which would replace its keys by older ones.
@@ -183,7 +182,8 @@ impl<'a> Master<'a> {
     }
 
     fn step(&self, step: &Step, deadline: Instant) -> Result<Option<Source>, String> {
-        let reply = self.server.node.run_in(None, step.program([]), deadline).map_err(unavailable)?;
+        let cluster = self.server.node.require_cluster().map_err(unavailable)?;
+        let reply = cluster.run_in(None, step.program([]), deadline).map_err(unavailable)?;
         Source::of_reply(&reply).map_err(unavailable)
     }
 
@@ -203,8 +203,8 @@ impl<'a> Master<'a> {
         };
         let signals = Signals::default();
         let server = self.server;
-        let group = server.node.raft_group().expect("it has admitted the replica");
-        let entry = group.redis_replicas.entry(self.name());
+        let cluster = server.node.cluster().expect("it has admitted the replica");
+        let entry = cluster.redis_replicas().entry(self.name());
         if !needs_copy {
             entry.note_acknowledgement();
         }
@@ -339,7 +339,7 @@ fn send_rounds(
         if time::now() >= ping {
             ping = time::now() + PING_PERIOD;
             // The replica of a node that is cut off learns of it by the silence.
-            if server.node.has_current_log() {
+            if server.node.cluster().is_none_or(|it| it.has_current_log()) {
                 commands.put(&[b"PING"])?;
             }
         }

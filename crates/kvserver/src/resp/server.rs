@@ -45,7 +45,7 @@ impl Server {
     pub(crate) fn open(
         address: SocketAddr,
         config: Config,
-        node: Arc<dyn NodeApi>,
+        node: Arc<NodeApi>,
         metrics: &Registry,
     ) -> io::Result<Server> {
         Server::on(vec![TcpListener::bind(address)?.into()], config, node, metrics)
@@ -55,7 +55,7 @@ impl Server {
     pub(crate) fn on(
         mut sockets: Vec<Socket>,
         config: Config,
-        node: Arc<dyn NodeApi>,
+        node: Arc<NodeApi>,
         metrics: &Registry,
     ) -> io::Result<Server> {
         let refusal = b"-ERR max number of clients reached\r\n";
@@ -175,7 +175,7 @@ impl ServerHandle {
         state.registrar.stop_all(deadline.min(time::now() + state.timeouts.remote()));
         state.orphans.wake();
         state.redirects.wake();
-        if let Some(apply_events) = state.node.raft_group().map(|group| &group.store.apply_events) {
+        if let Some(apply_events) = state.node.cluster().map(|it| &it.store().apply_events) {
             apply_events.wake();
             apply_events.shards.notify_one();
         }
@@ -239,15 +239,15 @@ fn follow_shards(state: &Arc<ServerState>) {
     /// Pause between two looks at the map, and between two attempts to listen.
     const PERIOD: Duration = Duration::from_millis(50);
     const RETRY: Duration = Duration::from_secs(5);
-    let Some(group) = state.node.raft_group() else { return };
-    while group.store.routes().is_none() && !state.listener.is_stopping() {
-        group.store.apply_events.shards.wait_until(time::now() + RETRY);
+    let Some(cluster) = state.node.cluster() else { return };
+    while cluster.store().routes().is_none() && !state.listener.is_stopping() {
+        cluster.store().apply_events.shards.wait_until(time::now() + RETRY);
     }
     let offset = state.node.settings().map_or(0, |it| it.cluster_port_offset);
     let mut listens_at = (offset > 0 && !state.ports.is_strict).then(time::now);
     while !state.listener.is_stopping() {
         state.registrar.follow_map();
-        group.store.apply_events.relay.forget_readers(time::now());
+        cluster.store().apply_events.relay.forget_readers(time::now());
         if listens_at.is_some_and(|at| time::now() >= at) {
             listens_at = None;
             let port = state.address.port().checked_add(offset).ok_or(io::Error::other("it is above 65535"));

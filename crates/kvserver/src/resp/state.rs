@@ -47,7 +47,7 @@ const PERIOD: Duration = Duration::from_millis(100);
 const IDLE_PERIOD: Duration = Duration::from_secs(1);
 
 pub(super) struct ServerState {
-    pub(super) node: Arc<dyn NodeApi>,
+    pub(super) node: Arc<NodeApi>,
     pub(super) config: Arc<Config>,
     pub(super) timeouts: Arc<Timeouts>,
     pub(super) settings: Arc<Settings>,
@@ -93,14 +93,14 @@ impl ServerState {
     pub(super) fn new(
         address: SocketAddr,
         config: Config,
-        node: Arc<dyn NodeApi>,
+        node: Arc<NodeApi>,
         listener: Arc<Listener<Client>>,
         registry: &Registry,
     ) -> ServerState {
-        let group = node.raft_group();
-        let first_client_id = group.map_or(1, |group| client_ids::first(group.id().0));
+        let cluster = node.cluster();
+        let first_client_id = cluster.map_or(1, |it| client_ids::first(it.id().0));
         listener.number_from(first_client_id);
-        let budget = group.map(|group| Arc::clone(group.current_budget())).unwrap_or_default();
+        let budget = cluster.map(|it| Arc::clone(it.current_budget())).unwrap_or_default();
         let config = Arc::new(config);
         let timeouts = Timeouts::new(&node, &config);
         let settings = Arc::<Settings>::default();
@@ -109,8 +109,7 @@ impl ServerState {
         let statistics = Statistics::new(&node, &settings, &metrics, &listener);
 
         let stop = Arc::<Stop>::default();
-        let blocked =
-            Arc::new(Blocked::new(group.map(|group| Arc::clone(&group.sockets)).unwrap_or_default()));
+        let blocked = Arc::new(Blocked::new(cluster.map(|it| it.blocked_sockets()).unwrap_or_default()));
         let subscriptions = Arc::<Subscriptions>::default();
         let own = Registration::new(None, &blocked);
         let push_queues = PushQueues::new(&config, &budget, &metrics);

@@ -33,7 +33,7 @@ pub(crate) struct SlowCommand {
 pub(crate) type CommandTotals = BTreeMap<String, (u64, u64)>;
 
 pub(crate) struct Statistics {
-    node: Arc<dyn NodeApi>,
+    node: Arc<NodeApi>,
     settings: Arc<Settings>,
     metrics: Arc<Metrics>,
     listener: Arc<Listener<Client>>,
@@ -49,7 +49,7 @@ pub(crate) struct Statistics {
 
 impl Statistics {
     pub(super) fn new(
-        node: &Arc<dyn NodeApi>,
+        node: &Arc<NodeApi>,
         settings: &Arc<Settings>,
         metrics: &Arc<Metrics>,
         listener: &Arc<Listener<Client>>,

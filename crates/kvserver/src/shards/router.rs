@@ -68,7 +68,7 @@ impl Backoff {
 
 impl Shards {
     /// Executes the first programs of a batch, at least one: see
-    /// [`NodeApi::run`](crate::api::NodeApi::run).
+    /// [`Execute::run`](crate::api::Execute::run).
     pub(crate) fn run(&self, batch: &[Program], options: RequestOptions, port: Port) -> Vec<Answer<Program>> {
         let mut backoff = None;
         while self.routes().is_none() {

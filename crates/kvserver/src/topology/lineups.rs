@@ -103,13 +103,13 @@ impl Topology {
         })
     }
 
-    /// See [`NodeApi::describe`](crate::api::NodeApi::describe).
+    /// See [`Cluster::describe`](crate::api::Cluster::describe).
     pub(crate) fn describe_for_client(&self, shard: ShardId) -> Option<Arc<Description>> {
         let known = self.leaders.remote(shard).known();
         if known.is_down() { known.into_description() } else { self.describe_shard(shard, AGE) }
     }
 
-    /// See [`NodeApi::lineup`](crate::api::NodeApi::lineup).
+    /// See [`Cluster::lineup`](crate::api::Cluster::lineup).
     pub(crate) fn lineup_of(&self, routes: &Routes, shard: ShardId) -> Lineup {
         if shard == routes.own.shard {
             return self.description().lineup();

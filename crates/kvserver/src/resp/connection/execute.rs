@@ -237,7 +237,7 @@ impl Serving<'_> {
         let options = self.options(deadline, mode);
         if let Some(local) = &mut self.session.local_reads
             && self.server.access.knew_users()
-            && let Some(answers) = node.read_local(programs, local, options)
+            && let Some(answers) = node.cluster().and_then(|it| it.read_local(programs, local, options))
         {
             return answers;
         }
@@ -260,9 +260,9 @@ impl Serving<'_> {
         options.origin.client = self.connection.id;
         options.is_shared = true;
         if self.session.tracking.as_ref().is_some_and(|it| it.no_loop)
-            && let Some(group) = self.server.node.raft_group()
+            && let Some(cluster) = self.server.node.cluster()
         {
-            options.origin.author = group.store.receipts.author(self.connection.id);
+            options.origin.author = cluster.store().receipts.author(self.connection.id);
         }
         options
     }
@@ -466,7 +466,7 @@ impl Serving<'_> {
     fn checked(&self, batch: &Batch, request: usize, Row { spec, flags, has_one_key }: Row) -> Checked {
         let database = self.session.database;
         let has_one_key = has_one_key || (spec.has(MULTI_SHARD) && batch.request(request).len() == 2);
-        if !has_one_key && let Some(hazards) = self.server.node.hazards() {
+        if !has_one_key && let Some(hazards) = self.server.node.cluster().map(|it| it.hazards()) {
             hazards.note_command(spec, database, batch.request(request), self.port() == Port::Plain);
         }
         batch.checked(request, spec.id, flags, database)
@@ -595,7 +595,7 @@ impl Serving<'_> {
     }
 
     fn note_hazard(&self, program: &Program) {
-        if let Some(hazards) = self.server.node.hazards() {
+        if let Some(hazards) = self.server.node.cluster().map(|it| it.hazards()) {
             hazards.note_program(program, self.port() == Port::Plain);
         }
     }

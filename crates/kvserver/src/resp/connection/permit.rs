@@ -133,7 +133,7 @@ impl Serving<'_> {
     #[inline]
     fn busy_script(&self) -> Option<bool> {
         let threshold = Some(self.server.settings.get(Setting::BusyThreshold) as u64).filter(|it| *it > 0)?;
-        self.server.node.raft_group()?.slow_script(Duration::from_millis(threshold))
+        self.server.node.cluster()?.slow_script(Duration::from_millis(threshold))
     }
 
     /// Whether a request must be judged by the users of the cluster, and not by those of a node
@@ -147,7 +147,7 @@ impl Serving<'_> {
             }
             // Nothing but this node's own state can answer it, and that is as old as its users.
             Run::Read(_) if self.session.local_reads.is_some() && self.server.access.knew_users() => {
-                self.server.node.reaches_leader()
+                self.server.node.cluster().is_none_or(|it| it.reaches_leader())
             }
             _ => true,
         }

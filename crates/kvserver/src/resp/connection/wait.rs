@@ -109,7 +109,9 @@ impl Serving<'_> {
             Some(_) => self.admit(std::slice::from_ref(&program)).map(drop),
             None => Ok(()),
         };
-        if let Err(error) = admitted.and_then(|()| self.server.node.check_loaded()) {
+        if let Err(error) =
+            admitted.and_then(|()| self.server.node.cluster().map_or(Ok(()), |it| it.check_loaded()))
+        {
             self.note_answer(&program, Some(&error));
             self.output.error(&self.error_line(words, &error));
             return Ok(());
@@ -244,7 +246,7 @@ impl Serving<'_> {
     /// After a freeze of the node, lets a close arrive that waits behind the input just read.
     #[inline(never)]
     pub(super) fn read_on_after_freeze(&mut self) {
-        let was_frozen = self.server.node.raft_group().is_some_and(|it| it.freezes.is_recent(time::recent()));
+        let was_frozen = self.server.node.cluster().is_some_and(|it| it.was_frozen());
         if was_frozen && !self.is_stranger() {
             self.read_up_to_close(self.buffer.len(), self.server.budget.batch_bytes(PILED_UP_BYTES));
         }

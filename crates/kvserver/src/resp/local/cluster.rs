@@ -88,14 +88,12 @@ fn await_replicas(context: &mut Context<'_>, wanted: usize, timeout: Option<Dura
     if count >= wanted || !is_of_one_shard || context.session.is_in_exec {
         return count;
     }
-    if server.node.raft_group().is_none() {
-        return count;
-    }
+    let Some(cluster) = server.node.cluster() else { return count };
     let Ok(deadline) = context.session.pipeline.deadline(&server.timeouts) else { return count };
     let end = timeout.and_then(|it| time::now().checked_add(it)).map_or(deadline, |end| end.min(deadline));
-    let index = server.node.shown_index();
+    let index = cluster.shown_index();
     loop {
-        count = count.max(server.node.members_with(index).saturating_sub(1));
+        count = count.max(cluster.members_with(index).saturating_sub(1));
         if count >= wanted || time::now() >= end {
             context.session.pipeline.renew();
             return count;
@@ -259,7 +257,8 @@ fn keys_in_slot(context: &mut Context<'_>, words: Arguments<'_>) {
     };
     let answer = context.ask_cluster(|server, deadline| {
         loop {
-            let answer = server.node.run_in(shard, Program::Single(call.clone()), deadline);
+            let answer =
+                server.node.require_cluster()?.run_in(shard, Program::Single(call.clone()), deadline);
             match Redirect::of(&answer).map(|redirect| redirect.owner) {
                 Some(Some(_)) if !is_plain => {
                     break Ok(Reply::Array(vec![Reply::Integer(0), Reply::Array(Vec::new())]));
@@ -317,7 +316,7 @@ pub(in crate::resp) fn moved(
             leader
         }
         Error::NotExecuted { reason: Refusal::NoLeader, .. } => {
-            let outside = server.node.outside()?;
+            let outside = server.node.cluster()?.outside()?;
             return Some(format!("{}: {outside}", error_text(error)));
         }
         _ => return None,

@@ -168,7 +168,7 @@ fn memory_section(source: &Source<'_>, put: Put<'_>) {
 }
 
 fn current_budget(server: &ServerState) -> &Budget {
-    server.node.raft_group().map_or(&server.budget, |group| group.current_budget())
+    server.node.cluster().map_or(&server.budget, |it| it.current_budget())
 }
 
 /// `MEMORY STATS`: figures of `INFO memory` under Redis' names, and the budget.
@@ -209,7 +209,7 @@ fn persistence_section(source: &Source<'_>, put: Put<'_>) {
     let failing = source.server.node.failing_jobs();
     let verdict =
         |jobs: [Job; 2]| if jobs.iter().any(|job| failing.contains_key(job.name())) { "err" } else { "ok" };
-    let loading = source.server.node.raft_group().and_then(|group| group.loading.get());
+    let loading = source.server.node.cluster().and_then(|it| it.loading());
     let is_starting = status.role == Role::Starting || source.server.lifecycle.is_loading();
     put("loading", &u8::from(is_starting || loading.is_some()));
     if let Some(Loading { stage, done, total, .. }) = loading {
@@ -259,7 +259,7 @@ fn stats_section(source: &Source<'_>, put: Put<'_>) {
     put("total_error_replies", &source.server.statistics.errors.all().values().sum::<u64>());
     put("evicted_clients", &source.server.budget.evicted_clients());
     put("budget_refused_commands", &source.server.budget.refused_commands());
-    put("evicted_keys", &source.server.node.raft_group().map_or(0, |group| group.memory.evicted_keys()));
+    put("evicted_keys", &source.server.node.cluster().map_or(0, |it| it.memory().evicted_keys()));
     for (name, topic) in
         ["pubsub_channels", "pubsub_patterns", "pubsubshard_channels"].into_iter().zip(Topic::ALL)
     {
@@ -303,10 +303,10 @@ fn replication_section(source: &Source<'_>, put: Put<'_>) {
         );
     }
     // The offset is an index of the log, which all members of a cluster share.
-    let replica = source.server.node.raft_group().and_then(|group| group.replica.get());
-    put("master_replid", &format_args!("{:040x}", replica.map_or(0, |replica| replica.cluster())));
+    let cluster = source.server.node.cluster();
+    put("master_replid", &format_args!("{:040x}", cluster.map_or(0, |it| it.cluster_id())));
     put("master_repl_offset", &offset);
-    let Some(store) = source.server.node.raft_group().map(|group| &group.store) else { return };
+    let Some(store) = cluster.map(|it| it.store()) else { return };
     put("connected_redis_replicas", &store.capture.replicas());
     if let Some(followed) = store.view().source() {
         put("source_address", &followed.address);

@@ -108,7 +108,8 @@ fn fail_over(server: &ServerState, master: &Master<'_>) -> Result<(), String> {
     let transferee = voters.max_by_key(|member| member.match_index);
     let to = transferee.ok_or("NOGOODSLAVE No suitable replica to promote")?.id;
     tracing::info!("SENTINEL FAILOVER transfers the leadership to node {to}");
-    let moved = server.node.move_leadership(to, time::now() + server.timeouts.request());
+    let cluster = server.node.require_cluster().map_err(|error| error_text(&error))?;
+    let moved = cluster.move_leadership(to, time::now() + server.timeouts.request());
     moved.map_err(|reason| format!("ERR cannot transfer the leadership to node {to}: {reason}"))
 }
 

@@ -7,7 +7,6 @@ use kv_store::redis::spec::{LUA, READONLY};
 use kv_store::redis::{self, Spec};
 
 use super::{Context, Session, connections, integer, lower};
-use crate::api::not_replicated;
 use crate::resp::client::Client;
 use crate::resp::decode::{Arguments, Batch};
 use crate::resp::push::tracking::Tracking;
@@ -93,12 +92,7 @@ fn read(context: &Context<'_>, words: Arguments<'_>) -> Result<Option<Tracking>,
     }
     match lower(words, 2).as_str() {
         "on" => {
-            context
-                .server
-                .node
-                .raft_group()
-                .ok_or_else(not_replicated)
-                .map_err(|error| reply::error_text(&error))?;
+            context.server.node.require_cluster().map_err(|error| reply::error_text(&error))?;
             context.server.delivery.await_current_log()?;
         }
         "off" => return Ok(None),

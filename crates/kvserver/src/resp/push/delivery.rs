@@ -33,7 +33,7 @@ const LAG_WAIT: (Duration, Duration) = (Duration::from_millis(1500), Duration::f
 const NOT_CURRENT: &str = "the log of this node is not current";
 
 pub(in crate::resp) struct Delivery {
-    node: Arc<dyn NodeApi>,
+    node: Arc<NodeApi>,
     listener: Arc<Listener<Client>>,
     stop: Arc<Stop>,
     blocked: Arc<Blocked>,
@@ -44,7 +44,7 @@ pub(in crate::resp) struct Delivery {
 
 impl Delivery {
     pub(in crate::resp) fn new(
-        node: &Arc<dyn NodeApi>,
+        node: &Arc<NodeApi>,
         listener: &Arc<Listener<Client>>,
         stop: &Arc<Stop>,
         blocked: &Arc<Blocked>,
@@ -70,11 +70,11 @@ impl Delivery {
 
     /// Returns when the server stops.
     pub(in crate::resp) fn deliver_events(&self) {
-        let Some(group) = self.node.raft_group() else { return };
+        let Some(cluster) = self.node.cluster() else { return };
         // Blocked clients need their replies until they have ended.
         while !self.stop.has_begun() {
-            group.store.apply_events.deliver(|apply_events| {
-                apply_events.last().into_iter().for_each(|(index, _)| self.node.announce(*index));
+            cluster.store().apply_events.deliver(|apply_events| {
+                apply_events.last().into_iter().for_each(|(index, _)| cluster.announce(*index));
                 self.deliver(&self.own, apply_events);
             });
         }
@@ -84,7 +84,7 @@ impl Delivery {
     /// The log is not current. The text is for a client that wants to subscribe or to cache.
     pub(in crate::resp) fn await_current_log(&self) -> Result<(), String> {
         let deadline = time::now() + LAG_WAIT.0;
-        while !self.node.has_current_log() {
+        while self.node.cluster().is_some_and(|it| !it.has_current_log()) {
             if time::now() >= deadline || self.listener.is_stopping() {
                 return Err(format!("TRYAGAIN {NOT_CURRENT}"));
             }

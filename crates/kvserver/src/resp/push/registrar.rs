@@ -18,7 +18,7 @@ use super::registration::{Grant, PAUSE, PERIOD, Registration, State, late, numbe
 use super::relay::Relay;
 use super::subscriptions::Subscriptions;
 use super::tracking::TrackingTable;
-use crate::api::{NodeApi, not_replicated};
+use crate::api::NodeApi;
 use crate::background::Job;
 use crate::listener::Listener;
 use crate::resp::client::Client;
@@ -47,7 +47,7 @@ impl Drop for Doubt<'_> {
 /// The registration in the node's own shard, and those in the others. `stop` begins when the server
 /// has stopped, and its clients need no leader any more.
 pub(in crate::resp) struct Registrar {
-    pub(in crate::resp) node: Arc<dyn NodeApi>,
+    pub(in crate::resp) node: Arc<NodeApi>,
     pub(in crate::resp) timeouts: Arc<Timeouts>,
     pub(in crate::resp) metrics: Arc<Metrics>,
     pub(in crate::resp) listener: Arc<Listener<Client>>,
@@ -69,12 +69,12 @@ impl Registrar {
     /// # Errors
     /// With `forward=off`: another node leads, and a new request belongs there.
     pub(in crate::resp) fn check_forwarding(&self) -> Result<(), Error> {
-        let group = self.node.raft_group().ok_or_else(not_replicated)?;
+        let cluster = self.node.require_cluster()?;
         if self.node.forwards() {
             return Ok(());
         }
-        match self.node.leader() {
-            Some(leader) if leader == group.config.id.0 => Ok(()),
+        match cluster.leader() {
+            Some(leader) if leader == cluster.id().0 => Ok(()),
             Some(leader) => {
                 Err(Error::NotExecuted { reason: Refusal::NotLeader, leader: Some(NodeId(leader)) })
             }
@@ -136,7 +136,7 @@ impl Registrar {
 
     /// Has the leader of a registration's shard execute one command.
     fn ask(&self, registration: &Registration, call: Call, deadline: Instant) -> Result<Reply, Error> {
-        self.node.run_in(registration.shard, Program::Single(call), deadline)
+        self.node.require_cluster()?.run_in(registration.shard, Program::Single(call), deadline)
     }
 
     /// The same for a request about a blocked client. If it may still be executed, the grant ends,
@@ -185,8 +185,8 @@ impl Registrar {
         if let Some(grant) = registration.grant() {
             return Ok(grant);
         }
-        let group = self.node.raft_group().ok_or_else(not_replicated)?;
-        group.store.apply_events.want();
+        let cluster = self.node.require_cluster()?;
+        cluster.store().apply_events.want();
         let _turn = registration.turn.acquire_until(deadline).ok_or_else(late)?;
         let former = match registration.state() {
             State::Open(grant) => return Ok(grant),
@@ -194,10 +194,10 @@ impl Registrar {
             State::Closed => 0,
         };
         // No member of another shard has that id.
-        let node = if registration.shard.is_some() { u64::MAX } else { group.config.id.0 };
+        let node = if registration.shard.is_some() { u64::MAX } else { cluster.id().0 };
         let reply = self.ask_idempotent(
             registration,
-            presence("open", [node, former, group.store.receipts.base()].map(number)),
+            presence("open", [node, former, cluster.store().receipts.base()].map(number)),
             deadline,
         )?;
         let [id, index, ref rest @ ..] = numbers(&reply)[..] else { return Err(unexpected(&reply)) };
@@ -288,7 +288,7 @@ impl Registrar {
         let delivered = registration
             .delivered
             .lock()
-            .unwrap_or(self.node.raft_group().ok_or_else(not_replicated)?.store.apply_events.published());
+            .unwrap_or(self.node.require_cluster()?.store().apply_events.published());
         let request_ids = registration.received.lock(|all| all[..all.len().min(CONFIRMATIONS)].to_vec());
         let arguments = [grant.id, known.max(delivered)].into_iter().chain(request_ids.iter().copied());
         let reply = self.ask_idempotent(registration, presence("poll", arguments.map(number)), deadline)?;
@@ -349,9 +349,9 @@ impl Registrar {
     /// Waits until the changes that this node has applied are reported, so that later replies do
     /// not overtake their invalidations.
     pub(in crate::resp) fn await_invalidations(&self, deadline: Instant) {
-        if let Some(group) = self.node.raft_group() {
+        if let Some(cluster) = self.node.cluster() {
             // They are sent all the same, only later.
-            let _ = self.relay.await_delivery(&self.own, group.store.apply_events.published(), deadline);
+            let _ = self.relay.await_delivery(&self.own, cluster.store().apply_events.published(), deadline);
         }
     }
 
@@ -360,19 +360,21 @@ impl Registrar {
     /// only a cache miss, so the wait is short.
     pub(in crate::resp) fn await_acknowledged(&self, deadline: Instant) {
         const SLACK: Duration = Duration::from_millis(20);
+        let Some(cluster) = self.node.cluster() else { return };
         let deadline = deadline.min(time::now() + self.node.round_trip() + SLACK);
-        let _ = self.relay.await_delivery(&self.own, self.node.shown_index(), deadline);
+        let _ = self.relay.await_delivery(&self.own, cluster.shown_index(), deadline);
     }
 
     /// Waits until the acknowledged writes to the own shard and to `shards` are reported. A node
     /// that lags gives up, because the reply to a write waits for this.
     pub(in crate::resp) fn await_written(&self, shards: &BTreeSet<ShardId>) {
         const SLACK: Duration = Duration::from_millis(200);
+        let Some(cluster) = self.node.cluster() else { return };
         let deadline = time::now() + self.node.round_trip() * 2 + SLACK;
         for registration in self.all().iter().filter(|it| it.shard.is_some_and(|id| shards.contains(&id))) {
             let _ = self.relay.fetch(registration, Duration::ZERO, deadline);
         }
-        let _ = self.relay.await_delivery(&self.own, self.node.shown_index(), deadline);
+        let _ = self.relay.await_delivery(&self.own, cluster.shown_index(), deadline);
         self.await_invalidations(deadline);
     }
 

@@ -17,7 +17,7 @@ use super::delivery::Delivery;
 use super::registration::{PAUSE, PERIOD, Registration, Relayed, late};
 use super::subscriptions::Subscriptions;
 use super::tracking::TrackingTable;
-use crate::api::{NodeApi, not_replicated};
+use crate::api::NodeApi;
 use crate::background::Job;
 use crate::listener::Listener;
 use crate::resp::client::Client;
@@ -25,7 +25,7 @@ use crate::resp::config::{REMOTE_TIME, Timeouts};
 use crate::stop::Stop;
 
 pub(in crate::resp) struct Relay {
-    pub(in crate::resp) node: Arc<dyn NodeApi>,
+    pub(in crate::resp) node: Arc<NodeApi>,
     pub(in crate::resp) timeouts: Arc<Timeouts>,
     pub(in crate::resp) listener: Arc<Listener<Client>>,
     pub(in crate::resp) stop: Arc<Stop>,
@@ -66,7 +66,7 @@ impl Relay {
             interest: self.subscriptions.interest_since(known),
             cluster,
         };
-        let (mut apply_events, response) = self.node.relayed(shard, &request, deadline)?;
+        let (mut apply_events, response) = self.node.require_cluster()?.relayed(shard, &request, deadline)?;
         let until = response.until;
         let mut delivered = registration.delivered.lock();
         let version = self.subscriptions.interest_version();
@@ -106,7 +106,7 @@ impl Relay {
     /// While the shard is not reached, caches are emptied again and again. Subscribers are sent
     /// away once, and may return: a shard that is down must not end pub/sub in all others.
     pub(in crate::resp) fn follow_relay(&self, registration: &Registration) {
-        let Some(group) = self.node.raft_group() else { return };
+        let Some(cluster) = self.node.cluster() else { return };
         let mut failing_since = None;
         let mut has_sent_away = false;
         while !self.stop.has_begun() && !registration.is_removed() {
@@ -124,7 +124,7 @@ impl Relay {
                 continue;
             }
             let since = *failing_since.get_or_insert(start);
-            if time::now() > since + 2 * group.max_lag() {
+            if time::now() > since + 2 * cluster.max_lag() {
                 tracing::debug!("the notices of another shard are overdue");
                 self.tracking_table.invalidate_all();
                 if !has_sent_away {
@@ -145,7 +145,7 @@ impl Relay {
         index: u64,
         deadline: Instant,
     ) -> Result<(), Error> {
-        let apply_events = &self.node.raft_group().ok_or_else(not_replicated)?.store.apply_events;
+        let apply_events = &self.node.require_cluster()?.store().apply_events;
         let is_delivered = || match registration.shard {
             None => Ok(apply_events.has_delivered(index)),
             Some(_) if registration.delivered.lock().is_none_or(|delivered| delivered >= index) => Ok(true),

@@ -49,7 +49,7 @@ struct Table {
 }
 
 pub(in crate::resp) struct TrackingTable {
-    node: Arc<dyn NodeApi>,
+    node: Arc<NodeApi>,
     settings: Arc<Settings>,
     budget: Arc<Budget>,
     push_queues: Arc<PushQueues>,
@@ -59,7 +59,7 @@ pub(in crate::resp) struct TrackingTable {
 
 impl TrackingTable {
     pub(in crate::resp) fn new(
-        node: &Arc<dyn NodeApi>,
+        node: &Arc<NodeApi>,
         settings: &Arc<Settings>,
         budget: &Arc<Budget>,
         push_queues: &Arc<PushQueues>,
@@ -89,15 +89,15 @@ impl TrackingTable {
 
     /// Turns the tracking of a connection on or off.
     pub(in crate::resp) fn track(&self, connection: u64, tracking: Option<&Arc<Tracking>>) {
-        let Some(group) = self.node.raft_group() else { return };
-        group.store.apply_events.want();
+        let Some(cluster) = self.node.cluster() else { return };
+        cluster.store().apply_events.want();
         let forgotten = self.table.lock(|table| {
             table.clients.remove(&connection);
             table.broadcasts.remove(&connection);
             let own = tracking.map(|tracking| (connection, Arc::clone(tracking)));
             table.broadcasts.extend(own.clone().filter(|(_, tracking)| tracking.prefixes.is_some()));
             table.clients.extend(own);
-            group.store.apply_events.caches.store(table.clients.len(), Ordering::SeqCst);
+            cluster.store().apply_events.caches.store(table.clients.len(), Ordering::SeqCst);
             table.clients.is_empty().then(|| table.take_keys())
         });
         drop(forgotten);

@@ -7,6 +7,7 @@ use std::time::Duration;
 use fiber_runtime::time;
 use kv_protocol::command::events::Message;
 
+use crate::api::Cluster;
 use crate::peers::broadcast::Heard;
 use crate::resp::hold::{BEGIN_TIME, HOLD};
 use crate::resp::local::layout::Endpoint;
@@ -36,22 +37,24 @@ pub(in crate::resp) fn is_in_use(server: &ServerState) -> bool {
 
 /// Returns the master for a client that asks: the leader, or else the last one that was known.
 pub(super) fn master(server: &ServerState) -> Option<u64> {
+    let cluster = server.node.cluster()?;
     let deadline = time::now() + TRANSFER_TIME;
-    while server.node.leader().is_none() && time::now() < deadline && !server.node.health().is_cut_off {
+    while cluster.leader().is_none() && time::now() < deadline && !server.node.health().is_cut_off {
         time::sleep(TRANSFER_TIME / 20);
     }
-    follow_leader(server)
+    follow_leader(server, cluster)
 }
 
 /// Follows the leader until the server stops. If the cluster has Sentinel clients, a node that is
 /// cut off closes its connections once, because only that makes them ask again.
 pub(in crate::resp) fn act_as_sentinel(server: &ServerState) {
     let node = &server.node;
+    let Some(cluster) = node.cluster() else { return };
     let mut has_closed = false;
     let mut led_at = time::now();
-    while node.settings().is_some() && !server.listener.is_stopping() {
-        if node.leader().is_some() {
-            follow_leader(server);
+    while !server.listener.is_stopping() {
+        if cluster.leader().is_some() {
+            follow_leader(server, cluster);
             if is_in_use(server) && node.has_types() && node.setting(IN_USE).is_none() {
                 // After an error the next round tries again.
                 let _ = node.keep_settings(&[(IN_USE, 1)], time::now() + server.timeouts.request());
@@ -78,11 +81,11 @@ pub(in crate::resp) fn act_as_sentinel(server: &ServerState) {
 }
 
 /// Makes the leader the master, if there is one. Returns the master.
-fn follow_leader(server: &ServerState) -> Option<u64> {
+fn follow_leader(server: &ServerState, cluster: &dyn Cluster) -> Option<u64> {
     let mut master = server.master.lock();
-    let Some(mut leader) = server.node.leader() else { return *master };
+    let Some(mut leader) = cluster.leader() else { return *master };
     if let Some(former) = master.filter(|former| *former != leader) {
-        leader = hold_former_masters(server, former, leader);
+        leader = hold_former_masters(server, cluster, former, leader);
         if leader != former {
             announce(server, [former, leader]);
         }
@@ -93,7 +96,7 @@ fn follow_leader(server: &ServerState) -> Option<u64> {
 
 /// Begins the hold at `former`, and at each leader that is replaced meanwhile. Returns the newest
 /// leader: the name of an earlier one would make clients leave a node that holds nothing.
-fn hold_former_masters(server: &ServerState, former: u64, mut leader: u64) -> u64 {
+fn hold_former_masters(server: &ServerState, cluster: &dyn Cluster, former: u64, mut leader: u64) -> u64 {
     let deadline = time::now() + server.timeouts.request();
     // The first client may have asked another node, which has not stored the setting yet.
     let has_subscriber = server.subscriptions.has_channel(SWITCH_CHANNEL.as_bytes());
@@ -104,7 +107,7 @@ fn hold_former_masters(server: &ServerState, former: u64, mut leader: u64) -> u6
                 let Some(1..) = hold_writes_at(server, *id) else { break };
             }
         }
-        let Some(newest) = server.node.leader().filter(|newest| *newest != leader) else { return leader };
+        let Some(newest) = cluster.leader().filter(|newest| *newest != leader) else { return leader };
         replaced.push(leader);
         leader = newest;
     }
@@ -123,7 +126,7 @@ fn hold_writes_at(server: &ServerState, id: u64) -> Option<u64> {
     }
     let member = status.members.iter().find(|member| member.id == id && !server.node.health().is_down(id))?;
     let deadline = time::now() + BEGIN_TIME + server.node.round_trip() * 8;
-    match server.node.ask_about_clients(&member.rpc, vec![HOLD.into()], deadline) {
+    match server.node.cluster()?.ask_about_clients(&member.rpc, vec![HOLD.into()], deadline) {
         Heard::Answer(response) => Some(response.count),
         Heard::Older | Heard::Nothing => None,
     }
