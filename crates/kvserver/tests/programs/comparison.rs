@@ -45,14 +45,16 @@ fn a_node_that_differs_repairs_itself_in_its_process() {
     let page = |path: &str| {
         operator::exchange(http, &format!("GET {path} HTTP/1.1\r\nHost: test\r\nConnection: close\r\n\r\n"))
     };
-    let [_first, _second, third] = ["0", "1", "2"].map(start);
+    let [_first, _second, mut third] = ["0", "1", "2"].map(start);
     fixture.wait_until_served();
     wait_until("a snapshot", || {
         fixture.kvctl(&["put", "filler", &"x".repeat(30_000)]);
         let metrics = page("/metrics");
         metrics.contains("kv_raft_snapshot_index ") && !metrics.contains("kv_raft_snapshot_index 0\n")
     });
-    drop(third);
+    // A start ignores a snapshot that the log does not name yet. A shutdown completes the log.
+    third.signal("TERM");
+    assert!(third.wait_for_end().success());
     let directory = fixture.data().join("node-2");
     falsify(&directory);
 
