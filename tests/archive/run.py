@@ -33,6 +33,7 @@ from servers import HOST, TIMEOUT, Client, Machine, Moon, Refused, kill, passes,
 SEED = int(os.environ.get("SEED", "1"))
 TAGS = [f"{{{letter}}}" for letter in "abcdef"]
 WRONG_SECRET = "wr0ng/s3cret"
+AGE = re.compile(r"archive: ([\d.]+) s behind")
 
 # Seconds between a noted moment and the writes on both sides. The short TTLs of the random writes end within it.
 MARGIN = 0.3
@@ -87,7 +88,7 @@ def status_of(moon: Moon) -> str:
 
 
 def archive_age(moon: Moon) -> float:
-    found = re.search(r"archive: ([\d.]+) s behind", status := status_of(moon))
+    found = AGE.search(status := status_of(moon))
     assert found, status
     return float(found[1])
 
@@ -123,6 +124,8 @@ def disaster(machine: Machine, s3: Seaweed) -> None:
     write(moon.client(), writes)
     moon.restart(moon.leader())
     write(moon.client(), writes)
+    # A node learns of its new base only from its next listing of the bucket.
+    wait("the status has an age for both shards", lambda: len(AGE.findall(status_of(moon))) == 2)
     with s3.suspended():
         # No write can have waited for the bucket, which answers nothing until this block ends.
         write(moon.client(), writes)

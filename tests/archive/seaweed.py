@@ -22,10 +22,7 @@ SECRET = "n0t/f0r+anyb0dy"
 
 
 class Seaweed:
-    """SeaweedFS with one bucket. It listens on loopback, with and without TLS, and sends no telemetry.
-
-    In its first 20 s it is slow to store objects that are not empty.
-    """
+    """SeaweedFS with one bucket. It listens on loopback, with and without TLS, and sends no telemetry."""
 
     def __init__(self, machine: Machine, program: str) -> None:
         # It also takes its ports at 127.0.0.1, and names sockets in /tmp after them. So each run has others.
@@ -48,6 +45,10 @@ class Seaweed:
             machine.callback(Path(f"/tmp/seaweedfs-{part}-grpc-{first + 4 * number + 2}.sock").unlink, missing_ok=True)
         self.process = machine.start("seaweed", program, "server", *flags)
         wait("SeaweedFS starts", lambda: self.request("PUT", "") == b"")
+        # The first object creates a volume, and the second waits until the server is 15 s old.
+        # If uploads waited for that, each member would begin its own timeline of the archive.
+        for _ in range(2):
+            self.request("PUT", "warm-up", b"not empty")
 
     def url(self, prefix: str, has_tls: bool = False) -> str:
         endpoint = f"https://{HOST}:{self.tls_port}" if has_tls else f"http://{HOST}:{self.port}"
