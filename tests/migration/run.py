@@ -178,7 +178,7 @@ def sentinel(machine: Machine, program: str) -> None:
     master, moon = Redis(machine, program), Moon(machine)
     second = Redis(machine, program, "--replicaof", HOST, master.port)
     follows(second)
-    watcher = Sentinel(machine, program, master, "sentinel down-after-milliseconds main 500")
+    watcher = Sentinel(machine, program, master)
     wait("the Sentinel knows the replica", lambda: "'ok'" in str(watcher("REPLICAS", "main")))
     with random_writes(master.client(), SEED) as load:
         kvctl = moon.follow(watcher.url)
@@ -186,7 +186,10 @@ def sentinel(machine: Machine, program: str) -> None:
     await_equal(moon.client(), master.client())
     await_equal(moon.client(), second.client())
     kill(master.process)
-    wait("the promotion", lambda: watcher("GET-MASTER-ADDR-BY-NAME", "main")[1] == str(second.port))
+    # With this setting from the start, a stall of the master would begin the failover.
+    watcher("SET", "main", "down-after-milliseconds", 500)
+    # Clients get the new address earlier, while a take-over is still refused.
+    wait("the end of the failover", lambda: watcher.master()["port"] == str(second.port))
     with Queue(second.port, moon.ports[0]) as queue:
         moon.kvctl("import", "--take-over", watcher.url)
         queue.go_on()
@@ -211,6 +214,8 @@ def planned_failover(machine: Machine, program: str) -> None:
     wait("the Sentinel knows all", lambda: "'ok'" in str(watcher("REPLICAS", "main")) and watcher("SENTINELS", "main"))
     kill(dead.process)
     writer = master.client()
+    writer("INCR", "count")
+    wait("the replica has the counter", lambda: second.client()("EXISTS", "count"))
     watcher("FAILOVER", "main")
     # The old master acknowledges writes that the new one never gets.
     wait("the failover", lambda: writer("INCR", "count") and watcher.master()["port"] == str(second.port))
@@ -344,6 +349,8 @@ def way_back(machine: Machine, program: str) -> None:
     take_over = ["import", "--take-over", redis.url, "--announce", f"redis://default:secret-of-moon@{HOST}:{moon.ports[0]}"]
     moon.follow(redis.url)
     moon.kvctl(*take_over)
+    moon.client()("SET", "first", 1)
+    await_equal(moon.client(), redis.client())
     moon.kvctl("health")
     kill(redis.process)
     wait("the verdict", lambda: "way back is broken" in moon.kvctl("health", fails=True))
