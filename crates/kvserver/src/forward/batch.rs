@@ -39,6 +39,11 @@ pub(crate) trait Routed: Operation {
     /// It is wrong in every state.
     fn check(&self, limits: &Limits) -> Result<(), Error>;
 
+    /// Whether its size alone shows that it passes [`Routed::check`].
+    fn is_short(&self, _: &Limits) -> bool {
+        false
+    }
+
     /// The first version of the application that understands it.
     fn since(&self) -> u16;
 
@@ -135,6 +140,11 @@ impl Routed for Program {
             Err(_) if matches!(self, Program::Single(call) if is_between_nodes(&call.words)) => Ok(()),
             checked => checked.map_err(invalid),
         }
+    }
+
+    #[inline(always)]
+    fn is_short(&self, limits: &Limits) -> bool {
+        matches!(self, Program::Received(received) if received.is_short(limits))
     }
 
     fn since(&self) -> u16 {

@@ -86,8 +86,21 @@ impl Dispatcher {
 
     /// Turns the result of [`Dispatcher::dispatch`] into the answers to a batch. In the own shard,
     /// all operations after a transient error are skipped.
-    #[inline]
+    #[inline(always)]
     pub(super) fn complete<T: Routed>(
+        &self,
+        to: Destination,
+        batch: &[T],
+        result: Result<Vec<Answer<T>>, Error>,
+    ) -> Vec<Answer<T>> {
+        match result {
+            Ok(answers) if matches!(answers.last(), Some(Ok(_))) => answers,
+            result => self.complete_failure(to, batch, result),
+        }
+    }
+
+    #[cold]
+    fn complete_failure<T: Routed>(
         &self,
         to: Destination,
         batch: &[T],
@@ -220,7 +233,7 @@ impl Dispatcher {
         }
         let fitting = batch[1..].iter().take(T::MAX_BATCH - 1).take_while(|operation| {
             bytes += operation.payload_bytes() + 64;
-            bytes <= most && operation.check(&limits).is_ok()
+            bytes <= most && (operation.is_short(&limits) || operation.check(&limits).is_ok())
         });
         Ok(&batch[..1 + fitting.count()])
     }

@@ -9,22 +9,22 @@
 //!   connection ─┘                                         └─► connection
 //! ```
 //!
-//! A worker has one open job in each [`Lane`]. The job stays open while the previous one is in
-//! flight, for at most [`GATHERING_MICROS`]. A batch that has nobody to share with is a job of its
-//! own, on the fiber of its connection.
+//! A worker has one open job in each [`Lane`]. The job stays open until the ready connections have
+//! run, and waits for no timer. A batch that has nobody to share with is a job of its own, on the
+//! fiber of its connection.
 //!
 //! The gatherer judges no failure. A job ends early after a large, slow or refused command, as any
 //! batch does, and each batch that it has not begun then becomes a job of its own.
 
-use std::cell::{Cell, RefCell};
+use std::cell::{Cell, OnceCell, RefCell};
 use std::ops::Range;
 use std::rc::{Rc, Weak};
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use fiber_rpc::trace::TraceContext;
-use fiber_runtime::{Fiber, FiberBuilder, Wake, time};
-use kv_protocol::command::{Error, Program, ReadMode, Refusal, Reply};
+use fiber_runtime::{Fiber, FiberBuilder, time};
+use kv_protocol::command::{Error, Program, ReadMode, Refusal};
 use kv_store::budget::{Charge, Part, SMALL_BYTES};
 use kv_store::redis::Needs;
 use kv_store::redis::spec::FAST;
@@ -39,15 +39,15 @@ use crate::group::{Answer, Forwarding, Group, Operation, Operations, RequestOpti
 /// In an idle lane, a shared job begins only if this number of other fibers is ready to run.
 const MIN_READY: Tunable = Tunable::new(3, &[3, 0, 0]);
 
-/// A job waits for the previous one of its lane until that has been in flight for this time.
-const GATHERING_MICROS: Tunable = Tunable::new(1000, &[1000, 1000, 5000]);
-
-/// Few requests arrive at once in the simulator, so there each job stays open for this time, too.
+/// Few requests arrive at once in the simulator, so there each job stays open for this time.
 const DELAY_MICROS: Tunable = Tunable::new(0, &[0, 2000, 20_000]);
 
 /// A job is full with this number of programs, or of bytes. A larger batch is a job of its own.
 const FULL_PROGRAMS: Tunable = Tunable::new(256, &[256, 3]);
 const FULL_BYTES: usize = 128 << 10;
+
+/// This number of reads is a job of its own: to copy them would cost more than it saves.
+const MANY_READS: usize = 8;
 
 /// A shared job ends when its replies have this number of bytes.
 const REPLY_BYTES: Tunable = Tunable::new(1 << 20, &[1 << 20, 1 << 20, 40]);
@@ -60,6 +60,7 @@ thread_local! {
     static LANES: RefCell<Vec<(Key, Weak<Lane>)>> = const { RefCell::new(Vec::new()) };
 }
 
+#[derive(Clone)]
 pub(crate) struct Gatherer {
     pub(crate) group: Arc<Group>,
     pub(crate) dispatcher: Arc<Dispatcher>,
@@ -87,38 +88,45 @@ struct Key {
     forwarding: Forwarding,
 }
 
-/// The jobs of a worker that have the same [`Key`].
+/// The jobs of a worker that have the same [`Key`]. Each of them holds the lane until it returns.
 #[derive(Default)]
 struct Lane {
     open: RefCell<Weak<SharedJob>>,
-    /// When the newest job was sent, until it has returned.
-    sent: Cell<Option<Instant>>,
 }
 
-/// Marks the newest job of a lane as in flight, until it is dropped.
-struct Flight<'a> {
-    lane: &'a Lane,
-    sent: Instant,
-}
-
+/// # Invariants
+/// Its references are the [`Sender`], and one for each member whose connection still waits.
 struct SharedJob {
     options: RequestOptions,
     /// The deadlines of the batches that may join.
     deadlines: Range<Instant>,
     opened: Instant,
-    /// Sends the job. No connection does, because each of them may be killed meanwhile.
-    fiber: RefCell<Option<Fiber>>,
+    /// The batches of the members, one after the other.
     programs: RefCell<Vec<Program>>,
     payload_bytes: Cell<usize>,
-    /// The fiber and the ID of each connection.
-    clients: RefCell<Vec<(Fiber, u64)>>,
-    result: RefCell<Option<Result<Vec<Answer<Program>>, Error>>>,
+    members: RefCell<Vec<Member>>,
+    /// Set when the members have their answers. An error is that of all members.
+    end: OnceCell<Result<(), Error>>,
     /// Large answers count until all connections have taken theirs.
     charge: Cell<Option<Charge>>,
 }
 
-/// The job's own fiber holds it by this, which wakes the connections when it is dropped.
-struct Sender(Rc<SharedJob>);
+/// The batch of one connection in a job.
+struct Member {
+    fiber: Fiber,
+    client: u64,
+    programs: usize,
+    answers: Vec<Answer<Program>>,
+}
+
+/// Sends a job, and wakes the members when it is dropped. It has a fiber of its own, because each
+/// connection may be killed meanwhile.
+struct Sender {
+    gatherer: Gatherer,
+    key: Key,
+    lane: Rc<Lane>,
+    job: Rc<SharedJob>,
+}
 
 impl Gatherer {
     /// Has a shard execute the first programs of a batch, at least one.
@@ -148,69 +156,44 @@ impl Gatherer {
         let open = lane.open.borrow().upgrade().filter(|job| job.takes(options.deadline));
         let job = match open {
             Some(job) => job,
-            None if lane.sent.get().is_none() && fiber_runtime::ready_fibers() < MIN_READY.get() => {
-                let _flight = lane.begin_flight();
+            None if Rc::strong_count(&lane) == 1 && fiber_runtime::ready_fibers() < MIN_READY.get() => {
                 return alone();
             }
             None => self.open(key, lane, options),
         };
-        let positions = job.add(batch, bytes, origin.client);
-        match job.await_answers(positions) {
-            Some(result) => self.dispatcher.complete(to, batch, result),
-            None => alone(),
+        let member = job.add(batch, bytes, origin.client);
+        match job.await_answers(member) {
+            Ok(answers) if answers.iter().all(is_skipped) => {
+                tracing::debug!("a job has ended before the batch of a client");
+                alone()
+            }
+            result => self.dispatcher.complete(to, batch, result),
         }
     }
 
-    /// Begins the open job of a lane. The former one leaves at once.
+    /// Begins the open job of a lane, which closes the former one.
     #[inline(never)]
     fn open(&self, key: Key, lane: Rc<Lane>, options: RequestOptions) -> Rc<SharedJob> {
-        let expected = 16.max(1 + fiber_runtime::ready_fibers()).min(FULL_PROGRAMS.get());
+        let expected = FULL_PROGRAMS.get().min(1 + fiber_runtime::ready_fibers());
         let job = Rc::new(SharedJob {
             options: RequestOptions { reply_bytes: REPLY_BYTES.get(), ..options },
             deadlines: options.deadline..options.deadline + DEADLINE_SLACK,
             opened: time::recent(),
-            fiber: RefCell::default(),
-            programs: RefCell::new(Vec::with_capacity(expected)),
+            programs: RefCell::default(),
             payload_bytes: Cell::new(0),
-            clients: RefCell::new(Vec::with_capacity(expected)),
-            result: RefCell::default(),
+            members: RefCell::new(Vec::with_capacity(expected)),
+            end: OnceCell::new(),
             charge: Cell::default(),
         });
-        lane.wake_open();
         lane.open.replace(Rc::downgrade(&job));
-        let sender = Sender(Rc::clone(&job));
-        let this = Gatherer { group: Arc::clone(&self.group), dispatcher: Arc::clone(&self.dispatcher) };
-        let send = move || {
-            let sender = sender;
-            lane.gather(&sender.0, key.kind);
-            let _flight = lane.begin_flight();
-            this.send(key.to, &sender.0);
-        };
-        let handle = FiberBuilder::new().name("shared-job").spawn_local(send);
-        job.fiber.replace(Some(handle.fiber().clone()));
-        handle.detach();
+        let sender = Sender { gatherer: self.clone(), key, lane, job: Rc::clone(&job) };
+        FiberBuilder::new().name("shared-job").spawn_local(move || sender.run()).detach();
         job
     }
+}
 
-    fn send(&self, to: Destination, job: &Rc<SharedJob>) {
-        let clients = job.clients.borrow();
-        if clients.len() > 1 {
-            tracing::debug!("a job has the batches of several clients");
-        }
-        // No attempt begins for a client that is gone. The others then go on without it.
-        let refusal = || {
-            let is_killed = Rc::strong_count(job) <= clients.len();
-            let ids = clients.iter().map(|(_, id)| *id);
-            (is_killed || self.dispatcher.clients().has_any_left(ids, job.opened)).then_some(Refusal::Skipped)
-        };
-        // They are dropped before their connections go on, which use the memory again.
-        let programs = Arc::new(job.programs.take());
-        let result = self.dispatcher.dispatch(to, &Operations::shared(&programs), job.options, &refusal);
-        let bytes = result.iter().flatten().map(Program::answer_memory).sum();
-        job.charge
-            .set((bytes >= SMALL_BYTES).then(|| self.group.store.budget.charge(Part::Replies).of(bytes)));
-        job.result.replace(Some(result));
-    }
+fn is_skipped(answer: &Answer<Program>) -> bool {
+    matches!(answer, Err(Error::NotExecuted { reason: Refusal::Skipped, .. }))
 }
 
 /// Returns the kind and the bytes of a batch, if it can share a job.
@@ -222,15 +205,18 @@ fn classify(batch: &[Program], options: &RequestOptions) -> Option<(Kind, usize)
         return None;
     }
     let is_fast = |program: &Program| matches!(program, Program::Received(it) if it.signature().has(FAST));
-    let kind = match batch.iter().map(Program::needs).fold(Needs::default(), Needs::with) {
+    let add =
+        |(needs, bytes): (Needs, usize), it: &Program| (needs.with(it.needs()), bytes + it.payload_bytes());
+    let (needs, bytes) = batch.iter().fold((Needs::default(), 0), add);
+    let kind = match needs {
         Needs { writes: true, lua: false } => Kind::Writes,
         Needs { writes: true, lua: true } if batch.iter().any(Program::runs_lua) => Kind::Scripts,
         // Scripts that only read run side by side, and `SCRIPT KILL` must overtake all scripts.
         Needs { lua: true, .. } => return None,
+        _ if batch.len() >= MANY_READS => return None,
         _ if batch.iter().all(is_fast) => Kind::FastReads,
         _ => Kind::Reads,
     };
-    let bytes = batch.iter().map(Program::payload_bytes).sum();
     (bytes <= FULL_BYTES).then_some((kind, bytes))
 }
 
@@ -247,58 +233,6 @@ impl Lane {
             })
         })
     }
-
-    fn begin_flight(&self) -> Flight<'_> {
-        let sent = time::recent();
-        self.sent.set(Some(sent));
-        Flight { lane: self, sent }
-    }
-
-    fn wake_open(&self) {
-        if let Some(job) = self.open.borrow().upgrade() {
-            job.fiber.borrow().iter().for_each(Fiber::unpark);
-        }
-    }
-
-    /// Lets other connections join a job, and closes it.
-    fn gather(&self, job: &Rc<SharedJob>, kind: Kind) {
-        let is_open = || self.open.borrow().as_ptr() == Rc::as_ptr(job);
-        let limit = Duration::from_micros(GATHERING_MICROS.get() as u64);
-        let mut wake = Wake::Unparked;
-        while let Some(sent) = self.sent.get().filter(|_| is_open() && wake != Wake::TimedOut) {
-            wake = fiber_runtime::park_until(Some(sent.min(job.opened) + limit));
-        }
-        match DELAY_MICROS.get() {
-            _ if !is_open() => {}
-            // A write that comes a moment later would cost an fsync of its own.
-            0 if matches!(kind, Kind::Writes | Kind::Scripts) => {
-                for _ in 0..2 {
-                    let before = job.clients.borrow().len();
-                    fiber_runtime::yield_last();
-                    if job.clients.borrow().len() == before {
-                        break;
-                    }
-                }
-            }
-            // A new fiber starts after a few others. If none of these has joined, the ready fibers
-            // have other work, and a read does not wait for them.
-            0 if job.clients.borrow().len() == 1 => {}
-            0 => fiber_runtime::yield_now(),
-            micros => time::sleep(Duration::from_micros(micros as u64)),
-        }
-        if is_open() {
-            self.open.take();
-        }
-    }
-}
-
-impl Drop for Flight<'_> {
-    fn drop(&mut self) {
-        if self.lane.sent.get() == Some(self.sent) {
-            self.lane.sent.set(None);
-            self.lane.wake_open();
-        }
-    }
 }
 
 impl SharedJob {
@@ -310,48 +244,105 @@ impl SharedJob {
             && self.deadlines.contains(&deadline)
     }
 
-    /// Adds the batch of the calling fiber, and returns the positions of its programs.
+    /// Adds the batch of the calling fiber, and returns the index of its member.
     #[inline(always)]
-    fn add(&self, batch: &[Program], bytes: usize, client: u64) -> Range<usize> {
-        self.clients.borrow_mut().push((fiber_runtime::current(), client));
-        self.payload_bytes.update(|sum| sum + bytes);
+    fn add(&self, batch: &[Program], bytes: usize, client: u64) -> usize {
+        let mut members = self.members.borrow_mut();
         let mut programs = self.programs.borrow_mut();
+        if members.is_empty() {
+            // Clients tend to send batches of one length.
+            programs.reserve(FULL_PROGRAMS.get().min(members.capacity() * batch.len()));
+        }
         programs.extend_from_slice(batch);
-        programs.len() - batch.len()..programs.len()
+        self.payload_bytes.update(|sum| sum + bytes);
+        members.push(Member {
+            fiber: fiber_runtime::current(),
+            client,
+            programs: batch.len(),
+            answers: Vec::new(),
+        });
+        members.len() - 1
     }
 
-    /// Returns the result of the batch at `positions`. `None` if the job has not begun that batch.
+    /// Returns the answers to the first programs of a member. There may be none.
     #[inline(always)]
-    fn await_answers(self: Rc<Self>, positions: Range<usize>) -> Option<Result<Vec<Answer<Program>>, Error>> {
+    fn await_answers(self: Rc<Self>, member: usize) -> Result<Vec<Answer<Program>>, Error> {
         loop {
-            fiber_runtime::park();
-            match &mut *self.result.borrow_mut() {
-                None => {}
-                Some(Ok(answers)) => return take_answers(answers, positions).map(Ok),
-                Some(Err(error)) => return Some(Err(error.clone())),
+            match self.end.get() {
+                None => fiber_runtime::park(),
+                Some(Ok(())) => return Ok(std::mem::take(&mut self.members.borrow_mut()[member].answers)),
+                Some(Err(error)) => return Err(error.clone()),
             }
         }
     }
 }
 
-/// Takes the answers at `positions`, unless there are none or all of them say "skipped".
-#[inline(always)]
-fn take_answers(answers: &mut [Answer<Program>], positions: Range<usize>) -> Option<Vec<Answer<Program>>> {
-    let end = positions.end.min(answers.len());
-    let own = &mut answers[positions.start.min(end)..end];
-    if own.iter().all(|answer| matches!(answer, Err(Error::NotExecuted { reason: Refusal::Skipped, .. }))) {
-        tracing::debug!("a job has ended before the batch of a client");
-        return None;
+impl Sender {
+    fn run(self) {
+        if self.is_open() {
+            self.gather();
+        }
+        if self.is_open() {
+            self.lane.open.take();
+        }
+        let end = self.send().map(|answers| self.distribute(answers));
+        self.job.end.set(end).expect("a job ends once");
     }
-    Some(own.iter_mut().map(|answer| std::mem::replace(answer, Ok(Reply::Null))).collect())
+
+    fn is_open(&self) -> bool {
+        self.lane.open.borrow().as_ptr() == Rc::as_ptr(&self.job)
+    }
+
+    fn members(&self) -> usize {
+        self.job.members.borrow().len()
+    }
+
+    /// Lets the connections join that are ready.
+    fn gather(&self) {
+        match DELAY_MICROS.get() {
+            // A write that comes a moment later would cost an fsync of its own.
+            0 if matches!(self.key.kind, Kind::Writes | Kind::Scripts) => fiber_runtime::yield_last(),
+            // A new fiber starts after a few others. If none of these has joined, the ready fibers
+            // have other work, and a read does not wait for them.
+            0 if self.members() == 1 => {}
+            0 => fiber_runtime::yield_now(),
+            micros => time::sleep(Duration::from_micros(micros as u64)),
+        }
+    }
+
+    fn send(&self) -> Result<Vec<Answer<Program>>, Error> {
+        let Sender { gatherer: Gatherer { dispatcher, .. }, job, key, .. } = self;
+        if self.members() > 1 {
+            tracing::debug!("a job has the batches of several clients");
+        }
+        // No attempt begins for a client that is gone. The others then go on without it.
+        let refusal = || {
+            let members = job.members.borrow();
+            let is_killed = Rc::strong_count(job) <= members.len();
+            let clients = members.iter().map(|member| member.client);
+            (is_killed || dispatcher.clients().has_any_left(clients, job.opened)).then_some(Refusal::Skipped)
+        };
+        // They are dropped before their connections go on, which use the memory again.
+        let programs = Arc::new(job.programs.take());
+        dispatcher.dispatch(key.to, &Operations::shared(&programs), job.options, &refusal)
+    }
+
+    fn distribute(&self, answers: Vec<Answer<Program>>) {
+        if answers.iter().map(Program::answer_bytes).sum::<usize>() >= SMALL_BYTES {
+            let bytes = answers.iter().map(Program::answer_memory).sum();
+            self.job.charge.set(Some(self.gatherer.group.store.budget.charge(Part::Replies).of(bytes)));
+        }
+        let mut answers = answers.into_iter();
+        for member in self.job.members.borrow_mut().iter_mut() {
+            member.answers = answers.by_ref().take(member.programs).collect();
+        }
+    }
 }
 
 impl Drop for Sender {
     fn drop(&mut self) {
-        // There is no result only if the fiber is cancelled.
-        let stopped = || Err(Error::OutcomeUnknown { reason: "the node stopped".to_owned() });
-        self.0.result.borrow_mut().get_or_insert_with(stopped);
-        self.0.fiber.take();
-        self.0.clients.take().iter().for_each(|(fiber, _)| fiber.unpark());
+        // The job has no end only if this fiber is cancelled.
+        self.job.end.get_or_init(|| Err(Error::OutcomeUnknown { reason: "the node stopped".to_owned() }));
+        self.job.members.borrow().iter().for_each(|member| member.fiber.unpark());
     }
 }

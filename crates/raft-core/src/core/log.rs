@@ -155,6 +155,8 @@ impl Log {
             Some(last) if index >= last.run.first().index => {
                 self.slots.len() - usize::from(index <= last.run.last().index)
             }
+            // Each round asks for the entry before its own.
+            Some(last) if index + 1 == last.run.first().index => self.slots.len().saturating_sub(2),
             _ => self.slots.partition_point(|slot| slot.run.last().index < index),
         }
     }
@@ -215,6 +217,7 @@ impl Log {
             return self.evicted.end_of(index);
         }
         match self.slots.get(self.position_of(index)) {
+            Some(Slot { run, end }) if index == run.last().index => *end,
             Some(Slot { run, end }) => end - run.size_from((index + 1 - run.first().index) as usize),
             None => self.slots.back().map_or_else(|| self.evicted.end_of(index), |last| last.end),
         }

@@ -6,18 +6,19 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
-use fiber_runtime::time;
+use fiber_runtime::{FiberBuilder, time};
 use kv_protocol::command::events::{EVENTS_SETTING, Events};
 use kv_store::keyspace::apply_events::ApplyEvent;
 
 use super::blocked::Blocked;
+use super::queue::Burst;
 use super::registration::Registration;
 use super::subscriptions::Subscriptions;
 use super::tracking::TrackingTable;
 use crate::api::NodeApi;
 use crate::listener::Listener;
 use crate::resp::client::Client;
-use crate::runtime::spawn_for;
+use crate::runtime::{client_workers, spawn_for};
 use crate::stop::Stop;
 
 /// Other fibers of the worker get their turn after so many events.
@@ -64,7 +65,10 @@ impl Delivery {
     }
 
     pub(in crate::resp) fn start(self: &Arc<Self>) {
-        spawn_for(self, "deliver-notices", |it| it.deliver_events());
+        // With few workers this is the worker of apply, which then wakes no thread.
+        let builder = FiberBuilder::new().name("deliver-notices").worker(client_workers().start);
+        let this = Arc::clone(self);
+        builder.spawn(move || this.deliver_events()).detach();
         spawn_for(self, "watch-lag", |it| it.watch_lag());
     }
 
@@ -109,13 +113,15 @@ impl Delivery {
     pub(in crate::resp) fn deliver(&self, registration: &Registration, apply_events: Vec<(u64, ApplyEvent)>) {
         let mut changed = BTreeMap::new();
         let mut events = None;
+        let mut burst = Burst::default();
         for (count, (index, event)) in apply_events.into_iter().enumerate() {
             if count % TURN_EVENTS == TURN_EVENTS - 1 {
+                burst = Burst::default();
                 fiber_runtime::yield_now();
             }
             match event {
                 ApplyEvent::Message(message) => {
-                    self.subscriptions.deliver((registration.shard, index), &message)
+                    self.subscriptions.deliver((registration.shard, index), &message, &mut burst)
                 }
                 ApplyEvent::Served { request_id, reply } => self.blocked.deliver(request_id, index, reply),
                 ApplyEvent::Expired { .. } => {
@@ -123,7 +129,7 @@ impl Delivery {
                         .get_or_insert_with(|| Events(self.node.setting(EVENTS_SETTING).unwrap_or(0) as u16));
                     let messages = event.expiry_messages(events).into_iter();
                     messages.for_each(|message| {
-                        self.subscriptions.deliver((registration.shard, index), &message)
+                        self.subscriptions.deliver((registration.shard, index), &message, &mut burst)
                     });
                 }
                 ApplyEvent::Changed { key, author } => {

@@ -62,6 +62,17 @@ impl Block {
     }
 }
 
+/// The push queues that have got messages. Their senders are woken when it is dropped: a sender on
+/// another worker would otherwise make a system call for each message.
+#[derive(Default)]
+pub(in crate::resp) struct Burst(Vec<Arc<PushQueue>>);
+
+impl Drop for Burst {
+    fn drop(&mut self) {
+        self.0.iter().for_each(|push_queue| push_queue.changed.notify_one());
+    }
+}
+
 /// What waits for one client.
 pub(in crate::resp) struct PushQueue {
     /// The number of the client's connection.
@@ -141,7 +152,7 @@ enum Kind {
 
 impl Monitor for PushQueue {
     fn show(&self, line: &[u8]) {
-        self.add(Cow::Owned(Block::Own(line.to_vec())), Kind::Line, None, || true);
+        self.add(line.to_vec(), Kind::Line, None);
     }
 
     fn end(&self) {
@@ -196,21 +207,41 @@ impl PushQueue {
         Block::Shared(Arc::new((bytes, charge)))
     }
 
-    /// Adds a message or an invalidation, if it `is_wanted` at that moment.
-    pub(in crate::resp) fn push(&self, block: &Block, is_wanted: impl FnOnce() -> bool) {
-        self.add(Cow::Borrowed(block), Kind::Push, None, is_wanted);
+    /// Adds an invalidation.
+    pub(in crate::resp) fn push(&self, bytes: Vec<u8>) {
+        self.add(bytes, Kind::Push, None);
     }
 
-    /// Ends the connection if too much waits.
-    fn add(
+    /// Adds a message, if it `is_wanted` at that moment. It is sent by the end of `burst`.
+    pub(in crate::resp) fn push_message(
+        self: &Arc<Self>,
+        block: &Block,
+        burst: &mut Burst,
+        is_wanted: impl FnOnce() -> bool,
+    ) {
+        let is_first = self.append(Cow::Borrowed(block), Kind::Push, None, is_wanted);
+        if is_first {
+            burst.0.push(Arc::clone(self));
+        }
+    }
+
+    fn add(&self, bytes: Vec<u8>, kind: Kind, on_sent: Option<OnSent>) {
+        self.append(Cow::Owned(Block::Own(bytes)), kind, on_sent, || true);
+        self.changed.notify_one();
+    }
+
+    /// Returns whether no other block has waited for the sender, which must then be woken. Ends the
+    /// connection if too much waits.
+    fn append(
         &self,
         mut block: Cow<'_, Block>,
         kind: Kind,
         mut on_sent: Option<OnSent>,
         is_wanted: impl FnOnce() -> bool,
-    ) {
+    ) -> bool {
         let config = &self.push_queues.config;
-        let now = time::now();
+        let now = time::recent();
+        let mut is_first = false;
         let all = usize::try_from(self.push_queues.metrics.backlog_bytes.get()).unwrap_or(0);
         let length = block.bytes().len();
         if length > BLOCK_BYTES {
@@ -231,6 +262,7 @@ impl PushQueue {
             {
                 return Some(true);
             }
+            is_first = waiting.blocks.is_empty();
             let may_extend = waiting.may_extend();
             waiting.shared_bytes += block.shared_bytes();
             let blocks = match &mut waiting.held {
@@ -262,11 +294,11 @@ impl PushQueue {
                     // Its fiber may not run before many more messages are delivered.
                     self.give_up();
                 }
-                self.changed.notify_one();
             }
             Some(true) if kind == Kind::Line => self.cut_off("it reads the output of MONITOR too slowly"),
             Some(true) => self.cut_off("it reads its messages and replies too slowly"),
         }
+        is_first
     }
 
     /// Ends the connection.
@@ -395,13 +427,13 @@ impl PushHandle {
     /// Adds replies after what was pushed so far.
     pub(in crate::resp) fn push(&self, replies: &mut Output) {
         if !replies.is_empty() {
-            self.push_queue.add(Cow::Owned(Block::Own(replies.take())), Kind::Replies, None, || true);
+            self.push_queue.add(replies.take(), Kind::Replies, None);
         }
     }
 
     /// The same for the reply of a blocking command, which it holds until that is sent.
     pub(in crate::resp) fn push_taken(&self, reply: &mut Output, on_sent: OnSent) {
-        self.push_queue.add(Cow::Owned(Block::Own(reply.take())), Kind::Replies, Some(on_sent), || true);
+        self.push_queue.add(reply.take(), Kind::Replies, Some(on_sent));
     }
 
     /// Makes all output wait, or ends that.

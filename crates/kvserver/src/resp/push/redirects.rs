@@ -19,7 +19,7 @@ use fiber_runtime::sync::{Notify, Spin};
 use kv_protocol::wire::proto::ClientsResponse;
 use kv_store::budget::{Budget, Charge, Part};
 
-use super::queue::{Block, PushQueues};
+use super::queue::PushQueues;
 use crate::listener::Listener;
 use crate::resp::client::Client;
 use crate::resp::encode::{Output, Version};
@@ -157,7 +157,7 @@ impl Redirects {
             count => out.array(count),
         }
         keys.iter().for_each(|key| out.bulk(key));
-        push_queue.push(&Block::Own(out.take()), || true);
+        push_queue.push(out.take());
     }
 
     /// Reports to a reader that its receiver has left. As in Redis, RESP2 has no such message.
@@ -170,7 +170,7 @@ impl Redirects {
         out.push(2, Version::Three);
         out.bulk(b"tracking-redir-broken");
         out.count(receiver);
-        own.push(&Block::Own(out.take()), || true);
+        own.push(out.take());
     }
 
     fn queue(&self, node: &OtherNode, reader: u64, receiver: u64, keys: &[&Bytes]) {

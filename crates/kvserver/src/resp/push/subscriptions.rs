@@ -11,7 +11,7 @@ use kv_protocol::command::glob::Matcher;
 use kv_protocol::slots::ShardId;
 use kv_store::keyspace::interest::Interest;
 
-use super::queue::PushQueue;
+use super::queue::{Burst, PushQueue};
 use super::registration::number;
 use crate::resp::encode::{Output, Version};
 use crate::resp::ports::PortKind;
@@ -179,20 +179,44 @@ impl Subscriptions {
     }
 
     /// Gives the message of an entry to its subscribers.
-    pub(in crate::resp) fn deliver(&self, entry: Entry, Message { is_sharded, channel, payload }: &Message) {
+    pub(in crate::resp) fn deliver(
+        &self,
+        entry: Entry,
+        Message { is_sharded, channel, payload }: &Message,
+        burst: &mut Burst,
+    ) {
         if *is_sharded {
-            return self.send(entry, channel, (Topic::Shard, channel), &[b"smessage", channel, payload]);
+            return self.send(
+                entry,
+                channel,
+                (Topic::Shard, channel),
+                &[b"smessage", channel, payload],
+                burst,
+            );
         }
-        self.send(entry, channel, (Topic::Channel, channel), &[b"message", channel, payload]);
+        self.send(entry, channel, (Topic::Channel, channel), &[b"message", channel, payload], burst);
         let patterns: Vec<Bytes> =
             self.0.lock(|table| table.names[Topic::Pattern as usize].keys().cloned().collect());
         let mut matcher = Matcher::default();
         for pattern in patterns.iter().filter(|pattern| matcher.matches(pattern, channel)) {
-            self.send(entry, channel, (Topic::Pattern, pattern), &[b"pmessage", pattern, channel, payload]);
+            self.send(
+                entry,
+                channel,
+                (Topic::Pattern, pattern),
+                &[b"pmessage", pattern, channel, payload],
+                burst,
+            );
         }
     }
 
-    fn send(&self, entry: Entry, channel: &[u8], (topic, name): (Topic, &Bytes), parts: &[&[u8]]) {
+    fn send(
+        &self,
+        entry: Entry,
+        channel: &[u8],
+        (topic, name): (Topic, &Bytes),
+        parts: &[&[u8]],
+        burst: &mut Burst,
+    ) {
         let all = self.0.lock(|table| {
             table.names[topic as usize].get(name).map(|all| all.values().cloned().collect::<Vec<_>>())
         });
@@ -207,7 +231,7 @@ impl Subscriptions {
                 parts.iter().for_each(|part| out.bulk(part));
                 push_queue.message(out.take())
             });
-            push_queue.push(bytes, || !has_ended.load(Ordering::Relaxed));
+            push_queue.push_message(bytes, burst, || !has_ended.load(Ordering::Relaxed));
         }
     }
 

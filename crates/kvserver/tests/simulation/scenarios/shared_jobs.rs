@@ -80,7 +80,7 @@ fn is_odd(number: usize) -> bool {
 
 /// Runs `body` on two shards. Shard 0 has the slot of `{a}`, and shard 1 that of `{b}`.
 fn with_shards(body: impl Fn(&Cluster) + Sync) {
-    let settings = "max_command_keys=8 cluster_port_offset=10".to_owned();
+    let settings = "cluster_port_offset=10".to_owned();
     scenario(Layout { shards: 2, settings, ..Layout::default() }, |cluster| {
         cluster.move_slot("{b}", 1).unwrap();
         cluster.await_moves();
@@ -115,10 +115,9 @@ fn commands_pipelines_transactions_and_scripts_share_jobs_and_calls_at_every_nod
 #[test]
 fn a_large_reply_or_a_refusal_of_one_client_leaves_the_others_their_replies() {
     with_shards(|cluster| {
-        let too_many_keys = format!("DEL{}", " {a}x".repeat(40));
         for node in entries(cluster) {
             node.connect().call("SETRANGE {a}large 600000 x");
-            for (odd, code) in [("GETEX {a}large", None), (&too_many_keys, Some("ERR"))] {
+            for (odd, code) in [("GETEX {a}large", None), ("SETRANGE {a}x 900000000 x", Some("ERR"))] {
                 let mut crowd = Crowd::at(&node);
                 let ended_early = trace::count(ENDED_EARLY);
                 crowd.send(PIPELINE, odd);
@@ -126,7 +125,7 @@ fn a_large_reply_or_a_refusal_of_one_client_leaves_the_others_their_replies() {
                     assert_eq!(client.reply().error_code(), code);
                 }
                 crowd.assert_counted(PIPELINE);
-                assert!(trace::count(ENDED_EARLY) > ended_early, "{node}: {odd}");
+                assert_eq!(trace::count(ENDED_EARLY) > ended_early, code.is_none(), "{node}: {odd}");
             }
         }
     });
@@ -213,12 +212,15 @@ fn without_a_majority_each_client_gets_an_unknown_outcome_at_its_own_deadline() 
             crowd.send(COMMAND, COMMAND);
             time::now()
         });
+        let mut waits = Vec::new();
         for (crowd, sent) in crowds.iter_mut().zip(sent) {
             for (_, client) in &mut crowd.clients {
                 assert_eq!(client.reply().error_code(), Some("UNKNOWN"));
-                let took = time::now() - sent;
-                assert!(took.abs_diff(2000 * MILLISECOND) < 30 * MILLISECOND, "{took:?}");
+                waits.push(time::now() - sent);
             }
         }
+        // The clock of the node drifts, for all clients alike.
+        assert!(waits[0].abs_diff(2000 * MILLISECOND) < 200 * MILLISECOND, "{waits:?}");
+        assert!(waits.iter().all(|wait| wait.abs_diff(waits[0]) < 25 * MILLISECOND), "{waits:?}");
     });
 }

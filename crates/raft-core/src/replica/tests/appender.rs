@@ -55,3 +55,32 @@ fn the_state_machine_of_the_leader_gets_the_very_bytes_that_were_appended() {
         cluster.end();
     });
 }
+
+#[test]
+fn the_callback_finds_a_commit_a_refusal_and_the_stop_of_the_replica() {
+    simulate(44, plain, |cluster| {
+        let leader = cluster.leader();
+        let last = cluster.propose(leader, &[1]).unwrap()[0];
+        let replica = cluster.replica(leader).clone();
+        let append = |index| {
+            let (sender, outcomes) = fiber_runtime::sync::channel::bounded(1);
+            let waiting = Arc::new(Spin::new(None::<crate::replica::Appending<_>>));
+            let seen = Arc::clone(&waiting);
+            let callback = move || sender.try_send(seen.lock(|it| it.as_mut()?.try_wait())).unwrap();
+            let mut appender =
+                replica.append_at(EntryId { term: replica.standing().1, index }).on_outcome(callback);
+            fiber_runtime::no_yield(|| {
+                let mut appending = appender.append(vec![command(2)], soon());
+                assert_eq!(appending.try_wait(), None);
+                waiting.lock(|it| *it = Some(appending));
+            });
+            move || outcomes.recv().unwrap().expect("the outcome is there")
+        };
+        assert_eq!(append(last + 1)(), Ok(vec![last + 1]));
+        assert_eq!(append(last + 1)(), Err(ProposeError::Overloaded));
+        let outcome = append(last + 2);
+        replica.stop();
+        assert!(outcome().is_err());
+        cluster.end();
+    });
+}

@@ -11,6 +11,7 @@ use crate::api::Cluster;
 use crate::peers::broadcast::Heard;
 use crate::resp::hold::{BEGIN_TIME, HOLD};
 use crate::resp::local::layout::Endpoint;
+use crate::resp::push::queue::Burst;
 use crate::resp::push::subscriptions::OF_SENTINEL;
 use crate::resp::state::ServerState;
 
@@ -142,5 +143,5 @@ fn announce(server: &ServerState, old_and_new: [u64; 2]) {
     // The former leader may have been removed.
     let payload = format!("{} {} {new}", settings.cluster, old.as_ref().unwrap_or(&new)).into();
     let message = Message { is_sharded: false, channel: SWITCH_CHANNEL.into(), payload };
-    server.subscriptions.deliver(OF_SENTINEL, &message);
+    server.subscriptions.deliver(OF_SENTINEL, &message, &mut Burst::default());
 }
