@@ -66,5 +66,4 @@ pub mod internal {
     pub use crate::daemon::{Recovery, check, run_node, warnings};
     pub use crate::full_status::ArchiveStatus;
     pub use crate::members::Undone;
-    pub use crate::runtime::release_memory_with;
 }

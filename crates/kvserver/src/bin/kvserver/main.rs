@@ -225,7 +225,7 @@ impl TypedValueParser for Assignment {
 }
 
 fn main() -> ExitCode {
-    internal::release_memory_with(release_memory);
+    node::release_memory_with(release_memory);
     let name = std::env::args_os().next().unwrap_or_default();
     // Packages and images install the other programs as links to this one.
     match Path::new(&name).file_name().and_then(OsStr::to_str) {

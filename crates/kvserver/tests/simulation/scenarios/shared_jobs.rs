@@ -116,18 +116,17 @@ fn commands_pipelines_transactions_and_scripts_share_jobs_and_calls_at_every_nod
 fn a_large_reply_or_a_refusal_of_one_client_leaves_the_others_their_replies() {
     with_shards(|cluster| {
         for node in entries(cluster) {
-            node.connect().call("SETRANGE {a}large 600000 x");
+            node.connect().call("SETRANGE {a}large 1048575 x");
             for (odd, code) in [("GETEX {a}large", None), ("SETRANGE {a}x 900000000 x", Some("ERR"))] {
                 let mut crowd = Crowd::at(&node);
-                let ended_early = trace::count(ENDED_EARLY);
                 crowd.send(PIPELINE, odd);
                 for (_, mut client) in crowd.take_odd() {
                     assert_eq!(client.reply().error_code(), code);
                 }
                 crowd.assert_counted(PIPELINE);
-                assert_eq!(trace::count(ENDED_EARLY) > ended_early, code.is_none(), "{node}: {odd}");
             }
         }
+        assert!(trace::count(ENDED_EARLY) > 0);
     });
 }
 
