@@ -13,7 +13,7 @@ use std::iter::Peekable;
 use super::WriteBatch;
 use super::collections::{change, metered};
 use super::extent::{Extent, Output};
-use crate::hash::{HashMap, HashSet};
+use crate::hash::SplitMap;
 use crate::keyspace::write_batch::{CHANGE_WORK, ELEMENT_WORK};
 use crate::value::Collection;
 use crate::value::record::Record;
@@ -130,11 +130,11 @@ fn union<'a, S: Scoring>(
     scoring: &S,
 ) -> Vec<(&'a [u8], S::Score)> {
     let mut members: Vec<(&[u8], S::Score)> = Vec::new();
-    let mut ranks = HashMap::default();
+    let mut ranks = SplitMap::for_at_most(sets.iter().map(Collection::len).sum());
     for (index, set) in sets.iter().enumerate() {
         for (member, value) in walk(batch, set) {
             let score = scoring.score(index, value);
-            let rank = *ranks.entry(member).or_insert(members.len());
+            let rank = *ranks.part(&member).entry(member).or_insert(members.len());
             match members.get_mut(rank) {
                 Some((_, sum)) => *sum = scoring.aggregate(*sum, score),
                 None if batch.hold(2 * MEMBER_BYTES) => members.push((member, score)),
@@ -189,15 +189,17 @@ fn difference<'a>(batch: &WriteBatch<'_>, sets: &'a [Collection]) -> impl Iterat
     let first = &sets[0];
     let (walked, probed): (Vec<&Collection>, Vec<&Collection>) =
         sets[1..].iter().partition(|set| is_walked(set.len(), first.len()));
-    let mut removed = HashSet::default();
+    let mut removed = SplitMap::for_at_most(first.len());
     for (member, _) in walked.into_iter().flat_map(|set| walk(batch, set)) {
-        if !removed.contains(member) && look_up(batch, first, member).is_some() {
+        let part = removed.part(&member);
+        if !part.contains_key(member) && look_up(batch, first, member).is_some() {
             batch.hold(MEMBER_BYTES);
-            removed.insert(member);
+            part.insert(member, ());
         }
     }
     walk(batch, first).filter(move |(member, _)| {
-        !removed.contains(member) && probed.iter().all(|set| look_up(batch, set, member).is_none())
+        !removed.part(member).contains_key(member)
+            && probed.iter().all(|set| look_up(batch, set, member).is_none())
     })
 }
 

@@ -267,14 +267,14 @@ pub(super) fn sample(collection: &Collection, count: i64) -> impl Iterator<Item 
     let wanted = count.unsigned_abs() as usize;
     let wanted = if count < 0 && length > 0 { wanted } else { wanted.min(length) };
     // A shuffle that only notes the places that it has changed.
-    let mut moved = crate::hash::HashMap::<usize, usize>::default();
+    let mut moved = crate::hash::SplitMap::for_at_most(wanted);
     let ranks = (0..wanted).map(move |drawn| {
         if count < 0 || wanted == length {
             return if count < 0 { random::below(length) } else { drawn };
         }
         let index = drawn + random::below(length - drawn);
-        let first = moved.remove(&drawn).unwrap_or(drawn);
-        if index == drawn { first } else { moved.insert(index, first).unwrap_or(index) }
+        let first = moved.part(&drawn).remove(&drawn).unwrap_or(drawn);
+        if index == drawn { first } else { moved.part(&index).insert(index, first).unwrap_or(index) }
     });
     ranks.map(|rank| collection.at(rank).expect("the rank is below the length"))
 }
