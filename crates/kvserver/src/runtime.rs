@@ -1,7 +1,12 @@
 //! Starts the runtime of the node, and places fibers on the workers.
 //!
-//! All writes pass the executor, the Raft owner and apply. These fibers share worker 0, so a write
-//! wakes no thread between them. From [`MANY_WORKERS`] on, that worker has no connections.
+//! All writes pass the executor, the Raft owner and apply, one fiber each. They share workers,
+//! because waking a thread costs more than a small batch:
+//!
+//! | workers | owner | executor and apply | connections and background fibers |
+//! |---|---|---|---|
+//! | 1 to 3 | 0 | 0 | all |
+//! | 4 or more | 0 | 1, or 0 in a node without peers | from 2 on |
 
 use std::cell::Cell;
 use std::io;
@@ -40,12 +45,13 @@ pub(crate) fn start_reclaimer() {
 /// The workers of the connections. Those before them are kept free.
 pub(crate) fn client_workers() -> Range<usize> {
     let workers = Handle::current().workers();
-    usize::from(workers >= MANY_WORKERS)..workers
+    if workers < MANY_WORKERS { 0..workers } else { 2..workers }
 }
 
-/// Returns the builder of a fiber on the worker of the Raft owner.
-pub(crate) fn beside_raft(name: &'static str) -> FiberBuilder {
-    FiberBuilder::new().name(name).worker(0)
+/// The worker of the executor and of apply. If a node has heartbeats to send and a worker to spare,
+/// no command can delay them.
+pub(crate) fn store_worker(has_peers: bool) -> usize {
+    usize::from(has_peers && Handle::current().workers() >= MANY_WORKERS)
 }
 
 /// Calls `work` for all items at the same time, on fibers of this worker.

@@ -1,7 +1,7 @@
 //! `Origin`: where a batch came from, and what its entries report to that node.
 
 use std::fmt;
-use std::time::Instant;
+use std::time::{Duration, Instant};
 
 /// A number is 0 where nothing is to be reported.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
@@ -15,6 +15,11 @@ pub struct Origin {
     /// The shard that is meant: its addresses may be those of other nodes by now. 0 from a node
     /// that knows of no shards.
     pub shard: u64,
+    /// The batch has the programs of several clients. Those that it does not answer, or answers as
+    /// skipped, are sent again apart. Nodes up to 0.4.0 ignore this field and the next one.
+    pub is_shared: bool,
+    /// How long the batch has waited in such a job before.
+    pub waited_ms: u32,
     /// The connection of this node that has sent the batch. Other nodes do not get it.
     pub client: u64,
     /// The deadline of the node that has forwarded the batch. It has metadata of its own.
@@ -31,8 +36,16 @@ impl Origin {
             term: next()?,
             author: next()?,
             shard: next().unwrap_or(0),
+            is_shared: next() == Some(1),
+            waited_ms: next().map_or(0, |ms| ms as u32),
             ..Origin::default()
         })
+    }
+
+    /// Returns when a batch that is here `now` began to wait.
+    #[inline]
+    pub fn arrived(&self, now: Instant) -> Instant {
+        now.checked_sub(Duration::from_millis(self.waited_ms.into())).unwrap_or(now)
     }
 
     /// Returns from when on no write of the batch starts, if this node waits until `deadline`.
@@ -44,6 +57,7 @@ impl Origin {
 
 impl fmt::Display for Origin {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "{:x} {:x} {:x} {:x}", self.request_id, self.term, self.author, self.shard,)
+        let Origin { request_id, term, author, shard, is_shared, waited_ms, .. } = *self;
+        write!(f, "{request_id:x} {term:x} {author:x} {shard:x} {:x} {waited_ms:x}", u8::from(is_shared))
     }
 }

@@ -367,7 +367,7 @@ impl Cluster for Api {
     }
 
     fn run_in(&self, shard: Option<ShardId>, program: Program, deadline: Instant) -> ProgramAnswer {
-        let options = RequestOptions { is_shared: true, ..RequestOptions::until(deadline) };
+        let options = RequestOptions { may_share: true, ..RequestOptions::until(deadline) };
         match shard {
             None => self.shards.run_here(program, options),
             // Until the node has the map, it would take any shard for its own.

@@ -11,7 +11,7 @@ use raft_core::replica::RpcTransport;
 
 use super::options::Options;
 use crate::background::Failures;
-use crate::conf::{LeaseUse, Settings};
+use crate::conf::{self, LeaseUse};
 use crate::date::unix_time;
 use crate::group::{Config, Dates, Group, Host};
 use crate::peers::broadcast::{Heard, broadcast};
@@ -20,7 +20,8 @@ use crate::storage::space::Space;
 /// What the effects of the smallest `max_command_bytes` may take beside it.
 const EFFECT_OVERHEAD: usize = 64 << 10;
 
-pub(super) fn group_config(settings: &Settings, id: NodeId, options: Options) -> Config {
+pub(super) fn group_config(config: &conf::Config, id: NodeId, options: Options) -> Config {
+    let settings = &config.settings;
     Config {
         id,
         application: options.application(),
@@ -37,6 +38,7 @@ pub(super) fn group_config(settings: &Settings, id: NodeId, options: Options) ->
         // Applying a write takes about as long again, so a slower one would time out.
         write_time: (settings.request_timeout_ms / 2).max(Duration::from_secs(1)),
         declared: settings.declared(),
+        worker: crate::runtime::store_worker(config.nodes.len() > 1),
     }
 }
 

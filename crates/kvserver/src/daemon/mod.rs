@@ -197,7 +197,7 @@ impl Node {
             failures: metrics.failures.clone(),
         };
         let scripts = Scripts::new(Arc::clone(&monitors), Arc::clone(&hazards));
-        let group = Group::start(environment::group_config(settings, id, options), environment, scripts);
+        let group = Group::start(environment::group_config(&config, id, options), environment, scripts);
         group.confine_budget(settings.budget_range());
         resident::follow(&group, settings);
         group.store.changes().set_limit(settings.watch_history_bytes);

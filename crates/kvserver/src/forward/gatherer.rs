@@ -66,11 +66,10 @@ pub(crate) struct Gatherer {
     pub(crate) dispatcher: Arc<Dispatcher>,
 }
 
-/// Batches of different kinds share no job. So no read waits for a commit, no `GET` for a `KEYS`,
-/// and no other write gets the error of a script whose leader was lost.
+/// Batches of different kinds share no job. So no read waits for a commit, and no other write gets
+/// the error of a script whose leader was lost.
 #[derive(Clone, Copy, PartialEq, Eq)]
 enum Kind {
-    FastReads,
     Reads,
     Writes,
     Scripts,
@@ -141,8 +140,8 @@ impl Gatherer {
                 self.group.store.routes().map_or(0, |it| identity(it.own.cluster, it.own.shard));
         }
         let began = time::recent();
-        let alone = || self.dispatcher.execute_at(to, batch, options, began);
-        let Some((kind, bytes)) = classify(batch, &options) else { return alone() };
+        let alone = |options| self.dispatcher.execute_at(to, batch, options, began);
+        let Some((kind, bytes)) = classify(batch, &options) else { return alone(options) };
         let RequestOptions { read_mode, forwarding, origin, .. } = options;
         let key = Key {
             node: std::ptr::from_ref(self).addr(),
@@ -157,7 +156,7 @@ impl Gatherer {
         let job = match open {
             Some(job) => job,
             None if Rc::strong_count(&lane) == 1 && fiber_runtime::ready_fibers() < MIN_READY.get() => {
-                return alone();
+                return alone(options);
             }
             None => self.open(key, lane, options),
         };
@@ -165,7 +164,8 @@ impl Gatherer {
         match job.await_answers(member) {
             Ok(answers) if answers.iter().all(is_skipped) => {
                 tracing::debug!("a job has ended before the batch of a client");
-                alone()
+                options.origin.waited_ms = time::now().saturating_duration_since(began).as_millis() as u32;
+                alone(options)
             }
             result => self.dispatcher.complete(to, batch, result),
         }
@@ -200,7 +200,7 @@ fn is_skipped(answer: &Answer<Program>) -> bool {
 #[inline(always)]
 fn classify(batch: &[Program], options: &RequestOptions) -> Option<(Kind, usize)> {
     // A job has one author and one trace.
-    let is_anonymous = options.is_shared && options.origin.author == 0 && TraceContext::current().is_none();
+    let is_anonymous = options.may_share && options.origin.author == 0 && TraceContext::current().is_none();
     if !is_anonymous || !(1..=FULL_PROGRAMS.get()).contains(&batch.len()) {
         return None;
     }
@@ -211,11 +211,9 @@ fn classify(batch: &[Program], options: &RequestOptions) -> Option<(Kind, usize)
     let kind = match needs {
         Needs { writes: true, lua: false } => Kind::Writes,
         Needs { writes: true, lua: true } if batch.iter().any(Program::runs_lua) => Kind::Scripts,
-        // Scripts that only read run side by side, and `SCRIPT KILL` must overtake all scripts.
-        Needs { lua: true, .. } => return None,
-        _ if batch.len() >= MANY_READS => return None,
-        _ if batch.iter().all(is_fast) => Kind::FastReads,
-        _ => Kind::Reads,
+        Needs { lua: false, .. } if batch.len() < MANY_READS && batch.iter().all(is_fast) => Kind::Reads,
+        // Slow reads run side by side, and `SCRIPT KILL` must overtake all scripts.
+        _ => return None,
     };
     (bytes <= FULL_BYTES).then_some((kind, bytes))
 }
@@ -312,7 +310,9 @@ impl Sender {
 
     fn send(&self) -> Result<Vec<Answer<Program>>, Error> {
         let Sender { gatherer: Gatherer { dispatcher, .. }, job, key, .. } = self;
-        if self.members() > 1 {
+        let mut options = job.options;
+        options.origin.is_shared = self.members() > 1;
+        if options.origin.is_shared {
             tracing::debug!("a job has the batches of several clients");
         }
         // No attempt begins for a client that is gone. The others then go on without it.
@@ -324,7 +324,7 @@ impl Sender {
         };
         // They are dropped before their connections go on, which use the memory again.
         let programs = Arc::new(job.programs.take());
-        dispatcher.dispatch(key.to, &Operations::shared(&programs), job.options, &refusal)
+        dispatcher.dispatch(key.to, &Operations::shared(&programs), options, &refusal)
     }
 
     fn distribute(&self, answers: Vec<Answer<Program>>) {

@@ -26,6 +26,10 @@ const TURN: Duration = Duration::from_millis(100);
 /// A job without scripts reads the clock only after so much work.
 const TIMED_WORK: usize = 256 << 10;
 
+/// A receipt has the answers since the last entry of its job. A shared job ends when these have
+/// this number of bytes, or the write of one client would log what the others have read.
+const UNLOGGED_BYTES: usize = 8 << 10;
+
 /// The number of operations whose keys are loaded into the cache at a time.
 const PREFETCHED: usize = 32;
 
@@ -58,7 +62,7 @@ impl<T: Operation> Job<T> {
     ) -> (Box<Job<T>>, JobHandle<T>) {
         let (reply, client) = mailbox::new();
         let answers = Vec::with_capacity(operations.len());
-        let arrived = time::recent();
+        let arrived = origin.arrived(time::recent());
         let payload_bytes = operations.iter().map(T::payload_bytes).sum();
         let trace = TraceContext::current().map(Box::new);
         // With the memory at hand, the job is not built on the stack and then copied.
@@ -105,6 +109,8 @@ impl<T: Operation> Task for Job<T> {
         let mut bytes = 0;
         let mut work = 0;
         let mut logged = 0;
+        let mut logged_bytes = 0;
+        let shares_receipts = self.head.origin.is_shared && self.head.origin.request_id != 0;
         if began >= self.head.deadline {
             tracing::debug!("a batch reaches the executor after its deadline");
             return self.answers.push(Err(Error::refused(Refusal::DeadlineExceeded)));
@@ -124,13 +130,16 @@ impl<T: Operation> Task for Job<T> {
             if let Appended::Opaque(entry) = appended {
                 self.from_log.push((position, entry));
             }
-            if appended != Appended::Nothing {
-                self.has_entries = true;
-                logged = position + 1;
-            }
             let answer = &self.answers[position];
             bytes += T::answer_bytes(answer);
             work += batch.work();
+            if appended != Appended::Nothing {
+                self.has_entries = true;
+                logged = position + 1;
+                logged_bytes = bytes;
+            } else if shares_receipts && bytes - logged_bytes >= UNLOGGED_BYTES {
+                break;
+            }
             // The client retries it, so nothing may overtake it.
             if matches!(answer, Err(error) if error.is_retried()) {
                 break;

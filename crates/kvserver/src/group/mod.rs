@@ -70,7 +70,7 @@ use std::sync::{Arc, OnceLock};
 use std::time::{Duration, Instant};
 
 use fiber_runtime::sync::{Spin, channel};
-use fiber_runtime::time;
+use fiber_runtime::{FiberBuilder, time};
 use kv_protocol::command::{Error, ReadMode, Refusal};
 use kv_store::budget::{Charge, Part};
 use kv_store::keyspace::{Bounds, Store};
@@ -142,6 +142,8 @@ pub(crate) struct Config {
     /// How long a command or a transaction without scripts may hold the executor.
     pub(crate) write_time: Duration,
     pub(crate) declared: Declared,
+    /// The worker of the executor.
+    pub(crate) worker: usize,
 }
 
 /// See the module's documentation.
@@ -218,7 +220,7 @@ impl Group {
         crate::panics::fail_simulation_on_panic();
         runtime::start_reclaimer();
         let fibers: [(_, fn(&Group)); 8] = [
-            (runtime::beside_raft("executor"), executor::run),
+            (FiberBuilder::new().name("executor").worker(config.worker), executor::run),
             (runtime::in_background("keep-time"), clock::keep_time),
             (runtime::in_background("budget"), budget::keep_current),
             (runtime::in_background("expiry"), expiry::remove_keys),

@@ -14,7 +14,7 @@ pub(crate) struct RequestOptions {
     pub(crate) forwarding: Forwarding,
     pub(crate) origin: Origin,
     /// Whether the batch may share a job with the batches of other Redis clients.
-    pub(crate) is_shared: bool,
+    pub(crate) may_share: bool,
 }
 
 /// Whether a request that this node cannot execute may be sent on.
@@ -42,7 +42,7 @@ impl RequestOptions {
             read_mode,
             forwarding,
             origin: Origin::default(),
-            is_shared: false,
+            may_share: false,
         }
     }
 

@@ -48,6 +48,10 @@ impl Group {
             Ok(runtime::offload_scripts(None, &mut read))
         };
         let mut answers = attempt()?;
+        if answers.is_none() && options.origin.is_shared {
+            // Only the client with the expired key waits for the executor.
+            return Ok(Some(vec![Err(Error::refused(Refusal::Skipped))]));
+        }
         if answers.is_none() {
             self.log_time(1, deadline)?;
             answers = attempt()?;

@@ -71,7 +71,7 @@ fn send(node: &Group, history: &Mutex<Vec<Record>>, plans: Vec<(Vec<usize>, bool
         is_refused: true,
     }));
     let options = RequestOptions {
-        is_shared: false,
+        may_share: false,
         forwarding: Forwarding::Off,
         origin: Default::default(),
         deadline: began + Duration::from_secs(600),

@@ -581,6 +581,8 @@ pub(super) fn await_read<T, E>(
     match client.recv_until(deadline) {
         Ok(result) => result,
         Err(RecvTimeoutError::Timeout) => Err(ReadError::TimedOut),
+        // The owner drops a read whose deadline has passed.
+        Err(RecvTimeoutError::Closed) if time::now() >= deadline => Err(ReadError::TimedOut),
         Err(RecvTimeoutError::Closed) => Err(ReadError::Stopped),
     }
 }

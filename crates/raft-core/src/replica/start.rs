@@ -47,7 +47,7 @@ enum ApplyThread {
     /// Only this keeps a slow state machine from heartbeats: their connections are on any worker.
     Own,
     AnyWorker,
-    OwnersWorker,
+    Worker(usize),
 }
 
 /// See [`Prepared::with_stall_timeout`].
@@ -208,10 +208,10 @@ impl<S: StateMachine, D: Disk> Prepared<S, D> {
         self
     }
 
-    /// As [`Prepared::applies_on_workers`], but always on worker 0, which runs the Raft core. A
-    /// commit then wakes no other thread. The state machine must yield during long work.
-    pub fn applies_beside_core(mut self) -> Prepared<S, D> {
-        self.applies_on = ApplyThread::OwnersWorker;
+    /// As [`Prepared::applies_on_workers`], on the worker with this index. Worker 0 runs the Raft
+    /// core, so a commit wakes no other thread there.
+    pub fn applies_on_worker(mut self, worker: usize) -> Prepared<S, D> {
+        self.applies_on = ApplyThread::Worker(worker);
         self
     }
 
@@ -456,7 +456,7 @@ fn start_apply(work: impl FnOnce() + Send + 'static, thread: ApplyThread) -> Res
         }
         ApplyThread::AnyWorker if Handle::current().workers() < MANY_WORKERS => builder,
         ApplyThread::AnyWorker => builder.worker(APPLY_WORKER),
-        ApplyThread::OwnersWorker => builder.worker(WORKER),
+        ApplyThread::Worker(worker) => builder.worker(worker),
     };
     drop(builder.spawn(work));
     Ok(())

@@ -258,7 +258,7 @@ impl Serving<'_> {
     pub(super) fn options(&self, deadline: Instant, mode: ReadMode) -> RequestOptions {
         let mut options = self.server.node.options(deadline, REPLY_BYTES, mode);
         options.origin.client = self.connection.id;
-        options.is_shared = true;
+        options.may_share = true;
         if self.session.tracking.as_ref().is_some_and(|it| it.no_loop)
             && let Some(cluster) = self.server.node.cluster()
         {

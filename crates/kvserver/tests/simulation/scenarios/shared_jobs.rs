@@ -4,12 +4,13 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use fiber_runtime::time;
+use kvserver::internal::sim::Work;
 
 use super::scenario;
 use crate::client::{Client, Value};
 use crate::cluster::{Cluster, Layout};
 use crate::machine::{Machine, RESP_PORT};
-use crate::trace;
+use crate::{pace, trace};
 
 const MILLISECOND: Duration = Duration::from_millis(1);
 const CLIENTS: usize = 24;
@@ -127,6 +128,51 @@ fn a_large_reply_or_a_refusal_of_one_client_leaves_the_others_their_replies() {
             }
         }
         assert!(trace::count(ENDED_EARLY) > 0);
+    });
+}
+
+#[test]
+fn only_the_readers_of_an_expired_key_wait_for_a_busy_executor() {
+    with_shards(|cluster| {
+        let leader = cluster.leader(0);
+        for node in entries(cluster) {
+            let mut crowd = Crowd::at(&node);
+            leader.connect().call("SET {a}short 1 PX 300");
+            pace::hold(&leader, Some(|work| *work == Work::Execute));
+            time::sleep(400 * MILLISECOND);
+            crowd.send("EXISTS {a}#", "EXISTS {a}short");
+            let waiting = crowd.take_odd();
+            for (_, client) in &mut crowd.clients {
+                assert_eq!(client.receive(100 * MILLISECOND).unwrap(), Value::Integer(0));
+            }
+            pace::hold(&leader, None);
+            waiting.into_iter().for_each(|(_, mut client)| assert_eq!(client.reply(), Value::Integer(0)));
+        }
+    });
+}
+
+#[test]
+fn slow_reads_share_no_job() {
+    scenario(Layout::default(), |cluster| {
+        let mut crowd = Crowd::at(&cluster.leader(0));
+        crowd.send("HGETALL {a}#", "KEYS *");
+        assert!(crowd.clients.iter_mut().all(|(_, client)| client.reply().items().is_empty()));
+        assert_eq!(trace::count(SHARED), 0);
+    });
+}
+
+#[test]
+fn a_forwarded_write_does_not_log_the_long_replies_of_other_clients() {
+    scenario(Layout::default(), |cluster| {
+        let leader = cluster.leader(0);
+        leader.connect().call("SETRANGE long 29999 x");
+        let mut crowd = Crowd::at(&cluster.followers(0)[0]);
+        let before = leader.metric("kv_wal_written_bytes_total");
+        crowd.send(COMMAND, "SET long 1 NX GET");
+        assert!(crowd.take_odd().iter_mut().all(|(_, client)| client.reply().text().len() == 30_000));
+        crowd.assert_counted(COMMAND);
+        let growth = leader.metric("kv_wal_written_bytes_total") - before;
+        assert!((1.0..30_000.0).contains(&growth), "{growth}");
     });
 }
 

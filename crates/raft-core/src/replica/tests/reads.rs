@@ -309,3 +309,12 @@ fn the_only_voter_refuses_reads_after_a_stop_a_kill_or_a_failed_fsync() {
         });
     }
 }
+
+#[test]
+fn a_read_that_the_owner_has_dropped_as_late_has_timed_out() {
+    let (reply, client) = fiber_runtime::sync::oneshot::channel();
+    drop(reply);
+    let result = |deadline| crate::replica::handle::await_read::<(), ()>(Ok(()), &client, deadline);
+    assert_eq!(result(time::now()), Err(ReadError::TimedOut));
+    assert_eq!(result(time::now() + Duration::from_secs(3600)), Err(ReadError::Stopped));
+}
