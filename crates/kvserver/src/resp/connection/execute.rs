@@ -349,8 +349,9 @@ impl Serving<'_> {
         self.wait_for_turn()?;
         let database = self.session.database;
         if !self.session.watched.has_room(database, words, self.server.config.limits.request_bytes) {
-            self.output.error("ERR the watched keys exceed the maximum allowed size");
-            self.session.watched.fail();
+            let error = "ERR the watched keys exceed the maximum allowed size";
+            self.output.error(error);
+            self.session.watched.fail(words, error);
             return Ok(());
         }
         let program = Program::Single(local::call(database, words));
@@ -364,12 +365,17 @@ impl Serving<'_> {
                 }
                 self.session.watched.show(&self.connection.data);
                 self.output.ok();
-                return Ok(());
             }
-            Ok(reply) => self.output.reply(&reply, self.session.version),
-            Err(error) => self.output.error(&self.error_line(words, &error)),
+            Ok(reply) => {
+                self.output.reply(&reply, self.session.version);
+                self.session.watched.fail(words, "ERR");
+            }
+            Err(error) => {
+                let error = self.error_line(words, &error);
+                self.output.error(&error);
+                self.session.watched.fail(words, &error);
+            }
         }
-        self.session.watched.fail();
         Ok(())
     }
 
@@ -493,7 +499,7 @@ impl Serving<'_> {
             self.session.forget_transaction();
         }
         if words.len() > 1 && words.get(0).eq_ignore_ascii_case(b"watch") {
-            self.session.watched.fail();
+            self.session.watched.fail(words, &error);
         }
         planned.reply(&mut self.output, |out| out.error(&error));
         self.session.fail_transaction();

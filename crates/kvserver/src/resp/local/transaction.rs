@@ -4,13 +4,13 @@
 //! Commands of the connection itself, such as SELECT and PING, are executed in their place when
 //! EXEC comes. The node executes the others together.
 
-use std::collections::BTreeMap;
 use std::collections::btree_map::Entry;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use bytes::Bytes;
 use kv_protocol::command::program::MAX_CALLS;
-use kv_protocol::command::{Call, Program, Watched};
+use kv_protocol::command::{Call, Program, Watched, position};
 use kv_store::acl::Denied;
 use kv_store::budget::{self, Account, Charge};
 use kv_store::redis::monitor::Line;
@@ -31,6 +31,9 @@ const OVER_BUDGET: &str = "EXECABORT Transaction discarded because its replies e
 
 /// The reply to MONITOR at EXEC, in the words of Redis.
 const NO_MONITOR: &str = "ERR MONITOR isn't allowed for DENY BLOCKING client";
+
+/// With this number of missed keys, every key counts as missed.
+const MAX_MISSED: usize = 1024;
 
 /// The commands since MULTI.
 #[derive(Debug, Default)]
@@ -59,7 +62,11 @@ pub(in crate::resp) struct Watching {
     keys: BTreeMap<(u8, Bytes), u64>,
     shown: Option<Arc<usize>>,
     bytes: usize,
+    /// A WATCH has failed, and the client may not have seen that before its MULTI.
     has_failed: bool,
+    /// The hashes of the keys whose WATCH has failed. A transaction with one of them is no other
+    /// user of a pooled connection: its client may have overlooked the error.
+    missed: BTreeSet<u64>,
 }
 
 impl Watching {
@@ -79,24 +86,44 @@ impl Watching {
 
     /// Adds a key. If the client watches it already, the revision that it saw first counts.
     pub(in crate::resp) fn add(&mut self, database: u8, key: &[u8], revision: u64) {
+        if self.missed.len() < MAX_MISSED {
+            self.missed.remove(&position::hash(key));
+        }
         if let Entry::Vacant(name) = self.keys.entry((database, Bytes::copy_from_slice(key))) {
             name.insert(revision);
             self.bytes += weight(key);
         }
     }
 
-    /// Makes the next EXEC of the pipeline fail, because the keys of a WATCH may change unseen.
-    pub(in crate::resp) fn fail(&mut self) {
+    /// Notes a WATCH that is answered with `error`, so that its keys may change unseen.
+    pub(in crate::resp) fn fail(&mut self, words: Arguments<'_>, error: &str) {
         self.has_failed = true;
+        // A redirected client watches at another node.
+        if error.starts_with("MOVED") {
+            return;
+        }
+        for key in words.tail(1) {
+            if self.missed.len() < MAX_MISSED {
+                self.missed.insert(position::hash(key));
+            }
+        }
+    }
+
+    fn has_missed_key_of(&self, words: Arguments<'_>) -> bool {
+        let is_missed = |(key, _)| {
+            self.missed.len() == MAX_MISSED || self.missed.contains(&position::hash(words.get(key)))
+        };
+        !self.missed.is_empty()
+            && redis::find(&words).is_some_and(|spec| spec.all_keys_of(&words).any(is_missed))
     }
 
     pub(in crate::resp) fn has_failed(&self) -> bool {
         self.has_failed
     }
 
-    /// Returns the keys, or the error for EXEC.
-    fn into_keys(self) -> Result<Vec<Watched>, &'static str> {
-        if self.has_failed {
+    /// Returns the keys, or the error for an EXEC of the `queued` commands.
+    fn into_keys(self, queued: &[Kept]) -> Result<Vec<Watched>, &'static str> {
+        if self.has_failed || queued.iter().any(|kept| self.has_missed_key_of(kept.words())) {
             return Err("EXECABORT Transaction discarded because WATCH has failed.");
         }
         Ok(self
@@ -181,7 +208,7 @@ impl Session {
         self.watched = Watching::default();
     }
 
-    /// Ends the effect of a failed WATCH at the end of its pipeline, unless a transaction has
+    /// Confines a failed WATCH to its keys at the end of its pipeline, unless a transaction has
     /// begun. The client sees the error before its next MULTI, which may come from another user of
     /// a pool.
     pub(in crate::resp) fn forget_failed_watch(&mut self) {
@@ -211,7 +238,7 @@ impl Session {
         if transaction.has_failed {
             return Err(DISCARDED);
         }
-        let watched = watched.into_keys()?;
+        let watched = watched.into_keys(&transaction.queued)?;
         let is_monitored = server.monitors.are_there();
         let mut shown = Vec::new();
         let mut calls = Vec::new();

@@ -10,7 +10,7 @@ use crate::cluster::Layout;
 use crate::scenario::scenario;
 
 #[test]
-fn a_failed_watch_discards_only_a_transaction_that_has_begun_before_its_reply() {
+fn a_failed_watch_discards_only_a_transaction_with_its_key_or_from_before_its_reply() {
     let ok = || Value::Text("OK".to_owned());
     let execute = |client: &mut Client| {
         assert_eq!(client.call("SET k mine").text(), "QUEUED");
@@ -27,14 +27,19 @@ fn a_failed_watch_discards_only_a_transaction_that_has_begun_before_its_reply() 
                 cluster.boot(alone);
             }
             time::sleep(Duration::from_secs(3));
-            let [mut hasty, mut pooled] = [alone.connect(), alone.connect()];
+            let [mut hasty, mut pooled, mut careless, mut retrying] = [(); 4].map(|()| alone.connect());
             hasty.send("WATCH k\nMULTI");
             assert_eq!(hasty.codes("WATCH k\nMULTI"), "CLUSTERDOWN -");
-            assert_eq!(pooled.call("WATCH k").error_code(), Some("CLUSTERDOWN"));
+            for (client, keys) in [(&mut pooled, "other"), (&mut careless, "other k"), (&mut retrying, "k")] {
+                assert_eq!(client.call(&format!("WATCH {keys}")).error_code(), Some("CLUSTERDOWN"));
+            }
             cluster.reconnect(alone);
             cluster.await_health();
             assert_eq!(execute(&mut hasty).error_code(), Some("EXECABORT"));
-            for client in [&mut hasty, &mut pooled] {
+            assert_eq!(careless.call("MULTI"), ok());
+            assert_eq!(execute(&mut careless).error_code(), Some("EXECABORT"));
+            assert_eq!(retrying.call("WATCH k"), ok());
+            for client in [&mut hasty, &mut pooled, &mut careless, &mut retrying] {
                 assert_eq!(client.call("MULTI"), ok());
                 assert_eq!(execute(client), Value::Array(vec![ok()]));
             }
