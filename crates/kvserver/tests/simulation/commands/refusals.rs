@@ -43,7 +43,7 @@ fn a_write_anywhere_in_the_pipeline_forbids_a_retry() {
                 ("INCR down; INCR up", "NOTEXECUTED -"),
                 ("INCR up; INCR down", "- NOTEXECUTED"),
                 ("INCR down; PUBLISH news 1", "NOTEXECUTED -"),
-                ("MULTI; RPUSH jobs 1 2; EXEC; WATCH down", "- - - NOTEXECUTED"),
+                ("MULTI; RPUSH jobs 1 2; EXEC; WATCH {down}other", "- - - NOTEXECUTED"),
                 ("BLPOP jobs 0; GET down", "- NOTEXECUTED"),
                 ("GET down; BLPOP jobs 0", "NOTEXECUTED -"),
                 ("MULTI; INCR down; EXEC; INCR up", "- - NOTEXECUTED -"),

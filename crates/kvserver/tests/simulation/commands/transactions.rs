@@ -39,7 +39,7 @@ fn a_failed_watch_discards_only_a_transaction_with_its_key_or_from_before_its_re
             assert_eq!(careless.call("MULTI"), ok());
             assert_eq!(execute(&mut careless).error_code(), Some("EXECABORT"));
             assert_eq!(retrying.call("WATCH k"), ok());
-            for client in [&mut hasty, &mut pooled, &mut careless, &mut retrying] {
+            for client in [&mut retrying, &mut hasty, &mut pooled, &mut careless] {
                 assert_eq!(client.call("MULTI"), ok());
                 assert_eq!(execute(client), Value::Array(vec![ok()]));
             }
