@@ -14,6 +14,8 @@ MATPLOTLIB = "matplotlib==3.11.*"
 TEXT, OURS, THEIRS = "#737d89", ["#2f81f7", "#1a9c93"], ["#8a8f98", "#b08442"]
 # The share of a row that its bars fill.
 BARS = 0.8
+# A higher ratio shows that the rival has stalled, and is left out.
+MAX_RATIO = 100
 
 
 @dataclasses.dataclass
@@ -51,7 +53,8 @@ def draw(file: Path, panels: Sequence[Panel], caption: str) -> None:
                 axes.barh(y, runs.throughput() / scale, 0.92 * bar, color=color, label=None if row else name)
                 axes.hlines(y, lowest, highest, color="#59626d", linewidth=1.2)
                 label = f"{runs.throughput() / 1000:,.{runs.throughput() < 10_000:d}f}k"
-                label += f"  ({runs.throughput() / rival.throughput():.2f}×)" if name in panel.ours else ""
+                ratio = runs.throughput() / rival.throughput()
+                label += f"  ({ratio:.2f}×)" if name in panel.ours and ratio < MAX_RATIO else ""
                 axes.annotate(label, (highest, y), (4, 0), textcoords="offset points", va="center", fontsize=9)
         axes.set_yticks(range(len(panel.rows)), [label for label, _ in panel.rows])
         axes.set_xticks([])
