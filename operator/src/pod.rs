@@ -164,7 +164,8 @@ fn add_s3(pod: &mut Value, s3: Option<&S3>) {
     }
 }
 
-/// Solves the formula of `docs/sizing.md` for the default budget, which is a quarter of the data.
+/// Leaves room for twice the data, as releases up to 0.4.0 need, and for the default budget, which
+/// is a quarter of the data.
 fn max_memory(limit: u64) -> u64 {
     let room = limit.saturating_sub(BASE_MEMORY_BYTES);
     let beside_least_budget = room.saturating_sub(MIN_BUDGET_BYTES) / 2;
@@ -388,8 +389,10 @@ mod tests {
     #[test]
     fn max_memory_is_that_of_the_table_in_the_manual() {
         for limit in [128, 256, 512, 1024, 4096, 16_384] {
-            let row = format!("| {limit} | {} |", max_memory(limit << 20) >> 20);
-            assert!(include_str!("../../docs/sizing.md").contains(&row), "{row}");
+            let first = format!("| {limit} |");
+            let last = format!("| {} |", max_memory(limit << 20) >> 20);
+            let mut rows = include_str!("../../docs/sizing.md").lines();
+            assert!(rows.any(|row| row.starts_with(&first) && row.ends_with(&last)), "{first} {last}");
         }
     }
 

@@ -20,7 +20,7 @@ use std::path::{Path, PathBuf};
 const MOST_LINES: usize = 900;
 
 /// The crates of the key-value store.
-const KV_CRATES: [&str; 5] = ["kv-protocol", "kv-client", "kv-lua", "kv-store", "kvserver"];
+const KV_CRATES: [&str; 6] = ["kv-protocol", "kv-client", "kv-alloc", "kv-lua", "kv-store", "kvserver"];
 
 /// One source file or document of the workspace.
 struct Source {
@@ -151,19 +151,17 @@ const START_A_RUNTIME: [&str; 5] =
     ["crates/kv-client", "crates/kvserver", "bench", "tests/libraries", "tests/heavy-libraries"];
 
 #[test]
-fn unsafe_code_outside_its_two_crates_only_starts_a_runtime_or_releases_memory() {
+fn unsafe_code_outside_its_three_crates_only_starts_a_runtime() {
     let forms =
         ["unsafe {", "unsafe{", "unsafe fn", "unsafe impl", "unsafe trait", "unsafe extern", "#[unsafe("];
     let mut complaints = Vec::new();
-    let allowed = ["crates/fiber-runtime/", "crates/kv-lua/"];
+    let allowed = ["crates/fiber-runtime/", "crates/kv-alloc/", "crates/kv-lua/"];
     let outside = |source: &Source| !allowed.iter().any(|folder| source.path.starts_with(folder));
     for source in sources().into_iter().filter(outside).filter(|source| source.path != "tests/tests/tidy.rs")
     {
         for (number, line) in source.code() {
             let starts_a_runtime = line.matches("unsafe").count() == 1 && line.contains(".start() }");
-            let releases_memory = source.path == "crates/kvserver/src/bin/kvserver/main.rs"
-                && line.trim() == "unsafe { libmimalloc_sys::mi_collect(true) }";
-            if !starts_a_runtime && !releases_memory && forms.iter().any(|form| line.contains(form)) {
+            if !starts_a_runtime && forms.iter().any(|form| line.contains(form)) {
                 complaints.push(format!("{}:{number}: {}", source.path, line.trim()));
             }
         }
@@ -268,6 +266,7 @@ fn edges(manifest: &str) -> BTreeMap<String, Vec<String>> {
         "raft-core",
         "kv-protocol",
         "kv-client",
+        "kv-alloc",
         "kv-lua",
         "kv-store",
         "kvserver",
@@ -291,16 +290,20 @@ fn edges(manifest: &str) -> BTreeMap<String, Vec<String>> {
 
 #[test]
 fn crates_know_only_those_below_them() {
-    let law: [(&str, &[&str]); 10] = [
+    let law: [(&str, &[&str]); 11] = [
         ("fiber-runtime", &[]),
         ("fiber-rpc-build", &[]),
         ("fiber-rpc", &["fiber-runtime"]),
         ("raft-core", &["fiber-rpc", "fiber-runtime"]),
         ("kv-protocol", &["raft-core", "fiber-rpc", "fiber-runtime"]),
         ("kv-client", &["kv-protocol", "fiber-rpc", "fiber-runtime"]),
+        ("kv-alloc", &[]),
         ("kv-lua", &["kv-protocol"]),
         ("kv-store", &["kv-lua", "kv-protocol", "raft-core", "fiber-runtime"]),
-        ("kvserver", &["kv-client", "kv-store", "kv-protocol", "raft-core", "fiber-rpc", "fiber-runtime"]),
+        (
+            "kvserver",
+            &["kv-alloc", "kv-client", "kv-store", "kv-protocol", "raft-core", "fiber-rpc", "fiber-runtime"],
+        ),
         ("rpcctl", &["fiber-rpc", "fiber-runtime"]),
     ];
     let mut complaints = Vec::new();

@@ -19,6 +19,7 @@ mod checksum;
 pub mod clock;
 pub mod contain;
 mod double;
+pub mod gauge;
 pub mod hash;
 pub mod keyspace;
 pub mod legacy;

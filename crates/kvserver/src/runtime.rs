@@ -11,7 +11,7 @@
 use std::cell::Cell;
 use std::io;
 use std::ops::Range;
-use std::sync::{Arc, OnceLock};
+use std::sync::Arc;
 
 use fiber_runtime::OffloadThread;
 use fiber_runtime::{Builder, FiberBuilder, Handle, Runtime};
@@ -20,9 +20,6 @@ use kv_store::value::Reclaimer;
 
 /// With fewer workers, none can be spared for the writes alone.
 const MANY_WORKERS: usize = 4;
-
-/// See [`release_memory_with`]. A process has one allocator, so all its nodes share the function.
-static RELEASE_MEMORY: OnceLock<fn()> = OnceLock::new();
 
 /// Starts a runtime, also in a stripped program: no fiber here waits in a way that needs symbols.
 #[allow(unsafe_code, reason = "the one place where this crate starts a runtime")]
@@ -88,26 +85,13 @@ pub(crate) fn offload_scripts<T: Send>(
     let run = || {
         let result = scripts();
         if budget::take_peak() >= budget::LARGE_BYTES {
-            release_memory();
+            kv_alloc::release();
         }
         result
     };
     match thread {
         Some(thread) => thread.offload(run),
         None => fiber_runtime::offload(run),
-    }
-}
-
-/// Sets the function that returns the free pages of the calling thread to the system. The program
-/// provides it, because the program chooses the allocator. Only the first call has an effect.
-pub fn release_memory_with(release: fn()) {
-    RELEASE_MEMORY.get_or_init(|| release);
-}
-
-/// Returns the free pages of this thread to the system, if the program has a function for that.
-pub(crate) fn release_memory() {
-    if let Some(release) = RELEASE_MEMORY.get() {
-        release();
     }
 }
 

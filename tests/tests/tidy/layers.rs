@@ -62,7 +62,18 @@ const LAYERS: [(&str, &[&[&str]]); 5] = [
     (
         "kv-store",
         &[
-            &["budget", "checksum", "clock", "contain", "double", "hash", "pace", "per_thread", "tunable"],
+            &[
+                "budget",
+                "checksum",
+                "clock",
+                "contain",
+                "double",
+                "gauge",
+                "hash",
+                "pace",
+                "per_thread",
+                "tunable",
+            ],
             &["value"],
             &["keyspace", "rdb", "script"],
             &["replication"],

@@ -58,8 +58,10 @@ pub enum Part {
     Tracking,
     /// Changes that are executed and not applied yet. From here on, the parts are the node's own.
     WriteBatches,
-    /// Values that are replaced and not freed yet.
+    /// Values that are replaced and not freed yet, and undo logs.
     Replaced,
+    /// The HyperLogLogs whose estimates are remembered.
+    Sketches,
     /// Messages and invalidations that are applied and not delivered yet.
     ApplyEvents,
     /// The end of the log.
@@ -72,7 +74,7 @@ pub enum Part {
 #[rustfmt::skip]
 const NAMES: [&str; Part::History as usize + 1] = [
     "requests", "transactions", "replies", "scripts", "backlogs", "subscribers", "monitors", "tracking",
-    "drafts", "replaced", "notices", "log", "history",
+    "drafts", "replaced", "sketches", "notices", "log", "history",
 ];
 
 /// See the module's documentation. All atomics here are relaxed: no other data depends on them.
@@ -234,7 +236,11 @@ impl Charge {
         }
     }
 
-    /// The same for a new charge.
+    pub(crate) fn bytes(&self) -> usize {
+        self.bytes
+    }
+
+    /// Returns the charge with `bytes` as its amount.
     pub fn of(mut self, bytes: usize) -> Charge {
         self.set(bytes);
         self

@@ -24,6 +24,8 @@ const MAX_EDIT_BYTES: usize = 64 << 20;
 /// About the memory for a changed key, beside twice its name.
 const KEY_BYTES: usize = 64 + size_of::<Effect>();
 
+const REPLACED: &str = "the node has got a snapshot";
+
 /// Most replicas of one node.
 pub const MAX_REPLICAS: usize = 16;
 
@@ -155,7 +157,7 @@ impl ChangeCapture {
                 match former.as_ref().filter(|former| former.ids.contains(&open.id)) {
                     Some(former) => open.add(former),
                     // Another state machine has replaced the one that followed it.
-                    None if open.pin.is_some() => open.fault = Some("the node has got a snapshot"),
+                    None if open.pin.is_some() => open.fault = Some(REPLACED),
                     None => {}
                 }
                 replaced.push((open.pin.replace(pin.again()), Arc::clone(&open.published)));
@@ -166,6 +168,20 @@ impl ChangeCapture {
         });
         replaced.iter().for_each(|(_, published)| published.notify_one());
         next
+    }
+
+    /// Ends the listeners that follow the present state, so that their pins do not keep it.
+    pub(crate) fn end_followers(&self) {
+        let pins: Vec<_> = self.listeners.lock(|all| {
+            let followers = all.iter_mut().filter(|open| open.pin.is_some());
+            followers
+                .map(|open| {
+                    open.fault.get_or_insert(REPLACED);
+                    (open.pin.take(), Arc::clone(&open.published))
+                })
+                .collect()
+        });
+        pins.iter().for_each(|(_, published)| published.notify_one());
     }
 
     /// While the export does not catch up: the slots whose writers are to wait, and how long.

@@ -18,6 +18,7 @@
 
 pub use super::item::{Datum, Item};
 
+use std::ops::Bound;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 
@@ -31,6 +32,7 @@ use super::departed::Departed;
 use super::hashes::Hashes;
 use super::horizon::{Horizon, Pins, Reach};
 use super::removals::Removals;
+use super::reserved::{RESERVED, RESERVED_DATABASE};
 use super::sessions::SessionRecord;
 use super::summary::Summary;
 use super::versions::Versions;
@@ -77,6 +79,8 @@ pub(crate) struct Contents {
     pub(crate) is_shard: AtomicBool,
     /// The same for a revision that has a source. It is cleared after one without.
     pub(crate) may_have_source: AtomicBool,
+    /// It lacks the keys of clients, see [`Contents::vacated`].
+    pub(super) is_vacated: bool,
 }
 
 impl Contents {
@@ -103,7 +107,27 @@ impl Contents {
             summary: PerThread::default(),
             is_shard: AtomicBool::new(false),
             may_have_source: AtomicBool::new(false),
+            is_vacated: false,
         }
+    }
+
+    /// Returns the published state without the keys of clients. Users, settings and counts stay.
+    /// Called by the writer.
+    pub(crate) fn vacated(&self) -> Contents {
+        let summary = *self.summary();
+        let vacated = Contents {
+            is_shard: self.is_shard.load(Ordering::Relaxed).into(),
+            may_have_source: self.may_have_source.load(Ordering::Relaxed).into(),
+            is_vacated: true,
+            ..Contents::new()
+        };
+        let at = summary.applied_index;
+        self.database(RESERVED_DATABASE).visit(Bound::Included(RESERVED), at, |key, revision, value| {
+            key.starts_with(RESERVED) && vacated.database(RESERVED_DATABASE).load(key, revision, value)
+        });
+        vacated.clock.insert(0, at, Some(summary.time));
+        vacated.publish(summary);
+        vacated
     }
 
     pub(crate) fn database(&self, database: u8) -> &Database {

@@ -35,7 +35,8 @@ use super::page::{Held, HeldValue, Version};
 use super::past::Past;
 use super::preserved::Preserved;
 use super::recent::{Moved, Recent};
-use super::table::{PREFETCH_KEYS, Table};
+use super::table::{PREFETCH_KEYS, Table, TableCursor};
+use crate::value::Mover;
 
 /// Other fibers of the worker get their turn after so many keys. Many of those that a removal of
 /// all keys has left in memory may lie between two others.
@@ -375,7 +376,7 @@ impl Database {
     /// The same for all keys in the order of their hashes, which needs no lookups.
     ///
     /// If it `is_last` use of a long pin, no value is preserved for the keys that it has visited.
-    /// [`Database::end_pass`] must follow before the pin is dropped.
+    /// [`Database::end_pass`] must follow before the pin ends.
     pub(crate) fn visit_stored(
         &self,
         at: u64,
@@ -423,8 +424,9 @@ impl Database {
         next
     }
 
-    pub(crate) fn end_pass(&self) {
-        self.pass.lock(|pass| *pass = None);
+    /// Forgets the progress of a pin of `revision`, so that it does not apply to another one.
+    pub(crate) fn end_pass(&self, revision: u64) {
+        self.pass.lock(|pass| pass.take_if(|pass| pass.revision == revision));
     }
 
     /// Sets what a key holds since a revision, or marks it as removed. `share` computes the share
@@ -710,6 +712,40 @@ impl Database {
             page.push(hash >> UNUSED_BITS, || exists.then(|| Box::<[u8]>::from(key).into()))
         });
         page.finish()
+    }
+}
+
+/// How far defragmentation has come in a database. An index has the lower bound of its next block.
+pub(super) enum MoveCursor {
+    Table(TableCursor),
+    Deadlines(Vec<u8>),
+    Names(Vec<u8>),
+}
+
+impl Default for MoveCursor {
+    fn default() -> MoveCursor {
+        MoveCursor::Table(TableCursor::default())
+    }
+}
+
+/// Defragmentation.
+impl Database {
+    /// Moves some of the chosen blocks. Returns whether the database has more.
+    pub(super) fn relocate(&self, cursor: &mut MoveCursor, mover: &mut Mover<'_>) -> bool {
+        let (has_more, next) = match cursor {
+            MoveCursor::Table(from) => (self.newest.relocate(from, mover), MoveCursor::Deadlines(Vec::new())),
+            MoveCursor::Deadlines(from) => {
+                let entries = self.volatile.lock(|entries| Arc::clone(entries));
+                (entries.relocate(from, mover), MoveCursor::Names(Vec::new()))
+            }
+            MoveCursor::Names(from) => {
+                return self.names.peek().is_some_and(|keys| keys.relocate(from, mover));
+            }
+        };
+        if !has_more {
+            *cursor = next;
+        }
+        true
     }
 }
 

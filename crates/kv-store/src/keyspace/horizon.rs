@@ -114,6 +114,11 @@ impl Horizon {
         self.long.iter().map(|(revision, _)| *revision).filter(move |it| (since..until).contains(it))
     }
 
+    /// Whether a long pin is older than the revision `published`.
+    pub(crate) fn has_long_pin_before(&self, published: u64) -> bool {
+        self.long_pinned(0, published).next().is_some()
+    }
+
     /// How many long pins a revision has.
     pub(crate) fn long_pins(&self, revision: u64) -> usize {
         self.long.iter().find(|(other, _)| *other == revision).map_or(0, |(_, count)| *count)

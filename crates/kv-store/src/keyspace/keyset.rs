@@ -23,6 +23,7 @@ use kv_protocol::command::codec::put_varint;
 use kv_protocol::command::random;
 use smallvec::SmallVec;
 
+use crate::value::Mover;
 use blocks::Blocks;
 pub(crate) use sorter::Sorter;
 
@@ -147,6 +148,12 @@ impl KeySet {
             let mut keys = Walk::new(block);
             (0..=rank).all(|_| keys.advance()).then_some(keys.key)
         })
+    }
+
+    /// Moves the chosen ones of some blocks from a lower bound on, and advances `from`. Returns
+    /// whether the set has more.
+    pub(super) fn relocate(&self, from: &mut Vec<u8>, mover: &mut Mover<'_>) -> bool {
+        self.blocks.lock(|blocks| blocks.relocate(from, mover))
     }
 
     /// Frees the memory of about `keys` keys. After this the set can only be freed. False at the

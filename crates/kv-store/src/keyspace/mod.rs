@@ -79,6 +79,7 @@ pub(crate) mod stamp;
 // What applied entries report to a node.
 mod apply_event;
 pub mod apply_events;
+pub mod brake;
 pub mod capture;
 pub mod changes;
 pub mod interest;
@@ -88,6 +89,7 @@ pub(crate) mod store;
 
 // Commands and backups.
 
+mod defragmentation;
 pub mod dump;
 pub(crate) mod pending;
 mod subscriber_counts;
@@ -98,6 +100,7 @@ pub use kv_protocol::command::reserved::{self, RESERVED_DATABASE, USERS, is_hidd
 
 pub use change_set::ChangeSet;
 pub use changes::{Compacted, WatchCursor};
+pub use defragmentation::Defragmentation;
 pub use dump::{Dump, Totals};
 pub use item::Item;
 pub use pending::Pending;

@@ -106,6 +106,12 @@ impl Names {
         std::mem::replace(state, State::Absent)
     }
 
+    /// Returns the index if it is there, without counting as its reader.
+    pub(super) fn peek(&self) -> Option<Arc<KeySet>> {
+        self.state
+            .lock(|state| if let State::Built { keys, .. } = state { Some(Arc::clone(keys)) } else { None })
+    }
+
     /// Returns the index if it is there. It has all keys of the revisions that are pinned now.
     fn built(&self) -> Option<Arc<KeySet>> {
         self.state.lock(|state| {

@@ -21,7 +21,7 @@ use bytes::Bytes;
 use fiber_runtime::cache::prefetch;
 
 use super::item::{Datum, Item};
-use crate::value::{Collection, Kind, Outline, Value};
+use crate::value::{Collection, Kind, Mover, Outline, Progress, Value};
 
 /// A page with more records is divided.
 const MAX_RECORDS: usize = 48;
@@ -487,6 +487,47 @@ impl Page {
         self.heads.shrink_to(self.heads.len() + self.heads.len() / 8);
         self.bodies.shrink_to(self.bodies.len() + self.bodies.len() / 16);
         self.large.shrink_to(self.large.len() + self.large.len() / 8);
+    }
+}
+
+/// How far defragmentation has come in a page.
+#[derive(Default)]
+pub(super) struct PageCursor {
+    /// The next large record.
+    index: usize,
+    progress: Progress,
+    /// Whether a block of that record has moved.
+    has_moved: bool,
+}
+
+/// Defragmentation.
+impl Page {
+    /// Moves chosen blocks of the page and its values. Returns whether it needs another step.
+    pub(super) fn relocate(&mut self, cursor: &mut PageCursor, mover: &mut Mover<'_>) -> bool {
+        while let Some(large) = self.large.get_mut(cursor.index) {
+            let hits = mover.moves.hits;
+            if mover.takes(&large.key[..]) {
+                large.key = large.key.clone();
+            }
+            if let Some(datum) = &mut large.datum {
+                datum.item.value.relocate(&mut cursor.progress, mover);
+            }
+            cursor.has_moved |= mover.moves.hits > hits;
+            let is_paused = cursor.progress.end_step();
+            if !is_paused {
+                mover.moves.count_keys(1, std::mem::take(&mut cursor.has_moved));
+                cursor.index += 1;
+            }
+            if mover.is_spent() {
+                return true;
+            }
+        }
+        mover.list(&mut self.heads);
+        mover.list(&mut self.large);
+        let hits = mover.moves.hits;
+        mover.list(&mut self.bodies);
+        mover.moves.count_keys(self.heads.len() - self.large.len(), mover.moves.hits > hits);
+        false
     }
 }
 

@@ -5,12 +5,12 @@ use std::ops::Bound;
 use std::sync::Arc;
 
 use bytes::Bytes;
+use kv_protocol::command::program::DATABASES;
 use kv_protocol::command::read::{MAX_SCAN_BYTES, MAX_SCAN_KEYS};
 use kv_protocol::command::{Read, ReadOutcome, ScanPage};
 use kv_protocol::slots::{Slots, slot};
 
 use super::contents::Contents;
-use super::database::Database;
 use super::horizon::Reach;
 use super::item::Item;
 use super::page::HeldValue;
@@ -203,14 +203,8 @@ impl Pin {
         is_last: bool,
         visit: impl FnMut(&[u8], u64, HeldValue<'_>) -> bool,
     ) {
-        struct Pass<'a>(&'a Database);
-        impl Drop for Pass<'_> {
-            fn drop(&mut self) {
-                self.0.end_pass();
-            }
-        }
-        let pass = Pass(self.contents.database(database));
-        pass.0.visit_stored(self.revision, is_last && self.reach == Reach::Long, visit);
+        let is_last = is_last && self.reach == Reach::Long;
+        self.contents.database(database).visit_stored(self.revision, is_last, visit);
     }
 
     /// Sessions after `after` at this revision, until `count` of them are gathered.
@@ -227,6 +221,9 @@ impl Pin {
 
 impl Drop for Pin {
     fn drop(&mut self) {
+        if self.reach == Reach::Long {
+            (0..DATABASES).for_each(|database| self.contents.database(database).end_pass(self.revision));
+        }
         self.contents.pins.lock(self.slot, |pins| pins.remove(self.revision, self.reach));
     }
 }

@@ -7,6 +7,7 @@ use kv_protocol::command::{Read, ReadOutcome};
 use kv_protocol::slots::Routes;
 
 use super::apply_events::ApplyEvents;
+use super::brake::Brake;
 use super::capture::ChangeCapture;
 use super::changes::Changes;
 use super::contents::Contents;
@@ -24,6 +25,7 @@ use crate::per_thread::PerThread;
 pub struct Store {
     current: Arc<PerThread<Arc<Contents>>>,
     pub budget: Arc<Budget>,
+    pub brake: Arc<Brake>,
     changes: Arc<Changes>,
     pub apply_events: Arc<ApplyEvents>,
     pub receipts: Arc<Receipts>,
@@ -44,6 +46,7 @@ impl Store {
             changes: Arc::new(Changes::new(&budget)),
             apply_events: Arc::new(ApplyEvents::new(&budget)),
             receipts: Arc::new(Receipts::new(clock)),
+            brake: Arc::default(),
             capture: Arc::default(),
             offers: Arc::default(),
             routes: Arc::default(),
@@ -67,9 +70,16 @@ impl Store {
 
     /// The state as it is now. It stays the same state, though not the same revision, until the
     /// state machine is restored from a snapshot; so take one per batch of reads and do not keep
-    /// it.
+    /// it. A node reads the keys of clients through [`Store::keys`].
     pub fn view(&self) -> View {
         View { contents: self.current.get() }
+    }
+
+    /// As [`Store::view`]. `None` while a node installs a snapshot: it has then freed the keys of
+    /// clients, and a view has only the counts and the [reserved](super::reserved) keys.
+    #[inline]
+    pub fn keys(&self) -> Option<View> {
+        Some(self.view()).filter(|view| !view.contents.is_vacated)
     }
 
     /// The latest changes, for watches.

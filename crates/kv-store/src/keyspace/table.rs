@@ -16,9 +16,9 @@ use fiber_runtime::cache::prefetch;
 use fiber_runtime::sync::Spin;
 use kv_protocol::command::random;
 
-use super::page::{Held, Near, Page, Record, insert_tightly};
+use super::page::{Held, Near, Page, PageCursor, Record, insert_tightly};
 use crate::tunable::Tunable;
-use crate::value::Shared;
+use crate::value::{Mover, Shared};
 
 const SHARD_BITS: u32 = 8;
 const SORT_KEY_BITS: u32 = 48;
@@ -281,6 +281,40 @@ impl Table {
             }
             from = 0;
         }
+    }
+}
+
+/// How far defragmentation has come in a table.
+#[derive(Default)]
+pub(super) struct TableCursor {
+    shard: usize,
+    sort_key: u64,
+    page: PageCursor,
+}
+
+/// Defragmentation.
+impl Table {
+    /// Moves chosen blocks of the next page. Returns whether the table has more.
+    pub(super) fn relocate(&self, cursor: &mut TableCursor, mover: &mut Mover<'_>) -> bool {
+        if self.len() == 0 {
+            return false;
+        }
+        let next = self.shards[cursor.shard].lock(|shard| {
+            let index = (!shard.is_empty()).then(|| page_index(shard, cursor.sort_key))?;
+            let page = mover.unshared(&mut shard[index].1, std::mem::take);
+            let is_paused = page.is_some_and(|page| page.relocate(&mut cursor.page, mover));
+            if is_paused {
+                return Some(cursor.sort_key);
+            }
+            cursor.page = PageCursor::default();
+            if index + 1 == shard.len() {
+                mover.list(shard);
+            }
+            shard.get(index + 1).map(|(first, _)| *first)
+        });
+        cursor.sort_key = next.unwrap_or(0);
+        cursor.shard += usize::from(next.is_none());
+        cursor.shard < self.shards.len()
     }
 }
 

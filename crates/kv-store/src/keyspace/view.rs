@@ -47,6 +47,11 @@ impl View {
         self.contents.horizon().revision < self.published()
     }
 
+    /// Whether a snapshot, a backup or another long walk keeps replaced values in memory.
+    pub fn has_long_pin(&self) -> bool {
+        self.contents.horizon().has_long_pin_before(self.published())
+    }
+
     /// The memory of the keys and values, see [`footprint`](super::footprint).
     pub fn memory_bytes(&self) -> u64 {
         self.contents.memory_bytes.load(Ordering::Relaxed)

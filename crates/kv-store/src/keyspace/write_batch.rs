@@ -101,6 +101,8 @@ pub struct Bounds {
     pub reply_bytes: usize,
     /// `max_memory`; 0 is no limit.
     pub memory_bytes: u64,
+    /// What the container of the node leaves for the data and the changes of one entry.
+    pub container_bytes: u64,
 }
 
 impl Bounds {
@@ -111,6 +113,7 @@ impl Bounds {
         effect_bytes: usize::MAX,
         reply_bytes: 2 * MAX_REPLY_BYTES,
         memory_bytes: 0,
+        container_bytes: u64::MAX,
     };
 }
 

@@ -52,7 +52,6 @@ impl Garbage {
     }
 
     /// Versions in all queues.
-    #[cfg(test)]
     pub(super) fn len(&self) -> usize {
         self.values.len() + self.versions.len() + self.held.len()
     }

@@ -35,6 +35,7 @@ use std::collections::BTreeSet;
 use std::io;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
+use std::time::Duration;
 
 use bytes::Bytes;
 use kv_protocol::command::codec::DecodeError;
@@ -55,10 +56,14 @@ use crate::keyspace::deadlines::Deadlines;
 use crate::keyspace::sessions::SessionTable;
 use crate::keyspace::{Pin, Store};
 use crate::pace::{self, Work};
+use crate::tunable::Tunable;
 use entries::Unstored;
 use garbage::Garbage;
 use shard::Shard;
 use sweeps::Sweeps;
+
+/// A state with at most this much memory stays readable while a snapshot is installed.
+const MAX_KEPT_BYTES: Tunable = Tunable::new(16 << 20, &[0, 0, 16 << 20]);
 
 /// The key-value state machine. Owns the state; readers share it through [`KvMachine::store`].
 ///
@@ -208,6 +213,17 @@ impl KvMachine {
         store.apply_events.publish(self.index, &mut vec![(self.index, ApplyEvent::Gap)]);
     }
 
+    /// In a node, frees a large state before a snapshot replaces it, so that the two are never in
+    /// memory together. If the snapshot cannot be loaded, the node stops.
+    fn vacate(&mut self) {
+        let is_in_node = self.store.clock.is_some();
+        if is_in_node && self.store.view().memory_bytes() > MAX_KEPT_BYTES.get() as u64 {
+            self.store.replace(Arc::new(self.contents.vacated()));
+            self.store.capture.end_followers();
+            *self = KvMachine { store: self.store.clone(), ..KvMachine::create(None, self.execute) };
+        }
+    }
+
     /// The read side. Stays valid across restores.
     pub fn store(&self) -> Store {
         self.store.clone()
@@ -257,6 +273,10 @@ impl StateMachine for KvMachine {
         self.publish(index);
     }
 
+    fn upkeep(&mut self) -> Option<Duration> {
+        self.free_leftovers()
+    }
+
     fn freeze(&mut self) -> Box<dyn FrozenState> {
         self.store_entries();
         self.replay_bytes = 0;
@@ -266,6 +286,7 @@ impl StateMachine for KvMachine {
     fn restore(&mut self, source: &mut dyn io::Read) -> io::Result<()> {
         #[cfg(any(test, feature = "sim"))]
         let source = &mut pace::Paced::new(source);
+        self.vacate();
         self.restore_from(source).map_err(|error| io::Error::new(io::ErrorKind::InvalidData, error))
     }
 }

@@ -2,6 +2,7 @@
 //! versions that they have replaced.
 
 use std::sync::atomic::Ordering;
+use std::time::Duration;
 
 use kv_protocol::command::DatabaseCounts;
 use kv_protocol::command::program::DATABASES;
@@ -10,8 +11,19 @@ use xxhash_rust::xxh3::xxh3_64_with_seed;
 use super::garbage::Version;
 use super::{KvMachine, Totals};
 use crate::keyspace::Summary;
+use crate::keyspace::brake::Braked;
 use crate::keyspace::horizon::Horizon;
 use crate::keyspace::reserved::{RESERVED_DATABASE, SOURCE};
+use crate::tunable::Tunable;
+
+/// Replaced values and marks of removed keys with less memory wait for the next entries.
+const MAX_LEFTOVER_BYTES: Tunable = Tunable::new(1 << 20, &[4 << 10, 1 << 20]);
+
+/// The versions that one step without an entry frees, the pause after it, and the pause while a
+/// reader needs them all.
+const LEFTOVER_STEP: usize = 1024;
+const STEP_PAUSE: Duration = Duration::from_millis(2);
+const PINNED_PAUSE: Duration = Duration::from_millis(50);
 
 impl KvMachine {
     /// Shows readers everything applied so far; `index` is the last applied entry, whatever
@@ -55,6 +67,26 @@ impl KvMachine {
         self.contents.note_sweep(self.sweeps.first());
         self.garbage.collect(&self.contents, &horizon, records);
         self.replaced.set(self.replaced_bytes() as usize);
+        if self.store.brake.holds(Braked::Apply) {
+            self.store.brake.wait_in_apply(allocated);
+        }
+    }
+
+    /// Frees some of the versions that a long pin has left, or has passed. Returns when to go on.
+    pub(super) fn free_leftovers(&mut self) -> Option<Duration> {
+        let leftover_bytes = |this: &KvMachine| {
+            this.replaced.bytes() + this.garbage.len() * DatabaseCounts::KEY_BYTES as usize
+        };
+        let before = leftover_bytes(self);
+        if before <= MAX_LEFTOVER_BYTES.get() || !self.unstored.is_empty() {
+            return None;
+        }
+        let horizon = self.contents.advance_horizon();
+        (0..DATABASES).for_each(|database| self.settle(database, &horizon));
+        self.sweeps.run(&self.contents, &horizon, 0);
+        self.garbage.collect(&self.contents, &horizon, LEFTOVER_STEP);
+        self.replaced.set(self.replaced_bytes() as usize);
+        Some(if leftover_bytes(self) < before { STEP_PAUSE } else { PINNED_PAUSE })
     }
 
     /// Shows readers whether they must look for the record of a source.

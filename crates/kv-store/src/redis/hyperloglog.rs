@@ -13,6 +13,7 @@ use smallvec::SmallVec;
 use super::spec::*;
 use super::strings::patch;
 use super::{Reply, Result, Words, WriteBatch, flag, long_string, put, string};
+use crate::gauge::{Amount, SKETCHES};
 use crate::value::Value;
 use sketch::{DENSE_BYTES, HEADER_BYTES, Histogram, INDEX_BITS, REGISTERS, Register};
 
@@ -40,6 +41,7 @@ thread_local! {
     /// The last sketch that was counted and its estimate, by the hash of its key.
     static ESTIMATES: RefCell<[(Vec<u8>, i64); REMEMBERED]> =
         const { RefCell::new([const { (Vec::new(), 0) }; REMEMBERED]) };
+    static COUNTED: RefCell<Amount> = const { RefCell::new(SKETCHES.amount()) };
 }
 
 /// Returns the sketch of a key and its deadline.
@@ -129,6 +131,8 @@ fn count(batch: &WriteBatch<'_>, words: Words<'_>) -> Result {
         if value.len() <= DENSE_BYTES {
             *last = value.to_vec();
             *count = new;
+            let bytes = estimates.iter().map(|(sketch, _)| sketch.len()).sum();
+            COUNTED.with_borrow_mut(|counted| counted.set(bytes));
         }
         Ok(Reply::Integer(new))
     })

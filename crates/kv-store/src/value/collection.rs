@@ -12,7 +12,7 @@ use super::journal::{Bookmark, Writer};
 use super::large::{self, Additions, Large, Totals};
 use super::packed::{Outline, Packed, Span};
 use super::record::{self, Record, Records};
-use super::{Kind, Pace};
+use super::{Kind, Mover, Pace, Progress};
 
 /// Most records that a walk in descending order looks up at a time.
 const BACKWARD_STEP: usize = 64;
@@ -586,6 +586,24 @@ impl Collection {
             (Some(bookmark), _) => self.form = Form::Bookmark(Shared::new(bookmark)),
             (None, Form::Writer(writer)) => self.form = Form::Large(writer.large.clone()),
             (None, _) => {}
+        }
+    }
+}
+
+/// Defragmentation.
+impl Collection {
+    /// See [`Value::relocate`](super::Value::relocate).
+    pub(super) fn relocate(&mut self, progress: &mut Progress, mover: &mut Mover<'_>) {
+        if let Form::Bookmark(bookmark) = &self.form
+            && let Some(large) = bookmark.replacement(mover)
+        {
+            self.form = Form::Large(large);
+        }
+        match &mut self.form {
+            Form::Packed(packed) => Packed::relocate(packed, mover),
+            Form::Large(large) => Large::relocate(large, progress, mover),
+            Form::Bookmark(bookmark) => bookmark.relocate(progress, mover),
+            Form::Writer(_) => unreachable!("the store holds clones, and no clone is a writer"),
         }
     }
 }

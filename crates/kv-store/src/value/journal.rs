@@ -22,7 +22,9 @@ use kv_protocol::command::edit::Edit;
 
 use super::allocation::Shared;
 use super::large::{Found, Large, Totals};
+use super::{Mover, Progress};
 use crate::contain::uncontained;
+use crate::gauge::{Amount, UNDO_LOGS};
 use crate::tunable::Tunable;
 
 /// A collection with less memory gets no journal: its paths are short, and in the cache.
@@ -54,6 +56,8 @@ struct Journal {
     segments: VecDeque<Segment>,
     /// The weight of all edits so far.
     weight: usize,
+    /// The weight of the segments, which is about their memory.
+    counted: Amount,
     was_undone: bool,
 }
 
@@ -62,6 +66,8 @@ const CLOSED: u64 = u64::MAX;
 /// The edits from one version on, until the next segment.
 struct Segment {
     version: u64,
+    /// [`Journal::weight`] before its first edit.
+    first_weight: usize,
     /// The highest [`Journal::weight`] while this is the first segment.
     max_weight: usize,
     bookmarks: usize,
@@ -105,6 +111,7 @@ impl Bookmark {
             version: 0,
             segments: VecDeque::new(),
             weight: 0,
+            counted: UNDO_LOGS.amount(),
             was_undone: false,
         };
         journal.add_bookmark(large);
@@ -153,6 +160,31 @@ impl Bookmark {
     }
 }
 
+/// Defragmentation.
+impl Bookmark {
+    /// Returns trees to store in its place, if it would keep blocks from being freed: those of its
+    /// journal, or the nodes that it has lent to a reader.
+    pub(super) fn replacement(&self, mover: &mut Mover<'_>) -> Option<Shared<Large>> {
+        let large = self.own.get().cloned().or_else(|| {
+            self.journal.lock(|journal| {
+                let is_chosen = mover.takes_around(self)
+                    || mover.takes_around(journal)
+                    || mover.takes_around(&journal.segments[0]);
+                (is_chosen && journal.version == self.version).then(|| journal.newest())
+            })
+        })?;
+        // The store has counted these totals, and undoing may have led to another shape.
+        (large.totals() == self.totals).then_some(large)
+    }
+
+    /// Moves blocks of the newest version, from which all other versions are made.
+    pub(super) fn relocate(&self, progress: &mut Progress, mover: &mut Mover<'_>) {
+        self.journal.lock(|journal| {
+            Large::relocate(journal.newest.as_mut().expect("an edit holds the lock"), progress, mover);
+        });
+    }
+}
+
 /// Returns the version before the edits whose inverses are `undo`.
 #[cold]
 fn undone(newest: Shared<Large>, undo: &[u8]) -> Large {
@@ -180,6 +212,7 @@ impl Drop for Bookmark {
             let position = journal.position_of(self.version);
             journal.segments[position].bookmarks -= 1;
             while journal.segments.pop_front_if(|first| first.bookmarks == 0).is_some() {}
+            journal.count();
         });
     }
 }
@@ -283,8 +316,19 @@ impl Journal {
         let max_weight = self.weight + MAX_WEIGHT.get().min((newest.memory_bytes() / 2).max(16 << 10));
         match self.segments.back_mut().filter(|last| last.version == version) {
             Some(last) => last.bookmarks += 1,
-            None => self.segments.push_back(Segment { version, max_weight, bookmarks: 1, undo: Vec::new() }),
+            None => self.segments.push_back(Segment {
+                version,
+                first_weight: self.weight,
+                max_weight,
+                bookmarks: 1,
+                undo: Vec::new(),
+            }),
         }
+        self.count();
+    }
+
+    fn count(&mut self) {
+        self.counted.set(self.segments.front().map_or(0, |first| self.weight - first.first_weight));
     }
 
     /// Returns the inverses of the edits after a version.

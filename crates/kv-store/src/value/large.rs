@@ -21,10 +21,10 @@ use kv_protocol::command::position;
 use smallvec::SmallVec;
 use xxhash_rust::xxh3::xxh3_64_with_seed;
 
-use super::Kind;
-use super::allocation::{SHARED_BYTES, allocation_bytes};
+use super::allocation::{SHARED_BYTES, Shared, allocation_bytes};
 use super::record::{self, Record};
 use super::tree::{Position, Tree};
+use super::{Kind, Mover, Progress};
 use crate::checksum::checksum;
 pub(super) use bulk::Additions;
 use expiry::Expiry;
@@ -86,6 +86,27 @@ impl Found {
 
     pub(super) fn is_at_long_record(&self) -> bool {
         self.position.is_at_long_record
+    }
+}
+
+/// Defragmentation.
+impl Large {
+    /// Replaces `this` by a version in which the chosen blocks of the next records have moved.
+    pub(super) fn relocate(this: &mut Shared<Large>, progress: &mut Progress, mover: &mut Mover<'_>) {
+        if mover.has_long_pin && !this.is_unique() {
+            return;
+        }
+        let by_hash = this.by_hash.relocated(progress, mover);
+        let ordered = this.ordered.relocated(progress, mover);
+        let expiry = this.expiry.as_ref().and_then(|expiry| expiry.relocated(progress, mover));
+        if by_hash.is_some() || ordered.is_some() || expiry.is_some() || mover.takes::<Large>(this) {
+            *this = Shared::new(Large {
+                by_hash: by_hash.unwrap_or_else(|| this.by_hash.clone()),
+                ordered: ordered.unwrap_or_else(|| this.ordered.clone()),
+                expiry: expiry.or_else(|| this.expiry.clone()),
+                ..**this
+            });
+        }
     }
 }
 

@@ -22,6 +22,7 @@ mod collection;
 mod editor;
 mod journal;
 mod large;
+mod mover;
 mod pace;
 mod packed;
 mod pieces;
@@ -41,6 +42,8 @@ pub(crate) use allocation::{Shared, allocation_bytes};
 pub use builder::Builder;
 pub use collection::Collection;
 pub use editor::Editor;
+pub use mover::Moves;
+pub(crate) use mover::{Mover, Progress};
 pub use pace::Pace;
 pub(crate) use packed::{MAX_UNINDEXED_BYTES, Outline};
 pub(crate) use pieces::{patches, put_patch, with_patches};
@@ -114,6 +117,18 @@ impl Value {
     pub(crate) fn rest(&mut self) {
         if let Value::Collection(collection) = self {
             collection.rest();
+        }
+    }
+
+    /// Moves the chosen blocks of the value, or of its next records.
+    pub(crate) fn relocate(&mut self, progress: &mut Progress, mover: &mut Mover<'_>) {
+        match self {
+            Value::String(value) => {
+                if mover.takes(&value[..]) {
+                    *value = Bytes::copy_from_slice(value);
+                }
+            }
+            Value::Collection(collection) => collection.relocate(progress, mover),
         }
     }
 

@@ -10,7 +10,7 @@ use std::ops::Range;
 
 use super::allocation::{SHARED_BYTES, Shared, allocation_bytes};
 use super::record::{self, Record, Records};
-use super::{Kind, parse_integer};
+use super::{Kind, Mover, parse_integer};
 use index::Index;
 pub(super) use index::Span;
 
@@ -65,6 +65,20 @@ impl Outline {
     /// Whether a field has a deadline.
     pub(crate) fn expires(self) -> bool {
         self.0 & Outline::EXPIRES != 0
+    }
+}
+
+/// Defragmentation.
+impl Packed {
+    pub(super) fn relocate(this: &mut Shared<Packed>, mover: &mut Mover<'_>) {
+        let take = |old: &mut Packed| Packed {
+            bytes: std::mem::take(&mut old.bytes),
+            index: old.index.take(),
+            ..*old
+        };
+        let Some(packed) = mover.unshared(this, take) else { return };
+        mover.list(&mut packed.bytes);
+        packed.index.iter_mut().for_each(|index| index.relocate(mover));
     }
 }
 

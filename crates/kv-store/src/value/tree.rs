@@ -22,6 +22,7 @@ use std::ops::Range;
 
 use super::reclaimer::{self, MAX_INLINE_BYTES};
 use super::record::{Record, Records};
+use super::{Mover, Progress};
 pub(super) use bulk::Leaves;
 use leaf::{LEAF_BYTES, Leaf, Splice};
 use node::{Body, Edited, Node};
@@ -69,6 +70,12 @@ impl Tree {
     pub(super) fn frees_much(&self) -> bool {
         let Some(root) = &self.root else { return false };
         root.memory_bytes > MAX_INLINE_BYTES && root.unshared_bytes(MAX_INLINE_BYTES) > MAX_INLINE_BYTES
+    }
+
+    /// Returns a tree of the same shape, in which the chosen nodes above the next records are
+    /// copies. `None` if no node is chosen.
+    pub(super) fn relocated(&self, progress: &mut Progress, mover: &mut Mover<'_>) -> Option<Tree> {
+        Some(Tree { root: Some(self.root.as_ref()?.relocated(progress, mover)?) })
     }
 
     pub(super) fn find(&self, field: &[u8]) -> Position {

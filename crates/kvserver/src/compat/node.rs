@@ -3,7 +3,6 @@
 pub use crate::daemon::{Node, Options, stop_signals};
 pub use crate::error::NodeError;
 pub use crate::members::{Occasion, RecoverError, Survivor, VOTE_FLAG};
-pub use crate::runtime::release_memory_with;
 
 use std::collections::BTreeMap;
 use std::sync::Arc;

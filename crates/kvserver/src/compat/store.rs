@@ -223,6 +223,10 @@ impl StateMachine for KvMachine {
         self.0.replay_bytes()
     }
 
+    fn upkeep(&mut self) -> Option<std::time::Duration> {
+        self.0.upkeep()
+    }
+
     fn freeze(&mut self) -> Box<dyn FrozenState> {
         self.0.freeze()
     }

@@ -32,6 +32,7 @@ pub(super) fn group_config(config: &conf::Config, id: NodeId, options: Options) 
             effect_bytes: 2 * settings.max_command_bytes + EFFECT_OVERHEAD,
             reply_bytes: settings.max_client_backlog_bytes,
             memory_bytes: settings.max_memory as u64,
+            container_bytes: super::sizing::room_for_data(settings),
         },
         prefers_lease: settings.read_mode == LeaseUse::Always,
         election_timeout: settings.election_ms,

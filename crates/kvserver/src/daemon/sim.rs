@@ -117,6 +117,11 @@ pub fn has_old_pin(node: &Node) -> bool {
     node.group.store.view().has_old_pin()
 }
 
+/// False while a node installs a snapshot, for which it has freed the keys of clients.
+pub fn has_keys(node: &Node) -> bool {
+    node.group.store.keys().is_some()
+}
+
 /// Returns the names of the objects in a directory.
 pub fn list_objects(directory: &Path) -> Vec<String> {
     let objects = Bucket::open(&Location::Directory(directory.to_owned())).and_then(|it| it.list(""));

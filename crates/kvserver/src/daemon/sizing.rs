@@ -1,12 +1,13 @@
 //! The formula of `docs/sizing.md`, by which a node in a container chooses its limits:
 //!
 //! ```text
-//!   memory = 2 × max_memory + memory_budget + 72 MiB
+//!   memory = 1.5 × max_memory + memory_budget + 72 MiB
 //! ```
 
 use kv_store::budget::default_limit;
 
 use crate::conf::Settings;
+use crate::metrics::process::container_memory_bytes;
 
 /// What the program, its tables of fixed size and the allocator take.
 const BASE_BYTES: usize = 72 << 20;
@@ -23,7 +24,7 @@ pub(super) fn fit_into_container(settings: &mut Settings, container_bytes: u64) 
     let given = (settings.max_memory, settings.memory_budget);
     // In a small container the data still gets an eighth, at the cost of the budget.
     let least_data = memory.div_ceil(8);
-    let left_by = |data: usize| memory.saturating_sub(2 * data + BASE_BYTES);
+    let left_by = |data: usize| memory.saturating_sub(peak_bytes(data) + BASE_BYTES);
     // A given `max_memory` that leaves no usable budget only gets the warning below.
     let is_usable = settings.max_memory > 0 && left_by(settings.max_memory) >= 4 * MIN_BUDGET_BYTES;
     let data = if is_usable { settings.max_memory } else { least_data };
@@ -47,8 +48,25 @@ pub(super) fn fit_into_container(settings: &mut Settings, container_bytes: u64) 
     }
 }
 
+/// The node's share of its container's memory; `None` without a limit.
+pub(super) fn container_share(settings: &Settings) -> Option<u64> {
+    let percent = settings.container_memory_percent as u64;
+    container_memory_bytes().filter(|_| percent > 0).map(|bytes| bytes * percent / 100)
+}
+
+/// What the container leaves beside the budget and the base.
+pub(super) fn room_for_data(settings: &Settings) -> u64 {
+    let others = budget_bytes(settings, settings.max_memory) + BASE_BYTES;
+    container_share(settings).map_or(u64::MAX, |bytes| bytes.saturating_sub(others as u64))
+}
+
+/// The data with the values that a snapshot keeps, and with the gaps between values.
+fn peak_bytes(data: usize) -> usize {
+    data + data.div_ceil(2)
+}
+
 fn needed_bytes(settings: &Settings, max_memory: usize) -> usize {
-    2 * max_memory + budget_bytes(settings, max_memory) + BASE_BYTES
+    peak_bytes(max_memory) + budget_bytes(settings, max_memory) + BASE_BYTES
 }
 
 pub(super) fn budget_bytes(settings: &Settings, max_memory: usize) -> usize {
@@ -90,8 +108,8 @@ mod tests {
     #[test]
     fn what_the_conf_file_sets_stays() {
         assert_eq!(limits(1024, "max_memory=900MiB"), (900, 225));
-        assert_eq!(limits(256, "max_memory=64MiB"), (64, 56));
-        assert_eq!(limits(1024, "memory_budget=352MiB"), (300, 352));
+        assert_eq!(limits(256, "max_memory=64MiB"), (64, 88));
+        assert_eq!(limits(1024, "memory_budget=352MiB"), (400, 352));
         assert_eq!(limits(1024, "container_memory_percent=50"), limits(512, ""));
         assert_eq!(limits(1024, "container_memory_percent=0").0, 0);
         assert_eq!(limits(1024, "max_memory=0").0, 0);

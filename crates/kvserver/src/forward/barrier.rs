@@ -104,13 +104,13 @@ impl ReadBarrier {
         } else {
             let leader = self.members.leader_now(status.leader).ok_or(Error::refused(Refusal::NoLeader))?;
             self.catch_up_with(leader, deadline)?;
-            let pin = pin(&self.group.store.view());
+            let pin = pin(&self.group.keys()?);
             // A leader with a lease reads its own state, which must not be older than what was
             // shown here.
             self.await_applied_at(leader, pin.revision(), deadline)?;
             return Ok(pin);
         }
-        Ok(pin(&self.group.store.view()))
+        Ok(pin(&self.group.keys()?))
     }
 
     /// Returns the end of a wait that leaves time for the reply before `deadline`.

@@ -105,7 +105,7 @@ impl PageQuery<'_> {
             Err(error) if needs_other_leader(&error) => Err(error),
             Err(error) => Ok(Err(error)),
             Ok(()) => {
-                let page = self.scanner.group.store.view().scan(self.from, self.limit);
+                let page = self.scanner.group.keys()?.scan(self.from, self.limit);
                 Ok(self.scanner.refuse_in_shard().map(|()| page))
             }
         }

@@ -18,7 +18,7 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use fiber_runtime::sync::channel::RecvTimeoutError;
-use fiber_runtime::{OffloadThread, time};
+use fiber_runtime::time;
 use kv_protocol::command::effect::Effect;
 use kv_protocol::command::events::{EVENTS_SETTING, Events};
 use kv_protocol::command::program::MAX_PROGRAMS;
@@ -83,8 +83,6 @@ struct Executor<'a> {
     pipeline: Option<Pipeline>,
     pipelines: u64,
     room: Room,
-    /// Each thread has its own virtual machine, with its compiled scripts.
-    script_thread: OffloadThread,
     /// Memory for the entry that is being made.
     entry: Vec<u8>,
     /// Memory for [`Output::entries`].
@@ -105,7 +103,6 @@ pub(super) fn run(group: &Group) {
         pipeline: None,
         pipelines: 0,
         room: Room::default(),
-        script_thread: OffloadThread::new("kv-scripts"),
         entry: Vec::new(),
         entries: Packer::default(),
         blocked_clients: BlockedClients::default(),
@@ -162,7 +159,7 @@ impl Executor<'_> {
         let mut pipeline = self.ready_pipeline(jobs[0].head(), version, deadline)?;
         // The log of 0.1.0 has no time.
         let now = if version >= Program::SINCE { group.now(deadline) } else { Ok(0) };
-        let (pin, summary) = group.store.view().pin_with_summary();
+        let (pin, summary) = group.keys()?.pin_with_summary();
         if summary.applied_index >= pipeline.appender.next().index {
             // Another entry has taken the next index.
             return Ok(());
@@ -236,7 +233,7 @@ impl Executor<'_> {
             group.signs.set_executing(true);
             pace::take_time(Work::Execute);
             if needs_lua {
-                runtime::offload_scripts(Some(&self.script_thread), execute)
+                runtime::offload_scripts(Some(&group.script_thread), execute)
             } else {
                 execute()
             }

@@ -11,6 +11,7 @@ use kv_protocol::command::DatabaseCounts;
 use kv_protocol::command::since::TYPES_SINCE;
 use kv_store::keyspace::{Store, Usage};
 
+use super::defragmenter::Defragmenter;
 use super::eviction::{POLICIES, Policy};
 use crate::conf::stored::{Declared, MEMORY_SETTING, POLICY_SETTING};
 
@@ -27,6 +28,7 @@ pub(crate) struct MemoryLimit {
     /// When a write was last refused at the limit.
     refused_at: Spin<Option<Instant>>,
     evicted_keys: AtomicU64,
+    pub(crate) defragmenter: Defragmenter,
     /// Made when a policy of eviction first needs it.
     pub(super) usage: OnceLock<Usage>,
 }
@@ -39,6 +41,7 @@ impl MemoryLimit {
             own_limit: AtomicU64::new(own_limit),
             ceiling: AtomicU64::new(u64::MAX),
             refused_at: Spin::default(),
+            defragmenter: Defragmenter::default(),
             evicted_keys: AtomicU64::new(0),
             usage: OnceLock::new(),
         }

@@ -16,11 +16,13 @@
 //! - `versions`: what all members understand. `memory`: `max_memory`; `eviction`; `budget`.
 //! - `presence`: the blocked clients of all nodes. `load`: the slots that are written most.
 //! - `loading`, `watchdog`: whether this node can serve. `transfer`: a leader that cannot.
-//! - `throttle`: delays writes while a snapshot is late.
+//! - `throttle`: delays writes while a snapshot is late. `defragmenter`: its switch and figures.
 
 mod budget;
 
 mod clock;
+
+mod defragmenter;
 
 mod eviction;
 
@@ -70,10 +72,10 @@ use std::sync::{Arc, OnceLock};
 use std::time::{Duration, Instant};
 
 use fiber_runtime::sync::{Spin, channel};
-use fiber_runtime::{FiberBuilder, time};
+use fiber_runtime::{FiberBuilder, OffloadThread, time};
 use kv_protocol::command::{Error, ReadMode, Refusal};
-use kv_store::budget::{Charge, Part};
-use kv_store::keyspace::{Bounds, Store};
+use kv_store::budget::Charge;
+use kv_store::keyspace::{Bounds, Store, View};
 use kv_store::machine::KvMachine;
 use kv_store::redis::{Needs, Route};
 use raft_core::core::{Membership, NodeId, Role, Term};
@@ -167,9 +169,11 @@ pub(crate) struct Group {
     jobs: channel::Sender<Box<dyn Task>>,
     queue: channel::Receiver<Box<dyn Task>>,
     scripts: Scripts,
+    /// Runs the executor's scripts. It has its own virtual machine, and its own heap.
+    pub(crate) script_thread: OffloadThread,
     pub(crate) memory: MemoryLimit,
     pub(crate) versions: versions::Versions,
-    log_charge: Spin<Charge>,
+    measured: Spin<[Charge; 3]>,
     has_caught_up: AtomicBool,
     pub(crate) load: Load,
     pub(crate) throttle: throttle::Throttle,
@@ -192,7 +196,7 @@ impl Group {
         let replica = Arc::default();
         let group = Arc::new(Group {
             config,
-            log_charge: Spin::new(store.budget.charge(Part::Log)),
+            measured: Spin::new(budget::MEASURED.map(|part| store.budget.charge(part))),
             memory: MemoryLimit::new(store.clone(), config.bounds.memory_bytes, &config.declared),
             versions: versions::Versions::new(config.id, config.application, &replica),
             store,
@@ -207,6 +211,7 @@ impl Group {
             jobs,
             queue,
             scripts,
+            script_thread: OffloadThread::new("kv-scripts"),
             has_caught_up: AtomicBool::new(false),
             load: Load::new(),
             redis_replicas: RedisReplicas::default(),
@@ -248,6 +253,14 @@ impl Group {
     /// Before recovery.
     pub(crate) fn replica(&self) -> &Replica<KvMachine> {
         self.replica.get().expect("a batch is routed here after recovery")
+    }
+
+    /// Returns the applied state, for a read of the keys of clients.
+    ///
+    /// # Errors
+    /// The node installs a snapshot.
+    pub(crate) fn keys(&self) -> Result<View, Error> {
+        self.store.keys().ok_or(Error::refused(Refusal::Starting))
     }
 
     pub(crate) fn id(&self) -> NodeId {

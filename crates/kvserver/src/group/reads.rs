@@ -86,7 +86,7 @@ impl Group {
         now: u64,
         options: RequestOptions,
     ) -> Option<Vec<Answer<Program>>> {
-        let (pin, summary) = self.store.view().pin_with_summary();
+        let (pin, summary) = self.store.keys()?.pin_with_summary();
         let mut write_batch = WriteBatch::for_reads(&pin, &summary, now, self.config.bounds);
         write_batch.set_usage(self.memory.usage.get());
         write_batch.set_budget(&self.store.budget);
@@ -96,8 +96,12 @@ impl Group {
     }
 
     /// Answers the first reads of clerks from the applied state.
-    pub(super) fn read_requests(&self, reads: &[&Read], options: RequestOptions) -> Vec<Answer<Request>> {
-        let view = self.store.view();
+    pub(super) fn read_requests(
+        &self,
+        view: &View,
+        reads: &[&Read],
+        options: RequestOptions,
+    ) -> Vec<Answer<Request>> {
         let reply_bytes = self.store.budget.batch_bytes(options.reply_bytes);
         view.prefetch(reads.iter().copied());
         let mut answers = Vec::with_capacity(reads.len());
@@ -105,7 +109,7 @@ impl Group {
         for read in reads {
             let mut scratch = Scratch::default();
             if let Read::MultiGet { keys } = read
-                && let Err(refusal) = self.admit_values(&view, keys, &mut scratch)
+                && let Err(refusal) = self.admit_values(view, keys, &mut scratch)
             {
                 answers.push(Err(refusal));
                 continue;
@@ -154,7 +158,7 @@ impl Group {
     /// Waits until the applied state is current, and has no expired key that `reads` would meet.
     pub(crate) fn prepare_reads(&self, reads: &[&Read], options: RequestOptions) -> Result<(), Error> {
         self.confirm(options.deadline, options.read_mode)?;
-        let view = self.store.view();
+        let view = self.keys()?;
         if !view.has_deadlines() {
             return Ok(());
         }

@@ -114,7 +114,7 @@ impl Operation for Request {
     ) -> Result<Option<Vec<Answer<Request>>>, Error> {
         let reads = reads(batch);
         group.prepare_reads(&reads, options)?;
-        Ok(Some(group.read_requests(&reads, options)))
+        Ok(Some(group.read_requests(&group.keys()?, &reads, options)))
     }
 
     fn read_applied(
@@ -124,8 +124,9 @@ impl Operation for Request {
         options: RequestOptions,
     ) -> Option<Vec<Answer<Request>>> {
         let reads = reads(batch);
-        let view = group.store.view();
-        (!reads.iter().any(|read| view.has_expiring(read, now))).then(|| group.read_requests(&reads, options))
+        let view = group.store.keys()?;
+        (!reads.iter().any(|read| view.has_expiring(read, now)))
+            .then(|| group.read_requests(&view, &reads, options))
     }
 
     /// A page of keys in ascending order is read from the applied state only.

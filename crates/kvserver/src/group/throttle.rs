@@ -13,6 +13,7 @@ use std::time::{Duration, Instant};
 
 use fiber_runtime::sync::Spin;
 use fiber_runtime::time;
+use kv_store::keyspace::brake::Braked;
 
 use super::{Group, RequestOptions};
 
@@ -102,10 +103,12 @@ impl Throttle {
 }
 
 impl Group {
-    /// Delays a batch of a client that writes, if the rate of the log is limited.
+    /// Delays a batch of a client that writes, if the rate of the log is limited or the
+    /// [brake](kv_store::keyspace::brake) on memory holds.
     #[inline(always)]
     pub(super) fn throttle_write(&self, options: &RequestOptions) {
-        if self.throttle.rate.load(Ordering::Relaxed) != UNLIMITED {
+        if self.throttle.rate.load(Ordering::Relaxed) != UNLIMITED || self.store.brake.holds(Braked::Clients)
+        {
             self.wait_for_throttle(options.origin.start_by(options.deadline), options.deadline);
         }
     }
@@ -119,6 +122,7 @@ impl Group {
         }
         let pause = MAX_PAUSE.min(start_by.saturating_duration_since(now) / DEADLINE_SHARE);
         self.throttle.wait(|| self.replica().log_position(), now + pause);
+        self.store.brake.wait(Braked::Clients, now + pause);
     }
 }
 

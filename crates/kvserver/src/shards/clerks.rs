@@ -188,7 +188,7 @@ impl ClerkRouter {
             return Err(unavailable("not the leader".to_owned()));
         }
         self.group.prepare_reads(&[read], options).map_err(|error| unavailable(error.to_string()))?;
-        let pin = self.group.store.view().pin_one();
+        let pin = self.group.keys().map_err(|error| unavailable(error.to_string()))?.pin_one();
         let slots =
             pin.routes().ok_or_else(|| unavailable("this cluster is no shard".to_owned()))?.own.served();
         let page = pin.page_within(Some(&slots), after.as_ref(), prefix, *limit, *values);

@@ -135,7 +135,7 @@ impl Shards {
     fn clean(&self, number: u64) -> Result<(), String> {
         let deadline = self.deadline();
         let (pin, own) = loop {
-            let pin = self.group.store.view().pin_long();
+            let pin = self.group.keys().map_err(|error| error.to_string())?.pin_long();
             match pin
                 .routes()
                 .map(|routes| routes.own)

@@ -12,7 +12,6 @@ use super::space::Space;
 use super::volume::{Volume, VolumeFile};
 use crate::conf::SyncMode;
 use crate::metrics::{Histogram, Registry};
-use crate::runtime::release_memory;
 
 /// See [`NodeDisk::with_little_memory`].
 const LONG_READ_BYTES: usize = 256 << 10;
@@ -116,7 +115,7 @@ impl DiskFile for NodeFile {
 
     fn read_at(&self, buffer: &mut [u8], offset: u64) -> io::Result<usize> {
         if self.disk.has_little_memory && buffer.len() >= LONG_READ_BYTES && self.is_segment {
-            release_memory();
+            kv_alloc::release();
         }
         DiskFile::read_at(&self.file, buffer, offset)
     }

@@ -122,6 +122,7 @@ impl StatusReporter {
             used_memory: self.group.store.view().memory_bytes(),
             max_memory: self.group.memory.limit(),
             evicts: self.group.memory.evicts(),
+            used_budget: self.group.store.budget.used() as u64,
             usable_memory: process::usable_memory_bytes(),
             disk_free: self.space.free_bytes(),
             disk_total: self.space.total_bytes(),

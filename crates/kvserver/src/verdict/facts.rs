@@ -55,6 +55,8 @@ pub(crate) struct Vitals {
     pub(crate) evicts: bool,
     /// The memory of the machine or the container.
     pub(crate) usable_memory: u64,
+    /// The used part of `memory_budget`.
+    pub(crate) used_budget: u64,
     pub(crate) disk_free: u64,
     pub(crate) disk_total: u64,
     pub(crate) certificate_expiry_ms: Option<u64>,

@@ -180,6 +180,39 @@ fn an_idle_node_returns_the_memory_of_removed_keys() {
     wait_until("the memory is returned", || anonymous_bytes(&node) < before + 40 * MIB);
 }
 
+#[test]
+fn a_node_defragments_what_commands_and_scripts_have_left_unless_that_is_off() {
+    const SCRIPT: &str = "for n = ARGV[1], ARGV[1] + 99 do redis.call('setrange', n, 30000, n) end";
+    for writes_by_script in [false, true] {
+        let settings = format!("{PATIENT}workers=2\nwatch_history_bytes=0\nactivedefrag=off\n");
+        let (fixture, ports) = Fixture::with_listeners(&settings);
+        let node = Guard::start(&mut fixture.kvserver(&["--id", "0"]));
+        fixture.wait_until_served();
+        let mut writer = Writer::connect(ports.resp);
+        for first in (1..5000).step_by(100) {
+            if writes_by_script {
+                cmd("EVAL").arg(SCRIPT).arg(0).arg(first).exec(&mut writer.connection).unwrap();
+            } else {
+                writer.write("SETRANGE N 30000 N", 0, 100).unwrap();
+            }
+        }
+        let (kept, removed): (Vec<u64>, _) = (1..=5000).partition(|key| key % 8 == 0);
+        cmd("DEL").arg(removed).exec(&mut writer.connection).unwrap();
+        let hits = |writer: &mut Writer| {
+            let info: InfoDict = cmd("INFO").arg("stats").query(&mut writer.connection).unwrap();
+            info.get::<u64>("active_defrag_hits").unwrap()
+        };
+        let bound = writer.memory().data * 5 / 4 + 64 * MIB;
+        assert!(anonymous_bytes(&node) > bound && hits(&mut writer) == 0);
+
+        cmd("CONFIG").arg(&["SET", "activedefrag", "yes"]).exec(&mut writer.connection).unwrap();
+        wait_until("the memory is returned", || anonymous_bytes(&node) < bound && hits(&mut writer) > 0);
+        for key in kept {
+            assert_eq!(cmd("GETRANGE").arg(key).arg(30_000).arg(-1).query(&mut writer.connection), Ok(key));
+        }
+    }
+}
+
 /// The bitmaps have more bytes than a node may take, and a few kilobytes in the log.
 #[test]
 fn the_leader_a_restart_and_a_catch_up_stay_within_the_formula() {
@@ -198,7 +231,7 @@ fn the_leader_a_restart_and_a_catch_up_stay_within_the_formula() {
     let check = |id: usize, index: u64| {
         wait_until("the node has applied the log", || applied(id) >= index);
         let peak = Writer::connect(ports[id]).memory().peak;
-        assert!(peak <= 2 * MAX_MEMORY + BUDGET + 72 * MIB, "node {id} has taken {} MiB", peak / MIB);
+        assert!(peak <= MAX_MEMORY * 3 / 2 + BUDGET + 72 * MIB, "node {id} has taken {} MiB", peak / MIB);
     };
 
     let [_first, second, third] = [0, 1, 2].map(start);

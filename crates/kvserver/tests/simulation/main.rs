@@ -52,4 +52,4 @@ mod workloads;
 
 /// The allocator of the program `kvserver`.
 #[global_allocator]
-static ALLOCATOR: mimalloc::MiMalloc = mimalloc::MiMalloc;
+static ALLOCATOR: kv_alloc::Allocator = kv_alloc::Allocator;

@@ -5,10 +5,10 @@ use std::collections::VecDeque;
 use std::io;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Weak};
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 use fiber_runtime::sync::Spin;
-use fiber_runtime::sync::channel::{Receiver, Sender};
+use fiber_runtime::sync::channel::{Receiver, RecvTimeoutError, Sender};
 use fiber_runtime::{offload, time};
 
 use crate::core::{EntryId, EntryKind, Index, Membership, NodeId, Run, SnapshotMeta};
@@ -128,7 +128,8 @@ impl<S: StateMachine, D: Disk> Apply<S, D> {
         let backlog_end = backlog.marks.edge().index;
         drop(backlog);
         let mut gathered = Vec::new();
-        while jobs.recv_many(&mut gathered, MAX_GATHERED_JOBS).is_ok() {
+        let mut upkeep_at = None;
+        while receive(jobs, &mut gathered, upkeep_at) {
             for job in gathered.drain(..) {
                 if self.shared.is_stopping() {
                     // Remaining entries are applied after the next start.
@@ -158,6 +159,9 @@ impl<S: StateMachine, D: Disk> Apply<S, D> {
             }
             self.results.answer(self.last.index);
             self.readers.wake(self.last.index);
+            if upkeep_at.is_none_or(|at| at <= time::now()) {
+                upkeep_at = machine.upkeep().and_then(|pause| time::now().checked_add(pause));
+            }
             fiber_runtime::yield_now();
             if self.shared.apply_is_full.swap(false, Ordering::SeqCst) {
                 self.shared.nudge();
@@ -402,5 +406,17 @@ impl<S: StateMachine, D: Disk> Apply<S, D> {
 
     fn set_activity(&self, next: Activity) {
         self.shared.activity.lock(|activity| *activity = next);
+    }
+}
+
+/// Waits for jobs, but not beyond `deadline`. Returns false when the owner has ended.
+fn receive<O>(
+    jobs: &Receiver<ApplyJob<O>>,
+    gathered: &mut Vec<ApplyJob<O>>,
+    deadline: Option<Instant>,
+) -> bool {
+    match deadline {
+        None => jobs.recv_many(gathered, MAX_GATHERED_JOBS).is_ok(),
+        Some(at) => jobs.recv_many_until(gathered, MAX_GATHERED_JOBS, at) != Err(RecvTimeoutError::Closed),
     }
 }

@@ -1,6 +1,7 @@
 //! The state machine that an application implements: the log contains its commands.
 
 use std::io;
+use std::time::Duration;
 
 use bytes::Bytes;
 
@@ -88,6 +89,12 @@ pub trait StateMachine: Send + 'static {
     /// snapshot due, so that a short log of costly commands does not take long to replay.
     fn replay_bytes(&self) -> u64 {
         0
+    }
+
+    /// Takes a short step of work that does not change the state, such as freeing memory. Returns
+    /// the time until the next call. With `None`, the next call follows the next batch.
+    fn upkeep(&mut self) -> Option<Duration> {
+        None
     }
 
     /// Returns the current state, to be written while [`StateMachine::apply`] goes on. No command

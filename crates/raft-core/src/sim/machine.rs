@@ -62,6 +62,10 @@ impl<M: SimMachine> StateMachine for Watched<M> {
         self.machine.apply_run(commands, &mut WithIds { next: commands.first(), results })
     }
 
+    fn upkeep(&mut self) -> Option<std::time::Duration> {
+        self.machine.upkeep()
+    }
+
     fn replay_bytes(&self) -> u64 {
         self.machine.replay_bytes()
     }

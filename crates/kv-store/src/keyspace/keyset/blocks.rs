@@ -7,10 +7,14 @@ use fiber_runtime::cache::prefetch;
 use kv_protocol::command::random;
 
 use super::{Block, Lower, MAX_BYTES};
-use crate::value::allocation_bytes;
+use crate::value::{Mover, allocation_bytes};
 
 /// What a block takes in the tree, whose nodes are about half full, and in the list of bounds.
 const POSITION_BYTES: usize = 2 * size_of::<(Lower, Block, usize)>() + size_of::<Lower>();
+
+/// Defragmentation builds the tree of up to this number of blocks anew, in about a millisecond. The
+/// nodes of a larger tree stay where they are.
+const MAX_REBUILT_BLOCKS: usize = 16 << 10;
 
 #[derive(Default)]
 pub(super) struct Blocks {
@@ -95,6 +99,28 @@ impl Blocks {
         if self.bounds.len() < self.bounds.capacity() / 4 {
             self.bounds.shrink_to(2 * self.bounds.len());
         }
+    }
+
+    /// See [`KeySet::relocate`](super::KeySet::relocate).
+    pub(super) fn relocate(&mut self, from: &mut Vec<u8>, mover: &mut Mover<'_>) -> bool {
+        let rest = self.by_bound.range_mut::<[u8], _>((Bound::Included(&from[..]), Bound::Unbounded));
+        for (lower, (block, position)) in rest {
+            if mover.is_spent() {
+                *from = lower.to_vec();
+                return true;
+            }
+            self.memory_bytes -= allocation_bytes(block.capacity());
+            mover.list(block);
+            self.memory_bytes += allocation_bytes(block.capacity());
+            if self.bounds[*position].spilled() && mover.takes(&self.bounds[*position][..]) {
+                self.bounds[*position] = Lower::from_slice(lower);
+            }
+        }
+        if self.len() <= MAX_REBUILT_BLOCKS && self.by_bound.keys().any(|lower| mover.takes_around(lower)) {
+            let all = std::mem::take(&mut self.by_bound).into_iter();
+            self.by_bound = all.map(|(lower, block)| (Lower::from_slice(&lower), block)).collect();
+        }
+        false
     }
 
     /// Removes any block. False if there is none.

@@ -82,12 +82,13 @@ impl<'a> WriteBatch<'a> {
 
     /// Whether a node has the memory to change `keys` keys in one entry, and to copy `bytes` of
     /// their values. The executor and apply each hold them, beside the versions that they replace.
-    /// The node is sized for twice `max_memory`.
+    /// With the data they may take twice `max_memory`, if the container has that much.
     pub(crate) fn has_room_for_changes(&self, keys: u64, bytes: u64) -> bool {
         let needed = 3 * (keys * CHANGE_BYTES as u64 + bytes);
         needed <= MIN_CHANGES_BYTES
             || !self.counts_memory()
-            || self.used_bytes() + needed - MIN_CHANGES_BYTES <= self.bounds.memory_bytes.saturating_mul(2)
+            || self.used_bytes() + needed - MIN_CHANGES_BYTES
+                <= self.bounds.memory_bytes.saturating_mul(2).min(self.bounds.container_bytes)
     }
 
     /// Counts that a key is about to hold a value for which `allocated` bytes were taken. `new`

@@ -12,6 +12,8 @@ mod clock;
 
 mod commands;
 
+mod defragmentation;
+
 mod effects;
 
 mod fields;

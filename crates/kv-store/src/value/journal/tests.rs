@@ -157,3 +157,21 @@ fn readers_on_other_threads_see_whole_versions() {
         is_done.store(true, Ordering::Relaxed);
     });
 }
+
+#[test]
+fn an_undo_log_is_counted_while_a_version_needs_it() {
+    let mut large = Large::new(Kind::Set);
+    (0..9000_u64)
+        .map(u64::to_be_bytes)
+        .for_each(|field| large.set(&large.find(&field), &field, Some(&[]), None));
+    let first = Bookmark::first(&mut Shared::new(large)).unwrap();
+    let mut writer = first.writer().unwrap();
+    for field in (0..200_u64).map(u64::to_be_bytes) {
+        assert!(writer.set(&writer.large.find(&field), &field, None));
+    }
+    let last = writer.bookmark().unwrap();
+    let counted = || last.journal.lock(|journal| journal.counted.bytes());
+    assert!(counted() > 20_000 && UNDO_LOGS.bytes() >= counted(), "{}", counted());
+    drop(first);
+    assert_eq!(counted(), 0);
+}

@@ -16,6 +16,7 @@ use super::{HASH_BYTES, Large, ORDER_BYTES, Share, key};
 use crate::value::allocation::allocation_bytes;
 use crate::value::record::{self, Record};
 use crate::value::tree::{Leaves, Tree};
+use crate::value::{Mover, Progress};
 
 /// Masked fields that each change of the hash purges.
 const PURGED_PER_CHANGE: usize = 2;
@@ -55,6 +56,15 @@ impl Expiry {
             leaves.push((&deadline.to_be_bytes(), &encode(all)));
         }
         Some(Box::new(Expiry { shares: leaves.into_tree(), ..Expiry::default() }))
+    }
+
+    /// See [`Tree::relocated`].
+    pub(super) fn relocated(&self, progress: &mut Progress, mover: &mut Mover<'_>) -> Option<Box<Expiry>> {
+        let shares = self
+            .shares
+            .relocated(progress, mover)
+            .or_else(|| mover.takes(self).then(|| self.shares.clone()))?;
+        Some(Box::new(Expiry { shares, visible: self.visible.clone(), ..*self }))
     }
 
     pub(super) fn memory_bytes(&self) -> usize {

@@ -12,6 +12,7 @@ use std::ops::Range;
 
 use rustc_hash::FxBuildHasher;
 
+use crate::value::Mover;
 use crate::value::allocation::allocation_bytes;
 use crate::value::record::{self, Record, Records};
 
@@ -48,6 +49,10 @@ impl Index {
             slots.push(Slot::new(field, bytes.len())?);
         }
         (slots.len() == len && bytes(&slots) == packed.len()).then_some(Index(slots))
+    }
+
+    pub(super) fn relocate(&mut self, mover: &mut Mover<'_>) {
+        mover.list(&mut self.0);
     }
 
     pub(super) fn memory_bytes(&self) -> usize {

@@ -13,6 +13,7 @@ use std::ops::Range;
 
 use fiber_runtime::cache::prefetch;
 
+use crate::value::Mover;
 use crate::value::allocation::{SHARED_BYTES, Shared, allocation_bytes, make_mut};
 use crate::value::record::{self, Record, Records};
 
@@ -102,6 +103,11 @@ impl Leaf {
 
     pub(super) fn memory_bytes(&self) -> usize {
         allocation_bytes(SHARED_BYTES + self.buffer.len())
+    }
+
+    /// Returns a copy if its buffer is chosen.
+    pub(super) fn relocated(&self, mover: &mut Mover<'_>) -> Option<Leaf> {
+        mover.takes(&self.buffer[..]).then(|| Leaf { buffer: self.buffer[..].into(), ..*self })
     }
 
     pub(super) fn is_shared(&self) -> bool {

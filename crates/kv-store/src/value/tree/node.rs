@@ -10,7 +10,7 @@ use super::leaf::{LEAF_BYTES, Leaf, Splice};
 use super::{MAX_DEPTH, Path};
 use crate::value::allocation::{SHARED_BYTES, Shared, allocation_bytes, make_mut};
 use crate::value::reclaimer::Dropped;
-use crate::value::record;
+use crate::value::{Mover, Progress, record};
 
 /// Most children of a branch. A copy of a path counts a reference to each child on each level.
 const FANOUT: usize = 16;
@@ -106,6 +106,25 @@ impl Node {
             Body::Leaf(leaf) => leaf.prefetch(),
             Body::Branch(children) => prefetch(&children[..]),
         }
+    }
+
+    /// See [`Tree::relocated`](super::Tree::relocated).
+    pub(super) fn relocated(&self, progress: &mut Progress, mover: &mut Mover<'_>) -> Option<Node> {
+        if !progress.enters(self.len, mover) {
+            return None;
+        }
+        let body = match &self.body {
+            _ if mover.has_long_pin && self.is_shared() => {
+                progress.pass(self.len);
+                return None;
+            }
+            Body::Leaf(leaf) => {
+                progress.pass(self.len);
+                Body::Leaf(leaf.relocated(mover)?)
+            }
+            Body::Branch(children) => Body::Branch(relocated_children(children, progress, mover)?),
+        };
+        Some(Node { body, ..*self })
     }
 
     /// The memory that no other version shares. The count ends when it has passed `limit`.
@@ -279,6 +298,19 @@ pub(super) fn head(field: &[u8]) -> Head {
 
 fn copy(children: &[Node]) -> Shared<[Node]> {
     children.iter().cloned().collect()
+}
+
+fn relocated_children(
+    children: &[Node],
+    progress: &mut Progress,
+    mover: &mut Mover<'_>,
+) -> Option<Shared<[Node]>> {
+    // The branch is copied last, because its children look shared from then on.
+    let moved: Vec<_> = children.iter().map(|child| child.relocated(progress, mover)).collect();
+    if moved.iter().all(Option::is_none) && !mover.takes(children) {
+        return None;
+    }
+    Some(moved.into_iter().zip(children).map(|(new, old)| new.unwrap_or_else(|| old.clone())).collect())
 }
 
 fn first_field(leaf: &Leaf) -> &[u8] {

@@ -27,7 +27,7 @@ use kvserver::{ctl, node, redis_server};
 
 /// With the allocator of glibc, writes of many clients take a quarter more CPU time.
 #[global_allocator]
-static ALLOCATOR: mimalloc::MiMalloc = mimalloc::MiMalloc;
+static ALLOCATOR: kv_alloc::Allocator = kv_alloc::Allocator;
 
 /// What `kvserver check` says about a configuration without strict ports.
 const STRICT_PORTS_ADVICE: &str = "strict_ports is off, so clients that detect the kind of server, such as \
@@ -225,14 +225,13 @@ impl TypedValueParser for Assignment {
 }
 
 fn main() -> ExitCode {
-    node::release_memory_with(release_memory);
     let name = std::env::args_os().next().unwrap_or_default();
     // Packages and images install the other programs as links to this one.
     match Path::new(&name).file_name().and_then(OsStr::to_str) {
         Some("kvctl") => return ctl::main_in_server(std::env::args_os()),
         Some("redis-cli" | "valkey-cli") => return redis_server::cli::main(std::env::args_os()),
         Some("redis-server" | "valkey-server") => {
-            avoid_huge_pages();
+            prepare_memory();
             return redis_server::main(std::env::args_os());
         }
         _ => {}
@@ -271,23 +270,15 @@ fn main() -> ExitCode {
     }
 }
 
-/// Returns the free pages of this thread to the system. mimalloc otherwise keeps them until the
-/// same thread allocates again. `scripts_leave_no_memory_behind` tests the effect.
-#[allow(unsafe_code, reason = "`mi_collect` has no safe wrapper")]
-fn release_memory() {
-    // SAFETY: any thread may call it outside the allocator, which never calls this function. It
-    // takes no pointer, and releases only pages without a live block.
-    unsafe { libmimalloc_sys::mi_collect(true) }
-}
-
 /// mimalloc asks for huge pages. With them a node takes 30 MB more, and a request may wait while
 /// the kernel clears 2 MiB. A sandbox may refuse the call; the node works all the same.
-fn avoid_huge_pages() {
+fn prepare_memory() {
+    kv_alloc::prepare();
     let _ = rustix::thread::disable_transparent_huge_pages(true);
 }
 
 fn run_node(arguments: &NodeArguments) -> Result<(), String> {
-    avoid_huge_pages();
+    prepare_memory();
     let config = arguments.settings.load()?;
     let id = match (arguments.id, &Vec::from_iter(config.nodes.keys())[..]) {
         (Some(id), _) | (None, &[&id]) => id,

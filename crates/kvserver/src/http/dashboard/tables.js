@@ -45,6 +45,15 @@ function role({ status, votes }) {
 
 const shardColumn = view => view.is_sharded ? [["Shard", "word", row => element("b", colour(row.shard), `Shard ${row.shard}`)]] : [];
 
+// With less memory, the program itself decides the ratio.
+const LEAST_FRAGMENTED_BYTES = 64 << 20;
+
+// The resident size of a member, divided by the memory that it counts.
+function fragmentation({ status, vitals }) {
+  const counted = vitals ? vitals.used_memory + (vitals.used_budget ?? 0) : 0;
+  return status && counted >= LEAST_FRAGMENTED_BYTES ? (status.activity.memory_bytes / counted).toFixed(2) : null;
+}
+
 export function showMembers(view) {
   const ofFollower = content => member => member.status?.role === "leader" ? null : content(member);
   show("members", table("wide", [
@@ -58,6 +67,7 @@ export function showMembers(view) {
     ["Clients", "figure", ({ status, report }) => status && report && number(report.redis_clients)],
     ["CPU", "figure", ({ cpus }) => cpus === null ? null : percent(cpus)],
     ["Memory", "figure", ({ status }) => status && bytes(status.activity.memory_bytes)],
+    ["Frag. ratio", "figure", fragmentation],
     ["Disk free", "figure", ({ status, vitals }) => status && vitals && bytes(vitals.disk_free)],
     ["Version", "word", member => member.status?.version],
     ["Redis address", "prose", member => member.resp || null],

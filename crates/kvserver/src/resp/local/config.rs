@@ -1,7 +1,7 @@
 //! `CONFIG`: the settings that Redis tools ask for.
 //!
 //! The node's own settings are in its conf file. `CONFIG SET` changes some on all nodes: they are
-//! kept with the data. The save points and the settings of latency tracking are the node's own.
+//! kept with the data. The save points, `activedefrag` and latency tracking are the node's own.
 
 use std::sync::atomic::Ordering;
 
@@ -18,6 +18,7 @@ use crate::resp::state::ServerState;
 use crate::shards::Port;
 
 const MEMORY: &str = "maxmemory";
+const DEFRAGMENTATION: &str = "activedefrag";
 const SAVE: &str = "save";
 const TRACKING: &str = "latency-tracking";
 const PERCENTILES: &str = "latency-tracking-info-percentiles";
@@ -25,15 +26,17 @@ const PERCENTILES: &str = "latency-tracking-info-percentiles";
 /// `INFO` computes each percentile for each command.
 const MAX_PERCENTILES: usize = 100;
 
-/// The limits of Redis' encodings, with those that hold here. Programs may set them, without
-/// effect.
+/// The limits of Redis' encodings and defragmentation, with those that apply here. Programs may set
+/// them, without effect.
 #[rustfmt::skip]
-const ENCODINGS: &[(&str, i64)] = &[
+const FIXED: &[(&str, i64)] = &[
     ("hash-max-listpack-entries", 512), ("hash-max-listpack-value", 64), ("hash-max-ziplist-entries", 512), ("hash-max-ziplist-value", 64),
     ("zset-max-listpack-entries", 128), ("zset-max-listpack-value", 64), ("zset-max-ziplist-entries", 128), ("zset-max-ziplist-value", 64),
     ("set-max-listpack-entries", 128), ("set-max-listpack-value", 64), ("set-max-intset-entries", 512),
     ("list-max-listpack-size", 128), ("list-max-ziplist-size", 128), ("list-compress-depth", 0),
     ("stream-node-max-entries", 100), ("stream-node-max-bytes", 0), ("hll-sparse-max-bytes", 3000),
+    ("active-defrag-ignore-bytes", 40 << 20), ("active-defrag-threshold-lower", 15), ("active-defrag-threshold-upper", 15),
+    ("active-defrag-cycle-min", 8), ("active-defrag-cycle-max", 67), ("active-defrag-max-scan-fields", 1000),
 ];
 
 pub(super) fn config(context: &mut Context<'_>, subcommand: Config, words: Arguments<'_>) {
@@ -58,7 +61,9 @@ fn all(context: &Context<'_>) -> Vec<(&'static str, String)> {
     let latencies = &statistics.latencies;
     let percentiles: Vec<String> = latencies.percentiles.lock(|all| all.iter().map(f64::to_string).collect());
     let save_points = rdb_file.as_ref().map(|file| file.save_points.lock(|points| points.to_string()));
+    let defragments = context.server.node.cluster().is_some_and(|it| it.memory().defragmenter.is_enabled());
     let own = vec![
+        (DEFRAGMENTATION, if defragments { "yes" } else { "no" }.into()),
         (TRACKING, if latencies.is_tracking.load(Ordering::Relaxed) { "yes" } else { "no" }.into()),
         (PERCENTILES, percentiles.join(" ")),
         (SAVE, save_points.unwrap_or_default()),
@@ -91,7 +96,7 @@ fn all(context: &Context<'_>) -> Vec<(&'static str, String)> {
         ("replicaof", String::new()),
         ("slaveof", String::new()),
     ];
-    let numbers = settings.all().chain(ENCODINGS.iter().copied());
+    let numbers = settings.all().chain(FIXED.iter().copied());
     own.into_iter()
         .chain(files(context.server))
         .chain(numbers.map(|(name, value)| (name, value.to_string())))
@@ -128,6 +133,7 @@ fn set(context: &mut Context<'_>, words: Arguments<'_>) -> Result<(), String> {
     let mut names: Vec<&str> = Vec::new();
     let mut changes = Vec::new();
     let mut is_tracking = None;
+    let mut defragments = None;
     let mut percentiles = None;
     let mut save_points = None;
     for index in (2..words.len()).step_by(2) {
@@ -152,6 +158,10 @@ fn set(context: &mut Context<'_>, words: Arguments<'_>) -> Result<(), String> {
                 is_tracking = Some(yes_or_no(value).map_err(failed)?);
                 None
             }
+            None if *name == DEFRAGMENTATION && context.server.node.cluster().is_some() => {
+                defragments = Some(yes_or_no(value).map_err(failed)?);
+                None
+            }
             None if *name == SAVE && context.server.rdb_file.is_some() => {
                 let points = String::from_utf8_lossy(value).parse();
                 save_points = Some(points.map_err(|_| failed("Invalid save parameters"))?);
@@ -171,6 +181,9 @@ fn set(context: &mut Context<'_>, words: Arguments<'_>) -> Result<(), String> {
     keep(context, changes)?;
     if let (Some(file), Some(new)) = (&context.server.rdb_file, save_points) {
         file.save_points.lock(|own| *own = new);
+    }
+    if let (Some(cluster), Some(is_enabled)) = (context.server.node.cluster(), defragments) {
+        cluster.memory().defragmenter.set_enabled(is_enabled);
     }
     let latencies = &context.server.statistics.latencies;
     is_tracking.into_iter().for_each(|is_on| latencies.is_tracking.store(is_on, Ordering::Relaxed));
@@ -222,11 +235,9 @@ fn read(server: &ServerState, name: &str, present: &str, value: &[u8]) -> Result
         EVENTS_SETTING => Events::parse(value)
             .map(|events| Some(events.0.into()))
             .ok_or("Invalid event class character. Use 'Ag$lshzxeKEtmdn'."),
-        _ if ENCODINGS.iter().any(|(own, _)| *own == name) => {
-            memory(value.strip_prefix(b"-").unwrap_or(value))
-                .map(|_| None)
-                .ok_or("argument couldn't be parsed into an integer")
-        }
+        _ if FIXED.iter().any(|(own, _)| *own == name) => memory(value.strip_prefix(b"-").unwrap_or(value))
+            .map(|_| None)
+            .ok_or("argument couldn't be parsed into an integer"),
         _ => Err("can't set immutable config: it is set in the node's configuration file"),
     }
 }

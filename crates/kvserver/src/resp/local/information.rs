@@ -162,7 +162,17 @@ fn memory_section(source: &Source<'_>, put: Put<'_>) {
     budget.parts().for_each(|(name, bytes)| put(&format!("mem_budget_{name}"), &bytes));
     put("mem_fragmentation_ratio", &format_args!("{:.2}", resident as f64 / used.max(1) as f64));
     put("mem_fragmentation_bytes", &(resident.cast_signed() - used.cast_signed()));
+    let allocated = limited + budget.used() as u64;
+    let active = kernel_bytes("/proc/self/status", "RssAnon:").max(allocated);
+    put("allocator_allocated", &allocated);
+    put("allocator_active", &active);
+    put("allocator_resident", &active);
+    put("allocator_frag_ratio", &format_args!("{:.2}", active as f64 / allocated.max(1) as f64));
+    put("allocator_frag_bytes", &(active - allocated));
     put("mem_allocator", &"mimalloc");
+    let defragments =
+        source.server.node.cluster().is_some_and(|it| it.memory().defragmenter.figures().is_running());
+    put("active_defrag_running", &u8::from(defragments));
     put("lazyfree_pending_objects", &kv_store::value::lazily_freed().0);
     put("lazyfreed_objects", &source.server.statistics.totals().lazily_freed);
 }
@@ -272,6 +282,14 @@ fn stats_section(source: &Source<'_>, put: Put<'_>) {
         put(name, &count);
     }
     put("latest_fork_usec", &0);
+    let figures =
+        source.server.node.cluster().map(|it| it.memory().defragmenter.figures()).unwrap_or_default();
+    put("active_defrag_hits", &figures.moves.hits);
+    put("active_defrag_misses", &figures.moves.misses);
+    put("active_defrag_key_hits", &figures.moves.key_hits);
+    put("active_defrag_key_misses", &figures.moves.key_misses);
+    put("total_active_defrag_time", &figures.total_time().as_millis());
+    put("current_active_defrag_time", &figures.current_time().as_millis());
     for (name, reason) in [("auth", "auth"), ("cmd", "command"), ("key", "key"), ("channel", "channel")] {
         put(&format!("acl_access_denied_{name}"), &source.server.access.denials.count(reason));
     }

@@ -1,13 +1,16 @@
-//! Eviction, and short commands that take much memory.
+//! Eviction, short commands that take much memory, and the memory during snapshots.
 
 use std::ops::Range;
 use std::time::Duration;
 
 use fiber_runtime::time;
+use kvserver::internal::sim::Work;
 
 use super::scenario;
 use crate::client::{Client, Value};
 use crate::cluster::{Cluster, Layout};
+use crate::pace::{self, Size};
+use crate::simulate::{SETTLE_TIME, within};
 
 fn single(body: impl Fn(&Cluster, &mut Client) + Sync) {
     scenario(Layout { nodes: 1, ..Layout::default() }, |cluster| {
@@ -150,5 +153,53 @@ fn a_short_log_that_takes_long_to_replay_gets_a_snapshot() {
         assert_eq!(snapshot(), 0);
         each(client, "EXPIRE key 1000#", 100..540);
         assert!(snapshot() > 500);
+    });
+}
+
+#[test]
+fn overwrites_are_slowed_so_that_a_slow_snapshot_keeps_little_on_any_node() {
+    const KEYS: usize = 1000;
+    let size = Size { per_byte: Duration::from_nanos(600), longest: SETTLE_TIME, ..Size::default() };
+    scenario(Layout { size, ..Layout::default() }, |cluster| {
+        let mut client = cluster.leader(0).connect();
+        let mut most: f64 = 0.0;
+        for first in (0..4 * KEYS).step_by(10).map(|number| number % KEYS) {
+            each(&mut client, &format!("SET # {}", "x".repeat(16_000)), first..first + 10);
+            let kept =
+                cluster.machines().into_iter().map(|it| it.metric("kv_budget_bytes{part=\"replaced\"}"));
+            most = kept.fold(most, f64::max);
+        }
+        let share = most / used(cluster) as f64;
+        assert!((0.2..0.5).contains(&share), "a snapshot has kept {share:.2} of the data");
+        assert!(cluster.machines().iter().any(|it| it.metric("kv_memory_throttled_writes_total") > 0.0));
+        assert!(cluster.machines().iter().all(|it| it.metric("kv_defrag_moved_bytes_total") > 0.0));
+    });
+}
+
+#[test]
+fn a_follower_that_installs_a_snapshot_has_freed_its_keys_and_still_answers_rightly() {
+    let settings = "snapshot_log_bytes=64KiB trailing_entries=0".to_owned();
+    scenario(Layout { settings, ..Layout::default() }, |cluster| {
+        let follower = cluster.followers(0).remove(0);
+        let mut writer = cluster.leader(0).connect();
+        writer.call("SET key old\nACL SETUSER shop on >secret +@all ~*\nCONFIG SET slowlog-max-len 7");
+        time::sleep(Duration::from_secs(1));
+        follower.freeze();
+        for _ in 0..30 {
+            each(&mut writer, &format!("SET large {}", "x".repeat(50_000)), 0..2);
+            time::sleep(Duration::from_secs(2));
+        }
+        writer.call("SET key new");
+        pace::hold(&follower, Some(|work| matches!(work, Work::Load(_))));
+        follower.thaw();
+        let has_keys = || kvserver::internal::sim::has_keys(&follower.node().unwrap());
+        within(SETTLE_TIME, || if has_keys() { Err("it keeps its keys".to_owned()) } else { Ok(()) });
+
+        let mut reader = follower.connect();
+        assert_eq!(reader.call("AUTH shop secret").error_code(), None);
+        assert_eq!(reader.call("CONFIG GET slowlog-max-len").texts(), ["slowlog-max-len", "7"]);
+        assert_eq!(reader.call("GET key").text(), "new");
+        pace::hold(&follower, None);
+        within(SETTLE_TIME, || if has_keys() { Ok(()) } else { Err("it has no keys".to_owned()) });
     });
 }

@@ -1,0 +1,206 @@
+//! The fiber that defragments a node: it decides when a pass is due, plans it, and paces its steps.
+//!
+//! ```text
+//!   too much is resident ──► all threads list their areas ──► Plan ──► steps, with pauses ──┐
+//!            ▲                                                                              │
+//!            └────────── at once while passes gain, else after a growing delay ◄────────────┘
+//! ```
+//!
+//! It shares the worker of apply, so the copies join the heap that frees and reuses them. So does
+//! the memory of the threads that have loaded a snapshot.
+
+use std::time::{Duration, Instant};
+
+use fiber_runtime::sim::SplitMix64;
+use fiber_runtime::{offload, time};
+use kv_alloc::{Area, Heap, Plan};
+use kv_store::keyspace::Defragmentation;
+use rustix::time::{ClockId, clock_gettime};
+
+use super::{PERIOD, on_each_worker, resident_bytes};
+use crate::group::Group;
+
+/// Passes begin at this size, which leaves time until the manual's 1.25 and 64 MiB.
+const BEGIN: Line = Line { percent: 115, bytes: 40 << 20 };
+
+/// Passes go on while the areas of the allocator have more.
+const GOAL: Line = Line { percent: 108, bytes: 16 << 20 };
+
+/// A pass copies at most this much, which it may need as further memory.
+const COPIED: Line = Line { percent: 12, bytes: 8 << 20 };
+
+/// A pass that frees less is not repeated at once.
+const GAIN: Line = Line { percent: 1, bytes: 1 << 20 };
+
+/// More unused memory than at the end of the last pass ends a delay.
+const GROWTH: Line = Line { percent: 5, bytes: 16 << 20 };
+
+const MIN_DELAY: Duration = Duration::from_secs(1);
+const MAX_DELAY: Duration = Duration::from_secs(20);
+
+/// The work under one lock, and the time for which steps keep the worker.
+const STEP_BYTES: usize = 64 << 10;
+const TURN: Duration = Duration::from_micros(500);
+
+/// On a busy node, a pause is this many times as long as the work before it.
+const BUSY_PAUSE_FACTOR: u32 = 12;
+
+/// A size that follows the counted memory.
+struct Line {
+    percent: u64,
+    bytes: u64,
+}
+
+impl Line {
+    fn at(&self, group: &Group) -> u64 {
+        counted_bytes(group) * self.percent / 100 + self.bytes
+    }
+}
+
+/// The state after passes that have not reached the goal.
+struct Rest {
+    until: Instant,
+    unused_bytes: u64,
+    /// The revision, if only a write can make another pass useful.
+    revision: Option<u64>,
+}
+
+/// Returns when the node stops.
+pub(super) fn run(group: &Group) {
+    let mut rest: Option<Rest> = None;
+    let mut delay = MIN_DELAY;
+    while !group.stop.has_begun() {
+        group.stop.tick(PERIOD);
+        kv_alloc::adopt();
+        let resident = group.memory.defragmenter.resident_bytes();
+        if !may_run(group) || resident <= BEGIN.at(group) {
+            rest = None;
+            delay = MIN_DELAY;
+            continue;
+        }
+        let revision = group.store.summary().revision;
+        let unused_bytes = resident.saturating_sub(counted_bytes(group));
+        if rest.take_if(|rest| unused_bytes > rest.unused_bytes + GROWTH.at(group)).is_some() {
+            delay = MIN_DELAY;
+        }
+        if rest.as_ref().is_none_or(|rest| time::now() >= rest.until && rest.revision != Some(revision)) {
+            compact(group);
+            let is_final = delay == MAX_DELAY && !group.store.view().has_long_pin();
+            rest = Some(Rest {
+                until: time::now() + delay,
+                unused_bytes: resident_bytes().saturating_sub(counted_bytes(group)),
+                revision: is_final.then_some(revision),
+            });
+            delay = MAX_DELAY.min(2 * delay);
+        }
+    }
+}
+
+fn may_run(group: &Group) -> bool {
+    // A node that loads its first snapshot has published nothing.
+    let has_state = group.store.keys().is_some_and(|view| view.published() > 0);
+    has_state && group.memory.defragmenter.is_enabled() && !group.stop.has_begun()
+}
+
+fn counted_bytes(group: &Group) -> u64 {
+    group.store.view().memory_bytes() + group.store.budget.used() as u64
+}
+
+/// Makes passes until one has reached the goal, or has gained little.
+fn compact(group: &Group) {
+    let state = &group.memory.defragmenter;
+    let mut last_unused = None;
+    while may_run(group) {
+        kv_alloc::adopt();
+        let mut plan = plan(group);
+        // Blocks that have moved into smaller ones free their areas only with the next pass.
+        let unused =
+            [plan.active_bytes, plan.allocated_bytes].map(|it| it as i64 - counted_bytes(group) as i64);
+        let has_changed =
+            |last: [i64; 2]| (0..2).any(|index| last[index].abs_diff(unused[index]) > GAIN.at(group));
+        if plan.active_bytes as u64 <= GOAL.at(group) || !last_unused.is_none_or(has_changed) {
+            break;
+        }
+        last_unused = Some(unused);
+        state.begin();
+        let moved = Heap::scope(|heap| pass(group, &mut plan, heap));
+        if moved < GAIN.at(group) / 8 {
+            release_and_list(group);
+            break;
+        }
+    }
+    state.end();
+}
+
+/// Frees the empty areas, and returns the others. The workers and the thread of the scripts own all
+/// lasting blocks.
+fn release_and_list(group: &Group) -> Vec<Vec<Area>> {
+    fn own_areas() -> Vec<Area> {
+        kv_alloc::release();
+        kv_alloc::areas()
+    }
+    let mut areas = on_each_worker(own_areas);
+    areas.push(group.script_thread.offload(own_areas));
+    areas
+}
+
+fn plan(group: &Group) -> Plan {
+    let copy_bytes = COPIED.at(group) as usize;
+    let areas = release_and_list(group);
+    offload(|| {
+        // The pool keeps its last thread, which may have read much of the log.
+        kv_alloc::release();
+        Plan::new(areas.concat(), copy_bytes)
+    })
+}
+
+/// Returns the bytes that it has moved.
+fn pass(group: &Group, plan: &mut Plan, heap: &Heap) -> u64 {
+    let mut pass = Defragmentation::default();
+    let mut is_busy = true;
+    let mut moved_bytes = 0;
+    while !pass.is_done() && may_run(group) {
+        let began = cpu_time(ClockId::ThreadCPUTime);
+        let end = time::now() + TURN;
+        while !pass.is_done() && time::now() < end {
+            heap.fill(|| {
+                pass.step(&group.store.view(), STEP_BYTES, &mut |at, length| plan.moves(at, length))
+            });
+        }
+        let worked = cpu_time(ClockId::ThreadCPUTime) - began;
+        moved_bytes += pass.moves.bytes;
+        group.memory.defragmenter.count(std::mem::take(&mut pass.moves));
+        is_busy = pause(if is_busy { worked * BUSY_PAUSE_FACTOR } else { worked / 2 });
+    }
+    moved_bytes
+}
+
+/// Sleeps, and returns whether the node has used a quarter of a core meanwhile.
+fn pause(length: Duration) -> bool {
+    let began = time::now();
+    let used = cpu_time(ClockId::ProcessCPUTime);
+    time::sleep(length);
+    4 * cpu_time(ClockId::ProcessCPUTime).saturating_sub(used) > time::now() - began
+}
+
+fn cpu_time(clock: ClockId) -> Duration {
+    clock_gettime(clock).try_into().unwrap_or_default()
+}
+
+/// For a simulated host, whose runs must not depend on addresses: moves a random half of all blocks
+/// after each change, in steps of random sizes and at random moments.
+pub(super) fn run_at_random(group: &Group) {
+    let mut revision = 0;
+    while !group.stop.has_begun() {
+        group.stop.tick(PERIOD);
+        let before = std::mem::replace(&mut revision, group.store.summary().revision);
+        let mut random = SplitMix64::new(revision << 8 ^ group.id().0);
+        let mut pass = Defragmentation::default();
+        while revision != before && !pass.is_done() && may_run(group) {
+            time::sleep(Duration::from_micros(random.below_or_equal(20_000)));
+            let work_bytes = 1 << (6 + random.below_or_equal(10));
+            pass.step(&group.store.view(), work_bytes, &mut |_, _| random.next().is_multiple_of(2));
+            group.memory.defragmenter.count(std::mem::take(&mut pass.moves));
+        }
+    }
+}

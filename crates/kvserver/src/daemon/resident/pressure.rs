@@ -1,0 +1,97 @@
+//! `Pressure`: the rule for the [brake](kv_store::keyspace::brake), as a pure function of samples.
+//!
+//! A snapshot keeps replaced values until it has written them, and defragmentation needs time. Both
+//! free memory by themselves, so writes only have to be slower than they are. Above a line, the
+//! resident size may therefore grow only at a fixed rate. Writes that add no memory are not slowed.
+
+use std::time::Duration;
+
+use kv_store::tunable::Tunable;
+
+/// The line is this share of the data, the used budget and [`BASE_BYTES`]. The rest of the formula
+/// in `docs/sizing.md` is room for the growth above it.
+const DATA_PERCENT: u64 = 130;
+const BASE_BYTES: Tunable = Tunable::new(48 << 20, &[1 << 20, 0, 48 << 20]);
+
+/// The growth above the line in a second. A larger debt is forgiven, so the brake holds no longer.
+const RATE_BYTES: Tunable = Tunable::new(8 << 20, &[512 << 10, 32 << 10, 8 << 20]);
+
+/// The line follows the largest size of the data, until nothing has freed memory for this time.
+const CALM: Duration = Duration::from_secs(60);
+
+/// The memory of a node at one moment, in bytes.
+#[derive(Clone, Copy, Debug, Default)]
+pub(super) struct Sample {
+    pub(super) resident: u64,
+    /// The data, or `max_memory` if that is more.
+    pub(super) data: u64,
+    /// The used budget without the replaced values.
+    pub(super) buffers: u64,
+    /// The resident size at which the container is nearly full.
+    pub(super) container: Option<u64>,
+    /// A long pin keeps replaced values, or defragmentation runs.
+    pub(super) will_free: bool,
+}
+
+/// See the module's documentation.
+#[derive(Default)]
+pub(super) struct Pressure {
+    peak_data: u64,
+    /// The bytes above the line for which time has paid.
+    paid: u64,
+    calm: Duration,
+}
+
+impl Pressure {
+    /// Takes a sample, `elapsed` after the last one. Returns whether writes are to wait.
+    pub(super) fn brakes(&mut self, sample: Sample, elapsed: Duration) -> bool {
+        self.calm = if sample.will_free { Duration::ZERO } else { self.calm + elapsed };
+        if self.calm >= CALM {
+            *self = Pressure::default();
+        }
+        self.peak_data = self.peak_data.max(sample.data);
+        let line =
+            (self.peak_data / 100 * DATA_PERCENT).saturating_add(sample.buffers + BASE_BYTES.get() as u64);
+        let excess = sample.resident.saturating_sub(line.min(sample.container.unwrap_or(u64::MAX)));
+        if !sample.will_free || excess == 0 {
+            self.paid = excess;
+        }
+        if excess > self.paid {
+            let rate = RATE_BYTES.get() as u64;
+            let earned = (elapsed.as_secs_f64() * rate as f64) as u64;
+            self.paid = (self.paid + earned).clamp(excess.saturating_sub(rate), excess);
+        }
+        excess > self.paid
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    const MIB: u64 = 1 << 20;
+    const PERIOD: Duration = Duration::from_millis(10);
+
+    /// Adds `step` to the resident size in each period without the brake, for ten seconds. Returns
+    /// the growth in MiB, and the periods with the brake.
+    fn run(mut sample: Sample, step: u64) -> (u64, usize) {
+        let mut pressure = Pressure::default();
+        pressure.brakes(Sample { will_free: false, ..sample }, PERIOD);
+        let first = sample.resident;
+        let mut braked = 0;
+        for _ in 0..1000 {
+            if pressure.brakes(sample, PERIOD) { braked += 1 } else { sample.resident += step }
+        }
+        ((sample.resident - first) / MIB, braked)
+    }
+
+    #[test]
+    fn only_growth_above_the_line_is_slowed_and_only_while_memory_will_be_freed() {
+        let saving = Sample { resident: 1000 * MIB, data: 1000 * MIB, will_free: true, ..Sample::default() };
+        assert!((415..=430).contains(&run(saving, 4 * MIB).0), "348 MiB at once, and 8 MiB a second");
+        assert!((170..=185).contains(&run(Sample { container: Some(1100 * MIB), ..saving }, 4 * MIB).0));
+        assert_eq!(run(Sample { will_free: false, ..saving }, 4 * MIB), (4000, 0));
+        assert_eq!(run(Sample { resident: 3000 * MIB, ..saving }, 0), (0, 0), "as with many connections");
+        assert_eq!(run(Sample { data: i64::MAX as u64, ..saving }, 4 * MIB), (4000, 0));
+    }
+}
