@@ -16,6 +16,10 @@ const BASE_BYTES: Tunable = Tunable::new(48 << 20, &[1 << 20, 0, 48 << 20]);
 /// The growth above the line in a second. A larger debt is forgiven, so the brake holds no longer.
 const RATE_BYTES: Tunable = Tunable::new(8 << 20, &[512 << 10, 32 << 10, 8 << 20]);
 
+/// From this further share of the data on, the rate is divided.
+const SLOWER_PERCENT: u64 = 10;
+const SLOWER_DIVISOR: u64 = 4;
+
 /// The line follows the largest size of the data, until nothing has freed memory for this time.
 const CALM: Duration = Duration::from_secs(60);
 
@@ -57,7 +61,8 @@ impl Pressure {
             self.paid = excess;
         }
         if excess > self.paid {
-            let rate = RATE_BYTES.get() as u64;
+            let is_far = excess > self.peak_data / 100 * SLOWER_PERCENT;
+            let rate = RATE_BYTES.get() as u64 / if is_far { SLOWER_DIVISOR } else { 1 };
             let earned = (elapsed.as_secs_f64() * rate as f64) as u64;
             self.paid = (self.paid + earned).clamp(excess.saturating_sub(rate), excess);
         }
@@ -90,6 +95,7 @@ mod tests {
         let saving = Sample { resident: 1000 * MIB, data: 1000 * MIB, will_free: true, ..Sample::default() };
         assert!((415..=430).contains(&run(saving, 4 * MIB).0), "348 MiB at once, and 8 MiB a second");
         assert!((170..=185).contains(&run(Sample { container: Some(1100 * MIB), ..saving }, 4 * MIB).0));
+        assert!((19..=22).contains(&run(Sample { resident: 1450 * MIB, ..saving }, MIB).0));
         assert_eq!(run(Sample { will_free: false, ..saving }, 4 * MIB), (4000, 0));
         assert_eq!(run(Sample { resident: 3000 * MIB, ..saving }, 0), (0, 0), "as with many connections");
         assert_eq!(run(Sample { data: i64::MAX as u64, ..saving }, 4 * MIB), (4000, 0));
