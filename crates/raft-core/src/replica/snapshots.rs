@@ -48,6 +48,13 @@ pub(super) fn save<D: Disk>(
     writer.finish().map_err(io::Error::other)
 }
 
+/// Whether this thread has no seccomp filter. One such as systemd's `SystemCallFilter=~@resources`
+/// kills the process at `setpriority`, and a process cannot read its filters.
+pub(super) fn may_change_priority() -> bool {
+    let is_unfiltered = |line: &str| line.split_whitespace().eq(["Seccomp:", "0"]);
+    std::fs::read_to_string("/proc/thread-self/status").is_ok_and(|status| status.lines().any(is_unfiltered))
+}
+
 /// As [`save`], on a thread that lets others go first and pauses again and again. So requests wait
 /// less while a snapshot is written. If it `is_late` its pauses are shorter.
 pub(super) fn save_aside<D: Disk>(
@@ -61,7 +68,9 @@ pub(super) fn save_aside<D: Disk>(
         return save(&store, &meta, &members, frozen);
     }
     let work = move || {
-        if let Err(error) = rustix::process::nice(SAVING_NICENESS) {
+        if may_change_priority()
+            && let Err(error) = rustix::process::nice(SAVING_NICENESS)
+        {
             tracing::debug!(%error, "a snapshot is written with the usual priority");
         }
         let writer = store.create_with(&meta, &members).map_err(io::Error::other)?;

@@ -432,7 +432,8 @@ fn a_snapshot_is_written_with_a_lower_priority() {
     };
     let meta = SnapshotMeta { last: EntryId { term: 1, index: 5 }, conf: ConfState::default() };
     save_aside(store, meta, Membership::default(), Box::new(frozen), Arc::default()).unwrap();
-    assert_eq!(seen.load(Ordering::Relaxed), (priority() + 5).min(19));
+    let niceness = if crate::replica::snapshots::may_change_priority() { 5 } else { 0 };
+    assert_eq!(seen.load(Ordering::Relaxed), (priority() + niceness).min(19));
 }
 
 #[test]
