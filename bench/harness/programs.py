@@ -54,6 +54,10 @@ def valkey(name: str) -> Path:
     return from_conda_forge("valkey-server=9.1", "VALKEY_DIR") / name
 
 
+def redis6() -> Path:
+    return from_conda_forge("redis-server=6.2", "REDIS6_DIR") / "redis-server"
+
+
 def redis8() -> Path:
     return from_conda_forge("redis-server=8.8", "REDIS8_DIR") / "redis-server"
 

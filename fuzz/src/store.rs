@@ -14,6 +14,8 @@ use kv_protocol::command::Reply;
 use kv_protocol::source::{Link, Source, Step};
 use kv_store::keyspace::{Bounds, Pending, SubscriberCounts, WriteBatch};
 use kv_store::machine::KvMachine;
+use kv_store::rdb;
+use kv_store::replication::append_only::{CommandReader, Manifest};
 use kvserver::config::{Config, quote};
 use kvserver::redis_server::{self, syntax};
 use kvserver::resp::decode::{Batch, Decoder};
@@ -133,6 +135,29 @@ pub fn redis_conf(data: &[u8]) {
             }
             Err(problem) => assert!(!problem.is_empty()),
         }
+    }
+}
+
+/// A manifest, or an append-only file. Without its torn tail, the file has only whole commands.
+/// The target `master` executes such commands.
+pub fn append_only(data: &[u8]) {
+    if let Ok(manifest) = Manifest::parse(data) {
+        assert!(manifest.files.iter().all(|name| Path::new(name).file_name() == Some(name.as_ref())));
+    }
+    let mut start = 0;
+    if let Ok(mut preamble) = rdb::Reader::new(data) {
+        preamble.is_preamble = true;
+        if std::iter::from_fn(|| preamble.next().transpose()).any(|part| part.is_err()) {
+            return;
+        }
+        start = preamble.position();
+    }
+    let until = |end: u64| CommandReader::new(&data[start as usize..end as usize], start);
+    let Ok(end) = until(data.len() as u64).find_end() else { return };
+    assert_eq!(until(end).find_end().ok(), Some(end));
+    let mut commands = until(end);
+    while let Some(offset) = commands.next(|offset, _| offset).expect("the first pass has read it") {
+        assert_eq!(data[offset as usize], b'*');
     }
 }
 

@@ -136,6 +136,13 @@ fn sync_name(path: &Path, file: &File) -> io::Result<()> {
     }
 }
 
+/// Replaces a small file, durably.
+pub(crate) fn replace(path: &Path, contents: impl AsRef<[u8]>) -> io::Result<()> {
+    let new = NewFile::to_replace(path)?;
+    io::Write::write_all(&mut new.file(), contents.as_ref())?;
+    new.replace(path)
+}
+
 #[cfg(test)]
 mod tests {
     use std::io::Write as _;

@@ -5,8 +5,10 @@
 //!   Starting ──► users and settings are applied ──► Importing ──► Serving
 //! ```
 
-use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicI64, Ordering};
 use std::time::Duration;
+
+use kv_store::redis::NO_SUCH_DATABASE;
 
 use crate::stop::Stop;
 
@@ -29,6 +31,8 @@ pub(crate) struct Lifecycle {
     pub(crate) skips_save: AtomicBool,
     /// The next start undoes changes of some users. It is set before clients are admitted.
     pub(crate) declares_users: AtomicBool,
+    /// The value of `databases`. It is set before clients are admitted.
+    pub(crate) databases: AtomicI64,
 }
 
 impl Lifecycle {
@@ -56,6 +60,15 @@ impl Lifecycle {
             self.started.sleep(START_WAIT);
         }
         !is_starting()
+    }
+
+    /// Returns the error of `SELECT` for a database that the store lacks. It is Redis' own if Redis
+    /// would lack the database, too.
+    pub(crate) fn no_such_database(&self, number: i64) -> &'static str {
+        match (0..self.databases.load(Ordering::Relaxed)).contains(&number) {
+            true => "ERR DB index is out of range: Moon has 16 databases, 0 to 15, whatever `databases` says",
+            false => NO_SUCH_DATABASE,
+        }
     }
 
     /// Lets clients connect and log in.

@@ -92,6 +92,8 @@ const KEEPALIVE_PROBES: u32 = 9;
 /// A socket that accepts connections.
 pub(crate) enum Socket {
     Tcp(TcpListener),
+    /// A port with TLS beside ports without it.
+    Tls(TcpListener, ServerTls),
     /// With the address that its connections show as their local one. Their peer is 127.0.0.1:0.
     Unix(UnixListener, SocketAddr),
 }
@@ -105,7 +107,7 @@ impl From<TcpListener> for Socket {
 impl Socket {
     pub(crate) fn local_addr(&self) -> io::Result<SocketAddr> {
         match self {
-            Socket::Tcp(socket) => socket.local_addr(),
+            Socket::Tcp(socket) | Socket::Tls(socket, _) => socket.local_addr(),
             Socket::Unix(_, address) => Ok(*address),
         }
     }
@@ -113,7 +115,7 @@ impl Socket {
     /// Returns a connection and its peer.
     fn accept(&self) -> io::Result<(TcpStream, SocketAddr)> {
         match self {
-            Socket::Tcp(socket) => socket.accept(),
+            Socket::Tcp(socket) | Socket::Tls(socket, _) => socket.accept(),
             // The calls of a `TcpStream` that move bytes work on any stream socket.
             Socket::Unix(socket, _) => {
                 let stream = socket.accept()?.as_fd().try_clone_to_owned()?;
@@ -125,7 +127,7 @@ impl Socket {
     /// Wakes the accepting fiber. An error means that it was awake already.
     fn shutdown(&self) -> io::Result<()> {
         match self {
-            Socket::Tcp(socket) => socket.shutdown(),
+            Socket::Tcp(socket) | Socket::Tls(socket, _) => socket.shutdown(),
             Socket::Unix(socket, _) => socket.shutdown(),
         }
     }
@@ -405,10 +407,15 @@ impl<T: Send + Sync + 'static> Listener<T> {
         data: T,
         serve: &Arc<impl Fn(&Stream, &Connection<T>) + Send + Sync + 'static>,
     ) {
-        let is_tcp = matches!(socket, Socket::Tcp(_));
+        let is_tcp = !matches!(socket, Socket::Unix(..));
+        let tls = match socket {
+            Socket::Tcp(_) => self.tls.get().cloned(),
+            Socket::Tls(_, tls) => Some(tls.clone()),
+            Socket::Unix(..) => None,
+        };
         if self.is_full() && !(self.options.full == Full::CloseIdlest && self.make_room()) {
             self.refused.increment();
-            if is_tcp && self.tls.get().is_some() {
+            if tls.is_some() {
                 return; // a handshake only to say no costs too much
             }
             // A fresh socket takes this without waiting; the deadline is for the one that does not.
@@ -452,11 +459,7 @@ impl<T: Send + Sync + 'static> Listener<T> {
                     if listed.listener.is_stopping() {
                         return;
                     }
-                    match Stream::accept(
-                        stream,
-                        listed.listener.tls.get().filter(|_| is_tcp),
-                        Arc::clone(&listed.listener.traffic),
-                    ) {
+                    match Stream::accept(stream, tls.as_ref(), Arc::clone(&listed.listener.traffic)) {
                         Ok(stream) => serve(&stream, &connection),
                         Err(error) => {
                             listed.listener.not_encrypted.increment();

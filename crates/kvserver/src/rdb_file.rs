@@ -178,6 +178,17 @@ impl RdbFile {
         saved.and(appended).map(|()| is_saved)
     }
 
+    /// Guards the append-only files again, because the node goes on after a refused `SHUTDOWN`.
+    pub(crate) fn cancel_stop(&self) {
+        let has_saved = self.status.lock(|status| status.base_revision.take()).is_some();
+        let path = self.ledger().ok().flatten().and_then(|ledger| ledger.append_only).filter(|_| has_saved);
+        if let Some(files) = path.as_deref().map(AppendOnly::at)
+            && let Err(error) = offload(|| files.guard(self.config.settings.rdb_format))
+        {
+            tracing::error!(%files, %error, "cannot keep Redis from loading old append-only files");
+        }
+    }
+
     /// Records that the RDB file has all keys, and that the node takes no more writes. A stop
     /// while the next start still loads then has nothing to save.
     ///
@@ -331,7 +342,8 @@ fn write_base(
     directory: &Path,
 ) -> io::Result<PathBuf> {
     let mut ledger = Ledger::read(directory)?.unwrap_or_default();
-    if let Some(file) = files.find_foreign(|checksum| ledger.bases.contains(&checksum))? {
+    if let Some((file, _)) = files.checksums()?.iter().find(|(_, checksum)| !ledger.bases.contains(checksum))
+    {
         let file = file.display();
         return Err(io::Error::other(format!(
             "another program has written {file}, and it may have newer keys: move it away"

@@ -14,6 +14,7 @@ mod flush;
 mod handover;
 mod old_entries;
 mod publication;
+mod replay;
 mod restore;
 mod shard;
 mod writes;
@@ -29,6 +30,7 @@ mod sweeps;
 #[cfg(test)]
 pub mod tests;
 
+pub use replay::{Replay, ReplayError};
 pub use snapshot::{Frozen, SnapshotError};
 
 use std::collections::BTreeSet;

@@ -129,6 +129,9 @@ impl<R: BufRead> Reader<R> {
                 return Err(RdbError::Checksum);
             }
         }
+        if self.is_preamble {
+            return Ok(());
+        }
         let mut rest = Vec::new();
         let mut source = self.source.by_ref().take(TRANSFER_MARK_BYTES as u64 + 1);
         source.read_to_end(&mut rest).map_err(RdbError::Unreadable)?;

@@ -63,6 +63,8 @@ pub struct Reader<R> {
     pub(super) deadline: Option<u64>,
     /// The database that a master has selected in the stream which follows the file.
     pub stream_database: u64,
+    /// The file is the preamble of an append-only file, so commands may follow its end.
+    pub is_preamble: bool,
 }
 
 pub(super) type Result<T, E = RdbError> = std::result::Result<T, E>;
@@ -85,6 +87,7 @@ impl<R: BufRead> Reader<R> {
             database: 0,
             deadline: None,
             stream_database: 0,
+            is_preamble: false,
         }
     }
 

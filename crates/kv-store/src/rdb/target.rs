@@ -14,6 +14,12 @@ impl Target {
     /// It has all types but fields with a TTL, and all later servers load its files.
     pub const REDIS_7: Target = Target { is_valkey: false, version: (7, 0) };
 
+    /// The last release with a single append-only file.
+    pub const REDIS_6: Target = Target { is_valkey: false, version: (6, 2) };
+
+    /// Its files have all types, the TTLs of fields and the functions.
+    pub(crate) const REDIS_8: Target = Target { is_valkey: false, version: (8, 8) };
+
     /// Whether it is at least one of these releases of Redis and of Valkey.
     fn is_since(self, redis: (u8, u8), valkey: (u8, u8)) -> bool {
         self.version >= if self.is_valkey { valkey } else { redis }

@@ -26,8 +26,8 @@ pub(super) fn rows() -> Vec<Spec> {
 }
 
 /// An entry ends after the command with which it has so many bytes of effects, or so much work.
-const ENTRY_BYTES: usize = 512 << 10;
-const ENTRY_WORK: usize = 16 << 20;
+pub(super) const ENTRY_BYTES: usize = 512 << 10;
+pub(super) const ENTRY_WORK: usize = 16 << 20;
 
 const ENDED: &str = "ERR the store does not follow this copy any more";
 
@@ -201,10 +201,8 @@ fn apply_units(batch: &mut WriteBatch<'_>, link: &mut Link, mut stream: &[u8]) -
         let length = stream.len();
         let unit = take_unit(&mut stream)?.ok_or("the stream ends inside a command")?;
         for words in &unit {
-            apply_command(batch, link, words).map_err(|problem| {
-                let shown = |word: &&[u8]| word[..word.len().min(64)].escape_ascii().to_string();
-                format!("`{}` fails: {problem}", Vec::from_iter(words.iter().take(2).map(shown)).join(" "))
-            })?;
+            apply_command(batch, link, words)
+                .map_err(|problem| format!("`{}` fails: {problem}", shown(words)))?;
         }
         let bytes = (length - stream.len()) as u64;
         link.offset += bytes;
@@ -213,13 +211,23 @@ fn apply_units(batch: &mut WriteBatch<'_>, link: &mut Link, mut stream: &[u8]) -
     Ok(())
 }
 
+/// Returns the name and the first argument of a command, for an error.
+pub(super) fn shown(words: &[&[u8]]) -> String {
+    let shown = |word: &&[u8]| word[..word.len().min(64)].escape_ascii().to_string();
+    Vec::from_iter(words.iter().take(2).map(shown)).join(" ")
+}
+
 /// Whether a command of the stream leaves keys and functions as they are.
-fn is_idle(words: &[&[u8]]) -> bool {
+pub(super) fn is_idle(words: &[&[u8]]) -> bool {
     let names = ["ping", "replconf", "select", "publish", "spublish", "multi", "exec"];
     names.iter().any(|name| Words(words).is(0, name))
 }
 
-fn apply_command(batch: &mut WriteBatch<'_>, link: &mut Link, words: &[&[u8]]) -> Result<(), String> {
+pub(super) fn apply_command(
+    batch: &mut WriteBatch<'_>,
+    link: &mut Link,
+    words: &[&[u8]],
+) -> Result<(), String> {
     let is_one_of = |names: &[&str]| names.iter().any(|name| Words(words).is(0, name));
     // Changes of functions come with `Step::Permit`, because they need Lua and concern all shards.
     // `PFDEBUG` changes only the encoding of a value.

@@ -71,7 +71,7 @@ pub(super) fn rows() -> Vec<Spec> {
 }
 
 const SAME_OBJECT: &str = "ERR source and destination objects are the same";
-const NO_SUCH_DATABASE: &str = "ERR DB index is out of range";
+pub const NO_SUCH_DATABASE: &str = "ERR DB index is out of range";
 const NO_ROOM_TO_SWAP: &str =
     "OOM SWAPDB copies the keys of both databases: remove keys, or raise max_memory";
 const NO_SUCH_KEY: &str = "ERR no such key";

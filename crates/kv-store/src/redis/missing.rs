@@ -33,16 +33,22 @@ pub(super) fn rows() -> Vec<Spec> {
 
 /// Names the type or the module that an unknown command needs.
 pub(super) fn lack(command: &[u8]) -> String {
+    match needed_type(command) {
+        Some(name) => format!("Moon has no {name}"),
+        None => "it is of a module, or Moon does not implement it".to_owned(),
+    }
+}
+
+/// Returns the type or the module of a command, if its name shows one that the store lacks.
+pub(super) fn needed_type(command: &[u8]) -> Option<String> {
     let has_it =
         |names: &str| names.split_ascii_whitespace().any(|it| command.eq_ignore_ascii_case(it.as_bytes()));
     if let Some((name, _)) = TYPES.iter().find(|(_, names)| has_it(names)) {
-        return format!("Moon has no {name}");
+        return Some((*name).to_owned());
     }
     // The commands of a module begin with its name and a dot.
-    match command.iter().take(32).position(|byte| *byte == b'.') {
-        Some(dot) => format!("Moon has no module {}", command[..dot].to_ascii_uppercase().escape_ascii()),
-        None => "it is of a module, or Moon does not implement it".to_owned(),
-    }
+    let dot = command.iter().take(32).position(|byte| *byte == b'.')?;
+    Some(format!("module {}", command[..dot].to_ascii_uppercase().escape_ascii()))
 }
 
 #[cfg(test)]

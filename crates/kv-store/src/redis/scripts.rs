@@ -9,11 +9,15 @@ use kv_protocol::command::stop::{OUT_OF_MEMORY, Stop};
 use kv_protocol::slots::FIRST_SHARD;
 use kv_protocol::table::keys::{KeySpec, Positions};
 
+use super::renames::Meaning;
 use super::reserved_keys::{keep, kept, names};
 use super::routines::{Rights, Routine, SCRIPTS};
 use super::session::{Permit, Session, session};
 use super::spec::*;
-use super::{Local, NOT_AN_INTEGER, Reach, Reply, Result, Route, Words, WriteBatch, evaluated, find, flag};
+use super::{
+    ErrorReply, Local, NO_SUCH_DATABASE, NOT_AN_INTEGER, Reach, Reply, Result, Route, Words, WriteBatch,
+    evaluated, find, flag,
+};
 use crate::keyspace::reserved::{self, EVALUATED, SCRIPT};
 use crate::script::{self, Code, Commands, Invocation};
 
@@ -47,6 +51,8 @@ pub(super) fn runner(
     let (uses, flags) = if only_reads { (RO | ACCESS, READONLY) } else { (RW | ACCESS | UPDATE, 0) };
     lua(line, run).counted_keys(2, uses).flags(STALE | SKIP_MONITOR | NO_MANDATORY_KEYS | flags)
 }
+
+pub(super) const UNKNOWN_COMMAND: &str = "Unknown Redis command called from script";
 
 const NO_SCRIPT: &str = "NOSCRIPT No matching script. Please use EVAL.";
 
@@ -270,6 +276,8 @@ struct Calls<'a, 'b> {
 impl Commands for Calls<'_, '_> {
     fn call(&mut self, words: &[&[u8]]) -> Reply {
         self.note_caught_error();
+        let Some(words) = self.with_usual_name(words) else { return unknown_command(words[0]).into() };
+        let words = &*words;
         let reply = match self.execute(words) {
             Ok(reply) => reply,
             Err(failure) => return failure.into(),
@@ -285,6 +293,7 @@ impl Commands for Calls<'_, '_> {
     }
 
     fn permits(&self, words: &[&[u8]]) -> Option<bool> {
+        let words = &*self.with_usual_name(words)?;
         find(&words)
             .filter(|spec| !spec.has(INTERNAL) && !spec.lacks_subcommand(&words))
             .map(|_| self.permit.as_ref().is_none_or(|permit| permit(words).is_ok()))
@@ -296,6 +305,17 @@ impl Commands for Calls<'_, '_> {
 }
 
 impl Calls<'_, '_> {
+    /// Undoes the renaming of a command. `None` if the script has used its former name.
+    #[inline]
+    fn with_usual_name<'w>(&self, words: &'w [&'w [u8]]) -> Option<Cow<'w, [&'w [u8]]>> {
+        let renames = &self.session.environment.renames;
+        match words.first().filter(|_| !renames.is_empty()).map(|name| renames.meaning(name)) {
+            None | Some(Meaning::Unchanged) => Some(words.into()),
+            Some(Meaning::Unknown) => None,
+            Some(Meaning::Command(name)) => Some([&[name.as_bytes()], &words[1..]].concat().into()),
+        }
+    }
+
     fn note_caught_error(&mut self) {
         if let Some((message, listener)) = self.error.take().zip(self.session.environment.listener.get()) {
             listener.note_error(&message);
@@ -307,11 +327,7 @@ impl Calls<'_, '_> {
         const NOT_ALLOWED: &str = "ERR This Redis command is not allowed from script";
         // Clients do not have `REVISION`, so no rule of a user is about it.
         let spec = find(&words).filter(|spec| !spec.has(INTERNAL) && !spec.lacks_subcommand(&words));
-        let Some(spec) = spec else {
-            // Redis does not name it. The name shows users which feature their script needs.
-            let shown = String::from_utf8_lossy(&words[0][..words[0].len().min(64)]);
-            return Err(format!("ERR Unknown Redis command called from script: '{shown}'").into());
-        };
+        let spec = spec.ok_or_else(|| unknown_command(words[0]))?;
         if !spec.fits(words.len()) {
             return Err("ERR Wrong number of args calling Redis command from script".into());
         }
@@ -396,7 +412,14 @@ impl Calls<'_, '_> {
         let index = super::parse_integer(index).ok_or(NOT_AN_INTEGER)?;
         let database =
             u8::try_from(index).ok().filter(|index| *index < kv_protocol::command::program::DATABASES);
-        self.database = database.ok_or("ERR DB index is out of range")?;
+        let listener = self.session.environment.listener.get();
+        self.database =
+            database.ok_or_else(|| listener.map_or(NO_SUCH_DATABASE, |it| it.no_such_database(index)))?;
         Ok(Reply::OK)
     }
+}
+
+/// Redis does not name the command. The name shows users which feature their script needs.
+fn unknown_command(name: &[u8]) -> ErrorReply {
+    format!("ERR {UNKNOWN_COMMAND}: '{}'", String::from_utf8_lossy(&name[..name.len().min(64)])).into()
 }

@@ -12,6 +12,7 @@ use bytes::Bytes;
 use kv_protocol::command::stop::Stop;
 
 use super::monitor::Monitors;
+use super::renames::Renames;
 use super::{Hazard, Reach, Result, Spec, WriteBatch};
 use crate::script::{self, ScriptLimits};
 
@@ -29,15 +30,20 @@ pub trait Listener: Send + Sync {
     /// Adds a command of a script to the statistics.
     fn note_call(&self, spec: &Spec, took: Duration, has_failed: bool);
 
+    /// Returns the error of `SELECT` for a database that the store does not have.
+    fn no_such_database(&self, number: i64) -> &'static str;
+
     /// Adds an error that a script has caught.
     fn note_error(&self, message: &str);
 }
 
 /// What scripts reach of their node.
+#[derive(Default)]
 pub struct Environment {
     /// Clients that are shown what scripts do.
     pub monitors: Arc<Monitors>,
     pub listener: OnceLock<Box<dyn Listener>>,
+    pub renames: Renames,
 }
 
 /// See the module's documentation.

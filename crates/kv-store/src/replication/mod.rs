@@ -7,6 +7,7 @@
 //! A replica does not get the commands of clients, but what makes one state of the store into a
 //! later one. Redis 7.0 has all of these commands but `HPEXPIREAT` and `XNACK`.
 
+pub mod append_only;
 pub mod stream;
 
 mod commands;

@@ -10,7 +10,7 @@ pub const MAX_UNIT_BYTES: usize = 30 << 20;
 pub type Command<'a> = Vec<&'a [u8]>;
 
 const MALFORMED: &str = "the stream of the master is not valid RESP";
-const TOO_LARGE: &str = "a command or a transaction of the master has more than 30 MiB";
+pub(super) const TOO_LARGE: &str = "a command or a transaction of the master has more than 30 MiB";
 
 /// Takes what is applied as one off a stream: a command, or all from `MULTI` to `EXEC`. Returns
 /// `None` and takes nothing if that is not complete yet.
@@ -35,7 +35,7 @@ pub fn take_unit<'a>(stream: &mut &'a [u8]) -> Result<Option<Vec<Command<'a>>>, 
     if available == MAX_UNIT_BYTES { Err(TOO_LARGE) } else { Ok(None) }
 }
 
-fn take_command<'a>(rest: &mut &'a [u8]) -> Result<Option<Command<'a>>, &'static str> {
+pub(super) fn take_command<'a>(rest: &mut &'a [u8]) -> Result<Option<Command<'a>>, &'static str> {
     let Some(count) = take_length(rest, b'*')? else { return Ok(None) };
     let mut words = Vec::with_capacity(count.min(16));
     for _ in 0..count {

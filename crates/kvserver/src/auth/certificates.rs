@@ -6,9 +6,9 @@ use std::io;
 use std::sync::Arc;
 use std::time::{Duration, SystemTime};
 
-use fiber_rpc::tls::TlsError;
+use fiber_rpc::tls::{ReloadStatus, ServerTls, TlsError};
 
-use crate::conf::{Config, NodeTls};
+use crate::conf::{Config, NodeTls, Settings};
 use crate::error::NodeError;
 use crate::metrics::Text;
 
@@ -32,6 +32,7 @@ pub(crate) fn load(config: &Config, id: u64) -> Result<Option<NodeTls>, NodeErro
 /// # Errors
 /// A file cannot be used, or peers would reject the certificate.
 pub fn check_certificates(config: &Config) -> Result<Vec<String>, NodeError> {
+    config.settings.resp_tls().map_err(refused)?;
     let mut flaws = Vec::new();
     for id in config.nodes.keys() {
         let tls = config.node_tls(*id).map_err(refused)?;
@@ -54,42 +55,44 @@ fn refused(error: TlsError) -> NodeError {
 pub(crate) struct Certificates {
     /// `None` without TLS.
     tls: Option<NodeTls>,
+    /// The certificate of `resp_tls_port`.
+    pub(crate) resp: Option<ServerTls>,
 }
 
 impl Certificates {
-    pub(crate) fn new(tls: Option<NodeTls>) -> Arc<Certificates> {
-        Arc::new(Certificates { tls })
+    /// # Errors
+    /// The files of `resp_tls_port` cannot be used.
+    pub(crate) fn new(tls: Option<NodeTls>, settings: &Settings) -> Result<Arc<Certificates>, NodeError> {
+        Ok(Arc::new(Certificates { tls, resp: settings.resp_tls().map_err(refused)? }))
     }
 
     /// Reads the files again, and logs why if the old ones stay in use.
     pub(crate) fn reload_certificates(&self) {
-        let Some(NodeTls { clients, rpc, peers }) = self.tls.as_ref() else { return };
-        if let Some(error) =
-            [clients.reload(), rpc.reload(), peers.reload()].into_iter().find_map(Result::err)
-        {
+        let own = self.tls.iter().flat_map(|it| [it.clients.reload(), it.rpc.reload(), it.peers.reload()]);
+        if let Some(error) = own.chain(self.resp.as_ref().map(ServerTls::reload)).find_map(Result::err) {
             tracing::error!(%error, "cannot reload the certificates; the old ones stay in use");
         }
     }
 
+    fn statuses(&self) -> impl Iterator<Item = ReloadStatus> {
+        let own = self.tls.iter().flat_map(|it| [it.clients.status(), it.rpc.status(), it.peers.status()]);
+        own.chain(self.resp.as_ref().map(ServerTls::status))
+    }
+
     /// Why the files cannot be used, if they have changed.
     pub(crate) fn certificate_error(&self) -> Option<String> {
-        let NodeTls { clients, rpc, peers } = self.tls.as_ref()?;
-        [clients.status(), rpc.status(), peers.status()]
-            .into_iter()
-            .find_map(|it| Some(it.error?.to_string()))
+        self.statuses().find_map(|it| Some(it.error?.to_string()))
     }
 
     /// When the first of the certificate chains in use expires, since 1970.
     pub(crate) fn certificate_expiry(&self) -> Option<Duration> {
-        let NodeTls { clients, rpc, peers } = self.tls.as_ref()?;
-        let first =
-            [clients.status(), rpc.status(), peers.status()].iter().filter_map(|it| it.expires).min()?;
+        let first = self.statuses().filter_map(|it| it.expires).min()?;
         Some(first.duration_since(SystemTime::UNIX_EPOCH).unwrap_or_default())
     }
 
     /// Writes the metrics of the certificates. Without TLS they have no samples.
     pub(crate) fn write_certificates(&self, text: &mut Text<'_>) {
-        let has_failed = self.tls.as_ref().map(|_| self.certificate_error().is_some());
+        let has_failed = self.statuses().next().map(|_| self.certificate_error().is_some());
         for (name, help, value) in [
             (
                 "kv_tls_certificate_expiry_timestamp_seconds",

@@ -51,7 +51,7 @@ impl Exposure {
         let has_tls = settings.has_tls();
         let clients = settings.tls_clients;
         let is_open = !secret.is_required() && (!has_tls || clients == TlsClients::None);
-        let asks_for_certificate = has_tls && clients == TlsClients::All;
+        let asks_for_certificate = resp.is_some_and(|address| settings.demands_certificates(address.port()));
         let asks_for_password = !settings.protected_mode && !asks_for_certificate;
         Exposure {
             rpc: is_open.then_some(rpc),

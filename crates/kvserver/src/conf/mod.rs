@@ -59,7 +59,7 @@ pub use written::quote;
 
 /// Returns whether no output may show the value of `key`, which may be in any letter case.
 pub fn is_secret(key: &str) -> bool {
-    matches!(&*written::canonical(key), "password" | "cluster_secret")
+    matches!(&*written::canonical(key), "password" | "cluster_secret" | "rename_commands")
 }
 
 /// Returns whether conf files have `key`, which may be in any letter case.
@@ -356,17 +356,23 @@ fn read_value(key: &str, value: &str, origin: &Origin) -> Result<String, ConfigE
     written::read(value).map_err(|problem| {
         // The problem quotes the value.
         let hidden = || {
-            format!("put single quotes around it, and write a single quote in it twice; or use {key}_file")
+            let other = file_key(key).map(|file| format!("; or use {file}")).unwrap_or_default();
+            format!("put single quotes around it, and write a single quote in it twice{other}")
         };
         let problem = if is_secret(key) { hidden() } else { problem };
         ConfigError::Value { origin: origin.clone(), key: key.to_owned(), problem }
     })
 }
 
+/// Returns the key that reads the value of `key` from a file, if there is one.
+fn file_key(key: &str) -> Option<String> {
+    Some(format!("{key}_file")).filter(|file| is_key(file))
+}
+
 /// A remark if a password has lost characters. Programs put secrets into variables and flags as
 /// they are, and no output shows what the node has made of them.
 fn altered_secret(key: &str, given: &str, read: &str, origin: &Origin) -> Option<String> {
-    (is_secret(key) && given != read).then(|| {
-        format!("{origin}: quotes, a comment or blanks are no part of the {key}; {key}_file keeps them")
-    })
+    let file = file_key(key)?;
+    (is_secret(key) && given != read)
+        .then(|| format!("{origin}: quotes, a comment or blanks are no part of the {key}; {file} keeps them"))
 }

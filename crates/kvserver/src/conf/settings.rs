@@ -6,7 +6,7 @@ use std::path::PathBuf;
 use std::str::FromStr;
 use std::time::Duration;
 
-use fiber_rpc::tls::Plaintext;
+use fiber_rpc::tls::{ClientAuth, Plaintext};
 use kv_protocol::command::Limits;
 use kv_protocol::command::program::MAX_COMMAND_KEYS;
 use kv_protocol::command::write::MAX_KEY_BYTES;
@@ -14,6 +14,7 @@ use kv_protocol::password::Password;
 use kv_protocol::secret::{self, ClusterSecret};
 use kv_protocol::text::is_none;
 use kv_store::rdb::Target;
+use kv_store::redis::renames::Renames;
 
 use super::endpoint::Endpoint;
 use super::modes::{LeaseUse, LogFormat, SyncMode, TlsClients};
@@ -134,6 +135,20 @@ macro_rules! with_keys { ($make:ident) => { $make! {
         "A Unix socket for Redis clients of this machine. It has no TLS, and needs no nodeNresp. Passwords and users apply to it.";
     + unix_socket_mode: FileMode = "700", "octal permissions", str::parse,
         "Who may connect to unix_socket. 770 admits the group of the node's user.";
+    + resp_tls_port: u16 = "0", "port, 0 for none", |text| count(0, 65_535)(text).map(|port| port as u16),
+        "A port with TLS for Redis clients of a node without tls_cert, as tls-port of Redis. It is at the addresses of nodeNresp and resp_addresses. If nodeNresp has the same port, all TCP ports for Redis clients accept TLS only. The peer port and the HTTP port stay without TLS.";
+    + resp_tls_cert: Option<PathBuf> = "", "file", file,
+        "The certificate chain of resp_tls_port, in PEM form. Renewed files are used within a minute.";
+    + resp_tls_key: Option<PathBuf> = "", "file", file,
+        "The private key of resp_tls_cert, in PEM form.";
+    + resp_tls_ca: Option<PathBuf> = "", "file", file,
+        "The CA certificates for the clients of resp_tls_port, in PEM form.";
+    + resp_tls_ca_dir: Option<PathBuf> = "", "directory", file,
+        "A directory with further CA certificates for these clients, under the names that openssl rehash gives them. It is listed when the node starts.";
+    + resp_tls_clients: ClientAuth = "yes", "yes, optional or no", choice,
+        "Whether the clients of resp_tls_port must present a certificate (mutual TLS). Unless it is no, it needs resp_tls_ca or resp_tls_ca_dir.";
+    + rename_commands: Renames = "", "pairs of a command and its new name, separated by blanks", str::parse,
+        "Renames commands for Redis clients and scripts, as rename-command of Redis. An empty name in quotes disables a command. It does not apply to kvctl and the Rust client. Equal on all nodes.";
     + hello_server: String = "moon", "text", text,
         "What HELLO returns as the name of the server. Set it to redis for clients that check it, as redis-py does before it enables client-side caching.";
     + strict_ports: bool = "off", "on or off", switch,
@@ -321,6 +336,7 @@ impl Settings {
             return Err(("memory_budget", "must be 0, or at least 8MiB".to_owned()));
         }
         self.check_tls()?;
+        self.check_resp_tls()?;
         if self.password.reveal().is_some() && self.password_file.is_some() {
             return Err(("password", "password_file is given as well".to_owned()));
         }

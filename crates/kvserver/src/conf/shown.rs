@@ -3,8 +3,9 @@
 use std::path::PathBuf;
 use std::time::Duration;
 
-use fiber_rpc::tls::Plaintext;
+use fiber_rpc::tls::{ClientAuth, Plaintext};
 use kv_store::rdb::Target;
+use kv_store::redis::renames::Renames;
 
 use super::endpoint::Endpoint;
 use super::redis_values::{BindAddresses, FileMode, SavePoints};
@@ -39,6 +40,7 @@ shown! {
     PathBuf: |path| quote(&path.to_string_lossy());
     Duration: |time| time.as_millis().to_string();
     Password: |password| password.reveal().map_or("", |_| HIDDEN).to_owned();
+    Renames: |renames| if renames.is_empty() { "" } else { HIDDEN }.to_owned();
     ClusterSecret: |secret| secret.reveal().first().map_or("", |_| HIDDEN).to_owned();
 }
 
@@ -80,6 +82,11 @@ impl Choice for Plaintext {
 impl Choice for TlsClients {
     const WORDS: &'static [(&'static str, Self)] =
         &[("nodes", Self::Nodes), ("all", Self::All), ("none", Self::None)];
+}
+
+impl Choice for ClientAuth {
+    const WORDS: &'static [(&'static str, Self)] =
+        &[("yes", Self::Required), ("optional", Self::Optional), ("no", Self::None)];
 }
 
 impl Choice for LeaseUse {

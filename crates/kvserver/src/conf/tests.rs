@@ -540,8 +540,9 @@ fn a_file_of_redis_gets_the_keys_for_all_its_settings() {
     assert_error(
         "# Redis\nmaxmemory 1gb\ndir /a\n#port 1\nprotected_mode=on\nslaveof a 1\nREPLICAOF a 1\n",
         "t.conf:2: maxmemory: is a setting of Redis. Use `max_memory=SIZE`, such as 2GiB.\n\
-         The file has more settings of Redis:\n  dir: Use `data=DIRECTORY`.\n  slaveof, REPLICAOF: List all nodes in the \
-         configuration file: `kvserver reference -n 3` prints one. The nodes elect their leader.",
+         The file has more settings of Redis:\n  dir: Use `data=DIRECTORY`.\n  slaveof, REPLICAOF: Remove it. \
+         To copy a running Redis, use `kvctl import --follow`. For replicas, run three nodes: \
+         `kvserver reference -n 3` prints their configuration file.",
     );
     for (line, key) in [("bind=::1", "node0ip="), ("port=1", "node0resp="), ("tls-key-file=k", "tls_key=")] {
         assert!(parse(line).unwrap_err().to_string().contains(key), "{line}");

@@ -1,6 +1,7 @@
-//! The keys `tls_*`: the certificate of a node, and the CA certificates that it trusts.
+//! The keys `tls_*`: the certificate of a node, and the CA certificates that it trusts. And
+//! the keys `resp_tls_*`: TLS for Redis clients only.
 
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 
 use fiber_rpc::tls::{ClientAuth, ClientTls, ClientTlsBuilder, ServerTls, ServerTlsBuilder, TlsError, Trial};
 
@@ -73,6 +74,47 @@ impl Settings {
         builder
     }
 
+    /// Reads the certificates of `resp_tls_port`. Nothing without that port.
+    ///
+    /// # Errors
+    /// A file is missing or unusable.
+    pub(crate) fn resp_tls(&self) -> Result<Option<ServerTls>, TlsError> {
+        let (1.., Some(cert), Some(key)) = (self.resp_tls_port, &self.resp_tls_cert, &self.resp_tls_key)
+        else {
+            return Ok(None);
+        };
+        let builder =
+            ServerTls::builder().identity_files(cert, key).protocols(&[]).client_auth(self.resp_tls_clients);
+        let roots = self.resp_tls_ca_dir.iter().flat_map(|it| ca_files(it)).chain(self.resp_tls_ca.clone());
+        roots.fold(builder, ServerTlsBuilder::client_root_file).build().map(Some)
+    }
+
+    /// Whether all clients of the Redis port `port` must present a certificate.
+    pub(crate) fn demands_certificates(&self, port: u16) -> bool {
+        match self.has_tls() {
+            true => self.tls_clients == TlsClients::All,
+            false => port > 0 && port == self.resp_tls_port && self.resp_tls_clients == ClientAuth::Required,
+        }
+    }
+
+    /// Returns the key `resp_tls_*` that does not fit the others, and the reason.
+    pub(super) fn check_resp_tls(&self) -> Result<(), (&'static str, String)> {
+        let problem = match (self.resp_tls_port, &self.resp_tls_cert, &self.resp_tls_key) {
+            (0, None, None) => return Ok(()),
+            (0, ..) => "must be set, or resp_tls_cert and resp_tls_key have no effect",
+            _ if self.has_tls() => "with tls_cert all ports have TLS: remove one of the two",
+            (_, None, _) | (_, _, None) => "needs resp_tls_cert and resp_tls_key",
+            _ if self.resp_tls_ca.is_none()
+                && self.resp_tls_ca_dir.is_none()
+                && self.resp_tls_clients != ClientAuth::None =>
+            {
+                "needs resp_tls_ca, or resp_tls_clients=no"
+            }
+            _ => return Ok(()),
+        };
+        Err(("resp_tls_port", problem.to_owned()))
+    }
+
     /// Returns the key `tls_*` that does not fit the others, and the reason.
     pub(super) fn check_tls(&self) -> Result<(), (&'static str, String)> {
         let files = [("tls_cert", &self.tls_cert), ("tls_key", &self.tls_key), ("tls_ca", &self.tls_ca)];
@@ -113,4 +155,21 @@ impl Config {
     pub fn client_tls(&self) -> Result<Option<ClientTls>, TlsError> {
         self.settings.client_tls()
     }
+}
+
+/// Returns the files of a directory that OpenSSL trusts: those that `openssl rehash` has named,
+/// such as `5ed36f99.0`.
+fn ca_files(path: &Path) -> Vec<PathBuf> {
+    // Reading the path as a file reports the error.
+    let Ok(entries) = path.read_dir() else { return vec![path.to_owned()] };
+    let is_hashed = |name: &str| {
+        name.split_once('.').is_some_and(|(hash, number)| {
+            hash.len() == 8 && u32::from_str_radix(hash, 16).is_ok() && number.parse::<u32>().is_ok()
+        })
+    };
+    entries
+        .flatten()
+        .filter(|it| it.file_name().to_str().is_some_and(is_hashed))
+        .map(|it| it.path())
+        .collect()
 }

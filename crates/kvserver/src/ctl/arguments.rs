@@ -281,7 +281,8 @@ pub(super) enum Command {
     /// The source is checked first. If it is damaged, or has keys that the cluster cannot hold,
     /// such as those of modules, nothing is written.
     Import {
-        /// An RDB file such as dump.rdb, - for standard input, or a running server:
+        /// An RDB file such as dump.rdb, an append-only file, a directory such as appendonlydir or
+        /// its manifest, - for standard input, or a running server:
         /// redis://[[USER]:PASSWORD@]HOST[:PORT][/DATABASE], rediss:// for TLS. A URL without a
         /// password takes it from the variable REDISCLI_AUTH. A node of a Redis Cluster stands for
         /// all its masters

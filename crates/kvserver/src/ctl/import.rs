@@ -1,11 +1,11 @@
-//! `kvctl import`: the data of a Redis server, from an RDB file or from the running server, or
+//! `kvctl import`: the data of a Redis server, from its files or from the running server, or
 //! that of all masters of a Redis Cluster.
 //!
 //! A source may say that it has only a part of the data. It is refused, unless the operator has
 //! asked for that part: with `--partial`, with `--one-node`, or by naming the file of a master.
 
 use std::fs::File;
-use std::io::{self, BufReader, Seek as _};
+use std::io::{BufReader, Seek as _};
 use std::path::Path;
 
 use bytes::Bytes;
@@ -18,6 +18,7 @@ use kv_store::rdb::{Found, Part, RdbError, Reader, payload};
 use kv_store::value::Value;
 use redis::{Value as Reply, cmd};
 
+use super::append_only::{self, Replayer, Rules};
 use super::files;
 use super::load::{Expiry, Loaded, Loader, Policy, Preflight, Size};
 use super::progress::Progress;
@@ -38,9 +39,8 @@ pub(super) const WIDEST: Limits = Limits {
     command_bytes: usize::MAX,
 };
 
-/// The advice for any part of an append-only file.
-const NO_AOF: &str =
-    "Import from the running server (redis://HOST:PORT), or import the file that BGSAVE writes";
+/// The advice for a part of an append-only file.
+const ALL_FILES: &str = "Give `kvctl import` the directory with the manifest";
 
 const UNKNOWN_MASTERS: &str = "has a part of the keys of a Redis Cluster, and the user may not ask for \
     the other masters. Give it +cluster|slots, or import each master with --one-node";
@@ -48,30 +48,55 @@ const UNKNOWN_MASTERS: &str = "has a part of the keys of a Redis Cluster, and th
 const SLOTS_HAVE_MOVED: &str = "the slots of the Redis Cluster have moved meanwhile, so keys may be \
     missing. Repeat the command with --force when no slot moves";
 
-/// Writes the keys of an RDB file into a cluster, and its functions.
+/// Writes the keys of an RDB file or of append-only files into a cluster, and their functions.
 ///
 /// # Errors
-/// Why it stopped. Nothing is written if the file is damaged, or has keys that are not to be left
+/// Why it stopped. Nothing is written if a file is damaged, or has keys that are not to be left
 /// out.
-pub(crate) fn import_file(
+pub(super) fn import_files(
     clerk: &BlockingClerk,
     path: &Path,
     assumed: Limits,
     policy: Policy,
+    replay: Replayer,
 ) -> Result<Loaded, String> {
-    let name = path.display();
-    let file = files::open(path).map_err(|error| match error.kind() {
-        io::ErrorKind::IsADirectory => format!("{name} is a directory, not an RDB file. {NO_AOF}"),
-        _ => format!("{name}: {error}"),
-    })?;
-    let result = clerk.run(move |clerk| {
+    let name = files::name(path)?;
+    let named = |problem: &dyn std::fmt::Display| format!("{name}: {problem}");
+    let import = |file: &File| import_rdb(clerk, file, assumed, policy.clone()).map_err(|it| named(&it));
+    let files = match append_only::find(path)? {
+        Some(files) => append_only::open(&files)?,
+        None => {
+            let file = files::open(path).map_err(|error| named(&error))?;
+            match import(&file)? {
+                Some(loaded) => return Ok(loaded),
+                None => vec![(path.to_owned(), file)],
+            }
+        }
+    };
+    let keys = files::temporary().map_err(|error| named(&error))?;
+    let warnings = replay(files, Rules { skips_others: policy.skips_others, ..Rules::default() }, &keys)?;
+    let mut loaded = import(&keys)?.expect("a replay writes no commands");
+    loaded.warnings.extend(warnings);
+    Ok(loaded)
+}
+
+/// As [`import_files`], for an RDB file. Writes nothing and returns `None` if it has commands.
+pub(crate) fn import_rdb(
+    clerk: &BlockingClerk,
+    file: &File,
+    assumed: Limits,
+    policy: Policy,
+) -> Result<Option<Loaded>, String> {
+    let file = file.try_clone().map_err(|error| error.to_string())?;
+    clerk.run(move |clerk| {
         let mut preflight = Preflight::begin(clerk, assumed)?;
-        read(&file, |part| check_part(&mut preflight, part))?;
+        let Some(_) = read_until_commands(&file, |part| check_part(&mut preflight, part))? else {
+            return Ok(None);
+        };
         let mut loader = preflight.admit(clerk, policy)?;
         read(&file, |part| load_part(&mut loader, part))?;
-        loader.finish()
-    });
-    result.map_err(|error| format!("{name}: {error}"))
+        loader.finish().map(Some)
+    })
 }
 
 pub(super) fn check_part(preflight: &mut Preflight, part: Part) -> Result<(), String> {
@@ -84,7 +109,7 @@ pub(super) fn check_part(preflight: &mut Preflight, part: Part) -> Result<(), St
         Part::Slot => preflight.warn(ONE_SHARD.to_owned()),
         Part::AofBase => {
             return Err(format!(
-                "it is the base of an append-only file, and lacks all changes since the last rewrite. {NO_AOF}"
+                "it is the base of an append-only file, and lacks all changes since the last rewrite. {ALL_FILES}"
             ));
         }
     }
@@ -97,24 +122,40 @@ pub(super) fn load_part(loader: &mut Loader<'_>, part: Part) -> Result<(), Strin
 }
 
 /// Gives `take` all parts of a file. Returns the database in which the stream of a master goes on.
-pub(super) fn read(mut file: &File, mut take: impl FnMut(Part) -> Result<(), String>) -> Result<u64, String> {
+pub(super) fn read(file: &File, take: impl FnMut(Part) -> Result<(), String>) -> Result<u64, String> {
+    read_until_commands(file, take)?.ok_or_else(|| RdbError::Commands.to_string())
+}
+
+/// As [`read`]. Returns `None` for an append-only file.
+fn read_until_commands(
+    mut file: &File,
+    mut take: impl FnMut(Part) -> Result<(), String>,
+) -> Result<Option<u64>, String> {
     let length = file.rewind().and_then(|()| file.metadata()).map_err(|error| error.to_string())?.len();
     let explain = |error: RdbError| match error {
         RdbError::Commands if matches!(Totals::of_file(file), Ok(Some(_))) => {
-            "it is a backup of kvctl, which `kvctl restore` reads".to_owned()
+            Err("it is a backup of kvctl, which `kvctl restore` reads".to_owned())
         }
-        RdbError::Commands => format!("{error}. {NO_AOF}"),
-        RdbError::Unknown { .. } => format!("{error}. Import from the running server (redis://HOST:PORT)"),
-        _ => error.to_string(),
+        RdbError::Commands => Ok(None),
+        RdbError::Unknown { .. } => {
+            Err(format!("{error}. Import from the running server (redis://HOST:PORT)"))
+        }
+        _ => Err(error.to_string()),
     };
-    let mut reader = Reader::new(BufReader::with_capacity(READ_BYTES, file)).map_err(explain)?;
+    let mut reader = match Reader::new(BufReader::with_capacity(READ_BYTES, file)) {
+        Ok(reader) => reader,
+        Err(error) => return explain(error),
+    };
     let mut progress = Progress::new();
-    while let Some(part) = reader.next().map_err(explain)? {
+    loop {
+        match reader.next() {
+            Ok(Some(part)) => take(part)?,
+            Ok(None) => return Ok(Some(reader.stream_database)),
+            Err(error) => return explain(error),
+        }
         progress.bytes(reader.position(), Some(length));
-        take(part)?;
         fiber_runtime::yield_now();
     }
-    Ok(reader.stream_database)
 }
 
 /// Writes the keys of a running Redis server into a cluster, and its functions. Keys that are

@@ -26,7 +26,7 @@ const MAX_REPLY_BYTES: u64 = 513 << 20;
 pub(super) const STACK_BYTES: usize = 8 << 20;
 
 /// The certificates of the system's authorities on Debian and its like.
-const AUTHORITIES: &str = "/etc/ssl/certs/ca-certificates.crt";
+pub(crate) const AUTHORITIES: &str = "/etc/ssl/certs/ca-certificates.crt";
 
 /// The variable that `redis-cli` takes a password from.
 const PASSWORD_VARIABLE: &str = "REDISCLI_AUTH";

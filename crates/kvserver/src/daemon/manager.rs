@@ -9,6 +9,7 @@ use std::io;
 use std::os::linux::net::SocketAddrExt as _;
 use std::os::unix::ffi::OsStrExt as _;
 use std::os::unix::net::{SocketAddr, UnixDatagram};
+use std::sync::mpsc;
 use std::time::Duration;
 
 use fiber_runtime::{FiberBuilder, time};
@@ -21,6 +22,30 @@ pub(super) const STOPPING: &str = "STOPPING=1";
 
 /// The node is alive.
 const ALIVE: &str = "WATCHDOG=1";
+
+/// The start may take 30 seconds from now on. It is sent again after each period.
+const EXTEND: &str = "EXTEND_TIMEOUT_USEC=30000000";
+const EXTEND_PERIOD: Duration = Duration::from_secs(1);
+
+/// Keeps the service manager from ending a long start, until it is dropped.
+pub(crate) struct Starting {
+    _end: mpsc::Sender<()>,
+}
+
+impl Starting {
+    /// # Errors
+    /// Its thread cannot be started.
+    pub(crate) fn begin() -> io::Result<Starting> {
+        let (end, ended) = mpsc::channel();
+        notify(EXTEND);
+        std::thread::Builder::new().name("kv-starting".to_owned()).spawn(move || {
+            while ended.recv_timeout(EXTEND_PERIOD) == Err(mpsc::RecvTimeoutError::Timeout) {
+                notify(EXTEND);
+            }
+        })?;
+        Ok(Starting { _end: end })
+    }
+}
 
 /// Sends the service manager a new state.
 pub(crate) fn notify(state: &str) {

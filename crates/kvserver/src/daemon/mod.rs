@@ -38,6 +38,7 @@ pub mod sim;
 mod tests;
 
 pub(crate) use loading::Loading;
+pub(crate) use manager::Starting;
 pub use options::Options;
 pub(crate) use process::run_process;
 pub use process::{check, run_node, warnings};
@@ -196,7 +197,11 @@ impl Node {
             space: Arc::clone(&space),
             failures: metrics.failures.clone(),
         };
-        let scripts = Scripts::new(Arc::clone(&monitors), Arc::clone(&hazards));
+        let scripts = Scripts::new(
+            Arc::clone(&monitors),
+            Arc::clone(&hazards),
+            config.settings.rename_commands.clone(),
+        );
         let group = Group::start(environment::group_config(&config, id, options), environment, scripts);
         group.confine_budget(settings.budget_range());
         resident::follow(&group, settings);
@@ -228,7 +233,7 @@ impl Node {
         let shards = Shards::new(&group, Arc::new(gatherer));
         let clerks = ClerkRouter::new(&config, &group, &shards, &forwarder, &dispatcher);
         let auth = Auth::new(&group, &dispatcher, exposure);
-        let certificates = Certificates::new(tls);
+        let certificates = Certificates::new(tls, &config.settings)?;
 
         // The owners of slots.
         let topology = Arc::new(Topology {

@@ -1,4 +1,4 @@
-//! The sockets for Redis clients: those of `nodeNresp`, `resp_addresses` and `unix_socket`.
+//! The sockets for Redis clients: `nodeNresp`, `resp_addresses`, `resp_tls_port`, `unix_socket`.
 
 use std::fs::Permissions;
 use std::io;
@@ -7,6 +7,7 @@ use std::os::unix::fs::{FileTypeExt as _, PermissionsExt as _};
 use std::path::Path;
 use std::time::Duration;
 
+use fiber_rpc::tls::ServerTls;
 use fiber_runtime::net::{TcpListener, TcpSocket, UnixListener, UnixStream};
 use fiber_runtime::time;
 
@@ -20,24 +21,21 @@ const BACKLOG: u32 = 1024;
 /// A process that does not accept a connection within this time still owns its socket.
 const PROBE_TIMEOUT: Duration = Duration::from_secs(1);
 
-/// Opens all of them, that of `address` first.
+/// Opens all of them, that of `address` first. `tls` is for `resp_tls_port`.
 ///
 /// # Errors
 /// One that the node needs cannot be opened.
-pub(super) fn open(address: Option<SocketAddr>, settings: &Settings) -> Result<Vec<Socket>, NodeError> {
+pub(super) fn open(
+    address: Option<SocketAddr>,
+    settings: &Settings,
+    tls: Option<&ServerTls>,
+) -> Result<Vec<Socket>, NodeError> {
     let mut sockets = Vec::new();
     if let Some(first) = address {
-        let failed = |address, source| NodeError::Listen { door: "resp", address, source };
-        sockets.push(Socket::Tcp(TcpListener::bind(first).map_err(|source| failed(first, source))?));
-        for (ip, is_needed) in &settings.resp_addresses.0 {
-            let address = SocketAddr::new(*ip, first.port());
-            match bind_exactly(address) {
-                Ok(socket) => sockets.push(Socket::Tcp(socket)),
-                Err(error) if !is_needed && error.kind() != io::ErrorKind::AddrInUse => {
-                    tracing::info!(%address, %error, "an optional address is not available");
-                }
-                Err(source) => return Err(failed(address, source)),
-            }
+        sockets.extend(bind_all(first, settings)?.into_iter().map(Socket::Tcp));
+        if let Some(tls) = tls.filter(|_| settings.resp_tls_port != first.port()) {
+            let own = bind_all(SocketAddr::new(first.ip(), settings.resp_tls_port), settings)?;
+            sockets.extend(own.into_iter().map(|socket| Socket::Tls(socket, tls.clone())));
         }
     }
     if let Some(path) = &settings.unix_socket {
@@ -47,6 +45,23 @@ pub(super) fn open(address: Option<SocketAddr>, settings: &Settings) -> Result<V
         })?;
         let address = address.unwrap_or(SocketAddr::from(([127, 0, 0, 1], 0)));
         sockets.push(Socket::Unix(socket, address));
+    }
+    Ok(sockets)
+}
+
+/// Listens at `first`, and on its port at all `resp_addresses`.
+fn bind_all(first: SocketAddr, settings: &Settings) -> Result<Vec<TcpListener>, NodeError> {
+    let failed = |address, source| NodeError::Listen { door: "resp", address, source };
+    let mut sockets = vec![TcpListener::bind(first).map_err(|source| failed(first, source))?];
+    for (ip, is_needed) in &settings.resp_addresses.0 {
+        let address = SocketAddr::new(*ip, first.port());
+        match bind_exactly(address) {
+            Ok(socket) => sockets.push(socket),
+            Err(error) if !is_needed && error.kind() != io::ErrorKind::AddrInUse => {
+                tracing::info!(%address, %error, "an optional address is not available");
+            }
+            Err(source) => return Err(failed(address, source)),
+        }
     }
     Ok(sockets)
 }

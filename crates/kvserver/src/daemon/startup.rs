@@ -21,7 +21,7 @@ use super::sockets;
 use crate::admin::comparison::StateService;
 use crate::auth::certificates;
 use crate::auth::users::load_password;
-use crate::conf::{Config, NodeTls, Settings, SyncMode, TlsClients};
+use crate::conf::{Config, NodeTls, Settings, SyncMode};
 use crate::error::NodeError;
 use crate::listener::Socket;
 use crate::members::Agent;
@@ -77,7 +77,7 @@ pub(super) fn start_on(
         None => None,
         Some(address) => Some(open_http(address, &node, &settings, limits, tls.as_ref())?),
     };
-    let sockets = sockets::open(addresses.resp, &settings)?;
+    let sockets = sockets::open(addresses.resp, &settings, node.certificates.resp.as_ref())?;
     let resp = match sockets.is_empty() {
         true => None,
         false => Some(open_resp(sockets, &node, &settings, limits, tls.as_ref())?),
@@ -133,11 +133,6 @@ pub(super) fn start_on(
         return Err(error);
     }
     Ok(running)
-}
-
-/// Whether all Redis clients must show a certificate.
-fn shows_certificates(settings: &Settings) -> bool {
-    settings.has_tls() && settings.tls_clients == TlsClients::All
 }
 
 fn open_rpc(
@@ -237,26 +232,29 @@ fn open_resp(
         ..resp::Config::default()
     };
 
+    let port = sockets[0].local_addr().map_or(0, |address| address.port());
+    let demands_certificates = settings.demands_certificates(port);
     let exposed = sockets.iter().flat_map(Socket::local_addr).find(|address| !address.ip().is_loopback());
     let server = resp::Server::on(sockets, config, Arc::clone(&node.api), &node.metrics)
         .map_err(|source| NodeError::System { action: "listen for Redis clients", source })?;
 
     let password = load_password(settings)?;
     // A certificate that every client must show is as good as a password.
-    let is_protected = settings.protected_mode && !shows_certificates(settings);
+    let is_protected = settings.protected_mode && !demands_certificates;
     if !is_protected
         && password.reveal().is_none()
         && let Some(address) = exposed
-        && !shows_certificates(settings)
+        && !demands_certificates
     {
         tracing::warn!(%address, "any client that reaches the Redis port can read and write: set password_file");
     }
     let server = server.access(password, is_protected).traces(node.peers.traces().cloned());
     let server = server.monitors(Arc::clone(&node.monitors));
     let server = server.saving(Arc::clone(&node.lifecycle), node.rdb_file.clone());
-    let server = match tls {
+    let only_tls = node.certificates.resp.as_ref().filter(|_| port == settings.resp_tls_port);
+    let server = match tls.map(|tls| &tls.clients).or(only_tls) {
         None => server,
-        Some(tls) => server.tls(tls.clients.clone()),
+        Some(tls) => server.tls(tls.clone()),
     };
     node.group.set_listener(server.for_scripts());
     let handle = server.handle();

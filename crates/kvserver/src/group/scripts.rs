@@ -14,6 +14,7 @@ use kv_protocol::command::{Error, Program, Refusal, Reply};
 use kv_store::acl::{Cache, User};
 use kv_store::keyspace::{RESERVED_DATABASE, USERS, WriteBatch};
 use kv_store::redis::monitor::Monitors;
+use kv_store::redis::renames::Renames;
 use kv_store::redis::session::{Environment, FindPermit, Listener, Session};
 use kv_store::redis::{self, Reach, Route};
 use kv_store::script::{self, ScriptLimits};
@@ -69,9 +70,9 @@ impl Group {
 
 impl Scripts {
     /// `monitors` are shown what scripts do.
-    pub(crate) fn new(monitors: Arc<Monitors>, hazards: Arc<Hazards>) -> Scripts {
+    pub(crate) fn new(monitors: Arc<Monitors>, hazards: Arc<Hazards>, renames: Renames) -> Scripts {
         Scripts {
-            environment: Arc::new(Environment { monitors, listener: OnceLock::new() }),
+            environment: Arc::new(Environment { monitors, listener: OnceLock::new(), renames }),
             hazards,
             users: Arc::default(),
             readers: Semaphore::new(MAX_READERS),

@@ -95,8 +95,11 @@ impl Network {
             worker: 0,
             declared: Default::default(),
         };
-        let scripts =
-            Scripts::new(Arc::default(), Arc::new(crate::hazards::Hazards::new(&Default::default())));
+        let scripts = Scripts::new(
+            Arc::default(),
+            Arc::new(crate::hazards::Hazards::new(&Default::default())),
+            Default::default(),
+        );
         let group = Group::start(group, Machine { id, started, ahead_ms }, scripts);
         let disk = Arc::clone(&self.machines.lock().unwrap()[id.0 as usize].0);
         let prepared = Replica::prepare(origin, config, KvMachine::behind(group.store.clone()), disk);

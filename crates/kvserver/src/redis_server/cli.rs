@@ -7,15 +7,17 @@
 use std::ffi::OsString;
 use std::io::{self, BufRead as _, BufReader, IsTerminal as _, Read, Seek as _, Write};
 use std::net::{TcpStream, ToSocketAddrs as _};
+use std::os::fd::OwnedFd;
 use std::os::unix::ffi::OsStringExt as _;
 use std::os::unix::net::UnixStream;
 use std::process::ExitCode;
 use std::time::Duration;
 
+use fiber_rpc::tls::{ClientTls, TlsStream};
 use redis::{Parser, Value};
 
 use super::syntax::{path_of, split};
-use crate::ctl::{ServerAddress, TlsFiles, receive_file, say};
+use crate::ctl::{AUTHORITIES, ServerAddress, TlsFiles, receive_file, say};
 use crate::durable::NewFile;
 
 const HELP: &str = "\
@@ -33,6 +35,10 @@ Usage: redis-cli [OPTIONS] [COMMAND [ARGUMENT]...]
   -e                 exit with 1 if the reply is an error
   --raw, --no-raw    print replies without or with types and quotes; default: with, on a terminal
   --rdb FILE         save all keys in an RDB file, instead of a command
+  --tls              connect with TLS, as a URL rediss:// does
+  --cacert FILE      the CA certificates; default: those of the system
+  --cert, --key FILE a client certificate and its private key
+  --sni NAME         the name in the server's certificate; default: the host
   --no-auth-warning  accepted
 ";
 
@@ -50,6 +56,11 @@ struct Options {
     url: Option<Vec<u8>>,
     timeout: Option<Vec<u8>>,
     rdb: Option<Vec<u8>>,
+    has_tls: bool,
+    ca: Option<Vec<u8>>,
+    cert: Option<Vec<u8>>,
+    key: Option<Vec<u8>>,
+    server_name: Option<Vec<u8>>,
     is_raw: bool,
     fails_on_error: bool,
 }
@@ -94,9 +105,14 @@ fn parse(mut words: &[Vec<u8>]) -> Result<(Options, &[Vec<u8>]), String> {
             b"-u" => &mut options.url,
             b"-t" => &mut options.timeout,
             b"--rdb" => &mut options.rdb,
+            b"--cacert" => &mut options.ca,
+            b"--cert" => &mut options.cert,
+            b"--key" => &mut options.key,
+            b"--sni" => &mut options.server_name,
             switch => {
                 match switch {
                     b"--raw" | b"--no-raw" => options.is_raw = switch == b"--raw",
+                    b"--tls" => options.has_tls = true,
                     b"-e" => options.fails_on_error = true,
                     b"--no-auth-warning" => {}
                     _ => return Err(unknown()),
@@ -113,9 +129,8 @@ fn parse(mut words: &[Vec<u8>]) -> Result<(Options, &[Vec<u8>]), String> {
         let (host, port) = address.socket();
         (options.host, options.port) = (Some(host.into()), Some(port.to_string().into()));
         options.database = address.database.map(|database| database.to_string().into()).or(options.database);
-        if url.starts_with(b"rediss") {
-            return Err("this redis-cli has no TLS".to_owned());
-        } else if url.contains(&b'@') {
+        options.has_tls |= url.starts_with(b"rediss");
+        if url.contains(&b'@') {
             (options.user, options.password) = (address.user.map(Vec::from), address.password.map(Vec::from));
         }
     }
@@ -192,7 +207,9 @@ impl Server {
                 let first = (&*host, port)
                     .to_socket_addrs()
                     .and_then(|all| all.fold(none, |found, next| found.or_else(|_| connect(next))));
-                Box::new(first.map_err(|error| failed(format!("{host}:{port}"), error))?)
+                let socket =
+                    first.and_then(|stream| secure(stream, options, text(&options.server_name, &host)));
+                socket.map_err(|error| failed(format!("{host}:{port}"), error))?
             }
         };
         Ok(Server { socket: BufReader::new(socket), parser: Parser::new() })
@@ -271,6 +288,22 @@ impl Server {
             false => "Error: Protocol error".to_owned(),
         })
     }
+}
+
+/// Adds TLS to a connection, if the options ask for it.
+fn secure(stream: TcpStream, options: &Options, server_name: String) -> io::Result<Box<dyn Socket>> {
+    if !options.has_tls {
+        return Ok(Box::new(stream));
+    }
+    let mut tls =
+        ClientTls::builder().root_file(path_of(options.ca.as_deref().unwrap_or(AUTHORITIES.as_bytes())));
+    if let Some((cert, key)) = options.cert.as_ref().zip(options.key.as_ref()) {
+        tls = tls.identity_files(path_of(cert), path_of(key));
+    }
+    let tls = tls.server_name(server_name).protocols(&[]).build().map_err(io::Error::other)?;
+    // Only a reference reads and writes. The connection lasts as long as the process.
+    let stream: &TlsStream = Box::leak(Box::new(tls.connect(OwnedFd::from(stream).into(), None)?));
+    Ok(Box::new(stream))
 }
 
 fn print(bytes: &[u8]) -> Result<(), String> {

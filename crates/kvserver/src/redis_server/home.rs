@@ -9,7 +9,7 @@
 
 use std::collections::BTreeSet;
 use std::fs::{File, TryLockError};
-use std::io::{self, Read as _, Write as _};
+use std::io::{self, Read as _};
 use std::path::{Path, PathBuf};
 
 use raft_core::core::NodeId;
@@ -17,7 +17,7 @@ use raft_core::core::NodeId;
 use super::instance::{Choice, Conflict, Instance, Known};
 use super::plan::{CONF_NAME, HEADER};
 use crate::conf::Config;
-use crate::durable::{self, NewFile};
+use crate::durable::{self, replace};
 use crate::storage::directory;
 use crate::storage::ledger::{self, Ledger};
 use crate::storage::volume::Volume;
@@ -104,7 +104,7 @@ impl Home {
         let record = || {
             durable::create_directory(&node, 0o700)?;
             if read(&node.join(RECORD_NAME))? != Some(self.instance.text()) {
-                replace(&node.join(RECORD_NAME), &self.instance.text())?;
+                replace(&node.join(RECORD_NAME), self.instance.text())?;
             }
             let running = File::open(&node)?;
             // As for the lock of DIR.
@@ -261,11 +261,4 @@ fn read(path: &Path) -> io::Result<Option<String>> {
         Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(None),
         Err(error) => Err(io::Error::other(format!("{}: {error}", path.display()))),
     }
-}
-
-/// Replaces a small file, durably.
-pub(super) fn replace(path: &Path, text: &str) -> io::Result<()> {
-    let new = NewFile::to_replace(path)?;
-    new.file().write_all(text.as_bytes())?;
-    new.replace(path)
 }

@@ -1,21 +1,10 @@
-//! `Start`: brings the declared users, the settings and `dump.rdb` into the node before clients use
-//! it.
-//!
-//! The log of the node has its data. An RDB file is imported only if that loses nothing:
-//!
-//! | the RDB file | the node has no keys | it has keys |
-//! |---|---|---|
-//! | is missing, or is one that the ledger knows | serves | serves |
-//! | is another one | imports | refuses: there are two truths |
-//! | is there after an interrupted import | imports | removes the keys, and imports |
-//! | is missing after an interrupted import | serves | refuses |
-//!
-//! Append-only files are not imported. A start accepts only those without writes of Redis.
+//! `Start`: brings the declared users, the settings and the [files of Redis](super::found) into the
+//! node before clients use it.
 
 use std::collections::BTreeSet;
 use std::fs::File;
-use std::io::{self, Read as _};
-use std::path::{Path, PathBuf};
+use std::io;
+use std::path::PathBuf;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::{Duration, Instant};
@@ -26,56 +15,37 @@ use fiber_runtime::{offload, time};
 use kv_client::{BlockingClerk, ClerkConfig, Credentials};
 use kv_protocol::command::{Call, Error, Program, Reply};
 use kv_store::acl::{DEFAULT, record};
-use kv_store::rdb::Target;
 
-use super::home;
+use super::found::{Found, Source, Step};
 use super::plan::{CONF_NAME, HEADER, Plan};
 use super::process::{self, PidFile};
 use crate::api::NodeApi;
-use crate::conf::stored::stored_setting;
+use crate::conf::stored::{MEMORY_SETTING, POLICY_SETTING, stored_setting};
 use crate::conf::{Config, Password, look_up};
-use crate::ctl::import::import_file;
+use crate::ctl::append_only::{self, Rules};
+use crate::ctl::import::import_rdb;
 use crate::ctl::load::{Loaded, Policy};
 use crate::date::unix_time;
 use crate::lifecycle::Lifecycle;
 use crate::storage::append_only::AppendOnly;
-use crate::storage::ledger::{self, Ledger};
+use crate::storage::ledger::Ledger;
 
 /// The time for one change of users or settings, and for removing the keys of an import.
 const TIMEOUT: Duration = Duration::from_secs(60);
 
-/// The first bytes of an RDB file, in which its writer names itself.
-const HEAD_BYTES: u64 = 64;
+/// The stack of the threads of an import. Scripts run on one of them.
+const STACK_BYTES: usize = 16 << 20;
+
+/// `maxmemory` while a cache is imported. With 0, the limit of a container would not apply either.
+const LOADING_LIMIT_BYTES: i64 = 1 << 44;
 
 pub(super) struct Start {
     pub(super) plan: Plan,
     pub(super) config: Config,
-    /// The server that has written the imported file.
-    pub(super) format: Option<Target>,
+    pub(super) found: Found,
     /// The path of the append-only files, unless they belong to another instance.
     pub(super) append_only: Option<PathBuf>,
     pub(super) pid_file: Arc<PidFile>,
-}
-
-/// What a start does about the RDB file.
-#[derive(Debug, PartialEq, Eq)]
-enum Step {
-    Serve,
-    Import,
-    RefuseTwoTruths,
-    RefusePart,
-}
-
-/// The table of the module. `dump` is the checksum of the file.
-fn next_step(ledger: &Ledger, dump: Option<u128>, has_keys: bool) -> Step {
-    match dump {
-        None if ledger.is_importing && has_keys => Step::RefusePart,
-        None => Step::Serve,
-        Some(_) if ledger.is_importing => Step::Import,
-        Some(checksum) if ledger.dumps.contains(&checksum) => Step::Serve,
-        Some(_) if has_keys => Step::RefuseTwoTruths,
-        Some(_) => Step::Import,
-    }
 }
 
 impl Start {
@@ -85,45 +55,27 @@ impl Start {
     /// Why the node must not serve.
     pub(super) fn load(self, node: &NodeApi, lifecycle: &Lifecycle) -> Result<(), String> {
         offload(|| self.pid_file.write());
-        let file = self.plan.rdb_file();
-        let directory = self.plan.node_directory();
-        let ledger = offload(|| Ledger::read(&directory)).map_err(|error| error.to_string())?;
+        let ledger =
+            offload(|| Ledger::read(&self.plan.node_directory())).map_err(|error| error.to_string())?;
         let mut ledger = ledger.unwrap_or_default();
-        let dump =
-            offload(|| ledger::checksum_of(&file)).map_err(|error| format!("{}: {error}", file.display()))?;
         let has_keys = node.databases().iter().any(|counts| counts.keys > 0);
-        let step = next_step(&ledger, dump, has_keys);
-        let (file, directory) = (file.display(), directory.display());
-        match step {
-            Step::RefuseTwoTruths => {
-                return Err(format!(
-                    "another program has written {file}, and {directory} has keys, too. Remove one of them: without \
-                     {file} the node keeps its keys, and without {directory} it imports the file"
-                ));
-            }
-            Step::RefusePart => {
-                return Err(format!(
-                    "the import of {file} was interrupted, and the file is gone. Put it back, or remove {directory} \
-                     to start without keys"
-                ));
-            }
-            Step::Serve | Step::Import => {}
-        }
+        let source = self.source_of(self.found.next_step(&ledger, has_keys))?;
         self.declare(node, &mut ledger)?;
         lifecycle.declares_users.store(!self.plan.users.is_empty(), Ordering::Relaxed);
-        self.adopt_append_only(&mut ledger, dump)
-            .map_err(|error| format!("cannot use the append-only files: {error}"))?;
-        if step != Step::Serve {
-            ledger.is_importing = true;
+        lifecycle.databases.store(self.plan.databases, Ordering::Relaxed);
+        if let Some(source) = source {
+            // The keys of the node stay valid until the files are known to be readable.
+            ledger.is_importing |= !has_keys;
             self.record(&ledger)?;
             lifecycle.admit();
-            self.import(node)?;
+            tracing::info!(file = %self.name(source), "importing");
+            let keys = self.open(source).map_err(explain)?;
+            ledger.is_importing = true;
+            self.record(&ledger)?;
+            self.import(node, keys)
+                .map_err(|problem| format!("{}: {}", self.name(source), explain(problem)))?;
         }
-        ledger.is_importing = false;
-        ledger.is_stopped = false;
-        ledger.dumps = BTreeSet::from_iter(dump);
-        ledger.format = self.format;
-        self.record(&ledger)?;
+        self.adopt_files(ledger)?;
         if let Err(error) = offload(|| self.write_conf()) {
             tracing::warn!(%error, "cannot write {CONF_NAME}");
         }
@@ -134,19 +86,60 @@ impl Start {
         Ok(())
     }
 
-    /// Records the append-only files that a stop is to replace. With `appendonly no` it removes
-    /// those of an earlier stop, because nothing would keep them up to date.
-    fn adopt_append_only(&self, ledger: &mut Ledger, dump: Option<u128>) -> io::Result<()> {
-        ledger.append_only = self.append_only.clone().filter(|_| self.plan.instance().append_only.is_some());
-        let Some(files) = self.append_only.as_deref().map(AppendOnly::at) else { return Ok(()) };
-        if ledger.append_only.is_some() {
-            // The start has also accepted a base that is equal to the RDB file.
-            ledger.bases.extend(dump);
-        } else if !ledger.bases.is_empty() {
-            offload(|| files.remove())?;
-            ledger.bases.clear();
+    /// Returns the files that a step imports, or the message of its refusal.
+    fn source_of(&self, step: Step) -> Result<Option<Source>, String> {
+        let directory = self.plan.node_directory();
+        let directory = directory.display();
+        match step {
+            Step::Serve => Ok(None),
+            Step::Import(source) => Ok(Some(source)),
+            Step::RefuseTwoTruths(source) => Err(format!(
+                "another program has written {file}, and {directory} has keys, too. Remove one of them: without \
+                 {file} the node keeps its keys, and without {directory} it imports those of Redis",
+                file = self.name(source)
+            )),
+            Step::RefusePart => Err(format!(
+                "the import of {} was interrupted, and the file is gone. Put it back, or remove {directory} to \
+                 start without keys",
+                self.name(if self.plan.is_append_only { Source::AppendOnly } else { Source::Rdb })
+            )),
+            Step::RefuseStaleLog => Err(format!(
+                "{} is newer than {}, which Redis has never loaded. Move the one with the older keys away",
+                self.name(Source::Rdb),
+                self.name(Source::AppendOnly)
+            )),
         }
-        Ok(())
+    }
+
+    fn files(&self) -> Option<AppendOnly> {
+        self.append_only.as_deref().map(AppendOnly::at)
+    }
+
+    fn name(&self, source: Source) -> String {
+        match self.files().filter(|_| source == Source::AppendOnly) {
+            Some(files) if files.single_file().is_file() => files.single_file().display().to_string(),
+            Some(files) => files.to_string(),
+            None => self.plan.rdb_file().display().to_string(),
+        }
+    }
+
+    /// Records that the node has the keys of all files, and guards the append-only files. With
+    /// `appendonly no` it removes those of an earlier start: nothing would keep them up to date.
+    fn adopt_files(&self, mut ledger: Ledger) -> Result<(), String> {
+        let failed = |error: io::Error| format!("cannot change the append-only files: {error}");
+        let had_files = ledger.append_only.is_some() || !ledger.bases.is_empty();
+        if let Some(files) = self.files().filter(|_| had_files && !self.plan.is_append_only) {
+            offload(|| files.remove()).map_err(failed)?;
+        }
+        ledger.is_importing = false;
+        ledger.is_stopped = false;
+        ledger.dumps = BTreeSet::from_iter(self.found.dump);
+        ledger.append_only = self.append_only.clone().filter(|_| self.plan.is_append_only);
+        ledger.bases.clone_from(&self.found.checksums);
+        ledger.format = self.found.format;
+        self.record(&ledger)?;
+        let Some(files) = self.files().filter(|_| self.plan.is_append_only) else { return Ok(()) };
+        offload(|| files.guard(self.config.settings.rdb_format)).map_err(failed)
     }
 
     /// Applies the users and the settings. Those that only an earlier start has declared are
@@ -196,9 +189,32 @@ impl Start {
         record::change(run, &Password::default(), edit).map(drop)
     }
 
-    fn import(&self, node: &NodeApi) -> Result<(), String> {
-        let file = self.plan.rdb_file();
-        tracing::info!(file = %file.display(), "importing");
+    /// Returns an RDB file with the keys of `source`.
+    fn open(&self, source: Source) -> Result<File, String> {
+        let rdb = self.plan.rdb_file();
+        let Some(files) = self.files().filter(|_| source == Source::AppendOnly) else {
+            return offload(|| File::open(&rdb)).map_err(|error| format!("{}: {error}", rdb.display()));
+        };
+        if self.found.is_dump_newer {
+            tracing::warn!(
+                "{} is newer, but with appendonly yes it is not loaded, as in Redis",
+                rdb.display()
+            );
+        }
+        let renames = self.config.settings.rename_commands.clone();
+        let rules = Rules { renames, refuses_torn_tail: self.plan.refuses_torn_tail, skips_others: false };
+        let directory = self.plan.node_directory();
+        on_thread(move || {
+            let keys = tempfile::tempfile_in(&directory);
+            let keys = keys.map_err(|error| format!("cannot write in {}: {error}", directory.display()))?;
+            let warnings = append_only::replay(append_only::open(&files)?, rules, &keys)?;
+            warnings.iter().for_each(|warning| tracing::warn!("{warning}"));
+            Ok(keys)
+        })
+    }
+
+    /// Replaces the keys and the functions of the node by those of an RDB file.
+    fn import(&self, node: &NodeApi, keys: File) -> Result<(), String> {
         for words in [&["FLUSHALL"][..], &["FUNCTION", "FLUSH"]] {
             let call = Call { database: 0, words: words.iter().map(|word| Bytes::from(*word)).collect() };
             match node.run_one(Program::Single(call), deadline()) {
@@ -206,13 +222,25 @@ impl Start {
                 result => result.map_err(|error| format!("{} has failed: {error}", words[0]))?,
             };
         }
-        // A thread of the blocking pool would hold up a node that stops meanwhile.
-        let (sender, result) = channel::bounded(1);
+        // A cache is always full. As Redis does, the node loads all keys and evicts afterwards.
+        let setting = |name| self.plan.settings.get(name).copied().filter(|value| *value > 0);
+        let cache_bytes = setting(POLICY_SETTING).and(setting(MEMORY_SETTING));
+        let set_limit = |bytes| {
+            let result = node.keep_settings(&[(MEMORY_SETTING, bytes)], deadline());
+            result.map(drop).map_err(|error| format!("cannot apply maxmemory: {error}"))
+        };
+        cache_bytes.map_or(Ok(()), |bytes| set_limit(bytes.max(LOADING_LIMIT_BYTES)))?;
         let config = self.config.clone();
-        let import = move || drop(sender.try_send(import_through_peer_port(&config, &file)));
-        let thread = std::thread::Builder::new().name("kv-import".to_owned()).spawn(import);
-        thread.map_err(|error| format!("cannot start the import: {error}"))?;
-        let loaded = result.recv().map_err(|_| "the import has ended without a result")?.map_err(explain)?;
+        let loaded = on_thread(move || import_through_peer_port(&config, &keys))?;
+        if let Some(limit) = cache_bytes {
+            let needed: u64 = node.databases().iter().map(|counts| counts.memory_bytes()).sum();
+            if needed > limit.cast_unsigned() {
+                tracing::warn!(
+                    "the keys need {needed} bytes, and maxmemory is {limit}: maxmemory-policy applies"
+                );
+            }
+            set_limit(limit)?;
+        }
         loaded.warnings.iter().for_each(|warning| tracing::warn!("{warning}"));
         let expired: u64 = loaded.left_out.values().sum();
         tracing::info!(keys = loaded.keys, expired, "DB loaded from disk");
@@ -236,54 +264,24 @@ impl Start {
             }
             _ => {}
         }
-        home::replace(&path, &text)
+        crate::durable::replace(&path, &text)
     }
 }
 
-/// Refuses append-only files with writes that neither the node nor the RDB file has.
-///
-/// # Errors
-/// Names such a file, and the way out.
-pub(super) fn refuse_foreign_append_only(path: &Path, plan: &Plan, ledger: &Ledger) -> Result<(), String> {
-    let rdb = plan.rdb_file();
-    let is_known = |checksum| {
-        ledger.bases.contains(&checksum) || ledger::checksum_of(&rdb).is_ok_and(|own| own == Some(checksum))
-    };
-    let own = AppendOnly::at(path);
-    let found = own.find_foreign(is_known).map_err(|error| format!("cannot read {own}: {error}"))?;
-    let Some(file) = found else { return Ok(()) };
-    let directory = file.parent().filter(|directory| Some(*directory) == path.parent());
-    let files = directory.map_or_else(|| file.display().to_string(), |_| own.to_string());
-    let saving = match plan.instance().has_private_rdb {
-        true => format!(
-            " and a --dbfilename of its own, send it SHUTDOWN SAVE, move that file to {}",
-            rdb.display()
-        ),
-        false => ", send it SHUTDOWN SAVE".to_owned(),
-    };
-    Err(format!(
-        "{} may have writes that {} lacks, and append-only files are not imported. Start Redis in this directory \
-         once more with --appendonly yes{saving}, move {files} away, and start again",
-        directory.unwrap_or(&file).display(),
-        rdb.display()
-    ))
-}
-
-/// Returns the server that has written an RDB file, if the file names it. Moon's files do not.
-pub(super) fn writer_of(path: &Path) -> Option<Target> {
-    let mut head = Vec::new();
-    File::open(path).ok()?.take(HEAD_BYTES).read_to_end(&mut head).ok()?;
-    // Valkey 7.2 has both fields, and the first one is that of Redis.
-    ["valkey", "redis"].into_iter().find_map(|server| {
-        let field = format!("{server}-ver");
-        let at = head.windows(field.len()).position(|bytes| bytes == field.as_bytes())?;
-        let (length, rest) = head[at + field.len()..].split_first()?;
-        format!("{server}-{}", std::str::from_utf8(rest.get(..usize::from(*length))?).ok()?).parse().ok()
-    })
+/// Runs `work` on a new thread. One of the blocking pool would hold up a node that stops meanwhile.
+fn on_thread<T: Send + 'static>(
+    work: impl FnOnce() -> Result<T, String> + Send + 'static,
+) -> Result<T, String> {
+    let (sender, result) = channel::bounded(1);
+    let thread = std::thread::Builder::new().name("kv-import".to_owned()).stack_size(STACK_BYTES);
+    thread
+        .spawn(move || drop(sender.try_send(work())))
+        .map_err(|error| format!("cannot start the import: {error}"))?;
+    result.recv().map_err(|_| "the import has ended without a result")?
 }
 
 /// Called on a plain thread.
-fn import_through_peer_port(config: &Config, file: &Path) -> Result<Loaded, String> {
+fn import_through_peer_port(config: &Config, file: &File) -> Result<Loaded, String> {
     let connect = || {
         let own = config.member(0).expect("the plan has node 0");
         let tls = config.client_tls().map_err(io::Error::other)?;
@@ -291,41 +289,33 @@ fn import_through_peer_port(config: &Config, file: &Path) -> Result<Loaded, Stri
         BlockingClerk::with_credentials(look_up(&own.rpc)?, ClerkConfig::default(), tls, secret)
     };
     let clerk = connect().map_err(|error| format!("cannot start the import: {error}"))?;
-    import_file(&clerk, file, config.settings.limits(), Policy::at_start())
+    import_rdb(&clerk, file, config.settings.limits(), Policy::at_start())?
+        .ok_or_else(|| "it has commands: name it in appendfilename, and set appendonly yes".to_owned())
 }
 
-/// Adds the way out to an error that names a flag of `kvctl`.
+/// Replaces the advice for `kvctl` in an error by that for `redis-server`.
 fn explain(problem: String) -> String {
+    let problem = problem.split(". The cluster has a part").next().unwrap_or_default();
     match problem.split_once("; --skip-others") {
-        None => problem,
-        Some((reason, _)) => format!(
-            "{reason}. proto-max-bulk-len raises the limit of values to at most 31mb. To leave such keys out, move \
-             the file away, start again, and run `kvctl -f {CONF_NAME} import --skip-others FILE`"
+        Some((reason, _)) => {
+            let is_too_long = reason.contains("a value longer") || reason.contains("too large");
+            let limit = if is_too_long {
+                " proto-max-bulk-len raises the limit of values to at most 31mb."
+            } else {
+                ""
+            };
+            format!(
+                "{reason}.{limit} To leave such keys out, move the files away, start again, and run `kvctl -f \
+                 {CONF_NAME} import --skip-others PATH`"
+            )
+        }
+        None if problem.contains("max_memory") || problem.contains("OOM") => format!(
+            "{problem}. Raise maxmemory above what the keys need, or set a maxmemory-policy that evicts keys"
         ),
+        None => problem.to_owned(),
     }
 }
 
 fn deadline() -> Instant {
     time::now() + TIMEOUT
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn a_file_is_imported_only_if_no_acknowledged_write_is_lost() {
-        let steps = |is_importing, dump| {
-            let ledger = Ledger { is_importing, dumps: BTreeSet::from([1, 2]), ..Ledger::default() };
-            [false, true].map(|has_keys| next_step(&ledger, dump, has_keys))
-        };
-        assert_eq!(steps(false, None), [Step::Serve, Step::Serve]);
-        assert_eq!(steps(false, Some(2)), [Step::Serve, Step::Serve]);
-        assert_eq!(steps(false, Some(3)), [Step::Import, Step::RefuseTwoTruths]);
-        assert_eq!(steps(true, Some(2)), [Step::Import, Step::Import]);
-        assert_eq!(steps(true, None), [Step::Serve, Step::RefusePart]);
-        let stopped = Ledger { is_stopped: true, dumps: BTreeSet::from([1]), ..Ledger::default() };
-        let steps = [None, Some(1), Some(3)].map(|dump| next_step(&stopped, dump, true));
-        assert_eq!(steps, [Step::Serve, Step::Serve, Step::RefuseTwoTruths]);
-    }
 }

@@ -4,7 +4,7 @@
 //! ```text
 //!   redis.conf ──► syntax ────► plan ───────► process ─────► home ───────► load ──► Ready
 //!   and flags      directives   a conf file,  daemon, user,  the node of   users, settings,
-//!                               users         directory      the instance  dump.rdb
+//!                               users         directory      the instance  Redis' files
 //! ```
 //!
 //! `conf/redis.rs` says what becomes of each setting. `cli` is the program under the name
@@ -14,11 +14,15 @@ pub mod syntax;
 
 mod instance;
 
+mod tls;
+
 mod plan;
 
 mod process;
 
 mod home;
+
+mod found;
 
 mod load;
 
@@ -35,8 +39,9 @@ use kv_protocol::command::since::COMPATIBLE_REDIS;
 
 use crate::conf::Config;
 use crate::ctl::say;
-use crate::daemon::{Loading, Options, run_process};
+use crate::daemon::{Loading, Options, Starting, run_process};
 use crate::storage::ledger::Ledger;
+use found::Found;
 use home::Home;
 use load::Start;
 use plan::{Defaults, Plan};
@@ -56,7 +61,8 @@ Examples:
   redis-server --save 60 1 --requirepass secret --maxmemory 1gb
 
 Each setting is translated, ignored with a note in the log, or refused with the reason. The first
-start imports dump.rdb. Variables such as KVSERVER_WORKERS set the keys of `kvserver reference`.
+start imports dump.rdb, or with --appendonly yes the append-only files. Variables such as
+KVSERVER_WORKERS set the keys of `kvserver reference`.
 ";
 
 /// Does what the arguments say, of which the first is the program's name, and returns its exit
@@ -116,18 +122,17 @@ fn run(words: &[Vec<u8>], is_valkey: bool) -> Result<ExitCode, String> {
         return Ok(ExitCode::SUCCESS);
     }
     process::enter(&mut plan, image_user)?;
+    let starting = Starting::begin().map_err(|error| format!("cannot start a thread: {error}"))?;
     let mut home = Home::find(&plan.directory, plan.instance())?;
     plan.set_home(home.path.clone(), home.instance.has_private_rdb);
     let ledger = Ledger::read(&plan.node_directory()).map_err(|error| error.to_string())?.unwrap_or_default();
     let is_of_other = home.taken_append_only.contains(&plan.append_only_name());
     let append_only = (!is_of_other).then(|| plan.directory.join(plan.append_only_name()));
-    if let Some(path) = &append_only {
-        load::refuse_foreign_append_only(path, &plan, &ledger)?;
-    }
+    let found = Found::survey(&plan, append_only.as_deref(), &ledger)?;
     let warnings = std::mem::take(&mut home.warnings);
     let _running = home.enter()?;
 
-    let format = load::writer_of(&plan.rdb_file()).or(ledger.format);
+    let format = found.format;
     let usual = if is_valkey { "valkey".parse()? } else { Default::default() };
     plan.set("rdb_format", &format.unwrap_or(usual).to_string());
     plan.set("cluster_secret_file", &process::secret_file(&plan.home)?.to_string_lossy());
@@ -137,10 +142,13 @@ fn run(words: &[Vec<u8>], is_valkey: bool) -> Result<ExitCode, String> {
 
     let pid_file = Arc::new(PidFile::new(plan.pid_file.clone()));
     let notes = plan.notes();
-    let start = Start { plan, config: config.clone(), format, append_only, pid_file: Arc::clone(&pid_file) };
+    let start = Start { plan, config: config.clone(), found, append_only, pid_file: Arc::clone(&pid_file) };
     let loading = Loading {
         announce: Box::new(move || announce(&notes, &warnings, image_user.is_some())),
-        load: Box::new(move |node, lifecycle| start.load(node, lifecycle)),
+        load: Box::new(move |node, lifecycle| {
+            let _starting = starting;
+            start.load(node, lifecycle)
+        }),
     };
     // SIGHUP reopens the log file, and changes nothing else.
     let same = config.clone();

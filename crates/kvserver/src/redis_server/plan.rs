@@ -9,10 +9,12 @@ use std::time::Duration;
 
 use kv_protocol::text;
 use kv_store::acl::{Directory, record};
+use kv_store::redis::renames::Renames;
 use raft_core::core::NodeId;
 
 use super::instance::Instance;
 use super::syntax::{self, Directive, Files as _, MAX_BYTES, RealFiles, path_of};
+use super::tls::Tls;
 use crate::conf::redis::{self, Action};
 use crate::conf::stored::{MEMORY_SETTING, Stored, stored_setting};
 use crate::conf::{self, Config, ENVIRONMENT_PREFIX, Origin, Password, quote};
@@ -39,6 +41,9 @@ const MAX_VALUE_BYTES: u64 = 31 << 20;
 /// Most declared users. More is an error: the time to apply them grows with the square.
 const MAX_USERS: usize = 1000;
 
+/// Most bytes of the names in all `rename-command` lines. More is an error.
+const MAX_RENAME_BYTES: usize = 64 << 10;
+
 /// The first line of a conf file that the next start may replace.
 pub(super) const HEADER: &str = "# Written by redis-server at each start. Change a copy of it.";
 
@@ -46,13 +51,19 @@ pub(super) const HEADER: &str = "# Written by redis-server at each start. Change
 pub(super) const CONF_NAME: &str = "kvserver.conf";
 
 /// The keys that other nodes of the cluster must not share. They end the conf file.
-const OWN_KEYS: [&str; 8] = [
+const OWN_KEYS: [&str; 14] = [
     "data",
     "log_file",
     "rdb_file",
     "rdb_format",
     "rdb_save",
     "resp_addresses",
+    "resp_tls_ca",
+    "resp_tls_ca_dir",
+    "resp_tls_cert",
+    "resp_tls_clients",
+    "resp_tls_key",
+    "resp_tls_port",
     "unix_socket",
     "unix_socket_mode",
 ];
@@ -74,7 +85,15 @@ pub(super) struct Plan {
     keys: BTreeMap<String, String>,
     /// The directive that has set each key.
     origins: BTreeMap<String, String>,
+    /// That of `port`, or with `port 0` that of `tls-port`.
     port: u16,
+    tls: Tls,
+    pub(super) databases: i64,
+    renames: Renames,
+    /// The value of `rename_commands`.
+    rename_pairs: String,
+    /// `aof-load-truncated no`
+    pub(super) refuses_torn_tail: bool,
     /// The addresses of `bind`, each with whether the machine must have it.
     addresses: Vec<(IpAddr, bool)>,
     /// `None` before the first `save`.
@@ -86,7 +105,7 @@ pub(super) struct Plan {
     pub(super) home: PathBuf,
     rdb_name: PathBuf,
     has_private_rdb: bool,
-    is_append_only: bool,
+    pub(super) is_append_only: bool,
     /// The values of `appenddirname` and `appendfilename`.
     append_only_names: [PathBuf; 2],
     pub(super) daemonizes: bool,
@@ -120,6 +139,11 @@ impl Plan {
             keys: BTreeMap::new(),
             origins: BTreeMap::new(),
             port: REDIS_PORT,
+            tls: Tls::default(),
+            databases: 0,
+            renames: Renames::default(),
+            rename_pairs: String::new(),
+            refuses_torn_tail: false,
             addresses: addresses("* -::*")?,
             save_points: None,
             saving_signals: [false; 2],
@@ -153,6 +177,12 @@ impl Plan {
         }
         plan.daemonizes &= !plan.is_supervised;
         plan.check_users()?;
+        for (key, value) in plan.tls.keys(plan.port)? {
+            plan.set(key, &value);
+        }
+        if plan.port == 0 {
+            plan.port = plan.tls.port;
+        }
         plan.set_listeners()?;
         plan.set("rdb_save", plan.save_points.clone().as_deref().unwrap_or(SAVE_POINTS).trim());
         plan.set_directory(plan.directory.clone());
@@ -217,6 +247,8 @@ impl Plan {
     /// usual one, if there is one.
     pub(super) fn choose_ports(&mut self, choose: impl Fn(Option<u16>) -> u16) {
         let port = self.port;
+        let tls_port = self.tls.port;
+        let choose = |usual: Option<u16>| choose(usual.filter(|usual| *usual != tls_port));
         let chosen = |with_default: u16, offset: u16| match port {
             0 | REDIS_PORT => choose(Some(with_default)),
             port => choose(port.checked_add(offset)),
@@ -243,8 +275,7 @@ impl Plan {
             let name = name.to_string_lossy();
             let key = name.strip_prefix(ENVIRONMENT_PREFIX).unwrap_or_default().to_lowercase();
             // Compose passes an unset variable as an empty one, which must remove no protection.
-            let is_unset =
-                value.is_empty() && (key.starts_with("password") || key.starts_with("cluster_secret"));
+            let is_unset = value.is_empty() && conf::is_secret(key.trim_end_matches("_file"));
             // The ledger and the import rely on these two.
             if conf::is_key(&key) && !is_unset && key != "data" && key != "rdb_file" {
                 self.keys.remove(key.strip_suffix("_file").unwrap_or(&format!("{key}_file")));
@@ -309,6 +340,9 @@ impl Plan {
             keys.insert("password_file".to_owned(), "password".to_owned());
             notes += "# Write the value of requirepass into the file `password`.\n";
         }
+        if keys.remove("rename_commands").is_some() {
+            notes += "# Add rename_commands, with the two values of each rename-command.\n";
+        }
         if self.acl_file.is_some() || !self.users.is_empty() {
             notes += "# Create the users once, with ACL SETUSER.\n";
         }
@@ -349,10 +383,11 @@ impl Plan {
             let is_name = name.bytes().all(|byte| byte.is_ascii_lowercase() || b"-_.".contains(&byte));
             let shown =
                 if !is_flag && is_name && !values.is_empty() { format!(" {name}") } else { String::new() };
-            return Err(format!("{origin}: unknown setting{shown}"));
+            return Err(format!("{origin}: unknown setting{shown}. Correct its name, or remove it"));
         };
         let source = if is_flag { origin.to_string() } else { format!("{origin}: {name}") };
         let joined = String::from_utf8_lossy(&values.join(&b' ')).into_owned();
+        self.tls.note(name, &joined);
         match action {
             Action::Translate => {
                 let before = self.keys.clone();
@@ -371,6 +406,8 @@ impl Plan {
     fn translate(&mut self, name: &str, values: &[Vec<u8>]) -> Result<(), String> {
         if name == "user" {
             return self.declare(values);
+        } else if name == "rename-command" {
+            return self.rename(values);
         }
         let has_several = matches!(name, "save" | "bind" | "shutdown-on-sigint" | "shutdown-on-sigterm");
         if values.is_empty() || (values.len() > 1 && !has_several) {
@@ -382,6 +419,11 @@ impl Plan {
         }
         match name {
             "port" => self.port = value.parse().map_err(|_| "is not a port from 0 to 65535")?,
+            "tls-port" => self.tls.port = value.parse().map_err(|_| "is not a port from 0 to 65535")?,
+            "tls-auth-clients" => _ = choice(value, ["yes", "no", "optional"])?,
+            // `Tls::note` has taken the value.
+            _ if name.starts_with("tls-") => {}
+            "aof-load-truncated" => self.refuses_torn_tail = !yes_or_no(value)?,
             "bind" => self.addresses = addresses(value)?,
             "unixsocket" => self.set_file("unix_socket", value),
             "unixsocketperm" if value == "0" => _ = self.keys.remove("unix_socket_mode"),
@@ -428,8 +470,9 @@ impl Plan {
             "maxclients" => self.set("max_connections", &number(value)?.min(1_000_000).to_string()),
             "timeout" => self.set("idle_timeout_ms", &format!("{}s", number(value)?.min(86_400))),
             "tcp-keepalive" => self.set("keepalive_ms", &format!("{}s", number(value)?.min(32_767))),
-            "databases" if (1..=16).contains(&number(value)?) => {}
-            "databases" => return Err("must be from 1 to 16: there are always 16 databases".to_owned()),
+            "databases" => {
+                self.databases = value.parse().ok().filter(|count| *count > 0).ok_or("must be 1 or more")?;
+            }
             "loglevel" => self.set("log_level", value),
             "logfile" if value.is_empty() => self.set("log_file", "/dev/stdout"),
             "logfile" => self.set_file("log_file", value),
@@ -470,6 +513,27 @@ impl Plan {
             None => Ok(()),
             Some(_) => Err(format!("the user {} is declared twice", name.escape_ascii())),
         }
+    }
+
+    /// `words` are a command and its new name. A flag may have both in one word.
+    fn rename(&mut self, words: &[Vec<u8>]) -> Result<(), String> {
+        let words = if let [line] = words { syntax::split(line)? } else { words.to_vec() };
+        let [Ok(old), Ok(new)] = Vec::from_iter(words.iter().map(|word| str::from_utf8(word)))[..] else {
+            return Err("takes a command and its new name, or \"\" to disable the command".to_owned());
+        };
+        // Redis has commands that Moon lacks, such as those of modules.
+        if self.renames.command(old).is_none() {
+            self.ignored.insert(format!("rename-command {}", old.escape_debug()));
+            return Ok(());
+        }
+        if self.rename_pairs.len() > MAX_RENAME_BYTES {
+            return Err("the names have more than 64 KiB together: choose shorter ones".to_owned());
+        }
+        self.renames.rename(old, new)?;
+        let [old, new] = [old, new].map(|name| name.as_bytes().escape_ascii());
+        self.rename_pairs += &format!(" \"{old}\" \"{new}\"");
+        self.keys.insert("rename_commands".to_owned(), quote(self.rename_pairs.trim_start()));
+        Ok(())
     }
 
     fn check_users(&self) -> Result<(), String> {
@@ -513,7 +577,9 @@ fn addresses(value: &str) -> Result<Vec<(IpAddr, bool)>, String> {
             "localhost" => "127.0.0.1",
             other => other,
         };
-        let ip = ip.parse().map_err(|_| format!("{word:?} is not an IP address"))?;
+        let ip = ip.parse().map_err(|_| {
+            format!("{word:?} is not an IP address: give the address of that host, or 0.0.0.0")
+        })?;
         Ok((ip, !word.starts_with('-')))
     };
     value.split_whitespace().map(address).collect()

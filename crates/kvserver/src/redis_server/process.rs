@@ -17,6 +17,7 @@ use super::home;
 use super::plan::{CONF_NAME, Plan};
 use crate::ctl::say;
 use crate::durable::NewFile;
+use crate::storage::append_only::AppendOnly;
 
 /// The image sets it to the user that runs the node.
 const IMAGE_VARIABLE: &str = "MOON_IMAGE_USER";
@@ -88,6 +89,7 @@ pub(super) fn enter(plan: &mut Plan, image_user: Option<u32>) -> Result<(), Stri
     let own = [
         plan.node_directory(),
         plan.rdb_file(),
+        AppendOnly::at(&append_only).single_file(),
         append_only.parent().expect("it has the name of a directory").to_owned(),
         directory.join(CONF_NAME),
         directory.join(SECRET_NAME),

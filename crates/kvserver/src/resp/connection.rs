@@ -184,6 +184,9 @@ impl Serving<'_> {
         let mut batch = Batch::default();
         loop {
             let outcome = self.decoder.decode(&mut self.buffer, &mut batch);
+            if !self.server.renames.is_empty() {
+                batch.undo_renames(&self.server.renames);
+            }
             self.charge_requests(&batch);
             if self.memory.account.is_evicted() {
                 return Err(Gone);

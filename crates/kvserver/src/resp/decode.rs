@@ -20,6 +20,8 @@
 //! whole. And little memory is taken on the word of a header: counts and lengths are held against
 //! [`Limits`] first, and the buffer grows with the bytes that came.
 
+mod renaming;
+
 use std::ops::Range;
 
 use bytes::{Bytes, BytesMut};

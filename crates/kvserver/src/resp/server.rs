@@ -10,9 +10,9 @@ use fiber_rpc::tls::ServerTls;
 use fiber_runtime::net::TcpListener;
 use fiber_runtime::{FiberBuilder, time};
 use kv_protocol::wire::proto::ClientsResponse;
-use kv_store::redis::Spec;
 use kv_store::redis::monitor::Monitors;
 use kv_store::redis::session;
+use kv_store::redis::{NO_SUCH_DATABASE, Spec};
 
 use super::client::Client;
 use super::hold::HOLD;
@@ -195,6 +195,10 @@ impl session::Listener for ForScripts {
 
     fn note_call(&self, spec: &Spec, took: Duration, has_failed: bool) {
         self.state.upgrade().inspect(|state| state.statistics.latencies.count_call(spec, took, has_failed));
+    }
+
+    fn no_such_database(&self, number: i64) -> &'static str {
+        self.state.upgrade().map_or(NO_SUCH_DATABASE, |state| state.lifecycle.no_such_database(number))
     }
 
     fn note_error(&self, message: &str) {

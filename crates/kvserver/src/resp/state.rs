@@ -9,6 +9,7 @@ use fiber_runtime::sync::Mutex;
 use kv_store::acl::Directory;
 use kv_store::budget::Budget;
 use kv_store::redis::monitor::Monitors;
+use kv_store::redis::renames::Renames;
 
 use super::access::{Access, Login};
 use super::client::Client;
@@ -86,6 +87,7 @@ pub(super) struct ServerState {
     /// The listener for plain clients.
     pub(super) address: SocketAddr,
     pub(super) ports: Ports,
+    pub(super) renames: Renames,
     first_client_id: u64,
 }
 
@@ -144,6 +146,7 @@ impl ServerState {
         let orphans = Orphans::new(&metrics, &listener, &stop, &registrar);
         let ports = Ports::new(address.port(), node.settings());
         ServerState {
+            renames: node.settings().map(|it| it.rename_commands.clone()).unwrap_or_default(),
             node,
             config,
             timeouts,

@@ -6,7 +6,7 @@
 //!   importing                an import has begun, and has not ended
 //!   dump 9f3c...             the checksum of an RDB file that this node has imported or written
 //!   append-only /data/d/f    with `appendonly yes`: dir, appenddirname and appendfilename
-//!   base 41d0...             the checksum of an append-only file that this node has written
+//!   base 41d0...             the checksum of an append-only file that it has imported or written
 //!   stopped                  a stop has saved all keys, and the node has not served since
 //!   format redis-7.0         the server that wrote the imported file
 //!   user 617070              a user that the configuration has declared, in hexadecimal digits
@@ -18,13 +18,13 @@
 
 use std::collections::BTreeSet;
 use std::fs::File;
-use std::io::{self, Read as _, Seek as _, Write as _};
+use std::io::{self, Read as _, Seek as _};
 use std::path::{Path, PathBuf};
 
 use kv_store::rdb::Target;
 use xxhash_rust::xxh3::Xxh3;
 
-use crate::durable::NewFile;
+use crate::durable;
 
 const NAME: &str = "redis-ledger";
 const VERSION: &str = "version 1";
@@ -67,10 +67,7 @@ impl Ledger {
     /// # Errors
     /// Errors of the file system. The old ledger stays.
     pub(crate) fn write(&self, directory: &Path) -> io::Result<()> {
-        let path = directory.join(NAME);
-        let new = NewFile::to_replace(&path)?;
-        new.file().write_all(self.text().as_bytes())?;
-        new.replace(&path)
+        durable::replace(&directory.join(NAME), self.text())
     }
 
     /// Records that a node may change its keys, if it has a ledger.

@@ -7,13 +7,13 @@ use rcgen::{
 use super::*;
 
 /// A CA and the files of a node.
-struct Files {
-    folder: TempDir,
+pub(super) struct Files {
+    pub(super) folder: TempDir,
     issuer: Issuer<'static, KeyPair>,
 }
 
 impl Files {
-    fn new() -> Files {
+    pub(super) fn new() -> Files {
         let folder = tempfile::tempdir().unwrap();
         let mut params = CertificateParams::new(vec![]).unwrap();
         params.is_ca = IsCa::Ca(BasicConstraints::Unconstrained);
@@ -23,7 +23,7 @@ impl Files {
     }
 
     /// Writes a certificate for 127.0.0.1.
-    fn issue(&self, change: impl FnOnce(&mut CertificateParams)) {
+    pub(super) fn issue(&self, change: impl FnOnce(&mut CertificateParams)) {
         let mut params = CertificateParams::new(vec!["127.0.0.1".to_owned()]).unwrap();
         change(&mut params);
         let key = KeyPair::generate().unwrap();

@@ -153,7 +153,7 @@ fn an_import_does_not_take_a_part_of_the_data_for_all_of_it() {
     let broken = [vec![0xf5], string("#!lua name=broken\nnonsense")].concat();
     for (file, problem) in [
         (rdb(&[b"\xfa\x08aof-base\xc0\x01", &first]), "the base of an append-only file"),
-        (b"*2\r\n$6\r\nSELECT\r\n$1\r\n0\r\n".to_vec(), "an append-only file, or a part of one. Import from"),
+        (b"*2\r\n$6\r\nSELECT\r\n$1\r\n0\r\n?".to_vec(), "it is damaged at offset 23"),
         (rdb(&[&first, &key("large", &"v".repeat(1025))]), "1 key with a value longer than 1024 bytes"),
         (rdb(&[&first, &many]), "max_memory is 20480"),
         (rdb(&[&first, &broken]), "the library \"#!lua name=broken\" is refused"),

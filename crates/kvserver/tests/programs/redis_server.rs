@@ -1,5 +1,8 @@
 //! The program under the names `redis-server` and `redis-cli`.
 
+mod append_only;
+mod settings;
+
 use std::os::unix::fs::{PermissionsExt as _, symlink};
 use std::rc::Rc;
 
@@ -258,13 +261,6 @@ fn redis_starts_with_unchanged_flags_after_each_kind_of_stop() {
     let redis = volume.start_redis(&flags).unwrap();
     assert_eq!(volume.ask("-n 2 rpush list y"), "4");
     redis.stop();
-    volume.assert_refused(&flags, "log may have writes");
-    let mut redis = volume.start_redis(&flags).unwrap();
-    assert_eq!(volume.ask("shutdown save"), "");
-    redis.process.wait_for_end();
-    std::fs::remove_dir_all(volume.path("log")).unwrap();
-    volume.assert_refused(&flags, "another program has written");
-    std::fs::remove_dir_all(volume.path("node-0")).unwrap();
     let _server = volume.start(&flags);
     assert_eq!(volume.ask("-n 2 llen list"), "4");
 }
@@ -286,6 +282,7 @@ fn a_signal_saves_without_save_points_if_the_configuration_says_so() {
 fn a_stop_that_cannot_write_the_append_only_files_fails() {
     let volume = Volume::new();
     let mut server = volume.start(&["--appendonly", "yes"]);
+    std::fs::remove_dir_all(volume.path("appendonlydir")).unwrap();
     volume.write("appendonlydir", "not a directory");
     assert!(volume.ask("shutdown nosave").starts_with("ERR Errors trying"));
     assert_eq!(volume.ask("shutdown force"), "");
@@ -375,19 +372,6 @@ fn an_empty_variable_leaves_the_password_and_a_backup_job_gets_its_file() {
         std::fs::read(volume.path("copy.rdb")).unwrap(),
         std::fs::read(volume.path("dump.rdb")).unwrap()
     );
-}
-
-#[test]
-fn append_only_files_are_refused_with_a_way_out_that_works() {
-    let volume = Volume::new();
-    let Some(mut redis) = volume.start_redis(&["--appendonly", "yes", "--save", ""]) else { return };
-    assert_eq!(volume.ask("set k v"), "OK");
-    assert_eq!(volume.ask("shutdown save"), "");
-    redis.process.wait_for_end();
-    volume.assert_refused(&["--appendonly", "yes"], "appendonlydir may have writes");
-    std::fs::remove_dir_all(volume.path("appendonlydir")).unwrap();
-    let _server = volume.start(&["--appendonly", "yes"]);
-    assert_eq!(volume.ask("get k"), "v");
 }
 
 #[test]

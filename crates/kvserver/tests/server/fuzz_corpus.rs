@@ -49,6 +49,11 @@ fn a_master_may_send_anything() {
 }
 
 #[test]
+fn append_only_files_may_contain_anything() {
+    replay("append_only", store::append_only);
+}
+
+#[test]
 fn an_archive_may_contain_anything() {
     replay("archive", store::archive);
 }

@@ -43,7 +43,7 @@ pub(crate) struct Layout {
     pub(crate) size: Size,
     /// The node whose zone is preferred. With one, the nodes are in three zones.
     pub(crate) preferred: Option<u64>,
-    /// Further lines of the configuration files, separated by blanks.
+    /// Further lines of the configuration files, separated by blanks. A tab stands for a blank.
     pub(crate) settings: String,
 }
 
@@ -150,7 +150,7 @@ impl Cluster {
         if let Some(archive) = &self.archive {
             writeln!(text, "archive={}", archive.setting(machine).display()).unwrap();
         }
-        text += &self.layout.settings.replace(' ', "\n");
+        text += &self.layout.settings.replace(' ', "\n").replace('\t', " ");
         let (config, _) = Config::parse("simulated.conf".as_ref(), &text, [], []).unwrap();
         config
     }

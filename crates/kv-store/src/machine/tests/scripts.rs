@@ -1,6 +1,6 @@
 //! Cached scripts and functions follow their reserved keys.
 
-use std::sync::{Arc, OnceLock};
+use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use kv_protocol::command::Reply;
@@ -41,7 +41,7 @@ pub(super) fn session() -> Session {
         },
         keeps: true,
         reach: None.into(),
-        environment: Arc::new(Environment { monitors: Arc::default(), listener: OnceLock::new() }),
+        environment: Arc::new(Environment::default()),
         rights: None,
         notes: Default::default(),
     }

@@ -268,7 +268,7 @@ fn add(batch: &mut WriteBatch<'_>, words: Words<'_>) -> Result {
         .next()
         .ok_or("ERR The stream has exhausted the last possible ID, unable to add more items")?;
     let id = match given {
-        None => next.max(Id::new(batch.time(), 0)),
+        None => next.max(Id::new(batch.now(), 0)),
         Some((id, false)) if id.milliseconds() == next.milliseconds() => next,
         Some((id, _)) if id >= next => id,
         Some(_) => {

@@ -10,10 +10,11 @@ use std::path::PathBuf;
 use std::sync::LazyLock;
 use std::time::Duration;
 
-use fiber_rpc::tls::{Plaintext, TlsError};
+use fiber_rpc::tls::{ClientAuth, Plaintext, TlsError};
 use kv_protocol::command::Limits;
 use kv_protocol::password::{Attachment, Password};
 use kv_store::rdb::Target;
+use kv_store::redis::renames::Renames;
 
 use crate::conf::endpoint::Endpoint;
 use crate::conf::redis_values::{BindAddresses, FileMode, SavePoints};

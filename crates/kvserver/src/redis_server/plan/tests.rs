@@ -45,10 +45,11 @@ fn a_password_stays_as_it_is_and_is_not_shown() {
 fn what_would_be_less_safe_is_refused_with_its_line() {
     plan("cluster-enabled no\ntls-port 0\nmin-replicas-to-write 0\nreplicaof NO ONE").unwrap();
     for (text, expected) in [
-        ("\nrename-command FLUSHALL hunter2", "f:2: rename-command is refused. Deny"),
+        ("rename-command KEYS hunter2\nrename-command GET hunter2", "f:2: rename-command: another command"),
         ("replicaof a 1\nloadmodule b", "\nf:2: loadmodule is refused"),
         ("cluster-enabled yes", "is refused"),
-        ("tls-port 6380", "is refused"),
+        ("tls-port 6380", "needs tls-cert-file"),
+        ("tls-port 1\ntls-cert-file a\ntls-key-file b", "or tls-auth-clients no"),
         ("min-slaves-to-write 1", "is refused"),
         ("requirpass hunter2", "f:1: unknown setting requirpass"),
         ("hunter2", "f:1: unknown setting"),

@@ -106,12 +106,12 @@ pub(super) fn read_only(context: &mut Context<'_>, words: Arguments<'_>) {
 
 pub(super) fn select(context: &mut Context<'_>, words: Arguments<'_>) {
     let databases = if context.server.node.takes_programs() { DATABASES } else { 1 };
-    match super::integer(words.get(1)).map(u8::try_from) {
-        Ok(Ok(database)) if database < databases => {
-            context.session.database = database;
+    match super::integer(words.get(1)) {
+        Ok(number) if (0..databases.into()).contains(&number) => {
+            context.session.database = number as u8;
             context.out.ok();
         }
-        Ok(_) => context.out.error("ERR DB index is out of range"),
+        Ok(number) => context.out.error(context.server.lifecycle.no_such_database(number)),
         Err(error) => context.out.error(&error),
     }
 }

@@ -64,6 +64,7 @@ pub(super) fn shutdown(context: &mut Context<'_>, words: Arguments<'_>) {
     };
     let saved = context.server.rdb_file.as_ref().map_or(Ok(false), |file| file.save_for_stop(saving));
     if saved.is_err() && !has("force") {
+        context.server.rdb_file.iter().for_each(|file| file.cancel_stop());
         return context.out.error("ERR Errors trying to SHUTDOWN. Check logs.");
     }
     // The stop saves again what has changed or has failed, and its exit status has the result.

@@ -122,3 +122,32 @@ fn scripts_get_no_error_from_a_transfer_or_a_graceful_shutdown() {
         });
     });
 }
+
+#[test]
+fn every_node_knows_a_renamed_command_only_by_its_new_name() {
+    let settings = "rename_commands='FLUSHALL\t\"\"\tINCR\tcount'".to_owned();
+    scenario(Layout { settings, ..Layout::default() }, |cluster| {
+        let mut sum = 0;
+        for node in cluster.members(0) {
+            let mut client = node.connect();
+            for lines in ["COUNT n\ncount n", "MULTI\ncount n\nEXEC", r#"EVAL "redis.call('Count', 'n')" 0"#]
+            {
+                client.call(lines);
+            }
+            client.call(&format!("ONCE reply{sum} 60 count n"));
+            sum += 5;
+            for name in ["flushall", "incr"] {
+                let key = if name == "incr" { "n" } else { "sync" };
+                let script = format!(r#"EVAL "redis.call('{name}', '{key}')" 0"#);
+                for line in [format!("{name} {key}"), format!("ONCE other 60 {name} {key}"), script] {
+                    assert_eq!(client.call(&line).error_code(), Some("ERR"), "{line}");
+                }
+                assert_eq!(
+                    client.call(&format!("MULTI\n{name} {key}\nEXEC")).error_code(),
+                    Some("EXECABORT")
+                );
+            }
+            assert_eq!(client.call("GET n").text(), sum.to_string());
+        }
+    });
+}

@@ -1,0 +1,168 @@
+//! The import of append-only files, for `kvctl import` and for the start as `redis-server`.
+//!
+//! ```text
+//!   base, increments ──► Replay, in this process ──► a temporary RDB file ──► import_rdb
+//! ```
+//!
+//! The cluster gets no key before the last command is replayed, and the files are only read.
+
+use std::fs::File;
+use std::io::{self, BufReader, BufWriter, Seek as _};
+use std::os::unix::process::CommandExt as _;
+use std::path::{Path, PathBuf};
+use std::process::Command;
+
+use kv_store::machine::{Replay, ReplayError};
+use kv_store::redis::renames::Renames;
+use kv_store::replication::append_only::AofError;
+
+use super::files;
+use super::progress::Progress;
+use super::servers::ONE_SHARD;
+use crate::date::CLOCK;
+use crate::storage::append_only::AppendOnly;
+
+/// Bytes that are read or written at a time.
+const BUFFER_BYTES: usize = 1 << 20;
+
+const REPAIR: &str = "Restore the file from a backup, or cut it off there with `redis-check-aof --fix` or \
+    `truncate`, which loses all later writes";
+
+const REWRITE: &str = "In Redis, remove what Moon cannot hold, run BGREWRITEAOF, and try again";
+
+pub(super) const NEEDS_SERVER: &str = "this kvctl cannot execute the commands of append-only files. Run \
+    `kvserver ctl import` with the same arguments";
+
+/// Open files in their order, with their paths.
+pub(crate) type Files = Vec<(PathBuf, File)>;
+
+/// [`replay`], or [`replay_in_server`] in a program without the commands and Lua.
+pub(super) type Replayer = fn(Files, Rules, &File) -> Result<Vec<String>, String>;
+
+#[derive(Default)]
+pub(crate) struct Rules {
+    pub(crate) renames: Renames,
+    /// `aof-load-truncated no`
+    pub(crate) refuses_torn_tail: bool,
+    pub(crate) skips_others: bool,
+}
+
+/// Opens all files before the first is read, because a rewrite removes them.
+///
+/// # Errors
+/// They are not complete.
+pub(crate) fn open(files: &AppendOnly) -> Result<Files, String> {
+    let open = |path: PathBuf| match File::open(&path) {
+        Ok(file) => Ok((path, file)),
+        Err(error) => Err(format!("{}: {error}", path.display())),
+    };
+    files.complete_files().map_err(|error| error.to_string())?.into_iter().map(open).collect()
+}
+
+/// Returns the files that a manifest or a directory stands for. `None` for any other source.
+///
+/// # Errors
+/// The source is only one of several files, or a directory has not exactly one manifest.
+pub(super) fn find(source: &Path) -> Result<Option<AppendOnly>, String> {
+    let is_manifest = |path: &Path| path.extension().is_some_and(|it| it == "manifest") && path.is_file();
+    let of_manifest = |path: &Path| {
+        // The single file is in the parent of the directory, which a relative path may not name.
+        let path = std::path::absolute(path).unwrap_or_else(|_| path.to_owned());
+        AppendOnly::at(&path.with_extension(""))
+    };
+    let name = source.to_string_lossy();
+    if !source.is_dir() {
+        let is_part = [".base.rdb", ".base.aof", ".incr.aof"].iter().any(|end| name.ends_with(end))
+            || is_manifest(format!("{name}.manifest").as_ref());
+        if is_part {
+            let name = files::name(source)?;
+            return Err(format!(
+                "{name} is one of several append-only files: name their directory or their manifest"
+            ));
+        }
+        return Ok(is_manifest(source).then(|| of_manifest(source)));
+    }
+    let inner = source.join("appendonlydir");
+    let entries = source.read_dir().map_err(|error| format!("{name}: {error}"))?;
+    let paths = entries.chain(inner.read_dir().into_iter().flatten()).flatten().map(|entry| entry.path());
+    let usual = AppendOnly::at(&inner.join("appendonly.aof"));
+    match &Vec::from_iter(paths.filter(|path| is_manifest(path)))[..] {
+        [manifest] => Ok(Some(of_manifest(manifest))),
+        [] if usual.single_file().is_file() => Ok(Some(usual)),
+        [] => {
+            Err(format!("{name} is a directory without a manifest: name an RDB file or an append-only file"))
+        }
+        _ => Err(format!("{name} has the append-only files of several servers: name one manifest")),
+    }
+}
+
+/// Writes the keys that Redis would load from `files` to `out`, and returns warnings. Called on a
+/// plain thread.
+///
+/// # Errors
+/// Names the file, the offset and the remedy.
+pub(crate) fn replay(files: Files, rules: Rules, out: &File) -> Result<Vec<String>, String> {
+    let mut replay = Replay::new(CLOCK, rules.renames);
+    let mut warnings = Vec::new();
+    for (index, (path, file)) in files.iter().enumerate() {
+        let name = files::name(path)?;
+        let length = file.metadata().map_err(|error| format!("{name}: {error}"))?.len();
+        let mut progress = Progress::new();
+        let input = BufReader::with_capacity(BUFFER_BYTES, file);
+        let end = replay.file(input, |offset| progress.bytes(offset, Some(length)));
+        let end = end.map_err(|error| format!("{name}: {error}. {}", remedy(&error)))?;
+        let torn = format!("{name} ends with an incomplete write at offset {end}");
+        if end >= length {
+            continue;
+        } else if index + 1 < files.len() {
+            return Err(format!("{torn}, and is not the last file. Restore it from a backup"));
+        } else if rules.refuses_torn_tail {
+            return Err(format!("{torn}. Set aof-load-truncated yes to leave that write out"));
+        }
+        warnings.push(format!("{torn}: its {} bytes are left out", length - end));
+    }
+    for (reason, count) in replay.left_out() {
+        let others = format!("keys or writes {reason} ({count} in the append-only files)");
+        if !rules.skips_others {
+            return Err(format!(
+                "the cluster cannot hold {others}. {REWRITE}; --skip-others leaves them out"
+            ));
+        }
+        warnings.push(format!("left out: {others}"));
+    }
+    warnings.extend(replay.has_slots().then(|| ONE_SHARD.to_owned()));
+    let written = replay.write(BufWriter::with_capacity(BUFFER_BYTES, out));
+    written.map_err(|error| format!("cannot write the keys to a temporary file: {error}"))?;
+    crate::runtime::release_memory();
+    Ok(warnings)
+}
+
+fn remedy(error: &ReplayError) -> &'static str {
+    match error {
+        ReplayError::Commands(AofError::Malformed(_) | AofError::Overlong(_)) => REPAIR,
+        ReplayError::Commands(AofError::TooLarge(_)) | ReplayError::Refused(_) => REWRITE,
+        ReplayError::Commands(AofError::Unreadable(_)) | ReplayError::Preamble { .. } => {
+            "Restore the file from a backup"
+        }
+    }
+}
+
+/// Replaces this process by `kvserver ctl` with the same arguments. That program is beside this
+/// one, or on the `PATH`.
+///
+/// # Errors
+/// It cannot be started, or could not read the source again.
+pub(super) fn replay_in_server(files: Files, _: Rules, _: &File) -> Result<Vec<String>, String> {
+    let beside = std::env::current_exe().ok().map(|own| own.with_file_name("kvserver"));
+    let mut command = Command::new(beside.filter(|path| path.is_file()).unwrap_or_else(|| "kvserver".into()));
+    let failed = |error: io::Error| format!("{NEEDS_SERVER} ({error})");
+    for (path, mut file) in files {
+        if files::is_standard(&path) {
+            file.rewind().map_err(failed)?;
+            command.stdin(file);
+        } else if !path.is_file() && !files::is_url(&path) {
+            return Err(NEEDS_SERVER.to_owned());
+        }
+    }
+    Err(failed(command.arg("ctl").args(std::env::args_os().skip(1)).exec()))
+}

@@ -1,0 +1,102 @@
+//! Settings that the charts and the units of Redis have.
+
+use std::os::unix::net::UnixDatagram;
+
+use super::*;
+
+#[test]
+fn commands_are_renamed_until_a_start_without_the_setting() {
+    let volume = Volume::new();
+    volume.write(
+        "redis.conf",
+        "rename-command FLUSHALL \"\"\nrename-command DEBUG ''\nrename-command CONFIG \"é'#$\\\"\"\n",
+    );
+    let server =
+        volume.start(&["redis.conf", "--rename-command", "KEYS", "", "--rename-command", "FT.DROP", ""]);
+    assert!(server.log.seen.contains("ignored: rename-command FT.DROP\n"), "{}", server.log.seen);
+    for name in ["flushall", "Config", "KEYS"] {
+        assert_eq!(volume.ask(name), format!("ERR unknown command '{name}'"));
+    }
+    assert_eq!(volume.ask("é'#$\" get timeout"), "timeout\n0");
+    drop(server);
+    let _server = volume.start(&[]);
+    assert_eq!(volume.ask("flushall"), "OK");
+}
+
+#[test]
+fn the_tls_port_demands_a_certificate_and_is_beside_the_plain_port_or_in_its_place() {
+    let files = crate::certificates::Files::new();
+    files.issue(|_| ());
+    let folder = files.folder.path().display();
+    std::fs::copy(format!("{folder}/ca"), format!("{folder}/0123abcd.0")).unwrap();
+    let volume = Volume::new();
+    volume.write("dump.rdb", dump("k", 1));
+    let port = volume.with_other_ports().ports.resp;
+    let start = |more: &str| {
+        let flags =
+            format!("--tls-port {port} --tls-cert-file {folder}/cert --tls-key-file {folder}/key {more}");
+        volume.start(&Vec::from_iter(flags.split(' ')))
+    };
+    let tls = format!("-p {port} --tls --cacert {folder}/ca");
+    let mutual = format!("{tls} --cert {folder}/cert --key {folder}/key");
+    let served =
+        || ["-e", &format!("-p {port}"), &tls, &mutual].map(|it| volume.ask(&format!("{it} get k0")) == "v");
+    for (more, expected) in [
+        (format!("--tls-ca-cert-file {folder}/ca"), [true, false, false, true]),
+        (format!("--port 0 --tls-ca-cert-dir {folder}"), [false, false, false, true]),
+        ("--port 0 --tls-auth-clients no".to_owned(), [false, false, true, true]),
+    ] {
+        let _server = start(&more);
+        assert_eq!(served(), expected, "{more}");
+    }
+}
+
+#[test]
+fn only_the_use_of_a_database_from_16_on_fails() {
+    let volume = Volume::new();
+    let flags = ["--databases", "1025"];
+    let mut file = dump("k", 1);
+    file[10] = 16;
+    volume.write("dump.rdb", file);
+    volume.assert_refused(&flags, "1 key in databases from 16 on");
+    volume.write("dump.rdb", dump("k", 1));
+    let _server = volume.start(&flags);
+    assert_eq!([volume.ask("select 15"), volume.ask("select 1025")], ["OK", "ERR DB index is out of range"]);
+    for select in ["select 16", "select 1024", "eval redis.call('select',16) 0"] {
+        assert!(volume.ask(select).contains("Moon has 16 databases"), "{select}");
+    }
+}
+
+#[test]
+fn a_full_cache_starts_and_evicts_and_a_full_store_names_what_it_needs() {
+    let volume = Volume::new();
+    volume.write("dump.rdb", dump("k", 5000));
+    volume.assert_refused(&["--maxmemory", "50kb"], "bytes, and max_memory is 51200. Raise maxmemory");
+    let _server = volume.start(&["--maxmemory", "50kb", "--maxmemory-policy", "allkeys-lru"]);
+    assert_eq!(volume.ask("config get maxmemory"), "maxmemory\n51200");
+    wait_until("evictions", || (1..4000).contains(&volume.ask("dbsize").parse::<u32>().unwrap()));
+    assert_eq!(volume.ask("set new v"), "OK");
+}
+
+#[test]
+fn systemd_is_asked_for_more_time_until_the_node_is_ready() {
+    let volume = Volume::new();
+    let manager = UnixDatagram::bind(volume.path("notify")).unwrap();
+    manager.set_read_timeout(Some(Duration::from_secs(60))).unwrap();
+    let next = || {
+        let mut message = [0; 100];
+        let length = manager.recv(&mut message).unwrap();
+        String::from_utf8_lossy(&message[..length]).into_owned()
+    };
+    // The start waits for the lock of its directory.
+    let directory = std::fs::File::open(volume.path("")).unwrap();
+    directory.lock().unwrap();
+    let _server =
+        Guard::start(volume.server(&["--supervised", "systemd"]).env("NOTIFY_SOCKET", volume.path("notify")));
+    assert_eq!([next(), next()], ["EXTEND_TIMEOUT_USEC=30000000"; 2]);
+    directory.unlock().unwrap();
+    assert_eq!(
+        std::iter::repeat_with(next).take(60).find(|it| !it.starts_with("EXTEND")).unwrap(),
+        "READY=1"
+    );
+}
