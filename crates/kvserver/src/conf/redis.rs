@@ -96,6 +96,7 @@ const ROWS: &[(&str, Action, &str)] = &[
     ("include", Translate, "Not supported: override keys with `--set` or with variables such as `KVSERVER_LOG_LEVEL`."),
     ("*-max-listpack-* *-max-ziplist-* set-max-intset-entries list-compress-depth stream-* hll-sparse-max-bytes array-* vset-*", Ignore,
         "Remove it: the encodings of values are fixed."),
+    ("activedefrag", Translate, "Use `activedefrag=off` to turn it off: it is on by default."),
     ("maxmemory-samples maxmemory-eviction-tenacity lfu-* lazyfree-* active* hz dynamic-hz jemalloc-bg-thread disable-thp \
       oom-score-adj* *-cpulist tcp-backlog max-new-* bind-source-addr socket-mark-id lookahead prefetch-* hash-seed mptcp rdma-*", Ignore,
         "Remove it: Moon has no such tuning."),
@@ -208,7 +209,7 @@ In the first column, `*` stands for any text. If several rows match a setting, t
         let names = settings::KEYS.iter().map(|key| key.name).filter(|name| !is_of_redis(name));
         assert_eq!(
             Vec::from_iter(names.filter(|name| advice(name).is_some())),
-            ["protected_mode", "log_format"]
+            ["protected_mode", "activedefrag", "log_format"]
         );
     }
 }

@@ -429,6 +429,7 @@ impl Plan {
             "unixsocketperm" if value == "0" => _ = self.keys.remove("unix_socket_mode"),
             "unixsocketperm" => self.set("unix_socket_mode", value),
             "protected-mode" => self.set("protected_mode", if yes_or_no(value)? { "on" } else { "off" }),
+            "activedefrag" => self.set("activedefrag", if yes_or_no(value)? { "on" } else { "off" }),
             "requirepass" if value.is_empty() => _ = self.keys.remove("password"),
             // In quotes, also `none` is a password.
             "requirepass" => {
