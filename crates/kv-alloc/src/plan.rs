@@ -21,8 +21,6 @@ pub struct Plan {
     spare_bytes: usize,
     /// The bytes of all areas.
     pub active_bytes: usize,
-    /// The bytes of all blocks in use.
-    pub allocated_bytes: usize,
 }
 
 #[derive(Clone, Copy)]
@@ -39,7 +37,6 @@ impl Plan {
             slices: FxHashMap::default(),
             spare_bytes: copy_bytes,
             active_bytes: areas.iter().map(|area| area.bytes).sum(),
-            allocated_bytes: areas.iter().map(|area| area.used_bytes).sum(),
         };
         let used_percent = |area: &Area| area.used_bytes * 100 / area.bytes;
         areas.retain(|area| area.bytes > 0 && area.block_bytes <= MAX_BLOCK_BYTES);

@@ -23,6 +23,9 @@ pub struct Defragmentation {
     cursor: MoveCursor,
     /// What the steps have done so far.
     pub moves: Moves,
+    /// The revision of the collection that the last step has moved in part. A version that the
+    /// executor has made before a step still has the former blocks, and brings them back.
+    pub unfinished: Option<u64>,
 }
 
 impl Defragmentation {
@@ -33,8 +36,13 @@ impl Defragmentation {
     /// Works about as long as a copy of `work_bytes` takes, and never suspends the fiber. `choose`
     /// gets the address and the used length of each block, under a lock.
     pub fn step(&mut self, view: &View, work_bytes: usize, choose: &mut dyn FnMut(usize, usize) -> bool) {
-        let mut mover =
-            Mover { choose, work_bytes, has_long_pin: view.has_long_pin(), moves: &mut self.moves };
+        let mut mover = Mover {
+            choose,
+            work_bytes,
+            has_long_pin: view.has_long_pin(),
+            moves: &mut self.moves,
+            unfinished: None,
+        };
         while self.database < DATABASES && !mover.is_spent() {
             let has_more = view.contents.database(self.database).relocate(&mut self.cursor, &mut mover);
             if !has_more {
@@ -42,5 +50,6 @@ impl Defragmentation {
                 self.cursor = MoveCursor::default();
             }
         }
+        self.unfinished = mover.unfinished;
     }
 }

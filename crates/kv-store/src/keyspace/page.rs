@@ -514,6 +514,7 @@ impl Page {
             }
             cursor.has_moved |= mover.moves.hits > hits;
             let is_paused = cursor.progress.end_step();
+            mover.unfinished = (is_paused && cursor.has_moved).then_some(large.revision);
             if !is_paused {
                 mover.moves.count_keys(1, std::mem::take(&mut cursor.has_moved));
                 cursor.index += 1;

@@ -44,6 +44,8 @@ pub(crate) struct Mover<'a> {
     /// A snapshot or a backup may share nodes of trees, and would keep them beside their copies.
     pub(crate) has_long_pin: bool,
     pub(crate) moves: &'a mut Moves,
+    /// The revision of the collection in which the step has ended, if blocks of it have moved.
+    pub(crate) unfinished: Option<u64>,
 }
 
 impl Mover<'_> {

@@ -1,5 +1,5 @@
 //! `Defragmenter`: the switch and the figures of defragmentation, for `CONFIG`, `INFO` and the
-//! metrics. `daemon/resident/defragmenter.rs` does the work.
+//! metrics, and its hold on the executor. `daemon/resident/defragmenter.rs` does the work.
 
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::time::{Duration, Instant};
@@ -8,10 +8,17 @@ use fiber_runtime::sync::Spin;
 use fiber_runtime::time;
 use kv_store::value::Moves;
 
+use super::Group;
+
+/// How long the executor is held for its pending writes, and the pause between two looks at them.
+const MAX_HOLD: Duration = Duration::from_millis(20);
+const PAUSE: Duration = Duration::from_micros(200);
+
 /// See the module's documentation. The atomics are relaxed: no other data depends on them.
 #[derive(Default)]
 pub(crate) struct Defragmenter {
     is_enabled: AtomicBool,
+    holds_executor: AtomicBool,
     resident_bytes: AtomicU64,
     figures: Spin<Figures>,
 }
@@ -48,6 +55,12 @@ impl Defragmenter {
         self.is_enabled.store(is_enabled, Ordering::Relaxed);
     }
 
+    /// Whether the executor is to wait, see [`Group::without_pending_writes`].
+    #[inline]
+    pub(super) fn holds_executor(&self) -> bool {
+        self.holds_executor.load(Ordering::Relaxed)
+    }
+
     /// The last sample of the resident size, without the pages of files.
     pub(crate) fn resident_bytes(&self) -> u64 {
         self.resident_bytes.load(Ordering::Relaxed)
@@ -75,5 +88,21 @@ impl Defragmenter {
     pub(crate) fn end(&self) {
         let earlier = self.figures().total_time();
         self.figures.lock(|figures| *figures = Figures { since: None, earlier, ..*figures });
+    }
+}
+
+impl Group {
+    /// Holds the executor, and calls `work` when all writes are applied, or after [`MAX_HOLD`].
+    pub(crate) fn without_pending_writes(&self, work: impl FnOnce()) {
+        let holds_executor = &self.memory.defragmenter.holds_executor;
+        holds_executor.store(true, Ordering::Relaxed);
+        let latest = time::now() + MAX_HOLD;
+        // The last batch may be on its way to the log.
+        time::sleep(PAUSE);
+        while self.store.view().published() < self.replica().last_entry().index && time::now() < latest {
+            time::sleep(PAUSE);
+        }
+        work();
+        holds_executor.store(false, Ordering::Relaxed);
     }
 }

@@ -264,6 +264,7 @@ impl Executor<'_> {
                         pipeline.pending.advance(store.view().published());
                     }
                     let has_room = pipeline.pending.allocated_bytes() < most_pending
+                        && !self.group.memory.defragmenter.holds_executor()
                         && self.replies.has_room()
                         && pipeline.appender.has_room(head.operations, head.payload_bytes + serving_bytes);
                     if has_room && pipeline.speculation.admits(head.is_opaque, version) {

@@ -29,8 +29,10 @@ const GOAL: Line = Line { percent: 108, bytes: 16 << 20 };
 /// A pass copies at most this much, which it may need as further memory.
 const COPIED: Line = Line { percent: 12, bytes: 8 << 20 };
 
-/// A pass that frees less is not repeated at once.
+/// A pass that frees less has no gain. Several may follow each other, because contents that move
+/// into smaller blocks free their areas only with a later pass.
 const GAIN: Line = Line { percent: 1, bytes: 1 << 20 };
+const MAX_PASSES_WITHOUT_GAIN: u32 = 3;
 
 /// More unused memory than at the end of the last pass ends a delay.
 const GROWTH: Line = Line { percent: 5, bytes: 16 << 20 };
@@ -41,6 +43,9 @@ const MAX_DELAY: Duration = Duration::from_secs(20);
 /// The work under one lock, and the time for which steps keep the worker.
 const STEP_BYTES: usize = 64 << 10;
 const TURN: Duration = Duration::from_micros(500);
+
+/// The turn in a collection that clients are writing. It is longer, because it waits for a commit.
+const CONTESTED_TURN: Duration = Duration::from_millis(4);
 
 /// On a busy node, a pause is this many times as long as the work before it.
 const BUSY_PAUSE_FACTOR: u32 = 12;
@@ -109,19 +114,18 @@ fn counted_bytes(group: &Group) -> u64 {
 /// Makes passes until one has reached the goal, or has gained little.
 fn compact(group: &Group) {
     let state = &group.memory.defragmenter;
-    let mut last_unused = None;
+    let mut least_unused = u64::MAX;
+    let mut passes_without_gain = 0;
     while may_run(group) {
         kv_alloc::adopt();
         let mut plan = plan(group);
-        // Blocks that have moved into smaller ones free their areas only with the next pass.
-        let unused =
-            [plan.active_bytes, plan.allocated_bytes].map(|it| it as i64 - counted_bytes(group) as i64);
-        let has_changed =
-            |last: [i64; 2]| (0..2).any(|index| last[index].abs_diff(unused[index]) > GAIN.at(group));
-        if plan.active_bytes as u64 <= GOAL.at(group) || !last_unused.is_none_or(has_changed) {
+        let unused = (plan.active_bytes as u64).saturating_sub(counted_bytes(group));
+        let has_gained = unused + GAIN.at(group) < least_unused;
+        passes_without_gain = if has_gained { 0 } else { passes_without_gain + 1 };
+        least_unused = least_unused.min(unused);
+        if plan.active_bytes as u64 <= GOAL.at(group) || passes_without_gain == MAX_PASSES_WITHOUT_GAIN {
             break;
         }
-        last_unused = Some(unused);
         state.begin();
         let moved = Heap::scope(|heap| pass(group, &mut plan, heap));
         if moved < GAIN.at(group) / 8 {
@@ -159,18 +163,29 @@ fn pass(group: &Group, plan: &mut Plan, heap: &Heap) -> u64 {
     let mut pass = Defragmentation::default();
     let mut is_busy = true;
     let mut moved_bytes = 0;
+    let first_revision = group.store.view().published();
     while !pass.is_done() && may_run(group) {
-        let began = cpu_time(ClockId::ThreadCPUTime);
-        let end = time::now() + TURN;
-        while !pass.is_done() && time::now() < end {
-            heap.fill(|| {
-                pass.step(&group.store.view(), STEP_BYTES, &mut |at, length| plan.moves(at, length))
-            });
-        }
-        let worked = cpu_time(ClockId::ThreadCPUTime) - began;
+        let is_contested = pass.unfinished.is_some_and(|revision| revision > first_revision) && group.leads();
+        let mut turn = |length: Duration| {
+            let end = time::now() + length;
+            while !pass.is_done() && time::now() < end {
+                heap.fill(|| {
+                    pass.step(&group.store.view(), STEP_BYTES, &mut |at, length| plan.moves(at, length))
+                });
+            }
+        };
+        let worked = if is_contested {
+            let began = time::now();
+            group.without_pending_writes(|| turn(CONTESTED_TURN));
+            time::now() - began
+        } else {
+            let began = cpu_time(ClockId::ThreadCPUTime);
+            turn(TURN);
+            cpu_time(ClockId::ThreadCPUTime) - began
+        };
         moved_bytes += pass.moves.bytes;
         group.memory.defragmenter.count(std::mem::take(&mut pass.moves));
-        is_busy = pause(if is_busy { worked * BUSY_PAUSE_FACTOR } else { worked / 2 });
+        is_busy = pause(if is_busy || is_contested { worked * BUSY_PAUSE_FACTOR } else { worked / 2 });
     }
     moved_bytes
 }

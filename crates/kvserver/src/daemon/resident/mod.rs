@@ -35,6 +35,9 @@ const FAST_GROWTH_BYTES: u64 = 1 << 20;
 /// This part of a container stays free for clients, and for what one period may allocate.
 const RESERVED_SHARE: u64 = 8;
 
+/// A follower that does not apply holds entries of up to this part of its budget.
+const BACKLOG_SHARE: u64 = 4;
+
 /// Free pages are returned when the uncounted memory has grown by so many bytes, and by this part
 /// of the resident size: a release visits every page.
 const MIN_GROWTH_BYTES: u64 = 32 << 20;
@@ -65,6 +68,7 @@ fn run(group: &Group, mut container: Option<Container>) {
     let mut pressure = Pressure::default();
     let mut sampled_at = time::now();
     let mut short_periods: u32 = 0;
+    let mut follows = false;
     while !group.stop.has_begun() {
         let data = group.store.view().memory_bytes();
         let budget = group.store.budget.used() as u64;
@@ -83,8 +87,11 @@ fn run(group: &Group, mut container: Option<Container>) {
         };
         let before = std::mem::replace(&mut sampled_at, time::now());
         let grows_too_fast = pressure.brakes(sample, sampled_at - before);
-        let braked = braked(group, grows_too_fast, container.as_ref().is_some_and(|it| it.is_full(resident)));
-        group.store.brake.set(braked);
+        let leader = group.replica.get().and_then(|replica| replica.standing().2);
+        follows = leader.map_or(follows, |leader| leader != group.id());
+        let backlog = group.store.budget.limit() as u64 / BACKLOG_SHARE;
+        let overflows = container.as_mut().is_some_and(|it| it.overflows(resident + backlog, data));
+        group.store.brake.set(braked(group, grows_too_fast, overflows && follows));
 
         let is_tense = grows_too_fast || resident >= defragmenter.resident_bytes() + FAST_GROWTH_BYTES;
         short_periods = if is_tense { SHORT_PERIODS } else { short_periods.saturating_sub(1) };
@@ -99,13 +106,10 @@ fn run(group: &Group, mut container: Option<Container>) {
     group.store.brake.set(Braked::Nobody);
 }
 
-/// A full container holds up apply only while another node leads, and serves the clients.
-fn braked(group: &Group, grows_too_fast: bool, is_container_full: bool) -> Braked {
-    let leader = group.replica.get().and_then(|replica| replica.standing().2);
-    let follows = leader.is_some_and(|leader| leader != group.id());
+fn braked(group: &Group, grows_too_fast: bool, is_full_follower: bool) -> Braked {
     if grows_too_fast && group.leads() && !group.loading.is_loading() {
         Braked::Clients
-    } else if grows_too_fast || (is_container_full && follows) {
+    } else if grows_too_fast || is_full_follower {
         Braked::Apply
     } else {
         Braked::Nobody
@@ -127,20 +131,24 @@ fn resident_bytes() -> u64 {
 struct Container {
     bytes: u64,
     has_warned: bool,
+    data_when_full: Option<u64>,
 }
 
 impl Container {
     fn new(bytes: u64) -> Container {
-        Container { bytes, has_warned: false }
+        Container { bytes, has_warned: false, data_when_full: None }
     }
 
     fn usable_bytes(&self) -> u64 {
         self.bytes - self.bytes / RESERVED_SHARE
     }
 
-    /// Whether half of the reserve is used, too.
-    fn is_full(&self, resident_bytes: u64) -> bool {
-        resident_bytes > self.usable_bytes().midpoint(self.bytes)
+    /// Whether `needed_bytes` leave less than a quarter of the reserve, and the data has grown since
+    /// that began.
+    fn overflows(&mut self, needed_bytes: u64, data: u64) -> bool {
+        let is_full = needed_bytes > self.bytes - self.bytes / RESERVED_SHARE / 4;
+        self.data_when_full = is_full.then(|| self.data_when_full.unwrap_or(data));
+        self.data_when_full.is_some_and(|before| data > before + FAST_GROWTH_BYTES)
     }
 
     /// Returns by how much the data may grow, and warns when that becomes little.
@@ -197,6 +205,14 @@ mod tests {
             assert_eq!(container.free_bytes(resident * MIB), free * MIB);
             assert_eq!(container.has_warned, has_warned, "{resident}");
         }
+    }
+
+    #[test]
+    fn a_full_container_overflows_only_while_its_data_grows() {
+        let mut container = Container::new(512 * MIB);
+        let samples = [(400, 300), (490, 390), (500, 400), (505, 400), (505, 402), (505, 399), (400, 410)];
+        let overflows = samples.map(|(needed, data)| container.overflows(needed * MIB, data * MIB));
+        assert_eq!(overflows, [false, false, false, false, true, false, false]);
     }
 
     #[test]
