@@ -353,9 +353,12 @@ fn an_archive_gives_its_moments_back_and_damage_is_refused_before_the_first_writ
     let mut old = Store::archiving(archive, "old");
     old.ask("SET a 1");
     await_archive(&old, archive, 1);
-    let deadline = UNIX_EPOCH.elapsed().unwrap().as_millis() + 1500;
-    old.ask(&format!("RPUSH list x y;CONFIG SET slowlog-max-len 5;SET short 1 PXAT {deadline}"));
-    let moment = old.moment();
+    old.ask("RPUSH list x y;CONFIG SET slowlog-max-len 5");
+    // The moment is the time of this very write, so the key has its whole TTL then.
+    let replies = old.ask("MULTI;SET short 1 PX 1500;PEXPIRETIME short;EXEC");
+    let deadline: u64 = replies.rsplit(' ').next().unwrap().parse().unwrap();
+    let moment = deadline - 1500;
+    wait_until("the key has expired", || old.ask("EXISTS short") == "0");
     old.ask("SET a 2;FLUSHALL;SET b 3");
     await_archive(&old, archive, 1);
     old.node = None;
@@ -367,7 +370,9 @@ fn an_archive_gives_its_moments_back_and_damage_is_refused_before_the_first_writ
 
     let new = Store::start("");
     let all = "MGET a b;LRANGE list 0 -1;CONFIG GET slowlog-max-len;FLUSHALL";
-    wait_until("the key has expired", || UNIX_EPOCH.elapsed().unwrap().as_millis() > deadline + 100);
+    wait_until("all clocks are past the expiry", || {
+        new.moment().min(UNIX_EPOCH.elapsed().unwrap().as_millis() as u64) > deadline
+    });
     assert!(new.restore(&format!("{archive} --at {moment}")).contains("1 key with an expired TTL"));
     assert_eq!(new.ask(all), "1 nil x y slowlog-max-len 5 OK");
     assert_fails(&new.kvctl(&format!("restore {archive} --at {moment} --match short")), 1, "have expired");
