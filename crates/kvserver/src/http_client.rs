@@ -23,6 +23,9 @@ use crate::stream::Stream;
 /// Bytes of each of the two buffers of a connection.
 const BUFFER_BYTES: usize = 64 << 10;
 
+/// A client keeps so many connections for its next requests, and closes further ones.
+pub(crate) const MAX_CONNECTIONS: usize = 64;
+
 /// Where operating systems keep the certificates of public authorities.
 const AUTHORITIES: [&str; 3] =
     ["/etc/ssl/certs/ca-certificates.crt", "/etc/pki/tls/certs/ca-bundle.crt", "/etc/ssl/cert.pem"];
@@ -49,6 +52,7 @@ impl Limit {
 /// It keeps a connection for the next request. `tls` is for URLs with `https`.
 pub(crate) fn agent(tls: Option<ClientTls>, limit: Limit) -> Agent {
     let config = Config::builder().proxy(None).max_redirects(0).http_status_as_error(false);
+    let config = config.max_idle_connections(MAX_CONNECTIONS).max_idle_connections_per_host(MAX_CONNECTIONS);
     let config = config.user_agent(concat!("moon-kvserver/", env!("CARGO_PKG_VERSION"))).build();
     Agent::with_parts(config, Dialer { tls, limit }, NoLookup)
 }

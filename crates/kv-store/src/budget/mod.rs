@@ -64,6 +64,8 @@ pub enum Part {
     Sketches,
     /// Messages and invalidations that are applied and not delivered yet.
     ApplyEvents,
+    /// Objects of the archive that are being written or read, and their names.
+    Archive,
     /// The end of the log.
     Log,
     /// The changes that are kept for watches, and the events for other shards.
@@ -74,7 +76,7 @@ pub enum Part {
 #[rustfmt::skip]
 const NAMES: [&str; Part::History as usize + 1] = [
     "requests", "transactions", "replies", "scripts", "backlogs", "subscribers", "monitors", "tracking",
-    "drafts", "replaced", "sketches", "notices", "log", "history",
+    "drafts", "replaced", "sketches", "notices", "archive", "log", "history",
 ];
 
 /// See the module's documentation. All atomics here are relaxed: no other data depends on them.

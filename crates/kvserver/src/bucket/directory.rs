@@ -2,6 +2,7 @@
 //!
 //! A new object is written in the folder `.parts` under a random name, and is then renamed.
 
+use std::collections::BinaryHeap;
 use std::fs::{self, DirEntry};
 use std::io::{self, BufReader, Read, Write as _};
 use std::path::{Path, PathBuf};
@@ -13,7 +14,6 @@ use ring::rand::SystemRandom;
 
 use super::{NewObject, Object, Store};
 use crate::durable::{self, NewFile};
-use crate::sorting::SharedSort as _;
 
 const PARTS: &str = ".parts";
 
@@ -22,6 +22,9 @@ const ABANDONED: Duration = Duration::from_secs(3600);
 
 /// Bytes of one read or write on the blocking pool.
 const BUFFER_BYTES: usize = 1 << 20;
+
+/// Each list reads all names of a folder, so a page is long.
+pub(super) const PAGE_OBJECTS: usize = 50_000;
 
 pub(super) struct Directory {
     root: PathBuf,
@@ -66,35 +69,58 @@ impl Directory {
     /// Adds the files in `folder` that are wanted, in the order of their names. `folder` is empty,
     /// or has a `/`. Of the other files it reads only the names.
     fn collect(&self, folder: &str, wanted: &Wanted<'_>, objects: &mut Vec<Object>) -> io::Result<()> {
-        let Some(entries) = if_found(fs::read_dir(self.root.join(folder)))? else { return Ok(()) };
-        let mut names = Vec::new();
-        for entry in entries {
+        let mut done = String::new();
+        'read: loop {
+            let room = wanted.limit - objects.len();
+            let names = self.first_names(folder, wanted, &done, room)?;
+            let is_all = names.len() < room;
+            for name in names {
+                if objects.len() >= wanted.limit {
+                    break;
+                }
+                let path = self.root.join(&name);
+                done.clone_from(&name);
+                if name.ends_with('/') {
+                    self.collect(&name, wanted, objects)?;
+                    continue;
+                }
+                // A file that is gone may have been replaced by one with a later name.
+                let Some(file) = if_found(fs::metadata(path))? else { continue 'read };
+                if file.is_file() {
+                    objects.push(Object { name, bytes: file.len() });
+                }
+            }
+            if is_all || objects.len() >= wanted.limit {
+                return Ok(());
+            }
+        }
+    }
+
+    /// Returns the first `count` wanted names in `folder` after `done`. A folder ends with `/`.
+    fn first_names(
+        &self,
+        folder: &str,
+        wanted: &Wanted<'_>,
+        done: &str,
+        count: usize,
+    ) -> io::Result<Vec<String>> {
+        let mut names = BinaryHeap::new();
+        for entry in if_found(fs::read_dir(self.root.join(folder)))?.into_iter().flatten() {
             let entry = entry?;
-            let may_be_wanted = |name: &String| {
-                name.starts_with(wanted.prefix)
-                    && (name.as_str() > wanted.after || wanted.after.starts_with(name.as_str()))
+            let Some(name) = name_of(&entry, folder).filter(|name| name.starts_with(wanted.prefix)) else {
+                continue;
             };
-            if let Some(name) = name_of(&entry, folder).filter(may_be_wanted) {
-                let is_folder = if_found(entry.file_type())?
-                    .is_some_and(|it| it.is_dir() || it.is_symlink() && entry.path().is_dir());
-                names.push(if is_folder { name + "/" } else { name });
+            let is_folder = if_found(entry.file_type())?
+                .is_some_and(|it| it.is_dir() || it.is_symlink() && entry.path().is_dir());
+            let name = if is_folder { name + "/" } else { name };
+            if *name > *done && (*name > *wanted.after || is_folder && wanted.after.starts_with(&name)) {
+                names.push(name);
+            }
+            if names.len() > count {
+                names.pop();
             }
         }
-        names.shared_sort();
-        for name in names {
-            if objects.len() >= wanted.limit {
-                break;
-            }
-            if name.ends_with('/') {
-                self.collect(&name, wanted, objects)?;
-            } else if let Some(file) = if_found(fs::metadata(self.root.join(&name)))?
-                && file.is_file()
-                && name.as_str() > wanted.after
-            {
-                objects.push(Object { name, bytes: file.len() });
-            }
-        }
-        Ok(())
+        Ok(names.into_sorted_vec())
     }
 }
 
@@ -138,6 +164,10 @@ struct Part {
 }
 
 impl NewObject for Part {
+    fn held_bytes(&self) -> usize {
+        self.buffer.capacity()
+    }
+
     fn append(&mut self, bytes: &[u8]) -> io::Result<()> {
         if self.buffer.len() + bytes.len() < BUFFER_BYTES {
             self.buffer.extend_from_slice(bytes);

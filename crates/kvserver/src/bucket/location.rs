@@ -27,6 +27,8 @@ pub(crate) struct S3Url {
     pub(super) region: Option<String>,
     /// Whether the name of the bucket is in the path of a request, and not in the host name.
     pub(super) is_path_style: Option<bool>,
+    /// Whether the credentials are those of the role of the EC2 instance.
+    pub(super) uses_instance: bool,
 }
 
 const NO_CREDENTIALS: &str =
@@ -89,6 +91,7 @@ impl fmt::Display for Location {
             ("endpoint", url.endpoint.as_ref().map(|endpoint| endpoint.as_str().trim_end_matches('/'))),
             ("region", url.region.as_deref()),
             ("style", url.is_path_style.map(|is_path| if is_path { "path" } else { "virtual" })),
+            ("credentials", url.uses_instance.then_some("instance")),
         ];
         let mut separator = '?';
         for (name, value) in options {
@@ -127,8 +130,13 @@ fn s3_url(text: &str) -> Result<S3Url, String> {
             ("region", value) => url.region = Some(region(value)?),
             ("style", "path") => url.is_path_style = Some(true),
             ("style", "virtual") => url.is_path_style = Some(false),
+            ("credentials", "instance") => url.uses_instance = true,
             ("style", _) => return Err("the style is path or virtual".into()),
-            _ => return Err(format!("the options are endpoint, region and style; {NO_CREDENTIALS}")),
+            _ => {
+                return Err(format!(
+                    "the options are endpoint, region, style and credentials=instance; {NO_CREDENTIALS}"
+                ));
+            }
         }
     }
     Ok(url)

@@ -16,12 +16,17 @@ use std::io::{self, Read, Write};
 use std::sync::Arc;
 
 use fiber_runtime::offload;
+use kv_store::budget::{Budget, Charge, Part};
 
 use directory::Directory;
 pub(crate) use location::Location;
 use s3::{S3, Timing};
 
+use crate::http_client::MAX_CONNECTIONS;
 use crate::sorting::SharedSort as _;
+
+/// So many requests of a node are in flight, when it has many objects to read or to remove in S3.
+const NODE_REQUESTS: usize = 8;
 
 /// Why a call has failed. The text names the action and the object, and contains no secret.
 #[derive(Debug, thiserror::Error)]
@@ -60,6 +65,11 @@ pub(crate) struct Object {
 pub(crate) struct Bucket {
     location: Location,
     store: Arc<dyn Store>,
+    /// So many requests should be in flight, if there are many.
+    pub(crate) concurrency: usize,
+    /// A long list should be read in pages of so many objects.
+    pub(crate) page_objects: usize,
+    budget: Option<Arc<Budget>>,
 }
 
 /// What S3 and a directory both do. The names are valid.
@@ -73,6 +83,7 @@ trait Store: Send + Sync {
 
 /// An object that is being written. It leaves nothing if it is dropped.
 trait NewObject: Send {
+    fn held_bytes(&self) -> usize;
     fn append(&mut self, bytes: &[u8]) -> io::Result<()>;
     fn finish(self: Box<Self>) -> io::Result<()>;
 }
@@ -83,10 +94,26 @@ impl Bucket {
     /// # Errors
     /// The settings in the environment are invalid.
     pub(crate) fn open(location: &Location) -> Result<Bucket, BucketError> {
+        Bucket::with_timing(location, Timing::default())
+    }
+
+    /// Opens a bucket for `kvctl`, which sends more requests at once, and retries them for minutes.
+    /// `report` gets the reasons of long retries.
+    ///
+    /// # Errors
+    /// As [`Bucket::open`].
+    pub(crate) fn for_command(location: &Location, report: fn(&str)) -> Result<Bucket, BucketError> {
+        Ok(Bucket {
+            concurrency: MAX_CONNECTIONS,
+            ..Bucket::with_timing(location, Timing::of_command(report))?
+        })
+    }
+
+    fn with_timing(location: &Location, timing: Timing) -> Result<Bucket, BucketError> {
         let store: Arc<dyn Store> = match location {
             Location::Directory(root) => Arc::new(Directory::new(root, false)),
             Location::S3(url) => {
-                let s3 = offload(|| S3::open(url, &|name| std::env::var(name).ok(), Timing::default()));
+                let s3 = offload(|| S3::open(url, Box::new(|name| std::env::var(name).ok()), timing));
                 let object = location.to_string();
                 Arc::new(s3.map_err(|why| BucketError {
                     action: "use",
@@ -95,7 +122,25 @@ impl Bucket {
                 })?)
             }
         };
-        Ok(Bucket { location: location.clone(), store })
+        Ok(Bucket::of(location.clone(), store))
+    }
+
+    fn of(location: Location, store: Arc<dyn Store>) -> Bucket {
+        let (concurrency, page_objects) = match location {
+            Location::Directory(_) => (1, directory::PAGE_OBJECTS),
+            Location::S3(_) => (NODE_REQUESTS, s3::PAGE_OBJECTS),
+        };
+        Bucket { location, store, concurrency, page_objects, budget: None }
+    }
+
+    /// Counts the buffers of uploads, and each [`Bucket::charge`], in the budget of a node.
+    pub(crate) fn counted_in(self, budget: &Arc<Budget>) -> Bucket {
+        Bucket { budget: Some(Arc::clone(budget)), ..self }
+    }
+
+    /// Counts memory that holds objects or their names, until the result is dropped.
+    pub(crate) fn charge(&self, bytes: usize) -> Option<Charge> {
+        self.budget.as_ref().map(|budget| budget.charge(Part::Archive).of(bytes))
     }
 
     /// Lets writes to a directory fail while the directory above it is missing, so that the objects
@@ -128,7 +173,7 @@ impl Bucket {
     pub(crate) fn upload(&self, name: &str) -> Result<Upload, BucketError> {
         let new = check_name(name).and_then(|()| self.store.clone().create(name));
         let new = new.map_err(|cause| self.error("write", name, cause))?;
-        Ok(Upload { new: Some(new), object: self.location.of(name) })
+        Ok(Upload { new: Some(new), object: self.location.of(name), charge: self.charge(0) })
     }
 
     /// Begins to read an object.
@@ -162,7 +207,6 @@ impl Bucket {
     ) -> Result<Vec<Object>, BucketError> {
         let objects = check_name(&format!("{prefix}x")).and_then(|()| self.store.list(prefix, after, limit));
         let mut objects = objects.map_err(|cause| self.error("list", prefix, cause))?;
-        objects.retain(|object| *object.name > *after && check_name(&object.name).is_ok());
         objects.shared_sort_by(|a, b| a.name.cmp(&b.name));
         objects.truncate(limit);
         Ok(objects)
@@ -189,6 +233,7 @@ impl Bucket {
 pub(crate) struct Upload {
     /// `None` after an error.
     new: Option<Box<dyn NewObject>>,
+    charge: Option<Charge>,
     object: String,
 }
 
@@ -204,6 +249,9 @@ impl Upload {
     fn append(&mut self, bytes: &[u8]) -> Result<(), BucketError> {
         let mut new = self.take()?;
         new.append(bytes).map_err(|cause| self.error(cause))?;
+        if let Some(charge) = &mut self.charge {
+            charge.set(new.held_bytes());
+        }
         self.new = Some(new);
         Ok(())
     }

@@ -23,6 +23,7 @@ fn a_location_is_shown_as_it_is_read() {
             "s3://moon/a?style=path&region=auto&endpoint=http%3A%2F%2F[::1]:9000/",
             "s3://moon/a?endpoint=http://[::1]:9000&region=auto&style=path",
         ),
+        ("s3://moon?credentials=instance", "s3://moon?credentials=instance"),
         ("file:///var/a%20b", "/var/a b"),
         ("archive", "archive"),
     ] {
@@ -113,4 +114,16 @@ fn a_directory_that_needs_its_parent_does_not_create_it() {
     let running = bucket.upload("a/1").unwrap();
     std::fs::remove_dir_all(&share).unwrap();
     assert!(running.finish().is_err() && !share.exists());
+}
+
+#[test]
+fn the_buffer_of_an_upload_counts_in_the_budget() {
+    let folder = tempfile::tempdir().unwrap();
+    let budget = Arc::default();
+    let bucket = Bucket::open(&Location::Directory(folder.path().to_owned())).unwrap().counted_in(&budget);
+    let mut upload = bucket.upload("a").unwrap();
+    upload.write_all(&vec![0; 512 << 10]).unwrap();
+    assert_eq!(budget.part(Part::Archive), 512 << 10);
+    upload.finish().unwrap();
+    assert_eq!(budget.used(), 0);
 }

@@ -43,11 +43,19 @@ pub(super) fn name(path: &Path) -> Result<String, String> {
     location(path).map(|location| location.to_string())
 }
 
+/// Opens a bucket whose long retries appear on standard error.
+///
+/// # Errors
+/// The settings in the environment are invalid.
+pub(super) fn bucket(location: &Location) -> io::Result<Bucket> {
+    Ok(Bucket::for_command(location, |reason| say!("kvctl: warning: {reason}"))?)
+}
+
 /// Returns the bucket of a URL, and the name of the object in it.
 fn object(url: &Path) -> io::Result<(Bucket, String)> {
     let unnamed = || io::Error::new(io::ErrorKind::NotFound, "the URL names no object");
     let (folder, name) = location(url).map_err(io::Error::other)?.split_name().ok_or_else(unnamed)?;
-    Ok((Bucket::open(&folder)?, name))
+    Ok((bucket(&folder)?, name))
 }
 
 /// Creates a temporary file that has no name, and that only this user can read.

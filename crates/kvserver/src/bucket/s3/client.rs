@@ -4,7 +4,8 @@
 //! and what a server says is searched for them.
 
 use std::io;
-use std::time::{Duration, SystemTime};
+use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
+use std::time::{Duration, Instant, SystemTime};
 
 use fiber_rpc::backoff::{Backoff, BackoffConfig};
 use fiber_rpc::tls::ClientTls;
@@ -16,15 +17,19 @@ use ureq::http::{self, Response};
 use ureq::{Agent, Body};
 use url::Url;
 
-use super::Variables;
-use super::credentials::Source;
+use super::Environment;
+use super::credentials::{self, Provider};
+use super::protocol::{Fault, amazon, broken, element, is_transient, origin, send, setting, tls};
 use crate::bucket::location::{self, S3Url};
 use crate::date::unix_time;
 use crate::http_client::{self, Limit};
 use crate::sorting::SharedSort as _;
 
-/// A request fails after this many attempts.
+/// A request fails after this many attempts, unless [`Timing::outage`] allows more.
 pub(super) const ATTEMPTS: u32 = 5;
+
+/// A command reports its retries no more often.
+const REPORT_PERIOD: Duration = Duration::from_secs(10);
 
 /// How long a server may take to clean up after a failure. The node may be stopping.
 const CLEANUP_TIMEOUT: Duration = Duration::from_secs(2);
@@ -41,15 +46,12 @@ const MAX_XML_BYTES: u64 = 8 << 20;
 /// Characters of a server's message that an error repeats.
 const MAX_MESSAGE: usize = 400;
 
-/// Errors that pass, although their status is below 500.
-const TRANSIENT: [&str; 6] =
-    ["BadDigest", "IncompleteBody", "InternalError", "OperationAborted", "RequestTimeout", "SlowDown"];
-
 /// What to do about an error of S3.
-const ADVICE: [(&str, &str); 6] = [
+const ADVICE: [(&str, &str); 7] = [
     ("AccessDenied", "check the keys, and their permissions for the bucket"),
     ("ExpiredToken", "renew the session token"),
     ("InvalidAccessKeyId", "check the access key and the endpoint"),
+    ("InvalidObjectState", "move the object to a storage class that can be read at once"),
     ("NoSuchBucket", "create the bucket, or check its name and the endpoint"),
     ("PermanentRedirect", "check the region and the endpoint"),
     ("SignatureDoesNotMatch", "check the secret key"),
@@ -61,12 +63,25 @@ pub(in crate::bucket) struct Timing {
     /// An attempt fails if the server neither takes nor sends a byte for this long.
     pub(super) idle: Duration,
     pub(super) pauses: BackoffConfig,
+    /// A request is retried for so long, once the server has answered as S3 does.
+    pub(super) outage: Duration,
+    /// Gets the reason of such retries.
+    pub(super) report: fn(&str),
+}
+
+impl Timing {
+    /// A node gives up soon, so that another one takes over. A command would lose all its work.
+    pub(in crate::bucket) fn of_command(report: fn(&str)) -> Timing {
+        let usual = Timing::default();
+        let pauses = BackoffConfig { max: Duration::from_secs(8), ..usual.pauses };
+        Timing { pauses, outage: Duration::from_secs(300), report, ..usual }
+    }
 }
 
 impl Default for Timing {
     fn default() -> Timing {
         let pauses = BackoffConfig { initial: Duration::from_millis(250), max: Duration::from_secs(2) };
-        Timing { idle: Duration::from_secs(20), pauses }
+        Timing { idle: Duration::from_secs(20), pauses, outage: Duration::ZERO, report: |_| {} }
     }
 }
 
@@ -86,14 +101,6 @@ impl<'a> Request<'a> {
     }
 }
 
-/// Why an attempt has failed.
-pub(super) enum Fault {
-    /// Another attempt may succeed.
-    Transient(String),
-    Permanent(String),
-    NoSuchKey,
-}
-
 /// What answers have shown about the server.
 #[derive(Clone)]
 struct Learned {
@@ -105,17 +112,21 @@ struct Learned {
 pub(super) struct Client {
     /// With the endpoint of the environment.
     url: S3Url,
-    credentials: Source,
+    credentials: Provider,
     learned: Mutex<Learned>,
     tls: Option<ClientTls>,
     agent: Agent,
-    pauses: BackoffConfig,
+    timing: Timing,
+    /// Until it is set, a failure may mean a wrong endpoint. No other data depends on it.
+    has_answered: AtomicBool,
+    next_report: Mutex<Instant>,
 }
 
 impl Client {
     /// # Errors
     /// A variable is invalid, or the CA certificates cannot be read.
-    pub(super) fn new(url: &S3Url, variable: Variables<'_>, timing: Timing) -> Result<Client, String> {
+    pub(super) fn new(url: &S3Url, environment: Environment, timing: Timing) -> Result<Client, String> {
+        let variable = &environment;
         let mut url = url.clone();
         if url.endpoint.is_none() {
             url.endpoint =
@@ -126,15 +137,18 @@ impl Client {
         }
         let is_plain = url.endpoint.as_ref().is_some_and(|endpoint| endpoint.scheme() == "http");
         let tls = if is_plain { None } else { Some(tls(variable)?) };
-        let region = url.region.clone().unwrap_or_else(|| "us-east-1".to_owned());
+        let region = url.region.clone().or_else(|| location::region(&credentials::region(variable)?).ok());
+        let region = region.unwrap_or_else(|| "us-east-1".to_owned());
         address(&url, &region)?;
         Ok(Client {
+            credentials: Provider::new(environment, url.uses_instance)?,
             url,
-            credentials: Source::choose(variable)?,
             learned: Mutex::new(Learned { region, skew_seconds: 0 }),
             agent: http_client::agent(tls.clone(), Limit::Idle(timing.idle)),
             tls,
-            pauses: timing.pauses,
+            timing,
+            has_answered: AtomicBool::new(false),
+            next_report: Mutex::new(time::now()),
         })
     }
 
@@ -152,19 +166,35 @@ impl Client {
         request: &Request<'_>,
         read: impl Fn(Answer<'_>) -> Result<T, Fault>,
     ) -> io::Result<T> {
-        let mut pauses = Backoff::new(self.pauses, unix_time().subsec_nanos().into());
+        let mut pauses = Backoff::new(self.timing.pauses, unix_time().subsec_nanos().into());
+        let deadline = time::now() + self.timing.outage;
         loop {
-            match self.attempt(&self.agent, request).and_then(&read) {
-                Ok(value) => return Ok(value),
-                Err(Fault::NoSuchKey) => {
-                    return Err(io::Error::new(io::ErrorKind::NotFound, "no such object"));
+            let reason = match self.attempt(&self.agent, request).and_then(&read) {
+                Ok(value) => {
+                    self.has_answered.store(true, Relaxed);
+                    return Ok(value);
                 }
-                Err(Fault::Permanent(reason)) => return Err(io::Error::other(reason)),
-                Err(Fault::Transient(reason)) if pauses.attempts() + 1 == ATTEMPTS => {
-                    return Err(io::Error::other(format!("{reason} ({ATTEMPTS} attempts)")));
+                Err(Fault::Transient(reason)) => reason,
+                Err(fault @ Fault::NoSuchKey) => return Err(io::Error::new(io::ErrorKind::NotFound, fault)),
+                Err(fault) => return Err(io::Error::other(fault)),
+            };
+            let attempts = pauses.attempts() + 1;
+            if attempts >= ATTEMPTS {
+                if time::now() >= deadline || !self.has_answered.load(Relaxed) {
+                    return Err(io::Error::other(format!("{reason} ({attempts} attempts)")));
                 }
-                Err(Fault::Transient(_)) => time::sleep(pauses.next_delay()),
+                self.report_retry(&reason, deadline);
             }
+            time::sleep(pauses.next_delay());
+        }
+    }
+
+    fn report_retry(&self, reason: &str, deadline: Instant) {
+        let now = time::now();
+        let mut next = self.next_report.lock();
+        if now >= *next {
+            *next = now + REPORT_PERIOD;
+            (self.timing.report)(&format!("{reason}; retrying for {} s more", (deadline - now).as_secs()));
         }
     }
 
@@ -172,22 +202,20 @@ impl Client {
     pub(super) fn clean_up(&self, request: &Request<'_>) -> bool {
         let deadline = time::now() + CLEANUP_TIMEOUT;
         let limit = Limit::Total { deadline, received_bytes: MAX_XML_BYTES as usize };
-        self.attempt(&http_client::agent(self.tls.clone(), limit), request).is_ok()
+        let result = self.attempt(&http_client::agent(self.tls.clone(), limit), request);
+        matches!(result, Ok(_) | Err(Fault::NoSuchUpload))
     }
 
     /// Returns an answer whose status is 2xx.
     fn attempt(&self, agent: &Agent, request: &Request<'_>) -> Result<Answer<'_>, Fault> {
-        let keys = self.credentials.read().map_err(Fault::Permanent)?;
         let used = self.learned.lock().clone();
-        let url = self.sign(request, &keys, &used).map_err(Fault::Permanent)?;
+        let now = Timestamp::from_second(seconds(time::date()) + used.skew_seconds);
+        let now = now.map_err(|_| Fault::Permanent("the date of this machine is out of range".to_owned()))?;
+        let keys = self.credentials.keys(&used.region, now)?;
+        let url = self.sign(request, &keys, &used.region, now).map_err(Fault::Permanent)?;
         let head = http::Request::builder().method(request.method.to_str()).uri(url.as_str());
         let head = request.headers.iter().fold(head, |head, (name, value)| head.header(*name, *value));
-        let sent = match request.method {
-            Method::Put | Method::Post => head.body(request.body).map(|request| agent.run(request)),
-            _ => head.body(()).map(|request| agent.run(request)),
-        };
-        let response = sent.map_err(|_| Fault::Permanent("the request is not valid in HTTP".to_owned()))?;
-        let response = response.map_err(|error| broken(&url, error))?;
+        let response = send(agent, &url, head, request.body)?;
         let mut answer = Answer { response, client: self, url, keys, used };
         if answer.response.status().is_success() {
             return Ok(answer);
@@ -196,23 +224,28 @@ impl Client {
         Err(answer.refusal(&text))
     }
 
-    fn sign(&self, request: &Request<'_>, keys: &Credentials, with: &Learned) -> Result<Url, String> {
-        let bucket = address(&self.url, &with.region)?;
+    fn sign(
+        &self,
+        request: &Request<'_>,
+        keys: &Credentials,
+        region: &str,
+        now: Timestamp,
+    ) -> Result<Url, String> {
+        let bucket = address(&self.url, region)?;
         let url = match request.name {
             Some(name) => bucket.object_url(&format!("{}{name}", self.url.prefix)),
             None => bucket.base_url().clone(),
         };
-        let now = Timestamp::from_second(seconds(time::date()) + with.skew_seconds);
         let mut query = request.query.clone();
         query.shared_sort();
         Ok(rusty_s3::signing::sign(
-            &now.map_err(|_| "the date of this machine is out of range")?,
+            &now,
             request.method,
             url,
             keys.key(),
             keys.secret(),
             keys.token(),
-            &with.region,
+            region,
             VALID_SECONDS,
             query.iter().copied(),
             request.headers.iter().copied(),
@@ -270,8 +303,12 @@ impl Answer<'_> {
     fn refusal(&self, text: &str) -> Fault {
         let status = self.response.status().as_u16();
         let code = element(text, "Code").unwrap_or_default();
-        if code == "NoSuchKey" {
-            return Fault::NoSuchKey;
+        let may_pass = is_transient(status, code);
+        self.client.has_answered.fetch_or(may_pass || code == "NoSuchKey", Relaxed);
+        match code {
+            "NoSuchKey" => return Fault::NoSuchKey,
+            "NoSuchUpload" => return Fault::NoSuchUpload,
+            _ => {}
         }
         let said = format!("{status} {code} {}", element(text, "Message").unwrap_or_default());
         let mut reason = format!("{} answers {}", origin(&self.url), self.without_secrets(&said));
@@ -281,7 +318,9 @@ impl Answer<'_> {
             reason += ": check the endpoint";
         }
         let has_learned = self.learn(text);
-        if has_learned || matches!(status, 200 | 408 | 429 | 500 | 502..) || TRANSIENT.contains(&code) {
+        let is_stale = ["ExpiredToken", "InvalidToken", "TokenRefreshRequired"].contains(&code);
+        let gets_other_keys = is_stale && self.client.credentials.expire(&self.keys);
+        if may_pass || has_learned || gets_other_keys {
             return Fault::Transient(reason);
         }
         Fault::Permanent(reason)
@@ -322,60 +361,15 @@ impl Answer<'_> {
     }
 }
 
-/// Returns what is inside the first element `name`, which may have attributes.
-pub(super) fn element<'a>(xml: &'a str, name: &str) -> Option<&'a str> {
-    let start = format!("<{name}");
-    let rest = xml.match_indices(&start).map(|(at, _)| &xml[at + start.len()..]);
-    let rest =
-        rest.into_iter().find(|rest| rest.starts_with(|next: char| next == '>' || next.is_whitespace()))?;
-    Some(rest.split_once('>')?.1.split_once(&format!("</{name}>"))?.0)
-}
-
 /// Returns where the bucket is: at the endpoint, or else at AWS.
 pub(super) fn address(url: &S3Url, region: &str) -> Result<rusty_s3::Bucket, String> {
-    let domain = if region.starts_with("cn-") { "amazonaws.com.cn" } else { "amazonaws.com" };
-    let aws = || location::endpoint(&format!("https://s3.{region}.{domain}"));
-    let endpoint = url.endpoint.clone().map_or_else(aws, Ok)?;
+    let endpoint = url.endpoint.clone().map_or_else(|| amazon("s3", region), Ok)?;
     // The certificate of AWS does not cover a name with a dot.
     let is_label = url.bucket.bytes().all(|byte| matches!(byte, b'a'..=b'z' | b'0'..=b'9' | b'-'));
     let is_path_style = url.is_path_style.unwrap_or(url.endpoint.is_some() || !is_label);
     let style = if is_path_style { UrlStyle::Path } else { UrlStyle::VirtualHost };
     rusty_s3::Bucket::new(endpoint, style, url.bucket.clone(), region.to_owned())
         .map_err(|_| "the bucket and the endpoint do not make a host name: use style=path".to_owned())
-}
-
-/// Reads the first of the variables that is set.
-fn setting<T>(
-    variable: Variables<'_>,
-    names: [&str; 2],
-    parse: fn(&str) -> Result<T, String>,
-) -> Result<Option<T>, String> {
-    let parsed = |name| Some(parse(&variable(name)?).map_err(|reason| format!("{name}: {reason}")));
-    names.into_iter().find_map(parsed).transpose()
-}
-
-fn tls(variable: Variables<'_>) -> Result<ClientTls, String> {
-    let file = variable("AWS_CA_BUNDLE").map(Into::into).or_else(http_client::system_authorities);
-    let file = file.ok_or("https needs CA certificates, and this machine has none: set AWS_CA_BUNDLE")?;
-    let tls = ClientTls::builder().root_file(file).protocols(&["http/1.1"]).build();
-    tls.map_err(|error| format!("{error}: check AWS_CA_BUNDLE"))
-}
-
-/// Describes a connection that has failed. Some errors of ureq contain the URL.
-fn broken(url: &Url, error: ureq::Error) -> Fault {
-    let server = origin(url);
-    match error {
-        ureq::Error::Io(error) if error.to_string().contains("certificate") => Fault::Permanent(format!(
-            "{server}: {error}: check the endpoint, or name the server's CA certificate in AWS_CA_BUNDLE"
-        )),
-        ureq::Error::Io(error) => Fault::Transient(format!("{server}: {error}")),
-        ureq::Error::BodyExceedsLimit(_) => Fault::Permanent(format!("the answer of {server} is too long")),
-        _ => Fault::Transient(format!("{server} does not answer in HTTP: check the endpoint and its scheme")),
-    }
-}
-
-fn origin(url: &Url) -> String {
-    url.origin().ascii_serialization()
 }
 
 fn seconds(date: SystemTime) -> i64 {

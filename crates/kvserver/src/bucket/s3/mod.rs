@@ -5,6 +5,7 @@
 
 mod client;
 mod credentials;
+mod protocol;
 #[cfg(test)]
 mod tests;
 
@@ -17,11 +18,13 @@ use md5::{Digest as _, Md5};
 use rusty_s3::Method;
 use rusty_s3::actions::ListObjectsV2;
 use ureq::BodyReader;
+use xxhash_rust::xxh3::Xxh3;
 
 use super::location::S3Url;
-use super::{NewObject, Object, Store};
+use super::{NewObject, Object, Store, check_name};
 pub(super) use client::Timing;
-use client::{ATTEMPTS, Answer, Client, Fault, Request, element};
+use client::{ATTEMPTS, Answer, Client, Request};
+use protocol::{Fault, element};
 
 /// Bytes of a part, and of the largest object that is sent in one request. S3 needs 5 MiB or more.
 const PART_BYTES: usize = 8 << 20;
@@ -30,23 +33,29 @@ const PART_BYTES: usize = 8 << 20;
 const MAX_PARTS: usize = 10_000;
 
 /// A page of a list has no more objects.
-const PAGE_OBJECTS: usize = 1000;
+pub(super) const PAGE_OBJECTS: usize = 1000;
+
+const NAMESPACE: &str = r#"xmlns="http://s3.amazonaws.com/doc/2006-03-01/""#;
 
 /// A list with more pages is an error.
 const MAX_PAGES: usize = 10_000;
 
 /// Returns the value of an environment variable, unless it is empty.
-type Variables<'a> = &'a dyn Fn(&str) -> Option<String>;
+type Variables<'a> = &'a (dyn Fn(&str) -> Option<String> + Sync);
+
+/// Owns what [`Variables`] borrows.
+type Environment = Box<dyn Fn(&str) -> Option<String> + Send + Sync>;
 
 pub(super) struct S3(Client);
 
 impl S3 {
     /// # Errors
     /// A variable is invalid, or the CA certificates cannot be read.
-    pub(super) fn open(url: &S3Url, variable: Variables<'_>, timing: Timing) -> Result<S3, String> {
+    pub(super) fn open(url: &S3Url, variable: Environment, timing: Timing) -> Result<S3, String> {
         // A value that comes from a file often ends with a line break.
-        let trimmed = |name: &str| Some(variable(name)?.trim().to_owned()).filter(|value| !value.is_empty());
-        Client::new(url, &trimmed, timing).map(S3)
+        let trimmed =
+            move |name: &str| Some(variable(name)?.trim().to_owned()).filter(|value| !value.is_empty());
+        Client::new(url, Box::new(trimmed), timing).map(S3)
     }
 
     /// Stores an object or a part, and returns its entity tag. The server checks the digest, and a
@@ -67,6 +76,7 @@ impl Store for S3 {
             buffer: Vec::new(),
             id: None,
             etags: Vec::new(),
+            sent: Xxh3::new(),
         }))
     }
 
@@ -91,8 +101,10 @@ impl Store for S3 {
             request.query.extend(most.as_deref().map(|most| ("max-keys", most)));
             let page = self.0.call(&request, |answer| {
                 // The parser demands this namespace, and some servers name another, or none.
-                const ROOT: &str = r#"<ListBucketResult xmlns="http://s3.amazonaws.com/doc/2006-03-01/">"#;
-                let page = format!("{ROOT}{}</ListBucketResult>", answer.xml("ListBucketResult")?);
+                let page = format!(
+                    "<ListBucketResult {NAMESPACE}>{}</ListBucketResult>",
+                    answer.xml("ListBucketResult")?
+                );
                 let page = offload(|| ListObjectsV2::parse_response(&page));
                 page.map_err(|_| Fault::Permanent("the answer is not a list of ListObjectsV2".to_owned()))
             })?;
@@ -101,7 +113,7 @@ impl Store for S3 {
                 let name =
                     name.ok_or_else(|| io::Error::other("the server lists a key without the prefix"))?;
                 // Some tools make an empty object for each folder.
-                if name > after && !name.ends_with('/') {
+                if name > after && check_name(name).is_ok() {
                     objects.push(Object { name: name.to_owned(), bytes: entry.size.unwrap_or(0) });
                 }
             }
@@ -129,6 +141,8 @@ struct Parts {
     /// Of the multipart upload, while it is incomplete.
     id: Option<String>,
     etags: Vec<String>,
+    /// The hash of the parts that were sent.
+    sent: Xxh3,
 }
 
 impl Parts {
@@ -143,6 +157,7 @@ impl Parts {
         let number = (self.etags.len() + 1).to_string();
         let etag = self.s3.put(&self.name, vec![("partNumber", &number), ("uploadId", id)], &self.buffer)?;
         self.etags.push(etag);
+        offload(|| self.sent.update(&self.buffer));
         self.buffer.clear();
         Ok(())
     }
@@ -164,15 +179,38 @@ impl Parts {
             format!("<Part><PartNumber>{number}</PartNumber><ETag>{etag}</ETag></Part>")
         };
         let parts: String = self.etags.iter().zip(1..).map(part).collect();
-        let body = format!("<CompleteMultipartUpload>{parts}</CompleteMultipartUpload>");
+        let body = format!("<CompleteMultipartUpload {NAMESPACE}>{parts}</CompleteMultipartUpload>");
         let mut request = Request::new(Method::Post, Some(&self.name));
         request.query = vec![("uploadId", id)];
         request.body = body.as_bytes();
-        self.s3.0.call(&request, |answer| answer.xml("CompleteMultipartUploadResult").map(drop))
+        request.headers = vec![("content-type", "application/xml")];
+        let is_gone = |error: &io::Error| {
+            matches!(error.get_ref().and_then(|it| it.downcast_ref()), Some(Fault::NoSuchUpload))
+        };
+        match self.s3.0.call(&request, |answer| answer.xml("CompleteMultipartUploadResult").map(drop)) {
+            // The answer to an earlier attempt may have been lost.
+            Err(error) if is_gone(&error) && self.is_stored().unwrap_or(false) => Ok(()),
+            result => result,
+        }
+    }
+
+    /// Whether the object has the bytes that were sent. An entity tag is opaque, so it is read.
+    fn is_stored(&self) -> io::Result<bool> {
+        let mut object = Arc::clone(&self.s3).get(&self.name)?;
+        let mut hash = Xxh3::new();
+        let mut buffer = vec![0; 64 << 10];
+        while let read @ 1.. = object.read(&mut buffer)? {
+            hash.update(&buffer[..read]);
+        }
+        Ok(hash.digest128() == self.sent.digest128())
     }
 }
 
 impl NewObject for Parts {
+    fn held_bytes(&self) -> usize {
+        self.buffer.capacity()
+    }
+
     fn append(&mut self, mut bytes: &[u8]) -> io::Result<()> {
         loop {
             let room = part_bytes(self.etags.len()) - self.buffer.len();

@@ -27,9 +27,9 @@ const CLOSE: &str = "(close)";
 const ECHO: &str = "(echo)";
 
 #[derive(Clone)]
-struct Seen {
-    head: String,
-    body: Vec<u8>,
+pub(super) struct Seen {
+    pub(super) head: String,
+    pub(super) body: Vec<u8>,
 }
 
 #[derive(Default)]
@@ -39,13 +39,13 @@ struct Script {
     connections: usize,
 }
 
-struct Server {
-    endpoint: String,
+pub(super) struct Server {
+    pub(super) endpoint: String,
     script: Arc<Mutex<Script>>,
 }
 
 impl Server {
-    fn start(answers: &[&str]) -> Server {
+    pub(super) fn start(answers: &[&str]) -> Server {
         let listener = TcpListener::bind("127.0.0.1:0").unwrap();
         let endpoint = format!("http://{}", listener.local_addr().unwrap());
         let answers = answers.iter().rev().map(|answer| (*answer).to_owned()).collect();
@@ -67,15 +67,19 @@ impl Server {
     }
 
     fn bucket_with(&self, variables: &[(&str, &str)], idle: Duration) -> Bucket {
-        let location: Location = format!("s3://moon/a b+ü?endpoint={}", self.endpoint).parse().unwrap();
-        let variable = |name: &str| Some(variables.iter().find(|(own, _)| *own == name)?.1.to_owned());
+        self.open("", variables, Timing { idle, ..Timing::default() })
+    }
+
+    pub(super) fn open(&self, options: &str, variables: &[(&str, &str)], timing: Timing) -> Bucket {
+        let location: Location =
+            format!("s3://moon/a b+ü?endpoint={}{options}", self.endpoint).parse().unwrap();
         let pauses = BackoffConfig { initial: Duration::from_millis(1), max: Duration::from_millis(1) };
-        let s3 = S3::open(&url(&location.to_string()), &variable, Timing { idle, pauses }).unwrap();
-        Bucket { location, store: Arc::new(s3) }
+        let s3 = S3::open(&url(&location.to_string()), environment(variables), Timing { pauses, ..timing });
+        Bucket::of(location, Arc::new(s3.unwrap()))
     }
 
     /// Returns the requests, after all answers have been used.
-    fn seen(&self) -> Vec<Seen> {
+    pub(super) fn seen(&self) -> Vec<Seen> {
         let script = self.script.lock();
         assert_eq!(script.answers, [""; 0]);
         script.seen.clone()
@@ -105,10 +109,15 @@ fn serve(mut stream: &TcpStream, script: &Mutex<Script>) -> io::Result<()> {
     }
 }
 
-fn in_runtime(test: impl FnOnce() + Send + 'static) {
+pub(super) fn in_runtime(test: impl FnOnce() + Send + 'static) {
     let runtime = crate::runtime::start(Runtime::builder().workers(1)).unwrap();
     runtime.block_on(test);
     runtime.stop(Duration::ZERO);
+}
+
+pub(super) fn environment(variables: &[(&str, &str)]) -> Environment {
+    let all = Vec::from_iter(variables.iter().map(|&(name, value)| (name.to_owned(), value.to_owned())));
+    Box::new(move |name| Some(all.iter().find(|(own, _)| own == name)?.1.clone()))
 }
 
 fn url(text: &str) -> S3Url {
@@ -116,15 +125,15 @@ fn url(text: &str) -> S3Url {
     *url
 }
 
-fn answer(status: u16, headers: &str, body: &str) -> String {
+pub(super) fn answer(status: u16, headers: &str, body: &str) -> String {
     format!("HTTP/1.1 {status} Any\r\n{headers}Content-Length: {}\r\n\r\n{body}", body.len())
 }
 
-fn stored(etag: &str) -> String {
+pub(super) fn stored(etag: &str) -> String {
     answer(200, &format!("ETag: \"{etag}\"\r\n"), "")
 }
 
-fn refusal(status: u16, headers: &str, code: &str) -> String {
+pub(super) fn refusal(status: u16, headers: &str, code: &str) -> String {
     answer(status, headers, &format!(" \n<Error><Code>{code}</Code><Message>No.</Message></Error>"))
 }
 
@@ -133,7 +142,7 @@ fn read(bucket: &Bucket) -> io::Result<String> {
 }
 
 #[track_caller]
-fn assert_has(text: &str, parts: &[&str]) {
+pub(super) fn assert_has(text: &str, parts: &[&str]) {
     for part in parts {
         assert!(text.contains(part), "{part:?} is not in {text:?}");
     }
@@ -143,6 +152,7 @@ fn assert_has(text: &str, parts: &[&str]) {
 fn the_address_follows_from_the_bucket_the_region_and_the_endpoint() {
     for (text, region, expected) in [
         ("s3://moon", "eu-west-1", "https://moon.s3.eu-west-1.amazonaws.com/"),
+        ("s3://moon", "eusc-de-east-1", "https://moon.s3.eusc-de-east-1.amazonaws.eu/"),
         ("s3://moon.example", "cn-north-1", "https://s3.cn-north-1.amazonaws.com.cn/moon.example/"),
         ("s3://moon?endpoint=http://localhost:9000/s3", "auto", "http://localhost:9000/s3/moon/"),
         ("s3://moon?endpoint=https://s3.example&style=virtual", "auto", "https://moon.s3.example/"),
@@ -303,6 +313,36 @@ fn a_multipart_upload_is_aborted_after_an_error_and_when_its_fiber_is_cancelled(
 }
 
 #[test]
+fn an_upload_whose_last_answer_is_lost_is_complete_if_the_object_has_its_bytes() {
+    in_runtime(|| {
+        let object = "a".repeat(PART_BYTES + 1);
+        let gone = refusal(404, "", "NoSuchUpload");
+        let older = answer(200, "", &object.replacen('a', "b", 1));
+        for rest in
+            [&[&*answer(200, "", &object)][..], &[&older, &gone], &[&refusal(404, "", "NoSuchKey"), &gone]]
+        {
+            let server =
+                Server::start(&[&[&*begun(), &stored("a"), &stored("b"), CLOSE, &gone], rest].concat());
+            assert_eq!(server.bucket().put("x", object.as_bytes()).is_ok(), rest.len() == 1);
+            server.seen();
+        }
+    });
+}
+
+#[test]
+fn a_command_outlasts_throttling_but_does_not_wait_for_a_wrong_endpoint() {
+    in_runtime(|| {
+        let put = |answers: &[&str]| {
+            Server::start(answers).open("", &KEYS, Timing::of_command(|_| {})).put("x", b"")
+        };
+        let refusals = ["ThrottlingException", "KMS.ThrottlingException", "RequestLimitExceeded"]
+            .map(|code| refusal(400, "", code));
+        put(&[&refusals.each_ref().map(String::as_str)[..], &[CLOSE; 20], &[&stored("a")]].concat()).unwrap();
+        assert_has(&put(&[CLOSE; 5]).unwrap_err().to_string(), &["5 attempts"]);
+    });
+}
+
+#[test]
 fn the_parts_of_an_object_hold_523_gib() {
     assert_eq!((0..MAX_PARTS).map(part_bytes).sum::<usize>() >> 30, 523);
     assert_eq!([4999, 5000, MAX_PARTS].map(|sent| part_bytes(sent) >> 20), [8, 16, 256]);
@@ -378,9 +418,8 @@ fn an_invalid_environment_is_named_but_not_repeated() {
         ("AWS_REGION", "hunter two"),
         ("AWS_ENDPOINT_URL_S3", "http://key:hunter@localhost"),
     ] {
-        let usual = |own: &str| (own == "AWS_ENDPOINT_URL").then(|| "http://localhost".to_owned());
-        let variable = |own: &str| if own == name { Some(value.to_owned()) } else { usual(own) };
-        let error = S3::open(&url("s3://moon"), &variable, Timing::default()).err().unwrap();
+        let variable = environment(&[(name, value), ("AWS_ENDPOINT_URL", "http://localhost")]);
+        let error = S3::open(&url("s3://moon"), variable, Timing::default()).err().unwrap();
         assert!(error.contains(name) && !error.contains("hunter"), "{error}");
     }
 }

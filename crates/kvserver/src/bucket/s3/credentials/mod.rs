@@ -1,0 +1,113 @@
+//! `Provider`: the keys that sign requests, and their renewal.
+//!
+//! `source` says where they come from, by the variables and by `profiles`, and `issuer` gets them.
+
+mod issuer;
+mod profiles;
+mod source;
+#[cfg(test)]
+mod tests;
+
+use std::time::{Duration, Instant};
+
+use fiber_runtime::sync::Mutex;
+use fiber_runtime::time;
+use jiff::Timestamp;
+use rusty_s3::Credentials;
+
+use super::protocol::Fault;
+use super::{Environment, Variables};
+use issuer::Issuer;
+use profiles::Profiles;
+use source::Source;
+
+/// Keys are renewed so long before they expire, but not in the first half of their time.
+const MARGIN: Duration = Duration::from_secs(300);
+
+/// Keys without an expiry count as valid for so long.
+const DEFAULT_LIFETIME: Duration = Duration::from_secs(3600);
+
+/// While the former keys are valid, a failed renewal is retried after this time.
+const RETRY_PAUSE: Duration = Duration::from_secs(30);
+
+pub(super) struct Provider {
+    variable: Environment,
+    /// `None` if the files are read for each request, so that their keys can rotate.
+    fixed: Option<Source>,
+    /// It stays locked during a renewal, so concurrent requests cause only one.
+    session: Mutex<Option<Session>>,
+}
+
+/// The result of the last renewal.
+struct Session {
+    source: Source,
+    keys: Result<Credentials, Fault>,
+    renewal: Instant,
+    expiry: Instant,
+}
+
+impl Provider {
+    /// # Errors
+    /// A variable is invalid.
+    pub(super) fn new(variable: Environment, uses_instance: bool) -> Result<Provider, String> {
+        let fixed =
+            if uses_instance { Some(Source::instance(&variable)?) } else { Source::environment(&variable)? };
+        Ok(Provider { variable, fixed, session: Mutex::new(None) })
+    }
+
+    /// Returns the keys for a request. `date` is that of the server, as far as it is known.
+    ///
+    /// # Errors
+    /// Where keys were looked for, or why their source gives none.
+    pub(super) fn keys(&self, region: &str, date: Timestamp) -> Result<Credentials, Fault> {
+        let source = self
+            .fixed
+            .clone()
+            .map_or_else(|| Source::choose(&self.variable), Ok)
+            .map_err(Fault::Permanent)?;
+        let asked = time::now();
+        let mut session = self.session.lock();
+        let next = match session.take().filter(|former| former.source == source) {
+            Some(former) if asked < former.renewal => former,
+            former => Session::renew(source, &Issuer { variable: &self.variable, region, now: date }, former),
+        };
+        session.insert(next).keys.clone()
+    }
+
+    /// Notes that the server takes `keys` for expired. Returns whether their source has others.
+    pub(super) fn expire(&self, keys: &Credentials) -> bool {
+        let mut session = self.session.lock();
+        let is_static = session.as_ref().is_some_and(|it| it.source == Source::Keys(keys.clone()));
+        session.take_if(|it| !is_static && it.keys.as_ref().is_ok_and(|own| own == keys));
+        !is_static
+    }
+}
+
+impl Session {
+    fn renew(source: Source, issuer: &Issuer<'_>, former: Option<Session>) -> Session {
+        let issued = issuer
+            .issue(&source)
+            .map_err(|fault| fault.about(&format!("no credentials from {}", source.name())));
+        let now = time::now();
+        match (issued, former.filter(|former| now < former.expiry)) {
+            (Ok(issued), _) => {
+                let left =
+                    |expiry: Timestamp| expiry.duration_since(issuer.now).try_into().unwrap_or_default();
+                let lifetime = issued.expiry.map_or(DEFAULT_LIFETIME, left);
+                let renewal = now + lifetime.saturating_sub(MARGIN).max(lifetime / 2);
+                Session { source, keys: Ok(issued.keys), renewal, expiry: now + lifetime }
+            }
+            (Err(error), Some(former)) => {
+                tracing::warn!(%error, "the credentials for S3 are not renewed");
+                Session { renewal: former.expiry.min(now + RETRY_PAUSE), ..former }
+            }
+            // The requests that have waited for this renewal share its error.
+            (Err(fault), None) => Session { source, keys: Err(fault), renewal: now, expiry: now },
+        }
+    }
+}
+
+/// Returns the region of the profile.
+pub(super) fn region(variable: Variables<'_>) -> Option<String> {
+    Profiles::read(variable).value(&profiles::chosen(variable), "region")
+}
