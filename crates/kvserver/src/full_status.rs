@@ -28,7 +28,8 @@ pub struct ArchiveStatus {
     pub is_able: bool,
     /// The newest moment that can be restored, in milliseconds since 1970; 0 without one.
     pub until_ms: u64,
-    /// How long ago that was. Without such a moment, how long ago the node has started.
+    /// How long ago the archive last had all writes. Without a moment to restore, how long
+    /// ago the node has started.
     pub age_ms: u64,
     /// The oldest moment that can be restored.
     pub from_ms: u64,

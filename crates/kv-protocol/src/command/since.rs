@@ -76,6 +76,9 @@ pub const SOURCES_SINCE: u16 = 8;
 /// The first version that keeps the [way back](crate::source::WayBack) out of its backups.
 pub const WAY_BACK_SINCE: u16 = 9;
 
+/// The first version that knows packs and idle shards in the archive.
+pub const PACKS_SINCE: u16 = 9;
+
 /// How the steps begin that need [`WAY_BACK_SINCE`].
 pub(crate) const WAY_BACK_STEP: &[u8] = b"{\"WayBack\"";
 

@@ -14,7 +14,7 @@ use raft_core::core::Index;
 
 use super::catalog::{Shard, Stored};
 use super::format::{Kind, Link, Name, Timeline};
-use super::objects::{if_whole, read_log};
+use super::objects::{Fetched, fetch, if_whole, members, read_log};
 use crate::bucket::Bucket;
 
 /// Two writers of one history date the same entry no further apart than this.
@@ -73,10 +73,16 @@ pub(crate) fn fork(
     objects: &[Stored],
     mut is_new: impl FnMut(Name) -> bool,
 ) -> io::Result<Option<Index>> {
-    let mut names = logs(objects).filter(|name| !name.is_marker());
+    let mut names = logs(objects).filter(|name| !name.is_marker() && !name.is_span());
+    let mut cached = None;
     let Some(mut furthest) = names.next() else { return Ok(None) };
     for name in names {
-        if name.after() < furthest.last && is_new(name) {
+        if name.after() < furthest.last && name.pause_ms().or(furthest.pause_ms()).is_some() {
+            let pair = if furthest.pause_ms().is_some() { [furthest, name] } else { [name, furthest] };
+            if contradicts_pack(bucket, pair, &mut cached, &mut is_new)? {
+                return Ok(Some(furthest.after()));
+            }
+        } else if name.after() < furthest.last && is_new(name) {
             let logs = if_whole(read_log(bucket, &furthest))?.zip(if_whole(read_log(bucket, &name))?);
             let mut common = name.after()..=name.last.min(furthest.last);
             if logs.is_some_and(|(one, other)| {
@@ -92,6 +98,26 @@ pub(crate) fn fork(
         }
     }
     Ok(None)
+}
+
+/// Whether a pack and an object that overlaps it differ in their last common entry. `cached` keeps
+/// the pack, because all of its own objects overlap it until they are removed.
+fn contradicts_pack(
+    bucket: &Bucket,
+    [pack, other]: [Name; 2],
+    cached: &mut Option<(Name, Fetched)>,
+    is_new: &mut dyn FnMut(Name) -> bool,
+) -> io::Result<bool> {
+    let read = |name| if_whole(fetch(bucket, &Stored { name, bytes: 0 })).map(Option::unwrap_or_default);
+    let (_, own) = match cached {
+        Some(entry) if entry.0 == pack => entry,
+        _ => cached.insert((pack, read(pack)?)),
+    };
+    if own.names().any(|name| name == other) || !is_new(other) {
+        return Ok(false);
+    }
+    let index = pack.last.min(other.last);
+    Ok(own.link_at(index).zip(read(other)?.link_at(index)).is_some_and(|(one, other)| !one.matches(other)))
 }
 
 /// The problem of an archive with rivals, and its remedy.
@@ -114,8 +140,9 @@ fn logs(objects: &[Stored]) -> impl Iterator<Item = Name> {
 }
 
 fn link_at(bucket: &Bucket, objects: &[Stored], index: Index) -> io::Result<Option<Link>> {
-    let Some(name) = logs(objects).find(|name| (name.after()..=name.last).contains(&index)) else {
-        return Ok(None);
-    };
-    Ok(if_whole(read_log(bucket, &name))?.and_then(|log| log.link_at(index)))
+    let has_it =
+        |it: &Stored| it.name.kind != Kind::Base && (it.name.after()..=it.name.last).contains(&index);
+    let mut found = objects.iter().copied().filter(has_it).flat_map(|it| members(bucket, it));
+    let Some(object) = found.find(|it| it.as_ref().map_or(true, has_it)) else { return Ok(None) };
+    Ok(if_whole(fetch(bucket, &object?))?.and_then(|fetched| fetched.link_at(index)))
 }

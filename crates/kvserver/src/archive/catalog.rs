@@ -19,6 +19,7 @@ use raft_core::core::Index;
 use super::clock::{self, Crossing, Reading, Source};
 use super::format::{Kind, Name, Timeline, is_damage};
 use super::history::shown;
+use crate::bucket::Object;
 use crate::sorting::SharedSort as _;
 
 #[derive(Debug, Default)]
@@ -68,17 +69,22 @@ pub(crate) struct Range {
     pub(crate) readings: Vec<Reading>,
 }
 
+impl Stored {
+    /// Returns `None` for a name that the format does not write.
+    pub(crate) fn of(object: &Object) -> Option<Stored> {
+        Some(Stored { name: Name::parse(&object.name)?, bytes: object.bytes })
+    }
+}
+
 impl Catalog {
-    /// Takes the names below the prefix of the archive, each with its size. Ignores names that the
-    /// format does not write.
-    pub(crate) fn new(listing: impl IntoIterator<Item = (impl AsRef<str>, u64)>) -> Catalog {
+    /// `branches` are the timelines that have a [note](Timeline::branch_note).
+    pub(crate) fn of(objects: Vec<Stored>, branches: Vec<Timeline>) -> Catalog {
         let mut catalog = Catalog::default();
-        for (text, bytes) in listing {
-            if let Some(name) = Name::parse(text.as_ref()) {
-                catalog.shard_of(name.timeline).objects.push(Stored { name, bytes });
-            } else if let Some(timeline) = Timeline::of_branch_note(text.as_ref()) {
-                catalog.shard_of(timeline).branches.insert(timeline);
-            }
+        for object in objects {
+            catalog.shard_of(object.name.timeline).objects.push(object);
+        }
+        for timeline in branches {
+            catalog.shard_of(timeline).branches.insert(timeline);
         }
         for shards in catalog.clusters.values_mut() {
             shards.retain(|_, shard| !shard.objects.is_empty());
@@ -263,9 +269,11 @@ fn ranges_of<'a>(objects: impl Iterator<Item = &'a Stored>) -> Vec<Range> {
     ranges
 }
 
-fn range_of(bases: Vec<Stored>, logs: Vec<Stored>, last: Index) -> Range {
+/// One of the `logs` must reach the first of the `bases`.
+pub(super) fn range_of(bases: Vec<Stored>, logs: Vec<Stored>, last: Index) -> Range {
     let reading = |name: Name| {
         let source = if name.is_marker() { Source::Marker } else { Source::Entries };
+        let source = name.pause_ms().map_or(source, |pause_ms| Source::Several { pause_ms });
         Reading { last: name.last, time_ms: name.time_ms, source }
     };
     // Before 0.5.0, an object whose entries name no time may have the time 0.

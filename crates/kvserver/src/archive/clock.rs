@@ -38,6 +38,10 @@ pub(crate) enum Source {
     /// Later entries may have been written before the time, too.
     Base,
     Entries,
+    /// The last one of many, of which none is later than the one before by more than this.
+    Several {
+        pause_ms: u64,
+    },
     /// The writer leaves one with the last time before a set-back.
     Marker,
 }
@@ -118,7 +122,10 @@ fn set_back(former: &[Reading], next: &[Reading]) -> (u64, u64) {
 
 /// The pairs of readings between which the clock may have jumped by `least_ms`.
 fn jumps(pass: &[Reading], least_ms: u64) -> impl DoubleEndedIterator<Item = &[Reading]> {
-    pass.windows(2).filter(move |step| step[1].time_ms.saturating_sub(step[0].time_ms) >= least_ms)
+    pass.windows(2).filter(move |step| {
+        let is_steady = matches!(step[1].source, Source::Several { pause_ms } if pause_ms < least_ms);
+        !is_steady && step[1].time_ms.saturating_sub(step[0].time_ms) >= least_ms
+    })
 }
 
 /// The pass includes the time.

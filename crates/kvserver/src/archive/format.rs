@@ -3,6 +3,7 @@
 //! ```text
 //!   CLUSTER/SHARD/BEGAN-GROUP/base/INDEX-TIME               a snapshot file, unchanged
 //!   CLUSTER/SHARD/BEGAN-GROUP/log/FIRST-LAST-TIME[.flush]   committed entries
+//!   CLUSTER/SHARD/BEGAN-GROUP/log/LAST-pack-FIRST-PAUSE-TIME   log objects: see `pack`
 //!   CLUSTER/SHARD/BEGAN-GROUP/branch                        empty: see [`Timeline::branch_note`]
 //! ```
 //!
@@ -50,7 +51,7 @@ const KINDS: [EntryKind; 3] = [EntryKind::Command, EntryKind::Noop, EntryKind::C
 const FULL_BYTES: usize = 8 << 20;
 
 /// No log object is larger, nor are its entries: a full one, and the largest entry of Raft.
-const MAX_LOG_BYTES: usize = FULL_BYTES + (65 << 20);
+pub(super) const MAX_LOG_BYTES: usize = FULL_BYTES + (65 << 20);
 
 /// A base is read in pieces of this size.
 const READ_BYTES: usize = 256 << 10;
@@ -85,6 +86,18 @@ pub(crate) enum Kind {
     Log {
         after: Index,
         has_flush: bool,
+    },
+    /// A [pack](super::pack), with its [longest pause](Name::pause_ms). Its name sorts just after
+    /// those of its objects, so a listing that misses them finds the pack. 0.4.0 ignores it.
+    Pack {
+        after: Index,
+        pause_ms: u64,
+    },
+    /// Stands in a [listing](super::listing) for so many objects, or for skipped ones with 0.
+    Span {
+        after: Index,
+        pause_ms: u64,
+        objects: u32,
     },
 }
 
@@ -164,32 +177,56 @@ impl Name {
         let hexadecimal = |digits| u64::from_str_radix(digits, 16).ok();
         let unmarked = text.strip_suffix(".flush").unwrap_or(text);
         let parts: Vec<&str> = unmarked.split(['/', '-']).collect();
-        let [cluster, shard, began_ms, group, ref rest @ .., last, time_ms] = parts[..] else { return None };
+        let [cluster, shard, began_ms, group, ref rest @ .., time_ms] = parts[..] else { return None };
         let timeline = Timeline {
             cluster: hexadecimal(cluster)?,
             shard: shard.parse().ok()?,
             began_ms: began_ms.parse().ok()?,
             group: hexadecimal(group)?,
         };
-        let last = last.parse().ok().filter(|last| *last < Index::MAX)?;
-        let kind = match rest {
-            ["base"] => Kind::Base,
-            ["log", first] => {
-                let after = first.parse::<Index>().ok()?.checked_sub(1).filter(|after| *after <= last)?;
-                Kind::Log { after, has_flush: unmarked != text }
+        let index = |digits: &str| digits.parse().ok().filter(|index| *index < Index::MAX);
+        let before = |first: &str| first.parse::<Index>().ok()?.checked_sub(1);
+        let (kind, last) = match rest {
+            ["base", last] => (Kind::Base, index(last)?),
+            ["log", first, last] => {
+                (Kind::Log { after: before(first)?, has_flush: unmarked != text }, index(last)?)
+            }
+            ["log", last, "pack", first, pause_ms] if first <= last => {
+                (Kind::Pack { after: before(first)?, pause_ms: pause_ms.parse().ok()? }, index(last)?)
             }
             _ => return None,
         };
         let name = Name { timeline, kind, last, time_ms: time_ms.parse().ok()? };
-        (name.to_string() == text).then_some(name)
+        (name.after() <= last && name.to_string() == text).then_some(name)
     }
 
     /// The index before its first entry. For a base it is `last`.
     pub(crate) fn after(&self) -> Index {
         match self.kind {
             Kind::Base => self.last,
-            Kind::Log { after, .. } => after,
+            Kind::Log { after, .. } | Kind::Pack { after, .. } | Kind::Span { after, .. } => after,
         }
+    }
+
+    /// In a pack or a span, the most by which a log object is later than the one before it.
+    pub(crate) fn pause_ms(&self) -> Option<u64> {
+        match self.kind {
+            Kind::Pack { pause_ms, .. } | Kind::Span { pause_ms, .. } => Some(pause_ms),
+            Kind::Base | Kind::Log { .. } => None,
+        }
+    }
+
+    /// Whether it has an entry of `other`, or is a marker between two of them.
+    pub(crate) fn overlaps(&self, other: Name) -> bool {
+        self.last > other.after() && self.after() < other.last
+    }
+
+    pub(crate) fn is_span(&self) -> bool {
+        matches!(self.kind, Kind::Span { .. })
+    }
+
+    pub(crate) fn is_skipped(&self) -> bool {
+        matches!(self.kind, Kind::Span { objects: 0, .. })
     }
 
     pub(crate) fn is_marker(&self) -> bool {
@@ -211,6 +248,10 @@ impl fmt::Display for Name {
                 let suffix = if has_flush { ".flush" } else { "" };
                 write!(f, "log/{:020}-{last:020}-{time_ms:013}{suffix}", after + 1)
             }
+            Kind::Pack { after, pause_ms } => {
+                write!(f, "log/{last:020}-pack-{:020}-{pause_ms}-{time_ms:013}", after + 1)
+            }
+            Kind::Span { after, .. } => write!(f, "log/{:020}-*", after + 1),
         }
     }
 }
@@ -280,6 +321,11 @@ impl LogBuilder {
         self.is_empty() || (self.body.len() < FULL_BYTES && sets_back(entry) == self.sets_back)
     }
 
+    /// The memory that it holds.
+    pub(crate) fn held_bytes(&self) -> usize {
+        self.body.capacity()
+    }
+
     pub(crate) fn is_empty(&self) -> bool {
         self.body.is_empty()
     }
@@ -342,11 +388,19 @@ impl Log {
     /// Reads and verifies the log object `name`.
     ///
     /// # Errors
-    /// Those of `source`, or [`io::ErrorKind::InvalidData`] with the name and the damage.
-    pub(crate) fn read(name: &Name, source: impl Read) -> io::Result<Log> {
-        let mut object = Vec::new();
-        source.take(MAX_LOG_BYTES as u64 + 1).read_to_end(&mut object)?;
-        Log::decode(name, &object.into()).map_err(|problem| refused(name, problem))
+    /// [`io::ErrorKind::InvalidData`] with the name and the damage.
+    pub(crate) fn read(name: &Name, object: &Bytes) -> io::Result<Log> {
+        Log::decode(name, object).map_err(|problem| refused(name, problem))
+    }
+
+    /// Returns the name that a log object claims, and the bytes of its entries, unverified.
+    pub(super) fn peek(object: &[u8]) -> Option<(Name, usize)> {
+        let mut rest = object.get(MAGIC.len() + size_of_val(&VERSION)..)?;
+        let length = u16::from_le_bytes(take(&mut rest)?);
+        let name = Name::parse(str::from_utf8(rest.split_off(..usize::from(length))?).ok()?)?;
+        let _link_and_compression: [u8; 13] = take(&mut rest)?;
+        let bytes = u32::from_le_bytes(take(&mut rest)?) as usize;
+        matches!(name.kind, Kind::Log { .. }).then_some((name, bytes.min(MAX_LOG_BYTES)))
     }
 
     /// The link of the entry at `index`, which may be the one before the first.
@@ -446,7 +500,7 @@ pub(crate) fn is_damage(error: &io::Error) -> bool {
     matches!(error.kind(), io::ErrorKind::InvalidData | io::ErrorKind::NotFound)
 }
 
-fn refused(name: &Name, problem: String) -> io::Error {
+pub(super) fn refused(name: &Name, problem: String) -> io::Error {
     io::Error::new(io::ErrorKind::InvalidData, format!("the object {name} is refused: {problem}"))
 }
 
@@ -521,7 +575,7 @@ mod tests {
         for (name, bytes) in [object(false), object(true)] {
             assert!(name.has_flush());
             assert_eq!(Name::parse(&name.to_string()), Some(name));
-            let log = Log::read(&name, &bytes[..]).unwrap();
+            let log = Log::read(&name, &bytes.into()).unwrap();
             assert_eq!(log.continuation(10, LINK), Some(&entries()[..]));
             assert_eq!(log.continuation(11, Link::of(&entries()[0])), Some(&entries()[1..]));
             assert_eq!(log.continuation(10, Link { checksum: 8, ..LINK }), None);
@@ -535,9 +589,12 @@ mod tests {
         for at in 0..bytes.len() {
             let mut flipped = bytes.clone();
             flipped[at] ^= 1 << (at % 8);
-            assert!(Log::read(&name, &flipped[..]).is_err() && Log::read(&name, &bytes[..at]).is_err());
+            assert!(
+                Log::read(&name, &flipped.into()).is_err()
+                    && Log::read(&name, &bytes[..at].to_vec().into()).is_err()
+            );
         }
         let renamed = Name { timeline: Timeline { shard: 1, ..TIMELINE }, ..name };
-        assert!(Log::read(&renamed, &bytes[..]).unwrap_err().to_string().contains("under the name"));
+        assert!(Log::read(&renamed, &bytes.into()).unwrap_err().to_string().contains("under the name"));
     }
 }

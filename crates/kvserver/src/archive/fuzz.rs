@@ -3,8 +3,9 @@
 use kv_store::machine::KvMachine;
 use raft_core::replica::StateMachine as _;
 
-use super::catalog::Catalog;
-use super::format::{Kind, Log, Name, flushes, read_base, time_of};
+use super::catalog::{Catalog, Stored};
+use super::format::{Kind, Log, Name, Timeline, flushes, read_base, time_of};
+use super::pack;
 use super::retention::obsolete;
 
 /// Reads a listing with a name on each line, and `object` under the first name. The checksum at the
@@ -13,7 +14,9 @@ use super::retention::obsolete;
 /// # Panics
 /// If a reader does, or if retention would remove the base that it relies on.
 pub fn read_archive(listing: &str, object: &[u8]) {
-    let catalog = Catalog::new(listing.lines().map(|name| (name, 1)));
+    let objects = listing.lines().filter_map(Name::parse).map(|name| Stored { name, bytes: 1 });
+    let catalog =
+        Catalog::of(objects.collect(), listing.lines().filter_map(Timeline::of_branch_note).collect());
     for shard in catalog.clusters.values().flat_map(|shards| shards.values()) {
         assert!(shard.gaps().iter().all(|(before, after)| before < after));
         for range in &shard.ranges {
@@ -37,7 +40,14 @@ pub fn read_archive(listing: &str, object: &[u8]) {
     }
     if name.kind == Kind::Base {
         drop(read_base(&name, object.len() as u64, &object[..], |state| KvMachine::new().restore(state)));
-    } else if let Ok(log) = Log::read(&name, &object[..]) {
+        return;
+    }
+    let parts = match name.kind {
+        Kind::Pack { .. } => pack::read(&name, &object.into()).unwrap_or_default(),
+        _ => vec![(name, object.into())],
+    };
+    for (name, object) in parts {
+        let Ok(log) = Log::read(&name, &object) else { continue };
         assert_eq!(log.entries.len() as u64, name.last - name.after());
         for entry in &log.entries {
             std::hint::black_box((time_of(entry), flushes(entry)));

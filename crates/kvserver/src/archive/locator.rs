@@ -1,14 +1,18 @@
 //! `Locator`: finds the one state of a shard that a time or a revision selects. If there are
 //! several, the error names them, each with the argument that chooses it.
 
+use std::io;
+
 use raft_core::core::{Entry, Index};
 
+use super::ahead::Ahead;
 use super::branches::differ;
-use super::catalog::{Range, Shard};
+use super::catalog::{Range, Shard, Stored, range_of};
 use super::clock::Crossing;
-use super::format::{Timeline, is_damage, time_of};
+use super::format::{Log, Timeline, is_damage, time_of};
 use super::history::{LogTime, changes_data, has_source_after, shown};
-use super::objects::read_log;
+use super::logs::Logs;
+use super::objects::{fetch, if_whole, members, missing, or_packed};
 use crate::bucket::Bucket;
 
 /// No entry is committed so long after its time, unless the time of the log stands still.
@@ -40,6 +44,20 @@ struct Candidates {
     revisions: Vec<Index>,
     /// Whether they differ because entries have no times.
     is_undated: bool,
+}
+
+impl Point<'_> {
+    /// About how many bytes its replay reads.
+    pub(super) fn bytes(self) -> u64 {
+        let Some(base) = self.range.bases.iter().rfind(|base| base.name.last <= self.revision) else {
+            return 0;
+        };
+        let share = |Stored { name, bytes }: &Stored| {
+            let wanted = name.last.min(self.revision).saturating_sub(name.after().max(base.name.last));
+            (u128::from(*bytes) * u128::from(wanted) / u128::from(name.last - name.after()).max(1)) as u64
+        };
+        base.bytes + self.range.logs_after(base.name.last).map(share).sum::<u64>()
+    }
 }
 
 impl<'a> Locator<'a> {
@@ -115,11 +133,17 @@ impl<'a> Locator<'a> {
         let time = shown(time_ms);
         let what = format!("the moment {time}");
         self.check_rivals(time_ms, &what)?;
-        let found = self.ranges().filter(|range| !range.crossings(time_ms).is_empty());
+        let mut crossings = Vec::new();
+        for range in self.ranges() {
+            crossings.push((range, self.crossings(range, time_ms).map_err(|error| error.to_string())?));
+        }
+        let found = crossings.iter().filter(|(_, all)| !all.is_empty()).map(|(range, _)| *range);
         let mut points: Vec<Point<'a>> = Vec::new();
         let mut undated = None;
         for range in self.of_one_history(found.collect(), &what)? {
-            for crossing in range.crossings(time_ms) {
+            for &crossing in
+                crossings.iter().filter(|(it, _)| std::ptr::eq(*it, range)).flat_map(|(_, all)| all)
+            {
                 let Candidates { revisions, is_undated } = self.search(range, &crossing)?;
                 points.extend(revisions.into_iter().map(|revision| Point { range, revision }));
                 undated = undated.or(is_undated.then_some(crossing));
@@ -169,15 +193,76 @@ impl<'a> Locator<'a> {
         last: Index,
         mut find: impl FnMut(&Entry) -> Option<T>,
     ) -> Result<Option<T>, String> {
-        let objects = Vec::from_iter(range.logs_after(0).filter(|it| !it.name.is_marker()));
-        for object in objects.into_iter().rev().filter(|it| it.name.after() < last) {
-            let log = read_log(self.bucket, &object.name).map_err(|error| error.to_string())?;
-            let found = log.entries.iter().rev().filter(|entry| entry.id.index <= last).find_map(&mut find);
-            if found.is_some() {
-                return Ok(found);
+        let listed = Vec::from_iter(range.logs_after(0).filter(|it| it.name.after() < last));
+        let objects = listed
+            .into_iter()
+            .rev()
+            .flat_map(|it| Vec::from_iter(members(self.bucket, *it)).into_iter().rev());
+        let is_needless = |it: &Stored| it.name.is_marker() || it.name.after() >= last;
+        let search = || {
+            let mut next = last;
+            for item in
+                Ahead::new(self.bucket, objects.filter(|it| !it.as_ref().is_ok_and(is_needless)), fetch)
+            {
+                let (Stored { name, .. }, fetched) = item?;
+                if name.after() >= next {
+                    continue;
+                }
+                let fetched = match name.last >= next {
+                    true => fetched,
+                    false => Err(missing(name.timeline, next)),
+                };
+                for (name, object) in
+                    or_packed(self.bucket, name.timeline, next - 1, fetched)?.parts.iter().rev()
+                {
+                    let log = Log::read(name, object)?;
+                    let found =
+                        log.entries.iter().rev().filter(|entry| entry.id.index <= next).find_map(&mut find);
+                    if found.is_some() {
+                        return Ok(found);
+                    }
+                    next = next.min(name.after());
+                }
+            }
+            io::Result::Ok(None)
+        };
+        search().map_err(|error| error.to_string())
+    }
+
+    /// Returns the crossings of a time, by the single log objects in the spans and packs around it.
+    fn crossings(&self, range: &Range, time_ms: u64) -> io::Result<Vec<Crossing>> {
+        // A span may have packs.
+        let logs = self.opened(&self.opened(&range.logs, time_ms)?, time_ms)?;
+        Ok(range_of(range.bases.clone(), logs, range.last).crossings(time_ms))
+    }
+
+    /// Replaces the spans and packs around a time by their objects, unless their end is lost.
+    fn opened(&self, logs: &[Stored], time_ms: u64) -> io::Result<Vec<Stored>> {
+        let mut all = Vec::new();
+        for (at, object) in logs.iter().enumerate() {
+            let name = object.name;
+            let before = logs[..at].iter().rfind(|it| it.name.last <= name.after());
+            let next = logs[at + 1..].iter().find(|it| it.name.after() >= name.last).unwrap_or(object);
+            let times = before.map_or(0, |it| it.name.time_ms)..=name.time_ms.max(next.name.time_ms);
+            let inside: Vec<Stored> =
+                if name.pause_ms().is_none() || name.is_skipped() || !times.contains(&time_ms) {
+                    Vec::new()
+                } else if name.is_span() {
+                    members(self.bucket, *object).collect::<io::Result<_>>()?
+                } else {
+                    if_whole(fetch(self.bucket, object))?
+                        .unwrap_or_default()
+                        .names()
+                        .map(|name| Stored { name, bytes: 0 })
+                        .collect()
+                };
+            if inside.iter().any(|it| it.name.last >= name.last) {
+                all.extend(inside)
+            } else {
+                all.push(*object)
             }
         }
-        Ok(None)
+        Ok(all)
     }
 
     /// Reads the entries at a crossing. An entry may be committed long after its time, so the
@@ -187,8 +272,9 @@ impl<'a> Locator<'a> {
         let mut last = crossing.before.last;
         let mut time = None;
         let mut is_past = false;
-        for object in range.logs_after(last).take_while(|it| it.name.after() < crossing.end) {
-            let log = match read_log(self.bucket, &object.name) {
+        let mut logs = Logs::new(self.bucket, range, last, crossing.end);
+        while let Some(read) = logs.read().transpose() {
+            let (_, log) = match read {
                 Err(error) if is_damage(&error) && last >= crossing.after.last => break,
                 log => log.map_err(|error| range.explain(last, &error))?,
             };
@@ -277,6 +363,8 @@ impl<'a> Locator<'a> {
         let before = self.ranges().map(|range| range.until_ms).filter(|until| *until < time_ms).max();
         let after = self.ranges().map(|range| range.from_ms).filter(|from| *from > time_ms).min();
         let (time, whose) = (shown(time_ms), self.whose());
+        let advice =
+            |last| format!(". To take the last state of only this shard, add {}", self.arguments(last));
         let lack = match (before.map(shown), after.map(shown)) {
             (Some(before), None) if self.shard.stranded_until().is_some() => format!(
                 "is in a gap of the archive{whose}: an object or a base is missing. The nearest moment is {before}"
@@ -286,7 +374,8 @@ impl<'a> Locator<'a> {
             }
             (None, Some(after)) => format!("is before the archive{whose}. Its first moment is {after}"),
             (Some(before), None) => format!(
-                "is after the end of the archive{whose}. Its last moment is {before}, and --at latest restores it"
+                "is after the end of the archive{whose}. Its last moment is {before}, and --at latest restores it{}",
+                self.latest().ok().filter(|_| self.is_sharded).map(advice).unwrap_or_default()
             ),
             (None, None) => format!("is in no range of the archive{whose}"),
         };

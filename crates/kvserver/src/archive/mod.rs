@@ -4,10 +4,16 @@
 //! | file | mechanism |
 //! |---|---|
 //! | `format` | the names and the bytes of objects |
+//! | `pack` | many log objects in one |
 //! | `history` | the times and flushes of entries, and times as people read them |
 //! | `clock` | where a clock that may have been wrong has shown a time |
 //! | `catalog` | which moments a listing can restore |
 //! | `objects` | the reading of single objects |
+//! | `ahead` | many requests at once |
+//! | `listing` | the listing of what a moment needs, in little memory |
+//! | `logs` | the log objects of a range, in order |
+//! | `idle` | the rare markers of a shard without writes |
+//! | `packer` | the replacement of log objects by packs |
 //! | `branches` | the histories that copies of a node have written |
 //! | `retention` | the removal of obsolete objects |
 //! | `locator` | the one revision that a time selects in a shard |
@@ -19,6 +25,7 @@
 //! | `calls` | what nodes and `kvctl` ask a node about its archive |
 //! | `fuzz` | the entry of the fuzz target |
 
+mod ahead;
 pub(crate) mod branches;
 pub(crate) mod calls;
 pub(crate) mod catalog;
@@ -27,8 +34,13 @@ pub(crate) mod flushes;
 pub(crate) mod format;
 pub(crate) mod fuzz;
 pub(crate) mod history;
+pub(crate) mod idle;
+pub(crate) mod listing;
 pub(crate) mod locator;
+mod logs;
 pub(crate) mod objects;
+mod pack;
+pub(crate) mod packer;
 pub(crate) mod reader;
 pub(crate) mod restore;
 pub(crate) mod retention;

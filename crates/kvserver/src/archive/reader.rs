@@ -1,24 +1,33 @@
 //! `Reader`: the objects of one cluster in an archive. It replays one shard.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::io;
+use std::time::Duration;
 
+use fiber_runtime::time;
 use kv_protocol::slots::{FIRST_SHARD, ShardId};
 use kv_store::machine::KvMachine;
 use raft_core::core::EntryKind;
 use raft_core::replica::StateMachine as _;
 
 use super::branches;
-use super::catalog::{Catalog, Shard, Stored};
-use super::format::{Link, Timeline, is_damage, read_base};
+use super::catalog::{Shard, Stored};
+use super::format::{Link, Name, Timeline, is_damage, read_base};
 use super::history::shown;
+use super::idle::silence_ms;
+use super::listing::{Scope, list};
 use super::locator::{Locator, Point};
-use super::objects::read_log;
+use super::logs::Logs;
+use super::objects::list_from;
 use crate::bucket::Bucket;
+use crate::date::unix_time;
 use crate::sorting::SharedSort as _;
 
 /// Entries that are applied between two publications, which free replaced values.
 const ENTRIES_PER_PUBLICATION: u64 = 1024;
+
+/// A running writer is no later with a marker than this.
+const LAG_MS: u64 = 5000;
 
 const NEEDS_COMMANDS: &str = "was written for members before 0.3.0, and this kvctl cannot execute its \
     commands. Run `kvserver ctl restore` with the same arguments";
@@ -38,7 +47,11 @@ pub(crate) struct Reader {
 
 /// What a long read reports while it runs.
 pub(crate) enum Event {
-    /// So many bytes of a shard's objects are read, of about `total`.
+    /// So many more names are listed.
+    Listed(usize),
+    /// The moment is after the marker of an idle shard, whose next one is due.
+    Waiting(ShardId),
+    /// So many bytes of all shards are read, of about `total`.
     Read { shard: ShardId, bytes: u64, total: u64 },
     /// An object is damaged or missing, and the read continues without it.
     Damage(String),
@@ -52,12 +65,13 @@ impl Reader {
     pub(crate) fn all(
         bucket: &Bucket,
         chosen: Option<u64>,
+        scope: &Scope,
         new_machine: NewMachine,
+        report: &mut dyn FnMut(Event),
     ) -> Result<Vec<Reader>, String> {
-        let began = fiber_runtime::time::now();
-        let listing = bucket.list("").map_err(|error| error.to_string())?;
-        let listing_ms = (fiber_runtime::time::now() - began).as_millis() as u64;
-        let mut clusters = Catalog::new(listing.into_iter().map(|it| (it.name, it.bytes))).clusters;
+        let began = time::now();
+        let mut clusters = list_clusters(bucket, chosen, scope, report).map_err(|error| error.to_string())?;
+        let listing_ms = (time::now() - began).as_millis() as u64;
         join_former_clusters(&mut clusters, chosen);
         let reader =
             |(cluster, shards)| Reader { bucket: bucket.clone(), new_machine, cluster, shards, listing_ms };
@@ -77,18 +91,33 @@ impl Reader {
         Ok(all)
     }
 
-    /// Returns the reader of the `chosen` cluster, or of the only one.
+    /// Returns the reader of the `chosen` cluster, or of the only one. If the time of `scope` is
+    /// very recent, it waits for the next markers of idle shards.
     ///
     /// # Errors
     /// As [`Reader::all`], or there are several clusters to choose from.
     pub(crate) fn open(
         bucket: &Bucket,
         chosen: Option<u64>,
+        scope: &Scope,
         new_machine: NewMachine,
+        report: &mut dyn FnMut(Event),
     ) -> Result<Reader, String> {
-        <[Reader; 1]>::try_from(Reader::all(bucket, chosen, new_machine)?)
-            .map(|[only]| only)
-            .map_err(|all| format!("{} has several clusters. Choose one:{}", bucket.location(), lines(&all)))
+        let only = |report: &mut dyn FnMut(Event)| {
+            <[Reader; 1]>::try_from(Reader::all(bucket, chosen, scope, new_machine, report)?)
+                .map(|[only]| only)
+                .map_err(|all| {
+                    format!("{} has several clusters. Choose one:{}", bucket.location(), lines(&all))
+                })
+        };
+        let reader = only(report)?;
+        let Scope::Moment { time_ms: Some(time_ms), .. } = *scope else { return Ok(reader) };
+        let mut has_advanced = false;
+        for objects in reader.shards.values().flat_map(Shard::timelines) {
+            has_advanced |=
+                await_marker(bucket, objects, time_ms, report).map_err(|error| error.to_string())?;
+        }
+        if has_advanced { only(report) } else { Ok(reader) }
     }
 
     /// Returns the timeline that `--timeline` names.
@@ -128,7 +157,7 @@ impl Reader {
     }
 
     /// Returns the state of a shard at a point. If a base is damaged, the replay begins with the
-    /// one before it.
+    /// one before it. [`Event::Read`] counts only the bytes of this shard.
     ///
     /// # Errors
     /// An object that is needed cannot be read.
@@ -151,16 +180,12 @@ impl Reader {
         };
         let mut applied = base.name.last;
         machine.applied(applied);
-        let needed = || {
-            let logs = range.logs_after(base.name.last);
-            logs.take_while(|log| base.name.last < revision && log.name.after() < revision)
-        };
-        let total = base.bytes + needed().map(|it| it.bytes).sum::<u64>();
+        let total = Point { range, revision }.bytes();
         let mut bytes = base.bytes;
-        for object in needed() {
+        let mut logs = Logs::new(&self.bucket, range, applied, revision);
+        while let Some((object, log)) = logs.read().map_err(|error| range.explain(applied, &error))? {
             let explain = |error| range.explain(applied, &error);
-            let log = read_log(&self.bucket, &object.name).map_err(explain)?;
-            let entries = log.continuation(applied, link).ok_or_else(|| explain(foreign(object)))?;
+            let entries = log.continuation(applied, link).ok_or_else(|| explain(foreign(object.name)))?;
             for entry in entries.iter().take_while(|entry| entry.id.index <= revision) {
                 applied = entry.id.index;
                 if entry.kind == EntryKind::Command {
@@ -214,6 +239,56 @@ impl<R: io::Read> io::Read for Counted<'_, R> {
     }
 }
 
+/// Lists the `chosen` cluster with its past. Lists all if none is chosen, or if it does not exist.
+fn list_clusters(
+    bucket: &Bucket,
+    chosen: Option<u64>,
+    scope: &Scope,
+    report: &mut dyn FnMut(Event),
+) -> io::Result<BTreeMap<u64, BTreeMap<ShardId, Shard>>> {
+    let mut below = |prefix: &str, scope: &Scope| {
+        list(bucket, prefix, scope, &mut |names| report(Event::Listed(names))).map(|it| it.clusters)
+    };
+    let Some(chosen) = chosen else { return below("", scope) };
+    let mut clusters = below(&format!("{chosen:016x}/"), scope)?;
+    let Some(shards) = clusters.get(&chosen) else { return below("", &Scope::LATEST) };
+    let first = shards.get(&FIRST_SHARD).into_iter().flat_map(|shard| &shard.objects);
+    for group in BTreeSet::from_iter(first.map(|it| it.name.timeline.group).filter(|group| *group != chosen))
+    {
+        clusters.extend(below(&format!("{group:016x}/"), scope)?);
+    }
+    Ok(clusters)
+}
+
+/// Waits while the next marker of an idle timeline may bring a time. Returns whether it has come.
+fn await_marker(
+    bucket: &Bucket,
+    objects: &[Stored],
+    time_ms: u64,
+    report: &mut dyn FnMut(Event),
+) -> io::Result<bool> {
+    let (Some(end), silence_ms @ 1..) = (branches::end_of(objects), silence_ms(objects)) else {
+        return Ok(false);
+    };
+    let due_ms = end.time_ms.saturating_add(silence_ms + LAG_MS);
+    if time_ms <= end.time_ms || time_ms > due_ms {
+        return Ok(false);
+    }
+    let left_ms = due_ms.saturating_sub(unix_time().as_millis() as u64).min(silence_ms + LAG_MS);
+    let deadline = time::now() + Duration::from_millis(left_ms);
+    if left_ms > 0 {
+        report(Event::Waiting(end.timeline.shard));
+    }
+    loop {
+        let newest = list_from(bucket, end.timeline, end.last, bucket.page_objects)?;
+        let has_come = newest.iter().any(|it| it.name.time_ms >= time_ms);
+        if has_come || time::now() >= deadline {
+            return Ok(has_come);
+        }
+        time::sleep(Duration::from_secs(1));
+    }
+}
+
 /// Notes where copies of a node have written into the archive of a shard.
 fn find_copies(bucket: &Bucket, shard: &mut Shard) -> io::Result<()> {
     let mut forks = Vec::new();
@@ -256,8 +331,7 @@ fn lines(all: &[Reader]) -> String {
     all.iter().map(line).collect()
 }
 
-pub(super) fn foreign(object: &Stored) -> io::Error {
-    let problem =
-        format!("the object {} is refused: it does not continue the entries before it", object.name);
+pub(super) fn foreign(name: Name) -> io::Error {
+    let problem = format!("the object {name} is refused: it does not continue the entries before it");
     io::Error::new(io::ErrorKind::InvalidData, problem)
 }

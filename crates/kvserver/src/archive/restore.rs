@@ -77,7 +77,16 @@ pub(crate) fn restore<T>(
     keep: impl FnMut(Dump) -> io::Result<T>,
 ) -> Result<Vec<Piece<T>>, String> {
     let points = reader.shards.keys().map(|&id| (id, locate(reader, goal, id))).collect();
-    let mut restore = Restore { reader, goal, report, keep, points, map: Map::default(), pieces: Vec::new() };
+    let mut restore = Restore {
+        reader,
+        goal,
+        report,
+        keep,
+        points,
+        map: Map::default(),
+        pieces: Vec::new(),
+        read_bytes: 0,
+    };
     for &shard in goal.revisions.keys() {
         restore.locate(shard)?;
     }
@@ -127,6 +136,7 @@ struct Restore<'a, T, K> {
     /// The newest one in the states so far; empty without shards.
     map: Map,
     pieces: Vec<Piece<T>>,
+    read_bytes: u64,
 }
 
 impl<'a, T, K: FnMut(Dump) -> io::Result<T>> Restore<'a, T, K> {
@@ -143,7 +153,15 @@ impl<'a, T, K: FnMut(Dump) -> io::Result<T>> Restore<'a, T, K> {
     fn add(&mut self, point: Point<'_>) -> Result<&mut Piece<T>, String> {
         let Point { range, revision: last } = point;
         let shard = range.timeline().shard;
-        let machine = self.reader.replay(point, self.report)?;
+        let done = self.read_bytes;
+        let total: u64 = self.points.values().flatten().map(|point| point.bytes()).sum();
+        let machine = self.reader.replay(point, &mut |event| match event {
+            Event::Read { shard, bytes, .. } => {
+                (self.report)(Event::Read { shard, bytes: done + bytes, total: total.max(done + bytes) })
+            }
+            event => (self.report)(event),
+        })?;
+        self.read_bytes += point.bytes();
         let pin = machine.store().view().pin();
         let own = match pin.routes() {
             Some(routes) => {

@@ -5,7 +5,7 @@ use std::io;
 
 use super::catalog::{Range, Shard, Stored};
 use super::format::{Kind, Timeline};
-use super::objects::check;
+use super::objects::{check, members, remove_all};
 use crate::bucket::Bucket;
 
 /// Objects that are not needed if a base is whole.
@@ -13,6 +13,15 @@ use crate::bucket::Bucket;
 pub(crate) struct Obsolete {
     pub(crate) kept: Stored,
     pub(crate) objects: Vec<Stored>,
+}
+
+impl Obsolete {
+    /// The number of objects in the bucket.
+    pub(crate) fn count(&self) -> usize {
+        let count =
+            |it: &Stored| if let Kind::Span { objects, .. } = it.name.kind { objects as usize } else { 1 };
+        self.objects.iter().map(count).sum()
+    }
 }
 
 /// Returns what the moments from `oldest_ms` until `now_ms` do not need, in the timeline `own` and
@@ -40,7 +49,7 @@ pub(crate) fn obsolete(shard: &Shard, own: Timeline, oldest_ms: u64, now_ms: u64
             let kept = base_at(range, oldest_ms, now_ms);
             let is_old = |it: &&Stored| match it.name.kind {
                 Kind::Base => (it.name.last, it.name.time_ms) < (kept.name.last, kept.name.time_ms),
-                Kind::Log { .. } => it.name.last < kept.name.last,
+                _ => it.name.last < kept.name.last,
             };
             all.push(Obsolete { kept, objects: objects.iter().filter(is_old).copied().collect() });
         } else if timeline != own
@@ -65,9 +74,11 @@ pub(crate) fn remove(bucket: &Bucket, parts: &[Obsolete], is_cancelled: impl Fn(
         if checked.replace(kept) != Some(kept) {
             check(bucket, kept)?;
         }
-        for object in objects.iter().take_while(|_| !is_cancelled()) {
-            bucket.delete(&object.name.to_string())?;
-        }
+        // A pack that was written since the listing may reach beyond its span.
+        let inside = |span: Stored| {
+            members(bucket, span).filter(move |it| !it.as_ref().is_ok_and(|it| it.name.last > span.name.last))
+        };
+        remove_all(bucket, objects.iter().copied().flat_map(inside).take_while(|_| !is_cancelled()))?;
     }
     Ok(())
 }

@@ -13,12 +13,13 @@ use kv_protocol::wire::proto::{KvClient, StatusRequest};
 
 use super::calls::{FIND, call};
 use super::format::{Name, Timeline};
+use super::idle::MARKER_PERIOD_MS;
 use super::objects::{check, if_whole, list_from};
 use crate::bucket::Bucket;
 use crate::full_status::FullStatus;
 
 /// An object shows for so long that the archive works.
-const SAMPLE_TIME: Duration = Duration::from_secs(10);
+const SAMPLE_TIME: Duration = Duration::from_millis(MARKER_PERIOD_MS + 10_000);
 
 /// So many objects are listed to find one, or its successor.
 const LISTED: usize = 64;

@@ -1,5 +1,7 @@
 //! Made-up archives. Their bases are only names, because nothing here replays them.
 
+mod size;
+
 use std::fmt::Write as _;
 
 use kv_protocol::command::effect::{Effect, put_header};
@@ -8,9 +10,10 @@ use kv_protocol::command::reserved::{RESERVED_DATABASE, SOURCE};
 use kv_store::machine::KvMachine;
 use raft_core::core::{Entry, EntryId, EntryKind, Index};
 
-use super::catalog::{Catalog, Shard};
+use super::catalog::{Catalog, Shard, Stored};
 use super::flushes;
 use super::format::{Kind, Link, LogBuilder, Name, Timeline};
+use super::listing::Scope;
 use super::locator::Point;
 use super::reader::{Event, Reader};
 use super::retention::obsolete;
@@ -54,8 +57,8 @@ fn log(began_ms: u64, after: Index, last: Index, time_ms: u64) -> Name {
 }
 
 fn shard(names: &[Name]) -> Shard {
-    let listing = names.iter().map(Name::to_string).chain(["notes.txt".to_owned()]);
-    Catalog::new(listing.map(|name| (name, 1))).clusters.remove(&1).unwrap().remove(&0).unwrap()
+    let objects = names.iter().map(|&name| Stored { name, bytes: 1 });
+    Catalog::of(objects.collect(), Vec::new()).clusters.remove(&1).unwrap().remove(&0).unwrap()
 }
 
 /// The base that stays, and the objects that go, for the timeline that has begun at `own`.
@@ -95,7 +98,11 @@ impl Archive {
     }
 
     fn reader(&self) -> Reader {
-        Reader::open(&self.bucket, None, KvMachine::without_commands).unwrap()
+        self.reader_of(&Scope::Whole)
+    }
+
+    fn reader_of(&self, scope: &Scope) -> Reader {
+        Reader::open(&self.bucket, None, scope, KvMachine::without_commands, &mut |_| {}).unwrap()
     }
 
     /// The revision of a time in seconds, or of the latest moment for 0.

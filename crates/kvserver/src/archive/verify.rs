@@ -1,17 +1,19 @@
 //! Reads all objects of a cluster, and checks that its latest moment can be restored.
 
-use std::collections::{BTreeMap, BTreeSet, btree_map};
+use std::collections::BTreeMap;
 use std::io;
 
 use kv_protocol::slots::{ShardId, Slots};
 use raft_core::core::Index;
 
+use super::ahead::Ahead;
 use super::branches;
 use super::catalog::{Shard, Stored};
-use super::format::{Kind, Log, Name, is_damage};
-use super::objects::read_log;
+use super::format::{Kind, Link, Log, Name, is_damage};
+use super::objects::{Fetched, fetch, members, or_packed};
 use super::reader::{Event, Reader, foreign};
 use super::restore::{Goal, Time, restore};
+use crate::bucket::Bucket;
 
 /// The objects that were read.
 #[derive(Clone, Copy, Debug, Default)]
@@ -25,11 +27,13 @@ pub(crate) struct Totals {
 /// # Errors
 /// The bucket fails.
 pub(crate) fn verify(reader: &Reader, totals: &mut Totals, report: &mut dyn FnMut(Event)) -> io::Result<()> {
-    let mut problems = Vec::from_iter(latest_problem(reader));
+    let mut problems = Vec::from_iter(latest_problem(reader, report));
+    let total =
+        totals.bytes + reader.shards.values().flat_map(|it| &it.objects).map(|it| it.bytes).sum::<u64>();
     for (id, shard) in &reader.shards {
-        let mut check = Check { reader, shard, totals, report, absent: Vec::new(), bytes: 0 };
+        let mut check =
+            Check { reader, shard, totals, report, total, furthest: None, links: BTreeMap::new(), packed: 0 };
         shard.timelines().try_for_each(|objects| check.timeline(objects))?;
-        check.absent_objects()?;
         problems.extend(shard.rivals.iter().copied().map(branches::explain));
         if shard.ranges.is_empty() {
             let lack =
@@ -42,7 +46,7 @@ pub(crate) fn verify(reader: &Reader, totals: &mut Totals, report: &mut dyn FnMu
 }
 
 /// Only the states have the slot map, so a store with shards is replayed.
-fn latest_problem(reader: &Reader) -> Option<String> {
+fn latest_problem(reader: &Reader, report: &mut dyn FnMut(Event)) -> Option<String> {
     if reader.shards.values().any(|shard| !shard.rivals.is_empty()) {
         return None;
     }
@@ -54,7 +58,12 @@ fn latest_problem(reader: &Reader) -> Option<String> {
             timelines: Vec::new(),
             slots: Slots::all(),
         };
-        restore(reader, &goal, &mut |_| {}, |_| Ok(())).map(drop)
+        let mut progress = |event| {
+            if !matches!(event, Event::Damage(_)) {
+                report(event);
+            }
+        };
+        restore(reader, &goal, &mut progress, |_| Ok(())).map(drop)
     } else {
         let latest = |id: &ShardId| reader.locator(*id, &[]).map_or(Ok(()), |it| it.latest().map(drop));
         reader.shards.keys().try_for_each(latest)
@@ -68,52 +77,48 @@ struct Check<'a> {
     shard: &'a Shard,
     totals: &'a mut Totals,
     report: &'a mut dyn FnMut(Event),
-    /// The objects that were listed, but not found.
-    absent: Vec<(Name, io::Error)>,
-    bytes: u64,
+    /// The bytes of `totals` when all shards are read.
+    total: u64,
+    /// The log object that reaches furthest so far, with its entries if it is whole.
+    furthest: Option<(Index, Option<Log>)>,
+    /// What the log says about the last entry of each base.
+    links: BTreeMap<Index, Option<Link>>,
+    /// The last entry of a pack so far. The objects before it may have been removed.
+    packed: Index,
 }
 
 impl Check<'_> {
     /// Reports each object that is damaged, missing, or no continuation of the one before it.
     fn timeline(&mut self, objects: &[Stored]) -> io::Result<()> {
-        let total = self.shard.objects.iter().map(|object| object.bytes).sum();
-        // The log object that reaches furthest so far, with its entries if it is whole.
-        let mut furthest: Option<(Index, Option<Log>)> = None;
-        for object in objects {
+        let bucket = &self.reader.bucket;
+        let (bases, logs): (Vec<Stored>, Vec<Stored>) =
+            objects.iter().partition(|it| it.name.kind == Kind::Base);
+        self.furthest = None;
+        self.packed = 0;
+        self.links = bases.iter().map(|base| (base.name.last, None)).collect();
+        for item in Ahead::new(bucket, logs.into_iter().flat_map(|it| members(bucket, it)), fetch) {
+            let (object, fetched) = item?;
+            self.reach(object.name)?;
             let name = object.name;
-            let mut log = None;
-            let link = match name.kind {
-                Kind::Base => self.reader.base(object, &mut |_| {}, |_| Ok(())).map(Some),
-                Kind::Log { after, .. } => {
-                    read_log(&self.reader.bucket, &name).map(|it| log.insert(it).link_at(after))
+            if name.last <= self.packed
+                && fetched.as_ref().is_err_and(|it| it.kind() == io::ErrorKind::NotFound)
+            {
+                continue;
+            }
+            let result =
+                or_packed(bucket, name.timeline, name.after(), fetched).and_then(|it| self.follow(&it));
+            self.advance(name.last, None);
+            self.conclude(object, result)?;
+        }
+        for base in bases {
+            let expected = self.links[&base.name.last];
+            let mut progress = |event| {
+                if let Event::Read { shard, bytes, .. } = event {
+                    (self.report)(Event::Read { shard, bytes: self.totals.bytes + bytes, total: self.total });
                 }
             };
-            let expected = furthest.as_ref().and_then(|(_, log)| log.as_ref()?.link_at(name.after()));
-            match link {
-                Ok(link) if link.zip(expected).is_some_and(|(own, other)| !own.matches(other)) => {
-                    self.damage(name, &foreign(object).to_string());
-                }
-                Ok(_) => {
-                    self.totals.objects += 1;
-                    self.totals.bytes += object.bytes;
-                }
-                Err(error) if error.kind() == io::ErrorKind::NotFound => self.absent.push((name, error)),
-                Err(error) if is_damage(&error) => self.damage(name, &error.to_string()),
-                Err(error) => return Err(error),
-            }
-            if name.kind != Kind::Base {
-                let last = furthest.as_ref().map_or(name.after(), |(last, _)| *last);
-                if last < name.after() {
-                    let entries = format!("entries {} to {}", last + 1, name.after());
-                    let missing = Name { last: name.after(), ..name };
-                    self.damage(missing, &format!("the {entries} before the object {name} are missing"));
-                }
-                if furthest.is_none() || last < name.last {
-                    furthest = Some((name.last, log));
-                }
-            }
-            self.bytes += object.bytes;
-            (self.report)(Event::Read { shard: name.timeline.shard, bytes: self.bytes, total });
+            let link = self.reader.base(&base, &mut progress, |_| Ok(()));
+            self.conclude(base, link.and_then(|link| compare(base.name, Some(link), expected)))?;
         }
         if let Some((timeline, index)) = self.shard.forks.iter().find(|it| it.0 == objects[0].name.timeline) {
             let id = timeline.id();
@@ -124,31 +129,83 @@ impl Check<'_> {
         Ok(())
     }
 
-    /// Excuses the objects that the writer has replaced or retention has removed meanwhile.
-    fn absent_objects(&mut self) -> io::Result<()> {
-        let absent = std::mem::take(&mut self.absent);
-        let mut listed = BTreeMap::new();
-        for (name, error) in absent {
-            let timeline = name.timeline;
-            if let btree_map::Entry::Vacant(entry) = listed.entry(timeline) {
-                let objects = self.reader.bucket.list(&timeline.folder())?;
-                let names = BTreeSet::from_iter(objects.iter().filter_map(|it| Name::parse(&it.name)));
-                let first_base = names.iter().find(|it| it.kind == Kind::Base).copied();
-                entry.insert((names, first_base));
-            }
-            let (names, first_base) = &listed[&timeline];
-            let has_successor =
-                || self.shard.ranges.iter().any(|it| it.timeline().began_ms > timeline.began_ms);
-            let is_obsolete = match first_base {
-                Some(base) => name.last < base.last || (name.kind == Kind::Base && name < *base),
-                None => has_successor(),
-            };
-            let is_replaced = name.is_marker() && !names.is_empty();
-            if names.contains(&name) || !(is_replaced || is_obsolete) {
-                self.damage(name, &error.to_string());
+    /// Reports the entries that are missing before a log object.
+    fn reach(&mut self, name: Name) -> io::Result<()> {
+        while let Some(last) =
+            self.furthest.as_ref().map(|(last, _)| *last).filter(|last| *last < name.after())
+        {
+            let problem =
+                format!("the entries {} to {} before the object {name} are missing", last + 1, name.after());
+            let missing = Err(io::Error::new(io::ErrorKind::NotFound, problem));
+            let found = or_packed(&self.reader.bucket, name.timeline, last, missing);
+            if let Err(error) = found.and_then(|pack| self.follow(&pack)) {
+                let kind = Kind::Log { after: last, has_flush: false };
+                return self.fail(Name { kind, last: name.after(), ..name }, error);
             }
         }
         Ok(())
+    }
+
+    /// Verifies log objects, and that each continues the entries before it.
+    fn follow(&mut self, fetched: &Fetched) -> io::Result<()> {
+        for (name, object) in &fetched.parts {
+            let log = Log::read(name, object)?;
+            let link = log.link_at(name.after());
+            let expected = self.furthest.as_ref().and_then(|(_, log)| log.as_ref()?.link_at(name.after()));
+            for (index, link) in self.links.range_mut(name.after()..=name.last) {
+                *link = link.or_else(|| log.link_at(*index));
+            }
+            self.advance(name.last, Some(log));
+            compare(*name, link, expected)?;
+        }
+        if let [_, .., (last, _)] = &fetched.parts[..] {
+            self.packed = self.packed.max(last.last);
+        }
+        Ok(())
+    }
+
+    fn advance(&mut self, last: Index, log: Option<Log>) {
+        if self.furthest.as_ref().is_none_or(|(own, _)| *own < last) {
+            self.furthest = Some((last, log));
+        }
+    }
+
+    fn conclude(&mut self, Stored { name, bytes }: Stored, result: io::Result<()>) -> io::Result<()> {
+        if let Err(error) = result {
+            return self.fail(name, error);
+        }
+        self.totals.objects += 1;
+        self.totals.bytes += bytes;
+        (self.report)(Event::Read {
+            shard: name.timeline.shard,
+            bytes: self.totals.bytes,
+            total: self.total,
+        });
+        Ok(())
+    }
+
+    /// Reports damage, and returns an error of the bucket.
+    fn fail(&mut self, name: Name, error: io::Error) -> io::Result<()> {
+        if !is_damage(&error) {
+            return Err(error);
+        }
+        if error.kind() != io::ErrorKind::NotFound || !self.is_excused(name)? {
+            self.damage(name, &error.to_string());
+        }
+        Ok(())
+    }
+
+    /// Whether the writer has replaced an object, or retention has removed it meanwhile.
+    fn is_excused(&self, name: Name) -> io::Result<bool> {
+        let bucket = &self.reader.bucket;
+        // The bases of a timeline sort before its log.
+        let first = first_name(bucket, &name.timeline.folder())?;
+        let is_obsolete = match first.filter(|it| it.kind == Kind::Base) {
+            Some(base) => name.last < base.last || (name.kind == Kind::Base && name < base),
+            None => self.shard.ranges.iter().any(|it| it.timeline().began_ms > name.timeline.began_ms),
+        };
+        let is_replaced = name.is_marker() && first.is_some();
+        Ok((is_obsolete || is_replaced) && first_name(bucket, &name.to_string())?.is_none())
     }
 
     /// Reports a problem of an object, and whether the latest moment needs that object.
@@ -163,5 +220,18 @@ impl Check<'_> {
             false => "`kvctl archive base` makes the present moment restorable without it",
         };
         (self.report)(Event::Damage(format!("{problem}. {advice}")));
+    }
+}
+
+fn first_name(bucket: &Bucket, prefix: &str) -> io::Result<Option<Name>> {
+    // One of them may be the note of a branch.
+    Ok(bucket.list_after(prefix, "", 2)?.iter().find_map(|it| Name::parse(&it.name)))
+}
+
+fn compare(name: Name, own: Option<Link>, expected: Option<Link>) -> io::Result<()> {
+    if own.zip(expected).is_some_and(|(own, other)| !own.matches(other)) {
+        Err(foreign(name))
+    } else {
+        Ok(())
     }
 }

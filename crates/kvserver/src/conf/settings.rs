@@ -196,7 +196,7 @@ macro_rules! with_keys { ($make:ident) => { $make! {
     backup_keep: usize = "7", "files, 1 to 10000", count(1, 10_000),
         "Retention: how many backups stay in the directory. Older ones are removed when a new one is complete.";
     + archive: Option<PathBuf> = "", "s3://BUCKET/PREFIX or directory, none for no archive", file,
-        "The continuous archive, from which kvctl restore --at brings back any moment. One follower of each shard uploads snapshots and committed entries, at most 5 seconds behind. All nodes must name the same bucket, or share the directory. Name a server other than Amazon's by ?endpoint=URL. The credentials come from AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY.";
+        "The continuous archive, from which kvctl restore --at brings back any moment. One follower of each shard uploads snapshots and committed entries, at most 5 seconds behind. All nodes must name the same bucket, or share the directory. Name a server other than Amazon's by ?endpoint=URL. The credentials come from AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY, a profile, a web identity or the container, or with ?credentials=instance from the role of the EC2 instance.";
     + archive_retention: Duration = "7d", "milliseconds, 10s to 3650 days", milliseconds(10_000, 315_360_000_000),
         "How far back the archive can restore. Older objects of this cluster are removed when a later snapshot in the archive has been read back whole.";
     + rdb_file: Option<PathBuf> = "", "file, none for no RDB file", file,

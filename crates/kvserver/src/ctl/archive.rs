@@ -8,6 +8,7 @@ use std::collections::BTreeMap;
 use std::fs::File;
 use std::io::Write as _;
 use std::path::{Path, PathBuf};
+use std::time::{Duration, Instant};
 
 use clap::{Args, Subcommand};
 use kv_protocol::slots::{FIRST_SHARD, ShardId, Slots};
@@ -18,6 +19,7 @@ use super::output::Output;
 use super::progress::Progress;
 use super::{CtlError, FAILED, OK, Session, files, moment};
 use crate::archive::history::shown;
+use crate::archive::listing::Scope;
 use crate::archive::reader::{Event, NewMachine, Reader};
 use crate::archive::restore::{Goal, MAX_SPREAD_MS, Piece, Time, restore};
 use crate::archive::verify::{self, Totals};
@@ -82,7 +84,15 @@ impl Choice {
         slots: Slots,
         new_machine: NewMachine,
     ) -> Result<Vec<Piece<File>>, String> {
-        let reader = Reader::open(&bucket(url)?, self.cluster_id, new_machine)?;
+        let time_ms = if let Some(Time::At(time_ms)) = self.at { Some(time_ms) } else { None };
+        let scope = Scope::Moment { time_ms, revisions: self.at_revision.iter().copied().collect() };
+        let reader = Reader::open(
+            &bucket(url)?,
+            self.cluster_id,
+            &scope,
+            new_machine,
+            &mut Watcher::new("").report(),
+        )?;
         let goal = self.goal(&reader, slots)?;
         let keep = |mut dump: Dump| {
             let mut file = files::temporary()?;
@@ -131,7 +141,15 @@ impl ArchiveCommand {
         config: &dyn Fn() -> Result<Option<Config>, CtlError>,
         new_machine: NewMachine,
     ) -> Option<Result<u8, CtlError>> {
-        let open = |address: &Address| Reader::all(&bucket(&address.url)?, address.cluster_id, new_machine);
+        let open = |address: &Address| {
+            Reader::all(
+                &bucket(&address.url)?,
+                address.cluster_id,
+                &Scope::Whole,
+                new_machine,
+                &mut Watcher::new("").report(),
+            )
+        };
         let result = match self {
             ArchiveCommand::List(address) => {
                 open(address).map(|readers| list::run(&readers, address.cluster_id.is_some(), output))
@@ -156,17 +174,43 @@ struct Watcher {
     progress: Progress,
     label: &'static str,
     damage: Vec<String>,
+    names: usize,
+    /// When the present read has begun, and its bytes so far.
+    began: Instant,
+    bytes: u64,
 }
 
 impl Watcher {
     fn new(label: &'static str) -> Watcher {
-        Watcher { progress: Progress::new(), label, damage: Vec::new() }
+        Watcher {
+            progress: Progress::new(),
+            label,
+            damage: Vec::new(),
+            names: 0,
+            began: Instant::now(),
+            bytes: 0,
+        }
     }
 
     fn report(&mut self) -> impl FnMut(Event) {
         |event| match event {
+            Event::Listed(names) => {
+                self.names += names;
+                self.progress.show_or_log(|| format!("{} objects listed", self.names));
+            }
+            Event::Waiting(shard) => {
+                self.progress.end_line();
+                say!("kvctl: shard {shard} is idle: waiting until it confirms this moment");
+            }
             Event::Read { shard, bytes, total } => {
-                self.progress.show(|| format!("shard {shard}: {} of {} MiB read", bytes >> 20, total >> 20));
+                // `verify` reads all objects after it has replayed the shards.
+                if bytes < self.bytes / 2 {
+                    self.began = Instant::now();
+                }
+                self.bytes = bytes;
+                self.progress.show_or_log(|| {
+                    format!("shard {shard}: {}", estimate(bytes, total, self.began.elapsed()))
+                });
             }
             Event::Damage(problem) => {
                 self.progress.end_line();
@@ -175,6 +219,13 @@ impl Watcher {
             }
         }
     }
+}
+
+/// Says how much is read, and how long the rest takes at the same speed.
+fn estimate(bytes: u64, total: u64, elapsed: Duration) -> String {
+    let seconds = (elapsed.as_secs_f64() * total.saturating_sub(bytes) as f64 / bytes.max(1) as f64).ceil();
+    let left = if seconds < 120.0 { format!("{seconds} s") } else { format!("{:.0} min", seconds / 60.0) };
+    format!("{} of {} read, about {left} left", mebibytes(bytes), mebibytes(total))
 }
 
 fn verify(readers: &[Reader], output: &Output) -> Result<u8, String> {
@@ -203,7 +254,7 @@ fn bucket(url: &Path) -> Result<Bucket, String> {
     if url.is_file() || files::is_standard(url) {
         return Err(format!("{} is no archive. `kvctl restore` reads a backup without --at", url.display()));
     }
-    Bucket::open(&files::location(url)?).map_err(|error| error.to_string())
+    files::bucket(&files::location(url)?).map_err(|error| error.to_string())
 }
 
 fn mebibytes(bytes: u64) -> String {
@@ -220,4 +271,16 @@ fn revision(text: &str) -> Result<(ShardId, u64), String> {
         None => text.parse().ok().map(|revision| (FIRST_SHARD, revision)),
     };
     parsed.ok_or_else(|| "it is a number, or SHARD:NUMBER".to_owned())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_time_left_follows_from_the_speed_so_far() {
+        let after = |seconds| estimate(1 << 20, 4 << 20, Duration::from_secs(seconds));
+        assert_eq!(after(10), "1.0 MiB of 4.0 MiB read, about 30 s left");
+        assert!(after(100).ends_with("about 5 min left"));
+    }
 }

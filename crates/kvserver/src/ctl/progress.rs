@@ -39,6 +39,16 @@ impl Progress {
         }
     }
 
+    /// As [`Progress::show`]. Without a terminal, as in a Job, it writes a line every ten seconds.
+    pub(super) fn show_or_log(&mut self, text: impl FnOnce() -> String) {
+        if self.is_wanted {
+            self.show(|| format!("{:<64}", text()));
+        } else if self.shown.elapsed() >= Duration::from_secs(10) {
+            self.shown = Instant::now();
+            say!("kvctl: {}", text());
+        }
+    }
+
     /// Shows any text, when it is time for that.
     pub(super) fn show(&mut self, text: impl FnOnce() -> String) {
         if self.is_wanted && self.shown.elapsed() >= Duration::from_secs(1) {

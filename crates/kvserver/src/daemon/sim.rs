@@ -22,6 +22,7 @@ use signal_hook::consts::SIGTERM;
 use super::startup::start_on;
 use super::supervisor::{Event, MAX_EVENTS, Stop, supervise};
 use super::{Node, Options, Recovery};
+use crate::archive::listing::Scope;
 use crate::archive::reader::Reader;
 use crate::archive::restore::{self, Goal, Time};
 use crate::bucket::{Bucket, Location};
@@ -139,8 +140,11 @@ pub fn restore(
     timeline: Option<&str>,
     slots: Slots,
 ) -> Result<Vec<(Slots, Vec<u8>)>, String> {
-    let bucket = Bucket::open(&Location::Directory(directory.to_owned())).map_err(|it| it.to_string())?;
-    let reader = Reader::open(&bucket, None, KvMachine::new)?;
+    let mut bucket = Bucket::open(&Location::Directory(directory.to_owned())).map_err(|it| it.to_string())?;
+    // Short pages give short archives spans, too.
+    bucket.page_objects = 16;
+    let scope = Scope::Moment { time_ms, revisions: BTreeMap::new() };
+    let reader = Reader::open(&bucket, None, &scope, KvMachine::new, &mut |_| {})?;
     let goal = Goal {
         time: Some(time_ms.map_or(Time::Latest, Time::At)),
         revisions: BTreeMap::new(),

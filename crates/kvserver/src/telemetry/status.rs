@@ -50,8 +50,9 @@ pub(crate) struct StatusReporter {
 pub(crate) struct Reported {
     /// What the node knows of the backups in its directory.
     backup: Spin<BackupStatus>,
-    /// What it knows of the archive, and until when it counts as able to write it.
-    archive: Spin<(ArchiveStatus, Option<Instant>)>,
+    /// What it knows of the archive, up to when that lacks no write, and until when the node
+    /// counts as able to write it.
+    archive: Spin<(ArchiveStatus, u64, Option<Instant>)>,
     /// The requests in the last sample of the dashboard, and those of them that have failed.
     requests: Spin<(u64, u64)>,
 }
@@ -231,20 +232,20 @@ impl StatusReporter {
 
     pub(crate) fn archive_status(&self) -> Option<ArchiveStatus> {
         self.config.settings.archive.as_ref()?;
-        let (mut status, able_until) = self.reported.archive.lock(|archive| archive.clone());
+        let (mut status, complete_ms, able_until) = self.reported.archive.lock(|archive| archive.clone());
         status.is_able = able_until.is_some_and(|until| time::now() < until);
         if status.is_writer && able_until.is_some() && !status.is_able && status.problem.is_empty() {
             "the bucket is slow, or does not answer".clone_into(&mut status.problem);
         }
         status.age_ms = match status.until_ms {
             0 => time::now().saturating_duration_since(self.started).as_millis() as u64,
-            until_ms => self.group.clock_ms().saturating_sub(until_ms),
+            until_ms => self.group.clock_ms().saturating_sub(until_ms.max(complete_ms)),
         };
         Some(status)
     }
 
-    pub(crate) fn set_archive(&self, status: ArchiveStatus, able_until: Option<Instant>) {
-        self.reported.archive.lock(|archive| *archive = (status, able_until));
+    pub(crate) fn set_archive(&self, status: ArchiveStatus, complete_ms: u64, able_until: Option<Instant>) {
+        self.reported.archive.lock(|archive| *archive = (status, complete_ms, able_until));
     }
 
     pub(crate) fn is_later_shard(&self) -> bool {

@@ -3,9 +3,9 @@
 //!
 //! | a check | of a shard with writes | of an idle one |
 //! |---|---|---|
-//! | comes every | 30 s | 60 s |
+//! | comes every | 30 s | 5 min |
 //! | lists the base, the new log objects, and of the others | 4,000 | 1,000 |
-//! | reads the new log objects, and of the others | 64, or 2 MiB | the same |
+//! | reads the new log objects, and of the others | 64, or 2 MiB | 4, or 2 MiB |
 //! | reads the base, at most every | 30 s, and 8 s for each MiB | ten times that |
 
 use std::collections::BTreeSet;
@@ -21,6 +21,7 @@ use crate::archive::catalog::Stored;
 use crate::archive::format::{Kind, Name, Timeline, is_damage};
 use crate::archive::objects::{check, list_from};
 use crate::bucket::Bucket;
+use crate::sorting::SharedSort as _;
 
 const PERIOD: Duration = Duration::from_secs(30);
 
@@ -28,7 +29,9 @@ const PERIOD: Duration = Duration::from_secs(30);
 const FIRST_PERIOD: Duration = Duration::from_secs(4);
 
 /// A shard is idle when it has had no entry for so long.
-const IDLE_TIME: Duration = Duration::from_secs(600);
+const IDLE_TIME: Duration = Duration::from_secs(60);
+const IDLE_PERIOD: Duration = Duration::from_secs(300);
+const IDLE_OBJECTS: usize = 4;
 
 /// The objects in a page of a list, and the pages of a check.
 const PAGE: usize = 1000;
@@ -104,6 +107,11 @@ impl Audit {
         self.chain.base.name.timeline
     }
 
+    /// Whether the next check is due, if the log ends with the entry `end`.
+    pub(super) fn is_due(&self, end: Index) -> bool {
+        self.due <= time::now() || (self.is_idle() && end > self.new.reached)
+    }
+
     /// Does one check. The log must reach the entry `end`. Blocks the thread.
     ///
     /// # Errors
@@ -111,9 +119,12 @@ impl Audit {
     pub(super) fn check(&mut self, bucket: &Bucket, end: Index) -> io::Result<Finding> {
         if end > self.new.reached {
             self.last_entry = time::now();
+            self.period = self.period.min(PERIOD);
         }
-        self.period = (self.period * 2).min(if self.is_idle() { PERIOD * 2 } else { PERIOD });
         let finding = self.examine(bucket, end);
+        let is_calm = matches!(finding, Ok(Finding::Whole(_))) && self.chain.rivals.is_none();
+        let is_idle = is_calm && time::now() >= self.last_entry + IDLE_TIME;
+        self.period = if is_idle { IDLE_PERIOD } else { PERIOD.min(self.period * 2) };
         // With a slow bucket, audits must leave time for the upkeep.
         self.due = time::now() + self.period;
         finding
@@ -163,13 +174,15 @@ impl Audit {
     }
 
     fn is_idle(&self) -> bool {
-        time::now() >= self.last_entry + IDLE_TIME
+        self.period == IDLE_PERIOD
     }
 
     fn own_entries(&self, mut objects: Vec<Stored>) -> Vec<Stored> {
         objects.retain(|it| {
             it.name.timeline == self.timeline() && it.name.kind != Kind::Base && !it.name.is_marker()
         });
+        // A pack is listed by its last entry.
+        objects.shared_sort_by_key(|it| it.name.after());
         objects
     }
 
@@ -178,7 +191,8 @@ impl Audit {
         let mut chosen = first_of(unread.iter(), NEW_OBJECTS, NEW_BYTES);
         let old = Vec::from_iter(old.iter().filter(|it| it.name.last <= self.new.reached));
         let (earlier, later) = old.split_at(self.turn % old.len().max(1));
-        let old = first_of(later.iter().chain(earlier).copied(), OLD_OBJECTS, OLD_BYTES);
+        let count = if self.is_idle() { IDLE_OBJECTS } else { OLD_OBJECTS };
+        let old = first_of(later.iter().chain(earlier).copied(), count, OLD_BYTES);
         self.turn += old.len();
         chosen.extend(old);
         let pause = PERIOD.max(Duration::from_secs(self.chain.base.bytes / BASE_BYTES_PER_SECOND));

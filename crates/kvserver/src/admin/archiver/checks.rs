@@ -12,7 +12,7 @@ use super::{Archiver, Check};
 use crate::background::Job;
 
 /// The time between two checks, and between two that fail.
-const PERIOD: Duration = Duration::from_secs(300);
+const PERIOD: Duration = Duration::from_secs(900);
 const PAUSE: Duration = Duration::from_secs(4);
 
 /// What a node looks for.

@@ -21,9 +21,11 @@ use super::progress::Progress;
 use super::{Archiver, CANNOT_CONTINUE, LOOK_PERIOD, YIELD_TIMEOUT};
 use crate::archive::branches::end_of;
 use crate::archive::format::{Link, LogBuilder, Name, Timeline};
+use crate::archive::idle::silence_ms;
+use crate::archive::listing::Scope;
 use crate::archive::objects::{list_from, read_log};
 
-/// A writer uploads twice in this time.
+/// A writer uploads twice in this time, unless its shard is idle.
 const QUIET_TIME: Duration = Duration::from_secs(4);
 
 /// So many timelines are tried, from the newest one back.
@@ -41,19 +43,20 @@ impl Archiver {
         while !progress.is_copy {
             self.publish(progress, true);
             let ends = offload(|| self.list_ends(progress.home()))?;
-            let Some(&newest) = ends.first() else { return Ok(()) };
+            let Some(&(newest, _)) = ends.first() else { return Ok(()) };
             let now_ms = self.read_point()?.stamp;
-            let own = offload(|| ends.iter().find(|end| self.descends_from(**end).unwrap_or(false)));
-            let position = *own.unwrap_or(&newest);
+            let own = offload(|| ends.iter().find(|(end, _)| self.descends_from(*end).unwrap_or(false)));
+            let (position, silence) = *own.unwrap_or(&ends[0]);
+            let is_same_writer = own.is_some() && offload(|| self.has_claim());
+            let quiet = if is_same_writer { QUIET_TIME } else { QUIET_TIME + silence };
             let replica = self.group.replica();
-            let recent_ms = (position.name.time_ms + QUIET_TIME.as_millis() as u64).saturating_sub(now_ms);
+            let recent_ms = (position.name.time_ms + quiet.as_millis() as u64).saturating_sub(now_ms);
+            let pause = quiet.min(Duration::from_millis(recent_ms));
             let (latest, advances) = match own {
                 // The other writer may be a member that this node does not reach.
                 Some(_) if replica.members().members().len() > 1 => (position, 0),
-                Some(_) => {
-                    self.watch(progress, position, QUIET_TIME.min(Duration::from_millis(recent_ms)))?
-                }
-                None => self.watch(progress, position, QUIET_TIME)?,
+                Some(_) => self.watch(progress, position, pause, quiet)?,
+                None => self.watch(progress, position, pause.max(QUIET_TIME), quiet)?,
             };
             // A single upload may be the last one of an earlier process of this node.
             if advances == 1 {
@@ -70,20 +73,22 @@ impl Archiver {
         Err(io::Error::other(IS_COPY))
     }
 
-    /// The end of the newest timeline, and of those before it that it does not descend from.
-    fn list_ends(&self, home: Timeline) -> io::Result<Vec<Position>> {
-        let shard = self.list_shard(home.cluster, home.shard)?;
+    /// The end of the newest timeline, and of those before it that it does not descend from. Each
+    /// comes with the time for which its writer may withhold a marker.
+    fn list_ends(&self, home: Timeline) -> io::Result<Vec<(Position, Duration)>> {
+        let shard = self.list_shard(home.cluster, home.shard, &Scope::LATEST)?;
         let names =
             Vec::from_iter(shard.timelines().filter_map(end_of).filter(|it| it.timeline.home() == home));
-        let mut ends: Vec<Position> = Vec::new();
+        let mut ends: Vec<(Position, Duration)> = Vec::new();
         for name in names.into_iter().rev().take(MAX_ENDS) {
             if ends
                 .last()
-                .is_some_and(|later| !shard.has_branch_between([name.timeline, later.name.timeline]))
+                .is_some_and(|(later, _)| !shard.has_branch_between([name.timeline, later.name.timeline]))
             {
                 break;
             }
-            ends.push(self.position_at(name)?);
+            let silence = Duration::from_millis(silence_ms(shard.objects_of(name.timeline)));
+            ends.push((self.position_at(name)?, silence));
         }
         Ok(ends)
     }
@@ -100,9 +105,15 @@ impl Archiver {
         Ok(Position { name, link, is_own: false })
     }
 
-    /// Watches a timeline until it has advanced twice, or has been quiet: at first for `pause`.
-    /// Returns its end, and how often that has advanced.
-    fn watch(&self, progress: &Progress, mut end: Position, pause: Duration) -> io::Result<(Position, u32)> {
+    /// Watches a timeline until it has advanced twice, or has been quiet: at first for `pause`, and
+    /// then for `quiet`. Returns its end, and how often that has advanced.
+    fn watch(
+        &self,
+        progress: &Progress,
+        mut end: Position,
+        pause: Duration,
+        quiet: Duration,
+    ) -> io::Result<(Position, u32)> {
         let mut quiet_at = time::now() + pause;
         let mut advances = 0;
         while advances < 2 && time::now() < quiet_at {
@@ -114,11 +125,15 @@ impl Archiver {
             if let Some(name) = end_of(&objects).filter(|name| *name != end.name) {
                 end = offload(|| self.position_at(name))?;
                 advances += 1;
-                quiet_at = time::now() + QUIET_TIME;
+                quiet_at = time::now() + quiet;
             }
             if self.is_closing() {
                 // The last entries of a graceful shutdown cannot wait.
-                return if advances == 0 { Ok((end, 0)) } else { Err(io::Error::other("the node stops")) };
+                return if advances == 0 && quiet == QUIET_TIME {
+                    Ok((end, 0))
+                } else {
+                    Err(io::Error::other("the node stops"))
+                };
             }
         }
         Ok((end, advances))

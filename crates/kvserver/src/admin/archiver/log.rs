@@ -12,6 +12,7 @@ use super::position::{Position, Shown};
 use super::progress::Progress;
 use crate::archive::clock::TOLERANCE_MS;
 use crate::archive::format::{LogBuilder, Name, Timeline};
+use crate::archive::idle::{IDLE_AFTER_MS, MARKER_PERIOD_MS};
 
 /// A marker stays if the next object is later by more than this: the clock may have jumped.
 const JUMP_MS: u64 = 10_000;
@@ -30,12 +31,15 @@ impl Archiver {
                 None => self.new_timeline(progress, until_ms)?,
             };
         let mut entries = entries.into_iter().peekable();
+        let mut charge = self.bucket.charge(0);
         // Compressing all of a heavy load would take too much CPU time from the clients.
         let mut compresses = true;
         loop {
             while let Some(entry) = entries.next_if(|it| it.id.index <= target && builder.takes(it)) {
                 builder.push(&entry);
             }
+            // The object is a second copy of the entries.
+            charge = charge.map(|charge| charge.of(2 * builder.held_bytes()));
             let is_last = builder.last() >= target;
             if !is_last && entries.peek().is_none() {
                 let next = replica.applied_after(builder.last()).map_err(io::Error::other)?;
@@ -49,7 +53,7 @@ impl Archiver {
             }
             let confirmed_ms = if is_last { until_ms } else { 0 };
             if confirmed_ms > 0 || !builder.is_empty() {
-                self.put(progress, timeline, &builder, confirmed_ms, compresses)?;
+                self.offer(progress, timeline, &builder, confirmed_ms, compresses)?;
             }
             if is_last || self.group.is_stopping() {
                 return Ok(());
@@ -57,6 +61,39 @@ impl Archiver {
             compresses = false;
             builder.begin_next();
         }
+    }
+
+    /// Uploads an object, unless it is a marker that an [idle](crate::archive::idle) shard
+    /// withholds. Where that marker would have stayed, it is uploaded before the next object.
+    fn offer(
+        &self,
+        progress: &mut Progress,
+        timeline: Timeline,
+        builder: &LogBuilder,
+        confirmed_ms: u64,
+        compresses: bool,
+    ) -> io::Result<()> {
+        if let Some(marker) = progress.idle_marker().filter(|it| it.timeline == timeline) {
+            let last_ms = progress.complete_ms;
+            let is_steady =
+                (last_ms.saturating_sub(TOLERANCE_MS)..=last_ms + JUMP_MS).contains(&confirmed_ms);
+            let stays = !is_steady || self.is_closing() || self.is_frozen(builder);
+            let is_well =
+                progress.is_restorable() && progress.status.problem.is_empty() && self.is_upgraded();
+            if !stays && is_well && builder.is_empty() && confirmed_ms < marker.time_ms + MARKER_PERIOD_MS {
+                progress.complete_ms = last_ms.max(confirmed_ms);
+                return Ok(());
+            }
+            if stays && last_ms > marker.time_ms {
+                self.put(progress, timeline, &builder.marker_before(), last_ms, false)?;
+            }
+        }
+        self.put(progress, timeline, builder, confirmed_ms, compresses)
+    }
+
+    /// Whether the entries of an object may lack times of their own.
+    fn is_frozen(&self, builder: &LogBuilder) -> bool {
+        !builder.is_empty() && self.group.store.view().has_source()
     }
 
     /// `confirmed_ms` is the clock of the leader, or 0 if the object lacks acknowledged writes.
@@ -70,6 +107,8 @@ impl Archiver {
     ) -> io::Result<()> {
         let former = progress.position.map(|position| position.name).filter(|it| it.timeline == timeline);
         let former_ms = former.map_or(0, |name| name.time_ms);
+        let complete_ms = progress.complete_ms;
+        let has_jumped = |time_ms| time_ms > former_ms.max(complete_ms) + JUMP_MS;
         let own_ms = builder.time_ms().max(confirmed_ms);
         let is_set_back = (builder.sets_back() || confirmed_ms > 0) && own_ms + TOLERANCE_MS < former_ms;
         let time_ms = if is_set_back { own_ms } else { own_ms.max(former_ms) };
@@ -87,16 +126,26 @@ impl Archiver {
         }
         let (name, object) = builder.finish(timeline, time_ms, compresses);
         self.bucket.put(&name.to_string(), &object)?;
+        let was_own = former.is_some() && progress.position.is_some_and(|position| position.is_own);
         progress.advance(Position { name, link: builder.link(), is_own: true }, object.len() as u64);
         progress.shown = shown;
         self.hold_log(progress);
         self.publish(progress, true);
-        let is_frozen = !builder.is_empty() && self.group.store.view().has_source();
+        if !was_own {
+            self.claim();
+        }
+        // Two markers that are close together show the next start that no idle writer runs.
+        let is_final = self.is_closing() && name.is_marker() && time_ms >= progress.idle_from_ms;
         let stays = |marker: &Name| {
-            (was_at_peak && (is_frozen || time_ms > former_ms + JUMP_MS))
+            (was_at_peak && (self.is_frozen(builder) || has_jumped(time_ms)))
+                || (is_final && time_ms < former_ms + IDLE_AFTER_MS)
                 || [Some(name), peak].contains(&Some(*marker))
         };
-        if let Some(marker) = former.filter(|it| it.is_marker() && !stays(it))
+        let replaced = former.filter(|it| it.is_marker() && !stays(it));
+        if !is_final && (!was_own || !name.is_marker() || replaced.is_none() || is_set_back) {
+            progress.idle_from_ms = time_ms + IDLE_AFTER_MS;
+        }
+        if let Some(marker) = replaced
             && let Err(error) = self.bucket.delete(&marker.to_string())
         {
             tracing::debug!(%error, "a marker stays until retention removes it");

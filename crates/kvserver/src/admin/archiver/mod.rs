@@ -6,6 +6,7 @@
 //!   the writer    read point ──► entries from its disk ──► log objects, or a marker     `log`
 //!                 beside that: lists the bucket ──► retention ──► a base if one is due  `upkeep`
 //!                              reads back what the latest moment needs                  `audit`
+//!                              replaces old log objects by packs
 //! ```
 //!
 //! Members that see different peers may both write. Their objects then overlap, so the choice needs
@@ -15,6 +16,7 @@
 
 mod audit;
 mod checks;
+mod claim;
 mod horizon;
 mod lineage;
 mod log;
@@ -31,12 +33,14 @@ use std::time::Duration;
 use fiber_runtime::sync::Spin;
 use fiber_runtime::{FiberBuilder, JoinHandle, offload, time};
 use kv_protocol::command::Role;
+use kv_protocol::command::since::PACKS_SINCE;
 use kv_protocol::slots::{FIRST_SHARD, Standing};
 use raft_core::replica::ReadPoint;
 
 use crate::archive::branches;
 use crate::archive::calls::Order;
 use crate::archive::format::Timeline;
+use crate::archive::packer;
 use crate::archive::sharing::Sharing;
 use crate::background::Job;
 use crate::bucket::Bucket;
@@ -46,7 +50,6 @@ use crate::full_status::FullStatus;
 use crate::group::Group;
 use crate::runtime::spawn_for;
 use crate::stop::Stop;
-use crate::storage::directory;
 use crate::storage::forecast::needed_bytes;
 use crate::storage::space::Space;
 use crate::telemetry::status::StatusReporter;
@@ -62,6 +65,12 @@ const UPLOAD_PERIOD: Duration = Duration::from_secs(2);
 
 /// The time between two rounds of the other members, and of a writer that lacks a base.
 const LOOK_PERIOD: Duration = Duration::from_secs(1);
+
+/// The time between two looks for log objects to pack.
+const PACK_PERIOD: Duration = Duration::from_secs(600);
+
+/// The instance of [`Job::ArchivePrune`] for packing.
+const PACKING: u64 = 1;
 
 /// Pause between two checks whether the node has started, or a snapshot is complete.
 const PAUSE: Duration = Duration::from_millis(100);
@@ -129,7 +138,7 @@ impl Archiver {
             group: Arc::clone(group),
             reporter: Arc::clone(reporter),
             sharing: Arc::clone(sharing),
-            bucket,
+            bucket: bucket.counted_in(&group.store.budget),
             orders: Spin::default(),
             horizon: Spin::default(),
             closing: Stop::default(),
@@ -162,6 +171,11 @@ impl Archiver {
 
     fn is_closing(&self) -> bool {
         self.closing.has_begun() || self.group.is_stopping()
+    }
+
+    /// Whether all members know packs and idle shards. An older one would report gaps and a lag.
+    fn is_upgraded(&self) -> bool {
+        self.group.versions.all_understand(PACKS_SINCE)
     }
 
     fn run(self: &Arc<Self>) {
@@ -213,8 +227,10 @@ impl Archiver {
         let is_fenced = self.group.store.routes().is_some_and(|it| it.own.standing == Standing::Fenced);
         let is_ready = self.reporter.readiness().is_ok() && !is_fenced;
         self.publish(progress, is_ready);
+        let asked_ms = self.group.clock_ms();
         let members = self.reporter.overview();
         progress.learn(&members[1..], self.group.clock_ms());
+        progress.learn_age(&members[1..], asked_ms);
         self.observe_date(progress);
         self.collect_task(progress);
         progress.status.is_writer = is_ready && is_chosen(&members);
@@ -226,6 +242,7 @@ impl Archiver {
             progress.base_problem = None;
             self.orders.lock(|orders| orders.end_all(Order::Redirect));
             self.group.failures.clear(Job::ArchivePrune);
+            self.group.failures.set_for(Job::ArchivePrune, PACKING, None);
             for check in [Check::Rivals, Check::Audit] {
                 self.group.failures.set_for(Job::ArchiveCheck, check as u64, None);
             }
@@ -240,7 +257,7 @@ impl Archiver {
 
     fn open_horizon(&self) {
         let settings = &self.config.settings;
-        let dir = directory::path(&settings.data, self.group.id());
+        let dir = self.directory();
         let date_ms = unix_time().as_millis() as u64;
         let opened =
             offload(|| Horizon::open(self.space.volume(), &dir, settings.archive_retention, date_ms));
@@ -310,7 +327,7 @@ impl Archiver {
         let Some(position) = progress.position.filter(|_| progress.task.is_none()) else { return };
         let this = Arc::clone(self);
         let fiber = FiberBuilder::new().name("archive-upkeep");
-        if let Some(audit) = progress.audit.take_if(|audit| audit.due <= time::now()) {
+        if let Some(audit) = progress.audit.take_if(|audit| audit.is_due(position.name.last)) {
             progress.task = Some(fiber.spawn(move || this.audit(audit, position)));
         } else if progress.next_upkeep.is_none_or(|(at, bytes)| at <= time::now() || bytes == 0)
             || self.orders.lock(|orders| orders.is_waiting())
@@ -319,8 +336,20 @@ impl Archiver {
                 position,
                 is_ordered: self.orders.lock(Orders::begin),
                 damaged: progress.damaged.clone(),
+                is_urgent: !progress.is_restorable() && progress.base_problem.is_none(),
             };
             progress.task = Some(fiber.spawn(move || Outcome::Surveyed(this.keep_up(&plan))));
+        } else if self.is_upgraded()
+            && progress.is_restorable()
+            && progress.next_packing.is_none_or(|at| at <= time::now())
+        {
+            let mut packer = progress.packer;
+            // The objects and their pack are in memory together.
+            let most_bytes = packer::MAX_BYTES.min(self.group.store.budget.share() / 2);
+            progress.task = Some(fiber.spawn(move || {
+                let result = offload(|| packer.step(&this.bucket, position.name, most_bytes));
+                Outcome::Packed(packer, result)
+            }));
         }
     }
 
@@ -355,6 +384,16 @@ impl Archiver {
                 let problem = finding.as_ref().err().map(ToString::to_string);
                 self.group.failures.set_for(Job::ArchiveCheck, Check::Audit as u64, problem);
                 progress.take_audit(audit, finding);
+            }
+            Some(Ok(Outcome::Packed(packer, result))) => {
+                progress.packer = packer;
+                progress.next_packing = match result {
+                    Ok(true) => None,
+                    Ok(false) => Some(time::now() + PACK_PERIOD),
+                    Err(_) => Some(time::now() + 3 * REST),
+                };
+                let problem = result.err().map(|error| format!("log objects are not packed: {error}"));
+                self.group.failures.set_for(Job::ArchivePrune, PACKING, problem);
             }
             Some(Ok(Outcome::Pruned(result))) => {
                 let pause = if result.is_ok() { self.survey_period() } else { REST };
@@ -397,7 +436,8 @@ impl Archiver {
             }
         }
         let able_until = (is_ready && !progress.is_resting()).then(|| time::now() + PROGRESS_TIMEOUT);
-        self.reporter.set_archive(status, able_until);
+        let complete_ms = if progress.is_restorable() { progress.complete_ms } else { 0 };
+        self.reporter.set_archive(status, complete_ms, able_until);
     }
 }
 

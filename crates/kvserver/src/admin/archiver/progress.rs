@@ -10,6 +10,8 @@ use super::position::{Position, Shown};
 use super::survey::Survey;
 use super::{CANNOT_CONTINUE, UPLOAD_PERIOD};
 use crate::archive::format::{Name, Timeline};
+use crate::archive::idle::MARKER_PERIOD_MS;
+use crate::archive::packer::Packer;
 use crate::full_status::{ArchiveStatus, FullStatus};
 
 /// So many damaged objects are remembered. The oldest one is forgotten first.
@@ -25,6 +27,10 @@ pub(super) struct Progress {
     /// When the newest timeline of its group has begun, as far as listings have shown.
     pub(super) newest_began_ms: u64,
     pub(super) shown: Shown,
+    /// The archive has all writes up to this time. In an idle shard, `position` is earlier.
+    pub(super) complete_ms: u64,
+    /// The shard is idle once this node has uploaded a marker with this time.
+    pub(super) idle_from_ms: u64,
     /// Whether a copy of this node writes into the timeline of `position`.
     pub(super) must_branch: bool,
     /// Whether this node is a copy of one that writes the archive. That lasts until it stops.
@@ -47,6 +53,9 @@ pub(super) struct Progress {
     /// When retention is applied next while uploads fail. `None` is now.
     pub(super) next_pruning: Option<Instant>,
     pub(super) base_problem: Option<String>,
+    pub(super) packer: Packer,
+    /// When its next step is due. `None` is now.
+    pub(super) next_packing: Option<Instant>,
 }
 
 /// The result of a task.
@@ -54,6 +63,7 @@ pub(super) enum Outcome {
     Surveyed(io::Result<Box<Survey>>),
     Audited(Box<Audit>, io::Result<Finding>),
     Pruned(io::Result<()>),
+    Packed(Packer, io::Result<bool>),
 }
 
 impl Progress {
@@ -68,6 +78,22 @@ impl Progress {
     /// Whether the newest entries of the archive have a base.
     pub(super) fn is_restorable(&self) -> bool {
         self.position.is_some_and(|position| position.name.time_ms == self.status.until_ms.max(1))
+    }
+
+    /// The marker of this node, if the shard is idle.
+    pub(super) fn idle_marker(&self) -> Option<Name> {
+        let own = self.position.filter(|position| position.is_own)?.name;
+        (own.is_marker() && own.time_ms >= self.idle_from_ms).then_some(own)
+    }
+
+    /// Takes over up to when the writer has seen no write. Its status is from after `asked_ms`.
+    pub(super) fn learn_age(&mut self, others: &[FullStatus], asked_ms: u64) {
+        let Some(position) = self.position.filter(|it| !it.is_own && it.name.is_marker()) else { return };
+        let is_current = |it: &&ArchiveStatus| it.is_writer && it.until_ms == position.name.time_ms;
+        if let Some(writer) = others.iter().filter_map(|other| other.archive.as_ref()).find(is_current) {
+            let latest_ms = writer.until_ms + MARKER_PERIOD_MS;
+            self.complete_ms = asked_ms.saturating_sub(writer.age_ms).clamp(writer.until_ms, latest_ms);
+        }
     }
 
     /// Takes over the position and the range of the member that knows the latest ones.
@@ -114,6 +140,7 @@ impl Progress {
             self.audit = None;
         }
         self.position = Some(next);
+        self.complete_ms = next.name.time_ms;
         self.yields_until = None;
         is_same
     }

@@ -14,8 +14,10 @@ use super::position::Position;
 use super::survey::{Chain, Survey};
 use super::{Archiver, PAUSE};
 use crate::archive::branches::{fork, rivals};
-use crate::archive::catalog::{Catalog, Range, Shard, Stored};
+use crate::archive::catalog::{Range, Shard, Stored};
 use crate::archive::format::{Kind, Name, Timeline, is_damage, read_base};
+use crate::archive::idle::MARKER_PERIOD_MS;
+use crate::archive::listing::{self, Scope};
 use crate::archive::objects::check;
 use crate::archive::retention;
 use crate::background::Job;
@@ -34,7 +36,8 @@ const SNAPSHOT_LOGS_PER_BASE: u64 = 4;
 /// How long a base waits for its snapshot.
 const SNAPSHOT_TIMEOUT: Duration = Duration::from_secs(3600);
 
-/// A new timeline may show only after this time that it overlaps another one.
+/// A new timeline may show only after this time that it overlaps another one, or after the next
+/// marker if that one is idle.
 const SETTLE_TIME: Duration = Duration::from_secs(6);
 
 /// What an upkeep begins with.
@@ -45,15 +48,22 @@ pub(super) struct Plan {
     pub(super) is_ordered: bool,
     /// The objects that audits could not read.
     pub(super) damaged: Vec<Name>,
+    /// Whether the status waits for it. It then lists only what the latest moment needs.
+    pub(super) is_urgent: bool,
 }
 
 impl Archiver {
     pub(super) fn keep_up(&self, plan: &Plan) -> io::Result<Box<Survey>> {
         let Name { timeline, last, time_ms: now_ms, .. } = plan.position.name;
-        let shard = offload(|| self.list(timeline))?;
+        let scope = if plan.is_urgent { Scope::LATEST } else { Scope::Whole };
+        let shard = offload(|| self.list(timeline, &scope))?;
+        let is_whole = !shard.objects.iter().any(|it| it.name.is_skipped());
         let objects = shard.objects_of(timeline);
+        let is_in = |name: &Name, it: &Stored| {
+            it.name == *name || it.name.is_span() && name.timeline == timeline && name.overlaps(it.name)
+        };
         let (damaged, removed): (Vec<Name>, Vec<Name>) =
-            plan.damaged.iter().partition(|name| objects.iter().any(|it| it.name == **name));
+            plan.damaged.iter().partition(|name| objects.iter().any(|it| is_in(name, it)));
         let mut survey = Box::new(Survey {
             timeline,
             chain: None,
@@ -71,7 +81,7 @@ impl Archiver {
             return Ok(survey);
         }
         // A bucket that is nearly full may have room for the base only afterwards.
-        let has_pruned = self.prune(&shard, timeline, now_ms);
+        let has_pruned = is_whole && self.prune(&shard, timeline, now_ms);
         let range = shard.ranges.iter().rfind(|range| range.timeline() == timeline && range.last >= last);
         let least = match range.map(|range| (range, *range.bases.last().expect("a range has a base"))) {
             None => Some(first_index_before(&shard, plan.position.name).max(1)),
@@ -103,9 +113,10 @@ impl Archiver {
         if let Some(least) = least.max(ordered) {
             survey.uploaded = Some(self.upload_base(timeline, least)?);
         }
-        let is_young =
-            |it: &[Stored]| now_ms.abs_diff(it[0].name.timeline.began_ms) < SETTLE_TIME.as_millis() as u64;
-        if has_pruned || survey.uploaded.is_some() {
+        let is_young = |it: &[Stored]| {
+            now_ms.abs_diff(it[0].name.timeline.began_ms) < SETTLE_TIME.as_millis() as u64 + MARKER_PERIOD_MS
+        };
+        if has_pruned || !is_whole || survey.uploaded.is_some() {
             survey.next = None;
         } else if shard.timelines().nth(1).is_some() && shard.timelines().any(is_young) {
             survey.next = survey.next.map(|(pause, bytes)| (pause.min(SETTLE_TIME), bytes));
@@ -119,7 +130,7 @@ impl Archiver {
         let now_ms = self.read_point()?.stamp;
         if offload(|| self.descends_from(position))? {
             let timeline = position.name.timeline;
-            self.prune(&offload(|| self.list(timeline))?, timeline, now_ms);
+            self.prune(&offload(|| self.list(timeline, &Scope::Whole))?, timeline, now_ms);
         }
         Ok(())
     }
@@ -144,11 +155,11 @@ impl Archiver {
     }
 
     /// Lists the objects of this shard, and those from the time when it was a cluster of its own.
-    fn list(&self, own: Timeline) -> io::Result<Shard> {
-        let mut shard = self.list_shard(own.cluster, own.shard)?;
+    fn list(&self, own: Timeline, scope: &Scope) -> io::Result<Shard> {
+        let mut shard = self.list_shard(own.cluster, own.shard, scope)?;
         let groups = BTreeSet::from_iter(shard.objects.iter().map(|object| object.name.timeline.group));
         for group in groups.into_iter().filter(|group| *group != own.cluster) {
-            let mut former = self.list_shard(group, FIRST_SHARD)?;
+            let mut former = self.list_shard(group, FIRST_SHARD, scope)?;
             if own.shard != FIRST_SHARD {
                 // They are not moments of the store.
                 former.ranges.clear();
@@ -159,9 +170,8 @@ impl Archiver {
         Ok(shard)
     }
 
-    pub(super) fn list_shard(&self, cluster: u64, shard: ShardId) -> io::Result<Shard> {
-        let objects = self.bucket.list(&Timeline::prefix(cluster, shard))?;
-        let mut catalog = Catalog::new(objects.into_iter().map(|object| (object.name, object.bytes)));
+    pub(super) fn list_shard(&self, cluster: u64, shard: ShardId, scope: &Scope) -> io::Result<Shard> {
+        let mut catalog = listing::list(&self.bucket, &Timeline::prefix(cluster, shard), scope, &mut |_| {})?;
         Ok(catalog.clusters.get_mut(&cluster).and_then(|shards| shards.remove(&shard)).unwrap_or_default())
     }
 
@@ -209,7 +219,7 @@ impl Archiver {
         let result = offload(|| {
             let parts = retention::obsolete(shard, own, oldest_ms, leader_ms.max(own_ms));
             retention::remove(&self.bucket, &parts, || self.is_closing())?;
-            io::Result::Ok(parts.iter().map(|part| part.objects.len()).sum::<usize>())
+            io::Result::Ok(parts.iter().map(retention::Obsolete::count).sum::<usize>())
         });
         match &result {
             Ok(0) => {}

@@ -7,11 +7,13 @@ use clap::Args;
 use kv_store::machine::KvMachine;
 use serde_json::json;
 
-use super::{bucket, cluster_id, mebibytes};
+use super::{Watcher, bucket, cluster_id, mebibytes};
 use crate::archive::branches::{self, end_of};
 use crate::archive::catalog::{Range, Shard};
 use crate::archive::format::Timeline;
 use crate::archive::history::shown;
+use crate::archive::idle::silence_ms;
+use crate::archive::listing::Scope;
 use crate::archive::objects::check;
 use crate::archive::reader::Reader;
 use crate::archive::retention::{self, Obsolete};
@@ -59,7 +61,15 @@ impl Prune {
         // The configuration file of another cluster says nothing about this archive.
         let own = settings.filter(|it| it.archive.as_ref() == Some(url));
         let retention = self.retention.or(own.map(|it| it.archive_retention));
-        let open = || Reader::open(&bucket(url)?, self.cluster_id, KvMachine::without_commands);
+        let open = || {
+            Reader::open(
+                &bucket(url)?,
+                self.cluster_id,
+                &Scope::Whole,
+                KvMachine::without_commands,
+                &mut Watcher::new("").report(),
+            )
+        };
         let now_ms = unix_time().as_millis() as u64;
         let plan = match (&self.timeline, retention) {
             (Some(id), _) => {
@@ -76,7 +86,7 @@ impl Prune {
             let removed = retention::remove(&reader.bucket, &parts, || false);
             removed.map_err(|error| CtlError::Start(format!("not all objects are removed: {error}")))?;
         }
-        let objects: usize = parts.iter().map(|part| part.objects.len()).sum();
+        let objects: usize = parts.iter().map(Obsolete::count).sum();
         let bytes: u64 = parts.iter().flat_map(|part| &part.objects).map(|object| object.bytes).sum();
         let verb = if self.dry_run { "would remove" } else { "removed" };
         let text = match output.is_json() {
@@ -118,11 +128,12 @@ fn of_timeline(
     let shard = &reader.shards[&timeline.shard];
     let objects = shard.objects_of(timeline);
     let id = timeline.id();
-    if let Some(end) = end_of(objects).filter(|end| end.time_ms.abs_diff(now_ms) < WRITER_TIME_MS) {
+    let writer_ms = WRITER_TIME_MS + silence_ms(objects);
+    if let Some(end) = end_of(objects).filter(|end| end.time_ms.abs_diff(now_ms) < writer_ms) {
         return Err(format!(
             "a node has written timeline {id} at {}. Stop that node, and wait {} seconds",
             shown(end.time_ms),
-            WRITER_TIME_MS / 1000
+            writer_ms / 1000
         ));
     }
     let other = newest(shard, Some(timeline));

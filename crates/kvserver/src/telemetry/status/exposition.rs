@@ -135,7 +135,7 @@ impl StatusReporter {
             };
             text.gauge(
                 "kv_archive_age_seconds",
-                "How long ago the newest moment was that the archive of this shard can restore; +Inf if none is known.",
+                "How long ago the archive of this shard last had all writes; +Inf if it can restore no known moment.",
                 age,
             );
             text.gauge("kv_archive_gaps", "Periods in the archive that cannot be restored.", archive.gaps);

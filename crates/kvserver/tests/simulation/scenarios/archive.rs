@@ -258,3 +258,65 @@ fn a_restart_during_an_outage_does_not_reset_the_age() {
         assert!(node.metric("kv_archive_age_seconds") < 5.0);
     });
 }
+
+#[test]
+fn an_idle_shard_writes_two_markers_a_minute_and_its_next_write_at_once() {
+    scenario(3, "", |cluster| {
+        let mut client = cluster.leader(0).connect();
+        set(&mut client, "idle");
+        time::sleep(Duration::from_secs(30));
+        let mut markers = Vec::new();
+        for _ in 0..120 {
+            time::sleep(Duration::from_secs(1));
+            markers.extend(cluster.archive().objects().pop());
+            for member in cluster.members(0) {
+                assert!(member.archive_status().unwrap().age_ms <= MAX_LAG.as_millis() as u64);
+            }
+        }
+        markers.dedup();
+        assert!((4..=5).contains(&markers.len()), "{markers:?}");
+        assert_eq!(value_at(cluster, date_ms()).unwrap(), "idle");
+        assert!(await_moment(cluster, set(&mut client, "busy")) <= MAX_LAG);
+    });
+}
+
+#[test]
+fn an_idle_node_continues_at_once_after_a_graceful_shutdown() {
+    scenario(1, "", |cluster| {
+        let node = cluster.leader(0);
+        time::sleep(Duration::from_secs(75));
+        node.stop();
+        cluster.boot(&node);
+        within(SETTLE_TIME, || node.readiness());
+        assert!(await_moment(cluster, set(&mut node.connect(), "next")) <= 2 * MAX_LAG);
+    });
+}
+
+#[test]
+fn old_log_objects_become_a_pack_with_the_same_moments_although_the_writer_crashes() {
+    scenario(3, "", |cluster| {
+        let mut client = cluster.leader(0).connect();
+        let write = |number: usize| {
+            time::sleep(Duration::from_secs(2));
+            // A flush ends a pack.
+            client.call(if number == 40 { "FLUSHALL" } else { "PING" });
+            set(&mut client, &number.to_string())
+        };
+        let moments = Vec::from_iter((0..43).map(write));
+        let count = |part: &str| cluster.archive().objects().iter().filter(|it| it.contains(part)).count();
+        let assert_moments = || {
+            for (number, moment_ms) in moments.iter().enumerate().step_by(3) {
+                assert_eq!(value_at(cluster, *moment_ms), Ok(number.to_string()));
+            }
+        };
+        time::sleep(Duration::from_secs(1100));
+        within(SETTLE_TIME, || (count("pack") == 1).then_some(()).ok_or("no pack".to_owned()));
+        writer(cluster).crash();
+        assert!(count("/log/") > 40);
+        assert_moments();
+        time::sleep(Duration::from_secs(60));
+        assert!(count("/log/") < 10, "{:?}", cluster.archive().objects());
+        assert_moments();
+        assert_eq!((newest_status(cluster, 0).gaps, trace::count("the archive has lost")), (0, 0));
+    });
+}

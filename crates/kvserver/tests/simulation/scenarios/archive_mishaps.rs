@@ -86,19 +86,25 @@ fn the_moments_around_a_wrong_clock_are_refused_and_the_others_are_exact() {
 
 #[test]
 fn a_copy_of_a_running_node_writes_nothing_also_after_the_original_has_stopped() {
-    scenario(1, "", |cluster| {
-        let original = cluster.leader(0);
-        let moment_ms = set(&mut original.connect(), "production");
-        await_moment(cluster, moment_ms);
-        let copy = original.copy();
-        stage(cluster, &copy);
-        sleep(20);
-        assert!(note(&copy).contains("this node is a copy"), "{}", note(&copy));
-        assert_eq!(original.verdict().unwrap(), "healthy");
-        original.stop();
-        sleep(30);
-        assert_eq!((latest(cluster, None).unwrap(), timelines(cluster).len()), ("production".to_owned(), 1));
-    });
+    for (idle_seconds, seconds) in [(0, 20), (35, 70)] {
+        scenario(1, "", |cluster| {
+            let original = cluster.leader(0);
+            let moment_ms = set(&mut original.connect(), "production");
+            await_moment(cluster, moment_ms);
+            sleep(idle_seconds);
+            let copy = original.copy();
+            stage(cluster, &copy);
+            sleep(seconds);
+            assert!(note(&copy).contains("this node is a copy"), "{}", note(&copy));
+            assert_eq!(original.verdict().unwrap(), "healthy");
+            original.stop();
+            sleep(30);
+            assert_eq!(
+                (latest(cluster, None).unwrap(), timelines(cluster).len()),
+                ("production".to_owned(), 1)
+            );
+        });
+    }
 }
 
 #[test]
@@ -201,18 +207,18 @@ fn a_new_base_follows_a_lost_or_damaged_object_within_a_minute() {
 }
 
 #[test]
-fn an_idle_shard_notices_a_damaged_log_object_within_minutes() {
+fn an_idle_shard_notices_a_damaged_log_object_in_its_turn() {
     scenario(1, "", |cluster| {
         let mut client = cluster.leader(0).connect();
-        for _ in 0..60 {
+        for _ in 0..10 {
             set(&mut client, "value");
             sleep(2);
         }
-        sleep(700);
+        sleep(120);
         let mut logs = cluster.archive().objects().into_iter().filter(|name| name.contains("/log/"));
-        cluster.archive().damage(&logs.nth(30).unwrap());
+        cluster.archive().damage(&logs.nth(5).unwrap());
         assert!(latest(cluster, None).is_err());
-        sleep(130);
+        sleep(3 * 300 + 10);
         assert_eq!(latest(cluster, None).unwrap(), "value");
     });
 }
@@ -313,7 +319,8 @@ fn a_shard_with_another_archive_is_reported_and_fails_the_latest_moment() {
         second.stop();
         cluster.archive().set_private(&second);
         cluster.boot(&second);
-        sleep(70);
+        // The marker of the idle first shard may be 30 seconds old.
+        sleep(100);
         assert!(note(&second).contains("has no object of shard 0"), "{}", note(&second));
         assert!(latest(cluster, None).unwrap_err().contains("the archive of shard 1 ends at"));
         for name in cluster.archive().objects().iter().filter(|name| name.contains("/1/")) {

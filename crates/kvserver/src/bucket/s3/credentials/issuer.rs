@@ -5,7 +5,7 @@ use std::io::{self, Read as _};
 use std::os::fd::OwnedFd;
 use std::os::unix::net::UnixStream;
 use std::process::{Command, Stdio};
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 use fiber_runtime::{offload, time};
 use jiff::Timestamp;
@@ -181,9 +181,9 @@ fn output_of(words: &[String]) -> io::Result<String> {
         .stdout(OwnedFd::from(other))
         .stderr(Stdio::null())
         .spawn()?;
-    let deadline = Instant::now() + PROCESS_TIMEOUT;
+    let deadline = time::now() + PROCESS_TIMEOUT;
     while child.try_wait()?.is_none() {
-        if Instant::now() >= deadline {
+        if time::now() >= deadline {
             child.kill().and_then(|()| child.wait())?;
             return Err(io::ErrorKind::TimedOut.into());
         }

@@ -1,0 +1,21 @@
+//! An *idle* shard replaces its marker only every [`MARKER_PERIOD_MS`]. Its names show that, so a
+//! reader knows how long a timeline with a running writer may stand still.
+
+use super::branches::end_of;
+use super::catalog::Stored;
+use super::format::Kind;
+
+/// A shard is idle once its marker is so much later than all other log objects.
+pub(crate) const IDLE_AFTER_MS: u64 = 20_000;
+
+pub(crate) const MARKER_PERIOD_MS: u64 = 30_000;
+
+/// For how long the writer may withhold the next marker after the last `objects` of a timeline.
+pub(crate) fn silence_ms(objects: &[Stored]) -> u64 {
+    let Some(end) = end_of(objects).filter(|end| end.is_marker()) else { return 0 };
+    let mut others = objects
+        .iter()
+        .map(|it| it.name)
+        .filter(|it| it.kind != Kind::Base && it.last == end.last && *it != end);
+    if others.all(|other| end.time_ms - other.time_ms >= IDLE_AFTER_MS) { MARKER_PERIOD_MS } else { 0 }
+}
