@@ -74,7 +74,8 @@ fn objects(directory: &Path, part: &str) -> Vec<PathBuf> {
 /// Waits until so many shards have archived all writes so far.
 fn await_archive(store: &Store, archive: &str, shards: usize) {
     let moment = jiff::Timestamp::from_millisecond(store.moment() as i64).unwrap();
-    wait_until("the archive has the moment", || {
+    // An idle shard confirms the time only every 30 seconds.
+    moon_testkit::wait::wait_until("the archive has the moment", 2 * TIMEOUT, || {
         let output = store.kvctl(&format!("archive list {archive} --json"));
         let report: Value = serde_json::from_slice(&output.stdout).unwrap();
         let all = report["clusters"].as_array().into_iter().flatten();
