@@ -37,6 +37,8 @@ pub(super) struct Found {
     is_log_empty: bool,
     /// The manifest has no increment, so Redis has never loaded it.
     is_log_unused: bool,
+    /// A node has served since the append-only files were written.
+    is_guarded: bool,
     /// The RDB file was changed after all append-only files.
     pub(super) is_dump_newer: bool,
     /// The server that has written the files.
@@ -56,7 +58,8 @@ pub(super) enum Step {
     Import(Source),
     RefuseTwoTruths(Source),
     RefusePart,
-    /// Redis has run with `appendonly no` after a node had written the append-only files.
+    /// A node has written the append-only files, and the RDB file differs: it may be a restored
+    /// backup, or Redis has run with `appendonly no`.
     RefuseStaleLog,
 }
 
@@ -85,6 +88,7 @@ impl Found {
         }
         found.checksums = checksums.values().copied().collect();
         let listing = files.list().map_err(failed)?;
+        found.is_guarded = listing.is_guarded;
         // The RDB file may be much older than the files that the node has imported.
         if dump.is_some_and(|dump| ledger.dumps.contains(&dump)) {
             found.format = ledger.format.or(found.format);
@@ -109,13 +113,18 @@ impl Found {
     /// The table of the module.
     pub(super) fn next_step(&self, ledger: &Ledger, has_keys: bool) -> Step {
         let is_dump_new = self.dump.is_some_and(|dump| ledger.is_importing || !ledger.dumps.contains(&dump));
-        let is_log_new = self.checksums.iter().any(|checksum| self.is_foreign(*checksum, ledger));
+        // The import refuses such files, and names the remedy.
+        let is_of_lost_node = self.is_guarded && ledger.append_only.is_none();
+        let was_emptied = self.is_log_empty && !ledger.bases.is_empty();
+        let is_log_new = is_of_lost_node
+            || was_emptied
+            || self.checksums.iter().any(|checksum| self.is_foreign(*checksum, ledger));
         let continues_stop =
             ledger.is_stopped && self.extended_base.is_some_and(|it| ledger.bases.contains(&it));
         let source = match (is_log_new, is_dump_new) {
             (false, false) if ledger.is_importing && has_keys => return Step::RefusePart,
             (false, false) => return Step::Serve,
-            (true, true) if self.is_log_unused && self.is_dump_newer => return Step::RefuseStaleLog,
+            (true, true) if self.is_log_unused => return Step::RefuseStaleLog,
             (false, true) if !continues_stop && !self.is_log_empty => Source::Rdb,
             _ => Source::AppendOnly,
         };
@@ -172,11 +181,8 @@ mod tests {
             (&stopped, found(Some(3), &[2, 4]), [Import(AppendOnly); 2]),
             (&stopped, found(Some(3), &[5, 4]), unless_keys(AppendOnly)),
             (&crashed, Found { is_log_empty: true, ..found(Some(3), &[]) }, unless_keys(AppendOnly)),
-            (
-                &crashed,
-                Found { is_log_unused: true, is_dump_newer: true, ..found(Some(3), &[5]) },
-                [RefuseStaleLog; 2],
-            ),
+            (&crashed, Found { is_log_unused: true, ..found(Some(3), &[5]) }, [RefuseStaleLog; 2]),
+            (&stopped, Found { is_log_empty: true, ..found(Some(1), &[]) }, unless_keys(AppendOnly)),
             (&importing, found(Some(1), &[]), [Import(Rdb); 2]),
             (&importing, found(Some(1), &[5, 4]), [Import(AppendOnly); 2]),
             (&importing, found(None, &[]), [Serve, RefusePart]),

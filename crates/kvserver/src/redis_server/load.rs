@@ -104,7 +104,7 @@ impl Start {
                 self.name(if self.plan.is_append_only { Source::AppendOnly } else { Source::Rdb })
             )),
             Step::RefuseStaleLog => Err(format!(
-                "{} is newer than {}, which Redis has never loaded. Move the one with the older keys away",
+                "{} differs from {}, which Redis has never loaded. Move the one that you do not want away",
                 self.name(Source::Rdb),
                 self.name(Source::AppendOnly)
             )),
@@ -305,8 +305,8 @@ fn explain(problem: String) -> String {
                 ""
             };
             format!(
-                "{reason}.{limit} To leave such keys out, move the files away, start again, and run `kvctl -f \
-                 {CONF_NAME} import --skip-others PATH`"
+                "{reason}.{limit} To leave such keys out, move the RDB file and any append-only files away, \
+                 start again, and run `kvctl -f {CONF_NAME} import --skip-others PATH`"
             )
         }
         None if problem.contains("max_memory") || problem.contains("OOM") => format!(

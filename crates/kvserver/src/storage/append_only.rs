@@ -98,6 +98,9 @@ impl AppendOnly {
             _ if is_guarded => {
                 let remedy = match self.aside().exists() {
                     true => format!("rename {aside} to {single}, and remove any {self}"),
+                    false if files.is_empty() => {
+                        format!("remove {}", if has_manifest { &manifest } else { &single })
+                    }
                     false => format!("remove the line with {GUARD} from {manifest}"),
                 };
                 format!(

@@ -115,6 +115,39 @@ fn a_new_node_does_not_take_the_files_of_a_crashed_one_for_complete() {
 }
 
 #[test]
+fn a_new_node_does_not_take_the_rdb_file_of_a_crashed_one_for_complete() {
+    // Without a stop there is no base. After one, the base is equal to the RDB file.
+    for has_stopped in [false, true] {
+        let volume = Volume::new();
+        volume.write("dump.rdb", dump("k", 1));
+        if has_stopped {
+            volume.start(&FLAGS).stop();
+        }
+        let server = volume.start(&FLAGS);
+        assert_eq!(volume.ask("set k0 new"), "OK");
+        drop(server);
+        std::fs::remove_dir_all(volume.path("node-0")).unwrap();
+        volume.assert_refused(&FLAGS, "To take the older keys instead, remove");
+        std::fs::remove_file(volume.path(MANIFEST)).unwrap();
+        let _server = volume.start(&FLAGS);
+        assert_eq!(volume.ask("get k0"), "v");
+    }
+}
+
+#[test]
+fn a_restored_rdb_file_is_not_passed_over_for_its_age() {
+    let volume = Volume::new();
+    volume.write("backup", dump("k", 1));
+    volume.start(&FLAGS).stop();
+    std::fs::rename(volume.path("backup"), volume.path("dump.rdb")).unwrap();
+    std::fs::remove_dir_all(volume.path("node-0")).unwrap();
+    volume.assert_refused(&FLAGS, "which Redis has never loaded");
+    std::fs::remove_dir_all(volume.path("appendonlydir")).unwrap();
+    let _server = volume.start(&FLAGS);
+    assert_eq!(volume.ask("get k0"), "v");
+}
+
+#[test]
 fn kvctl_takes_a_directory_a_manifest_or_a_single_file_but_no_part() {
     let volume = Volume::new();
     let _server = volume.start(&["--appendfilename", "own"]);
