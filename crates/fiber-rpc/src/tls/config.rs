@@ -274,6 +274,7 @@ pub struct ServerTlsBuilder {
     trial: Option<Trial>,
     client_roots: Vec<Source>,
     client_auth: Option<ClientAuth>,
+    is_tls13_only: bool,
     protocols: Option<Vec<Vec<u8>>>,
     reload_interval: Option<Duration>,
 }
@@ -359,6 +360,12 @@ impl ServerTlsBuilder {
         self
     }
 
+    /// Whether clients must use TLS 1.3. Default: TLS 1.2 is accepted, too.
+    pub fn tls13_only(mut self, is_tls13_only: bool) -> ServerTlsBuilder {
+        self.is_tls13_only = is_tls13_only;
+        self
+    }
+
     /// The application protocols that the server offers (ALPN), for [`ServerTls::accept`]. A client
     /// that asks for others only is rejected. With an empty list, the server accepts every client.
     /// Default: the protocol of this crate.
@@ -397,7 +404,8 @@ impl ServerTlsBuilder {
         let protocols = self.protocols.unwrap_or_else(|| vec![PROTOCOL.to_vec()]);
         let recipe = move |reader: &mut Reader| {
             let identity = reader.identity("server certificate", &identity)?;
-            let mut config = server_config(&identity, client_auth, &client_roots, reader)?;
+            let mut config =
+                server_config(&identity, client_auth, &client_roots, self.is_tls13_only, reader)?;
             config.alpn_protocols.clone_from(&protocols);
             Ok((config, assess(&identity, self.trial.as_ref(), reader)?))
         };
@@ -410,10 +418,12 @@ pub(super) fn server_config(
     Identity { chain, key, origin }: &Identity,
     client_auth: ClientAuth,
     client_roots: &[Source],
+    is_tls13_only: bool,
     reader: &mut Reader,
 ) -> Result<ServerConfig, TlsError> {
+    let tls13 = [&rustls::version::TLS13];
     let builder = ServerConfig::builder_with_provider(provider())
-        .with_safe_default_protocol_versions()
+        .with_protocol_versions(if is_tls13_only { &tls13[..] } else { rustls::DEFAULT_VERSIONS })
         .expect("ring supports TLS 1.3 and 1.2");
     let builder = match client_auth {
         ClientAuth::None => builder.with_no_client_auth(),

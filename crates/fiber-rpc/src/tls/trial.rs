@@ -41,7 +41,7 @@ impl Trial {
     fn flaw(&self, identity: &Identity, reader: &mut Reader) -> Result<Option<TlsError>, TlsError> {
         let roots = std::slice::from_ref(&self.roots);
         let client = client_config(root_store("root certificates", roots, reader)?, Some(identity))?;
-        let server = server_config(identity, self.client_auth, roots, reader)?;
+        let server = server_config(identity, self.client_auth, roots, false, reader)?;
         // Signatures with large RSA keys take milliseconds.
         let outcome = fiber_runtime::offload(|| handshake(client, server, self.name.clone()));
         Ok(outcome.err().map(|(role, error)| TlsError::Flawed {

@@ -147,6 +147,8 @@ macro_rules! with_keys { ($make:ident) => { $make! {
         "A directory with further CA certificates for these clients, under the names that openssl rehash gives them. It is listed when the node starts.";
     + resp_tls_clients: ClientAuth = "yes", "yes, optional or no", choice,
         "Whether the clients of resp_tls_port must present a certificate (mutual TLS). Unless it is no, it needs resp_tls_ca or resp_tls_ca_dir.";
+    + resp_tls_v13_only: bool = "off", "on or off", switch,
+        "Whether resp_tls_port rejects clients that use TLS 1.2.";
     + rename_commands: Renames = "", "pairs of a command and its new name, separated by blanks", str::parse,
         "Renames commands for Redis clients and scripts, as rename-command of Redis. An empty name in quotes disables a command. It does not apply to kvctl and the Rust client. Equal on all nodes.";
     + hello_server: String = "moon", "text", text,

@@ -83,8 +83,11 @@ impl Settings {
         else {
             return Ok(None);
         };
-        let builder =
-            ServerTls::builder().identity_files(cert, key).protocols(&[]).client_auth(self.resp_tls_clients);
+        let builder = ServerTls::builder()
+            .identity_files(cert, key)
+            .protocols(&[])
+            .client_auth(self.resp_tls_clients)
+            .tls13_only(self.resp_tls_v13_only);
         let roots = self.resp_tls_ca_dir.iter().flat_map(|it| ca_files(it)).chain(self.resp_tls_ca.clone());
         roots.fold(builder, ServerTlsBuilder::client_root_file).build().map(Some)
     }

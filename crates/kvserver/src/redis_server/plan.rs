@@ -51,7 +51,7 @@ pub(super) const HEADER: &str = "# Written by redis-server at each start. Change
 pub(super) const CONF_NAME: &str = "kvserver.conf";
 
 /// The keys that other nodes of the cluster must not share. They end the conf file.
-const OWN_KEYS: [&str; 14] = [
+const OWN_KEYS: [&str; 15] = [
     "data",
     "log_file",
     "rdb_file",
@@ -64,6 +64,7 @@ const OWN_KEYS: [&str; 14] = [
     "resp_tls_clients",
     "resp_tls_key",
     "resp_tls_port",
+    "resp_tls_v13_only",
     "unix_socket",
     "unix_socket_mode",
 ];
@@ -409,7 +410,8 @@ impl Plan {
         } else if name == "rename-command" {
             return self.rename(values);
         }
-        let has_several = matches!(name, "save" | "bind" | "shutdown-on-sigint" | "shutdown-on-sigterm");
+        let has_several =
+            matches!(name, "save" | "bind" | "tls-protocols" | "shutdown-on-sigint" | "shutdown-on-sigterm");
         if values.is_empty() || (values.len() > 1 && !has_several) {
             return Err("takes one value; put quotes around a value with blanks".to_owned());
         }

@@ -51,6 +51,10 @@ impl Tls {
             ("resp_tls_clients", clients),
         ];
         keys.extend(roots);
+        let versions = value("protocols").map(|names| names.to_ascii_lowercase()).unwrap_or_default();
+        if versions.contains("tlsv1.3") && !versions.contains("tlsv1.2") {
+            keys.push(("resp_tls_v13_only", "on".to_owned()));
+        }
         Ok(keys)
     }
 }

@@ -52,6 +52,37 @@ fn the_tls_port_demands_a_certificate_and_is_beside_the_plain_port_or_in_its_pla
 }
 
 #[test]
+fn tls_protocols_can_exclude_version_1_2() {
+    let files = crate::certificates::Files::new();
+    files.issue(|_| ());
+    let folder = files.folder.path().display();
+    let volume = Volume::new();
+    let port = volume.with_other_ports().ports.resp;
+    // The client trusts nobody, so a handshake that gets as far as the certificate fails there.
+    let accepts = |version: &'static rustls::SupportedProtocolVersion| {
+        let provider = std::sync::Arc::new(rustls::crypto::ring::default_provider());
+        let config = rustls::ClientConfig::builder_with_provider(provider)
+            .with_protocol_versions(&[version])
+            .unwrap()
+            .with_root_certificates(rustls::RootCertStore::empty())
+            .with_no_client_auth();
+        let mut client =
+            rustls::ClientConnection::new(config.into(), "localhost".try_into().unwrap()).unwrap();
+        let mut stream = std::net::TcpStream::connect(("127.0.0.1", port)).unwrap();
+        client.complete_io(&mut stream).unwrap_err().to_string().contains("invalid peer certificate")
+    };
+    for (names, expected) in [("TLSv1.2 TLSv1.3", [true, true]), ("TLSv1.3", [false, true])] {
+        let identity = format!("tls-cert-file {folder}/cert\ntls-key-file {folder}/key");
+        volume.write(
+            "redis.conf",
+            format!("tls-port {port}\n{identity}\ntls-auth-clients no\ntls-protocols '{names}'\n"),
+        );
+        let _server = volume.start(&["redis.conf"]);
+        assert_eq!([accepts(&rustls::version::TLS12), accepts(&rustls::version::TLS13)], expected, "{names}");
+    }
+}
+
+#[test]
 fn only_the_use_of_a_database_from_16_on_fails() {
     let volume = Volume::new();
     let flags = ["--databases", "1025"];
