@@ -133,7 +133,7 @@ pub(crate) fn replay(files: Files, rules: Rules, out: &File) -> Result<Vec<Strin
     warnings.extend(replay.has_slots().then(|| ONE_SHARD.to_owned()));
     let written = replay.write(BufWriter::with_capacity(BUFFER_BYTES, out));
     written.map_err(|error| format!("cannot write the keys to a temporary file: {error}"))?;
-    crate::runtime::release_memory();
+    kv_alloc::release();
     Ok(warnings)
 }
 
