@@ -25,6 +25,9 @@ use crate::bucket::Bucket;
 /// The memory of a name in a page.
 const NAME_BYTES: usize = 256;
 
+/// After a larger set-back of the clock, the writer uploads a base whose time is out of order.
+const SET_BACK_MS: u64 = 86_400_000;
+
 /// Which log objects are listed. All timelines and bases are, and a short log is listed whole.
 #[derive(Clone, Debug)]
 pub(crate) enum Scope {
@@ -50,8 +53,9 @@ impl Scope {
             }
             // One more base on each side shows whether the clock was set back near the time.
             let next = bases.partition_point(|base| base.time_ms <= time_ms);
-            next.checked_sub(2).map_or(0, |it| bases[it].last)
-                ..=bases.get(next + 1).map_or(Index::MAX, |it| it.last)
+            // A clock that was ahead may have dated several bases before it has shown the time.
+            let end = bases.iter().skip(next + 1).find(|base| base.time_ms - time_ms > SET_BACK_MS);
+            next.checked_sub(2).map_or(0, |it| bases[it].last)..=end.map_or(Index::MAX, |it| it.last)
         };
         let of_revision = |&revision: &Index| {
             bases.iter().rfind(|base| base.last <= revision).map_or(0, |base| base.last)..=revision

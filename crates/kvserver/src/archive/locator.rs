@@ -238,10 +238,10 @@ impl<'a> Locator<'a> {
 
     /// Replaces the spans and packs around a time by their objects, unless their end is lost.
     fn opened(&self, logs: &[Stored], time_ms: u64) -> io::Result<Vec<Stored>> {
-        let mut all = Vec::new();
+        let mut all: Vec<Stored> = Vec::new();
         for (at, object) in logs.iter().enumerate() {
             let name = object.name;
-            let before = logs[..at].iter().rfind(|it| it.name.last <= name.after());
+            let before = logs[..at].iter().rfind(|it| it.name.last <= name.after() && !it.name.is_skipped());
             let next = logs[at + 1..].iter().find(|it| it.name.after() >= name.last).unwrap_or(object);
             let times = before.map_or(0, |it| it.name.time_ms)..=name.time_ms.max(next.name.time_ms);
             let inside: Vec<Stored> =
@@ -257,6 +257,10 @@ impl<'a> Locator<'a> {
                         .collect()
                 };
             if inside.iter().any(|it| it.name.last >= name.last) {
+                // A skipped span has the time of the next object, or it would look like a set-back.
+                if let Some(skipped) = all.last_mut().filter(|it| it.name.is_skipped()) {
+                    skipped.name.time_ms = inside[0].name.time_ms;
+                }
                 all.extend(inside)
             } else {
                 all.push(*object)

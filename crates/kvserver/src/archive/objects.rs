@@ -124,6 +124,10 @@ pub(super) fn remove_all(
 pub(crate) fn check(bucket: &Bucket, object @ Stored { name, bytes }: &Stored) -> io::Result<()> {
     match name.kind {
         Kind::Base => read_base(name, *bytes, bucket.get(&name.to_string())?, |_| Ok(())).map(drop),
+        // A former writer may have packed it since it was listed.
+        Kind::Log { after, .. } if !name.is_marker() => {
+            or_packed(bucket, name.timeline, after, fetch(bucket, object))?.verified().map(drop)
+        }
         _ => fetch(bucket, object)?.verified().map(drop),
     }
 }

@@ -32,6 +32,13 @@ impl Archive {
         while self.step(&mut packer, PACK_BYTES).unwrap() {}
     }
 
+    /// The revision of a time, by a listing of only what that time needs.
+    fn listed_at(&self, time_ms: u64) -> Result<Index, String> {
+        let reader = self.reader_of(&Scope::Moment { time_ms: Some(time_ms), revisions: BTreeMap::new() });
+        let point = reader.locator(0, &[])?.at_time(time_ms)?;
+        Ok(point.revision)
+    }
+
     fn names(&self, part: &str) -> Vec<String> {
         self.bucket.list("").unwrap().into_iter().map(|it| it.name).filter(|it| it.contains(part)).collect()
     }
@@ -99,7 +106,7 @@ fn a_listing_skips_the_log_that_its_moment_does_not_need() {
         listing::list(&archive.bucket, "", scope, &mut |page| names += page).unwrap();
         names
     });
-    assert_eq!(listed, [56, 136, 315]);
+    assert_eq!(listed, [56, 216, 315]);
     assert_eq!(
         archive.reader_of(&at_time).locator(0, &[]).unwrap().at_time(1_301_000).unwrap().revision,
         150
@@ -116,6 +123,43 @@ fn a_listing_skips_the_log_that_its_moment_does_not_need() {
     let part = retention::Obsolete { kept, objects: old[0].objects.clone() };
     retention::remove(&archive.bucket, &[part], || false).unwrap();
     assert_eq!(archive.names("/log/")[0], kept.name.to_string());
+}
+
+#[test]
+fn a_listing_does_not_skip_the_set_back_of_a_clock_that_has_dated_two_bases() {
+    let back = vec![(1200, "back@1200".to_owned())];
+    let mut archive =
+        Archive::of(&[writes(1002, 30), writes(5000, 60), back, writes(1202, 60), writes(6000, 60)].concat());
+    archive.bucket.page_objects = 20;
+    for (last, seconds) in [(35, 5008), (40, 5018), (210, 6116)] {
+        archive.bucket.put(&base(1, last, seconds * 1000).to_string(), b"").unwrap();
+    }
+    assert!(archive.listed_at(1_251_000).unwrap_err().contains("was set back"));
+}
+
+#[test]
+fn a_time_in_the_pack_after_a_skipped_log_does_not_need_that_log() {
+    let mut archive = Archive::steady(300);
+    let mut packer = Packer::default();
+    while archive.step(&mut packer, 10 * PACK_BYTES).unwrap() {}
+    let packs = archive.names("pack");
+    let after = Name::parse(&packs[2]).unwrap().after();
+    for last in [after + 20, after + 22] {
+        archive.bucket.put(&base(1, last, (1000 + 2 * last) * 1000).to_string(), b"").unwrap();
+    }
+    archive.bucket.delete(&packs[1]).unwrap();
+    archive.bucket.page_objects = 5;
+    assert_eq!(archive.listed_at((1001 + 2 * (after + 30)) * 1000), Ok(after + 30));
+}
+
+#[test]
+fn an_object_that_was_packed_passes_its_check_until_the_pack_is_lost() {
+    let archive = Archive::steady(20);
+    let object = Stored { name: log(1, 2, 3, 1_006_000), bytes: 0 };
+    archive.pack();
+    objects::check(&archive.bucket, &object).unwrap();
+    archive.bucket.delete(&archive.names("pack")[0]).unwrap();
+    assert!(objects::check(&archive.bucket, &object).is_err());
 }
 
 #[test]
