@@ -66,6 +66,8 @@ pub enum Part {
     ApplyEvents,
     /// Objects of the archive that are being written or read, and their names.
     Archive,
+    /// The [usage](crate::keyspace::usage) of keys, for eviction.
+    Usage,
     /// The end of the log.
     Log,
     /// The changes that are kept for watches, and the events for other shards.
@@ -76,7 +78,7 @@ pub enum Part {
 #[rustfmt::skip]
 const NAMES: [&str; Part::History as usize + 1] = [
     "requests", "transactions", "replies", "scripts", "backlogs", "subscribers", "monitors", "tracking",
-    "drafts", "replaced", "sketches", "notices", "archive", "log", "history",
+    "drafts", "replaced", "sketches", "notices", "archive", "usage", "log", "history",
 ];
 
 /// See the module's documentation. All atomics here are relaxed: no other data depends on them.

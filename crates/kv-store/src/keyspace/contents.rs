@@ -19,8 +19,8 @@
 pub use super::item::{Datum, Item};
 
 use std::ops::Bound;
-use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
+use std::sync::{Arc, OnceLock};
 
 use kv_protocol::command::DatabaseCounts;
 use kv_protocol::command::program::DATABASES;
@@ -35,6 +35,7 @@ use super::removals::Removals;
 use super::reserved::{RESERVED, RESERVED_DATABASE};
 use super::sessions::SessionRecord;
 use super::summary::Summary;
+use super::usage::Tick;
 use super::versions::Versions;
 use crate::per_thread::PerThread;
 
@@ -55,6 +56,8 @@ pub(crate) struct Contents {
     pub(crate) arrivals: Arrivals,
     pub(crate) census: Census,
     pub(crate) hashes: Hashes,
+    /// Since when the [usage](super::usage) of keys is counted, by the clock of the log.
+    pub(super) usage_began_ms: OnceLock<u64>,
     /// Tests make the state differ: the next entry is not applied.
     #[cfg(feature = "sim")]
     pub(crate) skips_entry: AtomicBool,
@@ -94,6 +97,7 @@ impl Contents {
             arrivals: Arrivals::default(),
             census: Census::default(),
             hashes: Hashes::default(),
+            usage_began_ms: OnceLock::new(),
             #[cfg(feature = "sim")]
             skips_entry: Default::default(),
             next_deadline: AtomicU64::new(u64::MAX),
@@ -128,6 +132,12 @@ impl Contents {
         vacated.clock.insert(0, at, Some(summary.time));
         vacated.publish(summary);
         vacated
+    }
+
+    /// Converts a time of the log; `None` if the usage of keys is not counted.
+    #[inline]
+    pub(crate) fn tick(&self, time: u64) -> Option<Tick> {
+        self.usage_began_ms.get().map(|began| Tick::between(*began, time))
     }
 
     pub(crate) fn database(&self, database: u8) -> &Database {

@@ -36,6 +36,7 @@ use super::past::Past;
 use super::preserved::Preserved;
 use super::recent::{Moved, Recent};
 use super::table::{PREFETCH_KEYS, Table, TableCursor};
+use super::usage::{Profile, Usage};
 use crate::value::Mover;
 
 /// Other fibers of the worker get their turn after so many keys. Many of those that a removal of
@@ -191,6 +192,49 @@ impl Database {
         entries.visit(Bound::Unbounded, |entry| visit(due::parts(entry).1));
     }
 
+    /// Calls `visit` for the newest keys among so many `records` from the hash `cursor` on, until
+    /// it returns false. The first hash follows the last one. Returns the next cursor.
+    pub fn visit_profiles(
+        &self,
+        cursor: u64,
+        records: usize,
+        mut visit: impl FnMut(&[u8], Profile) -> bool,
+    ) -> u64 {
+        let mut left = records.min(self.newest.len());
+        let next = [cursor, 0].into_iter().find_map(|from| {
+            let mut next = None;
+            self.newest.visit_usages(from, |hash, record, usage| {
+                if left == 0 {
+                    next = Some(hash);
+                    return false;
+                }
+                let goes_on = self.resolve_newest(record.held(), u64::MAX, |revision, held| {
+                    visit(record.key(), Profile { usage, revision, deadline: held.deadline })
+                });
+                left = if goes_on == Some(false) { 0 } else { left - 1 };
+                true
+            });
+            next
+        });
+        next.unwrap_or(0)
+    }
+
+    /// Returns the profile of a key at a revision, with its present usage.
+    pub(super) fn profile(&self, key: HashedKey<'_>, at: u64) -> Option<Profile> {
+        let read = |revision, held: HeldValue<'_>| (revision, held.deadline);
+        let (usage, newest) = self.newest.read_usage(key.hash, key.bytes, |newest, usage| {
+            (usage, (newest.revision <= at).then(|| self.resolve_newest(newest, at, read)))
+        })?;
+        let (revision, deadline) = newest.unwrap_or_else(|| self.resolve_replaced(key.bytes, at, read))?;
+        Some(Profile { usage, revision, deadline })
+    }
+
+    /// Changes the usage of a key, if it has a record.
+    #[inline(never)]
+    pub(crate) fn change_usage(&self, key: HashedKey<'_>, change: impl FnOnce(Usage) -> Usage) {
+        self.newest.change_usage(key.hash, key.bytes, change);
+    }
+
     /// The last revision until `at` that has removed all keys: older versions are gone then.
     #[inline]
     fn emptied(&self, at: u64) -> u64 {
@@ -287,7 +331,7 @@ impl Database {
     }
 
     /// Loads the records of keys into the cache, which are about to be read or changed.
-    pub(crate) fn prefetch(&self, mut keys: impl Iterator<Item = impl AsRef<[u8]>>) {
+    pub fn prefetch(&self, mut keys: impl Iterator<Item = impl AsRef<[u8]>>) {
         if !self.newest.exceeds_cache() {
             return;
         }

@@ -10,16 +10,16 @@
 
 use std::sync::Arc;
 
-use bytes::Bytes;
-
 use super::database::Database;
 use super::due::{Due, Entry, entry, parts};
 use super::key::HashedKey;
 use super::keyset::{KeySet, Sorter};
 use crate::tunable::Tunable;
 
-/// Most keys whose entry is before their deadline. A further one displaces one of them.
-const MAX_POSTPONED: Tunable = Tunable::new(1024, &[4, 1, 1024]);
+/// The table of the keys whose entry is before their deadline has so many buckets of [`WAYS`]
+/// slots. In a full bucket, a further key displaces one of them.
+const BUCKETS: Tunable = Tunable::new(1024, &[2, 1, 1024]);
+const WAYS: usize = 4;
 
 /// A longer key is filed again at once.
 const MAX_POSTPONED_KEY_BYTES: usize = 256;
@@ -35,13 +35,14 @@ pub(crate) struct Deadlines {
     without_ttl: KeySet,
     /// The time of the first entry; `u64::MAX` if there is none.
     first: u64,
-    /// The hash of a key chooses its slot. There are no slots until a deadline moves later.
-    postponed: Vec<Option<Postponed>>,
+    /// The hash of a key chooses its bucket. There are none until a deadline moves later.
+    postponed: Vec<[Option<Postponed>; WAYS]>,
 }
 
 /// A key whose entry is before its deadline.
 #[derive(Clone, Debug)]
 struct Postponed {
+    hash: u64,
     key: Box<[u8]>,
     /// The time of its entry.
     filed: u64,
@@ -110,45 +111,81 @@ impl Deadlines {
     /// Notes the later deadline of a key whose deadline was `old`, and leaves its entry.
     fn postpone(&mut self, key: HashedKey<'_>, old: u64, due: Due) {
         if self.postponed.is_empty() {
-            self.postponed = vec![None; MAX_POSTPONED.get()];
+            self.postponed = vec![[const { None }; WAYS]; BUCKETS.get()];
         }
-        let slot = self.slot(key).expect("the table has slots");
-        if let Some(own) = slot.as_mut().filter(|it| *it.key == *key.bytes) {
+        if let Some(Some(own)) = self.slot(key) {
             own.due = due;
             return;
         }
-        let displaced = slot.replace(Postponed { key: key.bytes.into(), filed: old, due });
-        if let Some(Postponed { key, filed, due }) = displaced {
+        let bucket = self.bucket(key).expect("the table has buckets");
+        let way = bucket.iter().position(Option::is_none).unwrap_or((key.hash >> 32) as usize % WAYS);
+        let displaced =
+            bucket[way].replace(Postponed { hash: key.hash, key: key.bytes.into(), filed: old, due });
+        if let Some(Postponed { key, filed, due, .. }) = displaced {
             self.refile(&key, filed, due);
         }
     }
 
     fn take_postponed(&mut self, key: HashedKey<'_>) -> Option<Postponed> {
-        self.slot(key)?.take_if(|it| *it.key == *key.bytes)
+        self.slot(key)?.take()
     }
 
+    /// Returns the slot that has a key.
+    #[inline]
     fn slot(&mut self, key: HashedKey<'_>) -> Option<&mut Option<Postponed>> {
+        let is_own = |it: &Postponed| it.hash == key.hash && *it.key == *key.bytes;
+        self.bucket(key)?.iter_mut().find(|slot| slot.as_ref().is_some_and(is_own))
+    }
+
+    fn bucket(&mut self, key: HashedKey<'_>) -> Option<&mut [Option<Postponed>; WAYS]> {
         let index = (key.hash as usize).checked_rem(self.postponed.len())?;
         Some(&mut self.postponed[index])
     }
 
-    /// No key expires before this. After [`Deadlines::reached`], one does if this is not after the
-    /// time of that call.
+    /// No key expires before this. After [`Deadlines::is_reached`], one does if this is not after
+    /// the time of that call.
     pub(crate) fn first(&self) -> u64 {
         self.first
     }
 
-    /// Returns the first key whose deadline is not after `time`.
-    pub(crate) fn reached(&mut self, time: u64) -> Option<Bytes> {
-        while self.first <= time {
-            let first = self.after(&[])?;
+    /// Whether the deadline of a key is not after `time`. The first entry then has that deadline.
+    pub(crate) fn is_reached(&mut self, time: u64) -> bool {
+        while let Some(first) = self.entries_until(time, 1).pop() {
             let (_, key) = parts(&first);
             match self.take_postponed(key.into()) {
                 Some(Postponed { filed, due, .. }) => self.refile(key, filed, due),
-                None => return Some(Bytes::copy_from_slice(key)),
+                None => return true,
             }
         }
-        None
+        false
+    }
+
+    /// Returns the entries of up to `most` keys that expire next, and not after `time`. There is
+    /// at least one if `time` [is reached](Deadlines::is_reached).
+    pub(crate) fn reached(&mut self, time: u64, most: usize) -> Vec<Entry> {
+        let mut entries = self.entries_until(time, most);
+        if !self.postponed.is_empty() {
+            // The deadline of a postponed key may be before those of the next entries.
+            let postponed = entries.iter().position(|entry| self.slot(parts(entry).1.into()).is_some());
+            entries.truncate(postponed.unwrap_or(most));
+        }
+        entries
+    }
+
+    /// Returns the first entries that are not after `time`, up to `most`.
+    pub(crate) fn entries_until(&self, time: u64, most: usize) -> Vec<Entry> {
+        let mut entries = Vec::with_capacity(most);
+        for keys in [&*self.with_ttl, &self.without_ttl] {
+            let end = entries.len() + most;
+            keys.visit_first(|entry| {
+                let is_due = parts(entry).0 <= time;
+                entries.extend(is_due.then(|| Entry::from_slice(entry)));
+                is_due && entries.len() < end
+            });
+        }
+        entries.sort_unstable();
+        entries.truncate(most);
+        entries
     }
 
     /// Frees the memory of about `keys` keys. After this the rest can only be freed. False at the
@@ -177,21 +214,7 @@ impl Deadlines {
     }
 
     fn find_first(&mut self) {
-        self.first = self.after(&[]).map_or(u64::MAX, |first| parts(&first).0);
-    }
-
-    fn after(&self, entry: &[u8]) -> Option<Entry> {
-        match (self.with_ttl.after(entry), self.without_ttl.after(entry)) {
-            (Some(one), Some(other)) => Some(one.min(other)),
-            (one, None) => one,
-            (None, other) => other,
-        }
-    }
-
-    /// Counts the entries that are not after `time`.
-    #[cfg(test)]
-    pub(crate) fn entries_until(&self, time: u64) -> usize {
-        let entries = std::iter::successors(self.after(&[]), |entry| self.after(entry));
-        entries.take_while(|entry| parts(entry).0 <= time).count()
+        let first = |keys: &KeySet| keys.first(|entry| parts(entry).0).unwrap_or(u64::MAX);
+        self.first = first(&self.with_ttl).min(first(&self.without_ttl));
     }
 }

@@ -10,6 +10,7 @@
 //! of the state. It forgets the oldest *writes* first. So the expiry or eviction of keys that are
 //! older than a `WATCH` never displaces what that `WATCH` needs.
 
+use fiber_runtime::cache::prefetch;
 use fiber_runtime::sync::Spin;
 use xxhash_rust::xxh3::xxh3_128_with_seed;
 
@@ -48,6 +49,12 @@ pub(crate) struct Departed {
 impl Departed {
     pub(crate) fn new() -> Departed {
         Departed { buckets: Spin::default(), unrecorded: Removals::new() }
+    }
+
+    /// Loads the bucket of a key that is about to be removed into the cache.
+    pub(crate) fn prefetch(&self, database: u8, key: &[u8]) {
+        let (bucket, _) = locate(database, key);
+        self.buckets.lock(|buckets| buckets.get(bucket).into_iter().for_each(prefetch));
     }
 
     /// Notes that a key is gone which entry `written` has written.

@@ -12,7 +12,7 @@ pub(crate) struct Due {
 }
 
 /// A time in milliseconds since 1970, and a key.
-pub(super) type Entry = SmallVec<[u8; 128]>;
+pub(crate) type Entry = SmallVec<[u8; 128]>;
 
 pub(super) fn entry(time: u64, key: &[u8]) -> Entry {
     let mut entry = Entry::from_slice(&time.to_be_bytes());
@@ -20,7 +20,7 @@ pub(super) fn entry(time: u64, key: &[u8]) -> Entry {
     entry
 }
 
-pub(super) fn parts(entry: &[u8]) -> (u64, &[u8]) {
+pub(crate) fn parts(entry: &[u8]) -> (u64, &[u8]) {
     let (time, key) = entry.split_first_chunk().expect("a time stands before each key");
     (u64::from_be_bytes(*time), key)
 }

@@ -105,11 +105,14 @@ impl KeySet {
             let was_there = blocks.change(key, |lower, block| {
                 let Ok(position) = find(block, key) else { return false };
                 take(block, &position);
-                small = (usize::from(block[0]) < MIN_KEYS).then(|| (lower.clone(), block[0]));
+                // Expiry empties the first block key by key.
+                let min_keys = if lower.is_empty() { 1 } else { MIN_KEYS };
+                small = (usize::from(block[0]) < min_keys).then(|| (lower.clone(), block[0]));
                 true
             });
             match small {
-                Some((lower, 0)) if !lower.is_empty() => blocks.remove(&lower),
+                Some((lower, 0)) if lower.is_empty() => blocks.remove_first(),
+                Some((lower, 0)) => drop(blocks.remove(&lower)),
                 Some((lower, _)) => join_neighbour(blocks, &lower),
                 None => {}
             }
@@ -117,23 +120,23 @@ impl KeySet {
         })
     }
 
-    /// Returns the smallest key that is greater than `key`.
-    pub(super) fn after(&self, key: &[u8]) -> Option<SmallVec<[u8; 128]>> {
+    /// Calls `read` with the smallest key, under the lock.
+    pub(super) fn first<T>(&self, read: impl FnOnce(&[u8]) -> T) -> Option<T> {
+        self.blocks.lock(|blocks| Some(read(blocks.iter().find_map(|(_, block)| entry(block, 1))?.rest)))
+    }
+
+    /// Calls `visit` for the smallest keys until it returns false, under the lock.
+    pub(super) fn visit_first(&self, mut visit: impl FnMut(&[u8]) -> bool) {
         self.blocks.lock(|blocks| {
-            if blocks.keys() == 0 {
-                return None;
+            for (_, block) in blocks.iter() {
+                let mut keys = Walk::new(block);
+                while keys.advance() {
+                    if !visit(&keys.key) {
+                        return;
+                    }
+                }
             }
-            let block = blocks.of(key);
-            let at = match find(block, key) {
-                Ok(position) => entry(block, position.at).expect("the key was found there").end,
-                Err(position) => position.at,
-            };
-            let next = entry(block, at).or_else(|| entry(blocks.of(&blocks.next_bound(key)?), 1))?;
-            // `key` lies between the next key and the one before, so it has what these share.
-            let mut found = SmallVec::from_slice(&key[..next.shared]);
-            found.insert_from_slice(next.shared, next.rest);
-            Some(found)
-        })
+        });
     }
 
     /// Returns a key at random, each about as likely as the others. It may fail to find one.
@@ -393,6 +396,7 @@ fn take(block: &mut Block, position: &Position) {
     let mut end = removed.end;
     if let Some(next) = entry(block, removed.end).filter(|next| next.shared > removed.shared) {
         // What it shared with the removed key alone is written out.
+        new.reserve_exact(next.end - position.at);
         put(&mut new, removed.shared, [&removed.rest[..next.shared - removed.shared], next.rest]);
         end = next.end;
     }
@@ -557,8 +561,7 @@ mod tests {
             }
             for step in 0..6000 {
                 let key = random_key(&mut random);
-                let next = model.range::<[u8], _>((Bound::Excluded(&*key), Bound::Unbounded)).next();
-                assert_eq!(set.after(&key).as_deref(), next.map(Vec::as_slice), "seed {seed}, step {step}");
+                assert_eq!(set.first(<[u8]>::to_vec).as_ref(), model.first(), "seed {seed}, step {step}");
                 // It grows in the first half and shrinks in the second.
                 if random.below(10) < if step < 3000 { 7 } else { 2 } {
                     assert_eq!(

@@ -93,7 +93,7 @@ mod defragmentation;
 pub mod dump;
 pub(crate) mod pending;
 mod subscriber_counts;
-mod usage;
+pub mod usage;
 pub mod write_batch;
 
 pub use kv_protocol::command::reserved::{self, RESERVED_DATABASE, USERS, is_hidden};
@@ -109,6 +109,5 @@ pub use sessions::{MAX_SESSION_BYTES, MAX_SESSIONS};
 pub use store::Store;
 pub use subscriber_counts::SubscriberCounts;
 pub use summary::Summary;
-pub use usage::Usage;
 pub use view::View;
 pub use write_batch::{Bounds, WriteBatch};

@@ -21,6 +21,7 @@ use bytes::Bytes;
 use fiber_runtime::cache::prefetch;
 
 use super::item::{Datum, Item};
+use super::usage::Usage;
 use crate::value::{Collection, Kind, Mover, Outline, Progress, Value};
 
 /// A page with more records is divided.
@@ -150,6 +151,11 @@ impl<'a> HeldValue<'a> {
         [self.deadline, fields].into_iter().filter(|deadline| *deadline > 0).min().unwrap_or(0)
     }
 
+    /// See [`Item::lasts`].
+    pub(crate) fn lasts(&self, time: u64) -> bool {
+        !(1..=time).contains(&self.due()) || self.datum().item.lasts(time)
+    }
+
     /// Returns a string as bytes that last.
     #[inline(always)]
     pub(crate) fn to_bytes(self) -> Bytes {
@@ -197,11 +203,13 @@ impl Head {
 /// # Invariants
 /// - The ends in `heads` do not descend. The last is the length of `bodies`, at most [`MAX_END`].
 /// - `large` has one element for each record without a body, in the same order.
+/// - `usages` has one element for each record, or none.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Page {
     heads: Vec<Head>,
     bodies: Vec<u8>,
     large: Vec<Large>,
+    usages: Vec<Usage>,
 }
 
 /// A record without a body.
@@ -277,9 +285,26 @@ impl Page {
         })
     }
 
+    /// Returns the records from `sort_key` on, each with its sort key and its usage.
+    pub(crate) fn usages(&self, sort_key: u64) -> impl Iterator<Item = (u64, Record<'_>, Usage)> {
+        self.prefetch_heads();
+        prefetch(&self.bodies[..]);
+        prefetch(&self.large[..]);
+        self.large.iter().for_each(|large| large.key.first().into_iter().for_each(prefetch));
+        let indices = self.first_at(sort_key, 0)..self.heads.len();
+        indices.map(|index| (self.heads[index].sort_key(), self.record(index), self.usage(index)))
+    }
+
+    pub(crate) fn usage(&self, index: usize) -> Usage {
+        self.usages.get(index).copied().unwrap_or(Usage::UNKNOWN)
+    }
+
     #[inline]
     pub(crate) fn prefetch_heads(&self) {
         prefetch(&self.heads[..]);
+        if !self.usages.is_empty() {
+            prefetch(&self.usages[..]);
+        }
     }
 
     /// Prefetches the first record that is not before `sort_key`. Reads the heads.
@@ -357,6 +382,16 @@ impl Page {
     fn insert_head(&mut self, index: usize, sort_key: u64) {
         let head = Head::new(sort_key, self.start(index));
         insert_tightly(&mut self.heads, index, head);
+        if !self.usages.is_empty() {
+            insert_tightly(&mut self.usages, index, Usage::UNKNOWN);
+        }
+    }
+
+    pub(crate) fn set_usage(&mut self, index: usize, usage: Usage) {
+        if self.usages.is_empty() {
+            self.usages = vec![Usage::UNKNOWN; self.heads.len()];
+        }
+        self.usages[index] = usage;
     }
 
     /// Replaces what the record of `key` holds.
@@ -375,6 +410,9 @@ impl Page {
         };
         self.resize_body(index, 0);
         self.heads.remove(index);
+        if !self.usages.is_empty() {
+            self.usages.remove(index);
+        }
         large
     }
 
@@ -454,6 +492,7 @@ impl Page {
                 .collect(),
             bodies: self.bodies[start..].to_vec(),
             large: self.large.split_off(self.large_before(index)),
+            usages: self.usages.split_off(index.min(self.usages.len())),
         };
         self.heads.truncate(index);
         self.bodies.truncate(start);
@@ -473,6 +512,10 @@ impl Page {
         if is_large && !self.heads.is_empty() && !next.heads.is_empty() {
             return false;
         }
+        if !self.usages.is_empty() || !next.usages.is_empty() {
+            let own = (0..self.heads.len()).map(|index| self.usage(index));
+            self.usages = own.chain((0..next.heads.len()).map(|index| next.usage(index))).collect();
+        }
         self.heads.reserve_exact(next.heads.len());
         let offset = self.bodies.len();
         self.heads.extend(next.heads.iter().map(|head| Head::new(head.sort_key(), head.end() + offset)));
@@ -486,6 +529,7 @@ impl Page {
     fn shrink(&mut self) {
         self.heads.shrink_to(self.heads.len() + self.heads.len() / 8);
         self.bodies.shrink_to(self.bodies.len() + self.bodies.len() / 16);
+        self.usages.shrink_to(self.usages.len() + self.usages.len() / 8);
         self.large.shrink_to(self.large.len() + self.large.len() / 8);
     }
 }
@@ -524,6 +568,7 @@ impl Page {
             }
         }
         mover.list(&mut self.heads);
+        mover.list(&mut self.usages);
         mover.list(&mut self.large);
         let hits = mover.moves.hits;
         mover.list(&mut self.bodies);

@@ -9,6 +9,7 @@
 //!
 //! A lookup holds the lock of a shard until it has copied its value. A walk takes a reference to
 //! a page, and reads that without the lock. If the writer changes it meanwhile, it changes a copy.
+//! Readers change only the usage of records, in the same way.
 
 use std::sync::atomic::{AtomicUsize, Ordering};
 
@@ -17,6 +18,7 @@ use fiber_runtime::sync::Spin;
 use kv_protocol::command::random;
 
 use super::page::{Held, Near, Page, PageCursor, Record, insert_tightly};
+use super::usage::Usage;
 use crate::tunable::Tunable;
 use crate::value::{Mover, Shared};
 
@@ -30,7 +32,7 @@ const UNUSED_BITS: u32 = 64 - SHARD_BITS - SORT_KEY_BITS;
 const NEAR_PAGES: usize = 24;
 
 /// Keys that are prefetched together.
-pub(super) const PREFETCH_KEYS: usize = 32;
+pub(crate) const PREFETCH_KEYS: usize = 32;
 
 /// A table with fewer records is likely to be in the cache.
 const MIN_PREFETCH_RECORDS: Tunable = Tunable::new(8192, &[0, 8192]);
@@ -93,6 +95,14 @@ fn locate(shard: &Shard, sort_key: u64) -> (usize, Near) {
     (index, (((sort_key - first) << Near::BITS) / (end - first)) as Near)
 }
 
+/// Returns the index of a key's page, its index in that page, and its record.
+#[inline(always)]
+fn find<'a>(shard: &'a Shard, hash: u64, key: &[u8]) -> Option<(usize, usize, Record<'a>)> {
+    let (index, near) = (!shard.is_empty()).then(|| locate(shard, sort_key(hash)))?;
+    let (position, record) = shard[index].1.find(sort_key(hash), near, key).ok()?;
+    Some((index, position, record))
+}
+
 impl Table {
     pub(super) fn new() -> Table {
         // An array would pass through the stack of a fiber.
@@ -135,6 +145,28 @@ impl Table {
         })?;
         let (_, record) = page.find(sort_key, Near::MAX / 2, key).ok()?;
         Some(read(record.held()))
+    }
+
+    /// As [`Table::read`], with the usage of the record.
+    pub(super) fn read_usage<T>(
+        &self,
+        hash: u64,
+        key: &[u8],
+        read: impl FnOnce(Held<'_>, Usage) -> T,
+    ) -> Option<T> {
+        self.shard(hash).lock(|shard| {
+            let (index, position, record) = find(shard, hash, key)?;
+            Some(read(record.held(), shard[index].1.usage(position)))
+        })
+    }
+
+    /// Changes the usage of a key, if it has a record.
+    pub(super) fn change_usage(&self, hash: u64, key: &[u8], change: impl FnOnce(Usage) -> Usage) {
+        self.shard(hash).lock(|shard| {
+            let Some((index, position, _)) = find(shard, hash, key) else { return };
+            let page = own(&mut shard[index].1);
+            page.set_usage(position, change(page.usage(position)));
+        });
     }
 
     /// Returns a key at random. It skips some records after a random hash, so that a key after a
@@ -239,10 +271,8 @@ impl Table {
 
     /// Removes the record of a key if it has this revision.
     pub(super) fn remove(&self, hash: u64, key: &[u8], revision: u64) -> bool {
-        let sort_key = sort_key(hash);
         let old = self.shard(hash).lock(|shard| {
-            let (index, near) = (!shard.is_empty()).then(|| locate(shard, sort_key))?;
-            let (position, record) = shard[index].1.find(sort_key, near, key).ok()?;
+            let (index, position, record) = find(shard, hash, key)?;
             if record.held().revision != revision {
                 return None;
             }
@@ -253,7 +283,7 @@ impl Table {
             }
             Some(old)
         });
-        self.records.fetch_sub(usize::from(old.is_some()), Ordering::Relaxed);
+        self.records.store(self.len() - usize::from(old.is_some()), Ordering::Relaxed);
         old.is_some()
     }
 
@@ -261,17 +291,34 @@ impl Table {
     /// order, until it returns false. The last bits of the hash are 0. `visit` may suspend the
     /// fiber.
     pub(super) fn visit(&self, from: u64, mut visit: impl FnMut(u64, &[u8], Held<'_>) -> bool) {
+        self.visit_pages(from, |base, from, page| {
+            page.visit(from, |sort_key, key, held| visit(base | sort_key << UNUSED_BITS, key, held))
+        });
+    }
+
+    /// As [`Table::visit`], with the usage of each record.
+    pub(super) fn visit_usages(&self, from: u64, mut visit: impl FnMut(u64, Record<'_>, Usage) -> bool) {
+        self.visit_pages(from, |base, from, page| {
+            page.usages(from)
+                .all(|(sort_key, record, usage)| visit(base | sort_key << UNUSED_BITS, record, usage))
+        });
+    }
+
+    /// Calls `visit` for each page from a hash on, until it returns false. `visit` also gets the
+    /// first hash of the shard, and the first sort key that is wanted.
+    #[inline(always)]
+    fn visit_pages(&self, from: u64, mut visit: impl FnMut(u64, u64, &Page) -> bool) {
         let first = from >> (64 - SHARD_BITS);
         let mut from = sort_key(from);
         for (number, shard) in (first..).zip(&self.shards[first as usize..]) {
             loop {
                 let found = shard.lock(|shard| {
                     let index = (!shard.is_empty()).then(|| page_index(shard, from))?;
+                    shard.get(index + 1).into_iter().for_each(|(_, next)| prefetch::<Page>(next));
                     Some((Shared::clone(&shard[index].1), shard.get(index + 1).map(|(first, _)| *first)))
                 });
                 let Some((page, next)) = found else { break };
-                let hash = |sort_key| number << (64 - SHARD_BITS) | sort_key << UNUSED_BITS;
-                if !page.visit(from, |sort_key, key, held| visit(hash(sort_key), key, held)) {
+                if !visit(number << (64 - SHARD_BITS), from, &page) {
                     return;
                 }
                 match next {

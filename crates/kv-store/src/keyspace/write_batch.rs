@@ -17,6 +17,7 @@ mod memory;
 mod meter;
 mod slots;
 mod source;
+mod usage;
 mod values;
 mod watch;
 
@@ -39,7 +40,7 @@ use super::reserved::is_hidden;
 use super::stamp::{ScriptStamp, Stamping};
 use super::subscriber_counts::SubscriberCounts;
 use super::summary::{Counts, Summary};
-use super::usage::Usage;
+use super::usage::Tick;
 use crate::contain::Container;
 
 pub(crate) use meter::{CHANGE_WORK, ELEMENT_WORK, KEY_WORK};
@@ -69,8 +70,8 @@ pub struct WriteBatch<'a> {
     pub(crate) container: Container,
     bounds: Bounds,
     role: Role<'a>,
-    /// Set if eviction needs it.
-    usage: Option<&'a Usage>,
+    /// See [`WriteBatch::tick`].
+    tick: Option<Tick>,
     /// Changed keys for `SCAN`, from its first use on.
     by_position: RefCell<Option<listing::ByPosition>>,
     meter: meter::Meter,
@@ -182,7 +183,7 @@ impl<'a> WriteBatch<'a> {
             container: Container::default(),
             bounds: Bounds::WIDEST,
             role: Role::Plain,
-            usage: None,
+            tick: None,
             by_position: RefCell::new(None),
             meter: meter::Meter::default(),
             held: held::Held::default(),
@@ -329,20 +330,6 @@ impl<'a> WriteBatch<'a> {
     #[inline]
     pub(crate) fn script_stamp(&self) -> Option<ScriptStamp> {
         self.pending().map_or(&self.stamping, |pending| &pending.stamping).get()
-    }
-
-    /// Lets commands note which keys they use.
-    pub fn set_usage(&mut self, usage: Option<&'a Usage>) {
-        self.usage = usage;
-    }
-
-    pub fn usage(&self) -> Option<&'a Usage> {
-        self.usage
-    }
-
-    /// See [`Usage::of`].
-    pub(crate) fn usage_of(&self, key: &[u8]) -> Option<(u64, u64)> {
-        Some(self.usage?.of(self.database, key, self.now))
     }
 
     /// The counts without the changes that are not applied yet.

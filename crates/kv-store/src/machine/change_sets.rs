@@ -101,7 +101,7 @@ impl KvMachine {
             // 0 stands for a log without a clock.
             let time = time.max(1);
             let sets_back = may_set_back && time < self.time;
-            if time > self.time || (sets_back && (0..DATABASES).all(|it| self.next_expired(it).is_none())) {
+            if time > self.time || (sets_back && (0..DATABASES).all(|it| !self.finds_expired(it))) {
                 self.set_time(index, time);
             }
         }
@@ -146,6 +146,9 @@ impl KvMachine {
         } else {
             many = set.changes(entry.changes.range()).collect();
             many.sort_unstable_by_key(|change| change.order());
+            for removal in many.iter().take(TURN_KEYS).filter(|change| change.is_removal()) {
+                self.contents.departed.prefetch(removal.database(), removal.key());
+            }
             &many
         };
         changes.iter().for_each(|change| self.store_change(storing, *change));

@@ -15,7 +15,8 @@ use super::garbage::Version;
 use super::share::share;
 use crate::keyspace::key::HashedKey;
 use crate::keyspace::page::HeldValue;
-use crate::keyspace::{Item, is_hidden};
+use crate::keyspace::table::PREFETCH_KEYS;
+use crate::keyspace::{Item, due, is_hidden};
 use crate::value::Value;
 
 /// Keys that one entry removes because they have expired. Part of the state machine: equal on every
@@ -27,13 +28,11 @@ const PURGED_PER_ENTRY: usize = 64;
 pub(super) const MAX_PURGED: usize = 1024;
 
 impl KvMachine {
-    /// The first key of a database that has expired and waits to be removed.
+    /// Whether a key of a database has expired and waits to be removed.
     #[inline]
-    pub(super) fn next_expired(&mut self, database: u8) -> Option<Bytes> {
-        if !self.has_expired_keys(database) {
-            return None;
-        }
-        self.databases[usize::from(database)].deadlines.reached(self.time)
+    pub(super) fn finds_expired(&mut self, database: u8) -> bool {
+        self.has_expired_keys(database)
+            && self.databases[usize::from(database)].deadlines.is_reached(self.time)
     }
 
     pub(super) fn set_time(&mut self, index: u64, time: u64) {
@@ -51,22 +50,43 @@ impl KvMachine {
     pub(super) fn remove_expired(&mut self, index: u64) {
         let mut left = EXPIRY_STEP;
         for database in 0..DATABASES {
-            while left > 0
-                && let Some(key) = self.next_expired(database)
-            {
-                let key = HashedKey::from(&key);
-                let item = self.expired(database, key).expect("a deadline has its key");
-                match self.note_expiry(database, key.bytes, &item) {
-                    Some(rest) => self.set_item(index, database, key, rest),
-                    None => drop(self.remove(index, database, key)),
-                }
-                self.ended_keys += u64::from(item.has_expired(self.time));
-                left -= 1;
+            while left > 0 && self.finds_expired(database) {
+                left -= self.remove_first(index, database, left.min(PREFETCH_KEYS));
             }
         }
         if left == 0 {
             // Many such entries may be stored together.
             fiber_runtime::yield_now();
+        }
+    }
+
+    /// Removes the first expired keys of a database, up to `most`. Returns their number.
+    #[inline(never)]
+    fn remove_first(&mut self, index: u64, database: u8, most: usize) -> usize {
+        let entries = self.databases[usize::from(database)].deadlines.reached(self.time, most);
+        let keys = Vec::from_iter(entries.iter().map(|entry| HashedKey::from(due::parts(entry).1)));
+        keys.iter().for_each(|key| self.contents.departed.prefetch(database, key.bytes));
+        self.contents.database(database).prefetch_hashes(keys.iter().map(|key| key.hash));
+        keys.iter().for_each(|key| self.expire(index, database, *key));
+        keys.len()
+    }
+
+    /// Removes a key that has expired, or its expired fields.
+    fn expire(&mut self, index: u64, database: u8, key: HashedKey<'_>) {
+        let found = self.contents.database(database).read(key, u64::MAX, |at, old| (at, old.deadline));
+        let (written, deadline) = found.expect("a deadline has its key");
+        let has_expired = (1..=self.time).contains(&deadline);
+        self.ended_keys += u64::from(has_expired);
+        // Most keys go without a copy of their value.
+        let rest = if has_expired && !self.wants_expiry() {
+            None
+        } else {
+            let item = self.expired(database, key).expect("its deadline is reached");
+            self.note_expiry(database, key.bytes, &item)
+        };
+        match rest {
+            Some(rest) => self.set_item(index, database, key, rest),
+            None => self.put_tombstone(index, database, key, written),
         }
     }
 

@@ -11,6 +11,7 @@ use kv_protocol::command::program::DATABASES;
 use crate::keyspace::contents::Contents;
 use crate::keyspace::database::Retained;
 use crate::keyspace::horizon::Horizon;
+use crate::keyspace::table::PREFETCH_KEYS;
 
 /// Versions removed per published batch beyond four for each one the batch superseded: the queues
 /// shrink faster than they grow, and no batch pays for a long pin all at once.
@@ -71,7 +72,10 @@ impl Garbage {
             let (at, version) = self.held.pop_front().expect("they were counted");
             self.remove_unless_held(contents, horizon, at, version);
         }
-        for _ in in_turns(step) {
+        for count in in_turns(step) {
+            if count % PREFETCH_KEYS == 1 && self.versions.len() >= PREFETCH_KEYS {
+                self.prefetch_tombstones(contents, horizon);
+            }
             let Some((at, version)) = self.versions.pop_front_if(|(at, _)| *at <= horizon.brief) else {
                 break;
             };
@@ -81,6 +85,18 @@ impl Garbage {
         shrink(&mut self.values);
         shrink(&mut self.versions);
         shrink(&mut self.held);
+    }
+
+    /// Loads the records of the next tombstones into the cache. Most are of one database.
+    fn prefetch_tombstones(&self, contents: &Contents, horizon: &Horizon) {
+        let due = self.versions.iter().take(PREFETCH_KEYS).take_while(|(at, _)| *at <= horizon.brief);
+        let tombstones = due.filter_map(|(_, version)| match version {
+            Version::Tombstone(database, key, _) => Some((*database, key)),
+            Version::Session(..) | Version::Time(_) => None,
+        });
+        if let Some((database, _)) = tombstones.clone().next() {
+            contents.database(database).prefetch(tombstones.map(|(_, key)| key));
+        }
     }
 
     fn remove_unless_held(

@@ -84,6 +84,8 @@ pub struct KvMachine {
     allocated: usize,
     /// What the budget counts for [`KvMachine::replaced_bytes`].
     replaced: Charge,
+    /// What the budget counts for the usage of keys.
+    usage: Charge,
     /// See [`StateMachine::replay_bytes`].
     replay_bytes: u64,
     index: u64,
@@ -164,6 +166,7 @@ impl KvMachine {
         let store = Store::new(Arc::clone(&contents), clock);
         KvMachine {
             replaced: store.budget.charge(Part::Replaced),
+            usage: store.budget.charge(Part::Usage),
             store,
             contents,
             sessions: SessionTable::default(),
@@ -205,6 +208,7 @@ impl KvMachine {
         self.complete_census();
         let store = &self.store;
         self.replaced = store.budget.charge(Part::Replaced);
+        self.usage = store.budget.charge(Part::Usage);
         store.receipts.note_gap();
         store.replace(Arc::clone(&self.contents));
         store.changes().restart(self.shard.epoch(self.index));

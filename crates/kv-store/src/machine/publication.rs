@@ -14,6 +14,7 @@ use crate::keyspace::Summary;
 use crate::keyspace::brake::Braked;
 use crate::keyspace::horizon::Horizon;
 use crate::keyspace::reserved::{RESERVED_DATABASE, SOURCE};
+use crate::keyspace::usage::USAGE_BYTES;
 use crate::tunable::Tunable;
 
 /// Replaced values and marks of removed keys with less memory wait for the next entries.
@@ -35,7 +36,7 @@ impl KvMachine {
 
         for database in 0..DATABASES {
             // It makes `has_ended` exact.
-            self.next_expired(database);
+            self.finds_expired(database);
         }
         if self.has_unpurged() {
             self.purge((self.index - self.contents.summary().applied_index) as usize);
@@ -67,6 +68,9 @@ impl KvMachine {
         self.contents.note_sweep(self.sweeps.first());
         self.garbage.collect(&self.contents, &horizon, records);
         self.replaced.set(self.replaced_bytes() as usize);
+        if self.contents.tick(self.time).is_some() {
+            self.usage.set(summary.keys as usize * USAGE_BYTES);
+        }
         if self.store.brake.holds(Braked::Apply) {
             self.store.brake.wait_in_apply(allocated);
         }

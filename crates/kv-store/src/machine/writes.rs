@@ -18,6 +18,7 @@ use crate::keyspace::due::Due;
 use crate::keyspace::item::Datum;
 use crate::keyspace::key::HashedKey;
 use crate::keyspace::page::{Held, HeldValue};
+use crate::keyspace::usage::Usage;
 use crate::keyspace::{Item, USERS, is_hidden};
 
 impl KvMachine {
@@ -56,8 +57,8 @@ impl KvMachine {
                 value.due() != 0 && old_deadline <= self.time
             }
             None => {
-                let old = self.remove(index, database, key);
-                let has_existed = old.is_some_and(|old| old.lasts(self.time));
+                let time = self.time;
+                let has_existed = self.remove(index, database, key, |old| old.lasts(time)) == Some(true);
                 if notes_vanishing && !has_existed {
                     self.contents.departed.note(database, key.bytes, index);
                 }
@@ -100,17 +101,31 @@ impl KvMachine {
 
     /// Removes a key and gives its value, if it was there and had not expired.
     pub(super) fn unset(&mut self, index: u64, database: u8, key: &[u8]) -> Option<Bytes> {
-        self.remove(index, database, key.into())
+        self.remove(index, database, key.into(), |old| old.datum().item)
             .filter(|old| !old.has_expired(self.time))?
             .value
             .into_string()
     }
 
-    /// Removes a key and returns what it held, whether that has expired or not.
+    /// Removes a key, whether it has expired or not. Returns what `read` makes of its value.
     #[inline(never)]
-    pub(super) fn remove(&mut self, index: u64, database: u8, hashed: HashedKey<'_>) -> Option<Item> {
+    pub(super) fn remove<T>(
+        &mut self,
+        index: u64,
+        database: u8,
+        key: HashedKey<'_>,
+        read: impl FnOnce(HeldValue<'_>) -> T,
+    ) -> Option<T> {
+        let (written, old) =
+            self.contents.database(database).read(key, u64::MAX, |at, old| (at, read(old)))?;
+        self.put_tombstone(index, database, key, written);
+        Some(old)
+    }
+
+    /// Removes a key that entry `written` has set.
+    #[inline(never)]
+    pub(super) fn put_tombstone(&mut self, index: u64, database: u8, hashed: HashedKey<'_>, written: u64) {
         let key = hashed.bytes;
-        let (written, old) = self.contents.database(database).get(hashed, u64::MAX)?;
         if database == 0 && !self.shard.is_foreign(key) {
             self.fresh.note_removed(index, key);
         }
@@ -122,7 +137,6 @@ impl KvMachine {
         }
         self.tombstones.push((database, key.into(), index));
         self.revision = index;
-        Some(old.item)
     }
 
     /// Replaces what a key holds by a version that is [`due`](HeldValue::due) then. Takes the old
@@ -140,6 +154,13 @@ impl KvMachine {
         let (old_deadline, old_due) =
             replaced.share.as_ref().map_or((0, Due::default()), |old| (old.deadline, old.due));
         self.databases[usize::from(database)].deadlines.change(hashed, old_due, due);
+        if new.string.is_some()
+            && let Some(now) = self.contents.tick(self.time)
+        {
+            let has_existed = replaced.share.is_some();
+            let change = move |usage: Usage| if has_existed { usage.written(now) } else { Usage::new(now) };
+            self.contents.database(database).change_usage(hashed, change);
+        }
         if let Some(old) = replaced.share {
             self.discount(database, key, &old);
         }

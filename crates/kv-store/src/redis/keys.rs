@@ -363,7 +363,7 @@ fn encoding(batch: &WriteBatch<'_>, words: Words<'_>) -> Result {
 
 /// See [`WriteBatch::usage_of`].
 fn usage(batch: &WriteBatch<'_>, words: Words<'_>) -> Option<(i64, i64)> {
-    batch.usage_of(words.get(2)).map(|(idle, count)| (idle as i64, count as i64))
+    batch.usage_of(words.get(2)).map(|(idle, count)| (idle as i64, count.into()))
 }
 
 /// Answers a question of `OBJECT`, if the key exists.

@@ -100,7 +100,6 @@ fn write_entry(batch: &mut WriteBatch<'_>, entry: Entry<'_>, replaces: bool) -> 
         remove_stage(batch, stage);
     }
     if fate == Fate::Written {
-        batch.usage().into_iter().for_each(|usage| usage.touch(database, key, batch.now()));
         deadline.into_iter().for_each(|_| batch.notify(b'g', "expire", key));
     }
     Ok(fate)

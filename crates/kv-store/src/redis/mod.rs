@@ -170,15 +170,15 @@ impl Spec {
                 contain_with(&batch.container.flag(), || {
                     reply = Some(self.call(batch, words).unwrap_or_else(Reply::from));
                 });
+                if batch.tick().is_some() && !self.has(spec::NO_TOUCH) {
+                    self.touch_keys(batch, words);
+                }
             },
         );
         let Some(reply) = reply else {
             batch.stop(Stop::Panic);
             return Reply::Null;
         };
-        if batch.usage().is_some() && !self.has(spec::NO_TOUCH) {
-            self.touch_keys(batch, words);
-        }
         // Users and settings can be changed as long as the node can write.
         if self.has(spec::DENYOOM)
             && batch.effect_bytes() > effect_bytes
@@ -201,8 +201,7 @@ impl Spec {
     /// Notes for eviction that a request has used its keys.
     #[inline(never)]
     fn touch_keys(&self, batch: &WriteBatch<'_>, words: &[&[u8]]) {
-        let Some(usage) = batch.usage() else { return };
-        self.keys_of(&words).for_each(|(index, _)| usage.touch(batch.database(), words[index], batch.now()));
+        self.keys_of(&words).for_each(|(index, _)| batch.touch(words[index]));
     }
 
     /// Calls the command's function.

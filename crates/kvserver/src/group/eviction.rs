@@ -1,17 +1,21 @@
 //! Eviction: the leader samples keys and logs their removal before a write that needs the room. So
 //! all nodes lose the same keys.
 //!
-//! As in Redis, each eviction draws five keys into a [`Pool`] of the best candidates so far, and
-//! takes the best. The `volatile-` policies draw from the index of the keys with a TTL.
+//! As in Redis, five keys are drawn for each one that is evicted. They are drawn in hundreds, as a
+//! run of neighbours in the table, and each run begins where the last one has ended. The table is
+//! ordered by hashes, so a run is a random sample, and it needs no lookups. If few keys have a TTL,
+//! the `volatile-` policies draw from the index of those.
 
-use std::collections::BTreeSet;
+use std::cmp::Reverse;
+use std::ops::Range;
 
 use bytes::Bytes;
 use kv_protocol::command::effect::Effect;
 use kv_protocol::command::program::DATABASES;
-use kv_protocol::command::random;
+use kv_protocol::command::{DatabaseCounts, random};
 use kv_store::keyspace::WriteBatch;
 use kv_store::keyspace::database::Database;
+use kv_store::keyspace::usage::{Profile, Tick};
 
 use crate::conf::stored::POLICY_NAMES;
 
@@ -28,19 +32,31 @@ pub(super) const POLICIES: [Option<Policy>; POLICY_NAMES.len()] = [
     Some(Policy { needs_ttl: true, order: Order::Deadline }),
 ];
 
-/// Keys that are drawn for each eviction, and the candidates that are kept: Redis' defaults.
+/// Keys that are drawn for each eviction: Redis' default.
 const SAMPLES: usize = 5;
-const POOL_KEYS: usize = 16;
 
-/// If so many draws give no key that may be evicted, the indices are searched.
-const MAX_DRAWS: usize = 64;
+/// Keys that are drawn together. A sample of long keys ends early, at so many bytes.
+const SAMPLE_KEYS: usize = 256;
+const SAMPLE_BYTES: usize = 256 << 10;
 
-/// An entry ends after so many draws, which take some milliseconds, or bytes of effects. Other
-/// writes wait for it.
+/// If so many samples have no key that may be evicted, all keys are searched.
+const MAX_FAILED_SAMPLES: usize = 2;
+
+/// An older sample is dropped, because it lacks the keys that were written since.
+const SAMPLE_MS: u64 = 100;
+
+/// If less than one of so many keys has a TTL, a draw from their index is cheaper than a run.
+const SPARSE_SHARE: u64 = 24;
+
+/// Pending changes are drawn only if there is one for so many stored keys.
+const PENDING_SHARE: usize = 8;
+
+/// An entry ends when it has used so many draws, or has so many bytes of effects. Other writes wait
+/// for it.
 const ENTRY_DRAWS: usize = 1024;
 const ENTRY_BYTES: usize = 256 << 10;
 
-/// Each entry first passes all pending changes. So that this stays a small share of its time, it
+/// An entry may first pass all pending changes. So that this stays a small share of its time, it
 /// may draw once more for so many of them.
 const CHANGES_PER_DRAW: usize = 64;
 
@@ -69,37 +85,76 @@ impl Policy {
         matches!(self.order, Order::Idle | Order::Rare)
     }
 
-    /// Returns a key with its rating, if it may be evicted.
-    fn rate(self, write_batch: &WriteBatch<'_>, database: u8, key: Bytes) -> Option<Candidate> {
-        write_batch.pass_key();
-        if !write_batch.is_evictable(database, &key, self.needs_ttl) {
-            return None;
-        }
-        let (idle, count) =
-            write_batch.usage().map_or((0, 0), |usage| usage.of(database, &key, write_batch.now()));
-        let used = write_batch.now().saturating_sub(idle);
-        let worth = match self.order {
-            Order::Idle => (0, used),
-            Order::Rare => (count, used),
+    /// Returns how many keys of a database it applies to.
+    fn keys(self, counts: &DatabaseCounts) -> usize {
+        (if self.needs_ttl { counts.ending } else { counts.keys }) as usize
+    }
+
+    /// Returns the worth of a key, if the policy applies to it.
+    #[inline]
+    fn worth(self, Profile { usage, revision, deadline }: Profile, now: Tick) -> Option<Worth> {
+        let last_use = u64::from(usage.last().0);
+        let (first, second) = match self.order {
+            Order::Idle => (last_use, revision),
+            Order::Rare => (u64::from(usage.count(now)) << u32::BITS | last_use, revision),
             Order::Random => (0, 0),
-            Order::Deadline => (0, write_batch.get_from(database, &key).map_or(0, |item| item.deadline)),
+            Order::Deadline => (deadline, 0),
         };
-        Some(Candidate { worth, database, key })
+        (deadline != 0 || !self.needs_ttl).then_some(Worth::from(first) << u64::BITS | Worth::from(second))
+    }
+
+    /// Returns the present worth of a key, if it may be evicted.
+    fn rate(self, write_batch: &WriteBatch<'_>, database: u8, key: &[u8]) -> Option<Worth> {
+        write_batch.pass_key();
+        self.worth(write_batch.evictable(database, key)?, write_batch.tick().unwrap_or_default())
     }
 }
 
-/// A key that may be evicted. The one with the least worth goes first.
-#[derive(PartialEq, Eq, PartialOrd, Ord)]
-struct Candidate {
-    worth: (u64, u64),
-    database: u8,
-    key: Bytes,
+/// The key with the least worth goes first.
+type Worth = u128;
+
+/// Keys that were drawn together.
+#[derive(Default)]
+struct Sample {
+    /// The best one comes last.
+    candidates: Vec<Candidate>,
+    names: Vec<u8>,
+    /// Draws that are not used yet. An eviction uses [`SAMPLES`] of them.
+    draws: usize,
+    drawn_at_ms: u64,
 }
 
-/// The best candidates of the samples so far, for one policy.
+struct Candidate {
+    worth: Worth,
+    /// Decides among keys of equal worth.
+    lot: u32,
+    database: u8,
+    /// Where the key is in [`Sample::names`].
+    name: Range<u32>,
+}
+
+impl Sample {
+    /// Adds a key. Returns whether there is room for more.
+    #[inline]
+    fn push(&mut self, worth: Worth, database: u8, key: &[u8]) -> bool {
+        let start = self.names.len() as u32;
+        self.names.extend_from_slice(key);
+        let name = start..self.names.len() as u32;
+        self.candidates.push(Candidate { worth, lot: random::any() as u32, database, name });
+        self.names.len() < SAMPLE_BYTES || self.candidates.len() < SAMPLES
+    }
+
+    fn key(&self, candidate: &Candidate) -> &[u8] {
+        &self.names[candidate.name.start as usize..candidate.name.end as usize]
+    }
+}
+
+/// What one policy keeps between its entries.
 pub(super) struct Pool {
     pub(super) policy: Policy,
-    candidates: BTreeSet<Candidate>,
+    sample: Sample,
+    /// For each database, the hash at which its next run begins.
+    cursors: [u64; DATABASES as usize],
 }
 
 /// What one entry evicts.
@@ -111,11 +166,14 @@ pub(super) struct Evicted {
 
 impl Pool {
     pub(super) fn new(policy: Policy) -> Pool {
-        Pool { policy, candidates: BTreeSet::new() }
+        Pool { policy, sample: Sample::default(), cursors: [random::any(); DATABASES as usize] }
     }
 
     /// Removes keys until there is room for `bytes`, as far as one entry takes them.
     pub(super) fn evict(&mut self, write_batch: &mut WriteBatch<'_>, bytes: u64) -> Evicted {
+        if write_batch.now().abs_diff(self.sample.drawn_at_ms) > SAMPLE_MS {
+            self.sample.draws = 0;
+        }
         let mut population = Population::of(write_batch, self.policy);
         let spare_keys = population.len() / SPARE_SHARE;
         let spare_bytes = (write_batch.bounds().memory_bytes / SPARE_SHARE as u64).min(MAX_SPARE_BYTES);
@@ -130,13 +188,15 @@ impl Pool {
             } else {
                 None
             };
-            let Some(Candidate { database, key, .. }) = next else {
+            let Some(candidate) = next else {
                 return Evicted { keys, is_cut_short: false };
             };
-            let has_expired = write_batch.notifies(b'e') && write_batch.get_from(database, &key).is_none();
-            write_batch.apply(Effect::Remove { database, key: &key });
+            let database = candidate.database;
+            let key = self.sample.key(&candidate);
+            let has_expired = write_batch.notifies(b'e') && write_batch.get_from(database, key).is_none();
+            write_batch.apply(Effect::Remove { database, key });
             if !has_expired {
-                write_batch.within(database, |write_batch| write_batch.notify(b'e', "evicted", &key));
+                write_batch.within(database, |write_batch| write_batch.notify(b'e', "evicted", key));
             }
             keys += 1;
         }
@@ -144,21 +204,88 @@ impl Pool {
     }
 
     fn choose(&mut self, write_batch: &WriteBatch<'_>, population: &mut Population<'_>) -> Option<Candidate> {
-        let samples = if self.policy.order == Order::Random { 1 } else { SAMPLES };
-        let drawn = (0..MAX_DRAWS).filter_map(|_| population.draw(write_batch));
-        self.candidates.extend(drawn.take(samples));
-        let best = self.take_best(write_batch);
-        while self.candidates.len() > POOL_KEYS {
-            self.candidates.pop_last();
+        if let Some(best) = self.take_best(write_batch, population) {
+            return Some(best);
         }
-        best.or_else(|| population.search(write_batch))
+        for _ in 0..MAX_FAILED_SAMPLES {
+            self.draw(write_batch, population);
+            if let Some(best) = self.take_best(write_batch, population) {
+                return Some(best);
+            }
+        }
+        population.search(write_batch);
+        self.draw(write_batch, population);
+        // Reads may have used all of them meanwhile.
+        self.sample.candidates.pop()
     }
 
     /// Skips the candidates that were used, changed or removed since they were drawn.
-    fn take_best(&mut self, write_batch: &WriteBatch<'_>) -> Option<Candidate> {
-        std::iter::from_fn(|| self.candidates.pop_first()).find_map(|Candidate { worth, database, key }| {
-            self.policy.rate(write_batch, database, key).filter(|now| now.worth <= worth)
-        })
+    fn take_best(
+        &mut self,
+        write_batch: &WriteBatch<'_>,
+        population: &mut Population<'_>,
+    ) -> Option<Candidate> {
+        while self.sample.draws > 0 {
+            let best = self.sample.candidates.pop()?;
+            let worth = self.policy.rate(write_batch, best.database, self.sample.key(&best));
+            let is_valid = worth.is_some_and(|worth| worth <= best.worth);
+            let draws = if is_valid { SAMPLES } else { 1 };
+            self.sample.draws = self.sample.draws.saturating_sub(draws);
+            population.draws_left = population.draws_left.saturating_sub(draws);
+            if is_valid {
+                return Some(best);
+            }
+        }
+        None
+    }
+
+    /// Replaces the sample. Each key of the population is about as likely to be in it.
+    fn draw(&mut self, write_batch: &WriteBatch<'_>, population: &Population<'_>) {
+        self.sample.candidates.clear();
+        self.sample.names.clear();
+        self.sample.names.shrink_to(SAMPLE_BYTES);
+        let total = population.len().max(SAMPLE_KEYS);
+        let share = |keys: usize| (keys * SAMPLE_KEYS + random::below(total)) / total;
+        for &(number, database, counts) in &population.stored {
+            if self.policy.needs_ttl && counts.ending * SPARSE_SHARE < counts.keys {
+                let keys = (0..share(counts.ending as usize)).filter_map(|_| database.sample(true));
+                let keys = Vec::from_iter(keys);
+                database.prefetch(keys.iter());
+                self.add_named(write_batch, keys.iter().map(|key| (number, key)));
+            } else {
+                self.add_run(write_batch, number, database, share(counts.keys as usize));
+            }
+        }
+        // Neighbours in this list were written together, so they are no random sample.
+        let listed = &population.listed;
+        let count = share(listed.len());
+        let first = random::below(listed.len().max(1));
+        let drawn = (0..count).map(|step| &listed[(first + step * listed.len() / count) % listed.len()]);
+        self.add_named(write_batch, drawn.map(|(number, key)| (*number, key)));
+
+        self.sample.candidates.sort_unstable_by_key(|it| Reverse((it.worth, it.lot)));
+        self.sample.draws = self.sample.candidates.len();
+        self.sample.drawn_at_ms = write_batch.now();
+    }
+
+    /// Adds the next `records` of a database to the sample, as far as the policy applies to them.
+    fn add_run(&mut self, write_batch: &WriteBatch<'_>, number: u8, database: &Database, records: usize) {
+        let now = write_batch.tick().unwrap_or_default();
+        let cursor = &mut self.cursors[usize::from(number)];
+        *cursor = database.visit_profiles(*cursor, records, |key, profile| {
+            self.policy.worth(profile, now).is_none_or(|worth| self.sample.push(worth, number, key))
+        });
+    }
+
+    /// Adds keys with their databases to the sample, as far as they may be evicted.
+    fn add_named<'k>(&mut self, write_batch: &WriteBatch<'_>, keys: impl Iterator<Item = (u8, &'k Bytes)>) {
+        for (number, key) in keys {
+            let Some(worth) = self.policy.rate(write_batch, number, key) else { continue };
+            let has_room = self.sample.push(worth, number, key);
+            if !has_room {
+                return;
+            }
+        }
     }
 }
 
@@ -166,8 +293,8 @@ impl Pool {
 /// server's own, and those of slots that move.
 struct Population<'a> {
     policy: Policy,
-    /// Databases of the store, with their numbers and how many such keys they have.
-    stored: Vec<(u8, &'a Database, usize)>,
+    /// Databases of the store, with their numbers and counts.
+    stored: Vec<(u8, &'a Database, DatabaseCounts)>,
     /// Further keys: at first those that pending entries have set.
     listed: Vec<(u8, Bytes)>,
     /// Until the entry ends.
@@ -177,56 +304,44 @@ struct Population<'a> {
 impl<'a> Population<'a> {
     fn of(write_batch: &WriteBatch<'a>, policy: Policy) -> Population<'a> {
         let draws_left = ENTRY_DRAWS + write_batch.unstored_count() / CHANGES_PER_DRAW;
-        let mut population = Population { policy, stored: Vec::new(), listed: Vec::new(), draws_left };
-        for number in 0..DATABASES {
-            if let Some((database, counts)) = write_batch.stored_database(number) {
-                let keys = if policy.needs_ttl { counts.ending } else { counts.keys };
-                population.stored.extend((keys > 0).then_some((number, database, keys as usize)));
-            }
-            let pending = write_batch.unstored(number);
-            let pending =
-                pending.filter(|it| it.footprint().is_some_and(|it| it.has_ttl || !policy.needs_ttl));
-            population.listed.extend(pending.map(|it| (number, Bytes::copy_from_slice(it.key()))));
+        let stored = (0..DATABASES).filter_map(|number| {
+            let (database, counts) = write_batch.stored_database(number)?;
+            (policy.keys(&counts) > 0).then_some((number, database, counts))
+        });
+        let mut population = Population { policy, stored: stored.collect(), listed: Vec::new(), draws_left };
+        if write_batch.unstored_count() * PENDING_SHARE >= population.len() {
+            population.list_pending(write_batch);
         }
         population
     }
 
     fn len(&self) -> usize {
-        self.listed.len() + self.stored.iter().map(|(_, _, keys)| keys).sum::<usize>()
+        self.listed.len() + self.stored.iter().map(|(_, _, counts)| self.policy.keys(counts)).sum::<usize>()
     }
 
-    /// Draws one key, and returns it if it may be evicted.
-    fn draw(&mut self, write_batch: &WriteBatch<'_>) -> Option<Candidate> {
-        self.draws_left = self.draws_left.saturating_sub(1);
-        let mut index = random::below(self.len().max(1));
-        for &(number, database, keys) in &self.stored {
-            if index < keys {
-                return self.policy.rate(write_batch, number, database.sample(self.policy.needs_ttl)?);
-            }
-            index -= keys;
-        }
-        let (number, key) = self.listed.get(index)?;
-        self.policy.rate(write_batch, *number, key.clone())
-    }
-
-    /// Finds a key that may be evicted, however rare they are. It lists enough of them for one
-    /// entry, so further draws succeed.
-    fn search(&mut self, write_batch: &WriteBatch<'_>) -> Option<Candidate> {
+    fn list_pending(&mut self, write_batch: &WriteBatch<'_>) {
         let needs_ttl = self.policy.needs_ttl;
-        self.listed.retain(|(number, key)| write_batch.is_evictable(*number, key, needs_ttl));
+        for number in 0..DATABASES {
+            let pending = write_batch.unstored(number);
+            let pending = pending.filter(|it| it.footprint().is_some_and(|it| it.has_ttl || !needs_ttl));
+            self.listed.extend(pending.map(|it| (number, Bytes::copy_from_slice(it.key()))));
+        }
+    }
+
+    /// Keeps only keys that may be evicted, however rare they are, and enough for one entry.
+    fn search(&mut self, write_batch: &WriteBatch<'_>) {
+        let policy = self.policy;
+        if self.listed.is_empty() {
+            self.list_pending(write_batch);
+        }
+        self.listed.retain(|(number, key)| policy.rate(write_batch, *number, key).is_some());
         for (number, database, _) in std::mem::take(&mut self.stored) {
-            database.visit_names(needs_ttl, |key| {
-                write_batch.pass_key();
-                let key = Bytes::copy_from_slice(key);
-                if write_batch.is_evictable(number, &key, needs_ttl) {
-                    self.listed.push((number, key));
+            database.visit_names(policy.needs_ttl, |key| {
+                if policy.rate(write_batch, number, key).is_some() {
+                    self.listed.push((number, Bytes::copy_from_slice(key)));
                 }
                 self.listed.len() < ENTRY_DRAWS
             });
         }
-        self.listed
-            .iter()
-            .filter_map(|(number, key)| self.policy.rate(write_batch, *number, key.clone()))
-            .min()
     }
 }

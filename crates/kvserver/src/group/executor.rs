@@ -26,7 +26,7 @@ use kv_protocol::command::since::{EFFECTS_SINCE, KEPT_REPLIES_SINCE, TYPES_SINCE
 use kv_protocol::command::stop::Stop;
 use kv_protocol::command::{Error, Origin, Program, Refusal};
 use kv_store::budget::{Budget, Charge, Part};
-use kv_store::keyspace::{Bounds, ChangeSet, Pending, Store, SubscriberCounts, Usage, WriteBatch};
+use kv_store::keyspace::{Bounds, ChangeSet, Pending, Store, SubscriberCounts, WriteBatch};
 use kv_store::machine::KvMachine;
 use kv_store::pace::{self, Work};
 use kv_store::redis;
@@ -178,9 +178,6 @@ impl Executor<'_> {
             let events = if version >= TYPES_SINCE { group.setting(EVENTS_SETTING) } else { None };
             subscriber_counts.events = Events(events.unwrap_or(0) as u16);
             self.room.begin(group, version);
-            if self.room.policy().is_some_and(Policy::needs_usage) {
-                group.memory.usage.get_or_init(|| Usage::new(now));
-            }
             let bounds = Bounds { memory_bytes: self.room.limit, ..group.config.bounds };
             let full_disk = group.host.full_disk();
             let entry_bytes = group.replica().config().max_command_bytes;
@@ -198,7 +195,10 @@ impl Executor<'_> {
                     *time,
                 );
                 let mut write_batch = write_batch.with_subscriber_counts(subscriber_counts);
-                write_batch.set_usage(group.memory.usage.get());
+                if self.room.policy().is_some_and(Policy::needs_usage) {
+                    write_batch.begin_usage();
+                }
+                write_batch.note_usage();
                 write_batch.set_budget(&group.store.budget);
                 write_batch.obey(|| group.permits.present());
                 if !needs_lua {

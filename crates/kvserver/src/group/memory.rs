@@ -1,7 +1,6 @@
 //! The limit on memory. The executor refuses what would pass it. Members never decide this when
 //! they apply an entry, so their states stay equal whatever their conf files say.
 
-use std::sync::OnceLock;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::{Duration, Instant};
 
@@ -9,7 +8,7 @@ use fiber_runtime::sync::Spin;
 use fiber_runtime::time;
 use kv_protocol::command::DatabaseCounts;
 use kv_protocol::command::since::TYPES_SINCE;
-use kv_store::keyspace::{Store, Usage};
+use kv_store::keyspace::Store;
 
 use super::defragmenter::Defragmenter;
 use super::eviction::{POLICIES, Policy};
@@ -29,8 +28,6 @@ pub(crate) struct MemoryLimit {
     refused_at: Spin<Option<Instant>>,
     evicted_keys: AtomicU64,
     pub(crate) defragmenter: Defragmenter,
-    /// Made when a policy of eviction first needs it.
-    pub(super) usage: OnceLock<Usage>,
 }
 
 impl MemoryLimit {
@@ -43,7 +40,6 @@ impl MemoryLimit {
             refused_at: Spin::default(),
             defragmenter: Defragmenter::default(),
             evicted_keys: AtomicU64::new(0),
-            usage: OnceLock::new(),
         }
     }
 

@@ -7,10 +7,11 @@ use fiber_runtime::cache::prefetch;
 use kv_protocol::command::random;
 
 use super::{Block, Lower, MAX_BYTES};
+use crate::value::record::ordinal_of;
 use crate::value::{Mover, allocation_bytes};
 
 /// What a block takes in the tree, whose nodes are about half full, and in the list of bounds.
-const POSITION_BYTES: usize = 2 * size_of::<(Lower, Block, usize)>() + size_of::<Lower>();
+const POSITION_BYTES: usize = 2 * size_of::<(Ordered, Block, usize)>() + size_of::<Lower>();
 
 /// Defragmentation builds the tree of up to this number of blocks anew, in about a millisecond. The
 /// nodes of a larger tree stay where they are.
@@ -19,11 +20,22 @@ const MAX_REBUILT_BLOCKS: usize = 16 << 10;
 #[derive(Default)]
 pub(super) struct Blocks {
     /// Each block with the position of its bound in `bounds`.
-    by_bound: BTreeMap<Lower, (Block, usize)>,
+    by_bound: BTreeMap<Ordered, (Block, usize)>,
     /// In no order. A tree cannot choose one of its elements at random.
     bounds: Vec<Lower>,
     keys: usize,
     memory_bytes: usize,
+}
+
+/// A key or a bound after its first 16 bytes as numbers, which are filled with zeros. These decide
+/// most comparisons without a call of `memcmp`.
+#[derive(PartialEq, Eq, PartialOrd, Ord)]
+struct Ordered(u64, u64, Lower);
+
+impl Ordered {
+    fn new(key: &[u8]) -> Ordered {
+        Ordered(ordinal_of(key), ordinal_of(key.get(8..).unwrap_or_default()), Lower::from_slice(key))
+    }
 }
 
 impl Blocks {
@@ -42,18 +54,18 @@ impl Blocks {
     /// Returns the block that has a key or would have it.
     pub(super) fn of(&self, key: &[u8]) -> &Block {
         let (_, (block, _)) =
-            self.by_bound.range::<[u8], _>(up_to(key)).next_back().expect("every key has a block");
+            self.by_bound.range(..=Ordered::new(key)).next_back().expect("every key has a block");
         block
     }
 
     /// Calls `change` with that block and its lower bound.
     pub(super) fn change<T>(&mut self, key: &[u8], change: impl FnOnce(&Lower, &mut Block) -> T) -> T {
         let (lower, (block, _)) =
-            self.by_bound.range_mut::<[u8], _>(up_to(key)).next_back().expect("every key has a block");
+            self.by_bound.range_mut(..=Ordered::new(key)).next_back().expect("every key has a block");
         prefetch(&block[..block.len().min(MAX_BYTES)]);
         let capacity = block.capacity();
         self.keys -= usize::from(block[0]);
-        let result = change(lower, block);
+        let result = change(&lower.2, block);
         self.keys += usize::from(block[0]);
         if block.capacity() != capacity {
             self.memory_bytes =
@@ -64,15 +76,15 @@ impl Blocks {
 
     /// The first lower bound after a key.
     pub(super) fn next_bound(&self, key: &[u8]) -> Option<Lower> {
-        let (lower, _) = self.by_bound.range::<[u8], _>((Bound::Excluded(key), Bound::Unbounded)).next()?;
-        Some(lower.clone())
+        let (lower, _) =
+            self.by_bound.range((Bound::Excluded(Ordered::new(key)), Bound::Unbounded)).next()?;
+        Some(lower.2.clone())
     }
 
     /// The last lower bound before a key.
     pub(super) fn previous_bound(&self, key: &[u8]) -> Option<Lower> {
-        let (lower, _) =
-            self.by_bound.range::<[u8], _>((Bound::Unbounded, Bound::Excluded(key))).next_back()?;
-        Some(lower.clone())
+        let (lower, _) = self.by_bound.range(..Ordered::new(key)).next_back()?;
+        Some(lower.2.clone())
     }
 
     pub(super) fn random(&self) -> &Block {
@@ -83,28 +95,37 @@ impl Blocks {
     pub(super) fn insert(&mut self, lower: Lower, block: Block) {
         self.keys += usize::from(block[0]);
         self.memory_bytes += memory_bytes(&lower, &block);
-        let other = self.by_bound.insert(Lower::from_slice(&lower), (block, self.bounds.len()));
+        let other = self.by_bound.insert(Ordered::new(&lower), (block, self.bounds.len()));
         assert!(other.is_none(), "two of {} blocks have one lower bound", self.bounds.len());
         self.bounds.push(Lower::from_slice(&lower));
     }
 
-    pub(super) fn remove(&mut self, lower: &[u8]) {
-        let (block, position) = self.by_bound.remove(lower).expect("a bound has its block");
+    pub(super) fn remove(&mut self, lower: &[u8]) -> Block {
+        let (block, position) = self.by_bound.remove(&Ordered::new(lower)).expect("a bound has its block");
         let lower = self.bounds.swap_remove(position);
         self.keys -= usize::from(block[0]);
         self.memory_bytes -= memory_bytes(&lower, &block);
         if let Some(moved) = self.bounds.get(position) {
-            self.by_bound.get_mut(moved).expect("a bound has its block").1 = position;
+            self.by_bound.get_mut(&Ordered::new(moved)).expect("a bound has its block").1 = position;
         }
         if self.bounds.len() < self.bounds.capacity() / 4 {
             self.bounds.shrink_to(2 * self.bounds.len());
+        }
+        block
+    }
+
+    /// Replaces the first block by the second one, if there is one.
+    pub(super) fn remove_first(&mut self) {
+        if let Some(lower) = self.next_bound(&[]) {
+            let second = self.remove(&lower);
+            self.change(&[], |_, first| *first = second);
         }
     }
 
     /// See [`KeySet::relocate`](super::KeySet::relocate).
     pub(super) fn relocate(&mut self, from: &mut Vec<u8>, mover: &mut Mover<'_>) -> bool {
-        let rest = self.by_bound.range_mut::<[u8], _>((Bound::Included(&from[..]), Bound::Unbounded));
-        for (lower, (block, position)) in rest {
+        let rest = self.by_bound.range_mut(Ordered::new(from)..);
+        for (Ordered(.., lower), (block, position)) in rest {
             if mover.is_spent() {
                 *from = lower.to_vec();
                 return true;
@@ -118,7 +139,7 @@ impl Blocks {
         }
         if self.len() <= MAX_REBUILT_BLOCKS && self.by_bound.keys().any(|lower| mover.takes_around(lower)) {
             let all = std::mem::take(&mut self.by_bound).into_iter();
-            self.by_bound = all.map(|(lower, block)| (Lower::from_slice(&lower), block)).collect();
+            self.by_bound = all.map(|(lower, block)| (Ordered::new(&lower.2), block)).collect();
         }
         false
     }
@@ -130,9 +151,8 @@ impl Blocks {
         true
     }
 
-    #[cfg(test)]
     pub(super) fn iter(&self) -> impl Iterator<Item = (&Lower, &Block)> {
-        self.by_bound.iter().map(|(lower, (block, _))| (lower, block))
+        self.by_bound.iter().map(|(lower, (block, _))| (&lower.2, block))
     }
 }
 
@@ -147,8 +167,4 @@ impl FromIterator<(Lower, Block)> for Blocks {
 fn memory_bytes(lower: &Lower, block: &Block) -> usize {
     let long_bound = if lower.len() > lower.inline_size() { allocation_bytes(lower.len()) } else { 0 };
     POSITION_BYTES + 2 * long_bound + allocation_bytes(block.capacity())
-}
-
-fn up_to(key: &[u8]) -> (Bound<&[u8]>, Bound<&[u8]>) {
-    (Bound::Unbounded, Bound::Included(key))
 }

@@ -12,7 +12,6 @@ use crate::keyspace::footprint::Footprint;
 use crate::keyspace::item::Item;
 use crate::keyspace::key::HashedKey;
 use crate::keyspace::pending::Pending;
-use crate::keyspace::reserved::is_hidden;
 
 /// What a write batch takes for a changed key, beside the key and its value.
 const CHANGE_BYTES: usize = 256;
@@ -119,11 +118,6 @@ impl<'a> WriteBatch<'a> {
         let key = key.bytes;
         let bytes = |footprint| self.key_bytes(database, key, footprint).cast_signed();
         self.grow(database, new.map_or(0, bytes) - old.map_or(0, bytes));
-        if let Some(usage) = self.usage
-            && old.is_none()
-        {
-            usage.forget(database, key);
-        }
         if new.is_some() && !self.has_room_for_changes(self.change_count() as u64, 0) {
             self.stop(Stop::Effects);
         }
@@ -167,13 +161,6 @@ impl<'a> WriteBatch<'a> {
             Some((_, sum)) => *sum += bytes,
             None => writer.growth.push((database, bytes)),
         }
-    }
-
-    /// Whether eviction may remove a key, and gains memory by that.
-    pub fn is_evictable(&self, database: u8, key: &[u8], needs_ttl: bool) -> bool {
-        !is_hidden(database, key)
-            && self.serves(key)
-            && self.counted(database, key.into()).is_some_and(|footprint| footprint.has_ttl || !needs_ttl)
     }
 
     /// A database of the store with its counts, unless a flush of it is pending.

@@ -67,6 +67,46 @@ fn volatile_policies_keep_their_order_beside_many_keys_without_a_ttl() {
 }
 
 #[test]
+fn a_new_leader_evicts_the_oldest_writes_whatever_their_names() {
+    scenario(Layout::default(), |cluster| {
+        let former = cluster.leader(0);
+        let mut client = former.connect();
+        client.call("CONFIG SET maxmemory-policy allkeys-lru");
+        for family in ["m", "a", "z"] {
+            client.call(&format!("MSET{}", numbered(&format!(" {family}# 1"), 1000..2000)));
+        }
+        cluster.isolate(&former);
+        time::sleep(cluster.settle_time());
+        cluster.reconnect(&former);
+        let client = &mut cluster.leader(0).connect();
+        limit(cluster, client, "allkeys-lru", 0);
+        each(client, "SET n# 1", 1000..1300);
+        let left = ["m#", "a#", "z#"].map(|key| existing(client, key, 1000..2000));
+        assert!(left[0] < 730 && left[1] + left[2] > 1970, "{left:?}");
+    });
+}
+
+#[test]
+fn keys_keep_their_usage_while_the_table_grows_and_shrinks() {
+    single(|_, client| {
+        client.call("CONFIG SET maxmemory-policy allkeys-lfu");
+        each(client, "MSET read# 1 idle# 1", 0..50);
+        time::sleep(Duration::from_secs(1));
+        each(client, "GET read#", 0..50);
+        each(client, &format!("MSET{}", numbered(" #:N 1", 0..1000).replace('N', "#")), 0..15);
+        each(client, &format!("DEL{}", numbered(" #:N", 0..1000).replace('N', "#")), 0..15);
+        for key in 0..50 {
+            let counts =
+                ["read", "idle"].map(|name| client.call(&format!("OBJECT FREQ {name}{key}")).number());
+            assert_eq!(counts, [6, 5], "{key}");
+        }
+        client.call("DEL read0");
+        client.call("SET read0 1");
+        assert_eq!(client.call("OBJECT FREQ read0").number(), 5);
+    });
+}
+
+#[test]
 fn no_write_gets_oom_while_a_key_can_be_evicted() {
     single(|cluster, client| {
         each(client, "HSET hash# field 1", 0..300);
