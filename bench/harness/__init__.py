@@ -7,6 +7,7 @@
 - `network`, `delay_line`: the sites where servers run, and delayed packets between them.
 - `servers`: kvserver and its rivals.
 - `loads`: the load generators.
+- `steady`: clients that work through failovers and restarts, and the check for lost writes.
 - `turns`: runs in turns, and their medians.
 - `callgrind`, `holds`: counts of instructions, and the longest hold of a job.
 - `tables`, `plot`: the output.

@@ -121,10 +121,15 @@ class Node:
         return json.loads(self.page("/status"))
 
     def metric(self, name: str) -> float:
-        for line in self.page("/metrics").splitlines():
-            if line.startswith(f"{name} "):
-                return float(line.split()[1])
-        raise Failure(f"{self.address} has no metric {name}")
+        return self.metrics(name)[0]
+
+    def metrics(self, *names: str) -> list[float]:
+        """Returns the values of some metrics at one moment."""
+        found = dict(line.rpartition(" ")[::2] for line in self.page("/metrics").splitlines())
+        for name in names:
+            if name not in found:
+                raise Failure(f"{self.address} has no metric {name}")
+        return [float(found[name]) for name in names]
 
 
 class Server(contextlib.AbstractContextManager["Server"]):
@@ -260,10 +265,17 @@ class Kvserver(Server):
     def is_saving(self) -> bool:
         return any(self.directory.glob("node-*/snapshots/*.tmp"))
 
+    def data_directory(self, node: Node) -> Path:
+        return self.directory / f"node-{self.nodes.index(node)}"
+
+    def ctl(self, *words: object, timeout: float = PATIENCE) -> str:
+        """Runs kvctl, and returns what it prints."""
+        flags = ["-f", self.directory / "kv.conf", "--timeout-ms", int(1000 * timeout)]
+        return programs.output(self.program, "ctl", *flags, *words, timeout=timeout + PATIENCE)
+
     def shard_command(self, *words: object) -> dict[str, Any]:
         """Runs `kvctl shard`, and returns its report."""
-        flags = ["-f", self.directory / "kv.conf", "--json", "--timeout-ms", 60_000]
-        return json.loads(programs.output(self.program, "ctl", *flags, "shard", *words, timeout=RESHARDING_TIMEOUT))
+        return json.loads(self.ctl("--json", "shard", *words, timeout=RESHARDING_TIMEOUT))
 
 
 class AtFollower(Kvserver):

@@ -13,9 +13,21 @@ SMALLEST_SHARE = 0.03
 
 def table(heading: Sequence[object], rows: Iterable[Sequence[object]]) -> None:
     """Prints nothing if there are no rows."""
-    lines = [f"| {' | '.join(map(str, cells))} |" for cells in (heading, *rows)]
-    if len(lines) > 1:
-        print("", lines[0], "|---" * len(heading) + "|", *lines[1:], sep="\n", flush=True)
+    for number, cells in enumerate(list(rows)):
+        if number == 0:
+            begin(heading)
+        row(cells)
+
+
+def begin(heading: Sequence[object]) -> None:
+    """Begins a table whose rows are printed as they are measured."""
+    print()
+    row(heading)
+    print("|---" * len(heading) + "|", flush=True)
+
+
+def row(cells: Sequence[object]) -> None:
+    print(f"| {' | '.join(map(str, cells))} |", flush=True)
 
 
 def figure(value: float) -> str:

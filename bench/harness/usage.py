@@ -131,6 +131,17 @@ def written_bytes(pid: int) -> int:
     return field(pid, "io", "wchar")
 
 
+def file_sizes(directory: Path) -> list[int]:
+    """Returns the bytes that each file below a directory takes on the disk."""
+    sizes = {}
+    for folder, _, names in os.walk(directory):
+        for name in names:
+            with contextlib.suppress(FileNotFoundError):
+                status = os.stat(os.path.join(folder, name))
+                sizes[status.st_ino] = 512 * status.st_blocks
+    return list(sizes.values())
+
+
 def available_bytes() -> int:
     return 1024 * int(Path("/proc/meminfo").read_text().partition("MemAvailable:")[2].split()[0])
 
