@@ -121,12 +121,11 @@ impl<O> Extend<O> for Outputs<'_, O> {
 impl<S: StateMachine, D: Disk> Apply<S, D> {
     /// Applies the backlog, and then works until the owner has ended.
     pub(super) fn run(mut self, mut machine: S, backlog: Backlog<D>, jobs: &Receiver<ApplyJob<S::Output>>) {
-        if let Err(error) = self.apply_backlog(&mut machine, &backlog) {
-            return self.shared.fail(error);
-        }
         // If a snapshot of the leader has replaced the backlog, its job is in the queue.
         let backlog_end = backlog.marks.edge().index;
-        drop(backlog);
+        if let Err(error) = self.apply_backlog(&mut machine, backlog) {
+            return self.shared.fail(error);
+        }
         let mut gathered = Vec::new();
         let mut upkeep_at = None;
         while receive(jobs, &mut gathered, upkeep_at) {
@@ -169,11 +168,12 @@ impl<S: StateMachine, D: Disk> Apply<S, D> {
         }
     }
 
-    fn apply_backlog(&mut self, machine: &mut S, backlog: &Backlog<D>) -> Result<(), ReplicaError> {
+    fn apply_backlog(&mut self, machine: &mut S, backlog: Backlog<D>) -> Result<(), ReplicaError> {
+        let spans = backlog.read_ahead(self.last.index, &self.shared);
         while !self.shared.is_stopping()
-            && let Some(entries) = backlog.after(self.last.index)?.filter(|entries| !entries.is_empty())
+            && let Ok(entries) = spans.recv()
         {
-            self.apply(machine, Run::pack(&entries))?;
+            self.apply(machine, Run::pack(&entries?))?;
         }
         Ok(())
     }

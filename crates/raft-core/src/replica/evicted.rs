@@ -6,7 +6,7 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use fiber_runtime::offload;
-use fiber_runtime::sync::channel::Sender;
+use fiber_runtime::sync::channel::{self, Receiver, Sender};
 
 use crate::core::{Core, Entry, Index, Marks, NodeId};
 use crate::wal::{Disk, LogReader, WalError};
@@ -75,6 +75,29 @@ pub(super) struct Backlog<D> {
 }
 
 impl<D: Disk> Backlog<D> {
+    /// Reads the entries after `index` beside their receiver, at most two spans ahead of it.
+    pub(super) fn read_ahead(
+        self,
+        mut index: Index,
+        shared: &Arc<Shared>,
+    ) -> Receiver<Result<Vec<Entry>, WalError>> {
+        let (sender, spans) = channel::bounded(1);
+        let edge = self.marks.edge().index;
+        if index >= edge {
+            return spans;
+        }
+        shared.spawn("log-reader", move || {
+            while index < edge
+                && let Some(read) = self.after(index).transpose()
+            {
+                index =
+                    read.as_ref().ok().and_then(|entries| entries.last()).map_or(edge, |last| last.id.index);
+                let Ok(()) = sender.send(read) else { return };
+            }
+        });
+        spans
+    }
+
     /// Returns the next entries after `index`, or none at the end. `None` if a snapshot of the
     /// leader has replaced them.
     ///

@@ -115,10 +115,12 @@ pub(super) fn read<D: Disk>(
     let mut replay = Replay::new(memory_limit);
     let mut segments: Vec<SegmentInfo> = Vec::with_capacity(sequences.len());
     let (mut place, mut unsealed) = (None, Vec::new());
+    // One buffer serves all segments, because new memory costs more than the read.
+    let mut content = Vec::new();
     for &sequence in &sequences {
         let path = segment::segment_path(dir, sequence);
         let file = twice(|| disk.open(&path)).map_err(WalError::read("open", &path))?;
-        let (mut content, mut unreadable) = read_whole(&file, &path)?;
+        let mut unreadable = read_whole(&file, &path, &mut content)?;
         // An unreadable sector reads as zeros here. It is the cause of what looks wrong then.
         let mut cause = |error| unreadable.take().map_or(error, |(_, cause)| cause);
         let header = SegmentHeader::decode(&path, &content).map_err(&mut cause)?;
@@ -166,19 +168,17 @@ pub(super) fn seal<F: DiskFile>(file: &F, path: &Path, header: &SegmentHeader) -
 /// The offset of the first sector that cannot be read, and the error if the log needs it.
 type Unreadable = Option<(u64, WalError)>;
 
-/// Reads a segment. Sectors that cannot be read become zeros.
-fn read_whole<F: DiskFile>(file: &F, path: &Path) -> Result<(Vec<u8>, Unreadable), WalError> {
+/// Reads a segment in place of `content`. Sectors that cannot be read become zeros.
+fn read_whole<F: DiskFile>(file: &F, path: &Path, content: &mut Vec<u8>) -> Result<Unreadable, WalError> {
     let size = twice(|| file.size()).map_err(WalError::read("read the size of", path))?;
     if size > MAX_SEGMENT_BYTES {
         let expected = format!("a segment of at most {MAX_SEGMENT_BYTES} bytes");
         return Err(WalError::corrupt(path, 0, expected, format!("{size} bytes")));
     }
-    let mut content = vec![0; size as usize];
-    match file.read_exact_at(&mut content, 0) {
-        Ok(()) => Ok((content, None)),
-        Err(error) if is_damage(&error) => {
-            read_sectors(file, path, &mut content).map(|first| (content, first))
-        }
+    content.resize(size as usize, 0);
+    match file.read_exact_at(content, 0) {
+        Ok(()) => Ok(None),
+        Err(error) if is_damage(&error) => read_sectors(file, path, content),
         Err(error) if error.kind() == io::ErrorKind::UnexpectedEof => {
             Err(WalError::corrupt(path, size, format!("{size} bytes"), "an earlier end of the file"))
         }
