@@ -100,6 +100,12 @@ pub fn take_all(bytes: Bytes) -> Result<Effects, DecodeError> {
     EffectReader { source: &bytes, rest: &bytes }.into_owned()
 }
 
+/// As [`take_all`], with effects that borrow their keys and values.
+pub fn borrow_all(bytes: &Bytes) -> Result<Vec<Effect<&[u8]>>, DecodeError> {
+    let mut reader = EffectReader { source: bytes, rest: bytes };
+    std::iter::from_fn(|| (!reader.is_empty()).then(|| reader.take())).collect()
+}
+
 impl<B: AsRef<[u8]>> Effect<B> {
     pub fn borrowed(&self) -> Effect<&[u8]> {
         self.map(AsRef::as_ref)

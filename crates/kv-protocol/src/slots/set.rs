@@ -13,7 +13,7 @@ const WORDS: usize = SLOTS as usize / 64;
 
 /// The slot of a key: CRC16 (XMODEM) of the part between the first braces, or of all of it.
 pub fn slot(key: &[u8]) -> u16 {
-    static CRC: crc::Crc<u16> = crc::Crc::<u16>::new(&crc::CRC_16_XMODEM);
+    static CRC: crc::Crc<u16, crc::Table<16>> = crc::Crc::<u16, crc::Table<16>>::new(&crc::CRC_16_XMODEM);
     let tag = key.iter().position(|&byte| byte == b'{').and_then(|open| {
         let rest = &key[open + 1..];
         rest.iter().position(|&byte| byte == b'}').filter(|&length| length > 0).map(|length| &rest[..length])

@@ -119,6 +119,11 @@ impl<'a> HeldValue<'a> {
         }
     }
 
+    /// The bytes of a string that is stored in one piece, and its deadline.
+    pub fn as_string(&self) -> Option<(&'a [u8], u64)> {
+        self.kind.is_none().then_some((self.value, self.deadline))
+    }
+
     /// See [`Value::len`].
     pub(crate) fn bytes(&self) -> usize {
         self.large().map_or(self.value.len(), Collection::bytes)
@@ -130,7 +135,7 @@ impl<'a> HeldValue<'a> {
 
     /// The first deadline of the key and its fields; 0 if there is none.
     #[inline(always)]
-    pub(crate) fn due(&self) -> u64 {
+    pub fn due(&self) -> u64 {
         if let Some(kind) = self.kind { self.due_as(kind) } else { self.deadline }
     }
 

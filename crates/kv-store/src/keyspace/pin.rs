@@ -207,6 +207,18 @@ impl Pin {
         self.contents.database(database).visit_stored(self.revision, is_last, visit);
     }
 
+    /// As [`Pin::visit_stored`], for about `count` keys from a hash on. Returns the hash to go on
+    /// from, also with a later pin; `None` at the end.
+    pub fn visit_some(
+        &self,
+        database: u8,
+        from: u64,
+        count: usize,
+        visit: impl FnMut(&[u8], u64, HeldValue<'_>),
+    ) -> Option<u64> {
+        self.contents.database(database).visit_from(from, self.revision, |visited| visited >= count, visit)
+    }
+
     /// Sessions after `after` at this revision, until `count` of them are gathered.
     pub(crate) fn sessions_after(&self, after: Option<u128>, count: usize) -> Vec<(u128, SessionRecord)> {
         let mut found = Vec::new();

@@ -49,6 +49,9 @@ pub fn is_between_shards(words: &[Bytes]) -> bool {
 /// About the most bytes of shared keys in one `SHARDDIFF`.
 const COPY_BYTES: usize = 256 << 10;
 
+/// The keys of so many effects of a move are prefetched together.
+const PREFETCHED_EFFECTS: usize = 32;
+
 /// `Own` may come so long after the freeze, whose time it has.
 const OWN_TRANSIT_MS: u64 = 3000;
 
@@ -61,11 +64,6 @@ fn ownership(batch: &WriteBatch<'_>) -> Result<Ownership> {
 
 fn failure(problem: impl std::fmt::Display) -> super::ErrorReply {
     format!("ERR {problem}").into()
-}
-
-/// The effects in the words from `first` on.
-fn effects(words: Words<'_>, first: usize) -> Result<effect::Effects> {
-    effect::take_all(words.tail(first).concat().into()).map_err(failure)
 }
 
 /// Makes a cluster shard 0 with all slots, or an empty one another shard without any.
@@ -136,7 +134,8 @@ fn step(batch: &mut WriteBatch<'_>, words: Words<'_>) -> Result {
     let step = slots::decode(words.get(1)).map_err(failure)?;
     let own = ownership(batch)?;
     let mut next = own.after(&step).map_err(failure)?;
-    let effects = effects(words, 2)?;
+    let part = Bytes::from(words.tail(2).concat());
+    let effects = &effect::borrow_all(&part).map_err(failure)?;
     match step {
         Step::Offer(_) | Step::Begin(_) if batch.has_source() => return Err(FOLLOWS.into()),
         Step::Own { time, .. } if next != own => {
@@ -145,9 +144,7 @@ fn step(batch: &mut WriteBatch<'_>, words: Words<'_>) -> Result {
             next.handover = batch.time();
         }
         Step::Part { checksum, .. } if next != own => {
-            if words.tail(2).iter().fold(own.checksum, |sum, word| crc32c::crc32c_append(sum, word))
-                != checksum
-            {
+            if crc32c::crc32c_append(own.checksum, &part) != checksum {
                 return Err("ERR a part of a move has a wrong checksum".into());
             }
             let arriving = &own.moving(Phase::Importing).expect("it has taken the part").slots;
@@ -209,27 +206,42 @@ fn sizes(batch: &WriteBatch<'_>, words: Words<'_>) -> Result {
 fn change_foreign(
     batch: &mut WriteBatch<'_>,
     own: &mut Ownership,
-    effects: effect::Effects,
+    effects: &[Effect<&[u8]>],
     is_foreign: impl Fn(u16) -> bool,
 ) -> Result<()> {
-    let fits = |effect: &Effect| {
+    let fits = |effect: &Effect<&[u8]>| {
         effect.key().is_some_and(|(database, key)| !is_hidden(database, key) && is_foreign(slot(key)))
     };
     if !effects.iter().all(fits) {
         return Err("ERR a step of a move has a key of another slot".into());
     }
-    for effect in effects {
-        let (database, key) = effect.key().map(|(database, key)| (database, key.clone())).expect("it fits");
-        let was_there = batch.get_from(database, &key).is_some();
-        batch.apply(effect.borrowed());
-        let added = i64::from(batch.get_from(database, &key).is_some()) - i64::from(was_there);
-        if let Some(keys) = own.foreign.as_mut().map(|keys| &mut keys[usize::from(database)]) {
-            *keys = keys.saturating_add_signed(added);
+    for some in effects.chunks(PREFETCHED_EFFECTS) {
+        batch.prefetch_effects(some);
+        for effect in some {
+            let (database, key) = effect.key().expect("it fits");
+            let added = batch.within(database, |batch| apply_counting(batch, key, effect));
+            if let Some(keys) = own.foreign.as_mut().map(|keys| &mut keys[usize::from(database)]) {
+                *keys = keys.saturating_add_signed(added);
+            }
+            batch.pass_key();
         }
-        batch.pass_key();
     }
     own.imported_bytes = own.imported_bytes.saturating_add_signed(batch.growth_bytes());
     Ok(())
+}
+
+/// Applies an effect to `key`. Returns by how many keys the database grows.
+fn apply_counting(batch: &mut WriteBatch<'_>, key: &[u8], effect: &Effect<&[u8]>) -> i64 {
+    batch.with_first_key(key, None, |batch| {
+        let was_there = batch.has(key);
+        batch.apply(effect.borrowed());
+        let is_there = match effect {
+            Effect::Remove { .. } => false,
+            Effect::Set { deadline: 0, .. } => true,
+            _ => batch.has(key),
+        };
+        i64::from(is_there) - i64::from(was_there)
+    })
 }
 
 /// Aborts an import before a database is emptied: the rest of its keys would come back.
@@ -319,7 +331,7 @@ fn difference(batch: &WriteBatch<'_>, words: Words<'_>) -> Result {
 fn copy(batch: &mut WriteBatch<'_>, words: Words<'_>) -> Result {
     batch.allow_effects();
     let own = ownership(batch)?;
-    let effects = effects(words, 3)?;
+    let effects = effect::take_all(words.tail(3).concat().into()).map_err(failure)?;
     let former = words.integer(1)? as u64;
     let revision = words.integer(2)? as u64;
     let fits =

@@ -16,8 +16,8 @@ use kv_protocol::command::effect::Effect;
 use kv_protocol::command::program::DATABASES;
 use kv_protocol::slots::{Decision, Move, Ownership, Phase, Step, slot};
 use kv_store::keyspace::capture::{Changed, Listener};
-use kv_store::keyspace::contents::Item;
-use kv_store::keyspace::{Pin, is_hidden};
+use kv_store::keyspace::{Pin, View, is_hidden};
+use kv_store::tunable::Tunable;
 
 use super::mirror::Mirror;
 use super::outbox::{Outbox, Purpose, TOO_BUSY, step_with};
@@ -28,6 +28,9 @@ const MAX_ROUNDS: usize = 32;
 
 /// The first and the longest pause for writers while the changes do not become fewer.
 const THROTTLE_PAUSES: [Duration; 2] = [Duration::from_millis(1), Duration::from_millis(32)];
+
+/// Keys that are looked at with one pin, when the foreign ones are removed.
+const CLEAN_KEYS: Tunable = Tunable::new(1024, &[3, 1024]);
 
 /// Pause between two looks at the applied state.
 const PAUSE: Duration = Duration::from_micros(500);
@@ -53,12 +56,7 @@ impl Shards {
         let import = Purpose::Import { parts: 0, checksum: 0 };
         let mut mirror = Mirror::new(Outbox::open(self, open.to, open.number, import)?);
         let (pin, _) = self.take(&capture, self.deadline())?;
-        let time = pin.time();
-        visit(
-            &pin,
-            |slot| open.slots.contains(slot),
-            |database, key, item| item.at(time).map_or(Ok(()), |item| mirror.add(database, key, item)),
-        )?;
+        mirror.add_slots(&pin, &open.slots)?;
         drop(pin);
         self.catch_up(&capture, &mut mirror)?;
         self.step(open.from, &Step::Freeze { number: open.number })?;
@@ -134,14 +132,11 @@ impl Shards {
     /// Removes the foreign keys that a move has left.
     fn clean(&self, number: u64) -> Result<(), String> {
         let deadline = self.deadline();
-        let (pin, own) = loop {
-            let pin = self.group.keys().map_err(|error| error.to_string())?.pin_long();
-            match pin
-                .routes()
-                .map(|routes| routes.own)
-                .filter(|own| own.number() >= number && !own.is_moving())
-            {
-                Some(own) => break (pin, own),
+        let (view, own) = loop {
+            let view = self.group.keys().map_err(|error| error.to_string())?;
+            let own = view.pin_long().routes().map(|routes| routes.own);
+            match own.filter(|own| own.number() >= number && !own.is_moving()) {
+                Some(own) => break (view, own),
                 None => self.wait(deadline)?,
             }
         };
@@ -149,41 +144,52 @@ impl Shards {
             return Ok(());
         }
         let mut outbox = Outbox::open(self, own.shard, number, Purpose::Clean)?;
+        for database in 0..DATABASES {
+            let mut next = Some(0);
+            while let Some(from) = next {
+                next = self.clean_some(&view, &own, (database, from), &mut outbox, deadline)?;
+                fiber_runtime::yield_now();
+            }
+        }
+        outbox.close(view.summary().time).map(drop)
+    }
+
+    /// Removes the foreign keys among those of a database from a hash on. Returns the hash to go on
+    /// from. No foreign key can appear meanwhile, so each call has its own pin. A pin that lasted
+    /// would preserve every value that is removed.
+    fn clean_some(
+        &self,
+        view: &View,
+        own: &Ownership,
+        (database, from): (u8, u64),
+        outbox: &mut Outbox<'_>,
+        deadline: Instant,
+    ) -> Result<Option<u64>, String> {
+        let pin = view.pin_long();
         let time = pin.time();
-        visit(
-            &pin,
-            |slot| !own.slots.contains(slot),
-            |database, key, item| {
-                // It has expired by the target's clock, and only this shard reports that.
-                if item.expires_within(time, own.handover) {
-                    self.await_clock(own.handover, deadline);
-                }
-                outbox.add(&Effect::Remove { database, key })
-            },
-        )?;
+        let mut names = Vec::new();
+        let mut places = Vec::new();
+        let mut has_expired = false;
+        let next = pin.visit_some(database, from, CLEAN_KEYS.get(), |key, _, held| {
+            if !own.slots.contains(slot(key)) && !is_hidden(database, key) {
+                has_expired |= (1..=own.handover).contains(&held.due())
+                    && held.datum().item.expires_within(time, own.handover);
+                places.push(names.len()..names.len() + key.len());
+                names.extend_from_slice(key);
+            }
+        });
         drop(pin);
-        outbox.close(time).map(drop)
+        // A key has expired by the target's clock, and only this shard reports that.
+        if has_expired {
+            self.await_clock(own.handover, deadline);
+        }
+        places
+            .into_iter()
+            .try_for_each(|place| outbox.add(&Effect::Remove { database, key: &names[place] }))?;
+        Ok(next)
     }
 
     fn await_clock(&self, time: u64, deadline: Instant) {
         while self.group.stamp() < time && self.wait(deadline).is_ok() {}
     }
-}
-
-/// Calls `each` for the keys of some slots in all databases, also for those that have expired.
-fn visit(
-    pin: &Pin,
-    is_wanted: impl Fn(u16) -> bool,
-    mut each: impl FnMut(u8, Bytes, Item) -> Result<(), String>,
-) -> Result<(), String> {
-    let mut result = Ok(());
-    for database in 0..DATABASES {
-        pin.visit_stored(database, false, |key, _, held| {
-            if result.is_ok() && is_wanted(slot(key)) && !is_hidden(database, key) {
-                result = each(database, Bytes::copy_from_slice(key), held.datum().item);
-            }
-            result.is_ok()
-        });
-    }
-    result
 }

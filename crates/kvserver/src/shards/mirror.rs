@@ -10,9 +10,12 @@ use std::collections::BTreeMap;
 use bytes::Bytes;
 use kv_protocol::command::edit::{Edit, Kind};
 use kv_protocol::command::effect::Effect;
-use kv_store::keyspace::Pin;
+use kv_protocol::command::program::DATABASES;
+use kv_protocol::slots::{Slots, slot};
 use kv_store::keyspace::capture::Changed;
 use kv_store::keyspace::contents::Item;
+use kv_store::keyspace::page::HeldValue;
+use kv_store::keyspace::{Pin, is_hidden};
 use kv_store::value::{Collection, Value};
 
 use super::outbox::{Outbox, PART_BYTES};
@@ -65,8 +68,37 @@ impl<'a> Mirror<'a> {
         }
     }
 
+    /// Sends the keys of some slots as they are at `pin`.
+    pub(super) fn add_slots(&mut self, pin: &Pin, slots: &Slots) -> Result<(), String> {
+        let time = pin.time();
+        (0..DATABASES).try_for_each(|database| {
+            let mut result = Ok(());
+            pin.visit_stored(database, false, |key, _, held| {
+                if slots.contains(slot(key)) && !is_hidden(database, key) {
+                    result = self.add_stored(database, key, held, time);
+                }
+                result.is_ok()
+            });
+            result
+        })
+    }
+
+    /// Sends a key unless it has expired at `time`. A small string is copied only into its part.
+    fn add_stored(&mut self, database: u8, key: &[u8], held: HeldValue<'_>, time: u64) -> Result<(), String> {
+        match held.as_string() {
+            Some((value, deadline)) if value.len() <= PART_BYTES.get() && !(1..=time).contains(&deadline) => {
+                self.outbox.add(&Effect::Set { database, key, value, deadline })
+            }
+            _ => held
+                .datum()
+                .item
+                .at(time)
+                .map_or(Ok(()), |item| self.add(database, Bytes::copy_from_slice(key), item)),
+        }
+    }
+
     /// Sends a key whole.
-    pub(super) fn add(&mut self, database: u8, key: Bytes, item: Item) -> Result<(), String> {
+    fn add(&mut self, database: u8, key: Bytes, item: Item) -> Result<(), String> {
         let Item { value, mut deadline } = item;
         if value.len() > PART_BYTES.get() {
             self.large.insert((database, key.clone()), value.clone());

@@ -81,13 +81,13 @@ impl<'a> Outbox<'a> {
     }
 
     /// Adds an effect. If the batch is full, it is sent first.
-    pub(super) fn add(&mut self, effect: &Effect) -> Result<(), String> {
+    pub(super) fn add(&mut self, effect: &Effect<impl AsRef<[u8]>>) -> Result<(), String> {
         self.add_unlimited(effect)?;
         if self.is_last_batch && !self.pace.takes(self.unsent, 2) { Err(TOO_BUSY.to_owned()) } else { Ok(()) }
     }
 
     /// The same without the limit of the last batch, for effects that no retry would make fewer.
-    pub(super) fn add_unlimited(&mut self, effect: &Effect) -> Result<(), String> {
+    pub(super) fn add_unlimited(&mut self, effect: &Effect<impl AsRef<[u8]>>) -> Result<(), String> {
         // In two entries, a renamed value would need its memory twice.
         let ends_rename = self.ends_with_copy && matches!(effect, Effect::Remove { .. });
         if (self.part.len() >= PART_BYTES.get() || self.part_records >= PART_RECORDS) && !ends_rename {
@@ -100,7 +100,8 @@ impl<'a> Outbox<'a> {
         }
         let start = self.part.len();
         effect.put(&mut self.part);
-        let records = if let Effect::Edit { edits, .. } = effect { Edit::all(edits).count() } else { 1 };
+        let records =
+            if let Effect::Edit { edits, .. } = effect { Edit::all(edits.as_ref()).count() } else { 1 };
         let load = Load { bytes: self.part.len() - start, records };
         self.part_records += records;
         self.ends_with_copy = matches!(effect, Effect::Copy { .. });

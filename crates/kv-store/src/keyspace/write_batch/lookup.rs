@@ -3,6 +3,7 @@
 use std::cell::Cell;
 
 use bytes::Bytes;
+use kv_protocol::command::effect::Effect;
 use kv_protocol::command::program::DATABASES;
 use kv_protocol::command::received::Checked;
 use kv_protocol::command::{Program, position};
@@ -130,6 +131,11 @@ impl<'a> WriteBatch<'a> {
             #[inline(always)]
             |held| Some(Some((held.to_bytes(), held.deadline))),
         )
+    }
+
+    /// Whether a key exists. A string is not copied for that.
+    pub(crate) fn has(&self, key: &[u8]) -> bool {
+        self.with_string(key, false, |_| Some(true)).unwrap_or_else(|| self.get(key).is_some())
     }
 
     /// Returns what `read` makes of a string that has not expired, or `missing`.
@@ -283,6 +289,15 @@ impl<'a> WriteBatch<'a> {
     /// Whether the entry has read a key of the store. A plain `SET` does not.
     pub fn has_looked_up(&self) -> bool {
         self.has_looked_up.get()
+    }
+
+    /// Loads the keys of effects into the cache. Most use one database.
+    pub(crate) fn prefetch_effects(&self, effects: &[Effect<&[u8]>]) {
+        if let Some((database, _)) = effects.first().and_then(Effect::key) {
+            self.contents
+                .database(database)
+                .prefetch(effects.iter().filter_map(Effect::key).map(|(_, key)| key));
+        }
     }
 
     /// Loads the keys that programs are likely to read into the cache.
