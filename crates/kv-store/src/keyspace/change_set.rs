@@ -39,6 +39,8 @@ pub struct ChangeSet {
     /// Each is `None` if no change refers to it any more.
     pub(super) data: Vec<Option<Datum>>,
     pub(super) runs: Vec<Option<EditRun>>,
+    /// The [time to replay](super::effort::edits_ns) the edits of all entries.
+    pub(crate) edits_ns: u64,
 }
 
 /// One entry of a set.

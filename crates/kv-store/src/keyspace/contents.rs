@@ -29,6 +29,7 @@ use super::arrivals::Arrivals;
 use super::census::{Census, Tally};
 use super::database::Database;
 use super::departed::Departed;
+use super::effort::Effort;
 use super::hashes::Hashes;
 use super::horizon::{Horizon, Pins, Reach};
 use super::removals::Removals;
@@ -58,6 +59,7 @@ pub(crate) struct Contents {
     pub(crate) hashes: Hashes,
     /// Since when the [usage](super::usage) of keys is counted, by the clock of the log.
     pub(super) usage_began_ms: OnceLock<u64>,
+    pub(crate) effort: Effort,
     /// Tests make the state differ: the next entry is not applied.
     #[cfg(feature = "sim")]
     pub(crate) skips_entry: AtomicBool,
@@ -98,6 +100,7 @@ impl Contents {
             census: Census::default(),
             hashes: Hashes::default(),
             usage_began_ms: OnceLock::new(),
+            effort: Effort::default(),
             #[cfg(feature = "sim")]
             skips_entry: Default::default(),
             next_deadline: AtomicU64::new(u64::MAX),

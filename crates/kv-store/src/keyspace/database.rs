@@ -35,7 +35,7 @@ use super::page::{Held, HeldValue, Version};
 use super::past::Past;
 use super::preserved::Preserved;
 use super::recent::{Moved, Recent};
-use super::table::{PREFETCH_KEYS, Table, TableCursor};
+use super::table::{PREFETCH_KEYS, Pages, Table, TableCursor};
 use super::usage::{Profile, Usage};
 use crate::value::Mover;
 
@@ -44,7 +44,7 @@ use crate::value::Mover;
 const TURN_KEYS: usize = 4096;
 
 /// More keys are not prefetched at once: the first ones would leave the cache before their use.
-const MAX_PREFETCHED_KEYS: usize = 512;
+pub(crate) const MAX_PREFETCHED_KEYS: usize = 512;
 
 /// The last walk of a pin reports its progress after so many keys.
 const PASS_KEYS: usize = 128;
@@ -628,11 +628,14 @@ impl Database {
         tree_bytes.saturating_sub(self.footprint(key, u64::MAX).and_then(|new| new.tree_bytes).unwrap_or(0))
     }
 
-    /// Adds a key of a snapshot to a database that has no other keys. False if it comes twice. Keys
-    /// in the order of their hashes fill one page after the other.
-    pub(crate) fn load(&self, key: &[u8], revision: u64, value: HeldValue<'_>) -> bool {
+    /// Adds keys of a snapshot to a database that has no other keys. False if one comes twice.
+    pub(crate) fn load(&self, pages: Pages) -> bool {
+        self.newest.load(pages)
+    }
+
+    /// Adds one of these keys to the index of [names](super::names), if there is one.
+    pub(crate) fn load_name(&self, key: &[u8]) {
         self.names.note(key, true);
-        self.newest.put(hash(key), key, &Held { revision, string: Some(value) }, |_| ()).is_none()
     }
 
     /// Removes the mark of a removed key. No brief reader can see a version before it. If a long

@@ -11,6 +11,7 @@
 //! large collection. A packed one is kept as a string is.
 
 mod body;
+mod loading;
 
 #[cfg(test)]
 mod tests;
@@ -310,6 +311,12 @@ impl Page {
         if !self.usages.is_empty() {
             prefetch(&self.usages[..]);
         }
+    }
+
+    pub(crate) fn prefetch_records(&self) {
+        self.prefetch_heads();
+        prefetch(&self.bodies[..]);
+        prefetch(&self.large[..]);
     }
 
     /// Prefetches the first record that is not before `sort_key`. Reads the heads.

@@ -357,6 +357,12 @@ impl Pending {
         self.entry.allocated += bytes;
     }
 
+    /// Adds to [`ChangeSet::edits_ns`].
+    #[inline]
+    pub(super) fn count_edits(&mut self, nanos: u64) {
+        self.open.edits_ns += nanos;
+    }
+
     pub(super) fn entry_changes(&self) -> impl ExactSizeIterator<Item = Changed<'_>> {
         self.open.changes(self.entry.changes..self.open.changes.len())
     }

@@ -11,6 +11,10 @@
 //! a page, and reads that without the lock. If the writer changes it meanwhile, it changes a copy.
 //! Readers change only the usage of records, in the same way.
 
+mod loading;
+
+pub(crate) use loading::Pages;
+
 use std::sync::atomic::{AtomicUsize, Ordering};
 
 use fiber_runtime::cache::prefetch;
@@ -30,6 +34,9 @@ const UNUSED_BITS: u32 = 64 - SHARD_BITS - SORT_KEY_BITS;
 
 /// Pages that are tried one by one before a binary search. Clients can choose uneven hashes.
 const NEAR_PAGES: usize = 24;
+
+/// A walk that passes more pages is likely to go on, and prefetches the next ones.
+const SHORT_WALK_PAGES: usize = 3;
 
 /// Keys that are prefetched together.
 pub(crate) const PREFETCH_KEYS: usize = 32;
@@ -61,6 +68,11 @@ fn shard_index(hash: u64) -> usize {
 
 fn sort_key(hash: u64) -> u64 {
     hash >> UNUSED_BITS & ((1 << SORT_KEY_BITS) - 1)
+}
+
+/// Returns the first hash that has this shard and this sort key.
+fn hash_of(shard: u64, sort_key: u64) -> u64 {
+    shard << (64 - SHARD_BITS) | sort_key << UNUSED_BITS
 }
 
 /// Returns about where the page of a sort key is, because hashes are spread evenly.
@@ -310,15 +322,20 @@ impl Table {
     fn visit_pages(&self, from: u64, mut visit: impl FnMut(u64, u64, &Page) -> bool) {
         let first = from >> (64 - SHARD_BITS);
         let mut from = sort_key(from);
+        let mut pages = 0;
         for (number, shard) in (first..).zip(&self.shards[first as usize..]) {
             loop {
                 let found = shard.lock(|shard| {
                     let index = (!shard.is_empty()).then(|| page_index(shard, from))?;
                     shard.get(index + 1).into_iter().for_each(|(_, next)| prefetch::<Page>(next));
+                    pages += 1;
+                    if pages > SHORT_WALK_PAGES {
+                        prefetch_after(shard, index);
+                    }
                     Some((Shared::clone(&shard[index].1), shard.get(index + 1).map(|(first, _)| *first)))
                 });
                 let Some((page, next)) = found else { break };
-                if !visit(number << (64 - SHARD_BITS), from, &page) {
+                if !visit(hash_of(number, 0), from, &page) {
                     return;
                 }
                 match next {
@@ -362,6 +379,16 @@ impl Table {
         cursor.sort_key = next.unwrap_or(0);
         cursor.shard += usize::from(next.is_none());
         cursor.shard < self.shards.len()
+    }
+}
+
+/// Prefetches the records of the page after `index`, and the addresses for the one after that.
+fn prefetch_after(shard: &Shard, index: usize) {
+    if let Some((_, page)) = shard.get(index + 2) {
+        prefetch::<Page>(page);
+    }
+    if let Some((_, page)) = shard.get(index + 1) {
+        page.prefetch_records();
     }
 }
 

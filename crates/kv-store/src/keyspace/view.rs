@@ -13,6 +13,7 @@ use kv_protocol::source::{Source, WayBack};
 
 use super::census::Keys;
 use super::contents::Contents;
+use super::effort::RestartTime;
 use super::horizon::Reach;
 use super::item::Datum;
 use super::pin::Pin;
@@ -34,6 +35,11 @@ impl View {
     /// The counts at the published revision.
     pub fn summary(&self) -> Summary {
         *self.contents.summary()
+    }
+
+    /// Estimates a restart of a node whose log has `log_bytes` after the newest snapshot.
+    pub fn restart_time(&self, log_bytes: u64) -> RestartTime {
+        self.contents.effort.restart_time(&self.contents.summary(), log_bytes)
     }
 
     /// The last entry that readers see.

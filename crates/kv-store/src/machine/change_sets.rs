@@ -8,6 +8,7 @@ use super::KvMachine;
 use super::garbage::Version;
 use crate::keyspace::apply_events::ApplyEvent;
 use crate::keyspace::change_set::{Changed, EntryChanges, Note};
+use crate::keyspace::database::MAX_PREFETCHED_KEYS;
 use crate::keyspace::{ChangeSet, hashes};
 
 /// The keys of so many entries are prefetched together.
@@ -24,13 +25,15 @@ pub(super) struct Storing<'a> {
     /// The store lacks a skipped version until this entry. Its hash has no meaning meanwhile.
     skips_until: u64,
     keys: usize,
+    /// The versions among `keys` that were skipped.
+    skipped: usize,
     /// See [`KvMachine::write_key`]. Old entries do not.
     notes_vanishing: bool,
 }
 
 impl Storing<'_> {
     pub(super) fn new(set: &ChangeSet, last: u64, notes_vanishing: bool) -> Storing<'_> {
-        Storing { set, last, skips_until: 0, keys: 0, notes_vanishing }
+        Storing { set, last, skips_until: 0, keys: 0, skipped: 0, notes_vanishing }
     }
 }
 
@@ -68,6 +71,10 @@ impl KvMachine {
                 );
             }
         }
+        let is_first = entries[0].index == set.entries[0].index;
+        self.contents
+            .effort
+            .note_writes(storing.keys - storing.skipped, if is_first { set.edits_ns } else { 0 });
     }
 
     /// Notes the state hash before entry `next`, if nodes compare it there.
@@ -149,9 +156,21 @@ impl KvMachine {
             for removal in many.iter().take(TURN_KEYS).filter(|change| change.is_removal()) {
                 self.contents.departed.prefetch(removal.database(), removal.key());
             }
+            if many.len() > MAX_PREFETCHED_KEYS {
+                return self.store_many(storing, &many);
+            }
             &many
         };
         changes.iter().for_each(|change| self.store_change(storing, *change));
+    }
+
+    /// Stores more changes than [`KvMachine::store_set`] has prefetched.
+    #[cold]
+    fn store_many(&mut self, storing: &mut Storing<'_>, changes: &[Changed<'_>]) {
+        for some in changes.chunks(PREFETCHED_ENTRIES) {
+            self.contents.database(some[0].database()).prefetch_hashes(some.iter().map(|it| it.hash()));
+            some.iter().for_each(|change| self.store_change(storing, *change));
+        }
     }
 
     #[inline(always)]
@@ -163,6 +182,7 @@ impl KvMachine {
         }
         if change.replaced_at() <= storing.last {
             storing.skips_until = storing.skips_until.max(change.replaced_at());
+            storing.skipped += 1;
             return self.skip_edit(change);
         }
         self.write_change(change, storing.notes_vanishing);

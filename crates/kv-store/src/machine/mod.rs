@@ -22,6 +22,7 @@ mod writes;
 // Its parts, which do not know it.
 
 mod counter;
+mod crew;
 mod garbage;
 mod share;
 mod snapshot;
@@ -286,7 +287,12 @@ impl StateMachine for KvMachine {
     fn freeze(&mut self) -> Box<dyn FrozenState> {
         self.store_entries();
         self.replay_bytes = 0;
-        Box::new(self.frozen())
+        let frozen = Box::new(self.frozen());
+        let contents = Arc::clone(&self.contents);
+        let mark = contents.effort.mark(&frozen.summary());
+        Box::new(move |sink: &mut dyn io::Write| {
+            frozen.write_to(sink).map(|()| contents.effort.note_snapshot(mark))
+        })
     }
 
     fn restore(&mut self, source: &mut dyn io::Read) -> io::Result<()> {

@@ -33,6 +33,7 @@ impl KvMachine {
         self.store_entries();
         self.index = self.index.max(index);
         let allocated = std::mem::take(&mut self.allocated);
+        self.contents.effort.note_memory(allocated, self.tombstones.len());
 
         for database in 0..DATABASES {
             // It makes `has_ended` exact.

@@ -1,14 +1,38 @@
-//! Makes a state of a [snapshot](super::snapshot).
+//! Makes a state of a [snapshot](super::snapshot), on all cores.
+//!
+//! ```text
+//!   this thread    reads parcels ──┐                             ┌──► adds the pages, counts
+//!   the crew                       └──► verifies, hashes, packs ─┘    in the order of the file
+//! ```
 
-use std::io;
+use std::{io, thread};
 
 use kv_protocol::command::program::DATABASES;
 
 use super::KvMachine;
-use super::share::share;
-use super::snapshot::{SnapshotError, SnapshotReader, StoredKey};
+use super::crew::Crew;
+use super::snapshot::parcel::{Goods, Header, PARCEL_BYTES, Parcel};
+use super::snapshot::{self, SnapshotError};
 use crate::keyspace::deadlines::Expiring;
-use crate::keyspace::page::HeldValue;
+use crate::value::Collection;
+
+/// The thread that reads cannot feed more.
+const MAX_THREADS: usize = 16;
+
+/// For each thread of the crew, the bytes of so many usual parcels are read ahead.
+const PARCELS_AHEAD: usize = 4;
+
+/// A state that is being restored.
+struct Restore {
+    fresh: KvMachine,
+    expiring: [Expiring; DATABASES as usize],
+    /// Only for the formats whose keys ascend.
+    last_key: Option<(u8, Vec<u8>)>,
+    last_client: Option<u128>,
+    trailer: Option<[u64; 4]>,
+    /// See [`Goods::unfinished`].
+    unfinished: Option<Collection>,
+}
 
 impl KvMachine {
     /// Replaces the state by what [`Frozen::write`](super::Frozen::write) wrote. Readers see the
@@ -17,49 +41,141 @@ impl KvMachine {
     /// # Errors
     /// The snapshot cannot be read or is damaged. The state is then what it was.
     pub fn restore_from(&mut self, source: &mut dyn io::Read) -> Result<(), SnapshotError> {
-        let mut reader = SnapshotReader::open(source)?;
-        let header = reader.header();
-        let mut fresh = KvMachine::create(None, self.execute);
+        self.restore_on(crew_threads(), source)
+    }
+
+    /// As [`KvMachine::restore_from`], with so many threads beside this one.
+    pub(super) fn restore_on(
+        &mut self,
+        threads: usize,
+        source: &mut dyn io::Read,
+    ) -> Result<(), SnapshotError> {
+        let header = Header::read(source)?;
+        let mut restore = Restore::new(KvMachine::create(None, self.execute), header);
+        restore.read(source, header, threads)?;
+        let Restore { mut fresh, expiring, trailer, .. } = restore;
+        for (totals, expiring) in fresh.databases.iter_mut().zip(expiring) {
+            totals.deadlines.fill(expiring);
+        }
+        let summary = fresh.summary();
+        snapshot::verify(trailer.expect("the last parcel has the trailer"), &summary)?;
+        fresh.contents.publish(summary);
+        fresh.contents.effort.note_snapshot(fresh.contents.effort.mark(&summary));
+        fresh.store = self.store.clone();
+        fresh.take_over();
+        *self = fresh;
+        Ok(())
+    }
+}
+
+impl Restore {
+    fn new(mut fresh: KvMachine, header: Header) -> Restore {
         fresh.index = header.applied_index;
         fresh.revision = header.revision;
         fresh.has_effects = header.has_effects;
         if header.time > 0 {
             fresh.set_time(fresh.index, header.time);
         }
-        let mut expiring: [Expiring; DATABASES as usize] = Default::default();
-        while let Some(block) = reader.next_block(|stored| fresh.load(&mut expiring, stored))? {
-            fresh.contents.removals.restore(&block.removals);
-            fresh.contents.departed.unrecorded.restore(&block.removals);
-            for (client_id, record) in block.sessions {
-                let is_first = fresh.sessions.restore(client_id, &record);
-                if !is_first {
-                    return Err(reader.damaged(format!("entry {} used two sessions", record.used)));
+        Restore {
+            fresh,
+            expiring: Default::default(),
+            last_key: None,
+            last_client: None,
+            trailer: None,
+            unfinished: None,
+        }
+    }
+
+    /// Adds all blocks after the header.
+    fn read(
+        &mut self,
+        source: &mut dyn io::Read,
+        header: Header,
+        threads: usize,
+    ) -> Result<(), SnapshotError> {
+        let unpack = |parcel: Parcel| parcel.unpack(header);
+        let mut parcel = Parcel::read(source, 1)?;
+        let threads = if parcel.is_last() { 0 } else { threads };
+        thread::scope(|scope| {
+            let mut crew = Crew::new(scope, threads, &unpack);
+            let mut bytes_ahead = 0;
+            loop {
+                let next_block = parcel.next_block();
+                // The parcel after a cut one needs its result.
+                let must_wait = parcel.is_last() || parcel.is_cut();
+                let most_ahead = if must_wait { 0 } else { threads * PARCELS_AHEAD * PARCEL_BYTES.get() };
+                bytes_ahead += parcel.bytes();
+                crew.begin(parcel);
+                while bytes_ahead > most_ahead {
+                    let goods = crew.take().expect("the bytes are those of parcels in progress")?;
+                    bytes_ahead -= goods.bytes;
+                    let block = goods.first_block;
+                    self.add(goods)
+                        .map_err(|what| SnapshotError::damaged(block, format!("from here on, {what}")))?;
                 }
-                fresh.contents.sessions.insert(client_id, record.used, Some(record));
+                if self.trailer.is_some() {
+                    return Ok(());
+                }
+                parcel = Parcel::read(source, next_block)?;
+                parcel.unfinished = self.unfinished.take();
+            }
+        })
+    }
+
+    fn add(&mut self, goods: Goods) -> Result<(), String> {
+        if !self.fresh.has_effects {
+            self.check_order(&goods)?;
+        }
+        let fresh = &mut self.fresh;
+        for (database, key, share) in goods.keys() {
+            if share.due.time != 0 {
+                self.expiring[usize::from(database)].push(share.due, key);
+            }
+            fresh.count(database, key, share);
+            fresh.contents.database(database).load_name(key);
+        }
+        for (database, pages) in goods.pages {
+            let are_new = fresh.contents.database(database).load(pages);
+            if !are_new {
+                return Err("a key comes twice".to_owned());
             }
         }
-        for (totals, expiring) in fresh.databases.iter_mut().zip(expiring) {
-            totals.deadlines.fill(expiring);
+        fresh.contents.removals.restore(&goods.removals);
+        fresh.contents.departed.unrecorded.restore(&goods.removals);
+        for (client_id, record) in goods.sessions {
+            if self.last_client >= Some(client_id) {
+                return Err("sessions are not in ascending order".to_owned());
+            }
+            self.last_client = Some(client_id);
+            let is_first = fresh.sessions.restore(client_id, &record);
+            if !is_first {
+                return Err(format!("entry {} used two sessions", record.used));
+            }
+            fresh.contents.sessions.insert(client_id, record.used, Some(record));
         }
-        reader.verify(fresh.summary())?;
-        fresh.contents.publish(fresh.summary());
-        fresh.store = self.store.clone();
-        fresh.take_over();
-        *self = fresh;
+        self.trailer = goods.trailer;
+        self.unfinished = goods.unfinished;
         Ok(())
     }
 
-    /// Adds a key. False if it is there already.
-    fn load(
-        &mut self,
-        expiring: &mut [Expiring],
-        StoredKey { database, key, revision, string }: StoredKey<'_>,
-    ) -> bool {
-        let share = share(database, key, revision, string);
-        if share.due.time != 0 {
-            expiring[usize::from(database)].push(share.due, key);
+    fn check_order(&mut self, goods: &Goods) -> Result<(), String> {
+        let mut last = self.last_key.as_ref().map(|(database, key)| (*database, &key[..]));
+        for (database, key, _) in goods.keys() {
+            if last >= Some((database, key)) {
+                return Err("keys are not in ascending order".to_owned());
+            }
+            last = Some((database, key));
         }
-        self.count(database, key, &share);
-        self.contents.database(database).load(key, revision, HeldValue { hash: Some(share.hash), ..string })
+        self.last_key = last.map(|(database, key)| (database, key.to_vec()));
+        Ok(())
     }
+}
+
+/// Returns one thread for each core. A single core gains nothing, and the simulator has no threads.
+fn crew_threads() -> usize {
+    if fiber_runtime::sim::is_simulated() {
+        return 0;
+    }
+    let cores = thread::available_parallelism().map_or(1, usize::from);
+    if cores == 1 { 0 } else { cores.min(MAX_THREADS) }
 }

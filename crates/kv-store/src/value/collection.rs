@@ -368,6 +368,13 @@ impl Collection {
         Some(collection)
     }
 
+    /// Returns the large collection that `edits` make, each of which adds a record.
+    pub(crate) fn large_of(kind: Kind, edits: &[u8]) -> Collection {
+        let additions = Additions::of(kind, edits).expect("each edit adds a record");
+        let large = additions.load(&Pace::new(&|| true)).expect("nothing stops it");
+        Collection { kind, form: Form::Large(Shared::new(large)) }
+    }
+
     /// Returns the long string that has these pieces.
     pub(super) fn of_pieces<'a>(pieces: impl Iterator<Item = &'a [u8]>) -> Collection {
         Collection { kind: Kind::Pieces, form: Form::Large(Shared::new(Large::of_pieces(pieces))) }

@@ -153,6 +153,9 @@ impl SpaceWatch {
         let abandoned = if history.part.has_stalled(now) { files.part } else { 0 };
         // Only a later snapshot removes one that a crash has kept the log from naming.
         let newer = if history.newer.has_stalled(now) { 0 } else { files.newer };
+        let restart = store.view().restart_time(used.uncovered_bytes);
+        let replay_limit =
+            forecast::replay_limit(used.uncovered_bytes, restart, self.config.settings.snapshot_replay_ms);
         Ok(Facts {
             free: free + abandoned,
             total,
@@ -160,7 +163,7 @@ impl SpaceWatch {
             snapshot,
             log: used.log_bytes,
             uncovered: used.uncovered_bytes,
-            log_limit: forecast::log_limit(data, replica.config().snapshot_log_bytes),
+            log_limit: forecast::log_limit(data, replica.config().snapshot_log_bytes).min(replay_limit),
             stage: match used.saving {
                 Some((bytes, elapsed)) => Stage::Saving { bytes, elapsed },
                 None => Stage::Idle { blocked: history.blocked_since.map_or(Duration::ZERO, |at| now - at) },
@@ -173,6 +176,7 @@ impl SpaceWatch {
         self.space.note_scarcity(facts.free, needed_bytes(facts.snapshot, facts.total));
         self.look(facts.free, plan.min_free);
         replica.set_disk_pressure(plan.pressure);
+        replica.hurry_snapshot(plan.hurries_snapshot);
         let is_saving = history.saving.is_some();
         let is_blocked = plan.pressure == DiskPressure::NoSnapshot && !is_saving;
         history.blocked_since = is_blocked.then(|| history.blocked_since.unwrap_or(now));
@@ -197,6 +201,7 @@ impl SpaceWatch {
 
     fn end_restraints(&self, replica: &Replica<KvMachine>) {
         replica.set_disk_pressure(DiskPressure::None);
+        replica.hurry_snapshot(false);
         replica.pause_catch_up(false);
         self.space.set_asked_rate(None);
     }

@@ -11,11 +11,11 @@
 //! it, which is the room for the next one.
 //!
 //! A large disk has a second limit of the same kind, so that the log stays within the formula of
-//! the manual and a restart replays a bounded amount.
+//! the manual and a restart takes a bounded time.
 
 use std::time::Duration;
 
-use kv_store::keyspace::Summary;
+use kv_store::keyspace::{RestartTime, Summary};
 use kv_store::tunable::Tunable;
 use raft_core::replica::{DiskPressure, Release};
 
@@ -58,7 +58,7 @@ pub(crate) struct Facts {
     pub(crate) log: u64,
     /// The part of the log that no snapshot covers.
     pub(crate) uncovered: u64,
-    /// See [`log_limit`].
+    /// The smaller of [`log_limit`] and [`replay_limit`].
     pub(crate) log_limit: u64,
     pub(crate) stage: Stage,
 }
@@ -84,6 +84,8 @@ pub(crate) struct Plan {
     /// With fewer free bytes the disk is full.
     pub(crate) min_free: u64,
     pub(crate) starts_snapshot: bool,
+    /// The snapshot in progress pauses less, because the log nears its limit.
+    pub(crate) hurries_snapshot: bool,
     pub(crate) pressure: DiskPressure,
     pub(crate) release: Option<Release>,
     /// Bytes a second by which the log may grow if this node leads; `None` is no limit.
@@ -134,6 +136,7 @@ pub(crate) fn plan(facts: &Facts) -> Plan {
     Plan {
         min_free,
         starts_snapshot: is_due && !is_saving && !is_blocked && available >= snapshot,
+        hurries_snapshot: is_saving && uncovered >= log_limit / 5 * 4,
         pressure,
         release: if room == 0 { Some(Release::All) } else { is_blocked.then_some(Release::Unused) },
         own_rate: as_limit(disk_rate.min(limit_rate)),
@@ -188,6 +191,18 @@ pub(crate) fn needed_bytes(snapshot_bytes: u64, total: u64) -> u64 {
 /// data.
 pub(crate) fn log_limit(data_bytes: u64, snapshot_log_bytes: u64) -> u64 {
     (2 * data_bytes + 4 * snapshot_log_bytes).max(MIN_LOG_LIMIT)
+}
+
+/// Returns the size at which a log like the present one, of `uncovered` bytes, makes a restart take
+/// twice as long as the load of a snapshot. A replay may always take the time `least`.
+pub(crate) fn replay_limit(uncovered: u64, time: RestartTime, least: Duration) -> u64 {
+    // Data that has grown would also take longer to load.
+    let allowed = least.max(2 * time.load.max(time.next_load) - time.load);
+    // The beginning of a log says little about its rest.
+    if time.replay <= allowed / 4 || uncovered == 0 {
+        return u64::MAX;
+    }
+    (uncovered as f64 * allowed.div_duration_f64(time.replay)) as u64
 }
 
 #[cfg(test)]

@@ -101,6 +101,11 @@ impl<S: StateMachine> Replica<S> {
         }
     }
 
+    /// While `is_hurried`, a snapshot in progress pauses less. Requests may then wait longer.
+    pub fn hurry_snapshot(&self, is_hurried: bool) {
+        self.shared.disk.marks.lock(|marks| marks.is_hurried = is_hurried);
+    }
+
     /// While `is_paused`, this node drops appends whose entries are all committed already, and
     /// the leader sends them again. It keeps a follower that catches up from filling the room that
     /// its own snapshot needs. If the majority needs this node meanwhile, later entries wait.
@@ -132,6 +137,8 @@ struct Marks {
     pressure: DiskPressure,
     /// A snapshot was due while none fitted.
     is_postponed: bool,
+    /// See [`Replica::hurry_snapshot`].
+    is_hurried: bool,
 }
 
 /// The beginning of the snapshot in progress.
@@ -185,7 +192,7 @@ impl DiskState {
 
     /// Whether the snapshot in progress should pause less.
     pub(super) fn is_urgent(&self) -> bool {
-        self.marks.lock(|marks| marks.pressure == DiskPressure::NoSnapshot)
+        self.marks.lock(|marks| marks.is_hurried || marks.pressure == DiskPressure::NoSnapshot)
     }
 
     /// Whether a snapshot of the leader may be written now.

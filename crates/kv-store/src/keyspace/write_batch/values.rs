@@ -9,6 +9,7 @@ use super::lookup::Source;
 use super::{CHANGE_WORK, KEY_WORK, WriteBatch};
 use crate::keyspace::contents::Item;
 use crate::keyspace::edit_run::MAX_PATCH_BYTES;
+use crate::keyspace::effort::edits_ns;
 use crate::keyspace::footprint::Footprint;
 use crate::keyspace::key::HashedKey;
 use crate::keyspace::pending::Origin;
@@ -129,6 +130,7 @@ impl WriteBatch<'_> {
         (mut edited, deadline, origin): (Collection, u64, Origin),
         edits: &[u8],
     ) {
+        self.pending_mut().count_edits(edits_ns(edited.kind(), edits));
         // The run of a string holds patches, and no edits of its pieces.
         if edited.is_empty() || edited.next_expiry() != 0 || edited.kind() == Kind::Pieces {
             let item = (!edited.is_empty()).then_some(Item { value: Value::Collection(edited), deadline });

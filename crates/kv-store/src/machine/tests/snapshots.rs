@@ -2,6 +2,7 @@
 
 use kv_protocol::command::{Program, Write};
 use moon_testkit::effort::few_or_all;
+use raft_core::replica::StateMachine;
 
 use super::super::{KvMachine, SnapshotError};
 use super::programs::{START, call};
@@ -188,8 +189,93 @@ fn a_repeated_block_is_refused() {
     assert!(error.to_string().contains("keys are not in ascending order"), "{error}");
 }
 
+/// Keys of each type. With small limits, parcels end within the large collections.
+fn of_all_types() -> Driver {
+    let mut driver = Driver::new();
+    for (number, length) in [3, 600, 3000].into_iter().enumerate() {
+        let pairs = String::from_iter((0..length).map(|it| format!(" {} member{it}", it * 7919 % 5000)));
+        for command in ["HSET", "SADD", "ZADD", "RPUSH"] {
+            driver.effects(START, &format!("{command} {command}{number}{pairs}"));
+        }
+        driver.effects(START, &format!("HEXPIRE HSET{number} 100 FIELDS 1 0"));
+        driver.effects(START, &format!("XADD stream 1-{length}{pairs}"));
+        driver.effects(START, &format!("SETRANGE long{number} {} x", 100 * length));
+        driver.effects(START, &format!("MSET{pairs}"));
+        driver.effects(START, &format!("EXPIRE ZADD{number} 100"));
+    }
+    driver
+}
+
+#[test]
+fn any_number_of_threads_restores_the_same_state() {
+    crate::tunable::use_small_limits();
+    for file in [filled().snapshot(), of_all_types().snapshot()] {
+        for threads in [0, 1, 5] {
+            let mut restored = Driver::new();
+            restored.machine.restore_on(threads, &mut &file[..]).unwrap();
+            assert!(restored.snapshot() == file, "{threads} threads");
+            let summary = restored.machine.summary();
+            assert_eq!(summary.versions, summary.keys + summary.sessions);
+            let pin = restored.machine.store().view().pin();
+            pin.visit_stored(0, false, |key, _, _| {
+                assert!(pin.stored(0, key).is_some(), "{key:?} is not found");
+                true
+            });
+        }
+    }
+}
+
+#[test]
+fn damage_that_another_thread_finds_changes_nothing() {
+    crate::tunable::use_small_limits();
+    let file = of_all_types().snapshot();
+    for place in (100..file.len()).step_by(file.len() / 7) {
+        let mut damaged = file.clone();
+        damaged[place] ^= 1;
+        let mut machine = KvMachine::new();
+        assert!(machine.restore_on(3, &mut &damaged[..]).is_err(), "byte {place}");
+        assert_eq!(machine.summary().keys, 0);
+    }
+}
+
+#[test]
+fn a_key_that_comes_twice_in_the_order_of_hashes_is_refused() {
+    let mut driver = Driver::new();
+    driver.effects(START, "SET a 1");
+    let file = driver.snapshot();
+    // The table of removals comes first.
+    let start = first_keys(&file).end;
+    let twice = [&file[..block_end(&file, start)], &file[start..]].concat();
+    let error = KvMachine::new().restore_from(&mut &twice[..]).unwrap_err();
+    assert!(error.to_string().contains("a key comes twice"), "{error}");
+}
+
+#[test]
+fn the_estimate_of_a_replay_counts_elements_and_ends_with_a_written_snapshot() {
+    let mut driver = Driver::new();
+    let view = driver.machine.store().view();
+    driver.effects(START, &format!("SET string {}", "x".repeat(20_000)));
+    let of_string = view.restart_time(0).replay;
+    let failed = driver.machine.freeze();
+    assert!(failed.write_to(&mut &mut [0; 100][..]).is_err());
+    assert_eq!(view.restart_time(0).replay, of_string);
+
+    let frozen = driver.machine.freeze();
+    driver
+        .effects(START, &format!("ZADD ranks{}", String::from_iter((0..1000).map(|it| format!(" 1 {it}")))));
+    let of_members = view.restart_time(0).replay - of_string;
+    assert!(of_members > 10 * of_string, "{of_members:?}, {of_string:?}");
+    frozen.write_to(&mut Vec::new()).unwrap();
+    assert_eq!(view.restart_time(0).replay, of_members);
+    let restored = Driver::restored(&driver.snapshot()).machine.store().view().restart_time(0);
+    assert!(restored.replay.is_zero() && !restored.load.is_zero(), "{restored:?}");
+}
+
 /// Returns where the block behind the magic and the header is.
 fn first_keys(file: &[u8]) -> std::ops::Range<usize> {
-    let end = |at: usize| at + 8 + u32::from_le_bytes(file[at..at + 4].try_into().unwrap()) as usize;
-    end(8)..end(end(8))
+    block_end(file, 8)..block_end(file, block_end(file, 8))
+}
+
+fn block_end(file: &[u8], start: usize) -> usize {
+    start + 8 + u32::from_le_bytes(file[start..start + 4].try_into().unwrap()) as usize
 }

@@ -213,3 +213,17 @@ fn a_small_disk_keeps_less_for_the_log() {
     assert_eq!(needed_bytes(0, 1 << 40), 32 << 20);
     assert_eq!(needed_bytes(8 << 20, 64 << 20), 17 << 20);
 }
+
+#[test]
+fn a_replay_may_take_as_long_as_the_load_of_the_snapshot() {
+    let limit = |seconds: [u64; 3]| {
+        let [load, replay, next_load] = seconds.map(Duration::from_secs);
+        replay_limit(GIB, RestartTime { load, replay, next_load }, Duration::from_secs(2))
+    };
+    assert_eq!(limit([20, 10, 20]), 2 * GIB);
+    assert_eq!(limit([20, 40, 20]), GIB / 2);
+    assert_eq!(limit([20, 20, 30]), 2 * GIB, "the data has grown");
+    assert_eq!(limit([20, 20, 1]), GIB, "the data has shrunk");
+    assert_eq!(limit([0, 1, 0]), 2 * GIB, "the data is small");
+    assert_eq!(limit([20, 0, 20]), u64::MAX);
+}

@@ -201,3 +201,25 @@ fn a_single_node_that_replays_answers_loading_and_shows_its_progress() {
         assert_eq!(node.connect().call("GET k").number(), 1000);
     });
 }
+
+/// The log has too few entries and bytes for any other rule.
+#[test]
+fn a_short_log_that_is_slow_to_replay_gets_a_snapshot_on_each_node() {
+    for (allowed_ms, is_due) in [(5, true), (2000, false)] {
+        let settings = format!("snapshot_replay_ms={allowed_ms}");
+        scenario(Layout { settings, ..Layout::default() }, |cluster| {
+            let mut client = cluster.leader(0).connect();
+            for score in 0..4 {
+                let members = String::from_iter((0..1000).map(|member| format!(" {score} {member}")));
+                client.call(&format!("ZADD ranks{members}"));
+            }
+            time::sleep(3 * SECOND);
+            for machine in cluster.members(0) {
+                assert_eq!(machine.metric("kv_raft_snapshot_index") > 0.0, is_due, "{machine}");
+                machine.crash();
+                cluster.boot(&machine);
+            }
+            assert_eq!(cluster.leader(0).connect().call("ZCOUNT ranks 3 3"), Value::Integer(1000));
+        });
+    }
+}
