@@ -8,6 +8,7 @@
 - `servers`: kvserver and its rivals.
 - `loads`: the load generators.
 - `steady`: clients that work through failovers and restarts, and the check for lost writes.
+- `dataset`, `peaks`: mixed data of any size, and the memory and disk that it takes beside the formulas.
 - `turns`: runs in turns, and their medians.
 - `callgrind`, `holds`: counts of instructions, and the longest hold of a job.
 - `tables`, `plot`: the output.

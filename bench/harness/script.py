@@ -51,10 +51,10 @@ def duration(text: str) -> float:
 
 def size(text: str) -> int:
     """Returns the bytes of a size such as 300MB or 1.5GiB."""
-    found = re.fullmatch(r"(\d+(?:\.\d+)?) ?([MGT])(i?)B?", text, re.IGNORECASE)
+    found = re.fullmatch(r"(\d+(?:\.\d+)?) ?([KMGT]?)(i?)B?", text, re.IGNORECASE)
     if not found or not float(found[1]):
         raise argparse.ArgumentTypeError(f"{text} is not a size such as 300MB or 10GiB")
-    return int(float(found[1]) * (1024 if found[3] else 1000) ** (2 + "MGT".index(found[2].upper())))
+    return int(float(found[1]) * (1024 if found[3] else 1000) ** ["", *"KMGT"].index(found[2].upper()))
 
 
 def numbers(text: str) -> list[int]:

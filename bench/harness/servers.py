@@ -112,10 +112,17 @@ class Node:
             return client.info(section)
 
     def page(self, path: str) -> str:
+        return self.get(path)[1]
+
+    def is_ready(self) -> bool:
+        return self.get("/readyz")[0] == 200
+
+    def get(self, path: str) -> tuple[int, str]:
         with contextlib.closing(http.client.HTTPConnection("127.0.0.1", self.http)) as connection:
             connection.sock = self.site.connect(self.http, 10)
             connection.request("GET", path)
-            return connection.getresponse().read().decode()
+            response = connection.getresponse()
+            return response.status, response.read().decode()
 
     def status(self) -> dict[str, Any]:
         return json.loads(self.page("/status"))
@@ -186,9 +193,9 @@ class Server(contextlib.AbstractContextManager["Server"]):
 
     def wait_for(self, what: str, look: Callable[[], Any], patience: float = PATIENCE) -> Any:
         """Repeats `look` until it returns a true value without an error, and returns that."""
-        deadline, last_error = time.monotonic() + patience, ""
+        began, last_error = time.monotonic(), ""
         # Another thread may end the server, after a signal.
-        while time.monotonic() < deadline and not self.has_ended:
+        while time.monotonic() < began + patience and not self.has_ended:
             for node in self.nodes:
                 if node.should_run and node.process.poll() is not None:
                     raise Failure(f"{self.title} has exited:\n{node.log.read_text(errors='replace')[-1000:]}")
@@ -197,7 +204,8 @@ class Server(contextlib.AbstractContextManager["Server"]):
                     return found
             except (Failure, OSError, ValueError, http.client.HTTPException) as error:
                 last_error = f": {error}"
-            time.sleep(0.02)
+            # A long wait takes little CPU time, and ends at most 1 % late.
+            time.sleep(max(0.02, (time.monotonic() - began) / 100))
         raise Failure(f"{self.title} does not {what} within {patience:.0f} s{last_error}")
 
     def is_saving(self) -> bool:
@@ -238,15 +246,38 @@ class Kvserver(Server):
         self.settings = {line.partition("=")[0]: line for line in (f"workers={workers}", *settings, *session.options.set)}
 
     def start(self) -> None:
-        conf = self.directory / "kv.conf"
-        lines = list(self.settings.values())
-        ports = [(free_port(), free_port()) for _ in self.sites]
-        for id, (site, (resp, status)) in enumerate(zip(self.sites, ports)):
-            lines += [f"node{id}ip={site.ip}", f"node{id}port={free_port()}"]
+        self.ports = [(site, free_port(), free_port(), free_port()) for site in self.sites]
+        self.write_conf()
+        for _ in self.sites:
+            self.start_next()
+
+    def start_newcomer(self) -> str:
+        """Starts a node that waits to be added. Returns its peer port."""
+        site, peer = Site(), free_port()
+        self.ports.append((site, peer, free_port(), free_port()))
+        self.write_conf()
+        self.start_next("--join")
+        return f"{site.ip}:{peer}"
+
+    def forget_newcomer(self) -> None:
+        self.nodes.pop().kill()
+        self.ports.pop()
+        self.write_conf()
+
+    def start_next(self, *flags: str) -> None:
+        id = len(self.nodes)
+        site, _, resp, status = self.ports[id]
+        self.add([self.program, "--id", id, "-f", self.directory / "kv.conf", "--data", self.directory, *flags], resp, status, site)
+
+    def write_conf(self, *further_lines: str) -> None:
+        lines = [*self.settings.values(), *further_lines]
+        for id, (site, peer, resp, status) in enumerate(self.ports):
+            lines += [f"node{id}ip={site.ip}", f"node{id}port={peer}"]
             lines += [f"node{id}resp=127.0.0.1:{resp}", f"node{id}http=127.0.0.1:{status}"]
-        conf.write_text("\n".join(lines) + "\n")
-        for id, (site, (resp, status)) in enumerate(zip(self.sites, ports)):
-            self.add([self.program, "--id", id, "-f", conf, "--data", self.directory], resp, status, site)
+        (self.directory / "kv.conf").write_text("\n".join(lines) + "\n")
+
+    def peer_ports(self) -> str:
+        return ",".join(f"{site.ip}:{peer}" for site, peer, *_ in self.ports)
 
     def is_ready(self) -> bool:
         """Also requires that all nodes know the same leader, and have applied what it had committed."""
@@ -268,10 +299,10 @@ class Kvserver(Server):
     def data_directory(self, node: Node) -> Path:
         return self.directory / f"node-{self.nodes.index(node)}"
 
-    def ctl(self, *words: object, timeout: float = PATIENCE) -> str:
+    def ctl(self, *words: object, timeout: float = 2 * PATIENCE) -> str:
         """Runs kvctl, and returns what it prints."""
-        flags = ["-f", self.directory / "kv.conf", "--timeout-ms", int(1000 * timeout)]
-        return programs.output(self.program, "ctl", *flags, *words, timeout=timeout + PATIENCE)
+        flags = ["-f", self.directory / "kv.conf", "--timeout-ms", 1000 * PATIENCE]
+        return programs.output(self.program, "ctl", *flags, *words, timeout=timeout)
 
     def shard_command(self, *words: object) -> dict[str, Any]:
         """Runs `kvctl shard`, and returns its report."""
@@ -306,7 +337,7 @@ class Sharded(Server):
         if others:
             first.shard_command("enable")
             for shard in others:
-                first.shard_command("add", ",".join(member["rpc"] for member in shard.leader().status()["members"]))
+                first.shard_command("add", shard.peer_ports())
             if self.rebalance:
                 first.shard_command("rebalance")
 

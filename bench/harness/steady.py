@@ -4,7 +4,7 @@ import contextlib
 import itertools
 import threading
 import time
-from collections.abc import Callable, Iterator
+from collections.abc import Callable
 from typing import Self
 
 from harness import Failure
@@ -29,6 +29,8 @@ class Steady(contextlib.AbstractContextManager["Steady"]):
         self.turns = 0
         self.longest_pause = 0.0
         self.error: Exception | None = None
+        # Whoever holds it pauses the client.
+        self.turn_lock = threading.Lock()
         self.has_ended = threading.Event()
 
     def __enter__(self) -> Self:
@@ -45,7 +47,8 @@ class Steady(contextlib.AbstractContextManager["Steady"]):
             try:
                 with nodes[number % len(nodes)].client() as client:
                     while not self.has_ended.is_set():
-                        self.turn(client)
+                        with self.turn_lock:
+                            self.turn(client)
                         seconds = time.monotonic() - began
                         self.longest_pause = max(self.longest_pause, seconds)
                         self.turns += 1
@@ -81,7 +84,6 @@ class Ledger(Steady):
         self.at_least = dict.fromkeys(self.KEYS, 0)
         # Writes without a reply that have not shown up so far.
         self.unknown = dict.fromkeys(self.KEYS, 0)
-        self.may_be_flushed = False
 
     def count(self, client: Client) -> None:
         key = self.KEYS[self.turns % len(self.KEYS)]
@@ -96,21 +98,19 @@ class Ledger(Steady):
 
     def compare(self, key: str, value: int) -> None:
         surplus = value - self.at_least[key]
-        if surplus < 0 and not self.may_be_flushed:
+        if surplus < 0:
             raise Failure(f"a write is lost: {key} is {value}, and {self.at_least[key]} was acknowledged")
         if surplus > self.unknown[key]:
             raise Failure(f"a write was applied twice or despite a refusal: {key} is {value}, and {self.at_least[key]} was acknowledged")
-        self.unknown[key] -= max(0, surplus)
+        self.unknown[key] -= surplus
         self.at_least[key] = value
 
     def check_all(self) -> None:
         """Waits until each counter has been compared anew."""
         self.check(len(self.KEYS) + 1)
 
-    @contextlib.contextmanager
-    def flushing(self) -> Iterator[None]:
-        """Allows the counters to be removed within a `with` block."""
-        self.may_be_flushed = True
-        yield
-        self.check_all()
-        self.may_be_flushed = False
+    def flush(self, client: Client) -> None:
+        """Runs FLUSHALL between two turns."""
+        with self.turn_lock:
+            client.call("FLUSHALL")
+            self.at_least = dict.fromkeys(self.KEYS, 0)

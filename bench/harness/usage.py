@@ -126,6 +126,13 @@ def most_resident_bytes(pid: int) -> int:
     return 1024 * field(pid, "status", "VmHWM")
 
 
+def take_most_resident_bytes(pid: int) -> int:
+    """Returns the peak since the last call."""
+    most = most_resident_bytes(pid)
+    Path(f"/proc/{pid}/clear_refs").write_text("5")
+    return most
+
+
 def written_bytes(pid: int) -> int:
     """Returns the bytes that a process and its ended children have passed to write(2) and its relatives."""
     return field(pid, "io", "wchar")
