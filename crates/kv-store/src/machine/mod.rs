@@ -22,7 +22,6 @@ mod writes;
 // Its parts, which do not know it.
 
 mod counter;
-mod crew;
 mod garbage;
 mod share;
 mod snapshot;

@@ -5,12 +5,12 @@
 //!   the crew                       └──► verifies, hashes, packs ─┘    in the order of the file
 //! ```
 
-use std::{io, thread};
+use std::io;
 
 use kv_protocol::command::program::DATABASES;
+use raft_core::snapshot::with_crew;
 
 use super::KvMachine;
-use super::crew::Crew;
 use super::snapshot::parcel::{Goods, Header, PARCEL_BYTES, Parcel};
 use super::snapshot::{self, SnapshotError};
 use crate::keyspace::deadlines::Expiring;
@@ -96,8 +96,7 @@ impl Restore {
         let unpack = |parcel: Parcel| parcel.unpack(header);
         let mut parcel = Parcel::read(source, 1)?;
         let threads = if parcel.is_last() { 0 } else { threads };
-        thread::scope(|scope| {
-            let mut crew = Crew::new(scope, threads, &unpack);
+        with_crew(threads, unpack, |crew| {
             let mut bytes_ahead = 0;
             loop {
                 let next_block = parcel.next_block();
@@ -176,6 +175,6 @@ fn crew_threads() -> usize {
     if fiber_runtime::sim::is_simulated() {
         return 0;
     }
-    let cores = thread::available_parallelism().map_or(1, usize::from);
+    let cores = std::thread::available_parallelism().map_or(1, usize::from);
     if cores == 1 { 0 } else { cores.min(MAX_THREADS) }
 }

@@ -168,13 +168,13 @@ impl Shards {
         let pin = view.pin_long();
         let time = pin.time();
         let mut names = Vec::new();
-        let mut places = Vec::new();
+        let mut spans = Vec::new();
         let mut has_expired = false;
         let next = pin.visit_some(database, from, CLEAN_KEYS.get(), |key, _, held| {
             if !own.slots.contains(slot(key)) && !is_hidden(database, key) {
                 has_expired |= (1..=own.handover).contains(&held.due())
                     && held.datum().item.expires_within(time, own.handover);
-                places.push(names.len()..names.len() + key.len());
+                spans.push(names.len()..names.len() + key.len());
                 names.extend_from_slice(key);
             }
         });
@@ -183,9 +183,7 @@ impl Shards {
         if has_expired {
             self.await_clock(own.handover, deadline);
         }
-        places
-            .into_iter()
-            .try_for_each(|place| outbox.add(&Effect::Remove { database, key: &names[place] }))?;
+        spans.into_iter().try_for_each(|span| outbox.add(&Effect::Remove { database, key: &names[span] }))?;
         Ok(next)
     }
 

@@ -27,6 +27,7 @@
 //! The log ([`crate::wal`]) names the current snapshot. It records a snapshot only after its file
 //! is durable: a file that the log does not name was never needed.
 
+mod crew;
 mod error;
 mod format;
 mod spool;
@@ -36,6 +37,7 @@ mod stream;
 #[cfg(test)]
 mod tests;
 
+pub use crew::{Crew, with_crew};
 pub use error::SnapshotError;
 pub(crate) use spool::{CHECKSUM_BYTES, WINDOW_BYTES};
 pub use spool::{ChunkRefusal, SnapshotAck, SnapshotChunk, Spool};

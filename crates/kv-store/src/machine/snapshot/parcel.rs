@@ -172,13 +172,13 @@ impl Parcel {
 
     /// The kind is not verified yet, and only decides where a parcel ends.
     fn ends_with(&self, kind: u8) -> bool {
-        self.blocks.last().is_some_and(|(place, _)| self.payloads[place.start] == kind)
+        self.blocks.last().is_some_and(|(span, _)| self.payloads[span.start] == kind)
     }
 
     /// Returns the kind of a block, and what follows it.
     fn verified(&self, index: usize) -> Result<(u8, &[u8]), Damage> {
-        let (place, expected) = self.blocks[index].clone();
-        let payload = &self.payloads[place];
+        let (span, expected) = self.blocks[index].clone();
+        let payload = &self.payloads[span];
         let found = crc32c::crc32c(payload);
         if found != expected {
             return Err(format!("crc32c is {found:08x}, not {expected:08x}").into());

@@ -229,11 +229,11 @@ fn any_number_of_threads_restores_the_same_state() {
 fn damage_that_another_thread_finds_changes_nothing() {
     crate::tunable::use_small_limits();
     let file = of_all_types().snapshot();
-    for place in (100..file.len()).step_by(file.len() / 7) {
+    for offset in (100..file.len()).step_by(file.len() / 7) {
         let mut damaged = file.clone();
-        damaged[place] ^= 1;
+        damaged[offset] ^= 1;
         let mut machine = KvMachine::new();
-        assert!(machine.restore_on(3, &mut &damaged[..]).is_err(), "byte {place}");
+        assert!(machine.restore_on(3, &mut &damaged[..]).is_err(), "byte {offset}");
         assert_eq!(machine.summary().keys, 0);
     }
 }

@@ -1,13 +1,13 @@
 //! `Crew`: threads that compute one function for many jobs, and return the results in the order of
-//! the jobs. A [restore](super::restore) uses all cores with it.
+//! the jobs. A state machine can restore a snapshot on all cores with it.
 
 use std::collections::VecDeque;
 use std::sync::mpsc::{self, Receiver, Sender};
 use std::thread::{self, Scope};
 
-/// See the module's documentation. The caller limits the jobs in progress. The threads end when the
-/// crew is dropped.
-pub(super) struct Crew<'scope, J, R> {
+/// Threads that return the results of jobs in order. See [`with_crew`]. The caller limits the jobs
+/// in progress.
+pub struct Crew<'scope, J, R> {
     work: &'scope (dyn Fn(J) -> R + Sync),
     threads: Vec<(Sender<J>, Receiver<R>)>,
     /// The jobs whose results are not taken yet.
@@ -20,19 +20,24 @@ enum Begun<R> {
     Done(R),
 }
 
+/// Calls `lead` with a crew of up to `threads` threads that run `work`, and then ends them. Without
+/// threads, as a simulation needs it, the caller does each job itself. Blocks the thread.
+pub fn with_crew<J: Send, R: Send, T>(
+    threads: usize,
+    work: impl Fn(J) -> R + Sync,
+    lead: impl FnOnce(&mut Crew<'_, J, R>) -> T,
+) -> T {
+    thread::scope(|scope| lead(&mut Crew::new(scope, threads, &work)))
+}
+
 impl<'scope, J: Send + 'scope, R: Send + 'scope> Crew<'scope, J, R> {
-    /// Starts up to `threads` threads. Without any, the caller does each job itself.
-    pub(super) fn new(
-        scope: &'scope Scope<'scope, '_>,
-        threads: usize,
-        work: &'scope (dyn Fn(J) -> R + Sync),
-    ) -> Self {
+    fn new(scope: &'scope Scope<'scope, '_>, threads: usize, work: &'scope (dyn Fn(J) -> R + Sync)) -> Self {
         let start = |_| {
             let (jobs, inbox) = mpsc::channel();
             let (outbox, results) = mpsc::channel();
             let serve = move || inbox.into_iter().all(|job| outbox.send(work(job)).is_ok());
             // If the system refuses a thread, fewer ones do the work.
-            thread::Builder::new().name("kv-load".to_owned()).spawn_scoped(scope, serve).ok()?;
+            thread::Builder::new().name("raft-restore".to_owned()).spawn_scoped(scope, serve).ok()?;
             Some((jobs, results))
         };
         Crew {
@@ -43,7 +48,8 @@ impl<'scope, J: Send + 'scope, R: Send + 'scope> Crew<'scope, J, R> {
         }
     }
 
-    pub(super) fn begin(&mut self, job: J) {
+    /// Gives a job to the next thread.
+    pub fn begin(&mut self, job: J) {
         let Some((jobs, _)) = self.threads.get(self.next_thread) else {
             return self.begun.push_back(Begun::Done((self.work)(job)));
         };
@@ -53,7 +59,7 @@ impl<'scope, J: Send + 'scope, R: Send + 'scope> Crew<'scope, J, R> {
     }
 
     /// Waits for the result of the oldest job. `None` if all results are taken.
-    pub(super) fn take(&mut self) -> Option<R> {
+    pub fn take(&mut self) -> Option<R> {
         Some(match self.begun.pop_front()? {
             Begun::OnThread(index) => {
                 self.threads[index].1.recv().expect("a thread ends early only by a panic")
