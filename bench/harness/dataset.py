@@ -20,7 +20,7 @@ from harness.steady import RECONNECT_SECONDS, is_outage
 
 UNIT, GENERATION = b"@" * 7, b"#" * 5
 # What a unit adds to `used_memory`, about.
-UNIT_BYTES = 1_040_000
+UNIT_BYTES = 1_020_000
 SESSIONS = [b"session:%b:%d" % (UNIT, number) for number in range(200)]
 # One sorted set has so many members of each unit.
 RANKED = 50
