@@ -23,6 +23,7 @@ use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::sync::{Arc, OnceLock};
 
 use kv_protocol::command::DatabaseCounts;
+use kv_protocol::command::position::hash;
 use kv_protocol::command::program::DATABASES;
 
 use super::arrivals::Arrivals;
@@ -32,10 +33,12 @@ use super::departed::Departed;
 use super::effort::Effort;
 use super::hashes::Hashes;
 use super::horizon::{Horizon, Pins, Reach};
+use super::page::Held;
 use super::removals::Removals;
 use super::reserved::{RESERVED, RESERVED_DATABASE};
 use super::sessions::SessionRecord;
 use super::summary::Summary;
+use super::table::Pages;
 use super::usage::Tick;
 use super::versions::Versions;
 use crate::per_thread::PerThread;
@@ -129,9 +132,16 @@ impl Contents {
             ..Contents::new()
         };
         let at = summary.applied_index;
+        let mut pages = Pages::default();
         self.database(RESERVED_DATABASE).visit(Bound::Included(RESERVED), at, |key, revision, value| {
-            key.starts_with(RESERVED) && vacated.database(RESERVED_DATABASE).load(key, revision, value)
+            if key.starts_with(RESERVED) {
+                vacated.database(RESERVED_DATABASE).load_name(key);
+                pages.push(hash(key), key, &Held { revision, string: Some(value) });
+            }
+            key.starts_with(RESERVED)
         });
+        let are_new = vacated.database(RESERVED_DATABASE).load(pages);
+        assert!(are_new, "a reserved key comes twice at {at}");
         vacated.clock.insert(0, at, Some(summary.time));
         vacated.publish(summary);
         vacated

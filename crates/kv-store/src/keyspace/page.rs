@@ -16,6 +16,7 @@ mod loading;
 #[cfg(test)]
 mod tests;
 
+use std::borrow::Cow;
 use std::ops::Range;
 
 use bytes::Bytes;
@@ -23,7 +24,7 @@ use fiber_runtime::cache::prefetch;
 
 use super::item::{Datum, Item};
 use super::usage::Usage;
-use crate::value::{Collection, Kind, Mover, Outline, Progress, Value};
+use crate::value::{Collection, Kind, Mover, Outline, Progress, Value, dense};
 
 /// A page with more records is divided.
 const MAX_RECORDS: usize = 48;
@@ -64,7 +65,7 @@ pub(crate) struct Held<'a> {
 pub struct HeldValue<'a> {
     /// `None` for a string.
     pub(crate) kind: Option<Kind>,
-    /// The string, or the packed collection. Empty for a large collection.
+    /// The string, or the packed or [dense] collection. Empty for a large collection.
     pub(crate) value: &'a [u8],
     /// That of a packed collection, if it is known.
     pub(crate) outline: Option<Outline>,
@@ -98,7 +99,8 @@ impl<'a> HeldValue<'a> {
         let (kind, value, outline) = match &datum.item.value {
             Value::String(value) => (None, &value[..], None),
             Value::Collection(collection) => {
-                (Some(collection.kind()), collection.packed().unwrap_or_default(), collection.outline())
+                let (bytes, outline) = collection.flat().unzip();
+                (Some(collection.kind()), bytes.unwrap_or_default(), outline)
             }
         };
         HeldValue {
@@ -115,7 +117,7 @@ impl<'a> HeldValue<'a> {
     #[inline(always)]
     pub(crate) fn large(&self) -> Option<&'a Collection> {
         match &self.datum?.item.value {
-            Value::Collection(collection) if collection.packed().is_none() => Some(collection),
+            Value::Collection(collection) if collection.is_large() => Some(collection),
             _ => None,
         }
     }
@@ -127,7 +129,29 @@ impl<'a> HeldValue<'a> {
 
     /// See [`Value::len`].
     pub(crate) fn bytes(&self) -> usize {
-        self.large().map_or(self.value.len(), Collection::bytes)
+        self.large().map_or(self.value.len() + usize::from(self.saved_bytes()), Collection::bytes)
+    }
+
+    #[inline(always)]
+    pub(crate) fn is_dense(&self) -> bool {
+        self.outline.is_some_and(Outline::is_dense)
+    }
+
+    /// See [`dense::saved_bytes`].
+    #[inline(always)]
+    pub(crate) fn saved_bytes(&self) -> u16 {
+        if self.is_dense() { dense::saved_bytes(self.value) } else { 0 }
+    }
+
+    /// The string or the packed collection, as snapshots and the state hash have it.
+    #[inline(always)]
+    pub(crate) fn canonical(&self) -> Cow<'a, [u8]> {
+        match (self.kind, self.outline) {
+            (Some(kind), Some(outline)) if outline.is_dense() => {
+                dense::decode(kind, self.value, outline).into()
+            }
+            _ => self.value.into(),
+        }
     }
 
     fn outline_as(self, kind: Kind) -> Outline {

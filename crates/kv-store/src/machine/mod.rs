@@ -12,6 +12,7 @@ mod entries;
 mod expiry;
 mod flush;
 mod handover;
+mod hot_keys;
 mod old_entries;
 mod publication;
 mod replay;
@@ -78,6 +79,7 @@ pub struct KvMachine {
     contents: Arc<Contents>,
     sessions: SessionTable,
     garbage: Garbage,
+    hot_keys: hot_keys::HotKeys,
     /// Keys that were removed since the last publication, with their databases and the revisions.
     tombstones: Vec<(u8, Arc<[u8]>, u64)>,
     /// Bytes that entries have allocated since the last publication.
@@ -171,6 +173,7 @@ impl KvMachine {
             contents,
             sessions: SessionTable::default(),
             garbage: Garbage::default(),
+            hot_keys: hot_keys::HotKeys::default(),
             tombstones: Vec::new(),
             allocated: 0,
             replay_bytes: 0,

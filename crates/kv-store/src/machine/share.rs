@@ -8,6 +8,7 @@ use crate::keyspace::database::Share;
 use crate::keyspace::due::Due;
 use crate::keyspace::page::HeldValue;
 use crate::keyspace::reserved::counted_bytes;
+use crate::value::dense;
 
 /// What a version of a key adds to the counts and the hash.
 #[inline(always)]
@@ -25,6 +26,24 @@ pub(super) fn share(database: u8, key: &[u8], revision: u64, held: HeldValue<'_>
     }
 }
 
+/// Gives a version its [dense] form, if it has one. `buffer` keeps the bytes of that form.
+#[inline(always)]
+pub(super) fn condense<'a>(
+    database: u8,
+    key: &[u8],
+    revision: u64,
+    held: &mut HeldValue<'a>,
+    buffer: &'a mut Option<Vec<u8>>,
+) {
+    if let Some(kind) = held.kind
+        && !held.is_dense()
+        && let Some((bytes, outline)) = dense::encode(kind, held.value, held.outline)
+    {
+        let hash = Some(hash_key(database, key, revision, *held));
+        *held = HeldValue { value: buffer.insert(bytes), outline: Some(outline), hash, datum: None, ..*held };
+    }
+}
+
 /// The share of one key in the state hash.
 #[inline(always)]
 fn hash_key(
@@ -33,7 +52,7 @@ fn hash_key(
     revision: u64,
     held @ HeldValue { deadline, .. }: HeldValue<'_>,
 ) -> u64 {
-    let mut hash = hash_pair(key, held.value, revision);
+    let mut hash = hash_pair(key, &held.canonical(), revision);
     if let Some(kind) = held.kind {
         hash = xxh3_64_with_seed(&[kind as u8], hash ^ held.large().map_or(0, |large| large.sum()));
     }

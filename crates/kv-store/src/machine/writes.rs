@@ -20,6 +20,7 @@ use crate::keyspace::key::HashedKey;
 use crate::keyspace::page::{Held, HeldValue};
 use crate::keyspace::usage::Usage;
 use crate::keyspace::{Item, USERS, is_hidden};
+use crate::value::dense;
 
 impl KvMachine {
     /// Sets a key for an old entry or for expiry, which report nothing about its former value.
@@ -91,6 +92,11 @@ impl KvMachine {
         }
         if value.large().is_some_and(|large| large.masked_fields() > 0) {
             self.note_unpurged(database, key.bytes);
+        }
+        let mut dense = None;
+        let mut value = value;
+        if value.kind.is_some_and(|kind| dense::may_encode(kind, value.value)) {
+            self.condense_if_cold((database, key), index, &mut value, &mut dense);
         }
         let added = share(database, key.bytes, index, value);
         self.count(database, key.bytes, &added);

@@ -1,5 +1,7 @@
 //! Commands on lists. The functions of the [blocking](super::blocking) ones do not wait.
 
+use std::ops::Range;
+
 use bytes::Bytes;
 use kv_protocol::command::since::TYPES_SINCE;
 
@@ -51,6 +53,9 @@ pub(super) fn rows() -> Vec<Spec> {
         write("ltrim key start stop", trim).key(1, RW | DELETE).doc("Keeps a range of elements."),
     ])
 }
+
+/// A search reads so many elements at a time.
+const SEARCH_STEP: usize = 1024;
 
 const LEFT: bool = false;
 const RIGHT: bool = true;
@@ -181,9 +186,33 @@ fn equal(
     side: bool,
     most: usize,
 ) -> impl Iterator<Item = usize> {
+    let most = most.min(list.len());
+    let later = (SEARCH_STEP..most).step_by(SEARCH_STEP).take_while(|_| batch.stopped().is_none());
+    // A clone frees the text of the integers that were read from it.
+    let later = later.flat_map(move |first| {
+        Vec::from_iter(equal_within(
+            batch,
+            &list.clone(),
+            element,
+            side,
+            first..most.min(first + SEARCH_STEP),
+        ))
+    });
+    equal_within(batch, list, element, side, 0..most.min(SEARCH_STEP)).chain(later)
+}
+
+/// As [`equal`], for the elements that are so many `steps` from that side.
+fn equal_within(
+    batch: &WriteBatch<'_>,
+    list: &Collection,
+    element: &[u8],
+    side: bool,
+    steps: Range<usize>,
+) -> impl Iterator<Item = usize> {
     let length = list.len();
-    let steps = metered(batch, list.walk(end(length, most, side), side)).enumerate();
+    let ranks = if side == LEFT { steps.clone() } else { length - steps.end..length - steps.start };
     steps
+        .zip(metered(batch, list.walk(ranks, side)))
         .filter(move |(_, (own, _))| *own == element)
         .map(move |(step, _)| if side == LEFT { step } else { length - 1 - step })
 }

@@ -8,6 +8,8 @@ use smallvec::SmallVec;
 use xxhash_rust::xxh3::xxh3_64_with_seed;
 
 use super::allocation::Shared;
+use super::arena::Arena;
+use super::dense::{self, Dense};
 use super::journal::{Bookmark, Writer};
 use super::large::{self, Additions, Large, Totals};
 use super::packed::{Outline, Packed, Span};
@@ -32,9 +34,27 @@ pub struct Collection {
 /// The last two are versions of a large collection with a [journal](super::journal).
 enum Form {
     Packed(Shared<Packed>),
+    Dense(Box<Dense>),
     Large(Shared<Large>),
+    List(Box<List>),
     Writer(Box<Writer>),
     Bookmark(Shared<Bookmark>),
+}
+
+/// A large list. It keeps the text of the integers that were read until its next edit. A clone does
+/// not, so the store holds no text, and a long walk reads each part from a new clone.
+struct List {
+    large: Shared<Large>,
+    texts: Arena,
+}
+
+impl Form {
+    fn large(kind: Kind, large: Shared<Large>) -> Form {
+        match kind {
+            Kind::List => Form::List(Box::new(List { large, texts: Arena::default() })),
+            _ => Form::Large(large),
+        }
+    }
 }
 
 impl Clone for Form {
@@ -42,7 +62,9 @@ impl Clone for Form {
     fn clone(&self) -> Form {
         match self {
             Form::Packed(packed) => Form::Packed(packed.clone()),
+            Form::Dense(dense) => Form::Dense(dense.clone()),
             Form::Large(large) => Form::Large(large.clone()),
+            Form::List(list) => Form::large(Kind::List, list.large.clone()),
             Form::Writer(writer) => Form::Large(writer.large.clone()),
             Form::Bookmark(bookmark) => Form::Bookmark(bookmark.clone()),
         }
@@ -83,11 +105,17 @@ impl Collection {
 
     /// An empty one that is large already.
     pub fn large(kind: Kind) -> Collection {
-        Collection { kind, form: Form::Large(Shared::new(Large::new(kind))) }
+        Collection { kind, form: Form::large(kind, Shared::new(Large::new(kind))) }
     }
 
-    /// The one whose [packed](Collection::packed) form this is.
+    /// The one whose [flat](Collection::flat) form this is.
     pub(crate) fn from_packed(kind: Kind, packed: &[u8], outline: Outline) -> Collection {
+        if outline.is_dense() {
+            return Collection {
+                kind,
+                form: Form::Dense(Box::new(Dense::new(kind, packed.into(), outline))),
+            };
+        }
         Collection { kind, form: Form::Packed(Shared::new(Packed::new(kind, packed.to_vec(), outline))) }
     }
 
@@ -95,13 +123,33 @@ impl Collection {
         self.as_packed().map(Packed::bytes)
     }
 
-    /// `None` for a large one.
-    pub(crate) fn outline(&self) -> Option<Outline> {
-        self.as_packed().map(Packed::outline)
+    /// The packed or dense bytes that it has in memory; `None` for a large one.
+    #[inline]
+    pub(crate) fn flat(&self) -> Option<(&[u8], Outline)> {
+        match &self.form {
+            Form::Packed(packed) => Some((packed.bytes(), packed.outline())),
+            Form::Dense(dense) => Some((dense.bytes(), dense.outline())),
+            _ => None,
+        }
+    }
+
+    #[inline]
+    pub(crate) fn is_large(&self) -> bool {
+        !matches!(self.form, Form::Packed(_) | Form::Dense(_))
+    }
+
+    /// By how many bytes its present form is shorter than the packed one.
+    #[inline]
+    pub(crate) fn saved_bytes(&self) -> u16 {
+        if let Form::Dense(own) = &self.form { dense::saved_bytes(own.bytes()) } else { 0 }
     }
 
     fn as_packed(&self) -> Option<&Packed> {
-        if let Form::Packed(packed) = &self.form { Some(packed) } else { None }
+        match &self.form {
+            Form::Packed(packed) => Some(packed),
+            Form::Dense(dense) => Some(dense.packed()),
+            _ => None,
+        }
     }
 
     fn as_large(&self) -> Option<&Large> {
@@ -112,18 +160,28 @@ impl Collection {
     fn layout(&self) -> Layout<'_> {
         match &self.form {
             Form::Packed(packed) => Layout::Packed(packed),
+            Form::Dense(dense) => Layout::Packed(dense.packed()),
             Form::Large(large) => Layout::Large(large),
+            Form::List(list) => Layout::Large(&list.large),
             Form::Writer(writer) => Layout::Large(&writer.large),
             Form::Bookmark(bookmark) => Layout::Large(bookmark.borrowed()),
         }
     }
 
-    /// Returns a figure that a bookmark knows without its trees.
+    /// Returns a figure that needs neither the trees of a bookmark nor the records of a dense one.
     #[inline(always)]
-    fn total<T>(&self, packed: fn(&Packed) -> T, large: fn(&Large) -> T, known: fn(&Totals) -> T) -> T {
+    fn total<T>(
+        &self,
+        packed: fn(&Packed) -> T,
+        dense: fn(&Dense) -> T,
+        large: fn(&Large) -> T,
+        known: fn(&Totals) -> T,
+    ) -> T {
         match &self.form {
             Form::Packed(own) => packed(own),
+            Form::Dense(own) => dense(own),
             Form::Large(own) => large(own),
+            Form::List(list) => large(&list.large),
             Form::Writer(writer) => large(&writer.large),
             Form::Bookmark(bookmark) => known(&bookmark.totals),
         }
@@ -136,7 +194,7 @@ impl Collection {
     /// The number of records.
     #[inline]
     pub fn len(&self) -> usize {
-        self.total(Packed::len, Large::len, |it| it.len)
+        self.total(Packed::len, |it| it.outline().len(), Large::len, |it| it.len)
     }
 
     #[inline]
@@ -147,14 +205,14 @@ impl Collection {
     /// See [`Value::len`](super::Value::len).
     #[inline]
     pub fn bytes(&self) -> usize {
-        self.total(|it| it.bytes().len(), |it| it.bytes, |it| it.bytes)
+        self.total(|it| it.bytes().len(), |it| dense::packed_bytes(it.bytes()), |it| it.bytes, |it| it.bytes)
     }
 
     /// A lower bound of the bytes that clients have put into a list, set or sorted set, without
     /// scores, or into the fields and values of a hash.
     #[inline]
     pub(crate) fn least_element_bytes(&self) -> usize {
-        if self.as_packed().is_some() {
+        if !self.is_large() {
             return 0;
         }
         // A record also has lengths, a sort key, and a score or a deadline. A second tree orders
@@ -171,24 +229,26 @@ impl Collection {
 
     /// See [`Value::tree_bytes`](super::Value::tree_bytes).
     pub(crate) fn tree_bytes(&self) -> Option<usize> {
-        self.memory_bytes().filter(|_| self.as_packed().is_none())
+        self.memory_bytes().filter(|_| self.is_large())
     }
 
     /// See [`Value::memory_bytes`](super::Value::memory_bytes).
     #[inline]
     pub(crate) fn memory_bytes(&self) -> Option<usize> {
-        self.total(Packed::memory_bytes, |it| Some(it.memory_bytes()), |it| Some(it.memory_bytes))
+        self.total(Packed::memory_bytes, |_| None, |it| Some(it.memory_bytes()), |it| Some(it.memory_bytes))
     }
 
     /// See [`Value::take_allocated`](super::Value::take_allocated). A large one that is shared has
     /// not changed.
     #[inline]
     pub(crate) fn take_allocated(&mut self) -> usize {
+        let take =
+            |large| Shared::get_mut(large).map_or(0, |own: &mut Large| std::mem::take(&mut own.allocated));
         match &mut self.form {
             Form::Packed(packed) => packed.bytes().len(),
-            Form::Large(large) => {
-                Shared::get_mut(large).map_or(0, |large| std::mem::take(&mut large.allocated))
-            }
+            Form::Dense(own) => dense::packed_bytes(own.bytes()),
+            Form::Large(large) => take(large),
+            Form::List(list) => take(&mut list.large),
             Form::Writer(writer) => std::mem::take(&mut writer.allocated),
             Form::Bookmark(_) => 0,
         }
@@ -196,13 +256,13 @@ impl Collection {
 
     /// For the state hash: that of the records of a large one; otherwise 0.
     pub fn sum(&self) -> u64 {
-        let sum = self.total(|_| None, |it| Some(it.sum), |it| Some(it.sum));
+        let sum = self.total(|_| None, |_| None, |it| Some(it.sum), |it| Some(it.sum));
         sum.map_or(0, |sum| xxh3_64_with_seed(&sum.to_le_bytes(), self.len() as u64))
     }
 
     /// The value of a field.
     pub(crate) fn get(&self, field: &[u8]) -> Option<&[u8]> {
-        self.value(&self.find(field))
+        if let Form::Dense(dense) = &self.form { dense.get(field) } else { self.value(&self.find(field)) }
     }
 
     #[inline]
@@ -235,7 +295,9 @@ impl Collection {
     pub(crate) fn range(&self, ranks: Range<usize>) -> impl Iterator<Item = Record<'_>> {
         let packed = self.as_packed().map_or(Records(&[]), |packed| packed.records_from(ranks.start));
         let mut packed = packed.take(ranks.len());
-        let mut large = self.as_large().map(|large| large.range(ranks.start..ranks.end.min(large.len())));
+        let texts = if let Form::List(list) = &self.form { Some(&list.texts) } else { None };
+        let mut large =
+            self.as_large().map(|large| large.range(ranks.start..ranks.end.min(large.len()), texts));
         std::iter::from_fn(move || if let Some(large) = &mut large { large.next() } else { packed.next() })
     }
 
@@ -297,7 +359,9 @@ impl Collection {
     pub fn part(&self, rank: usize, bytes: usize) -> (Vec<u8>, usize) {
         let mut part = Vec::new();
         let mut next = rank;
-        for record in self.range(rank..usize::MAX) {
+        // The store must not keep what this decodes.
+        let clone = self.clone();
+        for record in clone.range(rank..usize::MAX) {
             if next > rank && part.len() + record::size(record) > bytes {
                 break;
             }
@@ -315,7 +379,7 @@ impl Collection {
     /// The first deadline of a field; 0 if none has one.
     #[inline(always)]
     pub(crate) fn next_expiry(&self) -> u64 {
-        self.total(Packed::next_expiry, Large::next_expiry, |it| it.next_expiry)
+        self.total(Packed::next_expiry, |_| 0, Large::next_expiry, |it| it.next_expiry)
     }
 
     /// The first deadline of a field that is after `time`; 0 if there is none.
@@ -359,9 +423,9 @@ impl Collection {
         for (_, edit) in Edit::with_offsets(edits) {
             pace.edit()?;
             if let Some(all) = additions
-                && collection.packed().is_none()
+                && collection.is_large()
             {
-                return Some(Collection { kind, form: Form::Large(Shared::new(all.load(pace)?)) });
+                return Some(Collection { kind, form: Form::large(kind, Shared::new(all.load(pace)?)) });
             }
             collection.apply(&edit);
         }
@@ -372,7 +436,7 @@ impl Collection {
     pub(crate) fn large_of(kind: Kind, edits: &[u8]) -> Collection {
         let additions = Additions::of(kind, edits).expect("each edit adds a record");
         let large = additions.load(&Pace::new(&|| true)).expect("nothing stops it");
-        Collection { kind, form: Form::Large(Shared::new(large)) }
+        Collection { kind, form: Form::large(kind, Shared::new(large)) }
     }
 
     /// Returns the long string that has these pieces.
@@ -459,7 +523,7 @@ impl Collection {
                 }
             }
             (_, Found::Large(found)) => self.set(found, field, Some(value)),
-            _ => unreachable!("{self:?} has changed since the search"),
+            (_, Found::Packed(_)) => self.change_dense(|own| own.put(found, field, value)),
         }
     }
 
@@ -468,8 +532,17 @@ impl Collection {
         match (&mut self.form, found) {
             (Form::Packed(packed), Found::Packed(span)) => Packed::delete(packed, span.clone()),
             (_, Found::Large(found)) => self.set(found, field, None),
-            _ => unreachable!("{self:?} has changed since the search"),
+            (_, Found::Packed(_)) => self.change_dense(|own| own.delete(found, field)),
         }
+    }
+
+    /// Makes a dense one packed, and then changes it.
+    #[cold]
+    #[inline(never)]
+    fn change_dense(&mut self, change: impl FnOnce(&mut Collection)) {
+        let Form::Dense(dense) = &self.form else { unreachable!("{self:?} has changed since the search") };
+        self.form = Form::Packed(dense.packed().clone());
+        change(self);
     }
 
     #[inline(always)]
@@ -484,6 +557,9 @@ impl Collection {
     fn splice(&mut self, ranks: Range<usize>, element: Option<&[u8]>) {
         let length = self.len();
         let ranks = ranks.start.min(length)..ranks.end.min(length);
+        if let Form::Dense(_) = self.form {
+            return self.change_dense(|own| own.splice(ranks, element));
+        }
         if let Form::Packed(packed) = &mut self.form {
             let fits = Packed::splice(packed, ranks.clone(), element);
             if fits {
@@ -523,22 +599,29 @@ impl Collection {
     /// Makes it large, its own, and without a journal.
     #[inline(always)]
     fn grown(&mut self) -> &mut Large {
-        if !matches!(self.form, Form::Large(_)) {
-            self.form = Form::Large(self.to_large());
+        if !matches!(self.form, Form::Large(_) | Form::List(_)) {
+            self.form = Form::large(self.kind, self.to_large());
         }
-        let Form::Large(large) = &mut self.form else { unreachable!("it was made large") };
-        Shared::make_mut(large)
+        Shared::make_mut(match &mut self.form {
+            Form::Large(large) => large,
+            Form::List(list) => {
+                list.texts.clear();
+                &mut list.large
+            }
+            _ => unreachable!("it was made large"),
+        })
     }
 
     #[cold]
     fn to_large(&self) -> Shared<Large> {
         match &self.form {
-            Form::Packed(packed) => {
+            Form::Packed(_) | Form::Dense(_) => {
                 let mut large = Collection::large(self.kind);
-                large.extend(Records(packed.bytes()));
+                large.extend(self.iter());
                 large.to_large()
             }
             Form::Large(large) => large.clone(),
+            Form::List(list) => list.large.clone(),
             Form::Writer(writer) => {
                 let mut large = Large::clone(&writer.large);
                 large.allocated += writer.allocated;
@@ -585,7 +668,7 @@ impl Collection {
     #[inline]
     pub(crate) fn rest(&mut self) {
         let bookmark = match &mut self.form {
-            Form::Packed(_) | Form::Bookmark(_) => return,
+            Form::Packed(_) | Form::Dense(_) | Form::List(_) | Form::Bookmark(_) => return,
             Form::Large(large) => Bookmark::first(large),
             Form::Writer(writer) => writer.bookmark(),
         };
@@ -608,7 +691,14 @@ impl Collection {
         }
         match &mut self.form {
             Form::Packed(packed) => Packed::relocate(packed, mover),
+            Form::Dense(dense) => dense.relocate(mover),
             Form::Large(large) => Large::relocate(large, progress, mover),
+            Form::List(list) => {
+                Large::relocate(&mut list.large, progress, mover);
+                if mover.takes::<List>(list) {
+                    self.form = self.form.clone();
+                }
+            }
             Form::Bookmark(bookmark) => bookmark.relocate(progress, mover),
             Form::Writer(_) => unreachable!("the store holds clones, and no clone is a writer"),
         }

@@ -22,6 +22,7 @@ use smallvec::SmallVec;
 use xxhash_rust::xxh3::xxh3_64_with_seed;
 
 use super::allocation::{SHARED_BYTES, Shared, allocation_bytes};
+use super::arena::Arena;
 use super::record::{self, Record};
 use super::tree::{Position, Tree};
 use super::{Kind, Mover, Progress};
@@ -264,9 +265,14 @@ impl Large {
         }
     }
 
-    pub(super) fn range(&self, ranks: Range<usize>) -> impl Iterator<Item = Record<'_>> {
+    /// A list needs `texts`, see [`Tree::elements`].
+    pub(super) fn range<'a>(
+        &'a self,
+        ranks: Range<usize>,
+        texts: Option<&'a Arena>,
+    ) -> impl Iterator<Item = Record<'a>> {
         let tree = if self.masked_fields() == 0 { self.ranked() } else { self.visible() };
-        tree.range(ranks).map(|(field, value)| match self.kind {
+        tree.elements(ranks, texts).map(|(field, value)| match self.kind {
             Kind::Hash | Kind::Set => (&field[HASH_BYTES..], value),
             Kind::SortedSet => (&field[ORDER_BYTES..], record::trimmed(field)),
             Kind::List | Kind::Stream | Kind::Pieces => (field, value),
@@ -367,7 +373,8 @@ impl Large {
     fn splice_list(&mut self, ranks: Range<usize>, new: Option<Record<'_>>) {
         let len = self.ordered.len();
         let mut hashed_bytes = 0;
-        let mut around = self.ordered.range(ranks.start.saturating_sub(1)..len);
+        let texts = Arena::default();
+        let mut around = self.ordered.elements(ranks.start.saturating_sub(1)..ranks.end + 1, Some(&texts));
         let mut read = || {
             let record = around.next().expect("the rank is below the length");
             let bytes = record::size(record);
@@ -405,7 +412,7 @@ impl Large {
             self.last_hash = added.last_hash;
         }
         let neighbour_bytes = hashed_bytes - removed.share.bytes;
-        self.allocated += neighbour_bytes + self.ordered.splice(ranks, new);
+        self.allocated += neighbour_bytes + self.ordered.splice_as(ranks, new, true);
         self.count(removed.share, added.share);
     }
 

@@ -37,14 +37,15 @@ pub(super) struct Packed {
 }
 
 /// Two bytes that a page keeps with a packed collection, so that a read need not decode all its
-/// records: their number, and two flags.
+/// records: their number, and three flags.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct Outline(pub(crate) u16);
 
 impl Outline {
     const EXPIRES: u16 = 1 << 15;
     const INTSET: u16 = 1 << 14;
-    const LEN: u16 = Outline::INTSET - 1;
+    const DENSE: u16 = 1 << 13;
+    const LEN: u16 = Outline::DENSE - 1;
 
     fn new(len: usize, expires: bool, is_intset: bool) -> Outline {
         let flags = (u16::from(expires) * Outline::EXPIRES) | (u16::from(is_intset) * Outline::INTSET);
@@ -60,6 +61,24 @@ impl Outline {
     /// The first deadline of a field; 0 if none has one.
     pub(crate) fn next_expiry(self, packed: &[u8]) -> u64 {
         if self.expires() { first_deadline(packed) } else { 0 }
+    }
+
+    pub(super) fn len(self) -> usize {
+        (self.0 & Outline::LEN).into()
+    }
+
+    pub(super) fn is_intset(self) -> bool {
+        self.0 & Outline::INTSET != 0
+    }
+
+    /// Whether the bytes that it describes are [dense](super::dense).
+    #[inline]
+    pub(crate) fn is_dense(self) -> bool {
+        self.0 & Outline::DENSE != 0
+    }
+
+    pub(super) fn to_dense(self) -> Outline {
+        Outline(self.0 | Outline::DENSE)
     }
 
     /// Whether a field has a deadline.
@@ -87,9 +106,9 @@ impl Packed {
     pub(super) fn new(kind: Kind, bytes: Vec<u8>, outline: Outline) -> Packed {
         let mut packed = Packed {
             kind,
-            len: (outline.0 & Outline::LEN).into(),
+            len: outline.len() as u32,
             next_expiry: outline.next_expiry(&bytes),
-            is_intset: outline.0 & Outline::INTSET != 0,
+            is_intset: outline.is_intset(),
             index: None,
             bytes,
         };

@@ -20,7 +20,7 @@ pub const RECORD_BYTES: usize = 16;
 const MIN_SHRUNK_BYTES: usize = 128;
 
 /// A value of up to so many bytes is made without an allocation.
-const INLINE_BYTES: usize = 128;
+pub(super) const INLINE_BYTES: usize = 128;
 
 /// A field and its value.
 pub(crate) type Record<'a> = (&'a [u8], &'a [u8]);
@@ -185,6 +185,18 @@ pub fn with_deadline(deadline: u64, value: &[u8]) -> SmallVec<[u8; INLINE_BYTES]
 #[inline]
 pub(crate) fn split_deadline(mut value: &[u8]) -> (u64, &[u8]) {
     (take_varint(&mut value).unwrap_or(0), value)
+}
+
+/// Maps integers near 0 to small codes.
+#[inline]
+pub(super) fn zigzag(integer: i64) -> u64 {
+    (integer << 1 ^ integer >> 63).cast_unsigned()
+}
+
+/// Reads what [`zigzag`] wrote.
+#[inline]
+pub(super) fn unzigzag(code: u64) -> i64 {
+    (code >> 1).cast_signed() ^ -(code & 1).cast_signed()
 }
 
 /// A score as a number that has the same order. Both zeros have the same one.

@@ -226,7 +226,7 @@ fn a_packed_set_has_the_order_of_the_last_release() {
                 assert!(set.delete(member.as_bytes()));
             }
             assert!(set.iter().map(|(member, _)| member).eq(model.iter().map(String::as_bytes)), "{model:?}");
-            assert_eq!(set.outline(), Some(Outline::of(Kind::Set, set.packed().unwrap())));
+            assert_eq!(set.flat().map(|it| it.1), Some(Outline::of(Kind::Set, set.packed().unwrap())));
         }
     }
 }

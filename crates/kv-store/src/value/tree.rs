@@ -20,11 +20,12 @@ mod tests;
 
 use std::ops::Range;
 
+use super::arena::Arena;
 use super::reclaimer::{self, MAX_INLINE_BYTES};
 use super::record::{Record, Records};
 use super::{Mover, Progress};
 pub(super) use bulk::Leaves;
-use leaf::{LEAF_BYTES, Leaf, Splice};
+use leaf::{LEAF_BYTES, Leaf, Splice, integers};
 use node::{Body, Edited, Node};
 
 /// Each further level takes five times as many edits, so no tree reaches this depth.
@@ -35,6 +36,9 @@ const MAX_TIGHT_BYTES: usize = 32 << 10;
 
 /// A level of a tree with up to so many bytes is likely to be in the cache.
 const MAX_CACHED_BYTES: usize = 256 << 10;
+
+/// So many integers of a list are decoded at a time, because many walks end early.
+const DECODED_INTEGERS: usize = 128;
 
 /// The number of the child on each level, and then zeros.
 type Path = [u8; MAX_DEPTH];
@@ -120,13 +124,29 @@ impl Tree {
     }
 
     /// Returns the records with these ranks, in ascending order.
-    pub(super) fn range(&self, mut ranks: Range<usize>) -> impl Iterator<Item = Record<'_>> {
+    pub(super) fn range(&self, ranks: Range<usize>) -> impl Iterator<Item = Record<'_>> {
+        self.elements(ranks, None)
+    }
+
+    /// As [`Tree::range`], also for a list. `texts` keeps the records of its [integers].
+    pub(super) fn elements<'a>(
+        &'a self,
+        mut ranks: Range<usize>,
+        texts: Option<&'a Arena>,
+    ) -> impl Iterator<Item = Record<'a>> {
         let mut records = Records(&[]);
         std::iter::from_fn(move || {
             let rank = ranks.next()?;
             if records.0.is_empty() {
-                let (position, leaf) = self.locate(rank);
-                records = leaf?.records_from(position.slot);
+                let (Position { slot, .. }, leaf) = self.locate(rank);
+                let leaf = leaf?;
+                records = if leaf.has_integers() {
+                    let end = leaf.len().min(slot + DECODED_INTEGERS.min(ranks.end - rank));
+                    let decoded = integers::records(leaf.varints(slot.min(end)..end));
+                    Records(texts.expect("only a list has such leaves").keep(decoded))
+                } else {
+                    leaf.records_from(slot)
+                };
             }
             records.next()
         })
@@ -178,16 +198,21 @@ impl Tree {
     /// Adds, replaces or removes the record of the field that has this [position](Tree::find).
     pub(super) fn set(&mut self, position: &Position, new: Option<Record<'_>>) -> usize {
         let slots = position.slot..position.slot + usize::from(position.is_found);
-        self.edit_leaf(&position.path, &Splice { slots, new, keeps_room: false })
+        self.edit_leaf(&position.path, &Splice { slots, new, keeps_room: false, is_list: false })
     }
 
     /// Replaces the records with these ranks by one record, or by none.
     pub(super) fn splice(&mut self, ranks: Range<usize>, new: Option<Record<'_>>) -> usize {
+        self.splice_as(ranks, new, false)
+    }
+
+    /// As [`Tree::splice`]. See [`Splice::is_list`].
+    pub(super) fn splice_as(&mut self, ranks: Range<usize>, new: Option<Record<'_>>, is_list: bool) -> usize {
         assert!(ranks.end <= self.len(), "{ranks:?} of {} records", self.len());
         let is_at_end = ranks.start == 0 || ranks.end == self.len();
         let keeps_room = is_at_end && self.memory_bytes() > MAX_TIGHT_BYTES;
         if ranks.end == 0 {
-            return self.edit_leaf(&[0; MAX_DEPTH], &Splice { slots: 0..0, new, keeps_room });
+            return self.edit_leaf(&[0; MAX_DEPTH], &Splice { slots: 0..0, new, keeps_room, is_list });
         }
         let mut left = ranks.len();
         let mut copied_bytes = 0;
@@ -198,7 +223,7 @@ impl Tree {
             // The new record goes into a later leaf, so this one is not at the end.
             let keeps_room = keeps_room && (left == 0 || new.is_none());
             copied_bytes +=
-                self.edit_leaf(&path, &Splice { slots, new: new.filter(|_| left == 0), keeps_room });
+                self.edit_leaf(&path, &Splice { slots, new: new.filter(|_| left == 0), keeps_room, is_list });
             if left == 0 {
                 return copied_bytes;
             }
@@ -207,7 +232,7 @@ impl Tree {
 
     fn edit_leaf(&mut self, path: &Path, splice: &Splice<'_>) -> usize {
         let Some(root) = &mut self.root else {
-            self.root = splice.new.map(|new| Node::leaf(Leaf::of_one(new, false)));
+            self.root = splice.new.map(|new| Node::leaf(Leaf::of_one(new, false, splice.is_list)));
             return 0;
         };
         let mut copied_bytes = 0;

@@ -38,6 +38,11 @@ impl Page {
             exact.append(list);
             exact
         }
-        Page { heads: take(&mut self.heads), bodies: take(&mut self.bodies), large: take(&mut self.large) }
+        Page {
+            heads: take(&mut self.heads),
+            bodies: take(&mut self.bodies),
+            large: take(&mut self.large),
+            usages: Vec::new(),
+        }
     }
 }

@@ -22,7 +22,7 @@ use crate::keyspace::page::{Held, HeldValue};
 use crate::keyspace::removals::CELLS;
 use crate::keyspace::sessions::SessionRecord;
 use crate::keyspace::table::Pages;
-use crate::machine::share::share;
+use crate::machine::share::{condense, share};
 use crate::tunable::Tunable;
 use crate::value::record::Records;
 use crate::value::{Collection, Kind, Value};
@@ -207,6 +207,9 @@ impl Goods {
     }
 
     fn add_key(&mut self, database: u8, key: &[u8], revision: u64, value: HeldValue<'_>) {
+        let mut dense = None;
+        let mut value = value;
+        condense(database, key, revision, &mut value, &mut dense);
         let share = share(database, key, revision, value);
         if self.pages.last().is_none_or(|(last, _)| *last != database) {
             self.pages.push((database, Pages::default()));

@@ -13,7 +13,7 @@ fn any_write(random: &mut Random) -> String {
     let key = random.below(3);
     let field = random.below(400);
     let text = "x".repeat([20, 60, 1500][key as usize]);
-    match random.below(11) {
+    match random.below(13) {
         0 => format!("SET string{field} {text} EX {}", 1 + field),
         1 => format!("DEL string{field}"),
         2 | 3 => format!("HSET hash{key} {field} {text}"),
@@ -23,6 +23,8 @@ fn any_write(random: &mut Random) -> String {
         7 => format!("ZADD zset{key} {field} {field}{text}"),
         8 => format!("SADD set{key} {field}{text}"),
         9 => format!("XADD stream{key} * event {text}"),
+        10 => format!("RPUSH numbers {field} {key}"),
+        11 => format!("SADD numbers{key} {}", random.next() >> 1),
         _ => format!("SETRANGE long {} {text}", field * 300),
     }
 }

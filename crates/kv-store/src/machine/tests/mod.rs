@@ -26,6 +26,8 @@ mod work;
 
 mod history;
 
+mod integers;
+
 mod listings;
 
 mod memory;

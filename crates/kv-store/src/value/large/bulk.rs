@@ -5,6 +5,7 @@ use kv_protocol::command::edit::Edit;
 
 use super::expiry::{Expiry, share_of};
 use super::{Chain, Large, Share, hash, key, ordinal, sort_key};
+use crate::value::arena::Arena;
 use crate::value::record::{self, Record};
 use crate::value::tree::Leaves;
 use crate::value::{Kind, Pace};
@@ -43,10 +44,10 @@ impl<'a> Additions<'a> {
             pace.step()?;
             let record = self.record(&edit);
             all.push(hash(record), record::size(record));
-            leaves.push(record);
+            leaves.push_element(record.0);
         }
         let ordered = leaves.into_tree();
-        let first_hash = ordered.range(0..ordered.len()).next().map_or(0, hash);
+        let first_hash = ordered.elements(0..1, Some(&Arena::default())).next().map_or(0, hash);
         let Chain { share: Share { sum, bytes }, last_hash } = all;
         Some(Large { ordered, sum, bytes, first_hash, last_hash, ..Large::new(Kind::List) })
     }

@@ -8,6 +8,9 @@
 //! the memory of its contents, and most edits need no allocation. Only the leaves at the ends of a
 //! long list [have more](Splice::keeps_room).
 
+pub(super) mod integers;
+
+use std::borrow::Cow;
 use std::cmp::Ordering;
 use std::ops::Range;
 
@@ -25,12 +28,13 @@ pub(super) const START_BYTES: usize = size_of::<u16>();
 /// A clone shares the buffer. The rank of a record within a leaf is its *slot*.
 ///
 /// # Invariants
-/// A leaf has at least one record.
+/// A leaf has either records or [integers], and at least one.
 #[derive(Clone)]
 pub(super) struct Leaf {
     buffer: Shared<[u8]>,
     record_bytes: u32,
-    len: u16,
+    records: u16,
+    integers: u16,
 }
 
 /// An edit within one leaf: `new` replaces the records in `slots`.
@@ -40,6 +44,8 @@ pub(super) struct Splice<'a> {
     /// The leaf grows to [`LEAF_BYTES`] at once, and does not shrink. So pushes and pops at an end
     /// of a long list allocate once for each leaf.
     pub(super) keeps_room: bool,
+    /// No search reads the tree, so an integer may begin a leaf of [integers].
+    pub(super) is_list: bool,
 }
 
 /// Reading.
@@ -60,8 +66,13 @@ impl Leaf {
         Some(leaf)
     }
 
-    /// See [`Splice::keeps_room`].
-    pub(super) fn of_one(record: Record<'_>, keeps_room: bool) -> Leaf {
+    /// See [`Splice`] for the flags.
+    pub(super) fn of_one(record: Record<'_>, keeps_room: bool, is_list: bool) -> Leaf {
+        let mut varint = Vec::new();
+        let is_integer = is_list && integers::put(&mut varint, record.0);
+        if is_integer {
+            return Leaf::of_integers(&varint).expect("it has one");
+        }
         let bytes = record::size(record);
         let mut leaf =
             Leaf::zeroed(bytes, 1, (bytes + START_BYTES).max(if keeps_room { LEAF_BYTES } else { 0 }));
@@ -79,16 +90,50 @@ impl Leaf {
         Leaf {
             buffer: std::iter::repeat_n(0, capacity).collect(),
             record_bytes: record_bytes.try_into().expect("no record has 4 GiB"),
-            len: len as u16,
+            records: len as u16,
+            integers: 0,
         }
     }
 
     pub(super) fn len(&self) -> usize {
-        self.len.into()
+        usize::from(self.records + self.integers)
+    }
+
+    pub(super) fn has_integers(&self) -> bool {
+        self.integers > 0
     }
 
     pub(super) fn used_bytes(&self) -> usize {
-        self.record_bytes as usize + self.len() * START_BYTES
+        self.record_bytes as usize + self.table_bytes()
+    }
+
+    /// The bytes of the starts.
+    fn table_bytes(&self) -> usize {
+        usize::from(self.records) * START_BYTES
+    }
+
+    /// Returns the most bytes that the [joined](Leaf::join) leaf uses.
+    #[inline]
+    pub(super) fn joined_bytes(&self, next: &Leaf) -> usize {
+        if self.has_integers() == next.has_integers() {
+            return self.used_bytes() + next.used_bytes();
+        }
+        // A byte of a varint makes at most three characters, a length and a start.
+        let bytes = |leaf: &Leaf| leaf.used_bytes() * if leaf.has_integers() { 4 + START_BYTES } else { 1 };
+        bytes(self) + bytes(next)
+    }
+
+    pub(super) fn join(&self, next: &Leaf) -> Leaf {
+        let joined = if self.has_integers() && next.has_integers() {
+            Leaf::of_integers(&[self.packed(), next.packed()].concat())
+        } else {
+            Leaf::new(&[self.to_records(), next.to_records()].concat())
+        };
+        joined.expect("no leaf is empty")
+    }
+
+    fn to_records(&self) -> Cow<'_, [u8]> {
+        if self.has_integers() { integers::records(self.packed()).into() } else { self.packed().into() }
     }
 
     pub(super) fn capacity(&self) -> usize {
@@ -119,7 +164,7 @@ impl Leaf {
         prefetch(&self.buffer[..self.capacity().min(LEAF_BYTES)]);
     }
 
-    pub(super) fn packed(&self) -> &[u8] {
+    fn packed(&self) -> &[u8] {
         &self.buffer[..self.record_bytes as usize]
     }
 
@@ -161,13 +206,15 @@ impl Leaf {
     pub(super) fn part(&self, slots: Range<usize>) -> Option<Leaf> {
         if slots.len() == self.len() && !self.is_oversized() {
             Some(self.clone())
+        } else if self.has_integers() {
+            Leaf::of_integers(self.varints(slots))
         } else {
             Leaf::new(&self.buffer[self.span(&slots)])
         }
     }
 
     fn starts(&self) -> &[[u8; START_BYTES]] {
-        self.buffer[self.buffer.len() - self.len() * START_BYTES..].as_chunks().0
+        self.buffer[self.buffer.len() - self.table_bytes()..].as_chunks().0
     }
 
     fn start(&self, slot: usize) -> usize {
@@ -184,7 +231,11 @@ impl Leaf {
     /// Returns false, with nothing changed, if the edit keeps no record or overfills the leaf. A
     /// record may always replace one of the same size.
     #[inline]
-    pub(super) fn splice(&mut self, &Splice { ref slots, new, keeps_room }: &Splice<'_>) -> bool {
+    pub(super) fn splice(&mut self, splice: &Splice<'_>) -> bool {
+        if self.has_integers() {
+            return self.splice_integers(splice);
+        }
+        let &Splice { ref slots, new, keeps_room, .. } = splice;
         let old_len = self.len();
         assert!(slots.end <= old_len, "slots {slots:?} of {old_len}");
         let old_bytes = self.record_bytes as usize;
@@ -221,7 +272,7 @@ impl Leaf {
             record::write(&mut buffer[span.start..end], new);
         }
         self.record_bytes = record_bytes as u32;
-        self.len = len as u16;
+        self.records = len as u16;
         if !keeps_room && self.is_oversized() {
             self.resize(used_bytes);
         }
@@ -230,7 +281,8 @@ impl Leaf {
 
     #[inline(never)]
     fn resize(&mut self, used_bytes: usize) {
-        let mut resized = Leaf::zeroed(self.packed().len(), self.len(), used_bytes);
+        let mut resized = Leaf::zeroed(self.packed().len(), self.records.into(), used_bytes);
+        resized.integers = self.integers;
         let (records, starts) = resized.parts_mut();
         records.copy_from_slice(self.packed());
         starts.copy_from_slice(self.starts());
@@ -239,7 +291,7 @@ impl Leaf {
 
     /// The records and their starts.
     fn parts_mut(&mut self) -> (&mut [u8], &mut [[u8; START_BYTES]]) {
-        let table = self.capacity() - self.len() * START_BYTES;
+        let table = self.capacity() - self.table_bytes();
         let (records, starts) = make_mut(&mut self.buffer, |bytes| bytes.into()).split_at_mut(table);
         (&mut records[..self.record_bytes as usize], starts.as_chunks_mut().0)
     }

@@ -228,9 +228,7 @@ impl Node {
     #[inline]
     fn can_join(&self, next: &Node) -> bool {
         match (&self.body, &next.body) {
-            (Body::Leaf(one), Body::Leaf(other)) => {
-                one.used_bytes() + other.used_bytes() <= LEAF_BYTES * 3 / 4
-            }
+            (Body::Leaf(one), Body::Leaf(other)) => one.joined_bytes(other) <= LEAF_BYTES * 3 / 4,
             (Body::Branch(one), Body::Branch(other)) => one.len() + other.len() <= FANOUT * 3 / 4,
             _ => unreachable!("siblings of {} and {} records differ in depth", self.len, next.len),
         }
@@ -238,9 +236,7 @@ impl Node {
 
     fn join(&self, next: &Node) -> Node {
         match (&self.body, &next.body) {
-            (Body::Leaf(one), Body::Leaf(other)) => {
-                Node::leaf(Leaf::new(&[one.packed(), other.packed()].concat()).expect("no leaf is empty"))
-            }
+            (Body::Leaf(one), Body::Leaf(other)) => Node::leaf(one.join(other)),
             (Body::Branch(one), Body::Branch(other)) => Node::branch(joined(&[one, other]).into()),
             _ => unreachable!("siblings of {} and {} records differ in depth", self.len, next.len),
         }
@@ -313,7 +309,11 @@ fn relocated_children(
     Some(moved.into_iter().zip(children).map(|(new, old)| new.unwrap_or_else(|| old.clone())).collect())
 }
 
+/// A leaf of integers has none: no search reads a list.
 fn first_field(leaf: &Leaf) -> &[u8] {
+    if leaf.has_integers() {
+        return &[];
+    }
     leaf.records_from(0).next().expect("no leaf is empty").0
 }
 
@@ -336,7 +336,11 @@ fn unshared_branch_bytes(children: &[Node], limit: usize) -> usize {
 fn split(leaf: &Leaf, splice: &Splice<'_>) -> Vec<Node> {
     let before = leaf.part(0..splice.slots.start);
     let new = splice.new.map(|new| {
-        Leaf::of_one(new, splice.keeps_room && (before.is_none() || splice.slots.end == leaf.len()))
+        Leaf::of_one(
+            new,
+            splice.keeps_room && (before.is_none() || splice.slots.end == leaf.len()),
+            splice.is_list,
+        )
     });
     let after = leaf.part(splice.slots.end..leaf.len());
     let parts: Vec<Node> = [before, new, after].into_iter().flatten().map(Node::leaf).collect();
