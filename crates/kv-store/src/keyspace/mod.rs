@@ -80,7 +80,6 @@ pub(crate) mod stamp;
 // What applied entries report to a node.
 mod apply_event;
 pub mod apply_events;
-pub mod brake;
 pub mod capture;
 pub mod changes;
 pub mod interest;
@@ -108,7 +107,7 @@ pub use item::Item;
 pub use pending::Pending;
 pub use pin::Pin;
 pub use sessions::{MAX_SESSION_BYTES, MAX_SESSIONS};
-pub use store::Store;
+pub use store::{ApplyThrottle, Store};
 pub use subscriber_counts::SubscriberCounts;
 pub use summary::Summary;
 pub use view::View;

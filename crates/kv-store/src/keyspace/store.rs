@@ -1,13 +1,12 @@
 //! `Store`: a node's handle to the current state, and to the queues that apply fills.
 
-use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::{Arc, OnceLock};
 
 use kv_protocol::command::{Read, ReadOutcome};
 use kv_protocol::slots::Routes;
 
 use super::apply_events::ApplyEvents;
-use super::brake::Brake;
 use super::capture::ChangeCapture;
 use super::changes::Changes;
 use super::contents::Contents;
@@ -20,12 +19,18 @@ use crate::budget::Budget;
 use crate::clock::Clock;
 use crate::per_thread::PerThread;
 
+/// Lets a node slow its state machine down, which has no clock.
+pub trait ApplyThrottle: std::fmt::Debug + Send + Sync {
+    /// Called after each publication, with the bytes that its entries have allocated. It may wait.
+    fn after_publication(&self, bytes: usize);
+}
+
 /// The shared read side of the state machine. Cheap to clone.
 #[derive(Clone, Debug)]
 pub struct Store {
     current: Arc<PerThread<Arc<Contents>>>,
     pub budget: Arc<Budget>,
-    pub brake: Arc<Brake>,
+    pub apply_throttle: Arc<OnceLock<Arc<dyn ApplyThrottle>>>,
     changes: Arc<Changes>,
     pub apply_events: Arc<ApplyEvents>,
     pub receipts: Arc<Receipts>,
@@ -46,7 +51,7 @@ impl Store {
             changes: Arc::new(Changes::new(&budget)),
             apply_events: Arc::new(ApplyEvents::new(&budget)),
             receipts: Arc::new(Receipts::new(clock)),
-            brake: Arc::default(),
+            apply_throttle: Arc::default(),
             capture: Arc::default(),
             offers: Arc::default(),
             routes: Arc::default(),

@@ -1,8 +1,8 @@
 //! `HotKeys`: the small collections of integers that were written last.
 //!
-//! A write to a [dense](crate::value::dense) collection decodes and encodes all of it. So a key that
-//! is written again soon stays packed, and becomes dense when another key takes its slot. The form
-//! is no part of the state, so each node has its own table.
+//! A write to a [dense](crate::value::dense) collection decodes and encodes all of it. So a key
+//! that is written again soon stays packed, and becomes dense when another key takes its slot. The
+//! form is no part of the state, so each node has its own table.
 
 use super::KvMachine;
 use super::share::{condense, share};

@@ -11,7 +11,6 @@ use xxhash_rust::xxh3::xxh3_64_with_seed;
 use super::garbage::Version;
 use super::{KvMachine, Totals};
 use crate::keyspace::Summary;
-use crate::keyspace::brake::Braked;
 use crate::keyspace::horizon::Horizon;
 use crate::keyspace::reserved::{RESERVED_DATABASE, SOURCE};
 use crate::keyspace::usage::USAGE_BYTES;
@@ -72,8 +71,8 @@ impl KvMachine {
         if self.contents.tick(self.time).is_some() {
             self.usage.set(summary.keys as usize * USAGE_BYTES);
         }
-        if self.store.brake.holds(Braked::Apply) {
-            self.store.brake.wait_in_apply(allocated);
+        if let Some(throttle) = self.store.apply_throttle.get() {
+            throttle.after_publication(allocated);
         }
     }
 

@@ -79,8 +79,8 @@ impl Mover<'_> {
         }
     }
 
-    /// Moves the block of `shared` if it is chosen, with `take` to get its contents out. Returns the
-    /// contents, or `None` if there is another owner.
+    /// Moves the block of `shared` if it is chosen, with `take` to get its contents out. Returns
+    /// the contents, or `None` if there is another owner.
     pub(crate) fn unshared<'s, T>(
         &mut self,
         shared: &'s mut Shared<T>,

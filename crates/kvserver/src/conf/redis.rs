@@ -57,7 +57,7 @@ const ROWS: &[(&str, Action, &str)] = &[
     ("tls-cert-file", Translate, "Use `tls_cert=FILE`. All listeners of the node then use TLS."),
     ("tls-key-file", Translate, "Use `tls_key=FILE`."),
     ("tls-client-cert-file tls-client-key-*", Ignore, "Remove it: nodes use `tls_cert=FILE` as a client certificate, too."),
-    ("tls-key-file-pass", Ignore, "Not supported: remove the passphrase with `openssl pkey -in KEY -out NEW`."),
+    ("tls-key-file-pass", Ignore, "Not supported: remove the passphrase from the key, for example with OpenSSL."),
     ("tls-ca-cert-file tls-ca-cert-dir", Translate, "Use `tls_ca=FILE`, one file with all CA certificates."),
     ("tls-auth-clients", Translate, "Use `tls_clients=all` for mutual TLS with Redis clients."),
     ("tls-auth-clients-user", Ignore, "Not supported: remove it, and let clients log in with `AUTH`."),

@@ -1,6 +1,7 @@
 //! The limit on memory. The executor refuses what would pass it. Members never decide this when
 //! they apply an entry, so their states stay equal whatever their conf files say.
 
+use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::{Duration, Instant};
 
@@ -12,6 +13,7 @@ use kv_store::keyspace::Store;
 
 use super::defragmenter::Defragmenter;
 use super::eviction::{POLICIES, Policy};
+use super::memory_throttle::MemoryThrottle;
 use crate::conf::stored::{Declared, MEMORY_SETTING, POLICY_SETTING};
 
 /// For so long, the verdict on the store remembers a write that was refused.
@@ -28,11 +30,15 @@ pub(crate) struct MemoryLimit {
     refused_at: Spin<Option<Instant>>,
     evicted_keys: AtomicU64,
     pub(crate) defragmenter: Defragmenter,
+    pub(crate) throttle: Arc<MemoryThrottle>,
 }
 
 impl MemoryLimit {
     pub(super) fn new(store: Store, own_limit: u64, declared: &Declared) -> MemoryLimit {
+        let throttle = Arc::<MemoryThrottle>::default();
+        store.apply_throttle.get_or_init(|| throttle.clone());
         MemoryLimit {
+            throttle,
             store,
             own_policy: declared.get(POLICY_SETTING),
             own_limit: AtomicU64::new(own_limit),

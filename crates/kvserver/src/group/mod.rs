@@ -37,6 +37,7 @@ mod load;
 mod loading;
 
 mod memory;
+pub(crate) mod memory_throttle;
 mod names;
 
 mod operation;

@@ -13,8 +13,8 @@ use std::time::{Duration, Instant};
 
 use fiber_runtime::sync::Spin;
 use fiber_runtime::time;
-use kv_store::keyspace::brake::Braked;
 
+use super::memory_throttle::Throttled;
 use super::{Group, RequestOptions};
 
 /// A batch waits at most so long, and at most this part of the time until its deadline.
@@ -104,10 +104,11 @@ impl Throttle {
 
 impl Group {
     /// Delays a batch of a client that writes, if the rate of the log is limited or the
-    /// [brake](kv_store::keyspace::brake) on memory holds.
+    /// [throttle](crate::group::memory_throttle) on memory holds.
     #[inline(always)]
     pub(super) fn throttle_write(&self, options: &RequestOptions) {
-        if self.throttle.rate.load(Ordering::Relaxed) != UNLIMITED || self.store.brake.holds(Braked::Clients)
+        if self.throttle.rate.load(Ordering::Relaxed) != UNLIMITED
+            || self.memory.throttle.holds(Throttled::Clients)
         {
             self.wait_for_throttle(options.origin.start_by(options.deadline), options.deadline);
         }
@@ -122,7 +123,7 @@ impl Group {
         }
         let pause = MAX_PAUSE.min(start_by.saturating_duration_since(now) / DEADLINE_SHARE);
         self.throttle.wait(|| self.replica().log_position(), now + pause);
-        self.store.brake.wait(Braked::Clients, now + pause);
+        self.memory.throttle.wait(Throttled::Clients, now + pause);
     }
 }
 

@@ -16,17 +16,17 @@ use std::time::Duration;
 use fiber_runtime::sim::is_simulated;
 use fiber_runtime::{FiberBuilder, Handle, time};
 use kv_store::budget::Part;
-use kv_store::keyspace::brake::Braked;
 
 use crate::conf::Settings;
 use crate::group::Group;
+use crate::group::memory_throttle::Throttled;
 use crate::metrics::process::kernel_bytes;
 use crate::runtime::in_background;
 use pressure::{Pressure, Sample};
 
 const PERIOD: Duration = Duration::from_millis(200);
 
-/// The period for some samples after the brake has held, or the resident size has grown by
+/// The period for some samples after the throttle has held, or the resident size has grown by
 /// [`FAST_GROWTH_BYTES`] between two of them.
 const SHORT_PERIOD: Duration = Duration::from_millis(10);
 const SHORT_PERIODS: u32 = 50;
@@ -86,12 +86,12 @@ fn run(group: &Group, mut container: Option<Container>) {
             will_free: group.store.view().has_long_pin() || defragmenter.figures().is_running(),
         };
         let before = std::mem::replace(&mut sampled_at, time::now());
-        let grows_too_fast = pressure.brakes(sample, sampled_at - before);
+        let grows_too_fast = pressure.throttles(sample, sampled_at - before);
         let leader = group.replica.get().and_then(|replica| replica.standing().2);
         follows = leader.map_or(follows, |leader| leader != group.id());
         let backlog = group.store.budget.limit() as u64 / BACKLOG_SHARE;
         let overflows = container.as_mut().is_some_and(|it| it.overflows(resident + backlog, data));
-        group.store.brake.set(braked(group, grows_too_fast, overflows && follows));
+        group.memory.throttle.set(throttled(group, grows_too_fast, overflows && follows));
 
         let is_tense = grows_too_fast || resident >= defragmenter.resident_bytes() + FAST_GROWTH_BYTES;
         short_periods = if is_tense { SHORT_PERIODS } else { short_periods.saturating_sub(1) };
@@ -103,16 +103,16 @@ fn run(group: &Group, mut container: Option<Container>) {
             short_periods > 0 && (sample.will_free || container.is_some() || group.loading.is_loading());
         group.stop.tick(if is_watched { SHORT_PERIOD } else { PERIOD });
     }
-    group.store.brake.set(Braked::Nobody);
+    group.memory.throttle.set(Throttled::Nobody);
 }
 
-fn braked(group: &Group, grows_too_fast: bool, is_full_follower: bool) -> Braked {
+fn throttled(group: &Group, grows_too_fast: bool, is_full_follower: bool) -> Throttled {
     if grows_too_fast && group.leads() && !group.loading.is_loading() {
-        Braked::Clients
+        Throttled::Clients
     } else if grows_too_fast || is_full_follower {
-        Braked::Apply
+        Throttled::Apply
     } else {
-        Braked::Nobody
+        Throttled::Nobody
     }
 }
 
@@ -143,8 +143,8 @@ impl Container {
         self.bytes - self.bytes / RESERVED_SHARE
     }
 
-    /// Whether `needed_bytes` leave less than a quarter of the reserve, and the data has grown since
-    /// that began.
+    /// Whether `needed_bytes` leave less than a quarter of the reserve, and the data has grown
+    /// since that began.
     fn overflows(&mut self, needed_bytes: u64, data: u64) -> bool {
         let is_full = needed_bytes > self.bytes - self.bytes / RESERVED_SHARE / 4;
         self.data_when_full = is_full.then(|| self.data_when_full.unwrap_or(data));

@@ -1,4 +1,5 @@
-//! `Pressure`: the rule for the [brake](kv_store::keyspace::brake), as a pure function of samples.
+//! `Pressure`: the rule for the [throttle](crate::group::memory_throttle), as a pure function of
+//! samples.
 //!
 //! A snapshot keeps replaced values until it has written them, and defragmentation needs time. Both
 //! free memory by themselves, so writes only have to be slower than they are. Above a line, the
@@ -13,7 +14,8 @@ use kv_store::tunable::Tunable;
 const DATA_PERCENT: u64 = 130;
 const BASE_BYTES: Tunable = Tunable::new(48 << 20, &[1 << 20, 0, 48 << 20]);
 
-/// The growth above the line in a second. A larger debt is forgiven, so the brake holds no longer.
+/// The growth above the line in a second. A larger debt is forgiven, so the throttle holds no
+/// longer.
 const RATE_BYTES: Tunable = Tunable::new(8 << 20, &[512 << 10, 32 << 10, 8 << 20]);
 
 /// From this further share of the data on, the rate is divided.
@@ -48,7 +50,7 @@ pub(super) struct Pressure {
 
 impl Pressure {
     /// Takes a sample, `elapsed` after the last one. Returns whether writes are to wait.
-    pub(super) fn brakes(&mut self, sample: Sample, elapsed: Duration) -> bool {
+    pub(super) fn throttles(&mut self, sample: Sample, elapsed: Duration) -> bool {
         self.calm = if sample.will_free { Duration::ZERO } else { self.calm + elapsed };
         if self.calm >= CALM {
             *self = Pressure::default();
@@ -77,17 +79,17 @@ mod tests {
     const MIB: u64 = 1 << 20;
     const PERIOD: Duration = Duration::from_millis(10);
 
-    /// Adds `step` to the resident size in each period without the brake, for ten seconds. Returns
-    /// the growth in MiB, and the periods with the brake.
+    /// Adds `step` to the resident size in each period without the throttle, for ten seconds.
+    /// Returns the growth in MiB, and the periods with the throttle.
     fn run(mut sample: Sample, step: u64) -> (u64, usize) {
         let mut pressure = Pressure::default();
-        pressure.brakes(Sample { will_free: false, ..sample }, PERIOD);
+        pressure.throttles(Sample { will_free: false, ..sample }, PERIOD);
         let first = sample.resident;
-        let mut braked = 0;
+        let mut throttled = 0;
         for _ in 0..1000 {
-            if pressure.brakes(sample, PERIOD) { braked += 1 } else { sample.resident += step }
+            if pressure.throttles(sample, PERIOD) { throttled += 1 } else { sample.resident += step }
         }
-        ((sample.resident - first) / MIB, braked)
+        ((sample.resident - first) / MIB, throttled)
     }
 
     #[test]

@@ -85,19 +85,19 @@ impl StatusReporter {
         text.gauge("kv_max_memory_bytes", "The limit max_memory; 0 is none.", self.group.memory.limit());
         let defragmenter = self.group.memory.defragmenter.figures();
         text.gauge(
-            "kv_defrag_running",
+            "kv_memory_defrag_running",
             "1 while the node defragments its memory.",
             u64::from(defragmenter.is_running()),
         );
         text.counter(
-            "kv_defrag_moved_bytes_total",
+            "kv_memory_defrag_moved_bytes_total",
             "Bytes that defragmentation has copied.",
             defragmenter.moves.bytes,
         );
         text.counter(
             "kv_memory_throttled_writes_total",
             "Batches of writes that were delayed because memory grew too fast, or the container was full.",
-            self.group.store.brake.waits(),
+            self.group.memory.throttle.waits(),
         );
         let budget = self.group.current_budget();
         text.gauge("kv_budget_limit_bytes", "The limit memory_budget.", budget.limit());

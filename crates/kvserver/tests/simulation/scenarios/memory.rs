@@ -212,7 +212,7 @@ fn overwrites_are_slowed_so_that_a_slow_snapshot_keeps_little_on_any_node() {
         let share = most / used(cluster) as f64;
         assert!((0.2..0.5).contains(&share), "a snapshot has kept {share:.2} of the data");
         assert!(cluster.machines().iter().any(|it| it.metric("kv_memory_throttled_writes_total") > 0.0));
-        assert!(cluster.machines().iter().all(|it| it.metric("kv_defrag_moved_bytes_total") > 0.0));
+        assert!(cluster.machines().iter().all(|it| it.metric("kv_memory_defrag_moved_bytes_total") > 0.0));
     });
 }
 
