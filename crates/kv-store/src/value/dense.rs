@@ -15,7 +15,7 @@ use kv_protocol::decimal::digits;
 use smallvec::SmallVec;
 
 use super::allocation::{Shared, allocation_bytes};
-use super::packed::{Outline, Packed};
+use super::packed::{MAX_UNINDEXED_BYTES, Outline, Packed};
 use super::record::{self, Record, Records};
 use super::{Kind, Mover};
 use column::{BitReader, BitWriter, Column, Item};
@@ -89,7 +89,7 @@ impl Clone for Dense {
 }
 
 /// Returns the dense form of a packed collection with its outline, if each record has an integer
-/// and the form saves an eighth. `outline` is that of `packed`, if it is known.
+/// and the form saves enough. `outline` is that of `packed`, if it is known.
 #[inline]
 pub(crate) fn encode(kind: Kind, packed: &[u8], outline: Option<Outline>) -> Option<(Vec<u8>, Outline)> {
     if may_encode(kind, packed) { encode_all(kind, packed, outline) } else { None }
@@ -107,7 +107,10 @@ pub(crate) fn may_encode(kind: Kind, packed: &[u8]) -> bool {
 
 #[inline(never)]
 fn encode_all(kind: Kind, packed: &[u8], outline: Option<Outline>) -> Option<(Vec<u8>, Outline)> {
-    items_of(kind, Records(packed).next()?)?;
+    let (first, _) = items_of(kind, Records(packed).next()?)?;
+    // A long collection of names has an index, which is worth more than a small saving.
+    let has_many_names = packed.len() > MAX_UNINDEXED_BYTES && matches!(first, Item::Text(_));
+    let least_saved = packed.len() * if has_many_names { 30 } else { 12 } / 100;
     let outline = outline.unwrap_or_else(|| Outline::of(kind, packed));
     let mut out = BitWriter::with_capacity(packed.len());
     out.put_bytes(&u16::try_from(packed.len()).ok()?.to_le_bytes());
@@ -127,7 +130,7 @@ fn encode_all(kind: Kind, packed: &[u8], outline: Option<Outline>) -> Option<(Ve
     let dense = out.finish();
     // A snapshot may hold any bytes.
     let is_exact = bytes == packed.len() && len == outline.len();
-    (is_exact && dense.len() <= bytes - bytes / 8).then(|| (dense, outline.to_dense()))
+    (is_exact && dense.len() + least_saved <= bytes).then(|| (dense, outline.to_dense()))
 }
 
 /// Returns the packed form of what [`encode`] has made.
