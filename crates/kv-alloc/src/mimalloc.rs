@@ -75,13 +75,12 @@ unsafe impl GlobalAlloc for Allocator {
 }
 
 /// Returns the empty areas of this thread and of ended threads to the system. mimalloc otherwise
-/// keeps an area until its thread allocates again.
+/// keeps an area until its thread allocates again. The memory of some areas that a call finds empty
+/// goes back only with the next call.
 pub fn release() {
     // SAFETY: any thread may call these outside the allocator. They release no live block.
     unsafe {
         sys::mi_thread_init();
-        // The first call frees areas, and the second one returns their memory.
-        sys::mi_collect(true);
         sys::mi_collect(true);
     }
 }

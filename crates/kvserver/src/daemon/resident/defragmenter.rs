@@ -140,7 +140,11 @@ fn compact(group: &Group) {
 /// lasting blocks.
 fn release_and_list(group: &Group) -> Vec<Vec<Area>> {
     fn own_areas() -> Vec<Area> {
-        kv_alloc::release();
+        // Each of the three calls visits all areas, so other fibers run between them.
+        for _ in 0..2 {
+            kv_alloc::release();
+            fiber_runtime::yield_now();
+        }
         kv_alloc::areas()
     }
     let mut areas = on_each_worker(own_areas);
