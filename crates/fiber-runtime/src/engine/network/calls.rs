@@ -7,9 +7,12 @@ use std::time::Duration;
 
 use libc::c_int;
 
-use super::packets::{Event, Segment};
+use super::orphans::Orphan;
+use super::output::{Output, Segment};
+use super::packets::Event;
+use super::ports::Claim;
 use super::socket::{SocketId, State};
-use super::{Network, covers, ip_of};
+use super::{Network, ip_of};
 use crate::engine::reactor::Interest;
 
 /// One in so many reads, writes and packets is cut at a random byte.
@@ -25,14 +28,13 @@ impl Network {
         if self.route(id.host, address.ip()) != Some(id.host) {
             return Err(libc::EADDRNOTAVAIL);
         }
+        let others = self.claims_beside(id);
         if address.port() == 0 {
-            address.set_port(self.interfaces[id.host].take_free_port().ok_or(libc::EADDRINUSE)?);
+            address.set_port(self.interfaces[id.host].take_free_port(&others).ok_or(libc::EADDRINUSE)?);
         }
-        for (bound, other) in self.interfaces[id.host].bound.clone() {
-            let may_share = self.socket(id)?.options.reuse_port && self.socket(other)?.options.reuse_port;
-            if !may_share && (covers(bound, address) || covers(address, bound)) {
-                return Err(libc::EADDRINUSE);
-            }
+        let claim = Claim { address, ..self.socket(id)?.claim() };
+        if others.iter().any(|other| other.excludes(&claim)) {
+            return Err(libc::EADDRINUSE);
         }
         self.interfaces[id.host].bound.push((address, id));
         self.socket(id)?.local = address;
@@ -43,6 +45,11 @@ impl Network {
         let local = self.socket(id)?.local;
         if local.port() == 0 {
             self.bind(id, local)?;
+        }
+        // With `SO_REUSEADDR`, several sockets may bind an address, but only one may listen.
+        let claim = self.socket(id)?.claim();
+        if self.claims_beside(id).iter().any(|other| other.excludes(&claim)) {
+            return Err(libc::EADDRINUSE);
         }
         self.socket(id)?.state = State::Listening { queue: VecDeque::new(), backlog };
         Ok(())
@@ -67,7 +74,13 @@ impl Network {
             local.set_ip(if remote.ip().is_loopback() { loopback } else { ip_of(id.host) });
         }
         if local.port() == 0 {
-            local.set_port(self.interfaces[id.host].take_free_port().ok_or(libc::EADDRNOTAVAIL)?);
+            local.set_port(self.interfaces[id.host].take_free_port(&[]).ok_or(libc::EADDRNOTAVAIL)?);
+        } else if self
+            .sockets
+            .iter()
+            .any(|(_, it)| it.id.host == id.host && it.local == local && it.remote() == Some(remote))
+        {
+            return Err(libc::EADDRNOTAVAIL);
         }
         let socket = self.socket(id)?;
         socket.local = local;
@@ -109,12 +122,22 @@ impl Network {
         let available = self.connection(id)?.input.len().min(room);
         let count = self.peek(id, self.split(available), copy)?;
         let connection = self.connection(id)?;
+        if count == 0 {
+            return Ok(0);
+        }
+        let was_full = connection.input.len() == connection.input_capacity && !connection.has_input_ended();
         connection.input.drain(..count);
-        // Acknowledgements are not simulated: the writer has its room back at once.
         let peer = connection.peer;
-        if let Ok(writer) = self.connection(peer) {
-            writer.window += count;
-            self.socket(peer)?.wake(Interest::Write);
+        if let Some(output) = self.output(peer) {
+            // Acknowledgements are not simulated: the writer has its room back at once.
+            output.open_window(count);
+            self.transmit(peer, id);
+        } else if was_full {
+            // A host that has lost the connection answers the window update with a reset.
+            self.send_probe(id, peer);
+        }
+        if let Ok(writer) = self.socket(peer) {
+            writer.wake(Interest::Write);
         }
         Ok(count)
     }
@@ -128,23 +151,48 @@ impl Network {
         if offered == 0 {
             return Ok(0);
         }
-        if connection.window == 0 {
+        if connection.output.room() == 0 {
             return Err(libc::EAGAIN);
         }
         let peer = connection.peer;
-        let fitting = offered.min(connection.window);
+        let fitting = offered.min(connection.output.room());
         let count = self.split(fitting);
-        self.connection(id)?.window -= count;
-        let mut bytes = Vec::with_capacity(count);
+        let output = &mut self.connection(id)?.output;
+        let mut left = count;
         for buffer in buffers {
-            bytes.extend_from_slice(&buffer[..buffer.len().min(count - bytes.len())]);
+            let part = &buffer[..buffer.len().min(left)];
+            output.push(part);
+            left -= part.len();
         }
-        let rest = bytes.split_off(self.split(count));
-        self.send(id, peer, Segment::Data(bytes));
-        if !rest.is_empty() {
-            self.send(id, peer, Segment::Data(rest));
-        }
+        self.transmit(id, peer);
         Ok(count)
+    }
+
+    /// Returns the output of a connection or an orphan that can still send.
+    fn output(&mut self, id: SocketId) -> Option<&mut Output> {
+        if self.socket(id).is_ok() {
+            self.connection(id).ok().filter(|it| !it.is_aborted).map(|it| &mut it.output)
+        } else {
+            self.orphan(id).map(|orphan| &mut orphan.output)
+        }
+    }
+
+    /// Sends as much of the send queue of `from` as the peer has room for.
+    fn transmit(&mut self, from: SocketId, to: SocketId) {
+        let now = self.now;
+        if let Some(orphan) = self.orphan(from).filter(|it| !it.output.has_sent_fin()) {
+            orphan.last_progress = now;
+        }
+        while let Some(mut segment) = self.output(from).and_then(Output::pop) {
+            let rest = match &mut segment {
+                Segment::Data(bytes) => bytes.split_off(self.split(bytes.len())),
+                Segment::Fin | Segment::FinAck | Segment::Reset => Vec::new(),
+            };
+            self.send(from, to, segment);
+            if !rest.is_empty() {
+                self.send(from, to, Segment::Data(rest));
+            }
+        }
     }
 
     /// Returns `count`, or sometimes a smaller number that is not zero.
@@ -170,10 +218,11 @@ impl Network {
             }
             State::Connected(connection) if !connection.is_closed() => {
                 connection.is_read_shut |= how != Shutdown::Write;
-                if how != Shutdown::Read && !connection.has_sent_fin {
-                    connection.has_sent_fin = true;
+                if how != Shutdown::Read && !connection.output.is_shut() {
+                    connection.output.shut();
+                    connection.is_active_closer = !connection.has_received_fin;
                     let peer = connection.peer;
-                    self.send(id, peer, Segment::Fin);
+                    self.transmit(id, peer);
                 }
             }
             _ => return Err(libc::ENOTCONN),
@@ -183,25 +232,42 @@ impl Network {
 
     pub(crate) fn close(&mut self, id: SocketId) {
         let Ok(socket) = self.socket(id) else { return };
+        let is_abortive = socket.options.linger == Some(Duration::ZERO);
         match &socket.state {
-            State::Connected(it) if !it.input.is_empty() || socket.options.linger == Some(Duration::ZERO) => {
+            State::Connected(it) if !it.is_closed() && (is_abortive || !it.input.is_empty()) => {
                 return self.close_with_reset(id);
             }
             State::Connected(_) | State::Listening { .. } => {
                 // It fails if the connection has ended, and then there is nothing to send.
                 let _ = self.shutdown(id, Shutdown::Both);
+                self.leave_orphan(id);
             }
             State::Idle | State::Connecting { .. } => self.held.retain(|packet| !packet.is_handshake_of(id)),
         }
         self.remove(id);
     }
 
+    /// Keeps the send queue and the port of a connection that its program closes.
+    fn leave_orphan(&mut self, id: SocketId) {
+        let now = self.now;
+        let Some(socket) = self.socket(id).ok().filter(|socket| socket.needs_port()) else { return };
+        let claim = socket.claim();
+        let State::Connected(connection) = &mut socket.state else { return };
+        let orphan = Orphan {
+            peer: connection.peer,
+            claim,
+            output: std::mem::take(&mut connection.output),
+            is_active_closer: connection.is_active_closer,
+            last_progress: now,
+        };
+        self.interfaces[id.host].orphans.insert(id, orphan, now);
+    }
+
     fn close_with_reset(&mut self, id: SocketId) {
         let Ok(connection) = self.connection(id) else { return };
         if !connection.is_closed() {
             let peer = connection.peer;
-            self.stop_retransmitting(id);
-            self.send(id, peer, Segment::Reset);
+            self.send_reset(id, peer);
         }
         self.remove(id);
     }

@@ -2,7 +2,9 @@
 
 use libc::c_int;
 
-use super::packets::{Event, Packet, Segment};
+use super::orphans::Orphans;
+use super::output::Segment;
+use super::packets::{Event, Packet};
 use super::socket::SocketId;
 use super::{Link, Network};
 use crate::engine::clock::saturating_nanos;
@@ -34,6 +36,8 @@ impl Network {
         for id in self.connections_between(one, other) {
             self.socket(id).expect("the socket was just listed").reset();
         }
+        self.interfaces[one].orphans.retain(|orphan| orphan.peer.host != other);
+        self.interfaces[other].orphans.retain(|orphan| orphan.peer.host != one);
     }
 
     /// Closes the sockets of a host, as its kernel does when the process is killed.
@@ -46,6 +50,7 @@ impl Network {
     /// Takes a host down. Its sockets vanish, and so do its packets that have not arrived.
     pub(crate) fn crash(&mut self, host: HostId) {
         self.interfaces[host].is_up = false;
+        self.interfaces[host].orphans = Orphans::default();
         for id in self.sockets_where(|socket| socket.id.host == host) {
             self.remove(id);
         }
@@ -59,7 +64,7 @@ impl Network {
         }
         for id in self.sockets_where(|socket| socket.is_connected_to(host)) {
             let connection = self.connection(id).expect("the connection was just listed");
-            if connection.window == 0 {
+            if !connection.is_aborted && connection.output.is_stalled() {
                 let peer = connection.peer;
                 self.send_probe(id, peer);
             }
@@ -77,16 +82,18 @@ impl Network {
         self.interfaces[link.1].is_up && !self.cuts.contains(&link)
     }
 
-    /// Drops the packets of an aborted socket, if a fault holds some of them.
-    pub(super) fn stop_retransmitting(&mut self, id: SocketId) {
+    /// Sends the reset of a socket that aborts. Nothing is retransmitted from then on: if a fault
+    /// stops the socket's packets, all of them are lost.
+    pub(super) fn send_reset(&mut self, id: SocketId, peer: SocketId) {
         let is_own = |packet: &Packet| matches!(packet, Packet::Segment { from, .. } if *from == id);
-        if self.held.iter().any(is_own) {
+        if !self.carries((id.host, peer.host)) || self.held.iter().any(is_own) {
             self.take_packets(is_own);
         }
+        self.send(id, peer, Segment::Reset);
     }
 
     /// Sends an empty segment, which a host that has lost the connection answers with a reset.
-    fn send_probe(&mut self, from: SocketId, to: SocketId) {
+    pub(super) fn send_probe(&mut self, from: SocketId, to: SocketId) {
         self.send(from, to, Segment::Data(Vec::new()));
     }
 
@@ -149,8 +156,7 @@ impl Network {
             self.schedule_probe(id, self.now.saturating_add(saturating_nanos(interval)), unanswered + 1);
         } else {
             self.socket(id)?.abort(libc::ETIMEDOUT);
-            self.stop_retransmitting(id);
-            self.send(id, peer, Segment::Reset);
+            self.send_reset(id, peer);
         }
         Ok(())
     }

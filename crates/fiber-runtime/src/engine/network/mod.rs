@@ -1,21 +1,25 @@
 //! The network of a simulation: the TCP of all its hosts, and the links between them.
 //!
 //! ```text
-//!   write ──► packet ──► events, by time ──► the peer's input ──► read
-//!                          │        ▲
-//!        link cut, or host down    heal, or boot
-//!                          ▼        │
-//!                            held
+//!   write ──► send queue ──► packet ──► events, by time ──► the peer's input ──► read
+//!                                         │        ▲
+//!                       link cut, or host down    heal, or boot
+//!                                         ▼        │
+//!                                           held
 //! ```
 //! Nothing here waits or has a fiber of its own. A call that cannot go on returns `EAGAIN`, as the
 //! kernel's does, and the scheduler calls [`Network::advance_to`] when virtual time passes.
 //!
 //! - [`socket`]: the state of a socket. [`calls`]: what a program does with it.
+//! - [`output`]: the send queue. [`orphans`]: what a close leaves. [`ports`]: who may bind.
 //! - [`packets`]: what travels, and what happens when it arrives. [`faults`]: cuts and crashes.
 
 mod calls;
 mod faults;
+mod orphans;
+mod output;
 mod packets;
+mod ports;
 pub(crate) mod socket;
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
@@ -24,7 +28,9 @@ use std::ops::{Range, RangeInclusive};
 
 use slab::Slab;
 
+use self::orphans::{Orphan, Orphans};
 use self::packets::{Event, Packet};
+use self::ports::Claim;
 use self::socket::{Socket, SocketId};
 use super::host::HostId;
 use crate::random::Random;
@@ -58,6 +64,7 @@ pub(crate) struct Network {
     pub(crate) latency_nanos: RangeInclusive<u64>,
     pub(crate) link_latency_nanos: BTreeMap<Link, RangeInclusive<u64>>,
     /// Bytes that a new connection takes in each direction before a write waits for the reader.
+    /// Half of them are the writer's send queue, and half the reader's receive buffer.
     pub(crate) buffer_bytes: usize,
     /// Whether some reads, writes and packets are cut.
     pub(crate) splits: bool,
@@ -69,6 +76,7 @@ struct Interface {
     is_up: bool,
     /// The sockets that have called `bind`.
     bound: Vec<(SocketAddr, SocketId)>,
+    orphans: Orphans,
     next_port: u16,
 }
 
@@ -92,7 +100,13 @@ impl Network {
 
     pub(crate) fn add_host(&mut self, name: &str) -> HostId {
         let next_port = EPHEMERAL_PORTS.start;
-        self.interfaces.push(Interface { name: name.to_owned(), is_up: true, bound: Vec::new(), next_port });
+        self.interfaces.push(Interface {
+            name: name.to_owned(),
+            is_up: true,
+            bound: Vec::new(),
+            orphans: Orphans::default(),
+            next_port,
+        });
         self.interfaces.len() - 1
     }
 
@@ -113,12 +127,31 @@ impl Network {
         let host = ip.to_bits().checked_sub(FIRST_IP.to_bits())? as usize;
         (host < self.interfaces.len()).then_some(host)
     }
+
+    fn orphan(&mut self, id: SocketId) -> Option<&mut Orphan> {
+        self.interfaces[id.host].orphans.get(id, self.now)
+    }
+
+    /// Returns the claims of all other sockets and orphans on the host of `id`.
+    fn claims_beside(&self, id: SocketId) -> Vec<Claim> {
+        let interface = &self.interfaces[id.host];
+        let is_bound = |socket: &Socket| interface.bound.iter().any(|(_, bound)| *bound == socket.id);
+        let sockets = self.sockets.iter().map(|(_, socket)| socket);
+        sockets
+            .filter(|it| it.id.host == id.host && it.id != id && (it.needs_port() || is_bound(it)))
+            .map(Socket::claim)
+            .chain(interface.orphans.claims(self.now))
+            .collect()
+    }
 }
 
 impl Interface {
-    fn take_free_port(&mut self) -> Option<u16> {
+    /// Returns the next ephemeral port that is neither bound nor in `claims`.
+    fn take_free_port(&mut self, claims: &[Claim]) -> Option<u16> {
         let mut ports = (self.next_port..EPHEMERAL_PORTS.end).chain(EPHEMERAL_PORTS.start..self.next_port);
-        let port = ports.find(|&port| self.bound.iter().all(|(address, _)| address.port() != port))?;
+        let bound = self.bound.iter().map(|(address, _)| address.port());
+        let taken: BTreeSet<u16> = bound.chain(claims.iter().map(|claim| claim.address.port())).collect();
+        let port = ports.find(|port| !taken.contains(port))?;
         self.next_port = port + 1;
         Some(port)
     }
@@ -126,10 +159,4 @@ impl Interface {
 
 pub(crate) fn ip_of(host: HostId) -> IpAddr {
     Ipv4Addr::from_bits(FIRST_IP.to_bits() + host as u32).into()
-}
-
-/// Returns whether a socket that is bound to `bound` gets the connections to `address`.
-fn covers(bound: SocketAddr, address: SocketAddr) -> bool {
-    let is_wildcard = bound.ip().is_unspecified() && (bound.is_ipv6() || address.is_ipv4());
-    bound.port() == address.port() && (is_wildcard || bound.ip() == address.ip())
 }

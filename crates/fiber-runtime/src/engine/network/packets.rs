@@ -4,8 +4,10 @@ use std::net::SocketAddr;
 
 use libc::c_int;
 
+use super::output::Segment;
+use super::ports::covers;
 use super::socket::{Connection, SocketId, State};
-use super::{Link, Network, covers};
+use super::{Link, Network};
 use crate::engine::host::HostId;
 use crate::engine::reactor::Interest;
 
@@ -33,12 +35,6 @@ pub(super) enum Packet {
         to: SocketId,
         segment: Segment,
     },
-}
-
-pub(super) enum Segment {
-    Data(Vec<u8>),
-    Fin,
-    Reset,
 }
 
 impl Packet {
@@ -126,6 +122,7 @@ impl Network {
             return Ok(());
         };
         let accepted = self.open(server, remote);
+        self.socket(accepted)?.options = self.socket(listener)?.options;
         let listener = self.socket(listener)?;
         match &mut listener.state {
             State::Listening { queue, backlog } if queue.len() <= *backlog => queue.push_back(accepted),
@@ -155,13 +152,33 @@ impl Network {
     }
 
     fn receive(&mut self, from: SocketId, to: SocketId, segment: Segment) -> Result<(), c_int> {
+        let now = self.now;
+        if let Some(orphan) = self.orphan(to) {
+            match segment {
+                Segment::Fin => {
+                    orphan.last_progress = now;
+                    self.send(to, from, Segment::FinAck);
+                }
+                Segment::FinAck => {}
+                Segment::Reset => self.interfaces[to.host].orphans.remove(to),
+                Segment::Data(bytes) if bytes.is_empty() => {}
+                Segment::Data(_) => {
+                    self.interfaces[to.host].orphans.remove(to);
+                    self.send_reset(to, from);
+                }
+            }
+            return Ok(());
+        }
         let connection = self.connection(to).ok().filter(|connection| !connection.is_aborted);
         match (segment, connection) {
+            (Segment::FinAck, _) => {}
             (Segment::Reset, _) => self.socket(to)?.reset(),
             (Segment::Data(_) | Segment::Fin, None) => self.send(to, from, Segment::Reset),
-            (Segment::Data(_), Some(connection)) if connection.is_read_shut && connection.has_sent_fin => {
+            (Segment::Data(_), Some(connection))
+                if connection.is_read_shut && connection.output.is_shut() =>
+            {
                 self.socket(to)?.reset();
-                self.send(to, from, Segment::Reset);
+                self.send_reset(to, from);
             }
             (Segment::Data(bytes), Some(connection)) => {
                 connection.input.extend(&bytes);

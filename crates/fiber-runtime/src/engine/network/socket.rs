@@ -8,6 +8,8 @@ use std::time::Duration;
 use libc::c_int;
 
 use super::Network;
+use super::output::Output;
+use super::ports::Claim;
 use crate::engine::fiber::Fiber;
 use crate::engine::host::HostId;
 use crate::engine::reactor::Interest;
@@ -16,7 +18,7 @@ use crate::engine::reactor::Interest;
 pub(crate) const GONE: c_int = libc::ECONNABORTED;
 
 /// Names a socket, and no other one after that socket is closed.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) struct SocketId {
     slot: usize,
     serial: u64,
@@ -55,19 +57,22 @@ pub(super) enum State {
 pub(super) struct Connection {
     pub(super) peer: SocketId,
     pub(super) remote: SocketAddr,
-    /// Bytes that have arrived. The peer's `window` bounds them.
+    /// The receive buffer: bytes that have arrived.
     pub(super) input: VecDeque<u8>,
-    /// Bytes that may be written before the peer has to read.
-    pub(super) window: usize,
+    /// The size of the receive buffer. The peer sends nothing while the buffer is full.
+    pub(super) input_capacity: usize,
+    pub(super) output: Output,
     pub(super) is_read_shut: bool,
-    pub(super) has_sent_fin: bool,
+    /// Whether this end shut its output before the peer's FIN arrived, which leads to TIME_WAIT.
+    pub(super) is_active_closer: bool,
     pub(super) has_received_fin: bool,
     pub(super) is_aborted: bool,
     /// Whether a keepalive event is scheduled.
     pub(super) is_probing: bool,
 }
 
-/// The options of a socket. Only `keepalive`, `reuse_port` and a `linger` of zero have an effect.
+/// The options of a socket. Only `keepalive`, `reuse_address`, `reuse_port` and a `linger` of zero
+/// have an effect. An accepted socket inherits the options of its listener.
 #[derive(Clone, Copy, Default)]
 pub(crate) struct Options {
     /// The idle time and the interval.
@@ -144,7 +149,7 @@ impl Socket {
             (State::Listening { queue, .. }, Interest::Read) => !queue.is_empty(),
             (State::Listening { .. }, Interest::Write) | (State::Connecting { .. }, _) => false,
             (State::Connected(it), Interest::Read) => !it.input.is_empty() || it.has_input_ended(),
-            (State::Connected(it), Interest::Write) => it.window > 0 || it.has_output_ended(),
+            (State::Connected(it), Interest::Write) => it.output.room() > 0 || it.has_output_ended(),
         }
     }
 
@@ -172,11 +177,15 @@ impl Socket {
         self.waiters.iter().for_each(|(_, fiber)| fiber.wake());
     }
 
-    /// Ends the connection, or the attempt to connect. Input that has arrived stays readable.
+    /// Ends the connection, or the attempt to connect. Input that has arrived stays readable,
+    /// and the send queue is lost.
     pub(super) fn abort(&mut self, errno: c_int) {
         match &mut self.state {
             State::Connecting { .. } => self.state = State::Idle,
-            State::Connected(connection) if !connection.is_closed() => connection.is_aborted = true,
+            State::Connected(connection) if !connection.is_closed() => {
+                connection.is_aborted = true;
+                connection.output = Output::default();
+            }
             _ => return,
         }
         self.error = Some(errno);
@@ -187,9 +196,36 @@ impl Socket {
     pub(super) fn reset(&mut self) {
         self.abort(match &self.state {
             State::Connecting { .. } => libc::ECONNREFUSED,
-            State::Connected(connection) if connection.has_received_fin => libc::EPIPE,
+            State::Connected(it) if it.has_received_fin && !it.output.is_shut() => libc::EPIPE,
             _ => libc::ECONNRESET,
         });
+    }
+
+    pub(super) fn claim(&self) -> Claim {
+        Claim {
+            address: self.local,
+            reuse_address: self.options.reuse_address,
+            reuse_port: self.options.reuse_port,
+            is_listening: matches!(self.state, State::Listening { .. }),
+        }
+    }
+
+    /// Returns whether the state of the socket holds its port, even without a call of `bind`.
+    pub(super) fn needs_port(&self) -> bool {
+        match &self.state {
+            State::Idle => false,
+            State::Listening { .. } | State::Connecting { .. } => true,
+            State::Connected(it) => !it.is_closed() || (it.is_active_closer && !it.is_aborted),
+        }
+    }
+
+    /// Returns the peer's address while the socket connects, or is connected.
+    pub(super) fn remote(&self) -> Option<SocketAddr> {
+        match &self.state {
+            State::Connecting { remote } => Some(*remote),
+            State::Connected(connection) if !connection.is_closed() => Some(connection.remote),
+            _ => None,
+        }
     }
 
     pub(super) fn is_connected_to(&self, host: HostId) -> bool {
@@ -198,14 +234,16 @@ impl Socket {
 }
 
 impl Connection {
-    pub(super) fn new(peer: SocketId, remote: SocketAddr, window: usize) -> Self {
+    pub(super) fn new(peer: SocketId, remote: SocketAddr, buffer_bytes: usize) -> Self {
+        let input_capacity = buffer_bytes.div_ceil(2);
         Connection {
             peer,
             remote,
             input: VecDeque::new(),
-            window,
+            input_capacity,
+            output: Output::new(buffer_bytes - input_capacity, input_capacity),
             is_read_shut: false,
-            has_sent_fin: false,
+            is_active_closer: false,
             has_received_fin: false,
             is_aborted: false,
             is_probing: false,
@@ -217,10 +255,10 @@ impl Connection {
     }
 
     pub(super) fn has_output_ended(&self) -> bool {
-        self.has_sent_fin || self.is_aborted
+        self.output.is_shut() || self.is_aborted
     }
 
     pub(super) fn is_closed(&self) -> bool {
-        self.is_aborted || (self.has_sent_fin && self.has_received_fin)
+        self.is_aborted || (self.output.has_sent_fin() && self.has_received_fin)
     }
 }

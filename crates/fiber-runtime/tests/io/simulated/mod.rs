@@ -1,8 +1,10 @@
 //! Simulated hosts, and TCP between them.
 
+mod closing;
 mod differential;
 mod hosts;
 mod network;
+mod scenarios;
 mod sockets;
 
 use std::io::{ErrorKind, Read};
