@@ -16,7 +16,7 @@
 //!   alive and the probe may be lost. A large or slow probe is followed by an empty one.
 //! - *Replicate*: appends are pipelined (thesis §10.2.1) within a window of messages and bytes.
 //!   `next_index` runs ahead of `match_index`.
-//! - *Snapshot*: the peer needs entries that were dropped; nothing is sent until the transfer ends.
+//! - *Snapshot*: the peer needs entries that were dropped; none are sent until the transfer ends.
 //!
 //! # A peer that has lost entries
 //!

@@ -100,13 +100,33 @@ fn a_laggard_within_the_trailing_entries_needs_no_snapshot() {
 // ---- sending ----
 
 #[test]
-fn a_peer_that_needs_compacted_entries_is_sent_a_snapshot_and_nothing_else() {
+fn a_peer_that_restarts_during_a_transfer_has_not_caught_up() {
+    let mut leader = leader_that_asks_for_a_snapshot();
+    let mut peer = Node::new(plain(2, 3), stored(1, &[1]));
+    for _ in 0..50 {
+        leader.tick(1);
+        peer.tick(1);
+        for message in leader.take_sent().into_iter().filter(|message| message.to == id(2)) {
+            peer.receive(1, 1, message.body);
+        }
+        peer.persist();
+        peer.apply();
+        for message in peer.take_sent() {
+            leader.receive(2, 1, message.body);
+        }
+    }
+    assert_eq!((state(&leader).0, peer.core.commit_index()), (ReplicationState::Snapshot, 1));
+    assert!(!peer.core.is_caught_up());
+}
+
+#[test]
+fn a_peer_that_needs_compacted_entries_is_sent_a_snapshot_and_no_entries() {
     let mut node = leader_that_asks_for_a_snapshot();
     assert_eq!(state(&node).0, ReplicationState::Snapshot);
     node.propose(9, "x");
     node.tick(3);
     node.receive(2, 1, echo(0));
-    assert_eq!(node.appends_to(2), []);
+    assert!(node.appends_to(2).iter().all(|append| append.entries.is_empty()));
     assert_eq!(node.snapshots_asked.len(), 1);
 }
 

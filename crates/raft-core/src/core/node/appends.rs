@@ -55,6 +55,12 @@ impl Sender<'_> {
         }
     }
 
+    /// Tells a peer that needs a snapshot how far behind it is, which a heartbeat cannot. The peer
+    /// will most likely reject this append.
+    pub(super) fn send_commit_index(&self, log: &Log, progress: &mut Progress, effects: &mut Vec<Effect>) {
+        self.send(log, log.base(), Vec::new(), progress, effects);
+    }
+
     fn send(
         &self,
         log: &Log,
@@ -76,9 +82,7 @@ impl Sender<'_> {
     /// not been heard.
     fn send_snapshot(&self, log: &Log, progress: &mut Progress, effects: &mut Vec<Effect>) {
         if progress.recent_active {
-            // The peer will most likely reject this append. Its commit index says how far behind
-            // the peer is.
-            self.send(log, log.base(), Vec::new(), progress, effects);
+            self.send_commit_index(log, progress, effects);
             progress.become_snapshot(log.base().index);
             effects.push(Effect::SendSnapshot { to: self.to, term: self.term });
         } else {

@@ -493,8 +493,11 @@ impl Core {
             // without entries follows them, and its answer shows which is the case.
             progress.paused = progress.probed_bytes() > max_repeated;
             let is_streaming = progress.state == ReplicationState::Replicate;
-            if progress.paused || is_streaming && progress.match_index + 1 < progress.next_index {
-                let sender = Sender { from: self.config.id, to: from, term: self.term, config: &self.config };
+            let sender = Sender { from: self.config.id, to: from, term: self.term, config: &self.config };
+            if progress.state == ReplicationState::Snapshot {
+                // The peer may have restarted, and would take heartbeats alone for an idle leader.
+                sender.send_commit_index(&self.log, progress, &mut self.effects);
+            } else if progress.paused || is_streaming && progress.match_index + 1 < progress.next_index {
                 sender.send_empty(&self.log, progress, &mut self.effects);
             }
         }
