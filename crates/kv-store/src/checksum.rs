@@ -10,7 +10,7 @@ pub(crate) fn checksum(value: &[u8], seed: u64) -> u64 {
     if value.len() > MAX_SHORT_BYTES { hash_long(value, seed) } else { xxh3_64_with_seed(value, seed) }
 }
 
-/// The same hash, from a library that chooses its vector instructions when the program runs.
+/// Computes XXH3 with a library that chooses its vector instructions at run time.
 #[inline(never)]
 fn hash_long(value: &[u8], seed: u64) -> u64 {
     twox_hash::XxHash3_64::oneshot_with_seed(seed, value)

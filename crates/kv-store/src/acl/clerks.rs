@@ -18,7 +18,7 @@ pub struct Rights {
 }
 
 impl Rights {
-    /// Those of the user with this name and this [hash](super::hash) of its password.
+    /// Returns the rights of the user with this name and this [hash](super::hash) of its password.
     pub fn of(users: &Directory, name: &Bytes, password_hash: &str) -> Option<Rights> {
         let user = users.user(name).filter(|user| user.admits(password_hash))?;
         Some(Rights { name: name.clone(), user: Arc::clone(user) })

@@ -135,7 +135,7 @@ impl Directory {
         self.users.get(name).filter(|user| user.admits(&hash))
     }
 
-    /// The same users at the next change. `now` is its time since 1970.
+    /// Returns a copy of the directory for its next change. `now` is the time since 1970.
     fn next(&self, now: Duration) -> Directory {
         let now = now.as_millis() as u64;
         Directory { generation: now.max(self.generation.saturating_add(1)), users: self.users.clone() }

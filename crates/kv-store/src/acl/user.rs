@@ -31,9 +31,9 @@ pub fn hash(password: &[u8]) -> String {
 pub enum Denied {
     /// The command or subcommand with this name.
     Command(&'static str),
-    /// One of its keys.
+    /// A key of the command.
     Key(Bytes),
-    /// One of its channels.
+    /// A channel of the command.
     Channel(Bytes),
 }
 
@@ -293,7 +293,7 @@ impl User {
         self.has_all_data() && self.rights.has_all_channels
     }
 
-    /// The same, but maybe for channels.
+    /// Whether the user may run every command on every key. Its channels may be restricted.
     pub(super) fn has_all_data(&self) -> bool {
         self.rights.has_all_commands && self.rights.has_all_keys
     }
@@ -539,7 +539,7 @@ impl Selector {
         rules
     }
 
-    /// The same as one rule of a user.
+    /// Returns the selector's rules in parentheses, as one rule of a user.
     fn enclosed(&self) -> Vec<u8> {
         let rules = self.rules().join(&b" "[..]);
         [&b"("[..], &rules[..], &b")"[..]].concat()

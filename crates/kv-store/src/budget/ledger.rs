@@ -12,7 +12,8 @@ use super::{NAMES, Part};
 #[derive(Debug)]
 pub(super) struct Holder {
     id: u64,
-    /// That of a client. A command has none: it looks at `is_evicted` as it grows.
+    /// The fiber of a client's connection. A command has none: it looks at `is_evicted` as it
+    /// grows.
     fiber: Option<Fiber>,
     /// Set under the lock of the ledger, and never cleared.
     is_evicted: AtomicBool,

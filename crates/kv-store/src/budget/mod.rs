@@ -31,7 +31,7 @@ const GRANULE_BYTES: usize = 4 << 10;
 /// A command that holds less is not counted, and never refused.
 pub const SMALL_BYTES: usize = 64 << 10;
 
-/// After a script that has held so much, its memory goes back to the system at once.
+/// When a script that has held `LARGE_BYTES` ends, its memory goes back to the system at once.
 pub const LARGE_BYTES: usize = 2 << 20;
 
 /// The limit of a node whose conf file names none. `max_memory` is 0 if the data has no limit.
@@ -74,7 +74,7 @@ pub enum Part {
     History,
 }
 
-/// In the order of [`Part`].
+/// The names of the parts, in the order of [`Part`].
 #[rustfmt::skip]
 const NAMES: [&str; Part::History as usize + 1] = [
     "requests", "transactions", "replies", "scripts", "backlogs", "subscribers", "monitors", "tracking",
@@ -131,7 +131,7 @@ impl Budget {
         self.parts().map(|(_, bytes)| bytes).sum()
     }
 
-    /// The same without the node's own parts.
+    /// The bytes of the parts that clients hold, without the node's own parts.
     pub fn used_by_clients(&self) -> usize {
         self.parts().take(Part::WriteBatches as usize).map(|(_, bytes)| bytes).sum()
     }
@@ -157,7 +157,7 @@ impl Budget {
     }
 
     /// The bytes of requests or replies that one batch should have: `usual`, or few while clients
-    /// hold much. So many busy pipelines slow down before one of them is evicted.
+    /// hold much. Busy pipelines therefore slow down before one of them is evicted.
     #[inline]
     pub fn batch_bytes(&self, usual: usize) -> usize {
         if self.is_tight.load(Relaxed) { usual.min(SMALL_BYTES) } else { usual }

@@ -70,7 +70,7 @@ struct Open {
 #[derive(Debug)]
 enum Scope {
     Move(Arc<Slots>),
-    /// Its changes may take `most_bytes`.
+    /// The changes for a Redis replica, which may take `most_bytes`.
     Replica {
         charge: Charge,
         most_bytes: usize,
@@ -89,7 +89,7 @@ pub(crate) struct Captured {
     is_set_back: bool,
 }
 
-/// The other end. It stops listening when it is dropped.
+/// The receiving end of a change capture. It stops listening when it is dropped.
 pub struct Listener<'a> {
     capture: &'a ChangeCapture,
     id: u64,
@@ -231,7 +231,7 @@ impl Open {
 }
 
 impl Changed {
-    /// In ascending order: the simulator needs the same one in each run.
+    /// Returns the changed keys in ascending order: the simulator needs the same order in each run.
     pub fn into_keys(self) -> Vec<(u8, Bytes)> {
         let mut keys: Vec<_> = self.keys.into_keys().collect();
         keys.sort_unstable();
@@ -351,7 +351,7 @@ impl Listener<'_> {
         self.published.wait_until(deadline);
     }
 
-    /// For the export.
+    /// Sets the pause that throttles writes during an export.
     pub fn set_throttle(&self, pause: Duration) {
         self.capture.throttle_us.store(pause.as_micros() as u64, Ordering::Relaxed);
     }

@@ -115,7 +115,7 @@ impl Census {
 
 impl Table {
     fn add(&mut self, tally: &mut Tally) {
-        /// A tally keeps memory for so many changes.
+        /// The number of changes for which a tally keeps its memory.
         const KEPT_CHANGES: usize = 8192;
         for (database, is_emptied) in std::mem::take(&mut tally.emptied).into_iter().enumerate() {
             if is_emptied {

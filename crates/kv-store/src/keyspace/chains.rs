@@ -9,7 +9,7 @@ use std::hash::BuildHasher;
 use crate::hash::Seed;
 
 const MIN_BUCKETS: usize = 256;
-/// So many buckets are kept however few changes there are.
+/// The number of buckets that are kept however few changes there are.
 const KEPT_BUCKETS: usize = 8192;
 
 #[derive(Debug, Default)]

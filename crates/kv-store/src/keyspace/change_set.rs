@@ -76,10 +76,10 @@ pub(super) struct Change {
     pub(super) start: usize,
     pub(super) key_bytes: u32,
     pub(super) database: u8,
-    /// Its entry has only edited a value that has no field with a TTL. So it leaves no trace in the
-    /// state once it is replaced.
+    /// Whether the entry has only edited a value that has no field with a TTL. Such a change leaves
+    /// no trace in the state once it is replaced.
     pub(super) is_plain: bool,
-    /// If so, the distance to the entry that has edited this version; otherwise 0.
+    /// For a plain change, the distance to the entry that has edited this version; otherwise 0.
     pub(super) replaced_after: u16,
     pub(super) content: Content,
 }
@@ -187,7 +187,7 @@ impl EntryChanges {
 }
 
 impl<'a> Changed<'a> {
-    /// That of its entry.
+    /// The log index of the entry that makes this change.
     pub(crate) fn index(self) -> u64 {
         self.change.index
     }

@@ -31,20 +31,20 @@ use crate::budget::{Budget, Charge, Part};
 const DEFAULT_LIMIT: usize = 32 << 20;
 
 /// Redis clients cannot read the history. So until its first watch, a node whose limit was not
-/// raised keeps only this part of the size of its data, and at least so many bytes.
+/// raised keeps only this part of the size of its data, and at least [`MIN_UNWATCHED_BYTES`].
 const UNWATCHED_SHARE: u64 = 16;
 const MIN_UNWATCHED_BYTES: usize = 2 << 20;
 /// Values from here on are shared with the store, not copied.
 const LARGE_BYTES: usize = 1 << 10;
 
-/// The changes of publications of an eighth of this size become one batch until it has so many
-/// bytes. They are copied while readers wait.
+/// The size up to which a batch grows by joining publications. Only publications of up to an eighth
+/// of this size are joined, because they are copied while readers wait.
 const JOINED_BYTES: usize = 64 << 10;
 
 /// Most bytes that are reserved for changes before they come.
 const MAX_RESERVED: usize = 1 << 20;
 
-/// At least so many batches fit into the limit, unless single publications are larger.
+/// The fewest batches that fit into the limit, unless single publications are larger.
 const MIN_BATCHES: usize = 16;
 
 /// Most bytes of changes between two publications.
@@ -66,7 +66,7 @@ struct Record {
     deadline: u64,
     start: u32,
     key_bytes: u32,
-    /// Of a [`Kind::SetLarge`]: its index in [`Batch::large`].
+    /// The length of the value. For [`Kind::SetLarge`], the value's index in [`Batch::large`].
     value_bytes: u32,
     kind: Kind,
 }
@@ -231,7 +231,7 @@ impl Fresh {
         self.epochs.push(Arc::new(epoch));
     }
 
-    /// Makes room for so many changes, with `bytes` of keys and short strings.
+    /// Makes room for `changes` further changes, with `bytes` of keys and short strings.
     pub(crate) fn reserve(&mut self, changes: usize, bytes: usize) {
         make_room(&mut self.batch.records, changes.min(MAX_RESERVED / size_of::<Record>()));
         make_room(&mut self.batch.packed, bytes.min(MAX_RESERVED));
@@ -292,7 +292,7 @@ impl Fresh {
 /// Where a watch goes on.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct WatchCursor {
-    /// Its next revision.
+    /// The next revision that the watch reads.
     pub revision: u64,
     /// How many changes of that revision it has seen.
     pub seen: usize,
@@ -402,7 +402,7 @@ impl Changes {
         }
     }
 
-    /// Keeps about so many bytes from now on, and the newest batch in any case.
+    /// Limits the history to about `bytes`. The newest batch is kept in any case.
     pub fn set_limit(&self, bytes: usize) {
         self.limit.store(bytes, Ordering::Relaxed);
     }

@@ -85,7 +85,8 @@ pub(crate) struct Contents {
     summary: PerThread<Arc<Summary>>,
     /// Set before a revision of a shard is published. Relaxed: the publication orders it.
     pub(crate) is_shard: AtomicBool,
-    /// The same for a revision that has a source. It is cleared after one without.
+    /// Set before a revision with the record of a source is published, and cleared after one
+    /// without it. Relaxed: the publication orders it.
     pub(crate) may_have_source: AtomicBool,
     /// It lacks the keys of clients, see [`Contents::vacated`].
     pub(super) is_vacated: bool,

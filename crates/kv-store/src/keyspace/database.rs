@@ -39,14 +39,14 @@ use super::table::{PREFETCH_KEYS, Pages, Table, TableCursor};
 use super::usage::{Profile, Usage};
 use crate::value::Mover;
 
-/// Other fibers of the worker get their turn after so many keys. Many of those that a removal of
-/// all keys has left in memory may lie between two others.
+/// The keys that a walk passes between two yields. Many flushed keys that are still in memory may
+/// lie between two live ones.
 const TURN_KEYS: usize = 4096;
 
 /// More keys are not prefetched at once: the first ones would leave the cache before their use.
 pub(crate) const MAX_PREFETCHED_KEYS: usize = 512;
 
-/// The last walk of a pin reports its progress after so many keys.
+/// The keys that the last walk of a pin visits between two reports of its progress.
 const PASS_KEYS: usize = 128;
 
 /// The keys of one database.
@@ -192,7 +192,7 @@ impl Database {
         entries.visit(Bound::Unbounded, |entry| visit(due::parts(entry).1));
     }
 
-    /// Calls `visit` for the newest keys among so many `records` from the hash `cursor` on, until
+    /// Calls `visit` for the newest keys among `records` records from the hash `cursor` on, until
     /// it returns false. The first hash follows the last one. Returns the next cursor.
     pub fn visit_profiles(
         &self,
@@ -270,7 +270,8 @@ impl Database {
         found.unwrap_or_else(|read| self.resolve_replaced(key.bytes, at, read))
     }
 
-    /// The same for a key whose record is at hand, without a lock.
+    /// Calls `read` with the value of a key at revision `at`, and with the revision that has set
+    /// it. The caller has the key's `newest` record, so `read` runs without a lock.
     #[inline(always)]
     fn resolve<T>(
         &self,
@@ -341,7 +342,7 @@ impl Database {
         }
     }
 
-    /// The same for the hashes of keys.
+    /// Loads the records of the keys with these hashes into the CPU cache.
     pub(crate) fn prefetch_hashes(&self, hashes: impl Iterator<Item = u64>) {
         if !self.newest.exceeds_cache() {
             return;
@@ -370,7 +371,8 @@ impl Database {
         self.visit_sorted(&self.names.of(&self.newest), from, at, visit);
     }
 
-    /// The same in any order, for the keys with a prefix and maybe others.
+    /// Calls `visit` for the keys with `prefix` at revision `at`, and maybe for others, in any
+    /// order, until it returns false.
     pub(crate) fn visit_prefix(&self, prefix: &[u8], at: u64, mut visit: impl FnMut(&[u8]) -> bool) {
         let sorted = if prefix.is_empty() { None } else { self.names.for_search() };
         match sorted {
@@ -417,7 +419,8 @@ impl Database {
         visit_all(&mut gathered);
     }
 
-    /// The same for all keys in the order of their hashes, which needs no lookups.
+    /// Calls `visit` for all keys of revision `at` with their values, until it returns false. The
+    /// keys come in the order of their hashes, which needs no lookups.
     ///
     /// If it `is_last` use of a long pin, no value is preserved for the keys that it has visited.
     /// [`Database::end_pass`] must follow before the pin ends.
@@ -675,8 +678,8 @@ impl Database {
         swept
     }
 
-    /// The same while a pin is older than the last flush: frees the flushed keys that no reader
-    /// sees. A record that leads to an older value stays, without its own value.
+    /// Frees the flushed keys that no reader sees, while a pin is older than the last flush. A
+    /// record that leads to an older value stays, without its own value.
     pub(crate) fn sweep_unseen(&self, from: u64, horizon: &Horizon, limit: usize) -> Swept {
         let emptied = self.emptied(u64::MAX);
         let is_needed = |key: &[u8], revision| {

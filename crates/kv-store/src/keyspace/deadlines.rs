@@ -16,8 +16,8 @@ use super::key::HashedKey;
 use super::keyset::{KeySet, Sorter};
 use crate::tunable::Tunable;
 
-/// The table of the keys whose entry is before their deadline has so many buckets of [`WAYS`]
-/// slots. In a full bucket, a further key displaces one of them.
+/// The number of buckets, of [`WAYS`] slots each, in the table of the keys whose entry is before
+/// their deadline. In a full bucket, a further key displaces one of them.
 const BUCKETS: Tunable = Tunable::new(1024, &[2, 1, 1024]);
 const WAYS: usize = 4;
 

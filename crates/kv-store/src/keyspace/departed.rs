@@ -17,8 +17,8 @@ use xxhash_rust::xxh3::xxh3_128_with_seed;
 use super::removals::Removals;
 use crate::tunable::Tunable;
 
-/// The table has so many buckets of [`WAYS`] records: 8 MiB, from the first removal on. A full
-/// bucket drops its oldest write.
+/// The number of buckets, of [`WAYS`] records each. They take 8 MiB, from the first removal on. A
+/// full bucket drops its oldest write.
 const BUCKETS: Tunable = Tunable::new(1 << 15, &[1, 256]);
 const WAYS: usize = 16;
 

@@ -162,7 +162,7 @@ impl Dump {
         Dump { slots: Some(own.served()), has_shared: own.shard == FIRST_SHARD, ..Dump::new(pin) }
     }
 
-    /// The same with the shard's copy of the users and functions, in place of those of shard 0.
+    /// Makes the dump include this shard's copy of the users and functions, in place of shard 0's.
     pub fn with_shared(self) -> Dump {
         Dump { has_shared: true, ..self }
     }
@@ -241,7 +241,7 @@ impl Iterator for Dump {
 pub struct Joined {
     /// The slots that are missing, until the first part has named them.
     lacked: Option<Slots>,
-    /// Those that have not expired.
+    /// The backups that have not been read to their end.
     backups: VecDeque<Parts>,
     /// What the first of them has given so far.
     first: Totals,

@@ -19,13 +19,14 @@ use super::item::Item;
 use super::patched::Patched;
 use crate::value::{Collection, Kind, Value, patches};
 
-/// A run with so many bytes of edits ends.
+/// The bytes of edits at which the run of a collection ends.
 const MAX_EDIT_BYTES: usize = 1 << 20;
-/// The same for a string, because a watch applies the patches again for each part that it sends.
+/// The bytes of patches at which the run of a string ends. It is low, because a watch applies the
+/// patches again for each part that it sends.
 pub(super) const MAX_PATCH_BYTES: usize = 16 << 10;
-/// A run begins with room for so many.
+/// The initial capacity of a run's buffer of edits.
 const FIRST_EDIT_BYTES: usize = 128;
-/// Other fibers of the worker get their turn after so many edits were repeated.
+/// The edits that are replayed between two yields.
 const TURN_EDITS: usize = 1024;
 
 /// A version is named by the bytes of the edits that lead to it.
@@ -40,7 +41,7 @@ pub(super) struct EditRun {
     edits: Vec<u8>,
     /// `None` while it is lent, and if the command has not given it back.
     newest: Option<Value>,
-    /// That of the newest version.
+    /// The footprint of the newest version.
     footprint: Footprint,
     pub(super) deadline: u64,
     /// The version that was last made again. So ascending versions repeat each edit once.

@@ -37,7 +37,7 @@ pub struct Footprint {
     pub value_bytes: usize,
     /// See [`Value::memory_bytes`].
     pub tree_bytes: Option<usize>,
-    /// By so many bytes it is shorter in memory, because it is [dense](crate::value::dense).
+    /// The bytes of memory that the value saves by being [dense](crate::value::dense).
     pub saved_bytes: u16,
     pub has_ttl: bool,
 }

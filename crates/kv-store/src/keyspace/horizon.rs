@@ -5,12 +5,12 @@
 /// The revisions that a pin keeps readable.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Reach {
-    /// Its revision.
+    /// Only the pinned revision.
     One,
-    /// Its revision, for as long as a snapshot or a backup takes. The values that only such pins
-    /// need are [packed](super::preserved).
+    /// Only the pinned revision, for as long as a snapshot or a backup takes. The values that only
+    /// such pins need are [packed](super::preserved).
     Long,
-    /// Its revision and all later ones.
+    /// The pinned revision and all later ones.
     AllLater,
 }
 
@@ -86,9 +86,10 @@ pub(crate) struct Horizon {
     pub(crate) brief: u64,
     /// All revisions from here on can be read.
     pub(crate) floor: u64,
-    /// Those before `floor` with a pin of [`Reach::One`], and maybe others, in ascending order.
+    /// The revisions before `floor` with a pin of [`Reach::One`], and maybe others, in ascending
+    /// order.
     pinned: Vec<u64>,
-    /// Those with long pins, and how many each has.
+    /// The revisions with long pins, and how many each has.
     long: Vec<(u64, usize)>,
 }
 
@@ -103,7 +104,7 @@ impl Horizon {
         self.sees_briefly(since, until) || self.long_pinned(since, until).next().is_some()
     }
 
-    /// The same without the long pins.
+    /// Whether a reader without a long pin may need what a key held from `since` until `until`.
     pub(crate) fn sees_briefly(&self, since: u64, until: u64) -> bool {
         let next = self.pinned.partition_point(|pinned| *pinned < since);
         until > self.floor || self.pinned.get(next).is_some_and(|pinned| *pinned < until)

@@ -72,7 +72,7 @@ impl Item {
 #[derive(Clone, Debug)]
 pub struct Datum {
     pub item: Item,
-    /// Its share of the state hash. Short values do not keep it, because computing it takes less
-    /// time than reading it from memory.
+    /// The item's share of the state hash. Short values do not keep it, because computing it takes
+    /// less time than reading it from memory.
     pub(crate) hash: Option<u64>,
 }

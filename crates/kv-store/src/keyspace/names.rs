@@ -19,9 +19,10 @@ use super::keyset::{KeySet, Sorter};
 use super::table::Table;
 use crate::tunable::Tunable;
 
-/// An index without readers lasts for so many changes beyond half the number of its keys.
+/// An index without readers is dropped when the changes exceed half the number of its keys by
+/// `SPARE_CHANGES`.
 const SPARE_CHANGES: Tunable = Tunable::new(64 << 10, &[4, 64 << 10]);
-/// Other fibers of the worker get their turn after so many keys.
+/// The keys that are indexed between two yields.
 const TURN_KEYS: usize = 1024;
 
 pub(super) struct Names {
@@ -55,7 +56,8 @@ enum State {
 struct Build<'a>(&'a Names);
 
 impl Names {
-    /// For an empty table. A permanent index is there from the start, so no reader waits for it.
+    /// Returns the index for an empty table. A permanent index is there from the start, so no
+    /// reader waits for it.
     pub(super) fn new(is_permanent: bool) -> Names {
         let state = if is_permanent {
             State::Built { keys: Arc::new(KeySet::new()), unread_changes: 0 }
@@ -121,7 +123,8 @@ impl Names {
         })
     }
 
-    /// The same for a search that can do without it, and must not wait. The second one asks for it.
+    /// Returns the index if it is built, for a search that can do without it and must not wait. The
+    /// second search that misses the index requests it.
     pub(super) fn for_search(&self) -> Option<Arc<KeySet>> {
         let keys = self.built();
         if keys.is_none() {

@@ -23,7 +23,7 @@ pub struct Offers {
 
 #[derive(Debug)]
 struct Offer {
-    /// That of its first entry.
+    /// The run that contains the first entry of `set`.
     run: Run,
     set: Arc<ChangeSet>,
 }

@@ -67,13 +67,13 @@ pub struct HeldValue<'a> {
     pub(crate) kind: Option<Kind>,
     /// The string, or the packed or [dense] collection. Empty for a large collection.
     pub(crate) value: &'a [u8],
-    /// That of a packed collection, if it is known.
+    /// The outline of a packed collection, if it is known.
     pub(crate) outline: Option<Outline>,
     /// See [`Item::deadline`].
     pub(crate) deadline: u64,
     /// See [`Datum::hash`].
     pub(crate) hash: Option<u64>,
-    /// The same as a whole, if it has its own allocation.
+    /// The whole datum, if the value has its own allocation.
     pub(crate) datum: Option<&'a Datum>,
 }
 
@@ -253,7 +253,7 @@ pub(crate) struct Large {
 /// A key with what it holds, where it lies.
 #[derive(Clone, Copy)]
 pub(crate) enum Record<'a> {
-    /// Its body.
+    /// The body of a record that is packed into its page.
     Packed(&'a [u8]),
     Large(&'a Large),
 }

@@ -10,7 +10,7 @@ use crate::value::{Value, with_patches};
 #[derive(Debug)]
 pub(super) struct Patched {
     base: Value,
-    /// Those of the whole run. All its versions share them.
+    /// The patches of the whole run. All its versions share them.
     patches: Bytes,
     /// The bytes of `patches` that lead to this version.
     version: usize,

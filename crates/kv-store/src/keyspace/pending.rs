@@ -64,7 +64,7 @@ pub struct Pending {
 #[derive(Debug)]
 struct Closed {
     set: Arc<ChangeSet>,
-    /// That of its first change in [`Chains`].
+    /// The position of the set's first change in [`Chains`].
     position: usize,
     /// [`Pending::last`] and [`Pending::allocated`] after it.
     last: u64,
@@ -114,7 +114,7 @@ impl Pending {
         }
     }
 
-    /// Makes room for so many further entries, with `bytes` of keys and values.
+    /// Makes room for `entries` further entries, with `bytes` of keys and values.
     pub(crate) fn reserve(&mut self, entries: usize, bytes: usize) {
         self.open.reserve(entries, bytes);
         self.chains.reserve(entries);
@@ -388,7 +388,7 @@ impl Pending {
         self.find(database, key, u64::MAX)
     }
 
-    /// The same without the open entry.
+    /// The newest change of a key by a sealed entry. A flush may have come after it.
     pub(super) fn newest_sealed(&self, database: u8, key: HashedKey<'_>) -> Option<Changed<'_>> {
         self.find(database, key, self.last)
     }

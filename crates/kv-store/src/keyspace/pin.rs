@@ -58,7 +58,7 @@ impl Pin {
         self.contents.item(database, key, self.revision)
     }
 
-    /// The same with what has expired and is not removed yet.
+    /// What a key holds at this revision, even if it has expired and is not removed yet.
     pub(crate) fn stored(&self, database: u8, key: &[u8]) -> Option<Item> {
         self.contents.database(database).get(key, self.revision).map(|(_, datum)| datum.item)
     }
@@ -100,7 +100,7 @@ impl Pin {
         self.page_within(None, after, prefix, limit, values)
     }
 
-    /// The same with only the keys of some slots.
+    /// Returns a [page](Pin::page) of keys, restricted to `slots` if they are given.
     pub fn page_within(
         &self,
         slots: Option<&Slots>,
@@ -160,8 +160,9 @@ impl Pin {
         found
     }
 
-    /// The same from a hash on, which needs no order of all keys. The result is sorted.
-    /// Also returns the hash to go on from; `None` at the end.
+    /// Returns about `bytes` of a database's keys from the hash `from` on, with their revisions and
+    /// items. This needs no order of all keys. The result is sorted. Also returns the hash to go on
+    /// from; `None` at the end.
     pub(crate) fn data_from(
         &self,
         database: u8,

@@ -140,7 +140,8 @@ impl Receipts {
         self.base.wrapping_add(connection)
     }
 
-    /// The reverse. The authors of other nodes give numbers that no connection has.
+    /// Returns the connection for which the log has this [author](Receipts::author). The authors of
+    /// other nodes give numbers that no connection has.
     pub fn connection(&self, author: u64) -> u64 {
         author.wrapping_sub(self.base)
     }

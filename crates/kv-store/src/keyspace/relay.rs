@@ -26,13 +26,13 @@ const KEPT_BYTES: Tunable = Tunable::new(32 << 20, &[32 << 20, 2 << 10]);
 /// About the most bytes of one answer.
 const ANSWER_BYTES: Tunable = Tunable::new(1 << 20, &[1 << 20, 128]);
 
-/// Changed keys are noted for so long after a reader has asked for them.
+/// How long changed keys are noted after a reader has asked for them.
 const CHANGES_TIME: Duration = Duration::from_secs(5);
 
-/// Other fibers of the worker get their turn after about so many events.
+/// The approximate number of events that are relayed between two yields.
 const TURN_EVENTS: usize = 64;
 
-/// A filter is dropped when its reader has not asked for so long.
+/// How long a filter is kept after its reader has last asked.
 const FILTER_TIME: Duration = Duration::from_secs(10);
 
 /// Most filters. Further readers get all messages.
@@ -55,7 +55,7 @@ pub struct Answer {
     pub apply_events: Vec<u8>,
     /// The last entry that they cover.
     pub until: u64,
-    /// That of the filter which has chosen the messages. `None` if none is left out.
+    /// The version of the filter which has chosen the messages. `None` if none is left out.
     pub version: Option<u64>,
 }
 
@@ -90,9 +90,9 @@ struct Kept {
 enum Tracking {
     #[default]
     Off,
-    /// They are noted from the next publication on.
+    /// Changed keys are noted from the next publication on.
     Requested { asked: Instant },
-    /// They are noted for the entries after `after`.
+    /// Changed keys are noted for the entries after `after`.
     On { asked: Instant, after: u64 },
 }
 

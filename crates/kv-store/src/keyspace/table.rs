@@ -44,7 +44,8 @@ pub(crate) const PREFETCH_KEYS: usize = 32;
 /// A table with fewer records is likely to be in the cache.
 const MIN_PREFETCH_RECORDS: Tunable = Tunable::new(8192, &[0, 8192]);
 
-/// With so many times more records, the lists of pages and the heads leave the cache, too.
+/// The factor by which a table must exceed the cache before its lists of pages and its heads leave
+/// the cache, too.
 const LARGE_FACTOR: usize = 8;
 
 /// Pages by their first sort keys. The first page begins at 0.
@@ -57,7 +58,7 @@ pub(super) struct Table {
     records: AtomicUsize,
 }
 
-/// Whether every step of a lookup among so many records waits for memory.
+/// Whether every step of a lookup waits for memory in a table with `records` records.
 pub(crate) fn is_large(records: usize) -> bool {
     records > LARGE_FACTOR * MIN_PREFETCH_RECORDS.get()
 }
@@ -98,7 +99,8 @@ fn page_index(shard: &Shard, sort_key: u64) -> usize {
     shard.partition_point(|(first, _)| *first <= sort_key) - 1
 }
 
-/// The same, and where its record is likely to be.
+/// Returns the page of a sort key in a shard that is not empty, and where in the page its record is
+/// likely to be.
 #[inline(always)]
 fn locate(shard: &Shard, sort_key: u64) -> (usize, Near) {
     let index = page_index(shard, sort_key);
@@ -149,7 +151,7 @@ impl Table {
         )
     }
 
-    /// The same for a `read` that may suspend the fiber.
+    /// Calls `read` with the record of a key, if it has one. `read` may suspend the fiber.
     pub(super) fn visit_one<T>(&self, hash: u64, key: &[u8], read: impl FnOnce(Held<'_>) -> T) -> Option<T> {
         let sort_key = sort_key(hash);
         let page = self.shard(hash).lock(|shard| {

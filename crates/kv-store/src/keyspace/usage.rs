@@ -12,10 +12,10 @@ pub(crate) const USAGE_BYTES: usize = size_of::<Usage>() + 2;
 const FIRST_COUNT: u8 = 5;
 const LOG_FACTOR: usize = 10;
 
-/// A counter falls by one in so many milliseconds without a use.
+/// The time without a use in which a counter falls by one.
 const DECAY_MS: u64 = 60_000;
 
-/// A [`Tick`] lasts so long. The clock stops after six years.
+/// The length of a [`Tick`]. The clock stops after six years.
 const TICK_MS: u64 = 50;
 
 /// The time since the node has begun to count. 0 is the time before.

@@ -181,8 +181,9 @@ impl View {
         Pin::new(Arc::clone(&self.contents), per_thread::slot(), None, Reach::One)
     }
 
-    /// The same for a walk over all keys. However much is written meanwhile, the pin holds no more
-    /// memory than the keys take now, and the undo logs of large collections.
+    /// Keeps the published revision readable for a walk over all keys. However much is written
+    /// meanwhile, the pin holds no more memory than the keys take now, and the undo logs of large
+    /// collections.
     pub fn pin_long(&self) -> Pin {
         Pin::new(Arc::clone(&self.contents), per_thread::slot(), None, Reach::Long)
     }

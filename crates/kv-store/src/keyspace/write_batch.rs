@@ -51,7 +51,7 @@ pub struct WriteBatch<'a> {
     contents: &'a Contents,
     /// The revision of the store that it reads; `u64::MAX` in the state machine.
     revision: u64,
-    /// Those of that revision.
+    /// The counts of the store at `revision`.
     counts: &'a Counts,
     /// The entry that is being made, or `revision` for a read.
     index: u64,
@@ -88,7 +88,7 @@ pub struct WriteBatch<'a> {
     permit: Option<Arc<Permit>>,
     /// See [`WriteBatch::last_slot`].
     last_slot: Cell<Option<u16>>,
-    /// That of a read.
+    /// The stamping of a read. A write uses the one in [`Pending`].
     stamping: Stamping,
 }
 
@@ -98,7 +98,7 @@ pub struct Bounds {
     pub key_bytes: usize,
     pub value_bytes: usize,
     pub effect_bytes: usize,
-    /// Of a read with several values.
+    /// The limit for the reply to a read with several values.
     pub reply_bytes: usize,
     /// `max_memory`; 0 is no limit.
     pub memory_bytes: u64,
@@ -107,7 +107,7 @@ pub struct Bounds {
 }
 
 impl Bounds {
-    /// Those that every node shares.
+    /// The widest limits, which are the same on every node.
     pub const WIDEST: Bounds = Bounds {
         key_bytes: MAX_KEY_BYTES,
         value_bytes: MAX_VALUE_BYTES,
@@ -337,7 +337,7 @@ impl<'a> WriteBatch<'a> {
         self.counts
     }
 
-    /// Makes room for so many further entries, with `bytes` of keys and values.
+    /// Makes room for `entries` further entries, with `bytes` of keys and values.
     pub fn reserve(&mut self, entries: usize, bytes: usize) {
         self.pending_mut().reserve(entries, bytes);
     }

@@ -11,10 +11,10 @@ use crate::keyspace::change_set::{Changed, EntryChanges, Note};
 use crate::keyspace::database::MAX_PREFETCHED_KEYS;
 use crate::keyspace::{ChangeSet, hashes};
 
-/// The keys of so many entries are prefetched together.
+/// The number of entries whose keys are prefetched together.
 const PREFETCHED_ENTRIES: usize = 32;
-/// Other fibers of the worker get their turn after so many keys. One may be the owner of the log,
-/// which has to send heartbeats.
+/// The keys that are stored between two yields. The owner of the log may run on this worker, and
+/// has to send heartbeats.
 const TURN_KEYS: usize = 1024;
 
 /// The progress through the entries that are stored together.

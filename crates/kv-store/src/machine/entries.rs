@@ -20,13 +20,13 @@ use crate::keyspace::summary::Counts;
 use crate::keyspace::table;
 use crate::keyspace::{ChangeSet, Pending, WriteBatch};
 
-/// Replaced values stay in memory until the next publication. When entries have allocated so many
-/// bytes, or their share of the budget, it comes before the end of the batch: a thousand short
-/// entries may each build a large value.
+/// Replaced values stay in memory until the next publication. When entries have allocated
+/// `MAX_UNPUBLISHED_BYTES`, or their share of the budget, it comes before the end of the batch: a
+/// thousand short entries may each build a large value.
 const MAX_UNPUBLISHED_BYTES: usize = 16 << 20;
 
-/// An ordinary entry allocates no more than this, and so many times its length. The size of the log
-/// stands for that. The rest counts as [`KvMachine::replay_bytes`].
+/// An ordinary entry allocates at most `ORDINARY_BYTES` plus [`ORDINARY_FACTOR`] times its length.
+/// The size of the log stands for that. The rest counts as [`KvMachine::replay_bytes`].
 const ORDINARY_BYTES: usize = 32 << 10;
 const ORDINARY_FACTOR: usize = 256;
 

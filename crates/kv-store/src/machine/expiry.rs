@@ -100,7 +100,7 @@ impl KvMachine {
         self.databases.iter().any(|totals| !totals.unpurged.is_empty())
     }
 
-    /// Frees some masked fields, for a publication of so many entries.
+    /// Frees some masked fields, for a publication of `entries` entries.
     #[cold]
     pub(super) fn purge(&mut self, entries: usize) {
         let mut left = entries.saturating_mul(PURGED_PER_ENTRY).min(MAX_PURGED);

@@ -4,8 +4,8 @@ use super::{KvMachine, Totals};
 use crate::keyspace::apply_events::ApplyEvent;
 use crate::keyspace::contents::Contents;
 
-/// A flush of up to so many versions notes each key for `WATCH`. After a larger one, `EXEC` cannot
-/// judge the keys that did not exist.
+/// The most versions for which a flush notes each key for `WATCH`. After a larger flush, `EXEC`
+/// cannot judge the keys that did not exist.
 const MAX_RECORDED_FLUSH: usize = 16 << 10;
 
 impl KvMachine {

@@ -17,7 +17,7 @@ use crate::keyspace::table::PREFETCH_KEYS;
 /// shrink faster than they grow, and no batch pays for a long pin all at once.
 const COMPACTION_STEP: usize = 256;
 
-/// Other fibers of the worker get their turn after so many versions were removed.
+/// The versions that are removed between two yields.
 const TURN_VERSIONS: usize = 4096;
 
 /// The name of a version that is no value of a key. Its revision comes last.
@@ -34,7 +34,7 @@ pub(super) struct Garbage {
     values: VecDeque<(u8, Retained)>,
     /// The other versions, with the revisions that have superseded them.
     versions: VecDeque<(u64, Version)>,
-    /// Those of them that wait for the end of a long pin.
+    /// The versions that have left `versions` and wait for the end of a long pin.
     held: VecDeque<(u64, Version)>,
     /// Versions that were added since the last collection.
     added: usize,

@@ -178,7 +178,7 @@ impl KvMachine {
         self.get_string(key).map(|(value, _)| value)
     }
 
-    /// The same with the deadline.
+    /// The value and the deadline of a key after the last applied entry, published or not.
     fn get_string(&self, key: &Bytes) -> Option<(Bytes, u64)> {
         let item = self.contents.database(0).get(key, u64::MAX)?.1.item;
         if item.has_expired(self.time) {

@@ -19,7 +19,7 @@ use crate::value::Collection;
 /// The thread that reads cannot feed more.
 const MAX_THREADS: usize = 16;
 
-/// For each thread of the crew, the bytes of so many usual parcels are read ahead.
+/// How far the snapshot is read ahead for each thread, in parcels of the usual size.
 const PARCELS_AHEAD: usize = 4;
 
 /// A state that is being restored.
@@ -44,7 +44,8 @@ impl KvMachine {
         self.restore_on(crew_threads(), source)
     }
 
-    /// As [`KvMachine::restore_from`], with so many threads beside this one.
+    /// [Restores](KvMachine::restore_from) the state from a snapshot, with `threads` threads beside
+    /// this one.
     pub(super) fn restore_on(
         &mut self,
         threads: usize,

@@ -17,7 +17,7 @@ use crate::keyspace::reserved::{MAP, OWNERSHIP, RESERVED_DATABASE, SOURCE, is_sh
 
 #[derive(Debug, Default)]
 pub(super) struct Shard {
-    /// Those before the present entry. `None` in a cluster without shards.
+    /// The routes before the present entry. `None` in a cluster without shards.
     pub(super) routes: Option<Arc<Routes>>,
     /// The present entry has changed the ownership or the map.
     pub(super) has_changed: bool,
@@ -29,7 +29,7 @@ pub(super) struct Shard {
 }
 
 impl Shard {
-    /// Its slots from entry `index` on.
+    /// The shard's slots from entry `index` on.
     pub(super) fn epoch(&self, index: u64) -> SlotEpoch {
         SlotEpoch::of(index, self.routes.as_ref().map(|routes| &*routes.own))
     }

@@ -40,19 +40,19 @@ use crate::value::Collection;
 /// First bytes of a snapshot, with the version of the format.
 const MAGIC: [u8; 8] = *b"MOONKV\x01\0";
 
-/// The same for a state with a time.
+/// First bytes of a snapshot in format 2: the state has a time.
 const MAGIC_2: [u8; 8] = *b"MOONKV\x02\0";
 
-/// The same for one with collections.
+/// First bytes of a snapshot in format 3: the state has collections.
 const MAGIC_3: [u8; 8] = *b"MOONKV\x03\0";
 
-/// The same for one whose keys do not ascend.
+/// First bytes of a snapshot in format 4: the keys are not sorted.
 const MAGIC_4: [u8; 8] = *b"MOONKV\x04\0";
 
 /// Type of a value that is no [`Kind`](crate::value::Kind).
 const TYPE_STRING: u8 = 1;
 
-/// A block ends after about so many bytes.
+/// The approximate size of a block.
 const BLOCK_BYTES: usize = 8 << 10;
 
 /// Sessions in one block; their outcomes may carry values.

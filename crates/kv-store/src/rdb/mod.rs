@@ -60,9 +60,9 @@ pub use write::{Report, Writer};
 mod mark {
     /// Redis Enterprise writes it before a key.
     pub(super) const LAST_USE: u8 = 107;
-    /// Of Redis.
+    /// Only Redis gives the opcode this meaning.
     pub(super) const KEY_METADATA: u8 = 243;
-    /// Of Valkey.
+    /// Only Valkey gives the opcode this meaning.
     pub(super) const SLOT_IMPORT: u8 = 243;
     pub(super) const SLOT: u8 = 244;
     pub(super) const LIBRARY: u8 = 245;

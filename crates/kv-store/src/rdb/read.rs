@@ -10,7 +10,7 @@ use crate::value::Value;
 /// The longest string that Redis takes unless it is configured otherwise.
 const MAX_STRING_BYTES: u64 = 512 << 20;
 
-/// A transfer without a file, as by `redis-cli --rdb -`, ends with so many hexadecimal digits.
+/// The number of hexadecimal digits that end a diskless transfer, as by `redis-cli --rdb -`.
 const TRANSFER_MARK_BYTES: usize = 40;
 
 /// A record that holds data, or says that the file has only a part of the data.
@@ -18,9 +18,9 @@ const TRANSFER_MARK_BYTES: usize = 40;
 pub enum Part {
     /// A key.
     Key {
-        /// Its database.
+        /// The number of the key's database.
         database: u64,
-        /// Its name.
+        /// The name of the key.
         key: Vec<u8>,
         /// What it holds.
         value: Found,

@@ -22,7 +22,7 @@ use crate::value::{Collection, Editor, Kind, Value};
 const DELETED: i64 = 1;
 const SAME_FIELDS: i64 = 2;
 
-/// A node that is written ends with so many entries or bytes.
+/// A node that is written ends at `NODE_ENTRIES` entries, or at [`NODE_BYTES`].
 const NODE_ENTRIES: usize = 100;
 const NODE_BYTES: usize = 4096;
 

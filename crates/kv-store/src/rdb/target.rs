@@ -17,7 +17,7 @@ impl Target {
     /// The last release with a single append-only file.
     pub const REDIS_6: Target = Target { is_valkey: false, version: (6, 2) };
 
-    /// Its files have all types, the TTLs of fields and the functions.
+    /// A release whose files have all types, the TTLs of fields and the functions.
     pub(crate) const REDIS_8: Target = Target { is_valkey: false, version: (8, 8) };
 
     /// Whether it is at least one of these releases of Redis and of Valkey.

@@ -27,12 +27,12 @@ const WALK_WORK: usize = CHANGE_WORK + MEMBER_WORK;
 /// The memory for a member in a vector or a hash table, with their spare places.
 const MEMBER_BYTES: usize = 40;
 
-/// A difference walks a set if the first one is so many times as long. In the other sets it looks
-/// up the members of the first, which takes no memory.
+/// A difference walks a set if the first one is `WALKED_RATIO` times as long. In the other sets it
+/// looks up the members of the first, which takes no memory.
 const WALKED_RATIO: usize = 4;
 
-/// An intersection merges its shortest set with those that are at most so many times as long, among
-/// so many first ones. In the others it looks up the members.
+/// An intersection merges its shortest set with those of the first [`MAX_MERGED`] sets that are at
+/// most `MERGED_RATIO` times as long. In the others it looks up the members.
 const MERGED_RATIO: usize = 6;
 const MAX_MERGED: usize = 16;
 

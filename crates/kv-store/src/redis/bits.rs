@@ -89,7 +89,7 @@ impl Part {
         Ok(Part { start, end, unit_bits })
     }
 
-    /// The bits that it names in a value of so many bytes.
+    /// The bits that this range names in a value of length `bytes`.
     fn bits(self, bytes: usize) -> std::ops::Range<usize> {
         let length = (bytes * 8 / self.unit_bits) as i64;
         let absolute = |index: i64| if index < 0 { index.saturating_add(length).max(0) } else { index };

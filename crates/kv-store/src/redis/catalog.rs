@@ -45,8 +45,8 @@ const SHOWN_BYTES: usize = 128;
 
 static ROWS: LazyLock<Vec<Spec>> = LazyLock::new(|| link(FAMILIES.iter().flat_map(|rows| rows()).collect()));
 
-/// The same for a lookup, which goes through the table. The test that writes the table cannot
-/// use these.
+/// [`ROWS`], checked against the generated table through which a lookup goes. The test that writes
+/// the table cannot use these.
 static CHECKED_ROWS: LazyLock<&[Spec]> = LazyLock::new(|| {
     let is_current = ROWS.iter().map(|row| &row.signature).eq(table::signatures());
     assert!(is_current, "a row has changed; run: MOON_WRITE_DOCS=1 cargo test -p kv-store --lib manual");

@@ -27,7 +27,8 @@ pub(super) fn find(batch: &WriteBatch<'_>, key: &[u8], kind: Kind) -> Result<Col
     }
 }
 
-/// The same for a command that changes it.
+/// Opens the collection of a key for a command that changes it; an empty one if the key does not
+/// exist. Fails if the key has another type.
 #[inline]
 pub(super) fn open<'a>(batch: &mut WriteBatch<'_>, key: &'a [u8], kind: Kind) -> Result<Opened<'a>> {
     let key = batch.hashed(key);
@@ -144,7 +145,8 @@ pub(super) fn change(batch: &WriteBatch<'_>) -> bool {
     batch.affords(0)
 }
 
-/// The same for a command that has edits and a reply of so many bytes by now.
+/// Counts the change of one element, for a command that has `edits` bytes of edits and `reply`
+/// bytes of reply by now. Returns whether the command may go on.
 pub(super) fn within(batch: &WriteBatch<'_>, edits: usize, reply: usize) -> bool {
     if edits > batch.effect_limit() {
         batch.stop(Stop::Effects);
@@ -165,8 +167,9 @@ pub(super) fn metered<'a>(
     })
 }
 
-/// The same for the parts of a reply, which the write batch [holds](WriteBatch::hold). If their
-/// number shows that they cannot fit, it ends after the first one. `bytes` is the memory of a part.
+/// Collects the parts of a reply, counts their work, and lets the write batch
+/// [hold](WriteBatch::hold) their memory. If their number shows that they cannot fit, it ends after
+/// the first one. `bytes` is the memory of a part.
 pub(super) fn gather<T>(
     batch: &WriteBatch<'_>,
     parts: impl Iterator<Item = T>,

@@ -10,7 +10,8 @@ use super::reserved_keys::{kept, names};
 use crate::keyspace::reserved::{self, EVALUATED};
 use crate::keyspace::{RESERVED_DATABASE, WriteBatch};
 
-/// A generation ends after so many texts, or so many bytes of them. Redis keeps 500 texts.
+/// A generation ends at `GENERATION_TEXTS` texts, or at [`GENERATION_BYTES`]. Redis keeps 500
+/// texts.
 const GENERATION_TEXTS: u64 = 500;
 const GENERATION_BYTES: u64 = 4 << 20;
 

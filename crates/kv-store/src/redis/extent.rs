@@ -13,10 +13,10 @@ use crate::budget::SMALL_BYTES;
 use crate::keyspace::write_batch::ELEMENT_WORK;
 use crate::value::{Builder, Collection, Kind};
 
-/// The tag and the two numbers of an edit take at least so many bytes.
+/// The fewest bytes that the tag and the two numbers of an edit take.
 const EDIT_BYTES: usize = 3;
 
-/// A result has at least so many elements, with so many bytes together.
+/// Lower bounds for the number of elements in a result, and for their total bytes.
 #[derive(Clone, Copy, Debug, Default)]
 pub(super) struct Extent {
     pub(super) elements: usize,

@@ -260,7 +260,7 @@ impl Natural {
         self.trim();
     }
 
-    /// In decimal notation.
+    /// Returns the number in decimal notation.
     fn digits(mut self) -> String {
         const GROUP: u64 = 1_000_000_000;
         let mut groups = Vec::new();

@@ -25,7 +25,8 @@ pub(super) fn rows() -> Vec<Spec> {
     ])
 }
 
-/// An entry ends after the command with which it has so many bytes of effects, or so much work.
+/// An entry ends after the command with which its effects reach `ENTRY_BYTES`, or its work reaches
+/// [`ENTRY_WORK`].
 pub(super) const ENTRY_BYTES: usize = 512 << 10;
 pub(super) const ENTRY_WORK: usize = 16 << 20;
 

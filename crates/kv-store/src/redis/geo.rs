@@ -119,7 +119,7 @@ impl Point {
         Reply::Array(vec![number(self.longitude), number(self.latitude)])
     }
 
-    /// In metres, by the haversine formula.
+    /// Returns the distance in metres, by the haversine formula.
     fn distance(self, other: Point) -> f64 {
         let [from, to] = [self, other].map(|point| point.latitude.to_radians());
         let north = ((to - from) / 2.0).sin();
@@ -141,7 +141,8 @@ fn metres(unit: &[u8]) -> Result<f64> {
     }
 }
 
-/// With four decimals. As in Redis, the product is rounded, and not the exact number.
+/// Formats a distance with four decimals. As in Redis, the product is rounded, and not the exact
+/// number.
 fn length(distance: f64) -> Reply {
     let units = (distance * 1e4).round_ties_even() as u64;
     Reply::text(fixed_point(units / 10_000, units % 10_000, 4, &mut [0; 40]))

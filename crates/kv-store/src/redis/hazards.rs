@@ -34,7 +34,7 @@ impl Hazard {
         }
     }
 
-    /// The value of the label `effect`, and the same for people.
+    /// The value of the label `effect`, and a description for people.
     pub fn texts(self) -> (&'static str, &'static str) {
         match self {
             Hazard::Refused => ("refused", "shards refuse it"),
@@ -49,7 +49,7 @@ impl Hazard {
         }
     }
 
-    /// That of a program as its client has sent it. See [`Route::of`] for `is_whole`.
+    /// Returns the hazard of a program as its client has sent it. See [`Route::of`] for `is_whole`.
     pub fn of_program(program: &Program, is_whole: bool) -> Option<Hazard> {
         if let Program::Received(received) = program {
             return Hazard::of_command(row_of(received), received.database(), received, is_whole);
@@ -60,7 +60,7 @@ impl Hazard {
         Hazard::of_named_route(Route::of(program, is_whole), || name_of_program(program))
     }
 
-    /// The same for one command that fits its row.
+    /// Returns the hazard of one command that fits its row.
     #[inline]
     pub fn of_command(row: &Spec, database: u8, words: &impl AsWords, is_whole: bool) -> Option<Hazard> {
         // A script with one key at most has one slot, whichever it is.

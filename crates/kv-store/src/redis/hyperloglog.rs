@@ -33,8 +33,8 @@ const FOREIGN: &str = "WRONGTYPE Key is not a valid HyperLogLog string value.";
 /// If more registers of a dense sketch rise, the log gets all of it.
 const MAX_PATCHES: usize = 8;
 
-/// Each thread remembers the estimates of so many sketches, in at most 400 KiB. A read cannot keep
-/// them in their keys.
+/// The number of sketches whose estimates each thread caches, in at most 400 KiB. A read cannot
+/// keep them in their keys.
 const REMEMBERED: usize = 32;
 
 thread_local! {

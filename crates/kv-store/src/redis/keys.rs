@@ -109,7 +109,7 @@ const MEMORY_HELP: &[&str] = &[
     "HELP",
 ];
 
-/// A step of matching a pattern counts as work like so many bytes that are copied.
+/// The work of one step of matching a pattern, in copied bytes.
 pub(crate) const STEP_WORK: usize = 8;
 
 fn del(batch: &mut WriteBatch<'_>, words: Words<'_>) -> Result {

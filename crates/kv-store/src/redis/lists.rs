@@ -54,7 +54,7 @@ pub(super) fn rows() -> Vec<Spec> {
     ])
 }
 
-/// A search reads so many elements at a time.
+/// The number of elements that a search reads at a time.
 const SEARCH_STEP: usize = 1024;
 
 const LEFT: bool = false;
@@ -201,7 +201,7 @@ fn equal(
     equal_within(batch, list, element, side, 0..most.min(SEARCH_STEP)).chain(later)
 }
 
-/// As [`equal`], for the elements that are so many `steps` from that side.
+/// Does the search of [`equal`] among the elements whose distance from `side` is in `steps`.
 fn equal_within(
     batch: &WriteBatch<'_>,
     list: &Collection,

@@ -101,7 +101,7 @@ pub use strings::range;
 pub const SYNTAX: ErrorReply = ErrorReply(Cow::Borrowed("ERR syntax error"));
 const NOT_AN_INTEGER: ErrorReply = ErrorReply(Cow::Borrowed("ERR value is not an integer or out of range"));
 
-/// Also the message of a clerk's error.
+/// The error for a key of another type, for Redis clients and for clerks.
 pub const WRONG_TYPE: &str = "WRONGTYPE Operation against a key holding the wrong kind of value";
 
 fn wrong_type() -> ErrorReply {
@@ -334,7 +334,7 @@ impl<'a> Options<'a> {
         self.words.len() - self.next
     }
 
-    /// The next `count` words, if there are so many.
+    /// The next `count` words; `None` if fewer are left.
     fn values(&mut self, count: usize) -> Option<&'a [&'a [u8]]> {
         let values = self.words.tail(self.next).get(..count)?;
         self.next += count;
@@ -369,7 +369,8 @@ fn any_string(batch: &WriteBatch<'_>, key: &[u8]) -> Result<Option<(Bytes, u64)>
     Ok(Some((value.into_string().ok_or_else(wrong_type)?, deadline)))
 }
 
-/// The same for a command that needs a part of it at most. An empty one if there is no key.
+/// The string of a key and its length, for a command that needs at most a part of it. The string is
+/// empty if the key does not exist.
 pub(crate) fn long_string(batch: &WriteBatch<'_>, key: &[u8]) -> Result<(Value, usize)> {
     let value = batch.get(key).map_or(Value::String(Bytes::new()), |item| item.value);
     let length = value.string_len().ok_or_else(wrong_type)?;
@@ -421,7 +422,7 @@ fn notify_if_new(batch: &mut WriteBatch<'_>, key: &[u8]) {
     }
 }
 
-/// The same as [`put`], with the notification `event`.
+/// [Sets](put) a key to a string, and publishes the notification `event`.
 #[inline(always)]
 fn put_as(
     batch: &mut WriteBatch<'_>,
@@ -433,7 +434,7 @@ fn put_as(
     put(batch, key, value, deadline).map(|()| batch.notify(b'$', event, key))
 }
 
-/// The same as [`remove`], with its notification.
+/// [Removes](remove) a key, and publishes the notification `del`. Returns whether the key existed.
 fn delete(batch: &mut WriteBatch<'_>, key: &[u8]) -> bool {
     let exists = remove(batch, key);
     if exists {
@@ -442,7 +443,7 @@ fn delete(batch: &mut WriteBatch<'_>, key: &[u8]) -> bool {
     exists
 }
 
-/// The same as [`set_deadline`], with its notification.
+/// [Sets the deadline](set_deadline) of a key, and publishes the notification for that.
 fn expire_at(batch: &mut WriteBatch<'_>, key: &[u8], deadline: u64) {
     set_deadline(batch, key, deadline);
     let event = if deadline == 0 {

@@ -129,7 +129,7 @@ fn is_shown(words: &impl AsWords) -> bool {
 /// Finds the names and passwords in the words of `AUTH` and of `HELLO ... AUTH`.
 struct Secrets {
     is_hello: bool,
-    /// So many of the next words are secret.
+    /// How many of the next words are secret.
     next: usize,
     /// The next word is the name of a client.
     is_name: bool,

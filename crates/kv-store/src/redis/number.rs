@@ -47,7 +47,8 @@ pub(super) fn parse_bound(text: &[u8]) -> Option<f64> {
     }
 }
 
-/// The same for a score, which has no blanks and is within the range.
+/// Parses a score: a number as `strtod` of C reads it, without blanks, not NaN and not out of
+/// range.
 pub(super) fn parse_double(text: &[u8]) -> Option<f64> {
     if let Some(integer) = parse_integer(text) {
         return Some(integer as f64);

@@ -22,7 +22,7 @@ pub fn name_of(word: Option<&[u8]>) -> &'static str {
     word.and_then(command).map_or("unknown", |spec| spec.name)
 }
 
-/// The same for a program.
+/// Returns the name of a program for traces. It never contains a word of the client.
 pub fn name_of_program(program: &Program) -> &'static str {
     #[deny(clippy::wildcard_enum_match_arm)]
     match program {

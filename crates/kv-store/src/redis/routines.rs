@@ -15,8 +15,8 @@ use crate::keyspace::stamp::ScriptStamp;
 /// A cache refuses an entry with which it would pass this size.
 const MAX_BYTES: usize = 1 << 20;
 
-/// A cache is emptied after so many refusals. If it were emptied at the first one, a set of
-/// routines that does not fit would be copied at each call.
+/// The number of refusals after which a cache is emptied. If it were emptied at the first one, a
+/// set of routines that does not fit would be copied at each call.
 const MAX_REFUSALS: usize = 1000;
 
 /// What an entry takes beside its name and its text, at most.
@@ -55,7 +55,7 @@ thread_local! {
 #[derive(Default)]
 pub(super) struct Cache {
     entries: FxHashMap<Box<[u8]>, (ScriptStamp, Rc<Routine>)>,
-    /// Of all entries since it was empty, also of those that were replaced.
+    /// The bytes of all entries since the cache was empty, also of those that were replaced.
     bytes: usize,
     refusals: usize,
 }

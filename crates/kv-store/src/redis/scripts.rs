@@ -56,7 +56,8 @@ pub(super) const UNKNOWN_COMMAND: &str = "Unknown Redis command called from scri
 
 const NO_SCRIPT: &str = "NOSCRIPT No matching script. Please use EVAL.";
 
-/// The key of a command is compared with so many keys of its script. Then its slot is computed.
+/// The most keys of a script with which the key of a command is compared. Beyond them, the key's
+/// slot is computed.
 const COMPARED_KEYS: usize = 16;
 
 fn eval(batch: &mut WriteBatch<'_>, words: Words<'_>, only_reads: bool) -> Result {
@@ -265,7 +266,7 @@ struct Calls<'a, 'b> {
     /// `None` if the script may do everything.
     permit: Option<Permit>,
     only_reads: bool,
-    /// The one that the script has selected.
+    /// The database that the script has selected.
     database: u8,
     /// Whether one of its commands has had an effect.
     has_written: bool,

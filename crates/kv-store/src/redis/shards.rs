@@ -49,10 +49,10 @@ pub fn is_between_shards(words: &[Bytes]) -> bool {
 /// About the most bytes of shared keys in one `SHARDDIFF`.
 const COPY_BYTES: usize = 256 << 10;
 
-/// The keys of so many effects of a move are prefetched together.
+/// The number of effects of a move whose keys are prefetched together.
 const PREFETCHED_EFFECTS: usize = 32;
 
-/// `Own` may come so long after the freeze, whose time it has.
+/// How long after the freeze `Own` may arrive. It carries the time of the freeze.
 const OWN_TRANSIT_MS: u64 = 3000;
 
 /// Each shard has its own position in the stream of a source.

@@ -166,7 +166,7 @@ impl Spec {
         self.with_keys(Positions::Counted { index, step: 1 }, uses).flags(MOVABLEKEYS)
     }
 
-    /// The same for keys that each have a value after them.
+    /// Adds the pairs of key and value that follow their number, which is at `index`.
     pub(super) fn counted_pairs(self, index: usize, uses: u8) -> Spec {
         self.with_keys(Positions::Counted { index, step: 2 }, uses).flags(MOVABLEKEYS)
     }

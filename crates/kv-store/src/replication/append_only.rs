@@ -19,7 +19,7 @@ const READ_BYTES: usize = 256 << 10;
 /// A longer command is an error.
 const MAX_COMMAND_BYTES: usize = 256 << 20;
 
-/// At so many places, a tail is searched for complete commands.
+/// The number of offsets at which a tail is searched for complete commands.
 const PROBES: usize = 64;
 
 /// Why the commands of a file cannot be read. An offset is that of a command's first byte.

@@ -2,14 +2,14 @@
 
 use std::io::{self, Write};
 
-/// A command with many elements ends after so many of them, or of their bytes.
+/// A command with many elements ends at `MAX_ELEMENTS`, or at [`MAX_BYTES`] of them.
 const MAX_ELEMENTS: usize = 512;
 const MAX_BYTES: usize = 256 << 10;
 
 /// Writes commands to one replica.
 pub struct Commands<W> {
     pub out: W,
-    /// The one that the replica has selected.
+    /// The database that the replica has selected.
     database: Option<u8>,
     /// An element that no list has. It stands in for one that is to be found by its value.
     pub(super) mark: Vec<u8>,

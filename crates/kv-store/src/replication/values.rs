@@ -16,10 +16,10 @@ use crate::value::record::{Record, score, split_deadline};
 use crate::value::stream::Stream;
 use crate::value::{Collection, Kind, Value};
 
-/// A string of up to so many bytes is always sent whole.
+/// The length up to which a string is always sent whole.
 const SHORT_BYTES: usize = 256;
 
-/// Other fibers of the worker get their turn after so many touched fields.
+/// The touched fields that are handled between two yields.
 const TURN_FIELDS: usize = 4096;
 
 pub(super) struct Key {

@@ -23,7 +23,7 @@ pub(super) const MEMORY_BYTES: usize = 256 << 20;
 /// in a table, and the copy of that slot while the table grows.
 pub(super) const VALUE_BYTES: usize = 256;
 
-/// After so much work the clock is read.
+/// The work between two readings of the clock.
 const CHECK_WORK: usize = 1 << 16;
 
 /// With this weight, the walks between two readings of the clock cover at most 1 GiB of slots.
@@ -168,8 +168,8 @@ fn check() -> mlua::Result<()> {
     }
 }
 
-/// The same without the clock, before a command. That reads the clock for its statistics, and stops
-/// a script that is late.
+/// Fails if the script was killed. It runs before a command and reads no clock: the command reads
+/// the clock for its statistics, and stops a script that is late.
 pub(super) fn check_killed() -> mlua::Result<()> {
     let is_killed = LIMITS.with_borrow(|limits| limits.as_ref().is_some_and(ScriptLimits::is_killed));
     if is_killed || stopped().is_some() { check() } else { Ok(()) }
@@ -193,7 +193,7 @@ pub(super) fn spend_on_table() -> mlua::Result<()> {
     spend(BASE.get().saturating_add(GROWTH.get()) / TABLE_BYTES_PER_WORK)
 }
 
-/// Fails if a result of so many bytes is too long. Call it before the result grows.
+/// Fails if a result of length `bytes` is too long. Call it before the result grows.
 #[inline]
 pub(super) fn room(bytes: usize) -> mlua::Result<()> {
     spend(16)?;

@@ -91,12 +91,12 @@ pub struct Invocation<'a> {
 #[derive(Clone, Debug)]
 pub struct ScriptLimits {
     pub clock: Clock,
-    /// They are stopped then.
+    /// The deadline at which scripts are stopped.
     pub until: Instant,
-    /// They are stopped when this is set.
+    /// Scripts are stopped when this is set.
     pub killed: Arc<AtomicBool>,
     pub budget: Arc<Budget>,
-    /// They run beside the executor, as a few others may.
+    /// Whether the scripts run beside the executor, as a few others may.
     pub is_reader: bool,
 }
 

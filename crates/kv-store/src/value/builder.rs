@@ -35,7 +35,7 @@ impl Builder {
         Builder::memory_for(self.kind, self.records, self.edits.len())
     }
 
-    /// The same for a builder that has so many records and bytes of edits.
+    /// Estimates the memory of a builder that has `records` records and `edit_bytes` of edits.
     pub(crate) fn memory_for(kind: Kind, records: usize, edit_bytes: usize) -> usize {
         let trees = if kind == Kind::SortedSet { 2 } else { 1 };
         let sorting = if kind == Kind::List { 0 } else { 24 * records };

@@ -19,8 +19,8 @@ use super::{Kind, Mover, Pace, Progress};
 /// Most records that a walk in descending order looks up at a time.
 const BACKWARD_STEP: usize = 64;
 
-/// Other fibers of the worker get their turn after so many adjacent records were removed, or so
-/// many that each need a search.
+/// The adjacent records that are removed between two yields. [`TURN_FIELDS`] applies to records
+/// that each need a search.
 const TURN_RECORDS: usize = 8192;
 const TURN_FIELDS: usize = 512;
 
@@ -108,7 +108,7 @@ impl Collection {
         Collection { kind, form: Form::large(kind, Shared::new(Large::new(kind))) }
     }
 
-    /// The one whose [flat](Collection::flat) form this is.
+    /// Returns the collection whose [flat](Collection::flat) form is `packed`.
     pub(crate) fn from_packed(kind: Kind, packed: &[u8], outline: Outline) -> Collection {
         if outline.is_dense() {
             return Collection {
@@ -254,7 +254,7 @@ impl Collection {
         }
     }
 
-    /// For the state hash: that of the records of a large one; otherwise 0.
+    /// The sum of the records of a large collection, for the state hash; 0 for a packed one.
     pub fn sum(&self) -> u64 {
         let sum = self.total(|_| None, |_| None, |it| Some(it.sum), |it| Some(it.sum));
         sum.map_or(0, |sum| xxh3_64_with_seed(&sum.to_le_bytes(), self.len() as u64))
@@ -301,7 +301,7 @@ impl Collection {
         std::iter::from_fn(move || if let Some(large) = &mut large { large.next() } else { packed.next() })
     }
 
-    /// The same in ascending or in descending order.
+    /// The records with these ranks, as far as they exist, in ascending or in descending order.
     pub(crate) fn walk(&self, mut ranks: Range<usize>, descends: bool) -> impl Iterator<Item = Record<'_>> {
         // One record has no order, and needs no buffer.
         let mut forward = (!descends || ranks.len() == 1).then(|| self.range(ranks.clone()));
@@ -491,7 +491,7 @@ impl Collection {
         }
     }
 
-    /// Makes each field of a hash that has a TTL expire so many milliseconds later.
+    /// Makes each field of a hash that has a TTL expire `delay_ms` later.
     pub fn postpone(&mut self, delay_ms: u64) {
         if self.next_expiry() == 0 {
             return;
@@ -527,7 +527,7 @@ impl Collection {
         }
     }
 
-    /// The same for its removal.
+    /// Removes a field. `found` is the result of a search for it. Not for lists.
     pub(super) fn delete(&mut self, found: &Found, field: &[u8]) {
         match (&mut self.form, found) {
             (Form::Packed(packed), Found::Packed(span)) => Packed::delete(packed, span.clone()),

@@ -7,7 +7,7 @@ use kv_protocol::command::edit::Edit;
 use super::Kind;
 use super::collection::{Collection, Found};
 
-/// One edit removes so many members of a sorted set, or other records.
+/// The members of a sorted set that one edit removes. [`STEP_RECORDS`] applies to other types.
 const STEP_MEMBERS: usize = 16;
 const STEP_RECORDS: usize = 1024;
 
@@ -17,7 +17,7 @@ const MAX_STEPS: usize = 32 << 10;
 /// Dropping it leaves the key as it was.
 pub struct Editor {
     pub(crate) collection: Collection,
-    /// One after the other, as the log gets them.
+    /// The edits, one after the other, as the log gets them.
     pub(crate) edits: Vec<u8>,
     /// Bytes of the longest field, value or element that was added.
     pub(crate) longest: usize,
@@ -35,7 +35,7 @@ impl Editor {
         Editor::reusing(collection, Vec::new())
     }
 
-    /// The same with the memory of an empty list of edits.
+    /// Returns an editor that reuses the memory of `edits`, which is empty.
     #[inline]
     pub(crate) fn reusing(collection: Collection, edits: Vec<u8>) -> Editor {
         Editor { collection, edits, longest: 0 }

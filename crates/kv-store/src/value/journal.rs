@@ -30,18 +30,19 @@ use crate::tunable::Tunable;
 /// A collection with less memory gets no journal: its paths are short, and in the cache.
 const MIN_BYTES: Tunable = Tunable::new(32 << 10, &[0, 0, 32 << 10]);
 
-/// A journal weighs at most so much, and half as much as its oldest version. An edit weighs its new
-/// and its old bytes, and [`EDIT_WEIGHT`]. So a reader undoes at most 8,192 edits.
+/// A journal weighs at most `MAX_WEIGHT`, and half as much as its oldest version. An edit weighs
+/// its new and its old bytes, and [`EDIT_WEIGHT`]. So a reader undoes at most 8,192 edits.
 const MAX_WEIGHT: Tunable = Tunable::new(1 << 20, &[1 << 20, 1 << 20, 1000]);
 const EDIT_WEIGHT: usize = 128;
 
-/// Other fibers of the worker get their turn after so many edits were undone.
+/// The edits that are undone between two yields.
 const TURN_EDITS: usize = 512;
 
 /// A longer record is not edited under the lock.
 const MAX_RECORD_BYTES: usize = 1 << 10;
 
-/// Undoing costs more than copying paths. After it, so many versions keep their own trees.
+/// The number of versions that keep their own trees after an undo, which costs more than copying
+/// paths.
 const PAUSE_VERSIONS: Tunable = Tunable::new(64, &[0, 2, 64]);
 
 /// A version is named by the number of edits before it.
@@ -151,7 +152,7 @@ impl Bookmark {
         Shared::clone(self.own.get_or_init(|| Shared::new(undone)))
     }
 
-    /// The same for as long as the bookmark exists.
+    /// Returns the trees of this version, and keeps them for as long as the bookmark exists.
     pub(super) fn borrowed(&self) -> &Large {
         self.own.get().unwrap_or_else(|| {
             let large = self.large();

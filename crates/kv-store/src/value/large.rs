@@ -35,7 +35,7 @@ pub(super) use ranges::is_worth_a_pass;
 const HASH_BYTES: usize = 4;
 const ORDER_BYTES: usize = 8;
 
-/// A key of up to so many bytes needs no allocation.
+/// The longest key that needs no allocation.
 const KEY_BYTES: usize = 64;
 
 type Key = SmallVec<[u8; KEY_BYTES]>;
@@ -47,7 +47,7 @@ pub(super) struct Large {
     ordered: Tree,
     /// Only for a hash whose `ordered` has records.
     expiry: Option<Box<Expiry>>,
-    /// Of the packed records in both trees.
+    /// The bytes of the packed records in both trees.
     pub(super) bytes: usize,
     /// The sum of the hashes of the records; for a list, of the pairs of neighbours. It does not
     /// depend on the shape of the trees.
@@ -57,7 +57,7 @@ pub(super) struct Large {
     /// The hashes of the first and the last element of a list. So a push reads no neighbour.
     first_hash: u64,
     last_hash: u64,
-    /// So many further versions get no [journal](super::journal).
+    /// The number of further versions that get no [journal](super::journal).
     pub(super) pause_versions: u8,
 }
 
@@ -129,7 +129,7 @@ impl Share {
 #[derive(Default)]
 struct Chain {
     share: Share,
-    /// That of the last element; 0 before the first element of the list.
+    /// The hash of the last element; 0 before the first element of the list.
     last_hash: u64,
 }
 

@@ -57,7 +57,7 @@ pub use reclaimer::{Reclaimer, lazily_freed};
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Value {
     String(Bytes),
-    /// Also a long string that was changed in part, see [`Kind::Pieces`].
+    /// A collection, or a long string that was changed in part, see [`Kind::Pieces`].
     Collection(Collection),
 }
 
@@ -79,7 +79,7 @@ impl Value {
         }
     }
 
-    /// The same, and also the memory of a packed collection that has an index.
+    /// The memory of a large collection, or of a packed one that has an index; otherwise `None`.
     #[inline]
     pub fn memory_bytes(&self) -> Option<usize> {
         match self {

@@ -6,7 +6,7 @@ use std::cmp::Ordering;
 /// Comparisons or copies of a record that take about as long as one edit of a tree.
 const STEPS: usize = 64;
 
-/// A sort begins with runs of so many items, and then merges four at a time.
+/// The number of items in the first runs of a sort, which then merges four runs at a time.
 const FIRST_RUN: usize = 4096;
 
 /// See the module's documentation.
@@ -28,7 +28,7 @@ impl Pace<'_> {
         self.goes_on.get().then_some(())
     }
 
-    /// The same for a comparison or a copy.
+    /// Counts a comparison or a copy. `None` if the computation is stopped.
     pub(super) fn step(&self) -> Option<()> {
         self.steps.set(self.steps.get() + 1);
         if self.steps.get().is_multiple_of(STEPS) { self.edit() } else { self.goes_on.get().then_some(()) }

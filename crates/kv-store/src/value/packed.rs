@@ -20,7 +20,7 @@ const MAX_RECORDS: usize = 128;
 const MAX_FIELDS: usize = 512;
 const MAX_BYTES: usize = 64;
 
-/// A collection of up to so many bytes has no [`Index`]: a page keeps only its string.
+/// The size up to which a collection has no [`Index`]: a page keeps only its string.
 pub(crate) const MAX_UNINDEXED_BYTES: usize = 1 << 10;
 
 /// See the module's documentation.

@@ -39,7 +39,7 @@ impl Value {
         }
     }
 
-    /// The same without a clone.
+    /// Converts the value into its string; `None` for another type.
     #[inline]
     pub fn into_string(self) -> Option<Bytes> {
         if let Value::String(value) = self { Some(value) } else { self.string() }
@@ -54,7 +54,7 @@ impl Value {
         whole.into_iter().chain(pieces).map(move |(start, piece)| &piece[overlap(&range, start, piece.len())])
     }
 
-    /// The same in one piece.
+    /// The bytes of a string in a range, as far as they exist, in one piece.
     pub(crate) fn part(&self, range: Range<usize>) -> Bytes {
         let Value::String(value) = self else {
             let mut part = Vec::with_capacity(range.len());

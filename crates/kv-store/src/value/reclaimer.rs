@@ -8,10 +8,10 @@ use std::sync::OnceLock;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::mpsc::{self, Receiver, SyncSender};
 
-/// An owner frees up to so many bytes of a tree itself.
+/// The most bytes of a tree that its owner frees itself.
 pub(super) const MAX_INLINE_BYTES: usize = 2 << 20;
 
-/// While so many trees wait, owners free further ones themselves.
+/// The most trees that wait to be freed. At the limit, owners free further trees themselves.
 const MAX_WAITING: usize = 1024;
 
 /// The root of a dropped version of a tree.

@@ -19,7 +19,7 @@ pub const RECORD_BYTES: usize = 16;
 /// Shorter records are not worth a smaller allocation: a page takes a copy of them.
 const MIN_SHRUNK_BYTES: usize = 128;
 
-/// A value of up to so many bytes is made without an allocation.
+/// The longest value that is made without an allocation.
 pub(super) const INLINE_BYTES: usize = 128;
 
 /// A field and its value.
@@ -108,8 +108,8 @@ pub(super) fn spliced(packed: &[u8], span: Range<usize>, new: Option<Record<'_>>
     out
 }
 
-/// The same in place. The store may keep the bytes for long, so their capacity stays within the
-/// size class of their length, or at most [`MIN_SHRUNK_BYTES`].
+/// Replaces the bytes at `span` with `new`, in place. The store may keep the bytes for long, so
+/// their capacity stays within the size class of their length, or at most [`MIN_SHRUNK_BYTES`].
 pub(super) fn splice(packed: &mut Vec<u8>, span: Range<usize>, new: Option<Record<'_>>) {
     let old_bytes = packed.len();
     let end = span.start + new.map_or(0, size);

@@ -48,7 +48,7 @@ impl Id {
         self.0.checked_add(1).map(Id)
     }
 
-    /// The one at the end of a field.
+    /// The ID at the end of a field.
     fn of(field: &[u8]) -> Id {
         Id(field.last_chunk().map_or(0, |bytes| u128::from_be_bytes(*bytes)))
     }
@@ -93,7 +93,7 @@ pub struct Pending {
 }
 
 impl Pending {
-    /// That of an entry without a consumer, which any claim takes.
+    /// Returns the state of an entry without a consumer, which any claim takes.
     pub(crate) fn released(deliveries: u64) -> Pending {
         Pending { consumer: Vec::new(), delivered: 0, deliveries }
     }
@@ -102,7 +102,7 @@ impl Pending {
         self.delivered == 0 && self.consumer.is_empty()
     }
 
-    /// Whether a claim takes it that asks for so many milliseconds since the delivery.
+    /// Whether a claim takes the entry if it demands `least` milliseconds since the delivery.
     pub(crate) fn is_idle(&self, now: u64, least: u64) -> bool {
         self.is_released() || now.saturating_sub(self.delivered) >= least
     }

@@ -34,10 +34,10 @@ const MAX_DEPTH: usize = 32;
 /// In a tree of more memory, the first and the last leaf [keep their room](Splice::keeps_room).
 const MAX_TIGHT_BYTES: usize = 32 << 10;
 
-/// A level of a tree with up to so many bytes is likely to be in the cache.
+/// The size up to which a level of a tree is likely to be in the cache.
 const MAX_CACHED_BYTES: usize = 256 << 10;
 
-/// So many integers of a list are decoded at a time, because many walks end early.
+/// The number of integers of a list that are decoded at a time. Many walks end early.
 const DECODED_INTEGERS: usize = 128;
 
 /// The number of the child on each level, and then zeros.
@@ -85,7 +85,7 @@ impl Tree {
     pub(super) fn find(&self, field: &[u8]) -> Position {
         let head = node::head(field);
         let mut path = [0; MAX_DEPTH];
-        // A smaller node is one of so many that its level exceeds the cache.
+        // A smaller node belongs to a level that exceeds the cache.
         let cold_bytes = self.memory_bytes() / (MAX_CACHED_BYTES / LEAF_BYTES);
         let leaf = self.descend(|level, children| {
             let index = node::search(children, head, field);

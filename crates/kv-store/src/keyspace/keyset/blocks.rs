@@ -21,7 +21,8 @@ const MAX_REBUILT_BLOCKS: usize = 16 << 10;
 pub(super) struct Blocks {
     /// Each block with the position of its bound in `bounds`.
     by_bound: BTreeMap<Ordered, (Block, usize)>,
-    /// In no order. A tree cannot choose one of its elements at random.
+    /// The lower bounds of the blocks, in no order. A tree cannot choose one of its elements at
+    /// random.
     bounds: Vec<Lower>,
     keys: usize,
     memory_bytes: usize,

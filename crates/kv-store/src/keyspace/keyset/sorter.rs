@@ -10,10 +10,10 @@ use std::ops::Range;
 use super::{Block, Keys, entry};
 use crate::tunable::Tunable;
 
-/// A run ends with so many bytes of keys and their positions. Its sort does not yield.
+/// The bytes of keys and their positions at which a run ends. The sort of a run does not yield.
 const RUN_BYTES: Tunable = Tunable::new(512 << 10, &[4 << 10, 64]);
 
-/// Other fibers of the worker get their turn after so many keys.
+/// The keys that the sorter handles between two yields.
 const TURN_KEYS: usize = 4096;
 
 /// Takes different keys in any order.

@@ -17,7 +17,8 @@ pub(crate) enum Origin {
     Lent(usize),
     /// The key has held it, without a field that has a TTL.
     Steady,
-    /// The same, by the change of the open set that has this number.
+    /// The key has held it, without a field that has a TTL, since the change with this number in
+    /// the open set.
     Follows(usize),
     Other,
 }

@@ -14,7 +14,8 @@ use crate::value::Shared;
 pub(crate) struct Pages {
     /// Each with the hash of its first key.
     full: Vec<(u64, Shared<Page>)>,
-    /// Its buffers are reused, so a full page is allocated once and with its exact size.
+    /// The page that is being filled. Its buffers are reused, so a full page is allocated once and
+    /// with its exact size.
     open: Page,
     first_hash: u64,
 }

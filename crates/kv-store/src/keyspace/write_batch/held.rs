@@ -33,7 +33,8 @@ impl<'a> WriteBatch<'a> {
         self.is_old() || self.stopped().is_none()
     }
 
-    /// The same for memory that the command is certain to hold later. It is not counted yet.
+    /// Returns whether the command may go on if it is certain to hold `bytes` more later. They are
+    /// not counted yet.
     pub(crate) fn could_hold(&self, bytes: usize) -> bool {
         let held = self.held();
         let fits = self.hold(bytes);

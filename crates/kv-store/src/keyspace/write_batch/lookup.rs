@@ -72,7 +72,7 @@ impl<'a> WriteBatch<'a> {
         HashedKey { bytes: key, hash }
     }
 
-    /// The same for a key that is likely to be that of the last change.
+    /// Returns a key with its hash. If the last change has this key, its hash is reused.
     #[inline(always)]
     pub(super) fn hashed_again<'k>(&self, key: &'k [u8]) -> HashedKey<'k> {
         match self.pending().and_then(Pending::last_change).filter(|last| last.key() == key) {
@@ -87,7 +87,7 @@ impl<'a> WriteBatch<'a> {
         self.get_from(self.database, key)
     }
 
-    /// The same in any database.
+    /// What a key holds in `database`, which need not be the selected one.
     #[inline]
     pub fn get_from(&self, database: u8, key: &[u8]) -> Option<Item> {
         self.item(database, self.hashed(key))
@@ -122,7 +122,8 @@ impl<'a> WriteBatch<'a> {
         self.with_string(key, (0, 0), |held| Some((parse_integer(held.value)?, held.deadline)))
     }
 
-    /// The same for a string; `Some(None)` if the key does not exist.
+    /// The string that a key holds and its deadline; `Some(None)` if the key does not exist. `None`
+    /// leaves the rarer cases to [`WriteBatch::get`].
     #[inline(always)]
     pub(crate) fn plain_string(&self, key: &[u8]) -> Option<Option<(Bytes, u64)>> {
         self.with_string(
@@ -313,7 +314,8 @@ impl<'a> WriteBatch<'a> {
         self.contents.database(database).prefetch(calls.filter_map(|call| call.words.get(1)));
     }
 
-    /// The same for commands. Most use one database, and their first argument is their key.
+    /// Loads the keys that commands are likely to read into the cache. Most use one database, and
+    /// their first argument is their key.
     #[inline]
     fn prefetch_checked<'c>(&self, commands: impl Iterator<Item = &'c Checked> + Clone) {
         let mut first = commands.clone();

@@ -16,20 +16,20 @@ pub const MAX_WORK: usize = 2 << 30;
 /// Most bytes of the replies of a transaction, but for the last of them.
 pub const MAX_REPLY_BYTES: usize = 64 << 20;
 
-/// A key that is looked at counts as work like so many bytes that are copied.
+/// The work of looking at a key. The unit of work is one copied byte.
 pub(crate) const KEY_WORK: usize = 1024;
 
-/// The same for a change of the entry.
+/// The work for one change of the entry, in copied bytes.
 pub(crate) const CHANGE_WORK: usize = 64;
 
-/// The same for the change or the lookup of one element of a collection.
+/// The work of changing or looking up one element of a collection, in copied bytes.
 pub(crate) const ELEMENT_WORK: usize = 4 * CHANGE_WORK;
 
 /// The copies of a payload that a leader makes: in the reader, the builder, the entry, the log and
 /// the frames. The default budget has room for those of a command.
 const PAYLOAD_COPIES: usize = 7;
 
-/// After so much work other fibers of the worker get their turn. It takes about a millisecond.
+/// The work between two yields. It takes about a millisecond.
 const TURN_WORK: usize = 4 << 20;
 
 #[derive(Default)]

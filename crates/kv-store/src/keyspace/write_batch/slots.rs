@@ -90,7 +90,8 @@ impl WriteBatch<'_> {
         Some(Redirect { slot, owner })
     }
 
-    /// The same for a command on all keys: it waits while some of its slots are not served.
+    /// Returns whether a command on all keys may run. While some of the shard's slots are not
+    /// served, it stops the write batch, and the command waits.
     pub(crate) fn admit_all(&self) -> bool {
         let Some(own) = &self.ownership else { return true };
         let stopped = match own.moving(Phase::Frozen) {

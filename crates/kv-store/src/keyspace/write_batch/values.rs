@@ -33,7 +33,8 @@ impl WriteBatch<'_> {
         }
     }
 
-    /// The same for a value of that [kind](Value::kind).
+    /// Returns the value of a key with its deadline and origin, for a command that edits it as a
+    /// [`kind`](Value::kind). The error is whether the key exists, with another type.
     #[inline(always)]
     fn open_value(
         &mut self,
@@ -55,7 +56,7 @@ impl WriteBatch<'_> {
         Ok((own, deadline, if matches!(origin, Origin::Steady) { Origin::Follows(number) } else { origin }))
     }
 
-    /// The same for a version that stays where it is.
+    /// [Opens](WriteBatch::open_value) a clone of the version in `source`, which stays where it is.
     #[inline(never)]
     fn open_shared(
         &self,

@@ -27,10 +27,10 @@ use crate::tunable::Tunable;
 use crate::value::record::Records;
 use crate::value::{Collection, Kind, Value};
 
-/// A parcel ends after so many bytes, unless that is within a large collection.
+/// The size at which a parcel ends, unless that is within a large collection.
 pub(in crate::machine) const PARCEL_BYTES: Tunable = Tunable::new(256 << 10, &[1 << 10, 1, 256 << 10]);
 
-/// It ends there, too, when it is so many times as large.
+/// At this multiple of [`PARCEL_BYTES`], a parcel ends even within a large collection.
 const CUT_FACTOR: usize = 16;
 
 /// What is wrong with a block.

@@ -29,7 +29,7 @@ impl Driver {
         }
     }
 
-    /// The same as text.
+    /// All changes from revision `from` on, as text.
     fn reported(&self, from: u64, scope: &Scope) -> Vec<String> {
         let text = |bytes: &bytes::Bytes| String::from_utf8(bytes.to_vec()).unwrap();
         #[deny(clippy::wildcard_enum_match_arm)]

@@ -16,7 +16,7 @@ use crate::redis;
 use crate::value::stream::{self, Facts, Group, Id, StreamEditor};
 use crate::value::{Builder, Collection, Editor, Kind, Pace, record};
 
-/// The removal of so many records is more than one turn of work.
+/// A number of records whose removal is more than one turn of work.
 const MANY: usize = 70_000;
 
 /// Executes commands in one entry that has no time at all. Returns what has stopped it and the

@@ -23,7 +23,7 @@ pub(super) const EMPTY: &[u8] = b"HYLL\x01\0\0\0\0\0\0\0\0\0\0\x80\x7f\xff";
 const SPARSE_BYTES: usize = 3000;
 const SPARSE_VALUE: u8 = 32;
 
-/// So many elements are added to a sparse sketch one by one. More are worth decoding it.
+/// The most elements that are added to a sparse sketch one by one. More are worth decoding it.
 const FEW_ELEMENTS: usize = 32;
 
 const DAMAGED: &str = "INVALIDOBJ Corrupted HLL object detected";

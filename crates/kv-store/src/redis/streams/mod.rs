@@ -83,7 +83,7 @@ pub(super) fn rows() -> Vec<Spec> {
 
 const BAD_ID: &str = "ERR Invalid stream ID specified as stream command argument";
 
-/// Redis keeps so many entries in a node, and `~` removes whole nodes.
+/// The number of entries that Redis keeps in a node. `~` removes whole nodes.
 const NODE_ENTRIES: usize = 100;
 
 fn stream(batch: &WriteBatch<'_>, key: &[u8]) -> Result<Collection> {
@@ -136,7 +136,7 @@ fn entry((id, pairs): (Id, Records<'_>)) -> Reply {
 /// The options of `XADD` and `XTRIM`.
 #[derive(Default)]
 struct Trimming<'a> {
-    /// The entries to keep: so many, or those from an ID on.
+    /// The entries to keep: their number (`MAXLEN`), or the lowest ID (`MINID`).
     kept: Option<Result<usize, Id>>,
     is_approximate: bool,
     limit: Option<usize>,
@@ -146,7 +146,8 @@ struct Trimming<'a> {
 }
 
 impl<'a> Trimming<'a> {
-    /// Also returns the index of the first word that is no option.
+    /// Parses the options of `XADD` or `XTRIM`. Also returns the index of the first word that is no
+    /// option.
     fn parse(batch: &WriteBatch<'_>, words: Words<'a>, is_add: bool) -> Result<(Trimming<'a>, usize)> {
         let mut own = Trimming::default();
         let mut index = 2;

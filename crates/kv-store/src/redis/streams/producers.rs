@@ -11,7 +11,7 @@ use crate::value::stream::{Id, Stream, StreamEditor};
 /// For how long a message is remembered, unless `XCFGSET` says otherwise. As in Redis.
 const DEFAULT_SECONDS: u64 = 100;
 
-/// Each new message makes room by forgetting up to so many old ones.
+/// The most old messages that each new one removes to make room.
 const FORGOTTEN: usize = 8;
 
 /// The option `IDMP` or `IDMPAUTO`.

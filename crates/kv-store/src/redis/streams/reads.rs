@@ -121,12 +121,13 @@ pub(in crate::redis) fn pinned(batch: &WriteBatch<'_>, words: Words<'_>) -> Resu
 struct Portion {
     is_empty: bool,
     entries_left: usize,
-    /// For the reply and the effects together.
+    /// The bytes that are left for the reply and the effects together.
     bytes_left: usize,
 }
 
 impl Portion {
-    /// For all streams together. Other writes wait while they are delivered.
+    /// The most entries of one delivery, for all streams together. Other writes wait while they are
+    /// delivered.
     const ENTRIES: usize = 50_000;
 
     fn new(batch: &WriteBatch<'_>, streams: usize) -> Portion {

@@ -18,7 +18,8 @@ pub(super) struct Settings {
     pub(super) decode_invalid: usize,
     /// Whether a sparse array is refused (0) or written as an object (1).
     pub(super) sparse_convert: usize,
-    /// An array is sparse if its highest index exceeds so many times its values; 0 for never.
+    /// An array is sparse if its highest index exceeds `sparse_ratio` times the number of its
+    /// values; 0 for never.
     pub(super) sparse_ratio: usize,
     /// An array with no higher index is not sparse.
     pub(super) sparse_safe: usize,

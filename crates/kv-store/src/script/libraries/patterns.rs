@@ -30,7 +30,7 @@ pub(super) const ALL: &[(&str, Function)] = &[
 /// Length of a capture.
 #[derive(Clone, Copy, PartialEq, Eq)]
 enum Length {
-    /// Its end was not met yet.
+    /// The end of the capture was not met yet.
     Open,
     /// It gives its position.
     Position,
@@ -39,7 +39,7 @@ enum Length {
 
 struct Matcher<'a> {
     text: &'a [u8],
-    /// Without the `^` at its begin.
+    /// The pattern without its leading `^`.
     pattern: &'a [u8],
     is_anchored: bool,
     captures: [(usize, Length); MAX_CAPTURES],

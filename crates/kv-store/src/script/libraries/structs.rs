@@ -28,7 +28,8 @@ enum Item {
     Double,
     /// `s`: up to a zero.
     Text,
-    /// `c`: so many bytes; 0 for as many as the number before says, or all of the string.
+    /// `c`: a string of this many bytes; 0 for as many as the number before says, or all of the
+    /// string.
     Bytes(usize),
     /// `x`
     Padding,

@@ -21,7 +21,7 @@ use crate::value::{Mover, Progress};
 /// Masked fields that each change of the hash purges.
 const PURGED_PER_CHANGE: usize = 2;
 
-/// Other fibers of the worker get their turn after so many purged fields, or skipped ones.
+/// The fields that are purged between two yields. [`TURN_RECORDS`] applies to skipped fields.
 const TURN_PURGES: usize = 512;
 const TURN_RECORDS: usize = 16 << 10;
 

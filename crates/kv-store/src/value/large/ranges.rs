@@ -10,13 +10,13 @@ use crate::tunable::Tunable;
 use crate::value::record;
 use crate::value::tree::Leaves;
 
-/// The removal of one member takes as long as a pass over about so many.
+/// About how many members a pass visits in the time that the removal of one member takes.
 const PASSED_PER_REMOVAL: usize = 32;
 
 /// Fewer members are always removed one by one.
 const MIN_MEMBERS: Tunable = Tunable::new(1024, &[8, 1024]);
 
-/// Other fibers of the worker get their turn after so many members.
+/// The members that are passed between two yields.
 const TURN_MEMBERS: usize = 8192;
 
 /// Whether [`Large::remove_members`] is the faster way to remove `count` of `len` members.

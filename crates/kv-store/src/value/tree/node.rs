@@ -24,8 +24,8 @@ pub(super) struct Node {
     pub(super) len: usize,
     /// The memory of its body and of all nodes below it.
     pub(super) memory_bytes: usize,
-    /// That of its first field. Most searches need no more of the field. No search reads the head
-    /// of the first node of a level, so edits of the first leaf leave it out of date.
+    /// The head of the node's first field. Most searches need no more of the field. No search reads
+    /// the head of the first node of a level, so edits of the first leaf leave it out of date.
     head: Head,
 }
 
@@ -41,7 +41,7 @@ pub(super) type Head = (u64, u64);
 /// What an edit has made of a node.
 pub(super) enum Edited {
     InPlace,
-    /// These nodes take its place: none, or several.
+    /// The nodes that replace the edited one: none, or several.
     Replaced(Vec<Node>),
 }
 
