@@ -18,22 +18,33 @@
 //! ```text
 //!   a command replaces a value
 //!    │
-//!    ├─ that is pending ─┬─ as a whole ────────► 1 change set: the change of the earlier entry
-//!    │                   └─ by edit or patch ──► 2 edit run: the first version, and the edits
-//!    │
-//!    └─ that is stored ─── apply ──────────────► 3 recent: until the next publication
-//!                                                │
-//!                        a brief reader needs it ├─► 4 past: by key and revision
-//!                                                │   ▼
-//!                         only long pins need it └─► 5 preserved: a table for each pinned revision
+//!    ├─ that is pending ─┬─ as a whole ───────► 1 change set: the change of the earlier entry
+//!    │                   └─ by edit or patch ─► 2 edit run: the first version, and the edits
+//!    │                                          │ apply
+//!    │                                          ▼
+//!    └─ that is stored ───────────────────────► the table of the newest values
+//!                                               │ apply of the entry that replaces it
+//!                                               ▼
+//!                                               3 recent: a buffer in the order of the log
+//!                                               │ a publication, or the buffer is full
+//!            ┌──────────────────────────────────┼─────────────────────────────┐
+//!            ▼ a brief reader needs it          ▼ only long pins need it      ▼ nobody does
+//!            4 past: by key and revision ─────► 5 preserved: by pin ────────► freed
+//!                          its brief readers end             its pins pass the key, or end
 //!
-//!   a bookmark, pending or stored ─────────────► 6 journal: the newest version, and an undo log
+//!   in any of these, a bookmark ── is read ───► 6 journal: the newest version, and an undo log
 //! ```
 //!
 //! A [change set](change_set) and its [edit runs](edit_run) hold the versions that wait for apply.
-//! [`recent`], [`past`] and [`preserved`] hold a version as long as a reader may ask for it. A
-//! large hash, set or sorted set is edited in place, so its earlier versions are only bookmarks in
-//! its journal (`value/journal.rs`).
+//! Apply skips a version that is edited again within the entries that it stores together.
+//!
+//! A read of an older revision searches [`recent`], [`past`] and [`preserved`], in this order. A
+//! version enters its next place before it leaves the previous one, so the read cannot miss it.
+//! Short versions that brief readers may need stay in `recent` while they fill at most half of it.
+//! A version that no long pin needs is freed straight from `past`.
+//!
+//! A large hash, set or sorted set is edited in place, so its earlier versions are only bookmarks
+//! in its journal (`value/journal.rs`).
 
 // Each group of files imports only from itself and from the groups before it.
 
