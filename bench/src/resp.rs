@@ -13,7 +13,7 @@ pub fn put_request(out: &mut Vec<u8>, words: &[&[u8]]) {
 /// What a whole reply at the front of a buffer is.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Reply {
-    /// Its length in bytes.
+    /// The reply's length in bytes.
     pub length: usize,
     /// Whether it is an error.
     pub is_error: bool,

@@ -209,7 +209,7 @@ pub fn client_frames(data: &[u8]) {
     client(&frames(data));
 }
 
-/// At most so many frames of one input, and bytes of their payloads.
+/// The most frames of one input. [`MAX_BYTES`] limits their payloads.
 const MAX_FRAMES: usize = 200;
 const MAX_BYTES: usize = 1 << 20;
 

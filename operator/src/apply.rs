@@ -174,7 +174,8 @@ fn keep_all_templates(wanted: &mut StatefulSet, existing: StatefulSet) {
     keep_claim_templates(wanted, existing);
 }
 
-/// These templates are immutable. [`grow_volumes`] changes the claims instead.
+/// Keeps the existing PVC templates, which are immutable. [`grow_volumes`] changes the claims
+/// instead.
 fn keep_claim_templates(wanted: &mut StatefulSet, existing: StatefulSet) {
     if let Some((wanted, existing)) = wanted.spec.as_mut().zip(existing.spec) {
         wanted.volume_claim_templates = existing.volume_claim_templates;

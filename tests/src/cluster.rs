@@ -57,7 +57,7 @@ impl Options {
         self
     }
 
-    /// The same, unless the conf file has that key.
+    /// Adds a line to the configuration file, unless that has the key already.
     pub fn or_set(self, key: &str, value: impl ToString) -> Options {
         if self.settings.iter().any(|(other, _)| other == key) { self } else { self.set(key, value) }
     }

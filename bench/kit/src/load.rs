@@ -34,7 +34,7 @@ use crate::{Arguments, fail, report};
 pub struct Load {
     /// The server.
     pub address: SocketAddr,
-    /// Its process, whose processor time is measured, too.
+    /// The server's process ID. Its CPU time is measured, too.
     server: Option<u32>,
     /// Connections; the calls are spread over them evenly.
     pub connections: usize,
@@ -325,13 +325,13 @@ impl Pacer {
     }
 }
 
-/// Returns at least so many bytes that can hardly be compressed.
+/// Returns at least `size` bytes that can hardly be compressed.
 fn noise(size: usize) -> Vec<u8> {
     let mut random = random();
     (0..size.div_ceil(8)).flat_map(|_| random().to_le_bytes()).collect()
 }
 
-/// Returns at least so many bytes of words in random order, which compress to a half or a third.
+/// Returns at least `size` bytes of words in random order, which compress to a half or a third.
 fn text(size: usize) -> Vec<u8> {
     const WORDS: [&str; 16] = [
         "fiber", "call", "frame", "peer", "deadline", "channel", "the", "of", "a", "is", "and", "to",

@@ -5,7 +5,7 @@
 //!
 //! ```text
 //! echo_load drive address=127.0.0.1:40123 connections=100 millis=1000     requests per second, waits
-//! echo_load count address=127.0.0.1:40123 connections=100 requests=5000   so many requests, then ends
+//! echo_load count address=127.0.0.1:40123 connections=100 requests=5000   5000 requests, then ends
 //! echo_load hold address=127.0.0.1:40123 connections=10000                one message each, then nothing
 //! ```
 

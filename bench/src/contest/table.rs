@@ -26,7 +26,7 @@ pub enum Target {
     AtLeast(f64),
     /// Better than all rivals.
     Ahead,
-    /// At least so many times the value of each of these two, and better than all others.
+    /// At least this multiple of the values of both contestants, and better than all others.
     Times(f64, [Contestant; 2]),
     /// At least this part of that contestant's value, and better than all others but it.
     Share(Contestant, f64),

@@ -103,7 +103,7 @@ fn plots(samples: &[Sample], steps: &[(String, f64, f64)], start: f64, length: f
     plots.collect()
 }
 
-/// Times under a plot of so many seconds: at most six, at round distances.
+/// The labels of a time axis of `length` seconds: at most six, at round distances.
 fn ticks(length: f64) -> Vec<(f64, String)> {
     let distances = [1.0, 5.0, 10.0, 30.0, 60.0, 120.0, 300.0, 600.0];
     let distance = distances.into_iter().find(|distance| length / distance < 6.0).unwrap_or(3600.0);

@@ -48,11 +48,11 @@ impl fmt::Display for ChannelState {
 /// Intervals and limits of the state machine.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct HealthConfig {
-    /// A healthy peer that sent nothing for so long is pinged. Default 10 s.
+    /// How long a healthy peer may be silent before it is pinged. Default 10 s.
     pub heartbeat_interval: Duration,
     /// Time between the starts of two pings while probing. Default 5 s.
     pub probe_interval: Duration,
-    /// A ping unanswered for so long has failed. Default 5 s.
+    /// How long a ping may be unanswered before it has failed. Default 5 s.
     pub ping_timeout: Duration,
     /// Failures in a row after which the peer counts as gone. Default 3, at least 1.
     pub max_failures: u32,

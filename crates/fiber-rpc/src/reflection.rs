@@ -25,7 +25,7 @@ impl Descriptor {
 /// One method of a service.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct MethodDescriptor {
-    /// Its name in the .proto file.
+    /// The method's name in the .proto file.
     pub name: &'static str,
     /// How many messages are sent in each direction.
     pub kind: MethodKind,

@@ -89,7 +89,7 @@ fn available() -> Option<u64> {
     Some(machine.min(group).min(address_space))
 }
 
-/// Why so many fibers would not fit, if they would not.
+/// Checks that the requested number of fibers fits into memory. The error says why not.
 fn check_memory(arguments: &Arguments) -> Result<(), String> {
     let needed = (arguments.count as u64).saturating_mul(BYTES_A_FIBER);
     match available() {

@@ -19,7 +19,7 @@ use std::time::{Duration, Instant};
 use common::{Flag, numbers};
 use fiber_runtime::{FiberBuilder, Runtime, hook, time};
 
-/// No fiber has got on for so long: a deadlock.
+/// The time without progress of any fiber that counts as a deadlock.
 const STANDSTILL: Duration = Duration::from_secs(10);
 /// How often waiters without a time-out are given tickets.
 const TICKETS_EVERY: Duration = Duration::from_millis(10);

@@ -93,7 +93,7 @@ impl Buckets {
 }
 
 const BUCKETS: usize = 32;
-/// Of run times: powers of two. The last has everything longer than about two minutes.
+/// The buckets of run times: powers of two. The last has everything longer than about two minutes.
 const RUN_TIMES: Buckets = Buckets::new(7, 0, BUCKETS);
 
 /// How often a run took how long.
@@ -165,7 +165,7 @@ pub(crate) struct Counters {
     pub(crate) ended: Counter,
     pub(crate) switches: Counter,
     pub(crate) ready: Counter,
-    /// Of those that are ready, how many have started.
+    /// The ready fibers that have started.
     pub(crate) runnable: Counter,
     pub(crate) stolen: Counter,
     pub(crate) polls: Counter,
@@ -346,7 +346,7 @@ pub struct Metrics {
     pub spawned_outside: u64,
     /// Threads of the blocking pool.
     pub blocking_threads: u64,
-    /// Those of them that wait for a call.
+    /// Threads of the blocking pool that wait for a call.
     pub blocking_idle: u64,
     /// Calls waiting for a thread of the blocking pool.
     pub blocking_queued: u64,

@@ -177,11 +177,11 @@ impl From<std::process::Command> for Command {
 /// A child process. See the module's documentation for what dropping it does.
 #[derive(Debug)]
 pub struct Child {
-    /// Its standard input, if [`Stdio::piped`] was asked for.
+    /// The child's standard input, if [`Stdio::piped`] was asked for.
     pub stdin: Option<Sender>,
-    /// Its standard output, if [`Stdio::piped`] was asked for.
+    /// The child's standard output, if [`Stdio::piped`] was asked for.
     pub stdout: Option<Receiver>,
-    /// Its standard error, if [`Stdio::piped`] was asked for.
+    /// The child's standard error, if [`Stdio::piped`] was asked for.
     pub stderr: Option<Receiver>,
     /// Taken out when the status is collected, or by the drop.
     inner: Option<std::process::Child>,

@@ -6,7 +6,7 @@ use std::sync::Once;
 use crate::engine::config::Config;
 use crate::engine::fiber::thread_locals::{ThreadLocalsError, private_thread_locals};
 
-/// Such a setting, which the program has not accepted.
+/// A build setting under which fibers work differently, and which the program has not accepted.
 #[derive(Debug, thiserror::Error)]
 enum Risk {
     #[error(

@@ -19,7 +19,7 @@ use kv_protocol::wire::programs::{ProgramAnswer, RunError};
 use super::transactions::{outcome_of, reply_of};
 use super::{Attempts, Clerk, ClerkError, TransactionOutcome};
 
-/// A cluster that answers reads, but executes no program of a batch for so long, counts as gone.
+/// How long a cluster may answer reads but execute no program of a batch, before it counts as gone.
 const MAX_STALL: Duration = Duration::from_secs(600);
 
 /// The time for an attempt grows up to this, or up to the clerk's timeout.
@@ -89,7 +89,8 @@ impl Clerk {
         Ok(())
     }
 
-    /// The same with the replies. It gives up after the clerk's timeout without progress.
+    /// Executes programs that may be executed more than once, and returns their replies. It gives
+    /// up after the clerk's timeout without progress.
     ///
     /// # Errors
     /// As [`Clerk::repeat_until_done`]. A single program with Lua code gets

@@ -25,7 +25,7 @@ pub(super) struct Coverage {
     transit: BTreeMap<u64, ShardId>,
     /// For each shard, the last move to it that the watch has passed.
     gained: BTreeMap<ShardId, u64>,
-    /// The same for all other shards.
+    /// The last move that counts as passed for the shards that are not in `gained`.
     first_move: u64,
 }
 

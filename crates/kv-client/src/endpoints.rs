@@ -55,7 +55,7 @@ pub(super) struct Endpoints {
     pool: Pool,
     /// For watches: one that is slow fills its connection, and would hold up requests there.
     watching: Pool,
-    /// Those that the clerk was given.
+    /// The nodes that the clerk was given.
     nodes: Vec<Target>,
     known: Spin<Known>,
     nearest: Nearest,

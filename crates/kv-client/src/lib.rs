@@ -334,7 +334,7 @@ impl Clerk {
         self.status_as(node)
     }
 
-    /// The same, for the further fields of the answer.
+    /// The status of one node as a `T`, which may have more fields than [`NodeStatus`].
     #[doc(hidden)]
     pub fn status_as<T: serde::de::DeserializeOwned>(&self, node: SocketAddr) -> Result<T, ClerkError> {
         let deadline = time::now() + self.shared.config.attempt_timeout.min(self.shared.config.timeout);

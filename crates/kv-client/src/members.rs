@@ -58,7 +58,7 @@ impl Clerk {
         self.ask_cluster(|channel, _| shards::list(channel, time::now() + REPORT_TIME))
     }
 
-    /// The same from one node, which may be of any shard.
+    /// The report on all shards from `node`, which may be of any shard.
     #[doc(hidden)]
     pub fn shards_at(&self, node: SocketAddr) -> Result<Report, CallError> {
         shards::list(self.shared.endpoints.channel(node), time::now() + REPORT_TIME)

@@ -21,14 +21,16 @@ use fiber_runtime::{Fiber, FiberBuilder, Handle, time};
 use kv_protocol::command::ReadMode;
 use kv_protocol::slots::ShardId;
 
-/// So much time and so many reads lie between two surveys. The first one waits only for the reads.
+/// Two surveys are at least `SURVEY_PAUSE` and [`SURVEY_READS`] reads apart. The first one waits
+/// only for the reads.
 const SURVEY_PAUSE: Duration = Duration::from_secs(5);
 const SURVEY_READS: u32 = 16;
 /// Reads of a survey at each node. The fastest counts, because the first may have to connect.
 const SAMPLES: usize = 3;
 /// A node must save a tenth of the leader's latency, and at least this time. Less may be noise.
 const MIN_GAIN: Duration = Duration::from_millis(2);
-/// A read at the nearest node is late after so many times its latency, and at least this time.
+/// A read at the nearest node times out after `TIMEOUT_FACTOR` times its latency, but not before
+/// [`MIN_TIMEOUT`].
 const TIMEOUT_FACTOR: u32 = 4;
 const MIN_TIMEOUT: Duration = Duration::from_millis(200);
 

@@ -17,8 +17,8 @@ use super::{Clerk, WatchError, sessions};
 /// Time for one call. The next one continues it.
 const CALL_TIME: Duration = Duration::from_secs(24 * 60 * 60);
 
-/// A node that says nothing for so long is left. A large value takes its time on a slow line; a
-/// connection that is broken ends earlier.
+/// How long a node may be silent before the stream leaves it. A large value takes its time on a
+/// slow line; a connection that is broken ends earlier.
 const SILENCE: Duration = SIGN_OF_LIFE.saturating_mul(30);
 
 /// What a stream reports. It begins with an epoch.

@@ -45,7 +45,8 @@ impl Watch {
         Watch { key: key.into(), is_prefix: false, from: 0 }
     }
 
-    /// The same for all keys that begin with `prefix`.
+    /// The changes of all keys that begin with `prefix`, after the first call of the function that
+    /// sees them.
     pub fn prefix(prefix: impl Into<Bytes>) -> Watch {
         Watch { is_prefix: true, ..Watch::key(prefix) }
     }

@@ -18,7 +18,7 @@ use super::{Attempts, Clerk, ClerkError, unexpected};
 /// Most slots whose keys one [`Write::Delete`] removes at a time.
 const PARALLEL_SLOTS: usize = 32;
 
-/// So many shards are asked for one write without a pause.
+/// The number of shards that are asked for one write without a pause.
 const QUICK_REDIRECTS: usize = 3;
 
 /// Why a shard has given no outcome.

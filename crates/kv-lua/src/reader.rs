@@ -66,7 +66,7 @@ pub(crate) struct Reader {
     /// The main thread of the virtual machine.
     pub(crate) main: State,
     state: State,
-    /// They keep both threads alive.
+    /// Handles that keep both Lua threads alive.
     _owners: (Thread, Lua),
 }
 

@@ -60,13 +60,14 @@ pub enum Phase {
 pub struct Link {
     /// `None` unless it is a master of a Redis Cluster.
     pub slots: Option<Slots>,
-    /// Its replication ID.
+    /// The master's replication ID.
     pub id: String,
     /// The bytes of the stream that are applied. They never end inside a transaction.
     pub offset: u64,
     /// The last `SELECT`. A master does not repeat it when it continues a stream.
     pub database: u64,
-    /// The last so many bytes have changed no data: they are `PING`s and published messages.
+    /// The bytes at the end of the applied stream that have changed no data: `PING`s and published
+    /// messages.
     #[serde(default)]
     pub idle_bytes: u64,
 }
@@ -84,14 +85,14 @@ pub struct Fork {
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default)]
 pub struct WayBack {
-    /// That of the [`Source`].
+    /// The number of the copy, as in the [`Source`].
     pub copy: u64,
     /// The old master, as kvctl has reached it.
     pub address: String,
-    /// Its IP address and its port, as the node has seen them at the take-over. It is `None`
-    /// before that, and for a server that stays paused.
+    /// The old master's IP address and its port, as the node has seen them at the take-over. It is
+    /// `None` before that, and for a server that stays paused.
     pub replica: Option<String>,
-    /// Its former settings, but for `masterauth`.
+    /// The old master's former settings, but for `masterauth`.
     pub settings: Vec<(String, String)>,
     /// Whether `masterauth` was set.
     pub had_password: bool,

@@ -26,7 +26,7 @@ pub(crate) const NO_RESTORE: &str = "none";
 pub struct Wish {
     /// The name of the resource, for messages.
     pub name: String,
-    /// Its namespace, for messages.
+    /// The resource's namespace, for messages.
     pub namespace: String,
     /// Differs for each version of the spec, and for each resource of this name.
     pub edition: String,
@@ -129,7 +129,7 @@ pub enum Repair {
 /// The life of a shard. Phases only advance, unless a lost shard is replaced.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Phase {
-    /// Its nodes may found a Raft group. In all later phases they start with `--join`.
+    /// The shard's nodes may found a Raft group. In all later phases they start with `--join`.
     Founding,
     /// An earlier resource has left it. The slot map decides whether it stays.
     Adopted,
@@ -137,7 +137,7 @@ pub enum Phase {
     Joining,
     /// It owns slots.
     Serving,
-    /// Its slots move to the other shards.
+    /// The shard's slots move to the other shards.
     Leaving,
     /// It owns no slot and is not in the map. Its objects are deleted.
     Removed,
@@ -174,7 +174,7 @@ pub struct Observed {
 /// One problem of the store's verdict.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Problem {
-    /// Its kind, such as `out_of_memory`.
+    /// The problem's kind, such as `out_of_memory`.
     pub kind: String,
     /// Whether requests fail because of it.
     pub is_critical: bool,
@@ -209,9 +209,9 @@ pub struct Shard {
     pub clients: u64,
     /// Whether one of its nodes has counted a command that sharding refuses.
     pub has_cross_slot_commands: bool,
-    /// Its pods.
+    /// The shard's pods.
     pub pods: BTreeMap<NodeId, Pod>,
-    /// Its PersistentVolumeClaims.
+    /// The shard's PersistentVolumeClaims.
     pub claims: BTreeMap<NodeId, Claim>,
     /// The cluster number that is noted on its claims. It outlives the record.
     pub noted_number: Option<String>,
@@ -226,7 +226,7 @@ pub struct Shard {
 /// The node with the newest log in a shard without a majority.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Survivor {
-    /// Its id.
+    /// The node's id.
     pub node: NodeId,
     /// The index of its last entry.
     pub index: u64,
@@ -280,7 +280,7 @@ pub enum Claim {
     Pending,
     /// It has a volume.
     Bound,
-    /// Its volume is gone.
+    /// The PVC's volume is gone.
     Lost,
     /// It is deleted, and goes away with its pod.
     Terminating,
@@ -300,7 +300,7 @@ impl Claim {
 /// The leader of a shard, and what it reports.
 #[derive(Clone, Debug, Default, PartialEq)]
 pub struct Leader {
-    /// Its node.
+    /// The leader's node.
     pub node: NodeId,
     /// The cluster number.
     pub number: String,
@@ -356,7 +356,7 @@ pub struct Map {
 /// One shard of the map.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct MapShard {
-    /// Its id in the store.
+    /// The shard's id in the store.
     pub store_id: u64,
     /// The number of its slots.
     pub slots: u32,
@@ -389,7 +389,7 @@ impl<'a> Facts<'a> {
         self.record.shards.iter().map(move |(id, entry)| (*id, entry, observed(id)))
     }
 
-    /// Those of them whose Raft group the ordinary rules keep running.
+    /// The recorded shards whose Raft group the ordinary rules keep running.
     pub(crate) fn formed(self) -> impl Iterator<Item = (ShardId, &'a Entry, &'a Shard)> {
         self.shards().filter(|(_, entry, _)| entry.is_formed())
     }

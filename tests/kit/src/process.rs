@@ -28,7 +28,7 @@ impl Process {
         Process { child, log: log.to_owned(), paused: false }
     }
 
-    /// Its process id.
+    /// The child's process id.
     pub fn pid(&self) -> u32 {
         self.child.id()
     }
@@ -79,7 +79,7 @@ impl Process {
         self.paused
     }
 
-    /// Its output so far.
+    /// The process's output so far.
     pub fn log(&self) -> String {
         String::from_utf8_lossy(&fs::read(&self.log).unwrap_or_default()).into_owned()
     }

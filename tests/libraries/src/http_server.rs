@@ -60,13 +60,13 @@ impl SlowServer {
         SlowServer { address, certificate, process, _folder: folder }
     }
 
-    /// Its URL.
+    /// The server's URL.
     pub fn url(&self) -> String {
         let scheme = if self.certificate.is_some() { Scheme::Https } else { Scheme::Http };
         format!("{}://{}", scheme.name(), self.address)
     }
 
-    /// Its self-signed certificate, if it has one.
+    /// The server's self-signed certificate, if it has one.
     pub fn certificate(&self) -> Option<&[u8]> {
         self.certificate.as_deref()
     }

@@ -54,9 +54,9 @@ fn throw(at: SocketAddr, bytes: &[u8]) {
 
 #[test]
 fn garbage_at_every_port_does_no_harm() {
-    // On a slow machine an unoptimised parser keeps its worker for so long that the runtime reports
-    // it. The backtrace of that report takes tens of megabytes of debug information, which this
-    // test must not measure.
+    // On a slow machine an unoptimised parser keeps its worker until the runtime reports it. The
+    // backtrace of that report takes tens of megabytes of debug information, which this test must
+    // not measure.
     let options = Options::nodes(3).set("log_level", "info,fiber_runtime=error");
     let mut cluster = Cluster::start(&options);
     let leader = cluster.wait_for_leader();

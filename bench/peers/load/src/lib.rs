@@ -21,10 +21,10 @@ pub type Failure = Box<dyn Error + Send + Sync>;
 
 /// A framework.
 pub trait Peer: Copy + Send + Sync + 'static {
-    /// Its client.
+    /// The framework's client.
     type Client: Client;
 
-    /// Connects a client that can carry so many calls at once.
+    /// Connects a client that can carry `calls` calls at once.
     fn connect(
         self,
         address: SocketAddr,

@@ -32,7 +32,7 @@ pub(crate) fn may_yield(arguments: &Arguments) {
     repeated("each", arguments, YIELDS, || run(|| (0..YIELDS).for_each(|_| yield_now())));
 }
 
-/// Runs `work` on so many plain threads.
+/// Runs `work` on `threads` plain threads.
 fn on_threads(threads: u64, work: fn()) {
     thread::scope(|scope| {
         for _ in 0..threads {

@@ -24,7 +24,7 @@ use tokio_util::codec::LengthDelimitedCodec;
 trait Echo {
     /// Returns its payload.
     async fn echo(payload: Bytes) -> Bytes;
-    /// The same, with the payload type that users write first.
+    /// Returns its payload, which has the type that users write first.
     async fn echo_vec(payload: Vec<u8>) -> Vec<u8>;
 }
 

@@ -58,7 +58,7 @@ pub(crate) fn spawns(runtime: &Runtime, arguments: &Arguments) {
     report_each("spawn_join", took, count);
 }
 
-/// The same with the tasks of a `LocalSet`, which need not be `Send`.
+/// Spawns and joins empty tasks of a `LocalSet`, one at a time. They need not be `Send`.
 pub(crate) fn local_spawns(runtime: &Runtime, arguments: &Arguments) {
     async fn spawn(count: u64) {
         for _ in 0..count {

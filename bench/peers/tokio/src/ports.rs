@@ -45,7 +45,7 @@ pub(crate) fn may_yield(runtime: &Runtime, arguments: &Arguments) {
     repeated("each", arguments, YIELDS, || run(runtime, yields(YIELDS)));
 }
 
-/// Runs `work` on so many plain threads.
+/// Runs `work` on `threads` plain threads.
 fn on_threads(runtime: &Runtime, threads: u64, work: fn(&Handle)) {
     thread::scope(|scope| {
         for _ in 0..threads {

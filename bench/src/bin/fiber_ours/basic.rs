@@ -53,7 +53,7 @@ pub(crate) fn spawns(runtime: &Runtime, arguments: &Arguments) {
     report_each("spawn_join", took, count);
 }
 
-/// The same with fibers that stay on their worker.
+/// Spawns and joins empty fibers that stay on their worker, one at a time.
 pub(crate) fn local_spawns(runtime: &Runtime, arguments: &Arguments) {
     let count = arguments.number("count", 500_000);
     let took = runtime.block_on(move || {

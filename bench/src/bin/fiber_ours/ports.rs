@@ -34,7 +34,7 @@ pub(crate) fn may_yield(runtime: &Runtime, arguments: &Arguments) {
     });
 }
 
-/// Runs `work` on so many plain threads.
+/// Runs `work` on `threads` plain threads.
 fn on_threads(runtime: &Runtime, threads: u64, work: fn(&Handle)) {
     let handle = runtime.handle();
     thread::scope(|scope| {

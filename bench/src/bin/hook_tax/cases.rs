@@ -18,7 +18,7 @@ pub(crate) enum Operation {
     /// Sends a byte to another fiber or thread and back: two sends, and two receives that have to
     /// wait.
     RoundTrip,
-    /// The same among a hundred pairs at once.
+    /// Sends a byte back and forth within each of a hundred pairs at once.
     RoundTrips,
 }
 

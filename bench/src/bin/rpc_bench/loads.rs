@@ -15,7 +15,7 @@ pub(crate) struct Load {
 }
 
 impl Load {
-    /// So many callers on so many connections with a payload of 64 bytes.
+    /// Returns a load of `callers` on `connections`, with a payload of 64 bytes.
     pub(crate) const fn of(callers: u64, connections: u64) -> Load {
         Load { callers, connections, payload: 64 }
     }

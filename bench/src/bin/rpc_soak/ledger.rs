@@ -63,7 +63,7 @@ impl Ended {
 pub(crate) struct Account {
     /// Calls by outcome, in the order of [`Outcome`].
     pub(crate) outcomes: [u64; 4],
-    /// Of the unknown ones, those that were executed.
+    /// The calls with an unknown outcome that were executed.
     pub(crate) unknown_executed: u64,
     /// Sentences about contradictory calls; at most a few, and their number.
     pub(crate) wrong: Vec<String>,

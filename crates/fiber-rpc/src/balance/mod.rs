@@ -89,7 +89,7 @@ impl Default for BalanceConfig {
 #[derive(Clone, Copy, Debug, PartialEq)]
 #[non_exhaustive]
 pub struct PeerStats {
-    /// Its address.
+    /// The peer's address.
     pub address: SocketAddr,
     /// Whether it can be called.
     pub readiness: Readiness,
@@ -101,7 +101,7 @@ pub struct PeerStats {
     pub failures: u64,
     /// Whether it is ejected as an outlier now.
     pub ejected: bool,
-    /// Its share of the calls that it would normally get, less than 1 in a slow start.
+    /// The peer's share of the calls that it would normally get, less than 1 in a slow start.
     pub weight: f64,
     /// Expected latency; `None` before the first answer.
     pub latency: Option<Duration>,
@@ -146,7 +146,7 @@ struct State<C> {
     /// Calls so far, for round robin.
     turn: usize,
     compare_at: Instant,
-    /// Its drop ends the fiber that looks up names.
+    /// Dropping this sender ends the fiber that looks up names.
     discovery: Option<oneshot::Sender<()>>,
 }
 

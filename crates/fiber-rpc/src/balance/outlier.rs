@@ -27,15 +27,15 @@ pub struct OutlierConfig {
     pub interval: Duration,
     /// Calls that a peer must have had in an interval to be compared. Default 20.
     pub min_calls: u32,
-    /// Peers that must have had so many calls for any to be compared, at least 3. Default 3: of two
-    /// peers, it cannot be decided which one is the outlier.
+    /// The fewest peers with `min_calls` calls for which a comparison is made, at least 3. Default
+    /// 3: of two peers, it cannot be decided which one is the outlier.
     pub min_peers: usize,
     /// A peer whose share of successes is lower than the median by more than this is ejected.
     /// Default 0.15; 1 for never.
     pub success_distance: f64,
-    /// A peer whose mean latency is more than so many times the median is ejected; 0 for never,
-    /// which is the default, since [`Policy::PeakEwma`](super::Policy::PeakEwma) avoids slow peers
-    /// by itself.
+    /// A peer whose mean latency is more than `latency_factor` times the median is ejected; 0 for
+    /// never, which is the default, since [`Policy::PeakEwma`](super::Policy::PeakEwma) avoids slow
+    /// peers by itself.
     pub latency_factor: f64,
     /// Latencies that differ by less than this count as equal. Default 5 ms.
     pub latency_distance: Duration,
@@ -111,7 +111,7 @@ pub(super) struct Record {
 pub(super) struct Interval {
     calls: u32,
     successes: u32,
-    /// Of the successes.
+    /// The total latency of the successful calls.
     latency: Duration,
 }
 

@@ -174,7 +174,7 @@ impl<C: Caller> Drop for Load<C> {
     fn drop(&mut self) {
         self.peer.in_flight.fetch_sub(1, Ordering::Relaxed);
         if !self.ended {
-            // The caller cancelled the call, perhaps because it took so long.
+            // The caller cancelled the call, perhaps because it took too long.
             let now = time::now();
             let latency = now.saturating_duration_since(self.began);
             self.peer.figures.lock(|figures| figures.ewma.observe_at_least(latency, now));

@@ -42,11 +42,11 @@ pub struct ChannelConfig {
     pub outbox_frames: usize,
     /// Bytes that wait to be sent, as above. Default 32 MiB.
     pub outbox_bytes: usize,
-    /// If there are bytes to send and the peer takes none for so long, the connection ends. Default
-    /// 15 s.
+    /// How long the peer may take none of the bytes to send before the connection ends. Default 15
+    /// s.
     pub write_timeout: Duration,
-    /// A reply must be complete so long after its first byte, plus its size at
-    /// `min_bytes_per_second`. Default 30 s.
+    /// The time from the first byte of a reply to its last. The time for its size at
+    /// `min_bytes_per_second` is added. Default 30 s.
     pub frame_timeout: Duration,
     /// See `frame_timeout`. Default 256 KiB/s.
     pub min_bytes_per_second: u64,

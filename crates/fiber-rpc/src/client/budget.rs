@@ -17,7 +17,7 @@ pub struct BudgetConfig {
     /// retry them, too. Default 10.
     pub min_per_second: f64,
     /// Most tokens that are saved up; more are lost. After a long quiet time there are therefore at
-    /// most so many additional calls at once. Default 100.
+    /// most `burst` additional calls at once. Default 100.
     pub burst: u32,
 }
 

@@ -32,7 +32,7 @@ use crate::request::Tried;
 /// When the second attempt of a call starts.
 #[derive(Clone, Copy, Debug, PartialEq)]
 pub enum HedgeDelay {
-    /// So long after the first.
+    /// A fixed time after the first attempt.
     Fixed(Duration),
     /// When the call has taken longer than this share of the recent calls (of the last 10 to 20 s).
     /// Until 100 calls have been measured there is no second attempt.

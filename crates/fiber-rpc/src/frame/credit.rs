@@ -3,7 +3,7 @@
 /// Cost of a message besides its bytes.
 pub(crate) const MESSAGE_COST: u64 = 64;
 
-/// Returns the cost of a message of so many bytes.
+/// Returns the cost of a message of length `bytes`.
 pub(crate) const fn cost(bytes: usize) -> u64 {
     cost_of(bytes as u64)
 }

@@ -157,7 +157,7 @@ pub struct Header {
     /// On the first part of a message: bytes of all its parts.
     #[prost(uint64, tag = "15")]
     pub message_size: u64,
-    /// Of a [`Kind::Window`]: additional bytes that the receiver accepts.
+    /// In a [`Kind::Window`]: additional bytes that the receiver accepts.
     #[prost(uint64, tag = "16")]
     pub credit: u64,
     /// Names and values beside the payload.
@@ -218,7 +218,7 @@ pub struct HeaderRef<'a> {
     pub flags: u32,
     /// On the first part of a message: bytes of all its parts.
     pub message_size: u64,
-    /// Of a [`Kind::Window`]: additional bytes that the receiver accepts.
+    /// In a [`Kind::Window`]: additional bytes that the receiver accepts.
     pub credit: u64,
     /// Names and values beside the payload.
     pub metadata: &'a [MetadataEntry],

@@ -94,7 +94,7 @@ pub enum FrameError {
         /// [`FrameLimits::max_header`].
         limit: usize,
     },
-    /// A payload so much larger than allowed that skipping it would take too long.
+    /// A payload exceeds the limit by more than can be skipped in reasonable time.
     #[error("malformed frame: a payload of {size} bytes exceeds the limit of {limit}")]
     PayloadTooLarge {
         /// Announced bytes.

@@ -106,7 +106,7 @@ pub struct IncomingCall<'a> {
 }
 
 impl<'a> IncomingCall<'a> {
-    /// Its peer, deadline, metadata and trace context.
+    /// The call's peer, deadline, metadata and trace context.
     pub fn context(&self) -> &CallContext {
         self.context
     }

@@ -15,9 +15,9 @@ pub struct PoolConfig {
     /// Most connections to one peer, at least 1. Default 4: one reader and one writer fiber
     /// saturate no more than a worker each.
     pub max_connections_per_peer: usize,
-    /// A connection with so many calls is saturated. If all connections of a peer are, it gets
-    /// another one, up to the maximum. Default 256: by then a batch of frames fills every write,
-    /// and only more connections bring more throughput.
+    /// The number of calls at which a connection is saturated. If all connections of a peer are, it
+    /// gets another one, up to the maximum. Default 256: by then a batch of frames fills every
+    /// write, and only more connections bring more throughput.
     pub calls_per_connection: usize,
     /// Most leases of one connection, at least 1; further callers wait. Default 4,096, which is the
     /// default limit of a server ([`ServerLimits`](crate::ServerLimits)): calls that wait here
@@ -27,8 +27,8 @@ pub struct PoolConfig {
     /// as many as the peer's connections carry by default, so that a caller waits for about the
     /// length of one call.
     pub max_waiting_per_peer: usize,
-    /// A channel that was not requested or held for so long is closed, unless it belongs to the
-    /// minimum. Default 60 s.
+    /// How long a channel stays open while it is neither requested nor held, unless it belongs to
+    /// the minimum. Default 60 s.
     pub idle_timeout: Duration,
 }
 

@@ -67,7 +67,7 @@ impl CallOptions {
         }
     }
 
-    /// Sets a deadline so long after now; [`Duration::MAX`] means none.
+    /// Sets the deadline to `timeout` from now; [`Duration::MAX`] means none.
     pub fn within(timeout: Duration) -> CallOptions {
         CallOptions::new(time::now() + timeout.min(FOREVER))
     }

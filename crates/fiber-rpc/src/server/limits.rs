@@ -50,18 +50,18 @@ pub struct ServerLimits {
     pub reply_queue_frames: usize,
     /// Bytes of replies that wait to be sent, as above. Default 4 MiB.
     pub reply_queue_bytes: usize,
-    /// The greeting must be complete so long after the connection was accepted. Default 10 s.
+    /// The time from accepting a connection until its greeting must be complete. Default 10 s.
     pub handshake_timeout: Duration,
-    /// A connection on which nothing arrives and no call runs for so long is closed. Channels ping
-    /// more often. While calls run, TCP probes the peer's machine instead, and the connection ends
-    /// if that has vanished. Default 120 s.
+    /// How long a connection stays open while nothing arrives and no call runs. Channels ping more
+    /// often. While calls run, TCP probes the peer's machine instead, and the connection ends if
+    /// that has vanished. Default 120 s.
     pub idle_timeout: Duration,
-    /// A frame must be complete so long after its first byte, plus its size at
-    /// `min_bytes_per_second`. Otherwise the connection is closed. Default 30 s.
+    /// The time from the first byte of a frame to its last. The time for its size at
+    /// `min_bytes_per_second` is added. A slower frame closes the connection. Default 30 s.
     pub frame_timeout: Duration,
     /// See `frame_timeout`. Default 256 KiB/s.
     pub min_bytes_per_second: u64,
-    /// A peer that takes no byte of its replies for so long is disconnected. Default 30 s.
+    /// How long a peer may take no byte of its replies before it is disconnected. Default 30 s.
     pub write_timeout: Duration,
 }
 

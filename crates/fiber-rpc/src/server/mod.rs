@@ -340,7 +340,7 @@ impl Shared {
         service.max_message(method).map_or(most, |limit| limit.min(most))
     }
 
-    /// As above, for names that may not exist.
+    /// Returns the most bytes that a method accepts, by names that may not exist.
     fn limit_of(&self, service: &[u8], method: &[u8]) -> usize {
         match (self.services.get(service), std::str::from_utf8(method)) {
             (Some(service), Ok(method)) => self.limit_of_method(&**service, method),

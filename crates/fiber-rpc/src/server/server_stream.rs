@@ -66,7 +66,7 @@ impl OpenStream {
         })
     }
 
-    /// Whether this side takes a message of so many bytes.
+    /// Whether this side takes a message of `size` bytes.
     pub(super) fn check_size(&self, size: u64) -> Result<(), Status> {
         if size <= self.limit as u64 {
             return Ok(());

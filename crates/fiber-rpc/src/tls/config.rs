@@ -90,7 +90,7 @@ impl ClientTls {
         ClientTlsBuilder::default()
     }
 
-    /// Returns the same settings for a server of another name.
+    /// Returns a copy of these settings for a server of another name.
     ///
     /// # Errors
     /// [`TlsError::BadServerName`].

@@ -72,7 +72,7 @@ impl From<i64> for SpanValue {
 #[derive(Clone, Debug)]
 #[non_exhaustive]
 pub struct EndedSpan {
-    /// Its trace and its id.
+    /// The IDs of the span and of its trace.
     pub context: TraceContext,
     /// The id of the span above it. A span without one begins the trace.
     pub parent: Option<NonZeroU64>,
@@ -165,7 +165,7 @@ impl OpenSpan {
         self.0.span.as_mut().expect("it is there until the end")
     }
 
-    /// Its own context: that of the parent for what is done in it.
+    /// The span's context, which is the parent for what is done within the span.
     pub fn context(&self) -> &TraceContext {
         &self.span().context
     }

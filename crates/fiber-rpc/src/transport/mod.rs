@@ -76,7 +76,7 @@ impl Transport {
         self.tcp().set_read_deadline(deadline);
     }
 
-    /// A write that makes no progress for so long fails with [`io::ErrorKind::TimedOut`].
+    /// A write that makes no progress for `timeout` fails with [`io::ErrorKind::TimedOut`].
     pub(crate) fn set_write_timeout(&self, timeout: Option<Duration>) -> io::Result<()> {
         self.tcp().set_write_timeout(timeout)
     }

@@ -83,7 +83,7 @@ pub fn client_tls(authority: &Authority) -> ClientTls {
     ClientTls::builder().root_pem(&authority.root).server_name("db.test").build().unwrap()
 }
 
-/// As above, with a certificate.
+/// A client with the certificate of `identity`, which trusts `authority` and expects `db.test`.
 pub fn client_tls_as(authority: &Authority, identity: &Identity) -> ClientTls {
     ClientTls::builder()
         .root_pem(&authority.root)

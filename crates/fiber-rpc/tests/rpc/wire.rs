@@ -516,8 +516,7 @@ fn number_of_a_running_call_cannot_be_given_to_another() {
     });
 }
 
-/// As above: a stream without a number is in no table, so the end of the connection does not reach
-/// it.
+/// A stream without a number is in no table, so the end of the connection does not reach it.
 #[test]
 fn one_way_call_opens_no_stream() {
     run(2, || {

@@ -283,7 +283,7 @@ impl RawPeer {
         RawPeer::silent(socket.connect(address, Some(soon())).unwrap())
     }
 
-    /// As above, and has greeted the server.
+    /// A client at the loopback address `source`, which has greeted the server.
     pub fn connect_from(source: &str, address: SocketAddr) -> RawPeer {
         let mut peer = RawPeer::silent_from(source, address);
         peer.send(&hello());

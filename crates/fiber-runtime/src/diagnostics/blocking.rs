@@ -51,7 +51,7 @@ pub struct BlockingWait {
     pub worker: usize,
     /// The fiber's number.
     pub fiber: u64,
-    /// Its name.
+    /// The fiber's name.
     pub name: Option<String>,
     /// The stack of the wait.
     pub backtrace: Backtrace,

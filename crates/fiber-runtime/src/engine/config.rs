@@ -15,7 +15,7 @@ pub(crate) const MAX_WORKERS: usize = 1024;
 /// Threads of the blocking pool unless told otherwise. Calls may take seconds, and files must be
 /// read meanwhile.
 const DEFAULT_BLOCKING_THREADS: usize = 64;
-/// Of so many threads of the blocking pool, name lookups use one, unless told otherwise.
+/// By default, name lookups use one in `LOOKUP_SHARE` threads of the blocking pool.
 const LOOKUP_SHARE: usize = 2;
 /// Calls that may wait for a thread of the blocking pool; a caller beyond that waits for room.
 const DEFAULT_BLOCKING_QUEUE: usize = 1024;

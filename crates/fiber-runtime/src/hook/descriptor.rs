@@ -138,7 +138,7 @@ pub(crate) unsafe extern "C" fn fcntl(fd: c_int, command: c_int, argument: usize
     }
 }
 
-/// The same: files are 64 bits long on these machines in any case.
+/// An alias of `fcntl`: file offsets have 64 bits on these machines in any case.
 ///
 /// # Safety
 /// As for libc's `fcntl64`.

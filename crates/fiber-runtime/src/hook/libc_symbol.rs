@@ -15,7 +15,7 @@ pub(crate) struct LibcSymbol {
     name: &'static CStr,
     /// The version of glibc that has it, if there are several of this name.
     version: Option<&'static CStr>,
-    /// Its address, once it was looked up.
+    /// The symbol's address, once it was looked up.
     found: AtomicPtr<c_void>,
 }
 

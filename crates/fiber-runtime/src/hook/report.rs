@@ -44,7 +44,8 @@ fn show(by: By) {
     use crate::diagnostics::{BlockingKind, blocking};
     use crate::hook::outcome::Errno;
 
-    /// So many waits of each sort are shown, and later those whose number is a power of two.
+    /// The first `LOOKS` waits of each sort are shown, and later those whose number is a power of
+    /// two.
     const LOOKS: u32 = 64;
     static WAITS: [AtomicU32; 2] = [const { AtomicU32::new(0) }; 2];
 

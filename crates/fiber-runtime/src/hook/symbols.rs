@@ -9,7 +9,7 @@ use super::self_test::Probe;
 
 /// A symbol that is defined here.
 pub(super) struct Symbol {
-    /// Its name, by which the linker finds it.
+    /// The symbol's name, by which the linker finds it.
     pub(super) name: &'static str,
     /// The function's address. A reference to it takes the definition into the program.
     pub(super) address: *const (),

@@ -24,8 +24,8 @@ pub(crate) const MAX_BUFFERS: usize = 1024;
 #[derive(Debug)]
 pub(crate) struct Endpoint {
     socket: Backing,
-    /// Its receiving direction was shut down. The kernel's own answer for a Unix listener is "would
-    /// block".
+    /// The socket's receiving direction was shut down. The kernel's own answer for a Unix listener
+    /// is "would block".
     shut_down: AtomicBool,
     /// Calls fail where they would have to wait.
     never_waits: AtomicBool,

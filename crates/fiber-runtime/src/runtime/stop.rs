@@ -23,7 +23,8 @@ const GRACE: Duration = Duration::from_secs(1);
 /// How long the workers may take to end their threads if no fiber is left. After that, their ports
 /// and eventfds are never used again.
 const THREAD_GRACE: Duration = Duration::from_secs(5);
-/// The same if fibers are left. Their workers do not end, so the stop waits for all of this time.
+/// How long the workers may take to end their threads if fibers are left. Their workers do not end,
+/// so the stop waits for all of this time.
 const LEFTOVER_THREAD_GRACE: Duration = Duration::from_millis(200);
 /// The stopping thread is told of fibers' ends; it looks by itself as often as this.
 const LOOK: Duration = Duration::from_millis(5);

@@ -57,7 +57,7 @@ static HANDLERS: Spin<Handlers> =
 struct Before {
     /// The address of the handler, `SIG_DFL` or `SIG_IGN`.
     handler: AtomicUsize,
-    /// Its flags.
+    /// The handler's flags.
     flags: AtomicUsize,
     action: UnsafeCell<MaybeUninit<libc::sigaction>>,
 }
@@ -161,7 +161,7 @@ impl Post {
         self.eventfd.as_raw_fd()
     }
 
-    /// The same.
+    /// Borrows the eventfd that is readable when signals have come.
     pub(crate) fn as_fd(&self) -> BorrowedFd<'_> {
         self.eventfd.as_fd()
     }

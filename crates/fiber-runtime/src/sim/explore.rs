@@ -14,8 +14,8 @@ const PROGRESS: Duration = Duration::from_secs(10);
 /// everything that may happen in another order: which ready fiber runs, which of equal deadlines
 /// comes first, which of several waiters is woken first.
 ///
-/// The environment changes which seeds: `MOON_SEED=n` runs that one alone, `MOON_SEEDS=n` so many,
-/// `MOON_FIRST=n` begins there.
+/// The environment changes which seeds: `MOON_SEED=n` runs that one alone, `MOON_SEEDS=n` runs `n`
+/// seeds, `MOON_FIRST=n` begins there.
 ///
 /// ```
 /// use fiber_runtime::{sim, spawn, sync::Mutex};

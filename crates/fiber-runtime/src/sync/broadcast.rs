@@ -33,7 +33,7 @@ use super::wait::{Enter, WaitList, Waited, Wakes, wait};
 /// Why nothing was received.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum RecvError {
-    /// So many values were missed; the next call goes on with the oldest that is left.
+    /// This number of values were missed; the next call goes on with the oldest that is left.
     #[error("a receiver of a broadcast was too slow and missed {0} values")]
     Lagged(u64),
     /// All senders are gone, and everything they sent was received.

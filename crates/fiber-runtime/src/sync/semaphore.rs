@@ -53,7 +53,7 @@ impl State {
 }
 
 impl Semaphore {
-    /// A semaphore with so many permits free.
+    /// Returns a semaphore with `permits` free permits.
     pub const fn new(permits: usize) -> Self {
         Self { state: Spin::new(State { permits, waiters: WaitList::new() }) }
     }

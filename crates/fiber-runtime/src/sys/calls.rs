@@ -56,7 +56,7 @@ pub(crate) fn word_to_bytes(word: u64) -> [u8; 8] {
     word.to_ne_bytes()
 }
 
-/// The opposite of [`word_to_bytes`].
+/// Decodes a number that an eventfd returns, in this machine's byte order.
 #[expect(clippy::host_endian_bytes, reason = "the kernel on this machine is the other side")]
 pub(crate) fn word_from_bytes(bytes: [u8; 8]) -> u64 {
     u64::from_ne_bytes(bytes)

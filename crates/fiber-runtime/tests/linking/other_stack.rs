@@ -37,7 +37,7 @@ fn a_wait_for_a_lock_parks_in_a_program_with_rayon() {
 #[test]
 fn readers_of_stacks_pass_over_a_fiber_that_waits_there() {
     thread_local! {
-        /// Its initialisation searches the stacks of the neighbours.
+        /// A thread-local whose initialisation searches the stacks of the neighbours.
         static NEW: Cell<String> = Cell::new("new".to_owned());
     }
     on_fibers(1, || {

@@ -37,7 +37,7 @@ fn parked_and_ready_fibers_are_told_apart() {
     assert_eq!((now.alive, now.ready), (10, 0));
     runtime.block_on(|| {
         let handle = fiber_runtime::Handle::current();
-        // The worker publishes its gauges several times in so many turns of six fibers.
+        // The worker publishes its gauges several times in `TURNS` turns of six fibers.
         const TURNS: usize = 100;
         let fibers: Vec<_> = (0..5).map(|_| spawn_local(|| (0..TURNS).for_each(|_| yield_now()))).collect();
         let mut most = 0;
@@ -68,7 +68,7 @@ fn timers_are_armed_fire_and_are_cancelled() {
         }
         lost.fiber().unpark();
         lost.join().unwrap();
-        // The worker publishes the gauge of pending timers within so many turns.
+        // The worker publishes the gauge of pending timers within 200 turns.
         (0..200).for_each(|_| yield_now());
         fiber_runtime::Handle::current().metrics().workers[0]
     });

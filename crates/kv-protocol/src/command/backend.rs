@@ -184,7 +184,7 @@ pub struct NodeStatus {
 pub struct Activity {
     /// Requests of Redis clients.
     pub requests: u64,
-    /// Those of them whose time was measured.
+    /// Requests of Redis clients whose time was measured.
     pub timed_requests: u64,
     /// The time that these took together, in microseconds.
     pub request_us: u64,
@@ -224,7 +224,7 @@ pub struct BackupStatus {
     /// When the newest backup in its directory was written, in milliseconds since 1970; 0 without
     /// one.
     pub last_ms: u64,
-    /// Its name.
+    /// The file name of the newest backup.
     pub file: String,
     /// Why the last attempt of the node has failed; empty if it has not.
     pub problem: String,

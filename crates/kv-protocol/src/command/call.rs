@@ -45,8 +45,8 @@ impl Call {
     }
 }
 
-/// A [payload](is_payload) may be so many times as long as a command. With the default limit that
-/// is the longest reply of `DUMP`.
+/// A [payload](is_payload) may be `PAYLOAD_FACTOR` times as long as a command. With the default
+/// limit that is the longest reply of `DUMP`.
 const PAYLOAD_FACTOR: usize = 4;
 
 /// Whether the word at `index` of a command holds many elements. The limit on values does not apply

@@ -20,7 +20,7 @@ pub enum Event {
     Set {
         /// The key.
         key: Bytes,
-        /// Its value now.
+        /// The key's value now.
         value: Bytes,
         /// When it ends, in milliseconds since 1970; 0 if it does not end.
         deadline: u64,

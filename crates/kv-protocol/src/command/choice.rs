@@ -40,10 +40,10 @@ pub enum Test {
     Exists,
     /// It does not exist.
     Missing,
-    /// Its value compares like this, byte by byte. Never holds for a missing key.
+    /// The key's value compares like this, byte by byte. Never holds for a missing key.
     Value(Relation, Bytes),
-    /// Its value is an integer that compares like this. Never holds for a missing key or another
-    /// value.
+    /// The key's value is an integer that compares like this. Never holds for a missing key or
+    /// another value.
     Number(Relation, i64),
     /// The revision that has set it last compares like this. That of a missing key is 0.
     Revision(Relation, u64),

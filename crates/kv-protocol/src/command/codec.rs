@@ -228,7 +228,7 @@ impl Reader {
         Ok(self.bytes.get_u128())
     }
 
-    /// Takes a length of at most `limit` and so many bytes.
+    /// Takes a length of at most `limit`, and then the bytes that it announces.
     ///
     /// # Errors
     /// [`DecodeError::TooLarge`] or [`DecodeError::Truncated`].
@@ -255,7 +255,7 @@ impl Reader {
         String::from_utf8(bytes.to_vec()).map_err(|_| DecodeError::Text)
     }
 
-    /// Takes a count of at most `limit` and so many items.
+    /// Takes a count of at most `limit`, and then the items that it announces.
     ///
     /// # Errors
     /// The count's or the first bad item's.

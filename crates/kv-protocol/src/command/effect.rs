@@ -52,8 +52,8 @@ pub enum Effect<B = Bytes> {
     Message(Message),
     /// Gives a blocked client its encoded reply. An empty one has it ask again.
     Served { request_id: u64, reply: B },
-    /// The same for a reply that has taken something, since version 8. A
-    /// [reserved key](super::reserved::reply_key) holds it until the deadline.
+    /// Gives a blocked client a reply that has taken something, since version 8. A [reserved
+    /// key](super::reserved::reply_key) holds it until the deadline.
     Kept { request_id: u64, reply: B, deadline: u64 },
     /// Gives the node that has forwarded a batch the encoded answers since its last receipt.
     /// Only an author follows it.
@@ -84,7 +84,8 @@ pub fn read_entry(entry: &Bytes) -> Result<Option<(Option<u64>, EffectReader<'_>
     read_entry_in(entry, entry)
 }
 
-/// The same for an entry that is a part of `source`.
+/// Returns the time of `entry`, which is a part of `source`, and a reader of its effects. `None`
+/// for another kind of entry.
 #[inline(always)]
 pub fn read_entry_in<'a>(
     source: &'a Bytes,
@@ -111,7 +112,7 @@ impl<B: AsRef<[u8]>> Effect<B> {
         self.map(AsRef::as_ref)
     }
 
-    /// Returns the same effect with its bytes in another form.
+    /// Returns this effect with its bytes in another form.
     pub fn map<'a, C>(&'a self, to: impl Fn(&'a B) -> C) -> Effect<C> {
         match *self {
             Effect::Set { database, ref key, ref value, deadline } => {

@@ -1,10 +1,10 @@
 //! Patterns of `KEYS`, `SCAN MATCH` and `CONFIG GET`: `*`, `?`, `[a-c]`, `[^a]` and `\` as in
 //! Redis, over bytes.
 
-/// Other fibers of the worker get their turn after so many steps, which take about a millisecond.
+/// The steps of matching between two yields. They take about a millisecond.
 const TURN_STEPS: usize = 256 << 10;
 
-/// A match takes about so many steps beside those for its bytes.
+/// The fixed cost of a match in steps, beside the steps for its bytes.
 const CALL_STEPS: usize = 4;
 
 /// Matches many patterns or texts, and lets other fibers of the worker go on meanwhile.

@@ -29,7 +29,7 @@ pub struct MemberHealth {
     pub match_index: u64,
     /// Entries of the leader's log that it lacks.
     pub lag: u64,
-    /// Its round trip to the leader, in microseconds; 0 if that is not known.
+    /// The member's round trip to the leader, in microseconds; 0 if that is not known.
     pub round_trip_us: u64,
 }
 

@@ -15,7 +15,7 @@ use super::codec::{DecodeError, put_bytes, put_varint, take_byte, take_bytes, ta
 use super::edit::Kind;
 use super::limits::{MAX_KEY_BYTES, MAX_VALUE_BYTES};
 
-/// A staged collection expires so long after its last part, in milliseconds.
+/// The TTL of a staged collection after its last part, in milliseconds.
 pub const STAGE_TTL_MS: u64 = 60_000;
 
 /// A bit of `mode`: keys that exist are replaced.
@@ -42,7 +42,7 @@ pub enum Expiry {
     Never,
     /// At this time, in milliseconds since 1970.
     At(u64),
-    /// So many milliseconds after it is written.
+    /// After this TTL in milliseconds, counted from the write.
     After(u64),
 }
 

@@ -56,7 +56,7 @@ const LIMITED: u8 = 4;
 /// A key that must not have changed.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Watched {
-    /// Its database.
+    /// The key's database.
     pub database: u8,
     /// The key.
     pub key: Bytes,
@@ -342,7 +342,8 @@ pub enum Rules {
     /// A transaction that reaches a limit keeps its changes so far. `SCAN` and `RANDOMKEY` miss the
     /// keys that the entry has added.
     Original,
-    /// Such a transaction changes nothing, and these keys are found.
+    /// A transaction that reaches a limit changes nothing. `SCAN` and `RANDOMKEY` find the keys
+    /// that the entry has added.
     Corrected,
 }
 
@@ -360,7 +361,7 @@ pub struct Batch {
     pub rules: Rules,
     /// No value becomes longer than this.
     pub value_bytes: usize,
-    /// The programs behind those whose replies have taken so many bytes are not started.
+    /// The total size of replies after which no further program is started.
     pub reply_bytes: usize,
     /// The programs, in order.
     pub programs: Vec<Program>,

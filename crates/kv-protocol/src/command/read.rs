@@ -7,7 +7,7 @@ use super::limits::{CommandError, Limits};
 /// Most keys on one page of a scan; a larger limit is cut to it.
 pub const MAX_SCAN_KEYS: u32 = 10_000;
 
-/// A page of a scan ends after about so many bytes of keys and values.
+/// The approximate bytes of keys and values after which a page of a scan ends.
 pub const MAX_SCAN_BYTES: usize = 4 << 20;
 
 /// A question about the current state.

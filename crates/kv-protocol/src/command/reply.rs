@@ -70,7 +70,7 @@ pub enum Reply {
 /// Which types a reader of the binary form knows.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Types {
-    /// Those of RESP2.
+    /// Only the types of RESP2.
     Flat,
     All,
 }

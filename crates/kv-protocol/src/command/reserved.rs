@@ -23,7 +23,7 @@ use super::call::DATABASES;
 /// All such keys begin with this.
 pub const RESERVED: &[u8] = b"\xffmoon\xff";
 
-/// Their database.
+/// The database of the reserved keys.
 pub const RESERVED_DATABASE: u8 = DATABASES - 1;
 
 /// The key that holds the users.

@@ -26,9 +26,9 @@ pub enum Stop {
     Work,
     /// A write holds the executor for too long.
     Time,
-    /// Its effects are too large for one entry of the log.
+    /// The request's effects are too large for one entry of the log.
     Effects,
-    /// Its replies are too large together.
+    /// The request's replies are too large together.
     Replies,
     /// It holds the most memory, and the node's budget is used up.
     Budget,

@@ -14,7 +14,7 @@ pub enum Write {
     Put {
         /// The key.
         key: Bytes,
-        /// Its new value.
+        /// The key's new value.
         value: Bytes,
     },
     /// Adds to the end of a key's value; a missing key counts as empty. Gives [`Outcome::Length`].
@@ -35,7 +35,7 @@ pub enum Write {
         key: Bytes,
         /// The value it must have; `None` means that it must not exist.
         expected: Option<Bytes>,
-        /// Its new value.
+        /// The key's new value.
         value: Bytes,
     },
     /// Sets a key under a condition, and optionally returns the previous value. Gives
@@ -43,7 +43,7 @@ pub enum Write {
     PutIf {
         /// The key.
         key: Bytes,
-        /// Its new value.
+        /// The key's new value.
         value: Bytes,
         /// When to set it.
         condition: Condition,

@@ -16,14 +16,14 @@ use std::collections::{BTreeMap, BTreeSet};
 use super::BreachKind::{self, Differs, Empty, Fenced, Outdated, Recovered, Silent, Twins};
 use super::{Breach, Decision, FIRST_SHARD, Map, Move, Ownership, Phase, Rank, ShardId, Slots, Standing};
 
-/// A repair skips so many numbers. Lost logs may have used some, and may come back.
+/// How many move numbers a repair skips. Lost logs may have used some, and may come back.
 const NUMBER_GAP: u64 = 1000;
 
 /// What the leader of a shard has answered.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Witness {
     pub own: Ownership,
-    /// That of its copy of the map.
+    /// The rank of the shard's copy of the slot map.
     pub rank: Rank,
     /// Whether all its members understand corrections.
     pub is_upgraded: bool,

@@ -35,7 +35,8 @@ impl SlotEpoch {
 }
 
 impl Slots {
-    /// Those that the keys of a watch can have: one for a key, and for a prefix with a hash tag.
+    /// Returns the slots that the keys of a watch can have: one for a key, and for a prefix with a
+    /// hash tag.
     pub fn of_scope(Scope { key, is_prefix }: &Scope) -> Slots {
         let tag = key.iter().skip_while(|byte| **byte != b'{').position(|byte| *byte == b'}');
         if *is_prefix && tag.is_none_or(|end| end == 1) {

@@ -7,14 +7,14 @@ use serde::{Deserialize, Serialize};
 
 use super::{ShardId, Slots};
 
-/// The clocks of a source and its target may differ by so much. A key expires at most so much
-/// earlier because of a move.
+/// The most by which the clocks of a source and its target may differ. A key expires at most
+/// `MAX_SKEW_MS` earlier because of a move.
 pub const MAX_SKEW_MS: u64 = 2000;
 
 /// Most slots of one move.
 const MOVE_SLOTS: usize = 2048;
 
-/// An aborted move is lost work, so a move has at most so many bytes. But each one passes over all
+/// An aborted move is lost work, so a move has at most `MOVE_BYTES`. But each one passes over all
 /// keys of its source, so it may always have a sixteenth of their bytes.
 const MOVE_BYTES: u64 = 256 << 20;
 
@@ -41,7 +41,7 @@ pub struct Vitals {
 }
 
 impl Memory {
-    /// What it will be when keys with so many bytes have left.
+    /// Returns the memory after keys of size `bytes` have left.
     pub fn without(self, bytes: u64) -> Memory {
         Memory { used: self.used.saturating_sub(bytes), ..self }
     }

@@ -19,7 +19,7 @@ pub struct Lineup {
 }
 
 impl Lineup {
-    /// The same members, when none of them answers.
+    /// Returns this shard's members without a leader, and with all of them down.
     pub fn silent(self) -> Lineup {
         Lineup { leader: None, down: self.members.iter().map(|member| member.id).collect(), ..self }
     }

@@ -58,7 +58,7 @@ pub struct Shard {
     pub incarnation: u64,
     #[serde(default, skip_serializing_if = "is_default")]
     pub repair: Option<Repair>,
-    /// Those of its slots whose keys it has lost. No shard serves them.
+    /// The slots whose keys the shard has lost. No shard serves them.
     #[serde(default, skip_serializing_if = "is_default")]
     pub lost: Slots,
     /// A move to it that has ended while it did not answer.
@@ -169,7 +169,7 @@ impl Map {
         self.task_after(0)
     }
 
-    /// The next task after so many have failed without using the number of a move.
+    /// The next task after `failures` tasks have failed without using the number of a move.
     pub fn task_after(&self, failures: usize) -> Option<Task> {
         if let Some(moving) = &self.moving {
             return Some(Task::Settle(moving.clone()));
@@ -227,7 +227,7 @@ impl Map {
 /// The [`Ownership`](super::Ownership) of a shard is to be aligned with the map.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Repair {
-    /// Its place among the moves; 0 until the audit has given it one.
+    /// The repair's place among the moves; 0 until the audit has given it one.
     pub number: u64,
     /// The slots that the shard gets without their keys. Only an operator decides that.
     pub empty: Slots,

@@ -49,7 +49,7 @@ pub enum Phase {
 /// What the log of a target says about a move, for ever.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum Decision {
-    /// It serves the slots, and has got so many keys.
+    /// The target serves the slots. The field counts the keys that it has received.
     Owned(Keys),
     Aborted,
 }
@@ -145,7 +145,7 @@ impl Ownership {
         self.foreign.is_some() || self.moving(Phase::Frozen).is_some() || !self.is_active()
     }
 
-    /// Its last move, if that is in a phase.
+    /// The shard's last move, if that is in `phase`.
     pub fn moving(&self, phase: Phase) -> Option<&Move> {
         self.last.as_ref().filter(|(_, own)| *own == phase).map(|(last, _)| last)
     }
@@ -263,7 +263,7 @@ impl Ownership {
 }
 
 impl Step {
-    /// That of its move.
+    /// The number of the move to which the step belongs.
     pub(crate) fn number(&self) -> u64 {
         match self {
             Step::Offer(it) | Step::Begin(it) | Step::Abort(it) | Step::End(it, _) | Step::Withdraw(it) => {
@@ -283,10 +283,10 @@ impl Step {
 pub enum Standing {
     #[default]
     Active,
-    /// Its log may have lost moves.
+    /// The shard's log may have lost moves.
     Recovered,
     /// It is empty, and is to take the slots of a lost shard with its id.
     Replacement,
-    /// Its slots belong to others. It keeps its keys for `kvserver backup`.
+    /// The shard's slots belong to others. It keeps its keys for `kvserver backup`.
     Fenced,
 }

@@ -14,7 +14,7 @@ pub const PERMIT_TIME: Duration = Duration::from_secs(4);
 
 #[derive(Debug)]
 pub struct Permit {
-    /// That of the map.
+    /// The rank of the slot map from which this permit was made.
     pub rank: Rank,
     /// The map says nothing about a shard that has gained slots after this move.
     finished: u64,

@@ -22,7 +22,7 @@ flags! {
     PUBSUB "pubsub",
     /// Scripts cannot call it.
     NOSCRIPT "noscript",
-    /// Its client may wait.
+    /// The command's client may wait.
     BLOCKING "blocking",
     LOADING "loading",
     STALE "stale",
@@ -42,7 +42,7 @@ flags! {
     NOT_QUEUED,
     /// Set by `lua` of the row.
     LUA,
-    /// Its values count as hits and misses in `INFO`.
+    /// The command's values count as hits and misses in `INFO`.
     LOOKUP,
     /// It does not count as a use of its keys, for eviction.
     NO_TOUCH,

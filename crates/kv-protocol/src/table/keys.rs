@@ -48,7 +48,7 @@ pub enum KeySearch {
     /// None: only `COMMAND INFO` shows such an entry.
     Nothing,
     SortDestination,
-    /// Its options begin at this index.
+    /// The destination of `GEORADIUS` or `GEORADIUSBYMEMBER`, whose options begin at this index.
     GeoDestination(usize),
     Streams,
 }

@@ -11,9 +11,9 @@ use crate::command::since::{
 /// What commands need, whatever the state.
 #[derive(Clone, Copy, Debug, Default)]
 pub struct Needs {
-    /// One of them may change something.
+    /// At least one command may change something.
     pub writes: bool,
-    /// One of them runs scripts or manages them.
+    /// At least one command runs scripts or manages them.
     pub lua: bool,
 }
 

@@ -99,7 +99,7 @@ impl Route {
         if is_hidden(database, key) { Route::Shared } else { Route::Slot(slot(key)) }
     }
 
-    /// That of two things which are executed as one.
+    /// Returns the route of two requests that are executed as one.
     #[inline]
     pub fn with(self, other: Route) -> Route {
         match (self, other) {

@@ -14,7 +14,7 @@ use crate::command::reserved::{RESERVED, RESERVED_DATABASE};
 pub struct Signature {
     /// In lower case: `get` or `config|get`.
     pub name: &'static str,
-    /// Words of a request, the name included; negative for at least so many.
+    /// The number of words in a request, the name included; `-n` means at least `n`.
     pub arity: i32,
     pub flags: u32,
     /// Whether its function gets a write batch that it can change.
@@ -28,9 +28,9 @@ pub struct Signature {
     pub channels: Option<(usize, Topic)>,
     /// Where a command begins that this one executes.
     pub inner: Option<usize>,
-    /// Its index in the table.
+    /// The command's index in the table.
     pub id: usize,
-    /// That of its command: its own, unless it is a subcommand.
+    /// The `id` of the parent command for a subcommand; otherwise the command's own `id`.
     pub command_id: usize,
     pub subcommands: Range<usize>,
 }
@@ -104,7 +104,8 @@ impl Signature {
         })
     }
 
-    /// The same with the keys of the command that it executes.
+    /// Returns the index and the uses of each key of a request, including the keys of a command
+    /// that it executes.
     pub fn all_keys_of(&self, words: &impl AsWords) -> impl Iterator<Item = (usize, u8)> {
         let inner = self.inner(words).and_then(|inner| {
             let keys = find(&inner)?.keys_of(&inner).map(|(index, uses)| (inner.1 + index, uses));

@@ -42,15 +42,15 @@ pub enum Credentials {
     Secret(ClusterSecret),
     /// A user of `ACL SETUSER`, with its rights.
     User {
-        /// Its name.
+        /// The user's name.
         name: String,
-        /// Its password. Without TLS it is sent in plain text.
+        /// The user's password. Without TLS it is sent in plain text.
         password: Password,
     },
 }
 
 impl Credentials {
-    /// Those of a user.
+    /// Returns the credentials of an ACL user.
     pub fn user(name: &str, password: &str) -> Credentials {
         Credentials::User { name: name.to_owned(), password: Password::new(password) }
     }

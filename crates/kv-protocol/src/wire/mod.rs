@@ -23,7 +23,7 @@ pub mod proto {
     include!("generated/moon.kv.rs");
 }
 
-/// After so long a watch gets a part even if nothing has changed.
+/// The interval at which a watch gets a part even if nothing has changed.
 pub const SIGN_OF_LIFE: Duration = Duration::from_secs(1);
 
 /// How much longer a stream may take than the execution of its batch: time for the answers to
@@ -37,7 +37,7 @@ pub const DUMP_TIME: Duration = Duration::from_secs(24 * 60 * 60);
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Extent {
     Whole,
-    /// Those that are served.
+    /// Only the slots that are served.
     Partial,
 }
 

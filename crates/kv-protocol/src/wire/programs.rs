@@ -35,13 +35,13 @@ pub enum RunError {
     /// Nothing was executed, and nothing will be.
     #[error("{0}")]
     NotStarted(Refusal),
-    /// The same: there is no connection, for this reason.
+    /// Not executed: there is no connection, for this reason.
     #[error("{0}")]
     Unreachable(String),
-    /// The same: the caller has not logged in, or lacks a right.
+    /// Not executed: the caller has not logged in, or lacks a right.
     #[error("{0}")]
     Refused(String),
-    /// The same: the node runs an older release, which does not know the request.
+    /// Not executed: the node runs an older release, which does not know the request.
     #[error("{0}")]
     Unsupported(String),
     /// The programs may have been executed.

@@ -43,9 +43,9 @@ pub struct Description {
     pub down: Vec<u64>,
     /// The index that the log of each member has reached.
     pub offsets: Vec<(u64, u64)>,
-    /// Its setting `cluster_port_offset`.
+    /// The shard's setting `cluster_port_offset`.
     pub port_offset: u16,
-    /// Its conf file has a password.
+    /// The shard's conf file has a password.
     pub has_password: bool,
     /// Without foreign ones.
     pub keys: u64,
@@ -96,7 +96,7 @@ impl Description {
 pub struct Report {
     /// If not, the cluster is listed as shard 0.
     pub enabled: bool,
-    /// That of the map.
+    /// The version of the slot map.
     pub version: u64,
     pub slots_to_move: usize,
     /// Whether the goal is reached: no slot moves, no shard leaves, no foreign key is left, and no

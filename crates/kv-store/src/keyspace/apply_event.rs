@@ -26,7 +26,7 @@ pub enum ApplyEvent {
         /// that no connection has.
         author: u64,
     },
-    /// A database was emptied. The same.
+    /// A database was emptied. Only while a client caches keys.
     Flushed,
     /// Events are missing, because a snapshot has replaced their entries or they were too many.
     Gap,

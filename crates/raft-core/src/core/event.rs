@@ -125,7 +125,7 @@ pub enum TransferRefused {
         /// The node that should lead.
         to: NodeId,
     },
-    /// The node lacks so much of the log that it needs a snapshot first.
+    /// The node is too far behind for the log, and needs a snapshot first.
     #[error("node {to} is too far behind")]
     Behind {
         /// The node that should lead.

@@ -189,7 +189,8 @@ impl Log {
         Log::last_between(self.base().index, self.last().index, predicate)
     }
 
-    /// The same for the entries after `low` up to `high`, or `low`.
+    /// The last entry after `low` and up to `high` that fulfils `predicate`, or `low`. The entries
+    /// that fulfil it come before the others.
     fn last_between(mut low: Index, mut high: Index, predicate: impl Fn(Index) -> bool) -> Index {
         while low < high {
             let middle = high - (high - low) / 2;

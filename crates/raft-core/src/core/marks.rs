@@ -4,7 +4,7 @@ use std::collections::VecDeque;
 
 use super::types::{EntryId, Index, Term};
 
-/// A mark stands for about so many bytes of entries, unless their term ends before.
+/// The approximate bytes of entries that one mark covers, unless their term ends before.
 pub(super) const MARK_BYTES: u64 = 1 << 20;
 
 /// The last of some entries of one term, with the bytes of the log up to its end.

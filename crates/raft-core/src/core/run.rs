@@ -69,8 +69,8 @@ impl From<Entry> for Run {
 
 #[expect(clippy::len_without_is_empty, reason = "no run is empty")]
 impl Run {
-    /// Returns the same entries as runs. Their payloads may be parts of one frame, which a single
-    /// one would keep in memory. So only those are shared that are much longer than all short ones.
+    /// Packs entries into runs. Their payloads may be parts of one frame, which a single one would
+    /// keep in memory. So only those are shared that are much longer than all short ones.
     pub(crate) fn pack(entries: &[Entry]) -> Vec<Run> {
         let joins = |one: &Entry, next: &Entry| {
             (one.id.term, one.id.index.wrapping_add(1), one.kind) == (next.id.term, next.id.index, next.kind)
@@ -102,13 +102,13 @@ impl Run {
         entries
     }
 
-    /// Its first entry.
+    /// The run's first entry.
     #[inline]
     pub fn first(&self) -> EntryId {
         self.first
     }
 
-    /// Its last entry.
+    /// The run's last entry.
     #[inline]
     pub fn last(&self) -> EntryId {
         EntryId { index: self.first.index + self.len() as Index - 1, ..self.first }
@@ -137,7 +137,7 @@ impl Run {
         self.payloads_at(0..self.len())
     }
 
-    /// The same for the entries at some positions, from 0.
+    /// Returns the payloads of the entries at `positions`, which count from 0.
     ///
     /// # Panics
     /// If it has no such entries.
@@ -176,7 +176,7 @@ impl Run {
         self.size_from(0)
     }
 
-    /// The same for the entries from a position on.
+    /// The sum of [`Entry::size`] for the entries from `position` on.
     pub(super) fn size_from(&self, position: usize) -> u64 {
         let positions = position..self.len();
         (positions.len() * Entry::OVERHEAD + self.span(positions).len()) as u64

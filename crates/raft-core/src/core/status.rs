@@ -8,7 +8,7 @@ use super::types::{ConfState, EntryId, Index, NodeId, Role, Term};
 pub struct Status {
     /// This node.
     pub id: NodeId,
-    /// Its role.
+    /// The node's role.
     pub role: Role,
     /// The current term.
     pub term: Term,

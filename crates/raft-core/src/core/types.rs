@@ -66,7 +66,7 @@ pub enum EntryKind {
 /// One entry of the log.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Entry {
-    /// Its index, and the term in which a leader made it.
+    /// The entry's index, and the term in which a leader made it.
     pub id: EntryId,
     /// The kind of its content.
     pub kind: EntryKind,

@@ -73,7 +73,7 @@ impl<S: StateMachine> Appender<S> {
         self.broken.is_set()
     }
 
-    /// Whether the limits on pending commands have room for so many more.
+    /// Whether the limits on pending commands have room for `commands` more, of size `bytes`.
     pub fn has_room(&self, commands: usize, bytes: usize) -> bool {
         self.replica.shared.gauge.has_room(commands, bytes)
     }

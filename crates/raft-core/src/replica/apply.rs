@@ -60,7 +60,7 @@ impl<O> ApplyJob<O> {
 /// Entries applied before other fibers of the worker may run.
 const ENTRIES_PER_SLICE: usize = 32;
 
-/// A slice also ends with the run that takes it beyond so many bytes.
+/// The bytes of entries in a slice. It ends with the run that exceeds them.
 const BYTES_PER_SLICE: u64 = 32 << 10;
 
 /// Bytes of entries that are applied before readers see them, rounded up to whole slices. Until

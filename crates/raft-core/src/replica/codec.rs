@@ -87,7 +87,7 @@ pub enum CodecError {
     Impossible {
         /// The name of the field.
         field: &'static str,
-        /// Its value.
+        /// The field's value.
         value: u64,
     },
     /// It comes from another cluster.

@@ -62,8 +62,8 @@ pub enum DiskPressure {
 pub enum Release {
     /// Old snapshots that are kept for interrupted transfers. These transfers start over.
     Unused,
-    /// Also old snapshots that are being sent, and the entries before the newest snapshot. A
-    /// follower that lags then needs the newest snapshot.
+    /// All old snapshots, even those that are being sent, and the entries before the newest
+    /// snapshot. A follower that lags then needs the newest snapshot.
     All,
 }
 

@@ -87,7 +87,7 @@ pub enum ProposeError {
     /// Not appended: a command is too large.
     #[error("a command of {bytes} bytes is larger than the limit of {limit}")]
     TooLarge {
-        /// Its size.
+        /// The command's size.
         bytes: usize,
         /// The limit.
         limit: usize,

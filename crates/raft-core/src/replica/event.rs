@@ -54,7 +54,7 @@ pub(super) enum ReplicaEvent<O> {
     ReleaseFiles(Release),
     /// Transfer the leadership.
     Transfer(NodeId),
-    /// The same, for a client that waits for the result.
+    /// Transfer the leadership, for a client that waits for the result.
     TransferTo(TransferRequest),
     /// A client requests a change of the members.
     ChangeMembers(ChangeRequest),
@@ -66,7 +66,7 @@ pub(super) enum ReplicaEvent<O> {
 pub(super) struct Delivery {
     pub(super) messages: Vec<Message>,
     pub(super) bytes: usize,
-    /// Of entries that are traced, by index.
+    /// The spans of entries that are traced, by index.
     pub(super) spans: Vec<(Index, OpenSpan)>,
 }
 
@@ -82,7 +82,7 @@ pub(super) struct Proposal<O> {
 
 pub(super) enum Commands {
     Anywhere(Vec<Bytes>),
-    /// They are appended with their own IDs, or not at all.
+    /// Commands that are appended with their own IDs, or not at all.
     Numbered {
         runs: Vec<Run>,
         broken: Broken,

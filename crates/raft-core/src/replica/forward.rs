@@ -30,7 +30,7 @@ use super::results::Claim;
 use super::state_machine::StateMachine;
 use super::transport::Forwarded;
 
-/// A read that gets no answer for so many election timeouts and round trips goes to the next
+/// The number of election timeouts and round trips after which an unanswered read goes to the next
 /// leader.
 const READ_PATIENCE: u32 = 4;
 

@@ -189,7 +189,8 @@ impl<S: StateMachine> Replica<S> {
         )
     }
 
-    /// The same for `count` commands with these lengths, whose sum is `bytes`.
+    /// Checks `count` commands against the limits, and counts them as pending. `bytes` is the sum
+    /// of their `lengths`.
     pub(super) fn admit_lengths(
         &self,
         count: usize,
@@ -406,7 +407,7 @@ impl<S: StateMachine> Replica<S> {
         self.config.core.id
     }
 
-    /// Its settings.
+    /// The replica's settings.
     pub fn config(&self) -> &ReplicaConfig {
         &self.config
     }

@@ -61,7 +61,7 @@ pub enum ForwardError {
     /// The request does not fit into a frame, or exceeds a limit of the node.
     #[error("a request of {bytes} bytes is larger than the limit of {limit}")]
     TooLarge {
-        /// Its size.
+        /// The command's size.
         bytes: usize,
         /// The limit.
         limit: usize,

@@ -137,7 +137,7 @@ pub(super) struct Reported<'a, R> {
     next_report: u64,
 }
 
-/// A restore is reported in so many steps.
+/// The number of steps in which a restore reports its progress.
 const REPORTS: u64 = 10_000;
 
 impl<'a, R> Reported<'a, R> {

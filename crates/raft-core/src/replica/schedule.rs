@@ -16,14 +16,14 @@
 
 use super::config::ReplicaConfig;
 
-/// A small state is saved when the commands take so many times as much, even before the limits of
-/// the configuration: it costs little, and a start is quicker.
+/// A small state is saved when the commands take this multiple of its size, even before the limits
+/// of the configuration: it costs little, and a start is quicker.
 const LOG_TO_SMALL_SNAPSHOT: u64 = 8;
 
-/// No snapshot is due before the commands have so many bytes, unless the configuration says so.
+/// The bytes of commands below which no snapshot is due, unless the configuration says so.
 const MIN_LOG_BYTES: u64 = 8 << 20;
 
-/// A snapshot is due when a replay would allocate so many times its size, and at least
+/// A snapshot is due when a replay would allocate this multiple of its size, and at least
 /// [`MIN_REPLAY_BYTES`], which take some seconds.
 const REPLAY_TO_SNAPSHOT: u64 = 16;
 const MIN_REPLAY_BYTES: u64 = 1 << 30;

@@ -34,7 +34,7 @@ pub struct SnapshotFailures {
 /// How much of the file [`Replica::check_snapshot`] reads.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum SnapshotCheck {
-    /// Its header and its trailer. That finds a file that is removed or cut short.
+    /// The snapshot's header and its trailer. That finds a file that is removed or cut short.
     Ends,
     /// All of it, for its checksum.
     Whole,

@@ -26,7 +26,7 @@ use super::state_machine::{FrozenState, StateMachine};
 /// ahead on a busy machine, and the log would grow long meanwhile.
 const SAVING_NICENESS: i32 = 5;
 
-/// The thread that saves a snapshot pauses when it has worked for so long.
+/// How long the thread that saves a snapshot works between two pauses.
 const WORK: Duration = Duration::from_micros(100);
 
 /// It pauses as long as it has worked, but not longer than this: the log grows meanwhile.

@@ -9,7 +9,7 @@ use crate::wal::WalStats;
 pub struct ReplicaStatus {
     /// This node.
     pub id: NodeId,
-    /// Its role.
+    /// The node's role.
     pub role: Role,
     /// The current term.
     pub term: Term,

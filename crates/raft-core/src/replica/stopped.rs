@@ -23,7 +23,7 @@ pub struct Stopped<D: Disk = ReadOnly> {
     pub node: NodeId,
     /// The random number of the directory.
     pub incarnation: u64,
-    /// Its cluster. `None` in a log of format version 1.
+    /// The directory's cluster. `None` in a log of format version 1.
     pub identity: Option<Identity>,
     /// Term, vote, snapshot mark and entries, without a torn batch at the end.
     pub log: Recovered,

@@ -34,7 +34,7 @@ const MAX_TRACED: usize = 1024;
 pub struct EntryTrace {
     /// The span that they are replicated in.
     pub context: TraceContext,
-    /// Their last entry.
+    /// The last entry of the traced commands.
     pub index: Index,
 }
 
@@ -74,7 +74,7 @@ pub(super) fn decode(bytes: &[u8]) -> Vec<EntryTrace> {
 
 /// Commands that are on their way through the log of this node.
 struct Traced {
-    /// Their last entry.
+    /// The last entry of the traced commands.
     index: Index,
     /// Ends when the entry is durable here.
     sync: Option<OpenSpan>,

@@ -119,7 +119,7 @@ pub trait Transport: Send + Sync + 'static {
 pub struct Forwarded {
     /// The node whose client waits.
     pub from: NodeId,
-    /// Its leader.
+    /// The leader of the node `from`.
     pub to: NodeId,
     /// The commands to propose; the answer is the index of the first. Without commands, the answer
     /// is a read index.

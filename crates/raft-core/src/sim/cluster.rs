@@ -85,7 +85,7 @@ struct Life<M: SimMachine> {
 /// operation can end.
 #[derive(Clone)]
 pub struct Member<M: SimMachine> {
-    /// Its replica. Every node accepts requests of a handle [`Replica::with_forwarding`].
+    /// The node's replica. Every node accepts requests of a handle [`Replica::with_forwarding`].
     pub replica: Replica<Watched<M>>,
     applied: Arc<AtomicU64>,
 }

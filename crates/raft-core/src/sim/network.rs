@@ -169,7 +169,7 @@ impl SimNetwork {
         change(&mut self.state().links)
     }
 
-    /// Makes everything from `from` to `to` take so much longer.
+    /// Delays everything from `from` to `to` by `distance`.
     pub fn set_distance(&self, from: NodeId, to: NodeId, distance: Duration) {
         self.state().distances.insert((from, to), distance);
     }

@@ -3,7 +3,7 @@
 use std::ops::Range;
 use std::panic::{AssertUnwindSafe, catch_unwind, resume_unwind};
 
-/// `MOON_LONG=1` runs so many times the usual number of seeds.
+/// The factor by which `MOON_LONG=1` multiplies the number of seeds.
 const LONG: u64 = 10;
 
 /// Runs `run` for the seeds `0..count` and returns how many there were.

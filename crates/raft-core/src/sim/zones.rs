@@ -48,7 +48,7 @@ pub struct Layout {
 }
 
 impl Layout {
-    /// Makes a layout with so many nodes in each zone.
+    /// Makes a layout. `zones` has the number of nodes in each zone.
     pub fn new(zones: &[usize], round_trip: Duration) -> Layout {
         Layout { zones: zones.to_vec(), round_trip, reads_early: false }
     }

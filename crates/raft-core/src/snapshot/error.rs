@@ -34,7 +34,7 @@ pub enum SnapshotError {
     Version {
         /// The file.
         path: PathBuf,
-        /// Its version.
+        /// The file's version.
         found: u32,
         /// The version of this program.
         supported: u32,
@@ -42,7 +42,7 @@ pub enum SnapshotError {
     /// It is larger than allowed.
     #[error("a snapshot of {bytes} bytes is larger than the limit of {limit}")]
     TooLarge {
-        /// Its size, as far as it is known.
+        /// The snapshot's size, as far as it is known.
         bytes: u64,
         /// The limit.
         limit: u64,
@@ -50,7 +50,7 @@ pub enum SnapshotError {
     /// The log names a snapshot that is not there.
     #[error("the snapshot of entry {} (term {}) is missing in {}", id.index, id.term, dir.display())]
     Missing {
-        /// Its last entry.
+        /// The snapshot's last entry.
         id: EntryId,
         /// The directory of the snapshots.
         dir: PathBuf,

@@ -45,7 +45,7 @@ pub(super) const MAX_HEADER_BYTES: usize = header_bytes(MAX_VOTERS) + 8 + MAX_ME
 pub(super) struct Header {
     pub(super) meta: SnapshotMeta,
     pub(super) members: Membership,
-    /// Its size.
+    /// The header's size.
     pub(super) bytes: usize,
 }
 

@@ -15,7 +15,7 @@ use super::format;
 /// Bytes that are buffered before a write, and that are read at once when a file is verified.
 const BUFFER_BYTES: usize = 256 << 10;
 
-/// A snapshot is synced each time so many bytes were written. If all were synced at the end, the
+/// The bytes of a snapshot that are written between two fsyncs. If all were synced at the end, the
 /// log would wait meanwhile, because file systems write out one file before they record changes of
 /// another. The last chunk of a transfer would wait, too.
 pub(super) const SYNC_BYTES: u64 = 256 << 10;

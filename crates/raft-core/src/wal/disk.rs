@@ -15,7 +15,7 @@ use rustix::io::Errno;
 
 use super::removal;
 
-/// A file is kept for reuse only while its disk has room for so many more of its size.
+/// A file is kept for reuse only while its disk has room for `ROOM_FOR_REUSE` more of its size.
 const ROOM_FOR_REUSE: u64 = 16;
 
 /// A file system.
@@ -79,7 +79,7 @@ pub trait Disk: Send + Sync + 'static {
 
 /// An open file.
 pub trait DiskFile: Send + Sync + 'static {
-    /// Its length in bytes.
+    /// The file's length in bytes.
     ///
     /// # Errors
     /// Errors of the file system.

@@ -70,7 +70,7 @@ pub enum WalError {
     Version {
         /// The file.
         path: PathBuf,
-        /// Its version.
+        /// The file's version.
         found: u32,
         /// The version of this program.
         supported: u32,

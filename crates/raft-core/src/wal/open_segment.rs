@@ -14,7 +14,7 @@ use super::segment::{self, BatchPlace, SegmentHeader};
 use super::spares::{Spare, Spares};
 use super::stats::WalStats;
 
-/// When room is made for a large batch, there is room for so many more of them.
+/// The number of further batches for which room is made together with a large batch.
 const BATCHES_AHEAD: u64 = 3;
 
 /// The segment that is being written.

@@ -107,7 +107,8 @@ impl<D: Disk> LogReader<D> {
         self.catalog.kept_after.store(index, Ordering::Relaxed);
     }
 
-    /// The same for a second reader, while the segments that only it needs have at most `bytes`.
+    /// Lets later compactions keep the entries after `index` for a second reader, while the
+    /// segments that only this reader needs have at most `bytes`.
     pub(crate) fn hold_after(&self, index: Index, bytes: u64) {
         self.catalog.hold.lock(|hold| *hold = (index, bytes));
     }

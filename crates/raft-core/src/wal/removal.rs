@@ -31,7 +31,7 @@ static UNFREED_BYTES: AtomicU64 = AtomicU64::new(0);
 struct Nameless {
     file: File,
     dir: PathBuf,
-    /// Its part of [`UNFREED_BYTES`].
+    /// The file's part of [`UNFREED_BYTES`].
     bytes: u64,
 }
 

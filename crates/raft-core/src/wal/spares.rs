@@ -12,9 +12,9 @@ use super::error::WalError;
 use super::remains::Remains;
 use super::segment::TEMP_EXTENSION;
 
-/// A log keeps as many spares as its last snapshot has covered segments, but so many in any case.
-/// Further files are removed. A file is made only if there is no spare, so segments and spares
-/// together outnumber the segments of the longest log by at most one.
+/// A log keeps as many spares as its last snapshot has covered segments, but `USUAL_SPARES` in any
+/// case. Further files are removed. A file is made only if there is no spare, so segments and
+/// spares together outnumber the segments of the longest log by at most one.
 const USUAL_SPARES: usize = 32;
 
 /// A file whose old contents are known.

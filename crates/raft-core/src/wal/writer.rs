@@ -69,7 +69,7 @@ pub enum WalEvent {
     /// The log names this snapshot now; older ones are not needed any more. Repeated when the log
     /// has removed further files.
     Compacted {
-        /// Its last entry.
+        /// The snapshot's last entry.
         named: EntryId,
         /// Counters so far.
         stats: WalStats,

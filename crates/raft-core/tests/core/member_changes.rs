@@ -151,7 +151,7 @@ fn a_removed_leader_leads_until_its_removal_is_committed_and_hands_over() {
     assert_eq!(cluster.node(1).core.role(), Role::Follower);
 }
 
-/// These nodes as voters whose programs know changes of the members.
+/// Returns a membership of `voters`, whose programs know changes of the members.
 fn current_members(voters: &[u64]) -> Membership {
     let current = |n: &u64| {
         let mut member = Member::new(id(*n)).with(Standing::Voter);

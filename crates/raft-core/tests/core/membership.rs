@@ -5,7 +5,7 @@ use std::collections::BTreeSet;
 use crate::harness::{id, voters};
 use raft_core::core::{MAX_ZONE_BYTES, Member, Membership, MembershipError, NodeId, Standing};
 
-/// These nodes as voters, and those as learners.
+/// Returns a membership of `voters` and `learners`.
 pub(crate) fn members(voters: &[u64], learners: &[u64]) -> Membership {
     let voters = voters.iter().map(|n| Member::new(id(*n)).with(Standing::Voter));
     Membership::new(0, voters.chain(learners.iter().map(|n| Member::new(id(*n)))))

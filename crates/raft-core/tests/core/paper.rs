@@ -35,7 +35,7 @@ fn every_role_takes_over_a_larger_term_and_follows() {
     }
 }
 
-/// The same sentence for an answer instead of a request (§5.1).
+/// A server also adopts a larger term from an answer, and not only from a request (§5.1).
 #[test]
 fn every_role_takes_over_a_larger_term_from_an_answer() {
     for role in [Role::Follower, Role::Candidate, Role::Leader] {

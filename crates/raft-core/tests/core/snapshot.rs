@@ -28,7 +28,7 @@ fn leader_with_a_laggard(config: Config) -> Node {
     node
 }
 
-/// The same, compacted, after the slow node has rejected an append.
+/// A leader that has compacted its log, after the slow node 2 has rejected an append.
 fn leader_that_asks_for_a_snapshot() -> Node {
     let mut node = leader_with_a_laggard(strict());
     node.step(Event::SnapshotSaved { meta: snapshot(1, 5, 3) });

@@ -7,7 +7,7 @@ use super::*;
 use crate::client::testing::*;
 use crate::status::Status;
 
-/// Fails so many calls with `error`, then answers.
+/// Fails the first `times` calls with `error`, then answers.
 fn failing(times: usize, error: CallError) -> Fake {
     Fake::new(move |call, request| if call < times { Err(error.clone()) } else { echo(request) })
 }

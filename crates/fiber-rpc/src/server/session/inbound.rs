@@ -162,7 +162,7 @@ impl Connection {
         let wanted = match header.kind() {
             Some(Kind::Request | Kind::OneWay) => reserved.reserve(header, now),
             Some(Kind::Data) => self.check_stream(header),
-            // No other kind of frame needs so many bytes.
+            // No other kind of frame needs a long payload.
             _ => Err(Status::invalid_argument("a frame of this kind has no long payload")),
         };
         if let Err(status) = wanted {
@@ -242,7 +242,7 @@ impl Connection {
     }
 
     /// Refuses a message that is too large: answers its request, or ends its stream. Its bytes are
-    /// skipped, unless they are so many that the connection must be closed.
+    /// skipped. If there are too many to skip, the connection is closed.
     #[cold]
     fn refuse_oversize(&self, shared: &Shared, header: &Header) -> Result<(), Disconnect> {
         let (size, limit) = (header.total_size(), shared.limits.frame.max_payload);

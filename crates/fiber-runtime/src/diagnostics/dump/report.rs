@@ -42,11 +42,11 @@ impl fmt::Display for FiberState {
 #[derive(Clone, Debug)]
 #[non_exhaustive]
 pub struct FiberDump {
-    /// Its number.
+    /// The fiber's number.
     pub id: u64,
-    /// Its name, cut to 120 bytes.
+    /// The fiber's name, cut to 120 bytes.
     pub name: Option<String>,
-    /// Its state.
+    /// The fiber's state.
     pub state: FiberState,
     /// The worker it belongs to; `None` if it has not started.
     pub worker: Option<usize>,
@@ -72,12 +72,12 @@ impl fmt::Display for FiberDump {
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 pub enum Answer {
-    /// Its worker listed them between two fibers.
+    /// The worker listed its fibers between two runs.
     Answered,
     /// It was in one fiber the whole time: its thread was interrupted.
     Interrupted,
-    /// Its thread did not react: it is stopped, in an uninterruptible sleep, or blocks SIGURG. At
-    /// most the fiber it runs is known.
+    /// The worker's thread did not react: it is stopped, in an uninterruptible sleep, or blocks
+    /// SIGURG. At most the fiber it runs is known.
     Silent,
     /// No thread drives it: it is the caller's, between two calls of `block_on`. Its fibers are not
     /// listed.
@@ -88,7 +88,7 @@ pub enum Answer {
 #[derive(Clone, Copy, Debug)]
 #[non_exhaustive]
 pub struct WorkerDump {
-    /// Its number, from 0.
+    /// The worker's number, from 0.
     pub index: usize,
     /// How its fibers came to be known.
     pub answer: Answer,
@@ -103,9 +103,9 @@ pub struct WorkerDump {
 pub struct RuntimeDump {
     /// The runtime's name.
     pub name: String,
-    /// Its workers.
+    /// The runtime's workers.
     pub workers: Vec<WorkerDump>,
-    /// Its fibers.
+    /// The runtime's fibers.
     pub fibers: Vec<FiberDump>,
     /// Fibers that exist and are not listed: of workers that are away or silent, and those beyond
     /// the first few hundred of each worker that have not started.

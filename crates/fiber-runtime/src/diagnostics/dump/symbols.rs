@@ -17,7 +17,7 @@ use super::unwind::Unwinder;
 pub struct Frame {
     /// An address in its code.
     pub address: u64,
-    /// Its name, when the program has symbols.
+    /// The function's name, when the program has symbols.
     pub function: Option<String>,
     /// The source file, when the program has line tables.
     pub file: Option<PathBuf>,
@@ -104,7 +104,7 @@ impl Backtrace {
         self.frames.is_empty()
     }
 
-    /// The same for backtraces of one dump with the same functions.
+    /// A key that is equal for the backtraces of one dump that have the same functions.
     pub(super) fn place(&self) -> (*const Arc<Frame>, bool) {
         (self.frames.as_ptr(), self.cut)
     }

@@ -29,7 +29,7 @@ pub struct HogReport {
     pub worker: usize,
     /// The fiber's number.
     pub fiber: u64,
-    /// Its name, cut to 120 bytes.
+    /// The fiber's name, cut to 120 bytes.
     pub name: Option<String>,
     /// How long it has held the worker, at least; it began up to a limit earlier.
     pub held: Duration,

@@ -160,7 +160,7 @@ pub(super) enum Seen {
     Activity,
     /// It has not.
     Nothing,
-    /// Its runtime is gone.
+    /// The runtime is gone.
     End,
 }
 

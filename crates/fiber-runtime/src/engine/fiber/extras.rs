@@ -31,7 +31,7 @@ pub(crate) struct Extras {
     pub(super) locals: Locals,
     pub(crate) spans: Spans,
     pub(super) priority: Cell<Priority>,
-    /// Its start has been put off once, for being of low priority.
+    /// The fiber's start has been put off once, for being of low priority.
     pub(super) deferred: Cell<bool>,
     #[cfg(feature = "hook")]
     pub(crate) thread_locals: Private,

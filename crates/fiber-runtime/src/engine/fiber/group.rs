@@ -80,7 +80,7 @@ impl GroupCore {
         self.members.lock(|members| members.keys().copied().collect())
     }
 
-    /// Its fibers and what they wait for. Called on their worker.
+    /// The group's fibers and what they wait for. Called on their worker.
     pub(crate) fn waits(&self) -> Vec<String> {
         let describe = |fiber: &Fiber| format!("{fiber}: {}", fiber.header().label.get());
         self.members.lock(|members| members.values().map(describe).collect())

@@ -68,7 +68,7 @@ pub(crate) struct Header {
     pub(crate) flags: Flags,
     pub(crate) wake: WakeWord,
     pub(crate) class: u8,
-    /// Its depth in the tree of spawns; set before it is queued.
+    /// The fiber's depth in the tree of spawns; set before it is queued.
     pub(crate) level: Cell<Level>,
     pub(crate) yielder: Cell<*const FiberYielder>,
     /// State that only some fibers have.

@@ -41,7 +41,7 @@ pub(crate) struct SpawnOptions {
     /// Whether its libc calls are plain system calls, although those of its runtime's fibers are
     /// hooked.
     pub(crate) plain_calls: bool,
-    /// Its way to the worker that the load chose.
+    /// The fiber's way to the worker that the load chose.
     pub(crate) arrival: Option<Arrival>,
 }
 

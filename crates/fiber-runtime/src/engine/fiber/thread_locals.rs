@@ -15,7 +15,7 @@ pub(crate) use exchange::{
 pub struct PrivateThreadLocals {
     /// Each fiber has its own of these.
     pub private: Vec<String>,
-    /// Those of the same libraries that the fibers of a worker share, because they have not been
+    /// The libraries' thread-locals that the fibers of a worker share, because they have not been
     /// reviewed yet.
     pub shared: Vec<String>,
 }

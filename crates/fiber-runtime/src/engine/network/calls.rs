@@ -15,7 +15,7 @@ use super::socket::{SocketId, State};
 use super::{Network, ip_of};
 use crate::engine::reactor::Interest;
 
-/// One in so many reads, writes and packets is cut at a random byte.
+/// One in `SPLIT_ONE_IN` reads, writes and packets is cut at a random byte.
 const SPLIT_ONE_IN: usize = 8;
 /// A connect without an answer fails after this time, as in Linux.
 const CONNECT_TIMEOUT_NANOS: u64 = 127_000_000_000;

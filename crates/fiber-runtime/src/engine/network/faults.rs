@@ -10,7 +10,7 @@ use super::{Link, Network};
 use crate::engine::clock::saturating_nanos;
 use crate::engine::host::HostId;
 
-/// A connection fails after so many keepalive probes without an answer, as in Linux.
+/// The number of unanswered keepalive probes after which a connection fails, as in Linux.
 const KEEPALIVE_PROBES: u32 = 9;
 
 impl Network {

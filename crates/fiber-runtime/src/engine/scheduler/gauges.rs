@@ -7,8 +7,8 @@
 use super::random::thread_random;
 use super::worker::Worker;
 
-/// One look around or sleep in so many, on average, is followed by a run that is timed. Which one
-/// is left to chance: a worker may do the same thing every sixteen looks.
+/// One look around or sleep in `SAMPLE_SHARE`, on average, is followed by a run that is timed.
+/// Which one is left to chance: a worker may do the same thing every sixteen looks.
 const SAMPLE_SHARE: u32 = 16;
 
 impl Worker {

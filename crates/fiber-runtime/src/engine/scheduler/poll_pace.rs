@@ -9,7 +9,7 @@ use std::cell::Cell;
 const MIN_PAUSE_NANOS: u64 = 100_000;
 const MAX_PAUSE_NANOS: u64 = 400_000;
 
-/// With so many ready fibers the pause is the longest.
+/// The number of ready fibers at which the pause is the longest.
 const LONG_QUEUE: usize = 16;
 
 /// See the module's documentation.

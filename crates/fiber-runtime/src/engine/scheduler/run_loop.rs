@@ -1,10 +1,10 @@
 //! The worker's loop: take a fiber, resume it, put it where it belongs.
 //!
-//! Every so many resumes (at most [`MAX_INTERVAL`], fewer when resumes are long, so that it happens
-//! about every [`LOOK_NANOS`]) the worker looks at the clock, fires timers, empties its inbox, and,
-//! when [`PollPace`](super::poll_pace::PollPace) says so, asks the kernel for events: a worker that
-//! is never idle still learns of sockets and deadlines. What it finds joins the end of the ready
-//! queue, so it may run that queue first: see [`next_interval`].
+//! After a number of resumes (at most [`MAX_INTERVAL`], fewer when resumes are long, so that it
+//! happens about every [`LOOK_NANOS`]) the worker looks at the clock, fires timers, empties its
+//! inbox, and, when [`PollPace`](super::poll_pace::PollPace) says so, asks the kernel for events: a
+//! worker that is never idle still learns of sockets and deadlines. What it finds joins the end of
+//! the ready queue, so it may run that queue first: see [`next_interval`].
 //!
 //! The number of resumes follows from earlier ones, so it is too high when long runs begin. A yield
 //! therefore ends the budget when a look is overdue: see [`Worker::note_yield`].
@@ -24,7 +24,7 @@ use crate::engine::fiber::{Completed, content};
 pub(super) const MAX_INTERVAL: u32 = 61;
 /// How long resumes between two looks should take together, at most.
 const LOOK_NANOS: u64 = 100_000;
-/// The same behind a long queue.
+/// How long resumes between two looks should take together, at most, while the queue is long.
 const QUEUED_LOOK_NANOS: u64 = 4_000_000;
 /// Fibers that are fetched into the cache together. Each stack is on another page, and the CPU
 /// translates the addresses of a group at the same time.

@@ -30,12 +30,12 @@ use super::worker::Worker;
 use crate::engine::fiber::Priority;
 use crate::engine::fiber::header::{Header, Unstarted};
 
-/// One fiber in so many is a new one even when started ones are ready, so that neither kind
+/// One fiber in `START_SHARE` is a new one even when started ones are ready, so that neither kind
 /// starves.
 const START_SHARE: u32 = 8;
 
-/// Long runs make each budget shorter than [`START_SHARE`]. Then new fibers start after so many
-/// resumes. The short budgets that follow a single long run have fewer.
+/// Long runs make each budget shorter than [`START_SHARE`]. Then new fibers start after
+/// `OVERDUE_RESUMES` resumes. The short budgets that follow a single long run have fewer.
 const OVERDUE_RESUMES: u32 = 2 * START_SHARE;
 
 /// See the module's documentation. Each queue owns the runtime's reference to its fibers.

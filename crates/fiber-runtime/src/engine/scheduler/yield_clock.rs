@@ -10,7 +10,7 @@ use crate::engine::clock::kernel_tick;
 /// Runs that take less on average are a storm of switches.
 const STORM_RUN_NANOS: u64 = 250;
 
-/// During a storm one yield in so many reads the clock.
+/// During a storm one yield in `STORM_STRIDE` reads the clock.
 const STORM_STRIDE: u32 = 4;
 
 /// See the module's documentation.

@@ -109,7 +109,7 @@ pub(crate) enum Trimmed {
     Nothing,
     /// It has emptied some stacks. There may be more.
     Some,
-    /// Nothing yet: the next one will have rested long enough after so long.
+    /// Nothing yet: the next stack will have rested long enough after this time.
     Later(Duration),
 }
 

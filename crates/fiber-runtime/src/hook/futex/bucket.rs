@@ -42,7 +42,7 @@ use crate::sync::wait::{self, WaitList, Wakeup};
 const HANDLES: usize = 8;
 /// Fibers that are woken in one critical section, at most. More take several.
 const BATCH: usize = 64;
-/// While fibers wait and no thread was found waiting, one wake in so many asks for threads first
+/// While fibers wait and no thread was found waiting, one wake in `PROBE` asks for threads first
 /// anyway.
 const PROBE: u32 = 8;
 
@@ -67,7 +67,7 @@ pub(crate) struct Found {
 
 /// See the module's documentation.
 pub(crate) struct Bucket {
-    /// Those in the lines, and those about to be. Written under the lock.
+    /// The number of waiters that are queued or about to be. Written under the lock.
     waiters: AtomicU32,
     /// Whether the last question to the kernel found a thread: then threads and fibers take turns.
     /// A hint.
@@ -95,7 +95,7 @@ type Node = wait::Node<Place>;
 struct Place {
     word: usize,
     arrival: u64,
-    /// Of the first waiter for a word: the last one, and the neighbouring queues.
+    /// In the first waiter for a word: the last one, and the neighbouring queues.
     last: *const Node,
     line_before: *const Node,
     line_after: *const Node,
@@ -298,7 +298,7 @@ impl Bucket {
         lines.wakes.is_multiple_of(every) || lines.line(word).is_null()
     }
 
-    /// Unlinks up to so many fibers that wait for the word and came no later than given, and wakes
+    /// Unlinks up to `left` fibers that wait for the word and came no later than `until`, and wakes
     /// them or takes their handles. `result` is their number.
     fn notify(
         &self,

@@ -75,7 +75,7 @@ impl Futex {
     }
 }
 
-/// So much later than now.
+/// The time of `clock` in `nanos` from now.
 pub(super) fn after(nanos: i64, clock: clockid_t) -> timespec {
     let mut time = timespec { tv_sec: 0, tv_nsec: 0 };
     // SAFETY: the timespec lives through the call; this symbol is not hooked and does not block.

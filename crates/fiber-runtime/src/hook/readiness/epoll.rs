@@ -57,7 +57,7 @@ pub(crate) unsafe fn plain_precise(
     timeout: *const timespec,
     signals: *const sigset_t,
 ) -> isize {
-    /// The same on all machines.
+    /// The number of the system call, which is equal on all architectures.
     const EPOLL_PWAIT2: libc::c_long = 441;
 
     // SAFETY: the caller's promise.

@@ -26,7 +26,7 @@ use crate::hook::socket::{CallDeadline, must_block};
 use crate::net::op::{self, Stop};
 use crate::{sys, time};
 
-/// Listeners are spread over so many turns.
+/// The number of turns over which listeners are spread.
 const TURNS: usize = 64;
 /// How often a caller looks again for its turn before it sleeps. Half of these looks give the
 /// processor away.

@@ -18,7 +18,7 @@ use crate::sys;
 /// See the module's documentation.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Kind {
-    /// Its calls take `MSG_DONTWAIT`.
+    /// A socket, whose calls take `MSG_DONTWAIT`.
     Socket,
     /// A pipe, or a file without a name or type (eventfd, timerfd, inotify, ...): it can be waited
     /// for. Whether reading or writing it knows `RWF_NOWAIT` is found out by trying.

@@ -28,7 +28,7 @@ pub(super) struct State<T> {
 /// accepted was refused.
 #[derive(Default)]
 pub(super) enum Offer<T> {
-    /// Its value; the receiver that makes room moves it into the queue.
+    /// The sender's value; the receiver that makes room moves it into the queue.
     Value(T),
     /// The wish for room. The value stays with the sender, which may yet do something else
     /// (`select!`).
@@ -50,7 +50,7 @@ pub(super) enum Want<T> {
 }
 
 impl<T> Default for Want<T> {
-    /// That of a caller that has just come and may yet do something else.
+    /// The request of a caller that has just come and may yet do something else.
     fn default() -> Self {
         Want::News(Turn::default())
     }

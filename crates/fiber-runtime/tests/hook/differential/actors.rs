@@ -116,7 +116,7 @@ impl Actor for ThreadActor {
     }
 }
 
-/// A fiber that has not ended after so many sleeps beside a ready descriptor waits for more. A
+/// A fiber that has not ended after `POLLS` sleeps beside a ready descriptor waits for more. A
 /// limit in time could pass while the kernel runs other threads, before the worker has polled once.
 const POLLS: usize = 100;
 

@@ -10,7 +10,7 @@ use fiber_runtime::{
 
 use super::*;
 
-/// Its destructor takes time, and tries to reach others.
+/// A value whose destructor takes time, and tries to reach others.
 struct LastWords(TcpStream);
 
 impl Drop for LastWords {

@@ -42,7 +42,7 @@ pub struct ChangeMemberRequest {
     /// The node. ADD uses its addresses and `votes`, too, and PRIORITIZE its priority.
     #[prost(message, optional, tag = "2")]
     pub member: ::core::option::Option<MemberEntry>,
-    /// Also if the voters that are left include no majority that can be reached now.
+    /// Makes the change even if the voters that are left include no majority that can be reached now.
     #[prost(bool, tag = "3")]
     pub force: bool,
     /// Set by a node that forwards: the receiver must lead, or refuse.
@@ -180,7 +180,7 @@ pub struct IntroduceRequest {
     /// The node that asks.
     #[prost(uint64, tag = "1")]
     pub from: u64,
-    /// Its start, if it has data. The receiver has recorded it when it answers.
+    /// The start of the node that asks, if it has data. The receiver has recorded it when it answers.
     #[prost(bytes = "bytes", tag = "2")]
     pub start: ::prost::bytes::Bytes,
 }
@@ -210,7 +210,7 @@ pub struct IntroduceResponse {
     /// raft_core::core::Membership::encode: the members with which its log begins.
     #[prost(bytes = "bytes", tag = "8")]
     pub members: ::prost::bytes::Bytes,
-    /// Whether a node without data was told to vote.
+    /// Whether a node without data was asked to vote.
     #[prost(bool, tag = "9")]
     pub votes_without_data: bool,
     /// Numbers of the present members, in ascending order.
@@ -251,7 +251,7 @@ pub struct MeetRequest {
 pub struct Acquaintance {
     #[prost(message, optional, tag = "1")]
     pub node: ::core::option::Option<IntroduceResponse>,
-    /// Its peer port, Redis port and HTTP port.
+    /// The node's peer port, Redis port and HTTP port.
     #[prost(string, repeated, tag = "2")]
     pub addresses: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
     /// The nodes of its conf file.
@@ -260,7 +260,7 @@ pub struct Acquaintance {
     /// Set if it has data.
     #[prost(message, optional, tag = "4")]
     pub log: ::core::option::Option<LogState>,
-    /// Its nodeNzone, and whether that is the preferred_zone of its conf file.
+    /// The node's nodeNzone, and whether that is the preferred_zone of its conf file.
     #[prost(string, tag = "5")]
     pub zone: ::prost::alloc::string::String,
     #[prost(bool, tag = "6")]
@@ -459,7 +459,7 @@ pub struct ClientsResponse {
     /// How many clients the question has concerned.
     #[prost(uint64, tag = "1")]
     pub count: u64,
-    /// Their lines of `CLIENT LIST`.
+    /// The lines of `CLIENT LIST` for the clients concerned.
     #[prost(string, tag = "2")]
     pub lines: ::prost::alloc::string::String,
 }
@@ -522,7 +522,7 @@ pub struct ShardsResponse {
 #[allow(missing_docs, unreachable_pub)]
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct ShardPage {
-    /// Such as 0-100,200.
+    /// Ranges of slots, such as 0-100,200.
     #[prost(string, tag = "1")]
     pub slots: ::prost::alloc::string::String,
     /// kvserver::command::encode_answers
@@ -547,7 +547,7 @@ pub struct ReceiptsRequest {
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct ReceiptsResponse {
     /// kvserver::command::program::encode_answers of the programs that were executed. The others never will be. Empty if
-    /// the node cannot tell.
+    /// the node does not know.
     #[prost(bytes = "bytes", tag = "1")]
     pub answers: ::prost::bytes::Bytes,
 }
@@ -575,14 +575,14 @@ pub struct NoticesResponse {
 #[allow(missing_docs, unreachable_pub)]
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct RelayRequest {
-    /// These three are as in NoticesRequest.
+    /// `after`, `wants_changes` and `wait_ms` are as in NoticesRequest.
     #[prost(uint64, tag = "1")]
     pub after: u64,
     #[prost(bool, tag = "2")]
     pub wants_changes: bool,
     #[prost(uint64, tag = "3")]
     pub wait_ms: u64,
-    /// The first ticket of the caller's blocked clients. With 0, it gets the notices for all nodes.
+    /// The first request ID of the caller's blocked clients. With 0, it gets the notices for all nodes.
     #[prost(fixed64, tag = "4")]
     pub reader: u64,
     /// The caller's channels and patterns: see kv-store's `keyspace/interest.rs`. If it is empty, the caller gets all messages.
@@ -759,7 +759,7 @@ impl<C: ::fiber_rpc::Caller> KvClient<C> {
         let options = ::core::convert::Into::<::fiber_rpc::CallOptions>::into(options);
         ::fiber_rpc::typed::call_async(&self.caller, "moon.kv.Kv", "Execute", request, options)
     }
-    /// Tells where the node stands.
+    /// Returns the status of the node.
     pub fn status(
         &self,
         request: &StatusRequest,
@@ -790,7 +790,7 @@ pub trait Kv: ::core::marker::Send + ::core::marker::Sync + 'static {
         cx: &::fiber_rpc::CallContext,
         request: ExecuteRequest,
     ) -> ::core::result::Result<ExecuteResponse, ::fiber_rpc::Status>;
-    /// Tells where the node stands.
+    /// Returns the status of the node.
     fn status(
         &self,
         cx: &::fiber_rpc::CallContext,
@@ -1624,7 +1624,7 @@ impl<C: ::fiber_rpc::Caller> KvPeerClient<C> {
     pub fn caller(&self) -> &C {
         &self.caller
     }
-    /// Tells which cluster the receiver belongs to, and whether it holds data.
+    /// Returns which cluster the receiver belongs to, and whether it holds data.
     pub fn introduce(
         &self,
         request: &IntroduceRequest,
@@ -1691,7 +1691,7 @@ impl<C: ::fiber_rpc::Caller> KvPeerClient<C> {
 /// What a node asks the others before it takes part in the cluster.
 #[allow(unreachable_pub)]
 pub trait KvPeer: ::core::marker::Send + ::core::marker::Sync + 'static {
-    /// Tells which cluster the receiver belongs to, and whether it holds data.
+    /// Returns which cluster the receiver belongs to, and whether it holds data.
     fn introduce(
         &self,
         cx: &::fiber_rpc::CallContext,
@@ -2058,7 +2058,7 @@ impl<C: ::fiber_rpc::Caller> KvStreamClient<C> {
         ::fiber_rpc::typed::server_streaming(&self.caller, "moon.kv.KvStream", "Execute", request, options)
     }
 }
-/// The same for answers of any size.
+/// Executes batches whose answers may have any size.
 #[allow(unreachable_pub)]
 pub trait KvStream: ::core::marker::Send + ::core::marker::Sync + 'static {
     /// Executes the first requests of a batch in order, on the leader. The answers come in parts, to be put together.
@@ -2970,7 +2970,7 @@ impl<C: ::fiber_rpc::Caller> KvShardsClient<C> {
         let options = ::core::convert::Into::<::fiber_rpc::CallOptions>::into(options);
         ::fiber_rpc::typed::call_async(&self.caller, "moon.kv.KvShards", "Page", request, options)
     }
-    /// Takes a Wish, sets the goal, and returns the Report. Any node takes it, and it may be repeated.
+    /// Takes a ReshardRequest, sets the goal, and returns the Report. Any node takes it, and it may be repeated.
     pub fn change(
         &self,
         request: &ShardsRequest,
@@ -2991,7 +2991,7 @@ impl<C: ::fiber_rpc::Caller> KvShardsClient<C> {
         let options = ::core::convert::Into::<::fiber_rpc::CallOptions>::into(options);
         ::fiber_rpc::typed::call_async(&self.caller, "moon.kv.KvShards", "Change", request, options)
     }
-    /// Takes a Chore of a move, and answers when it is done.
+    /// Takes a task of a move, and answers when it is done.
     pub fn perform(
         &self,
         request: &ShardsRequest,
@@ -3082,13 +3082,13 @@ pub trait KvShards: ::core::marker::Send + ::core::marker::Sync + 'static {
         cx: &::fiber_rpc::CallContext,
         request: ExecuteRequest,
     ) -> ::core::result::Result<ShardPage, ::fiber_rpc::Status>;
-    /// Takes a Wish, sets the goal, and returns the Report. Any node takes it, and it may be repeated.
+    /// Takes a ReshardRequest, sets the goal, and returns the Report. Any node takes it, and it may be repeated.
     fn change(
         &self,
         cx: &::fiber_rpc::CallContext,
         request: ShardsRequest,
     ) -> ::core::result::Result<ShardsResponse, ::fiber_rpc::Status>;
-    /// Takes a Chore of a move, and answers when it is done.
+    /// Takes a task of a move, and answers when it is done.
     fn perform(
         &self,
         cx: &::fiber_rpc::CallContext,

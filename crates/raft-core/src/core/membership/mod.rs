@@ -77,7 +77,7 @@ pub enum Standing {
 pub struct Member {
     /// The node.
     pub id: NodeId,
-    /// Its part in decisions.
+    /// The member's part in decisions.
     pub standing: Standing,
     /// The random number of its data directory; 0 if unknown.
     pub incarnation: u64,
@@ -89,7 +89,8 @@ pub struct Member {
     /// The newest version of this crate's entries and messages that its program knows, see
     /// [`PROTOCOL`]; 0 if unknown.
     pub protocol: u16,
-    /// The same for the commands of the state machine. The application defines these numbers.
+    /// The newest version of the state machine's commands that the member's program knows. The
+    /// application defines these numbers.
     pub application: u16,
     /// The addresses on which it listens. The first one is for its peers; the application defines
     /// the others.
@@ -105,7 +106,7 @@ impl Member {
         Member { id, ..Member::default() }
     }
 
-    /// The same member with another standing.
+    /// Returns this member with another standing.
     pub fn with(self, standing: Standing) -> Member {
         Member { standing, ..self }
     }

@@ -42,7 +42,7 @@ pub(super) const MAX_READ_ROUNDS: u64 = 128;
 #[derive(Debug, Default)]
 pub(super) struct Distance {
     round_trip: Duration,
-    /// The same in whole ticks.
+    /// The round-trip time in whole ticks.
     ticks: u32,
     /// Ticks for which this node leaves the election to another one.
     pub(super) holds_back: u32,

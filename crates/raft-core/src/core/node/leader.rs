@@ -232,7 +232,8 @@ impl Core {
         self.propose_runs(tag, Run::pack(&entries));
     }
 
-    /// The same for commands that have their IDs. At a leader, they must follow its log.
+    /// Appends commands that have their IDs already, or rejects them with a reason. At a leader,
+    /// they must follow its log.
     pub(crate) fn propose_runs(&mut self, tag: Tag, runs: Vec<Run>) {
         if self.failed {
             return;

@@ -16,7 +16,7 @@ use crate::core::types::Index;
 
 use super::{Core, RoleState};
 
-/// A round of so many election timeouts is long.
+/// The number of election timeouts from which a round counts as long.
 const LONG_ROUND_TIMEOUTS: u32 = 3;
 
 /// The current round.

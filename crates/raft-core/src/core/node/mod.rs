@@ -138,9 +138,9 @@ pub struct Core {
     apply_round: loading::ApplyRound,
     /// See [`Core::limit_unapplied_memory`].
     max_unapplied_memory: u64,
-    /// Those that write or apply entries lack them.
+    /// Pending effects. The entries to write or apply are in `effect_runs`.
     effects: Vec<Effect>,
-    /// The entries for each of these effects.
+    /// The entries of each effect in `effects` that writes or applies entries.
     effect_runs: VecDeque<Vec<Run>>,
     failed: bool,
 }

@@ -16,7 +16,8 @@ use super::Owner;
 /// Events taken from the queue at once.
 const MAX_GATHERED_EVENTS: usize = 1024;
 
-/// With so many requests the owner does not wait for more: each has a small share of the sync.
+/// The number of requests at which the owner waits for no more: each has a small share of the
+/// fsync.
 const ENOUGH_REQUESTS: usize = 256;
 
 impl<O: Send + 'static, D: Disk> Owner<O, D> {

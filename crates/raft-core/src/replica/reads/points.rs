@@ -74,7 +74,7 @@ pub(in crate::replica) struct Points {
     waiting: Vec<PointRequest>,
     setting: Option<Setting>,
     questions: VecDeque<Question>,
-    /// That of the last question.
+    /// The serial number of the last question.
     serial: Option<u64>,
     confirming: BTreeMap<Tag, Confirming>,
     next_tag: Tag,

@@ -30,7 +30,7 @@ const UNCONNECTED_INTERVAL: Duration = Duration::from_millis(100);
 /// A measurement without an answer ends after this time.
 const TIMEOUT: Duration = Duration::from_secs(3);
 
-/// The RTT is the shortest of so many measurements: a pause of either process is no distance.
+/// The RTT is the shortest of `SAMPLES` measurements: a pause of either process is no distance.
 const SAMPLES: usize = 3;
 
 /// The first protocol with read points.

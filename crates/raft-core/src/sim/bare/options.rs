@@ -20,7 +20,7 @@ pub struct Options {
     pub recovery: Duration,
     /// Mean time between two requests of clients.
     pub request_every: Duration,
-    /// A node takes a snapshot after so many applied entries.
+    /// The number of entries that a node applies between two snapshots.
     pub snapshot_every: Index,
     /// See [`Config`](crate::core::Config).
     pub election_ticks: u32,

@@ -39,7 +39,7 @@ use state_machine_safety::StateMachineSafety;
 
 /// A statement that must hold in every state the cluster can reach.
 pub trait Property: Send {
-    /// Its name in the paper.
+    /// The property's name in the paper.
     fn name(&self) -> &'static str;
 
     /// Checks the next observation; `world` is the state before it.

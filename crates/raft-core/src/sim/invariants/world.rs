@@ -12,7 +12,7 @@ use super::{Property, properties};
 pub enum Observation<'a> {
     /// The node started with this state from its disk.
     Started {
-        /// Its term.
+        /// The node's term.
         term: Term,
         /// Last entry of its snapshot; zero without one.
         snapshot: EntryId,
@@ -21,7 +21,7 @@ pub enum Observation<'a> {
     },
     /// The node crashed: the state in its memory is lost.
     Crashed,
-    /// Its role or term changed.
+    /// The node's role or term changed.
     RoleChanged {
         /// The new role.
         role: Role,
@@ -116,11 +116,11 @@ impl ShadowLog {
 pub struct NodeView {
     /// Whether it runs.
     pub running: bool,
-    /// Its role.
+    /// The node's role.
     pub role: Role,
-    /// Its term.
+    /// The node's term.
     pub term: Term,
-    /// Its log, durable or not.
+    /// The node's log, durable or not.
     pub log: ShadowLog,
     /// The last index it is known to have committed since it started.
     pub committed: Index,
@@ -129,7 +129,7 @@ pub struct NodeView {
 /// A violated property.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Violation {
-    /// Its name.
+    /// The property's name.
     pub property: String,
     /// The values that were found.
     pub found: String,

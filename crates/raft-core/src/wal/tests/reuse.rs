@@ -29,7 +29,7 @@ impl<D: Disk> Log<D> {
         self.model.write(&write);
     }
 
-    /// Appends until there are so many more segments.
+    /// Appends until there are `times` more segments.
     fn rotate(&mut self, times: u64) {
         let wanted = self.wal.stats().segments + times;
         while self.wal.stats().segments < wanted {
@@ -44,7 +44,7 @@ impl<D: Disk> Log<D> {
     }
 }
 
-/// Makes a log from which a snapshot has taken so many segments.
+/// Makes a log from which a snapshot has taken `segments` segments.
 fn compacted(segments: u64) -> (SimDisk, Log<SimDisk>) {
     let disk = SimDisk::new(1);
     let mut log = Log::new(disk.clone(), &dir());

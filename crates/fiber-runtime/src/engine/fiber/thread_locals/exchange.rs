@@ -123,13 +123,13 @@ const KNOWN: &[&str] = &[
     NUMBER,
 ];
 
-/// Those of [`KNOWN`] that have no destructor: a `Cell<bool>` that says whether the thread is in
+/// Entries of [`KNOWN`] that have no destructor: a `Cell<bool>` that says whether the thread is in
 /// `block_on`. Each is true only in a fiber that has made another one of the same library, or is
 /// about to: [`Private::begin`] gives it to that fiber.
 const WITHOUT_DESTRUCTOR: [&str; 2] =
     ["futures_executor::enter::ENTERED", "async_io::driver::block_on::IO_POLLING"];
 
-/// Those of [`KNOWN`] that belong to channels: see [`channel`].
+/// Entries of [`KNOWN`] that belong to channels: see [`channel`].
 const CHANNELS: [&str; 2] = [
     "std::sync::mpmc::context::Context::with::CONTEXT",
     "crossbeam_channel::context::Context::with::CONTEXT",

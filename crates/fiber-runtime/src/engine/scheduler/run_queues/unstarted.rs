@@ -25,7 +25,7 @@ use std::ptr::NonNull;
 
 use crate::engine::fiber::header::Header;
 
-/// One start in so many is not that of the deepest level.
+/// One start in `OTHERS_SHARE` is not from the deepest level.
 const OTHERS_SHARE: u64 = 256;
 /// How many new fibers start before a fiber that has yielded, at most.
 const MAX_STARTS_FIRST: usize = 64;

@@ -213,7 +213,7 @@ const SECTION_BYTES: usize = 64;
 pub(super) const SYMBOL_BYTES: usize = 24;
 const SYMBOL_TABLE: u32 = 2;
 const TLS_TYPE: u8 = 6;
-/// Of a symbol table that is read at a time.
+/// The bytes of a symbol table that are read at a time.
 const PIECE_BYTES: usize = SYMBOL_BYTES * 4096;
 /// A longer name is not looked at.
 const MOST_NAME_BYTES: usize = 1024;

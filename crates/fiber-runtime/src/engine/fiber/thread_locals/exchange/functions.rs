@@ -8,7 +8,7 @@ use std::os::unix::fs::FileExt;
 use super::elf::{SymbolTable, number};
 
 const FUNCTION_TYPE: u8 = 2;
-/// Of the names that are read at a time.
+/// The bytes of names that are read at a time.
 const PIECE_BYTES: usize = 1 << 20;
 /// The part is not further from the beginning of a name.
 const MOST_BYTES_BEFORE: usize = 1024;

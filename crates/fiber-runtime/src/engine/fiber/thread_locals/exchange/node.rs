@@ -36,7 +36,7 @@ pub(crate) fn queue_lock_functions() -> &'static [Range<usize>] {
 /// The node of each thread.
 pub(super) struct Node {
     offset: usize,
-    /// Its bytes in a new thread.
+    /// The node's bytes in a new thread.
     fresh: Box<[u8]>,
     /// The address of std's destructor; 0 as long as it is unknown.
     destroy: AtomicUsize,

@@ -24,7 +24,7 @@ const POOL_THREAD: &str = "rayon_core::registry::WORKER_THREAD_STATE";
 /// `rayon_core::sleep`. It is the same in both ways in which rustc makes symbols.
 const SLEEPING: &[u8] = b"10rayon_core5sleep";
 
-/// The same for the function that looks for work, and yields before it sleeps.
+/// A part of the symbol of the function that looks for work, and yields before it sleeps.
 const SEARCHING: &[u8] = b"15wait_until_cold";
 
 /// The functions and the thread-local, in a program that has `rayon`.
