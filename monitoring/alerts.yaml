@@ -1,4 +1,4 @@
-# Alert rules for Prometheus. They expect that the nodes are scraped as the job `kvserver`; see docs/monitoring.md.
+# Alert rules for Prometheus. They expect that the nodes are scraped as the job `kvserver`; see docs/operate/monitoring.md.
 # A job may have several clusters, each with several shards. Rules that compare nodes get both from kv_cluster_member_info.
 groups:
   - name: kvserver

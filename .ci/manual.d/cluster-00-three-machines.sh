@@ -17,11 +17,11 @@ mkdir -p "$root/target/packages"
 mount --bind . "$root/target/packages"
 DPKG_DEB_COMPRESSOR_TYPE=none PROGRAM=$server "$root/packaging/build" deb >/dev/null
 
-follow docs/three-machines.md#1-install-the-package
-follow docs/three-machines.md#2-create-the-secrets-and-certificates
-follow docs/three-machines.md#3-write-the-configuration-file
-follow docs/three-machines.md#4-set-up-your-shell
-follow docs/three-machines.md#5-start-the-nodes
-follow docs/three-machines.md#6-check-the-cluster
+follow docs/operate/three-machines.md#1-install-the-package
+follow docs/operate/three-machines.md#2-create-the-secrets-and-certificates
+follow docs/operate/three-machines.md#3-write-the-configuration-file
+follow docs/operate/three-machines.md#4-set-up-your-shell
+follow docs/operate/three-machines.md#5-start-the-nodes
+follow docs/operate/three-machines.md#6-check-the-cluster
 ssh 192.0.2.10 test ! -e /etc/kvserver/ca.key
 says 200 curl -s -o /dev/null -w '%{http_code}' --cacert "$CA" -u "default:$REDISCLI_AUTH" https://192.0.2.10:21940/

@@ -1,6 +1,6 @@
 # shellcheck shell=bash disable=SC2154,SC2034,SC2086
 # Somebody flushes the cluster. The real time of the flush stands for that of the page.
-follow docs/archive.md#set-up
+follow docs/operate/archive.md#set-up
 redis-cli $REDIS mset user:1 Ada user:2 Grace user:3 Edsger other value >/dev/null
 sleep 0.1 # The flush gets a millisecond of its own.
 redis-cli $REDIS flushall >/dev/null
@@ -10,20 +10,20 @@ read -r _ _ _ _ _ before _ < <(grep FLUSHALL "$printed")
 real=([2026-12-29T14:30:07.411Z]=$before)
 has_users() { [ "$(redis-cli ${REDIS/192.0.2.10/$1} mget user:1 user:3 other | grep . | paste -sd ' ')" = "$2" ]; }
 
-follow docs/archive.md#list
-follow docs/backups.md#start-an-empty-cluster
-follow docs/archive.md#restore
+follow docs/operate/archive.md#list
+follow docs/operate/backups.md#start-an-empty-cluster
+follow docs/operate/archive.md#restore
 has_users 192.0.2.13 'Ada Edsger value'
-follow docs/backups.md#end-the-rehearsal
-follow docs/archive.md#bring-back-some-keys
+follow docs/operate/backups.md#end-the-rehearsal
+follow docs/operate/archive.md#bring-back-some-keys
 has_users 192.0.2.10 'new Edsger'
-follow docs/archive.md#verify
+follow docs/operate/archive.md#verify
 grep -q 'problems: 0' "$printed"
-follow docs/archive.md#order-a-base-or-make-room
+follow docs/operate/archive.md#order-a-base-or-make-room
 if kvctl -f "$CONF" archive prune --timeline ID 2>/dev/null; then fail 'an unknown timeline is pruned'; fi
 kvctl -f "$CONF" restore "$ARCHIVE" --at "$before" --match '*' --keep-existing >/dev/null 2>&1
 real=()
 
-blocks docs/s3.md#credentials ini >/etc/kvserver/aws-credentials
-follow docs/s3.md#credentials
+blocks docs/reference/s3.md#credentials ini >/etc/kvserver/aws-credentials
+follow docs/reference/s3.md#credentials
 ssh 192.0.2.12 runuser -u kvserver -- test -r /etc/kvserver/aws-credentials

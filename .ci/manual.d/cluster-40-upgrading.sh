@@ -1,6 +1,6 @@
 # shellcheck shell=bash disable=SC2029,SC2154
 # The steps of an upgrade, with the same release.
-follow docs/upgrading.md#rolling-upgrade
+follow docs/operate/upgrading.md#rolling-upgrade
 says hello kvserver ctl -f "$CONF" get greeting
 
 begin 'the ports after an upgrade of the package'

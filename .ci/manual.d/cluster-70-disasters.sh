@@ -18,7 +18,7 @@ archived_flushes() { kvctl archive list "$ARCHIVE" 2>&1 | grep 'FLUSHALL.*--at';
 has_archived_the_flush() { [ "$(archived_flushes | wc -l)" = "$flushes" ]; }
 
 if [ -z "${ARCHIVE:-}" ]; then
-    follow docs/archive.md#set-up
+    follow docs/operate/archive.md#set-up
 fi
 wait_until says range kvctl archive list "$ARCHIVE"
 
@@ -26,11 +26,11 @@ begin 'a deletion'
 flushes=$(archived_flushes | wc -l || true)
 says OK moon mset user:1 Ada user:2 Grace user:3 Edsger other value
 flush
-follow docs/disasters.md#with-an-archive
+follow docs/operate/disasters.md#with-an-archive
 has_users
 flush
 wait_until node_2_has_caught_up
-follow docs/disasters.md#without-an-archive
+follow docs/operate/disasters.md#without-an-archive
 has_users
 real=()
 
@@ -38,7 +38,7 @@ begin 'two lost disks'
 wait_ready 192.0.2.12
 wait_until node_2_has_caught_up
 for host in 192.0.2.10 192.0.2.11; do ssh $host 'systemctl stop kvserver && rm -r /var/lib/kvserver/node-*'; done
-follow docs/disasters.md#1-choose-the-survivor
-follow docs/disasters.md#2-recover-it
-follow docs/disasters.md#3-add-the-other-nodes
+follow docs/operate/disasters.md#1-choose-the-survivor
+follow docs/operate/disasters.md#2-recover-it
+follow docs/operate/disasters.md#3-add-the-other-nodes
 has_users

@@ -9,17 +9,17 @@ on() { # command, last number of an address...
     for machine in "${@:2}"; do ssh "192.0.2.$machine" "$1" || return; done
 }
 
-begin docs/shards.md
+begin docs/operate/shards.md
 printf 'set key%s value\n' {1..100} | moon >/dev/null
-follow docs/shards.md#enable-sharding
+follow docs/operate/shards.md#enable-sharding
 if [ -n "${ARCHIVE:-}" ]; then # The page says to give the new machines access.
     drop_ins=/etc/systemd/system/kvserver.service.d
     on "mkdir -p $drop_ins && echo '$(ssh 192.0.2.10 cat $drop_ins/archive.conf)' >$drop_ins/archive.conf" {20..22} {30..32}
 fi
-follow docs/shards.md#add-a-shard
-follow docs/shards.md#move-slots
+follow docs/operate/shards.md#add-a-shard
+follow docs/operate/shards.md#move-slots
 has_all_keys
-follow docs/shards.md#remove-a-shard
+follow docs/operate/shards.md#remove-a-shard
 has_all_keys
 on 'systemctl stop kvserver' 30 31 32
 
@@ -34,17 +34,17 @@ on "runuser -u kvserver -- kvserver recover -f $CONF --data /var/lib/kvserver --
 wait_until says 'has lost the keys' kvctl -f shard1.conf status # The page says to wait.
 if kvctl -f "$CONF" status >/dev/null 2>&1; then fail 'status passes with a breach'; fi
 says 'no shard serves slots 0-1000' kvctl -f "$CONF" restore shards.backup --slots 0-1000
-follow docs/disasters.md#a-shard-is-recovered
+follow docs/operate/disasters.md#a-shard-is-recovered
 has_all_keys
 says 'has keys in these slots' kvctl -f "$CONF" restore shards.backup --slots 0-1000
 says 'is not lost' kvctl -f "$CONF" shard remove 1 --force
 
 begin 'shard 0 loses its disks'
 on 'systemctl stop kvserver && rm -r /var/lib/kvserver/node-*' 10 11 12
-follow docs/disasters.md#start-an-empty-cluster
+follow docs/operate/disasters.md#start-an-empty-cluster
 says OK moon acl setuser stranger
 says 'users of the new shard are replaced' kvctl -f shard1.conf shard replace 0 192.0.2.10:21920 --dry-run
-follow docs/disasters.md#replace-the-shard
+follow docs/operate/disasters.md#replace-the-shard
 says 'nothing was changed' kvctl -f shard1.conf shard replace 0 192.0.2.10:21920
 has_all_keys
 
@@ -52,12 +52,12 @@ begin 'both shards get new peer ports'
 on 'systemctl stop kvserver' 10 11 12 22
 sed -i 's/port=21920/port=22920/' "$CONF"
 on "sed -i s/port=21920/port=22920/ $CONF && systemctl start kvserver" 10 11 12 22
-follow docs/recovery-reference.md#a-shard-has-new-addresses
+follow docs/reference/recovery-reference.md#a-shard-has-new-addresses
 wait_until has_all_keys
 
 begin 'shard 1 is lost'
 on 'systemctl stop kvserver' 22
-follow docs/disasters.md#a-shard-is-lost
+follow docs/operate/disasters.md#a-shard-is-lost
 says '{"shard":1,"slots":"0-1000,5462-16383"}' kvctl -f "$CONF" shard list --json
 has_all_keys
 says 'nothing was changed' kvctl -f "$CONF" shard remove 1 --force

@@ -1,28 +1,28 @@
 # shellcheck shell=bash disable=SC2154
 # The pages of the libraries and of the internals.
 readme_cluster
-begin docs/kvstoragebaseraft.md
+begin docs/libraries/kvstoragebaseraft.md
 cp conf/test.conf test.conf
 kvctl -f test.conf put x 1
 says 1 kvctl -f test.conf get x
 
-begin docs/benchmarks.md
+begin docs/internals/benchmarks.md
 kv_bench --address 127.0.0.1:21930 --operation put --seconds 1 >/dev/null
 kv_bench --rate 100 --address 127.0.0.1:21930 --operation get --seconds 1 >/dev/null
 fiber_stress_test conf/test.conf 2 10 100 mixed --verify >/dev/null
 
 stop_nodes cluster
 
-begin docs/fibers.md
+begin docs/libraries/fibers.md
 cargo run -p fiber-runtime --example echo -- --seconds 1 >/dev/null
 cargo run -p fiber-runtime --example diagnostics -- --seconds 1 >/dev/null 2>&1
 cargo run --release -p fiber-runtime --example million -- 10000 >/dev/null
 
-begin docs/simulation.md
+begin docs/libraries/simulation.md
 says 'seed 14: the balance is 11' cargo run -p fiber-runtime --example bad_network
 says 'every deposit counts once' cargo run -p fiber-runtime --example bad_network -- --fixed 1
 
-begin docs/raft.md
+begin docs/libraries/raft.md
 counters=()
 for number in 0 1 2; do
     cargo run -p raft-core --example counter -- $number >"counter$number.log" 2>&1 &
@@ -37,7 +37,7 @@ says 'sum 5' ask status
 shown 'example counter' counter0.log
 for counter in "${counters[@]}"; do stop "$counter"; done
 
-begin docs/rpc.md
+begin docs/libraries/rpc.md
 cargo run -p fiber-rpc --example echo_rpc >/dev/null
 cargo run -p fiber-rpc --example file_transfer >/dev/null
 cargo run -p fiber-rpc --example chat >/dev/null

@@ -1,17 +1,17 @@
 # shellcheck shell=bash disable=SC2154,SC2034
 # The quick start, whose example has node 0 as the leader.
-follow docs/quick-start.md#start-a-cluster
+follow docs/start/quick-start.md#start-a-cluster
 kvctl -f conf/test.conf transfer 0 >/dev/null
 real=([2889]=$(awk '$1 == 0 { print $NF }' nodecluster.log))
-follow docs/quick-start.md#write-and-read
-follow docs/quick-start.md#kill-the-leader
-follow docs/quick-start.md#restart-the-node
+follow docs/start/quick-start.md#write-and-read
+follow docs/start/quick-start.md#kill-the-leader
+follow docs/start/quick-start.md#restart-the-node
 stop_nodes 0 cluster
 
-begin docs/installing.md
+begin docs/start/installing.md
 kvserver completions bash >/dev/null
 kvctl completions fish >/dev/null
 
-begin docs/access-control.md
+begin docs/reference/access-control.md
 kvserver reference -n 3 >kv.conf
 says cluster_secret= cat kv.conf

@@ -20,21 +20,21 @@ wait $hook
 shown test_hook hook.txt
 cargo run -p rpcctl -- --help >/dev/null
 
-blocks docs/clients.md#python python >visits.py
-follow docs/clients.md#python
-blocks docs/clients.md#nodejs js >visits.mjs
-follow docs/clients.md#nodejs
+blocks docs/develop/clients.md#python python >visits.py
+follow docs/develop/clients.md#python
+blocks docs/develop/clients.md#nodejs js >visits.mjs
+follow docs/develop/clients.md#nodejs
 # The step `build-clients` has taken both programs from the page.
 ln -s "$root"/target/clients/manual/{visits,Visits.java} .
 ln -s "$root/target/clients/jars" lib
-follow docs/clients.md#go
-follow docs/clients.md#java
-diff <(blocks docs/clients.md#rust rust) <(sed '1,/^$/d' "$root/crates/kv-client/examples/visits.rs")
-follow docs/clients.md#rust
+follow docs/develop/clients.md#go
+follow docs/develop/clients.md#java
+diff <(blocks docs/develop/clients.md#rust rust) <(sed '1,/^$/d' "$root/crates/kv-client/examples/visits.rs")
+follow docs/develop/clients.md#rust
 says 5 redis-cli -p 21930 get visits
-follow docs/retries.md#apply-a-write-only-once
+follow docs/develop/retries.md#apply-a-write-only-once
 says 2 redis-cli -p 21930 get orders
-follow docs/reads.md#lease-reads
-follow docs/reads.md#local-reads
-follow docs/expiry.md#expiry-and-clocks
-follow docs/scripts.md#scripts
+follow docs/develop/reads.md#lease-reads
+follow docs/develop/reads.md#local-reads
+follow docs/develop/expiry.md#expiry-and-clocks
+follow docs/develop/scripts.md#scripts

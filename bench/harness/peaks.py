@@ -1,4 +1,4 @@
-"""Watches the memory and the data directories of nodes, and compares their peaks with the formulas of docs/sizing.md."""
+"""Watches the memory and the data directories of nodes, and compares their peaks with the formulas of docs/operate/sizing.md."""
 
 import contextlib
 import dataclasses

@@ -11,7 +11,7 @@ from harness import Failure
 from harness.resp import Client, ErrorReply
 from harness.servers import Server
 
-# The errors of an outage, see docs/retries.md. Only a command with the last one may have been executed.
+# The errors of an outage, see docs/develop/retries.md. Only a command with the last one may have been executed.
 REFUSALS = ("LOADING", "CLUSTERDOWN", "TRYAGAIN", "NOTEXECUTED")
 OUTAGES = (*REFUSALS, "UNKNOWN")
 RECONNECT_SECONDS = 0.05

@@ -391,7 +391,7 @@ mod tests {
         for limit in [128, 256, 512, 1024, 4096, 16_384] {
             let first = format!("| {limit} |");
             let last = format!("| {} |", max_memory(limit << 20) >> 20);
-            let mut rows = include_str!("../../docs/sizing.md").lines();
+            let mut rows = include_str!("../../docs/operate/sizing.md").lines();
             assert!(rows.any(|row| row.starts_with(&first) && row.ends_with(&last)), "{first} {last}");
         }
     }

@@ -1,5 +1,5 @@
 # Three nodes of kvserver: kubectl apply -k packaging/kubernetes
-# Set `images` to the registry that has your image, and read docs/kubernetes.md first.
+# Set `images` to the registry that has your image, and read docs/operate/kubernetes.md first.
 apiVersion: kustomize.config.k8s.io/v1beta1
 kind: Kustomization
 namespace: default

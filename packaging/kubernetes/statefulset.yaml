@@ -5,7 +5,7 @@ metadata:
   labels:
     app.kubernetes.io/name: kvserver
 spec:
-  # Each pod is a member of one Raft group. Read docs/kubernetes.md before you change their number.
+  # Each pod is a member of one Raft group. Read docs/operate/kubernetes.md before you change their number.
   replicas: 3
   serviceName: kvserver
   # A new cluster forms when all of its nodes run.

@@ -1,4 +1,4 @@
-# Runs `kvserver recover` on the volume of a stopped node: see "Choose another survivor" in docs/kubernetes-recovery.md.
+# Runs `kvserver recover` on the volume of a stopped node: see "Choose another survivor" in docs/operate/kubernetes-recovery.md.
 # Replace the image, the resource (demo), the shard (s0) and the node (0) with yours.
 apiVersion: v1
 kind: Pod

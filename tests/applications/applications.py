@@ -199,7 +199,7 @@ def main():
         ALLOWED_HOSTS=["testserver"],
         CACHES={
             "default": {"BACKEND": "django.core.cache.backends.redis.RedisCache", "LOCATION": URL},
-            # Django begins a new session after any failed read. These options are those of docs/retries.md.
+            # Django begins a new session after any failed read. These options are those of docs/develop/retries.md.
             "sessions": {
                 "BACKEND": "django.core.cache.backends.redis.RedisCache",
                 "LOCATION": URL,

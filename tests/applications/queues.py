@@ -4,7 +4,7 @@ Each step enqueues a job in each of two queues:
 
 - `backlog` has no worker until the failovers are over. Then every acknowledged job in it must run.
 - The default queue has a worker all the time. A failover can interrupt a job that this worker has taken. Each class
-  states what its application promises for such a job, and `docs/delivery.md` lists those cases.
+  states what its application promises for such a job, and `docs/reference/delivery.md` lists those cases.
 """
 
 import atexit

@@ -1,5 +1,5 @@
 #!/usr/bin/env python3
-"""Runs Redis libraries through maintenance and faults, and checks the table in docs/clients.md.
+"""Runs Redis libraries through maintenance and faults, and checks the table in docs/develop/clients.md.
 
 Start it with .ci/steps/all-clients, which installs the libraries and passes its arguments on.
 The logs of the nodes and of the libraries stay in target/clients/logs.
@@ -83,7 +83,7 @@ def main(options: argparse.Namespace) -> None:
         raise Failure(f"no client matches {options.clients}")
     table = Table()
     if clients == CLIENTS and not options.write and not table.has_todays_clients():
-        raise Failure("docs/clients.md has other libraries, versions or options: run with --write")
+        raise Failure("docs/develop/clients.md has other libraries, versions or options: run with --write")
     complaints = []
     for name in select("scenario", options.scenarios, list(SCENARIOS)):
         # The start comes last, when --write has filled the cell that it needs.
@@ -96,7 +96,7 @@ def main(options: argparse.Namespace) -> None:
         if options.write:
             table.write()
     if complaints:
-        raise Failure("\n".join(["the table in docs/clients.md does not allow this:", *complaints]))
+        raise Failure("\n".join(["the table in docs/develop/clients.md does not allow this:", *complaints]))
     progress(f"the table is true for {len(clients)} clients")
 
 

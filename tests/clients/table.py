@@ -1,4 +1,4 @@
-"""The table of libraries in docs/clients.md, which is also what a run must meet.
+"""The table of libraries in docs/develop/clients.md, which is also what a run must meet.
 
 A cell has the symptoms that an event can cause, and the longest pause. Many symptoms depend on a
 race, so a run may show fewer of them. The pause depends on the machine, and is not compared.
@@ -12,7 +12,7 @@ from harness.programs import ROOT
 from libraries import CLIENTS, Client
 from load import Outcome
 
-PAGE = ROOT / "docs/clients.md"
+PAGE = ROOT / "docs/develop/clients.md"
 COLUMNS = {"transfer": "transfer", "move": "move of slots", "restart": "rolling restart", "crash": "crash", "freeze": "frozen node"}
 HEADER = ["library", "mode and port", "options", *COLUMNS.values()]
 PORTS = {"standalone": "standalone, 21930", "sentinel": "Sentinel, 22030", "cluster": "cluster, 31930"}

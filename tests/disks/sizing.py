@@ -1,4 +1,4 @@
-"""Disks of the sizes in docs/sizing.md never refuse a write. `.ci/steps/disks sizing` runs this.
+"""Disks of the sizes in docs/operate/sizing.md never refuse a write. `.ci/steps/disks sizing` runs this.
 
 Each node has a file system of its own, of which another file leaves exactly the bytes of a formula. A client overwrites the data as fast as it
 can. No write may fail, and no node may report a lack of room.

@@ -21,10 +21,10 @@ pub mod workload;
 mod documents {
     #[doc = include_str!("../../README.md")]
     struct Readme;
-    #[doc = include_str!("../../docs/fibers.md")]
+    #[doc = include_str!("../../docs/libraries/fibers.md")]
     struct Fibers;
-    #[doc = include_str!("../../docs/raft.md")]
+    #[doc = include_str!("../../docs/libraries/raft.md")]
     struct Raft;
-    #[doc = include_str!("../../docs/simulation.md")]
+    #[doc = include_str!("../../docs/libraries/simulation.md")]
     struct Simulation;
 }

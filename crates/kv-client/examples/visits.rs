@@ -1,5 +1,5 @@
-//! Counts visits with the Rust client, in the cluster of `conf/test.conf`. `docs/clients.md` shows
-//! this program.
+//! Counts visits with the Rust client, in the cluster of `conf/test.conf`.
+//! `docs/develop/clients.md` shows this program.
 
 use kv_client::{BlockingClerk, ClerkConfig};
 

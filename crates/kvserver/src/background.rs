@@ -20,7 +20,7 @@ const LONG_GRACE_PERIOD: Duration = Duration::from_secs(120);
 
 macro_rules! jobs {
     ($($job:ident: $name:literal, $grace_period:ident, $symptom:literal;)*) => {
-        /// Work that a node does by itself. `docs/metrics.md` says what to do about each.
+        /// Work that a node does by itself. `docs/reference/metrics.md` says what to do about each.
         #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
         pub(crate) enum Job { $($job),* }
 
@@ -176,7 +176,7 @@ mod tests {
 
     #[test]
     fn the_manual_has_every_job() {
-        let page = include_str!("../../../docs/metrics.md");
+        let page = include_str!("../../../docs/reference/metrics.md");
         for job in Job::ALL {
             assert!(page.contains(&format!("`{}`", job.name())), "{job:?}");
         }

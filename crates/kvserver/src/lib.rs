@@ -1,7 +1,7 @@
 //! A replicated, linearizable key-value store: the state machine on `raft-core`, its client
 //! protocols, its programs.
 //!
-//! [`node::run`] runs a node. `docs/architecture.md` follows a request through the code.
+//! [`node::run`] runs a node. `docs/internals/architecture.md` follows a request through the code.
 #![deny(unsafe_code)]
 
 #[doc(hidden)]

@@ -5,7 +5,7 @@
 //! echo add 5 | nc 127.0.0.1 21950
 //! ```
 //!
-//! `docs/raft.md` explains the parts.
+//! `docs/libraries/raft.md` explains the parts.
 
 use std::io::{self, BufRead, BufReader, Read, Write};
 use std::net::{Ipv4Addr, SocketAddr};

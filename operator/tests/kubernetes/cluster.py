@@ -88,7 +88,7 @@ def refusal(action: Callable[[], object]) -> str:
 
 
 def install(*flags: str, packaging: str = "packaging") -> None:
-    """Installs or upgrades the operator, as docs/kubernetes.md and docs/kubernetes-operations.md say."""
+    """Installs or upgrades the operator, as docs/operate/kubernetes.md and docs/operate/kubernetes-operations.md say."""
     chart = f"{packaging}/operator/chart"
     kubectl("apply", "--server-side", "--force-conflicts", "-f", f"{chart}/crds/moonclusters.yaml")
     run("helm", "upgrade", "--install", "moon-operator", chart, "--namespace=moon-system", "--create-namespace", "--set=interval=2", *flags)

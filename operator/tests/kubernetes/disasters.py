@@ -42,7 +42,7 @@ def lose_majority() -> None:
 
 
 def recover_by_hand() -> None:
-    """A person recovers node 0, as docs/kubernetes-recovery.md says."""
+    """A person recovers node 0, as docs/operate/kubernetes-recovery.md says."""
     kubectl("create", "namespace", "by-hand")
     moon = Moon("demo", "by-hand")
     number = three_voters(moon)

@@ -1,5 +1,5 @@
-//! The counter of `crates/raft-core/examples`, as `docs/raft.md` runs it: three processes, of which
-//! one is killed.
+//! The counter of `crates/raft-core/examples`, as `docs/libraries/raft.md` runs it: three
+//! processes, of which one is killed.
 
 use std::io::{Read, Write};
 use std::net::{Ipv4Addr, TcpStream};

@@ -113,7 +113,7 @@ fn messages_of_the_troubleshooting_page_exist() {
     let product = sources().into_iter().filter(|it| it.path.contains("/src/") && !it.path.contains("tests"));
     let lines = product.flat_map(|source| joined(source.text.lines().map(str::trim).enumerate()));
     let code: String = lines.map(|(_, line)| line).filter(|line| !line.starts_with("//")).collect();
-    let page = fs::read_to_string(workspace().join("docs/troubleshooting.md")).unwrap();
+    let page = fs::read_to_string(workspace().join("docs/operate/troubleshooting.md")).unwrap();
     let cells = page.lines().filter_map(|line| line.strip_prefix("| `")?.split("` |").next());
     // Three dots stand for an operand.
     let parts = cells.flat_map(|cell| cell.split("`, `")).flat_map(|message| message.split("..."));

@@ -33,7 +33,7 @@ pub(super) fn rows() -> Vec<Spec> {
         client("client|list [TYPE type|ID id...]", Client::List).flags(ADMIN).doc("Describes the connections of all nodes."),
         client("client|kill (address|(filter value)...)", Client::Kill).flags(ADMIN).doc("Closes connections at all nodes."),
         client("client|read-mode (DEFAULT|QUORUM|LEASE)", Client::ReadMode).doc("Chooses how reads confirm the leader.")
-            .differs("Not in Redis: see [Lease reads](reads.md#lease-reads)."),
+            .differs("Not in Redis: see [Lease reads](../develop/reads.md#lease-reads)."),
         client("client|reply (ON|OFF|SKIP)", Client::Reply).not_in_multi("ERR CLIENT REPLY is not allowed in transactions")
             .doc("Turns replies on or off.").differs("Refused in transactions."),
         client("client|tracking (ON|OFF) [REDIRECT client-id] [PREFIX prefix...] [BCAST] [OPTIN] [OPTOUT] [NOLOOP]", Client::Tracking)

@@ -1,4 +1,5 @@
-//! `docs/redis-commands.md` and the table of signatures, made from the rows of the commands.
+//! `docs/reference/redis-commands.md` and the table of signatures, made from the rows of the
+//! commands.
 
 use std::fmt::Write as _;
 
@@ -20,12 +21,12 @@ list at the end says something else. `redis-cli` shows the arguments as hints. A
 const CLOSING: &str = "
 ## Differences that concern all commands
 
-- A write is on the disks of a majority of the nodes before its reply. [Reads](reads.md) are linearizable at every node.
-- An error says whether the command may have been executed: [errors and retries](guarantees.md#what-errors-mean).
-- Keys expire by the clock of the cluster: [expiry](expiry.md).
-- [Differences from Redis](from-redis.md) covers collections, blocking commands, pub/sub, client-side caching and eviction.
+- A write is on the disks of a majority of the nodes before its reply. [Reads](../develop/reads.md) are linearizable at every node.
+- An error says whether the command may have been executed: [errors and retries](../concepts/guarantees.md#what-errors-mean).
+- Keys expire by the clock of the cluster: [expiry](../develop/expiry.md).
+- [Differences from Redis](../develop/from-redis.md) covers collections, blocking commands, pub/sub, client-side caching and eviction.
 - A string or an element has at most `max_value_bytes`, a key `max_key_bytes`, a request `max_command_bytes` (`conf/reference.conf`).
-- During an [upgrade](upgrading.md#mixed-versions), a command that a member does not know is refused.
+- During an [upgrade](../operate/upgrading.md#mixed-versions), a command that a member does not know is refused.
 ";
 
 /// The text of the page.
@@ -93,7 +94,7 @@ fn assert_written(path: &str, text: &str) {
 
 #[test]
 fn the_manual_is_that_of_the_rows() {
-    assert_written("../../docs/redis-commands.md", &manual());
+    assert_written("../../docs/reference/redis-commands.md", &manual());
 }
 
 #[test]

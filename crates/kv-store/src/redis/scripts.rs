@@ -25,7 +25,7 @@ use crate::script::{self, Code, Commands, Invocation};
 pub(super) fn rows() -> Vec<Spec> {
     family("scripting", "scripting", 2, [
         runner("eval script numkeys [key...] [arg...]", |batch, words| eval(batch, words, false), false)
-            .doc("Runs a script in Lua.").differs("See [scripts](scripts.md)."),
+            .doc("Runs a script in Lua.").differs("See [scripts](../develop/scripts.md)."),
         runner("evalsha sha1 numkeys [key...] [arg...]", |batch, words| evalsha(batch, words, false), false)
             .doc("Runs a script that the server knows."),
         runner("eval_ro script numkeys [key...] [arg...]", |batch, words| eval(batch, words, true), true)

@@ -40,7 +40,7 @@ pub(super) fn rows() -> Vec<Spec> {
             .doc("Returns the version of the server."),
         local("replconf [(option value)...]", Local::Replconf).flags(MANAGES | ALLOW_BUSY).doc("Describes a replica before PSYNC."),
         local("psync replication-id offset", Local::Sync).arity(-3).flags(FILES | NO_MULTI).doc("Sends a replica all keys, and then their changes.")
-            .differs("Needs the [right to back up](migrating.md#keep-a-way-back). Each reconnect is a full copy."),
+            .differs("Needs the [right to back up](../start/migrating.md#keep-a-way-back). Each reconnect is a full copy."),
         local("sync", Local::Sync).flags(FILES | NO_MULTI).doc("Sends an RDB file to redis-cli --rdb.").differs("Only after `REPLCONF rdb-only 1`."),
 
         container("config").doc("Shows settings, and changes some."),
@@ -53,7 +53,7 @@ pub(super) fn rows() -> Vec<Spec> {
             .doc("Refused: the node does not write its configuration file."),
 
         container("acl").doc("Shows and changes the users and their permissions.")
-            .differs("Users are kept with the data on all nodes: see [Users](security.md#users)."),
+            .differs("Users are kept with the data on all nodes: see [Users](../operate/security.md#users)."),
         plain("acl|cat [category]", categories).flags(OWN).doc("Lists the categories, or the commands of one."),
         local("acl|deluser username...", Local::Acl(Acl::DelUser)).flags(MANAGES).not_in_multi(NO_USERS_IN_MULTI)
             .doc("Deletes users, and closes their connections.").differs("Refused in transactions."),
@@ -95,7 +95,7 @@ pub(super) fn rows() -> Vec<Spec> {
     let subcommand = |line, variant| local(line, Local::Cluster(variant)).flags(STALE);
     let cluster = family("cluster", "", 2, [
         container("cluster").doc("Describes the cluster.")
-            .differs("The leader of a [shard](shards.md) is its master. See [health](monitoring.md#health-of-the-members)."),
+            .differs("The leader of a [shard](../operate/shards.md) is its master. See [health](../operate/monitoring.md#health-of-the-members)."),
         subcommand("cluster|countkeysinslot slot", Cluster::CountKeys).doc("Counts the keys of a slot.").differs("Without shards it looks at all keys. `GETKEYSINSLOT` always does."),
         subcommand("cluster|getkeysinslot slot count", Cluster::GetKeys).doc("Returns keys of a slot."),
         subcommand("cluster|myshardid", Cluster::MyShardId).doc("Returns the ID of this node's shard."),
@@ -111,7 +111,7 @@ pub(super) fn rows() -> Vec<Spec> {
     let routing = family("cluster", "connection", 2, [
         local("readonly [STALE milliseconds]", Local::ReadOnly).flags(ALWAYS | FAST)
             .doc("With STALE, lets this node answer reads that may be so many milliseconds old. Without it, they are linearizable.")
-            .differs("`STALE` is not in Redis: see [Local reads](reads.md#local-reads)."),
+            .differs("`STALE` is not in Redis: see [Local reads](../develop/reads.md#local-reads)."),
         local("readwrite", Local::ReadOnly).flags(ALWAYS | FAST).doc("Makes reads linearizable again. Every node takes writes."),
         plain("asking", ok).flags(FAST).doc("Accepted: a slot is never in two shards, so there is no ASK."),
     ]);
@@ -125,7 +125,7 @@ pub(super) fn rows() -> Vec<Spec> {
     let subcommand = |line, variant| local(line, Local::Sentinel(variant)).flags(OWN | DIAGNOSTIC);
     let sentinel = family("cluster", "", 2, [
         container("sentinel").doc("Names the leader as the master of a Sentinel.")
-            .differs("Every node answers on its Sentinel port, and without `strict_ports` on all ports: see [Sentinel clients](clients.md#sentinel-clients)."),
+            .differs("Every node answers on its Sentinel port, and without `strict_ports` on all ports: see [Sentinel clients](../develop/clients.md#sentinel-clients)."),
         subcommand("sentinel|ckquorum name", Sentinel::CheckQuorum).doc("Reports whether a majority of the voters is up."),
         local("sentinel|failover name", Local::Sentinel(Sentinel::Failover)).flags(MANAGES).doc("Transfers the leadership to another voter.")
             .differs("Replies after the transfer."),

@@ -14,7 +14,7 @@ pub(super) fn rows() -> Vec<Spec> {
         local("discard", Local::Discard).flags(QUICK | NOT_QUEUED).doc("Discards the commands queued since MULTI."),
         row("watch key...", Run::Watch).keys(1, -1, 1, RO).flags(QUICK | NOT_QUEUED)
             .doc("Makes the next EXEC fail if one of these keys changes before.")
-            .differs("If the node cannot tell whether a key has changed, `EXEC` gets `EXECABORT`: see [transactions](from-redis.md#transactions)."),
+            .differs("If the node cannot tell whether a key has changed, `EXEC` gets `EXECABORT`: see [transactions](../develop/from-redis.md#transactions)."),
         local("unwatch", Local::Unwatch).flags(QUICK).doc("Forgets the watched keys."),
         read("revision key", revision).key(1, RO).flags(INTERNAL),
     ])

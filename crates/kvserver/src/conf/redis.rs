@@ -1,6 +1,6 @@
 //! The settings of Redis: what `redis-server` does with each, and what replaces it in a conf file.
 //! Messages about a `redis.conf` or a flag come from this table, and so does
-//! `docs/redis-settings.md`.
+//! `docs/reference/redis-settings.md`.
 
 use kv_protocol::command::glob;
 
@@ -155,7 +155,7 @@ mod tests {
 
 <!-- Made from crates/kvserver/src/conf/redis.rs. Run: MOON_WRITE_DOCS=1 cargo test -p kvserver --lib manual -->
 
-When Moon runs under the name [`redis-server`](redis-server.md), it reads a `redis.conf` and the flags of Redis. The second column says what
+When Moon runs under the name [`redis-server`](../start/redis-server.md), it reads a `redis.conf` and the flags of Redis. The second column says what
 happens to each setting. A *translated* setting takes effect, and an *ignored* one is named in the log. If a setting is *refused* or unknown,
 the node does not start.
 
@@ -183,7 +183,7 @@ In the first column, `*` stands for any text. If several rows match a setting, t
             )
         };
         let page = INTRODUCTION.to_owned() + &ROWS.iter().map(row).collect::<String>();
-        let path = concat!(env!("CARGO_MANIFEST_DIR"), "/../../docs/redis-settings.md");
+        let path = concat!(env!("CARGO_MANIFEST_DIR"), "/../../docs/reference/redis-settings.md");
         if std::env::var_os("MOON_WRITE_DOCS").is_some() {
             std::fs::write(path, &page).unwrap();
         }

@@ -1,4 +1,4 @@
-//! The formula of `docs/sizing.md`, by which a node in a container chooses its limits:
+//! The formula of `docs/operate/sizing.md`, by which a node in a container chooses its limits:
 //!
 //! ```text
 //!   memory = 1.5 × max_memory + memory_budget + 72 MiB
@@ -97,7 +97,7 @@ mod tests {
 
     #[test]
     fn the_limits_are_those_of_the_table_in_the_manual() {
-        let manual = include_str!("../../../../docs/sizing.md");
+        let manual = include_str!("../../../../docs/operate/sizing.md");
         for container in [128, 256, 512, 1024, 4096, 16_384] {
             let (data, budget) = limits(container, "");
             let row = format!("| {container} | {data} | {budget} |");

@@ -1,7 +1,7 @@
 //! Who a node is, whose data it has, whether it may vote, and where the others are.
 //!
 //! One pure function answers all of that: [`rules::decide`]. The rest gathers its facts and carries
-//! out its steps. `docs/data-directories.md` has the rules as a table.
+//! out its steps. `docs/reference/data-directories.md` has the rules as a table.
 //!
 //! ```text
 //!   directory, conf file ─┐                                ┌─► start the replica: found, enter, join

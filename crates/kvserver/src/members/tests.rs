@@ -1,5 +1,5 @@
-//! One case for each row of the table in `docs/data-directories.md`, and cases that the simulation
-//! seldom meets. The node that decides is 0.
+//! One case for each row of the table in `docs/reference/data-directories.md`, and cases that the
+//! simulation seldom meets. The node that decides is 0.
 
 use std::time::Duration;
 

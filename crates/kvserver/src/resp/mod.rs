@@ -16,7 +16,8 @@
 //!
 //! `replication` serves real Redis servers as replicas.
 //!
-//! `docs/redis-commands.md` lists the commands, and `docs/ports.md` the ports that take them.
+//! `docs/reference/redis-commands.md` lists the commands, and `docs/reference/ports.md` the ports
+//! that take them.
 
 pub mod server;
 

@@ -23,7 +23,7 @@ use crate::sorting::SharedSort as _;
 
 pub(crate) use facts::{Facts, NodeFacts, ShardFacts, Vitals};
 
-/// The JSON of `/verdict`. `docs/health.md` describes the fields.
+/// The JSON of `/verdict`. `docs/reference/health.md` describes the fields.
 #[derive(Clone, Debug, Serialize)]
 pub(crate) struct Verdict {
     pub(crate) verdict: State,

@@ -1,5 +1,5 @@
 //! What a node counts as its memory beside what the kernel reports, and the formula of
-//! `docs/sizing.md`.
+//! `docs/operate/sizing.md`.
 
 use ::redis::{Client, Connection, InfoDict, RedisResult, cmd, pipe};
 

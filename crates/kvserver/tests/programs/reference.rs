@@ -13,7 +13,7 @@ use super::*;
 const REWRITE: &str = "MOON_WRITE_DOCS=1 cargo test -p kvserver --test programs reference";
 
 fn path(page: &str) -> PathBuf {
-    Path::new(env!("CARGO_MANIFEST_DIR")).join("../../docs").join(page)
+    Path::new(env!("CARGO_MANIFEST_DIR")).join("../../docs/reference").join(page)
 }
 
 /// Checks that each part of a page is what `part` returns for its argument.
@@ -27,12 +27,12 @@ fn assert_current(page: &str, part: impl Fn(&str) -> String) {
         let (_, after) = rest.split_once("<!-- end -->").unwrap();
         current += &format!("<!-- begin {argument} -->\n\n{}\n\n<!-- end -->{after}", part(argument).trim());
     }
-    assert!(current.contains("<!-- end -->"), "docs/{page} has no generated part");
+    assert!(current.contains("<!-- end -->"), "docs/reference/{page} has no generated part");
     if std::env::var_os("MOON_WRITE_DOCS").is_some() {
         return std::fs::write(path(page), current).unwrap();
     }
     let new = Vec::from_iter(current.lines().filter(|line| !written.contains(line)));
-    assert!(written == current, "docs/{page} is stale. Run: {REWRITE}\nNew lines: {new:#?}");
+    assert!(written == current, "docs/reference/{page} is stale. Run: {REWRITE}\nNew lines: {new:#?}");
 }
 
 /// Sets the words of a help text that name keys, flags or metrics as code.
@@ -119,7 +119,7 @@ fn the_metrics_page_has_each_metric() {
     let prefixes: Vec<&str> = arguments.flat_map(|argument| argument.split(' ')).collect();
     let prefix_of = |name: &str| {
         let longest = prefixes.iter().filter(|it| name.starts_with(**it)).max_by_key(|it| it.len());
-        *longest.unwrap_or_else(|| panic!("add a prefix of {name} to a table of docs/metrics.md"))
+        *longest.unwrap_or_else(|| panic!("add a prefix of {name} to a table of docs/reference/metrics.md"))
     };
     assert_current("metrics.md", |argument| {
         let mut table = "| metric | type | labels | meaning |\n|---|---|---|---|\n".to_owned();
@@ -136,7 +136,7 @@ const ALTERNATIVES: [(&str, &str, &str); 14] = [
     (
         "7.4",
         "replicaof slaveof",
-        "The nodes elect their leader. See [how to add a node](members.md), or [how to copy from a running Redis](migrating.md).",
+        "The nodes elect their leader. See [how to add a node](../operate/members.md), or [how to copy from a running Redis](../start/migrating.md).",
     ),
     (
         "7.4",
@@ -156,7 +156,7 @@ const ALTERNATIVES: [(&str, &str, &str); 14] = [
     (
         "7.4",
         "cluster|addslots* cluster|delslots* cluster|flushslots cluster|setslot",
-        "Moon assigns and [moves the slots](shards.md) itself.",
+        "Moon assigns and [moves the slots](../operate/shards.md) itself.",
     ),
     (
         "7.4",
@@ -180,7 +180,7 @@ const ALTERNATIVES: [(&str, &str, &str); 14] = [
         "commandlog hotkeys cluster|slot-stats",
         "Use `SLOWLOG`, and the [metrics](metrics.md#shards) for the busiest slot.",
     ),
-    ("later", "cluster|* trimslots", "Moon assigns and [moves the slots](shards.md) itself."),
+    ("later", "cluster|* trimslots", "Moon assigns and [moves the slots](../operate/shards.md) itself."),
     ("later", "clusterscan", "Use `SCAN`."),
     ("later", "client|capa client|import-source increx script|show", "These commands are not implemented."),
 ];

@@ -1,5 +1,5 @@
 //! Whole nodes on simulated hosts, with clients that speak RESP to them. A run is a function of its
-//! seed. `docs/testing.md` has the commands.
+//! seed. `docs/internals/testing.md` has the commands.
 //!
 //! ```text
 //!   seeds ──► run ──┬─► cluster     nodes, from their start-up code on

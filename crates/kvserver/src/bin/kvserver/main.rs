@@ -32,7 +32,7 @@ static ALLOCATOR: kv_alloc::Allocator = kv_alloc::Allocator;
 /// What `kvserver check` says about a configuration without strict ports.
 const STRICT_PORTS_ADVICE: &str = "strict_ports is off, so clients that detect the kind of server, such as \
     rueidis, take the Redis port for a cluster. Set strict_ports=on, sentinel_port_offset=100 and \
-    replica_port_offset=200. Cluster and Sentinel clients then need their own ports: see docs/upgrading.md";
+    replica_port_offset=200. Cluster and Sentinel clients then need their own ports: see docs/operate/upgrading.md";
 
 #[derive(Parser)]
 #[command(

@@ -10,7 +10,7 @@ use std::time::Duration;
 use kv_store::tunable::Tunable;
 
 /// The line is this share of the data, the used budget and [`BASE_BYTES`]. The rest of the formula
-/// in `docs/sizing.md` is room for the growth above it.
+/// in `docs/operate/sizing.md` is room for the growth above it.
 const DATA_PERCENT: u64 = 130;
 const BASE_BYTES: Tunable = Tunable::new(48 << 20, &[1 << 20, 0, 48 << 20]);
 

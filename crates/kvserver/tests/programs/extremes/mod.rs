@@ -1,5 +1,5 @@
 //! Every row of the table of commands with extreme counts, offsets and repeated keys, on nodes
-//! that are killed above the memory of `docs/sizing.md`. Then a restart and a catch-up.
+//! that are killed above the memory of `docs/operate/sizing.md`. Then a restart and a catch-up.
 
 mod requests;
 

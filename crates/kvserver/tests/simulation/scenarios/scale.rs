@@ -1,4 +1,4 @@
-//! What shards send to each other. `docs/shards.md` calculates with these figures.
+//! What shards send to each other. `docs/operate/shards.md` calculates with these figures.
 
 use std::time::Duration;
 
