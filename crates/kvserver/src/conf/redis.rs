@@ -150,19 +150,9 @@ mod tests {
     use crate::conf::stored::stored_setting;
     use crate::conf::{nodes, settings};
 
-    const INTRODUCTION: &str = "\
-# Redis settings
-
-<!-- Made from crates/kvserver/src/conf/redis.rs. Run: MOON_WRITE_DOCS=1 cargo test -p kvserver --lib manual -->
-
-When Moon runs under the name [`redis-server`](../start/redis-server.md), it reads a `redis.conf` and the flags of Redis. The second column says what
-happens to each setting. A *translated* setting takes effect, and an *ignored* one is named in the log. If a setting is *refused* or unknown,
-the node does not start.
-
-`kvserver` has its own [configuration file](configuration.md), and the third column says what to write there instead. If you give your
-`redis.conf` to `kvserver check`, it prints this advice and the equivalent configuration file.
-
-In the first column, `*` stands for any text. If several rows match a setting, the first one applies.
+    /// The start of the generated table, which ends the page.
+    const TABLE_HEAD: &str = "\
+<!-- Made from the source. Run: MOON_WRITE_DOCS=1 cargo test -p kvserver --lib manual -->
 
 | in `redis.conf`, or as a flag | `redis-server` | with `kvserver` |
 |---|---|---|
@@ -182,12 +172,13 @@ In the first column, `*` stands for any text. If several rows match a setting, t
                 Vec::from_iter(names.split_ascii_whitespace()).join("`, `")
             )
         };
-        let page = INTRODUCTION.to_owned() + &ROWS.iter().map(row).collect::<String>();
         let path = concat!(env!("CARGO_MANIFEST_DIR"), "/../../docs/reference/redis-settings.md");
+        let written = std::fs::read_to_string(path).unwrap();
+        let (prose, _) = written.split_once("<!-- Made from").unwrap();
+        let page = prose.to_owned() + TABLE_HEAD + &ROWS.iter().map(row).collect::<String>();
         if std::env::var_os("MOON_WRITE_DOCS").is_some() {
-            std::fs::write(path, &page).unwrap();
+            return std::fs::write(path, page).unwrap();
         }
-        let written = std::fs::read_to_string(path).unwrap_or_default();
         assert!(written == page, "run: MOON_WRITE_DOCS=1 cargo test -p kvserver --lib manual");
     }
 
