@@ -7,6 +7,9 @@
 //! |---|---|---|---|
 //! | 1 to 3 | 0 | 0 | all |
 //! | 4 or more | 0 | 1, or 0 in a node without peers | from 2 on |
+//!
+//! Sharing lowers the highest throughput on a large machine. With peers and enough workers, the
+//! owner has its own worker, because a command that fails to yield would cause an election.
 
 use std::cell::Cell;
 use std::io;

@@ -1,5 +1,8 @@
 //! `Locator`: finds the one state of a shard that a time or a revision selects. If there are
 //! several, the error names them, each with the argument that chooses it.
+//!
+//! A restore does not guess, because an archive cannot show which of two clocks was wrong, or which
+//! of two nodes is a copy. The writer leaves the evidence in the names of its objects.
 
 use std::io;
 

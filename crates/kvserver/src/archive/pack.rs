@@ -4,6 +4,9 @@
 //! ```text
 //!   "MOONPACK" | version u32 | for each log object: its bytes u32, the object | CRC32C u32
 //! ```
+//!
+//! One merged object would lose the names, which are the only evidence of a wrong clock, and the
+//! only times of writes from a followed Redis. More bases would not reduce the number of objects.
 
 use std::io::{self, Write};
 

@@ -1,4 +1,8 @@
 //! The released API, which converts to the types inside. Only `lib.rs` imports this folder.
+//!
+//! `KvError`, `Backend` and `Settings` are exhaustive and cannot grow. `Settings` therefore stores
+//! new keys inside its `password` field: `Settings::later` reads them, and assigning to `password`
+//! resets them. Errors that older releases know only as text travel between nodes as that text.
 
 mod backend;
 mod error;

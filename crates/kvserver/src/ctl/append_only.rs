@@ -5,6 +5,10 @@
 //! ```
 //!
 //! The cluster gets no key before the last command is replayed, and the files are only read.
+//!
+//! The files renew TTLs that have long passed, and the time of a cluster's log is the present. So
+//! the replay has its own state machine, whose time stands still in 1970. The cost is that this
+//! process holds all keys in memory.
 
 use std::fs::File;
 use std::io::{self, BufReader, BufWriter, Seek as _};

@@ -7,6 +7,8 @@
 //!   limit of open files = files that are open at the start, log, snapshots, connections to peers   (reserved)
 //!                       + HTTP connections + Redis clients + RPC connections                      (limits below)
 //! ```
+//!
+//! The shares are fixed. They need no common counter, but one listener cannot borrow from another.
 
 use rustix::process::{Resource, Rlimit, getrlimit, setrlimit};
 

@@ -3,6 +3,9 @@
 //!
 //! A script may do harm even if it changes nothing: it may be what has ended the leader. So a
 //! script is sent again only if it was not sent, or if the node that got it has answered.
+//!
+//! One script could otherwise end a majority. The cost is that a crash of the leader gives an error
+//! to the scripts in flight.
 
 use kv_protocol::command::{Error, Refusal};
 

@@ -15,6 +15,9 @@
 //!
 //! The gatherer judges no failure. A job ends early after a large, slow or refused command, as any
 //! batch does, and each batch that it has not begun then becomes a job of its own.
+//!
+//! If the outcome of a job is unknown, so is the outcome of all its writes. Waiting for more
+//! clients would save a tenth of the CPU time, and cost as much throughput.
 
 use std::cell::{Cell, OnceCell, RefCell};
 use std::ops::Range;

@@ -5,6 +5,10 @@
 //! run of neighbours in the table, and each run begins where the last one has ended. The table is
 //! ordered by hashes, so a run is a random sample, and it needs no lookups. If few keys have a TTL,
 //! the `volatile-` policies draw from the index of those.
+//!
+//! Each page keeps the usage of its keys, because a separate table or a random draw would cost a
+//! cache miss for each sampled key. Reads are not in the log, so a new leader knows only the order
+//! of the writes.
 
 use std::cmp::Reverse;
 use std::ops::Range;

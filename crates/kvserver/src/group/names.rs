@@ -1,4 +1,7 @@
 //! Each node builds the index of key names that repeated `KEYS prefix*` commands have asked for.
+//!
+//! `KEYS` leaves the sorting to a background job, because it may be part of a script that holds all
+//! writes.
 
 use std::time::Duration;
 

@@ -1,5 +1,8 @@
 //! Runs the scripts of a program, and stops them. One runs in the executor, a few beside it for
 //! reads.
+//!
+//! The executor's scripts stay on one thread, because each thread has its own virtual machine, and
+//! would compile every script again.
 
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, OnceLock};

@@ -6,6 +6,8 @@
 //! ```
 //!
 //! A start locks DIR until it has recorded its instance, and `node-0` for as long as it runs.
+//!
+//! The first instance has DIR itself whatever its names, because 0.4.0 keeps `node-0` there.
 
 use std::collections::BTreeSet;
 use std::fs::{File, TryLockError};

@@ -9,6 +9,10 @@
 //!   names the new master ◄────── has none in flight
 //!                                after HOLD_TIME: executes the writes of clients that have stayed
 //! ```
+//!
+//! Refusing the writes would give errors to the libraries that stay, and executing them would
+//! double the writes of those that leave. If Sentinels kept naming the former master, it would have
+//! to forward all writes.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;

@@ -6,6 +6,9 @@
 //!   a write with a session     in the shard of that session, which may answer `Redirect`
 //!   a write without one        in the shard that owns its slot
 //! ```
+//!
+//! A session records `Redirect` as an outcome. A late copy of the request could otherwise be
+//! executed after the slot has returned. A removed shard must run until its clerks have gone.
 
 use std::sync::Arc;
 

@@ -7,6 +7,9 @@
 //!
 //! A client waits for the throttle, for the commits of `Freeze`, `Own` and `End`, and for the
 //! [rest](super::pace). If the rest would take too long, the move is aborted.
+//!
+//! The shards compare the count and the checksum of the parts, because a hash of all keys would
+//! need a pass during the freeze.
 
 use std::time::{Duration, Instant};
 

@@ -12,6 +12,10 @@
 //!
 //! A large disk has a second limit of the same kind, so that the log stays within the formula of
 //! the manual and a restart takes a bounded time.
+//!
+//! A limit that depended on the free space alone would let writers run at full speed first, and
+//! nearly stop them for the rest of a long snapshot. A delay is at most 1 s, because a timeout is
+//! no better than a refusal.
 
 use std::time::Duration;
 

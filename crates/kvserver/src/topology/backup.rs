@@ -1,6 +1,8 @@
 //! One backup of all shards. Each shard pins a state, and the dumps of these states are joined if
 //! they have each slot exactly once. So slots may move meanwhile. It is not one moment across
 //! shards. A partial backup leaves out the slots that no shard serves, and names them.
+//!
+//! The backup is one file, so a restore needs no slot map. All data passes through one node.
 
 use std::collections::BTreeSet;
 use std::io;

@@ -8,6 +8,8 @@
 //!
 //! [`judge`] does no I/O and reads no clock. It has the rules on leaders and majorities, and
 //! `nodes` has those on the members and their resources.
+//!
+//! `kvctl` collects the answers itself, so that its verdict depends on no single node.
 
 mod facts;
 mod nodes;

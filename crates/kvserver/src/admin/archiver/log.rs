@@ -2,6 +2,9 @@
 //!
 //! The times in the names of a timeline fall only where the clock was set back. A reader takes
 //! them for [readings](crate::archive::clock) of the clock.
+//!
+//! Entries are read back from disk, which leaves the write path unchanged. To save CPU time, at
+//! most 8 MiB of each upload are compressed.
 
 use std::io;
 

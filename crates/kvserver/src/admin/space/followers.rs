@@ -2,6 +2,9 @@
 //!
 //! It asks only while its log grows, so an idle cluster sends nothing. A follower that does not
 //! answer limits nothing.
+//!
+//! A follower slows the cluster only to keep its disk from filling, so a slow follower with a large
+//! disk may have a longer log.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;

@@ -4,6 +4,8 @@
 //! Every child is asked to stop by closing its standard input. That also happens when this process
 //! dies in whatever way, so no node outlives it unnoticed. A child that ends is reported and not
 //! started again. If failures leave a shard no majority before it has come up, all are stopped.
+//!
+//! The nodes divide the cores among them, because extra workers cost CPU time.
 
 use std::fs::File;
 use std::io::{BufRead, BufReader, Read, Write};

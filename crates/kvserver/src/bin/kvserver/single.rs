@@ -2,6 +2,8 @@
 //!
 //! A new node has strict ports. A file in its data directory records that, so that a node of an
 //! earlier release keeps its behaviour.
+//!
+//! The default port is 21930 and not 6379, so that the node can run beside Redis.
 
 use std::path::Path;
 

@@ -8,6 +8,9 @@
 //! |---|---|---|
 //! | small keys | one `LOAD` for many keys of a shard | `SET` and `RECORDS` for keys of one slot |
 //! | a large collection | staged in a reserved key | staged in a visible key of its slot, renamed |
+//!
+//! `SET NX` alone is not safe to retry: it would bring back a key that a client has deleted since
+//! the first attempt. When a slot moves, a staged collection stays behind, and is staged again.
 
 use std::collections::{BTreeMap, BTreeSet};
 

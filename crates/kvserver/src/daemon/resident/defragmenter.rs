@@ -8,6 +8,10 @@
 //!
 //! It shares the worker of apply, so the copies join the heap that frees and reuses them. So does
 //! the memory of the threads that have loaded a snapshot.
+//!
+//! A pass copies only the blocks of sparse areas, because copying everything would free memory only
+//! at the end. Separate slabs for values would add a lookup to every read, and would not cover
+//! pages and trees.
 
 use std::time::{Duration, Instant};
 

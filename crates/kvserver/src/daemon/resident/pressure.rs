@@ -4,6 +4,9 @@
 //! A snapshot keeps replaced values until it has written them, and defragmentation needs time. Both
 //! free memory by themselves, so writes only have to be slower than they are. Above a line, the
 //! resident size may therefore grow only at a fixed rate. Writes that add no memory are not slowed.
+//!
+//! Slowing the writes also covers backups and the nodes of trees, and needs no other snapshot
+//! format.
 
 use std::time::Duration;
 

@@ -23,6 +23,13 @@
 //!
 //! Beside a member of 0.3.0 no reply is kept. The node then looks for it in the log, up to the
 //! index of its new registration.
+//!
+//! An offer costs a second commit. But a heartbeat shows only that a node was alive before the
+//! push, and a pop cannot be undone after a consumer group has read on.
+//!
+//! Even a pop that finds an element at once keeps its reply in the state. A receipt would be
+//! cheaper, but a snapshot drops receipts, and a node that was cut off could then neither deliver
+//! the element nor give it back. The element is in the log twice, and in memory for another 0.2 s.
 
 mod queues;
 mod registrations;

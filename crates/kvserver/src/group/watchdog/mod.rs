@@ -7,6 +7,9 @@
 //! A node is *stalled* if work has waited for [`Group::max_lag`], and nothing was answered. It is
 //! not ready then, it reports the stage as a failing job, and a leader steps aside. The watchdog
 //! writes nothing to the log. It counts its looks, so a pause of the whole process is no stall.
+//!
+//! One watchdog covers all stages, because a check for each stage would miss the waits between
+//! them. An idle node stays idle, so its fault shows only with the first request.
 
 mod rule;
 

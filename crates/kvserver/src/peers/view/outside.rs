@@ -5,6 +5,9 @@
 //! Such a node asks the members that it knows for the present ones, again and again. So it follows
 //! the cluster from one list to the next, shows clients where the members are, and sends requests
 //! on to the leader, through another member if it has to.
+//!
+//! A removed node forwards until an operator stops it, because its clients need time to learn the
+//! new addresses.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;

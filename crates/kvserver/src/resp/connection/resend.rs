@@ -7,6 +7,9 @@
 //! RESP does not mark the end of a pipeline. A pipeline continues while the node has more input.
 //! Libraries and TCP cut long pipelines into pieces, so around long input it also continues over a
 //! gap of less than [`PAUSE`].
+//!
+//! Counting every earlier write of the connection would be exact, but would end all retries on
+//! pooled connections.
 
 use std::time::{Duration, Instant};
 

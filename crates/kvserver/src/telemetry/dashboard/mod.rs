@@ -9,6 +9,9 @@
 //!
 //! Every user may see the dashboard, and without a password everybody. So nothing here contains a
 //! key, a value, or the name or address of a client.
+//!
+//! The history is in memory and not in the log, so it works without a majority. The login is HTTP
+//! Basic authentication, which needs no session.
 
 mod history;
 

@@ -1,4 +1,7 @@
 //! The node's part of `/metrics`.
+//!
+//! The cluster and the shard are labels of `kv_cluster_member_info` only. Labels on all metrics
+//! would break the programs that read lines of `name value`.
 
 use fiber_runtime::{Handle, Metrics, WorkerMetrics};
 use kv_protocol::command::Role;

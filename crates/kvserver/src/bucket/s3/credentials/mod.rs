@@ -1,6 +1,11 @@
 //! `Provider`: the keys that sign requests, and their renewal.
 //!
 //! `source` says where they come from, by the variables and by `profiles`, and `issuer` gets them.
+//!
+//! The requests use the node's own HTTP client. `aws-config` needs tokio, `reqsign` is asynchronous
+//! and would add 25 crates to the build, and `aws-creds` brings another HTTP client. The cost is
+//! that SSO works only through `credential_process`. The metadata service is never a fallback, so a
+//! missing key cannot select the wider role of the machine.
 
 mod issuer;
 mod profiles;
