@@ -38,7 +38,8 @@ mod tests {
 
     use super::*;
 
-    /// Returns the cause after attempts that fail after so many milliseconds, of 100 in all.
+    /// Returns the cause that is reported for `failures`. Each has the milliseconds that its
+    /// attempt takes, of 100 in all.
     fn cause(failures: &'static [(u64, &str)]) -> Result<(), &'static str> {
         Sim::new(0).run(move || {
             let millis = Duration::from_millis;

@@ -119,7 +119,8 @@ impl Failures {
         self.set_for(job, 0, reason);
     }
 
-    /// The same for a job that runs once for each port or shard, whose number is `instance`.
+    /// Records why one instance of a job fails, or that it does not. `instance` is the number of
+    /// its port or shard.
     pub(crate) fn set_for(&self, job: Job, instance: u64, reason: Option<String>) {
         let key = (job, instance);
         let Some(reason) = reason else {

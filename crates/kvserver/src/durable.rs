@@ -33,7 +33,7 @@ impl NewFile {
         NewFile::to_replace(path)
     }
 
-    /// The same for a `path` that may exist.
+    /// Begins a file that will replace `path`, which may exist.
     ///
     /// # Errors
     /// As [`NewFile::at`].

@@ -60,7 +60,7 @@ impl Hazards {
         }
     }
 
-    /// The same for one command.
+    /// Counts one command of a client, if it has a hazard. See `Route::of` for `is_whole`.
     pub(crate) fn note_command(&self, row: &Spec, database: u8, words: impl AsWords, is_whole: bool) {
         if let Some(hazard) = Hazard::of_command(row, database, &words, is_whole) {
             let counter = &self.by_row[row.id][hazard.index()];

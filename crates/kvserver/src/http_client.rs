@@ -23,7 +23,7 @@ use crate::stream::Stream;
 /// Bytes of each of the two buffers of a connection.
 const BUFFER_BYTES: usize = 64 << 10;
 
-/// A client keeps so many connections for its next requests, and closes further ones.
+/// The most idle connections that a client keeps. It closes further ones.
 pub(crate) const MAX_CONNECTIONS: usize = 64;
 
 /// Where operating systems keep the certificates of public authorities.

@@ -81,8 +81,8 @@ pub(crate) struct ListenerOptions {
     pub(crate) full: Full,
     /// Sent to a client that is refused.
     pub(crate) refusal: &'static [u8],
-    /// After so long without a byte, the kernel probes the client's machine; a machine that is
-    /// unresponsive loses its connection after about twice the time. `None` does not probe.
+    /// Idle time after which the kernel probes the client's machine; a machine that is unresponsive
+    /// loses its connection after about twice the time. `None` does not probe.
     pub(crate) keepalive: Option<Duration>,
 }
 
@@ -329,7 +329,7 @@ impl<T: Send + Sync + 'static> Listener<T> {
         self.stop.has_begun()
     }
 
-    /// Waits for so long, or until the server stops.
+    /// Waits for `length`, or until the server stops.
     pub(crate) fn pause(&self, length: Duration) {
         self.stop.sleep(length);
     }

@@ -38,7 +38,7 @@ use crate::storage::ledger::{self, Ledger};
 /// Pause between two looks at the save points.
 const PERIOD: Duration = Duration::from_secs(1);
 
-/// After a failure, the save points rest for so long.
+/// How long the save points are suspended after a failure.
 const RETRY: Duration = Duration::from_secs(30);
 
 /// Pause between two looks at a save that another one waits for.
@@ -53,7 +53,7 @@ pub(crate) struct RdbFile {
     group: Arc<Group>,
     barrier: Arc<ReadBarrier>,
     lifecycle: Arc<Lifecycle>,
-    /// Those of `rdb_save`, until `CONFIG SET` changes them.
+    /// The save points of `rdb_save`, until `CONFIG SET` changes them.
     pub(crate) save_points: Spin<SavePoints>,
     status: Spin<SaveStatus>,
 }

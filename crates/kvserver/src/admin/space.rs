@@ -38,7 +38,7 @@ const IDLE_PERIOD: Duration = Duration::from_secs(1);
 /// More than a disk can write in [`IDLE_PERIOD`].
 const PLENTY: u64 = 16 << 30;
 
-/// A log that grows by so many bytes between two checks is busy.
+/// The growth between two checks at which a log counts as busy.
 const BUSY_BYTES: u64 = 128 << 10;
 
 /// Interval in which a node with a full disk takes a snapshot, and a leader looks for a successor.
@@ -48,7 +48,7 @@ const RELIEF_PERIOD: Duration = Duration::from_secs(2);
 /// An urgent snapshot that has failed is retried after this time.
 const RETRY_PERIOD: Duration = Duration::from_secs(10);
 
-/// A snapshot that is neither written nor received for so long has stopped.
+/// Time after which a snapshot that is neither written nor received counts as stalled.
 const STALL_TIME: Duration = Duration::from_secs(10);
 
 pub(crate) struct SpaceWatch {

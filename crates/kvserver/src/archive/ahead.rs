@@ -9,7 +9,7 @@ use std::sync::{Arc, Mutex};
 use super::catalog::Stored;
 use crate::bucket::Bucket;
 
-/// For each request in flight, so many objects and bytes may wait for the caller. Further objects
+/// The most objects and bytes that wait for the caller, for each request in flight. Further objects
 /// are requested when it has taken some.
 const OBJECTS_PER_REQUEST: usize = 8;
 const BYTES_PER_REQUEST: u64 = 1 << 20;

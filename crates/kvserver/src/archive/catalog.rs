@@ -149,7 +149,8 @@ impl Shard {
         self.stranded_after(newest, |_| true)
     }
 
-    /// The same for the entries after one range, in the timelines that count.
+    /// Returns the time up to which entries that cannot be restored are stored after `range`, in
+    /// the timelines that `counts` accepts.
     pub(crate) fn stranded_after(&self, range: &Range, counts: impl Fn(Timeline) -> bool) -> Option<u64> {
         let own = range.timeline();
         let is_later = |name: &Name| match name.timeline {

@@ -31,7 +31,7 @@ pub(crate) struct Undo {
     /// A time that selects the `revisions`, if there is one.
     pub(crate) time_ms: Option<u64>,
     pub(crate) revisions: BTreeMap<ShardId, Index>,
-    /// Those without which the others are ambiguous.
+    /// The timelines that must be named, because the time and the revisions alone are ambiguous.
     pub(crate) timelines: Vec<Timeline>,
 }
 

@@ -93,7 +93,8 @@ pub(crate) enum Kind {
         after: Index,
         pause_ms: u64,
     },
-    /// Stands in a [listing](super::listing) for so many objects, or for skipped ones with 0.
+    /// Stands in a [listing](super::listing) for a run of objects. A count of 0 means that they
+    /// were skipped.
     Span {
         after: Index,
         pause_ms: u64,

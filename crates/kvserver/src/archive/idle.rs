@@ -5,7 +5,7 @@ use super::branches::end_of;
 use super::catalog::Stored;
 use super::format::Kind;
 
-/// A shard is idle once its marker is so much later than all other log objects.
+/// The gap between a shard's marker and all other log objects at which the shard is idle.
 pub(crate) const IDLE_AFTER_MS: u64 = 20_000;
 
 pub(crate) const MARKER_PERIOD_MS: u64 = 30_000;

@@ -32,7 +32,7 @@ const SET_BACK_MS: u64 = 86_400_000;
 #[derive(Clone, Debug)]
 pub(crate) enum Scope {
     Whole,
-    /// Those after the newest base, and those that a time and the revisions need.
+    /// The log objects after the newest base, and those that a time and the revisions need.
     Moment {
         time_ms: Option<u64>,
         revisions: BTreeMap<ShardId, Index>,

@@ -18,10 +18,10 @@ use super::logs::Logs;
 use super::objects::{fetch, if_whole, members, missing, or_packed};
 use crate::bucket::Bucket;
 
-/// No entry is committed so long after its time, unless the time of the log stands still.
+/// The longest delay from an entry's time to its commit, unless the time of the log stands still.
 const COMMIT_TIME_MS: u64 = 60_000;
 
-/// A node may have served for so long before it begins a timeline beside that of its copy.
+/// How long a node may have served before it begins a timeline beside its copy's.
 const START_TIME_MS: u64 = 10_000;
 
 pub(crate) struct Locator<'a> {

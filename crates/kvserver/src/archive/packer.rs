@@ -26,7 +26,7 @@ const MIN_OBJECTS: usize = 4;
 /// The objects of a pack have no more bytes.
 pub(crate) const MAX_BYTES: usize = 8_000_000;
 
-/// A step lists so many objects. They include the packs of the first half.
+/// The most objects that a step lists. They include the packs of the first half.
 const LISTED: usize = 2000;
 
 #[derive(Clone, Copy, Debug, Default)]

@@ -47,11 +47,11 @@ pub(crate) struct Reader {
 
 /// What a long read reports while it runs.
 pub(crate) enum Event {
-    /// So many more names are listed.
+    /// The number of names that were listed since the last report.
     Listed(usize),
     /// The moment is after the marker of an idle shard, whose next one is due.
     Waiting(ShardId),
-    /// So many bytes of all shards are read, of about `total`.
+    /// The `bytes` that have been read in all shards, of about `total`.
     Read { shard: ShardId, bytes: u64, total: u64 },
     /// An object is damaged or missing, and the read continues without it.
     Damage(String),

@@ -18,10 +18,10 @@ use super::objects::{check, if_whole, list_from};
 use crate::bucket::Bucket;
 use crate::full_status::FullStatus;
 
-/// An object shows for so long that the archive works.
+/// How long an object counts as evidence that the archive works.
 const SAMPLE_TIME: Duration = Duration::from_millis(MARKER_PERIOD_MS + 10_000);
 
-/// So many objects are listed to find one, or its successor.
+/// The number of names that are listed to find an object or its successor.
 const LISTED: usize = 64;
 
 /// Time for a channel to end its backoff, and to connect.

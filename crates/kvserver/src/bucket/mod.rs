@@ -25,7 +25,7 @@ use s3::{S3, Timing};
 use crate::http_client::MAX_CONNECTIONS;
 use crate::sorting::SharedSort as _;
 
-/// So many requests of a node are in flight, when it has many objects to read or to remove in S3.
+/// The concurrent requests of a node that has many objects to read or to remove in S3.
 const NODE_REQUESTS: usize = 8;
 
 /// Why a call has failed. The text names the action and the object, and contains no secret.
@@ -65,9 +65,9 @@ pub(crate) struct Object {
 pub(crate) struct Bucket {
     location: Location,
     store: Arc<dyn Store>,
-    /// So many requests should be in flight, if there are many.
+    /// The recommended number of concurrent requests.
     pub(crate) concurrency: usize,
-    /// A long list should be read in pages of so many objects.
+    /// The recommended page size of a long listing.
     pub(crate) page_objects: usize,
     budget: Option<Arc<Budget>>,
 }

@@ -15,7 +15,7 @@ pub enum SyncMode {
 pub enum LeaseUse {
     /// None, and it has no lease.
     Never,
-    /// Those whose client asks for it, see [`ReadMode`](kv_protocol::command::ReadMode).
+    /// The reads whose client asks for it, see [`ReadMode`](kv_protocol::command::ReadMode).
     OnRequest,
     /// All but those whose client wants a majority to be asked.
     Always,

@@ -14,7 +14,7 @@ pub(crate) enum Action {
     Ignore,
     /// Without its effect the node would be less safe, or have other data.
     Refuse,
-    /// The same, but for the value that turns it off.
+    /// The directive is refused unless it has this value, which turns it off.
     RefuseUnless(&'static str),
 }
 

@@ -17,7 +17,7 @@ impl SavePoints {
         self.0.is_empty()
     }
 
-    /// Whether a file of this age, which lacks so many changes, is to be written again.
+    /// Whether a file is to be written again, given its `age` and the `changes` that it lacks.
     pub(crate) fn is_due(&self, age: Duration, changes: u64) -> bool {
         self.0.iter().any(|(seconds, least)| age.as_secs() >= *seconds && changes >= (*least).max(1))
     }

@@ -457,7 +457,7 @@ pub fn reference() -> String {
     reference_for(1)
 }
 
-/// As [`reference()`], for a cluster of so many nodes on this machine. Several nodes get a new
+/// As [`reference()`], for a cluster of size `nodes` on this machine. Several nodes get a new
 /// `cluster_secret`.
 pub fn reference_for(nodes: usize) -> String {
     conf_file(nodes, nodes > 1)

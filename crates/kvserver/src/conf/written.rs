@@ -8,8 +8,8 @@
 //! | `"kv # 1"`, `'say "hi"'`, `'it''s'` | `kv # 1`, `say "hi"`, `it's`: quotes keep everything, a doubled quote is one |
 //! | `"kv`, `a"b`, `kv ; fast`, `kv# fast`, `$HOME/kv` | refused: the meaning is not certain |
 //!
-//! The same rules hold for files, environment variables and `--set`: an env file of Docker passes
-//! quotes and comments on.
+//! Files, environment variables and `--set` share these rules: an env file of Docker passes quotes
+//! and comments on.
 
 /// Reads a value as it was meant.
 ///

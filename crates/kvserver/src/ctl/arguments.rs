@@ -222,7 +222,7 @@ pub(super) enum Command {
         /// Refresh interval
         #[arg(long, value_name = "TIME", value_parser = duration, default_value = "1s")]
         interval: Duration,
-        /// Exit after so many refreshes
+        /// Exit after NUMBER refreshes
         #[arg(long, value_name = "NUMBER", value_parser = clap::value_parser!(u64).range(1..))]
         count: Option<u64>,
     },

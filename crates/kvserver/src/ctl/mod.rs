@@ -93,7 +93,7 @@ const UNKNOWN: u8 = 3;
 /// Exit status: a load has ended, but the cluster has less than was asked for.
 const PARTLY: u8 = 4;
 
-/// Without `--limit`, `scan` fails after so many keys.
+/// The number of keys after which `scan` fails without `--limit`.
 const SCAN_KEYS: u32 = 1000;
 
 /// Does what the arguments say, of which the first is the program's name, and returns its exit

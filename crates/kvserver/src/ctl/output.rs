@@ -130,7 +130,7 @@ impl Output {
         }
     }
 
-    /// The replies of several operations. Those of a transaction come with whether its conditions
+    /// The replies of several operations. A transaction's replies come with whether its conditions
     /// held, and the revision.
     pub(super) fn replies(&self, transaction: Option<(bool, u64)>, replies: &[Reply]) {
         if self.json {

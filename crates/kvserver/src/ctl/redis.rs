@@ -83,7 +83,7 @@ impl ServerAddress {
         ServerAddress { user: None, password: None, ..self.clone() }
     }
 
-    /// The same server with the login `[USER:]PASSWORD`.
+    /// Returns this address with the login `[USER:]PASSWORD`.
     pub(super) fn with_login(&self, login: &str) -> ServerAddress {
         let (user, password) = login.split_once(':').unwrap_or(("", login));
         let user = Some(user.to_owned()).filter(|user| !user.is_empty());

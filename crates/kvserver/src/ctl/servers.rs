@@ -19,7 +19,7 @@ impl Info {
         Info::of(redis.ask(&cmd("INFO"))?)
     }
 
-    /// The same without any field if the user may not ask.
+    /// Sends `INFO`. The result has no fields if the user may not run that command.
     pub(super) fn ask_if_allowed(redis: &mut Connection) -> Result<Info, String> {
         let reply = redis.ask(&cmd("INFO"))?;
         if is_error(&reply, "NOPERM") { Ok(Info(String::new())) } else { Info::of(reply) }

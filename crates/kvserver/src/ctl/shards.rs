@@ -18,10 +18,10 @@ use super::{CtlError, FAILED, OK, Session};
 /// Pause between two looks at the progress.
 const PAUSE: Duration = Duration::from_millis(100);
 
-/// A wait ends when a breach needs the operator, and nothing has changed for so long.
+/// Time without a change after which a wait ends, if a breach needs the operator.
 const STUCK_TIME: Duration = Duration::from_secs(15);
 
-/// A table shows at most so many ranges of slots in a row.
+/// The most ranges of slots in one row of a table.
 const SHOWN_RANGES: usize = 4;
 
 #[derive(Subcommand)]

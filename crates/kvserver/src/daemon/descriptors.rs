@@ -27,7 +27,7 @@ const FILES_PER_PEER: usize = 9;
 /// Connections of other members that are admitted when clients have taken all of the RPC listener.
 pub(super) const MEMBER_CONNECTIONS: usize = 30;
 
-/// A listener serves at least so many connections, however low the limit is.
+/// The fewest connections that a listener serves, however low the descriptor limit is.
 const FEWEST_CONNECTIONS: usize = 4;
 
 /// How many connections each listener may have at a time.

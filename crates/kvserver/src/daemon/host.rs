@@ -215,7 +215,7 @@ const SMALLEST_SEGMENT: Tunable = Tunable::new(4 << 20, &[32 << 10]);
 /// Alignment of the batches of the log.
 const BLOCK_BYTES: Tunable = Tunable::new(4096, &[512]);
 
-/// A snapshot is due after so many entries, however small they are.
+/// The number of entries after which a snapshot is due, however small they are.
 const SNAPSHOT_ENTRIES: Tunable = Tunable::new(1_000_000, &[1_000_000, 50]);
 
 /// Size of the parts in which a snapshot is sent.

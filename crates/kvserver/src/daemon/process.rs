@@ -161,8 +161,8 @@ pub(crate) fn run_process(
 }
 
 fn runtime(settings: &Settings) -> Result<Runtime, NodeError> {
-    /// A fiber that holds its worker for so long delays a heartbeat. With the runtime's 10 ms, the
-    /// monitor would wake an idle node as often as the heartbeats do.
+    /// How long a fiber may hold its worker before it delays a heartbeat. With the runtime's 10 ms,
+    /// the monitor would wake an idle node as often as the heartbeats do.
     const HOG_LIMIT: Duration = Duration::from_millis(50);
     let builder = Runtime::builder().name("kv").stack_size(settings.stack_bytes).hog_limit(HOG_LIMIT);
     let builder = if settings.workers == 0 { builder } else { builder.workers(settings.workers) };

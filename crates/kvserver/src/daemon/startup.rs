@@ -41,7 +41,7 @@ pub(crate) fn start(config: Config, id: NodeId) -> Result<Running, NodeError> {
     start_with(config, id, Options::default())
 }
 
-/// The same with options.
+/// Starts all parts of a node in order, with `options`. Called in a fiber.
 #[cfg(test)]
 pub(super) fn start_with(config: Config, id: NodeId, options: Options) -> Result<Running, NodeError> {
     start_on(Volume::REAL, config, id, options)

@@ -53,7 +53,7 @@ use crate::error::NodeError;
 
 const TIMEOUT: Duration = Duration::from_secs(20);
 
-/// A simulation that has not ended after so much virtual time fails.
+/// The virtual time after which an unfinished simulation fails.
 const TIME_LIMIT: Duration = Duration::from_secs(300);
 
 /// Nodes that were started, some of which may have been stopped since.

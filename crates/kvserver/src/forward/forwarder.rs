@@ -93,7 +93,7 @@ pub(crate) struct LeaderCall<'a> {
     forwarder: &'a Forwarder,
     pub(crate) to: Callee,
     pub(crate) channel: Channel,
-    /// That node must lead, or refuse.
+    /// Whether the called node must refuse the request unless it leads.
     pub(crate) must_lead: bool,
     /// Their origin asks for the receipts.
     pub(crate) options: RequestOptions,

@@ -34,7 +34,8 @@ pub(super) const PAUSE: Duration = Duration::from_millis(10);
 const PROBE_PERIOD: Duration = Duration::from_millis(50);
 const IDLE_PERIOD: Duration = Duration::from_millis(500);
 
-/// After so long the probes slow down, because all nodes may ask the one survivor of a shard.
+/// The length of an outage after which the probes slow down, because all nodes may ask the one
+/// survivor of a shard.
 const LONG_OUTAGE: Duration = Duration::from_secs(30);
 const SLOW_PROBE_PERIOD: Duration = Duration::from_millis(400);
 

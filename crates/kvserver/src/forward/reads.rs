@@ -27,13 +27,13 @@ use crate::conf::Config;
 use crate::group::{Answer, Forwarding, Group, Operation, RequestOptions};
 use crate::metrics::{Counter, Registry};
 
-/// After a read point has come too late, reads go to the leader for so long.
+/// How long reads go to the leader after a read point has come too late.
 const REST: Duration = Duration::from_secs(1);
 
 /// What `READONLY STALE` has asked for.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct LocalReads {
-    /// A read sees all that was acknowledged so long before it.
+    /// The staleness bound: a read sees every write whose acknowledgement is older than this.
     pub(crate) staleness: Duration,
     /// An index that no reply to the connection has gone beyond. `None` after one of the leader.
     pub(crate) seen: Option<u64>,

@@ -23,7 +23,7 @@ const POINT_TIME: Duration = Duration::from_millis(200);
 /// Pause between two looks for the next leader.
 const PAUSE: Duration = Duration::from_millis(5);
 
-/// A question may take so long to arrive. It must still reach back to the time that it means.
+/// The time that a question may take to arrive. It must still reach back to the time that it means.
 const TRANSIT: Duration = Duration::from_millis(100);
 
 pub(crate) struct ReplyRecovery {

@@ -39,33 +39,34 @@ pub(super) const POLICIES: [Option<Policy>; POLICY_NAMES.len()] = [
 /// Keys that are drawn for each eviction: Redis' default.
 const SAMPLES: usize = 5;
 
-/// Keys that are drawn together. A sample of long keys ends early, at so many bytes.
+/// Keys that are drawn together. A sample of long keys ends early, at a limit in bytes.
 const SAMPLE_KEYS: usize = 256;
 const SAMPLE_BYTES: usize = 256 << 10;
 
-/// If so many samples have no key that may be evicted, all keys are searched.
+/// The number of samples without an evictable key after which all keys are searched.
 const MAX_FAILED_SAMPLES: usize = 2;
 
 /// An older sample is dropped, because it lacks the keys that were written since.
 const SAMPLE_MS: u64 = 100;
 
-/// If less than one of so many keys has a TTL, a draw from their index is cheaper than a run.
+/// The ratio of all keys to keys with a TTL above which a draw from the TTL index is cheaper than a
+/// run.
 const SPARSE_SHARE: u64 = 24;
 
-/// Pending changes are drawn only if there is one for so many stored keys.
+/// The highest ratio of stored keys to pending changes at which pending changes are drawn.
 const PENDING_SHARE: usize = 8;
 
-/// An entry ends when it has used so many draws, or has so many bytes of effects. Other writes wait
+/// The most draws of one entry, which also ends at [`ENTRY_BYTES`] of effects. Other writes wait
 /// for it.
 const ENTRY_DRAWS: usize = 1024;
 const ENTRY_BYTES: usize = 256 << 10;
 
-/// An entry may first pass all pending changes. So that this stays a small share of its time, it
-/// may draw once more for so many of them.
+/// The number of pending changes that allow an entry one more draw. An entry may first pass all
+/// pending changes, and that should stay a small share of its time.
 const CHANGES_PER_DRAW: usize = 64;
 
-/// One of so many keys is evicted before its room is needed, up to so many bytes. Otherwise each
-/// write would be executed twice.
+/// The ratio of all keys to the keys that are evicted before their room is needed, up to
+/// [`MAX_SPARE_BYTES`]. Otherwise each write would be executed twice.
 const SPARE_SHARE: usize = 256;
 const MAX_SPARE_BYTES: u64 = 1 << 20;
 

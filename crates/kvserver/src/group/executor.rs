@@ -49,7 +49,7 @@ use task::{Head, JobError, Task};
 /// Most jobs of one batch.
 const BATCH_JOBS: Tunable = Tunable::new(1024, &[1024, 2]);
 
-/// A batch ends when its entries have so many bytes.
+/// The total size of entries at which a batch ends.
 const BATCH_BYTES: usize = 256 << 10;
 
 /// A batch also ends after this time: all its commands have the time of its beginning. The clock
@@ -62,7 +62,7 @@ const PAUSE: Duration = Duration::from_micros(500);
 /// An idle executor frees the applied changes after this time.
 const IDLE: Duration = Duration::from_millis(200);
 
-/// The next blocked client is served if the log has room for so many bytes.
+/// The room that the log must have before the next blocked client is served.
 const SERVING_BYTES: usize = 1 << 20;
 
 type Jobs = VecDeque<Box<dyn Task>>;
@@ -87,7 +87,7 @@ struct Executor<'a> {
     entry: Vec<u8>,
     /// Memory for [`Output::entries`].
     entries: Packer,
-    /// Those of all nodes.
+    /// The blocked clients of all nodes.
     blocked_clients: BlockedClients,
     subscriber_counts: SubscriberCounts,
     /// The term and the version of the application for which both hold.
@@ -318,7 +318,7 @@ pub(super) enum Appended {
 
 /// What must happen before an operation.
 enum Postponed {
-    /// Keys are evicted, to make room for so many bytes.
+    /// Keys are evicted. The value is the room that is needed, in bytes.
     ForMemory(u64),
     /// Blocked clients get the elements that it discards.
     ForClients,

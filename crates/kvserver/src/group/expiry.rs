@@ -12,7 +12,7 @@ use crate::background::Job;
 /// How often the leader looks for expired keys.
 pub(crate) const PERIOD: Duration = Duration::from_millis(100);
 
-/// The same while no key has a deadline.
+/// How often the leader looks for expired keys while no key has a TTL.
 const IDLE_PERIOD: Duration = Duration::from_secs(1);
 
 /// Entries that the leader appends at once to remove expired keys. Each removes some, and the

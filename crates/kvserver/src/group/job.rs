@@ -19,11 +19,12 @@ use super::executor::{Appended, JobBatch};
 use super::operation::{Answer, Operation, Operations};
 use super::{RequestOptions, from_propose};
 
-/// After so much work, or after so long, the rest of a job waits for another turn.
+/// The most work in one turn of a job, which also ends after [`TURN`]. The rest waits for another
+/// turn.
 const TURN_WORK: usize = 64 << 20;
 const TURN: Duration = Duration::from_millis(100);
 
-/// A job without scripts reads the clock only after so much work.
+/// The work after which a job without scripts reads the clock.
 const TIMED_WORK: usize = 256 << 10;
 
 /// A receipt has the answers since the last entry of its job. A shared job ends when these have

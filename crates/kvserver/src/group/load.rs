@@ -3,10 +3,10 @@
 
 use std::sync::atomic::{AtomicU16, AtomicU64, Ordering};
 
-/// One of so many writes is a sample. It is prime, so that no pipeline has that period.
+/// The sampling period, in writes. It is prime, so that no pipeline has that period.
 const PERIOD: u64 = 7;
 
-/// The latest so many samples are kept.
+/// The number of recent samples that are kept.
 const SAMPLES: usize = 1024;
 
 /// Only the executor changes it. Relaxed: no other data depends on it.

@@ -13,7 +13,7 @@ use super::Group;
 const PAUSE: Duration = Duration::from_millis(1);
 
 impl Group {
-    /// Whether this node has loaded for so long that requests do not wait for the end.
+    /// Whether loading has taken too long for requests to wait for its end.
     pub(crate) fn loads_for_long(&self) -> bool {
         let is_long = |loading: Loading| time::now() >= loading.since + self.config.election_timeout;
         self.loading.is_loading() && self.loading.get().is_some_and(is_long)

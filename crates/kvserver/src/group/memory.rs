@@ -16,7 +16,7 @@ use super::eviction::{POLICIES, Policy};
 use super::memory_throttle::MemoryThrottle;
 use crate::conf::stored::{Declared, MEMORY_SETTING, POLICY_SETTING};
 
-/// For so long, the verdict on the store remembers a write that was refused.
+/// How long the verdict on the store remembers a write that was refused.
 const REFUSAL_TIME: Duration = Duration::from_secs(60);
 
 /// The limit of one group, and its policy of eviction.

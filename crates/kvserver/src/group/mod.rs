@@ -312,7 +312,7 @@ impl Group {
         self.config.election_timeout * 4 + self.round_trip() * 12
     }
 
-    /// A log is current if it has all that the leader had so long ago.
+    /// Returns how far a log may lag behind the leader's and still count as current.
     pub(crate) fn max_lag(&self) -> Duration {
         ALLOWED_LAG + self.leader_timeout()
     }

@@ -8,7 +8,8 @@ use fiber_runtime::{random, time};
 
 use super::Group;
 
-/// A replica acknowledges once a second. It does not count after so long a silence.
+/// Time without an acknowledgement after which a replica does not count. A replica sends one each
+/// second.
 const SILENCE: Duration = Duration::from_secs(10);
 
 /// The name and the last acknowledgement of each connection. The change capture limits their

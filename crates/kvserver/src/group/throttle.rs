@@ -17,7 +17,7 @@ use fiber_runtime::time;
 use super::memory_throttle::Throttled;
 use super::{Group, RequestOptions};
 
-/// A batch waits at most so long, and at most this part of the time until its deadline.
+/// The longest pause of a batch. It is also limited to a part of the time until the deadline.
 const MAX_PAUSE: Duration = Duration::from_secs(1);
 const DEADLINE_SHARE: u32 = 4;
 

@@ -162,7 +162,7 @@ pub struct Control {
 }
 
 impl Control {
-    /// Logs what another filter lets through. That of the environment goes before it.
+    /// Logs what another filter lets through. A filter in the environment takes precedence.
     ///
     /// # Errors
     /// [`LogError::Filter`].

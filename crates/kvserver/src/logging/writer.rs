@@ -15,7 +15,7 @@ use super::escaped;
 /// Lines that may wait for the writer.
 const QUEUED_LINES: usize = 8192;
 
-/// Lines written with one system call, if so many wait.
+/// The most lines that are written with one system call.
 const WRITE_LINES: usize = 256;
 
 /// How long the end of the program waits for the last lines.

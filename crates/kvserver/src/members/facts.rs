@@ -103,8 +103,8 @@ pub(crate) struct Data {
 /// A directory that votes in the place of a lost one before the log records it, because no leader
 /// can be elected without it.
 ///
-/// That loses nothing in a cluster of two voters, where the other one has every committed entry.
-/// Otherwise the operator must ask for it.
+/// Such a vote loses nothing in a cluster of two voters, where the other one has every committed
+/// entry. Otherwise the operator must ask for it.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub(crate) struct StandIn {
     pub(crate) node: NodeId,
@@ -252,12 +252,12 @@ impl<'a> Facts<'a> {
         answered.filter(move |(_, node)| (node.id, node.incarnation) != (self.own.id, self.own.incarnation))
     }
 
-    /// Those of them that have data, of any cluster.
+    /// The other processes that have data, of any cluster.
     pub(super) fn peers(self) -> impl Iterator<Item = Peer<'a>> {
         self.others().filter_map(|(answer, node)| Some(Peer { answer, node, data: node.data()? }))
     }
 
-    /// Those of them that have data of this cluster.
+    /// The other processes that have data of `cluster`.
     pub(super) fn peers_of(self, cluster: u64) -> Vec<Peer<'a>> {
         self.peers().filter(|peer| peer.data.is_of(cluster)).collect()
     }

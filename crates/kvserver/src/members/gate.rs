@@ -15,7 +15,7 @@ pub(super) enum Votes {
     /// None. A node begins so, until it has asked the others about its directory.
     #[default]
     None,
-    /// Those of candidates, itself included, whose log ends with this entry or a later one.
+    /// The elections of candidates, itself included, whose log ends with this entry or a later one.
     From(EntryId),
 }
 

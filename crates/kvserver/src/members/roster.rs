@@ -282,7 +282,7 @@ impl<S: StateMachine> Roster<S> {
         self.is_stopping.load(Ordering::Acquire)
     }
 
-    /// Waits for so long, or until a peer calls or the node stops.
+    /// Waits for `length`, or until a peer calls or the node stops.
     pub(super) fn pause(&self, length: Duration) {
         self.wake.wait_until(time::now() + length);
     }

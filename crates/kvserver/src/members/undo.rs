@@ -18,11 +18,12 @@ use super::recover::{RecoverError, Recoverable, has_log};
 #[derive(Clone, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 pub enum Undone {
-    /// The recovered node has its former files again. Those of the new cluster are in this folder.
+    /// The recovered node has its former files again. The files of the new cluster are in this
+    /// folder.
     Restored(PathBuf),
     /// A node of the former cluster, which the recovered one had stopped, may start again.
     Readmitted,
-    /// That recovery has no effect on the directory.
+    /// The recovery to undo has no effect on the directory.
     Nothing,
 }
 

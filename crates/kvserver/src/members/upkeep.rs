@@ -15,7 +15,7 @@ use super::facts::{
     DIRECTORIES_SINCE, Data, Facts, NodeInfo, Peer, is_majority, is_recorded, recorded_address,
 };
 
-/// What an upgraded cluster records about itself waits so long after a start. Until then, nodes
+/// The delay after a start before an upgraded cluster records facts about itself. Until then, nodes
 /// that are compared have equal logs.
 const SETTLING: Duration = if cfg!(test) { Duration::ZERO } else { Duration::from_secs(2) };
 

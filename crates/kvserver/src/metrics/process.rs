@@ -14,7 +14,7 @@ use super::text::Text;
 /// Linux reports times in ticks of this length on every architecture.
 const TICKS_PER_SECOND: f64 = 100.0;
 
-/// A changed limit of the container is shown after so long.
+/// How often the limit of the container is read again.
 const LIMIT_PERIOD: Duration = Duration::from_secs(60);
 
 /// Memory and processor use of this process.

@@ -16,7 +16,8 @@ use std::time::{Duration, Instant};
 use fiber_runtime::time;
 use kv_protocol::command::random;
 
-/// The receiver's clock may be slower than the sender's by one part in so many.
+/// The bound on clock drift: the receiver's clock may be slower than the sender's by one part in
+/// `DRIFT`.
 const DRIFT: u64 = 16;
 
 /// A deadline that is further ahead, in milliseconds, is one of another clock.

@@ -27,7 +27,8 @@ use outside::Report;
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct ForwardTarget {
     pub(crate) to: NodeId,
-    /// That node must lead, or refuse. Otherwise it sends the request on to the leader.
+    /// Whether the receiver must refuse the request unless it leads. Otherwise it sends the request
+    /// on to the leader.
     pub(crate) must_lead: bool,
 }
 

@@ -30,7 +30,7 @@ const RECORD_NAME: &str = "redis-instance";
 /// The file with the [twins](Known::twins) of an instance, one on each line.
 const TWINS_NAME: &str = "redis-twins";
 
-/// So many files are compared with the ledger of a node that has recorded no instance.
+/// The most files that are compared with the ledger of a node that has recorded no instance.
 const MAX_COMPARED_FILES: usize = 1000;
 
 pub(super) struct Home {

@@ -27,7 +27,8 @@ pub(super) const PEER_PORT: u16 = 21920;
 const HTTP_PORT: u16 = 21940;
 const REDIS_PORT: u16 = 6379;
 
-/// With another port, the peer port is so much above it, and the HTTP port twice as much.
+/// The distance of the peer port above a Redis port other than the default. The HTTP port is twice
+/// as far above it.
 const PORT_OFFSET: u16 = 10_000;
 
 /// The save points of Redis without a `save`.
@@ -86,7 +87,7 @@ pub(super) struct Plan {
     keys: BTreeMap<String, String>,
     /// The directive that has set each key.
     origins: BTreeMap<String, String>,
-    /// That of `port`, or with `port 0` that of `tls-port`.
+    /// The value of `port`, or of `tls-port` with `port 0`.
     port: u16,
     tls: Tls,
     pub(super) databases: i64,

@@ -92,7 +92,7 @@ pub(super) struct Login {
 }
 
 impl Login {
-    /// That of a new connection.
+    /// Returns the login of a new connection.
     pub(super) fn new(access: &Access) -> Login {
         let users = access.users();
         let user = Arc::clone(users.default_user());
@@ -100,7 +100,7 @@ impl Login {
         Login { name: Bytes::from_static(DEFAULT), user, users, is_known, is_provisional: false }
     }
 
-    /// That of a client with a name and a password; `None` if they are wrong.
+    /// Returns the login of a client with a name and a password; `None` if they are wrong.
     pub(super) fn find(
         access: &Access,
         pipeline: &mut Pipeline,
@@ -207,7 +207,7 @@ impl Login {
 pub(super) struct Access {
     node: Arc<NodeApi>,
     timeouts: Arc<Timeouts>,
-    /// That of the user `default`, until `ACL SETUSER` gives it others.
+    /// The password of the user `default`, until `ACL SETUSER` gives it others.
     password: Spin<Password>,
     /// Whether clients of other machines are refused as long as they need no password.
     is_protected: bool,

@@ -89,7 +89,7 @@ struct State {
     requests: VecDeque<Vec<u8>>,
     request_bytes: usize,
     replies: VecDeque<Output>,
-    /// Those that are being sent included.
+    /// The bytes of waiting replies, including replies that are being sent.
     reply_bytes: usize,
     /// The blocking command whose reply is the first.
     wait: Option<Wait>,

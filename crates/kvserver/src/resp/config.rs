@@ -35,7 +35,8 @@ pub struct Config {
     /// Most bytes of requests and replies that wait for one client which sends without reading.
     /// Beyond it the client gets an error and is disconnected.
     pub max_client_backlog_bytes: usize,
-    /// The same for all clients together.
+    /// Most bytes of requests and replies that wait, in total, for all clients which send without
+    /// reading.
     pub max_backlog_bytes: usize,
     /// The limit on memory that `CONFIG GET` and `INFO` show; 0 is none.
     pub max_memory: usize,

@@ -47,15 +47,15 @@ use crate::stream::Stream;
 /// Bytes of the first read, and of reads from a client that sends little.
 const MIN_READ: usize = 4 * 1024;
 
-/// Reads of up to so many bytes are copied, into at least the second room. They then seldom have to
-/// reclaim it.
+/// The largest read that is copied, into a buffer of at least [`MIN_BUFFER`] bytes. Such reads then
+/// seldom have to reclaim the buffer.
 const COPIED_BYTES: usize = 1024;
 const MIN_BUFFER: usize = 512;
 
 /// Bytes of the first read of a batch from a client that sends much.
 const MAX_READ: usize = 256 * 1024;
 
-/// A batch takes what the socket has, up to so many bytes. The rest waits for the next batch.
+/// The most bytes that a batch takes from the socket. The rest waits for the next batch.
 const BATCH_BYTES: usize = 2 * 1024 * 1024;
 
 /// Bytes that are reserved for an argument before they come. Memory that is not written to takes no
@@ -65,7 +65,8 @@ const RESERVED: usize = 1024 * 1024;
 /// A batch that took more input than this gives the buffer back instead of keeping it for the next.
 const KEPT_INPUT: usize = 64 * 1024;
 
-/// So much input may have filled the receive window, so that more waits in the client's kernel.
+/// The amount of input that may have filled the receive window, so that more waits in the client's
+/// kernel.
 const FULL_WINDOW_BYTES: usize = 32 * 1024;
 
 /// Why a connection ends before the client wants it to. The client gets no error: the socket is

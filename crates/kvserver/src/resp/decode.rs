@@ -249,7 +249,7 @@ impl<'a> Arguments<'a> {
         Kept { spans: spans.collect(), input: input.into() }
     }
 
-    /// At most so many of the first words.
+    /// Returns the first `count` words, or all if there are fewer.
     pub(super) fn first(self, count: usize) -> Arguments<'a> {
         Arguments { spans: &self.spans[..count.min(self.len())], ..self }
     }

@@ -64,7 +64,7 @@ impl Default for Latencies {
 }
 
 impl Latencies {
-    /// Counts calls that have each taken so long.
+    /// Records `calls` calls, each with the latency `took`.
     #[inline]
     pub(super) fn count(&self, spec: &Spec, took: Sample, calls: u64) {
         let is_tracking = self.is_tracking.load(Relaxed);

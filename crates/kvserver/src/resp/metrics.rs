@@ -24,7 +24,7 @@ pub(super) struct Metrics {
     /// Wrong passwords.
     pub(super) wrong_passwords: Arc<Counter>,
     pub(super) error_replies: Arc<Counter>,
-    /// Those of clients and of orphans.
+    /// The blocking requests of clients and of orphans.
     pub(super) blocking_requests: Arc<Gauge>,
     /// Replies that have taken something for a client that has left.
     pub(super) undelivered: Arc<Counter>,

@@ -22,8 +22,8 @@ use crate::listener::Connection;
 const WORDS: usize = 32;
 const WORD_BYTES: usize = 128;
 
-/// A request of up to so many bytes is kept with its framing, because one copy is cheaper than one
-/// for each word.
+/// The largest request that is kept with its framing, because one copy is cheaper than one for each
+/// word.
 const SHORT_BYTES: usize = 256;
 
 /// One slow command.

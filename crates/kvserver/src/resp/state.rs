@@ -44,7 +44,7 @@ use crate::traces::Traces;
 /// How often connections are looked at whose user may be gone.
 const PERIOD: Duration = Duration::from_millis(100);
 
-/// The same while there are no clients.
+/// The pause between two checks for removed users while there are no clients.
 const IDLE_PERIOD: Duration = Duration::from_secs(1);
 
 pub(super) struct ServerState {

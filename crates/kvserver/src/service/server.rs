@@ -31,8 +31,8 @@ use crate::traces::{Traces, names};
 const PART_BYTES: usize = 512 << 10;
 
 impl KvService {
-    /// Executes commands of a clerk in a span that names them, if the call is traced. Those of
-    /// another node's client have such a span there.
+    /// Executes commands of a clerk in a span that names them, if the call is traced. The commands
+    /// of another node's client have such a span there.
     pub(super) fn traced<R>(
         &self,
         request: &ExecuteRequest,

@@ -33,7 +33,8 @@ const MAX_WATCHES: usize = 10_000;
 /// Bytes of changes in one message; a single change may take more.
 const PART_BYTES: usize = 64 << 10;
 
-/// A client that does not take a larger part for so long loses its watch, and may continue it.
+/// The time that a client has to take a large part. After it the client loses its watch, and may
+/// continue it.
 const LARGE_TIMEOUT: Duration = Duration::from_secs(60);
 
 fn unavailable(reason: impl ToString) -> Status {

@@ -20,7 +20,7 @@ use crate::runtime::at_once;
 /// Pause between two looks for work.
 const PERIOD: Duration = Duration::from_millis(50);
 
-/// The same in a cluster without shards.
+/// Pause between two looks for work in a cluster without shards.
 const IDLE_PERIOD: Duration = Duration::from_millis(500);
 
 /// The longest pause after a task has failed. A change of the map ends it.
@@ -29,7 +29,7 @@ const MAX_BACKOFF: Duration = Duration::from_secs(30);
 /// Time for bringing a copy up to date in the background. It is tried again.
 const COPY_TIME: Duration = Duration::from_secs(2);
 
-/// A source that is frozen for so long asks the target for the decision itself.
+/// How long a source stays frozen before it asks the target for the decision itself.
 const FROZEN_TIME: Duration = Duration::from_secs(1);
 
 impl Shards {

@@ -26,7 +26,7 @@ use super::mirror::Mirror;
 use super::outbox::{Outbox, Purpose, TOO_BUSY, step_with};
 use super::{ShardTask, Shards, is_unknown};
 
-/// A move is aborted if the changes are not few after so many rounds.
+/// The number of rounds after which a move is aborted if many changes remain.
 const MAX_ROUNDS: usize = 32;
 
 /// The first and the longest pause for writers while the changes do not become fewer.

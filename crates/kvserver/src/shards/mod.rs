@@ -67,7 +67,7 @@ pub(crate) trait Leaders: Send + Sync {
     /// Has the node's own shard execute the first programs of a batch, at least one.
     fn run_here(&self, batch: &[Program], options: RequestOptions) -> Vec<Answer<Program>>;
 
-    /// The same for another shard.
+    /// Has another shard execute the first programs of a batch, at least one.
     fn run_there(&self, shard: ShardId, batch: &[Program], options: RequestOptions) -> Vec<Answer<Program>>;
 
     /// Waits until the leader of another shard answers.
@@ -141,7 +141,8 @@ impl Shards {
         }
     }
 
-    /// The same for one program that can do without that shard: it does not wait for an election.
+    /// Has `shard` execute one program that can do without that shard: it does not wait for an
+    /// election.
     fn try_in(&self, shard: ShardId, program: &Program, options: RequestOptions) -> Answer<Program> {
         self.await_leader(shard, options.deadline.min(self.group.call_deadline(OPTIONAL_TIME)))?;
         self.run_in(shard, std::slice::from_ref(program), options).remove(0)
@@ -177,7 +178,7 @@ impl Shards {
         }
     }
 
-    /// The same for one command.
+    /// Has `shard` execute one command, and returns its reply.
     fn call(&self, shard: ShardId, command: Program, deadline: Instant) -> Result<Reply, String> {
         self.call_all(shard, &[command], deadline)
     }

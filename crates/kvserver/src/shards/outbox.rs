@@ -37,7 +37,7 @@ pub(super) enum Purpose {
 pub(super) struct Outbox<'a> {
     shards: &'a Shards,
     to: ShardId,
-    /// That of the move.
+    /// The number of the move.
     number: u64,
     purpose: Purpose,
     pace: Pace,
@@ -86,7 +86,8 @@ impl<'a> Outbox<'a> {
         if self.is_last_batch && !self.pace.takes(self.unsent, 2) { Err(TOO_BUSY.to_owned()) } else { Ok(()) }
     }
 
-    /// The same without the limit of the last batch, for effects that no retry would make fewer.
+    /// Adds an effect without the limit of the last batch, for effects that no retry would make
+    /// fewer.
     pub(super) fn add_unlimited(&mut self, effect: &Effect<impl AsRef<[u8]>>) -> Result<(), String> {
         // In two entries, a renamed value would need its memory twice.
         let ends_rename = self.ends_with_copy && matches!(effect, Effect::Remove { .. });

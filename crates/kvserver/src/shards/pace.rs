@@ -10,7 +10,7 @@ use kv_store::tunable::Tunable;
 /// The delay that a batch should have, and the rest of a move at its freeze.
 const SLICE: Duration = Duration::from_millis(25);
 
-/// So many bytes are sent at once, however slow the shard is.
+/// The bytes that are sent at once, however slow the shard is.
 const MIN_BYTES: usize = 64 << 10;
 
 /// Most weight in flight. At the target its changes take up to three times as much, and what
@@ -20,10 +20,10 @@ const MAX_WINDOW: Tunable = Tunable::new(5 << 20, &[5 << 20, 1 << 10]);
 /// The first batch of keys, on a link of which nothing is known.
 const FIRST_WINDOW: usize = 2 * MIN_BYTES;
 
-/// A batch says nothing about one that is more than so many times as heavy.
+/// The largest factor by which the load of a measured batch is extrapolated.
 const MAX_GROWTH: usize = 8;
 
-/// A key or an element takes as long to store as so many bytes.
+/// The cost of storing a key or an element, as the bytes that take equally long.
 const RECORD_BYTES: usize = 256;
 
 /// Effects, measured in two ways.
@@ -81,7 +81,7 @@ impl Pace {
         batch.weight() >= self.window.max(MIN_BYTES).min(MAX_WINDOW.get())
     }
 
-    /// Whether `load` is likely to have a delay of no more than so many [slices](SLICE).
+    /// Whether `load` is likely to have a delay of no more than `slices` times [`SLICE`].
     pub(super) fn takes(&self, load: Load, slices: usize) -> bool {
         load.bytes <= slices * MIN_BYTES || load.weight() <= slices * self.per_slice
     }
@@ -91,7 +91,7 @@ impl Pace {
 mod tests {
     use super::*;
 
-    /// The pace after three batches to a shard that takes so many bytes in a millisecond.
+    /// The pace after three batches to a shard that takes `bytes_per_ms`.
     fn learnt(round_trip_ms: u64, bytes_per_ms: usize) -> Pace {
         let mut pace = Pace::new();
         pace.note(Load::default(), Duration::from_millis(round_trip_ms));

@@ -85,7 +85,7 @@ impl Shards {
         self.route(batch, options, port)
     }
 
-    /// The same in a cluster with shards.
+    /// Routes and executes the first programs of a batch in a cluster with shards.
     #[inline(never)]
     fn route(&self, batch: &[Program], options: RequestOptions, port: Port) -> Vec<Answer<Program>> {
         let mut routes =

@@ -15,7 +15,7 @@ use super::{Port, Shards, command, unexpected, word, words};
 use crate::group::{Answer, Operation, RequestOptions};
 use crate::runtime::at_once;
 
-/// Beyond so many, all of [`KnownScripts`] are forgotten.
+/// The capacity of [`KnownScripts`]. Beyond it, all are forgotten.
 const MAX_KNOWN: usize = 16 << 10;
 
 /// The scripts that shards are known to have, by their digests.

@@ -33,9 +33,9 @@ const MANIFEST_BYTES: u64 = 1 << 20;
 
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct AppendOnly {
-    /// That of `appenddirname`, in the directory of Redis.
+    /// The path of `appenddirname`, in the directory of Redis.
     directory: PathBuf,
-    /// That of `appendfilename`.
+    /// The value of `appendfilename`.
     name: String,
 }
 

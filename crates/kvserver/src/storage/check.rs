@@ -21,7 +21,8 @@ use crate::runtime::spawn_for;
 /// Pause between two checks.
 const PERIOD: Duration = Duration::from_secs(2);
 
-/// The same while snapshots cannot be saved: each check is followed by another attempt.
+/// Pause between two checks while snapshots cannot be saved: each check is followed by another
+/// attempt.
 const RETRY_PERIOD: Duration = Duration::from_secs(6);
 
 /// The checksum of the snapshot is verified so often.

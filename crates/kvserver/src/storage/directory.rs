@@ -127,7 +127,7 @@ fn find_misnamed(data: &Path, id: NodeId) -> Option<PathBuf> {
     })
 }
 
-/// The directory of node `id` in `dir` or, so many levels deep, below it.
+/// The directory of node `id` in `dir` or up to `depth` levels below it.
 fn find_node(dir: &Path, id: NodeId, depth: usize) -> Option<PathBuf> {
     let node = dir.join(format!("node-{id}"));
     if holds_log(&node) {

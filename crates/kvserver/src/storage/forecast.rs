@@ -32,19 +32,21 @@ const KEY_BYTES: u64 = 16;
 /// On a large disk the log may always have this size.
 const MIN_LOG_LIMIT: u64 = 32 << 20;
 
-/// A snapshot is expected to write so many bytes a second. The guess weighs as much as
+/// The expected speed of a snapshot, in bytes a second. The guess weighs as much as
 /// [`GUESS_SECONDS`] of its real progress.
 const GUESSED_SPEED: f64 = (128 << 20) as f64;
 const GUESS_SECONDS: f64 = 0.25;
 
-/// The room on the disk must last so much longer than the snapshot: its files are freed with a
+/// The margin by which the room on the disk must outlast the snapshot: its files are freed with a
 /// delay, and the leader learns of a follower's room with a delay.
 const DISK_MARGIN_SECONDS: f64 = 1.0;
 
-/// The same for the limit of the log on a large disk, which may be passed without harm.
+/// The margin by which the log's room below its limit must outlast the snapshot, on a large disk.
+/// That limit may be passed without harm.
 const LIMIT_MARGIN_SECONDS: f64 = 0.2;
 
-/// The log may always grow by so many bytes a second. A rate of [`UNLIMITED_RATE`] is no limit.
+/// The rate, in bytes a second, at which the log may always grow. A rate of [`UNLIMITED_RATE`] is
+/// no limit.
 const MIN_RATE: u64 = 256 << 10;
 const UNLIMITED_RATE: u64 = 1 << 30;
 

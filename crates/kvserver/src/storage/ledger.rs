@@ -117,7 +117,8 @@ impl Ledger {
     }
 }
 
-/// Returns the checksum of a whole file. That of the RDB format would not do: Redis may omit it.
+/// Returns the checksum of a whole file. The checksum of the RDB format would not do: Redis may
+/// omit it.
 ///
 /// # Errors
 /// The file cannot be read.

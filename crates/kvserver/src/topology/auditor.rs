@@ -26,7 +26,7 @@ const BUSY_PERIOD: Duration = Duration::from_millis(250);
 /// Time for an answer to an inquiry.
 const ANSWER_TIME: Duration = Duration::from_secs(1);
 
-/// A breach must last so long before a repair begins. The shards answer at different moments, and
+/// How long a breach must last before a repair begins. The shards answer at different moments, and
 /// one that a recovered shard 0 has never heard of needs time to call.
 const CONFIRM_TIME: Duration = Duration::from_secs(2);
 

@@ -31,7 +31,7 @@ use crate::sorting::SharedSort as _;
 /// Pause before the states are pinned again.
 const PAUSE: Duration = Duration::from_millis(10);
 
-/// A partial backup leaves slots out when they have been missing for so long. A move is faster.
+/// How long slots must be missing before a partial backup leaves them out. A move is faster.
 const GAP_TIME: Duration = Duration::from_secs(1);
 
 /// The slots that a shard serves and their keys, or why it does not send them.

@@ -35,7 +35,8 @@ const START_PAUSE: Duration = Duration::from_millis(25);
 /// Time for an answer. A round may wait twice, and two rounds must fit into [`PERMIT_TIME`].
 const ANSWER_TIME: Duration = Duration::from_millis(700);
 
-/// A round asks so many shards, and all only if none of these has an active leader.
+/// The number of shards that a round asks first. It asks all only if none of these has an active
+/// leader.
 const USUAL_SHARDS: usize = 2;
 
 /// How long a visitor is remembered, and how many are. Further ones are ignored.

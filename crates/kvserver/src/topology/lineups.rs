@@ -30,7 +30,7 @@ const REPORT_PERIOD: Duration = Duration::from_millis(50);
 /// Shard 0 polls all shards at this interval, and a node with cluster clients polls shard 0.
 const POLL_PERIOD: Duration = Duration::from_secs(1);
 
-/// The result of a poll is used for so long.
+/// How long the result of a poll is cached.
 const AGE: Duration = Duration::from_millis(200);
 
 /// Describes the shards: their members, leaders and sizes.
@@ -92,7 +92,7 @@ impl Topology {
         self.leaders.known(shard, age).into_description()
     }
 
-    /// The same for all shards of a map.
+    /// Returns the description of each shard in `map`, as [`Self::describe_shard`] does.
     pub(super) fn describe_all(&self, map: &Map, age: Duration) -> Vec<(ShardId, Option<Arc<Description>>)> {
         at_once(&map.shards, |(id, listed)| {
             let cached = self.describe_shard(*id, age);

@@ -96,7 +96,7 @@ impl Traces {
         Some(OpenSpan::new(&self.sink, context, None, "", SpanKind::Server))
     }
 
-    /// The same for a command of a clerk, whose call is traced already.
+    /// Begins the span of a command of a clerk, whose call is traced already.
     pub(crate) fn begin_in_call(&self) -> Option<OpenSpan> {
         OpenSpan::in_current(&self.sink, "", SpanKind::Internal)
     }

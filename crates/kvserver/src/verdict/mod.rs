@@ -30,7 +30,7 @@ pub(crate) use facts::{Facts, NodeFacts, ShardFacts, Vitals};
 pub(crate) struct Verdict {
     pub(crate) verdict: State,
     pub(crate) summary: String,
-    /// Those of the shards that answer.
+    /// The number of keys in the shards that answer.
     pub(crate) keys: u64,
     /// The least of all shards. `None` if one has no leader.
     pub(crate) spare_voters: Option<usize>,

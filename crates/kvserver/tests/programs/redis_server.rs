@@ -29,7 +29,7 @@ impl Volume {
         Volume::in_folder(Rc::new(folder))
     }
 
-    /// The same directory, for a second instance.
+    /// Returns a volume that shares this directory and has other ports, for a second instance.
     fn with_other_ports(&self) -> Volume {
         Volume::in_folder(Rc::clone(&self.folder))
     }

@@ -71,7 +71,7 @@ fn objects(directory: &Path, part: &str) -> Vec<PathBuf> {
     all
 }
 
-/// Waits until so many shards have archived all writes so far.
+/// Waits until all writes so far are archived. `shards` is the number of shards.
 fn await_archive(store: &Store, archive: &str, shards: usize) {
     let moment = jiff::Timestamp::from_millisecond(store.moment() as i64).unwrap();
     // An idle shard confirms the time only every 30 seconds.

@@ -14,7 +14,7 @@ use crate::trace;
 /// Longer than any request of a scenario may take.
 const CALL_TIME: Duration = Duration::from_secs(30);
 
-/// A connection to a dead machine is noticed after so long, as by TCP keepalive.
+/// The time after which a connection to a dead machine is noticed, as by TCP keepalive.
 const KEEPALIVE: Duration = Duration::from_millis(500);
 
 /// A reply or a push. Maps and sets are arrays, and all kinds of strings and doubles are text.
@@ -69,7 +69,7 @@ impl Client {
         self.send_bytes(&output);
     }
 
-    /// The same for any part of the protocol.
+    /// Sends raw bytes of the protocol, without waiting for a reply.
     pub(crate) fn send_bytes(&mut self, bytes: &[u8]) {
         let _ = self.stream.write_all(bytes);
     }

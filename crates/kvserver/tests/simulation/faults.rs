@@ -27,7 +27,8 @@ enum Begins {
     AtAnyTime,
     /// In a healthy cluster, and no other fault begins before its end.
     Alone,
-    /// The same, and it may hit any member of the shard.
+    /// In a healthy cluster, with no other fault before its end. It may hit any member of the
+    /// shard.
     AloneOnShard,
 }
 

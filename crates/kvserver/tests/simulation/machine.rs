@@ -257,7 +257,8 @@ impl Machine {
         self.metrics([name])[0]
     }
 
-    /// The same for several names, from one scrape.
+    /// Returns, for each of `names`, the sum of the samples that begin with it, from one scrape of
+    /// `/metrics`.
     #[track_caller]
     pub(crate) fn metrics<const N: usize>(&self, names: [&str; N]) -> [f64; N] {
         let scrape = |node: &Node| {

@@ -32,10 +32,10 @@ const PERIOD: Duration = Duration::from_millis(250);
 /// Pause between two questions for the verdict.
 const VERDICT_PERIOD: Duration = Duration::from_secs(2);
 
-/// An answer or a message counts as current for so long.
+/// How long an answer or a message counts as current.
 const FRESH: Duration = Duration::from_secs(2);
 
-/// So many machines that join during the run are watched, too.
+/// The most machines that join during the run and are watched, too.
 const LATER_MACHINES: usize = 3;
 
 /// Watches all members until the run ends.

@@ -27,13 +27,13 @@ pub(crate) const TAGS: [&str; 4] = ["{a}", "{b}", "{c}", "{d}"];
 /// How long clients go on when the cluster is healthy again.
 const CALM_TIME: Duration = Duration::from_secs(2);
 
-/// Each workload of migration runs with one of so many seeds, if the cluster has one shard.
+/// The period, in seeds, with which each workload of migration runs if the cluster has one shard.
 const MIGRATION_PERIOD: u64 = 8;
 
-/// One of so many seeds writes an archive, and restores moments from it.
+/// The period, in seeds, of runs that write an archive and restore moments from it.
 const ARCHIVE_PERIOD: u64 = 4;
 
-/// One of so many seeds has only the [`mishaps`] of an archive.
+/// The period, in seeds, of runs that have only the [`mishaps`] of an archive.
 const MISHAP_PERIOD: u64 = 12;
 
 /// Whether the ports have one identity each, for one seed after the other.

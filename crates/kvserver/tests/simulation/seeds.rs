@@ -3,7 +3,7 @@
 //! | variable | seeds |
 //! |---|---|
 //! | `MOON_SEED=n` | only this one |
-//! | `MOON_SEEDS=n` | so many |
+//! | `MOON_SEEDS=n` | `n` seeds |
 //! | `MOON_SECONDS=n` | as many as begin within this time |
 //! | `MOON_FIRST=n` | from this one on |
 //! | `MOON_THOROUGH=1` | four instead of one |
@@ -31,10 +31,10 @@ const THOROUGH_SEEDS: u64 = 4;
 /// A seed with one shard and one workload, whose run is short.
 const SHORT_SEED: u64 = 1;
 
-/// The search ends after so many failures.
+/// The number of failures that ends the search.
 const MAX_FAILURES: usize = 20;
 
-/// A search of so many seeds must reach all its paths.
+/// The number of seeds from which a search must reach all its paths.
 const COVERING_SEEDS: usize = 1000;
 
 /// The beginnings of log messages.

@@ -10,7 +10,7 @@ use kvserver::internal::Settings;
 
 use crate::trace::{self, Trace};
 
-/// A simulation that has not ended after so much virtual time fails.
+/// The virtual time after which an unfinished simulation fails.
 const TIME_LIMIT: Duration = Duration::from_secs(3600);
 
 /// How long a cluster without faults may take for anything. A failed move waits for up to 30 s.

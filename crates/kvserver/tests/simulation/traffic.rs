@@ -12,7 +12,8 @@ use crate::machine::Machine;
 use crate::run::Run;
 use crate::trace;
 
-/// After so long a run only waits for loads, and its clients are silent for most of the time.
+/// The time after which a run only waits for loads, and its clients are silent for most of the
+/// time.
 const BUSY_TIME: Duration = Duration::from_secs(30);
 
 /// Sends many small batches to the victim of a fault that begins now, and soon after it few large

@@ -28,7 +28,7 @@ const PERIOD: Duration = Duration::from_secs(30);
 /// The first check comes soon, because two copies of a node may have started together.
 const FIRST_PERIOD: Duration = Duration::from_secs(4);
 
-/// A shard is idle when it has had no entry for so long.
+/// Time without an entry after which a shard is idle.
 const IDLE_TIME: Duration = Duration::from_secs(60);
 const IDLE_PERIOD: Duration = Duration::from_secs(300);
 const IDLE_OBJECTS: usize = 4;

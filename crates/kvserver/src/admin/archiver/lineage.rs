@@ -28,10 +28,10 @@ use crate::archive::objects::{list_from, read_log};
 /// A writer uploads twice in this time, unless its shard is idle.
 const QUIET_TIME: Duration = Duration::from_secs(4);
 
-/// So many timelines are tried, from the newest one back.
+/// The most timelines that are tried, from the newest one back.
 const MAX_ENDS: usize = 4;
 
-/// So many objects are listed to see whether a timeline advances.
+/// The number of objects that are listed to see whether a timeline advances.
 const LISTED: usize = 100;
 
 const IS_COPY: &str = "this node is a copy of a running node that writes the archive. Remove `archive` from its \

@@ -75,14 +75,14 @@ const PACKING: u64 = 1;
 /// Pause between two checks whether the node has started, or a snapshot is complete.
 const PAUSE: Duration = Duration::from_millis(100);
 
-/// Another member takes over when the writer has made no progress for so long.
+/// Time without progress of the writer after which another member takes over.
 const PROGRESS_TIMEOUT: Duration = Duration::from_secs(3);
 
-/// After a failure a node leaves the archive to others for so long, if one of them is able.
+/// How long a node leaves the archive to others after a failure, if one of them is able.
 const REST: Duration = Duration::from_secs(10);
 
-/// A member that could write, but whose log does not continue the archive, waits so long for one
-/// whose log does. It is longer than [`REST`], so that each of them tries.
+/// How long a member whose log does not continue the archive waits for one whose log does. It is
+/// longer than [`REST`], so that each of them tries.
 const YIELD_TIMEOUT: Duration = Duration::from_secs(30);
 
 /// The problem of that member, by which the others know that they need not wait for it.
@@ -91,8 +91,8 @@ const CANNOT_CONTINUE: &str = "its log lacks the next entries, so it leaves the 
 /// The kind of an error that is not caused by the bucket, and ends with the failover.
 const NO_LEADER: io::ErrorKind = io::ErrorKind::NotConnected;
 
-/// The log that is kept for the archive has at most so many times `snapshot_log_bytes`, or the size
-/// of the data. Beyond it the archive gets a gap.
+/// The limit of the log that is kept for the archive, in multiples of `snapshot_log_bytes`, unless
+/// the data is larger. Beyond it the archive gets a gap.
 const HELD_SNAPSHOT_LOGS: u64 = 8;
 
 pub(crate) struct Archiver {

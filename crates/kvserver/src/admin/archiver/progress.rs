@@ -14,7 +14,7 @@ use crate::archive::idle::MARKER_PERIOD_MS;
 use crate::archive::packer::Packer;
 use crate::full_status::{ArchiveStatus, FullStatus};
 
-/// So many damaged objects are remembered. The oldest one is forgotten first.
+/// The most damaged objects that are remembered. The oldest one is forgotten first.
 const MAX_DAMAGED: usize = 64;
 
 #[derive(Default)]

@@ -26,11 +26,11 @@ use crate::date::unix_time;
 /// A base is due after this time, or after half of the retention.
 const BASE_PERIOD: Duration = Duration::from_secs(24 * 3600);
 
-/// So many listings are made in that time.
+/// The number of listings in the period between two bases.
 const SURVEYS_PER_BASE: u32 = 24;
 
-/// A base is also due when the log after it is as large, and has so many times
-/// `snapshot_log_bytes`.
+/// The least log, in multiples of `snapshot_log_bytes`, that makes a base due early. The log must
+/// also be as large as the last base.
 const SNAPSHOT_LOGS_PER_BASE: u64 = 4;
 
 /// How long a base waits for its snapshot.
@@ -42,7 +42,7 @@ const SETTLE_TIME: Duration = Duration::from_secs(6);
 
 /// What an upkeep begins with.
 pub(super) struct Plan {
-    /// That of a log object that is in the bucket, or has been replaced.
+    /// The position of a log object that is in the bucket, or has been replaced.
     pub(super) position: Position,
     /// Whether an operator has asked for a base.
     pub(super) is_ordered: bool,

@@ -42,8 +42,8 @@ const PAUSE: Duration = Duration::from_millis(if cfg!(test) { 200 } else { 1500 
 /// Time for the others to apply what this node has applied, before they are asked.
 const HEAD_START: Duration = Duration::from_millis(250);
 
-/// A dispute is reported when so many comparisons in a row have found it. In the first one, the
-/// voter that decides may have been late.
+/// The number of comparisons in a row that must find a dispute before it is reported. In the first
+/// one, the voter that decides may have been late.
 const DISPUTES: u32 = 2;
 
 /// How long a leader that differs waits for its successor.
@@ -52,8 +52,8 @@ const TRANSFER_TIMEOUT: Duration = Duration::from_millis(500);
 /// Name of the file that says why a directory was set aside.
 pub(crate) const REPORT: &str = "differs";
 
-/// With so many kept directories a node that differs again stays out of service: the cause has not
-/// gone, and each repair takes room on the disk.
+/// The most directories that are kept. At this limit, a node that differs again stays out of
+/// service: the cause has not gone, and each repair takes room on the disk.
 const MAX_KEPT: usize = 3;
 
 /// The hashes of the voters at one index.

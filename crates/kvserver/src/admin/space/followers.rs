@@ -21,10 +21,10 @@ use crate::runtime::in_background;
 const LIMITED_PERIOD: Duration = Duration::from_millis(100);
 const UNLIMITED_PERIOD: Duration = Duration::from_millis(500);
 
-/// While no follower has a limit, the log must grow by so many bytes before the next question.
+/// The growth of the log between two polls of the followers, while none of them has a limit.
 const UNLIMITED_BYTES: u64 = 1 << 20;
 
-/// A follower that was not active for so long is not asked, because its silence delays the answers.
+/// Time of inactivity after which a follower is not polled, because it would delay the answers.
 const SILENCE: Duration = Duration::from_secs(1);
 
 /// See the module's documentation.

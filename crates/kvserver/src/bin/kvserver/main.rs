@@ -71,7 +71,7 @@ struct NodeArguments {
     /// without data
     #[arg(long, requires = "id")]
     join: bool,
-    /// The same as --join if the node's ID is this or higher; for nodes that share their flags, as
+    /// Behave like --join if the node's ID is this or higher; for nodes that share their flags, as
     /// the pods of a StatefulSet do
     #[arg(long, value_name = "ID")]
     join_from: Option<u64>,
@@ -109,7 +109,7 @@ enum Command {
         /// The number of nodes, which must match the configuration file [default without a file: 3]
         #[arg(short = 'n', long = "nodes", value_name = "COUNT")]
         nodes: Option<usize>,
-        /// Run so many shards, each with these nodes, and spread the slots over them. The ports of
+        /// Run several shards, each with these nodes, and spread the slots over them. The ports of
         /// each are 100 above those of the one before. By default as many as the data directory has
         #[arg(long, value_name = "COUNT", value_parser = clap::value_parser!(u8).range(1..=64))]
         shards: Option<u8>,

@@ -63,7 +63,7 @@ pub(in crate::bucket) struct Timing {
     /// An attempt fails if the server neither takes nor sends a byte for this long.
     pub(super) idle: Duration,
     pub(super) pauses: BackoffConfig,
-    /// A request is retried for so long, once the server has answered as S3 does.
+    /// How long a request is retried, once the server has answered as S3 does.
     pub(super) outage: Duration,
     /// Gets the reason of such retries.
     pub(super) report: fn(&str),

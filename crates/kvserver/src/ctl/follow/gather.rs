@@ -24,7 +24,7 @@ const WATCH_PERIOD: Duration = Duration::from_millis(50);
 pub(super) struct Gathered {
     pub(super) facts: Facts,
     pub(super) masters: Vec<Server>,
-    /// Those of a Redis Cluster.
+    /// The replicas, if the source is a Redis Cluster.
     pub(super) replicas: Vec<ServerAddress>,
     pub(super) sentinels: Vec<(Sentinel, Monitoring)>,
 }

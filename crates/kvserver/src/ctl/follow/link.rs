@@ -40,11 +40,11 @@ const RETRY_PAUSE: Duration = Duration::from_millis(250);
 /// The longest pause between two acknowledgements, and between two questions for the offset.
 const ACK_PERIOD: Duration = Duration::from_secs(1);
 
-/// The lag is unknown after so long a time without a sign of the master.
+/// Time without a message from the master after which the lag is unknown.
 const SILENCE: Duration = Duration::from_secs(3);
 
 pub(super) struct Relay {
-    /// That of its link in the record.
+    /// The index of this relay's link in the record.
     index: usize,
     pub(super) slots: Option<Slots>,
     state: Spin<State>,
@@ -142,7 +142,7 @@ impl Relay {
         self.state.lock(|state| state.problem.clone())
     }
 
-    /// The same, if it stops all relays of this master.
+    /// Returns why the relay has stopped, if the cause stops all relays of its master.
     pub(super) fn blockage(&self) -> Option<String> {
         self.state.lock(|state| state.problem.clone().filter(|_| state.is_blocked))
     }

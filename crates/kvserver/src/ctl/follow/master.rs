@@ -38,7 +38,7 @@ pub(super) struct Master {
     pub(super) address: ServerAddress,
     pub(super) input: Box<dyn BufRead + Send>,
     pub(super) output: Stream,
-    /// That before the first byte of the stream.
+    /// The position before the first byte of the stream.
     pub(super) start: Position,
     /// They lead from the history that was asked for to that of `start`.
     pub(super) forks: Vec<Fork>,
@@ -147,7 +147,7 @@ fn invalid(problem: &str) -> io::Error {
     io::Error::new(io::ErrorKind::InvalidData, problem)
 }
 
-/// Copies `$LENGTH` and so many bytes, or `$EOF:MARK` and all before the mark. After the mark a
+/// Copies `$LENGTH` and `LENGTH` bytes, or `$EOF:MARK` and all before the mark. After the mark a
 /// master sends nothing until it is acknowledged.
 pub(crate) fn receive_file(input: &mut impl BufRead, file: &mut File) -> io::Result<()> {
     let line = read_line(input)?;

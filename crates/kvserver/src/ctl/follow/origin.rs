@@ -83,7 +83,7 @@ impl Origin {
         matches!(self.kind, Kind::Cluster(_))
     }
 
-    /// Those that the URL has led to.
+    /// Returns the Sentinels that the URL has led to.
     pub(super) fn sentinels(&self) -> &[Sentinel] {
         if let Kind::Watched(watched) = &self.kind { &watched.sentinels } else { &[] }
     }

@@ -45,7 +45,7 @@ impl Server {
         }
     }
 
-    /// Those of the commands that the server lacks, or has renamed.
+    /// Returns the commands among `names` that the server lacks, or has renamed.
     pub(super) fn lacking(&mut self, names: &[&'static str]) -> Result<Vec<&'static str>, String> {
         if let Ok(known) = typed::<Vec<Value>>(self.ask(&[&["COMMAND", "INFO"], names].concat())?) {
             let lacking = names.iter().zip(known).filter(|(_, known)| *known == Value::Nil);

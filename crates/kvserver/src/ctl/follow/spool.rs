@@ -8,7 +8,7 @@ use std::os::unix::fs::FileExt as _;
 
 use fiber_runtime::sync::{Mutex, Notify};
 
-/// A file takes no more bytes after so many, and is removed when they are read.
+/// The size at which a spool file is full. A full file is removed once it has been read.
 const FILE_BYTES: u64 = 16 << 20;
 
 #[derive(Default)]

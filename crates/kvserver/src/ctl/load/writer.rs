@@ -299,7 +299,7 @@ impl<'a> Writer<'a> {
         self.build(item, add, publish, item.call("LOADDROP", [text(stage)]))
     }
 
-    /// The same in a key of its slot that has a TTL.
+    /// Builds a collection in an ordinary key with a TTL in the item's slot, and publishes it.
     fn stage_visibly(&self, item: &Item, stage: u64) -> Result<Fate, String> {
         let own = slot(&item.key);
         let tag = (0_u32..).find(|number| slot(number.to_string().as_bytes()) == own);

@@ -26,7 +26,7 @@ pub(super) struct Selection {
     /// Put this text before the name of each key, and restore into a cluster that may have keys
     #[arg(long, value_name = "TEXT", conflicts_with = "users", value_parser = NonEmptyStringValueParser::new())]
     prefix: Option<String>,
-    /// That of `--database`.
+    /// The value of `--database`.
     #[arg(skip)]
     pub(super) database: Option<u8>,
 }

@@ -38,13 +38,13 @@ const RESERVED_SHARE: u64 = 8;
 /// A follower that does not apply holds entries of up to this part of its budget.
 const BACKLOG_SHARE: u64 = 4;
 
-/// Free pages are returned when the uncounted memory has grown by so many bytes, and by this part
-/// of the resident size: a release visits every page.
+/// The growth of uncounted memory, in bytes and as a part of the resident size, that is required
+/// before free pages are returned: a release visits every page.
 const MIN_GROWTH_BYTES: u64 = 32 << 20;
 const GROWTH_SHARE: u64 = 8;
 
-/// Large values are freed in the background, so a release is repeated after 1, 2, 4, … periods, up
-/// to so many.
+/// The number of periods before the last repeat of a release. Large values are freed in the
+/// background, so a release is repeated after 1, 2, 4, … periods.
 const LAST_REPEAT: u32 = 64;
 
 /// Starts two fibers that end with the group.

@@ -117,7 +117,7 @@ impl Watcher {
         Watcher(seen, fiber)
     }
 
-    /// Waits for so many changes, and ends the watch.
+    /// Waits for `count` changes, and ends the watch.
     fn changes(self, count: usize) -> Vec<Change> {
         wait("all changes", || {
             (self.0.lock(|seen| seen.len()) >= count || self.1.is_finished()).then_some(())

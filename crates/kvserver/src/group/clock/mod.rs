@@ -35,7 +35,7 @@ const PERIOD: Duration = Duration::from_secs(2);
 /// Pause of a request before it tries again to set the clock.
 const SHORT_PAUSE: Duration = Duration::from_millis(5);
 
-/// A follower shows the offset that its leader has reported for so long.
+/// How long a follower shows the offset that its leader has reported.
 const OFFSET_LIFETIME: Duration = Duration::from_secs(10);
 
 /// Entries that are appended at once to set the log back. Each removes some expired keys first.
@@ -50,7 +50,7 @@ pub(crate) struct Clock {
     comparing: Mutex<()>,
     /// When a leader has reported its clock, and how far that was ahead of this node's date.
     reported_offset: Spin<Option<(Instant, i64)>>,
-    /// Tests move the date by so many milliseconds.
+    /// The offset that tests add to the date.
     #[cfg(test)]
     pub(crate) shift_ms: std::sync::atomic::AtomicI64,
 }

@@ -13,12 +13,12 @@ use raft_core::core::NodeId;
 /// Pause between two ticks.
 pub(in crate::group) const TICK: Duration = Duration::from_millis(100);
 
-/// A registration ends after so many ticks without a request, and sooner if the connection to its
+/// Ticks without a request after which a registration ends. It ends sooner if the connection to its
 /// node is broken. Four round trips are added to these limits and to the next two.
 const REGISTRATION_TICKS: u64 = 30;
 const LOST_TICKS: u64 = 5;
 
-/// An element that is not claimed for so many ticks goes to the next client.
+/// Ticks after which an unclaimed element goes to the next client.
 const OFFER_TICKS: u64 = 10;
 
 /// A claim that has waited longer for earlier ones does not show that its node is alive.

@@ -14,7 +14,7 @@ use kv_store::value::stream::Id;
 use super::queues::{Queue, QueueName, State};
 use super::{BlockedClients, Sockets, attempt, takes};
 
-/// Events that change no key share an entry, up to about so many bytes.
+/// The approximate size limit of an entry that is shared by events which change no key.
 const SHARED_ENTRY_BYTES: usize = 16 << 10;
 
 /// If the replies to the readers of a stream are longer together, their nodes ask again instead.
@@ -25,7 +25,8 @@ const FAN_OUT_BYTES: usize = 16 << 20;
 enum Step {
     /// Executes its command, which takes an element.
     Take,
-    /// Executes its command, which changes nothing. So many clients wait in its queue.
+    /// Executes its command, which changes nothing. The value is the number of clients in its
+    /// queue.
     Read(usize),
     /// Reserves an element, and has its node ask again.
     Offer,

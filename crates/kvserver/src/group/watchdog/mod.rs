@@ -32,7 +32,7 @@ use rule::{Executor, Facts, Stage, Watch};
 /// Pause between two looks.
 const PERIOD: Duration = Duration::from_millis(500);
 
-/// A script may take so long to end after its time limit.
+/// The time that a script may take to end after its time limit.
 const OVERTIME: Duration = Duration::from_secs(2);
 
 /// What the executor and apply show the watchdog. Relaxed: it publishes nothing. Each batch

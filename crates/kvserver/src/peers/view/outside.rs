@@ -24,7 +24,7 @@ use crate::peers::connections::target_at;
 /// Pause between two rounds of questions.
 const PAUSE: Duration = Duration::from_millis(200);
 
-/// The same while there is nothing to ask. An idle node hardly wakes up.
+/// Pause between two rounds while there is nothing to ask. An idle node hardly wakes up.
 const IDLE_PAUSE: Duration = Duration::from_millis(500);
 
 /// How long a member may take to answer.

@@ -27,14 +27,14 @@ use crate::resp::reply::{Answer, Transaction};
 use crate::shards::Port;
 use crate::traces::{Traces, names};
 
-/// The node is asked for about so many bytes of replies at a time; the rest of the batch is
-/// executed when these are on their way.
+/// The approximate size of the replies that the node is asked for at a time; the rest of the batch
+/// is executed when these are on their way.
 const REPLY_BYTES: usize = 4 * 1024 * 1024;
 
-/// If answers have taken so long, the next requests start only if the client is still there.
+/// The delay of answers after which the next requests start only if the client is still there.
 const STALL_NANOS: u64 = 1_000_000_000;
 
-/// A connection keeps the memory for a plan of so many requests.
+/// The largest plan, in requests, whose memory a connection keeps.
 const KEPT_REQUESTS: usize = 32;
 
 /// What the requests of a series have in common.

@@ -14,7 +14,7 @@ use crate::resp::decode::Batch;
 use crate::resp::encode::Version;
 use crate::resp::reply::{self, Answer, Part, Transaction};
 
-/// Replies are sent when so many bytes of them wait, though the batch goes on.
+/// The size at which waiting replies are sent, though the batch goes on.
 const SEND_BYTES: usize = 1024 * 1024;
 
 impl Serving<'_> {

@@ -64,7 +64,7 @@ enum Rest {
 }
 
 impl Resend {
-    /// Begins a batch that is the start of so many bytes of input.
+    /// Begins a batch that is the start of `input_bytes` of input.
     #[inline(always)]
     pub(super) fn begin_batch(&mut self, input_bytes: usize) {
         let is_long = input_bytes >= LONG_BYTES;

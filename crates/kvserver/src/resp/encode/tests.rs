@@ -111,7 +111,7 @@ fn a_peer_that_takes_nothing_is_an_error() {
     assert_eq!(error.kind(), io::ErrorKind::WriteZero);
 }
 
-/// Takes so many bytes, then no more until it is given room again.
+/// A writer that takes bytes until its room is used up, and no more until it is given room again.
 struct Full {
     taken: Vec<u8>,
     room: usize,

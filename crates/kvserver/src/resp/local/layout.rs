@@ -131,7 +131,7 @@ pub(super) fn name_in(shard: ShardId, id: u64) -> String {
     format!("{shard:08x}{id:032x}")
 }
 
-/// The same for Sentinel clients, which see one shard.
+/// The 40-digit ID of a node for Sentinel clients, which see one shard.
 pub(super) fn node_name(id: u64) -> String {
     name_in(FIRST_SHARD, id)
 }
@@ -153,17 +153,17 @@ impl Endpoint {
         Endpoint::seen_from(connection.local.ip(), status)
     }
 
-    /// The same for a client that has reached this node at an address.
+    /// Lists the members' endpoints for a client that is connected to the address `reached`.
     pub(super) fn seen_from(reached: IpAddr, status: &NodeStatus) -> Vec<Endpoint> {
         Endpoint::of(reached, &status.members, Some(status.id), status.leader_id)
     }
 
-    /// The same node at its port of another kind, if nodes have that.
+    /// Returns this node's endpoint at its port of another kind, if nodes have that.
     pub(super) fn at(&self, ports: &Ports, kind: PortKind) -> Option<Endpoint> {
         Some(Endpoint { port: ports.beside(self.port, kind)?, ..self.clone() })
     }
 
-    /// The same for the members of any shard, among which this node may be.
+    /// Lists the endpoints of the members of any shard, among which this node may be.
     pub(super) fn of(
         reached: IpAddr,
         members: &[Member],

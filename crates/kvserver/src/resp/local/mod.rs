@@ -73,9 +73,9 @@ pub(super) enum Replies {
     Sent,
     /// Until the client wants them again.
     Dropped,
-    /// That of the next request is dropped.
+    /// The reply to the next request is dropped.
     DroppedAfterThis,
-    /// That of this request is dropped.
+    /// The reply to this request is dropped.
     DroppedOnce,
 }
 
@@ -132,7 +132,7 @@ pub(super) struct Session {
 }
 
 impl Session {
-    /// That of a new connection.
+    /// Returns the session of a new connection.
     pub(super) fn new(login: Login) -> Session {
         Session {
             version: Version::default(),

@@ -46,7 +46,7 @@ pub(super) struct Transaction {
 
 /// The commands of a transaction that is executed now.
 pub(in crate::resp) struct Taken {
-    /// Those for the node.
+    /// The commands that the node executes.
     pub(in crate::resp) program: Program,
     /// The replies to all of them.
     pub(in crate::resp) parts: Vec<Part>,

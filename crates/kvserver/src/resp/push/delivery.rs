@@ -21,7 +21,7 @@ use crate::resp::client::Client;
 use crate::runtime::{client_workers, spawn_for};
 use crate::stop::Stop;
 
-/// Other fibers of the worker get their turn after so many events.
+/// The number of events after which the fiber yields to others of its worker.
 const TURN_EVENTS: usize = 64;
 
 /// Pause between two looks whether the log is current.

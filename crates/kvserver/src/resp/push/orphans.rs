@@ -106,8 +106,8 @@ pub(in crate::resp) struct Orphans {
     listener: Arc<Listener<Client>>,
     stop: Arc<Stop>,
     registrar: Arc<Registrar>,
-    /// Those that have no fiber yet. A connection whose fiber is cancelled starts none. `None` when
-    /// nobody cancels them any more: a request here would keep the node in memory.
+    /// The orphans that have no fiber yet. A connection whose fiber is cancelled starts none.
+    /// `None` when nobody cancels them any more: a request here would keep the node in memory.
     waiting: Spin<Option<Vec<BlockingRequest>>>,
     has_orphans: Notify,
 }

@@ -26,13 +26,14 @@ use crate::resp::encode::{Output, Version};
 use crate::resp::metrics::Metrics;
 use crate::stream::Stream;
 
-/// Lines are gathered and sent in blocks of about so many bytes.
+/// The approximate size of the blocks in which lines are gathered and sent.
 const BLOCK_BYTES: usize = 64 * 1024;
 
 /// A client with less in its push queue is not cut off because of what waits for others.
 const SPARED_BYTES: usize = 1024 * 1024;
 
-/// Redis' limits for subscribers: the bytes that may wait, and those that may wait for so long.
+/// Redis' hard limit on the output that waits for a subscriber. [`LASTING_BYTES`] is the soft
+/// limit.
 const MESSAGE_BYTES: usize = 32 << 20;
 const LASTING_BYTES: (usize, Duration) = (8 << 20, Duration::from_secs(60));
 
@@ -93,7 +94,7 @@ struct Waiting {
     held: Option<VecDeque<Block>>,
     /// The bytes of both, and of those that are being sent.
     bytes: usize,
-    /// Those of them in shared blocks.
+    /// The part of `bytes` that is in shared blocks.
     shared_bytes: usize,
     /// The charge for its own blocks, and its stake in the shared ones.
     charges: Option<(Charge, Charge)>,
@@ -431,7 +432,8 @@ impl PushHandle {
         }
     }
 
-    /// The same for the reply of a blocking command, which it holds until that is sent.
+    /// Adds the reply of a blocking command after what was pushed so far, and holds `on_sent` until
+    /// the reply is sent.
     pub(in crate::resp) fn push_taken(&self, reply: &mut Output, on_sent: OnSent) {
         self.push_queue.add(reply.take(), Kind::Replies, Some(on_sent));
     }

@@ -35,7 +35,7 @@ pub(in crate::resp) const INVALIDATE: &str = "invalidate";
 /// Most bytes that wait for one node. The client whose invalidation does not fit is disconnected.
 const OUTBOX_BYTES: usize = 8 << 20;
 
-/// A call takes invalidations until it has so many bytes.
+/// The size at which a call takes no more invalidations.
 const CALL_BYTES: usize = 256 << 10;
 
 /// About the memory of an invalidation, and of a key beside its bytes.
@@ -234,7 +234,8 @@ impl Redirects {
         }
     }
 
-    /// Takes about so many `bytes` from an outbox. If that is empty, removes it instead.
+    /// Takes invalidations of about `bytes` in total from the outbox for `node`. If that is empty,
+    /// removes it instead.
     fn take(&self, node: &OtherNode, bytes: usize) -> Option<Vec<Invalidation>> {
         self.outboxes.lock(|outboxes| {
             let outbox = outboxes.get_mut(node).expect("only its fiber removes an outbox");

@@ -27,7 +27,8 @@ use crate::resp::metrics::Metrics;
 use crate::runtime::{at_once, spawn_for};
 use crate::stop::Stop;
 
-/// If the log has not brought an event so long after the leader has reported it, its client asks.
+/// How long a client waits for the log to bring an event that the leader has reported, before it
+/// asks.
 const LOG_TIME: Duration = Duration::from_millis(100);
 
 /// Most replies that one request confirms.
@@ -139,8 +140,8 @@ impl Registrar {
         self.node.require_cluster()?.run_in(registration.shard, Program::Single(call), deadline)
     }
 
-    /// The same for a request about a blocked client. If it may still be executed, the grant ends,
-    /// so that the next one refuses it.
+    /// Sends the shard's leader a request about a blocked client. If it may still be executed, the
+    /// grant ends, so that the next one refuses it.
     pub(in crate::resp) fn ask_under(
         &self,
         registration: &Registration,
@@ -163,7 +164,7 @@ impl Registrar {
         answer
     }
 
-    /// The same for a request about the registration, which is always safe to retry.
+    /// Sends the shard's leader a request about the registration, which is always safe to retry.
     fn ask_idempotent(
         &self,
         registration: &Registration,

@@ -50,7 +50,7 @@ enum Purpose {
     Wait,
     /// The client has left.
     Cancel,
-    /// The same, and this encoded reply was for it.
+    /// The client has left, and this encoded reply was for it.
     GiveBack(Bytes),
 }
 
@@ -59,7 +59,7 @@ pub(in crate::resp) struct BlockingRequest {
     mailbox: Arc<Mailbox>,
     port: Port,
     slot: Option<u16>,
-    /// That in the shard of its keys.
+    /// The registration in the shard of the request's keys.
     registration: Arc<Registration>,
     number: u64,
     call: Call,
@@ -217,7 +217,8 @@ impl BlockingRequest {
         }
     }
 
-    /// The same for a leader of 0.3.0. It is not safe to retry after an unknown outcome.
+    /// Gives back what the request has taken, through a leader of 0.3.0. It is not safe to retry
+    /// after an unknown outcome.
     fn push_back(&self, reply: &Reply) -> Answer {
         let Some(words) = give_back::push_command(&borrow(&self.call.words), reply) else {
             return Ok(Reply::Error("ERR the leader runs an older release".into()));

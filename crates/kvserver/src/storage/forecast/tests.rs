@@ -13,7 +13,7 @@ const KEPT_BYTES: u64 = 40 * MIB;
 /// Bytes a second at which removed files are freed.
 const FREEING_SPEED: u64 = 300 * MIB;
 
-/// The model checks the disk so many times a second.
+/// The model's checks of the disk per second.
 const CHECKS: u64 = 5;
 
 #[derive(Clone, Copy, Debug)]
@@ -152,7 +152,7 @@ fn tight(log: u64) -> Facts {
     }
 }
 
-/// The same after it has written `bytes` of a snapshot in `seconds`.
+/// Returns `facts` after the node has written `bytes` of a snapshot in `seconds`.
 fn saving(facts: Facts, bytes: u64, seconds: u64) -> Facts {
     let stage = Stage::Saving { bytes, elapsed: Duration::from_secs(seconds) };
     Facts { free: facts.free - bytes, reclaimable: bytes, stage, ..facts }

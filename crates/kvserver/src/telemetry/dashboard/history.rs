@@ -22,7 +22,7 @@ const KEPT_MS: u64 = 3_600_000;
 /// What is further ahead comes from a wrong date, and is dropped.
 const AHEAD_MS: u64 = 60_000;
 
-/// Beyond so many events, the oldest are dropped.
+/// The most events that are kept. The oldest are dropped first.
 const KEPT_EVENTS: usize = 100;
 
 /// What the clients of one node did in one period.

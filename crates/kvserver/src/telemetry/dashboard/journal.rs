@@ -39,7 +39,7 @@ impl Journal {
         self.history.lock(|history| history.add_event(event));
     }
 
-    /// Those in the last report of a member.
+    /// Returns the vitals in the last report of a member.
     pub(crate) fn last_vitals(&self, node: u64) -> Option<Vitals> {
         self.history.lock(|history| Some(history.reports.get(&node)?.vitals.clone()))
     }

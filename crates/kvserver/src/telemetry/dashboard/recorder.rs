@@ -19,7 +19,7 @@ use crate::resp::{CommandTotals, Statistics};
 
 const TICK: Duration = Duration::from_secs(1);
 
-/// So long after the end of a period, the other nodes have their samples.
+/// The delay after the end of a period by which the other nodes have their samples.
 const SETTLED_MS: u64 = 1500;
 
 /// How long a member may take to answer.

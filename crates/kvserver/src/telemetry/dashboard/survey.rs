@@ -31,7 +31,7 @@ use crate::verdict::{Facts, NodeFacts, ShardFacts, Verdict, Vitals, judge};
 /// How long a member may take to answer.
 const TIMEOUT: Duration = Duration::from_millis(800);
 
-/// A survey is used for so long after its end.
+/// How long a finished survey is cached.
 const MAX_AGE: Duration = Duration::from_millis(500);
 
 /// The whole store at about one moment.

@@ -6,7 +6,7 @@ use ::redis::Value;
 
 use super::{LIBRARY, SCRIPT, SCRIPT_DIGEST, is_long};
 
-/// How often an argument is repeated. So many copies of a fixture are twice the cap.
+/// How often an argument is repeated. Together, the copies of a fixture are twice the cap.
 const REPEATS: usize = 2000;
 
 /// The highest integer, a count that no memory holds, and an offset that is just allowed.
@@ -30,7 +30,8 @@ const NUMBERS: &[(&str, &str)] = &[
     ("9000000000000", "unix-time-milliseconds"),
 ];
 
-/// The same for the other arguments.
+/// Values for the arguments that are not numbers, each with the names of the arguments that take
+/// it.
 #[rustfmt::skip]
 const TEXTS: &[(&str, &str)] = &[
     ("k", "key key1 key2 source sourcekey arg"),

@@ -28,7 +28,7 @@ fn two_shards(settings: &str, body: impl Fn(&Cluster, [Client; 2]) + Sync) {
     });
 }
 
-/// Makes the link between the shards long. It carries so many bytes at a time.
+/// Makes the link between the shards long. It carries at most `bytes` at a time.
 fn set_apart(cluster: &Cluster, bytes: usize) {
     let [one, other] = [0, 1].map(|shard| cluster.leader(shard));
     network::set_buffer_bytes(bytes);
@@ -59,7 +59,7 @@ fn await_problem(cluster: &Cluster, text: &str) -> Json {
     })
 }
 
-/// Waits until shard 1 holds more than so many bytes.
+/// Waits until shard 1 holds more than `bytes`.
 fn await_import(cluster: &Cluster, bytes: u64) {
     while cluster.leader(1).status().unwrap().live_bytes <= bytes {
         time::sleep(Duration::from_millis(5));

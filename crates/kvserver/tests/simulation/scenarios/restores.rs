@@ -15,7 +15,7 @@ use crate::cluster::{Cluster, Layout};
 use crate::simulate::concurrently;
 use crate::trace;
 
-/// A list of so many elements has about 60 parts in a scenario.
+/// The length of a list that has about 60 parts in a scenario.
 const LARGE: usize = 2000;
 
 fn layout(shards: usize, nodes: u64, latency_ms: u64) -> Layout {

@@ -20,10 +20,10 @@ use crate::trace;
 /// The first attempt, and three retries or redirects.
 const ATTEMPTS: u32 = 4;
 
-/// The library writes to its socket when it has gathered so many bytes.
+/// The size at which the library flushes its buffer to the socket.
 const BUFFER_BYTES: usize = 1400;
 
-/// A Sentinel client that waits for a reply notices a message after at most so long.
+/// The longest time that a Sentinel client takes to notice a message while it waits for a reply.
 const REACTION_TIME: Duration = Duration::from_millis(4);
 
 /// The timeout of a question for the master or the map.

@@ -21,7 +21,7 @@ use crate::simulate::{SETTLE_TIME, concurrently, within};
 const COPY: u64 = 7;
 const ID: &str = "master";
 
-/// A replica connects anew after so long a silence.
+/// The length of a silence after which a replica reconnects.
 const SILENCE: Duration = Duration::from_secs(3);
 
 /// A replica of any node gets whole transactions, in order, and at last the newest state.

@@ -37,11 +37,12 @@ pub(crate) const WORKLOADS: [(&str, Workload); 10] = [
     ("restores", restores::run),
 ];
 
-/// After a write is acknowledged, a running node of its shard has so long to notify a subscriber or
-/// a cache, or to disconnect it. It is the manual's bound for the slowest links of a run.
+/// The time that a running node has, after a write to its shard is acknowledged, to notify a
+/// subscriber or a cache, or to disconnect it. It is the manual's bound for the slowest links of a
+/// run.
 const PUSH_TIME: Duration = Duration::from_secs(10);
 
-/// The same for a cache at a node of another shard.
+/// The time that a node has to notify or disconnect a cache after a write to another shard.
 const REMOTE_PUSH_TIME: Duration = Duration::from_secs(20);
 
 /// Interval in which a client that waits looks whether its workload has ended.

@@ -9,7 +9,8 @@ use crate::simulate::concurrently;
 
 const PAGE_BYTES: usize = 4000;
 
-/// Older pages are deleted. So many do not fit into the memory of a run that evicts.
+/// The number of pages that are kept; older ones are deleted. They do not all fit into the memory
+/// of a run that evicts.
 const KEPT_PAGES: usize = 40;
 
 pub(super) fn run(run: &Run) {

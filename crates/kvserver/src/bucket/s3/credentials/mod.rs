@@ -26,10 +26,10 @@ use issuer::Issuer;
 use profiles::Profiles;
 use source::Source;
 
-/// Keys are renewed so long before they expire, but not in the first half of their time.
+/// How long before their expiry keys are renewed, but not in the first half of their time.
 const MARGIN: Duration = Duration::from_secs(300);
 
-/// Keys without an expiry count as valid for so long.
+/// The assumed lifetime of keys without an expiry.
 const DEFAULT_LIFETIME: Duration = Duration::from_secs(3600);
 
 /// While the former keys are valid, a failed renewal is retried after this time.

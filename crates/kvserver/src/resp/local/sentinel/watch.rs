@@ -24,7 +24,7 @@ const SWITCH_CHANNEL: &str = "+switch-master";
 const PERIOD: Duration = Duration::from_millis(100);
 const IDLE_PERIOD: Duration = Duration::from_secs(1);
 
-/// A node without a leader keeps its connections for so long: it may be a slow election.
+/// How long a node without a leader keeps its connections: it may be a slow election.
 const GRACE: Duration = Duration::from_secs(3);
 
 /// How long a question waits for a leader. There is none for a moment during each transfer.
