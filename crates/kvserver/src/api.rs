@@ -25,7 +25,7 @@ use crate::auth::users::Admission;
 use crate::conf::Settings;
 use crate::forward::reads::LocalReads;
 use crate::group::{Answer, Forwarding, MemoryLimit, RedisReplicas, RequestOptions, Sockets};
-use crate::hazards::Hazards;
+use crate::hazards::HazardCounters;
 use crate::peers::broadcast::Heard;
 use crate::shards::Port;
 use crate::stream::Stream;
@@ -178,7 +178,7 @@ pub(crate) trait Cluster: Send + Sync {
 
     fn settings(&self) -> &Settings;
 
-    fn hazards(&self) -> &Hazards;
+    fn hazards(&self) -> &HazardCounters;
 
     /// Whether a browser with this name and password may see the dashboard. It may wait for the
     /// leader.

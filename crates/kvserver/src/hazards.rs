@@ -1,5 +1,5 @@
-//! `Hazards`: counts the requests that shards refuse or execute differently. A cluster without
-//! shards counts them, too, so its operator can check before `kvctl shard enable`.
+//! `HazardCounters`: counts the requests that shards refuse or execute differently. A cluster
+//! without shards counts them, too, so its operator can check before `kvctl shard enable`.
 
 use std::collections::BTreeMap;
 use std::sync::{Arc, OnceLock};
@@ -11,7 +11,7 @@ use kv_store::redis::{self, AsWords, Hazard, Spec, name_of_program};
 use crate::metrics::{Counter, Registry};
 
 /// The counters of one node.
-pub(crate) struct Hazards {
+pub(crate) struct HazardCounters {
     registry: Registry,
     /// All but [`Hazard::NotAtomic`].
     breaking: Arc<Counter>,
@@ -21,12 +21,13 @@ pub(crate) struct Hazards {
     by_row: Box<[[OnceLock<Arc<Counter>>; Hazard::COUNT]]>,
 }
 
-impl Hazards {
-    pub(crate) fn new(registry: &Registry) -> Hazards {
+impl HazardCounters {
+    pub(crate) fn new(registry: &Registry) -> HazardCounters {
         let help = "Commands, transactions and scripts that fail or miss keys with shards, or would do so.";
         let breaking = registry.counter("kv_cross_slot_commands_total", help, &[]);
         let by_row = redis::rows().iter().map(|_| Default::default()).collect();
-        let hazards = Hazards { registry: registry.clone(), breaking, by_command: Spin::default(), by_row };
+        let hazards =
+            HazardCounters { registry: registry.clone(), breaking, by_command: Spin::default(), by_row };
         // A metric without a series would look like an older release.
         hazards.counter("mset", Hazard::NotAtomic);
         hazards

@@ -34,7 +34,7 @@ use crate::forward::leaders::LeaderCache;
 use crate::forward::reads::{FollowerReads, LocalReads};
 use crate::forward::scan::Scanner;
 use crate::group::{Answer, Group, MemoryLimit, RedisReplicas, RequestOptions, Sockets};
-use crate::hazards::Hazards;
+use crate::hazards::HazardCounters;
 use crate::peers::broadcast::Heard;
 use crate::peers::connections::Peers;
 use crate::peers::health::FailureDetector;
@@ -49,7 +49,7 @@ use crate::topology::requests::Resharder;
 
 pub(crate) struct Api {
     pub(super) config: Arc<Config>,
-    pub(super) hazards: Arc<Hazards>,
+    pub(super) hazards: Arc<HazardCounters>,
     pub(super) peers: Arc<Peers>,
     pub(super) group: Arc<Group>,
     pub(super) shards: Arc<Shards>,
@@ -267,7 +267,7 @@ impl Cluster for Api {
         &self.config.settings
     }
 
-    fn hazards(&self) -> &Hazards {
+    fn hazards(&self) -> &HazardCounters {
         &self.hazards
     }
 

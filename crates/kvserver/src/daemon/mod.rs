@@ -79,7 +79,7 @@ use crate::forward::reads::FollowerReads;
 use crate::forward::receipts::ReplyRecovery;
 use crate::forward::scan::Scanner;
 use crate::group::{Group, Scripts};
-use crate::hazards::Hazards;
+use crate::hazards::HazardCounters;
 use crate::lifecycle::Lifecycle;
 use crate::members::Roster;
 use crate::metrics::Registry;
@@ -182,7 +182,7 @@ impl Node {
         let metrics = Arc::new(Registry::new());
         let traces = Traces::start(settings, id.0, &metrics).map_err(no_traces)?;
         let clerk_metrics = Arc::new(ClerkMetrics::new(&metrics));
-        let hazards = Arc::new(Hazards::new(&metrics));
+        let hazards = Arc::new(HazardCounters::new(&metrics));
         let monitors = Arc::<Monitors>::default();
         let check_result = Arc::<CheckResult>::default();
 

@@ -22,7 +22,7 @@ use super::forwarder::{LeaderCall, LeaderRequest};
 use super::in_flight::Callee;
 use super::programs::{Writing, forward};
 use crate::group::{Answer, Group, Operation, Operations, RequestOptions};
-use crate::hazards::Hazards;
+use crate::hazards::HazardCounters;
 use crate::peers::connections::Peers;
 
 type FromReceipts<T> = fn(Vec<Answer<Program>>) -> Vec<Answer<T>>;
@@ -53,7 +53,7 @@ pub(crate) trait Routed: Operation {
     }
 
     /// Counts it if shards refuse it or execute it differently.
-    fn note_hazard(&self, hazards: &Hazards);
+    fn note_hazard(&self, hazards: &HazardCounters);
 
     /// The first operations of a batch that go into one call.
     fn one_call(batch: &[Self]) -> &[Self] {
@@ -95,7 +95,7 @@ impl Routed for Request {
         }
     }
 
-    fn note_hazard(&self, hazards: &Hazards) {
+    fn note_hazard(&self, hazards: &HazardCounters) {
         if let Some(hazard) = Hazard::of_route(self.route()) {
             hazards.count("rust_client", hazard);
         }
@@ -155,7 +155,7 @@ impl Routed for Program {
         table::runs_lua(self)
     }
 
-    fn note_hazard(&self, hazards: &Hazards) {
+    fn note_hazard(&self, hazards: &HazardCounters) {
         hazards.note_program(self, true);
     }
 

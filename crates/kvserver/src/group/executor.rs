@@ -99,7 +99,7 @@ pub(super) fn run(group: &Group) {
     let queue = &group.queue;
     let mut executor = Executor {
         group,
-        replies: Replies::new(&group.signs),
+        replies: Replies::new(&group.liveness),
         pipeline: None,
         pipelines: 0,
         room: Room::default(),
@@ -121,15 +121,15 @@ pub(super) fn run(group: &Group) {
             Err(RecvTimeoutError::Closed) => return,
         }
         let is_idle = taken.is_empty();
-        group.signs.set_has_jobs(!is_idle);
+        group.liveness.set_has_jobs(!is_idle);
         let mut jobs = Jobs::from_iter(taken.drain(..));
         while let Some(deadline) = jobs.iter().map(|job| job.head().deadline).max() {
             if let Err(error) = executor.batch(&mut jobs, deadline) {
-                group.signs.note_refusal(&error);
+                group.liveness.note_refusal(&error);
                 jobs.drain(..).for_each(|job| job.finish(Err(JobError::Final(error.clone()))));
             }
         }
-        group.signs.set_has_jobs(false);
+        group.liveness.set_has_jobs(false);
         executor.continue_eviction(is_idle);
     }
 }
@@ -230,14 +230,14 @@ impl Executor<'_> {
                 }
                 .run(jobs);
             };
-            group.signs.set_executing(true);
+            group.liveness.set_executing(true);
             pace::take_time(Work::Execute);
             if needs_lua {
                 runtime::offload_scripts(Some(&group.script_thread), execute)
             } else {
                 execute()
             }
-            group.signs.set_executing(false);
+            group.liveness.set_executing(false);
         });
         group.blocked_clients.lock(|counts| *counts = self.blocked_clients.counts());
         self.entry.clear();

@@ -183,7 +183,7 @@ pub(crate) struct Group {
     pub(crate) redis_replicas: RedisReplicas,
     /// See [`Group::round_trip`], in microseconds.
     round_trip_us: AtomicU64,
-    signs: Arc<watchdog::Signs>,
+    liveness: Arc<watchdog::Liveness>,
     /// As of the last batch.
     blocked_clients: Spin<presence::Counts>,
 }
@@ -220,7 +220,7 @@ impl Group {
             permits: Default::default(),
             sockets: Arc::default(),
             round_trip_us: AtomicU64::new(0),
-            signs: Arc::default(),
+            liveness: Arc::default(),
             blocked_clients: Spin::default(),
         });
         crate::panics::fail_simulation_on_panic();

@@ -26,7 +26,7 @@ use super::Group;
 use super::presence::BlockedClients;
 use crate::conf::Password;
 use crate::date::CLOCK;
-use crate::hazards::Hazards;
+use crate::hazards::HazardCounters;
 
 /// Batches whose scripts only read, at a time. Others wait.
 const MAX_READERS: usize = 4;
@@ -42,7 +42,7 @@ thread_local! {
 /// What the scripts of a node share.
 pub(crate) struct Scripts {
     environment: Arc<Environment>,
-    hazards: Arc<Hazards>,
+    hazards: Arc<HazardCounters>,
     users: Arc<Cache>,
     pub(super) readers: Semaphore,
     running: Spin<Vec<Running>>,
@@ -73,7 +73,7 @@ impl Group {
 
 impl Scripts {
     /// `monitors` are shown what scripts do.
-    pub(crate) fn new(monitors: Arc<Monitors>, hazards: Arc<Hazards>, renames: Renames) -> Scripts {
+    pub(crate) fn new(monitors: Arc<Monitors>, hazards: Arc<HazardCounters>, renames: Renames) -> Scripts {
         Scripts {
             environment: Arc::new(Environment { monitors, listener: OnceLock::new(), renames }),
             hazards,

@@ -18,12 +18,12 @@ const READ_BYTES: usize = 2 * 1024;
 
 /// Serves a client until it leaves, makes a mistake or is too slow.
 pub(super) fn serve(pages: &Pages, config: &Config, stream: &Stream, connection: &Connection<()>) {
-    let mut client = Serving { pages, config, stream, buffer: BytesMut::new() };
+    let mut client = ClientConnection { pages, config, stream, buffer: BytesMut::new() };
     // An error of the socket cannot be sent to the client.
     let _ = client.run(connection);
 }
 
-struct Serving<'a> {
+struct ClientConnection<'a> {
     pages: &'a Pages,
     config: &'a Config,
     stream: &'a Stream,
@@ -40,7 +40,7 @@ enum Arrival {
     Nothing,
 }
 
-impl Serving<'_> {
+impl ClientConnection<'_> {
     fn run(&mut self, connection: &Connection<()>) -> io::Result<()> {
         loop {
             let request = match self.wait_for_request()? {

@@ -23,7 +23,7 @@ use super::facts::{
 use super::gate::Votes;
 use super::inquiry::inquire;
 use super::notes::{self, Notes};
-use super::premise::objection_to_start;
+use super::precondition::objection_to_start;
 use super::roster::Roster;
 use super::rules::{LISTENING, VOTE_FLAG, decide};
 use super::start::Start;
@@ -362,8 +362,8 @@ impl<H: Host> Agent<H> {
         }
     }
 
-    /// Before the first start after a recovery, checks its premise again. The others do not learn
-    /// the new cluster ID by that.
+    /// Before the first start after a recovery, checks its precondition again. The others do not
+    /// learn the new cluster ID by that.
     fn confirm_recovery(&self) -> Result<(), StartError> {
         let text = self.with_files(|disk, dir| notes::read_or_skip(disk, &dir.join(notes::RECOVERED)))?;
         let Some(cluster) = text.and_then(|text| u64::from_str_radix(text.trim(), 16).ok()) else {

@@ -33,7 +33,7 @@
 //! | [`agent`] | the fiber that asks, decides and acts |
 //! | [`changes`] | the changes that operators ask for |
 //! | [`recover`] | makes a stopped survivor a cluster of its own |
-//! | [`premise`] | the rules that refuse a needless recovery |
+//! | [`precondition`] | the rules that refuse a needless recovery |
 //! | [`kept`] | the files from before a recovery |
 //! | [`undo`](mod@undo) | reverts a recovery |
 //!
@@ -49,7 +49,7 @@ mod inquiry;
 mod kept;
 pub(crate) mod notes;
 mod occasion;
-mod premise;
+mod precondition;
 mod recover;
 mod refusals;
 mod roster;

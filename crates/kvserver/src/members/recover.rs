@@ -26,7 +26,7 @@ use super::facts::{
 use super::inquiry::{Ask, inquire};
 use super::kept::{copy_notes, keep, kept_path};
 use super::notes::{self, Notes};
-use super::premise::objection;
+use super::precondition::objection;
 use super::random_number;
 
 /// Why a directory was not recovered.
@@ -146,8 +146,8 @@ impl<S: StateMachine, D: Disk> Recoverable<S, D> {
         is_listed && self.remembers && members.quorum().voters().eq([conf.id])
     }
 
-    /// Returns the check of the [premise](super::premise), to be called in a fiber. It returns the
-    /// objection, if there is one.
+    /// Returns the check of the [precondition](super::precondition), to be called in a fiber. It
+    /// returns the objection, if there is one.
     pub(crate) fn check<A: Ask>(
         &self,
         conf: &Conf,
@@ -178,8 +178,8 @@ impl<S: StateMachine, D: Disk> Recoverable<S, D> {
 }
 
 /// Makes the node of `conf` the only member of a new cluster, at the addresses in `conf`. Returns
-/// the number of that cluster. Unless it `ignores_members`, the first start checks the premise.
-/// Blocks the thread.
+/// the number of that cluster. Unless it `ignores_members`, the first start checks the
+/// precondition. Blocks the thread.
 pub(crate) fn recover<S: StateMachine, D: Disk>(
     directory: Recoverable<S, D>,
     conf: &Conf,

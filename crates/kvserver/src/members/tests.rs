@@ -11,7 +11,7 @@ use super::facts::{
 };
 use super::gate::Votes;
 use super::occasion::Occasion;
-use super::premise::{objection, objection_to_start};
+use super::precondition::{objection, objection_to_start};
 use super::rules::decide;
 use super::step::{Loss, PEER_TIMEOUT, Service, Step};
 

@@ -48,7 +48,7 @@ const SPARED_BYTES: usize = 1024 * 1024;
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(super) enum End {
     /// The client is gone, or too slow.
-    Gone,
+    Disconnected,
     /// More waits than is allowed. The text names the limit.
     TooMuch(String),
 }
@@ -224,7 +224,7 @@ impl Backlog {
         loop {
             {
                 let state = self.shared.state.borrow();
-                if state.end == Some(End::Gone) {
+                if state.end == Some(End::Disconnected) {
                     return false;
                 }
                 if state.reply_bytes == 0 {
@@ -377,7 +377,7 @@ fn write_on(shared: &Shared, stream: &Stream) {
             state.reply_bytes -= bytes;
             shared.uncount(bytes);
             if sent.is_err() {
-                state.end = Some(End::Gone);
+                state.end = Some(End::Disconnected);
             } else if let Some(wait) = state.wait.take() {
                 wait.note_sent();
             }

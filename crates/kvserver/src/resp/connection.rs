@@ -71,7 +71,7 @@ const FULL_WINDOW_BYTES: usize = 32 * 1024;
 
 /// Why a connection ends before the client wants it to. The client gets no error: the socket is
 /// gone or the time is over.
-struct Gone;
+struct Disconnected;
 
 /// Serves a client until it leaves, breaks the protocol or is cut off.
 pub(super) fn serve(server: &Arc<ServerState>, stream: &Stream, connection: &Connection<Client>) {
@@ -79,7 +79,7 @@ pub(super) fn serve(server: &Arc<ServerState>, stream: &Stream, connection: &Con
     let has_users = server.lifecycle.await_users();
     let login = Login::new(&server.access);
     connection.data.note_login(&login);
-    let mut client = Serving {
+    let mut client = ClientConnection {
         server,
         stream,
         connection,
@@ -118,11 +118,11 @@ pub(super) fn serve(server: &Arc<ServerState>, stream: &Stream, connection: &Con
         client.output.error(refusal);
         client.session.quit = true;
     }
-    // Gone is the silent end; everything that wants a reply had one.
+    // Disconnected is the silent end; everything that wants a reply had one.
     let _ = client.run();
 }
 
-struct Serving<'a> {
+struct ClientConnection<'a> {
     server: &'a Arc<ServerState>,
     stream: &'a Stream,
     connection: &'a Connection<Client>,
@@ -164,7 +164,7 @@ struct Serving<'a> {
     memory: memory::Memory,
 }
 
-impl Drop for Serving<'_> {
+impl Drop for ClientConnection<'_> {
     fn drop(&mut self) {
         if self.memory.account.is_evicted() {
             self.report_eviction();
@@ -176,8 +176,8 @@ impl Drop for Serving<'_> {
     }
 }
 
-impl Serving<'_> {
-    fn run(&mut self) -> Result<(), Gone> {
+impl ClientConnection<'_> {
+    fn run(&mut self) -> Result<(), Disconnected> {
         if self.session.quit {
             self.send()?;
             return self.end_after_replies();
@@ -190,7 +190,7 @@ impl Serving<'_> {
             }
             self.charge_requests(&batch);
             if self.memory.account.is_evicted() {
-                return Err(Gone);
+                return Err(Disconnected);
             }
             if !batch.is_empty() {
                 if !self.begin() {
@@ -266,7 +266,7 @@ impl Serving<'_> {
 
     /// Waits for input, and takes all that has arrived: each batch costs a commit. A request that
     /// has begun must go on, an idle client may take the configured time.
-    fn read(&mut self) -> Result<(), Gone> {
+    fn read(&mut self) -> Result<(), Disconnected> {
         self.session.pipeline.renew();
         let before = self.buffer.len();
         if let Some(backlog) = &self.backlog {
@@ -317,7 +317,7 @@ impl Serving<'_> {
             }
         }
         let read = self.stream.read_append(&mut buffer, room);
-        let Ok(read @ 1..) = read else { return Err(Gone) };
+        let Ok(read @ 1..) = read else { return Err(Disconnected) };
         if read == room {
             self.read_bytes = (self.read_bytes * 2).min(MAX_READ);
             if !self.is_stranger() {

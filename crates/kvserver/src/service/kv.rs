@@ -19,7 +19,7 @@ use crate::forward::forwarder::Forwarder;
 use crate::forward::leaders::{LeaderCache, identity};
 use crate::forward::scan::Scanner;
 use crate::group::{Answer, Forwarding, Group, RequestOptions};
-use crate::hazards::Hazards;
+use crate::hazards::HazardCounters;
 use crate::metrics::clerks::ClerkMetrics;
 use crate::peers::connections::{Peers, peer};
 use crate::peers::health::FailureDetector;
@@ -36,7 +36,7 @@ use crate::topology::backup::Dumper;
 pub struct KvService {
     pub(crate) config: Arc<Config>,
     pub(crate) clerk_metrics: Arc<ClerkMetrics>,
-    pub(crate) hazards: Arc<Hazards>,
+    pub(crate) hazards: Arc<HazardCounters>,
     pub(crate) peers: Arc<Peers>,
     pub(crate) group: Arc<Group>,
     pub(crate) shards: Arc<Shards>,

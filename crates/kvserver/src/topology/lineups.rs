@@ -18,7 +18,7 @@ use crate::check_result::CheckResult;
 use crate::conf::Config;
 use crate::forward::leaders::LeaderCache;
 use crate::group::Group;
-use crate::hazards::Hazards;
+use crate::hazards::HazardCounters;
 use crate::peers::health::FailureDetector;
 use crate::peers::view::MemberView;
 use crate::runtime::{at_once, spawn_for};
@@ -36,7 +36,7 @@ const AGE: Duration = Duration::from_millis(200);
 /// Describes the shards: their members, leaders and sizes.
 pub(crate) struct Topology {
     pub(crate) config: Arc<Config>,
-    pub(crate) hazards: Arc<Hazards>,
+    pub(crate) hazards: Arc<HazardCounters>,
     pub(crate) check_result: Arc<CheckResult>,
     pub(crate) group: Arc<Group>,
     pub(crate) shards: Arc<Shards>,

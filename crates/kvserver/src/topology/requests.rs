@@ -261,7 +261,7 @@ impl Resharder {
         Ok(wanted.unwrap_or(map))
     }
 
-    /// What the members have [counted](crate::hazards::Hazards) since their starts, as warnings.
+    /// What the members have [counted](crate::hazards) since their starts, as warnings.
     fn hazards_of_members(&self) -> Vec<String> {
         let addresses = self.topology.description().addresses();
         let ask =

@@ -10,13 +10,13 @@
 
 mod certificates;
 mod cluster;
+mod command_line;
 mod comparison;
 mod console;
 mod data;
 mod databases;
 mod exchange;
 mod extremes;
-mod habits;
 mod health;
 mod kvctl;
 mod limits;

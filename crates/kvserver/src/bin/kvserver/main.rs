@@ -9,7 +9,7 @@ macro_rules! say {
 }
 
 mod cluster;
-mod habits;
+mod command_line;
 mod recover;
 mod shards;
 mod single;
@@ -237,10 +237,12 @@ fn main() -> ExitCode {
         _ => {}
     }
     let program = Arguments::command();
-    let words = habits::arranged(&program, std::env::args_os().collect());
+    let words = command_line::arranged(&program, std::env::args_os().collect());
     let arguments = match Arguments::try_parse_from(&words) {
         Ok(arguments) => arguments,
-        Err(error) => return ExitCode::from(ctl::show_usage(&habits::explained(&program, &words, error))),
+        Err(error) => {
+            return ExitCode::from(ctl::show_usage(&command_line::explained(&program, &words, error)));
+        }
     };
     let result = match arguments.command {
         None => run_node(&arguments.node),

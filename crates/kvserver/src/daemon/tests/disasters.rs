@@ -1,4 +1,4 @@
-//! Repairs whose premise is false, and files that vanish while a node runs.
+//! Repairs whose precondition is false, and files that vanish while a node runs.
 
 use super::*;
 use crate::daemon::{Node, Recovery};

@@ -11,7 +11,7 @@ use raft_core::core::EntryId;
 use raft_core::replica::{Appending, ProposeError};
 
 use super::task::{End, JobError, Task};
-use crate::group::watchdog::Signs;
+use crate::group::watchdog::Liveness;
 use crate::group::{MAX_WAITING, from_propose};
 
 /// Jobs that were executed together.
@@ -29,7 +29,7 @@ pub(super) struct Executed {
 
 pub(super) struct Replies {
     waiting: Spin<Waiting>,
-    signs: Arc<Signs>,
+    liveness: Arc<Liveness>,
 }
 
 /// # Invariants
@@ -46,8 +46,8 @@ struct Waiting {
 type Decided = Result<Option<Vec<Outcome>>, JobError>;
 
 impl Replies {
-    pub(super) fn new(signs: &Arc<Signs>) -> Arc<Replies> {
-        Arc::new(Replies { waiting: Spin::default(), signs: Arc::clone(signs) })
+    pub(super) fn new(liveness: &Arc<Liveness>) -> Arc<Replies> {
+        Arc::new(Replies { waiting: Spin::default(), liveness: Arc::clone(liveness) })
     }
 
     /// Whether the executor may begin another batch. Otherwise it waits.
@@ -72,7 +72,7 @@ impl Replies {
 
     /// Answers the jobs of the oldest batches, as far as the log has decided them.
     pub(super) fn answer_decided(&self) {
-        while let Some((batch, decided)) = self.waiting.lock(|waiting| waiting.take_oldest(&self.signs)) {
+        while let Some((batch, decided)) = self.waiting.lock(|waiting| waiting.take_oldest(&self.liveness)) {
             drop(batch.write_batches);
             let end = match &decided {
                 Ok(Some(outcomes)) => Ok(End::Committed(outcomes)),
@@ -86,11 +86,11 @@ impl Replies {
 
 impl Waiting {
     /// Takes the oldest batch, if it is decided.
-    fn take_oldest(&mut self, signs: &Signs) -> Option<(Executed, Decided)> {
+    fn take_oldest(&mut self, liveness: &Liveness) -> Option<(Executed, Decided)> {
         let oldest = self.batches.front_mut()?;
         let pipeline = Some(oldest.pipeline);
         assert!(self.failed_pipeline <= pipeline, "pipeline {pipeline:?} follows {:?}", self.failed_pipeline);
-        signs.note_awaited(oldest.next.index - 1);
+        liveness.note_awaited(oldest.next.index - 1);
         let decided = match &mut oldest.appending {
             Some(appending) => appending.try_wait()?.map(Some).map_err(|error| match error {
                 ProposeError::Overloaded => JobError::Again,
@@ -103,7 +103,7 @@ impl Waiting {
             self.failed_pipeline = pipeline;
             self.has_failed = true;
         }
-        signs.note_replied(!matches!(decided, Err(JobError::Again)));
+        liveness.note_replied(!matches!(decided, Err(JobError::Again)));
         Some((self.batches.pop_front()?, decided))
     }
 }

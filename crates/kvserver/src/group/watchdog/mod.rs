@@ -39,7 +39,7 @@ const OVERTIME: Duration = Duration::from_secs(2);
 /// writes it, so it has its own cache lines.
 #[derive(Default)]
 #[repr(align(128))]
-pub(super) struct Signs {
+pub(super) struct Liveness {
     has_jobs: AtomicBool,
     is_executing: AtomicBool,
     /// No batch was answered since one was refused for lack of time or room.
@@ -51,7 +51,7 @@ pub(super) struct Signs {
     stall: Spin<Option<String>>,
 }
 
-impl Signs {
+impl Liveness {
     pub(super) fn set_has_jobs(&self, has_jobs: bool) {
         self.has_jobs.store(has_jobs, Ordering::Relaxed);
     }
@@ -89,16 +89,16 @@ impl Signs {
 impl Group {
     /// Why this node cannot serve from its own state: it loads, or is stalled.
     pub(crate) fn hindrance(&self) -> Option<String> {
-        self.loading_note().or_else(|| self.signs.stall.lock(|stall| stall.clone()))
+        self.loading_note().or_else(|| self.liveness.stall.lock(|stall| stall.clone()))
     }
 
     fn facts(&self, replica: &Replica<KvMachine>) -> Facts {
         let status = replica.status();
-        let signs = &*self.signs;
+        let liveness = &*self.liveness;
         let is_set = |flag: &AtomicBool| flag.load(Ordering::Relaxed);
-        let executor = if is_set(&signs.is_executing) {
+        let executor = if is_set(&liveness.is_executing) {
             Executor::Executes
-        } else if is_set(&signs.has_jobs) || is_set(&signs.has_timed_out) || !self.queue.is_empty() {
+        } else if is_set(&liveness.has_jobs) || is_set(&liveness.has_timed_out) || !self.queue.is_empty() {
             Executor::Waits
         } else {
             Executor::Idle
@@ -112,8 +112,8 @@ impl Group {
             loads: self.loading.is_loading() && replica.failures().apply.is_none(),
             executor,
             has_overdue_script: self.scripts.has_overdue(OVERTIME),
-            awaited: Some(signs.awaited.load(Ordering::Relaxed)).filter(|index| *index > 0),
-            answers: signs.answers.load(Ordering::Relaxed),
+            awaited: Some(liveness.awaited.load(Ordering::Relaxed)).filter(|index| *index > 0),
+            answers: liveness.answers.load(Ordering::Relaxed),
         }
     }
 
@@ -125,7 +125,7 @@ impl Group {
             self.failures.set(job, reason.map(|(_, reason)| reason.clone()));
         }
         let text = failure.map(|(job, reason)| format!("{}: {reason}", job.symptom()));
-        let before = self.signs.stall.lock(|stall| std::mem::replace(stall, text.clone()));
+        let before = self.liveness.stall.lock(|stall| std::mem::replace(stall, text.clone()));
         match (before, text) {
             (None, Some(reason)) => tracing::warn!(reason, "this node is stalled"),
             (Some(_), None) => tracing::info!("this node is no longer stalled"),
@@ -136,7 +136,7 @@ impl Group {
     /// After jobs have timed out, sends one that changes nothing. Without clients, nothing else
     /// would show that the way is free again.
     fn probe(&self) {
-        let Signs { has_timed_out, has_jobs, .. } = &*self.signs;
+        let Liveness { has_timed_out, has_jobs, .. } = &*self.liveness;
         if has_timed_out.load(Ordering::Relaxed) && !has_jobs.load(Ordering::Relaxed) {
             self.try_queue(BackgroundTask::Evict, RequestOptions::until(time::now() + self.leader_timeout()));
         }

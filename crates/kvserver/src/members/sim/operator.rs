@@ -24,7 +24,7 @@ pub(super) struct Operator {
     pub(super) world: Arc<World>,
     pub(super) rng: Rng,
     /// Decides whether a command is repeated, overridden or undone.
-    pub(super) habits: Rng,
+    pub(super) variation_rng: Rng,
     /// Leaves the flag for votes in place after the start that it was meant for.
     keeps_flags: bool,
     /// Takes a directory away only while all members are ready, as the manual says.
@@ -42,17 +42,17 @@ impl Operator {
         let nodes = *rng.pick(&[1, 2, 3, 3, 3, 5]);
         let machines = BTreeMap::new();
         let diary = vec![format!("{nodes} nodes, careful: {is_careful}")];
-        let mut habits = Rng::new(seed, "habits");
-        let keeps_flags = habits.chance(0.5);
+        let mut variation_rng = Rng::new(seed, "habits");
+        let keeps_flags = variation_rng.chance(0.5);
         let mut operator =
-            Operator { world, rng, habits, keeps_flags, is_careful, machines, addresses: 0, diary };
+            Operator { world, rng, variation_rng, keeps_flags, is_careful, machines, addresses: 0, diary };
         let nodes: Vec<NodeId> = (0..nodes).map(|_| operator.new_machine()).collect();
         nodes.iter().for_each(|id| operator.write_conf(*id));
         if operator.rng.chance(0.25) {
             operator.inherit(&nodes);
         }
-        if operator.habits.chance(0.3) {
-            let id = *operator.habits.pick(&nodes);
+        if operator.variation_rng.chance(0.3) {
+            let id = *operator.variation_rng.pick(&nodes);
             operator.give_flag(id, is_careful.then_some(Occasion::Bootstrap(1)));
         }
         nodes.iter().for_each(|id| operator.start(*id));
@@ -336,7 +336,7 @@ impl Operator {
 
     /// Runs `kvctl member`, at times twice. Returns whether it has succeeded.
     pub(super) fn order(&mut self, id: NodeId, order: Change) -> bool {
-        let is_repeated = self.habits.chance(0.2);
+        let is_repeated = self.variation_rng.chance(0.2);
         let has_succeeded = self.order_once(id, order.clone());
         if is_repeated {
             self.order_once(id, order);

@@ -17,7 +17,7 @@ impl Operator {
         let result = self.run_recover(id, ignores_members);
         self.note(format!("recovers {id}, ignoring the members: {ignores_members}: {result:x?}"));
         let cluster = result.ok();
-        if cluster.is_some() && self.habits.chance(0.5) {
+        if cluster.is_some() && self.variation_rng.chance(0.5) {
             let before = self.machines[&id].disk.paths();
             let again = self.run_recover(id, ignores_members).ok();
             if again != cluster || self.machines[&id].disk.paths() != before {
@@ -30,10 +30,10 @@ impl Operator {
 
     /// Recovers a node whatever the others do, and may regret that.
     pub(super) fn recover_without_need(&mut self, id: NodeId) {
-        let ignores_members = self.habits.chance(0.6);
+        let ignores_members = self.variation_rng.chance(0.6);
         let before = self.machines[&id].process.as_ref().and_then(|process| process.cluster());
         let Some(cluster) = self.recover(id, ignores_members) else { return };
-        if before.is_some_and(|former| former != cluster) && self.habits.chance(0.4) {
+        if before.is_some_and(|former| former != cluster) && self.variation_rng.chance(0.4) {
             time::sleep(Duration::from_secs(1));
             self.undo(&self.ids(), cluster);
         }

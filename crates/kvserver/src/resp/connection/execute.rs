@@ -17,7 +17,7 @@ use kv_store::redis::{self, Local, Run, Spec, blocking};
 
 use super::plan::{Planned, Series, Step};
 use super::subscribe::shares_barrier;
-use super::{Gone, Serving};
+use super::{ClientConnection, Disconnected};
 use crate::date::unix_time;
 use crate::group::RequestOptions;
 use crate::metrics::Sample;
@@ -69,9 +69,9 @@ enum Next {
     Replicate,
 }
 
-impl Serving<'_> {
-    /// As [`Serving::execute`], in a span if the requests are among those that are traced.
-    pub(super) fn execute_traced(&mut self, batch: &Batch, traces: &Traces) -> Result<(), Gone> {
+impl ClientConnection<'_> {
+    /// As [`ClientConnection::execute`], in a span if the requests are among those that are traced.
+    pub(super) fn execute_traced(&mut self, batch: &Batch, traces: &Traces) -> Result<(), Disconnected> {
         let Some(mut span) = traces.begin() else { return self.execute(batch) };
         let name = |words: Arguments<'_>| redis::name_of(words.tail(0).next());
         names::describe(&mut span, batch.iter().map(name), self.session.database);
@@ -87,7 +87,7 @@ impl Serving<'_> {
     }
 
     /// Executes the requests of one read and sends their replies.
-    pub(super) fn execute(&mut self, batch: &Batch) -> Result<(), Gone> {
+    pub(super) fn execute(&mut self, batch: &Batch) -> Result<(), Disconnected> {
         self.resend.begin_batch(batch.input_bytes() + self.buffer.len());
         self.wait_for_turn()?;
         self.follow_users()?;
@@ -161,7 +161,7 @@ impl Serving<'_> {
 
     /// Does what a request needs once those before it are executed.
     #[inline(never)]
-    fn perform(&mut self, next: Next, words: Arguments<'_>) -> Result<(), Gone> {
+    fn perform(&mut self, next: Next, words: Arguments<'_>) -> Result<(), Disconnected> {
         if !matches!(next, Next::Send) {
             self.session.note_leaders_reply();
         }
@@ -192,8 +192,8 @@ impl Serving<'_> {
         &mut self,
         spec: &'static Spec,
         words: Arguments<'_>,
-        execute: impl FnOnce(&mut Self) -> Result<(), Gone>,
-    ) -> Result<(), Gone> {
+        execute: impl FnOnce(&mut Self) -> Result<(), Disconnected>,
+    ) -> Result<(), Disconnected> {
         let start = time::now();
         let errors = self.output.error_count();
         execute(self)?;
@@ -272,7 +272,12 @@ impl Serving<'_> {
     }
 
     /// Has the node execute requests, and encodes their replies and those in between.
-    fn execute_planned(&mut self, batch: &Batch, planned: &mut Planned, mode: ReadMode) -> Result<(), Gone> {
+    fn execute_planned(
+        &mut self,
+        batch: &Batch,
+        planned: &mut Planned,
+        mode: ReadMode,
+    ) -> Result<(), Disconnected> {
         let mut answered = 0;
         while answered < planned.len() {
             if answered > 0 {
@@ -294,7 +299,7 @@ impl Serving<'_> {
         planned: &mut Planned,
         first: usize,
         mode: ReadMode,
-    ) -> Result<usize, Gone> {
+    ) -> Result<usize, Disconnected> {
         self.wait_for_turn()?;
         let start = time::recent();
         let answers = &self.run_first(&planned.programs[first..], mode);
@@ -345,7 +350,7 @@ impl Serving<'_> {
     }
 
     /// Notes the revisions of the keys that a client watches.
-    fn watch(&mut self, words: Arguments<'_>) -> Result<(), Gone> {
+    fn watch(&mut self, words: Arguments<'_>) -> Result<(), Disconnected> {
         self.wait_for_turn()?;
         let database = self.session.database;
         if !self.session.watched.has_room(database, words, self.server.config.limits.request_bytes) {
@@ -530,7 +535,7 @@ impl Serving<'_> {
         });
     }
 
-    /// As [`Serving::plan`], for a request that is executed now.
+    /// As [`ClientConnection::plan`], for a request that is executed now.
     fn plan_found(
         &mut self,
         batch: &Batch,

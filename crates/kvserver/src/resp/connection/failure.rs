@@ -12,7 +12,7 @@ use kv_protocol::slots::Slots;
 use kv_store::redis;
 
 use super::resend::PAUSE;
-use super::{MIN_READ, Serving};
+use super::{ClientConnection, MIN_READ};
 use crate::resp::decode::{Arguments, Batch};
 use crate::resp::pipeline::Pipeline;
 use crate::resp::reply;
@@ -25,7 +25,7 @@ pub(super) struct Outage {
     since: Instant,
 }
 
-impl Serving<'_> {
+impl ClientConnection<'_> {
     /// Returns how many of some programs may be executed next, at least one, and until when.
     ///
     /// # Errors

@@ -2,7 +2,7 @@
 
 use kv_store::redis::{Local, Run, Spec};
 
-use super::Serving;
+use super::ClientConnection;
 use crate::resp::decode::Arguments;
 use crate::resp::ports::PortKind;
 use crate::resp::{drain, local};
@@ -10,7 +10,7 @@ use crate::resp::{drain, local};
 /// The words of a standalone Redis. Libraries look for them.
 const NO_CLUSTER: &str = "ERR This instance has cluster support disabled";
 
-impl Serving<'_> {
+impl ClientConnection<'_> {
     /// Whether the server that this port stands for has a command.
     #[inline]
     pub(super) fn knows(&self, spec: &Spec) -> bool {

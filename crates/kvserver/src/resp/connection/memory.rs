@@ -6,7 +6,7 @@ use std::time::Duration;
 use fiber_runtime::{FiberBuilder, time};
 use kv_store::budget::{Account, Charge, Part};
 
-use super::{MAX_READ, Serving};
+use super::{ClientConnection, MAX_READ};
 use crate::listener;
 use crate::resp::decode::Batch;
 
@@ -37,7 +37,7 @@ impl Memory {
     }
 }
 
-impl Serving<'_> {
+impl ClientConnection<'_> {
     /// Charges the requests that have arrived, whole or in part.
     pub(super) fn charge_requests(&mut self, batch: &Batch) {
         // A few bytes may keep the whole buffer of a large request.

@@ -11,14 +11,14 @@ use kv_store::redis::spec::{
 };
 use kv_store::redis::{self, Local, Run, Spec};
 
-use super::{Gone, Serving};
+use super::{ClientConnection, Disconnected};
 use crate::resp::decode::Arguments;
 use crate::resp::settings::Setting;
 use crate::resp::{access, local};
 
-impl Serving<'_> {
+impl ClientConnection<'_> {
     /// Takes over what has changed about the users.
-    pub(super) fn follow_users(&mut self) -> Result<(), Gone> {
+    pub(super) fn follow_users(&mut self) -> Result<(), Disconnected> {
         self.has_newest_users = self.server.node.knows_users();
         let changes = if self.has_newest_users { self.server.access.user_changes() } else { None };
         let former_changes = std::mem::replace(&mut self.user_changes, changes);
@@ -27,7 +27,7 @@ impl Serving<'_> {
         }
         let is_there = self.session.login.follow(&self.server.access.users(), self.has_newest_users);
         // Redis ends the connections of a user that is deleted, too.
-        if is_there { Ok(()) } else { Err(Gone) }
+        if is_there { Ok(()) } else { Err(Disconnected) }
     }
 
     /// The row of a command, or the error for one that this port lacks or that has wrong words.

@@ -1,13 +1,13 @@
 //! `SYNC` and `PSYNC`: the connection becomes that of a [replica](crate::resp::replication).
 
-use super::{Gone, Serving};
+use super::{ClientConnection, Disconnected};
 use crate::resp::decode::Arguments;
 use crate::resp::replication::Master;
 
-impl Serving<'_> {
+impl ClientConnection<'_> {
     /// Refuses the request, or serves it until the connection ends.
     #[inline(never)]
-    pub(super) fn replicate(&mut self, words: Arguments<'_>) -> Result<(), Gone> {
+    pub(super) fn replicate(&mut self, words: Arguments<'_>) -> Result<(), Disconnected> {
         self.send()?;
         self.end_backlog()?;
         let master = Master {
@@ -37,6 +37,6 @@ impl Serving<'_> {
         if let Err(reason) = master.serve(start) {
             tracing::warn!(%peer, reason, "Redis replica disconnected");
         }
-        Err(Gone)
+        Err(Disconnected)
     }
 }

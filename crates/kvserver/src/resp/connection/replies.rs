@@ -8,7 +8,7 @@ use kv_store::redis::Spec;
 use kv_store::redis::spec::{FAST, LOOKUP};
 
 use super::plan::{Series, Step};
-use super::{Gone, Serving};
+use super::{ClientConnection, Disconnected};
 use crate::metrics::Sample;
 use crate::resp::decode::Batch;
 use crate::resp::encode::Version;
@@ -17,7 +17,7 @@ use crate::resp::reply::{self, Answer, Part, Transaction};
 /// The size at which waiting replies are sent, though the batch goes on.
 const SEND_BYTES: usize = 1024 * 1024;
 
-impl Serving<'_> {
+impl ClientConnection<'_> {
     /// Keeps the next request in the slow log if its answer has taken long.
     #[inline]
     pub(super) fn note_slow(&self, batch: &Batch, steps: &VecDeque<Step>, start: Instant, took: Sample) {
@@ -38,7 +38,7 @@ impl Serving<'_> {
         steps: &mut VecDeque<Step>,
         mut answers: &[Answer],
         took: Sample,
-    ) -> Result<(), Gone> {
+    ) -> Result<(), Disconnected> {
         while let Some(step) = steps.front_mut() {
             match step {
                 Step::Local(reply) => {
@@ -64,7 +64,7 @@ impl Serving<'_> {
     }
 
     #[inline]
-    fn send_if_long(&mut self) -> Result<(), Gone> {
+    fn send_if_long(&mut self) -> Result<(), Disconnected> {
         if self.output.len() >= SEND_BYTES { self.send() } else { Ok(()) }
     }
 

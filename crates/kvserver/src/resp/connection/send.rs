@@ -4,7 +4,7 @@ use std::io::{self, IoSlice, Write};
 use std::sync::Arc;
 
 use super::resend::RETRIED_AT_ALL_SHARDS;
-use super::{Gone, Serving};
+use super::{ClientConnection, Disconnected};
 use crate::listener;
 use crate::resp::backlog::{Backlog, End};
 use crate::resp::decode::Arguments;
@@ -14,9 +14,9 @@ use crate::resp::push::queue::{PushHandle, PushQueue};
 use crate::shards::Port;
 use crate::stream::Stream;
 
-impl Serving<'_> {
+impl ClientConnection<'_> {
     /// Sends the replies; what the client does not take at once goes to the backlog.
-    pub(super) fn send(&mut self) -> Result<(), Gone> {
+    pub(super) fn send(&mut self) -> Result<(), Disconnected> {
         if self.output.error_count() > 0 {
             self.settle_errors();
         }
@@ -46,7 +46,7 @@ impl Serving<'_> {
             }
             Ok(()) => Ok(()),
             // Only who has given the password may leave replies here.
-            Err(_) if self.is_stranger() => Err(Gone),
+            Err(_) if self.is_stranger() => Err(Disconnected),
             Err(error) if error.kind() == io::ErrorKind::WouldBlock => {
                 let rest = std::mem::take(&mut self.output);
                 self.backlog = Some(Backlog::start(
@@ -59,7 +59,7 @@ impl Serving<'_> {
                 ));
                 Ok(())
             }
-            Err(_) => Err(Gone),
+            Err(_) => Err(Disconnected),
         }
     }
 
@@ -80,7 +80,7 @@ impl Serving<'_> {
     }
 
     /// Sends or drops the replies so far, and begins to do with the next what the client wants.
-    pub(super) fn change_replies(&mut self, words: Arguments<'_>) -> Result<(), Gone> {
+    pub(super) fn change_replies(&mut self, words: Arguments<'_>) -> Result<(), Disconnected> {
         self.send()?;
         let were_dropped = self.replies != Replies::Sent;
         if were_dropped && self.session.replies == Replies::Sent {
@@ -97,7 +97,7 @@ impl Serving<'_> {
     }
 
     /// Begins or ends to show the commands of others to the client.
-    pub(super) fn change_monitoring(&mut self) -> Result<(), Gone> {
+    pub(super) fn change_monitoring(&mut self) -> Result<(), Disconnected> {
         self.is_monitoring = self.session.is_monitor;
         if self.is_monitoring {
             self.push_queue()?;
@@ -108,7 +108,7 @@ impl Serving<'_> {
     }
 
     /// Returns the push queue of the client, and begins it if there is none.
-    pub(super) fn push_queue(&mut self) -> Result<Arc<PushQueue>, Gone> {
+    pub(super) fn push_queue(&mut self) -> Result<Arc<PushQueue>, Disconnected> {
         // One fiber at a time writes to the socket.
         self.end_backlog()?;
         let push_handle = self.push_handle.get_or_insert_with(|| {
@@ -131,7 +131,7 @@ impl Serving<'_> {
     }
 
     /// Waits until the client has taken the replies that wait for it.
-    pub(super) fn end_backlog(&mut self) -> Result<(), Gone> {
+    pub(super) fn end_backlog(&mut self) -> Result<(), Disconnected> {
         if let Some(backlog) = &self.backlog {
             if let Err(end) = backlog.wait_until_sent() {
                 return self.give_up(end);
@@ -142,9 +142,9 @@ impl Serving<'_> {
     }
 
     /// Waits until the client has few enough replies to take.
-    pub(super) fn wait_for_turn(&mut self) -> Result<(), Gone> {
+    pub(super) fn wait_for_turn(&mut self) -> Result<(), Disconnected> {
         if self.memory.account.is_evicted() {
-            return Err(Gone);
+            return Err(Disconnected);
         }
         let Some(backlog) = &self.backlog else { return Ok(()) };
         let turn = backlog.wait_for_turn();
@@ -153,24 +153,24 @@ impl Serving<'_> {
     }
 
     /// Ends a connection whose backlog cannot go on. The replies so far are sent, then the reason.
-    pub(super) fn give_up(&mut self, end: End) -> Result<(), Gone> {
+    pub(super) fn give_up(&mut self, end: End) -> Result<(), Disconnected> {
         if let End::TooMuch(message) = end {
             tracing::warn!(peer = %self.connection.peer, message, "client disconnected");
             self.output.error(&message);
             self.send()?;
             self.end_after_replies()?;
         }
-        Err(Gone)
+        Err(Disconnected)
     }
 
     /// Waits until the client has taken its replies, and ends the connection so that the last of
     /// them arrives.
-    pub(super) fn end_after_replies(&mut self) -> Result<(), Gone> {
+    pub(super) fn end_after_replies(&mut self) -> Result<(), Disconnected> {
         self.memory.owes_replies = true;
         if let Some(push_handle) = self.push_handle.take() {
             let is_sent = push_handle.finish();
             if !is_sent {
-                return Err(Gone);
+                return Err(Disconnected);
             }
         }
         match self.backlog.take() {

@@ -14,7 +14,7 @@ use kv_protocol::command::events::Topic;
 use kv_protocol::command::write::MAX_KEY_BYTES;
 use kv_store::redis::{self, Local, Run, Spec};
 
-use super::{Gone, Serving};
+use super::{ClientConnection, Disconnected};
 use crate::resp::decode::Arguments;
 use crate::resp::push::subscriptions::Entry;
 use crate::resp::reply;
@@ -34,7 +34,7 @@ fn weight(name: &[u8]) -> usize {
     2 * name.len() + 768
 }
 
-impl Serving<'_> {
+impl ClientConnection<'_> {
     /// Returns the barrier of the series, which may begin with this request.
     fn barrier(&mut self, words: Arguments<'_>) -> Barrier {
         if let Some(barrier) = &self.barrier {
@@ -101,7 +101,12 @@ impl Serving<'_> {
         self.push_handle.iter().for_each(|push_handle| push_handle.cork(false));
     }
 
-    pub(super) fn subscribe(&mut self, spec: &Spec, topic: Topic, words: Arguments<'_>) -> Result<(), Gone> {
+    pub(super) fn subscribe(
+        &mut self,
+        spec: &Spec,
+        topic: Topic,
+        words: Arguments<'_>,
+    ) -> Result<(), Disconnected> {
         if words.tail(1).any(|name| name.len() > MAX_KEY_BYTES) {
             self.output.error("ERR a channel or a pattern has at most 64 KiB");
             return Ok(());
@@ -126,7 +131,7 @@ impl Serving<'_> {
             }
             self.confirm(spec, topic, Some(&name));
             if self.memory.account.is_evicted() {
-                return Err(Gone);
+                return Err(Disconnected);
             }
         }
         self.push_confirmations();
@@ -138,7 +143,7 @@ impl Serving<'_> {
         spec: &Spec,
         topic: Topic,
         words: Arguments<'_>,
-    ) -> Result<(), Gone> {
+    ) -> Result<(), Disconnected> {
         if self.session.is_subscribed {
             // Messages that were published before come first, unless no leader says which.
             let _ = self.barrier(words);

@@ -15,7 +15,7 @@ use kv_protocol::slots;
 use kv_store::budget::{Charge, Part};
 use kv_store::redis::{self, CROSS_SLOT, Route, Run, Spec, blocking};
 
-use super::{BATCH_BYTES, Gone, MAX_READ, MIN_READ, Serving};
+use super::{BATCH_BYTES, ClientConnection, Disconnected, MAX_READ, MIN_READ};
 use crate::resp::decode::{Arguments, Batch};
 use crate::resp::encode::NOT_EXECUTED;
 use crate::resp::local::{self, Replies};
@@ -49,7 +49,9 @@ impl Reader {
             stream.set_read_deadline(None);
             while all.borrow().len() < BATCH_BYTES {
                 let mut more = Vec::new();
-                let Ok(1..) = stream.read_append(&mut more, MIN_READ) else { return mailbox.end(End::Gone) };
+                let Ok(1..) = stream.read_append(&mut more, MIN_READ) else {
+                    return mailbox.end(End::Disconnected);
+                };
                 all.borrow_mut().append(&mut more);
                 charge.set(all.borrow().len());
             }
@@ -84,14 +86,14 @@ impl Drop for Paused<'_> {
     }
 }
 
-impl Serving<'_> {
+impl ClientConnection<'_> {
     /// Executes a blocking command. The replies before it are sent first.
     pub(super) fn block(
         &mut self,
         spec: &'static Spec,
         words: Arguments<'_>,
         timeout: Duration,
-    ) -> Result<(), Gone> {
+    ) -> Result<(), Disconnected> {
         self.send()?;
         self.end_backlog()?;
         self.hold_pushes(false);
@@ -119,7 +121,7 @@ impl Serving<'_> {
         let account = self.memory.account.clone();
         let _keys = account.charge(Part::Requests).of(words.len() * WAITING_KEY_BYTES);
         if account.is_evicted() {
-            return Err(Gone);
+            return Err(Disconnected);
         }
         let is_after_write = self.identity.is_some() && self.resend.is_forbidden();
         self.connection.data.note_blocked(Some(call.words.clone()), is_after_write);
@@ -152,8 +154,8 @@ impl Serving<'_> {
                 self.session.pipeline.fail();
                 Ok(Reply::Error(format!("{NOT_EXECUTED} the node sends its clients away").into()))
             }
-            Err(End::Moved) => Ok(Reply::Error(self.redirection(spec, words).ok_or(Gone)?.into())),
-            Err(End::Stopping | End::Gone) => return Err(Gone),
+            Err(End::Moved) => Ok(Reply::Error(self.redirection(spec, words).ok_or(Disconnected)?.into())),
+            Err(End::Stopping | End::Disconnected) => return Err(Disconnected),
         };
         self.note_answer(&program, answer.as_ref().err());
         if reply::is_refusal(&answer) {
@@ -171,9 +173,9 @@ impl Serving<'_> {
     }
 
     /// Sends a reply that has taken something. That is given back unless all of it is sent.
-    fn send_taken(&mut self, wait: Wait) -> Result<(), Gone> {
+    fn send_taken(&mut self, wait: Wait) -> Result<(), Disconnected> {
         if self.stream.is_peer_closed() {
-            return Err(Gone);
+            return Err(Disconnected);
         }
         if let (Some(push_handle), Replies::Sent) = (&self.push_handle, self.replies) {
             push_handle.push_taken(&mut self.output, Box::new(move || wait.note_sent()));
@@ -224,7 +226,7 @@ impl Serving<'_> {
 
     /// Waits for the end of the [hold](crate::resp::hold), if that applies to a batch.
     #[cold]
-    pub(super) fn wait_for_hold(&mut self, batch: &Batch) -> Result<(), Gone> {
+    pub(super) fn wait_for_hold(&mut self, batch: &Batch) -> Result<(), Disconnected> {
         if self.server.ports.kind(self.connection.local.port()) != PortKind::Plain
             || !batch.iter().any(may_write)
         {
@@ -237,7 +239,7 @@ impl Serving<'_> {
             let has_begun = self.begin();
             if !has_begun || self.stream.is_peer_closed() {
                 tracing::debug!("a held write is dropped");
-                return Err(Gone);
+                return Err(Disconnected);
             }
         }
         Ok(())
@@ -267,14 +269,14 @@ impl Serving<'_> {
         self.buffer.extend_from_slice(&arrived);
     }
 
-    pub(super) fn wait_for_pause(&mut self, writes: bool) -> Result<(), Gone> {
+    pub(super) fn wait_for_pause(&mut self, writes: bool) -> Result<(), Disconnected> {
         self.send()?;
         self.server.blocked.count.fetch_add(1, Ordering::Relaxed);
         let _paused = Paused(&self.server.blocked.count);
         let began = time::now();
         self.server.pause.wait(writes);
         self.session.pipeline.renew();
-        if self.has_left_since(began) { Err(Gone) } else { Ok(()) }
+        if self.has_left_since(began) { Err(Disconnected) } else { Ok(()) }
     }
 }
 

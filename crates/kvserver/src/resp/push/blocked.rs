@@ -24,7 +24,7 @@ pub(in crate::resp) enum End {
     /// The node drains, and sends this cluster client to the leader.
     Moved,
     /// The client has left.
-    Gone,
+    Disconnected,
 }
 
 pub(in crate::resp) struct Blocked {

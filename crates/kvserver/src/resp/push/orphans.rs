@@ -41,7 +41,7 @@ impl Wait {
         mailbox.mail.lock(|mail| mail.connection = Some(connection));
         let request = BlockingRequest::new(&orphans.registrar, Arc::clone(&mailbox), port, slot, call);
         if orphans.listener.is_stopping() {
-            mailbox.end(End::Gone);
+            mailbox.end(End::Disconnected);
         }
         Wait { orphans: Arc::clone(orphans), request: Some(request), mailbox }
     }

@@ -35,9 +35,9 @@ const LOG_TIME: Duration = Duration::from_millis(100);
 const CONFIRMATIONS: usize = 1024;
 
 /// Ends a grant unless that is taken out, also if the fiber is cancelled.
-struct Doubt<'a>(&'a Registration, Option<Grant>);
+struct GrantGuard<'a>(&'a Registration, Option<Grant>);
 
-impl Drop for Doubt<'_> {
+impl Drop for GrantGuard<'_> {
     fn drop(&mut self) {
         if self.1.is_some() {
             self.0.end(self.1);
@@ -149,7 +149,7 @@ impl Registrar {
         call: Call,
         deadline: Instant,
     ) -> Result<Reply, Error> {
-        let mut doubt = Doubt(registration, Some(grant));
+        let mut grant_guard = GrantGuard(registration, Some(grant));
         let answer = self.ask(registration, call, deadline);
         let holds = match &answer {
             Err(Error::NotExecuted { reason: Refusal::Overloaded | Refusal::DeadlineExceeded, .. }) => {
@@ -159,7 +159,7 @@ impl Registrar {
             Ok(_) | Err(_) => true,
         };
         if holds {
-            doubt.1 = None;
+            grant_guard.1 = None;
         }
         answer
     }
@@ -270,11 +270,11 @@ impl Registrar {
             if changes.is_empty() {
                 return Ok(());
             }
-            let mut doubt = Doubt(registration, Some(grant));
+            let mut grant_guard = GrantGuard(registration, Some(grant));
             self.relay.announce_interest(registration, deadline);
             let report = presence("renew", [grant.id, 0].map(number).into_iter().chain(changes));
             if let Reply::Integer(_) = self.ask_idempotent(registration, report, deadline)? {
-                doubt.1 = None;
+                grant_guard.1 = None;
             }
         }
     }

@@ -154,13 +154,13 @@ impl BlockingRequest {
                 return Ok(Ok(reply));
             }
             if self.registrar.stop.has_begun() {
-                return Err(End::Gone);
+                return Err(End::Disconnected);
             }
             let end = self.end(until);
             let mut deadline = time::now() + self.registrar.timeouts.request();
             match end {
                 None => {}
-                Some(End::Gone) => return Err(End::Gone),
+                Some(End::Disconnected) => return Err(End::Disconnected),
                 Some(end) if self.state == State::Free && !(self.must_ask && end == End::Timeout) => {
                     return Err(end);
                 }
@@ -231,7 +231,7 @@ impl BlockingRequest {
     fn end(&self, until: Option<Instant>) -> Option<End> {
         match self.purpose {
             Purpose::Wait if self.writes() && self.registrar.blocked.sockets.has_left(self.number) => {
-                Some(End::Gone)
+                Some(End::Disconnected)
             }
             Purpose::Wait => {
                 let has_timed_out = until.is_some_and(|until| time::now() >= until);

@@ -219,7 +219,7 @@ impl Resharder {
         self.corrector.copy_at(here, &new.leader).map_err(unavailable)
     }
 
-    /// Checks the premise that a shard is gone: no node answers with its data, except at
+    /// Checks the precondition that a shard is gone: no node answers with its data, except at
     /// `addresses`.
     pub(super) fn require_silence(
         &self,

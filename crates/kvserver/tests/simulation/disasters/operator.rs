@@ -1,5 +1,5 @@
 //! `Operator`: changes the shards, and repairs them by what `kvctl shard list` says. It repeats
-//! commands, tries steps whose premise is false, and gives up shards that come back.
+//! commands, tries steps whose precondition is false, and gives up shards that come back.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::RangeInclusive;

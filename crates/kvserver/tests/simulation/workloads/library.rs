@@ -1,4 +1,4 @@
-//! `Library`: a client with the riskiest habits of the libraries in `docs/develop/retries.md`.
+//! `Library`: a client with the riskiest traits of the libraries in `docs/develop/retries.md`.
 //!
 //! - It resends all that it has sent to a node if any reply invites a retry, or if one is missing.
 //! - As a Sentinel client, it closes its connection on `+switch-master`, with requests in flight.

@@ -1,4 +1,4 @@
-//! The premise of a recovery: the cluster cannot go on without it. Pure, as all rules.
+//! The precondition of a recovery: the cluster cannot go on without it. Pure, as all rules.
 //!
 //! It is checked before the directory is changed, and again before the recovered node first starts:
 //! the members may have come back in between, and would stop when they meet it.
