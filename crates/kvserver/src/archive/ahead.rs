@@ -88,6 +88,7 @@ impl<T: Send + 'static> Iterator for Ahead<'_, T> {
     fn next(&mut self) -> Option<Self::Item> {
         self.window = (self.window + 1).min(self.bucket.concurrency * OBJECTS_PER_REQUEST);
         if self.window == 1 || self.bucket.concurrency == 1 {
+            assert_eq!(self.pending.len(), 0, "a direct request would overtake pending ones");
             return Some(self.objects.next()?.map(|object| (object, (self.request)(self.bucket, &object))));
         }
         if let Err(error) = self.fill() {
@@ -95,6 +96,9 @@ impl<T: Send + 'static> Iterator for Ahead<'_, T> {
         }
         let (object, result) = self.pending.pop_front()?;
         self.pending_bytes -= object.bytes;
+        if self.pending.is_empty() {
+            assert_eq!(self.pending_bytes, 0, "bytes are counted without a pending object");
+        }
         Some(Ok((object, result.recv().expect("a request does not panic"))))
     }
 }

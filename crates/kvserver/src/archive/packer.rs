@@ -92,6 +92,8 @@ fn run_length(mut before: Name, objects: &[Stored], most_bytes: usize) -> usize 
 
 /// Packs the objects before the first damaged one. Returns false if they are too few.
 fn write(bucket: &Bucket, before: Name, objects: &[Stored]) -> io::Result<bool> {
+    let count = objects.len();
+    assert!((MIN_OBJECTS..=MAX_OBJECTS).contains(&count), "a pack of {count} objects after {before}");
     let _charge = bucket.charge(objects.iter().map(|it| it.bytes as usize).sum());
     let mut all = Vec::new();
     for item in Ahead::new(bucket, objects.iter().copied().map(Ok), fetch) {

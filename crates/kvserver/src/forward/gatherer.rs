@@ -287,6 +287,8 @@ impl Sender {
             self.lane.open.take();
         }
         let end = self.send().map(|answers| self.distribute(answers));
+        let unsent = self.job.programs.borrow().len();
+        assert_eq!(unsent, 0, "programs have joined a job after it was sent");
         self.job.end.set(end).expect("a job ends once");
     }
 
