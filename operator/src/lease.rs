@@ -7,6 +7,10 @@
 //!
 //! Each process measures with its own monotonic clock, so the times in the Lease are only for
 //! people. Each write names the version that was read, so of two candidates one fails.
+//!
+//! The operator has its own leader election. `kube-lease-manager` compares the clocks of different
+//! machines, and does not stop a leader that cannot reach the API server. `kube-leader-election`
+//! needs an older kube.
 
 use std::time::Duration;
 

@@ -1,4 +1,8 @@
 //! The pods: a node of a shard, and the Jobs that write and restore a backup.
+//!
+//! After a cluster is bootstrapped, its pods start with `--join`, so that empty pods never
+//! bootstrap a second cluster. Settings are arguments of the pods, so a wrong setting reaches only
+//! the first replaced pod.
 
 use std::collections::BTreeMap;
 

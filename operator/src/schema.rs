@@ -1,4 +1,8 @@
 //! The parts of the CRD that cannot be derived: quantities, and the pod template with its rules.
+//!
+//! `podTemplate` has the schema of Kubernetes without its descriptions, so that the CRD fits into
+//! the annotation of `kubectl apply`. No CRD type allows both `0.5` and `500m`, so `cpu` has no
+//! type, and the operator checks it.
 
 use k8s_openapi::api::core::v1::{PodTemplateSpec, ResourceRequirements};
 use schemars::{Schema, SchemaGenerator};

@@ -24,6 +24,8 @@
 //! ```
 //!
 //! A side ignores fields and compressions that it does not know.
+//!
+//! The greetings cost each connection one round trip.
 
 use bytes::Bytes;
 use prost::Message;

@@ -2,6 +2,8 @@
 //! and Lua, on Lua's C API. `mlua` owns the virtual machine and does all the rest.
 //!
 //! `build.rs` compiles Lua. `FAULTS.md` lists its published faults, with their guards and tests.
+//! Only a build script can set C flags for every build, and its macros put the time limit into
+//! Lua's C loops without a copy of the sources. So no function needs a bound that Redis lacks.
 //!
 //! ```text
 //!   Runner::run ─► enter ─► script ─► redis.call ─► serve ─► Host::answer

@@ -1,5 +1,7 @@
 //! `PerThread`: state that every request touches, in one copy for each core, so that workers do not
 //! wait for each other's locks.
+//!
+//! The cost is that apply must visit each copy.
 
 use std::cell::Cell;
 use std::num::NonZero;

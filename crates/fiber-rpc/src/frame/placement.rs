@@ -13,6 +13,8 @@
 //!
 //! At an unfavourable distance, sending 1 MiB takes 770 to 1000 us of processor time, else 160 to
 //! 350 us. Receiving it takes 450 us, else 120 us (AMD EPYC, Linux 6.18).
+//!
+//! The padding takes up to 192 bytes.
 
 /// Distances are counted modulo this size.
 pub(super) const PAGE: usize = 4096;

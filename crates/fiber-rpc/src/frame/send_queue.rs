@@ -9,6 +9,10 @@
 //!
 //! The messages of one call keep their order: later messages of a call wait behind a long one that
 //! is being sent.
+//!
+//! Messages of 1.5 MiB or more travel in interleaved parts of 512 KiB, so a small call waits for at
+//! most one part. Smaller parts would slow down large messages. For the same reason, the kernel
+//! holds at most 128 KiB of unsent data for a connection.
 
 use std::collections::VecDeque;
 use std::io;

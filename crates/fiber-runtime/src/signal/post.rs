@@ -11,6 +11,9 @@
 //!     pending |= bit                        take pending
 //!     write the eventfd                     a bit set after that writes the eventfd again: nothing is lost
 //! ```
+//!
+//! Signals use a handler, because `signalfd` receives only signals that all threads block, and a
+//! library cannot ensure that.
 
 use std::cell::UnsafeCell;
 use std::io;

@@ -1,4 +1,7 @@
 //! A mutual exclusion lock that parks the fiber, or the plain thread, that has to wait.
+//!
+//! A newcomer may take a released lock before a waiter, but only once. A running fiber can then use
+//! the lock without a switch. Locks do not strictly follow the order of arrival.
 
 use std::cell::UnsafeCell;
 use std::fmt;

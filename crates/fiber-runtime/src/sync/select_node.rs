@@ -4,6 +4,10 @@
 //! sleeps once for many nodes, so here the steps are apart: sit down, be notified or not, leave.
 //! The caller that leaves learns whether the notification had arrived, and passes it on if it does
 //! not use it.
+//!
+//! `select!` notifies an arm, which takes the value when its fiber runs. The usual design, with one
+//! atomic claim for each `select!`, would slow down every other wake-up. An arm may find the value
+//! gone. The next value is then reserved for it, so it does not starve.
 
 use std::cell::Cell;
 

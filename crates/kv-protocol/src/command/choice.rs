@@ -7,6 +7,9 @@
 //!
 //! Either list may be empty. A transaction without conditions is a batch. If a command fails, none
 //! of them has an effect.
+//!
+//! A transaction is its own kind of entry, because `EXEC` has no conditions, second branch,
+//! rollback or session. The replies are limited to 16 MiB, because the session keeps them.
 
 use bytes::Bytes;
 

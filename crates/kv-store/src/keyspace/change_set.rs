@@ -7,6 +7,9 @@
 //! ```
 //!
 //! [`Pending`](super::Pending) builds it. Keys and short strings lie in one buffer.
+//!
+//! The lookup, the prefetch and the write thus share one hash and one buffer. The cost is that a
+//! follower copies a short value once more.
 
 use std::num::NonZero;
 use std::ops::Range;

@@ -12,6 +12,9 @@
 //!
 //! Each node has the changes that it has applied since its start or its last snapshot from a
 //! leader, as many as the limit allows. They are no part of the state.
+//!
+//! Watches cannot read the log, because it has effects such as patches, whose result depends on the
+//! state. So each change is copied once.
 
 use std::collections::{BTreeSet, VecDeque};
 use std::sync::Arc;

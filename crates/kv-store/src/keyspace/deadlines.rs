@@ -7,6 +7,9 @@
 //!
 //! All nodes remove keys in the order of their deadlines and names, which is part of the state
 //! machine. The table is not.
+//!
+//! Filing keys again ahead of the clock would give no such bound, because the clock may jump. Time
+//! buckets would lose the order by deadline and name.
 
 use std::sync::Arc;
 

@@ -9,6 +9,9 @@
 //! Each node fills its table while it applies the log, so a new leader has it. The table is no part
 //! of the state. It forgets the oldest *writes* first. So the expiry or eviction of keys that are
 //! older than a `WATCH` never displaces what that `WATCH` needs.
+//!
+//! With this table, `WATCH` remains a read and costs `SET` nothing. The table takes 8 MiB, and a
+//! `WATCH` that is older than its contents fails.
 
 use fiber_runtime::cache::prefetch;
 use fiber_runtime::sync::Spin;

@@ -7,6 +7,12 @@
 //! A command borrows the newest version and edits it in place, because nothing shares it. If the
 //! command fails, or an earlier version is needed, that version is made again from the edits.
 //! The edits of a string are [patches].
+//!
+//! The store hashes only the last version of a string. The history keeps the patches, and each
+//! watch applies them again to report every value. A string of up to 64 KiB is copied for the first
+//! two patches of a change set, and again after each 16 KiB of patches. So a `SETBIT` or `APPEND`
+//! that is alone in its set pays for the whole string, as does each change of a sparse HyperLogLog.
+//! In a longer string, each patch copies and hashes a piece of 4 KiB.
 
 use std::sync::OnceLock;
 

@@ -5,6 +5,9 @@
 //! leader knows what a replay costs although it applies more cheaply, and a simulation repeats.
 //! The weights are nanoseconds of one server core in a store that exceeds the CPU's cache.
 //! `bench/restarts` shows whether they hold.
+//!
+//! A replay is compared with the CPU time of a load. Against its wall time, more cores would mean
+//! more snapshots.
 
 use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
 use std::time::Duration;

@@ -3,6 +3,9 @@
 //! Clients may replace every key while one snapshot is written. So each pinned revision has a
 //! [`Table`] of its own, with at most one value of a key. It takes no more memory than the keys
 //! took at that revision, however much is written.
+//!
+//! The undo logs of large collections come on top. A hash table in place of pages would add about
+//! 250 bytes for each value.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, AtomicUsize, Ordering};

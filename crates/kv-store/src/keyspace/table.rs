@@ -10,6 +10,10 @@
 //! A lookup holds the lock of a shard until it has copied its value. A walk takes a reference to
 //! a page, and reads that without the lock. If the writer changes it meanwhile, it changes a copy.
 //! Readers change only the usage of records, in the same way.
+//!
+//! Keys are prefetched in groups of 32, because a lookup in a large store waits for memory four
+//! times, and these waits can overlap. Prefetching takes more locks, so databases of up to 8,192
+//! keys do without it, and those of up to 65,536 prefetch only the last step.
 
 mod loading;
 

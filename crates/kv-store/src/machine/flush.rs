@@ -1,4 +1,6 @@
 //! Removes all keys of a database. [`sweeps`](super::sweeps) frees their memory later.
+//!
+//! A flush takes constant time, because it only records a revision before which no key exists.
 
 use super::{KvMachine, Totals};
 use crate::keyspace::apply_events::ApplyEvent;

@@ -23,6 +23,9 @@
 //! A block's checksum is verified before its records are read, and the trailer must agree with
 //! what was read: a snapshot that is cut, damaged or from a state that does not hash to the same
 //! value is refused as a whole.
+//!
+//! In the order of the hashes, writing needs no lookups, and threads can pack the blocks into pages
+//! without a lock. The cost is that a starting node must sort the keys that have a TTL.
 
 pub(super) mod parcel;
 

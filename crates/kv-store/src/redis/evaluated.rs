@@ -2,6 +2,9 @@
 //!
 //! Clients may send any number of texts. So each has a generation, and only the last two
 //! generations are kept. A text that is used moves to the newest one.
+//!
+//! A connection outlives a leader, and client libraries send a text once for each connection. The
+//! cost is that a new text needs a commit even if its script changes nothing.
 
 use bytes::Bytes;
 use kv_protocol::command::effect::Effect;

@@ -1,6 +1,9 @@
 //! The commands of HyperLogLog, on a [sketch].
 //!
 //! The estimate is that of Ertl, "New cardinality estimation algorithms for HyperLogLog sketches".
+//!
+//! `PFCOUNT` remembers its last results in each thread, and not in the key, so that it stays a
+//! read. That takes up to 400 KiB for each thread.
 
 mod sketch;
 

@@ -2,6 +2,9 @@
 //!
 //! For a connection it is [written as RESP](Strings) at once. Scripts, transactions and other nodes
 //! get an object for each element. So does a long reply, whose elements are metered one by one.
+//!
+//! An object for each element costs more than the command itself. A single value stays an object,
+//! because its allocation is a small part of its command.
 
 use kv_protocol::command::strings::{Shape, Strings};
 

@@ -8,6 +8,11 @@
 //! The line has the name, such as `get` or `config|get`, and the [arguments](super::syntax), which
 //! give the arity. Flags and the uses of keys have the names that `COMMAND INFO` shows. ACL
 //! categories follow from the flags and the [family].
+//!
+//! A command is declared in the terms of `COMMAND INFO`, so one test compares all declarations with
+//! Redis. Two exceptions serve compatibility. A node asks for RESP3 types in the metadata of its
+//! call, because the released request cannot grow. `OBJECT HELP` and `MEMORY HELP` keep their own
+//! texts, because log entries of older releases count the bytes of replies.
 
 use std::ops::Deref;
 

@@ -1,5 +1,8 @@
 //! Limits the time and the memory that Rust functions use for a script. The virtual machine counts
 //! neither.
+//!
+//! Rust functions reserve Lua's memory once, because under a memory limit mlua makes a protected
+//! call for each string and each table write. Large inputs take that slower path.
 
 use std::cell::{Cell, RefCell};
 use std::sync::atomic::{AtomicUsize, Ordering};

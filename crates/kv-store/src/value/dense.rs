@@ -6,6 +6,9 @@
 //!
 //! The fields are one [`Column`], and the values another. An intset has the differences of its
 //! members. Edits, snapshots and the state hash use the packed form, which is restored exactly.
+//!
+//! The cost is that a write decodes and encodes the whole collection, unless it is one of about
+//! 1,000 hot keys, and that a lookup reads it from its start.
 
 mod column;
 

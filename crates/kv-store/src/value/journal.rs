@@ -13,6 +13,11 @@
 //! A writer leaves a journal that is too long, or from which another writer has gone on. Its edits
 //! then copy their paths, as those of any shared tree do. The edits of a refused command are undone
 //! at once, so that they take no memory.
+//!
+//! Without a journal, edits that fall on different leaves would each copy one. A reader undoes at
+//! most 8,192 edits. That costs more than the copies, so the next 64 versions do without a journal.
+//! A journal takes at most 1 MiB, and half of its collection. A panic in the middle of an edit ends
+//! the node, because the committed version cannot be restored.
 
 use std::collections::VecDeque;
 use std::sync::{Arc, OnceLock};

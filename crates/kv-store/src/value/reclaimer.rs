@@ -3,6 +3,8 @@
 //! Freeing a million records takes tens of milliseconds. The last owner of a tree may be apply, the
 //! executor or any reader, and may hold a lock. So the owner only queues the tree. In a process
 //! without a reclaimer, the owner frees the tree itself.
+//!
+//! To find out whether a tree is large, its owner counts up to 2 MiB of unshared nodes.
 
 use std::sync::OnceLock;
 use std::sync::atomic::{AtomicU64, Ordering};

@@ -5,6 +5,9 @@
 //!   buffer   payload | payload | payload | payload
 //!   ends             ▲         ▲         ▲         ▲
 //! ```
+//!
+//! A run has up to 256 short entries, and a payload of up to 512 bytes is copied once more for it.
+//! Messages and the public `Effect` list single entries.
 
 use std::ops::Range;
 use std::sync::Arc;

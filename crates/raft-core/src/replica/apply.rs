@@ -1,5 +1,10 @@
 //! The apply fiber: owns the state machine, applies committed entries, and wakes the clients that
 //! wait for them.
+//!
+//! The state machine has its own thread. A worker would not be enough, because a server puts peer
+//! connections on any worker. The thread costs two switches for each batch, so kvserver, whose
+//! store is in memory, uses a worker. Entries are applied in groups of 32, or of 32 KiB, with a
+//! yield in between, so that heartbeats continue while a node replays its log.
 
 use std::collections::VecDeque;
 use std::io;

@@ -1,6 +1,9 @@
 //! Reads entries that are only on disk: for followers that lag, and for the state machine after a
 //! start. The reads run on the blocking pool, so neither the owner fiber nor the log waits for
 //! them.
+//!
+//! The entries are checked against the terms that the core keeps. A follower whose entries cannot
+//! be read gets a snapshot.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;

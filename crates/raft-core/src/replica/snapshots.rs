@@ -1,4 +1,8 @@
 //! Snapshots: writing and reading them for the state machine, and receiving them from a leader.
+//!
+//! Snapshots are written with pauses, and large files are removed in steps. At full speed, both
+//! would multiply the p99 latency of requests. A snapshot takes twice as long, unless the log grows
+//! quickly.
 
 use std::io::Write;
 use std::panic::resume_unwind;

@@ -1,5 +1,9 @@
 //! Thread-locals of libraries that each fiber has for itself, and the names of those that were
 //! found.
+//!
+//! Each fiber has its own copy of three thread-locals of tokio. Blocking clients that are built on
+//! tokio enter a runtime in each call, and tokio records that per thread. Each variable must be
+//! proven sound, so each release of tokio needs a new review.
 
 #[cfg(feature = "hook")]
 mod exchange;

@@ -2,6 +2,10 @@
 //!
 //! With many connections, the memory of each leaves the CPU's cache between two requests. So the
 //! sources lie side by side, and a wake-up touches only the source and the header of the fiber.
+//!
+//! Reading and writing are registered with epoll separately, at the first wait. The two halves of a
+//! socket can then be on two workers without waking each other. A socket that waits in both
+//! directions needs one more system call.
 
 use std::os::fd::RawFd;
 use std::ptr::NonNull;

@@ -2,6 +2,10 @@
 //!
 //! A poll is a system call. It gains nothing if there are no events, and little if the fibers that
 //! it wakes join a long queue. In both cases the worker polls less often.
+//!
+//! An event then waits up to 0.4 ms instead of 0.1 ms, even for a fiber of high priority. A worker
+//! that has never had such a fiber also runs a long ready queue first: at most 61 fibers, or about
+//! 4 ms. That adds to the waits for timers and events, and after `yield_last`.
 
 use std::cell::Cell;
 

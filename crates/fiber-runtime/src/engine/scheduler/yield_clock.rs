@@ -2,6 +2,10 @@
 //!
 //! The coarse clock costs half as much as a yield. That shows only among fibers that do almost
 //! nothing between their yields, so there only every [`STORM_STRIDE`]th yield reads it.
+//!
+//! A worker polls its sockets and timers after a number of switches that follows from earlier ones,
+//! which is too late when long runs begin. So a tick causes a poll, too. The exact clock would cost
+//! more than the switch, and a thread that sets a flag would wake an idle process.
 
 use std::cell::Cell;
 

@@ -29,6 +29,9 @@
 //! A finished fiber's stack goes to its worker's cache and from there to a shared depot
 //! ([`cache`]); beyond a budget of resident memory workers with nothing else to do give the pages
 //! back to the kernel and keep the guarded range.
+//!
+//! The default size is 64 KiB in release builds and 256 KiB in debug builds, because unoptimised
+//! frames are several times larger.
 
 mod arena;
 mod cache;

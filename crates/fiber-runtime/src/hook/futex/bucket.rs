@@ -28,6 +28,8 @@
 //! threads. Without waiters, the waker's share is a fence and a load.
 //!
 //! [`crate::sync::wait`] shows how a wait ends.
+//!
+//! If both fibers and threads wait for a word, wake-ups serve the two kinds in turns.
 
 use std::ptr;
 use std::time::Instant;

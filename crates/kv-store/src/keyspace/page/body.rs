@@ -7,6 +7,8 @@
 //!
 //! All numbers have a fixed width, so a new value of the same length moves no neighbour. Only a
 //! packed collection has an [`Outline`].
+//!
+//! The fixed widths cost about one byte for each key, and three more with a TTL.
 
 use super::{Held, HeldValue, MAX_PACKED_BYTES};
 use crate::value::{Kind, Outline};

@@ -9,6 +9,9 @@
 //! length, the bytes and the sum are those of the other fields. Each edit *purges* some masked
 //! fields, and the state machine purges the rest. That changes no state, so each node has its own
 //! pace.
+//!
+//! One log entry must remove all due fields from the state, as it does in 0.4.0. The shares need no
+//! new kind of entry, and cost about 30 bytes for each different deadline.
 
 use std::sync::OnceLock;
 

@@ -6,6 +6,9 @@
 //!
 //! The compiler turns the comparisons of tags and the sums of sizes into vector instructions. An
 //! edit changes only the slots of its own records. The index exists only in memory.
+//!
+//! A collection above 1 KiB has an index, which costs two bytes for each record. A write still
+//! hashes the whole collection for the state hash.
 
 use std::hash::BuildHasher;
 use std::ops::Range;

@@ -1,4 +1,8 @@
 //! The loop of the owner: each round waits for events, and passes them to the core.
+//!
+//! Ready clients run before a log write or a round of heartbeats begins. Otherwise requests that
+//! are already in their sockets would need an fsync of their own. On a busy worker, a round begins
+//! about 0.1 ms later.
 
 use std::sync::atomic::Ordering;
 use std::time::Instant;

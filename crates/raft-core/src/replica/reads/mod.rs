@@ -11,6 +11,9 @@
 //!
 //! `question` has the messages and the rule that decides them, `points` the part of the owner
 //! fiber, and `freshness` the newest point for reads that accept an older state.
+//!
+//! A follower that asks for a read point counts the majority itself. A read then takes one round
+//! trip instead of two, except during a membership change.
 
 mod freshness;
 mod points;

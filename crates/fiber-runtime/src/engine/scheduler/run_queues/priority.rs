@@ -9,6 +9,10 @@
 //! - A fiber of low priority waits in a queue of its own, which is served when the worker finds
 //!   nothing else, neither of its own nor to steal; and once in [`WINDOW`] resumes however busy the
 //!   worker is.
+//!
+//! Priorities apply only when a fiber is spawned, started or woken, or yields at low priority. Even
+//! one more function call in an ordinary switch is expensive. A new priority does not reorder
+//! fibers that are already queued.
 
 use std::cell::Cell;
 use std::ptr::NonNull;

@@ -10,6 +10,8 @@
 //! Without it a busy worker would send a frame for each caller as soon as that has made its call,
 //! and look for replies afterwards. Unlike a fiber of low priority, one that goes last has its turn
 //! soon: its work is as urgent, but better done once.
+//!
+//! On a busy worker, such a fiber waits up to 0.1 ms.
 
 use std::cell::RefCell;
 use std::collections::VecDeque;
