@@ -3,7 +3,7 @@
 folder redis-server
 follow docs/start/redis-server.md#start-as-redis-server
 follow docs/start/redis-server.md#import-and-save-dumprdb
-follow docs/reference/redis-server-reference.md#grow-to-three-nodes
+follow docs/reference/redis-settings.md#grow-to-three-nodes
 redis-cli shutdown
 wait_until grep -w stopped redis.log
 stop_nodes 1 2
