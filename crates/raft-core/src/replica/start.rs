@@ -218,6 +218,13 @@ impl<S: StateMachine, D: Disk> Prepared<S, D> {
     /// Sets how long a job may make no progress before [`Replica::failures`] reports that it hangs.
     /// A leader whose state machine hangs transfers the leadership to a voter that has been ahead
     /// for this time. The default is 5 seconds. The timeout is at least ten election timeouts.
+    ///
+    /// The leader counts the stall timeout from the moment at which another voter has applied the
+    /// entries. It adds twice the time that the voter took, or during `freeze` twice the time of
+    /// its last `freeze`, but at most ten timeouts. So a command that is slow on all nodes causes
+    /// no election. If no voter reports that it is ahead, the leader stays.
+    ///
+    /// After a fifth of the timeout, a node accepts no transfer of the leadership.
     pub fn with_stall_timeout(mut self, timeout: Duration) -> Prepared<S, D> {
         self.stall_timeout = timeout;
         self

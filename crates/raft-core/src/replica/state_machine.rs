@@ -15,6 +15,51 @@ use crate::core::{Entry, EntryId, Index, Run};
 ///
 /// The replica owns the state machine. To read the state, share it with the readers through an
 /// `Arc` of a lock.
+///
+/// ```
+/// use std::{io, sync::Arc};
+///
+/// use bytes::Bytes;
+/// use fiber_runtime::sync::RwLock;
+/// use raft_core::{core::EntryId, replica::{FrozenState, StateMachine}};
+///
+/// // Readers keep a clone, and call `lines.read()` after `read_barrier`.
+/// #[derive(Clone, Default)]
+/// struct Journal {
+///     lines: Arc<RwLock<Vec<Bytes>>>,
+/// }
+///
+/// impl StateMachine for Journal {
+///     type Output = ();
+///
+///     fn apply(&mut self, _: EntryId, line: Bytes) {
+///         self.lines.write().push(line);
+///     }
+///
+///     fn freeze(&mut self) -> Box<dyn FrozenState> {
+///         // One clone for each snapshot, which shares the bytes.
+///         let lines = self.lines.read().clone();
+///         Box::new(move |sink: &mut dyn io::Write| {
+///             lines.iter().try_for_each(|line| {
+///                 sink.write_all(&(line.len() as u32).to_le_bytes())?;
+///                 sink.write_all(line)
+///             })
+///         })
+///     }
+///
+///     fn restore(&mut self, source: &mut dyn io::Read) -> io::Result<()> {
+///         let (mut lines, mut length) = (Vec::new(), [0; 4]);
+///         while source.read(&mut length[..1])? == 1 {
+///             source.read_exact(&mut length[1..])?;
+///             let mut line = vec![0; u32::from_le_bytes(length) as usize];
+///             source.read_exact(&mut line)?;
+///             lines.push(Bytes::from(line));
+///         }
+///         *self.lines.write() = lines;
+///         Ok(())
+///     }
+/// }
+/// ```
 pub trait StateMachine: Send + 'static {
     /// The result of a command, for the client that proposed it.
     type Output: Send + 'static;
