@@ -77,6 +77,8 @@ mod runtime;
 pub mod signal;
 pub mod sim;
 #[doc = include_str!("../docs/soundness.md")]
+#[doc = ""]
+#[doc = include_str!("soundness_rules.md")]
 pub mod soundness {}
 mod spawning;
 mod spin;

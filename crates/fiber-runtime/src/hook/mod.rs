@@ -32,6 +32,49 @@
 //! A global allocator must wait for locks of `std` inside [`no_yield`](crate::no_yield), because
 //! the runtime also allocates at moments when it cannot switch to another fiber.
 //!
+//! ```
+//! use fiber_runtime::{Runtime, spawn};
+//! use std::io::{Read, Write};
+//! use std::net::{TcpListener, TcpStream};
+//! use std::sync::{Arc, Mutex};
+//!
+//! // One thread; a lock of std held while waiting for a socket; forty conversations at once.
+//! // SAFETY: no fiber waits while it uses a thread-local.
+//! let runtime = unsafe { Runtime::builder().workers(1).start() }.unwrap();
+//! let total = runtime.block_on(|| {
+//!     let listener = TcpListener::bind("127.0.0.1:0").unwrap();
+//!     let address = listener.local_addr().unwrap();
+//!     let echo = spawn(move || {
+//!         for stream in listener.incoming().take(40) {
+//!             let mut stream = stream.unwrap();
+//!             spawn(move || {
+//!                 let mut word = [0; 4];
+//!                 stream.read_exact(&mut word).unwrap();
+//!                 stream.write_all(&word).unwrap();
+//!             });
+//!         }
+//!     });
+//!     let total = Arc::new(Mutex::new(0));
+//!     let clients: Vec<_> = (0..40_u32)
+//!         .map(|number| {
+//!             let total = Arc::clone(&total);
+//!             spawn(move || {
+//!                 let mut stream = TcpStream::connect(address).unwrap();
+//!                 let mut sum = total.lock().unwrap();
+//!                 stream.write_all(&number.to_be_bytes()).unwrap();
+//!                 let mut word = [0; 4];
+//!                 stream.read_exact(&mut word).unwrap();
+//!                 *sum += u32::from_be_bytes(word);
+//!             })
+//!         })
+//!         .collect();
+//!     clients.into_iter().for_each(|client| client.join().unwrap());
+//!     echo.join().unwrap();
+//!     *total.lock().unwrap()
+//! });
+//! assert_eq!(total, (0..40).sum::<u32>());
+//! ```
+//!
 //! # Thread-locals
 //! The fibers of a worker share the values of `thread_local!`. A library that records there what
 //! its *thread* does is wrong about its fibers. There are exceptions: each fiber has its own copy
