@@ -6,10 +6,6 @@
 //! ```text
 //!   redis ──► run ──► Engine ──► kv_lua ──► Lua ──► kv_lua ──► api ──► Commands::call
 //! ```
-//!
-//! A script may exceed `max_memory` only after a command that has changed something. Redis also
-//! counts `DEL` of a missing key, with which a script could grow the data without bound. In Moon,
-//! such a script gets `OOM`.
 
 mod engine;
 
