@@ -146,3 +146,32 @@ pub enum ReadError {
     #[error("the replica has stopped")]
     Stopped,
 }
+
+/// Tells the caller of a handler that its call is safe to retry. The handler must have had no
+/// effect before the read.
+impl From<ReadError> for Status {
+    fn from(error: ReadError) -> Status {
+        let code = match error {
+            ReadError::NotLeader { .. } | ReadError::TimedOut | ReadError::Stopped => Code::Unavailable,
+            ReadError::Overloaded => Code::Overloaded,
+        };
+        Status::not_executed(code, error.to_string())
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn failed_read_is_a_status_that_is_safe_to_retry() {
+        for (error, code) in [
+            (ReadError::NotLeader { leader: Some(NodeId(2)) }, Code::Unavailable),
+            (ReadError::Overloaded, Code::Overloaded),
+            (ReadError::TimedOut, Code::Unavailable),
+            (ReadError::Stopped, Code::Unavailable),
+        ] {
+            assert_eq!(Status::from(error.clone()), Status::not_executed(code, error.to_string()));
+        }
+    }
+}
