@@ -5,6 +5,7 @@ begin docs/libraries/kvstoragebaseraft.md
 cp conf/test.conf test.conf
 kvctl -f test.conf put x 1
 says 1 kvctl -f test.conf get x
+follow docs/libraries/kvstoragebaseraft.md#large-values
 
 begin docs/internals/benchmarks.md
 kv_bench --address 127.0.0.1:21930 --operation put --seconds 1 >/dev/null
@@ -41,3 +42,4 @@ begin docs/libraries/rpc.md
 cargo run -p fiber-rpc --example echo_rpc >/dev/null
 cargo run -p fiber-rpc --example file_transfer >/dev/null
 cargo run -p fiber-rpc --example chat >/dev/null
+follow docs/libraries/rpc.md#pools-and-health

@@ -12,7 +12,7 @@
 //! By default a healthy peer is pinged every 10 s and a probed one every 5 s. A ping must be
 //! answered within 5 s, and after 3 missed pings the peer counts as gone. A ping is a frame with a
 //! reply, because a send of zero bytes transmits nothing and cannot detect a dead peer. A fresh
-//! connection starts in Probing, because the kernel of a stopped process accepts connections, too.
+//! connection starts in Probing, after the server has answered the greeting.
 //! After Disconnected the channel reconnects.
 
 use std::fmt;

@@ -8,6 +8,8 @@ mod chat_room;
 mod file_transfer;
 #[path = "../../examples/friend_rpc.rs"]
 mod friend_rpc;
+#[path = "../../examples/pool_health.rs"]
+mod pool_health;
 
 use crate::support::{run, simulate};
 
@@ -31,6 +33,23 @@ fn transfer_that_broke_off_goes_on_where_it_ended_and_arrives_as_it_was_sent() {
         assert_eq!((report.fetched.began_at, report.fetched.size), (0, 5_000_000));
         assert!(report.same, "{report:?}");
         assert!(report.refusal.contains("begin anew"), "{report:?}");
+    });
+}
+
+#[test]
+fn large_and_small_calls_share_one_connection_of_a_pool() {
+    run(1, || {
+        let lines = pool_health::call_through_a_pool(&[10_000_000]).unwrap();
+        assert_eq!(lines, ["10000000 bytes came back unchanged", "connections for 1000 calls: 1"]);
+    });
+}
+
+#[test]
+fn channel_goes_through_the_states_that_the_manual_shows() {
+    fiber_runtime::sim::Sim::new(1).run(|| {
+        let output = pool_health::watch_a_channel().unwrap().join("\n");
+        let manual = include_str!("../../docs/rpc.md");
+        assert!(manual.contains(&format!("calls: 1\n{output}\n```")), "{output}");
     });
 }
 
