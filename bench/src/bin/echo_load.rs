@@ -14,6 +14,7 @@ use std::net::{IpAddr, Ipv4Addr, SocketAddr, TcpStream};
 use std::os::fd::AsRawFd;
 use std::time::{Duration, Instant};
 
+use bench_kit::load::processor_time;
 use bench_kit::{Arguments, fail, report, serve_until_told, unknown};
 use mio::unix::SourceFd;
 use mio::{Events, Interest, Poll, Token};
@@ -38,14 +39,22 @@ fn main() {
 }
 
 /// Sends on all connections as fast as the answers arrive, for some time after a warm-up.
+/// With `server=PID`, also reports the CPU time of that process per request.
 fn drive(address: SocketAddr, arguments: &Arguments) -> io::Result<()> {
     let mut load = Load::connect(address, arguments)?;
     let length = Duration::from_millis(arguments.number("millis", 1000));
     load.run(Limit::Time(length / 5))?;
     load.latencies = Latencies::new();
+    let server = arguments.text("server").map(|_| arguments.number("server", 0) as u32);
+    let before = server.map(processor_time);
     let start = Instant::now();
     let requests = load.run(Limit::Time(length))?;
     let took = start.elapsed();
+    if let Some((after, before)) = server.map(processor_time).zip(before) {
+        // The server has also answered the requests that were in flight at the limit.
+        let answered = requests + load.connections.len() as u64;
+        report("server", after.saturating_sub(before).as_secs_f64() * 1e6 / answered as f64, "us");
+    }
     let summary = load.latencies.summary();
     report("requests", requests as f64, "");
     report("rate", requests as f64 / took.as_secs_f64(), "/s");

@@ -3,8 +3,6 @@
 
 use std::time::Duration;
 
-use bench_kit::load::processor_time;
-
 use crate::Session;
 use crate::contestants::SERVERS;
 use moon_bench::contest::programs::{
@@ -105,15 +103,14 @@ fn at(session: &Session, connections: u64, rounds: u32) -> Vec<Row> {
     for contestant in session.turns(SERVERS, rounds) {
         let processor = last_processor();
         let results = exchange(session, contestant, "echo workers=1", &load, Some(&processor));
-        for (row, name) in rows.iter_mut().zip(["rate", "p50", "p99", "processor"]) {
+        for (row, name) in rows.iter_mut().zip(["rate", "p50", "p99", "server"]) {
             row.add(contestant, find(&results, name));
         }
     }
     rows
 }
 
-/// Runs a contestant's server under load, and adds its own CPU time per request to the
-/// generator's results.
+/// Runs a contestant's server under load, and returns the generator's results.
 fn exchange(
     session: &Session,
     contestant: Contestant,
@@ -124,15 +121,8 @@ fn exchange(
     let server = Server::start(&session.words(contestant, ask), processor)?;
     let mut words = load.to_vec();
     words.push(format!("address={}", server.address));
-    let before = processor_time(server.id());
-    let generator = processor.map(|_| first_processor());
-    let mut results = programs::ask(&words, generator, Duration::from_secs(60))?;
-    let spent = processor_time(server.id()).saturating_sub(before);
-    // The generator's warm-up is a sixth of all requests.
-    let requests = find(&Ok(results.clone()), "requests")? * 1.2;
-    let value = spent.as_nanos() as f64 / 1000.0 / requests.max(1.0);
-    results.push(Reading { name: "processor".to_owned(), value });
-    Ok(results)
+    words.push(format!("server={}", server.id()));
+    programs::ask(&words, processor.map(|_| first_processor()), Duration::from_secs(60))
 }
 
 impl Session {

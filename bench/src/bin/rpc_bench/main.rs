@@ -7,6 +7,7 @@
 
 mod contestants;
 mod counts;
+mod epoll;
 mod growth;
 mod loads;
 mod open;
@@ -25,7 +26,7 @@ use moon_bench::contest::{self, Report};
 #[derive(Debug, Parser)]
 #[command(version)]
 struct Arguments {
-    /// What to measure; everything but the growth tables without it.
+    /// What to measure; everything but `epoll` and `growth` without it.
     #[arg(value_enum)]
     questions: Vec<Question>,
     /// Rounds; in each, every contestant has one turn.
@@ -59,6 +60,8 @@ enum Question {
     Counts,
     /// A thousand calls over kept connections and with a new one each.
     Pool,
+    /// The server's CPU time beside an epoll loop that only echoes; only when asked for.
+    Epoll,
     /// How cost grows with the payload, calls at once and connections; only when asked for.
     Growth,
 }
@@ -85,7 +88,11 @@ fn main() -> Result<(), Box<dyn Error>> {
         only: arguments.only,
     };
     let asked = match arguments.questions.is_empty() {
-        true => Question::value_variants().iter().copied().filter(|one| *one != Question::Growth).collect(),
+        true => Question::value_variants()
+            .iter()
+            .copied()
+            .filter(|one| !matches!(one, Question::Epoll | Question::Growth))
+            .collect(),
         false => arguments.questions,
     };
     raise_descriptor_limit();
@@ -97,6 +104,7 @@ fn main() -> Result<(), Box<dyn Error>> {
             Question::Open => tables.push(open::measure(&session)),
             Question::Counts => tables.push(counts::measure(&session)),
             Question::Pool => tables.push(pool::measure(&session)),
+            Question::Epoll => tables.push(epoll::measure(&session)),
             Question::Growth => tables.extend(growth::measure(&session)),
         }
     }
