@@ -34,6 +34,8 @@ pub(super) type Growth = Vec<(u8, i64)>;
 /// # Invariants
 /// - Entries are sealed in ascending order, and before they are applied.
 /// - `chains` has the changes of `closed` and then those of `open`.
+/// - Each change and each note of a closed set belongs to a sealed entry.
+/// - When the store has all sets, no change, session or count of memory is left here.
 #[derive(Debug, Default)]
 pub struct Pending {
     /// The store has all entries up to this one.
@@ -111,6 +113,12 @@ impl Pending {
             if self.spare.is_none() {
                 self.spare = Arc::into_inner(set).and_then(ChangeSet::emptied);
             }
+        }
+        if self.closed.is_empty() {
+            assert_eq!(self.chains.len(), 0, "changes outlive their sets at entry {applied}");
+            assert_eq!(self.sessions.len(), 0, "sessions outlive their sets at entry {applied}");
+            assert_eq!(self.growth.front(), None, "growth is counted twice at entry {applied}");
+            assert_eq!(self.applied_bytes, self.allocated, "bytes stay pending at entry {applied}");
         }
     }
 
@@ -208,11 +216,15 @@ impl Pending {
     /// Returns the entries that were sealed since the last call, if there are any.
     pub(crate) fn close(&mut self) -> Option<Arc<ChangeSet>> {
         self.undo();
-        if self.open.entries.is_empty() {
-            return None;
-        }
+        let newest = self.open.entries.last()?;
+        assert_eq!(newest.changes.end(), self.open.changes.len(), "changes follow entry {}", newest.index);
+        assert_eq!(newest.notes.end(), self.open.notes.len(), "notes follow entry {}", newest.index);
         self.open.runs.iter_mut().flatten().for_each(EditRun::rest);
         let position = self.open_position();
+        if let Some(previous) = self.closed.back() {
+            let end = previous.position + previous.set.changes.len();
+            assert_eq!(position, end, "the chains and the sets disagree after entry {}", previous.last);
+        }
         let mut next = self.spare.take().unwrap_or_default();
         next.reserve(self.open.entries.len(), self.open.bytes.len());
         let set = Arc::new(std::mem::replace(&mut self.open, next));
