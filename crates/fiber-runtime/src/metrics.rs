@@ -72,7 +72,7 @@ impl Buckets {
         at.min(self.count - 1)
     }
 
-    /// Returns the end of a bucket in nanoseconds. That of the last is where it would end if it
+    /// Returns the end of a bucket in nanoseconds. The last bucket ends where it would end if it
     /// were like the others.
     pub fn end(&self, bucket: usize) -> u64 {
         let (power, part) = (bucket >> self.parts_power, bucket & ((1 << self.parts_power) - 1));

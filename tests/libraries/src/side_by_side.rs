@@ -1,4 +1,4 @@
-//! The same work on fibers and on one thread for each piece, measured in one program.
+//! Runs one workload on fibers and on one thread for each piece, measured in one program.
 //!
 //! Fibers run first. The threads can reuse memory that the allocator kept from the fibers, so the
 //! comparison of memory favours the threads.

@@ -1,4 +1,4 @@
-//! The same commands for `kvserver` and for Redis: all replies must be the same.
+//! Sends identical commands to `kvserver` and to Redis: all replies must be the same.
 //!
 //! The reference is Redis 8.8, in the directory that `REDIS8_DIR` names. A test lists the cases in
 //! which Moon answers as Redis 7.0 on purpose, and compares those with `redis-server` on the path.
@@ -298,7 +298,7 @@ impl Generator {
             "condition" => self.pick(&["NX", "XX", "GT", "LT", "gt"]).to_owned(),
             "database" => self.pick(&["0", "1", "2", "15", "16", "x"]).to_owned(),
             "script" => self.pick(TEXTS).to_owned(),
-            // That of `return 1`, which no other test of the same servers loads.
+            // The digest of `return 1`, which no other test of the same servers loads.
             "digest" => "e0e1f9fabfc9d4800c877a703b823ac0578ff8db".to_owned(),
             "pattern" => self.pick(&["*", "key?", "key[1-3]", "key\\2", "none*", "*3"]).to_owned(),
             "option" => {

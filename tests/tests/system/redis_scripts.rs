@@ -1,5 +1,5 @@
-//! The same scripts for `kvserver` and for Redis: the replies must have the same bytes, in RESP2
-//! and in RESP3.
+//! Runs identical scripts on `kvserver` and on Redis: the replies must have the same bytes, in
+//! RESP2 and in RESP3.
 
 use std::io::{Read as _, Write as _};
 use std::net::{SocketAddr, TcpStream};

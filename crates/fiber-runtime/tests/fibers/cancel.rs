@@ -359,7 +359,8 @@ fn a_named_fiber_says_so_when_its_end_is_reported() {
 
 #[cfg(feature = "hook")]
 mod hooked {
-    //! The same through the symbols of libc: nothing unwinds, every call says `ECANCELED`.
+    //! Cancellation through the symbols of libc: nothing unwinds, and every call returns
+    //! `ECANCELED`.
 
     use super::*;
 

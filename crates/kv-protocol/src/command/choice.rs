@@ -48,7 +48,7 @@ pub enum Test {
     /// The key's value is an integer that compares like this. Never holds for a missing key or
     /// another value.
     Number(Relation, i64),
-    /// The revision that has set it last compares like this. That of a missing key is 0.
+    /// The revision that has set it last compares like this. The revision of a missing key is 0.
     Revision(Relation, u64),
 }
 

@@ -89,7 +89,7 @@ pub enum Program {
     Limited {
         /// The name of the user.
         user: Bytes,
-        /// One of the other kinds.
+        /// The program to execute, which is of any other kind.
         program: Box<Program>,
     },
     /// The form that [`Program::Single`] has inside a node. No backend gets it.

@@ -166,7 +166,7 @@ impl Reply {
             Reply::Map(pairs) | Reply::Pairs(pairs) | Reply::Table(pairs) => {
                 pairs.iter().map(|(a, b)| a.memory_bytes() + b.memory_bytes()).sum()
             }
-            // That of the objects, so a limit is the same at every node.
+            // The size of the objects, so a limit is the same at every node.
             Reply::Strings(_, strings) => Reply::ELEMENT_BYTES * strings.count() + 2 * strings.text_bytes(),
             _ => 2 * self.content_bytes(),
         }

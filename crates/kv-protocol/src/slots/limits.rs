@@ -73,7 +73,7 @@ impl Memory {
     }
 }
 
-/// Checks the clocks of two shards. That of the one with the name `shard` is `ahead_ms` ahead.
+/// Checks the clocks of two shards. The clock of the shard named `shard` is `ahead_ms` ahead.
 pub fn check_clocks(shard: &str, other: ShardId, ahead_ms: i64) -> Result<(), String> {
     if ahead_ms.unsigned_abs() <= MAX_SKEW_MS {
         return Ok(());

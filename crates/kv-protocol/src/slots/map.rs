@@ -53,7 +53,7 @@ pub struct Shard {
     /// It is fenced, and leaves the map with the next repair.
     #[serde(default, skip_serializing_if = "is_default")]
     pub(crate) is_given_up: bool,
-    /// The one that counts. 0 stands for any that is active.
+    /// The shard's incarnation that counts. 0 stands for any that is active.
     #[serde(default, skip_serializing_if = "is_default")]
     pub incarnation: u64,
     #[serde(default, skip_serializing_if = "is_default")]

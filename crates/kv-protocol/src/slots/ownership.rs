@@ -182,7 +182,7 @@ impl Ownership {
     pub fn after(&self, step: &Step) -> Result<Ownership, String> {
         let number = step.number();
         let mut next = self.clone();
-        // That of the step's move; `None` if it is a later one.
+        // The phase of the step's move; `None` if it is a later one.
         let phase = self.last.as_ref().filter(|(last, _)| last.number == number).map(|(_, phase)| *phase);
         let refusal = |why: &str| Err(format!("shard {} refuses a step of move {number}: {why}", self.shard));
         if !self.is_active() {

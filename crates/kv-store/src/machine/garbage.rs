@@ -32,7 +32,7 @@ pub(super) enum Version {
 pub(super) struct Garbage {
     /// The values in the past of each database.
     values: VecDeque<(u8, Retained)>,
-    /// The other versions, with the revisions that have superseded them.
+    /// The versions that are no values of keys, with the revisions that have superseded them.
     versions: VecDeque<(u64, Version)>,
     /// The versions that have left `versions` and wait for the end of a long pin.
     held: VecDeque<(u64, Version)>,

@@ -18,7 +18,7 @@ use crate::engine::scheduler::worker::Worker;
 /// How long a fiber sleeps before it asks again what the reactor cannot wait for.
 const PAUSE: Duration = Duration::from_millis(1);
 
-/// One of the descriptors.
+/// A descriptor to wait for, with its direction.
 pub(crate) type Wanted = (RawFd, Interest);
 
 /// The events that `fds` ask for. Negative descriptors are left out.

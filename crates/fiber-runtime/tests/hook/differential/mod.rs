@@ -1,5 +1,5 @@
-//! The same random calls with and without the hooks: every return value, `errno` and byte must be
-//! the same.
+//! Runs identical random calls with and without the hooks: every return value, `errno` and byte
+//! must be the same.
 //!
 //! A seed makes a pair of descriptors (sockets of each kind, pipes, a counter, a file) and a list
 //! of calls on them. They are made three times, each time on new descriptors: on threads by system

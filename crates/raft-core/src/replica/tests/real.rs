@@ -1,4 +1,4 @@
-//! The same fibers on a real runtime, real time, the real disk and RPC. A test that needs one
+//! The replica's fibers on a real runtime, real time, the real disk and RPC. A test that needs one
 //! leader for many steps, or a short timeout, runs on virtual time and simulated sockets.
 
 use std::sync::atomic::{AtomicI32, AtomicU64, Ordering};
