@@ -8,16 +8,16 @@ use kvserver::command::NodeStatus;
 use serde::Serialize;
 
 /// Time for one node to answer.
-const PATIENCE: Duration = Duration::from_secs(2);
+const TIMEOUT: Duration = Duration::from_secs(2);
 
 /// Reads a node's `/status`.
 ///
 /// # Errors
 /// If the node cannot be reached, or its answer is not a status.
 pub fn status(http: SocketAddr) -> io::Result<NodeStatus> {
-    let mut stream = TcpStream::connect_timeout(&http, PATIENCE)?;
-    stream.set_read_timeout(Some(PATIENCE))?;
-    stream.set_write_timeout(Some(PATIENCE))?;
+    let mut stream = TcpStream::connect_timeout(&http, TIMEOUT)?;
+    stream.set_read_timeout(Some(TIMEOUT))?;
+    stream.set_write_timeout(Some(TIMEOUT))?;
     write!(stream, "GET /status HTTP/1.1\r\nHost: {http}\r\nConnection: close\r\n\r\n")?;
     let mut text = String::new();
     stream.take(1 << 20).read_to_string(&mut text)?;

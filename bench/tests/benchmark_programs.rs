@@ -14,7 +14,7 @@ fn json(program: &str, arguments: &[&str]) -> serde_json::Value {
 }
 
 #[test]
-fn simple_stress_test_does_what_it_is_told() {
+fn simple_stress_test_follows_its_arguments() {
     for extra in [&["--json"][..], &["--json", "--fibers"]] {
         let arguments = [&["2", "20"], extra].concat();
         let report = json(env!("CARGO_BIN_EXE_simple_stress_test"), &arguments);

@@ -24,7 +24,7 @@ use kvserver::{http, resp};
 use super::memory::Memory;
 
 /// Nothing here waits for anything but this machine.
-const PATIENCE: Duration = Duration::from_secs(10);
+const TIMEOUT: Duration = Duration::from_secs(10);
 
 /// Lines with the names of a listing, a zero byte, and the object of the first name.
 pub fn archive(data: &[u8]) {
@@ -198,7 +198,7 @@ pub fn master(data: &[u8]) {
 /// Sends all bytes and no more, and returns the reply.
 fn exchange(address: SocketAddr, bytes: &[u8]) -> Vec<u8> {
     let mut stream = TcpStream::connect(address).expect("the server listens");
-    let deadline = Some(fiber_runtime::time::now() + PATIENCE);
+    let deadline = Some(fiber_runtime::time::now() + TIMEOUT);
     stream.set_read_deadline(deadline);
     stream.set_write_deadline(deadline);
     // The server may close the connection before it has read everything.
@@ -208,7 +208,7 @@ fn exchange(address: SocketAddr, bytes: &[u8]) -> Vec<u8> {
     let mut reply = Vec::new();
     match stream.read_to_end(&mut reply) {
         Err(error) if error.kind() == std::io::ErrorKind::TimedOut => {
-            panic!("the connection is still open {PATIENCE:?} after its end")
+            panic!("the connection is still open {TIMEOUT:?} after its end")
         }
         // A reset is an end as well.
         Ok(_) | Err(_) => reply,

@@ -21,7 +21,7 @@ use fiber_runtime::{Runtime, spawn, time};
 /// third ...
 const MAX_DECODER_MEMORY: usize = 8 << 20;
 /// Nothing here waits for anything but this machine.
-const PATIENCE: Duration = Duration::from_secs(10);
+const TIMEOUT: Duration = Duration::from_secs(10);
 
 /// A payload may be much larger than what an input holds, so that memory taken for an announced
 /// size would be seen.
@@ -176,9 +176,9 @@ pub fn client(data: &[u8]) {
             let channel = channel.clone();
             move || use_stream(&channel)
         });
-        let _ = channel.call(SERVICE, "echo", Bytes::from_static(b"payload"), began + PATIENCE);
+        let _ = channel.call(SERVICE, "echo", Bytes::from_static(b"payload"), began + TIMEOUT);
         streaming.join().expect("the stream ended");
-        assert!(time::now() - began < PATIENCE, "a call outlived its connection");
+        assert!(time::now() - began < TIMEOUT, "a call outlived its connection");
         channel.close();
         hostile.join().expect("the peer saw the end of the connection");
     });
@@ -186,7 +186,7 @@ pub fn client(data: &[u8]) {
 
 /// Sends a few messages and takes whatever comes, until the end.
 fn use_stream(channel: &Channel) {
-    let request = Request::new(SERVICE, "both", "", CallOptions::within(PATIENCE));
+    let request = Request::new(SERVICE, "both", "", CallOptions::within(TIMEOUT));
     let Ok(ClientStream { sender, mut receiver }) = channel.open(request) else { return };
     for payload in ["first", "", "third"] {
         if sender.send(payload).is_err() {
@@ -427,8 +427,8 @@ impl Peer {
     fn over(stream: TcpStream) -> Peer {
         // A fresh socket takes these.
         let _ = stream.set_nodelay(true);
-        let _ = stream.set_read_timeout(Some(PATIENCE));
-        let _ = stream.set_write_timeout(Some(PATIENCE));
+        let _ = stream.set_read_timeout(Some(TIMEOUT));
+        let _ = stream.set_write_timeout(Some(TIMEOUT));
         Peer(stream)
     }
 
@@ -444,7 +444,7 @@ impl Peer {
         let mut received = Vec::new();
         match self.0.read_to_end(&mut received) {
             Err(error) if error.kind() == std::io::ErrorKind::TimedOut => {
-                panic!("the connection is still open {PATIENCE:?} after its end")
+                panic!("the connection is still open {TIMEOUT:?} after its end")
             }
             // A reset is an end as well.
             Ok(_) | Err(_) => received,

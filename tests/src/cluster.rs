@@ -23,7 +23,7 @@ use tempfile::TempDir;
 use crate::proxy::Proxy;
 
 /// Time limit for every step of a healthy cluster on a busy machine.
-pub const PATIENCE: Duration = Duration::from_secs(30);
+pub const TIMEOUT: Duration = Duration::from_secs(30);
 
 /// The `cluster_port_offset` of [`Cluster::start_shards`].
 pub const CLUSTER_PORT_OFFSET: u16 = 1;
@@ -319,7 +319,7 @@ impl Cluster {
     /// If none is found in time, or if a node has ended without being killed.
     #[track_caller]
     pub fn wait_for_leader(&mut self) -> usize {
-        wait_for("a leader that accepts writes", PATIENCE, || {
+        wait_for("a leader that accepts writes", TIMEOUT, || {
             self.assert_running();
             let leader = self.leader()?;
             let reply = self.client(leader).call(&["SET", "harness:ready", "yes"]).ok()?;
@@ -334,7 +334,7 @@ impl Cluster {
     /// When that does not happen in time, or when equal logs have given different states.
     #[track_caller]
     pub fn wait_for_agreement(&mut self) -> String {
-        wait_for("all nodes at the same applied index", PATIENCE, || {
+        wait_for("all nodes at the same applied index", TIMEOUT, || {
             self.assert_running();
             let awake = self.awake();
             let states: Vec<Status> = awake.iter().map(|node| self.status(*node)).collect::<Option<_>>()?;
@@ -357,9 +357,9 @@ impl Cluster {
     #[track_caller]
     pub fn wait_until_ready(&mut self) {
         for node in self.awake() {
-            wait_until(format!("the readiness of node {node}"), PATIENCE, || {
+            wait_until(format!("the readiness of node {node}"), TIMEOUT, || {
                 self.assert_running();
-                matches!(http::get(self.addresses[node].http, "/readyz", PATIENCE), Ok((200, _)))
+                matches!(http::get(self.addresses[node].http, "/readyz", TIMEOUT), Ok((200, _)))
             });
         }
     }
@@ -370,7 +370,7 @@ impl Cluster {
     /// When it does not in time.
     #[track_caller]
     pub fn wait_for_answer(&mut self, node: usize) {
-        wait_until(format!("an answer of node {node}"), PATIENCE, || {
+        wait_until(format!("an answer of node {node}"), TIMEOUT, || {
             self.assert_running();
             self.status(node).is_some()
         });

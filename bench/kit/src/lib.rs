@@ -110,7 +110,7 @@ pub fn report_waits(mut waits: Vec<Duration>) {
 
 /// Prints the address of a server, and waits until the program that started it closes its standard
 /// input or ends.
-pub fn serve_until_told(address: SocketAddr) {
+pub fn serve_until_stopped(address: SocketAddr) {
     println!("listening {address}");
     let _ = io::stdout().flush();
     // An error also means the end.

@@ -52,7 +52,7 @@ pub struct Load {
     pub large: usize,
     /// Whether the payload is text, which can be compressed, instead of noise.
     text: bool,
-    /// Most calls of an open loop that may be under way. Beyond it the server is so far behind that
+    /// Most calls of an open loop that may be in flight. Beyond it the server is so far behind that
     /// waits give no more information.
     most: u64,
 }
@@ -118,7 +118,7 @@ pub struct Meter {
     errors: AtomicU64,
     beside: AtomicU64,
     dropped: AtomicU64,
-    under_way: AtomicU64,
+    in_flight: AtomicU64,
     most: u64,
     calls: Option<u64>,
     begun: AtomicU64,
@@ -184,7 +184,7 @@ impl Meter {
             errors: AtomicU64::new(0),
             beside: AtomicU64::new(0),
             dropped: AtomicU64::new(0),
-            under_way: AtomicU64::new(0),
+            in_flight: AtomicU64::new(0),
             most: load.most,
             calls: load.calls,
             begun: AtomicU64::new(0),
@@ -213,12 +213,12 @@ impl Meter {
         }
     }
 
-    /// Called before a call of an open loop. `false` if too many are under way: the call must not
+    /// Called before a call of an open loop. `false` if too many are in flight: the call must not
     /// begin, and is counted as dropped.
     pub fn admit(&self) -> bool {
-        let admitted = self.under_way.fetch_add(1, Ordering::Relaxed) < self.most;
+        let admitted = self.in_flight.fetch_add(1, Ordering::Relaxed) < self.most;
         if !admitted {
-            self.under_way.fetch_sub(1, Ordering::Relaxed);
+            self.in_flight.fetch_sub(1, Ordering::Relaxed);
             self.dropped.fetch_add(1, Ordering::Relaxed);
         }
         admitted
@@ -227,7 +227,7 @@ impl Meter {
     /// Records the end of an admitted call that was due at `due`. It counts if it was due in the
     /// measured time, whenever it ends.
     pub fn record_due(&self, due: Instant, ended: Instant, whole: bool) {
-        self.under_way.fetch_sub(1, Ordering::Relaxed);
+        self.in_flight.fetch_sub(1, Ordering::Relaxed);
         if !whole {
             self.errors.fetch_add(1, Ordering::Relaxed);
         } else if due >= self.from && due < self.until {
@@ -241,9 +241,9 @@ impl Meter {
         counter.fetch_add(1, Ordering::Relaxed);
     }
 
-    /// Whether no admitted call is under way any more.
+    /// Whether no admitted call is in flight any more.
     pub fn is_idle(&self) -> bool {
-        self.under_way.load(Ordering::Relaxed) == 0
+        self.in_flight.load(Ordering::Relaxed) == 0
     }
 
     /// Prints all values. Ends the process with an error if no call succeeded.

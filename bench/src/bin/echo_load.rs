@@ -15,7 +15,7 @@ use std::os::fd::AsRawFd;
 use std::time::{Duration, Instant};
 
 use bench_kit::load::processor_time;
-use bench_kit::{Arguments, fail, report, serve_until_told, unknown};
+use bench_kit::{Arguments, fail, report, serve_until_stopped, unknown};
 use mio::unix::SourceFd;
 use mio::{Events, Interest, Poll, Token};
 use moon_bench::latency::Latencies;
@@ -79,7 +79,7 @@ fn hold(address: SocketAddr, arguments: &Arguments) -> io::Result<()> {
     let mut load = Load::connect(address, arguments)?;
     let all = load.connections.len() as u64;
     load.run(Limit::Requests(all))?;
-    serve_until_told(address);
+    serve_until_stopped(address);
     Ok(())
 }
 

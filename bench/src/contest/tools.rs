@@ -21,7 +21,7 @@ pub enum Tracer {
 }
 
 /// The calls that perf counts separately; all others are in [`ALL_CALLS`].
-const TOLD_APART: [&str; 12] = [
+const COUNTED_SEPARATELY: [&str; 12] = [
     "recvfrom",
     "recvmsg",
     "read",
@@ -55,7 +55,7 @@ impl Tracer {
         match self {
             Tracer::Strace => ["strace", "-f", "-c", "-o", &output].map(str::to_owned).to_vec(),
             Tracer::Perf => {
-                let kinds = TOLD_APART.map(|name| format!("syscalls:sys_enter_{name}"));
+                let kinds = COUNTED_SEPARATELY.map(|name| format!("syscalls:sys_enter_{name}"));
                 let events = format!("raw_syscalls:sys_enter,{}", kinds.join(","));
                 ["perf", "stat", "-x,", "-e", &events, "-o", &output, "--"].map(str::to_owned).to_vec()
             }

@@ -91,7 +91,7 @@ pub struct Plot {
     pub scale: Scale,
     /// Texts under the plot, at positions from 0 to 1.
     pub ticks: Vec<(f64, String)>,
-    /// Parts of the width that are told apart by their shade, each with its name.
+    /// Parts of the width that are distinguished by their shade, each with its name.
     pub bands: Vec<(f64, f64, String)>,
     /// The lines.
     pub lines: Vec<Line>,

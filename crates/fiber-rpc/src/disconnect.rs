@@ -82,7 +82,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn other_protocols_are_told_by_their_first_bytes() {
+    fn other_protocols_are_recognised_by_their_first_bytes() {
         assert_eq!(guess(&[0x16, 3, 1, 0, 200]), Some("TLS"));
         assert_eq!(guess(b"GET / HTTP/1.1\r\n"), Some("HTTP"));
         assert_eq!(guess(b"*1\r\n$4\r\nPING\r\n"), Some("RESP (a Redis client)"));

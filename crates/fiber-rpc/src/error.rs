@@ -2,7 +2,7 @@
 //!
 //! The three variants of [`CallError`] answer the one question that matters before a retry: may the
 //! server have executed the call? *Not sent*: no. *Remote*: the server answered, and its [`Status`]
-//! tells. *Outcome unknown*: perhaps; only an operation that may be executed twice may be sent
+//! shows. *Outcome unknown*: perhaps; only an operation that may be executed twice may be sent
 //! again.
 
 use std::net::{IpAddr, Ipv4Addr, SocketAddr};

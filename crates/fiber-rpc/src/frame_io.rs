@@ -184,8 +184,8 @@ impl FrameReader {
             Ok(_) => Ok(()),
             Err(error) if error.kind() == io::ErrorKind::Interrupted => Ok(()),
             Err(error) if error.kind() == io::ErrorKind::TimedOut && pace_deadline.is_some() => {
-                let patience = self.pace.frame_timeout;
-                Err(Disconnect::SlowFrame(if self.greeting { patience.min(idle) } else { patience }))
+                let timeout = self.pace.frame_timeout;
+                Err(Disconnect::SlowFrame(if self.greeting { timeout.min(idle) } else { timeout }))
             }
             Err(error) if error.kind() == io::ErrorKind::TimedOut => Err(Disconnect::Idle(idle)),
             Err(error) => Err(Disconnect::Read(error)),

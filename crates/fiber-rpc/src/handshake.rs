@@ -16,8 +16,8 @@
 //!   uint32  min_version       = 3;  // oldest one
 //!   uint64  max_header        = 4;  // bytes of a header that the sender takes
 //!   uint64  max_message       = 5;  // bytes of a message that the sender takes
-//!   uint64  stream_window     = 6;  // bytes that may be under way to the sender in one stream
-//!   uint64  connection_window = 7;  // bytes that may be under way to the sender in all streams
+//!   uint64  stream_window     = 6;  // bytes that may be in flight to the sender in one stream
+//!   uint64  connection_window = 7;  // bytes that may be in flight to the sender in all streams
 //!   uint32  compressions      = 8;  // bit n: the sender can undo the compression of number n
 //!   string  software          = 9;  // for logs
 //! }
@@ -67,7 +67,7 @@ pub(crate) struct Hello {
     software: Bytes,
 }
 
-/// How many bytes of messages may be under way to a side before it has taken any.
+/// How many bytes of messages may be in flight to a side before it has taken any.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Windows {
     /// In one stream. A message may begin while there is any credit, so one message may exceed the
@@ -191,7 +191,7 @@ mod tests {
     }
 
     #[test]
-    fn greeting_tells_the_limits_of_its_side() {
+    fn greeting_states_the_limits_of_its_side() {
         let limits = FrameLimits { max_header: 1234, max_payload: 56_789 };
         let windows = Windows { stream: 11, connection: 22 };
         let peer = accept(&frame(greeting(limits, windows))).unwrap();

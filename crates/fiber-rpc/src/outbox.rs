@@ -156,7 +156,7 @@ impl<T> Outbox<T> {
     }
 
     /// Queues an item in front of all others, outside the bound. For pings, of which at most one is
-    /// under way.
+    /// in flight.
     pub(crate) fn push_urgent(&self, item: T) {
         let pushed = self.state.lock(|state| {
             if state.closed || state.finishing {

@@ -11,7 +11,7 @@
 //!                       ◄── Response, with or without a status ──────── the method returns
 //! ```
 //!
-//! The greeting of each side says how many bytes may be under way to it, in one stream and in all
+//! The greeting of each side says how many bytes may be in flight to it, in one stream and in all
 //! of them ([`Windows`]). A sender that has used up its window waits in `send`. So a slow reader
 //! bounds the memory of both sides, and slows down its own stream only. A stream that is not read
 //! holds at most its window and one message.

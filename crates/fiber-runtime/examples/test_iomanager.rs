@@ -27,7 +27,7 @@ use fiber_runtime::{IoManager, Runtime, time};
 use socket2::{Domain, Socket, Type};
 
 fn main() -> ExitCode {
-    let [threads, delay_ms, patience] = numbers(
+    let [threads, delay_ms, timeout] = numbers(
         "A non-blocking connect and its read and write events, to a listener of this program's own.",
         [
             Flag { name: "--threads", default: 2, help: "worker threads" },
@@ -39,7 +39,7 @@ fn main() -> ExitCode {
             Flag { name: "--seconds", default: 10, help: "when to give up" },
         ],
     );
-    match run(threads as usize, Duration::from_millis(delay_ms), Duration::from_secs(patience)) {
+    match run(threads as usize, Duration::from_millis(delay_ms), Duration::from_secs(timeout)) {
         Ok(()) => ExitCode::SUCCESS,
         Err(error) => {
             eprintln!("error: {error}");
@@ -48,7 +48,7 @@ fn main() -> ExitCode {
     }
 }
 
-fn run(threads: usize, delay: Duration, patience: Duration) -> io::Result<()> {
+fn run(threads: usize, delay: Duration, timeout: Duration) -> io::Result<()> {
     // SAFETY: no fiber waits while it uses a thread-local.
     let manager = IoManager::from(unsafe { Runtime::builder().workers(threads.max(1)).start() }?);
     let listener = TcpListener::bind("127.0.0.1:0")?;
@@ -70,7 +70,7 @@ fn run(threads: usize, delay: Duration, patience: Duration) -> io::Result<()> {
             eprintln!("error: the client: {error}");
         }
     });
-    let report = manager.stop(patience);
+    let report = manager.stop(timeout);
     match done.load(Ordering::Acquire) && report.is_clean() {
         true => Ok(()),
         false => Err(io::Error::other(format!("the conversation did not end: {report}"))),

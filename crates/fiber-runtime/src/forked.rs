@@ -13,8 +13,8 @@
 //! here.
 //!
 //! `vfork` and `clone` with shared memory call no handler. Their children may only start another
-//! program. Closing a range of descriptors, as they do before, is told from the parent's own calls
-//! by the number of the process
+//! program. Closing a range of descriptors, as they do before, is distinguished from the parent's
+//! own calls by the number of the process
 //! ([`sys::is_child_in_our_memory`](crate::sys::is_child_in_our_memory)); what they close one by
 //! one counts as closed by the parent.
 

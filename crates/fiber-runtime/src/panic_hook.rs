@@ -32,7 +32,7 @@ pub(crate) fn install() {
     });
 }
 
-/// Whether the calling fiber panics because a call has told it that it is cancelled, and its
+/// Whether the calling fiber panics because a call has reported that it is cancelled, and its
 /// runtime ends.
 fn is_end_of_runtime(info: &PanicHookInfo<'_>) -> bool {
     let is_ending = || {
@@ -42,12 +42,12 @@ fn is_end_of_runtime(info: &PanicHookInfo<'_>) -> bool {
     };
     let payload = info.payload();
     let message = payload.downcast_ref::<String>().map(String::as_str).or(payload.downcast_ref().copied());
-    message.is_some_and(tells_of_cancellation) && is_ending()
+    message.is_some_and(mentions_cancellation) && is_ending()
 }
 
 /// Whether a message has the error of a cancelled call in it, as `unwrap`, `expect` or a `format!`
 /// of the program's write it.
-fn tells_of_cancellation(message: &str) -> bool {
+fn mentions_cancellation(message: &str) -> bool {
     let errors = [format!("code: {}", libc::ECANCELED), format!("os error {}", libc::ECANCELED)];
     errors.iter().any(|error| message.contains(error)) || message.contains(&Cancelled.to_string())
 }

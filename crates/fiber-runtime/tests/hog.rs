@@ -13,7 +13,7 @@ use std::sync::atomic::{AtomicBool, AtomicU32, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::{Duration, Instant};
 
-use common::{PATIENCE, wait_for};
+use common::{TIMEOUT, wait_for};
 use fiber_runtime::diagnostics::HogReport;
 use fiber_runtime::{Builder, FiberBuilder, Runtime, spawn, yield_now};
 
@@ -54,7 +54,7 @@ fn functions(report: &HogReport) -> String {
 /// Waits for a state without yielding.
 #[inline(never)]
 fn spins_until(state: impl Fn() -> bool) {
-    let deadline = Instant::now() + PATIENCE;
+    let deadline = Instant::now() + TIMEOUT;
     while !state() && Instant::now() < deadline {
         std::hint::spin_loop();
     }
@@ -318,8 +318,8 @@ fn a_hog_is_not_interrupted_when_no_stack_is_wanted() {
 }
 
 #[test]
-fn without_a_subscriber_a_blocked_worker_is_told_of_on_standard_error_once() {
-    const TEST: &str = "without_a_subscriber_a_blocked_worker_is_told_of_on_standard_error_once";
+fn without_a_subscriber_a_blocked_worker_is_reported_on_standard_error_once() {
+    const TEST: &str = "without_a_subscriber_a_blocked_worker_is_reported_on_standard_error_once";
     if std::env::var_os(CHILD).is_none() {
         let text = in_child(TEST);
         let lines: Vec<&str> = text.lines().filter(|line| line.starts_with("fiber-runtime: ")).collect();

@@ -55,17 +55,17 @@ impl Connection {
     }
 }
 
-fn resolve(address: &str, patience: Duration) -> Result<SocketAddr, Failure> {
+fn resolve(address: &str, timeout: Duration) -> Result<SocketAddr, Failure> {
     let failed = |source| Failure::Address { address: address.to_owned(), source };
     let found: Vec<SocketAddr> = address.to_socket_addrs().map_err(failed)?.collect();
-    answering(&found, patience).ok_or_else(|| failed(std::io::Error::other("the name has no address")))
+    answering(&found, timeout).ok_or_else(|| failed(std::io::Error::other("the name has no address")))
 }
 
 /// Returns the only address, or the first of several that answers: `localhost` often stands for
 /// `::1` as well, where the server may not listen.
-fn answering(addresses: &[SocketAddr], patience: Duration) -> Option<SocketAddr> {
+fn answering(addresses: &[SocketAddr], timeout: Duration) -> Option<SocketAddr> {
     if addresses.len() > 1
-        && let Ok(stream) = TcpStream::connect_until(addresses, Some(time::now() + patience))
+        && let Ok(stream) = TcpStream::connect_until(addresses, Some(time::now() + timeout))
         && let Ok(peer) = stream.peer_addr()
     {
         return Some(peer);
@@ -97,10 +97,10 @@ mod tests {
             let listener = std::net::TcpListener::bind("127.0.0.1:0").unwrap();
             let here = listener.local_addr().unwrap();
             let nobody = SocketAddr::from(([127, 0, 0, 2], here.port()));
-            let patience = Duration::from_secs(5);
-            assert_eq!(answering(&[nobody, here], patience), Some(here));
-            assert_eq!(answering(&[nobody], patience), Some(nobody));
-            assert_eq!(answering(&[], patience), None);
+            let timeout = Duration::from_secs(5);
+            assert_eq!(answering(&[nobody, here], timeout), Some(here));
+            assert_eq!(answering(&[nobody], timeout), Some(nobody));
+            assert_eq!(answering(&[], timeout), None);
         });
     }
 }

@@ -12,7 +12,7 @@ use std::time::{Duration, Instant};
 use tempfile::TempDir;
 
 /// How long a server may take to start on a busy machine.
-const PATIENCE: Duration = Duration::from_secs(60);
+const TIMEOUT: Duration = Duration::from_secs(60);
 
 /// A running server with a folder of its own. Dropping it kills it.
 #[derive(Debug)]
@@ -33,7 +33,7 @@ impl Server {
         let began = Instant::now();
         while TcpStream::connect(address).is_err() {
             let ended = server.child.try_wait().expect("the child is ours");
-            if ended.is_some() || began.elapsed() > PATIENCE {
+            if ended.is_some() || began.elapsed() > TIMEOUT {
                 let text = std::fs::read_to_string(&log).unwrap_or_default();
                 panic!("{command:?} does not accept connections, ended: {ended:?}\n{text}");
             }

@@ -83,7 +83,7 @@ fn build(folder: &Path) {
     let cargo = std::env::var_os("CARGO").unwrap_or_else(|| "cargo".into());
     let mut command = Command::new(cargo);
     command.current_dir(workspace()).args(["build", "--package", "kvserver", "--bin", "kvserver"]);
-    // Build scripts watch what cargo tells this test about its package, so libraries would be
+    // Build scripts watch what cargo passes to this test about its package, so libraries would be
     // compiled again, and once more by the next `cargo test`.
     for (name, _) in std::env::vars_os() {
         if name.to_str().is_some_and(|it| it.starts_with("CARGO_PKG_") || it.starts_with("CARGO_MANIFEST_")) {

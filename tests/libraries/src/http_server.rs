@@ -20,7 +20,7 @@ use rustls::{ServerConfig, ServerConnection, StreamOwned};
 use tempfile::TempDir;
 use tiny_http::{Request, Response, Server};
 
-use crate::program::PATIENCE;
+use crate::program::TIMEOUT;
 use crate::{Failure, descriptors};
 
 /// Descriptors that a server may need, one for each connection.
@@ -49,7 +49,7 @@ impl SlowServer {
         let folder = tempfile::Builder::new().prefix("moon-http-").tempdir().expect("a temporary folder");
         command.args([scheme.name(), &delay.as_millis().to_string()]);
         let mut process = Process::start(command, &folder.path().join("log"));
-        let address = wait_for("a server that listens", PATIENCE, || {
+        let address = wait_for("a server that listens", TIMEOUT, || {
             let log = process.log();
             if let Some(status) = process.ended() {
                 panic!("the server ended with {status}: {log}");

@@ -10,7 +10,7 @@ use moon_testkit::process::Process;
 use moon_testkit::wait::wait_until;
 use tempfile::TempDir;
 
-use crate::program::{self, PATIENCE};
+use crate::program::{self, TIMEOUT};
 
 /// The folder of Debian's programs, with a subfolder for each version.
 const DEBIAN: &str = "/usr/lib/postgresql";
@@ -61,7 +61,7 @@ impl PostgresServer {
         let log = folder.path().join("log");
         let mut make = command(&initdb);
         make.args(["--auth", "trust", "--username", USER, "--encoding", "UTF8", "--no-sync", "--pgdata"]);
-        let status = Process::start(make.arg(&data), &log).wait_for_end(PATIENCE);
+        let status = Process::start(make.arg(&data), &log).wait_for_end(TIMEOUT);
         assert!(status.success(), "initdb ended with {status}: {}", program::end_of_log(&log));
 
         let address = program::free_address();
@@ -73,7 +73,7 @@ impl PostgresServer {
             serve.args(["-c", setting]);
         }
         let mut process = Process::start(&mut serve, &log);
-        wait_until("an answer of PostgreSQL", PATIENCE, || {
+        wait_until("an answer of PostgreSQL", TIMEOUT, || {
             if let Some(status) = process.ended() {
                 panic!("postgres ended with {status}: {}", program::end_of_log(&log));
             }
@@ -93,7 +93,7 @@ impl Drop for PostgresServer {
         // The signal for an immediate shutdown: a killed server would leave its shared memory
         // behind.
         self.process.signal("QUIT");
-        self.process.wait_for_end(PATIENCE);
+        self.process.wait_for_end(TIMEOUT);
     }
 }
 

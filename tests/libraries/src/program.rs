@@ -8,7 +8,7 @@ use std::time::Duration;
 pub use moon_testkit::ports::free_address;
 
 /// How long a server may take to start, and a piece of work to end, on a busy machine.
-pub const PATIENCE: Duration = Duration::from_secs(60);
+pub const TIMEOUT: Duration = Duration::from_secs(60);
 
 /// The first file called `name` in one of `folders`.
 pub fn find(name: &str, folders: impl IntoIterator<Item = PathBuf>) -> Option<PathBuf> {

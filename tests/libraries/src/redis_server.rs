@@ -9,7 +9,7 @@ use moon_testkit::resp::Client;
 use moon_testkit::wait::wait_until;
 use tempfile::TempDir;
 
-use crate::program::{self, PATIENCE};
+use crate::program::{self, TIMEOUT};
 
 /// A running redis-server. Dropping it kills it.
 #[derive(Debug)]
@@ -41,7 +41,7 @@ impl RedisServer {
         command.args(["--tcp-backlog", "4096"]);
         let log = folder.path().join("log");
         let mut process = Process::start(&mut command, &log);
-        wait_until("an answer of redis-server", PATIENCE, || {
+        wait_until("an answer of redis-server", TIMEOUT, || {
             if let Some(status) = process.ended() {
                 panic!("redis-server ended with {status}: {}", program::end_of_log(&log));
             }

@@ -14,7 +14,7 @@ use fiber_runtime::Runtime;
 
 use crate::Failure;
 use crate::measure::{Figures, measure};
-use crate::program::PATIENCE;
+use crate::program::TIMEOUT;
 
 /// A piece of work; the number identifies it.
 pub trait Work: Fn(usize) -> Result<(), Failure> + Send + Sync + 'static {}
@@ -57,7 +57,7 @@ impl Fibers {
                 })
                 .collect();
             for (number, fiber) in fibers.into_iter().enumerate() {
-                match fiber.join_timeout(PATIENCE) {
+                match fiber.join_timeout(TIMEOUT) {
                     Ok(Ok(result)) => check(number, result),
                     Ok(Err(failed)) => {
                         failed.resume();
@@ -65,7 +65,7 @@ impl Fibers {
                     Err(_) => panic!("work {number} hangs: {}", runtime.stop(Duration::ZERO)),
                 }
             }
-            let report = runtime.stop(PATIENCE);
+            let report = runtime.stop(TIMEOUT);
             assert!(report.is_clean(), "{report}");
         });
         figures
@@ -186,13 +186,13 @@ mod tests {
 
     #[test]
     #[should_panic(expected = "work 1 failed: no luck")]
-    fn a_failure_on_a_fiber_is_told_with_its_number() {
+    fn a_failure_on_a_fiber_is_reported_with_its_number() {
         Fibers::on(1).run(2, |number| if number == 1 { Err("no luck".into()) } else { Ok(()) });
     }
 
     #[test]
     #[should_panic(expected = "work 1 failed: no luck")]
-    fn a_failure_on_a_thread_is_told_with_its_number() {
+    fn a_failure_on_a_thread_is_reported_with_its_number() {
         run_on_threads(2, |number| if number == 1 { Err("no luck".into()) } else { Ok(()) });
     }
 }

@@ -13,7 +13,7 @@ use std::thread;
 use std::time::{Duration, Instant};
 
 use fiber_runtime::{Runtime as Fibers, hook, spawn, time};
-use moon_library_tests::program::PATIENCE;
+use moon_library_tests::program::TIMEOUT;
 use moon_testkit::wait::wait_until;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::TcpStream;
@@ -29,9 +29,9 @@ fn current_thread() -> Runtime {
 fn on_fibers<T: Send + 'static>(workers: usize, body: impl FnOnce() -> T + Send + 'static) -> T {
     let runtime =
         moon_library_tests::runtime::start(Fibers::builder().workers(workers).stack_size(256 << 10)).unwrap();
-    match runtime.spawn(body).join_timeout(PATIENCE) {
+    match runtime.spawn(body).join_timeout(TIMEOUT) {
         Ok(Ok(result)) => {
-            let report = runtime.stop(PATIENCE);
+            let report = runtime.stop(TIMEOUT);
             assert!(report.is_clean(), "{report}");
             result
         }
@@ -238,7 +238,7 @@ fn what_a_fiber_leaves_behind_is_dropped_once_and_before_it_is_joined_however_it
                         match end {
                             End::Return => {}
                             End::Panic => std::panic::resume_unwind(Box::new("by intention")),
-                            End::Cancel => time::sleep(PATIENCE),
+                            End::Cancel => time::sleep(TIMEOUT),
                         }
                     })
                 })
@@ -284,7 +284,7 @@ fn an_unwanted_result_may_use_tokio_when_it_is_dropped() {
             })
             .detach();
         }
-        wait_until("the ends of all", PATIENCE, || Arc::strong_count(&kept) == 1);
+        wait_until("the ends of all", TIMEOUT, || Arc::strong_count(&kept) == 1);
         assert!(!is_in_tokio());
     });
 }
@@ -355,15 +355,15 @@ fn a_thread_that_is_in_a_runtime_may_drive_fibers_and_finds_itself_in_it_afterwa
 fn a_fiber_that_never_used_tokio_sees_nothing_of_those_that_do() {
     on_fibers(1, || {
         let inside = Arc::new(AtomicBool::new(false));
-        let told = inside.clone();
+        let shared_flag = inside.clone();
         let user = spawn(move || {
             let runtime = current_thread();
             let _entered = runtime.enter();
-            told.store(true, Ordering::Relaxed);
+            shared_flag.store(true, Ordering::Relaxed);
             time::sleep(Duration::from_millis(5));
             assert!(is_in_tokio());
         });
-        wait_until("the other inside", PATIENCE, || inside.load(Ordering::Relaxed));
+        wait_until("the other inside", TIMEOUT, || inside.load(Ordering::Relaxed));
         // This check itself uses tokio; before it, this fiber has no copy of its own.
         assert!(!is_in_tokio());
         user.join().unwrap();

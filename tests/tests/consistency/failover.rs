@@ -3,7 +3,7 @@
 use std::time::Instant;
 
 use moon_testkit::wait::wait_until;
-use moon_tests::cluster::{Cluster, Options, PATIENCE};
+use moon_tests::cluster::{Cluster, Options, TIMEOUT};
 use moon_tests::workload::{Load, assert_all_present};
 
 #[test]
@@ -12,12 +12,12 @@ fn killed_leader_is_replaced_and_nothing_acknowledged_is_lost() {
     let leader = cluster.wait_for_leader();
     let survivors: Vec<usize> = (0..3).filter(|node| *node != leader).collect();
     let load = Load::start(&cluster, &survivors, 4, "failover", 64);
-    wait_until("some writes", PATIENCE, || load.acknowledged() > 200);
+    wait_until("some writes", TIMEOUT, || load.acknowledged() > 200);
 
     let killed = Instant::now();
     cluster.kill(leader);
     let before = load.acknowledged();
-    wait_until("writes after the kill", PATIENCE, || load.acknowledged() > before + 200);
+    wait_until("writes after the kill", TIMEOUT, || load.acknowledged() > before + 200);
     let report = load.stop();
     let gap = report.longest_gap(killed);
     println!("kill -9 of the leader: writes stood still for {gap:?}; {report}");

@@ -6,7 +6,7 @@ use moon_testkit::http;
 use moon_testkit::program::server;
 use moon_testkit::resp::Reply;
 use moon_testkit::wait::wait_until;
-use moon_tests::cluster::{Cluster, Options, PATIENCE};
+use moon_tests::cluster::{Cluster, Options, TIMEOUT};
 
 const SECOND: Duration = Duration::from_secs(1);
 
@@ -85,7 +85,7 @@ fn node_stops_cleanly_on_sigterm() {
     cluster.client(0).call(&["SET", "a", "1"]).unwrap();
     for node in 0..3 {
         cluster.process(node).signal("TERM");
-        let status = cluster.process(node).wait_for_end(PATIENCE);
+        let status = cluster.process(node).wait_for_end(TIMEOUT);
         assert!(status.success(), "node {node}: {status}");
         cluster.kill(node);
     }
@@ -144,7 +144,7 @@ fn values_of_every_size_are_returned_whole() {
     let mut client = cluster.client(leader);
     let refused = client.call_bytes(&[b"SET", b"blob", &vec![0; 9 << 20]]);
     assert!(!matches!(&refused, Ok(reply) if reply.is_ok()), "a value above the limit was taken");
-    wait_until("the cluster to serve after the refusal", PATIENCE, || {
+    wait_until("the cluster to serve after the refusal", TIMEOUT, || {
         cluster.client(leader).call(&["SET", "after", "1"]).is_ok_and(|reply| reply.is_ok())
     });
 }

@@ -9,7 +9,7 @@ use moon_testkit::ports::free_range;
 use moon_testkit::process::Process;
 use moon_testkit::program::program_folder;
 use moon_testkit::wait::{wait_for, wait_until};
-use moon_tests::cluster::PATIENCE;
+use moon_tests::cluster::TIMEOUT;
 
 #[test]
 fn counter_example_keeps_its_sum_when_its_leader_is_killed() {
@@ -33,7 +33,7 @@ fn counter_example_keeps_its_sum_when_its_leader_is_killed() {
     };
     // Any process answers. An addition must not be repeated if its outcome is unknown.
     let ask_any = |line: &str| {
-        wait_for(line, PATIENCE, || {
+        wait_for(line, TIMEOUT, || {
             (0..3).find_map(|node| {
                 let answer = ask(node, line)?;
                 assert!(!answer.contains("may be added"), "{line}: {answer}");
@@ -45,15 +45,15 @@ fn counter_example_keeps_its_sum_when_its_leader_is_killed() {
     let mut processes: Vec<Option<Process>> = (0..3).map(|node| Some(start(node))).collect();
     assert_eq!(ask_any("add 5"), "5");
     let leads = |node: &u16| ask(*node, "status").is_some_and(|status| status.starts_with("Leader"));
-    let leader = wait_for("a leader", PATIENCE, || (0..3).find(leads));
+    let leader = wait_for("a leader", TIMEOUT, || (0..3).find(leads));
     let follower = (leader + 1) % 3;
-    wait_until("a follower to answer", PATIENCE, || ask(follower, "get").is_some_and(|sum| sum == "5"));
+    wait_until("a follower to answer", TIMEOUT, || ask(follower, "get").is_some_and(|sum| sum == "5"));
     assert_eq!(ask(follower, "add -2").unwrap(), "3");
     processes[usize::from(leader)].take().unwrap().kill();
     assert_eq!(ask_any("get"), "3");
     assert_eq!(ask_any("add 10"), "13");
     processes[usize::from(leader)] = Some(start(leader));
-    wait_until("the killed process to catch up", PATIENCE, || {
+    wait_until("the killed process to catch up", TIMEOUT, || {
         ask(leader, "status").is_some_and(|status| status.ends_with("sum 13"))
     });
 }

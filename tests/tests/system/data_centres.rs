@@ -5,26 +5,26 @@ use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use moon_testkit::http;
 use moon_testkit::resp::Client;
 use moon_testkit::wait::{wait_for, wait_until};
-use moon_tests::cluster::{Cluster, Options, PATIENCE};
+use moon_tests::cluster::{Cluster, Options, TIMEOUT};
 
 use super::redis_waiting::{call, next};
 
 /// How many batches of a kind a node has read from its own state.
 fn own_reads(cluster: &Cluster, node: usize, kind: &str) -> u64 {
     let name = format!("kv_replica_reads_total{{kind=\"{kind}\"}} ");
-    let metrics = http::get(cluster.addresses(node).http, "/metrics", PATIENCE).unwrap().1;
+    let metrics = http::get(cluster.addresses(node).http, "/metrics", TIMEOUT).unwrap().1;
     metrics.lines().find_map(|line| line.strip_prefix(&name)).unwrap().parse().unwrap()
 }
 
 /// A client that waits longer than the node does.
 fn connect(cluster: &Cluster, node: usize) -> Client {
-    Client::new(cluster.addresses(node).resp, PATIENCE)
+    Client::new(cluster.addresses(node).resp, TIMEOUT)
 }
 
 /// Retries a command that was not executed.
 fn insist(client: &mut Client, command: &str) -> String {
     let mut reply = String::new();
-    wait_until(command, PATIENCE, || {
+    wait_until(command, TIMEOUT, || {
         reply = call(client, command);
         !reply.starts_with("CLUSTERDOWN") && !reply.starts_with("TRYAGAIN")
     });
@@ -44,7 +44,7 @@ fn a_follower_reads_its_own_state_and_sees_every_acknowledged_write_and_expiry()
     assert!(own_reads(&cluster, follower, "linearizable") > 0);
     for _ in 0..20 {
         insist(&mut writer, "SET short v PX 5");
-        wait_until("the expiry", PATIENCE, || call(&mut reader, "GET short") == "nil");
+        wait_until("the expiry", TIMEOUT, || call(&mut reader, "GET short") == "nil");
         assert_eq!(insist(&mut writer, "EXISTS short"), "0");
     }
 }
@@ -63,15 +63,13 @@ fn local_reads_see_own_writes_and_end_at_their_bound() {
         count = insist(&mut patient, "INCR count");
         assert_eq!(insist(&mut patient, "GET count"), count);
     }
-    wait_until("a local read", PATIENCE, || {
+    wait_until("a local read", TIMEOUT, || {
         let before = own_reads(&cluster, follower, "local");
         call(&mut patient, "GET count") == count && own_reads(&cluster, follower, "local") > before
     });
 
     [leader, (leader + 2) % 3].into_iter().for_each(|node| cluster.kill(node));
-    wait_until("the end of the bound", PATIENCE, || {
-        call(&mut strict, "GET count").starts_with("CLUSTERDOWN")
-    });
+    wait_until("the end of the bound", TIMEOUT, || call(&mut strict, "GET count").starts_with("CLUSTERDOWN"));
     assert!(call(&mut plain, "GET count").starts_with("CLUSTERDOWN"));
     assert_eq!(call(&mut patient, "GET count"), count);
 }
@@ -82,14 +80,14 @@ fn the_preferred_zone_leads_and_its_loss_under_load_loses_no_write() {
     let options =
         zones.fold(Options::nodes(5), |all, (node, zone)| all.set(&format!("node{node}zone"), zone));
     let mut cluster = Cluster::start(&options.set("preferred_zone", "b").set("request_timeout_ms", 30_000));
-    wait_until("a leader in the zone b", PATIENCE, || matches!(cluster.leader(), Some(2 | 3)));
+    wait_until("a leader in the zone b", TIMEOUT, || matches!(cluster.leader(), Some(2 | 3)));
     let kvctl = |cluster: &Cluster, arguments: &[&str]| {
         let mut command = std::process::Command::new(cluster.command(0).get_program());
         let endpoint = cluster.addresses(0).rpc.to_string();
         let output = command.args(["ctl", "-e", &endpoint]).args(arguments).output().unwrap();
         String::from_utf8([output.stdout, output.stderr].concat()).unwrap()
     };
-    wait_until("all zones", PATIENCE, || {
+    wait_until("all zones", TIMEOUT, || {
         kvctl(&cluster, &["status"]).contains("2 voters may fail; one of these zones may fail: a, b, c")
     });
     let refusal = kvctl(&cluster, &["member", "remove", "4", "--timeout-ms", "30000"]);
@@ -105,7 +103,7 @@ fn the_preferred_zone_leads_and_its_loss_under_load_loses_no_write() {
             }
         });
         let go_on = |until| {
-            wait_until("writes", PATIENCE, || {
+            wait_until("writes", TIMEOUT, || {
                 acknowledged.load(Ordering::Relaxed) >= until || writer.is_finished()
             })
         };
@@ -115,7 +113,7 @@ fn the_preferred_zone_leads_and_its_loss_under_load_loses_no_write() {
         stop.store(true, Ordering::Relaxed);
     });
     assert_eq!(insist(&mut connect(&cluster, 0), "GET count"), acknowledged.into_inner().to_string());
-    wait_until("the loss", PATIENCE, || {
+    wait_until("the loss", TIMEOUT, || {
         kvctl(&cluster, &["status"])
             .contains("no voter may fail; one of these zones may fail: b; these zones must not fail: a, c")
     });
@@ -133,9 +131,9 @@ fn orders() -> (Cluster, usize) {
 
 /// Asks one node for the master, until another has applied the setting which records that.
 fn use_sentinel(cluster: &Cluster, asked: usize, other: usize) {
-    let bytes = || wait_for("a status", PATIENCE, || cluster.status(other)).number("live_bytes");
+    let bytes = || wait_for("a status", TIMEOUT, || cluster.status(other)).number("live_bytes");
     let before = bytes();
-    wait_until("the use of Sentinel", PATIENCE, || {
+    wait_until("the use of Sentinel", TIMEOUT, || {
         call(&mut connect(cluster, asked), ASK_FOR_MASTER) != "nil" && bytes() > before
     });
 }
@@ -165,7 +163,7 @@ fn a_node_that_is_cut_off_closes_its_clients_if_another_was_asked_for_the_master
     let mut client = connect(&cluster, 0);
     assert_eq!(call(&mut client, "PING"), "PONG");
     [1, 2].into_iter().for_each(|node| cluster.kill(node));
-    wait_until("the end of the connection", PATIENCE, || client.call(&["PING"]).is_err());
+    wait_until("the end of the connection", TIMEOUT, || client.call(&["PING"]).is_err());
 }
 
 #[test]
@@ -173,6 +171,6 @@ fn a_node_that_is_first_asked_for_the_master_without_a_majority_closes_its_clien
     let (mut cluster, _) = orders();
     [1, 2].into_iter().for_each(|node| cluster.kill(node));
     let (mut client, words) = (connect(&cluster, 0), Vec::from_iter(ASK_FOR_MASTER.split(' ')));
-    wait_until("the end of the connection", PATIENCE, || client.call(&words).is_err());
+    wait_until("the end of the connection", TIMEOUT, || client.call(&words).is_err());
     assert_eq!(call(&mut connect(&cluster, 0), ASK_FOR_MASTER), "nil");
 }

@@ -5,7 +5,7 @@ use std::time::{Duration, Instant};
 
 use moon_testkit::resp::{Client, Reply};
 use moon_testkit::wait::wait_until;
-use moon_tests::cluster::{Cluster, Options, PATIENCE};
+use moon_tests::cluster::{Cluster, Options, TIMEOUT};
 use moon_tests::workload::{Load, assert_all_present};
 
 const SECOND: Duration = Duration::from_secs(1);
@@ -45,7 +45,7 @@ fn cluster_slots_names_nodes_that_serve_after_the_leaders_death() {
 
     cluster.kill(leader);
     for replica in &named[1..] {
-        wait_until(format!("a write through {replica}"), PATIENCE, || {
+        wait_until(format!("a write through {replica}"), TIMEOUT, || {
             Client::new(*replica, SECOND).call(&["SET", "k", "2"]).is_ok_and(|reply| reply.is_ok())
         });
     }
@@ -59,7 +59,7 @@ fn all_nodes_killed_under_load_keep_every_acknowledged_key() {
     for round in 0..2 {
         cluster.wait_for_leader();
         let load = Load::start(&cluster, &[0, 1, 2], 4, &format!("round{round}"), 200);
-        wait_until("some writes", PATIENCE, || load.acknowledged() > 300);
+        wait_until("some writes", TIMEOUT, || load.acknowledged() > 300);
         for node in 0..3 {
             cluster.kill(node);
         }
@@ -92,7 +92,7 @@ fn paused_follower_catches_up_by_snapshot_and_costs_the_leader_nothing() {
 
     // Warm up, so that buffers have their size.
     let load = Load::start(&cluster, &others, 4, "before", 500);
-    wait_until("some writes", PATIENCE, || load.acknowledged() > 500);
+    wait_until("some writes", TIMEOUT, || load.acknowledged() > 500);
     let mut expected = load.stop().acknowledged;
 
     cluster.process(sleeper).pause();
@@ -101,7 +101,7 @@ fn paused_follower_catches_up_by_snapshot_and_costs_the_leader_nothing() {
     let memory = cluster.process(leader).status_field("RssAnon");
     let load = Load::start(&cluster, &others, 4, "asleep", 500);
     let paused = Instant::now();
-    wait_until("more writes than the log keeps", PATIENCE, || {
+    wait_until("more writes than the log keeps", TIMEOUT, || {
         let snapshot = cluster.status(leader).map_or(0, |status| status.number("snapshot_index"));
         paused.elapsed() > 4 * SECOND && snapshot > asleep_at + 200 && load.acknowledged() > 1000
     });

@@ -4,7 +4,7 @@ use std::time::{Duration, Instant};
 
 use kvserver::clerk::{BlockingClerk, ClerkConfig, ClerkError};
 use moon_testkit::wait::wait_until;
-use moon_tests::cluster::{Cluster, Options, PATIENCE};
+use moon_tests::cluster::{Cluster, Options, TIMEOUT};
 use moon_tests::linearizability::{Limits, check};
 use moon_tests::models::Kv;
 use moon_tests::workload::Recorded;
@@ -39,9 +39,9 @@ fn history_under_kills_and_pauses_is_linearizable() {
         } else {
             cluster.process(victim).resume();
         }
-        wait_until("operations after the fault", PATIENCE, || clients.len() > so_far + 100);
+        wait_until("operations after the fault", TIMEOUT, || clients.len() > so_far + 100);
     }
-    wait_until("enough replies", PATIENCE, || clients.returned() > 500);
+    wait_until("enough replies", TIMEOUT, || clients.returned() > 500);
     let history = clients.stop();
     let tally = history.tally();
     println!("{tally:?} in {:?}", started.elapsed());
@@ -62,9 +62,9 @@ fn history_under_partitions_is_linearizable() {
         // Long enough for the others to elect a leader while this one still believes that it leads.
         std::thread::sleep(Duration::from_millis(1200));
         cluster.heal();
-        wait_until("operations after the partition", PATIENCE, || clients.len() > so_far + 100);
+        wait_until("operations after the partition", TIMEOUT, || clients.len() > so_far + 100);
     }
-    wait_until("enough replies", PATIENCE, || clients.returned() > 300);
+    wait_until("enough replies", TIMEOUT, || clients.returned() > 300);
     let history = clients.stop();
     let tally = history.tally();
     println!("{tally:?}");
@@ -79,7 +79,7 @@ fn clerk_counts_every_increment_once_across_failovers() {
     cluster.wait_for_leader();
     let endpoints = (0..3).map(|node| cluster.addresses(node).rpc).collect();
     let clerk =
-        BlockingClerk::new(endpoints, ClerkConfig { timeout: PATIENCE, ..ClerkConfig::default() }).unwrap();
+        BlockingClerk::new(endpoints, ClerkConfig { timeout: TIMEOUT, ..ClerkConfig::default() }).unwrap();
     let (done, unknown, stop) = (AtomicU64::new(0), AtomicU64::new(0), AtomicBool::new(false));
     std::thread::scope(|scope| {
         for _ in 0..4 {
@@ -95,14 +95,14 @@ fn clerk_counts_every_increment_once_across_failovers() {
         }
         for _ in 0..2 {
             let so_far = done.load(Ordering::Relaxed);
-            wait_until("increments", PATIENCE, || done.load(Ordering::Relaxed) > so_far + 200);
+            wait_until("increments", TIMEOUT, || done.load(Ordering::Relaxed) > so_far + 200);
             let leader = cluster.wait_for_leader();
             cluster.kill(leader);
             cluster.wait_for_leader();
             cluster.start_node(leader);
         }
         let so_far = done.load(Ordering::Relaxed);
-        wait_until("increments", PATIENCE, || done.load(Ordering::Relaxed) > so_far + 200);
+        wait_until("increments", TIMEOUT, || done.load(Ordering::Relaxed) > so_far + 200);
         stop.store(true, Ordering::Relaxed);
     });
     let (done, unknown) = (done.load(Ordering::Relaxed), unknown.load(Ordering::Relaxed));

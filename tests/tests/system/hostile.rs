@@ -7,7 +7,7 @@ use std::time::Duration;
 
 use moon_testkit::process::Process;
 use moon_testkit::wait::wait_until;
-use moon_tests::cluster::{Cluster, Options, PATIENCE};
+use moon_tests::cluster::{Cluster, Options, TIMEOUT};
 use moon_tests::workload::{Load, assert_all_present};
 
 /// Bytes that no client sends.
@@ -91,7 +91,7 @@ fn second_process_on_the_same_data_is_refused() {
     let log = cluster.data().join("second.log");
     let mut second =
         Process::start(cluster.command(0).args(other.iter().flat_map(|set| ["--set", set])), &log);
-    let status = second.wait_for_end(PATIENCE);
+    let status = second.wait_for_end(TIMEOUT);
     assert!(!status.success(), "a second process ran on the data of node 0");
     let log = second.log();
     assert!(log.contains("lock") || log.contains("in use") || log.contains("already"), "{log}");
@@ -115,7 +115,7 @@ fn log_that_may_not_grow_ends_the_node_with_a_clear_word_and_loses_nothing() {
     cluster.start_node_as(victim, limited);
 
     let load = Load::start(&cluster, &others, 4, "full", 4000);
-    let ended = (0..PATIENCE.as_millis() / 50).find_map(|_| {
+    let ended = (0..TIMEOUT.as_millis() / 50).find_map(|_| {
         std::thread::sleep(Duration::from_millis(50));
         cluster.process(victim).ended()
     });
@@ -130,7 +130,7 @@ fn log_that_may_not_grow_ends_the_node_with_a_clear_word_and_loses_nothing() {
     // The others are not affected, and with free room the node works again.
     cluster.kill(victim);
     cluster.start_node(victim);
-    wait_until("the node to serve again", PATIENCE, || {
+    wait_until("the node to serve again", TIMEOUT, || {
         cluster.client(victim).call(&["SET", "room", "again"]).is_ok_and(|reply| reply.is_ok())
     });
     cluster.wait_for_agreement();

@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use moon_testkit::resp::{Client, Reply};
 use moon_testkit::wait::wait_until;
-use moon_tests::cluster::{Cluster, Options, PATIENCE};
+use moon_tests::cluster::{Cluster, Options, TIMEOUT};
 use raft_core::sim::rng::Rng;
 use raft_core::sim::seeds::for_each_seed;
 
@@ -242,18 +242,16 @@ fn readings() -> Vec<Vec<String>> {
 }
 
 fn wait_until_served(cluster: &Cluster, node: usize) {
-    wait_until("a read", PATIENCE, || {
-        matches!(cluster.client(node).call(&["DBSIZE"]), Ok(Reply::Integer(_)))
-    });
+    wait_until("a read", TIMEOUT, || matches!(cluster.client(node).call(&["DBSIZE"]), Ok(Reply::Integer(_))));
 }
 
 #[test]
 fn replies_to_random_commands_on_collections_are_those_of_redis() {
     let Some(redis) = Redis::start() else { return };
     // One batch has a thousand commands, and other tests share the CPU.
-    let cluster = Cluster::start(&Options::nodes(1).set("request_timeout_ms", PATIENCE.as_millis()));
+    let cluster = Cluster::start(&Options::nodes(1).set("request_timeout_ms", TIMEOUT.as_millis()));
     let [mut ours, mut reference] =
-        [cluster.addresses(0).resp, redis.address].map(|it| Client::new(it, PATIENCE));
+        [cluster.addresses(0).resp, redis.address].map(|it| Client::new(it, TIMEOUT));
     for_each_seed(10 * TYPES.len() as u64, |seed| {
         let size = [3, 8, 20, 160, 700][(seed / TYPES.len() as u64 % 5) as usize];
         let commands = round(seed, TYPES[seed as usize % TYPES.len()], size);
@@ -279,9 +277,9 @@ fn the_lag_of_groups_is_that_of_redis_while_entries_are_trimmed_and_deleted() {
         "XREADGROUP GROUP group c COUNT 1 STREAMS s >",
     ];
     let Some(redis) = Redis::start() else { return };
-    let cluster = Cluster::start(&Options::nodes(1).set("request_timeout_ms", PATIENCE.as_millis()));
+    let cluster = Cluster::start(&Options::nodes(1).set("request_timeout_ms", TIMEOUT.as_millis()));
     let [mut ours, mut reference] =
-        [cluster.addresses(0).resp, redis.address].map(|it| Client::new(it, PATIENCE));
+        [cluster.addresses(0).resp, redis.address].map(|it| Client::new(it, TIMEOUT));
     let words = |line: &str| line.split(' ').map(str::to_owned).collect::<Vec<_>>();
     for_each_seed(40, |seed| {
         let steps = round(seed, FORMS, 3).into_iter().flat_map(|step| [step, words("XINFO GROUPS s")]);

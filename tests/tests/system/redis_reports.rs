@@ -3,7 +3,7 @@
 
 use moon_testkit::resp::{Client, Reply};
 use moon_testkit::wait::wait_until;
-use moon_tests::cluster::{Cluster, Options, PATIENCE};
+use moon_tests::cluster::{Cluster, Options, TIMEOUT};
 
 use crate::redis::Redis;
 use crate::redis_waiting::{call, next, text};
@@ -76,7 +76,7 @@ fn client_list_has_the_flags_of_tracking_and_blocked_clients() {
         assert!(has(flags), "{command}");
     }
     client.send(&["BLPOP", "jobs", "0"]).unwrap();
-    wait_until("a blocked client", PATIENCE, || has("bt"));
+    wait_until("a blocked client", TIMEOUT, || has("bt"));
 }
 
 #[test]
@@ -111,7 +111,7 @@ fn info_has_the_memory_of_lua_and_one_replication_id_at_all_nodes() {
     assert_eq!(fields.map(|name| field(&mut client, name)), ["10", "0", "mimalloc", "0"]);
     client.call(&["EVAL", &format!("return '{}'", "x".repeat(500_000)), "0"]).unwrap();
     assert!(field(&mut client, "used_memory_lua").parse::<usize>().unwrap() > 500_000);
-    wait_until("one replication ID", PATIENCE, || {
+    wait_until("one replication ID", TIMEOUT, || {
         let ids = [0, 1, 2].map(|node| field(&mut cluster.client(node), "master_replid"));
         ids.iter().all(|id| *id == ids[0] && id.len() == 40 && *id != "0".repeat(40))
     });

@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 
 use moon_testkit::resp::{Client, Reply};
 use moon_testkit::wait::wait_until;
-use moon_tests::cluster::{Cluster, Options, PATIENCE};
+use moon_tests::cluster::{Cluster, Options, TIMEOUT};
 
 /// Returns a reply as words.
 pub(crate) fn text(reply: &Reply) -> String {
@@ -31,9 +31,9 @@ fn blocked(cluster: &Cluster, node: usize, command: &str) -> Client {
         let information = call(&mut other, "INFO clients");
         information.lines().find(|line| line.starts_with("blocked_clients:")).unwrap().to_owned()
     };
-    let (before, mut client) = (count(), Client::new(cluster.addresses(node).resp, PATIENCE));
+    let (before, mut client) = (count(), Client::new(cluster.addresses(node).resp, TIMEOUT));
     client.send(&command.split(' ').collect::<Vec<_>>()).unwrap();
-    wait_until("a blocked client", PATIENCE, || count() != before);
+    wait_until("a blocked client", TIMEOUT, || count() != before);
     client
 }
 
@@ -53,7 +53,7 @@ fn blocked_clients_wait_through_a_failover_and_no_element_is_lost_or_doubled() {
             cluster.kill(leader);
         }
         let push = format!("ONCE pushed:{job} 600 RPUSH jobs {job}");
-        wait_until("a push", PATIENCE, || call(&mut writer, &push).parse::<u64>().is_ok());
+        wait_until("a push", TIMEOUT, || call(&mut writer, &push).parse::<u64>().is_ok());
     }
     let served: BTreeSet<String> = clients.iter_mut().map(next).collect();
     assert_eq!(served, (0..WAITING).map(|job| format!("jobs {job}")).collect());
@@ -85,7 +85,7 @@ fn subscribers_of_all_nodes_get_messages_in_one_order_also_after_a_failover() {
 
     cluster.kill(leader);
     let mut publisher = cluster.client(cluster.leader().unwrap_or(nodes[0]));
-    wait_until("the counts", PATIENCE, || call(&mut publisher, "PUBSUB NUMSUB news") == "news 1");
+    wait_until("the counts", TIMEOUT, || call(&mut publisher, "PUBSUB NUMSUB news") == "news 1");
     call(&mut publisher, "PUBLISH news later");
     assert_eq!(next(&mut by_name), "message news later");
 }
@@ -146,17 +146,17 @@ fn a_blocked_client_that_loses_the_right_to_its_key_takes_no_element() {
     call(&mut client, "AUTH app secret");
     client.send(&["BLPOP", "jobs", "0"]).unwrap();
     let has = |count| call(&mut cluster.client(0), "INFO").contains(&format!("blocked_clients:{count}"));
-    wait_until("a blocked client", PATIENCE, || has(1));
+    wait_until("a blocked client", TIMEOUT, || has(1));
     call(&mut operator, "ACL SETUSER app resetkeys");
     assert!(!call(&mut operator, "CLIENT LIST").contains("user=app"));
     assert!(client.receive().is_err());
-    wait_until("the end of the wait", PATIENCE, || has(0));
+    wait_until("the end of the wait", TIMEOUT, || has(0));
     call(&mut operator, "RPUSH jobs job");
     assert_eq!(call(&mut operator, "LLEN jobs"), "1");
 }
 
 #[test]
-fn a_client_with_noloop_is_told_only_of_the_writes_of_others() {
+fn a_client_with_noloop_is_notified_only_of_the_writes_of_others() {
     let cluster = Cluster::start(&Options::nodes(3));
     for node in 0..3 {
         let [mut own, mut other, mut invalidations] = [(); 3].map(|()| cluster.client(node));

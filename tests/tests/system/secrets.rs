@@ -13,7 +13,7 @@ use std::time::Duration;
 
 use moon_testkit::program::server;
 use moon_testkit::resp::Reply;
-use moon_tests::cluster::{Cluster, Options, PATIENCE};
+use moon_tests::cluster::{Cluster, Options, TIMEOUT};
 
 const PASSWORD: &str = "p4ssw0rd-Qx7";
 const VALUE: &str = "v4lue-Zk9";
@@ -124,7 +124,7 @@ fn logs_and_errors_show_neither_passwords_nor_values() {
     cluster.wait_for_agreement();
     (0..3).for_each(|node| cluster.process(node).signal("TERM"));
     for node in 0..3 {
-        cluster.process(node).wait_for_end(PATIENCE);
+        cluster.process(node).wait_for_end(TIMEOUT);
         let log = cluster.process(node).log();
         assert!(
             log.contains("TRACE") && log.contains("wrong password"),

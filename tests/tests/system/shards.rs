@@ -9,7 +9,7 @@ use std::time::Duration;
 use moon_testkit::http;
 use moon_testkit::resp::{Client, Reply};
 use moon_testkit::wait::{wait_for, wait_until};
-use moon_tests::cluster::{CLUSTER_PORT_OFFSET, Cluster, Options, PATIENCE};
+use moon_tests::cluster::{CLUSTER_PORT_OFFSET, Cluster, Options, TIMEOUT};
 use serde_json::Value;
 
 use super::redis_waiting::{call, next, text};
@@ -68,7 +68,7 @@ impl Shards {
     }
 
     fn plain(&self, shard: usize) -> Client {
-        Client::new(self.0[shard].addresses(0).resp, PATIENCE)
+        Client::new(self.0[shard].addresses(0).resp, TIMEOUT)
     }
 
     fn cluster_address(&self, shard: usize) -> SocketAddr {
@@ -77,8 +77,8 @@ impl Shards {
     }
 
     fn cluster(&self, shard: usize) -> Client {
-        let mut client = Client::new(self.cluster_address(shard), PATIENCE);
-        wait_until("the cluster port", PATIENCE, || client.call(&["PING"]).is_ok());
+        let mut client = Client::new(self.cluster_address(shard), TIMEOUT);
+        wait_until("the cluster port", TIMEOUT, || client.call(&["PING"]).is_ok());
         client
     }
 
@@ -90,12 +90,12 @@ impl Shards {
         };
         let before = count();
         client.send(&command.split(' ').collect::<Vec<_>>()).unwrap();
-        wait_until("a blocked client", PATIENCE, || count() != before);
+        wait_until("a blocked client", TIMEOUT, || count() != before);
         client
     }
 }
 
-/// Tells a test's writers to end, also if the test fails.
+/// Asks a test's writers to end, also if the test fails.
 struct Done<'a>(&'a AtomicBool);
 
 impl Drop for Done<'_> {
@@ -138,9 +138,9 @@ fn a_cluster_counts_crossslot_first_and_becomes_shard_0_in_place() {
             "EXEC => 1 2",
         ],
     );
-    let metrics = http::get(shards.0[0].addresses(0).http, "/metrics", PATIENCE).unwrap().1;
+    let metrics = http::get(shards.0[0].addresses(0).http, "/metrics", TIMEOUT).unwrap().1;
     assert!(metrics.contains("\nkv_cross_slot_commands_total 2\n"));
-    assert!(Client::new(shards.cluster_address(0), PATIENCE).call(&["PING"]).is_err());
+    assert!(Client::new(shards.cluster_address(0), TIMEOUT).call(&["PING"]).is_err());
     shards.kvctl("enable");
     expect(
         &mut client,
@@ -265,9 +265,9 @@ fn the_cluster_port_answers_for_its_shard_and_names_the_owner_of_other_slots() {
     );
     let replies = pipeline(&mut first, ["INCR b", "GET a", "INCR b", "SET {a}x 1"].map(str::to_owned));
     assert_eq!(replies.iter().map(text).collect::<Vec<_>>(), ["2", &moved, "3", &moved]);
-    let metrics = http::get(shards.0[0].addresses(0).http, "/metrics", PATIENCE).unwrap().1;
+    let metrics = http::get(shards.0[0].addresses(0).http, "/metrics", TIMEOUT).unwrap().1;
     assert!(metrics.contains("kv_request_errors_total{kind=\"invalid\"} 0\n"), "a redirect is no failure");
-    wait_until("shard 0", PATIENCE, || !call(&mut shards.cluster(1), "GET b").starts_with("TRYAGAIN"));
+    wait_until("shard 0", TIMEOUT, || !call(&mut shards.cluster(1), "GET b").starts_with("TRYAGAIN"));
     expect(
         &mut shards.cluster(1),
         &["SET a 1 => OK", "KEYS * => a", "DBSIZE => 1", &format!("GET b => MOVED 3300 {zero}")],
@@ -432,7 +432,7 @@ fn messages_blocked_clients_and_caches_work_across_shards_and_moves() {
     call(&mut invalidations, "SUBSCRIBE __redis__:invalidate");
     expect(&mut cache, &[&format!("CLIENT TRACKING ON REDIRECT {id} => OK")]);
     // Until the other shard notes changes, each of them empties the cache.
-    wait_until("the invalidation of one key", PATIENCE, || {
+    wait_until("the invalidation of one key", TIMEOUT, || {
         call(&mut cache, "GET b");
         call(&mut other, "INCR b");
         next(&mut invalidations) == "message __redis__:invalidate b"
@@ -456,13 +456,13 @@ fn a_move_is_not_held_to_the_limits_of_one_command() {
 #[test]
 fn the_retry_of_a_shared_change_is_not_acknowledged_before_all_shards_have_it() {
     let mut shards = Shards::joined(2, Options::nodes(1).set("request_timeout_ms", 4000));
-    wait_until("the user", PATIENCE, || call(&mut shards.plain(0), "ACL SETUSER ada on >pw") == "OK");
+    wait_until("the user", TIMEOUT, || call(&mut shards.plain(0), "ACL SETUSER ada on >pw") == "OK");
     shards.0[1].kill(0);
     let mut client = shards.cluster(0);
     expect(&mut client, &["ACL DELUSER ada => UNKNOWN...", "ACL DELUSER ada => UNKNOWN..."]);
     expect(&mut client, &["FUNCTION DELETE gone => UNKNOWN..."]);
     shards.0[1].start_node(0);
-    wait_until("the answer of all shards", PATIENCE, || call(&mut client, "ACL DELUSER ada") == "0");
+    wait_until("the answer of all shards", TIMEOUT, || call(&mut client, "ACL DELUSER ada") == "0");
     expect(&mut shards.cluster(1), &["AUTH ada pw => WRONGPASS..."]);
 }
 
@@ -472,13 +472,13 @@ fn a_node_that_has_lost_its_disk_does_not_take_its_shard_for_the_cluster() {
     shards.kvctl("move 15495 --to 1");
     expect(&mut shards.plain(0), &["MSET a 1 b 2 => OK"]);
     let cluster = &mut shards.0[1];
-    let node = (wait_for("a leader", PATIENCE, || cluster.leader()) + 1) % 3;
+    let node = (wait_for("a leader", TIMEOUT, || cluster.leader()) + 1) % 3;
     cluster.kill(node);
     std::fs::remove_dir_all(cluster.data().join(format!("node-{node}"))).unwrap();
     cluster.start_node(node);
-    let mut client = Client::new(cluster.addresses(node).resp, PATIENCE);
+    let mut client = Client::new(cluster.addresses(node).resp, TIMEOUT);
     let first =
-        wait_for("a count", PATIENCE, || client.call(&["DBSIZE"]).ok().filter(|it| !it.is_not_appended()));
+        wait_for("a count", TIMEOUT, || client.call(&["DBSIZE"]).ok().filter(|it| !it.is_not_appended()));
     assert_eq!(first, Reply::Integer(2));
 }
 
@@ -490,10 +490,10 @@ fn a_full_target_keeps_the_slots_at_their_source_and_says_why() {
     let fill = (0..7).flat_map(|number| ["a", "b"].map(|tag| format!("SETRANGE {{{tag}}}{number} 100000 x")));
     assert!(pipeline(&mut client, fill).iter().all(|reply| *reply == Reply::Integer(100_001)));
     shards.kvctl("move 15495 --to 0 --no-wait");
-    wait_until("the problem", PATIENCE, || shards.kvctl("list")["problem"].as_str().unwrap().contains("OOM"));
+    wait_until("the problem", TIMEOUT, || shards.kvctl("list")["problem"].as_str().unwrap().contains("OOM"));
     expect(&mut client, &["DBSIZE => 14", "STRLEN {a}6 => 100001"]);
     pipeline(&mut client, (0..7).map(|number| format!("DEL {{b}}{number}")));
-    wait_until("the move", PATIENCE, || shards.kvctl("list")["is_settled"] == true);
+    wait_until("the move", TIMEOUT, || shards.kvctl("list")["is_settled"] == true);
     expect(&mut shards.cluster(0), &["DBSIZE => 7"]);
 }
 
@@ -529,26 +529,26 @@ fn nothing_is_lost_or_doubled_from_one_shard_to_three_and_back_to_two_while_lead
     std::thread::scope(|scope| {
         let writers = [0, 1, 2].map(|writer| scope.spawn(move || write(writer)));
         let _done = Done(&is_done);
-        let wishes = ["move 0-5000 --to 1", "move 11000-16383 --to 2", "move 0-2500 --to 0", "remove 1"];
-        for (kills, wish) in wishes.into_iter().enumerate() {
-            shards.kvctl(&format!("{wish} --no-wait"));
-            let report = wait_for("a move", PATIENCE, || {
+        let requests = ["move 0-5000 --to 1", "move 11000-16383 --to 2", "move 0-2500 --to 0", "remove 1"];
+        for (kills, request) in requests.into_iter().enumerate() {
+            shards.kvctl(&format!("{request} --no-wait"));
+            let report = wait_for("a move", TIMEOUT, || {
                 let report: Value = serde_json::from_str(
-                    &http::get(shards.0[0].addresses(0).http, "/shards", PATIENCE).ok()?.1,
+                    &http::get(shards.0[0].addresses(0).http, "/shards", TIMEOUT).ok()?.1,
                 )
                 .ok()?;
                 (!report["move"].is_null() || report["is_settled"] == true).then_some(report)
             });
             let victim = report["move"][["to", "from"][kills % 2]].as_u64().unwrap_or(0) as usize;
-            let leader = wait_for("a leader", PATIENCE, || shards.0[victim].leader());
+            let leader = wait_for("a leader", TIMEOUT, || shards.0[victim].leader());
             shards.0[victim].kill(leader);
             let before = written.load(Ordering::SeqCst);
-            wait_until("writes", PATIENCE, || {
+            wait_until("writes", TIMEOUT, || {
                 written.load(Ordering::SeqCst) > before + 50 || writers.iter().any(|it| it.is_finished())
             });
             shards.0[victim].start_node(leader);
             shards.0[victim].wait_for_answer(leader);
-            shards.kvctl(wish);
+            shards.kvctl(request);
         }
     });
     let report = shards.kvctl("list");

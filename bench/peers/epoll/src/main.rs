@@ -10,7 +10,7 @@ use std::net::{TcpListener, TcpStream};
 use std::os::fd::AsRawFd;
 use std::thread;
 
-use bench_kit::{Arguments, fail, serve_until_told, unknown};
+use bench_kit::{Arguments, fail, serve_until_stopped, unknown};
 use rustix::buffer::spare_capacity;
 use rustix::event::epoll::{self, CreateFlags, Event, EventData, EventFlags};
 
@@ -29,7 +29,7 @@ fn main() {
         let Err(error) = serve(&listener);
         fail(&format!("the server ended: {error}"));
     });
-    serve_until_told(address);
+    serve_until_stopped(address);
 }
 
 fn serve(listener: &TcpListener) -> io::Result<std::convert::Infallible> {

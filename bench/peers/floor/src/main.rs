@@ -194,7 +194,7 @@ fn lead(port: u16, directory: &Path) -> io::Result<()> {
         }
         for client in clients.iter_mut().flatten().filter(|client| client.requests > 0) {
             let replies = b"+OK\r\n".repeat(std::mem::take(&mut client.requests));
-            // As many replies as there are requests under way fit into the send buffer.
+            // As many replies as there are requests in flight fit into the send buffer.
             let _ = client.stream.write_all(&replies);
         }
     }

@@ -11,7 +11,7 @@ use std::sync::Arc;
 use std::time::Instant;
 
 use bench_kit::load::{Load, Meter, Pacer};
-use bench_kit::{Arguments, fail, serve_until_told, unknown};
+use bench_kit::{Arguments, fail, serve_until_stopped, unknown};
 use bytes::Bytes;
 use tokio::runtime::{Builder, Runtime};
 use tokio::task::{JoinHandle, yield_now};
@@ -85,7 +85,7 @@ fn run(runtime: &Runtime, body: impl Future<Output = Result<(), Failure>> + Send
 fn serve(runtime: &Runtime, peer: impl Peer) {
     let listening = |address| {
         std::thread::spawn(move || {
-            serve_until_told(address);
+            serve_until_stopped(address);
             std::process::exit(0);
         });
     };

@@ -218,20 +218,20 @@ pub(crate) fn wake_latency(arguments: &Arguments) {
 /// A round trip over two channels with a timeout on each of the two waits: armed and cancelled,
 /// never reached.
 pub(crate) fn timeouts(arguments: &Arguments) {
-    const PATIENCE: Duration = Duration::from_secs(10);
+    const TIMEOUT: Duration = Duration::from_secs(10);
     let count = arguments.number("count", 200_000);
     let took = run(move || {
         let (ping, pings) = mpsc::channel::<u64>();
         let (pong, pongs) = mpsc::channel::<u64>();
         let echo = go!(move || {
-            while let Ok(number) = pings.recv_timeout(PATIENCE) {
+            while let Ok(number) = pings.recv_timeout(TIMEOUT) {
                 pong.send(number).expect("the other side waits for it");
             }
         });
         let run = |count| {
             for number in 0..count {
                 ping.send(number).expect("the echo is there");
-                assert_eq!(pongs.recv_timeout(PATIENCE), Ok(number));
+                assert_eq!(pongs.recv_timeout(TIMEOUT), Ok(number));
             }
         };
         run(count / 10);

@@ -3,7 +3,7 @@
 use std::io::{self, Read, Write};
 use std::time::{Duration, Instant};
 
-use bench_kit::{Arguments, fail, serve_until_told};
+use bench_kit::{Arguments, fail, serve_until_stopped};
 use may::coroutine;
 use may::go;
 use may::net::{TcpListener, TcpStream};
@@ -22,7 +22,7 @@ pub(crate) fn echo(arguments: &Arguments) {
             go!(move || stream.set_nodelay(true).and_then(|()| converse(stream)));
         }
     });
-    serve_until_told(address);
+    serve_until_stopped(address);
     std::process::exit(0);
 }
 

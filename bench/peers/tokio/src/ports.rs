@@ -240,11 +240,11 @@ pub(crate) fn wake_latency(runtime: &Runtime, arguments: &Arguments) {
 /// A round trip over two channels with a timeout on each of the two waits: armed and cancelled,
 /// never reached.
 pub(crate) fn timeouts(runtime: &Runtime, arguments: &Arguments) {
-    const PATIENCE: Duration = Duration::from_secs(10);
+    const TIMEOUT: Duration = Duration::from_secs(10);
     async fn run_trips(ping: &mpsc::Sender<u64>, pongs: &mut mpsc::Receiver<u64>, count: u64) {
         for number in 0..count {
             ping.send(number).await.expect("the echo is there");
-            assert_eq!(timeout(PATIENCE, pongs.recv()).await, Ok(Some(number)));
+            assert_eq!(timeout(TIMEOUT, pongs.recv()).await, Ok(Some(number)));
         }
     }
     let count = arguments.number("count", 200_000);
@@ -252,7 +252,7 @@ pub(crate) fn timeouts(runtime: &Runtime, arguments: &Arguments) {
         let (ping, mut pings) = mpsc::channel::<u64>(1);
         let (pong, mut pongs) = mpsc::channel::<u64>(1);
         let echo = tokio::spawn(async move {
-            while let Ok(Some(number)) = timeout(PATIENCE, pings.recv()).await {
+            while let Ok(Some(number)) = timeout(TIMEOUT, pings.recv()).await {
                 pong.send(number).await.expect("the other side waits for it");
             }
         });

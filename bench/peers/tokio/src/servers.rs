@@ -4,7 +4,7 @@ use std::io;
 use std::net::SocketAddr;
 use std::time::{Duration, Instant};
 
-use bench_kit::{Arguments, fail, serve_until_told};
+use bench_kit::{Arguments, fail, serve_until_stopped};
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::{TcpListener, TcpStream};
 use tokio::runtime::Runtime;
@@ -27,7 +27,7 @@ pub(crate) fn echo(runtime: &Runtime, arguments: &Arguments) {
     });
     std::thread::spawn(move || {
         let address: SocketAddr = address.recv().unwrap_or_else(|_| fail("cannot listen"));
-        serve_until_told(address);
+        serve_until_stopped(address);
         std::process::exit(0);
     });
     let end: Result<io::Result<()>, _> = runtime.block_on(serving);

@@ -226,20 +226,20 @@ pub(crate) fn wake_latency(runtime: &Runtime, arguments: &Arguments) {
 /// A round trip over two channels with a deadline on each of the two waits: armed and cancelled,
 /// never reached.
 pub(crate) fn timeouts(runtime: &Runtime, arguments: &Arguments) {
-    const PATIENCE: Duration = Duration::from_secs(10);
+    const TIMEOUT: Duration = Duration::from_secs(10);
     let count = arguments.number("count", 200_000);
     let took = runtime.block_on(move || {
         let (ping, pings) = channel::bounded::<u64>(1);
         let (pong, pongs) = channel::bounded::<u64>(1);
         let echo = spawn_local(move || {
-            while let Ok(number) = pings.recv_until(Instant::now() + PATIENCE) {
+            while let Ok(number) = pings.recv_until(Instant::now() + TIMEOUT) {
                 pong.send(number).expect("the other side waits for it");
             }
         });
         let run = |count| {
             for number in 0..count {
                 ping.send(number).expect("the echo is there");
-                assert_eq!(pongs.recv_until(Instant::now() + PATIENCE), Ok(number));
+                assert_eq!(pongs.recv_until(Instant::now() + TIMEOUT), Ok(number));
             }
         };
         run(count / 10);

@@ -7,7 +7,7 @@ use std::io::{self, Read, Write};
 use std::net::SocketAddr;
 use std::time::{Duration, Instant};
 
-use bench_kit::{Arguments, fail, serve_until_told};
+use bench_kit::{Arguments, fail, serve_until_stopped};
 use fiber_runtime::{Runtime, net, time};
 
 /// Bytes of one read; the same in every contestant's server.
@@ -56,7 +56,7 @@ fn listen(
 
 fn serve(address: io::Result<SocketAddr>) {
     match address {
-        Ok(address) => serve_until_told(address),
+        Ok(address) => serve_until_stopped(address),
         Err(error) => fail(&format!("cannot listen: {error}")),
     }
     // The connections end with the process, not one by one.

@@ -15,7 +15,7 @@ use moon_bench::contest::tools::{self, ALL_CALLS, Executed, Scratch, Tracer};
 use crate::Session;
 use crate::contestants::{ONCE, Observers, observed, place};
 use crate::loads::Load;
-use crate::wire::Tap;
+use crate::wire::CountingProxy;
 
 /// Time limit of a pair, though one of them runs fifty times as slow as without the tool.
 const LIMIT: Duration = Duration::from_secs(120);
@@ -182,17 +182,17 @@ fn instructions(session: &Session, load: Load, scratch: &Scratch) -> Vec<Row> {
 pub(crate) fn bytes(session: &Session, what: &str, ask: &str, contestants: &[Contestant]) -> Row {
     let [row] = fill(session, contestants, [Row::new(what, "B", Better::Lower, None)], |contestant| {
         difference([20, 220], |count| {
-            let tap = RefCell::new(None);
+            let proxy = RefCell::new(None);
             let between = |server| {
-                let new = Tap::new(server)?;
+                let new = CountingProxy::new(server)?;
                 let address = new.address;
-                tap.replace(Some(new));
+                proxy.replace(Some(new));
                 Ok(address)
             };
             let observers = Observers { between: Some(&between), ..Observers::default() };
             let ask = format!("{ask} calls={count}");
             observed(&session.programs, contestant, &ask, LIMIT, &observers)?;
-            Ok([tap.take().map_or(0.0, |tap| tap.bytes() as f64)])
+            Ok([proxy.take().map_or(0.0, |proxy| proxy.bytes() as f64)])
         })
     });
     row

@@ -23,7 +23,7 @@ pub(crate) fn measure(session: &Session) -> Table {
                 echo(session, load)
             } else {
                 let ask = format!("drive {} millis={}", load.words(), session.millis);
-                exchange(&session.programs, contestant, &ask, session.patience())
+                exchange(&session.programs, contestant, &ask, session.timeout())
             };
             row.add(contestant, find(&results, "server").map(|micros| 1e6 / micros));
         }
@@ -45,5 +45,5 @@ fn echo(session: &Session, load: Load) -> Result<Vec<Reading>, String> {
         format!("address={}", server.address),
         format!("server={}", server.id()),
     ];
-    programs::ask(&words, Some(first_processor()), session.patience())
+    programs::ask(&words, Some(first_processor()), session.timeout())
 }

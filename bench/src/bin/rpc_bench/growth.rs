@@ -36,7 +36,7 @@ fn payload(session: &Session) -> Table {
         let calls = (session.millis * 10_000_000 / (bytes + 10_000) / 10).clamp(10, 20_000);
         let ask = format!("drive payload={bytes} calls={calls}");
         for contestant in session.turns(ONCE, session.rounds.min(ROUNDS)) {
-            let results = exchange(&session.programs, contestant, &ask, 2 * session.patience());
+            let results = exchange(&session.programs, contestant, &ask, 2 * session.timeout());
             for (name, row) in &mut rows {
                 row.add(contestant, find(&results, name));
             }
@@ -90,7 +90,7 @@ fn compression(session: &Session) -> Table {
             let calls = (session.millis * 2_000_000 / (bytes + 10_000) / 10).clamp(10, 20_000);
             for contestant in session.turns(&[Contestant::Moon], session.rounds.min(ROUNDS)) {
                 let ask = format!("{ask} calls={calls}");
-                let results = exchange(&session.programs, contestant, &ask, session.patience());
+                let results = exchange(&session.programs, contestant, &ask, session.timeout());
                 for (name, row) in &mut rows {
                     row.add(contestant, find(&results, name));
                 }
@@ -124,7 +124,7 @@ fn beside(session: &Session) -> Table {
         };
         let ask = format!("drive callers=10 large={bytes} {length}");
         for contestant in session.turns(ONCE, session.rounds.min(ROUNDS)) {
-            let results = exchange(&session.programs, contestant, &ask, 2 * session.patience());
+            let results = exchange(&session.programs, contestant, &ask, 2 * session.timeout());
             for (name, row) in &mut rows {
                 row.add(contestant, find(&results, name));
             }

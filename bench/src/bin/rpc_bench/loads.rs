@@ -89,7 +89,7 @@ pub(crate) fn row(
     };
     let ask = format!("drive {} {length}", load.words());
     for contestant in session.turns(contestants, rounds) {
-        let results = exchange(&session.programs, contestant, &ask, session.patience());
+        let results = exchange(&session.programs, contestant, &ask, session.timeout());
         for (name, row) in &mut rows {
             row.add(contestant, find(&results, name));
         }

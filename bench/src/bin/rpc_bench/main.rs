@@ -120,7 +120,7 @@ impl Session {
     }
 
     /// Returns the time limit of a program whose measurement has the session's length.
-    fn patience(&self) -> Duration {
+    fn timeout(&self) -> Duration {
         Duration::from_secs(30) + 20 * Duration::from_millis(self.millis)
     }
 }

@@ -61,7 +61,7 @@ fn highest(session: &Session) -> Row {
         length(session, BEYOND as f64)
     );
     for contestant in session.turns(ALL, session.rounds) {
-        let results = exchange(&session.programs, contestant, &ask, session.patience());
+        let results = exchange(&session.programs, contestant, &ask, session.timeout());
         row.add(contestant, find(&results, "rate"));
     }
     row
@@ -80,7 +80,7 @@ fn waits(session: &Session, what: &str, rate: impl Fn(Contestant) -> Option<f64>
         let Some(rate) = rate(contestant) else { continue };
         let rate = rate.max(FEWEST_CALLS * 1000.0 / session.millis as f64);
         let ask = format!("open connections={CONNECTIONS} rate={rate:.0} {}", length(session, rate));
-        let results = exchange(&session.programs, contestant, &ask, session.patience());
+        let results = exchange(&session.programs, contestant, &ask, session.timeout());
         for (name, row) in &mut rows {
             row.add(contestant, find(&results, name));
         }

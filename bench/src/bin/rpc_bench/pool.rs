@@ -39,7 +39,7 @@ pub(crate) fn measure(session: &Session) -> Table {
                     (true, _) => "drive",
                 };
                 let ask = format!("{question} calls={calls} callers={callers}");
-                let results = exchange(&session.programs, contestant, &ask, session.patience());
+                let results = exchange(&session.programs, contestant, &ask, session.timeout());
                 for (name, row) in &mut rows {
                     if *name != "accepted" || contestant == Contestant::Moon {
                         row.add(contestant, find(&results, name));

@@ -8,15 +8,15 @@ use std::thread;
 
 /// Passes the bytes between clients and a server on. It ends with this process.
 #[derive(Debug)]
-pub(crate) struct Tap {
+pub(crate) struct CountingProxy {
     /// The address for clients.
     pub(crate) address: SocketAddr,
     bytes: Arc<AtomicU64>,
 }
 
-impl Tap {
+impl CountingProxy {
     /// Makes a proxy for this server.
-    pub(crate) fn new(server: SocketAddr) -> io::Result<Tap> {
+    pub(crate) fn new(server: SocketAddr) -> io::Result<CountingProxy> {
         let listener = TcpListener::bind("127.0.0.1:0")?;
         let address = listener.local_addr()?;
         let bytes = Arc::new(AtomicU64::new(0));
@@ -27,7 +27,7 @@ impl Tap {
                 let _ = join(client, server, &counter);
             }
         });
-        Ok(Tap { address, bytes })
+        Ok(CountingProxy { address, bytes })
     }
 
     /// Bytes that passed so far, both ways; those of TCP and IP are not among them.
@@ -65,15 +65,15 @@ mod tests {
     #[test]
     fn bytes_are_counted_both_ways_and_unchanged() {
         let server = TcpListener::bind("127.0.0.1:0").expect("there is a port");
-        let tap = Tap::new(server.local_addr().expect("it listens")).expect("there is a port");
-        let mut client = TcpStream::connect(tap.address).expect("the tap listens");
-        let (mut served, _) = server.accept().expect("the tap connects");
+        let proxy = CountingProxy::new(server.local_addr().expect("it listens")).expect("there is a port");
+        let mut client = TcpStream::connect(proxy.address).expect("the proxy listens");
+        let (mut served, _) = server.accept().expect("the proxy connects");
         let mut buffer = [0; 5];
         client.write_all(b"hello").expect("it is open");
         served.read_exact(&mut buffer).expect("it passes");
         assert_eq!(&buffer, b"hello");
         served.write_all(b"yes").expect("it is open");
         client.read_exact(&mut buffer[..3]).expect("it passes");
-        assert_eq!((&buffer[..3], tap.bytes()), (&b"yes"[..], 8));
+        assert_eq!((&buffer[..3], proxy.bytes()), (&b"yes"[..], 8));
     }
 }

@@ -9,7 +9,7 @@ mod loads;
 use std::net::SocketAddr;
 
 use bench_kit::load::Load;
-use bench_kit::{Arguments, fail, serve_until_told, unknown};
+use bench_kit::{Arguments, fail, serve_until_stopped, unknown};
 use fiber_rpc::frame::FrameLimits;
 use fiber_rpc::{
     Bytes, CallContext, Channel, ChannelConfig, Compression, Dispatch, Server, ServerLimits, Service, Status,
@@ -90,7 +90,7 @@ fn serve(runtime: &Runtime, arguments: &Arguments) {
     });
     match server {
         Ok(server) => {
-            serve_until_told(server.local_addr());
+            serve_until_stopped(server.local_addr());
             bench_kit::report("accepted", server.stats().accepted as f64, "connections");
         }
         Err(error) => fail(&format!("cannot listen: {error}")),

@@ -187,9 +187,9 @@ fn watch(seconds: u64, address: SocketAddr) -> (Series, Series) {
     (client, server)
 }
 
-fn server_figures(address: SocketAddr, patience: Duration) -> Option<Figures> {
+fn server_figures(address: SocketAddr, timeout: Duration) -> Option<Figures> {
     let channel = Channel::new(address, ChannelConfig::lan());
-    let reply = channel.call(SERVICE, "figures", Bytes::new(), time::now() + patience);
+    let reply = channel.call(SERVICE, "figures", Bytes::new(), time::now() + timeout);
     channel.close();
     serde_json::from_slice(&reply.ok()?).ok()
 }
@@ -209,12 +209,12 @@ fn left_over(before: &Figures) -> Vec<String> {
 
 /// Returns the resources that the server holds in addition to those of a new one.
 fn server_left_over(address: SocketAddr, folder: &std::path::Path) -> Result<Vec<String>, Failure> {
-    let patience = Duration::from_secs(5);
+    let timeout = Duration::from_secs(5);
     let fresh = Process::start(SocketAddr::from(([127, 0, 0, 1], 0)), &folder.join("fresh"))?;
-    let fresh = server_figures(fresh.address, patience).ok_or("the fresh server does not answer")?;
+    let fresh = server_figures(fresh.address, timeout).ok_or("the fresh server does not answer")?;
     let mut last = None;
     for _ in 0..100 {
-        last = server_figures(address, patience);
+        last = server_figures(address, timeout);
         if last.is_some_and(|last| last.descriptors <= fresh.descriptors && last.fibers <= fresh.fibers) {
             return Ok(Vec::new());
         }

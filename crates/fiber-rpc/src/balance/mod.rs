@@ -48,11 +48,11 @@ use crate::request::Tried;
 pub enum Policy {
     /// One after the other. For equal peers and calls of equal cost.
     RoundRobin,
-    /// Draws two peers at random and takes the one with fewer calls under way. For equal peers and
+    /// Draws two peers at random and takes the one with fewer calls in flight. For equal peers and
     /// calls of any cost: two choices suffice to keep the longest queue short (Mitzenmacher), and
     /// independent clients do not all choose the same peer.
     LeastLoaded,
-    /// Draws two peers at random and takes the one with the lower product of calls under way and
+    /// Draws two peers at random and takes the one with the lower product of calls in flight and
     /// expected latency. For peers that differ or change: a peer that becomes slow loses its calls
     /// with the first slow answer.
     PeakEwma,
@@ -93,7 +93,7 @@ pub struct PeerStats {
     pub address: SocketAddr,
     /// Whether it can be called.
     pub readiness: Readiness,
-    /// Calls and streams under way there.
+    /// Calls and streams in flight there.
     pub in_flight: usize,
     /// Calls and streams it got.
     pub calls: u64,
@@ -193,7 +193,7 @@ impl<C: Caller> Balanced<C> {
 
     /// Adds a peer, which begins to connect. Its share of the calls grows from then on
     /// ([`OutlierConfig::slow_start`]). Returns whether it replaces a peer of the same address;
-    /// calls under way to that one go on.
+    /// calls in flight to that one go on.
     pub fn add(&self, address: SocketAddr, caller: C) -> bool {
         self.insert(address, caller, Record::starting(time::now()))
     }
@@ -209,7 +209,7 @@ impl<C: Caller> Balanced<C> {
         before.iter().any(|peer| peer.address == address)
     }
 
-    /// Removes a peer; `false` if there was none of this address. Calls under way there go on.
+    /// Removes a peer; `false` if there was none of this address. Calls in flight there go on.
     pub fn remove(&self, address: SocketAddr) -> bool {
         let before = self.inner.state.lock(|state| {
             let others = state.peers.iter().filter(|peer| peer.address != address).cloned().collect();

@@ -154,7 +154,7 @@ impl Record {
         } else {
             self.failures_in_a_row = self.failures_in_a_row.saturating_add(1);
         }
-        // Calls that were under way when the peer was ejected are no reason to eject it again.
+        // Calls that were in flight when the peer was ejected are no reason to eject it again.
         self.ejected_until.is_none()
             && config.consecutive_failures > 0
             && self.failures_in_a_row >= config.consecutive_failures

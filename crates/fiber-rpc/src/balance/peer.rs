@@ -54,7 +54,7 @@ enum Verdict {
     Nothing,
 }
 
-/// Cost of a peer without figures that has a call under way. It is higher than any latency, so that
+/// Cost of a peer without figures that has a call in flight. It is higher than any latency, so that
 /// the peer gets one call at a time until its first answer.
 const UNKNOWN_COST: f64 = 1e6;
 /// Bounds of the latency that a failure counts as.
@@ -112,7 +112,7 @@ impl<C: Caller> Peer<C> {
     }
 }
 
-/// A call under way to a peer. It counts as load until it is dropped.
+/// A call in flight to a peer. It counts as load until it is dropped.
 pub(super) struct Load<C: Caller> {
     pub(super) peer: Arc<Peer<C>>,
     began: Instant,

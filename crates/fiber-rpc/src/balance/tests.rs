@@ -309,7 +309,7 @@ fn peer_that_was_away_for_a_moment_is_not_ejected_for_it() {
         let until = time::now() + SECOND * 10;
         let callers = load(balanced.clone(), 20);
         time::sleep(SECOND);
-        // Calls that are under way fail while the peer is disconnected.
+        // Calls that are in flight fail while the peer is disconnected.
         let fail = |n: usize| {
             let load = Load::new(Arc::clone(&balanced.list()[n]), time::now());
             balanced.end(load, &Err(lost()), until);
@@ -357,9 +357,9 @@ fn failures_of_a_peer_are_not_those_of_its_successor() {
         let nodes = nodes(3);
         let balanced = balanced(&nodes, BalanceConfig::default());
         let load = || Load::new(Arc::clone(&balanced.list()[0]), time::now());
-        let under_way: Vec<_> = std::iter::repeat_with(load).take(5).collect();
+        let in_flight: Vec<_> = std::iter::repeat_with(load).take(5).collect();
         assert!(balanced.add(peer(1), Node::new(millis(1))));
-        for load in under_way {
+        for load in in_flight {
             balanced.end(load, &Err(lost()), time::now() + SECOND);
         }
         assert!(balanced.peers().iter().all(|peer| !peer.ejected), "{balanced:?}");

@@ -20,7 +20,7 @@ pub trait Caller: Send + Sync + 'static {
     fn unary(&self, request: Request) -> Result<Reply, CallError>;
 
     /// Opens a call with streams of messages in both directions. The payload of `request` is
-    /// ignored. It waits for a connection only; the stream tells whether the server accepts the
+    /// ignored. It waits for a connection only; the stream reports whether the server accepts the
     /// call.
     ///
     /// # Errors

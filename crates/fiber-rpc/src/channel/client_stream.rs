@@ -283,7 +283,7 @@ impl OpenStream {
         self.end(CallError::OutcomeUnknown { peer, reason: Unknown::DeadlineExceeded })
     }
 
-    /// Ends the call on this side with this error, unless it has ended already, and tells the
+    /// Ends the call on this side with this error, unless it has ended already, and notifies the
     /// server. Returns the error that ended it.
     fn end(&self, error: CallError) -> CallError {
         let error = match self.connection.calls.give_up(self.id) {

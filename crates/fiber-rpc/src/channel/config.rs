@@ -28,7 +28,7 @@ pub struct ChannelConfig {
     pub seed: Option<u64>,
     /// Sizes that are sent and accepted. Default 8 KiB of header, 128 MiB of payload.
     pub frame: FrameLimits,
-    /// How many bytes may be under way to this side in streams. Default 256 KiB a stream, 4 MiB in
+    /// How many bytes may be in flight to this side in streams. Default 256 KiB a stream, 4 MiB in
     /// all.
     pub windows: Windows,
     /// How the arguments of calls are compressed that do not set it themselves. Replies are

@@ -156,9 +156,9 @@ impl Connection {
         }
     }
 
-    /// Tells the server that this call is no longer wanted. This goes over the bound of the outbox,
-    /// since a stream need not have a deadline by which the server would find out. Only calls that
-    /// were sent are cancelled, so no more of these frames wait than calls may be open.
+    /// Notifies the server that this call is no longer wanted. This goes over the bound of the
+    /// outbox, since a stream need not have a deadline by which the server would find out. Only
+    /// calls that were sent are cancelled, so no more of these frames wait than calls may be open.
     pub(super) fn cancel(&self, id: u64) {
         self.outbox().push_over(Outbound::Cancel(id), 0);
     }
@@ -337,7 +337,7 @@ impl Connection {
                 };
                 match delivered {
                     Ok(Delivered::Kept) => {}
-                    // The stream has ended on this side, and the server is told so: it needs no
+                    // The stream has ended on this side, and the server is notified: it needs no
                     // credit.
                     Ok(Delivered::Dropped(_)) => self.return_credit(cost),
                     Err(_) => return Err(Disconnect::Window { call_id }),

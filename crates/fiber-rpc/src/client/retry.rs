@@ -9,7 +9,7 @@
 //! ```
 //!
 //! Transient failures are: no connection, a server that goes away or is overloaded, a full queue;
-//! for idempotent requests also a connection that was lost while the call was under way. A
+//! for idempotent requests also a connection that was lost while the call was in flight. A
 //! permanent failure (an unknown method, too many bytes, an error of the service itself) is never
 //! repeated, whatever attempts, time and budget are left.
 

@@ -325,7 +325,7 @@ impl Decoder {
     fn begin(&mut self, mut header: Header) -> Result<Option<Decoded>, FrameError> {
         let kind = header.kind();
         // A sender that cancels in the middle of a message will not send the rest. `message_size`
-        // has no meaning in such a frame on the wire. Here it tells the layers above how much of a
+        // has no meaning in such a frame on the wire. Here it shows the layers above how much of a
         // stream's message is missing.
         if kind == Some(Kind::Cancel) {
             header.message_size = match self.parts.remove(&header.call_id) {

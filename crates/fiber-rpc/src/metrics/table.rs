@@ -227,7 +227,7 @@ mod tests {
     }
 
     #[test]
-    fn names_are_told_apart_by_service_and_method() {
+    fn names_are_distinguished_by_service_and_method() {
         let table = Table::new(8);
         table.find_or_add("a", "bc").refuse(Outcome::NotSent);
         assert!(table.find("ab", "c").is_none());

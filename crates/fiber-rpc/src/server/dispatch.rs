@@ -53,7 +53,7 @@ pub(super) type StartableCall = (Call, Job);
 enum Refused {
     /// The caller gets this status.
     With(Status),
-    /// A running call has the same number: the table could not tell the two apart, and would lose
+    /// A running call has the same number: the table could not distinguish the two, and would lose
     /// one.
     NumberInUse,
 }

@@ -18,7 +18,7 @@ use crate::handshake::Windows;
 /// to retry.
 #[derive(Clone, Debug)]
 pub struct ServerLimits {
-    /// Connections at once; one more is told so (a go-away frame with
+    /// Connections at once; one more is refused (a go-away frame with
     /// [`Code::Overloaded`](crate::Code::Overloaded)) and closed. Default 10,000.
     pub max_connections: usize,
     /// Connections of one peer (an IPv4 address, or the first 64 bits of an IPv6 address) at once,
@@ -42,7 +42,7 @@ pub struct ServerLimits {
     /// longer headers end the connection. Replies longer than the payload limit become an internal
     /// error. Default 8 KiB and 128 MiB.
     pub frame: FrameLimits,
-    /// How many bytes may be under way to the server in the streams of one connection. Default
+    /// How many bytes may be in flight to the server in the streams of one connection. Default
     /// 256 KiB a stream, 4 MiB in all.
     pub windows: Windows,
     /// Replies of one connection that wait to be sent: at the limit its requests are no longer

@@ -120,7 +120,7 @@ impl Open {
 impl Interrupted {
     /// Fails the stream of the call, cancels its token, and interrupts its method if that has asked
     /// for it.
-    pub(super) fn tell(self) {
+    pub(super) fn notify(self) {
         if let Some(stream) = self.stream {
             stream.fail(Status::cancelled());
         }

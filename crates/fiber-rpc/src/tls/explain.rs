@@ -1,4 +1,4 @@
-//! Errors of rustls in words that tell an operator what to change.
+//! Errors of rustls in words that show an operator what to change.
 
 use std::time::Duration;
 

@@ -301,7 +301,7 @@ impl TlsStream {
         PeerIdentity::new(self.session.lock().peer_certificates()?)
     }
 
-    /// Ends one or both directions, and tells the peer that no more is written.
+    /// Ends one or both directions, and notifies the peer that no more is written.
     ///
     /// # Errors
     /// The errors of the socket.
@@ -339,7 +339,7 @@ impl TlsStream {
         self.stream.set_write_deadline(None);
     }
 
-    /// Tells the peer about its error, unless another fiber is writing.
+    /// Reports the peer's error to it, unless another fiber is writing.
     fn send_alert(&self) {
         if let Some(mut outgoing) = self.outgoing.try_lock() {
             let collected = outgoing.collect(&mut self.session.lock());

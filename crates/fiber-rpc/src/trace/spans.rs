@@ -87,7 +87,7 @@ impl CallSpan {
     }
 }
 
-/// An exporter, and what it is told of a call: its side, service and method.
+/// An exporter, and what it learns of a call: its side, service and method.
 type Exported<'a> = (&'a Arc<dyn SpanSink>, SpanKind, (&'a str, &'a str));
 
 /// Begins the span of a call for an exporter.

@@ -13,7 +13,7 @@ use crate::status::Status;
 use crate::tls::{ClientTls, HandshakeError, TlsStream};
 
 /// How long a client reads from a peer that does not speak TLS, to get its message.
-const FOREIGN_PATIENCE: Duration = Duration::from_millis(200);
+const FOREIGN_TIMEOUT: Duration = Duration::from_millis(200);
 
 /// Makes the TLS session with `peer`, which is an address of `host`, before `deadline`.
 pub(super) fn connect(
@@ -28,7 +28,7 @@ pub(super) fn connect(
     match tls.handshake(Some(deadline)) {
         Ok(()) => Ok(Transport::Tls(Box::new(tls))),
         Err(HandshakeError::NotTls { first }) => {
-            let said = tls.read_foreign(first, time::now() + FOREIGN_PATIENCE);
+            let said = tls.read_foreign(first, time::now() + FOREIGN_TIMEOUT);
             Err(not_tls(&said))
         }
         Err(error) => Err(error.into()),

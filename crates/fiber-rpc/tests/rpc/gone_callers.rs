@@ -28,7 +28,7 @@ use echo::{DelayRequest, EchoClient, EchoReply, EchoRequest, EchoServer};
 /// How far the handlers have come.
 struct Steps {
     started: AtomicUsize,
-    told: AtomicUsize,
+    notified: AtomicUsize,
     gate: Semaphore,
     ended: AtomicUsize,
 }
@@ -39,14 +39,14 @@ struct Slow(Arc<Steps>);
 impl Slow {
     fn new() -> Slow {
         let zero = || AtomicUsize::new(0);
-        Slow(Arc::new(Steps { started: zero(), told: zero(), gate: Semaphore::new(0), ended: zero() }))
+        Slow(Arc::new(Steps { started: zero(), notified: zero(), gate: Semaphore::new(0), ended: zero() }))
     }
 
     /// Waits until the caller has gone, and then for the gate.
     fn outlast(&self, cx: &CallContext) {
         self.0.started.fetch_add(1, Ordering::SeqCst);
         cx.cancel_token().cancelled();
-        self.0.told.fetch_add(usize::from(cx.is_cancelled()), Ordering::SeqCst);
+        self.0.notified.fetch_add(usize::from(cx.is_cancelled()), Ordering::SeqCst);
         drop(self.0.gate.acquire());
         self.0.ended.fetch_add(1, Ordering::SeqCst);
     }
@@ -107,7 +107,7 @@ fn serve_slow(limits: ServerLimits) -> (ServerHandle, Arc<Steps>) {
 }
 
 #[test]
-fn handler_of_a_cancelled_call_is_told_runs_to_its_end_and_counts_until_then() {
+fn handler_of_a_cancelled_call_is_notified_runs_to_its_end_and_counts_until_then() {
     run(2, || {
         let (server, steps) =
             serve_slow(ServerLimits { max_calls_per_connection: 1, ..ServerLimits::default() });
@@ -116,7 +116,7 @@ fn handler_of_a_cancelled_call_is_told_runs_to_its_end_and_counts_until_then() {
             channel.call_async(Request::new("test.Slow", "any", Bytes::new(), CallOptions::unlimited()));
         reaches(&steps.started, 1);
         drop(call);
-        reaches(&steps.told, 1);
+        reaches(&steps.notified, 1);
         let refusal = channel.call("test.Slow", "any", Bytes::new(), soon()).unwrap_err();
         assert_eq!(refusal.status().map(Status::code), Some(Code::Overloaded), "{refusal}");
         steps.gate.release(1);
@@ -125,7 +125,7 @@ fn handler_of_a_cancelled_call_is_told_runs_to_its_end_and_counts_until_then() {
 }
 
 #[test]
-fn handler_is_told_of_a_deadline_without_a_cancel_and_runs_to_its_end() {
+fn handler_is_notified_of_a_deadline_without_a_cancel_and_runs_to_its_end() {
     simulate(|| {
         let (server, steps) = serve_slow(ServerLimits::default());
         let mut peer = RawPeer::connect(server.local_addr());
@@ -136,7 +136,7 @@ fn handler_is_told_of_a_deadline_without_a_cancel_and_runs_to_its_end() {
             ..HeaderRef::new(Kind::Request, 1)
         };
         peer.send(&frame(&header, b""));
-        reaches(&steps.told, 1);
+        reaches(&steps.notified, 1);
         steps.gate.release(1);
         reaches(&steps.ended, 1);
     });
@@ -178,7 +178,7 @@ fn stream_fails_when_its_caller_has_gone_although_another_holds_the_window_of_th
 }
 
 /// Starts a call or a stream over a link of 50 ms each way, and lets its caller `leave`.
-fn handlers_are_told_after_a_round_trip(is_encrypted: bool, is_stream: bool, leave: fn(&Host, &Channel)) {
+fn handlers_are_notified_after_a_round_trip(is_encrypted: bool, is_stream: bool, leave: fn(&Host, &Channel)) {
     simulate(|| {
         network::set_latency(millis(50)..=millis(50));
         let slow = Slow::new();
@@ -202,7 +202,7 @@ fn handlers_are_told_after_a_round_trip(is_encrypted: bool, is_stream: bool, lea
         let (channel, _calls) = calling.join().unwrap();
         // The stream uses up its window, so that no bytes are in flight.
         time::sleep(millis(5000));
-        let seen = || [&slow.0.started, &slow.0.told, &slow.0.ended].map(|it| it.load(Ordering::SeqCst));
+        let seen = || [&slow.0.started, &slow.0.notified, &slow.0.ended].map(|it| it.load(Ordering::SeqCst));
         assert_eq!(seen(), [1, 0, 0]);
         leave(&client, &channel);
         time::sleep(millis(50 + 130));
@@ -211,16 +211,16 @@ fn handlers_are_told_after_a_round_trip(is_encrypted: bool, is_stream: bool, lea
 }
 
 #[test]
-fn handlers_are_told_when_their_channel_is_closed() {
+fn handlers_are_notified_when_their_channel_is_closed() {
     for (is_encrypted, is_stream) in [(false, false), (false, true), (true, false), (true, true)] {
-        handlers_are_told_after_a_round_trip(is_encrypted, is_stream, |_, channel| channel.close());
+        handlers_are_notified_after_a_round_trip(is_encrypted, is_stream, |_, channel| channel.close());
     }
 }
 
 #[test]
-fn handlers_are_told_when_the_process_of_their_caller_is_killed() {
+fn handlers_are_notified_when_the_process_of_their_caller_is_killed() {
     for (is_encrypted, is_stream) in [(false, false), (false, true), (true, false), (true, true)] {
-        handlers_are_told_after_a_round_trip(is_encrypted, is_stream, |host, _| host.kill());
+        handlers_are_notified_after_a_round_trip(is_encrypted, is_stream, |host, _| host.kill());
     }
 }
 
@@ -233,30 +233,30 @@ fn call_raw(server: &ServerHandle) -> RawPeer {
 }
 
 #[test]
-fn handler_is_told_when_a_socket_of_the_kernel_is_closed() {
+fn handler_is_notified_when_a_socket_of_the_kernel_is_closed() {
     run(1, || {
         let limits = ServerLimits { write_timeout: millis(3_600_000), ..ServerLimits::default() };
         let (server, steps) = serve_slow(limits);
         let peer = call_raw(&server);
         reaches(&steps.started, 1);
         drop(peer);
-        reaches(&steps.told, 1);
+        reaches(&steps.notified, 1);
     });
 }
 
 #[test]
-fn handler_is_told_of_a_close_that_follows_a_half_close_and_not_before() {
+fn handler_is_notified_of_a_close_that_follows_a_half_close_and_not_before() {
     simulate(|| {
         let (server, steps) = serve_slow(ServerLimits::default());
         let peer = call_raw(&server);
         peer.stream.shutdown(Shutdown::Write).unwrap();
         time::sleep(millis(10_000));
-        assert_eq!(steps.told.load(Ordering::SeqCst), 0);
+        assert_eq!(steps.notified.load(Ordering::SeqCst), 0);
         // Unread padding would turn the close into a reset.
         peer.stream.read_append(&mut Vec::new(), 4096).unwrap();
         drop(peer);
         time::sleep(millis(510));
-        assert_eq!(steps.told.load(Ordering::SeqCst), 1);
+        assert_eq!(steps.notified.load(Ordering::SeqCst), 1);
         assert_eq!(server.shutdown(time::now() + millis(1000)).abandoned_calls, 1, "it is waited for");
     });
 }

@@ -375,7 +375,7 @@ fn silent_link_is_noticed_while_calls_are_written_to_it() {
 }
 
 #[test]
-fn every_change_is_told_to_every_subscriber_with_its_cause() {
+fn every_change_is_reported_to_every_subscriber_with_its_cause() {
     run(1, || {
         let server = serve(ServerLimits::default());
         let channel = Channel::new(server.local_addr(), patient());

@@ -462,7 +462,7 @@ fn server_that_drains_does_not_hold_up_calls_to_its_successor() {
         assert!(time::now() - begin < millis(3500), "only when the old connection had ended");
         assert_eq!(old.stats().calls_running, 1);
         assert_eq!((pool.stats().created, pool.stats().discarded), (2, 1));
-        // The call that was under way ends normally.
+        // The call that was in flight ends normally.
         assert_eq!(long.join().unwrap().unwrap(), "4000");
         drain.join().unwrap();
     });

@@ -125,7 +125,7 @@ fn idle_connection_is_closed_but_not_while_a_call_runs() {
 }
 
 #[test]
-fn connection_beyond_the_limit_is_told_so() {
+fn connection_beyond_the_limit_is_refused() {
     run(1, || {
         let server = serve(ServerLimits { max_connections: 2, ..limits() });
         let mut peers: Vec<_> = (0..2).map(|_| RawPeer::connect(server.local_addr())).collect();

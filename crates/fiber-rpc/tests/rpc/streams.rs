@@ -549,7 +549,7 @@ fn peer_that_ignores_the_window_is_cut_off() {
 }
 
 #[test]
-fn peer_without_a_greeting_is_told_why_it_is_refused() {
+fn peer_without_a_greeting_learns_why_it_is_refused() {
     run(1, || {
         let (server, _) = start(ServerLimits::default());
         let mut old = RawPeer::silent(TcpStream::connect(server.local_addr()).unwrap());

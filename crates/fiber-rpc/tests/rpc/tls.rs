@@ -221,7 +221,7 @@ fn server_of_an_unknown_root_is_refused() {
 }
 
 #[test]
-fn client_without_a_certificate_is_refused_and_told_so() {
+fn client_without_a_certificate_is_refused_with_the_reason() {
     run(1, || {
         let authority = Authority::new();
         let server = serve_tls(mutual_tls(&authority.server("db.test"), &authority), ServerLimits::default());
@@ -233,7 +233,7 @@ fn client_without_a_certificate_is_refused_and_told_so() {
 }
 
 #[test]
-fn expired_client_certificate_is_refused_and_told_so() {
+fn expired_client_certificate_is_refused_with_the_reason() {
     run(1, || {
         let authority = Authority::new();
         let server = serve_tls(mutual_tls(&authority.server("db.test"), &authority), ServerLimits::default());
@@ -246,7 +246,7 @@ fn expired_client_certificate_is_refused_and_told_so() {
 }
 
 #[test]
-fn plain_client_is_told_that_the_server_speaks_tls() {
+fn plain_client_learns_that_the_server_speaks_tls() {
     run(1, || {
         let authority = Authority::new();
         let server = serve_tls(server_tls(&authority.server("db.test")), ServerLimits::default());
@@ -258,7 +258,7 @@ fn plain_client_is_told_that_the_server_speaks_tls() {
 }
 
 #[test]
-fn tls_client_is_told_that_the_server_speaks_plainly() {
+fn tls_client_learns_that_the_server_speaks_plainly() {
     run(1, || {
         log();
         let authority = Authority::new();
@@ -358,7 +358,7 @@ fn unfinished_handshake_does_not_hold_up_a_shutdown() {
 }
 
 #[test]
-fn connection_beyond_the_limit_is_told_so_without_a_handshake() {
+fn connection_beyond_the_limit_is_refused_without_a_handshake() {
     run(1, || {
         let authority = Authority::new();
         let limits = ServerLimits { max_connections: 1, ..ServerLimits::default() };
@@ -513,7 +513,7 @@ fn cut_connection_is_not_taken_for_an_orderly_end() {
 }
 
 #[test]
-fn server_without_tls_listens_on_loopback_unless_told_otherwise() {
+fn server_without_tls_listens_on_loopback_by_default() {
     run(1, || {
         let everywhere: SocketAddr = "0.0.0.0:0".parse().unwrap();
         let error = Server::builder().bind(everywhere).unwrap_err();

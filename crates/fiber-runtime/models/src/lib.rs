@@ -32,7 +32,7 @@ mod models;
 mod primitive;
 mod world;
 
-// The names under which the shipped files find each other, and their surroundings.
+// The names under which the shipped files find each other, and their environment.
 use world::{sync, sys, time};
 
 mod engine {

@@ -14,7 +14,7 @@ use super::dump::{Backtrace, Frame};
 use crate::engine::scheduler::worker::Worker;
 use crate::engine::stack::frames;
 
-/// Stacks that are told apart, and threads that are started for them. More are not looked at.
+/// Stacks that are distinguished, and threads that are started for them. More are not looked at.
 const SITES: usize = 64;
 /// Frames of a stack that are kept.
 const FRAMES: usize = 48;

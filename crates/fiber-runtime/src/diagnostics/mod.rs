@@ -29,7 +29,7 @@
 //! [`offload`](crate::offload). Other workers take the un-started fibers that are queued behind a
 //! hog. Those that have started wait for it: a fiber never changes its worker.
 //!
-//! The kernel tells what the worker's thread did. Time in which it was ready and the system ran
+//! The kernel reports what the worker's thread did. Time in which it was ready and the system ran
 //! other threads does not count: a busy machine causes no reports. The monitor costs a worker
 //! nothing. It looks some hundred times a second while the process is busy, twenty times while it
 //! has little to do, and not at all while no fiber runs.

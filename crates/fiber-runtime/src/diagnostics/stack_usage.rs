@@ -14,7 +14,7 @@ use crate::engine::stack::stack_size;
 use crate::sync::oneshot;
 
 /// How long a worker has to look at the next stacks of fibers that have not ended.
-const PATIENCE: Duration = Duration::from_millis(500);
+const TIMEOUT: Duration = Duration::from_millis(500);
 /// Fibers that a worker looks at before it runs others.
 const PIECE: usize = 16;
 
@@ -85,7 +85,7 @@ pub(crate) fn table(shared: &Shared) -> StackUsageTable {
         port.send(Control::Visit(Box::new(move |worker| visit(worker, 0, Marks::default(), request))));
         let mut seen = 0;
         let answer = loop {
-            let answer = receiver.recv_until(Instant::now() + PATIENCE);
+            let answer = receiver.recv_until(Instant::now() + TIMEOUT);
             // Relaxed: a sign of life.
             let pieces = pieces.load(Ordering::Relaxed);
             if answer.is_ok() || pieces == seen {

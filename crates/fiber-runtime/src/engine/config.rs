@@ -5,14 +5,14 @@ use std::time::Duration;
 
 use crate::engine::stack;
 
-/// Bytes of stack a fiber gets unless told otherwise, the guard page not counted. Unoptimised code
+/// Bytes of stack a fiber gets by default, the guard page not counted. Unoptimised code
 /// needs more: frames are several times larger.
 pub(crate) const DEFAULT_STACK: usize = if cfg!(debug_assertions) { 256 * 1024 } else { 64 * 1024 };
 
 /// More workers than this is a mistake.
 pub(crate) const MAX_WORKERS: usize = 1024;
 
-/// Threads of the blocking pool unless told otherwise. Calls may take seconds, and files must be
+/// Threads of the blocking pool by default. Calls may take seconds, and files must be
 /// read meanwhile.
 const DEFAULT_BLOCKING_THREADS: usize = 64;
 /// By default, name lookups use one in `LOOKUP_SHARE` threads of the blocking pool.
@@ -21,7 +21,7 @@ const LOOKUP_SHARE: usize = 2;
 const DEFAULT_BLOCKING_QUEUE: usize = 1024;
 /// How long a thread of the blocking pool waits for work before it leaves.
 const DEFAULT_BLOCKING_KEEP_ALIVE: Duration = Duration::from_secs(10);
-/// How long a fiber may hold its worker unless told otherwise. Go's monitor takes the processor
+/// How long a fiber may hold its worker by default. Go's monitor takes the processor
 /// away after as long.
 const DEFAULT_HOG_LIMIT: Duration = Duration::from_millis(10);
 

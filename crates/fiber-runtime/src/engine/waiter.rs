@@ -77,7 +77,7 @@ impl Sleeper {
     ///
     /// # Safety
     /// The sleeper's wait has not returned, and cannot before the caller lets it: its node has not
-    /// been told yet, and the lock of its queue is held.
+    /// been notified yet, and the lock of its queue is held.
     #[inline(always)]
     pub(crate) unsafe fn wake_or_handle(self) -> Option<Waiter> {
         match self {
@@ -104,7 +104,7 @@ pub(crate) enum Woken {
     /// The deadline has passed.
     TimedOut,
     /// The fiber was cancelled, or the deadline of a scope around the wait has passed: clean up,
-    /// then [`crate::engine::fiber::cancel::unwind`], which tells the two apart (or report it, in a
+    /// then [`crate::engine::fiber::cancel::unwind`], which distinguishes them (or report it, in a
     /// hook).
     Cancelled,
 }

@@ -21,7 +21,7 @@ use crate::time;
 
 const SHORTEST: Duration = Duration::from_micros(50);
 const LONGEST: Duration = Duration::from_millis(10);
-/// The longest between two looks at what has a descriptor that tells as well.
+/// The longest between two looks at what has a descriptor that signals it as well.
 const LONGEST_TOLD: Duration = Duration::from_millis(100);
 
 /// Whether the calling fiber may yield in the middle of a call. In a simulation it blocks instead,

@@ -1,5 +1,5 @@
 //! Calls that close descriptors inside libc or the kernel, by no call of `close`. Fibers that wait
-//! for these descriptors are told as they are by `close`; and the next file of the same number is
+//! for these descriptors are woken as they are by `close`; and the next file of the same number is
 //! registered anew.
 
 #[cfg(not(target_feature = "crt-static"))]

@@ -61,7 +61,7 @@ struct Table {
 }
 
 struct Entry {
-    /// Tells this event from a later one of the same descriptor and direction.
+    /// Distinguishes this event from a later one of the same descriptor and direction.
     id: u64,
     target: Target,
     /// The fiber that waits.

@@ -17,7 +17,7 @@ use crate::spawning::FiberBuilder;
 use crate::sync::Semaphore;
 use crate::time;
 
-/// Connections that an [`Acceptor`] serves at the same time unless told otherwise.
+/// Connections that an [`Acceptor`] serves at the same time by default.
 const DEFAULT_MAX_CONNECTIONS: usize = 100_000;
 
 /// The first pause when the system has no more to give; each that follows without a success is
@@ -145,17 +145,17 @@ impl<L: Listener> Acceptor<L> {
                         handler(connection);
                     }));
                 }
-                Err(error) => match Trouble::of(&error) {
-                    Trouble::Connection => {}
-                    Trouble::Shortage => {
+                Err(error) => match ErrorCause::of(&error) {
+                    ErrorCause::Connection => {}
+                    ErrorCause::Shortage => {
                         if pause == FIRST_PAUSE {
                             tracing::warn!(name = %self.name, %error, "accepting connections pauses");
                         }
                         time::sleep(pause);
                         pause = (pause * 2).min(LONGEST_PAUSE);
                     }
-                    Trouble::ShutDown => return Ok(()),
-                    Trouble::Listener => return Err(error),
+                    ErrorCause::ShutDown => return Ok(()),
+                    ErrorCause::Listener => return Err(error),
                 },
             }
         }
@@ -164,7 +164,7 @@ impl<L: Listener> Acceptor<L> {
 
 /// The cause of an error of `accept`.
 #[derive(Debug, PartialEq, Eq)]
-enum Trouble {
+enum ErrorCause {
     /// The connection that was to be accepted, or its network; the next one is not to blame.
     Connection,
     /// The process or the system has no more to give at the moment.
@@ -175,10 +175,10 @@ enum Trouble {
     Listener,
 }
 
-impl Trouble {
+impl ErrorCause {
     fn of(error: &io::Error) -> Self {
         if Cancelled::is_in(error) {
-            return Trouble::Listener;
+            return ErrorCause::Listener;
         }
         match error.raw_os_error() {
             Some(
@@ -194,10 +194,10 @@ impl Trouble {
                 | libc::EHOSTUNREACH
                 | libc::ENETUNREACH
                 | libc::ETIMEDOUT,
-            ) => Trouble::Connection,
-            Some(errno) if super::op::is_shortage(errno) => Trouble::Shortage,
-            Some(libc::EINVAL) => Trouble::ShutDown,
-            _ => Trouble::Listener,
+            ) => ErrorCause::Connection,
+            Some(errno) if super::op::is_shortage(errno) => ErrorCause::Shortage,
+            Some(libc::EINVAL) => ErrorCause::ShutDown,
+            _ => ErrorCause::Listener,
         }
     }
 }
@@ -207,21 +207,21 @@ mod tests {
     use super::*;
 
     #[test]
-    fn errors_of_accept_are_told_apart() {
-        for (errno, trouble) in [
-            (libc::ECONNABORTED, Trouble::Connection),
-            (libc::EHOSTUNREACH, Trouble::Connection),
-            (libc::EMFILE, Trouble::Shortage),
-            (libc::ENFILE, Trouble::Shortage),
-            (libc::ENOBUFS, Trouble::Shortage),
-            (libc::ENOMEM, Trouble::Shortage),
-            (libc::EINVAL, Trouble::ShutDown),
-            (libc::EBADF, Trouble::Listener),
-            (libc::ECANCELED, Trouble::Listener),
+    fn errors_of_accept_are_distinguished() {
+        for (errno, cause) in [
+            (libc::ECONNABORTED, ErrorCause::Connection),
+            (libc::EHOSTUNREACH, ErrorCause::Connection),
+            (libc::EMFILE, ErrorCause::Shortage),
+            (libc::ENFILE, ErrorCause::Shortage),
+            (libc::ENOBUFS, ErrorCause::Shortage),
+            (libc::ENOMEM, ErrorCause::Shortage),
+            (libc::EINVAL, ErrorCause::ShutDown),
+            (libc::EBADF, ErrorCause::Listener),
+            (libc::ECANCELED, ErrorCause::Listener),
         ] {
-            assert_eq!(Trouble::of(&io::Error::from_raw_os_error(errno)), trouble, "errno {errno}");
+            assert_eq!(ErrorCause::of(&io::Error::from_raw_os_error(errno)), cause, "errno {errno}");
         }
-        assert_eq!(Trouble::of(&Cancelled.into()), Trouble::Listener);
-        assert_eq!(Trouble::of(&io::ErrorKind::TimedOut.into()), Trouble::Listener);
+        assert_eq!(ErrorCause::of(&Cancelled.into()), ErrorCause::Listener);
+        assert_eq!(ErrorCause::of(&io::ErrorKind::TimedOut.into()), ErrorCause::Listener);
     }
 }

@@ -389,7 +389,7 @@ impl Drop for Endpoint {
     }
 }
 
-/// The outcome as the native API reports it. Unwinds a cancelled fiber that was told before
+/// The outcome as the native API reports it. Unwinds a cancelled fiber that was notified before
 /// ([`crate::Cancelled`]).
 pub(crate) fn native<T>(outcome: Result<T, Stop>) -> io::Result<T> {
     outcome.map_err(io::Error::from)

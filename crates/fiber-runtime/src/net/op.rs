@@ -77,7 +77,7 @@ pub(super) fn is_shut_down(fd: RawFd) -> bool {
 }
 
 /// The loop behind [`drive`]. With `wait_first`, the first attempt comes after a wait; `done` is
-/// told of the result before another fiber runs.
+/// notified of the result before another fiber runs.
 #[inline]
 fn drive_from(
     wait_first: bool,

@@ -177,7 +177,7 @@ unsafe extern "C" fn end_fibers(end: *mut u8) {
     }
     let _running = Running::begin(worker);
     let began = Instant::now();
-    let told = Cell::new(false);
+    let has_warned = Cell::new(false);
     // Before any of them runs: thread-locals that are newer than ours are gone.
     worker.ending.set(true);
     worker.cancel_all();
@@ -187,7 +187,7 @@ unsafe extern "C" fn end_fibers(end: *mut u8) {
         }
         if began.elapsed() < GRACE {
             worker.set_alarm(GRACE);
-        } else if !told.replace(true) {
+        } else if !has_warned.replace(true) {
             let fibers = worker.leftovers().join(", ");
             let _ = writeln!(
                 std::io::stderr(),

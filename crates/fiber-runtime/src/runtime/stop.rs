@@ -26,7 +26,7 @@ const THREAD_GRACE: Duration = Duration::from_secs(5);
 /// How long the workers may take to end their threads if fibers are left. Their workers do not end,
 /// so the stop waits for all of this time.
 const LEFTOVER_THREAD_GRACE: Duration = Duration::from_millis(200);
-/// The stopping thread is told of fibers' ends; it looks by itself as often as this.
+/// The stopping thread is notified of fibers' ends; it looks by itself as often as this.
 const LOOK: Duration = Duration::from_millis(5);
 
 /// The result of [`Runtime::stop`].

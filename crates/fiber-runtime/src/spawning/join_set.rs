@@ -140,7 +140,7 @@ impl<T> JoinSet<T> {
     }
 
     /// As [`join_next`](JoinSet::join_next), at most until `deadline`. `None`: the set is empty,
-    /// which [`is_empty`](JoinSet::is_empty) tells, or time is up.
+    /// which [`is_empty`](JoinSet::is_empty) shows, or time is up.
     pub fn join_next_until(&mut self, deadline: Instant) -> Option<Result<T, JoinError>> {
         self.next(Some(deadline)).map(|(_, result)| result)
     }

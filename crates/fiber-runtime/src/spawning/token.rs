@@ -10,7 +10,7 @@ use crate::spin::Spin;
 use crate::sync::select::Operation;
 use crate::sync::{Notified, Notify};
 
-/// Tells fibers and other code to stop. Clones are the same token.
+/// Asks fibers and other code to stop. Clones are the same token.
 ///
 /// It cancels the fibers bound to it
 /// ([`FiberBuilder::cancel_token`](crate::FiberBuilder::cancel_token)), wakes fibers and threads

@@ -16,7 +16,7 @@
 //! ```
 //!
 //! A sender never waits. The channel keeps at most its capacity of values; when one more is sent,
-//! the oldest goes, and a receiver that had not seen it is told how many it has missed before it
+//! the oldest goes, and a receiver that had not seen it learns how many it has missed before it
 //! goes on with the oldest that is left. A value that all have seen is dropped at once.
 
 use std::cell::Cell;

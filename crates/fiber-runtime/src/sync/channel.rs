@@ -24,8 +24,8 @@
 //! # Several receivers
 //! Both ends can be cloned: a value goes to one receiver, and free receivers share the work.
 //! Waiting receivers are served in order of arrival. If a receiver is cancelled after it got a
-//! value, it puts the value back at the front, for the next receiver. A receiver that has been told
-//! that the channel is closed does not look again.
+//! value, it puts the value back at the front, for the next receiver. A receiver that has been
+//! notified that the channel is closed does not look again.
 //!
 //! ```
 //! use fiber_runtime::sync::channel;

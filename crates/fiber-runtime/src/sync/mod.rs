@@ -18,7 +18,7 @@
 //! | [`channel`] | a queue from many to many, bounded or not | FIFO on both sides; a newcomer takes a value before a woken `select!` once | its value goes back to the front, or the news to the next | `std::sync::mpsc`, crossbeam |
 //! | [`oneshot`] | one value, once: the reply to a request | | the value stays | `tokio` |
 //! | [`watch`] | the newest of a value | all at once; senders and readers as in [`RwLock`] | nothing | `tokio` |
-//! | [`broadcast`] | every value to every receiver | all at once; a slow receiver is told how many it missed | what it had not seen is let go | `tokio` |
+//! | [`broadcast`] | every value to every receiver | all at once; a slow receiver learns how many it missed | what it had not seen is let go | `tokio` |
 //! | [`select!`](crate::select!) ([`select`]) | the first of several of these | random among what is ready, in line otherwise | each of its notifications goes to the next | Go, crossbeam |
 //! | [`Spin`] | a few instructions on plain data | none | | |
 //!

@@ -151,7 +151,7 @@ impl<T: ?Sized> Mutex<T> {
         }
     }
 
-    /// Under the queue's lock: takes a free lock, or tells the holder that there will be a waiter.
+    /// Under the queue's lock: takes a free lock, or shows the holder that there will be a waiter.
     fn take_or_announce(&self) -> bool {
         let mut word = self.word.load(Ordering::Relaxed);
         loop {

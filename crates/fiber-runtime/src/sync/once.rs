@@ -289,7 +289,7 @@ impl<T> OnceCell<T> {
         self.value.get_mut().as_mut()
     }
 
-    /// Sets the value; waits for an initialisation that is under way.
+    /// Sets the value; waits for an initialisation that is in progress.
     ///
     /// # Errors
     /// There is a value already; the new one is returned.
@@ -302,8 +302,8 @@ impl<T> OnceCell<T> {
         value.map_or(Ok(()), Err)
     }
 
-    /// The value, made by `init` if there is none. Waits for another's initialisation that is under
-    /// way.
+    /// The value, made by `init` if there is none. Waits for another's initialisation that is in
+    /// progress.
     ///
     /// # Panics
     /// If `init` panics, which leaves the cell as it was, or if called from within the

@@ -19,7 +19,7 @@
 //! no more, and saves counting a reference. A wake between the linking and the wait is kept
 //! ([`crate::engine::waiter`]). A wait ends in one of three ways: it is notified; its deadline
 //! passes; or its fiber is cancelled and unwinds. In the latter two the node is unlinked under the
-//! lock first, and the owner of the queue is told whether the notification had already arrived, so
+//! lock first, and the owner of the queue learns whether the notification had already arrived, so
 //! that it can pass it on.
 
 use std::ptr;

@@ -7,7 +7,7 @@ use std::time::Instant;
 use super::Spin;
 use super::wait::{Enter, WaitList, Waited, Wakes, wait};
 
-/// A count of tasks under way, and a way to wait until there are none.
+/// A count of tasks in progress, and a way to wait until there are none.
 ///
 /// Clones share the count. A task holds a [`WaitToken`], so it is counted out also when it panics
 /// or is cancelled.
@@ -69,18 +69,19 @@ impl WaitGroup {
         assert!(counted, "WaitGroup::done was called more often than tasks were added");
     }
 
-    /// How many tasks are under way.
+    /// How many tasks are in progress.
     pub fn count(&self) -> usize {
         self.state.lock(|state| state.count)
     }
 
-    /// Waits until no task is under way. The waiters go on the moment the count reaches zero, even
-    /// if tasks are added right after.
+    /// Waits until no task is in progress. The waiters go on the moment the count reaches zero,
+    /// even if tasks are added right after.
     pub fn wait(&self) {
         self.wait_deadline(None);
     }
 
-    /// As [`WaitGroup::wait`], at most until `deadline`. False if tasks were still under way then.
+    /// As [`WaitGroup::wait`], at most until `deadline`. False if tasks were still in progress
+    /// then.
     pub fn wait_until(&self, deadline: Instant) -> bool {
         self.wait_deadline(Some(deadline))
     }

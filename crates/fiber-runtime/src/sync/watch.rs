@@ -122,7 +122,7 @@ impl<T> Shared<T> {
 }
 
 impl<T> Sender<T> {
-    /// Sets the value and tells the receivers.
+    /// Sets the value and notifies the receivers.
     ///
     /// # Errors
     /// There is no receiver; the value is returned and the old one stays.
@@ -140,7 +140,7 @@ impl<T> Sender<T> {
         value
     }
 
-    /// Changes the value in place and tells the receivers.
+    /// Changes the value in place and notifies the receivers.
     pub fn modify(&self, change: impl FnOnce(&mut T)) {
         self.modify_if(|value| {
             change(value);
@@ -148,8 +148,8 @@ impl<T> Sender<T> {
         });
     }
 
-    /// Changes the value in place and tells the receivers if `change` says that there is something
-    /// new. If it panics, they are not told.
+    /// Changes the value in place and notifies the receivers if `change` says that there is
+    /// something new. If it panics, they are not notified.
     pub fn modify_if(&self, change: impl FnOnce(&mut T) -> bool) -> bool {
         let mut wakes = Wakes::new();
         let mut value = self.shared.value.write();

@@ -9,7 +9,7 @@
 //! - [`signals`] sends signals.
 //! - [`thread_blocks`](mod@thread_blocks) knows where the thread-locals of a thread are;
 //!   [`thread_end`] has functions called at its end.
-//! - [`memory_owner`] tells a child of `vfork` from its parent.
+//! - [`memory_owner`] distinguishes a child of `vfork` from its parent.
 //! - [`errno`] reads and writes the calling thread's `errno`, for hooks that must keep it exact.
 
 pub(crate) mod calls;

@@ -10,7 +10,7 @@ mod steady_state;
 
 use std::alloc::{GlobalAlloc, Layout, System};
 
-/// The system's allocator, which tells the modules of each allocation first.
+/// The system's allocator, which notifies the modules of each allocation first.
 struct Observed;
 
 #[global_allocator]

@@ -18,11 +18,11 @@ pub(crate) struct Ticker {
 impl Ticker {
     pub(crate) fn start() -> Self {
         let (ticks, over) = (Rc::new(Cell::new(0)), Rc::new(Cell::new(false)));
-        let (counted, told) = (ticks.clone(), over.clone());
+        let (counted, shared_flag) = (ticks.clone(), over.clone());
         let fiber = spawn_local(move || {
             // The first tick needs no timer, which could be due after that of the caller.
             yield_now();
-            while !told.get() {
+            while !shared_flag.get() {
                 counted.set(counted.get() + 1);
                 time::sleep(Duration::from_millis(1));
             }

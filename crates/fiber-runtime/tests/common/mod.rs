@@ -21,7 +21,7 @@ use std::time::{Duration, Instant};
 use fiber_runtime::{Handle, Runtime, offload, spawn, spawn_local, spawn_on, yield_now};
 
 /// Far longer than anything here takes: a test that reaches it has hung.
-pub(crate) const PATIENCE: Duration = Duration::from_secs(30);
+pub(crate) const TIMEOUT: Duration = Duration::from_secs(30);
 
 /// Starts a runtime.
 pub(crate) fn start(builder: fiber_runtime::Builder) -> std::io::Result<Runtime> {
@@ -40,7 +40,7 @@ pub(crate) fn on_fibers<T: Send + 'static>(workers: usize, body: impl FnOnce() -
     on_fibers_with_progress(workers, || 0, body)
 }
 
-/// As [`on_fibers`], for a body for which a busy machine may need longer than [`PATIENCE`]. It
+/// As [`on_fibers`], for a body for which a busy machine may need longer than [`TIMEOUT`]. It
 /// hangs if `steps` stays the same for that long.
 #[track_caller]
 pub(crate) fn on_fibers_with_progress<T: Send + 'static>(
@@ -52,9 +52,9 @@ pub(crate) fn on_fibers_with_progress<T: Send + 'static>(
     let mut running = runtime.spawn(body);
     loop {
         let before = steps();
-        match running.join_timeout(PATIENCE) {
+        match running.join_timeout(TIMEOUT) {
             Ok(Ok(result)) => {
-                let _ = runtime.stop(PATIENCE);
+                let _ = runtime.stop(TIMEOUT);
                 return result;
             }
             Ok(Err(failed)) => failed.resume(),
@@ -118,9 +118,9 @@ pub(crate) fn while_the_pool_is_stuck(body: impl FnOnce() + Send + 'static) {
 /// Waits until `state` holds, from a fiber or a thread.
 #[track_caller]
 pub(crate) fn wait_for(what: &str, mut state: impl FnMut() -> bool) {
-    let deadline = Instant::now() + PATIENCE;
+    let deadline = Instant::now() + TIMEOUT;
     while !state() {
-        assert!(Instant::now() < deadline, "waited {PATIENCE:?} in vain for: {what}");
+        assert!(Instant::now() < deadline, "waited {TIMEOUT:?} in vain for: {what}");
         fiber_runtime::time::sleep(Duration::from_micros(200));
     }
 }

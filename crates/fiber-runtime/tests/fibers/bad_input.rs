@@ -10,7 +10,7 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
 use crate::common::child::alone;
-use crate::common::{PATIENCE, on_fibers, runtime, wait_for};
+use crate::common::{TIMEOUT, on_fibers, runtime, wait_for};
 use fiber_runtime::io_manager::Event;
 use fiber_runtime::net::{TcpListener, TcpStream};
 use fiber_runtime::sync::{Condvar, Mutex, Semaphore, channel, oneshot};
@@ -120,7 +120,7 @@ fn descriptors_that_are_closed_or_of_another_kind_give_the_kernels_error() {
     let calls = Arc::clone(&called);
     manager.add_event(i32::MAX, Event::Read, move || calls.store(true, Ordering::Release)).unwrap();
     wait_for("the callback", || called.load(Ordering::Acquire));
-    assert!(manager.stop(PATIENCE).is_clean());
+    assert!(manager.stop(TIMEOUT).is_clean());
 }
 
 #[test]
@@ -147,7 +147,7 @@ fn waits_of_the_longest_duration_are_for_ever_and_can_be_left() {
             wait.cancel();
         }
         for (what, wait) in waits {
-            let ended = wait.join_timeout(PATIENCE);
+            let ended = wait.join_timeout(TIMEOUT);
             assert!(ended.is_ok(), "{what} does not end when it is cancelled");
         }
     });
@@ -160,7 +160,7 @@ fn a_fiber_that_joins_itself_panics_and_says_so() {
         let fiber = spawn_local(move || receiver.recv().unwrap().join().unwrap());
         let watched = fiber.fiber().clone();
         sender.send(fiber).unwrap();
-        let deadline = time::now() + PATIENCE;
+        let deadline = time::now() + TIMEOUT;
         while !watched_has_ended(&watched) {
             assert!(time::now() < deadline, "it waits for itself");
             time::sleep(Duration::from_millis(1));
@@ -191,14 +191,14 @@ fn block_on_inside_a_fiber_parks_it_whatever_runtime_it_is() {
         // Of its own runtime, whose only worker it is on.
         foreign + itself.block_on(|| spawn(|| 22).join().unwrap())
     });
-    assert!(matches!(fiber.join_timeout(PATIENCE), Ok(Ok(42))));
+    assert!(matches!(fiber.join_timeout(TIMEOUT), Ok(Ok(42))));
 }
 
 #[test]
 fn a_spawn_after_the_end_of_its_runtime_is_cancelled_and_drops_its_closure() {
     let runtime = runtime(2);
     let handle = runtime.handle();
-    assert!(runtime.stop(PATIENCE).is_clean());
+    assert!(runtime.stop(TIMEOUT).is_clean());
     let closure = Arc::new(());
     for worker in [None, Some(1)] {
         let held = Arc::clone(&closure);
@@ -280,7 +280,7 @@ fn accept_without_descriptors_fails_and_recovers() {
         wait_for("a failed accept", || failures.load(Ordering::Relaxed) > 2);
         assert!(!server.is_finished());
         held.truncate(held.len() - 4);
-        let Ok(served) = server.join_timeout(PATIENCE) else { panic!("it does not recover") };
+        let Ok(served) = server.join_timeout(TIMEOUT) else { panic!("it does not recover") };
         served.unwrap();
         drop(held);
         let mut hello = [0; 5];

@@ -387,9 +387,9 @@ mod hooked {
         on_fibers(1, || {
             let (mut stream, _other) = std::os::unix::net::UnixStream::pair().unwrap();
             let stop = Arc::new(AtomicBool::new(false));
-            let told = stop.clone();
+            let shared_flag = stop.clone();
             let stubborn = spawn_local(move || {
-                while !told.load(Ordering::SeqCst) {
+                while !shared_flag.load(Ordering::SeqCst) {
                     let _ = stream.read(&mut [0; 8]);
                 }
             });

@@ -11,7 +11,7 @@ use std::thread;
 use std::time::{Duration, Instant};
 
 use crate::common::child::{alone, child, is_child};
-use crate::common::{PATIENCE, on_fibers, on_fibers_with_progress, runtime, wait_for};
+use crate::common::{TIMEOUT, on_fibers, on_fibers_with_progress, runtime, wait_for};
 use fiber_runtime::io_manager::Event;
 use fiber_runtime::sync::{Mutex, Spin, WaitGroup};
 use fiber_runtime::{IoManager, JoinError, Runtime, net, park, spawn, spawn_local, time, yield_now};
@@ -125,7 +125,7 @@ fn hooks_are_off_after_the_runtime_has_ended() {
     let runtime = crate::common::start(Runtime::builder().workers(1).use_caller(true)).unwrap();
     assert!(runtime.block_on(|| fiber_runtime::hook::enabled() || cfg!(not(feature = "hook"))));
     assert!(!fiber_runtime::hook::enabled());
-    let _ = runtime.stop(PATIENCE);
+    let _ = runtime.stop(TIMEOUT);
     let start = Instant::now();
     thread::sleep(Duration::from_millis(10));
     assert!(start.elapsed() >= Duration::from_millis(10));
@@ -291,7 +291,7 @@ fn events_of_many_descriptors_added_by_many_threads_all_fire() {
         }
     });
     wait_for("200 events", || fired.load(Ordering::SeqCst) == 200);
-    assert!(manager.stop(PATIENCE).is_clean());
+    assert!(manager.stop(TIMEOUT).is_clean());
 }
 
 #[test]
@@ -348,7 +348,7 @@ fn close_wakes_waiters_and_a_reused_number_works() {
             }
             drop(one);
             for waiter in waiters {
-                let Ok(outcome) = waiter.join_timeout(PATIENCE) else { panic!("round {round}: not woken") };
+                let Ok(outcome) = waiter.join_timeout(TIMEOUT) else { panic!("round {round}: not woken") };
                 assert_eq!(outcome.unwrap(), (-1, Some(libc::ECANCELED)));
             }
             // The same number, another file: it must be registered anew on both workers.
@@ -363,7 +363,7 @@ fn close_wakes_waiters_and_a_reused_number_works() {
                 if pair.1.as_raw_fd() == fd {
                     break (pair.1, pair.0);
                 }
-                assert!(began.elapsed() < PATIENCE, "number {fd} is never given again");
+                assert!(began.elapsed() < TIMEOUT, "number {fd} is never given again");
                 if pair.0.as_raw_fd() < fd {
                     lower.push(pair);
                 }
@@ -373,7 +373,7 @@ fn close_wakes_waiters_and_a_reused_number_works() {
             time::sleep(Duration::from_millis(1));
             peer.write_all(b"ok").unwrap();
             assert!(
-                matches!(reader.join_timeout(PATIENCE), Ok(Ok(()))),
+                matches!(reader.join_timeout(TIMEOUT), Ok(Ok(()))),
                 "round {round}: the new file is not heard"
             );
         }
@@ -473,7 +473,7 @@ fn the_runtime_prints_nothing() {
         manager.add_timer(Duration::from_millis(1), false, || {});
         manager.schedule(|| time::sleep(Duration::from_millis(1)));
         other.write_all(b"x").unwrap();
-        assert!(manager.stop(PATIENCE).is_clean());
+        assert!(manager.stop(TIMEOUT).is_clean());
         return;
     }
     let output = child().env("RUST_BACKTRACE", "0").output().unwrap();

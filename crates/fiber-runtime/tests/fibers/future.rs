@@ -8,7 +8,7 @@ use std::task::{Context, Poll, Wake, Waker};
 use fiber_runtime::sync::oneshot;
 use fiber_runtime::{JoinError, JoinFuture, park};
 
-use crate::common::{PATIENCE, runtime, wait_for};
+use crate::common::{TIMEOUT, runtime, wait_for};
 
 /// A task that counts its wakes.
 #[derive(Default)]
@@ -102,6 +102,6 @@ fn a_waker_that_panics_does_not_harm_the_worker() {
     let mut future = runtime.spawn(|| receiver.recv().unwrap()).into_future();
     assert!(poll(&mut future, &Arc::new(Broken)).is_pending());
     sender.send(7).unwrap();
-    assert!(runtime.stop(PATIENCE).is_clean());
+    assert!(runtime.stop(TIMEOUT).is_clean());
     assert!(matches!(poll(&mut future, &Arc::new(Broken)), Poll::Ready(Ok(7))));
 }

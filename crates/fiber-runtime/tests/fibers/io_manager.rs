@@ -7,7 +7,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
 use std::time::{Duration, Instant};
 
-use crate::common::{PATIENCE, wait_for};
+use crate::common::{TIMEOUT, wait_for};
 use fiber_runtime::IoManager;
 use fiber_runtime::io_manager::{Event, IoHandle};
 use fiber_runtime::sync::{Spin, oneshot};
@@ -39,7 +39,7 @@ fn tasks_run_on_any_worker_or_on_the_one_asked_for() {
     }
     let (count, count_up) = counter();
     (0..20).for_each(|_| manager.schedule(count_up.clone()));
-    assert!(manager.stop(PATIENCE).is_clean());
+    assert!(manager.stop(TIMEOUT).is_clean());
     assert_eq!(count.load(Ordering::SeqCst), 20);
     let mut names = names.lock(std::mem::take);
     assert_eq!(names.len(), 20);
@@ -66,7 +66,7 @@ fn an_event_fires_once_and_can_be_added_again() {
     std::thread::sleep(Duration::from_millis(20));
     assert_eq!(count.load(Ordering::SeqCst), 2, "nothing to read, nothing to fire");
     assert!(manager.del_event(one.as_raw_fd(), Event::Read));
-    assert!(manager.stop(PATIENCE).is_clean());
+    assert!(manager.stop(TIMEOUT).is_clean());
     assert_eq!(count.load(Ordering::SeqCst), 2);
 }
 
@@ -85,7 +85,7 @@ fn deleted_events_do_not_fire_and_cancelled_ones_do() {
     assert!(manager.cancel_all(fd));
     wait_for("the cancelled event", || count.load(Ordering::SeqCst) == 1);
     assert_eq!(manager.pending_events(), 0);
-    assert!(manager.stop(PATIENCE).is_clean());
+    assert!(manager.stop(TIMEOUT).is_clean());
     assert_eq!(count.load(Ordering::SeqCst), 1);
 }
 
@@ -113,7 +113,7 @@ fn an_event_of_the_current_fiber_unparks_it() {
         other.write_all(b"x").unwrap();
     }
     woken.recv().unwrap();
-    assert!(manager.stop(PATIENCE).is_clean());
+    assert!(manager.stop(TIMEOUT).is_clean());
 }
 
 #[test]
@@ -154,7 +154,7 @@ fn timers_can_be_put_off_and_brought_forward() {
     std::thread::sleep(Duration::from_millis(50));
     assert_eq!(count.load(Ordering::SeqCst), 1, "put off");
     assert!(early.cancel());
-    assert!(manager.stop(PATIENCE).is_clean());
+    assert!(manager.stop(TIMEOUT).is_clean());
 }
 
 #[test]
@@ -169,7 +169,7 @@ fn condition_timers_need_their_condition() {
         handle.add_condition_timer(Duration::from_millis(5), false, Arc::downgrade(&dead), count_up);
         drop(dead);
     });
-    assert!(manager.stop(PATIENCE).is_clean());
+    assert!(manager.stop(TIMEOUT).is_clean());
     assert_eq!(count.load(Ordering::SeqCst), 1);
     drop(alive);
 }
@@ -199,7 +199,7 @@ fn with_use_caller_the_caller_works_while_it_stops() {
     let (count, count_up) = counter();
     (0..10).for_each(|_| manager.schedule(count_up.clone()));
     assert_eq!(count.load(Ordering::SeqCst), 0, "the only worker is this thread");
-    assert!(manager.stop(PATIENCE).is_clean());
+    assert!(manager.stop(TIMEOUT).is_clean());
     assert_eq!(count.load(Ordering::SeqCst), 10);
 }
 
@@ -216,7 +216,7 @@ fn timers_of_any_length_can_be_set_and_ended() {
     assert!(timer.reset(Duration::from_millis(1), false));
     wait_for("the timer", || count.load(Ordering::SeqCst) == 1);
     assert!(!timer.cancel());
-    assert!(manager.stop(PATIENCE).is_clean(), "the recurring one ends by itself");
+    assert!(manager.stop(TIMEOUT).is_clean(), "the recurring one ends by itself");
     let manager = self::manager(1);
     let forgotten = manager.add_timer(Duration::MAX, false, count_up);
     assert!(manager.has_timer());
@@ -252,7 +252,7 @@ fn the_next_timer_is_known() {
 fn only_a_fiber_of_a_manager_finds_it() {
     let (one, other) = (manager(1), manager(1));
     assert!(IoHandle::try_current().is_none());
-    let (tell, told) = oneshot::channel();
+    let (report_sender, report_receiver) = oneshot::channel();
     other.schedule(move || {
         let manager = IoHandle::current();
         let inner = manager.clone();
@@ -260,13 +260,13 @@ fn only_a_fiber_of_a_manager_finds_it() {
             assert!(IoHandle::try_current().is_some());
             let _ = &inner;
         });
-        tell.send(manager.name().to_owned()).unwrap();
+        report_sender.send(manager.name().to_owned()).unwrap();
     });
-    assert_eq!(told.recv().unwrap(), "test");
+    assert_eq!(report_receiver.recv().unwrap(), "test");
     let plain = crate::common::start(fiber_runtime::Runtime::builder().workers(1)).unwrap();
     assert!(plain.block_on(|| IoHandle::try_current().is_none()), "a runtime without a manager");
-    assert!(one.stop(PATIENCE).is_clean());
-    assert!(other.stop(PATIENCE).is_clean());
+    assert!(one.stop(TIMEOUT).is_clean());
+    assert!(other.stop(TIMEOUT).is_clean());
 }
 
 // Descriptors of std's are closed here, of which the runtime hears through the hook of `close`.
@@ -292,5 +292,5 @@ fn events_of_closed_and_foreign_descriptors_fire_or_are_refused() {
     manager.runtime().block_on(fiber_runtime::yield_now);
     drop(one);
     wait_for("the event of the closed one", || count.load(Ordering::SeqCst) == 5);
-    assert!(manager.stop(PATIENCE).is_clean());
+    assert!(manager.stop(TIMEOUT).is_clean());
 }

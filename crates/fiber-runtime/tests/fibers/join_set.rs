@@ -171,7 +171,7 @@ fn a_plain_thread_spawns_into_a_runtime_and_joins() {
 fn spawning_into_a_set_after_the_runtime_stopped_gives_cancelled() {
     let runtime = runtime(1);
     let handle = runtime.handle();
-    assert!(runtime.stop(crate::common::PATIENCE).is_clean());
+    assert!(runtime.stop(crate::common::TIMEOUT).is_clean());
     let mut set = JoinSet::new();
     set.spawn_in(&handle, FiberBuilder::new(), || 1);
     assert!(matches!(set.join_next(), Some(Err(JoinError::Cancelled))));

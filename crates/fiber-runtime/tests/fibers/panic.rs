@@ -1,4 +1,5 @@
-//! Panics: contained in their fiber, told to its joiner with their payload, harmless to all others.
+//! Panics: contained in their fiber, reported to its joiner with their payload, harmless to all
+//! others.
 
 use std::panic::{AssertUnwindSafe, catch_unwind, panic_any, resume_unwind};
 use std::process::Command;
@@ -7,7 +8,7 @@ use std::sync::atomic::{AtomicUsize, Ordering};
 use std::thread;
 use std::time::Duration;
 
-use crate::common::{PATIENCE, exact, on_fibers, runtime, wait_for};
+use crate::common::{TIMEOUT, exact, on_fibers, runtime, wait_for};
 use fiber_runtime::sync::Mutex;
 use fiber_runtime::{FiberBuilder, JoinError, spawn, spawn_local, time, yield_now};
 
@@ -79,7 +80,7 @@ fn a_worker_goes_on_after_any_number_of_panics() {
     assert_eq!(fine, 250);
     assert_eq!(dropped.load(Ordering::SeqCst), 500, "every closure's values were dropped, once");
     assert_eq!(runtime.block_on(|| 1), 1);
-    assert!(runtime.stop(PATIENCE).is_clean());
+    assert!(runtime.stop(TIMEOUT).is_clean());
 }
 
 #[test]

@@ -6,7 +6,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
 use std::time::{Duration, Instant};
 
-use crate::common::{PATIENCE, on_fibers, runtime};
+use crate::common::{TIMEOUT, on_fibers, runtime};
 use fiber_runtime::sync::channel;
 use fiber_runtime::{FiberBuilder, JoinHandle, Priority, Runtime, park, spawn, spawn_local, yield_now};
 
@@ -101,15 +101,15 @@ fn urgent_fibers_have_a_share_and_no_more() {
             })
             .collect();
         let turns = Rc::new(Cell::new(0));
-        let (counted, told) = (turns.clone(), stop.clone());
+        let (counted, shared_flag) = (turns.clone(), stop.clone());
         let normal = spawn_local(move || {
             while counted.get() < 100 {
                 counted.set(counted.get() + 1);
                 yield_now();
             }
-            told.set(true);
+            shared_flag.set(true);
         });
-        normal.join_timeout(PATIENCE).expect("a normal fiber among urgent ones gets on").unwrap();
+        normal.join_timeout(TIMEOUT).expect("a normal fiber among urgent ones gets on").unwrap();
         fibers.iter().for_each(|fiber| fiber.unpark());
         urgent.into_iter().chain(wakers).for_each(|fiber| fiber.join().unwrap());
         assert_eq!(turns.get(), 100);
@@ -175,7 +175,7 @@ fn a_fiber_of_low_priority_is_not_starved_by_busy_ones() {
             let began = Instant::now();
             let mut busy = 0u64;
             while turns.load(Ordering::SeqCst) < 5 {
-                assert!(began.elapsed() < PATIENCE, "{turns:?} turns while others were busy");
+                assert!(began.elapsed() < TIMEOUT, "{turns:?} turns while others were busy");
                 busy += 1;
                 yield_now();
             }
@@ -197,7 +197,7 @@ fn spawn_amid_long_runs(unstarted: &Arc<AtomicUsize>) {
     };
     let began = Instant::now();
     for round in (0..).take_while(|_| unstarted.load(Ordering::SeqCst) > 0) {
-        assert!(began.elapsed() < PATIENCE, "{unstarted:?} fibers have not started in {round} rounds");
+        assert!(began.elapsed() < TIMEOUT, "{unstarted:?} fibers have not started in {round} rounds");
         if round == 100 {
             spawn(count.clone()).detach();
             spawn_local(count.clone()).detach();
@@ -251,7 +251,7 @@ fn tree(runtime: &Runtime) -> usize {
             })
         })
         .collect();
-    roots.into_iter().for_each(|root| root.join_timeout(PATIENCE).expect("no fiber is forgotten").unwrap());
+    roots.into_iter().for_each(|root| root.join_timeout(TIMEOUT).expect("no fiber is forgotten").unwrap());
     count.load(Ordering::Relaxed)
 }
 
@@ -260,6 +260,6 @@ fn fibers_of_every_priority_end_on_any_number_of_workers() {
     for workers in [1, 2, 4] {
         let runtime = runtime(workers);
         assert_eq!(tree(&runtime), 1800, "{workers} workers");
-        assert!(runtime.stop(PATIENCE).is_clean());
+        assert!(runtime.stop(TIMEOUT).is_clean());
     }
 }

@@ -5,7 +5,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
 use std::time::Duration;
 
-use crate::common::{PATIENCE, runtime, wait_for};
+use crate::common::{TIMEOUT, runtime, wait_for};
 use fiber_runtime::diagnostics::FiberState;
 use fiber_runtime::{
     CancelToken, FiberBuilder, JoinError, Runtime, park, shielded, spawn, sync::Semaphore, time, yield_now,
@@ -28,7 +28,7 @@ fn fibers_that_hear_of_the_stop_end_by_themselves() {
         .collect();
     let handle = runtime.handle();
     assert!(!handle.stop_token().is_cancelled());
-    assert!(runtime.stop(PATIENCE).is_clean());
+    assert!(runtime.stop(TIMEOUT).is_clean());
     assert!(handle.stop_token().is_cancelled());
     servers.into_iter().for_each(|server| server.join().unwrap());
     assert_eq!(served.load(Ordering::SeqCst), 4);
@@ -50,7 +50,7 @@ fn what_is_spawned_while_the_runtime_stops_still_runs() {
         stop.cancelled();
         spawn(|| 6 * 7).join().unwrap()
     });
-    assert!(runtime.stop(PATIENCE).is_clean());
+    assert!(runtime.stop(TIMEOUT).is_clean());
     assert_eq!(parent.join().unwrap(), 42);
 }
 
@@ -103,7 +103,7 @@ fn the_report_names_fibers_that_do_not_end_and_what_they_wait_for() {
     }
     // Its worker runs on, so that it may end one day.
     gate.release(1);
-    stubborn.join_timeout(PATIENCE).expect("the worker of a fiber that is left runs on").unwrap();
+    stubborn.join_timeout(TIMEOUT).expect("the worker of a fiber that is left runs on").unwrap();
 }
 
 #[test]
@@ -123,7 +123,7 @@ fn a_fiber_that_never_yields_is_reported_as_running() {
     assert_eq!(report.leftover[0].name.as_deref(), Some("hog"), "{report}");
     assert!(matches!(report.leftover[0].state, FiberState::Running), "{report}");
     go.store(true, Ordering::SeqCst);
-    hog.join_timeout(PATIENCE).unwrap().unwrap();
+    hog.join_timeout(TIMEOUT).unwrap().unwrap();
 }
 
 #[test]
@@ -154,7 +154,7 @@ fn the_caller_s_own_worker_is_reported_too() {
 fn a_runtime_with_the_caller_s_worker_ends_in_a_fiber_of_another() {
     let build = || crate::common::start(Runtime::builder().workers(1).use_caller(true)).unwrap();
     build().block_on(|| {
-        let report = build().stop(PATIENCE);
+        let report = build().stop(TIMEOUT);
         assert!(report.is_clean(), "{report}");
     });
 }
@@ -167,7 +167,7 @@ fn stopping_from_inside_cancels_and_does_not_wait_for_itself() {
     let bound = FiberBuilder::new().cancel_token(&token);
     let other = handle.spawn_with(bound, park);
     let stopper = handle.spawn(move || {
-        let report = runtime.stop(PATIENCE);
+        let report = runtime.stop(TIMEOUT);
         assert!(report.cancelled >= 1, "{report}");
         park();
     });
@@ -186,7 +186,7 @@ fn a_stop_with_all_the_time_in_the_world_returns_when_the_last_fiber_ends() {
 fn spawning_after_the_stop_gives_cancelled_from_everywhere() {
     let gone = runtime(2);
     let handle = gone.handle();
-    assert!(gone.stop(PATIENCE).is_clean());
+    assert!(gone.stop(TIMEOUT).is_clean());
     assert!(matches!(handle.spawn(|| 1).join(), Err(JoinError::Cancelled)));
     assert!(matches!(handle.spawn_on(1, || 1).join(), Err(JoinError::Cancelled)));
     let alive = runtime(1);

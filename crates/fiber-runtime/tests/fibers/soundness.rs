@@ -12,7 +12,7 @@ use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
 use std::thread;
 use std::time::Duration;
 
-use crate::common::{PATIENCE, exact, in_millis, on_fibers, runtime, wait_for};
+use crate::common::{TIMEOUT, exact, in_millis, on_fibers, runtime, wait_for};
 use fiber_runtime::sync::{Mutex, channel};
 use fiber_runtime::{FiberBuilder, no_yield, park, scope, spawn, spawn_local, spawn_on, time, yield_now};
 
@@ -169,7 +169,7 @@ fn r2_the_thread_of_a_caller_s_worker_outlives_its_fibers() {
     let runtime = caller.join().unwrap();
     assert!(IS_DROPPED.load(Ordering::SeqCst), "the thread has ended");
     assert!(ended.load(Ordering::SeqCst), "a fiber of another worker still reads what the thread had");
-    assert!(runtime.stop(PATIENCE).is_clean());
+    assert!(runtime.stop(TIMEOUT).is_clean());
 }
 
 #[test]
@@ -408,7 +408,7 @@ fn r3_destructors_of_thread_locals_wait_as_in_any_thread() {
         WAITS.set(Some(Waits(sender)));
         thread::current().id()
     });
-    assert!(runtime.stop(PATIENCE).is_clean());
+    assert!(runtime.stop(TIMEOUT).is_clean());
     assert_eq!(receiver.recv_until(in_millis(30_000)), Ok(home));
 }
 

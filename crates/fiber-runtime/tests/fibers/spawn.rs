@@ -5,7 +5,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
-use crate::common::{PATIENCE, in_millis, on_fibers, runtime};
+use crate::common::{TIMEOUT, in_millis, on_fibers, runtime};
 use fiber_runtime::sync::{Spin, oneshot};
 use fiber_runtime::{
     FiberBuilder, JoinError, JoinHandle, Runtime, current, park, sim, spawn, spawn_local, spawn_on, time,
@@ -92,13 +92,13 @@ fn a_fiber_that_joins_itself_panics_instead_of_waiting_for_ever() {
         let joins: [fn(Own); 2] = [|own| drop(own.join()), |own| drop(own.join_until(in_millis(60_000)))];
         for join in joins {
             let (give, take) = oneshot::channel::<Own>();
-            let (tell, told) = oneshot::channel();
+            let (report_sender, report_receiver) = oneshot::channel();
             let fiber = FiberBuilder::new().name("narcissus").spawn(move || {
                 let own = take.recv().unwrap();
-                tell.send(panic_of(|| join(own))).unwrap();
+                report_sender.send(panic_of(|| join(own))).unwrap();
             });
             give.send(fiber).unwrap();
-            let message = told.recv_until(in_millis(30_000)).unwrap();
+            let message = report_receiver.recv_until(in_millis(30_000)).unwrap();
             assert!(message.contains("'narcissus'") && message.contains("joins itself"), "{message}");
         }
     });
@@ -121,9 +121,9 @@ fn block_on_inside_a_fiber_parks_that_fiber() {
     let runtime = Arc::new(runtime(1));
     let inner = runtime.clone();
     let other_ran = Arc::new(AtomicBool::new(false));
-    let told = other_ran.clone();
+    let shared_flag = other_ran.clone();
     let result = runtime.block_on(move || {
-        let other = spawn(move || told.store(true, Ordering::SeqCst));
+        let other = spawn(move || shared_flag.store(true, Ordering::SeqCst));
         // On the only worker, whose fiber this is.
         let result = inner.block_on(|| {
             yield_now();
@@ -183,6 +183,6 @@ fn results_are_dropped_once_by_the_last_owner() {
         }
         drop(late);
     }
-    assert!(runtime.stop(PATIENCE).is_clean());
+    assert!(runtime.stop(TIMEOUT).is_clean());
     assert_eq!(drops.lock(|count| *count), 300);
 }

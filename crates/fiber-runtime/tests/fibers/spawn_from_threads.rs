@@ -5,7 +5,7 @@ use std::sync::atomic::{AtomicUsize, Ordering};
 use std::thread;
 use std::time::Duration;
 
-use crate::common::{PATIENCE, runtime};
+use crate::common::{TIMEOUT, runtime};
 use fiber_runtime::sync::{WaitGroup, oneshot};
 
 #[test]
@@ -44,7 +44,7 @@ fn threads_unpark_fibers_in_either_order() {
             fiber_runtime::park();
         });
         fiber.fiber().unpark();
-        assert!(matches!(fiber.join_timeout(PATIENCE), Ok(Ok(()))), "the wake of round {round} is lost");
+        assert!(matches!(fiber.join_timeout(TIMEOUT), Ok(Ok(()))), "the wake of round {round} is lost");
     }
 }
 

@@ -13,7 +13,7 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::{Duration, Instant};
 
 use crate::common::child::test_name;
-use crate::common::{PATIENCE, in_millis, on_fibers, runtime, wait_for};
+use crate::common::{TIMEOUT, in_millis, on_fibers, runtime, wait_for};
 use fiber_runtime::fd::{AsyncFd, EventFd, Interest};
 use fiber_runtime::net::{self, Acceptor};
 use fiber_runtime::{Handle, Runtime, pipe, process, signal, spawn, time};
@@ -117,7 +117,7 @@ fn hooked_calls_on_closed_and_foreign_descriptors_fail_as_the_kernel_says() {
     });
 }
 
-/// The environment variable that tells a child its part.
+/// The environment variable that gives a child its part.
 const ROLE: &str = "MOON_DESCRIPTOR_ABUSE_ROLE";
 
 fn role() -> Option<String> {
@@ -298,10 +298,10 @@ fn a_server_without_descriptors_waits_and_recovers() {
         assert!(began.elapsed() >= pauses, "{role}: {} attempts without a pause", after.0 - before.0);
         wait_for("the other fiber to run", || server.report().1 > before.1);
         // Those that are served go, a few at a time, and the others take their places.
-        let patience = Instant::now() + PATIENCE;
+        let give_up_at = Instant::now() + TIMEOUT;
         while !clients.is_empty() {
             clients.retain(|client| !is_served(client));
-            assert!(Instant::now() < patience, "{role}: {} connections are never served", clients.len());
+            assert!(Instant::now() < give_up_at, "{role}: {} connections are never served", clients.len());
             std::thread::sleep(Duration::from_millis(5));
         }
     }
@@ -353,5 +353,5 @@ fn everything_that_needs_a_descriptor_says_so_and_works_again_later() {
         }
         assert_eq!(Handle::current().workers(), 1);
     });
-    assert!(runtime.stop(PATIENCE).is_clean());
+    assert!(runtime.stop(TIMEOUT).is_clean());
 }

@@ -86,9 +86,9 @@ fn polls_of_mio_in_several_fibers_are_woken_by_threads() {
                 for (waker, woken) in &wakers {
                     waker.wake().unwrap();
                     // A waker that has not been heard yet counts once.
-                    let patience = Instant::now() + crate::common::PATIENCE;
+                    let give_up_at = Instant::now() + crate::common::TIMEOUT;
                     while woken.load(Ordering::SeqCst) <= round {
-                        assert!(Instant::now() < patience, "a wake is lost");
+                        assert!(Instant::now() < give_up_at, "a wake is lost");
                         std::thread::yield_now();
                     }
                 }

@@ -142,14 +142,16 @@ fn a_wake_says_how_many_it_woke_fibers_and_threads_together() {
         }
     };
     let start = |_| {
-        let (tell, told) = std::sync::mpsc::channel();
+        let (report_sender, report_receiver) = std::sync::mpsc::channel();
         let waiter = waiter.clone();
         let thread = thread::spawn(move || {
-            tell.send(sleep_of_this_thread()).unwrap();
+            report_sender.send(sleep_of_this_thread()).unwrap();
             waiter();
         });
         // A blocking receive could put the sender to sleep, on the lock of the channel.
-        wait_for("the thread to wait", || told.try_recv().map(|until_asleep| until_asleep()).is_ok());
+        wait_for("the thread to wait", || {
+            report_receiver.try_recv().map(|until_asleep| until_asleep()).is_ok()
+        });
         thread
     };
     let threads: Vec<_> = (0..3).map(start).collect();

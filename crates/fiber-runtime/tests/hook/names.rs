@@ -10,7 +10,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
-use crate::common::{PATIENCE, on_fibers, runtime, wait_for, while_the_pool_is_stuck};
+use crate::common::{TIMEOUT, on_fibers, runtime, wait_for, while_the_pool_is_stuck};
 use fiber_runtime::{Handle, no_yield, park, shielded, spawn_local, with_timeout, yield_now};
 
 /// Calls that the pool has done.
@@ -137,10 +137,10 @@ fn a_shielded_fiber_finds_names_while_the_runtime_stops() {
 
     let runtime = runtime(1);
     let (begun, stops) = (Arc::new(AtomicBool::new(false)), Arc::new(AtomicBool::new(false)));
-    let (begins, tells) = (begun.clone(), SetAtEnd(stops.clone()));
+    let (begins, end_guard) = (begun.clone(), SetAtEnd(stops.clone()));
     let flushing = runtime.spawn(move || {
         spawn_local(move || {
-            let _tells = tells;
+            let _end_guard = end_guard;
             park();
         })
         .detach();
@@ -170,7 +170,7 @@ fn a_fiber_that_must_not_yield_looks_the_name_up_itself() {
     });
     let runtime = runtime(1);
     assert!(("localhost", 1).to_socket_addrs().unwrap().count() > 0);
-    assert!(runtime.stop(PATIENCE).is_clean());
+    assert!(runtime.stop(TIMEOUT).is_clean());
 }
 
 #[test]

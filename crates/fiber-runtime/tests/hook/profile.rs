@@ -57,8 +57,8 @@ fn deprecated_constructors_warn_a_stripped_program_once() {
 }
 
 #[test]
-fn a_stripped_program_is_told_that_thread_locals_of_event_loops_are_shared() {
-    stripped("a_stripped_program_is_told_that_thread_locals_of_event_loops_are_shared", || {
+fn a_stripped_program_is_warned_that_thread_locals_of_event_loops_are_shared() {
+    stripped("a_stripped_program_is_warned_that_thread_locals_of_event_loops_are_shared", || {
         let said = Arc::new(Mutex::new(Vec::new()));
         let writer = said.clone();
         let subscriber = tracing_subscriber::fmt().with_writer(move || Said(writer.clone())).finish();

@@ -231,7 +231,7 @@ fn select_looks_at_no_more_than_the_kernel_however_large_the_count() {
 }
 
 #[test]
-fn urgent_data_is_an_exception_and_hang_ups_are_always_told() {
+fn urgent_data_is_an_exception_and_hang_ups_are_always_reported() {
     everywhere(|| {
         let (client, server) = tcp_pair();
         let (third, fourth) = UnixStream::pair().unwrap();

@@ -136,14 +136,14 @@ fn an_interrupted_sleep_returns_the_whole_seconds_that_are_left() {
 
     /// What a sleep of 100 seconds returns that is interrupted soon.
     fn interrupted() -> u32 {
-        let (tell, told) = std::sync::mpsc::channel();
+        let (report_sender, report_receiver) = std::sync::mpsc::channel();
         let sleeper = thread::spawn(move || {
             // SAFETY: takes nothing.
-            tell.send(unsafe { libc::pthread_self() }).unwrap();
+            report_sender.send(unsafe { libc::pthread_self() }).unwrap();
             // SAFETY: takes a number.
             unsafe { libc::sleep(100) }
         });
-        let thread = told.recv().unwrap();
+        let thread = report_receiver.recv().unwrap();
         while !sleeper.is_finished() {
             thread::sleep(Duration::from_millis(1));
             // SAFETY: the thread is joined below.

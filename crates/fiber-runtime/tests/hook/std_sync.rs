@@ -1,8 +1,8 @@
 //! The locks of `std::sync` make a fiber wait, not its worker.
 
 mod condition;
+mod environment;
 mod simulated;
-mod surroundings;
 mod unwinding;
 
 use std::io::{Read, Write};
@@ -25,10 +25,10 @@ fn join<T>(fibers: impl IntoIterator<Item = JoinHandle<T>>) -> Vec<T> {
 fn holder(lock: &Arc<Mutex<u32>>, release: &Arc<AtomicBool>) -> JoinHandle<()> {
     let (lock, release) = (lock.clone(), release.clone());
     let holds = Arc::new(AtomicBool::new(false));
-    let told = holds.clone();
+    let shared_flag = holds.clone();
     let fiber = spawn_local(move || {
         let mut guard = lock.lock().unwrap();
-        told.store(true, Ordering::Relaxed);
+        shared_flag.store(true, Ordering::Relaxed);
         wait_for("the release", || release.load(Ordering::Relaxed));
         *guard += 1;
     });
@@ -404,6 +404,6 @@ fn the_same_program_hangs_without_the_hooks() {
         child.wait().unwrap();
         false
     };
-    assert!(ends_within("hooks", crate::common::PATIENCE), "it ends with hooks");
+    assert!(ends_within("hooks", crate::common::TIMEOUT), "it ends with hooks");
     assert!(!ends_within("no hooks", Duration::from_secs(3)), "it hangs without them");
 }

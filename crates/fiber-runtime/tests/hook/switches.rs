@@ -5,7 +5,7 @@ use std::io::{Read, Write};
 use std::os::unix::net::UnixStream;
 use std::time::Duration;
 
-use crate::common::{PATIENCE, on_fibers};
+use crate::common::{TIMEOUT, on_fibers};
 use fiber_runtime::{FiberBuilder, Runtime, hook, spawn, spawn_local, time, yield_now};
 
 /// How often another fiber of the worker runs while the calling one sleeps by libc.
@@ -29,7 +29,7 @@ fn turns_of_others_during_a_sleep() -> u32 {
 }
 
 #[test]
-fn hooks_are_on_in_fibers_unless_told_otherwise() {
+fn hooks_are_on_in_fibers_by_default() {
     on_fibers(1, || {
         assert!(hook::enabled());
         assert!(turns_of_others_during_a_sleep() > 0);
@@ -64,7 +64,7 @@ fn the_fibers_of_a_runtime_without_hooks_park_only_in_its_own_types() {
         assert_eq!(turns_of_others_during_a_sleep(), 0);
         crate::common::wait_together(20, |_| time::sleep(Duration::from_millis(50)));
     });
-    slept.join_timeout(PATIENCE).unwrap().unwrap();
+    slept.join_timeout(TIMEOUT).unwrap().unwrap();
     // Beside it, a runtime with hooks.
     on_fibers(1, || assert!(hook::enabled()));
 }

@@ -59,11 +59,11 @@ fn fibers_of_a_worker_park_as_threads_at_once_and_each_gets_its_own_wake() {
     wait_at_once(20, PAUSE, |number| {
         for _ in 0..2 {
             let done = Arc::new(AtomicBool::new(false));
-            let (parked, told) = (thread::current(), done.clone());
+            let (parked, shared_flag) = (thread::current(), done.clone());
             let waker = later(PAUSE + number * MILLI / 4, {
                 let parked = parked.clone();
                 move || {
-                    told.store(true, Ordering::Release);
+                    shared_flag.store(true, Ordering::Release);
                     parked.unpark();
                 }
             });
@@ -149,9 +149,9 @@ fn a_wake_through_a_handle_of_another_fiber_is_not_waited_for_in_vain() {
         .join()
         .unwrap();
         let done = Arc::new(AtomicBool::new(false));
-        let told = done.clone();
+        let shared_flag = done.clone();
         let waker = later(MILLI, move || {
-            told.store(true, Ordering::Release);
+            shared_flag.store(true, Ordering::Release);
             handle.unpark();
         });
         park_until(&done);
@@ -340,7 +340,7 @@ fn a_condition_variable_of_parking_lot_is_waited_for_by_fibers_and_threads() {
 fn a_thread_that_has_waited_for_parking_lot_may_drive_a_worker_and_wait_again() {
     let wait = || {
         let lock = Arc::new(parking_lot::Mutex::new(()));
-        let (held, told) = mpsc::channel();
+        let (held, report_receiver) = mpsc::channel();
         let holder = {
             let lock = lock.clone();
             thread::spawn(move || {
@@ -350,7 +350,7 @@ fn a_thread_that_has_waited_for_parking_lot_may_drive_a_worker_and_wait_again() 
                 drop(guard);
             })
         };
-        told.recv().unwrap();
+        report_receiver.recv().unwrap();
         drop(lock.lock());
         holder.join().unwrap();
     };

@@ -12,7 +12,7 @@ use crate::common::beside::Ticker;
 use crate::common::{on_fibers, tcp_pair};
 use fiber_runtime::{spawn_local, time, yield_now};
 
-/// Bytes that tell where they are from.
+/// Bytes that show where they are from.
 fn block(length: usize) -> Vec<u8> {
     const PIECE: usize = 65_537;
     let piece: Vec<u8> = (0..251).cycle().take(PIECE).collect();

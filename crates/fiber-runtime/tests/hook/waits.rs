@@ -13,7 +13,7 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::{Duration, Instant};
 
 use crate::common::beside::beside_a_ticker;
-use crate::common::{PATIENCE, on_fibers, runtime};
+use crate::common::{TIMEOUT, on_fibers, runtime};
 use fiber_runtime::{spawn_local, time, with_timeout, yield_now};
 
 #[test]
@@ -234,7 +234,7 @@ fn a_cancelled_fiber_waits_for_its_thread_all_the_same() {
 fn a_thread_joins_as_ever() {
     let runtime = runtime(1);
     assert_eq!(std::thread::spawn(|| 7).join().unwrap(), 7);
-    assert!(runtime.stop(PATIENCE).is_clean());
+    assert!(runtime.stop(TIMEOUT).is_clean());
 }
 
 #[test]
@@ -262,9 +262,9 @@ fn a_file_lock_parks_the_fiber_that_wants_it() {
 }
 
 #[test]
-fn two_processes_that_lock_in_opposite_order_are_told_of_the_deadlock() {
+fn two_processes_that_lock_in_opposite_order_are_notified_of_the_deadlock() {
     const CHILD: &str = "DEADLOCK_CHILD";
-    const TEST: &str = "waits::two_processes_that_lock_in_opposite_order_are_told_of_the_deadlock";
+    const TEST: &str = "waits::two_processes_that_lock_in_opposite_order_are_notified_of_the_deadlock";
 
     /// Waits for the lock on the byte at `at`.
     fn lock(file: &File, at: i64) -> io::Result<()> {
@@ -298,7 +298,7 @@ fn two_processes_that_lock_in_opposite_order_are_told_of_the_deadlock() {
         let output = io::BufReader::new(child.stdout.take().unwrap());
         let mut lines = io::BufRead::lines(output);
         assert!(lines.any(|line| line.unwrap().contains("locked")));
-        let refused = with_timeout(PATIENCE, || lock(&file, 1)).unwrap().unwrap_err();
+        let refused = with_timeout(TIMEOUT, || lock(&file, 1)).unwrap().unwrap_err();
         assert_eq!(refused.raw_os_error(), Some(libc::EDEADLK));
         drop(file);
         assert!(child.wait().unwrap().success());

@@ -7,7 +7,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
 use std::time::Duration;
 
-use crate::common::{PATIENCE, runtime, wait_for};
+use crate::common::{TIMEOUT, runtime, wait_for};
 use fiber_runtime::net::{Acceptor, TcpListener, UnixListener, UnixStream};
 use fiber_runtime::sync::{Spin, oneshot};
 use fiber_runtime::{FiberBuilder, Handle, Runtime, spawn, spawn_on, time};
@@ -70,7 +70,7 @@ fn long_lived_connections_are_shared_evenly_by_two_to_four_workers() {
         }
         drop(clients);
         listener.shutdown().unwrap();
-        assert!(runtime.stop(PATIENCE).is_clean());
+        assert!(runtime.stop(TIMEOUT).is_clean());
     }
 }
 
@@ -93,7 +93,7 @@ fn a_loaded_worker_gets_fewer_connections() {
     assert!(on_loaded <= 8, "{on_loaded} of 80 connections went to the loaded worker");
     drop((clients, release));
     listener.shutdown().unwrap();
-    assert!(runtime.stop(PATIENCE).is_clean());
+    assert!(runtime.stop(TIMEOUT).is_clean());
 }
 
 #[test]
@@ -119,7 +119,7 @@ fn fibers_are_placed_by_load_when_asked_for_from_inside_and_outside() {
     wait_for("all fibers", || shares.total() == 120);
     shares.assert_even(3, 120);
     drop(release);
-    assert!(runtime.stop(PATIENCE).is_clean());
+    assert!(runtime.stop(TIMEOUT).is_clean());
 }
 
 #[test]

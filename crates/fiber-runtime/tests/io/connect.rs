@@ -80,7 +80,7 @@ fn an_address_that_refuses_costs_nothing() {
 }
 
 #[test]
-fn the_errors_of_all_addresses_are_told() {
+fn the_errors_of_all_addresses_are_reported() {
     everywhere(|| {
         let addresses = [refusing(), refusing()];
         let error = TcpStream::connect(&addresses[..]).unwrap_err();

@@ -43,9 +43,9 @@ fn deadline_is_for_all_calls_together() {
         assert!(time::now() >= deadline);
         // Past the deadline: what is there is still received, and waiting is over at once.
         server.write_all(b"b").unwrap();
-        let patience = Instant::now() + crate::common::PATIENCE;
+        let give_up_at = Instant::now() + crate::common::TIMEOUT;
         while client.read(&mut [0; 8]).is_err() {
-            assert!(Instant::now() < patience);
+            assert!(Instant::now() < give_up_at);
         }
         client.set_read_deadline(None);
         assert_eq!(client.read_deadline(), None);

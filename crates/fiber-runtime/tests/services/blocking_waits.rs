@@ -28,7 +28,7 @@ fn report_of(
         let (before, began) = (counted(), Instant::now());
         // On a busy machine the thread may be faster than the fiber, which then does not wait.
         while counted() == before {
-            assert!(began.elapsed() < crate::common::PATIENCE, "'{name}' never waits");
+            assert!(began.elapsed() < crate::common::TIMEOUT, "'{name}' never waits");
             FiberBuilder::new().name(name).spawn_local(body).join().unwrap();
         }
     });
@@ -280,7 +280,7 @@ fn message_of_child() -> String {
 }
 
 #[test]
-fn a_program_without_a_subscriber_is_told_once_on_standard_error() {
+fn a_program_without_a_subscriber_is_warned_once_on_standard_error() {
     if is_child() {
         let runtime = runtime(1);
         for _ in 0..3 {
@@ -322,7 +322,7 @@ fn two_fibers_in_the_initialiser_of_a_thread_local_are_reported_before_it_is_dro
         let runtime = runtime(1);
         let fibers = [runtime.spawn(initialise), runtime.spawn(initialise)];
         fibers.into_iter().for_each(|fiber| assert_eq!(fiber.join().unwrap(), 4));
-        thread::sleep(crate::common::PATIENCE);
+        thread::sleep(crate::common::TIMEOUT);
         return;
     }
     let message = message_of_child();

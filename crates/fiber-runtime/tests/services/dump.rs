@@ -347,7 +347,7 @@ fn a_signal_prints_a_dump_and_the_process_goes_on() {
         let waiting = runtime.handle().spawn_with(FiberBuilder::new().name("waiting"), park);
         dump_until(&runtime, "the fiber to park", |dump| is_parked(dump, "waiting"));
         println!("ready");
-        // Goes on when told to, by a line.
+        // Goes on when it reads a line.
         std::io::stdin().read_line(&mut String::new()).unwrap();
         waiting.fiber().unpark();
         waiting.join().unwrap();

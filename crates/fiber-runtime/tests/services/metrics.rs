@@ -3,7 +3,7 @@
 use std::collections::HashSet;
 use std::time::{Duration, Instant};
 
-use crate::common::{PATIENCE, exact, runtime, sleep_of_this_thread, wait_for};
+use crate::common::{TIMEOUT, exact, runtime, sleep_of_this_thread, wait_for};
 use fiber_runtime::sim::Sim;
 use fiber_runtime::{Runtime, WorkerMetrics, park, spawn, spawn_local, time, yield_now};
 
@@ -29,7 +29,7 @@ fn fibers_are_counted_from_spawn_to_end() {
 }
 
 #[test]
-fn parked_and_ready_fibers_are_told_apart() {
+fn parked_and_ready_fibers_are_distinguished() {
     let runtime = runtime(1);
     let parked: Vec<_> = (0..10).map(|_| runtime.spawn(park)).collect();
     wait_for("ten to park", || first(&runtime).parked == 10);
@@ -62,7 +62,7 @@ fn parked_and_ready_fibers_are_told_apart() {
 #[test]
 fn timers_are_armed_fire_and_are_cancelled() {
     let now = Sim::new(1).run(|| {
-        let lost = spawn(|| fiber_runtime::park_until(Some(time::now() + PATIENCE)));
+        let lost = spawn(|| fiber_runtime::park_until(Some(time::now() + TIMEOUT)));
         for _ in 0..10 {
             time::sleep(Duration::from_micros(100));
         }
@@ -89,13 +89,13 @@ fn a_wake_from_a_thread_is_a_post_and_a_signal() {
         return;
     }
     let runtime = runtime(1);
-    let (tell, told) = std::sync::mpsc::channel();
+    let (report_sender, report_receiver) = std::sync::mpsc::channel();
     let fiber = runtime.spawn(move || {
         let sleeps = fiber_runtime::Handle::current().metrics().workers[0].sleeps;
-        tell.send((sleeps, sleep_of_this_thread())).unwrap();
+        report_sender.send((sleeps, sleep_of_this_thread())).unwrap();
         park();
     });
-    let (sleeps, until_asleep) = told.recv().unwrap();
+    let (sleeps, until_asleep) = report_receiver.recv().unwrap();
     wait_for("the worker to poll", || first(&runtime).sleeps > sleeps);
     // The signal of the spawn can end the first poll.
     until_asleep();
@@ -160,7 +160,7 @@ fn run_times_are_sampled_on_a_busy_worker() {
         let runs = || handle.metrics().workers[0].runs;
         // The worker never sleeps, so all samples come from its looks around.
         let start = Instant::now();
-        let deadline = start + PATIENCE;
+        let deadline = start + TIMEOUT;
         while runs().count() < 20 {
             assert!(Instant::now() < deadline, "{:?}", runs());
             let began = Instant::now();

@@ -163,13 +163,13 @@ fn kill_on_drop_kills() {
 #[test]
 fn a_fiber_that_is_cancelled_while_it_waits_leaves_the_child_alone() {
     on_fibers(1, || {
-        let (tell, told) = fiber_runtime::sync::oneshot::channel();
+        let (report_sender, report_receiver) = fiber_runtime::sync::oneshot::channel();
         let waiter = spawn(move || {
             let mut child = shell("sleep 60").kill_on_drop(true).spawn().unwrap();
-            tell.send(child.id().unwrap()).unwrap();
+            report_sender.send(child.id().unwrap()).unwrap();
             child.wait().map(drop)
         });
-        let pid = told.recv().unwrap();
+        let pid = report_receiver.recv().unwrap();
         waiter.cancel();
         // Its end, by error or by unwinding, drops the child.
         let _ = waiter.join();

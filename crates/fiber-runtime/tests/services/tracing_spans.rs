@@ -5,7 +5,7 @@ use std::collections::HashMap;
 use std::fmt;
 use std::sync::{Mutex, Once};
 
-use crate::common::{PATIENCE, on_fibers, runtime, wait_for};
+use crate::common::{TIMEOUT, on_fibers, runtime, wait_for};
 use fiber_runtime::trace::FiberSubscriber;
 use fiber_runtime::{Runtime, park, sim, spawn, spawn_local, yield_now};
 use tracing::{Event, Span, Subscriber, info, info_span};
@@ -267,7 +267,7 @@ fn a_thread_that_waits_in_block_on_keeps_its_spans() {
     info!("waiting: after");
     assert!(around("waiting: in the fiber").is_empty());
     assert_eq!(around("waiting: after"), ["waiting-thread"]);
-    assert!(runtime.stop(PATIENCE).is_clean());
+    assert!(runtime.stop(TIMEOUT).is_clean());
 }
 
 #[test]

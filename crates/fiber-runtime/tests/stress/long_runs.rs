@@ -164,7 +164,7 @@ fn many_workers_carry_many_round_trips() {
         "{workers} workers, {connections} connections each, {total} round trips in {took:.2?}: {:.0} a second",
         total as f64 / took.as_secs_f64()
     );
-    assert!(runtime.stop(crate::common::PATIENCE).is_clean());
+    assert!(runtime.stop(crate::common::TIMEOUT).is_clean());
 }
 
 /// Counts live values: what unwinds must be dropped, once.
@@ -267,7 +267,7 @@ fn a_storm_of_cancellations_and_timeouts_leaves_nothing_behind() {
         assert!(permits.iter().all(Option::is_some), "a permit was lost");
     });
     println!("{count} fibers through the storm in {:.2?}", began.elapsed());
-    let report = runtime.stop(crate::common::PATIENCE);
+    let report = runtime.stop(crate::common::TIMEOUT);
     assert!(report.is_clean(), "{report}");
 }
 
@@ -294,7 +294,7 @@ fn runtimes_come_and_go_without_a_trace() {
             fibers.into_iter().map(|fiber| fiber.join().unwrap()).sum()
         });
         assert_eq!(sum, 45);
-        assert!(runtime.stop(crate::common::PATIENCE).is_clean());
+        assert!(runtime.stop(crate::common::TIMEOUT).is_clean());
     };
     (0..20).for_each(one);
     settle();
@@ -311,7 +311,7 @@ fn runtimes_come_and_go_without_a_trace() {
     assert!(after.resident < before.resident + (16 << 20), "{before:?}, then {after:?}");
 }
 
-/// Waits until the threads that were told to end have.
+/// Waits until the threads that were asked to end have.
 fn settle() {
     let mut last = Holdings::now().threads;
     let mut same = 0;

@@ -11,7 +11,7 @@ use kv_protocol::command::program::DATABASES;
 use raft_core::snapshot::with_crew;
 
 use super::KvMachine;
-use super::snapshot::parcel::{Goods, Header, PARCEL_BYTES, Parcel};
+use super::snapshot::parcel::{Header, PARCEL_BYTES, Parcel, Unpacked};
 use super::snapshot::{self, SnapshotError};
 use crate::keyspace::deadlines::Expiring;
 use crate::value::Collection;
@@ -30,7 +30,7 @@ struct Restore {
     last_key: Option<(u8, Vec<u8>)>,
     last_client: Option<u128>,
     trailer: Option<[u64; 4]>,
-    /// See [`Goods::unfinished`].
+    /// See [`Unpacked::unfinished`].
     unfinished: Option<Collection>,
 }
 
@@ -107,10 +107,10 @@ impl Restore {
                 bytes_ahead += parcel.bytes();
                 crew.begin(parcel);
                 while bytes_ahead > most_ahead {
-                    let goods = crew.take().expect("the bytes are those of parcels in progress")?;
-                    bytes_ahead -= goods.bytes;
-                    let block = goods.first_block;
-                    self.add(goods)
+                    let unpacked = crew.take().expect("the bytes are those of parcels in progress")?;
+                    bytes_ahead -= unpacked.bytes;
+                    let block = unpacked.first_block;
+                    self.add(unpacked)
                         .map_err(|what| SnapshotError::damaged(block, format!("from here on, {what}")))?;
                 }
                 if self.trailer.is_some() {
@@ -122,27 +122,27 @@ impl Restore {
         })
     }
 
-    fn add(&mut self, goods: Goods) -> Result<(), String> {
+    fn add(&mut self, unpacked: Unpacked) -> Result<(), String> {
         if !self.fresh.has_effects {
-            self.check_order(&goods)?;
+            self.check_order(&unpacked)?;
         }
         let fresh = &mut self.fresh;
-        for (database, key, share) in goods.keys() {
+        for (database, key, share) in unpacked.keys() {
             if share.due.time != 0 {
                 self.expiring[usize::from(database)].push(share.due, key);
             }
             fresh.count(database, key, share);
             fresh.contents.database(database).load_name(key);
         }
-        for (database, pages) in goods.pages {
+        for (database, pages) in unpacked.pages {
             let are_new = fresh.contents.database(database).load(pages);
             if !are_new {
                 return Err("a key comes twice".to_owned());
             }
         }
-        fresh.contents.removals.restore(&goods.removals);
-        fresh.contents.departed.unrecorded.restore(&goods.removals);
-        for (client_id, record) in goods.sessions {
+        fresh.contents.removals.restore(&unpacked.removals);
+        fresh.contents.departed.unrecorded.restore(&unpacked.removals);
+        for (client_id, record) in unpacked.sessions {
             if self.last_client >= Some(client_id) {
                 return Err("sessions are not in ascending order".to_owned());
             }
@@ -153,14 +153,14 @@ impl Restore {
             }
             fresh.contents.sessions.insert(client_id, record.used, Some(record));
         }
-        self.trailer = goods.trailer;
-        self.unfinished = goods.unfinished;
+        self.trailer = unpacked.trailer;
+        self.unfinished = unpacked.unfinished;
         Ok(())
     }
 
-    fn check_order(&mut self, goods: &Goods) -> Result<(), String> {
+    fn check_order(&mut self, unpacked: &Unpacked) -> Result<(), String> {
         let mut last = self.last_key.as_ref().map(|(database, key)| (*database, &key[..]));
-        for (database, key, _) in goods.keys() {
+        for (database, key, _) in unpacked.keys() {
             if last >= Some((database, key)) {
                 return Err("keys are not in ascending order".to_owned());
             }

@@ -24,9 +24,9 @@ impl CatchUp {
         self.target.get_or_insert(commit_index);
     }
 
-    /// Notes a heartbeat. It counts if the leader has sent nothing else for `patience` ticks.
-    pub(super) fn heard_heartbeat(&mut self, commit_index: Index, patience: u32) {
-        if self.quiet_ticks >= patience {
+    /// Notes a heartbeat. It counts if the leader has sent nothing else for `timeout_ticks` ticks.
+    pub(super) fn heard_heartbeat(&mut self, commit_index: Index, timeout_ticks: u32) {
+        if self.quiet_ticks >= timeout_ticks {
             self.heard(commit_index);
         }
     }

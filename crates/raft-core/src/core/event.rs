@@ -87,7 +87,7 @@ pub enum ChangeRefused {
         /// The leader, as far as the node knows.
         leader: Option<NodeId>,
     },
-    /// A transfer of the leadership is under way.
+    /// A transfer of the leadership is in progress.
     #[error("a leadership transfer to node {to} is in progress")]
     Transferring {
         /// The node that receives it.
@@ -152,7 +152,7 @@ pub enum RejectReason {
     },
     /// Too many bytes are appended but not committed, durable and applied, or too many reads wait.
     Overloaded,
-    /// A transfer of the leadership is under way.
+    /// A transfer of the leadership is in progress.
     Transferring {
         /// The node that receives it.
         to: NodeId,

@@ -1,4 +1,4 @@
-//! The durability gate: tracks the writes under way, and holds back the messages that depend on
+//! The durability gate: tracks the writes in flight, and holds back the messages that depend on
 //! them.
 //!
 //! Raft answers a vote or an append only after it has stored it (paper Figure 2, §5.6). This core
@@ -31,7 +31,7 @@ pub(super) enum Promise {
     OwnVote(Term),
 }
 
-/// A write under way.
+/// A write in flight.
 #[derive(Debug)]
 struct Write {
     ticket: Ticket,

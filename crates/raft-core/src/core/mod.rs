@@ -65,7 +65,7 @@
 //!
 //! Asynchronous storage is the only mode. A write gets a ticket; votes and acknowledgements that
 //! depend on it are held until the driver reports it. When the log is cut, the range that earlier
-//! writes cover is cut, too. So a write that was overwritten while it was under way never counts. A
+//! writes cover is cut, too. So a write that was overwritten while it was in flight never counts. A
 //! follower acknowledges "my durable log agrees with this term's leader up to here", once for all
 //! appends before it. The state machine gets entries that are committed *and* durable on this node.
 //!

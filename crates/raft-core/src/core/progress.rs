@@ -195,7 +195,7 @@ impl Progress {
         }
         match self.state {
             ReplicationState::Replicate => self.become_probe(),
-            // Only one probe is under way at a time, so an answer to another one is late.
+            // Only one probe is in flight at a time, so an answer to another one is late.
             ReplicationState::Probe if rejected == self.next_index - 1 => {
                 self.next_index = rejected.min(retry_at + 1).max(self.match_index + 1);
                 self.paused = false;
@@ -224,7 +224,8 @@ impl Progress {
     }
 
     /// Called when the peer has lost entries that it had acknowledged. All that is known about its
-    /// log is that it might agree up to `retry_at`. A snapshot transfer that is under way goes on.
+    /// log is that it might agree up to `retry_at`. A snapshot transfer that is in progress goes
+    /// on.
     pub(super) fn start_over(&mut self, retry_at: Index) {
         self.match_index = 0;
         self.sent_commit = 0;
@@ -241,7 +242,7 @@ impl Progress {
     }
 
     /// Starts to stream entries, because the place where the logs agree is known. The entries of
-    /// the probe are under way already.
+    /// the probe are in flight already.
     pub(super) fn become_replicate(&mut self) {
         let probed = self.probed;
         self.enter(ReplicationState::Replicate);

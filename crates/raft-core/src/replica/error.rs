@@ -1,4 +1,4 @@
-//! Errors of a replica. Every error of a command tells whether the command may have been appended.
+//! Errors of a replica. Every error of a command says whether the command may have been appended.
 
 use std::io;
 
@@ -78,7 +78,7 @@ pub enum ProposeError {
     /// Not appended: too many commands wait.
     #[error("too many commands are in flight")]
     Overloaded,
-    /// Not appended: a transfer of the leadership is under way.
+    /// Not appended: a transfer of the leadership is in progress.
     #[error("a leadership transfer to node {to} is in progress")]
     Transferring {
         /// The node that receives it.
@@ -111,7 +111,7 @@ impl ProposeError {
     }
 }
 
-/// Tells the caller of a handler whether its call is safe to retry. The handler must have had no
+/// Shows the caller of a handler whether its call is safe to retry. The handler must have had no
 /// other effect.
 impl From<ProposeError> for Status {
     fn from(error: ProposeError) -> Status {

@@ -32,7 +32,7 @@ use super::transport::Forwarded;
 
 /// The number of election timeouts and round trips after which an unanswered read goes to the next
 /// leader.
-const READ_PATIENCE: u32 = 4;
+const READ_TIMEOUT_FACTOR: u32 = 4;
 
 type Proposed<O> = Result<(Index, Vec<O>), Failed<ProposeError>>;
 
@@ -152,9 +152,9 @@ impl<S: StateMachine> Replica<S> {
             result => return result.map(|point| point.index).map_err(Failed::Final),
         }
         let election_timeout = self.config.tick * self.config.core.election_ticks;
-        let patience = (election_timeout + self.longest_round_trip()) * READ_PATIENCE;
+        let timeout = (election_timeout + self.longest_round_trip()) * READ_TIMEOUT_FACTOR;
         let request = Forwarded { from: self.id(), to: leader, commands: Vec::new() };
-        let answer = self.forward(request, deadline.min(time::now() + patience));
+        let answer = self.forward(request, deadline.min(time::now() + timeout));
         let index = answer.map_err(|error| match error {
             ForwardError::Unsupported => Failed::Final(ReadError::NotLeader { leader: Some(leader) }),
             ForwardError::Overloaded => Failed::Final(ReadError::Overloaded),

@@ -99,14 +99,14 @@ pub enum Failed<E> {
 }
 
 /// Calls `attempt` until it succeeds or fails finally. Gives up at `deadline`, or when it has
-/// waited for a leader for `patience`. Time that an attempt waits for an answer is not time without
-/// a leader, so the patience begins again after it.
+/// waited for a leader for `leader_timeout`. Time that an attempt waits for an answer is not time
+/// without a leader, so the timeout begins again after it.
 ///
 /// # Errors
 /// The error of the last attempt.
 pub fn until_executed<T, E>(
     deadline: Instant,
-    patience: Duration,
+    leader_timeout: Duration,
     mut attempt: impl FnMut() -> Result<T, Failed<E>>,
 ) -> Result<T, E> {
     let mut waits_since = time::now();
@@ -122,7 +122,7 @@ pub fn until_executed<T, E>(
             waits_since = now;
         }
         let next = now + PAUSE;
-        if next >= deadline || next.saturating_duration_since(waits_since) >= patience {
+        if next >= deadline || next.saturating_duration_since(waits_since) >= leader_timeout {
             return Err(error);
         }
         time::sleep(PAUSE);

@@ -108,7 +108,7 @@ pub(super) enum Successor {
 }
 
 /// See the module's documentation.
-pub(super) struct Steward {
+pub(super) struct MembershipDriver {
     id: NodeId,
     changes: Vec<(ChangeRequest, Option<EntryId>)>,
     transfers: Vec<(TransferRequest, Option<Term>)>,
@@ -120,11 +120,11 @@ pub(super) struct Steward {
     drops_removed_at: Option<Instant>,
 }
 
-impl Steward {
+impl MembershipDriver {
     /// Makes the state for node `id`. A learner has caught up if the entries that it lacks take
     /// less than an election timeout and two round trips.
-    pub(super) fn new(id: NodeId, election_timeout: Duration) -> Steward {
-        Steward {
+    pub(super) fn new(id: NodeId, election_timeout: Duration) -> MembershipDriver {
+        MembershipDriver {
             id,
             changes: Vec::new(),
             transfers: Vec::new(),

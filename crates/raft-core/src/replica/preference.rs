@@ -49,7 +49,7 @@ pub(super) struct Preference {
     rests: BTreeMap<NodeId, Rest>,
     trials: BTreeMap<NodeId, Trial>,
     /// The node to which the leadership is being handed because of its priority.
-    heir: Option<NodeId>,
+    transferee: Option<NodeId>,
 }
 
 impl Preference {
@@ -60,7 +60,7 @@ impl Preference {
             leader: None,
             rests: BTreeMap::new(),
             trials: BTreeMap::new(),
-            heir: None,
+            transferee: None,
         }
     }
 
@@ -69,22 +69,22 @@ impl Preference {
         self.watch(core, now);
         if core.role() != Role::Leader {
             self.trials.clear();
-            self.heir = None;
+            self.transferee = None;
             return;
         }
         if core.transferring().is_some() {
             return;
         }
-        if let Some(heir) = self.heir.take() {
+        if let Some(transferee) = self.transferee.take() {
             // The node did not take over.
-            self.rest(heir, Duration::ZERO, now);
+            self.rest(transferee, Duration::ZERO, now);
         }
-        if let Some(heir) = self.ready(core, transport, now)
-            && core.transfer(heir).is_ok()
+        if let Some(transferee) = self.ready(core, transport, now)
+            && core.transfer(transferee).is_ok()
         {
             let id = self.id;
-            tracing::info!(%id, %heir, "transferring the leadership to a member of higher priority");
-            self.heir = Some(heir);
+            tracing::info!(%id, heir = %transferee, "transferring the leadership to a member of higher priority");
+            self.transferee = Some(transferee);
         }
     }
 
@@ -125,7 +125,7 @@ impl Preference {
         }
         let status = core.status();
         self.trials.retain(|id, _| members.get(*id).as_ref().is_some_and(better));
-        let mut heir: Option<&Member> = None;
+        let mut transferee: Option<&Member> = None;
         for member in members.members().iter().filter(better) {
             let begin = Trial { since: now, heard: now, round_began: now, last: status.last.index };
             let trial = self.trials.entry(member.id).or_insert(begin);
@@ -144,11 +144,11 @@ impl Preference {
             }
             (trial.round_began, trial.last) = (now, status.last.index);
             let keeps_up = now.saturating_duration_since(trial.since) >= limit * 2;
-            if keeps_up && heir.is_none_or(|heir| heir.priority < member.priority) {
-                heir = Some(member);
+            if keeps_up && transferee.is_none_or(|transferee| transferee.priority < member.priority) {
+                transferee = Some(member);
             }
         }
-        heir.map(|heir| heir.id)
+        transferee.map(|transferee| transferee.id)
     }
 }
 

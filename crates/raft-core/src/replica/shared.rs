@@ -37,7 +37,7 @@ pub(super) struct Shared {
     /// Until when the state may be read without asking the others, in nanoseconds since the machine
     /// has booted; 0 if not. Written by the owner.
     lease_until: Numbers<1>,
-    /// Written by the owner, before it tells any other node.
+    /// Written by the owner, before it informs any other node.
     commit_index: Numbers<1>,
     /// 1 if this node leads as the only voter. Written by the owner, after `commit_index`.
     leads_alone: Numbers<1>,

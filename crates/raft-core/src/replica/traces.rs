@@ -23,7 +23,7 @@ pub(super) const METADATA: &str = "moon-traces";
 /// Bytes of a `traceparent`.
 const PARENT_BYTES: usize = 55;
 
-/// Contexts in a frame. Others are not told to the followers.
+/// Contexts in a frame. Others are not sent to the followers.
 const MAX_CONTEXTS: usize = 16;
 
 /// Commands that are traced at a time. The spans of others end with the proposal.
@@ -126,7 +126,7 @@ impl Traces {
         }
     }
 
-    /// What the followers are told.
+    /// What is sent to the followers.
     pub(super) fn contexts(&self) -> Vec<EntryTrace> {
         let context = |traced: &Traced| {
             let context = traced.replicate.as_ref()?.context().clone();

@@ -31,7 +31,7 @@ const MAX_STALLED_CHUNKS: u32 = 3;
 const RETRY_TICKS: u32 = 20;
 
 /// A transfer without answers ends after this many times the timeout of one chunk.
-const PATIENCE: u32 = 3;
+const MAX_CHUNK_TIMEOUTS: u32 = 3;
 
 /// The most chunks in flight, however small they are.
 const MAX_CHUNKS: u64 = 64;
@@ -142,7 +142,7 @@ impl<D: Disk> Transfer<D> {
         loop {
             let ack = match self.burst(&file, offset, &mut window)? {
                 Ok(ack) => ack,
-                Err(error) if time::now() >= heard + self.config.chunk_timeout * PATIENCE => {
+                Err(error) if time::now() >= heard + self.config.chunk_timeout * MAX_CHUNK_TIMEOUTS => {
                     return Err(GaveUp { is_cut_off: true, ..error.to_string().into() });
                 }
                 Err(_) => {
@@ -213,7 +213,7 @@ impl<D: Disk> Transfer<D> {
             }
             in_flight -= 1;
             // The wait ends even if the fiber of the chunk has panicked.
-            let ended = answers.recv_until(time::now() + self.config.chunk_timeout * PATIENCE);
+            let ended = answers.recv_until(time::now() + self.config.chunk_timeout * MAX_CHUNK_TIMEOUTS);
             match ended.map_err(|_| "the transport does not keep its deadline")? {
                 (Ok(SnapshotAck::Wanted { offset }), took) => {
                     wanted = wanted.max(Some(offset));

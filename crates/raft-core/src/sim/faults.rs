@@ -14,12 +14,12 @@ pub struct FaultOptions {
     pub loss: f64,
     /// Share of the messages that arrive twice.
     pub duplication: f64,
-    /// How long an ordinary message is under way. A wide range reorders messages.
+    /// How long an ordinary message is in flight. A wide range reorders messages.
     pub delay: Range<Duration>,
-    /// Share of the messages that are under way much longer, so that whole elections can happen
+    /// Share of the messages that are in flight much longer, so that whole elections can happen
     /// meanwhile.
     pub straggling: f64,
-    /// How long those are under way.
+    /// How long the delayed messages are in flight.
     pub straggling_delay: Range<Duration>,
     /// Mean time from one partition to the next; `None` for no partitions.
     pub partition_every: Option<Duration>,

@@ -153,7 +153,7 @@ impl<M: SimMachine> SimCluster<M> {
         }
     }
 
-    /// Returns the origin of a node that has lost its data. Waits until all others can tell in
+    /// Returns the origin of a node that has lost its data. Waits until all others can see in
     /// which terms it may have voted.
     fn origin_after_loss(&self, node: NodeId, life: u64) -> Option<Origin> {
         while self.is_in_life(node, life) {

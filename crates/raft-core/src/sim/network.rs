@@ -6,7 +6,7 @@
 //!   snapshot fiber of node 1 -- chunk --> waits for the trip -> a fiber in node 2's group takes it -> waits for the trip
 //! ```
 //!
-//! Messages under way survive the crash of their sender, as packets do. A message is lost if its
+//! Messages in flight survive the crash of their sender, as packets do. A message is lost if its
 //! receiver is down when it arrives, or if the link is cut when it is sent or when it arrives.
 
 use std::cmp::Reverse;
@@ -76,7 +76,7 @@ impl Parcel {
     }
 }
 
-/// A message under way, ordered by arrival.
+/// A message in flight, ordered by arrival.
 struct InFlight {
     arrival: Instant,
     order: u64,

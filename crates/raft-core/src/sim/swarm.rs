@@ -25,7 +25,7 @@ const CHAOS: Duration = Duration::from_secs(4);
 const RECOVERY: Duration = Duration::from_secs(15);
 
 /// How long a client waits for an answer.
-const PATIENCE: Duration = Duration::from_millis(800);
+const TIMEOUT: Duration = Duration::from_millis(800);
 
 /// Clients at once.
 const CLIENTS: u64 = 4;
@@ -174,7 +174,7 @@ fn serve_client(
             member.replica = member.replica.with_forwarding();
         }
         let is_calm = calm.load(Ordering::SeqCst);
-        let deadline = time::now() + PATIENCE;
+        let deadline = time::now() + TIMEOUT;
         let floor = cluster.with_oracle(|oracle| oracle.start());
         if rng.chance(0.3) {
             match member.replica.read_barrier(deadline) {

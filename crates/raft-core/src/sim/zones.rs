@@ -27,7 +27,7 @@ use super::oracle::Floor;
 use super::rng::Rng;
 
 /// How long a client waits for an answer.
-const PATIENCE: Duration = Duration::from_secs(3);
+const TIMEOUT: Duration = Duration::from_secs(3);
 
 /// How long a phase may take until its writes are acknowledged.
 const RECOVERY: Duration = Duration::from_secs(60);
@@ -111,7 +111,7 @@ pub fn run(layout: &Layout, seed: u64) -> Result<Summary, Violation> {
 fn drifting(config: &mut ReplicaConfig, rng: &mut Rng) {
     small_limits(config, rng);
     (config.core.pre_vote, config.core.check_quorum, config.core.election_ticks) = (true, true, 15);
-    (config.core.max_inflight_messages, config.chunk_timeout) = (256, PATIENCE);
+    (config.core.max_inflight_messages, config.chunk_timeout) = (256, TIMEOUT);
     config.tick = config.tick.mul_f64(0.9 + rng.unit() * 0.2);
 }
 
@@ -201,7 +201,7 @@ impl Run {
         let Some(member) = self.cluster.member(*rng.pick(self.cluster.ids())) else { return };
         let (floor, name) = (self.cluster.with_oracle(|oracle| oracle.start()), rng.draw());
         let commands = vec![ListMachine::command(name, 200)];
-        if let Ok(outputs) = member.replica.with_forwarding().propose(commands, time::now() + PATIENCE) {
+        if let Ok(outputs) = member.replica.with_forwarding().propose(commands, time::now() + TIMEOUT) {
             self.acknowledged.fetch_add(1, Ordering::SeqCst);
             self.check(
                 "real-time order",
@@ -212,7 +212,7 @@ impl Run {
 
     fn read(&self, node: NodeId) {
         let Some(member) = self.cluster.member(node) else { return };
-        let (floor, deadline) = (self.cluster.with_oracle(|oracle| oracle.start()), time::now() + PATIENCE);
+        let (floor, deadline) = (self.cluster.with_oracle(|oracle| oracle.start()), time::now() + TIMEOUT);
         let point = match self.layout.reads_early {
             true => member.replica.ask_point(false, deadline),
             false => member.replica.read_point(deadline),
@@ -229,7 +229,7 @@ impl Run {
         let (began, staleness) = (time::now(), self.layout.round_trip * *rng.pick(&[1, 3]));
         let floor =
             lock(&self.history).iter().rfind(|(at, _)| *at + staleness <= began).map(|(_, floor)| *floor);
-        if member.replica.read_point_within(staleness, *seen, began + PATIENCE).is_err() {
+        if member.replica.read_point_within(staleness, *seen, began + TIMEOUT).is_err() {
             return;
         }
         lock(&self.summary).local_reads += u64::from(time::now() == began);

@@ -1,7 +1,7 @@
 //! The loop that writes the log: takes the queued jobs, makes them durable with one sync, reports
 //! that, and repeats.
 //!
-//! While one sync is under way, the jobs for the next batch are queued; there is no artificial
+//! While one sync is in progress, the jobs for the next batch are queued; there is no artificial
 //! delay. The loop runs on a thread of its own, because a sync blocks its caller, and as a fiber in
 //! a simulation.
 

@@ -284,7 +284,7 @@ fn a_transfer_to_itself_or_an_unknown_node_is_ignored() {
 }
 
 #[test]
-fn a_follower_told_to_campaign_skips_pre_vote_and_the_lease() {
+fn a_follower_asked_to_campaign_skips_pre_vote_and_the_lease() {
     let mut node = default_node(3);
     node.follow(2, 1);
     node.receive(2, 1, Body::TimeoutNow);
@@ -301,7 +301,7 @@ fn a_follower_told_to_campaign_skips_pre_vote_and_the_lease() {
 }
 
 #[test]
-fn only_the_leader_may_tell_a_follower_to_campaign() {
+fn only_the_leader_may_ask_a_follower_to_campaign() {
     let mut node = default_node(3);
     node.follow(2, 1);
     node.receive(3, 1, Body::TimeoutNow);

@@ -270,7 +270,7 @@ fn a_leader_appends_a_command_and_sends_it_to_all_nodes() {
 /// ... it includes that index in future AppendEntries RPCs (including heartbeats) so that the other
 /// servers eventually find out." (§5.3)
 #[test]
-fn a_leader_applies_a_replicated_entry_and_tells_the_followers() {
+fn a_leader_applies_a_replicated_entry_and_notifies_the_followers() {
     let mut node = Node::fresh(3);
     node.lead_steadily();
     node.propose(7, "set");

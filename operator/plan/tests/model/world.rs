@@ -715,7 +715,7 @@ impl World {
             Action::Demote(..) => {
                 assert_ne!(group.leader, Some(node));
                 group.members.insert(node, Standing::Learner);
-                // The operator cannot tell a silent voter from a dead one. The store refuses.
+                // To the operator, a silent voter looks like a dead one. The store refuses.
                 if !group.has_quorum() {
                     group.members.insert(node, Standing::Voter);
                 }

@@ -18,9 +18,9 @@ pub fn connect(url: &str) -> Result<Connection, Failure> {
 ///
 /// # Errors
 /// The library's; or there was an element.
-pub fn wait_in_vain(url: &str, number: usize, patience: Duration) -> Result<(), Failure> {
+pub fn wait_in_vain(url: &str, number: usize, timeout: Duration) -> Result<(), Failure> {
     let list = format!("empty:{number}");
-    let popped: Option<(String, String)> = connect(url)?.blpop(&list, patience.as_secs_f64())?;
+    let popped: Option<(String, String)> = connect(url)?.blpop(&list, timeout.as_secs_f64())?;
     match popped {
         None => Ok(()),
         Some(popped) => Err(format!("{list} gave {popped:?}").into()),

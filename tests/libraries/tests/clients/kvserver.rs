@@ -7,7 +7,7 @@ use moon_library_tests::descriptors;
 use moon_library_tests::side_by_side::{Comparison, Fibers};
 use moon_library_tests::work::redis::{connect, pipeline, set_count_and_get};
 use moon_testkit::wait::wait_until;
-use moon_tests::cluster::{Cluster, Options, PATIENCE};
+use moon_tests::cluster::{Cluster, Options, TIMEOUT};
 use redis::Commands;
 
 #[test]
@@ -82,7 +82,7 @@ fn the_redis_crate_sees_the_code_of_a_cluster_without_a_leader() {
     let mut connection = connect(&format!("redis://{}/", cluster.addresses(0).resp)).unwrap();
     let mut refusal = || connection.get::<_, String>("a").unwrap_err();
     // A node answers before it has read its directory.
-    wait_until("the end of the start", PATIENCE, || refusal().code() != Some("LOADING"));
+    wait_until("the end of the start", TIMEOUT, || refusal().code() != Some("LOADING"));
     let refused = refusal();
     assert_eq!(refused.code(), Some("CLUSTERDOWN"), "{refused}");
 }

@@ -5,7 +5,7 @@ use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 use moon_library_tests::descriptors;
-use moon_library_tests::program::PATIENCE;
+use moon_library_tests::program::TIMEOUT;
 use moon_library_tests::redis_server::RedisServer;
 use moon_library_tests::side_by_side::{Comparison, Fibers, run_on_threads};
 use moon_library_tests::work::redis::{connect, pipeline, wait_in_vain};
@@ -53,7 +53,7 @@ fn every_subscriber_on_a_fiber_hears_every_message_in_order() {
     Fibers::on(1).run(SUBSCRIBERS + 1, move |number| {
         let mut connection = connect(&url)?;
         if number == 0 {
-            wait_until("all subscribers", PATIENCE, || subscribed.load(Ordering::Relaxed) == SUBSCRIBERS);
+            wait_until("all subscribers", TIMEOUT, || subscribed.load(Ordering::Relaxed) == SUBSCRIBERS);
             for message in 0..MESSAGES {
                 let listeners: usize = connection.publish("news", message)?;
                 assert_eq!(listeners, SUBSCRIBERS);

@@ -10,7 +10,7 @@ use std::time::{Duration, Instant};
 
 use fiber_runtime::diagnostics::{BlockingKind, BlockingWait, blocking_waits};
 use fiber_runtime::{Runtime, spawn, yield_now};
-use moon_library_tests::program::PATIENCE;
+use moon_library_tests::program::TIMEOUT;
 use moon_library_tests::side_by_side::Fibers;
 use moon_library_tests::work::{parallel, pool, process, websocket};
 
@@ -43,7 +43,7 @@ fn many_fibers_of_a_worker_compute_with_rayon_and_get_their_own_results() {
     Fibers::on(2).run(200, parallel::sum);
     // The program says that this has blocked its workers, and what to do.
     let is_rayon = |wait: &BlockingWait| wait.kind == BlockingKind::Rayon;
-    let end = Instant::now() + PATIENCE;
+    let end = Instant::now() + TIMEOUT;
     while !blocking_waits().iter().any(is_rayon) {
         assert!(Instant::now() < end, "no report: {:?}", blocking_waits());
         thread::sleep(Duration::from_millis(5));

@@ -120,7 +120,7 @@ fn peer_that_returns_gets_its_share_gradually() {
 }
 
 #[test]
-fn calls_under_way_at_an_ejection_cause_no_second_one() {
+fn calls_in_flight_at_an_ejection_cause_no_second_one() {
     let config = OutlierConfig { consecutive_failures: 2, ..OutlierConfig::default() };
     let now = Instant::now();
     let mut record = Record::new();

@@ -80,7 +80,7 @@ fn expired_call_does_not_leave_and_stays_unsent() {
 }
 
 #[test]
-fn end_of_the_connection_tells_sent_calls_from_unsent_ones() {
+fn end_of_the_connection_distinguishes_sent_calls_from_unsent_ones() {
     let calls = Calls::new(10);
     let ((sent, sent_reply), (_, unsent_reply)) = (open(&calls), open(&calls));
     assert!(calls.depart(sent, far(), Instant::now()));

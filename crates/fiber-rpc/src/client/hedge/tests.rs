@@ -63,7 +63,7 @@ fn fast_calls_and_requests_that_are_not_idempotent_are_made_once() {
 #[test]
 fn passing_failure_is_no_answer_while_the_other_attempt_goes_on() {
     Sim::new(1).run(|| {
-        // One of the two attempts, in turn, loses its connection while the other is under way.
+        // One of the two attempts, in turn, loses its connection while the other is in flight.
         for failing in [0, 1] {
             let fake = Fake::new(move |call, request| {
                 if call == failing {

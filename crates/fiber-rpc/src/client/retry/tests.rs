@@ -148,7 +148,7 @@ fn dead_server_sees_no_more_than_the_budget_allows() {
 }
 
 #[test]
-fn server_is_told_which_attempt_a_call_is_and_the_rest_stays_as_it_was() {
+fn server_learns_which_attempt_a_call_is_and_the_rest_stays_as_it_was() {
     Sim::new(1).run(|| {
         let seen = Arc::new(Mutex::new(Vec::new()));
         let fake = Fake::new({

@@ -27,7 +27,7 @@ impl Connection {
         if self.client.get().is_some() {
             self.flow().close();
             for interrupted in self.running.with(|running| running.cancel_streams()) {
-                interrupted.tell();
+                interrupted.notify();
             }
         }
     }
@@ -43,7 +43,7 @@ impl Connection {
     /// Cancels all calls, because no peer is left to answer to.
     fn cancel_calls(&self) {
         for interrupted in self.running.with(|running| running.cancel_all()) {
-            interrupted.tell();
+            interrupted.notify();
         }
     }
 
@@ -56,9 +56,10 @@ impl Connection {
         self.outbox().finish();
     }
 
-    /// Sends padding while a caller may wait for a reply, because only a write tells a closed
-    /// socket from a half-closed one. A closed socket answers with a reset. Then the calls are
-    /// cancelled. A graceful shutdown waits for their handlers until the write of a reply fails.
+    /// Sends padding while a caller may wait for a reply, because only a write distinguishes a
+    /// closed socket from a half-closed one. A closed socket answers with a reset. Then the calls
+    /// are cancelled. A graceful shutdown waits for their handlers until the write of a reply
+    /// fails.
     fn probe_peer(&self, deadline: Instant) {
         let began = time::now();
         while self.running.read(Running::has_caller) {
@@ -93,7 +94,7 @@ impl Connection {
         }
     }
 
-    /// Called when the server stops: tells the peer, and refuses new calls from here on.
+    /// Called when the server stops: notifies the peer, and refuses new calls from here on.
     pub(in crate::server) fn go_away(&self) {
         self.running.update(|running| running.stopping = true);
         // Such a peer sends no more calls, and a failed write would end the wait for its handlers.

@@ -222,11 +222,11 @@ impl Connection {
         Ok(())
     }
 
-    /// Handles Cancel: tells the call's method and drops the unsent rest of its reply.
+    /// Handles Cancel: notifies the call's method and drops the unsent rest of its reply.
     fn cancel(&self, shared: &Shared, call_id: u64) {
         if let Some(interrupted) = self.running.with(|running| running.cancel(call_id)) {
             shared.counters.cancelled.fetch_add(1, Ordering::Relaxed);
-            interrupted.tell();
+            interrupted.notify();
         }
         self.push(Outbound::Stop { call_id });
     }

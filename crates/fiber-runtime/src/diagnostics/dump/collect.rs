@@ -18,10 +18,10 @@ use crate::spin::Spin;
 
 /// How long a worker has for an answer before its thread is interrupted. A worker whose fibers
 /// yield answers in a tenth of a millisecond, if the system lets it run.
-const PATIENCE: Duration = Duration::from_millis(200);
+const TIMEOUT: Duration = Duration::from_millis(200);
 
 /// How long a worker has if it ran no fiber when it was interrupted, or could not be interrupted.
-const LONG_PATIENCE: Duration = Duration::from_secs(2);
+const LONG_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// A capture on its way to a worker and back.
 struct Request {
@@ -107,7 +107,7 @@ fn collect_worker(
     loop {
         let wanted = Wanted::All(from);
         let mut capture = Capture::new(wanted);
-        let answered = if stuck { None } else { ask(port, capture, PATIENCE) };
+        let answered = if stuck { None } else { ask(port, capture, TIMEOUT) };
         capture = match answered {
             Some(capture) => capture,
             None => {
@@ -115,7 +115,7 @@ fn collect_worker(
                 if interrupt::capture(port, &mut capture) == Interrupted::Filled {
                     stuck = true;
                     capture
-                } else if let Some(capture) = ask(port, capture, LONG_PATIENCE) {
+                } else if let Some(capture) = ask(port, capture, LONG_TIMEOUT) {
                     // It was between two fibers: slow, not stuck.
                     capture
                 } else {

@@ -35,7 +35,7 @@ const SIGNAL: i32 = libc::SIGURG;
 
 /// How long a thread may take to get to the handler. One that takes longer is not running (SIGSTOP,
 /// a debugger), is in an uninterruptible sleep, or has blocked the signal.
-const PATIENCE: Duration = Duration::from_millis(500);
+const TIMEOUT: Duration = Duration::from_millis(500);
 
 const IDLE: u32 = 0;
 const ASKED: u32 = 1;
@@ -95,7 +95,7 @@ pub(crate) fn capture(port: &'static Port, capture: &mut Capture) -> Interrupted
     loop {
         match SLOT.state.load(Ordering::Acquire) {
             // Once it fills it comes to an end soon, and the capture is not ours before.
-            ASKED if began.elapsed() > PATIENCE => {
+            ASKED if began.elapsed() > TIMEOUT => {
                 if SLOT.state.compare_exchange(ASKED, IDLE, Ordering::Acquire, Ordering::Relaxed).is_ok() {
                     return Interrupted::Silent;
                 }

@@ -2,8 +2,8 @@
 //!
 //! Workers do nothing for it. They count their resumes anyway, and say which fiber they run; the
 //! monitor reads both every half limit. If a worker is awake and its count does not change, a fiber
-//! has not yielded. The kernel then tells what the worker's thread does ([`thread_state`]). A fiber
-//! that has computed, or blocked in a system call, for the limit is reported ([`report`]).
+//! has not yielded. The kernel then reports what the worker's thread does ([`thread_state`]). A
+//! fiber that has computed, or blocked in a system call, for the limit is reported ([`report`]).
 //! One whose thread waits for a processor is not: the machine is busy, and not the fiber. A
 //! sleeping worker is woken to take the un-started fibers that are queued behind it.
 //!

@@ -169,7 +169,7 @@ mod tests {
     }
 
     #[test]
-    fn the_kernel_tells_a_sleeping_thread_from_a_running_one() {
+    fn the_kernel_distinguishes_a_sleeping_thread_from_a_running_one() {
         let (send, receive) = std::sync::mpsc::channel();
         let (wake, sleeper) = std::sync::mpsc::channel::<()>();
         let thread = std::thread::spawn(move || {

@@ -2,7 +2,7 @@
 //!
 //! Blocks begin on a cache line, which general allocators are slow at, and a spawn should cost no
 //! more than what it writes. A block may be freed on another thread than it was allocated on: it
-//! goes to that thread's worker, or back to the allocator, which is told the same layout either
+//! goes to that thread's worker, or back to the allocator, which is given the same layout either
 //! way.
 
 use std::alloc::{Layout, alloc, dealloc, handle_alloc_error};

@@ -293,7 +293,7 @@ fn stop_of_fiber(worker: &Worker, fiber: &Header) -> Option<Stop> {
 }
 
 /// The end of a native call, as an error. Unwinds when the reason is one that the fiber, or the
-/// code in a deadline's scope, was told of before.
+/// code in a deadline's scope, was notified of before.
 impl From<Stop> for io::Error {
     fn from(stop: Stop) -> io::Error {
         match stop {

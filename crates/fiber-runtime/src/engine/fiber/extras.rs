@@ -66,7 +66,7 @@ impl Extras {
         }
     }
 
-    /// The fiber is being made: `trackers` will be told of its end.
+    /// The fiber is being made: `trackers` will be notified of its end.
     pub(super) fn set_trackers(&self, trackers: Trackers) {
         self.trackers.set(trackers);
     }

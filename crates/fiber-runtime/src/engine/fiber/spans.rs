@@ -11,7 +11,7 @@ use tracing::span::Id;
 use super::plain_calls::disabled;
 use crate::engine::scheduler::worker::Worker;
 
-/// A span that is entered, and the subscriber that is to be told.
+/// A span that is entered, and the subscriber that is to be notified.
 struct Open {
     span: Id,
     subscriber: Arc<dyn Subscriber + Send + Sync>,
@@ -24,7 +24,7 @@ pub(crate) struct Spans {
     open: RefCell<Vec<Open>>,
     /// The length of `open`.
     count: Cell<usize>,
-    /// A subscriber is being told of a switch. Spans that it enters and exits meanwhile are not
+    /// A subscriber is being notified of a switch. Spans that it enters and exits meanwhile are not
     /// recorded, and a switch meanwhile is not reported.
     switching: Cell<bool>,
 }
@@ -34,7 +34,7 @@ impl Spans {
         Spans { open: RefCell::new(Vec::new()), count: Cell::new(0), switching: Cell::new(false) }
     }
 
-    /// Whether a switch is to be told of.
+    /// Whether a switch is to be reported.
     #[inline(always)]
     pub(crate) fn are_open(&self) -> bool {
         self.count.get() != 0

@@ -35,7 +35,7 @@ pub(crate) struct SpawnOptions {
     pub(crate) stack_size: Option<usize>,
     /// The group it joins; without one, its parent's.
     pub(crate) group: Option<Arc<GroupCore>>,
-    /// Told of its start and end.
+    /// Notified of its start and end.
     pub(crate) trackers: Trackers,
     pub(crate) priority: Priority,
     /// Whether its libc calls are plain system calls, although those of its runtime's fibers are

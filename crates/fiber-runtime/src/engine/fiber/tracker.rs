@@ -6,7 +6,7 @@ use std::sync::Arc;
 
 use super::Fiber;
 
-/// Keeps fibers. Told of each before it can run and after it has ended.
+/// Keeps fibers. Notified of each before it can run and after it has ended.
 pub(crate) trait Tracker: Send + Sync {
     /// A new fiber, not yet in any queue.
     fn entered(&self, fiber: &Fiber);

@@ -9,7 +9,7 @@
 //! An edge that finds no waiter is remembered: the next wait returns at once and the caller tries
 //! again. So the order of "try", "wait" and "edge" does not matter.
 //!
-//! - [`table`]: the process-wide generations by which a closed and reused descriptor number is told
+//! - [`table`]: the process-wide generations by which a closed and reused descriptor number differs
 //!   from the old one.
 //! - [`poller`]: the worker's own part; [`source`]: its state of each descriptor.
 //! - [`socket_buffer`]: which receives need not be tried; [`blocking_mode`]: whether and how long

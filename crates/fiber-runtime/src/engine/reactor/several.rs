@@ -28,7 +28,7 @@ pub(crate) fn wanted(fds: &[pollfd]) -> Vec<Wanted> {
     let open = fds.iter().filter(|entry| entry.fd >= 0);
     open.flat_map(|entry| {
         let write = entry.events & WRITE != 0;
-        // Errors and hang-ups, of which poll always tells, end the waits for either direction.
+        // Errors and hang-ups, which poll always reports, end the waits for either direction.
         let read = entry.events & !WRITE != 0 || !write;
         let read = read.then_some((entry.fd, Interest::Read));
         read.into_iter().chain(write.then_some((entry.fd, Interest::Write)))

@@ -47,7 +47,7 @@ use super::source::Source;
 use crate::engine::scheduler::worker::Worker;
 use crate::sys;
 
-/// Receives with these do not take bytes off the front of the stream, or do not tell how many there
+/// Receives with these do not take bytes off the front of the stream, or do not say how many there
 /// were.
 const OTHER: c_int = libc::MSG_PEEK | libc::MSG_OOB | libc::MSG_ERRQUEUE | libc::MSG_TRUNC;
 

@@ -3,7 +3,7 @@
 //! A descriptor number is reused by the kernel as soon as it is closed, but a worker's registration
 //! is of the old open file. `closing` increments the generation of the number. A worker whose
 //! registration has another generation registers the number again. The table also records which
-//! workers have registered the number, so that only they are told of a close, and the kind of the
+//! workers have registered the number, so that only they learn of a close, and the kind of the
 //! file, so that hooks need not ask the kernel at each call.
 
 use std::os::fd::RawFd;

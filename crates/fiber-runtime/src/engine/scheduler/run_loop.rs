@@ -230,7 +230,7 @@ impl Worker {
         true
     }
 
-    /// The fiber's result is stored: drops its locals, tells its waiter, or drops it if there will
+    /// The fiber's result is stored: drops its locals, wakes its waiter, or drops it if there will
     /// be none. Runs on the fiber's own stack, so that destructors may do what fibers do.
     fn complete(&self, fiber: NonNull<Header>) {
         // SAFETY: as in `resume`.

@@ -1,4 +1,4 @@
-//! `Running`: tells other threads which fiber a worker runs, also when the worker does not answer.
+//! `Running`: shows other threads which fiber a worker runs, also when the worker does not answer.
 //!
 //! A worker that is stuck in a fiber cannot say which. It leaves a pointer to the fiber it resumed
 //! last, with plain stores, and the asker must read the fiber's name without the fiber being freed

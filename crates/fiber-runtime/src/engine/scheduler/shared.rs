@@ -127,7 +127,7 @@ impl Shared {
     /// Puts a fiber spawned outside on a worker: the one asked for, or the less loaded of two.
     pub(crate) fn place(&self, fiber: Unstarted, placement: Placement) {
         // Acquire and Release pair with `begin_shutdown`: after it has seen the gate empty, no post
-        // is under way.
+        // is in progress.
         if self.gate.fetch_add(2, Ordering::Acquire) & 1 == 0 {
             // Before the fiber can end: `all_ended` reads ends first.
             self.spawned_outside.fetch_add(1, Ordering::Release);
@@ -242,7 +242,7 @@ impl Shared {
         self.shutdown.load(Ordering::Acquire)
     }
 
-    /// From now on every fiber's end is told to `stopper`.
+    /// From now on every fiber's end is reported to `stopper`.
     pub(crate) fn begin_stop(&self, stopper: Thread) {
         self.stopper.lock(|slot| *slot = Some(stopper));
         self.stopping.store(true, Ordering::SeqCst);
@@ -270,7 +270,7 @@ impl Shared {
         self.notify_all();
     }
 
-    /// Tells the thread that stops the runtime that a fiber has ended.
+    /// Notifies the thread that stops the runtime that a fiber has ended.
     #[cold]
     pub(crate) fn tell_stopper(&self) {
         if let Some(stopper) = self.stopper.lock(|slot| slot.clone()) {

@@ -20,7 +20,7 @@ const OUTSIDE_MILLIS: u32 = 2_000;
 /// Virtual time begins a while after the clock's base, so that code may subtract from it.
 const BEGIN_NANOS: u64 = 1_000_000_000_000;
 
-/// Tells the simulations of a process apart, for hosts and sockets that outlive theirs.
+/// Distinguishes the simulations of a process, for hosts and sockets that outlive theirs.
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub(crate) struct RunId(u64);
 

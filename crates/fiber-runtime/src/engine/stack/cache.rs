@@ -148,7 +148,7 @@ pub(super) fn empty(stack: &FiberStack) {
     let low = stack.guard().end;
     let length = stack.size() - stack.guard().len();
     // SAFETY: the stack is in a cache, so nothing lives on it; it reads as zeroes from now on,
-    // which the next fiber on it cannot tell from what it expects: nothing.
+    // which the next fiber on it cannot distinguish from what it expects: nothing.
     let _ = unsafe { sys::madvise(low, length, libc::MADV_DONTNEED) };
 }
 

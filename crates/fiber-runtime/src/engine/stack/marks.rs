@@ -15,7 +15,7 @@ use super::{FiberStack, cache};
 use crate::engine::fiber::header::Header;
 use crate::spin::Spin;
 
-/// Names that are told apart; the fibers of further ones are put together.
+/// Names that are distinguished; the fibers of further ones are put together.
 const MAX_NAMES: usize = 1024;
 /// The names of those, and of fibers without a name.
 const OTHERS: &str = "(others)";

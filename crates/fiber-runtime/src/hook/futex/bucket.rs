@@ -237,7 +237,7 @@ impl Bucket {
     }
 
     /// Wakes up to `count` waiters for the word at address `word`: fibers here, and threads by
-    /// `kernel`, which is told how many and says how many it woke, or its error. The word has been
+    /// `kernel`, which gets a count and says how many it woke, or its error. The word has been
     /// changed before.
     #[inline]
     pub(crate) fn wake(&self, word: usize, count: u32, kernel: impl Fn(u32) -> isize) -> Found {

@@ -1,5 +1,5 @@
 //! Locks on files, of `flock`, `lockf` and `fcntl`: tried, and tried again with back-off
-//! ([`crate::hook::backoff`]), because the kernel does not tell when one is released. Fibers are
+//! ([`crate::hook::backoff`]), because the kernel does not report when one is released. Fibers are
 //! not given it in their order.
 //!
 //! Locks of `lockf` and `F_SETLK` belong to the process: two fibers of one process never exclude

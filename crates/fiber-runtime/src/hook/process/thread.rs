@@ -1,4 +1,4 @@
-//! Waiting for the end of a thread. The kernel tells only the thread that waits in `pthread_join`,
+//! Waiting for the end of a thread. The kernel wakes only the thread that waits in `pthread_join`,
 //! so a fiber asks and polls with back-off ([`crate::hook::backoff`]).
 //!
 //! This is the one call here that has no system call of its own: it ends in glibc's or musl's

@@ -101,7 +101,7 @@ fn looked_at(count: c_int) -> Option<c_int> {
     }
 }
 
-/// The room in the process's table of descriptors, as the kernel tells it.
+/// The room in the process's table of descriptors, as the kernel reports it.
 fn table_size() -> Option<c_int> {
     let path = c"/proc/thread-self/status".as_ptr() as usize;
     let here = libc::AT_FDCWD as usize;

@@ -20,11 +20,11 @@ use crate::hook::stream::vectors::{self, MOST, Window};
 use crate::net::op::{self, Stop};
 use crate::{sys, time};
 
-/// Whether a socket of the process was ever told to linger at its end. While none was, `close` does
+/// Whether a socket of the process was ever set to linger at its end. While none was, `close` does
 /// not ask.
 static LINGER_IN_USE: AtomicBool = AtomicBool::new(false);
 
-/// Whether a socket of the process was ever told to wait for more than one byte.
+/// Whether a socket of the process was ever set to wait for more than one byte.
 static LOW_WATER_IN_USE: AtomicBool = AtomicBool::new(false);
 
 /// One call's deadline, found out when it first has to wait and then kept, however many waits the
@@ -89,7 +89,7 @@ unsafe fn option_of<T>(fd: RawFd, option: c_int, mut value: T) -> Option<T> {
     op::check(asked).ok().map(|_| value)
 }
 
-/// Some socket was told to wait at its end for what is not sent yet.
+/// Some socket was set to wait at its end for what is not sent yet.
 pub(crate) fn linger_is_in_use() {
     // Relaxed: a thread that closes a socket has heard of the option from the one that set it, by
     // other means.

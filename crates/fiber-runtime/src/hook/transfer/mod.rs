@@ -33,7 +33,7 @@ use crate::sys;
 enum End {
     /// By looking first. It blocks.
     Socket,
-    /// By being told not to wait.
+    /// By a flag that forbids waiting.
     Pipe,
     /// Not at all: a file, or a socket with `O_NONBLOCK`.
     Ready,
@@ -191,7 +191,7 @@ fn until(fd: RawFd, interest: Interest, deadline: &mut CallDeadline) -> Result<(
     Ok(())
 }
 
-/// The call found a pipe empty, or full: waits for that one. Not if the user told the one that
+/// The call found a pipe empty, or full: waits for that one. Not if the user asked the one that
 /// decides not to wait.
 fn wait_for_pipe(from: RawFd, to: RawFd, ends: (End, End)) -> Result<(), Stop> {
     let both = ends == (End::Pipe, End::Pipe);

@@ -40,7 +40,7 @@ impl Count {
 }
 
 /// Receives and counts. A receive that nothing wakes goes on when its time is up: that it waited
-/// tells.
+/// reports.
 fn receive(fd: RawFd, buffer: &mut [u8], count: &Count) -> Result<usize, Stop> {
     let (start, length) = (buffer.as_mut_ptr(), buffer.len());
     let find_deadline = || {

@@ -129,7 +129,7 @@ impl<T> Queued for Receive<'_, T> {
         held: Option<Want<T>>,
         wakes: &mut Wakes,
     ) -> Look<Self::Found, Want<T>> {
-        let was_told = held.is_some();
+        let was_notified = held.is_some();
         if let Some(Want::News(Turn { promised: true, .. })) = held {
             state.promised -= 1;
         }
@@ -140,7 +140,7 @@ impl<T> Queued for Receive<'_, T> {
         match received {
             Some(value) => Look::Done(Ok(value)),
             None if state.is_drained() => Look::Done(Err(RecvError)),
-            None if was_told => Look::Front(Want::News(Turn { passed_over: true, promised: false })),
+            None if was_notified => Look::Front(Want::News(Turn { passed_over: true, promised: false })),
             None => Look::Back(Want::default()),
         }
     }

@@ -30,7 +30,7 @@ pub(super) struct State<T> {
 pub(super) enum Offer<T> {
     /// The sender's value; the receiver that makes room moves it into the queue.
     Value(T),
-    /// The wish for room. The value stays with the sender, which may yet do something else
+    /// A request for room. The value stays with the sender, which may yet do something else
     /// (`select!`).
     #[default]
     Room,
@@ -94,7 +94,7 @@ impl<T> State<T> {
         self.announce()
     }
 
-    /// There is a value that any receiver may take: gives it to the first receiver, or tells it.
+    /// There is a value that any receiver may take: gives it to the first receiver, or notifies it.
     /// One that was passed over gets a promise, so that it is not passed over for ever.
     pub(super) fn announce(&mut self) -> Option<Wakeup> {
         match self.receiving.front()? {

@@ -86,8 +86,8 @@ macro_rules! __select_body {
     };
 }
 
-/// Makes the arms, each a local (hygiene tells them apart), and chooses. The outcome of the chosen
-/// one is the value, as deep in `Branch::Other` as its arm is far down.
+/// Makes the arms, each a local (hygiene distinguishes them), and chooses. The outcome of the
+/// chosen one is the value, as deep in `Branch::Other` as its arm is far down.
 #[doc(hidden)]
 #[macro_export]
 macro_rules! __select_choose {

@@ -5,7 +5,7 @@ use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
 use std::thread;
 use std::time::Duration;
 
-use crate::common::{PATIENCE, in_millis, on_fibers, runtime, wait_for};
+use crate::common::{TIMEOUT, in_millis, on_fibers, runtime, wait_for};
 use fiber_runtime::sync::channel;
 use fiber_runtime::{Fiber, Wake, current, park, park_until, spawn, spawn_local, spawn_on, yield_now};
 
@@ -19,7 +19,7 @@ enum Waker {
 
 const WAKERS: [Waker; 3] = [Waker::SameWorker, Waker::OtherWorker, Waker::Thread];
 
-/// Unparks `fiber`, which runs on worker 0, and returns once the wake is under way.
+/// Unparks `fiber`, which runs on worker 0, and returns once the wake is in flight.
 fn wake(waker: Waker, fiber: Fiber) {
     match waker {
         Waker::SameWorker => spawn_local(move || fiber.unpark()).join().unwrap(),
@@ -32,7 +32,7 @@ fn wake(waker: Waker, fiber: Fiber) {
 fn for_each_waker(check: fn(Waker)) {
     for waker in WAKERS {
         let runtime = runtime(2);
-        let checked = runtime.spawn_on(0, move || check(waker)).join_timeout(PATIENCE);
+        let checked = runtime.spawn_on(0, move || check(waker)).join_timeout(TIMEOUT);
         assert!(matches!(checked, Ok(Ok(()))), "{waker:?}: {checked:?}");
     }
 }
@@ -50,7 +50,7 @@ fn a_wake_before_the_park_is_kept() {
 #[test]
 fn a_wake_after_the_park_ends_it() {
     for_each_waker(|waker| {
-        let parked = spawn_local(|| park_until(Some(fiber_runtime::time::now() + PATIENCE)));
+        let parked = spawn_local(|| park_until(Some(fiber_runtime::time::now() + TIMEOUT)));
         yield_now();
         assert!(!parked.is_finished());
         wake(waker, parked.fiber().clone());
@@ -61,7 +61,7 @@ fn a_wake_after_the_park_ends_it() {
 #[test]
 fn a_wake_before_the_start_is_kept() {
     for_each_waker(|waker| {
-        let parked = spawn_local(|| park_until(Some(fiber_runtime::time::now() + PATIENCE)));
+        let parked = spawn_local(|| park_until(Some(fiber_runtime::time::now() + TIMEOUT)));
         // It has not run yet. `wake` yields, but the first wake comes before that.
         parked.fiber().unpark();
         wake(waker, parked.fiber().clone());
@@ -87,7 +87,7 @@ fn a_wake_for_a_fiber_that_is_ready_is_kept_for_its_next_park() {
         let parked = spawn_local(|| {
             yield_now();
             park();
-            park_until(Some(fiber_runtime::time::now() + PATIENCE))
+            park_until(Some(fiber_runtime::time::now() + TIMEOUT))
         });
         yield_now();
         // In its worker's ready queue.
@@ -116,7 +116,7 @@ fn an_unpark_does_not_end_a_wait_for_a_channel_and_is_not_swallowed_by_one() {
         let (sender, receiver) = channel::bounded(1);
         let waits = spawn_local(move || {
             let received = receiver.recv();
-            (received, park_until(Some(fiber_runtime::time::now() + PATIENCE)))
+            (received, park_until(Some(fiber_runtime::time::now() + TIMEOUT)))
         });
         yield_now();
         wake(waker, waits.fiber().clone());
@@ -132,7 +132,7 @@ fn a_plain_thread_parks_until_its_deadline() {
     assert_eq!(park_until(Some(in_millis(2))), Wake::TimedOut);
     let me = thread::current();
     thread::spawn(move || me.unpark()).join().unwrap();
-    assert_eq!(park_until(Some(fiber_runtime::time::now() + PATIENCE)), Wake::Unparked);
+    assert_eq!(park_until(Some(fiber_runtime::time::now() + TIMEOUT)), Wake::Unparked);
 }
 
 #[test]
@@ -158,7 +158,7 @@ fn no_wake_is_lost_when_two_threads_hunt_a_fiber_that_parks() {
             });
         }
     });
-    assert!(matches!(hunted.join_timeout(PATIENCE), Ok(Ok(()))), "a wake was lost");
+    assert!(matches!(hunted.join_timeout(TIMEOUT), Ok(Ok(()))), "a wake was lost");
 }
 
 #[test]
@@ -193,6 +193,6 @@ fn wakes_race_with_deadlines_and_neither_is_lost() {
         wait_for("some wakes", || woken.load(Ordering::Relaxed) > 0);
         stop.store(true, Ordering::Release);
         sleeper.fiber().unpark();
-        assert!(matches!(sleeper.join_timeout(PATIENCE), Ok(Ok(_))), "the sleeper does not end");
+        assert!(matches!(sleeper.join_timeout(TIMEOUT), Ok(Ok(_))), "the sleeper does not end");
     });
 }

@@ -258,7 +258,7 @@ fn a_value_announced_to_an_arm_that_did_not_happen_goes_to_the_next_receiver() {
 }
 
 #[test]
-fn a_cancelled_select_passes_on_what_it_was_told() {
+fn a_cancelled_select_passes_on_its_notification() {
     on_fibers(1, || {
         let (sender, receiver) = unbounded();
         let (full, drain) = bounded(1);

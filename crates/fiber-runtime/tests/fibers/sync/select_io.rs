@@ -92,7 +92,7 @@ fn an_edge_that_a_select_did_not_use_does_not_get_lost() {
         let (sender, receiver) = bounded(1);
         let writes = spawn(move || {
             let mut theirs = theirs;
-            // Both at once, so that the select is told of the socket and may take the channel.
+            // Both at once, so that the select is notified of the socket and may take the channel.
             sender.send(()).unwrap();
             theirs.write_all(b"x").unwrap();
             theirs

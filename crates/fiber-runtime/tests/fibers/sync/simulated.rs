@@ -225,8 +225,8 @@ fn channel_with_several_receivers_loses_nothing_to_the_cancelled() {
         }
         drop(sender);
         takers.into_iter().for_each(|taker| drop(taker.join()));
-        // A taker that was cancelled with a value in its hand, after the others were told that the
-        // channel is closed.
+        // A taker that was cancelled with a value in its hand, after the others were notified that
+        // the channel is closed.
         let put_back = std::iter::from_fn(|| receiver.try_recv().ok()).count() as u64;
         assert_eq!(taken.get() + put_back, sent);
     });

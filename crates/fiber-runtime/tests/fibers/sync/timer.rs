@@ -6,7 +6,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
-use crate::common::{PATIENCE, in_millis, on_fibers, wait_for};
+use crate::common::{TIMEOUT, in_millis, on_fibers, wait_for};
 use fiber_runtime::sim::Sim;
 use fiber_runtime::sync::{channel, oneshot};
 use fiber_runtime::{
@@ -85,7 +85,7 @@ fn a_deadline_that_has_passed_does_not_spoil_the_next_wait() {
             // A timer left over would end this one; a wake left over, too.
             let parked = fiber_runtime::current();
             spawn_local(move || parked.unpark()).detach();
-            assert_eq!(park_until(Some(time::now() + PATIENCE)), Wake::Unparked);
+            assert_eq!(park_until(Some(time::now() + TIMEOUT)), Wake::Unparked);
         }
     });
 }
@@ -126,7 +126,7 @@ fn many_timers_most_of_them_cancelled_fire_exactly_the_rest() {
             }
         }
         for fiber in fibers {
-            assert!(matches!(fiber.join_timeout(PATIENCE), Ok(Ok(()))), "a fiber waits for its minute");
+            assert!(matches!(fiber.join_timeout(TIMEOUT), Ok(Ok(()))), "a fiber waits for its minute");
         }
         assert_eq!(kept.load(Ordering::Relaxed), 250);
     });
@@ -156,7 +156,7 @@ fn a_cancellation_races_with_a_timer_of_the_manager_and_one_of_them_wins() {
         let after = calls.load(Ordering::SeqCst);
         assert_eq!(after, u64::from(!cancelled), "round {round}");
     }
-    assert!(manager.stop(PATIENCE).is_clean());
+    assert!(manager.stop(TIMEOUT).is_clean());
 }
 
 #[test]

@@ -93,7 +93,7 @@ fn wait_for_ends_with_its_condition_or_its_deadline() {
 }
 
 #[test]
-fn a_sender_without_receivers_is_told_so() {
+fn a_sender_without_receivers_gets_an_error() {
     on_fibers(1, || {
         let (sender, receiver) = watch::channel(0);
         assert!(!sender.closed_until(in_millis(2)));

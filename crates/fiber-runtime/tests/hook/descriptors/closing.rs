@@ -180,7 +180,7 @@ fn closing_a_descriptor_ends_the_waits_for_it_from_wherever_it_is_closed() {
                 close(one.into());
                 let ended = waiter.join().unwrap();
                 if what == "send" {
-                    // What there was room for was sent, and is told.
+                    // What there was room for was sent, and is reported.
                     assert!((1..4 << 20).contains(&ended), "{ended}, {place}");
                 } else {
                     assert_eq!(ended, -libc::ECANCELED, "{what}, {place}");

@@ -9,7 +9,8 @@ use super::*;
 fn a_forked_child_blocks_as_a_plain_process_and_takes_nothing_from_its_parent() {
     on_fibers(1, || {
         let (mut one, mut other) = UnixStream::pair().unwrap();
-        let (numbers, (told, mut tell)) = ([one.as_raw_fd(), other.as_raw_fd()], std::io::pipe().unwrap());
+        let (numbers, (report_receiver, mut report_sender)) =
+            ([one.as_raw_fd(), other.as_raw_fd()], std::io::pipe().unwrap());
         let reader = spawn_local(move || {
             let mut bytes = [0; 3];
             one.read_exact(&mut bytes).unwrap();
@@ -24,13 +25,13 @@ fn a_forked_child_blocks_as_a_plain_process_and_takes_nothing_from_its_parent() 
                 libc::close(numbers[0]);
                 libc::close(numbers[1]);
                 // Nothing to read yet: this blocks, and no fiber of the parent's goes on here.
-                let count = libc::read(told.as_raw_fd(), [0u8].as_mut_ptr().cast(), 1);
+                let count = libc::read(report_receiver.as_raw_fd(), [0u8].as_mut_ptr().cast(), 1);
                 libc::usleep(1_000);
                 libc::_exit(if count == 1 { 7 } else { 1 });
             }
         }
         time::sleep(Duration::from_millis(20));
-        tell.write_all(b"!").unwrap();
+        report_sender.write_all(b"!").unwrap();
         let mut status = 0;
         // SAFETY: the child is the test's own.
         assert_eq!(unsafe { libc::waitpid(child, &raw mut status, 0) }, child);

@@ -35,7 +35,7 @@ fn a_socket_that_lingers_at_its_end_parks_the_fiber() {
         client.set_nonblocking(true).unwrap();
         while client.write(&[0; 16_384]).is_ok() {}
         client.set_nonblocking(false).unwrap();
-        socket2::SockRef::from(&client).set_linger(Some(crate::common::PATIENCE * 2)).unwrap();
+        socket2::SockRef::from(&client).set_linger(Some(crate::common::TIMEOUT * 2)).unwrap();
         let reader = spawn_local(move || peer.read_to_end(&mut Vec::new()).unwrap());
         // It hangs unless the neighbour reads meanwhile.
         drop(client);

@@ -9,7 +9,7 @@ use std::time::{Duration, Instant};
 use fiber_runtime::{spawn_local, yield_now};
 
 use super::calls::{CLOSED, Call, CallPath, Family, Step, note, perform};
-use crate::common::PATIENCE;
+use crate::common::TIMEOUT;
 
 /// What makes the calls.
 pub(crate) trait Actor {
@@ -19,7 +19,7 @@ pub(crate) trait Actor {
     fn ended(&mut self) -> Option<String>;
     /// As [`Actor::ended`], for a call that ends by itself.
     fn end(&mut self) -> Option<String> {
-        let deadline = Instant::now() + PATIENCE / 10;
+        let deadline = Instant::now() + TIMEOUT / 10;
         loop {
             let ended = self.ended();
             if ended.is_some() || Instant::now() > deadline {

@@ -12,7 +12,7 @@ use fiber_runtime::time;
 use libc::{EADDRINUSE, EADDRNOTAVAIL, ECONNREFUSED, ECONNRESET, EPIPE};
 
 use self::{End::*, Outcome::*, Reuse::*, Step::*};
-use crate::common::PATIENCE;
+use crate::common::TIMEOUT;
 
 /// Each row has a name, the listener's option, the steps, and the outcomes of the steps that have
 /// one. A scenario begins with a listener and one accepted connection.
@@ -163,7 +163,7 @@ impl Scene {
         let client = socket(Plain).connect(listener.local_addr().unwrap(), None).unwrap();
         let streams = [client, listener.accept().unwrap().0];
         for stream in &streams {
-            stream.set_read_timeout(Some(PATIENCE)).unwrap();
+            stream.set_read_timeout(Some(TIMEOUT)).unwrap();
         }
         Scene {
             name,
@@ -234,7 +234,7 @@ impl Scene {
 
     /// Waits for a state. The deadline is shorter than TIME_WAIT.
     fn wait<T>(&self, step: Step, state: impl Fn() -> Option<T>) -> T {
-        let deadline = time::now() + PATIENCE;
+        let deadline = time::now() + TIMEOUT;
         loop {
             if let Some(value) = state() {
                 return value;

@@ -1,5 +1,5 @@
 //! `Parcel`: consecutive blocks of a snapshot as they were read. Any thread verifies and unpacks it
-//! into `Goods`, which the state takes with little work.
+//! into `Unpacked`, which the state takes with little work.
 
 use std::io::{self, Read};
 use std::ops::Range;
@@ -54,13 +54,13 @@ pub(in crate::machine) struct Parcel {
     payloads: Vec<u8>,
     /// The place of each block in `payloads`, and its checksum.
     blocks: Vec<(Range<usize>, u32)>,
-    /// The [`Goods::unfinished`] of the parcel before.
+    /// The [`Unpacked::unfinished`] of the parcel before.
     pub(in crate::machine) unfinished: Option<Collection>,
 }
 
 /// The contents of a parcel.
 #[derive(Default)]
-pub(in crate::machine) struct Goods {
+pub(in crate::machine) struct Unpacked {
     pub(in crate::machine) first_block: u64,
     /// The size of the parcel.
     pub(in crate::machine) bytes: usize,
@@ -86,7 +86,7 @@ struct Parts {
 
 struct Unpacker {
     header: Header,
-    goods: Goods,
+    unpacked: Unpacked,
     parts: Option<Parts>,
 }
 
@@ -186,21 +186,25 @@ impl Parcel {
         Ok((payload[0], &payload[1..]))
     }
 
-    pub(in crate::machine) fn unpack(mut self, header: Header) -> Result<Goods, SnapshotError> {
+    pub(in crate::machine) fn unpack(mut self, header: Header) -> Result<Unpacked, SnapshotError> {
         let unfinished = self.unfinished.take();
-        let goods =
-            Goods { first_block: self.first_block, bytes: self.bytes(), unfinished, ..Goods::default() };
-        let mut unpacker = Unpacker { header, goods, parts: None };
+        let unpacked = Unpacked {
+            first_block: self.first_block,
+            bytes: self.bytes(),
+            unfinished,
+            ..Unpacked::default()
+        };
+        let mut unpacker = Unpacker { header, unpacked, parts: None };
         for index in 0..self.blocks.len() {
             let added = self.verified(index).and_then(|(kind, payload)| unpacker.add_block(kind, payload));
             added.map_err(|what| SnapshotError::damaged(self.first_block + index as u64, what))?;
         }
         let unfinished = unpacker.take_collection();
-        Ok(Goods { unfinished, ..unpacker.goods })
+        Ok(Unpacked { unfinished, ..unpacker.unpacked })
     }
 }
 
-impl Goods {
+impl Unpacked {
     /// Returns the database, the name and the share of each key.
     pub(in crate::machine) fn keys(&self) -> impl Iterator<Item = (u8, &[u8], &Share)> {
         self.keys.iter().map(|(database, name, share)| (*database, &self.names[name.clone()], share))
@@ -234,7 +238,7 @@ impl Unpacker {
                 self.add_keys(kind, database, payload)?;
             }
             KIND_REMOVALS if self.header.time > 0 => {
-                let removals = &mut self.goods.removals;
+                let removals = &mut self.unpacked.removals;
                 while !payload.is_empty() {
                     removals.push(take_varint(&mut payload)?);
                 }
@@ -254,12 +258,12 @@ impl Unpacker {
                     if !(1..=self.header.applied_index).contains(&record.used) {
                         return Err(format!("session used by entry {}", record.used).into());
                     }
-                    self.goods.sessions.push((client_id, record));
+                    self.unpacked.sessions.push((client_id, record));
                 }
             }
             KIND_TRAILER => {
                 let mut payload = Reader::new(Bytes::copy_from_slice(payload));
-                for count in self.goods.trailer.insert([0; 4]) {
+                for count in self.unpacked.trailer.insert([0; 4]) {
                     *count = payload.varint()?;
                 }
                 payload.finish()?;
@@ -277,12 +281,17 @@ impl Unpacker {
                 return Err(format!("revision {revision} is not in 1..={newest}").into());
             }
             match self.take_collection() {
-                None => self.goods.add_key(database, key, revision, value),
+                None => self.unpacked.add_key(database, key, revision, value),
                 Some(mut large) => {
                     // No entry has allocated it.
                     large.take_allocated();
                     let item = Item { value: Value::Collection(large), deadline: value.deadline };
-                    self.goods.add_key(database, key, revision, HeldValue::of(&Datum { item, hash: None }));
+                    self.unpacked.add_key(
+                        database,
+                        key,
+                        revision,
+                        HeldValue::of(&Datum { item, hash: None }),
+                    );
                 }
             }
         }
@@ -291,7 +300,7 @@ impl Unpacker {
 
     fn add_part(&mut self, kind: Kind, records: Records<'_>) {
         // A bulk load needs the memory of a collection twice, so only its first parcel gets one.
-        if let Some(unfinished) = &mut self.goods.unfinished {
+        if let Some(unfinished) = &mut self.unpacked.unfinished {
             return unfinished.extend(records);
         }
         let parts = self.parts.get_or_insert(Parts { kind, edits: Vec::new(), records: 0 });
@@ -304,7 +313,7 @@ impl Unpacker {
     /// Returns what the parts since the last key have.
     fn take_collection(&mut self) -> Option<Collection> {
         let gathered = self.parts.take().map(|parts| Collection::large_of(parts.kind, &parts.edits));
-        gathered.or_else(|| self.goods.unfinished.take())
+        gathered.or_else(|| self.unpacked.unfinished.take())
     }
 }
 

@@ -210,7 +210,7 @@ impl Membership {
         self.members.is_empty()
     }
 
-    /// Whether a change is under way and decisions need two majorities.
+    /// Whether a change is in progress and decisions need two majorities.
     pub fn is_joint(&self) -> bool {
         self.is_joint
     }

@@ -55,7 +55,7 @@ impl Sender<'_> {
         }
     }
 
-    /// Tells a peer that needs a snapshot how far behind it is, which a heartbeat cannot. The peer
+    /// Shows a peer that needs a snapshot how far behind it is, which a heartbeat cannot. The peer
     /// will most likely reject this append.
     pub(super) fn send_commit_index(&self, log: &Log, progress: &mut Progress, effects: &mut Vec<Effect>) {
         self.send(log, log.base(), Vec::new(), progress, effects);

@@ -76,7 +76,7 @@ impl Core {
     }
 
     /// Ticks within which a peer that works answers.
-    pub(super) fn patience(&self) -> u32 {
+    pub(super) fn timeout_ticks(&self) -> u32 {
         self.config.election_ticks.saturating_add(3 * self.distance.ticks)
     }
 

@@ -209,7 +209,7 @@ impl Core {
         if stalls::is_about_apply(heartbeat.read_token) {
             return self.answer_about_apply(leader, heartbeat.commit_index);
         }
-        self.catch_up.heard_heartbeat(heartbeat.commit_index, self.patience());
+        self.catch_up.heard_heartbeat(heartbeat.commit_index, self.timeout_ticks());
         let shared = self.shared_with_leader();
         self.commit_to(heartbeat.commit_index.min(shared));
         let response = HeartbeatResponse { read_token: self.answer_token(heartbeat.read_token) };

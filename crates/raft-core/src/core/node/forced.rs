@@ -1,9 +1,9 @@
 //! Elections that an operator has forced, and the nodes that return after one.
 //!
 //! A leader that was elected with the vote of an emptied node may lack committed entries. A node
-//! that has them cannot tell them from uncommitted ones, because its stored commit index lags. So
-//! the log itself records such an election: its term is at least [`FORCED_TERM_GAP`] above the
-//! earlier ones. A node stops rather than give up entries from before that gap.
+//! that has them cannot distinguish them from uncommitted ones, because its stored commit index
+//! lags. So the log itself records such an election: its term is at least [`FORCED_TERM_GAP`] above
+//! the earlier ones. A node stops rather than give up entries from before that gap.
 //!
 //! ```text
 //!   the node that returns    2 2 2 2 2 2      the last three may be committed

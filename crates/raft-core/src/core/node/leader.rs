@@ -56,7 +56,7 @@ const REMOVED_TIMEOUTS: u32 = 4;
 /// A larger probe without an answer is not sent again with each heartbeat: it may be in flight.
 const MAX_REPEATED_BYTES: u64 = 64 << 10;
 
-/// A leadership transfer that is under way (thesis §3.10).
+/// A leadership transfer that is in progress (thesis §3.10).
 #[derive(Clone, Copy, Debug)]
 struct Transfer {
     to: NodeId,
@@ -133,10 +133,10 @@ impl Leader {
 
     /// Returns the best next leader: the voter with the longest log, preferably one that was heard
     /// recently and is not stalled.
-    pub(super) fn heir(&self, members: &Membership) -> Option<NodeId> {
+    pub(super) fn transferee(&self, members: &Membership) -> Option<NodeId> {
         let votes = |id: NodeId| members.get(id).is_some_and(Member::votes);
-        let heirs = self.peers.iter().filter(|(id, _)| votes(*id));
-        heirs
+        let candidates = self.peers.iter().filter(|(id, _)| votes(*id));
+        candidates
             .max_by_key(|(id, progress)| {
                 (!self.stalls.is_stalled(*id), progress.recent_active, progress.match_index)
             })
@@ -181,8 +181,8 @@ impl Leader {
     }
 
     /// Counts a tick since the removals were committed.
-    fn tick_removed(&mut self, patience: u32) {
-        let limit = patience.saturating_mul(REMOVED_TIMEOUTS);
+    fn tick_removed(&mut self, timeout_ticks: u32) {
+        let limit = timeout_ticks.saturating_mul(REMOVED_TIMEOUTS);
         self.peers.retain_mut(|(_, progress)| match &mut progress.removed_ticks {
             Some(ticks) => {
                 *ticks += 1;
@@ -295,8 +295,8 @@ impl Core {
     /// Handles a tick: heartbeats, CheckQuorum, the checks of the own disk and state machine, and
     /// the timeout of a transfer.
     pub(super) fn tick_leader(&mut self) {
-        let patience = self.patience();
-        if self.election_elapsed >= patience {
+        let timeout_ticks = self.timeout_ticks();
+        if self.election_elapsed >= timeout_ticks {
             self.election_elapsed = 0;
             if self.config.check_quorum && !self.has_active_quorum() {
                 return self.become_follower(self.term, None);
@@ -307,7 +307,7 @@ impl Core {
         self.step_aside_for_working_machines();
         let RoleState::Leader(leader) = &mut self.role else { return };
         if self.log.commit() >= self.members.index() {
-            leader.tick_removed(patience);
+            leader.tick_removed(timeout_ticks);
         }
         leader.heartbeat_elapsed += 1;
         if leader.heartbeat_elapsed >= self.config.heartbeat_ticks {
@@ -335,7 +335,7 @@ impl Core {
     /// cluster would commit without it, but clients wait until the leader has applied their
     /// commands.
     fn step_aside_for_faster_disks(&mut self) {
-        let transfer_ticks = self.patience();
+        let transfer_ticks = self.timeout_ticks();
         let RoleState::Leader(leader) = &mut self.role else { return };
         let disk_check = &mut leader.disk_check;
         if disk_check.index <= self.log.persisted() {
@@ -349,14 +349,14 @@ impl Core {
         let Some(committed_after) = disk_check.committed_after else { return };
         // A disk as slow as the others may take up to twice as long, if the entry arrived during a
         // sync.
-        let patience = 3 * committed_after + self.config.election_ticks;
-        if disk_check.ticks >= patience + transfer_ticks {
+        let timeout_ticks = 3 * committed_after + self.config.election_ticks;
+        if disk_check.ticks >= timeout_ticks + transfer_ticks {
             self.become_follower(self.term, None);
-        } else if disk_check.ticks >= patience
+        } else if disk_check.ticks >= timeout_ticks
             && leader.transfer.is_none()
-            && let Some(heir) = leader.heir(self.members.current())
+            && let Some(transferee) = leader.transferee(self.members.current())
         {
-            self.transfer_leadership(heir);
+            self.transfer_leadership(transferee);
         }
     }
 
@@ -370,8 +370,8 @@ impl Core {
             return 1;
         }
         let heartbeat = self.config.heartbeat_ticks.saturating_sub(leader.heartbeat_elapsed);
-        let check = self.patience().saturating_sub(self.election_elapsed);
-        let transfer = leader.transfer.map_or(u32::MAX, |it| self.patience().saturating_sub(it.elapsed));
+        let check = self.timeout_ticks().saturating_sub(self.election_elapsed);
+        let transfer = leader.transfer.map_or(u32::MAX, |it| self.timeout_ticks().saturating_sub(it.elapsed));
         heartbeat.min(check).min(transfer)
     }
 
@@ -610,11 +610,11 @@ impl Core {
 
     /// Ends a transfer that takes an election timeout.
     fn tick_transfer(&mut self) {
-        let patience = self.patience();
+        let timeout_ticks = self.timeout_ticks();
         let RoleState::Leader(leader) = &mut self.role else { return };
         let Some(transfer) = &mut leader.transfer else { return };
         transfer.elapsed += 1;
-        if transfer.elapsed >= patience {
+        if transfer.elapsed >= timeout_ticks {
             leader.transfer = None;
             leader.transfer_failed = true;
             // The transfer may have been part of a change of the members.

@@ -111,11 +111,11 @@ impl Core {
             && let Ok(next) = members.leave()
         {
             let stays = next.get(self.config.id).is_some_and(Member::votes);
-            let heir = leader
-                .heir(members)
-                .filter(|heir| !stays && !leader.transfer_failed && !leader.stalls.is_stalled(*heir));
-            match heir {
-                Some(heir) => self.transfer_leadership(heir),
+            let transferee = leader.transferee(members).filter(|transferee| {
+                !stays && !leader.transfer_failed && !leader.stalls.is_stalled(*transferee)
+            });
+            match transferee {
+                Some(transferee) => self.transfer_leadership(transferee),
                 None => self.append(EntryKind::ConfChange, next.encode()),
             }
         }
@@ -125,8 +125,8 @@ impl Core {
     fn resign(&mut self) {
         self.broadcast_heartbeat(|_| true);
         let RoleState::Leader(leader) = &self.role else { return };
-        if let Some(heir) = leader.heir(self.members.current()) {
-            self.send(heir, Body::TimeoutNow);
+        if let Some(transferee) = leader.transferee(self.members.current()) {
+            self.send(transferee, Body::TimeoutNow);
         }
         self.become_follower(self.term, None);
     }

@@ -166,7 +166,7 @@ impl Core {
 
     /// Ticks that this node waits longer before it campaigns.
     pub(super) fn campaign_delay(&self) -> u32 {
-        if self.is_stalled() { self.patience().saturating_mul(CAMPAIGN_DELAY_TIMEOUTS) } else { 0 }
+        if self.is_stalled() { self.timeout_ticks().saturating_mul(CAMPAIGN_DELAY_TIMEOUTS) } else { 0 }
     }
 
     pub(super) fn tick_apply_watch(&mut self) {
@@ -248,7 +248,7 @@ impl Core {
     }
 
     pub(super) fn handle_apply_report(&mut self, from: NodeId, token: ReadToken) {
-        let ticks = self.patience();
+        let ticks = self.timeout_ticks();
         if let RoleState::Leader(leader) = &mut self.role {
             leader.stalls.reports.insert(from, (token, ticks));
         }

@@ -34,7 +34,7 @@ use crate::replica::config::ReplicaConfig;
 use crate::replica::error::ReplicaError;
 use crate::replica::event::ReplicaEvent;
 use crate::replica::evicted::Loads;
-use crate::replica::members::Steward;
+use crate::replica::members::MembershipDriver;
 use crate::replica::outbox::Outbox;
 use crate::replica::pending::Expectation;
 use crate::replica::reads::Points;
@@ -112,7 +112,7 @@ pub(super) struct Owner<O, D: Disk> {
     /// Peers for which a message was dropped; the core is notified in the next round.
     unreachable: BTreeSet<NodeId>,
     counters: ReplicaCounters,
-    steward: Steward,
+    membership_driver: MembershipDriver,
     points: Points,
     loads: Loads<D>,
     /// Memory for the next status.
@@ -145,7 +145,7 @@ impl<O: Send + 'static, D: Disk> Owner<O, D> {
         core.watch_apply(watchdog.timeout_ticks);
         let mut owner = Owner {
             watchdog,
-            steward: Steward::new(parts.config.core.id, election_timeout),
+            membership_driver: MembershipDriver::new(parts.config.core.id, election_timeout),
             points: Points::new(&parts.config, parts.shared.clone(), parts.transport.clone(), time::now()),
             requests: Requests::new(parts.config.max_merged_bytes),
             snapshots: Snapshots::new(
@@ -177,7 +177,7 @@ impl<O: Send + 'static, D: Disk> Owner<O, D> {
             peers: Vec::new(),
             traces: Traces::default(),
         };
-        owner.steward.publish(&owner.core, &owner.shared, &*owner.transport, time::now());
+        owner.membership_driver.publish(&owner.core, &owner.shared, &*owner.transport, time::now());
         owner.publish();
         Ok(owner)
     }

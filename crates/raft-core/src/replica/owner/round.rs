@@ -59,7 +59,7 @@ impl<O: Send + 'static, D: Disk> Owner<O, D> {
                 self.core.step(Event::Tick);
             }
             self.points.work(&mut self.core, now);
-            self.steward.work(&mut self.core, &self.shared, &*self.transport, now);
+            self.membership_driver.work(&mut self.core, &self.shared, &*self.transport, now);
             self.carry_out();
             self.loads.start(&self.core, &self.sender);
             if !self.traces.is_empty() {
@@ -99,7 +99,7 @@ impl<O: Send + 'static, D: Disk> Owner<O, D> {
         (proposes && may_write || reads) && gathered.len() + held < ENOUGH_REQUESTS
     }
 
-    /// Tells the core how far away the farthest voter is.
+    /// Reports to the core how far away the farthest voter is.
     fn measure_distance(&mut self) {
         let others = self.core.membership().quorum().voters().filter(|id| *id != self.config.core.id);
         let farthest = others.filter_map(|id| self.transport.round_trip(id)).max();
@@ -174,8 +174,8 @@ impl<O: Send + 'static, D: Disk> Owner<O, D> {
             ReplicaEvent::TriggerSnapshot => self.apply.push(ApplyJob::Snapshot { is_needed: false }),
             ReplicaEvent::ReleaseFiles(release) => self.release_files(release),
             ReplicaEvent::Transfer(to) => self.core.step(Event::TransferLeadership { to }),
-            ReplicaEvent::TransferTo(request) => self.steward.transfer(request),
-            ReplicaEvent::ChangeMembers(request) => self.steward.change(request),
+            ReplicaEvent::TransferTo(request) => self.membership_driver.transfer(request),
+            ReplicaEvent::ChangeMembers(request) => self.membership_driver.change(request),
             ReplicaEvent::Campaign => self.core.step(Event::Campaign),
         }
     }

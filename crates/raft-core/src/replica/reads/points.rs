@@ -233,7 +233,7 @@ impl Points {
     /// since this node may not reach the other voters.
     fn repeat_unanswered(&mut self, core: &Core, now: Instant) {
         let (Some(question), Some(leader)) = (self.questions.front_mut(), core.leader()) else { return };
-        if now < question.sent + question::patience(core.round_trip(), self.heartbeat) {
+        if now < question.sent + question::resend_timeout(core.round_trip(), self.heartbeat) {
             return;
         }
         question.sent = now;

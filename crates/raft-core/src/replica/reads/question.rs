@@ -96,7 +96,7 @@ pub(super) fn is_majority(members: &Membership, nodes: &[NodeId]) -> bool {
 }
 
 /// How long a question waits for its answers before it is sent again.
-pub(super) fn patience(round_trip: Duration, heartbeat: Duration) -> Duration {
+pub(super) fn resend_timeout(round_trip: Duration, heartbeat: Duration) -> Duration {
     (round_trip + heartbeat) * 2
 }
 

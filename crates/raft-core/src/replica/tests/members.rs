@@ -154,8 +154,8 @@ fn a_new_member_forwards_each_command_once_while_the_leaders_change() {
             };
             become_members(&cluster, &[0, 1, 2, 3]);
             goes_on();
-            for heir in [3, 1] {
-                cluster.replica(cluster.leader()).transfer_to(NodeId(heir), soon()).unwrap();
+            for transferee in [3, 1] {
+                cluster.replica(cluster.leader()).transfer_to(NodeId(transferee), soon()).unwrap();
                 goes_on();
             }
             become_members(&cluster, &[0, 2, 3]);
@@ -227,13 +227,13 @@ fn a_transfer_reports_its_outcome() {
     simulate_with(7, 3, 3, |cluster| {
         let leader = cluster.leader();
         let id = |node: usize| NodeId(node as u64);
-        let (heir, other) = ((leader + 1) % 3, (leader + 2) % 3);
-        let refused = cluster.replica(heir).transfer_to(id(other), soon());
+        let (transferee, other) = ((leader + 1) % 3, (leader + 2) % 3);
+        let refused = cluster.replica(transferee).transfer_to(id(other), soon());
         assert!(matches!(refused, Err(TransferError::Refused(_))), "{refused:?}");
-        cluster.replica(leader).transfer_to(id(heir), soon()).unwrap();
-        assert_eq!(cluster.leader(), heir);
+        cluster.replica(leader).transfer_to(id(transferee), soon()).unwrap();
+        assert_eq!(cluster.leader(), transferee);
         cluster.net.cut.lock(|cut| cut.push(id(other)));
-        let given_up = cluster.replica(heir).transfer_to(id(other), soon());
+        let given_up = cluster.replica(transferee).transfer_to(id(other), soon());
         assert_eq!(given_up, Err(TransferError::GivenUp { to: id(other) }));
         cluster.net.cut.lock(Vec::clear);
         cluster.end();

@@ -1,4 +1,4 @@
-//! Storage of one node according to the core's contract: writes under way, and the state that
+//! Storage of one node according to the core's contract: writes in flight, and the state that
 //! survives a crash.
 
 use std::collections::VecDeque;
@@ -17,7 +17,7 @@ pub(super) struct Write {
     pub(super) must_sync: bool,
 }
 
-/// The durable state of a node, and its writes under way.
+/// The durable state of a node, and its writes in flight.
 ///
 /// # Invariants
 /// - `pending` is in the order of the tickets; a crash keeps a prefix of it, because a log is
@@ -34,7 +34,7 @@ pub(super) struct Storage {
     pending: VecDeque<Write>,
     /// Writes up to this ticket were reported. Those that need no sync may still be pending.
     reported: Ticket,
-    /// A sync of everything up to this ticket is under way.
+    /// A sync of everything up to this ticket is in progress.
     syncing: Option<Ticket>,
 }
 
@@ -44,7 +44,7 @@ impl Storage {
     }
 
     /// Returns up to which ticket a sync that begins now completes the writes; `None` if one is
-    /// under way or none is needed.
+    /// in progress or none is needed.
     pub(super) fn begin_sync(&mut self) -> Option<Ticket> {
         if self.syncing.is_some() {
             return None;

@@ -258,7 +258,7 @@ impl Cluster {
             }
             What::Flush(node, life) if self.lives(node, life) => self.flush(node),
             What::Deliver(message) => {
-                // A partition stops messages that are sent from now on. Messages under way arrive:
+                // A partition stops messages that are sent from now on. Messages in flight arrive:
                 // late echoes reach a leader that is cut off.
                 let to = self.place(message.to);
                 self.step(to, Event::Message(message));
@@ -523,7 +523,7 @@ impl Cluster {
         Ok(())
     }
 
-    /// Begins to sync everything submitted so far, unless a sync is under way: its end begins the
+    /// Begins to sync everything submitted so far, unless a sync is in progress: its end begins the
     /// next one.
     fn start_sync(&mut self, place: usize) {
         if self.hangs(place) {

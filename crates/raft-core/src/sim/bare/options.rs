@@ -53,7 +53,7 @@ impl Options {
     }
 
     /// Leaders that are cut off and do not notice it, while answers to their last heartbeats are
-    /// still under way: these must not confirm a read.
+    /// still in flight: these must not confirm a read.
     fn deposed_leaders(nodes: usize, rng: &mut Rng) -> Options {
         let ms = Duration::from_millis;
         let faults = FaultOptions {

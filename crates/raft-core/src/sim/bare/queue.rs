@@ -82,7 +82,7 @@ impl Queue {
         self.waiting.insert((at, self.count), what);
     }
 
-    /// Drops the messages under way to `id`.
+    /// Drops the messages in flight to `id`.
     pub(super) fn drop_messages_to(&mut self, id: NodeId) {
         self.waiting.retain(|_, what| !matches!(what, What::Deliver(message) if message.to == id));
     }

@@ -5,12 +5,12 @@ use moon_testkit::effort::few_or_all;
 
 use super::*;
 
-/// Opens the log after a crash and checks it against the promised state and the write under way.
-pub(super) fn check(disk: &SimDisk, promised: &Model, under_way: &Model, what: &str) {
+/// Opens the log after a crash and checks it against the promised state and the write in flight.
+pub(super) fn check(disk: &SimDisk, promised: &Model, in_flight: &Model, what: &str) {
     match open(disk) {
         Ok((_, recovered)) => assert!(
-            promised.is(&recovered) || under_way.is(&recovered),
-            "{what}: promised {promised:?}\nunder way {under_way:?}\nfound {recovered:?}"
+            promised.is(&recovered) || in_flight.is(&recovered),
+            "{what}: promised {promised:?}\nin flight {in_flight:?}\nfound {recovered:?}"
         ),
         Err(error) => panic!("{what}: {error}"),
     }
@@ -63,20 +63,20 @@ fn every_crash_of_a_short_history_keeps_all_promises() {
         let mut promised = Model::default();
         let (mut wal, _) = open(&disk).unwrap();
         for step in 0..8 {
-            let mut under_way = promised.clone();
+            let mut in_flight = promised.clone();
             if step == 0 {
                 // Opening an empty directory: the log is empty at every point.
-            } else if step % 4 == 3 && !under_way.entries.is_empty() {
-                let at = under_way.entries[random.below(under_way.entries.len() as u64) as usize].id;
+            } else if step % 4 == 3 && !in_flight.entries.is_empty() {
+                let at = in_flight.entries[random.below(in_flight.entries.len() as u64) as usize].id;
                 let mark = Write { snapshot: Some(meta(at.term, at.index)), ..Write::default() };
                 wal.compact(mark.snapshot.as_ref().unwrap()).unwrap();
-                under_way.write(&mark);
+                in_flight.write(&mark);
             } else {
-                let mut write = under_way.random_write(&mut random, 1200);
+                let mut write = in_flight.random_write(&mut random, 1200);
                 if step == 1 {
                     write = vote(1, 2, 0);
                 }
-                under_way.write(&write);
+                in_flight.write(&write);
                 wal.append(&[write]).unwrap();
             }
             for (point, at) in disk.take_history().into_iter().enumerate() {
@@ -84,10 +84,10 @@ fn every_crash_of_a_short_history_keeps_all_promises() {
                 let what = format!("seed {seed}, step {step}, point {point}");
                 complete += usize::from(all_crashes(&at, 600, |image| {
                     images += 1;
-                    check(image, &promised, &under_way, &what);
+                    check(image, &promised, &in_flight, &what);
                 }));
             }
-            promised = under_way;
+            promised = in_flight;
         }
     }
     assert!(images > 250 * seeds, "only {images} crash images of {points} points");
@@ -118,12 +118,12 @@ fn random_crashes_of_long_histories_keep_all_promises() {
             let write = model.random_write(&mut random, 3000);
             wal.append(std::slice::from_ref(&write)).unwrap();
             let points = disk.take_history();
-            let mut under_way = model.clone();
-            under_way.write(&write);
+            let mut in_flight = model.clone();
+            in_flight.write(&write);
             disk = random.pick(&points).crash();
-            check(&disk, &model, &under_way, &format!("seed {seed}, life {life}"));
+            check(&disk, &model, &in_flight, &format!("seed {seed}, life {life}"));
             let (_, recovered) = open(&disk).unwrap();
-            model = if under_way.is(&recovered) { under_way } else { model };
+            model = if in_flight.is(&recovered) { in_flight } else { model };
         }
     }
 }

@@ -27,7 +27,7 @@ pub(super) enum Stop {
     Members,
 }
 
-/// A message or a snapshot under way.
+/// A message or a snapshot in flight.
 pub(super) enum Letter {
     Message(Message),
     Snapshot { from: NodeId, to: NodeId, term: Term, meta: SnapshotMeta, members: Membership },
@@ -138,7 +138,7 @@ impl Cluster {
             "transfer-leadership" => {
                 let (from, to) = (command.list("from")[0], NodeId(command.list("to")[0]));
                 let leader = &mut self.nodes[from as usize - 1];
-                leader.heir = Some(to);
+                leader.transferee = Some(to);
                 leader.step(Event::TransferLeadership { to });
             }
             "report-unreachable" => self.nodes[one()].step(Event::Unreachable { peer: NodeId(nodes[1]) }),
@@ -220,7 +220,7 @@ impl Cluster {
         }
     }
 
-    /// Delivers the messages under way to a node. Returns whether there were any.
+    /// Delivers the messages in flight to a node. Returns whether there were any.
     fn deliver(&mut self, node: usize, kind: Option<&str>) -> bool {
         let id = NodeId(node as u64 + 1);
         let (mine, others) = std::mem::take(&mut self.letters).into_iter().partition::<Vec<_>, _>(|letter| {

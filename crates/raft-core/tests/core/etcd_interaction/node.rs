@@ -40,7 +40,7 @@ pub(super) struct Node {
     /// An election timeout that a script has set, and its elapsed part.
     pub(super) timeout: Option<(u64, u64)>,
     /// The node to which a script transfers the leadership.
-    pub(super) heir: Option<NodeId>,
+    pub(super) transferee: Option<NodeId>,
 }
 
 /// The form of a change of the members.
@@ -75,7 +75,7 @@ impl Node {
             batches: VecDeque::new(),
             changes: VecDeque::new(),
             timeout: None,
-            heir: None,
+            transferee: None,
         }
     }
 
@@ -217,7 +217,7 @@ impl Node {
     }
 
     fn letter(&self, message: Message) -> Result<Letter, Stop> {
-        if message.body == Body::TimeoutNow && self.heir != Some(message.to) {
+        if message.body == Body::TimeoutNow && self.transferee != Some(message.to) {
             return Err(Stop::HandOver);
         }
         Ok(Letter::Message(message))
@@ -278,7 +278,7 @@ impl Node {
         Ok(letters)
     }
 
-    /// Returns a snapshot of the state machine, under way to `to`.
+    /// Returns a snapshot of the state machine, in flight to `to`.
     pub(super) fn snapshot_for(&self, to: NodeId) -> Letter {
         let meta = SnapshotMeta { last: self.applied, conf: self.members.conf_state() };
         let status = self.core.status();

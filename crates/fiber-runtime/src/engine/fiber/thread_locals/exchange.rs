@@ -4,7 +4,7 @@
 //! A blocking client that is made of an asynchronous one (`postgres`, `reqwest::blocking`) runs
 //! `block_on` of a tokio runtime in each call. tokio notes in thread-locals which runtime the
 //! *thread* is in. Fibers of a worker share them: while one waits in `epoll_wait`, the next that
-//! enters `block_on` is told that it cannot start a runtime from within a runtime. So each fiber
+//! enters `block_on` is warned that it cannot start a runtime from within a runtime. So each fiber
 //! gets thread-locals of its own, without a change to the library:
 //!
 //! ```text

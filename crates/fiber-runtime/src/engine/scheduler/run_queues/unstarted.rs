@@ -29,7 +29,7 @@ use crate::engine::fiber::header::Header;
 const OTHERS_SHARE: u64 = 256;
 /// How many new fibers start before a fiber that has yielded, at most.
 const MAX_STARTS_FIRST: usize = 64;
-/// Levels that are told apart: those below the last one are one level.
+/// Levels that are distinguished: those below the last one are one level.
 const LEVELS: usize = 64;
 
 /// The depth of a fiber in the tree of spawns. No fiber is at a level of its own below the last.
