@@ -147,7 +147,7 @@ pub enum ReadError {
     Stopped,
 }
 
-/// Tells the caller of a handler that its call is safe to retry. The handler must have had no
+/// Shows the caller of a handler that its call is safe to retry. The handler must have had no
 /// effect before the read.
 impl From<ReadError> for Status {
     fn from(error: ReadError) -> Status {
