@@ -45,7 +45,7 @@
 //! - [`soundness`]: when all this is safe, and which test shows it.
 //!
 //! # Features
-//! All are on by default.
+//! All but `sim-std` are on by default.
 //!
 //! | feature | what it adds |
 //! |---|---|
@@ -53,6 +53,7 @@
 //! | `diagnostics` | [`diagnostics`], its settings of [`Builder`], and the list of fibers in a [`StopReport`] |
 //! | `io_manager` | [`io_manager`] |
 //! | `sim` | running simulations: [`sim::Sim`], [`sim::explore`], [`sim::Host`], [`sim::network`], [`sim::Group`] |
+//! | `sim-std` | in a simulation, `std::net`, `Instant`, `SystemTime` and `HashMap` follow the seed |
 
 pub mod cpu;
 #[cfg(feature = "diagnostics")]

@@ -47,6 +47,11 @@ impl Random {
         Random(Cell::new(SplitMix64::new(seed)))
     }
 
+    #[cfg(feature = "sim-std")]
+    pub(crate) fn restart(&self, seed: u64) {
+        self.0.set(SplitMix64::new(seed));
+    }
+
     pub(crate) fn next(&self) -> u64 {
         let mut generator = self.0.get();
         let number = generator.next();

@@ -47,6 +47,12 @@ pub(crate) fn has_subscriber() -> bool {
     !tracing::dispatcher::get_default(|dispatch| dispatch.is::<tracing::subscriber::NoSubscriber>())
 }
 
+/// Runs `report` on a new thread, which is a real one in a simulation, too.
+#[cfg(feature = "hook")]
+pub(crate) fn report_on_thread(report: impl FnOnce() + Send + 'static) {
+    disabled(|| drop(std::thread::Builder::new().name("moon-report".to_owned()).spawn(report)));
+}
+
 /// A subscriber whose entered spans belong to fibers. See the [module's documentation](self).
 #[derive(Debug)]
 pub struct FiberSubscriber<S> {

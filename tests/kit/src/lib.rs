@@ -6,7 +6,7 @@
 //! - [`program`], [`process`]: finds the server under test; starts, pauses and kills a process.
 //! - [`resp`], [`http`]: minimal clients, which retry nothing.
 //! - [`random`]: random numbers from a seed.
-//! - [`effort`]: how many seeds a simulation tries.
+//! - [`effort`]: how many seeds a simulation tries. [`twice`]: one result in two processes.
 #![forbid(unsafe_code)]
 
 pub mod effort;
@@ -17,4 +17,5 @@ pub mod program;
 pub mod random;
 pub mod resp;
 pub mod turn;
+pub mod twice;
 pub mod wait;

@@ -92,7 +92,7 @@ pub(crate) fn look(otherwise: BlockingKind) {
         publish(BlockingWait { kind, runtime, worker, fiber, name, backtrace });
     };
     // Without a thread there is no report, but a count.
-    drop(std::thread::Builder::new().name("moon-report".to_owned()).spawn(name_functions));
+    crate::trace::report_on_thread(name_functions);
 }
 
 /// Whether this stack was not seen before; from now on it was. False also when there is no room to

@@ -24,6 +24,9 @@ use crate::engine::scheduler::worker::Worker;
 #[cfg(feature = "hook")]
 pub(crate) const STD_LOCK: &str = "std::sync lock";
 
+/// The label of a wait for the end of a fiber.
+pub(crate) const JOIN: &str = "join";
+
 /// Something that can be woken from anywhere.
 #[derive(Clone, Debug)]
 pub(crate) enum Waiter {

@@ -9,6 +9,8 @@ use crate::engine::reactor::{self, blocking_mode};
 use crate::hook::lock;
 use crate::hook::outcome::{Errno, plain};
 use crate::hook::self_test::Probe;
+#[cfg(feature = "sim-std")]
+use crate::hook::simulated;
 use crate::hook::socket;
 use crate::hook::symbols::Symbol;
 use crate::hook::symbols::in_fiber;
@@ -29,6 +31,10 @@ pub(crate) const SYMBOLS: &[Symbol] = &[
 /// As for libc's `close`: the caller owns the descriptor.
 #[unsafe(no_mangle)]
 pub(crate) unsafe extern "C" fn close(fd: c_int) -> c_int {
+    #[cfg(feature = "sim-std")]
+    if simulated::owns(fd) {
+        return simulated::descriptor::close(fd);
+    }
     if fd >= 0 {
         // In threads too: fibers may wait for what a thread closes.
         reactor::closing(fd as RawFd);
@@ -61,6 +67,10 @@ pub(crate) unsafe extern "C" fn dup2(old: c_int, new: c_int) -> c_int {
 /// As for libc's `dup3`: the caller owns `new`, whose file is closed.
 #[unsafe(no_mangle)]
 pub(crate) unsafe extern "C" fn dup3(old: c_int, new: c_int, flags: c_int) -> c_int {
+    #[cfg(feature = "sim-std")]
+    if simulated::owns(old) || simulated::owns(new) {
+        return simulated::refuse("dup2 or dup3 on a socket", "Use dup");
+    }
     // As for `close`: fibers may wait for the file that goes away. It stays where the call fails.
     if new >= 0 && is_replaced(old, new, flags) {
         reactor::closing(new as RawFd);
@@ -89,6 +99,11 @@ pub(crate) unsafe extern "C" fn setsockopt(
     value: *const c_void,
     length: socklen_t,
 ) -> c_int {
+    #[cfg(feature = "sim-std")]
+    if simulated::owns(fd) {
+        // SAFETY: the caller's promise.
+        return unsafe { simulated::options::set(fd, (level, option), value, length) };
+    }
     if level == libc::SOL_TCP && option == libc::TCP_ULP {
         reactor::socket_buffer::layered();
     }
@@ -118,6 +133,10 @@ pub(crate) unsafe extern "C" fn setsockopt(
 /// As for libc's `fcntl`.
 #[unsafe(no_mangle)]
 pub(crate) unsafe extern "C" fn fcntl(fd: c_int, command: c_int, argument: usize) -> c_int {
+    #[cfg(feature = "sim-std")]
+    if simulated::owns(fd) {
+        return simulated::options::fcntl(fd, command, argument);
+    }
     match command {
         libc::F_SETFL => {
             // SAFETY: the caller's promise.
@@ -169,6 +188,11 @@ fn owner(fd: c_int) -> c_int {
 /// As for libc's `ioctl`.
 #[unsafe(no_mangle)]
 pub(crate) unsafe extern "C" fn ioctl(fd: c_int, request: libc::c_ulong, argument: usize) -> c_int {
+    #[cfg(feature = "sim-std")]
+    if simulated::owns(fd) {
+        // SAFETY: the caller's promise.
+        return unsafe { simulated::options::ioctl(fd, request, argument) };
+    }
     // SAFETY: the caller's promise.
     let outcome = unsafe { sys::ioctl_raw(fd, request as usize, argument) };
     // The kernel looks at 32 bits of the request.

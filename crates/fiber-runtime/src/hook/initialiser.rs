@@ -53,7 +53,7 @@ pub(super) fn check(address: usize) {
             true => tracing::warn!("{warning}"),
             false => drop(std::io::stderr().write_all(format!("fiber-runtime: {warning}.\n").as_bytes())),
         };
-        drop(std::thread::Builder::new().name("moon-report".to_owned()).spawn(publish));
+        trace::report_on_thread(publish);
         let _: isize = errno.finish(Ok(0), 0);
     }
 }

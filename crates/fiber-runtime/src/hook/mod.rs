@@ -156,6 +156,8 @@ mod process;
 mod readiness;
 #[cfg(feature = "hook")]
 mod report;
+#[cfg(feature = "sim-std")]
+pub(crate) mod simulated;
 #[cfg(feature = "hook")]
 pub(crate) mod socket;
 #[cfg(feature = "hook")]
@@ -184,7 +186,7 @@ pub fn enabled() -> bool {
 }
 
 /// The names of the symbols that are defined, in the order of the table in [`guide`]. None without
-/// the feature `hook`.
+/// the feature `hook`. The symbols of the feature `sim-std` are not listed.
 pub fn symbols() -> impl Iterator<Item = &'static str> {
     #[cfg(feature = "hook")]
     return symbols::TABLE.iter().copied().flatten().map(|symbol| symbol.name);
@@ -199,6 +201,8 @@ pub(crate) fn link() {
     for symbol in symbols::TABLE.iter().copied().flatten() {
         std::hint::black_box(symbol.address);
     }
+    #[cfg(feature = "sim-std")]
+    simulated::link();
 }
 
 #[cfg(all(test, feature = "hook"))]

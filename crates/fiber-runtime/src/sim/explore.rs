@@ -6,6 +6,7 @@ use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::time::{Duration, Instant};
 
 use super::Sim;
+use crate::engine::scheduler::simulated::journal::Journal;
 
 /// How often a long search says that it is alive.
 const PROGRESS: Duration = Duration::from_secs(10);
@@ -79,12 +80,19 @@ pub struct Explorer {
     time_budget: Option<Duration>,
     progress: Duration,
     twice: bool,
+    configure: fn(Sim) -> Sim,
 }
 
 impl Explorer {
     /// A search through these seeds.
     pub fn new(seeds: Range<u64>) -> Self {
-        Explorer { seeds, time_budget: None, progress: PROGRESS, twice: false }
+        Explorer { seeds, time_budget: None, progress: PROGRESS, twice: false, configure: |sim| sim }
+    }
+
+    /// Applies settings to the [`Sim`] of each seed: `.configure(|sim| sim.step_limit(1000))`.
+    pub fn configure(mut self, configure: fn(Sim) -> Sim) -> Self {
+        self.configure = configure;
+        self
     }
 
     /// Begins no further run after this long. Without it, the search ends with the seeds.
@@ -101,13 +109,14 @@ impl Explorer {
 
     /// Runs each seed twice and fails if the two runs differ: something that the seed does not
     /// decide, a clock, an address, a hash map's order, has a say in what the closure does.
+    /// The failure names the first step that differs.
     pub fn check_determinism(mut self) -> Self {
         self.twice = true;
         self
     }
 
-    /// Runs `body` under each seed until one fails: it panics, deadlocks, or a fiber whose handle
-    /// was dropped panics.
+    /// Runs `body` under each seed until one fails: it panics, deadlocks, reaches a limit, or a
+    /// fiber whose handle was dropped panics.
     ///
     /// `body` runs as a simulation's first fiber. What it captures is the same in every run; state
     /// that runs change belongs inside.
@@ -122,10 +131,10 @@ impl Explorer {
             if self.time_budget.is_some_and(|budget| began.elapsed() >= budget) {
                 break;
             }
-            let run = Run::of(seed, &body);
+            let run = Run::of(self, seed, &body);
             if let Err(message) = run.outcome {
                 // Reproducible means: the same steps to the same end.
-                let again = Run::of(seed, &body);
+                let again = Run::of(self, seed, &body);
                 let reproducible = again.trace == run.trace && again.outcome.as_ref() == Err(&message);
                 return Err(Failure {
                     seed,
@@ -136,12 +145,9 @@ impl Explorer {
                 });
             }
             if self.twice {
-                let again = Run::of(seed, &body);
-                if again.trace != run.trace || again.outcome.is_err() {
-                    let message = format!(
-                        "two runs of this seed differ: the first took {} steps, the second {}",
-                        run.steps, again.steps
-                    );
+                let again = Run::of(self, seed, &body);
+                if let Some(difference) = run.difference(&again) {
+                    let message = format!("two runs of this seed differ {difference}");
                     let runs_before = explored.runs;
                     return Err(Failure {
                         seed,
@@ -183,19 +189,32 @@ struct Run {
     outcome: Result<(), String>,
     trace: u64,
     steps: u64,
+    journal: Journal,
 }
 
 impl Run {
-    fn of(seed: u64, body: &impl Fn()) -> Run {
-        let sim = Sim::new(seed);
+    fn of(explorer: &Explorer, seed: u64, body: &impl Fn()) -> Run {
+        let sim = (explorer.configure)(Sim::new(seed));
+        let mut journal = explorer.twice.then(Journal::default);
         // Unwind safety is the closure's: a failure ends the search, but for one more run of the
         // same seed.
-        let outcome = catch_unwind(AssertUnwindSafe(|| sim.run(body))).map_err(|payload| {
-            let text = payload.downcast_ref::<&'static str>().copied();
-            let text = text.or_else(|| payload.downcast_ref::<String>().map(String::as_str));
-            text.unwrap_or("a panic whose payload is not text").to_owned()
-        });
-        Run { outcome, trace: sim.trace_hash(), steps: sim.steps() }
+        let outcome =
+            catch_unwind(AssertUnwindSafe(|| sim.run_with(&mut journal, body))).map_err(|payload| {
+                let text = payload.downcast_ref::<&'static str>().copied();
+                let text = text.or_else(|| payload.downcast_ref::<String>().map(String::as_str));
+                text.unwrap_or("a panic whose payload is not text").to_owned()
+            });
+        Run { outcome, trace: sim.trace_hash(), steps: sim.steps(), journal: journal.unwrap_or_default() }
+    }
+
+    /// Describes how the `second` run of a seed differs from this one, which has passed.
+    fn difference(&self, second: &Run) -> Option<String> {
+        let step = self.journal.difference(&second.journal);
+        let Err(message) = &second.outcome else { return step };
+        Some(format!(
+            "{}\nonly the second run fails: {message}",
+            step.as_deref().unwrap_or("in their result")
+        ))
     }
 }
 

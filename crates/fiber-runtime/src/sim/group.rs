@@ -5,12 +5,14 @@ use std::sync::Arc;
 
 use crate::engine::fiber::group::GroupCore;
 use crate::engine::fiber::{Fiber, JoinHandle, Placement, SpawnOptions, Spawner, park, spawn_unchecked};
+use crate::engine::scheduler::simulated::SimState;
 use crate::engine::scheduler::worker::Worker;
 
 /// Fibers that end together. Fibers belong to the group of the fiber that spawned them.
 ///
 /// [`cancel`](Group::cancel) is a crash: each fiber ends by unwinding from the suspension it is in
-/// and executes nothing after it but destructors.
+/// and executes nothing after it but destructors. A simulated fiber that waits in `std` or libc
+/// cannot unwind, and is leaked.
 #[derive(Clone)]
 pub struct Group {
     pub(super) core: Arc<GroupCore>,
@@ -58,6 +60,7 @@ impl Group {
         if !crate::sim::is_simulated() {
             return;
         }
+        SimState::with_current(|_, sim| sim.leak_foreign_waiters(&self.core));
         let others = || {
             let is_other = |id: &u64| me.as_ref().is_none_or(|me| me.id() != *id);
             self.core.ids().into_iter().filter(is_other).collect::<Vec<u64>>()
@@ -69,6 +72,7 @@ impl Group {
             }
             Worker::with_current(|worker| worker.sim().map(|sim| sim.run_first(ids)));
             park::yield_uncancelled();
+            SimState::with_current(|_, sim| sim.leak_if_stuck(&self.core));
         }
         if me.is_some_and(|me| me.header().must_end()) {
             crate::engine::fiber::cancel::unwind();

@@ -120,7 +120,10 @@ impl Host {
     ///
     /// The fibers unwind, and have ended when this returns. Their destructors and
     /// [`shielded`] sections run, but cannot use the network. A caller on this host
-    /// does not return, but unwinds.
+    /// does not return, but unwinds. Panics of these fibers do not fail the run.
+    ///
+    /// A fiber that waits in `std` or libc cannot unwind. It never runs again, and what it owns is
+    /// leaked.
     ///
     /// # Panics
     /// If a fiber has not ended after more than ten minutes of virtual time.
@@ -182,6 +185,7 @@ impl Host {
                 fiber.header().timed_out.set(false);
                 fiber.cancel();
             }
+            sim.leak_foreign_waiters(&process);
             // A caller in the process cannot wait for the others: they may wait for the caller.
             if !process.ids().contains(&fiber::current().id()) {
                 shielded(|| wait_for_end(sim, &process));
@@ -204,7 +208,7 @@ fn wait_for_end(sim: &SimState, process: &GroupCore) {
         let before = process.ids();
         sim.run_first(before.iter().copied());
         park::yield_uncancelled();
-        if process.ids() == before {
+        if process.ids() == before && !sim.leak_if_stuck(process) {
             assert!(
                 pause <= LONGEST_PAUSE,
                 "fibers of host {} do not end: {:?}",

@@ -5,7 +5,9 @@
 //! the seed; the clock stands still while anything is ready and jumps to the next timer when
 //! nothing is; and TCP is simulated, too. So a run is a function of its seed, a sleep of days
 //! takes no time, and when nothing is ready and no timer is armed, nothing can ever happen again:
-//! the simulation panics and says what every fiber waits for.
+//! the simulation panics and says what every fiber waits for. So does a run that reaches a
+//! [limit](Sim::step_limit). With the feature `sim-std`, the sockets, clocks and hash maps of `std`
+//! follow the simulation, too.
 //!
 //! ```
 //! use std::time::Duration;

@@ -1,8 +1,8 @@
 //! `Sim`: runs one simulation on the calling thread.
 
 use std::cell::Cell;
-use std::panic::resume_unwind;
 use std::sync::Arc;
+use std::time::Duration;
 
 use crossbeam_deque::Worker as Deque;
 
@@ -10,7 +10,9 @@ use crate::engine::config::{Config, DEFAULT_STACK};
 use crate::engine::fiber::{JoinError, Placement, SpawnOptions, Spawner, spawn_unchecked};
 use crate::engine::scheduler::port::Port;
 use crate::engine::scheduler::shared::Shared;
-use crate::engine::scheduler::simulated::SimState;
+use crate::engine::scheduler::simulated::journal::Journal;
+use crate::engine::scheduler::simulated::limits::Limits;
+use crate::engine::scheduler::simulated::{SimState, StdLevel};
 use crate::engine::scheduler::worker::Worker;
 use crate::engine::stack::{self, overflow};
 use crate::spawning::CancelToken;
@@ -21,6 +23,8 @@ pub struct Sim {
     seed: u64,
     stack_class: u8,
     hooks: bool,
+    limits: Limits,
+    std_level: StdLevel,
     trace: Cell<u64>,
     steps: Cell<u64>,
 }
@@ -33,6 +37,8 @@ impl Sim {
             seed,
             stack_class: stack::class_of(DEFAULT_STACK),
             hooks: true,
+            limits: Limits::default(),
+            std_level: if cfg!(feature = "sim-std") { StdLevel::System } else { StdLevel::Waits },
             trace: Cell::new(0),
             steps: Cell::new(0),
         }
@@ -55,20 +61,72 @@ impl Sim {
         Sim { hooks, ..self }
     }
 
+    /// Leaves the sockets, clocks, random numbers and threads of `std` real, also with the feature
+    /// `sim-std`. Use it for a test that talks to real threads: a wait for a channel of `std` or in
+    /// `thread::park` then stops the whole simulation until such a thread ends the wait.
+    #[must_use]
+    pub fn real_std(self) -> Self {
+        Sim { std_level: StdLevel::Locks, ..self }
+    }
+
+    /// Runs each thread that the simulated code starts as a fiber on the host of its parent.
+    /// By default, the start of a thread fails the run.
+    ///
+    /// Each has its own `std::thread::current`, but all share their `thread_local!` values. So the
+    /// [condition on thread-locals](crate::Builder::start) applies to their code.
+    #[cfg(feature = "sim-std")]
+    #[must_use]
+    pub fn threads_as_fibers(self) -> Self {
+        Sim { std_level: StdLevel::Threads, ..self }
+    }
+
+    /// Fails a run soon after it has resumed fibers `steps` times.
+    ///
+    /// This replaces two default limits: 10,000,000 steps, and a wait of the first fiber that has
+    /// no deadline and takes more than both one virtual hour and 50,000 steps. A join counts as
+    /// such a wait only while no joined fiber runs. A deadline beyond 100 days counts as none.
+    #[must_use]
+    pub fn step_limit(mut self, steps: u64) -> Self {
+        self.limits.steps = Some(steps);
+        self
+    }
+
+    /// Fails a run soon after it has resumed fibers `steps` times without a move of the clock.
+    /// Default: 1,000,000.
+    #[must_use]
+    pub fn stall_limit(mut self, steps: u64) -> Self {
+        self.limits.stalled_steps = steps;
+        self
+    }
+
+    /// Fails a run that needs more virtual time than `time`. Default: no limit.
+    #[must_use]
+    pub fn time_limit(mut self, time: Duration) -> Self {
+        self.limits.time = Some(time);
+        self
+    }
+
     /// Runs `body` as the first fiber until it returns. Fibers that are left then are cancelled and
-    /// end by unwinding.
+    /// end by unwinding. Those that do not end, such as one that waits for a `std::sync::Condvar`,
+    /// are leaked: see "Simulations" in [`soundness`](crate::soundness).
     ///
     /// The [condition on thread-locals](crate::Builder::start) holds for simulated fibers, too. A
     /// program that `start` would refuse gets a warning on standard error, once.
     ///
     /// # Panics
     /// With the panic of `body`; with that of a fiber whose `JoinHandle` was dropped, because no
-    /// other code would see it; when nothing can ever happen again (a deadlock), with a list of the
-    /// fibers and what they wait for; when called in a fiber.
+    /// other code would see it; when nothing can ever happen again (a deadlock) or a limit is
+    /// reached, with a list of the fibers and what they wait for; after a call that cannot be
+    /// simulated; when called in a fiber.
     pub fn run<F, T>(&self, body: F) -> T
     where
         F: FnOnce() -> T,
     {
+        self.run_with(&mut None, body)
+    }
+
+    /// Runs `body`, and records its steps in `journal` if there is one.
+    pub(super) fn run_with<T>(&self, journal: &mut Option<Journal>, body: impl FnOnce() -> T) -> T {
         overflow::install();
         crate::panic_hook::install();
         let config = Config { stack_class: self.stack_class, hooks: self.hooks, ..Config::for_simulation() };
@@ -81,28 +139,47 @@ impl Sim {
             Box::new([fresh.stealer()]),
             Box::new(CancelToken::new()),
         ));
-        let worker = Worker::simulated(shared, fresh, Box::new(SimState::new(self.seed)));
+        let std_level = if self.hooks { self.std_level } else { StdLevel::Locks };
+        let worker =
+            Worker::simulated(shared, fresh, Box::new(SimState::new(self.seed, self.limits, std_level)));
+        let sim = worker.sim().expect("the worker was made for a simulation");
+        sim.journal.replace(journal.take());
         let _alternate = overflow::AlternateStack::for_this_thread();
         let entered = worker.enter();
+        #[cfg(feature = "sim-std")]
+        crate::hook::simulated::begin_run();
         let options = SpawnOptions { name: Some("main".into()), ..SpawnOptions::default() };
         // SAFETY: the fiber stays on this thread, and this function returns only after it has
-        // ended: see `finish`, which aborts otherwise.
+        // ended: `finish` leaks it otherwise, and then it never uses its borrows again.
         let main = unsafe { spawn_unchecked(&Spawner::Worker(&worker), options, Placement::Here, body) };
-        worker.run_until(&|worker| main.is_finished() || worker.sim().is_some_and(SimState::has_failed));
-        let sim = worker.sim().expect("the worker was made for a simulation");
+        worker.run_until(&|worker| {
+            if main.is_finished() {
+                return true;
+            }
+            sim.check_steps(worker, main.fiber().header());
+            sim.has_failed()
+        });
         let failure = sim.take_failure();
         // Records the run, but not the clearing up, whose length depends on when it was stopped.
         self.trace.set(sim.trace_hash());
         self.steps.set(sim.steps());
+        *journal = sim.journal.take();
+        let has_refused_descriptor = sim.has_refused_descriptor.get();
         finish(&worker);
+        #[cfg(feature = "sim-std")]
+        crate::hook::simulated::end_run();
         drop(entered);
         drop(worker);
         port.release();
-        match main.join() {
-            _ if failure.is_some() => panic!("{}", failure.unwrap_or_default()),
-            Ok(value) => value,
-            Err(JoinError::Panicked(payload)) => resume_unwind(payload),
-            Err(JoinError::Cancelled) => panic!("the simulation's first fiber was cancelled"),
+        let advise = |message: &str| advice(message, std_level, has_refused_descriptor);
+        match (failure, main.join()) {
+            (Some(failure), _) => panic!("{failure}{}", advise(&failure).unwrap_or_default()),
+            (None, Ok(value)) => value,
+            (None, Err(JoinError::Cancelled)) => panic!("the simulation's first fiber was cancelled"),
+            (None, Err(panic)) => match panic.message().and_then(|text| Some((text, advise(text)?))) {
+                Some((text, advice)) => panic!("{text}{advice}"),
+                None => panic.resume(),
+            },
         }
     }
 
@@ -123,7 +200,25 @@ impl Sim {
     }
 }
 
-/// Resumes that a cancelled fiber may need to end: more, and it does not want to.
+/// Returns a line to add to the `message` of a run that may have failed because it has used a real
+/// descriptor or the real clock.
+fn advice(message: &str, std_level: StdLevel, has_refused_descriptor: bool) -> Option<&'static str> {
+    if has_refused_descriptor {
+        Some(
+            "\nnote: a simulation cannot wait for a real socket, pipe or epoll instance. Use TCP of \
+             fiber_runtime::net, or of std::net with the feature `sim-std`",
+        )
+    } else if std_level == StdLevel::Waits && message.to_lowercase().contains("deadline") {
+        Some(
+            "\nnote: a deadline from Instant::now has passed in virtual time. If the code has one, use \
+             fiber_runtime::time::now, or the feature `sim-std`",
+        )
+    } else {
+        None
+    }
+}
+
+/// Resumes that the cancelled fibers may need to end. Those that are left then are leaked.
 const CLEARING_STEPS: u64 = 1_000_000;
 
 /// Ends every fiber that is left.
@@ -134,10 +229,6 @@ fn finish(worker: &Worker) {
     sim.begin_clearing(worker);
     worker.cancel_all();
     worker.run_until(&|worker| worker.shared().all_ended() || sim.steps() > limit || sim.has_failed());
-    if !worker.shared().all_ended() {
-        // They cannot be left: the first fiber may borrow from our caller.
-        eprintln!("the simulation's fibers do not end when cancelled: {:?}", worker.leftovers());
-        std::process::abort();
-    }
+    worker.leak_all();
     worker.shared().begin_shutdown();
 }

@@ -287,6 +287,10 @@ impl Tracker for ScopeCore {
         }
     }
 
+    fn lends(&self) -> bool {
+        true
+    }
+
     fn ended(&self, id: u64) {
         let (_fiber, waiting) = self.state.lock(|state| {
             let fiber = state.members.leave(id);

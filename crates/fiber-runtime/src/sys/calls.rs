@@ -419,6 +419,16 @@ pub(crate) unsafe fn protect_none(address: usize, length: usize) -> io::Result<(
         .map(drop)
 }
 
+/// Makes a range readable and writable.
+///
+/// # Safety
+/// The range is the caller's, and nothing relies on a fault there.
+pub(crate) unsafe fn unprotect(address: usize, length: usize) -> io::Result<()> {
+    let access = (libc::PROT_READ | libc::PROT_WRITE) as usize;
+    // SAFETY: the caller's promise.
+    check(unsafe { syscall6(libc::SYS_mprotect, address, length, access, 0, 0, 0) }).map(drop)
+}
+
 /// Runs a full memory barrier on every thread of this process (`membarrier(2)`, private expedited).
 pub(crate) fn membarrier() -> io::Result<()> {
     const PRIVATE_EXPEDITED: usize = 1 << 3;

@@ -14,6 +14,8 @@
 
 pub(crate) mod calls;
 pub(crate) mod errno;
+#[cfg(feature = "sim-std")]
+pub(crate) mod hash_keys;
 #[cfg(feature = "hook")]
 mod memory_owner;
 pub(crate) mod raw;

@@ -24,7 +24,7 @@ fn report_of(
     name: &'static str,
     body: impl Fn() + Copy + Send + 'static,
 ) -> BlockingWait {
-    sim::Sim::new(1).run(move || {
+    sim::Sim::new(1).real_std().run(move || {
         let (before, began) = (counted(), Instant::now());
         // On a busy machine the thread may be faster than the fiber, which then does not wait.
         while counted() == before {

@@ -13,6 +13,7 @@
 //!   run ──► mishaps ──► cluster     wrong clocks, copies and lost objects beside an archive
 //!   run ──► maintenance ─► cluster  planned changes, which client libraries must not notice
 //!   commands ─────────► cluster     expiry and transactions, step by step
+//!   redis_crate ──────► cluster     an unmodified client library, through faults
 //! ```
 //!
 //! `main_of_scenarios.rs` makes a second test program of the same cluster.
@@ -39,6 +40,7 @@ mod mishaps;
 #[allow(dead_code, reason = "two test programs share it")]
 mod pace;
 mod progress;
+mod redis_crate;
 mod run;
 mod scenario;
 mod seeds;

@@ -13,16 +13,27 @@ use crate::trace::{self, Trace};
 /// The virtual time after which an unfinished simulation fails.
 const TIME_LIMIT: Duration = Duration::from_secs(3600);
 
+/// A simulation fails after this many steps at one virtual time. Clients without latency take many.
+const STALL_LIMIT: u64 = 100_000_000;
+
 /// How long a cluster without faults may take for anything. A failed move waits for up to 30 s.
 pub(crate) const SETTLE_TIME: Duration = Duration::from_secs(60);
 
 /// Runs `body` as the first fiber, on the host of the clients. Their links have no latency, so a
 /// reply that a node has sent has arrived.
 pub(crate) fn simulate(seed: u64, body: impl FnOnce() + Send) -> Trace {
+    // Simulations on other threads share the locks of statics, such as the table of commands.
+    simulate_in(Sim::new(seed).hooks(false), body)
+}
+
+/// Runs `body` in `sim`, as [`simulate`] does. With hooks, no other test may run in the process.
+pub(crate) fn simulate_in(sim: Sim, body: impl FnOnce() + Send) -> Trace {
     trace::install();
+    let seed = sim.seed();
     let run = move || {
-        // Simulations on other threads share the locks of statics, such as the table of commands.
-        let sim = Sim::new(seed).hooks(false).stack_size(Settings::default().stack_bytes);
+        // The watchdog ends a long run.
+        let sim =
+            sim.step_limit(u64::MAX).stall_limit(STALL_LIMIT).stack_size(Settings::default().stack_bytes);
         kvserver::internal::sim::shrink_limits(0);
         sim.run(|| {
             trace::start_clock();

@@ -58,8 +58,9 @@ impl Drop for Nameless {
 /// The way to the thread, which serves all logs of the process. `None` if it could not be started.
 static THREAD: LazyLock<Option<SyncSender<Nameless>>> = LazyLock::new(|| {
     let (sender, files) = mpsc::sync_channel(MAX_WAITING);
-    let thread = thread::Builder::new().name("raft-removal".to_owned()).spawn(move || free_all(&files));
-    thread.is_ok().then_some(sender)
+    let start = || thread::Builder::new().name("raft-removal".to_owned()).spawn(move || free_all(&files));
+    // The thread outlives a simulation that starts it, so it must be a real one.
+    fiber_runtime::hook::disabled(start).is_ok().then_some(sender)
 });
 
 /// Returns the bytes of the files that this process has removed, and whose room is not free yet.

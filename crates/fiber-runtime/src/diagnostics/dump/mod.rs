@@ -34,6 +34,7 @@ pub use report::{Answer, Dump, FiberDump, FiberState, RuntimeDump, WorkerDump};
 pub use signal::dump_on_signal;
 pub use symbols::{Backtrace, Frame};
 
+use crate::engine::fiber::plain_calls::disabled;
 use crate::engine::scheduler::shared::{Shared, SharedRef};
 use crate::engine::scheduler::worker::Worker;
 use crate::sync::oneshot;
@@ -137,7 +138,7 @@ fn simulated() -> Option<RuntimeDump> {
         fibers
     };
     // Not on the fiber's stack: naming functions takes more than it may have.
-    let fibers = std::thread::scope(|scope| scope.spawn(describe).join()).unwrap_or_default();
+    let fibers = disabled(|| std::thread::scope(|scope| scope.spawn(describe).join())).unwrap_or_default();
     let workers = vec![WorkerDump { index: 0, answer: Answer::Answered }];
     Some(RuntimeDump { name: "sim".to_owned(), workers, fibers, unlisted: 0 })
 }

@@ -195,6 +195,11 @@ impl Flags {
         self.0.load(Ordering::Relaxed) & LOW != 0
     }
 
+    /// Whether the fiber is shielded or held, so that it does not notice a cancellation.
+    pub(super) fn is_protected(&self) -> bool {
+        self.0.load(Ordering::Relaxed) & (SHIELDED | HELD) != 0
+    }
+
     fn asks_to_end(&self) -> bool {
         self.0.load(Ordering::Relaxed) & (CANCELLED | SHIELDED | HELD) == CANCELLED
     }

@@ -215,6 +215,19 @@ pub(crate) unsafe fn abandon(header: NonNull<Header>, payload: Option<Box<dyn An
     }
 }
 
+/// Makes `JoinError::Cancelled` the result of a leaked fiber, unless its closure has returned.
+///
+/// # Safety
+/// The block is alive, and the content belongs to the caller alone.
+pub(crate) unsafe fn cancel_leaked(header: NonNull<Header>) {
+    // SAFETY: the caller's promise.
+    unsafe {
+        if header.as_ref().holds.get() == Holds::Nothing {
+            fail(header, JoinError::Cancelled);
+        }
+    }
+}
+
 /// Takes the result; `None` if it was taken before.
 ///
 /// # Safety

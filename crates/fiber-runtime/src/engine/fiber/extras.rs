@@ -4,9 +4,10 @@
 //! Only the fiber's worker uses it; before the fiber starts, only the owner of the fiber. A switch
 //! reads a bit of [`Flags`](super::cancel::Flags) to see whether it must look here.
 
-use std::cell::Cell;
+use std::cell::{Cell, OnceCell};
 
 use super::deadline::Limits;
+use super::foreign::Waits;
 use super::header::Header;
 use super::local::Locals;
 use super::priority::Priority;
@@ -38,6 +39,8 @@ pub(crate) struct Extras {
     trackers: Cell<Trackers>,
     /// Set until the fiber starts, if the load chose its worker.
     arrival: Cell<Option<Arrival>>,
+    /// Made by the first libc call that may wait in a simulation.
+    pub(super) foreign: OnceCell<Box<Waits>>,
 }
 
 impl Extras {
@@ -99,6 +102,13 @@ impl Extras {
         self.thread_locals.end();
         self.arrive();
         self.trackers.take().leave(id);
+    }
+
+    /// A simulation has leaked the fiber.
+    pub(crate) fn leak(&self, id: u64) {
+        let mut trackers = self.trackers.take();
+        trackers.owner.take_if(|owner| owner.lends());
+        trackers.leave(id);
     }
 
     /// When the fiber's waits end at the latest, in the worker's nanoseconds.

@@ -17,6 +17,8 @@ pub(crate) struct GroupCore {
     /// The process of the host on which the group was made. Its fibers are in that group, too.
     parent: Option<Arc<GroupCore>>,
     cancelled: AtomicBool,
+    /// Whether a simulation has leaked one of its fibers. Only one thread uses it.
+    has_leaked: AtomicBool,
     /// By number, so that a crash reaches them in the same order in every run.
     members: Spin<BTreeMap<u64, Fiber>>,
 }
@@ -36,6 +38,7 @@ impl GroupCore {
             host,
             parent: None,
             cancelled: AtomicBool::new(false),
+            has_leaked: AtomicBool::new(false),
             members: Spin::new(BTreeMap::new()),
         }
     }
@@ -67,7 +70,23 @@ impl GroupCore {
     pub(crate) fn cancel(&self) -> Vec<Fiber> {
         // SeqCst: see `enter`.
         self.cancelled.store(true, Ordering::SeqCst);
+        self.fibers()
+    }
+
+    /// Its fibers that have not ended.
+    pub(crate) fn fibers(&self) -> Vec<Fiber> {
         self.members.lock(|members| members.values().cloned().collect())
+    }
+
+    pub(crate) fn note_leak(&self) {
+        if let Some(parent) = &self.parent {
+            parent.note_leak();
+        }
+        self.has_leaked.store(true, Ordering::Relaxed);
+    }
+
+    pub(crate) fn has_leaked(&self) -> bool {
+        self.has_leaked.load(Ordering::Relaxed)
     }
 
     /// Whether it was cancelled.
@@ -99,6 +118,11 @@ impl Header {
             Some(group) => group.host,
             None => DEFAULT_HOST,
         }
+    }
+
+    /// Whether the fiber's group was cancelled, or the process of its host has ended.
+    pub(crate) fn has_crashed(&self) -> bool {
+        self.group.iter().chain(self.process()).any(|group| group.is_cancelled())
     }
 
     fn process(&self) -> Option<&Arc<GroupCore>> {

@@ -231,7 +231,7 @@ impl<T> JoinHandle<T> {
         }
         let _withdraw = Withdraw(join);
         while !join.is_complete() {
-            match waiter::wait("join", deadline) {
+            match waiter::wait(waiter::JOIN, deadline) {
                 waiter::Woken::Signal => {}
                 waiter::Woken::TimedOut => return join.is_complete(),
                 waiter::Woken::Cancelled => super::cancel::unwind(),

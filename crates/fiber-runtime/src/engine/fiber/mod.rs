@@ -7,7 +7,7 @@
 //! - [`join`]: its result; [`tracker`]: scopes, sets and tokens that follow it; [`group`]: its
 //!   simulated machine.
 //! - [`cancel`], [`deadline`]: end its waits; [`unwinding`]: lets it wait in a destructor;
-//!   [`sleep`]: what they do to sleeps of other libraries.
+//!   [`sleep`]: what they do to sleeps of other libraries; [`foreign`]: simulated libc waits.
 //! - [`hold`]: keeps other fibers from its worker; [`plain_calls`]: switches its hooks off.
 //! - [`extras`]: state that few fibers have: [`priority`], [`local`], [`spans`] and
 //!   [`thread_locals`].
@@ -17,6 +17,7 @@ pub(crate) mod cancel;
 pub(crate) mod content;
 pub(crate) mod deadline;
 pub(crate) mod extras;
+pub(crate) mod foreign;
 pub(crate) mod group;
 pub(crate) mod header;
 mod hold;

@@ -44,6 +44,12 @@ fn switch_with_extras(fiber: &Header, reason: Suspend) {
     }
 }
 
+/// Suspends the calling fiber so that no signal wakes it.
+pub(super) fn suspend_for_ever(fiber: &Header) {
+    fiber.mask.set(Signals::NONE);
+    switch_with_extras(fiber, Suspend::Park);
+}
+
 /// Whether `here`, in the caller's frame, is on the thread's alternate stack for signals. On the
 /// stack of another library a fiber may wait.
 fn is_in_signal_handler(fiber: &Header, here: *const u8) -> bool {

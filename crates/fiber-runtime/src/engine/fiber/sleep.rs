@@ -18,6 +18,11 @@ use crate::engine::scheduler::worker::Worker;
 /// # Errors
 /// The sleep has ended early: `ECANCELED` once for a fiber, `TimedOut` once for a scope.
 pub(crate) fn sleep_until(until: Instant, is_continued: bool) -> Result<(), Stop> {
+    super::foreign::wait("sleep (libc)", None, || sleep(until, is_continued))
+}
+
+#[inline]
+fn sleep(until: Instant, is_continued: bool) -> Result<(), Stop> {
     let Err(stop) = block::sleep_until(until) else { return Ok(()) };
     let scope = deadline::scope().filter(|_| stop == Stop::TimedOut);
     let is_first = Worker::with_current_fiber(|_, fiber| {
@@ -32,7 +37,7 @@ pub(crate) fn sleep_until(until: Instant, is_continued: bool) -> Result<(), Stop
     } else if scope.is_some() {
         // A cancellation may still end it.
         let _limits = Saved::lift();
-        sleep_until(until, is_continued)
+        sleep(until, is_continued)
     } else {
         let _shield = Shield::raise();
         block::sleep_until(until)

@@ -10,9 +10,12 @@ mod exchange;
 
 #[cfg(feature = "hook")]
 pub(crate) use exchange::{
-    Parking, Private, found, handle_of_thread, is_queue_node, keep, keep_copied_handle, queue_lock_functions,
-    rayon_search_functions, rayon_sleep_functions, thread_owns_a_lock,
+    Parking, Private, found, give_copied_handle, handle_of_thread, has_copied_handle, is_queue_node, keep,
+    keep_copied_handle, queue_lock_functions, rayon_search_functions, rayon_sleep_functions,
+    thread_owns_a_lock, thread_scope_functions,
 };
+#[cfg(feature = "sim-std")]
+pub(crate) use exchange::{begin_thread, can_begin_thread};
 
 /// Which thread-locals of the libraries in this program each fiber has for itself.
 #[derive(Clone, Debug, Default)]

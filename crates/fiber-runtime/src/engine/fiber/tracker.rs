@@ -15,6 +15,11 @@ pub(crate) trait Tracker: Send + Sync {
     /// Called on the fiber's own stack, or where a fiber that never started is dropped. Must not
     /// unwind.
     fn ended(&self, id: u64);
+
+    /// Whether its fibers borrow. For such a tracker a leaked fiber never ends.
+    fn lends(&self) -> bool {
+        false
+    }
 }
 
 /// The trackers of one fiber.

@@ -59,12 +59,26 @@ pub(crate) fn keeps_worker() -> bool {
 /// The calling thread's count, unless the panic hook runs.
 #[cold]
 fn count() -> Option<&'static AtomicUsize> {
+    let (count, runs_hook) = counted()?;
+    (!runs_hook.load(Ordering::Relaxed)).then_some(count)
+}
+
+/// The calling thread's count, and the flag that says whether the panic hook runs.
+fn counted() -> Option<(&'static AtomicUsize, &'static AtomicBool)> {
     let Place::At(count) = PLACE.get() else { return None };
     let runs_hook = count.wrapping_byte_add(offset_of!(Counted, 1)).wrapping_byte_sub(offset_of!(Counted, 0));
     // SAFETY: `locate` has found the count in this thread's thread-locals, where it stays until the
     // thread ends; the flag is in the same value. Only this thread touches either, through a
     // `Cell`.
-    unsafe { (!(*runs_hook.cast::<AtomicBool>()).load(Ordering::Relaxed)).then(|| &*count) }
+    Some(unsafe { (&*count, &*runs_hook.cast::<AtomicBool>()) })
+}
+
+/// Takes the panics of the calling fiber, which never runs again, from its thread.
+pub(super) fn forget_panics() {
+    if let Some((count, runs_hook)) = counted() {
+        count.store(0, Ordering::Relaxed);
+        runs_hook.store(false, Ordering::Relaxed);
+    }
 }
 
 /// The panics of the calling fiber while other fibers run. Restored when it is dropped.

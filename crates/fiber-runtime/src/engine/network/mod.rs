@@ -21,6 +21,8 @@ mod output;
 mod packets;
 mod ports;
 pub(crate) mod socket;
+#[cfg(feature = "sim-std")]
+mod status;
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::net::{IpAddr, Ipv4Addr, SocketAddr};

@@ -11,6 +11,7 @@ use crate::engine::clock;
 #[cfg(feature = "hook")]
 use crate::engine::fiber::thread_locals;
 use crate::engine::fiber::{cancel, deadline as scope, in_fiber, park, unwinding};
+use crate::engine::scheduler::simulated::SimState;
 use crate::engine::waiter::{self, Woken};
 use crate::sys;
 
@@ -45,7 +46,10 @@ pub(crate) fn stop_of(error: std::io::Error) -> Stop {
         Some(errno) => Stop::Errno(errno),
         None if error.kind() == std::io::ErrorKind::TimedOut => Stop::TimedOut,
         // A simulation has no descriptors.
-        None => Stop::Errno(libc::EOPNOTSUPP),
+        None => {
+            SimState::with_current(|_, sim| sim.has_refused_descriptor.set(true));
+            Stop::Errno(libc::EOPNOTSUPP)
+        }
     }
 }
 

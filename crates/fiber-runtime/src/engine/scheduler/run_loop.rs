@@ -36,13 +36,7 @@ impl Worker {
     pub(crate) fn run_until(&self, until: &dyn Fn(&Worker) -> bool) {
         // Three loops, so that what differs is not asked on every switch.
         match (self.sim(), self.alone) {
-            (Some(sim), _) => self.run_loop(
-                until,
-                || sim.choose(&self.queues.started),
-                |fiber| {
-                    sim.trace(fiber.id);
-                },
-            ),
+            (Some(sim), _) => self.run_loop(until, || sim.choose(self), |fiber| sim.trace(fiber)),
             (None, true) => self.run_loop(until, || self.next_alone(), |_| {}),
             (None, false) => self.run_loop(until, || self.next_of_many(), |_| {}),
         }
@@ -248,7 +242,7 @@ impl Worker {
                     if let Some(sim) = self.sim()
                         && content::panicked(fiber)
                     {
-                        sim.detached_panic(header.describe());
+                        sim.detached_panic(header);
                     }
                     content::discard(fiber);
                 }

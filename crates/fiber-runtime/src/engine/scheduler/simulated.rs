@@ -1,13 +1,26 @@
 //! The state of a simulated worker: its virtual clock, its random choices, its hosts and their
 //! network.
 
+#[cfg(feature = "sim-std")]
+mod entropy;
+pub(crate) mod journal;
+mod leak;
+pub(crate) mod limits;
+
 use std::cell::{Cell, RefCell, RefMut};
+use std::collections::VecDeque;
 use std::ptr::NonNull;
 use std::sync::atomic::{AtomicU64, Ordering};
+use std::time::Duration;
 
+use self::journal::Journal;
+use self::limits::{Limits, Moment, Watchdog};
 use super::run_queues::ring::FiberRing;
 use super::worker::Worker;
-use crate::engine::fiber::header::Header;
+use crate::engine::fiber::header::{Header, Phase};
+#[cfg(feature = "hook")]
+use crate::engine::fiber::thread_locals;
+use crate::engine::fiber::{Fiber, foreign};
 use crate::engine::host::{DEFAULT_HOST, HostId, HostState};
 use crate::engine::network::Network;
 use crate::random::Random;
@@ -19,6 +32,23 @@ const OUTSIDE_MILLIS: u32 = 2_000;
 
 /// Virtual time begins a while after the clock's base, so that code may subtract from it.
 const BEGIN_NANOS: u64 = 1_000_000_000_000;
+
+/// The number of the fiber that runs the closure of the simulation.
+const FIRST_FIBER: u64 = 1;
+
+/// How much of `std` follows the simulation. Each level includes those before it.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+#[cfg_attr(not(feature = "sim-std"), allow(dead_code, reason = "the last level needs the feature"))]
+pub(crate) enum StdLevel {
+    /// Sleeps, locks and condition variables, if the hooks are on.
+    Locks,
+    /// Also `thread::park`, channels and `parking_lot`.
+    Waits,
+    /// Also sockets, clocks and random numbers.
+    System,
+    /// Also threads, which become fibers.
+    Threads,
+}
 
 /// Distinguishes the simulations of a process, for hosts and sockets that outlive theirs.
 #[derive(Clone, Copy, PartialEq, Eq)]
@@ -44,10 +74,23 @@ pub(crate) struct SimState {
     urgent: RefCell<Vec<u64>>,
     failure: RefCell<Option<String>>,
     clearing: Cell<bool>,
+    watchdog: Watchdog,
+    /// Fibers that are leaked before the next step.
+    to_leak: RefCell<VecDeque<Fiber>>,
+    /// The slot of the fiber that has run last, in the worker's table.
+    last_slot: Cell<Option<u32>>,
+    pub(crate) std_level: StdLevel,
+    /// Present if the steps are recorded.
+    pub(crate) journal: RefCell<Option<Journal>>,
+    /// Present from [`StdLevel::System`] on.
+    #[cfg(feature = "sim-std")]
+    pub(crate) entropy: Option<entropy::Entropy>,
+    /// Whether a fiber was refused a wait for a descriptor of the kernel.
+    pub(crate) has_refused_descriptor: Cell<bool>,
 }
 
 impl SimState {
-    pub(crate) fn new(seed: u64) -> Self {
+    pub(crate) fn new(seed: u64, limits: Limits, std_level: StdLevel) -> Self {
         static NEXT_RUN: AtomicU64 = AtomicU64::new(0);
 
         let root = Random::new(seed);
@@ -60,12 +103,20 @@ impl SimState {
             network: RefCell::new(Network::new(root.next(), BEGIN_NANOS)),
             hosts: RefCell::new(Vec::new()),
             has_drift: Cell::new(false),
-            next_id: Cell::new(1),
+            next_id: Cell::new(FIRST_FIBER),
             trace: Cell::new(seed),
             steps: Cell::new(0),
             urgent: RefCell::new(Vec::new()),
             failure: RefCell::new(None),
             clearing: Cell::new(false),
+            watchdog: Watchdog::new(limits),
+            to_leak: RefCell::default(),
+            last_slot: Cell::new(None),
+            std_level,
+            journal: RefCell::new(None),
+            #[cfg(feature = "sim-std")]
+            entropy: (std_level >= StdLevel::System).then(|| entropy::Entropy::new(root.next())),
+            has_refused_descriptor: Cell::new(false),
         };
         let first = sim.add_host("localhost");
         assert_eq!(first, DEFAULT_HOST);
@@ -98,6 +149,19 @@ impl SimState {
 
     pub(crate) fn host(&self, id: HostId) -> RefMut<'_, HostState> {
         RefMut::map(self.hosts.borrow_mut(), |hosts| &mut hosts[id])
+    }
+
+    /// Returns the clocks of a host, or `None` while the hosts are being changed. An allocator may
+    /// read the time then.
+    #[cfg(feature = "sim-std")]
+    pub(crate) fn try_clock(&self, id: HostId) -> Option<crate::engine::host::HostClock> {
+        Some(self.hosts.try_borrow().ok()?[id].clock)
+    }
+
+    /// Lets virtual time pass inside a step. What becomes due happens after the step.
+    #[cfg(feature = "sim-std")]
+    pub(crate) fn spend(&self, nanos: u64) {
+        self.now.set(self.now().saturating_add(nanos));
     }
 
     pub(crate) fn freeze(&self, id: HostId) {
@@ -160,6 +224,9 @@ impl SimState {
     pub(crate) fn random_u64(&self) -> u64 {
         let value = self.random.next();
         self.mix(value);
+        if let Some(journal) = &mut *self.journal.borrow_mut() {
+            journal.note_draw();
+        }
         value
     }
 
@@ -169,15 +236,38 @@ impl SimState {
     }
 
     /// Takes the next fiber to run out of the ready ones. Sets those of frozen hosts aside.
-    pub(crate) fn choose(&self, ready: &FiberRing) -> Option<NonNull<Header>> {
+    pub(crate) fn choose(&self, worker: &Worker) -> Option<NonNull<Header>> {
+        #[cfg(feature = "hook")]
+        self.separate_thread_handles(worker);
+        self.leak_pending(worker);
         loop {
-            let fiber = self.draw(ready)?;
+            let fiber = self.draw(&worker.queues.started)?;
             // SAFETY: the ready queue has handed over its reference.
-            let host = unsafe { fiber.as_ref() }.host();
-            match &mut self.hosts.borrow_mut()[host].frozen {
+            let header = unsafe { fiber.as_ref() };
+            match header.phase.get() {
+                // It was leaked while it was ready.
+                Phase::Done => continue,
+                #[cfg(feature = "hook")]
+                Phase::Unstarted if self.std_level >= StdLevel::Waits => header.flags.set_private(),
+                _ => {}
+            }
+            match &mut self.hosts.borrow_mut()[header.host()].frozen {
                 Some(aside) => aside.push(fiber),
                 None => return Some(fiber),
             }
+        }
+    }
+
+    /// If the last step has copied `std::thread::current`, its fiber keeps that handle.
+    #[cfg(feature = "hook")]
+    fn separate_thread_handles(&self, worker: &Worker) {
+        let Some(slot) = self.last_slot.take() else { return };
+        if self.std_level >= StdLevel::Waits
+            && thread_locals::has_copied_handle()
+            && let Some(fiber) = worker.alive.borrow().get(slot as usize)
+        {
+            // SAFETY: the runtime's reference keeps a fiber of the table alive.
+            thread_locals::give_copied_handle(unsafe { fiber.as_ref() });
         }
     }
 
@@ -209,10 +299,43 @@ impl SimState {
     }
 
     /// A fiber is about to run.
-    pub(crate) fn trace(&self, id: u64) {
+    pub(crate) fn trace(&self, fiber: &Header) {
         self.steps.set(self.steps.get() + 1);
-        self.mix(id);
+        self.mix(fiber.id);
         self.mix(self.now.get());
+        self.last_slot.set(Some(fiber.slot.get()));
+        if fiber.id == FIRST_FIBER {
+            self.watchdog.first_fiber_ran.set(self.moment());
+        } else if fiber.join.has_waiter() {
+            self.watchdog.joined_fiber_ran.set(self.moment());
+        }
+        if let Some(journal) = &mut *self.journal.borrow_mut() {
+            journal.note_step(fiber, self.now() - BEGIN_NANOS);
+        }
+        #[cfg(feature = "sim-std")]
+        if let Some(entropy) = &self.entropy {
+            entropy.begin_step(self.steps());
+        }
+    }
+
+    fn moment(&self) -> Moment {
+        Moment { steps: self.steps(), time: Duration::from_nanos(self.now() - BEGIN_NANOS) }
+    }
+
+    /// Fails the run if it has taken too many steps. `first` is its first fiber.
+    pub(crate) fn check_steps(&self, worker: &Worker, first: &Header) {
+        if let Some(reason) = self.watchdog.check_steps(self.moment(), first) {
+            self.fail_with_waits(worker, &reason);
+        }
+    }
+
+    /// Fails the run, and lists what each fiber waits for.
+    fn fail_with_waits(&self, worker: &Worker, reason: &str) {
+        let hosts = self.hosts.borrow();
+        let frozen = hosts.iter().filter(|host| host.frozen.is_some());
+        let frozen = frozen.map(|host| format!("host {} is frozen", host.process.name));
+        let lines: Vec<String> = frozen.chain(worker.leftovers()).collect();
+        self.fail(format!("{reason}\n  {}", lines.join("\n  ")));
     }
 
     fn mix(&self, value: u64) {
@@ -244,12 +367,21 @@ impl SimState {
     }
 
     /// A fiber without a handle panicked.
-    pub(crate) fn detached_panic(&self, fiber: String) {
-        // While everything is torn down, what fails in a destructor is not the run's failure.
-        if self.clearing.get() {
-            return;
+    pub(crate) fn detached_panic(&self, fiber: &Header) {
+        self.blame(fiber, "panicked, and its JoinHandle was dropped; its message is above");
+    }
+
+    /// Fails the run for what `fiber` has done, unless the fiber is being torn down: a real machine
+    /// would not have run that code.
+    pub(crate) fn blame(&self, fiber: &Header, deed: &str) {
+        if !self.is_clearing() && !fiber.has_crashed() {
+            self.fail(format!("fiber {} {deed}", fiber.describe()));
         }
-        self.fail(format!("fiber {fiber} panicked, and its JoinHandle was dropped; its message is above"));
+    }
+
+    /// Whether the run is over, and its remaining fibers are being ended.
+    pub(crate) fn is_clearing(&self) -> bool {
+        self.clearing.get()
     }
 
     /// The simulation ends with this message.
@@ -277,12 +409,12 @@ impl SimState {
         while !fiber.timed_out.get() && !fiber.tokens.get().intersects(fiber.mask.get()) {
             // The thread would sleep past other fibers' timers as well.
             let Some(next) = self.next_event(worker) else {
-                eprintln!(
-                    "fiber {} waits ({}) while it unwinds or holds its worker, and in a simulation nothing can wake it",
-                    fiber.describe(),
-                    fiber.label.get()
+                let label = fiber.label.get();
+                self.blame(
+                    fiber,
+                    &format!("waits ({label}) while it holds its worker, and nothing can wake it"),
                 );
-                std::process::abort();
+                foreign::halt();
             };
             self.advance_to(worker, next);
         }
@@ -303,21 +435,18 @@ impl Worker {
             return;
         }
         match sim.next_event(self) {
-            Some(next) => sim.advance_to(self, next),
+            Some(next) => {
+                match sim.watchdog.check_time(Duration::from_nanos(next.saturating_sub(BEGIN_NANOS))) {
+                    Some(reason) if !sim.is_clearing() => sim.fail_with_waits(self, &reason),
+                    _ => sim.advance_to(self, next),
+                }
+            }
             #[cfg(feature = "hook")]
-            None if self.is_woken_from_outside() => {}
+            None if !sim.is_clearing() && self.is_woken_from_outside() => {}
             None => {
-                let fibers = self.leftovers();
-                let hosts = sim.hosts.borrow();
-                let frozen = hosts.iter().filter(|host| host.frozen.is_some());
-                let frozen = frozen.map(|host| format!("host {} is frozen", host.process.name));
-                let lines: Vec<String> = frozen.chain(fibers.iter().cloned()).collect();
-                let when = if sim.clearing.get() { " after everything was cancelled" } else { "" };
-                sim.fail(format!(
-                    "deadlock{when}: {} fibers wait for each other and no timer is armed\n  {}",
-                    fibers.len(),
-                    lines.join("\n  ")
-                ));
+                let fibers = self.alive.borrow().len();
+                let reason = format!("deadlock: {fibers} fibers wait for each other and no timer is armed");
+                sim.fail_with_waits(self, &reason);
             }
         }
     }
@@ -330,7 +459,7 @@ impl Worker {
             return false;
         }
         (0..OUTSIDE_MILLIS).any(|_| {
-            std::thread::sleep(std::time::Duration::from_millis(1));
+            std::thread::sleep(Duration::from_millis(1));
             self.read_inbox();
             !self.ready_is_empty()
         })

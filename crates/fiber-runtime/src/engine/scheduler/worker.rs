@@ -28,7 +28,7 @@ use crate::engine::fiber::header::{Header, Phase, Unstarted};
 use crate::engine::fiber::park::OPERATION_BUDGET;
 #[cfg(feature = "hook")]
 use crate::engine::fiber::thread_locals::Private;
-use crate::engine::fiber::{spans, unwinding};
+use crate::engine::fiber::{foreign, spans, unwinding};
 use crate::engine::reactor::poller::Poller;
 use crate::engine::stack::{StackCache, Trimmed};
 use crate::engine::timer::{TimerNode, Wheel};
@@ -429,7 +429,9 @@ impl Worker {
             // reference keeps them.
             let fiber = unsafe { fiber.as_ref() };
             let state = match fiber.phase.get() {
-                Phase::Parked => format!("waits: {}", fiber.label.get()),
+                Phase::Parked => {
+                    format!("waits: {}", foreign::wait_of(fiber).map_or(fiber.label.get(), |wait| wait.label))
+                }
                 phase => format!("{phase:?}").to_lowercase(),
             };
             format!("{} ({state})", fiber.describe())

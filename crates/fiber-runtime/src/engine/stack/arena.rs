@@ -102,3 +102,13 @@ fn install_guard(low: usize, length: usize) -> io::Result<()> {
     // SAFETY: as above.
     unsafe { sys::protect_none(low, length) }
 }
+
+/// Lets the kernel merge a leaked slot with its neighbours. A guard made by `mprotect` costs two
+/// mappings, and their number is limited.
+///
+/// # Safety
+/// The range is the guard of a stack on which nothing runs again.
+pub(crate) unsafe fn remove_guard(low: usize, length: usize) {
+    // SAFETY: the caller's promise. If the call fails, the guard stays.
+    let _ = unsafe { sys::unprotect(low, length) };
+}

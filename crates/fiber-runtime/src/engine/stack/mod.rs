@@ -44,6 +44,7 @@ pub(crate) mod registers;
 
 use std::num::NonZeroUsize;
 
+pub(crate) use arena::remove_guard;
 pub(crate) use cache::{StackCache, Trimmed, trim};
 
 /// The smallest stack.

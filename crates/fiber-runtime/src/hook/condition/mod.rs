@@ -19,9 +19,10 @@ use std::time::{Duration, Instant};
 use libc::{c_int, clockid_t, pthread_cond_t, pthread_mutex_t, sem_t, timespec};
 
 use super::futex::{self, Ended};
-use crate::engine::fiber::cancel::Shield;
+use crate::engine::fiber::{foreign, shielded};
 use crate::hook::backoff;
 use crate::hook::time;
+use crate::net::op::Stop;
 use crate::sys::errno;
 
 /// How long a fiber waits for a signal before it looks at its condition again.
@@ -45,13 +46,14 @@ unsafe fn wait(
         released = unsafe { libc::pthread_mutex_unlock(mutex) };
         released == 0
     };
-    let ended = futex::wait_for_signal(condition.addr(), release, end);
+    let ended = foreign::wait("pthread_cond_wait", Some(futex::queue_of(condition.addr())), || {
+        futex::wait_for_signal(condition.addr(), release, end)
+    });
     if released != 0 {
         return released;
     }
-    let _shield = Shield::raise();
     // A fiber of this worker may hold it, so the thread must not block.
-    let locked = backoff::until(|| {
+    let locked = poll("pthread_mutex_lock", || {
         // SAFETY: the caller's promise.
         Some(unsafe { libc::pthread_mutex_trylock(mutex) }).filter(|&error| error != libc::EBUSY)
     });
@@ -92,8 +94,7 @@ unsafe fn deadline_by(clock: clockid_t, limit: *const timespec) -> Option<Instan
 /// As for libc's `sem_wait`; the calling fiber may yield.
 unsafe fn take(semaphore: *mut sem_t, deadline: Option<Instant>) -> c_int {
     let before = errno::get();
-    let _shield = Shield::raise();
-    let taken = backoff::until(|| {
+    let taken = poll("sem_wait", || {
         // SAFETY: the caller's promise.
         if unsafe { libc::sem_trywait(semaphore) } == 0 {
             return Some(0);
@@ -114,4 +115,9 @@ unsafe fn take(semaphore: *mut sem_t, deadline: Option<Instant>) -> c_int {
             -1
         }
     }
+}
+
+/// Repeats `attempt` behind a shield, until it gives an error number or zero.
+fn poll(label: &'static str, attempt: impl FnMut() -> Option<c_int>) -> Result<c_int, Stop> {
+    foreign::wait(label, None, || shielded(|| backoff::until(attempt)))
 }

@@ -54,6 +54,10 @@ fn no_semaphore() -> c_int {
 
 /// Whether the caller is a fiber that may yield.
 fn may_yield() -> bool {
+    #[cfg(feature = "sim-std")]
+    if crate::hook::simulated::is_active() {
+        return true;
+    }
     in_fiber(Probe::Other) && backoff::may_yield()
 }
 

@@ -41,6 +41,8 @@ use libc::{c_int, timespec};
 use bucket::Bucket;
 pub(super) use bucket::Ended;
 use parker::Reason;
+#[cfg(not(target_feature = "crt-static"))]
+pub(super) use simulated::queue_of;
 use slices::Futex;
 
 use crate::engine::fiber::thread_locals::Parking;
@@ -111,7 +113,11 @@ pub(crate) unsafe fn call(word: usize, op: usize, value: usize, d: usize, e: usi
             // SAFETY: the caller's promise.
             unsafe { wait(Futex { word, op, expected: value as u32, clock, deadline }) }
         }
-        WAIT_FOR if is_word(word) && Worker::with_current(|worker| worker.sim().is_none()) == Some(true) => {
+        WAIT_FOR
+            if is_word(word)
+                && Worker::with_current(|worker| worker.sim().is_none_or(simulated::parks_threads))
+                    == Some(true) =>
+        {
             let clock = libc::CLOCK_MONOTONIC;
             // SAFETY: the caller's promise.
             let end = unsafe { (d as *const timespec).as_ref() }.map(|limit| end_of(limit, clock));
@@ -174,9 +180,12 @@ fn end_of(limit: &timespec, clock: libc::clockid_t) -> timespec {
 #[inline(always)]
 unsafe fn wait(futex: Futex) -> isize {
     Probe::Futex.arrived();
-    if Worker::with_current(|_| ()).is_none() {
+    match Worker::with_current(|worker| worker.sim().is_some()) {
         // SAFETY: the caller's promise.
-        return plain(unsafe { futex.wait_until(futex.deadline) });
+        None => return plain(unsafe { futex.wait_until(futex.deadline) }),
+        // SAFETY: the caller's promise.
+        Some(true) => return unsafe { simulated::wait(&futex) },
+        Some(false) => {}
     }
     let reason = if futex.expected == parker::PARKED { parker::reason(futex.word) } else { Reason::Lock };
     if reason != Reason::Lock {
@@ -206,11 +215,17 @@ unsafe fn wait(futex: Futex) -> isize {
         return plain(unsafe { futex.wait_in_slices() });
     }
     // SAFETY: the caller's promise.
-    if let Some(result) = unsafe { simulated::wait_for_outsiders(&futex) } {
-        return plain(result);
-    }
+    unsafe { wait_in_bucket(&futex) }
+}
+
+/// Parks the calling fiber, which may park.
+///
+/// # Safety
+/// As for the system call.
+#[inline(always)]
+unsafe fn wait_in_bucket(futex: &Futex) -> isize {
     // SAFETY: the caller's promise.
-    let deadline = match unsafe { deadline_of(&futex) } {
+    let deadline = match unsafe { deadline_of(futex) } {
         Ok(deadline) => deadline,
         // The kernel has an error for what is no time.
         // SAFETY: the caller's promise.
@@ -320,7 +335,10 @@ fn wake(word: usize, count: u32, kernel: impl Fn(u32) -> isize) -> isize {
 /// caller sometimes yields here.
 #[cold]
 fn after_waking_a_neighbour() {
-    if crate::hook::is_cooperative() {
+    // A simulated crash at this point would leak the locks that the caller holds.
+    let may_crash =
+        Worker::with_current_fiber(|worker, fiber| worker.sim().is_some() && fiber.group.is_some());
+    if crate::hook::is_cooperative() && may_crash != Some(true) {
         let errno = Errno::save();
         park::operation_budget(may_park);
         let _: isize = errno.finish(Ok(0), 0);

@@ -1,4 +1,4 @@
-//! Locks in a simulation.
+//! Futex waits in a simulation.
 //!
 //! A lock that simulated fibers share must park them: its owner is suspended, and time is virtual.
 //! But a simulated program also meets locks of the process around it: that of standard output, of a
@@ -12,8 +12,19 @@
 
 use std::cell::Cell;
 
+use super::parker::{self, Reason};
 use super::slices::{Futex, after};
-use crate::engine::scheduler::worker::Worker;
+use crate::engine::fiber::foreign::{self, Queue};
+use crate::engine::fiber::no_yield;
+use crate::engine::fiber::plain_calls::{disabled, is_cooperative};
+use crate::engine::fiber::thread_locals::{self, Parking};
+use crate::engine::reactor::block;
+use crate::engine::scheduler::simulated::{SimState, StdLevel};
+use crate::engine::stack::frames;
+use crate::engine::waiter::STD_LOCK;
+use crate::hook::outcome::plain;
+use crate::hook::report::{self, By};
+use crate::sys;
 
 /// How long threads outside hold a lock that a simulated fiber wants, at most. Longer, and the run
 /// of a seed may change.
@@ -27,26 +38,92 @@ thread_local! {
     static NEXT: Cell<usize> = const { Cell::new(0) };
 }
 
-/// In a simulation, waits a little for a word that may be a lock of others. `None`: the fiber is to
-/// park, as it is everywhere else.
+/// Whether `std::thread::park` and `parking_lot` park the calling fiber, and not its thread.
+#[cold]
+pub(super) fn parks_threads(sim: &SimState) -> bool {
+    match sim.std_level {
+        StdLevel::Locks => false,
+        // The threads of a scope are real, and virtual time must not pass while they work.
+        StdLevel::Waits => super::may_park() && !frames::is_inside(thread_locals::thread_scope_functions()),
+        StdLevel::System | StdLevel::Threads => true,
+    }
+}
+
+/// Waits for a futex on the thread of a simulation. Returns what libc's callers expect.
 ///
 /// # Safety
 /// As for the system call.
-#[inline]
-pub(super) unsafe fn wait_for_outsiders(futex: &Futex) -> Option<isize> {
-    if Worker::with_current(|worker| worker.sim().is_some()) != Some(true) {
-        return None;
+#[cold]
+#[inline(never)]
+pub(super) unsafe fn wait(futex: &Futex) -> isize {
+    let reason = if futex.expected == parker::PARKED { parker::reason(futex.word) } else { Reason::Lock };
+    // SAFETY: the caller's promise is the condition of each call.
+    unsafe {
+        if !may_suspend(futex, reason) {
+            return plain(block_thread(futex));
+        }
+        if reason == Reason::Lock
+            && let Some(result) = wait_for_outsiders(futex)
+        {
+            return plain(result);
+        }
+        let label = if reason == Reason::Lock { STD_LOCK } else { "a channel of std, or thread::park" };
+        foreign::wait(label, Some(queue_of(futex.word)), || super::wait_in_bucket(futex))
     }
-    // SAFETY: the caller's promise.
-    unsafe { wait_in_simulation(futex) }
 }
 
-#[cold]
-unsafe fn wait_in_simulation(futex: &Futex) -> Option<isize> {
+/// Whether other fibers may run during the wait. Reports a wait that blocks them unexpectedly.
+fn may_suspend(futex: &Futex, reason: Reason) -> bool {
+    let has_handle =
+        || SimState::with_current(|_, sim| parks_threads(sim)) == Some(true) && Parking::begin().is_some();
+    match reason {
+        Reason::Parks if super::may_park() && has_handle() => return true,
+        Reason::Parks => report::note(By::Park),
+        Reason::Lock if sys::is_thread_local(futex.word) => report::note(By::Futex),
+        Reason::Lock => return super::may_park() && !super::rayon::is_waiting(),
+        Reason::Sought => {}
+    }
+    false
+}
+
+/// Waits while no other fiber runs.
+///
+/// # Safety
+/// As for the system call.
+unsafe fn block_thread(futex: &Futex) -> isize {
+    let is_virtual = SimState::with_current(|_, sim| sim.std_level >= StdLevel::System) == Some(true);
+    // SAFETY: the caller's promise.
+    match unsafe { super::deadline_of(futex) } {
+        // The kernel does not know the clock of this deadline.
+        Ok(Some(deadline)) if is_virtual && is_cooperative() => {
+            // Nothing ends the sleep of a held fiber early.
+            let _ = no_yield(|| block::sleep_until(deadline));
+            -(libc::ETIMEDOUT as isize)
+        }
+        // SAFETY: the caller's promise.
+        _ => unsafe { futex.wait_in_slices() },
+    }
+}
+
+/// Returns the queue of those that wait for `address`.
+pub(crate) fn queue_of(address: usize) -> Queue {
+    let wake_all = |address| {
+        let wake = (libc::FUTEX_WAKE | libc::FUTEX_PRIVATE_FLAG) as usize;
+        // SAFETY: a wake touches no memory.
+        unsafe { super::call(address, wake, i32::MAX as usize, 0, 0, 0) };
+    };
+    Queue { address, wake_all }
+}
+
+/// Waits a little for a word that may be a lock of other threads. `None`: the fiber is to park.
+///
+/// # Safety
+/// As for the system call.
+unsafe fn wait_for_outsiders(futex: &Futex) -> Option<isize> {
     if !is_lock(futex.expected) || INSIDE.get().contains(&futex.word) {
         return None;
     }
-    let end = after(TIMEOUT_NANOS, futex.clock);
+    let end = disabled(|| after(TIMEOUT_NANOS, futex.clock));
     // SAFETY: the caller's promise, and the deadline lives through the call.
     let result = unsafe { futex.wait_until(&raw const end) };
     if result != -(libc::ETIMEDOUT as isize) {

@@ -19,6 +19,7 @@
 
 use libc::{c_int, clockid_t, timespec};
 
+use crate::engine::fiber::plain_calls::disabled;
 use crate::sys;
 
 /// The first slice. It is the delay of a wake that reached the wrong waiter. That happens only if
@@ -60,7 +61,7 @@ impl Futex {
     pub(super) unsafe fn wait_in_slices(&self) -> isize {
         let mut slice = FIRST_SLICE_NANOS;
         loop {
-            let end = after(slice, self.clock);
+            let end = disabled(|| after(slice, self.clock));
             // SAFETY: the caller's promise.
             let is_last = unsafe { self.deadline.as_ref() }
                 .is_some_and(|deadline| (deadline.tv_sec, deadline.tv_nsec) <= (end.tv_sec, end.tv_nsec));
@@ -78,8 +79,7 @@ impl Futex {
 /// The time of `clock` in `nanos` from now.
 pub(super) fn after(nanos: i64, clock: clockid_t) -> timespec {
     let mut time = timespec { tv_sec: 0, tv_nsec: 0 };
-    // SAFETY: the timespec lives through the call; this symbol is not hooked and does not block.
-    // These clocks exist.
+    // SAFETY: the timespec lives through the call, which does not block. These clocks exist.
     unsafe { libc::clock_gettime(clock, &raw mut time) };
     let nanos = time.tv_nsec.saturating_add(nanos);
     timespec { tv_sec: time.tv_sec + nanos / NANOS_PER_SECOND, tv_nsec: nanos % NANOS_PER_SECOND }

@@ -7,6 +7,8 @@ use crate::hook::closing;
 use crate::hook::descriptor;
 use crate::hook::futex;
 use crate::hook::outcome::plain;
+#[cfg(feature = "sim-std")]
+use crate::hook::simulated;
 use crate::hook::symbols::Symbol;
 use crate::sys;
 
@@ -31,6 +33,13 @@ unsafe extern "C" fn syscall(
     e: usize,
     f: usize,
 ) -> c_long {
+    #[cfg(feature = "sim-std")]
+    if number == libc::SYS_getrandom {
+        // SAFETY: the caller's promise.
+        return unsafe {
+            simulated::random::getrandom(std::ptr::with_exposed_provenance_mut(a), b, c as c_uint) as c_long
+        };
+    }
     if number == libc::SYS_futex {
         // SAFETY: the caller's promise.
         return unsafe { futex::call(a, b, c, d, e, f) } as c_long;

@@ -4,6 +4,8 @@ use libc::{addrinfo, c_char, c_int, sockaddr, socklen_t};
 
 use crate::hook::name;
 use crate::hook::self_test::Probe;
+#[cfg(feature = "sim-std")]
+use crate::hook::simulated;
 use crate::hook::symbols::Symbol;
 use crate::hook::symbols::in_fiber;
 
@@ -28,6 +30,11 @@ unsafe extern "C" fn getaddrinfo(
         if !in_fiber(Probe::Other) || name::is_numeric(node, hints) {
             return find(node, service, hints, found);
         }
+        #[cfg(feature = "sim-std")]
+        if simulated::is_active() {
+            return simulated::address::look_up(node)
+                .map_or(libc::EAI_NONAME, |ip| find(ip.as_ptr(), service, hints, found));
+        }
         name::find_addresses(find, (node, service), hints, found)
     }
 }
@@ -45,6 +52,9 @@ unsafe extern "C" fn getnameinfo(
     flags: c_int,
 ) -> c_int {
     let Some(name) = name::name() else { return libc::EAI_FAIL };
+    // A simulation has no reverse lookup.
+    #[cfg(feature = "sim-std")]
+    let flags = if simulated::is_active() { flags | libc::NI_NUMERICHOST } else { flags };
     // SAFETY: the caller's promise.
     unsafe {
         if !in_fiber(Probe::Other) || host.is_null() || flags & libc::NI_NUMERICHOST != 0 {

@@ -8,6 +8,8 @@ use crate::hook::outcome::{Errno, plain};
 use crate::hook::process;
 use crate::hook::process::thread;
 use crate::hook::self_test::Probe;
+#[cfg(all(feature = "sim-std", not(target_feature = "crt-static")))]
+use crate::hook::simulated;
 use crate::hook::symbols::Symbol;
 use crate::hook::symbols::in_fiber;
 
@@ -77,6 +79,11 @@ unsafe extern "C" fn waitid(kind: idtype_t, id: id_t, info: *mut siginfo_t, opti
 /// As for libc's `pthread_join`.
 #[unsafe(no_mangle)]
 unsafe extern "C" fn pthread_join(thread: pthread_t, result: *mut *mut c_void) -> c_int {
+    #[cfg(all(feature = "sim-std", not(target_feature = "crt-static")))]
+    if simulated::thread::is_fiber(thread) {
+        // SAFETY: the caller's promise.
+        return unsafe { simulated::thread::join(thread, result) };
+    }
     if !in_fiber(Probe::Other) {
         // SAFETY: the caller's promise.
         return unsafe { thread::join_plainly(thread, result) };

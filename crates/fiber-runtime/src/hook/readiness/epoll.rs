@@ -130,5 +130,5 @@ fn look_for_thread_locals() {
             "an event loop waits in a fiber: other event loops of the same worker share its thread-locals, and may fail"
         );
     };
-    drop(std::thread::Builder::new().name("moon-report".to_owned()).spawn(say));
+    crate::trace::report_on_thread(say);
 }

@@ -12,6 +12,8 @@ use crate::hook::readiness::mask;
 use crate::hook::readiness::poll as polling;
 use crate::hook::readiness::select as selecting;
 use crate::hook::self_test::Probe;
+#[cfg(feature = "sim-std")]
+use crate::hook::simulated;
 use crate::hook::symbols::Symbol;
 use crate::hook::symbols::in_fiber;
 use crate::hook::time as sleeping;
@@ -97,6 +99,11 @@ unsafe fn poll_for(
     timeout: Option<&mut timespec>,
     signals: *const sigset_t,
 ) -> c_int {
+    #[cfg(feature = "sim-std")]
+    // SAFETY: the caller's promise.
+    if let Some(ready) = unsafe { simulated::poll::poll(fds, count as usize, timeout.as_deref()) } {
+        return ready;
+    }
     let fds = (fds, count as usize);
     // SAFETY: the caller's promise.
     let Some(deadline) = (unsafe { fiber_deadline(timeout.as_deref(), signals) }) else {

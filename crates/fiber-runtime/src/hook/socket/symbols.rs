@@ -7,6 +7,8 @@ use libc::{c_int, c_uint, c_void, mmsghdr, msghdr, size_t, sockaddr, socklen_t, 
 use crate::hook::fortify;
 use crate::hook::outcome::{Errno, plain};
 use crate::hook::self_test::Probe;
+#[cfg(feature = "sim-std")]
+use crate::hook::simulated;
 use crate::hook::socket;
 use crate::hook::socket::accept as accepting;
 use crate::hook::socket::several;
@@ -50,6 +52,11 @@ unsafe extern "C" fn recvfrom(
     address: *mut sockaddr,
     address_length: *mut socklen_t,
 ) -> ssize_t {
+    #[cfg(feature = "sim-std")]
+    if simulated::owns(fd) {
+        // SAFETY: the caller's promise.
+        return unsafe { simulated::transfer::recv(fd, (buffer, length), flags, address_length) };
+    }
     if !in_fiber(Probe::Recv) {
         // SAFETY: the caller's promise.
         return plain(unsafe { sys::recvfrom_raw(fd, buffer, length, flags, address, address_length) });
@@ -96,6 +103,11 @@ unsafe extern "C" fn __recvfrom_chk(
 /// As for libc's `recvmsg`.
 #[unsafe(no_mangle)]
 unsafe extern "C" fn recvmsg(fd: c_int, message: *mut msghdr, flags: c_int) -> ssize_t {
+    #[cfg(feature = "sim-std")]
+    if simulated::owns(fd) {
+        // SAFETY: the caller's promise.
+        return unsafe { simulated::transfer::recvmsg(fd, message, flags) };
+    }
     if !in_fiber(Probe::Other) {
         // SAFETY: the caller's promise.
         return plain(unsafe { sys::recvmsg_raw(fd, message, flags) });
@@ -125,6 +137,11 @@ unsafe extern "C" fn sendto(
     address: *const sockaddr,
     address_length: socklen_t,
 ) -> ssize_t {
+    #[cfg(feature = "sim-std")]
+    if simulated::owns(fd) {
+        // SAFETY: the caller's promise.
+        return unsafe { simulated::transfer::send(fd, (buffer, length), flags) };
+    }
     if !in_fiber(Probe::Send) {
         // SAFETY: the caller's promise.
         return plain(unsafe { sys::sendto_raw(fd, buffer, length, flags, address, address_length) });
@@ -139,6 +156,11 @@ unsafe extern "C" fn sendto(
 /// As for libc's `sendmsg`.
 #[unsafe(no_mangle)]
 unsafe extern "C" fn sendmsg(fd: c_int, message: *const msghdr, flags: c_int) -> ssize_t {
+    #[cfg(feature = "sim-std")]
+    if simulated::owns(fd) {
+        // SAFETY: the caller's promise.
+        return unsafe { simulated::transfer::sendmsg(fd, message, flags) };
+    }
     if !in_fiber(Probe::Other) {
         // SAFETY: the caller's promise.
         return plain(unsafe { sys::sendmsg_raw(fd, message, flags) });
@@ -159,6 +181,10 @@ unsafe extern "C" fn recvmmsg(
     flags: c_int,
     timeout: *mut timespec,
 ) -> c_int {
+    #[cfg(feature = "sim-std")]
+    if simulated::owns(fd) {
+        return simulated::refuse("recvmmsg", "Use recv");
+    }
     if !in_fiber(Probe::Other) {
         // SAFETY: the caller's promise.
         return plain(unsafe { several::recvmmsg_raw(fd, (messages, count), flags, timeout) }) as c_int;
@@ -173,6 +199,10 @@ unsafe extern "C" fn recvmmsg(
 /// As for libc's `sendmmsg`.
 #[unsafe(no_mangle)]
 unsafe extern "C" fn sendmmsg(fd: c_int, messages: *mut mmsghdr, count: c_uint, flags: c_int) -> c_int {
+    #[cfg(feature = "sim-std")]
+    if simulated::owns(fd) {
+        return simulated::refuse("sendmmsg", "Use send");
+    }
     if !in_fiber(Probe::Other) {
         // SAFETY: the caller's promise.
         return plain(unsafe { several::sendmmsg_raw(fd, (messages, count), flags) }) as c_int;
@@ -200,6 +230,11 @@ unsafe extern "C" fn accept4(
     address_length: *mut socklen_t,
     flags: c_int,
 ) -> c_int {
+    #[cfg(feature = "sim-std")]
+    if simulated::owns(fd) {
+        // SAFETY: the caller's promise.
+        return unsafe { simulated::connection::accept(fd, address, address_length, flags) };
+    }
     let plainly = !in_fiber(Probe::Accept) && (!accepting::do_fibers_accept() || !may_take_turns());
     if plainly {
         // SAFETY: the caller's promise.
@@ -215,6 +250,11 @@ unsafe extern "C" fn accept4(
 /// As for libc's `connect`.
 #[unsafe(no_mangle)]
 unsafe extern "C" fn connect(fd: c_int, address: *const sockaddr, address_length: socklen_t) -> c_int {
+    #[cfg(feature = "sim-std")]
+    if simulated::owns(fd) {
+        // SAFETY: the caller's promise.
+        return unsafe { simulated::connection::connect(fd, address, address_length) };
+    }
     if !in_fiber(Probe::Connect) {
         // SAFETY: the caller's promise.
         return plain(unsafe { sys::connect_raw(fd, address, address_length) }) as c_int;

@@ -5,7 +5,9 @@ use libc::{c_int, c_void, iovec, size_t, ssize_t};
 use crate::hook::fortify;
 use crate::hook::outcome::{Errno, plain};
 use crate::hook::self_test::Probe;
-use crate::hook::stream::anonymous;
+#[cfg(feature = "sim-std")]
+use crate::hook::simulated;
+use crate::hook::stream::{abort, anonymous};
 use crate::hook::symbols::Symbol;
 use crate::hook::symbols::in_fiber;
 use crate::sys;
@@ -23,6 +25,11 @@ pub(crate) const SYMBOLS: &[Symbol] = &[
 /// As for libc's `read`.
 #[unsafe(no_mangle)]
 unsafe extern "C" fn read(fd: c_int, buffer: *mut c_void, length: size_t) -> ssize_t {
+    #[cfg(feature = "sim-std")]
+    if simulated::owns(fd) {
+        // SAFETY: the caller's promise.
+        return unsafe { simulated::transfer::recv(fd, (buffer, length), 0, std::ptr::null_mut()) };
+    }
     // Reading nothing waits for nothing.
     if length == 0 || !anonymous::is_suitable_length(fd, length) || !in_fiber(Probe::Other) {
         // SAFETY: the caller's promise.
@@ -47,6 +54,11 @@ unsafe extern "C" fn __read_chk(fd: c_int, buffer: *mut c_void, length: size_t, 
 /// As for libc's `readv`.
 #[unsafe(no_mangle)]
 unsafe extern "C" fn readv(fd: c_int, vectors: *const iovec, count: c_int) -> ssize_t {
+    #[cfg(feature = "sim-std")]
+    if simulated::owns(fd) {
+        // SAFETY: the caller's promise.
+        return unsafe { simulated::transfer::readv(fd, (vectors, count as usize), 0) };
+    }
     let Some(suitable) = usize::try_from(count).ok().filter(|&count| anonymous::is_suitable_count(fd, count))
     else {
         // SAFETY: the caller's promise.
@@ -66,7 +78,16 @@ unsafe extern "C" fn readv(fd: c_int, vectors: *const iovec, count: c_int) -> ss
 /// As for libc's `write`.
 #[unsafe(no_mangle)]
 unsafe extern "C" fn write(fd: c_int, buffer: *const c_void, length: size_t) -> ssize_t {
+    #[cfg(feature = "sim-std")]
+    if simulated::owns(fd) {
+        // SAFETY: the caller's promise.
+        return unsafe { simulated::transfer::send(fd, (buffer, length), 0) };
+    }
     if !anonymous::is_suitable_length(fd, length) || !in_fiber(Probe::Other) {
+        if fd == libc::STDERR_FILENO {
+            // SAFETY: the caller's promise.
+            unsafe { abort::prevent_in_simulation(buffer, length) };
+        }
         // SAFETY: the caller's promise.
         return plain(unsafe { sys::write_raw(fd, buffer, length) });
     }
@@ -80,6 +101,11 @@ unsafe extern "C" fn write(fd: c_int, buffer: *const c_void, length: size_t) -> 
 /// As for libc's `writev`.
 #[unsafe(no_mangle)]
 unsafe extern "C" fn writev(fd: c_int, vectors: *const iovec, count: c_int) -> ssize_t {
+    #[cfg(feature = "sim-std")]
+    if simulated::owns(fd) {
+        // SAFETY: the caller's promise.
+        return unsafe { simulated::transfer::writev(fd, (vectors, count as usize), 0) };
+    }
     let Some(suitable) = usize::try_from(count).ok().filter(|&count| anonymous::is_suitable_count(fd, count))
     else {
         // SAFETY: the caller's promise.

@@ -26,6 +26,9 @@ pub(crate) unsafe fn deadline(clock: clockid_t, flags: c_int, request: *const ti
         libc::TIMER_ABSTIME => wanted.saturating_sub(clock_now(clock)?),
         _ => return None,
     };
+    // A real wait ends after its deadline. `Condvar::wait_timeout_while` spins until it has.
+    #[cfg(feature = "sim-std")]
+    let from_now = from_now.saturating_add(Duration::from_nanos(super::simulated::is_active().into()));
     // What the clock cannot express is as good as for ever.
     let for_ever = Duration::from_secs(u32::MAX.into());
     time::now().checked_add(from_now).or_else(|| time::now().checked_add(for_ever))
@@ -37,11 +40,11 @@ pub(crate) fn duration(time: &timespec) -> Option<Duration> {
     Some(Duration::new(u64::try_from(time.tv_sec).ok()?, nanos))
 }
 
-/// The time of an absolute sleep's clock, in a simulation too: there the caller computed its
-/// request from the real clock as well.
+/// The time of an absolute sleep's clock, real or simulated, as the caller has read it to compute
+/// its request.
 fn clock_now(clock: clockid_t) -> Option<Duration> {
     let mut now = timespec { tv_sec: 0, tv_nsec: 0 };
-    // SAFETY: the timespec lives through the call; this symbol is not hooked and does not block.
+    // SAFETY: the timespec lives through the call, which does not block.
     match unsafe { libc::clock_gettime(clock, &raw mut now) } {
         0 => duration(&now),
         _ => None,

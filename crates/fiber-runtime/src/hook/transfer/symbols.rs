@@ -4,6 +4,8 @@ use libc::{c_int, c_uint, loff_t, off_t, size_t, ssize_t};
 
 use crate::hook::outcome::{Errno, plain};
 use crate::hook::self_test::Probe;
+#[cfg(feature = "sim-std")]
+use crate::hook::simulated;
 use crate::hook::symbols::Symbol;
 use crate::hook::symbols::in_fiber;
 use crate::hook::transfer;
@@ -27,6 +29,10 @@ unsafe extern "C" fn splice(
     length: size_t,
     flags: c_uint,
 ) -> ssize_t {
+    #[cfg(feature = "sim-std")]
+    if simulated::owns(from) || simulated::owns(to) {
+        return simulated::transfer::decline_copy();
+    }
     let call = |length, flags| {
         // SAFETY: the caller's promise.
         unsafe { transfer::splice_raw((from, from_offset), (to, to_offset), length, flags) }
@@ -54,6 +60,10 @@ unsafe extern "C" fn tee(from: c_int, to: c_int, length: size_t, flags: c_uint) 
 /// As for libc's `sendfile`.
 #[unsafe(no_mangle)]
 unsafe extern "C" fn sendfile(to: c_int, from: c_int, offset: *mut off_t, length: size_t) -> ssize_t {
+    #[cfg(feature = "sim-std")]
+    if simulated::owns(from) || simulated::owns(to) {
+        return simulated::transfer::decline_copy();
+    }
     // SAFETY: the caller's promise.
     let call = |length| unsafe { transfer::sendfile_raw(to, from, offset, length) };
     if !in_fiber(Probe::Other) || !transfer::is_candidate_pair(from, to) {

@@ -7,7 +7,7 @@ use super::*;
 #[test]
 fn a_simulated_fiber_waits_for_a_lock_in_virtual_time() {
     for seed in 0..20 {
-        sim::Sim::new(seed).run(|| {
+        sim::Sim::new(seed).real_std().run(|| {
             let start = (Instant::now(), time::now());
             let shared = Arc::new((Mutex::new(0), Condvar::new()));
             let fibers: Vec<_> = (0..5)

@@ -49,6 +49,12 @@ impl JoinWord {
         self.bits.load(Ordering::Acquire) & COMPLETE != 0
     }
 
+    /// Whether a joiner waits. Relaxed: a hint, which orders nothing.
+    #[cfg(not(fiber_model))]
+    pub(crate) fn has_waiter(&self) -> bool {
+        self.bits.load(Ordering::Relaxed) & WAITER != 0
+    }
+
     /// The result is stored. Called once, by the fiber or by the code that ends it unstarted.
     #[inline]
     pub(crate) fn complete(&self) -> Completed {

@@ -83,14 +83,20 @@ mod functions;
 mod handle;
 mod node;
 mod rayon;
+mod scope;
 
 use channel::Numbers;
 use handle::OwnHandle;
-pub(crate) use handle::{Parking, handle_of_thread, keep_copied_handle};
+pub(crate) use handle::{
+    Parking, give_copied_handle, handle_of_thread, has_copied_handle, keep_copied_handle,
+};
+#[cfg(feature = "sim-std")]
+pub(crate) use handle::{begin_thread, can_begin_thread};
 use node::Node;
 pub(crate) use node::queue_lock_functions;
 use rayon::Rayon;
 pub(crate) use rayon::{rayon_search_functions, rayon_sleep_functions};
+pub(crate) use scope::thread_scope_functions;
 
 /// Thread-locals that may be exchanged under a suspended fiber, by the path of the static, and why
 /// each may.
@@ -144,6 +150,9 @@ const NODES: &[&str] = &["parking_lot_core::parking_lot::with_thread_data::THREA
 /// The handle that `std` has for the thread: see [`handle`].
 const HANDLE: &str = "std::thread::current::CURRENT";
 
+/// The number that `std` has for the thread, or zero if it has none yet.
+const THREAD_ID: &str = "std::thread::current::id::ID";
+
 /// Crates whose other thread-locals are reported as not looked at.
 const CRATES: &[&str] = &["tokio"];
 
@@ -172,6 +181,9 @@ struct Map {
     without_destructor: Vec<usize>,
     channels: Vec<usize>,
     handle: Option<usize>,
+    /// Offset of [`THREAD_ID`].
+    #[cfg_attr(not(feature = "sim-std"), allow(dead_code, reason = "only simulated threads need it"))]
+    thread_id: Option<usize>,
     numbers: Numbers,
     nodes: Vec<Node>,
     /// Addresses of the functions of [`node::QUEUE_LOCK`].
@@ -409,7 +421,7 @@ impl Worker {
             unsafe { ptr::copy_nonoverlapping(map.fresh.as_ptr().add(at), place, length) };
         }
         self.thread_locals.handle.replace_current(map);
-        map.nodes.iter().for_each(|node| node.leave_out(map));
+        map.nodes.iter().for_each(|node| node.leave_out(map, self.sim().is_some()));
     }
 
     /// The calling thread has driven this worker: its own thread-locals are back.

@@ -15,7 +15,8 @@ use super::channel::{MODEL_PATH, Numbers};
 use super::functions::functions;
 use super::node::QUEUE_LOCK;
 use super::{
-    CHANNELS, CRATES, FLAGS, HANDLE, KNOWN, Map, NODES, NUMBER, Node, Range, Rayon, WITHOUT_DESTRUCTOR,
+    CHANNELS, CRATES, FLAGS, HANDLE, KNOWN, Map, NODES, NUMBER, Node, Range, Rayon, THREAD_ID,
+    WITHOUT_DESTRUCTOR,
 };
 use crate::engine::fiber::thread_locals::{PrivateThreadLocals, ThreadLocalsError};
 
@@ -90,6 +91,11 @@ pub(super) fn module_of(anchor: usize) -> Result<Module, ThreadLocalsError> {
 }
 
 impl Module {
+    /// The addresses of the functions whose symbols contain `part`, if the symbols can be read.
+    pub(super) fn functions(&self, part: &[u8]) -> Option<Vec<std::ops::Range<usize>>> {
+        functions(&SymbolTable::open(&self.path).ok()??, part, self.base).ok()
+    }
+
     /// Where the thread-locals on the list are.
     pub(super) fn map(&self, anchor: usize) -> Result<Map, ThreadLocalsError> {
         let unreadable =
@@ -107,6 +113,8 @@ impl Module {
             return Err(ThreadLocalsError::OtherProgram);
         }
         let rayon = Rayon::find(&symbols, &table, self.base).map_err(unreadable)?;
+        let is_id = |symbol: &&Symbol| symbol.size == size_of::<u64>() && symbol.name == THREAD_ID;
+        let thread_id = symbols.iter().find(is_id).map(|symbol| symbol.offset);
         let mut names = PrivateThreadLocals::default();
         let mut ranges: Vec<Range> = Vec::new();
         let byte = |offset: usize| self.template.get(offset).copied().unwrap_or(0);
@@ -161,6 +169,7 @@ impl Module {
             without_destructor,
             channels,
             handle,
+            thread_id,
             numbers,
             nodes,
             queue_locks,

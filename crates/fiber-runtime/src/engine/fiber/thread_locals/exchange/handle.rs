@@ -26,7 +26,8 @@
 //!
 //! Other waits do not look for copies. To make up for that, a fiber that parks looks at its
 //! condition again and again: `park` returns after an eighth of the time that the fiber has waited,
-//! as `park` may at any time.
+//! as `park` may at any time. A simulation looks for copies after every step instead
+//! ([`give_copied_handle`]), so there `park` returns only for a reason.
 
 use std::cell::Cell;
 use std::ffi::{CString, c_char};
@@ -37,6 +38,7 @@ use std::thread::{self, Thread};
 use std::time::{Duration, Instant};
 
 use super::Map;
+use crate::engine::fiber::header::Header;
 use crate::engine::scheduler::worker::Worker;
 
 /// How long a fiber waits before it looks at its condition again, at least and at most.
@@ -62,18 +64,32 @@ pub(super) struct OwnHandle {
     handle: Cell<*mut ()>,
     /// Begin and end of the last wait, if it ended without a wake-up.
     waited: Cell<Option<(Instant, Instant)>>,
+    /// The number of a simulated thread, which is exchanged as the handle is.
+    #[cfg(feature = "sim-std")]
+    thread_id: Cell<Option<u64>>,
 }
 
 impl OwnHandle {
     /// The owner leaves the processor, or is back.
     pub(super) fn exchange(&self, map: &Map) {
         if let Some(current) = map.current().filter(|_| !self.handle.get().is_null()) {
+            // A simulated thread that C code has started has no handle yet.
+            #[cfg(feature = "sim-std")]
+            if current.get().is_null() {
+                drop(std_handle());
+            }
             self.handle.set(current.replace(self.handle.get()));
+        }
+        #[cfg(feature = "sim-std")]
+        if let (Some(aside), Some(id)) = (self.thread_id.get(), map.thread_id()) {
+            self.thread_id.set(Some(id.replace(aside)));
         }
     }
 
     /// The owner's use ends, and it does not run: gives its handle up.
     pub(super) fn end(&self, map: &Map) {
+        #[cfg(feature = "sim-std")]
+        self.thread_id.set(None);
         let own = self.handle.replace(ptr::null_mut());
         if let Some(current) = map.current().filter(|_| !own.is_null()) {
             let others = current.replace(own);
@@ -111,6 +127,14 @@ impl Map {
     /// The thread-local of the calling thread that has its handle.
     fn current(&self) -> Option<&Cell<*mut ()>> {
         let place = self.block().wrapping_add(self.handle?).cast::<Cell<*mut ()>>();
+        // SAFETY: a static of std's of this size, a `Cell` that only this thread uses.
+        Some(unsafe { &*place })
+    }
+
+    /// The thread-local of the calling thread that has its number.
+    #[cfg(feature = "sim-std")]
+    fn thread_id(&self) -> Option<&Cell<u64>> {
+        let place = self.block().wrapping_add(self.thread_id?).cast::<Cell<u64>>();
         // SAFETY: a static of std's of this size, a `Cell` that only this thread uses.
         Some(unsafe { &*place })
     }
@@ -180,17 +204,51 @@ pub(crate) fn handle_of_thread() -> Option<Range<usize>> {
 /// copies, one may be the fiber's: then it keeps the handle.
 #[inline]
 pub(crate) fn keep_copied_handle() {
-    if let Some(map) = Map::get()
-        && let Some(current) = map.current()
-        && current.get().addr() >= FIRST
-        && copies(current.get()) > 1
-    {
-        keep_handle(map);
+    if has_copied_handle() {
+        keep_handle();
     }
 }
 
+/// Whether the handle that the calling thread has now has copies.
+#[inline]
+pub(crate) fn has_copied_handle() -> bool {
+    let Some(current) = Map::get().and_then(Map::current) else { return false };
+    current.get().addr() >= FIRST && copies(current.get()) > 1
+}
+
+/// Gives the thread's handle to the simulated fiber that has just run, unless it has one. The fiber
+/// was suspended with its private flag set, so it exchanges its thread-locals when it continues.
+pub(crate) fn give_copied_handle(fiber: &Header) {
+    let Some(map) = Map::get() else { return };
+    let own = &fiber.begin_private(map, None).handle;
+    if own.handle.get().is_null() {
+        own.replace_current(map);
+    }
+}
+
+/// Whether the program has the symbols that [`begin_thread`] needs.
+#[cfg(feature = "sim-std")]
+pub(crate) fn can_begin_thread() -> bool {
+    Map::get().is_some_and(|map| map.handle.is_some() && map.thread_id.is_some())
+}
+
+/// Makes the calling fiber, which has just started, look like a new thread to `std`: it has no
+/// handle and no number. Those that it gets are its own.
+#[cfg(feature = "sim-std")]
+pub(crate) fn begin_thread() {
+    let begin = |fiber: &Header| {
+        let map = Map::get()?;
+        let own = &fiber.begin_private(map, None).handle;
+        own.handle.set(map.current()?.replace(ptr::null_mut()));
+        own.thread_id.set(Some(map.thread_id()?.replace(0)));
+        Some(())
+    };
+    Worker::with_current_fiber(|_, fiber| begin(fiber)).flatten().expect("the symbols were checked");
+}
+
 #[cold]
-fn keep_handle(map: &Map) {
+fn keep_handle() {
+    let Some(map) = Map::get() else { return };
     Worker::with_current_fiber(|worker, fiber| {
         let may_keep = worker.sim().is_none() && !worker.thread_locals.handle.handle.get().is_null();
         if may_keep && !fiber.flags.is_held() {
@@ -209,13 +267,10 @@ pub(crate) struct Parking {
 
 impl Parking {
     /// The calling fiber is about to wait by `std::thread::park`. None if that must block the
-    /// thread: in a simulation, or if the handle is not found.
+    /// thread, because the handle is not found.
     pub(crate) fn begin() -> Option<Parking> {
         let map = Map::get()?;
-        Worker::with_current_fiber(|worker, fiber| {
-            if worker.sim().is_some() {
-                return None;
-            }
+        Worker::with_current_fiber(|_, fiber| {
             let own = &fiber.begin_private(map, None).handle;
             own.keep_current(map);
             let now = Instant::now();

@@ -24,6 +24,9 @@ use crate::engine::scheduler::worker::Worker;
 
 type Destroy = unsafe extern "C" fn(*mut u8);
 
+/// The state of a thread-local of `std` after its destructor has run.
+const DESTROYED: u8 = 2;
+
 /// A part of the symbol of the function that waits for the lock of a queue.
 pub(super) const QUEUE_LOCK: &[u8] = b"8WordLock9lock_slow";
 
@@ -71,9 +74,14 @@ impl Node {
     }
 
     /// The calling thread begins to drive a worker, and does without its node from now on.
-    pub(super) fn leave_out(&self, map: &Map) {
+    pub(super) fn leave_out(&self, map: &Map, is_simulated: bool) {
         let place = map.block().wrapping_add(self.offset);
         match self.destroy.load(Ordering::Relaxed) {
+            // A simulation may leak a fiber that waits. Its node then stays in the queue after the
+            // end of the thread, so not even the first wait may use the thread's node.
+            // SAFETY: the place is this thread's, and no queue has the node. It consists of the
+            // state, padding, and a value that is not read in this state.
+            0 if is_simulated => unsafe { place.write_bytes(DESTROYED, self.fresh.len()) },
             // The node is made anew when it is needed, and `has_registered` destroys it then.
             // SAFETY: the place is this thread's. The thread does not wait for a lock, so no queue
             // has the node; no fiber has used it, or its destructor would be known.

@@ -1,0 +1,55 @@
+//! Code that uses `std` in a simulation. Some modules need `--features sim-std`, which
+//! `cargo test --workspace` turns on.
+
+#![cfg(feature = "hook")]
+#![allow(clippy::unwrap_used, reason = "helpers of tests unwrap as tests do")]
+
+#[path = "../common/mod.rs"]
+mod common;
+
+mod crashes;
+mod limits;
+#[cfg(feature = "sim-std")]
+mod sockets;
+#[cfg(feature = "sim-std")]
+mod system;
+#[cfg(feature = "sim-std")]
+mod threads;
+mod waits;
+
+use std::sync::atomic::{AtomicU64, Ordering::SeqCst};
+use std::sync::{Arc, Condvar, Mutex, mpsc};
+use std::thread;
+use std::time::Duration;
+
+use fiber_runtime::sim::{Explorer, Host, Sim};
+use fiber_runtime::{spawn, time};
+
+const SECOND: Duration = Duration::from_secs(1);
+
+/// Runs each of some seeds twice.
+#[track_caller]
+fn check(body: impl Fn()) {
+    Explorer::new(0..8).check_determinism().check(body);
+}
+
+/// Asserts that a run fails with a message that has all `parts`.
+#[track_caller]
+fn assert_fails(sim: Sim, parts: &[&str], body: impl FnOnce()) {
+    let panic = std::panic::catch_unwind(std::panic::AssertUnwindSafe(|| sim.run(body))).unwrap_err();
+    let message = panic.downcast::<String>().unwrap();
+    assert!(parts.iter().all(|part| message.contains(part)), "{message}");
+}
+
+fn wait_for_a_channel() {
+    let (_sender, receiver) = mpsc::channel::<()>();
+    receiver.recv().unwrap();
+}
+
+struct OnDrop<F: FnMut()>(F);
+
+impl<F: FnMut()> Drop for OnDrop<F> {
+    fn drop(&mut self) {
+        (self.0)();
+    }
+}
