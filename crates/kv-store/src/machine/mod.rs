@@ -113,8 +113,6 @@ pub struct KvMachine {
     /// Set while this node exports slots, or has a Redis replica.
     captured: Option<Captured>,
     shard: Shard,
-    /// `None` in a machine [without commands](KvMachine::without_commands).
-    execute: Option<old_entries::Execute>,
 }
 
 /// The writer's side of one database.
@@ -145,21 +143,15 @@ impl Default for KvMachine {
 impl KvMachine {
     /// An empty state outside a node: it keeps no receipts for other shards.
     pub fn new() -> KvMachine {
-        KvMachine::create(None, Some(crate::legacy::execute))
+        KvMachine::create(None)
     }
 
     /// An empty state for a node. `clock` times what its store keeps for other shards.
     pub fn with_clock(clock: Clock) -> KvMachine {
-        KvMachine::create(Some(clock), Some(crate::legacy::execute))
+        KvMachine::create(Some(clock))
     }
 
-    /// As [`KvMachine::new`], for a program that is to contain neither the commands nor Lua. It
-    /// takes only the entries that [`KvMachine::can_apply`] admits.
-    pub fn without_commands() -> KvMachine {
-        KvMachine::create(None, None)
-    }
-
-    fn create(clock: Option<Clock>, execute: Option<old_entries::Execute>) -> KvMachine {
+    fn create(clock: Option<Clock>) -> KvMachine {
         let contents = Arc::new(Contents::new());
         // An array would pass through the stack of a fiber.
         let databases: Box<[_]> =
@@ -192,7 +184,6 @@ impl KvMachine {
             unstored: Box::default(),
             captured: None,
             shard: Shard::default(),
-            execute,
         }
     }
 
@@ -229,7 +220,7 @@ impl KvMachine {
         if is_in_node && self.store.view().memory_bytes() > MAX_KEPT_BYTES.get() as u64 {
             self.store.replace(Arc::new(self.contents.vacated()));
             self.store.capture.end_followers();
-            *self = KvMachine { store: self.store.clone(), ..KvMachine::create(None, self.execute) };
+            *self = KvMachine { store: self.store.clone(), ..KvMachine::create(None) };
         }
     }
 

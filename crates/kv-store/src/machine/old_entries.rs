@@ -8,8 +8,7 @@
 use std::sync::Arc;
 
 use bytes::{Bytes, BytesMut};
-use kv_protocol::command::effect;
-use kv_protocol::command::program::{Batch, Body, Entry, Program, Reply, Rules, encode_replies};
+use kv_protocol::command::program::{Batch, Program, Rules, encode_replies};
 use kv_protocol::command::write::{MAX_KEY_BYTES, MAX_KEYS_PER_COMMAND, MAX_VALUE_BYTES};
 use kv_protocol::command::{Command, CommandError, Condition, Limits, Outcome, Write};
 
@@ -31,25 +30,7 @@ const BOUNDS: Limits = Limits {
     command_bytes: usize::MAX,
 };
 
-/// The type of [`execute`](crate::legacy::execute).
-pub(super) type Execute = fn(&mut WriteBatch<'_>, &Batch) -> Vec<Reply>;
-
 impl KvMachine {
-    /// Whether an entry may be applied. A machine [without commands](KvMachine::without_commands)
-    /// cannot apply one that holds commands of Redis.
-    pub fn can_apply(&self, entry: &Bytes) -> bool {
-        if self.execute.is_some() || matches!(effect::read_entry(entry), Ok(Some(_))) {
-            return true;
-        }
-        match Entry::decode(entry.clone()).map(|entry| entry.body) {
-            Ok(Body::Programs(_)) => false,
-            Ok(Body::Command(command) | Body::Bounded { command, .. }) => {
-                !matches!(command.write, Write::Choose(_))
-            }
-            Ok(Body::Effects(_) | Body::SetBack) | Err(_) => true,
-        }
-    }
-
     /// Applies a write, at most once if it has a session.
     pub(super) fn write(
         &mut self,
@@ -77,8 +58,7 @@ impl KvMachine {
             .with_old_rules(batch.rules, batch.value_bytes);
         write_batch.set_pending(&mut pending);
         write_batch.begin_committed(index, 0);
-        let execute = self.execute.expect("`can_apply` has admitted the entry");
-        let replies = execute(&mut write_batch, batch);
+        let replies = crate::legacy::execute(&mut write_batch, batch);
         self.allocated += write_batch.seal();
         let set = write_batch.close().expect("an entry was sealed");
         self.store_changes(&mut Storing::new(&set, index, false), &set.entries[0]);
@@ -194,23 +174,4 @@ fn last_of_each(pairs: &[(Bytes, Bytes)]) -> Vec<&(Bytes, Bytes)> {
     order.sort_unstable_by(|a, b| pairs[*a].0.cmp(&pairs[*b].0).then(b.cmp(a)));
     order.dedup_by(|later, kept| pairs[*later].0 == pairs[*kept].0);
     order.into_iter().map(|index| &pairs[index]).collect()
-}
-
-#[cfg(test)]
-mod tests {
-    use kv_protocol::command::Call;
-    use kv_protocol::command::program::{entry_with, set_back, stamped};
-
-    use super::*;
-
-    #[test]
-    fn a_machine_without_commands_admits_all_entries_but_those_with_commands_of_redis() {
-        let mut machine = KvMachine::without_commands();
-        let call = Program::Single(Call { database: 0, words: vec!["DEL".into(), "key".into()] });
-        let programs = entry_with(Rules::Corrected, 1, MAX_VALUE_BYTES, usize::MAX, &[call]);
-        assert!(!machine.can_apply(&programs) && KvMachine::new().can_apply(&programs));
-        let put = stamped(2, &Write::Put { key: "key".into(), value: "value".into() }.into());
-        assert!(machine.can_apply(&put) && machine.can_apply(&set_back(1)));
-        assert_eq!(machine.apply_command(1, put), Outcome::Done { revision: 1 });
-    }
 }

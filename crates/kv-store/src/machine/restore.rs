@@ -52,7 +52,7 @@ impl KvMachine {
         source: &mut dyn io::Read,
     ) -> Result<(), SnapshotError> {
         let header = Header::read(source)?;
-        let mut restore = Restore::new(KvMachine::create(None, self.execute), header);
+        let mut restore = Restore::new(KvMachine::create(None), header);
         restore.read(source, header, threads)?;
         let Restore { mut fresh, expiring, trailer, .. } = restore;
         for (totals, expiring) in fresh.databases.iter_mut().zip(expiring) {

@@ -29,16 +29,9 @@ const ENTRIES_PER_PUBLICATION: u64 = 1024;
 /// A running writer is no later with a marker than this.
 const LAG_MS: u64 = 5000;
 
-const NEEDS_COMMANDS: &str = "was written for members before 0.3.0, and this kvctl cannot execute its \
-    commands. Run `kvserver ctl restore` with the same arguments";
-
-/// Makes the machine of a replay. The `kvctl` that cargo builds has one without commands.
-pub(crate) type NewMachine = fn() -> KvMachine;
-
 /// One cluster of an archive, as it was listed.
 pub(crate) struct Reader {
     pub(crate) bucket: Bucket,
-    new_machine: NewMachine,
     pub(crate) cluster: u64,
     pub(crate) shards: BTreeMap<ShardId, Shard>,
     /// How long the listing has taken. A shard that was listed first lacks the objects since.
@@ -66,15 +59,13 @@ impl Reader {
         bucket: &Bucket,
         chosen: Option<u64>,
         scope: &Scope,
-        new_machine: NewMachine,
         report: &mut dyn FnMut(Event),
     ) -> Result<Vec<Reader>, String> {
         let began = time::now();
         let mut clusters = list_clusters(bucket, chosen, scope, report).map_err(|error| error.to_string())?;
         let listing_ms = (time::now() - began).as_millis() as u64;
         join_former_clusters(&mut clusters, chosen);
-        let reader =
-            |(cluster, shards)| Reader { bucket: bucket.clone(), new_machine, cluster, shards, listing_ms };
+        let reader = |(cluster, shards)| Reader { bucket: bucket.clone(), cluster, shards, listing_ms };
         let mut all: Vec<Reader> = clusters.into_iter().map(reader).collect();
         all.shared_sort_by_key(Reader::period);
         let location = bucket.location();
@@ -100,15 +91,12 @@ impl Reader {
         bucket: &Bucket,
         chosen: Option<u64>,
         scope: &Scope,
-        new_machine: NewMachine,
         report: &mut dyn FnMut(Event),
     ) -> Result<Reader, String> {
         let only = |report: &mut dyn FnMut(Event)| {
-            <[Reader; 1]>::try_from(Reader::all(bucket, chosen, scope, new_machine, report)?)
-                .map(|[only]| only)
-                .map_err(|all| {
-                    format!("{} has several clusters. Choose one:{}", bucket.location(), lines(&all))
-                })
+            <[Reader; 1]>::try_from(Reader::all(bucket, chosen, scope, report)?).map(|[only]| only).map_err(
+                |all| format!("{} has several clusters. Choose one:{}", bucket.location(), lines(&all)),
+            )
         };
         let reader = only(report)?;
         let Scope::Moment { time_ms: Some(time_ms), .. } = *scope else { return Ok(reader) };
@@ -169,7 +157,7 @@ impl Reader {
         let mut bases = range.bases.iter().rev().filter(|base| base.name.last <= revision).peekable();
         let (base, mut machine, mut link) = loop {
             let base = bases.next().ok_or("the archive has no base before this moment")?;
-            let mut machine = (self.new_machine)();
+            let mut machine = KvMachine::new();
             match self.base(base, report, |state| machine.restore(state)) {
                 Ok(link) => break (base, machine, link),
                 Err(error) if is_damage(&error) && bases.peek().is_some() => {
@@ -189,9 +177,6 @@ impl Reader {
             for entry in entries.iter().take_while(|entry| entry.id.index <= revision) {
                 applied = entry.id.index;
                 if entry.kind == EntryKind::Command {
-                    if !machine.can_apply(&entry.data) {
-                        return Err(format!("entry {applied} of {} {NEEDS_COMMANDS}", object.name));
-                    }
                     let result = machine.try_apply(entry.id, entry.data.clone());
                     result.map_err(|error| format!("entry {applied} of {}: {error}", object.name))?;
                 }

@@ -7,7 +7,6 @@ use std::fmt::Write as _;
 use kv_protocol::command::effect::{Effect, put_header};
 use kv_protocol::command::program::set_back;
 use kv_protocol::command::reserved::{RESERVED_DATABASE, SOURCE};
-use kv_store::machine::KvMachine;
 use raft_core::core::{Entry, EntryId, EntryKind, Index};
 
 use super::catalog::{Catalog, Shard, Stored};
@@ -102,7 +101,7 @@ impl Archive {
     }
 
     fn reader_of(&self, scope: &Scope) -> Reader {
-        Reader::open(&self.bucket, None, scope, KvMachine::without_commands, &mut |_| {}).unwrap()
+        Reader::open(&self.bucket, None, scope, &mut |_| {}).unwrap()
     }
 
     /// The revision of a time in seconds, or of the latest moment for 0.

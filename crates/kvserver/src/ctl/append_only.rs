@@ -11,10 +11,8 @@
 //! process holds all keys in memory.
 
 use std::fs::File;
-use std::io::{self, BufReader, BufWriter, Seek as _};
-use std::os::unix::process::CommandExt as _;
+use std::io::{BufReader, BufWriter};
 use std::path::{Path, PathBuf};
-use std::process::Command;
 
 use kv_store::machine::{Replay, ReplayError};
 use kv_store::redis::renames::Renames;
@@ -34,14 +32,8 @@ const REPAIR: &str = "Restore the file from a backup, or cut it off there with `
 
 const REWRITE: &str = "In Redis, remove what Moon cannot hold, run BGREWRITEAOF, and try again";
 
-pub(super) const NEEDS_SERVER: &str = "this kvctl cannot execute the commands of append-only files. Run \
-    `kvserver ctl import` with the same arguments";
-
 /// Open files in their order, with their paths.
 pub(crate) type Files = Vec<(PathBuf, File)>;
-
-/// [`replay`], or [`replay_in_server`] in a program without the commands and Lua.
-pub(super) type Replayer = fn(Files, Rules, &File) -> Result<Vec<String>, String>;
 
 #[derive(Default)]
 pub(crate) struct Rules {
@@ -149,24 +141,4 @@ fn remedy(error: &ReplayError) -> &'static str {
             "Restore the file from a backup"
         }
     }
-}
-
-/// Replaces this process by `kvserver ctl` with the same arguments. That program is beside this
-/// one, or on the `PATH`.
-///
-/// # Errors
-/// It cannot be started, or could not read the source again.
-pub(super) fn replay_in_server(files: Files, _: Rules, _: &File) -> Result<Vec<String>, String> {
-    let beside = std::env::current_exe().ok().map(|own| own.with_file_name("kvserver"));
-    let mut command = Command::new(beside.filter(|path| path.is_file()).unwrap_or_else(|| "kvserver".into()));
-    let failed = |error: io::Error| format!("{NEEDS_SERVER} ({error})");
-    for (path, mut file) in files {
-        if files::is_standard(&path) {
-            file.rewind().map_err(failed)?;
-            command.stdin(file);
-        } else if !path.is_file() && !files::is_url(&path) {
-            return Err(NEEDS_SERVER.to_owned());
-        }
-    }
-    Err(failed(command.arg("ctl").args(std::env::args_os().skip(1)).exec()))
 }

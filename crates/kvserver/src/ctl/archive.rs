@@ -20,7 +20,7 @@ use super::progress::Progress;
 use super::{CtlError, FAILED, OK, Session, files, moment};
 use crate::archive::history::shown;
 use crate::archive::listing::Scope;
-use crate::archive::reader::{Event, NewMachine, Reader};
+use crate::archive::reader::{Event, Reader};
 use crate::archive::restore::{Goal, MAX_SPREAD_MS, Piece, Time, restore};
 use crate::archive::verify::{self, Totals};
 use crate::bucket::Bucket;
@@ -78,21 +78,10 @@ impl Choice {
     ///
     /// # Errors
     /// The archive does not have the moment, or is damaged.
-    pub(super) fn backups(
-        &self,
-        url: &Path,
-        slots: Slots,
-        new_machine: NewMachine,
-    ) -> Result<Vec<Piece<File>>, String> {
+    pub(super) fn backups(&self, url: &Path, slots: Slots) -> Result<Vec<Piece<File>>, String> {
         let time_ms = if let Some(Time::At(time_ms)) = self.at { Some(time_ms) } else { None };
         let scope = Scope::Moment { time_ms, revisions: self.at_revision.iter().copied().collect() };
-        let reader = Reader::open(
-            &bucket(url)?,
-            self.cluster_id,
-            &scope,
-            new_machine,
-            &mut Watcher::new("").report(),
-        )?;
+        let reader = Reader::open(&bucket(url)?, self.cluster_id, &scope, &mut Watcher::new("").report())?;
         let goal = self.goal(&reader, slots)?;
         let keep = |mut dump: Dump| {
             let mut file = files::temporary()?;
@@ -139,14 +128,12 @@ impl ArchiveCommand {
         &self,
         output: &Output,
         config: &dyn Fn() -> Result<Option<Config>, CtlError>,
-        new_machine: NewMachine,
     ) -> Option<Result<u8, CtlError>> {
         let open = |address: &Address| {
             Reader::all(
                 &bucket(&address.url)?,
                 address.cluster_id,
                 &Scope::Whole,
-                new_machine,
                 &mut Watcher::new("").report(),
             )
         };
@@ -164,7 +151,7 @@ impl ArchiveCommand {
     }
 
     pub(super) fn run(&self, session: &Session) -> Result<u8, CtlError> {
-        let alone = self.run_alone(&session.output, &|| Ok(None), session.new_machine);
+        let alone = self.run_alone(&session.output, &|| Ok(None));
         alone.unwrap_or_else(|| base::run(session))
     }
 }

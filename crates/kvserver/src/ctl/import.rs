@@ -18,7 +18,7 @@ use kv_store::rdb::{Found, Part, RdbError, Reader, payload};
 use kv_store::value::Value;
 use redis::{Value as Reply, cmd};
 
-use super::append_only::{self, Replayer, Rules};
+use super::append_only::{self, Rules};
 use super::files;
 use super::load::{Expiry, Loaded, Loader, Policy, Preflight, Size};
 use super::progress::Progress;
@@ -58,7 +58,6 @@ pub(super) fn import_files(
     path: &Path,
     assumed: Limits,
     policy: Policy,
-    replay: Replayer,
 ) -> Result<Loaded, String> {
     let name = files::name(path)?;
     let named = |problem: &dyn std::fmt::Display| format!("{name}: {problem}");
@@ -74,7 +73,8 @@ pub(super) fn import_files(
         }
     };
     let keys = files::temporary().map_err(|error| named(&error))?;
-    let warnings = replay(files, Rules { skips_others: policy.skips_others, ..Rules::default() }, &keys)?;
+    let warnings =
+        append_only::replay(files, Rules { skips_others: policy.skips_others, ..Rules::default() }, &keys)?;
     let mut loaded = import(&keys)?.expect("a replay writes no commands");
     loaded.warnings.extend(warnings);
     Ok(loaded)

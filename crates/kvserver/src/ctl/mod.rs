@@ -67,11 +67,8 @@ use kv_protocol::command::{Error, Limits, Program, Reply};
 use kv_protocol::slots::Slots;
 use kv_protocol::wire::Extent;
 use kv_store::acl::record;
-use kv_store::machine::KvMachine;
 
-use crate::archive::reader::NewMachine;
 use crate::date::unix_time;
-use append_only::Replayer;
 use arguments::{Arguments, Command};
 use database::Database;
 use endpoints::{Endpoint, addresses};
@@ -99,21 +96,6 @@ const SCAN_KEYS: u32 = 1000;
 /// Does what the arguments say, of which the first is the program's name, and returns its exit
 /// status.
 pub fn main(arguments: impl IntoIterator<Item = OsString>) -> ExitCode {
-    main_with(arguments, KvMachine::without_commands, None)
-}
-
-/// As [`main`], for a program that contains the server anyway. Its `restore` also replays entries
-/// that were written for members before 0.3.0.
-#[doc(hidden)]
-pub fn main_in_server(arguments: impl IntoIterator<Item = OsString>) -> ExitCode {
-    main_with(arguments, KvMachine::new, Some(append_only::replay))
-}
-
-fn main_with(
-    arguments: impl IntoIterator<Item = OsString>,
-    new_machine: NewMachine,
-    replay: Option<Replayer>,
-) -> ExitCode {
     let arguments = match Arguments::read(arguments.into_iter().collect()) {
         Ok(arguments) => arguments,
         Err(error) => return ExitCode::from(show_usage(&error)),
@@ -129,11 +111,11 @@ fn main_with(
         };
     }
     if let Command::Archive { action } = &arguments.command
-        && let Some(result) = action.run_alone(&output, &|| arguments.cluster.config(), new_machine)
+        && let Some(result) = action.run_alone(&output, &|| arguments.cluster.config())
     {
         return ExitCode::from(with_output(report(&output, result), &arguments.command));
     }
-    let session = match Session::open(&arguments, output, new_machine, replay) {
+    let session = match Session::open(&arguments, output) {
         Ok(session) => session,
         Err(failure) => return ExitCode::from(report(&output, Err(failure))),
     };
@@ -207,19 +189,11 @@ struct Session {
     is_default: bool,
     /// Commands come from `kvctl prompt`.
     is_prompt: bool,
-    new_machine: NewMachine,
-    /// `None` in a program without the commands.
-    replay: Option<Replayer>,
 }
 
 impl Session {
     /// Finds the nodes. They are connected when they are needed.
-    fn open(
-        arguments: &Arguments,
-        output: Output,
-        new_machine: NewMachine,
-        replay: Option<Replayer>,
-    ) -> Result<Session, CtlError> {
+    fn open(arguments: &Arguments, output: Output) -> Result<Session, CtlError> {
         let conf = arguments.cluster.config()?;
         let tls = arguments.tls.load(conf.as_ref()).map_err(CtlError::Start)?;
         let named = arguments.cluster.endpoints(conf.as_ref())?;
@@ -253,18 +227,7 @@ impl Session {
         let limits = conf.as_ref().map_or(import::WIDEST, |conf| conf.settings.limits());
         let is_prompt = matches!(arguments.command, Command::Prompt);
         let database = arguments.database;
-        Ok(Session {
-            clerk,
-            endpoints,
-            output,
-            timeout,
-            database,
-            limits,
-            is_default,
-            is_prompt,
-            new_machine,
-            replay,
-        })
+        Ok(Session { clerk, endpoints, output, timeout, database, limits, is_default, is_prompt })
     }
 
     /// Names the mistake if no node answers because the ports are those for other clients.
@@ -424,7 +387,7 @@ impl Session {
                     Policy { replaces: *force, skips_others: *skip_others, is_dry: false, flags: flags.clone() };
                 let imported = match address {
                     Some(address) => import::import_server(clerk, address, *one_node, self.limits, policy),
-                    None => import::import_files(clerk, source, self.limits, policy, self.replayer()),
+                    None => import::import_files(clerk, source, self.limits, policy),
                 };
                 let mut imported = imported.map_err(CtlError::Start)?;
                 if !flags.keep_existing {
@@ -458,14 +421,6 @@ impl Session {
             Command::Top { interval, count } => top::show(self, *interval, *count),
             Command::Prompt => prompt::run(self),
             Command::Pages(_) => Err(CtlError::Usage("this command is not for the prompt".to_owned())),
-        }
-    }
-
-    fn replayer(&self) -> Replayer {
-        match self.replay {
-            Some(replay) => replay,
-            None if self.is_prompt => |_, _, _| Err(append_only::NEEDS_SERVER.to_owned()),
-            None => append_only::replay_in_server,
         }
     }
 

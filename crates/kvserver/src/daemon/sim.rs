@@ -144,7 +144,7 @@ pub fn restore(
     // Short pages give short archives spans, too.
     bucket.page_objects = 16;
     let scope = Scope::Moment { time_ms, revisions: BTreeMap::new() };
-    let reader = Reader::open(&bucket, None, &scope, KvMachine::new, &mut |_| {})?;
+    let reader = Reader::open(&bucket, None, &scope, &mut |_| {})?;
     let goal = Goal {
         time: Some(time_ms.map_or(Time::Latest, Time::At)),
         revisions: BTreeMap::new(),

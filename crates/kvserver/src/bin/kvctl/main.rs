@@ -3,6 +3,10 @@
 
 use std::process::ExitCode;
 
+/// The allocator of `kvserver`, so that a restore takes the same time and memory under both names.
+#[global_allocator]
+static ALLOCATOR: kv_alloc::Allocator = kv_alloc::Allocator;
+
 fn main() -> ExitCode {
     kvserver::ctl::main(std::env::args_os())
 }

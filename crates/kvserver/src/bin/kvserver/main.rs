@@ -228,7 +228,7 @@ fn main() -> ExitCode {
     let name = std::env::args_os().next().unwrap_or_default();
     // Packages and images install the other programs as links to this one.
     match Path::new(&name).file_name().and_then(OsStr::to_str) {
-        Some("kvctl") => return ctl::main_in_server(std::env::args_os()),
+        Some("kvctl") => return ctl::main(std::env::args_os()),
         Some("redis-cli" | "valkey-cli") => return redis_server::cli::main(std::env::args_os()),
         Some("redis-server" | "valkey-server") => {
             prepare_memory();
@@ -260,7 +260,7 @@ fn main() -> ExitCode {
         Some(Command::Backup(backup)) => backup.run(),
         Some(Command::Pages(pages)) => pages.make(program),
         Some(Command::Ctl { arguments }) => {
-            return ctl::main_in_server([OsString::from("kvserver ctl")].into_iter().chain(arguments));
+            return ctl::main([OsString::from("kvserver ctl")].into_iter().chain(arguments));
         }
     };
     match result.and_then(|()| ctl::output_failure().map_or(Ok(()), |failure| Err(failure.to_owned()))) {

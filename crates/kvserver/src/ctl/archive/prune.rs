@@ -4,7 +4,6 @@ use std::path::PathBuf;
 use std::time::Duration;
 
 use clap::Args;
-use kv_store::machine::KvMachine;
 use serde_json::json;
 
 use super::{Watcher, bucket, cluster_id, mebibytes};
@@ -61,15 +60,8 @@ impl Prune {
         // The configuration file of another cluster says nothing about this archive.
         let own = settings.filter(|it| it.archive.as_ref() == Some(url));
         let retention = self.retention.or(own.map(|it| it.archive_retention));
-        let open = || {
-            Reader::open(
-                &bucket(url)?,
-                self.cluster_id,
-                &Scope::Whole,
-                KvMachine::without_commands,
-                &mut Watcher::new("").report(),
-            )
-        };
+        let open =
+            || Reader::open(&bucket(url)?, self.cluster_id, &Scope::Whole, &mut Watcher::new("").report());
         let now_ms = unix_time().as_millis() as u64;
         let plan = match (&self.timeline, retention) {
             (Some(id), _) => {

@@ -30,7 +30,6 @@ use super::backup::{self, Record, Records};
 use super::load::{Expiry, LoadFlags, Loaded, Policy, Preflight, Size, Skip};
 use super::progress::Progress;
 use super::{CtlError, Session, files, may_fill, moment, run_one};
-use crate::archive::reader::NewMachine;
 use crate::archive::restore::Time;
 use crate::bucket::BucketError;
 use crate::date::unix_time;
@@ -128,7 +127,7 @@ impl Restore {
         if !job.selection.is_beside_keys() {
             may_fill(clerk, job.selection.slots.as_ref(), accepts_keys)?;
         }
-        let sources = self.open(file_time_ms, session.new_machine).map_err(CtlError::Start)?;
+        let sources = self.open(file_time_ms).map_err(CtlError::Start)?;
         let has_keys =
             accepts_keys && job.selection.is_whole() && !backup::is_empty(clerk, None).unwrap_or(false);
         let limits = *limits;
@@ -151,13 +150,13 @@ impl Restore {
         }
     }
 
-    fn open(&self, file_time_ms: Option<u64>, new_machine: NewMachine) -> Result<Vec<Source>, String> {
+    fn open(&self, file_time_ms: Option<u64>) -> Result<Vec<Source>, String> {
         if !self.choice.has_moment() {
             let file = open_backup(&self.file)?;
             return Ok(vec![Source { file, slots: Slots::all(), paused_ms: file_time_ms }]);
         }
         let slots = self.job.selection.slots.clone().unwrap_or_else(Slots::all);
-        let sources = self.choice.backups(&self.file, slots, new_machine)?.into_iter().map(|piece| Source {
+        let sources = self.choice.backups(&self.file, slots)?.into_iter().map(|piece| Source {
             paused_ms: self.resume_ttls.map(|_| piece.time_ms),
             file: piece.backup,
             slots: piece.slots,
