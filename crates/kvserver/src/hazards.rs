@@ -74,7 +74,12 @@ impl HazardCounters {
     pub(crate) fn note_scripts(&self, program: &Program, hazard: Hazard, is_shard: bool) {
         let command = name_of_program(program);
         if is_shard && self.counter(command, hazard).get() == 0 {
-            tracing::warn!(command, "{}: give its keys one hash tag", hazard.texts().1);
+            tracing::warn!(
+                target: "kvserver::hazards",
+                command,
+                "{}: give its keys one hash tag",
+                hazard.texts().1
+            );
         }
         self.count(command, hazard);
     }

@@ -359,7 +359,12 @@ impl<T: Send + Sync + 'static> Listener<T> {
                     let closed = if error.raw_os_error() == Some(libc::EMFILE) { self.shrink() } else { 0 };
                     if reported.is_none_or(|at| time::now() >= at + ACCEPT_REPORT) {
                         reported = Some(time::now());
-                        tracing::warn!(%error, idle_connections_closed = closed, "cannot accept connections");
+                        tracing::warn!(
+                            target: "kvserver::listener",
+                            %error,
+                            idle_connections_closed = closed,
+                            "cannot accept connections"
+                        );
                     }
                     time::sleep(ACCEPT_PAUSE);
                 }
@@ -463,7 +468,12 @@ impl<T: Send + Sync + 'static> Listener<T> {
                         Ok(stream) => serve(&stream, &connection),
                         Err(error) => {
                             listed.listener.not_encrypted.increment();
-                            tracing::info!(peer = %connection.peer, %error, "client refused");
+                            tracing::info!(
+                                target: "kvserver::listener",
+                                peer = %connection.peer,
+                                %error,
+                                "client refused"
+                            );
                         }
                     }
                 }

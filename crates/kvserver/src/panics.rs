@@ -40,7 +40,7 @@ impl ExitOnPanic {
                 return print(info);
             }
             if is_contained(info.payload()) {
-                tracing::error!(cause = cause(info), "a command panicked");
+                tracing::error!(target: "kvserver::panics", cause = cause(info), "a command panicked");
                 return print(info);
             }
             // The log or standard error may block for ever.
@@ -48,7 +48,7 @@ impl ExitOnPanic {
                 thread::sleep(REPORT_TIME);
                 process::exit(EXIT_STATUS);
             }));
-            tracing::error!(cause = cause(info), "stopping: the node panicked");
+            tracing::error!(target: "kvserver::panics", cause = cause(info), "stopping: the node panicked");
             print(info);
             flush_log();
             process::exit(EXIT_STATUS);

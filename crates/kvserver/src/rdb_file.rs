@@ -153,6 +153,7 @@ impl RdbFile {
         if !writes_rdb && append_only.is_none() {
             if saving == Saving::IfUsed && self.lifecycle.is_redis_server {
                 tracing::info!(
+                    target: "kvserver::rdb_file",
                     "no save points: Redis would start without keys, unless SHUTDOWN SAVE stops the node"
                 );
             }
@@ -185,7 +186,12 @@ impl RdbFile {
         if let Some(files) = path.as_deref().map(AppendOnly::at)
             && let Err(error) = offload(|| files.guard(self.config.settings.rdb_format))
         {
-            tracing::error!(%files, %error, "cannot keep Redis from loading old append-only files");
+            tracing::error!(
+                target: "kvserver::rdb_file",
+                %files,
+                %error,
+                "cannot keep Redis from loading old append-only files"
+            );
         }
     }
 
@@ -221,8 +227,14 @@ impl RdbFile {
         let target = self.config.settings.rdb_format;
         let base = offload(|| write_base(&pin, same, files, target, &self.directory()));
         let base = base.map_err(|error| format!("{files}: {error}"));
-        let base = base.inspect_err(|problem| tracing::error!(problem, "cannot write the RDB file"))?;
-        tracing::info!(file = %base.display(), "append-only base saved on disk");
+        let base = base.inspect_err(
+            |problem| tracing::error!(target: "kvserver::rdb_file", problem, "cannot write the RDB file"),
+        )?;
+        tracing::info!(
+            target: "kvserver::rdb_file",
+            file = %base.display(),
+            "append-only base saved on disk"
+        );
         self.status.lock(|status| status.base_revision = revision);
         Ok(())
     }
@@ -260,8 +272,17 @@ impl RdbFile {
         let pin = self.pin()?;
         let report = offload(|| write(&pin, &self.path, self.config.settings.rdb_format, &self.directory()));
         let report = report.map_err(|error| error.to_string())?;
-        report.warnings().iter().for_each(|warning| tracing::warn!("{warning}"));
-        tracing::info!(file = %self.path.display(), keys = report.keys, loaders = report.loaders(), "DB saved on disk");
+        report
+            .warnings()
+            .iter()
+            .for_each(|warning| tracing::warn!(target: "kvserver::rdb_file", "{warning}"));
+        tracing::info!(
+            target: "kvserver::rdb_file",
+            file = %self.path.display(),
+            keys = report.keys,
+            loaders = report.loaders(),
+            "DB saved on disk"
+        );
         Ok(pin.revision())
     }
 }
@@ -287,7 +308,7 @@ impl Save {
             }
         });
         let file = self.0.path.display();
-        result.map(drop).inspect_err(|problem| tracing::error!(%file, problem, "cannot write the RDB file"))
+        result.map(drop).inspect_err(|problem| tracing::error!(target: "kvserver::rdb_file", %file, problem, "cannot write the RDB file"))
     }
 
     /// Does what [`Save::run`] does, on a fiber of its own. The log and `INFO` have the result.

@@ -109,6 +109,7 @@ impl Backups {
                 self.group.failures.clear(Job::Backup);
                 self.group.failures.clear(Job::BackupPrune);
                 return tracing::info!(
+                    target: "kvserver::admin::backups",
                     "this node writes no scheduled backups: shard 0 writes those of all shards"
                 );
             }
@@ -146,14 +147,26 @@ impl Backups {
         match result {
             Ok((status, keys, bytes)) => {
                 let seconds = (time::now() - began).as_secs();
-                tracing::info!(file = status.file, keys, bytes, seconds, "a backup is complete");
+                tracing::info!(
+                    target: "kvserver::admin::backups",
+                    file = status.file,
+                    keys,
+                    bytes,
+                    seconds,
+                    "a backup is complete"
+                );
                 self.journal.note_event(format!("Node {} wrote a backup of {keys} keys.", self.group.id()));
                 self.reporter.update_backup(|known| *known = status);
                 return true;
             }
             Err(_) if self.group.is_stopping() => {}
             Err(problem) => {
-                tracing::error!(directory = %self.bucket.location(), %problem, "a backup has failed");
+                tracing::error!(
+                    target: "kvserver::admin::backups",
+                    directory = %self.bucket.location(),
+                    %problem,
+                    "a backup has failed"
+                );
                 self.journal.note_warning(format!("A backup of node {} failed: {problem}.", self.group.id()));
                 self.reporter.update_backup(|status| {
                     status.problem = problem;
@@ -180,7 +193,7 @@ impl Backups {
         let obsolete = series.obsolete(last_ms, self.config.settings.backup_keep);
         let pruned = obsolete.and_then(|names| names.iter().map(remove).fold(Ok(()), Result::and));
         if let Err(error) = &pruned {
-            tracing::warn!(%error, "an old backup cannot be removed");
+            tracing::warn!(target: "kvserver::admin::backups", %error, "an old backup cannot be removed");
         }
         self.group.failures.note(Job::BackupPrune, &pruned);
         let mut status = BackupStatus::default();

@@ -133,6 +133,7 @@ impl MemberChanges {
                 check_address(replica, &entry.rpc, deadline)?;
                 if self.config.nodes.len() == 1 {
                     tracing::warn!(
+                        target: "kvserver::admin::members",
                         "the configuration file names no other node. Add node {id} to it, so that this node finds its cluster if it loses its disk"
                     );
                 }

@@ -213,13 +213,18 @@ impl SpaceWatch {
         }
         if self.space.is_full() {
             tracing::error!(
+                target: "kvserver::admin::space",
                 free_bytes = free,
                 needed_bytes = needed,
                 "the disk is full: writes that add data are refused until there is room; delete keys or free space"
             );
             self.journal.note_warning(format!("The disk of node {} is full.", self.group.id()));
         } else {
-            tracing::info!(free_bytes = free, "the disk has room again: all writes are taken");
+            tracing::info!(
+                target: "kvserver::admin::space",
+                free_bytes = free,
+                "the disk has room again: all writes are taken"
+            );
             self.journal.note_event(format!("The disk of node {} has free space again.", self.group.id()));
         }
     }
@@ -237,7 +242,10 @@ impl SpaceWatch {
         let peers = status.peers.iter().map(|peer| peer.id);
         let without_room = Vec::from_iter(peers.filter(|id| !self.members.has_room(*id)));
         if without_room.len() < status.peers.len() {
-            tracing::info!("transferring the leadership to a node whose disk has room");
+            tracing::info!(
+                target: "kvserver::admin::space",
+                "transferring the leadership to a node whose disk has room"
+            );
             self.group.transfer_leadership(&without_room);
         }
     }

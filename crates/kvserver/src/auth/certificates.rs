@@ -19,7 +19,11 @@ pub(crate) fn load(config: &Config, id: u64) -> Result<Option<NodeTls>, NodeErro
         None => {}
         // Redis clients may accept what peers would not, such as a self-signed certificate.
         Some(flaw) if config.nodes.len() == 1 => {
-            tracing::warn!(%flaw, "kvctl and other nodes cannot connect with this certificate");
+            tracing::warn!(
+                target: "kvserver::auth::certificates",
+                %flaw,
+                "kvctl and other nodes cannot connect with this certificate"
+            );
         }
         Some(flaw) => return Err(refused(flaw)),
     }
@@ -70,7 +74,11 @@ impl Certificates {
     pub(crate) fn reload_certificates(&self) {
         let own = self.tls.iter().flat_map(|it| [it.clients.reload(), it.rpc.reload(), it.peers.reload()]);
         if let Some(error) = own.chain(self.resp.as_ref().map(ServerTls::reload)).find_map(Result::err) {
-            tracing::error!(%error, "cannot reload the certificates; the old ones stay in use");
+            tracing::error!(
+                target: "kvserver::auth::certificates",
+                %error,
+                "cannot reload the certificates; the old ones stay in use"
+            );
         }
     }
 

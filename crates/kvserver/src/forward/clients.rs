@@ -59,7 +59,11 @@ impl Clients {
         let stream = self.sockets.lock(|all| all.get(&client).map(Stream::share));
         let has_left = stream.is_some_and(|stream| stream.is_peer_closed());
         if has_left {
-            tracing::debug!(client, "a batch is dropped: its client has left while it waited");
+            tracing::debug!(
+                target: "kvserver::forward::clients",
+                client,
+                "a batch is dropped: its client has left while it waited"
+            );
         }
         has_left
     }

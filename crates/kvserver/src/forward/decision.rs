@@ -63,7 +63,10 @@ pub(super) fn errors_after_loss(runs_lua: &[bool], refusal: &Error) -> Vec<Error
     if !runs_lua.contains(&true) {
         return Vec::new();
     }
-    tracing::debug!("a script is not sent again: its leader has not answered");
+    tracing::debug!(
+        target: "kvserver::forward::decision",
+        "a script is not sent again: its leader has not answered"
+    );
     let unknown = Error::OutcomeUnknown { reason: SCRIPT_LOST.to_owned() };
     runs_lua.iter().map(|is_script| if *is_script { &unknown } else { refusal }).cloned().collect()
 }

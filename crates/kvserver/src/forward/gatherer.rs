@@ -166,7 +166,10 @@ impl Gatherer {
         let member = job.add(batch, bytes, origin.client);
         match job.await_answers(member) {
             Ok(answers) if answers.iter().all(is_skipped) => {
-                tracing::debug!("a job has ended before the batch of a client");
+                tracing::debug!(
+                    target: "kvserver::forward::gatherer",
+                    "a job has ended before the batch of a client"
+                );
                 options.origin.waited_ms = time::now().saturating_duration_since(began).as_millis() as u32;
                 alone(options)
             }
@@ -318,7 +321,10 @@ impl Sender {
         let mut options = job.options;
         options.origin.is_shared = self.members() > 1;
         if options.origin.is_shared {
-            tracing::debug!("a job has the batches of several clients");
+            tracing::debug!(
+                target: "kvserver::forward::gatherer",
+                "a job has the batches of several clients"
+            );
         }
         // No attempt begins for a client that is gone. The others then go on without it.
         let refusal = || {

@@ -150,7 +150,11 @@ impl InFlight {
             return;
         }
         let target = channels[0].target();
-        tracing::warn!(node = %target, "requests in flight are abandoned: the node does not lead any more, and does not answer");
+        tracing::warn!(
+            target: "kvserver::forward::in_flight",
+            node = %target,
+            "requests in flight are abandoned: the node does not lead any more, and does not answer"
+        );
         channels.iter().for_each(Channel::close);
         self.peers.forget(&target);
     }

@@ -116,7 +116,10 @@ fn call<C: Caller + Clone>(
             // A log lacks long replies, which may still come.
             let is_unknown = |it: &ProgramAnswer| matches!(it, Err(Error::OutcomeUnknown { .. }));
             if let Some(answers) = (writing.logged)().filter(|all| !all.iter().any(is_unknown)) {
-                tracing::debug!("a forwarded write is answered from the log");
+                tracing::debug!(
+                    target: "kvserver::forward::programs",
+                    "a forwarded write is answered from the log"
+                );
                 return Ok(Answered { answers, ..Answered::default() });
             }
             if answers.is_empty() && time::now() >= writing.give_up {

@@ -113,7 +113,10 @@ impl<T: Operation> Task for Job<T> {
         let mut logged_bytes = 0;
         let shares_receipts = self.head.origin.is_shared && self.head.origin.request_id != 0;
         if began >= self.head.deadline {
-            tracing::debug!("a batch reaches the executor after its deadline");
+            tracing::debug!(
+                target: "kvserver::group::job",
+                "a batch reaches the executor after its deadline"
+            );
             return self.answers.push(Err(Error::refused(Refusal::DeadlineExceeded)));
         }
         let reply_bytes = batch.budget().batch_bytes(self.reply_bytes);

@@ -26,7 +26,11 @@ impl Group {
         if self.leads()
             && let Err(error) = self.replica().step_aside(except, self.call_deadline(TRANSFER_TIMEOUT))
         {
-            tracing::debug!(%error, "the leadership was not transferred");
+            tracing::debug!(
+                target: "kvserver::group::transfer",
+                %error,
+                "the leadership was not transferred"
+            );
         }
     }
 }

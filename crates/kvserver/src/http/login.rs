@@ -57,7 +57,7 @@ impl Guard {
         if admission == Admission::Refused && login.is_some() {
             self.wrong_passwords.increment();
             if self.log.admits() {
-                tracing::info!(%peer, "wrong password for the dashboard");
+                tracing::info!(target: "kvserver::http::login", %peer, "wrong password for the dashboard");
             }
         }
         admission

@@ -34,9 +34,7 @@ const PAGES: &[(&str, Page)] = &[
     ("/readyz", Pages::ready),
     ("/status", Pages::status),
     ("/version", |_| {
-        Response::json(
-            &serde_json::json!({ "name": env!("CARGO_PKG_NAME"), "version": env!("CARGO_PKG_VERSION") }),
-        )
+        Response::json(&serde_json::json!({ "name": "kvserver", "version": env!("CARGO_PKG_VERSION") }))
     }),
 ];
 

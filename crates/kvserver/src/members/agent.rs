@@ -147,7 +147,11 @@ impl<H: Host> Agent<H> {
             let configured: Vec<NodeId> = agent.roster().conf.nodes.keys().copied().collect();
             match agent.start(Origin::new(Membership::of_voters(&configured))) {
                 Err(StartError::Replica(error)) if error.is_damage() => {
-                    tracing::error!(%error, "asking the other nodes for their data");
+                    tracing::error!(
+                        target: "kvserver::members::agent",
+                        %error,
+                        "asking the other nodes for their data"
+                    );
                     agent.roster().state.lock(|state| {
                         state.is_damaged = true;
                         state.note = error.to_string();
@@ -358,7 +362,11 @@ impl<H: Host> Agent<H> {
         }
         match roster.write_file(notes::PEERS, notes::peers_to_text(&peers)) {
             Ok(()) => self.peers = peers,
-            Err(error) => tracing::debug!(%error, "cannot record the addresses of the members"),
+            Err(error) => tracing::debug!(
+                target: "kvserver::members::agent",
+                %error,
+                "cannot record the addresses of the members"
+            ),
         }
     }
 
@@ -391,7 +399,10 @@ impl<H: Host> Agent<H> {
             None => ": after the loss of a disk it can make the cluster drop acknowledged writes",
             Some(_) => "",
         };
-        tracing::warn!("this start does not need {VOTE_FLAG}. Remove the flag{danger}");
+        tracing::warn!(
+            target: "kvserver::members::agent",
+            "this start does not need {VOTE_FLAG}. Remove the flag{danger}"
+        );
     }
 
     /// Takes over from the answers where the nodes are, their starts, stand-ins and ancestors.
@@ -434,19 +445,30 @@ impl<H: Host> Agent<H> {
                 if is_final
                     && let Err(error) = self.roster().write_file(notes::REFUSED, format!("{reason}\n"))
                 {
-                    tracing::warn!(%error, "cannot record that this directory is refused");
+                    tracing::warn!(
+                        target: "kvserver::members::agent",
+                        %error,
+                        "cannot record that this directory is refused"
+                    );
                 }
                 return Err(self.damage.take().map_or(StartError::Refused(reason), StartError::Replica));
             }
             Step::Found(members) => {
-                tracing::info!(cluster = format!("{:016x}", members.cluster()), "the cluster is new");
+                tracing::info!(
+                    target: "kvserver::members::agent",
+                    cluster = format!("{:016x}", members.cluster()),
+                    "the cluster is new"
+                );
                 if members.members().iter().all(|founder| founder.incarnation != 0) {
                     self.warn_of_needless_flag();
                 }
                 self.create(Origin::new(members), None)?;
             }
             Step::Enter { cluster } => {
-                tracing::info!("this node waits until it is made a member");
+                tracing::info!(
+                    target: "kvserver::members::agent",
+                    "this node waits until it is made a member"
+                );
                 self.warn_of_needless_flag();
                 self.create(Origin::new(Membership::new(cluster, [])), None)?;
             }
@@ -467,9 +489,14 @@ impl<H: Host> Agent<H> {
         }
         if self.damage.take().is_some() {
             let aside = self.with_files(|disk, dir| set_aside(disk, &dir))?;
-            tracing::warn!(kept = %aside.display(), "the data of this node is damaged. It receives the data from the others");
+            tracing::warn!(
+                target: "kvserver::members::agent",
+                kept = %aside.display(),
+                "the data of this node is damaged. It receives the data from the others"
+            );
         } else {
             tracing::warn!(
+                target: "kvserver::members::agent",
                 "the cluster has data and this node has none: its disk was replaced or emptied. It receives the data from the others"
             );
         }
@@ -514,7 +541,7 @@ impl<H: Host> Agent<H> {
                 };
                 let result = replica.change_members(edit, self.deadline(CHANGE_TIMEOUT));
                 if result.is_ok() {
-                    tracing::info!("{text}");
+                    tracing::info!(target: "kvserver::members::agent", "{text}");
                 }
                 let error = result.err().map(|error| format!("{text}: {error}"));
                 self.roster().state.lock(|state| state.upkeep_error = error);
@@ -532,14 +559,14 @@ impl<H: Host> Agent<H> {
                 numbers(ids(members)),
                 numbers(configured)
             );
-            tracing::warn!("{}", self.said[1]);
+            tracing::warn!(target: "kvserver::members::agent", "{}", self.said[1]);
         }
     }
 
     /// Publishes the state of the node, and logs a note that lasts.
     fn show(&mut self, votes: Votes, is_counted: bool, note: String) {
         if !note.is_empty() && note != self.said[0] && self.led_at + PEER_TIMEOUT <= time::now() {
-            tracing::warn!("{note}");
+            tracing::warn!(target: "kvserver::members::agent", "{note}");
             self.said[0].clone_from(&note);
         }
         self.roster().state.lock(|state| {
@@ -565,7 +592,11 @@ impl<H: Host> Agent<H> {
         };
         if notes.is_none() {
             let path = self.roster().dir.join(notes::STARTS);
-            tracing::warn!(path = %path.display(), "the file is damaged, and is rebuilt from what the other nodes report");
+            tracing::warn!(
+                target: "kvserver::members::agent",
+                path = %path.display(),
+                "the file is damaged, and is rebuilt from what the other nodes report"
+            );
         }
         self.roster().state.lock(|state| state.notes = notes.unwrap_or_default());
         Ok(())
@@ -620,6 +651,7 @@ impl<H: Host> Agent<H> {
 
 fn warn_of(StandIn { survivor, last, .. }: &StandIn) {
     tracing::warn!(
+        target: "kvserver::members::agent",
         "this node votes in the place of its lost directory, and the cluster goes on with the data of node {survivor}, up to \
          entry {}. Writes that only lost directories had are lost",
         last.index

@@ -272,13 +272,21 @@ impl FailureDetector {
         let mut pause = PERIOD;
         for (id, peer) in peers {
             match peer.silent_since {
-                None if gone.remove(&id) => tracing::info!(member = id, "a member is up again"),
+                None if gone.remove(&id) => tracing::info!(
+                    target: "kvserver::peers::health",
+                    member = id,
+                    "a member is up again"
+                ),
                 None => {}
                 // Raft forgets who has answered once in each election timeout. A look after the
                 // next heartbeat distinguishes that from silence.
                 Some(since) if now < since + limit => pause = pause.min(self.config.settings.heartbeat_ms),
                 Some(_) if gone.insert(id) => {
-                    tracing::warn!(member = id, "a member is down: it does not answer the leader");
+                    tracing::warn!(
+                        target: "kvserver::peers::health",
+                        member = id,
+                        "a member is down: it does not answer the leader"
+                    );
                 }
                 Some(_) => {}
             }

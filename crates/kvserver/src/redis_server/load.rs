@@ -68,7 +68,7 @@ impl Start {
             ledger.is_importing |= !has_keys;
             self.record(&ledger)?;
             lifecycle.admit();
-            tracing::info!(file = %self.name(source), "importing");
+            tracing::info!(target: "kvserver::redis_server::load", file = %self.name(source), "importing");
             let keys = self.open(source).map_err(explain)?;
             ledger.is_importing = true;
             self.record(&ledger)?;
@@ -77,11 +77,11 @@ impl Start {
         }
         self.adopt_files(ledger)?;
         if let Err(error) = offload(|| self.write_conf()) {
-            tracing::warn!(%error, "cannot write {CONF_NAME}");
+            tracing::warn!(target: "kvserver::redis_server::load", %error, "cannot write {CONF_NAME}");
         }
         lifecycle.demands_save.fetch_or(self.plan.saves_at_signal(), Ordering::SeqCst);
         lifecycle.serve();
-        tracing::info!("Ready to accept connections");
+        tracing::info!(target: "kvserver::redis_server::load", "Ready to accept connections");
         process::report_ready();
         Ok(())
     }
@@ -197,6 +197,7 @@ impl Start {
         };
         if self.found.is_dump_newer {
             tracing::warn!(
+                target: "kvserver::redis_server::load",
                 "{} is newer, but with appendonly yes it is not loaded, as in Redis",
                 rdb.display()
             );
@@ -208,7 +209,9 @@ impl Start {
             let keys = tempfile::tempfile_in(&directory);
             let keys = keys.map_err(|error| format!("cannot write in {}: {error}", directory.display()))?;
             let warnings = append_only::replay(append_only::open(&files)?, rules, &keys)?;
-            warnings.iter().for_each(|warning| tracing::warn!("{warning}"));
+            warnings
+                .iter()
+                .for_each(|warning| tracing::warn!(target: "kvserver::redis_server::load", "{warning}"));
             Ok(keys)
         })
     }
@@ -236,14 +239,23 @@ impl Start {
             let needed: u64 = node.databases().iter().map(|counts| counts.memory_bytes()).sum();
             if needed > limit.cast_unsigned() {
                 tracing::warn!(
+                    target: "kvserver::redis_server::load",
                     "the keys need {needed} bytes, and maxmemory is {limit}: maxmemory-policy applies"
                 );
             }
             set_limit(limit)?;
         }
-        loaded.warnings.iter().for_each(|warning| tracing::warn!("{warning}"));
+        loaded
+            .warnings
+            .iter()
+            .for_each(|warning| tracing::warn!(target: "kvserver::redis_server::load", "{warning}"));
         let expired: u64 = loaded.left_out.values().sum();
-        tracing::info!(keys = loaded.keys, expired, "DB loaded from disk");
+        tracing::info!(
+            target: "kvserver::redis_server::load",
+            keys = loaded.keys,
+            expired,
+            "DB loaded from disk"
+        );
         Ok(())
     }
 

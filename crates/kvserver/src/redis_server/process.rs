@@ -165,7 +165,12 @@ impl PidFile {
         if let Err(error) =
             written.and_then(|()| std::fs::set_permissions(path, Permissions::from_mode(0o644)))
         {
-            tracing::warn!(file = %path.display(), %error, "cannot write the PID file");
+            tracing::warn!(
+                target: "kvserver::redis_server::process",
+                file = %path.display(),
+                %error,
+                "cannot write the PID file"
+            );
         }
     }
 

@@ -223,7 +223,12 @@ impl ClientConnection<'_> {
             }
             if let Err(error) = outcome {
                 self.server.metrics.protocol_errors.increment();
-                tracing::debug!(peer = %self.connection.peer, %error, "client broke the protocol");
+                tracing::debug!(
+                    target: "kvserver::resp::connection",
+                    peer = %self.connection.peer,
+                    %error,
+                    "client broke the protocol"
+                );
                 let mut text = format!("ERR {error}");
                 if self.is_stranger() {
                     // Redis' words, which say that the password is missing.

@@ -44,7 +44,11 @@ pub(super) fn drain(server: &ServerState, length: Duration) {
     if !is_wanted || listener.accepted.get() == 0 || !has_staying_majority(server, cluster) {
         return;
     }
-    tracing::info!(drain_ms = length.as_millis(), "sending the clients to other nodes");
+    tracing::info!(
+        target: "kvserver::resp::drain",
+        drain_ms = length.as_millis(),
+        "sending the clients to other nodes"
+    );
     let began = time::now();
     let mut used_at = began;
     while time::now() < (began + length).min(used_at + length / 3) && has_staying_majority(server, cluster) {

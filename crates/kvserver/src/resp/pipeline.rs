@@ -87,7 +87,7 @@ impl Pipeline {
 
     fn fail_with(&mut self, error: Error) {
         if self.failure().is_none() {
-            tracing::debug!("the rest of a pipeline is refused");
+            tracing::debug!(target: "kvserver::resp::pipeline", "the rest of a pipeline is refused");
             *self = Pipeline::Failed { error, since: time::now() };
         }
     }

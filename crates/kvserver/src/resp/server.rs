@@ -263,7 +263,12 @@ fn follow_shards(state: &Arc<ServerState>) {
                 }
                 Err(error) => {
                     let port = u32::from(state.address.port()) + u32::from(offset);
-                    tracing::error!(%error, port, "cannot listen for cluster clients: see cluster_port_offset");
+                    tracing::error!(
+                        target: "kvserver::resp::server",
+                        %error,
+                        port,
+                        "cannot listen for cluster clients: see cluster_port_offset"
+                    );
                     state.listener.failures.set(Job::Accept, Some(format!("cluster port {port}: {error}")));
                     listens_at = Some(time::now() + RETRY);
                 }

@@ -83,7 +83,11 @@ impl Shards {
             failures += usize::from(self.routes().is_some_and(|now| now.map.finished == routes.map.finished));
             self.group.failures.set(Job::SlotMove, Some(problem.clone()));
             if problem != routes.map.problem {
-                tracing::warn!(problem, "slots cannot be moved now; it is retried");
+                tracing::warn!(
+                    target: "kvserver::shards::driver",
+                    problem,
+                    "slots cannot be moved now; it is retried"
+                );
             }
             let pause =
                 failed.map_or(PERIOD, |(_, pause, _)| pause * (1 + u32::from(is_start))).min(MAX_BACKOFF);
@@ -117,7 +121,14 @@ impl Shards {
                 if self.change_map(start)?.moving.as_ref() != Some(new) {
                     return Ok(());
                 }
-                tracing::info!(number = new.number, from = new.from, to = new.to, slots = %new.slots, "moving slots");
+                tracing::info!(
+                    target: "kvserver::shards::driver",
+                    number = new.number,
+                    from = new.from,
+                    to = new.to,
+                    slots = %new.slots,
+                    "moving slots"
+                );
                 let exported = self.perform_in(new.from, &ShardTask::Export(new.clone()));
                 match self.finish(new)? {
                     Decision::Owned(_) => Ok(()),
@@ -157,7 +168,7 @@ impl Shards {
                     }
                     Ok(())
                 };
-                self.change_map(retire).map(|_| tracing::info!(shard, "a shard has left the cluster"))
+                self.change_map(retire).map(|_| tracing::info!(target: "kvserver::shards::driver", shard, "a shard has left the cluster"))
             }
         }
     }

@@ -104,7 +104,9 @@ impl<'a> Audits<'a> {
         };
         self.auditor.inquiries.set_breaches(found.iter().filter(lasts).cloned().collect());
         let all = self.auditor.inquiries.breaches(map);
-        all.iter().filter(|it| !self.logged.contains(it)).for_each(|it| tracing::warn!("{}", it.message));
+        all.iter()
+            .filter(|it| !self.logged.contains(it))
+            .for_each(|it| tracing::warn!(target: "kvserver::topology::auditor", "{}", it.message));
         self.logged = all;
     }
 }
@@ -177,7 +179,13 @@ impl Auditor {
                 let take = Correction::Take { number: repair.number, slots: repair.empty.clone() };
                 let own = self.corrector.correct(&it.leader, &it.own, &take)?;
                 let dropped = it.own.slots.without(&own.slots);
-                tracing::warn!(shard = own.shard, %dropped, emptied = %repair.empty, "a shard is repaired");
+                tracing::warn!(
+                    target: "kvserver::topology::auditor",
+                    shard = own.shard,
+                    %dropped,
+                    emptied = %repair.empty,
+                    "a shard is repaired"
+                );
                 self.corrector.edit_map(|map| map.finish_repair(repair, &own))
             }
         }

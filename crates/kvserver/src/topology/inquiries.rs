@@ -234,7 +234,10 @@ impl Inquiries {
             && let Some(address) = self.address_as_leader()
             && self.corrector.correct(&address, &routes.own, &Correction::Fence).is_ok()
         {
-            tracing::error!("this shard was given up or superseded, and serves no slot any more");
+            tracing::error!(
+                target: "kvserver::topology::inquiries",
+                "this shard was given up or superseded, and serves no slot any more"
+            );
         }
     }
 

@@ -63,12 +63,16 @@ impl Environment {
         let share = share.or_else(|| parse(named("OTEL_TRACES_SAMPLER_ARG"), str::parse));
         let headers = pairs(&option("HEADERS").map(|(_, text)| text).unwrap_or_default());
         if headers.iter().any(|(name, value)| !is_header(name, value)) {
-            tracing::warn!("a header in OTEL_EXPORTER_OTLP_HEADERS is ignored: HTTP forbids its characters");
+            tracing::warn!(
+                target: "kvserver::traces::environment",
+                "a header in OTEL_EXPORTER_OTLP_HEADERS is ignored: HTTP forbids its characters"
+            );
         }
         let certificate = path("CLIENT_CERTIFICATE");
         let key = path("CLIENT_KEY");
         if certificate.is_some() != key.is_some() {
             tracing::warn!(
+                target: "kvserver::traces::environment",
                 "OTEL_EXPORTER_OTLP_CLIENT_CERTIFICATE and _CLIENT_KEY are ignored unless both are set"
             );
         }
@@ -92,7 +96,7 @@ impl Environment {
 fn parse<T>(variable: Option<(String, String)>, read: impl Fn(&str) -> Result<T, String>) -> Option<T> {
     let (name, text) = variable?;
     read(text.trim())
-        .inspect_err(|reason| tracing::warn!("environment variable {name} is ignored: {reason}"))
+        .inspect_err(|reason| tracing::warn!(target: "kvserver::traces::environment", "environment variable {name} is ignored: {reason}"))
         .ok()
 }
 

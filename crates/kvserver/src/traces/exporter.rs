@@ -274,7 +274,11 @@ impl Work {
             Ok(rejected) => {
                 self.failures.clear(Job::Traces);
                 if std::mem::take(&mut self.is_failing) {
-                    tracing::info!(to = %self.target.endpoint, "traces are sent again");
+                    tracing::info!(
+                        target: "kvserver::traces::exporter",
+                        to = %self.target.endpoint,
+                        "traces are sent again"
+                    );
                 }
                 rejected.min(count)
             }
@@ -332,6 +336,7 @@ impl Work {
             partial.as_ref().map_or(0, |partial| u64::try_from(partial.rejected_spans).unwrap_or(0));
         if let Some(partial) = partial.filter(|_| rejected > 0) {
             tracing::debug!(
+                target: "kvserver::traces::exporter",
                 rejected,
                 reason = partial.error_message,
                 "the collector does not take all spans"
@@ -347,7 +352,11 @@ impl Work {
             let to = &self.target.endpoint;
             let hint =
                 if to.port() == 4317 { ". Port 4317 is usually for gRPC, and 4318 for HTTP" } else { "" };
-            tracing::warn!(%to, "cannot send traces: {reason}{hint}. Spans that wait for too long are dropped");
+            tracing::warn!(
+                target: "kvserver::traces::exporter",
+                %to,
+                "cannot send traces: {reason}{hint}. Spans that wait for too long are dropped"
+            );
         }
     }
 }

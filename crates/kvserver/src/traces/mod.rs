@@ -58,7 +58,7 @@ impl Traces {
     pub(crate) fn start(settings: &Settings, id: u64, metrics: &Registry) -> Result<Option<Traces>, String> {
         let environment = Environment::read(variable);
         let Some((target, share)) = Traces::plan(settings, id, &environment)? else { return Ok(None) };
-        tracing::info!(to = %target.endpoint, share = %share, "sending traces");
+        tracing::info!(target: "kvserver::traces", to = %target.endpoint, share = %share, "sending traces");
         let exporter = Exporter::start(target, exporter::GATHER, metrics);
         let sink = exporter.sink();
         // A command that is not traced here is not traced by the leader either.

@@ -22,7 +22,11 @@ impl Archiver {
         if let Some(own) = self.identity().filter(|_| !self.has_claim())
             && let Err(error) = notes::write(self.space.volume(), &self.directory(), FILE, &own)
         {
-            tracing::debug!(%error, "after a crash, this node will watch the archive for longer");
+            tracing::debug!(
+                target: "kvserver::admin::archiver::claim",
+                %error,
+                "after a crash, this node will watch the archive for longer"
+            );
         }
     }
 

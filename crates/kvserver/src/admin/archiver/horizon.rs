@@ -46,17 +46,22 @@ impl Horizon {
     /// Reads and renews the record in the data directory `dir`. Blocks the thread.
     pub(super) fn open(volume: &Volume, dir: &Path, retention: Duration, date_ms: u64) -> Horizon {
         let text = notes::read(volume, &dir.join(FILE))
-            .inspect_err(|error| tracing::warn!(%error, "the former retention of the archive is unknown"));
+            .inspect_err(|error| tracing::warn!(target: "kvserver::admin::archiver::horizon", %error, "the former retention of the archive is unknown"));
         let stored = text.ok().flatten().as_deref().and_then(Record::parse);
         let record =
             stored.unwrap_or_default().renewed(location_of(dir), retention.as_millis() as u64, date_ms);
         if stored != Some(record)
             && let Err(error) = notes::write(volume, dir, FILE, &record.text())
         {
-            tracing::warn!(%error, "the retention of the archive is not recorded");
+            tracing::warn!(
+                target: "kvserver::admin::archiver::horizon",
+                %error,
+                "the retention of the archive is not recorded"
+            );
         }
         if record.retention_at(date_ms) > record.retention_ms {
             tracing::warn!(
+                target: "kvserver::admin::archiver::horizon",
                 "the data directory was moved or copied, so its former `archive_retention` applies until {}. \
                  `kvctl archive prune` applies the shorter one now",
                 shown(record.until_ms)

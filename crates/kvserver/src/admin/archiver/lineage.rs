@@ -97,7 +97,11 @@ impl Archiver {
         let link = match read_log(&self.bucket, &name) {
             Ok(log) => log.link_at(name.last).expect("a log object has the entries of its name"),
             Err(error) if error.kind() == io::ErrorKind::InvalidData => {
-                tracing::error!(%error, "the newest object of the archive cannot be continued");
+                tracing::error!(
+                    target: "kvserver::admin::archiver::lineage",
+                    %error,
+                    "the newest object of the archive cannot be continued"
+                );
                 Link::default()
             }
             Err(error) => return Err(error),
@@ -185,7 +189,11 @@ impl Archiver {
         let probe = Timeline::prefix(progress.home().cluster, progress.home().shard) + "probe";
         self.bucket.put(&probe, b"")?;
         if let Err(error) = self.bucket.delete(&probe) {
-            tracing::debug!(%error, "an empty object stays in the archive");
+            tracing::debug!(
+                target: "kvserver::admin::archiver::lineage",
+                %error,
+                "an empty object stays in the archive"
+            );
         }
         progress.yields_until = Some(until);
         if time::now() < until { Err(io::Error::other(CANNOT_CONTINUE)) } else { Ok(()) }
@@ -207,7 +215,11 @@ impl Archiver {
             if progress.must_branch || has_sibling || !self.descends_from(former)? {
                 self.bucket.put(&timeline.branch_note(), b"")?;
             }
-            tracing::warn!(former = %former.name, "the log does not continue the archive; a new timeline begins");
+            tracing::warn!(
+                target: "kvserver::admin::archiver::lineage",
+                former = %former.name,
+                "the log does not continue the archive; a new timeline begins"
+            );
         }
         let snapshot = self.group.replica().newest_snapshot();
         Ok((timeline, LogBuilder::new(snapshot.index, Link::of_snapshot(snapshot)), Vec::new()))

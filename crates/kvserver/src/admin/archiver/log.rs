@@ -151,7 +151,11 @@ impl Archiver {
         if let Some(marker) = replaced
             && let Err(error) = self.bucket.delete(&marker.to_string())
         {
-            tracing::debug!(%error, "a marker stays until retention removes it");
+            tracing::debug!(
+                target: "kvserver::admin::archiver::log",
+                %error,
+                "a marker stays until retention removes it"
+            );
         }
         Ok(())
     }

@@ -189,7 +189,11 @@ impl Archiver {
         let is_worth_it =
             progress.position.is_some() && progress.status.problem.is_empty() && !self.group.is_stopping();
         if is_worth_it && let Err(error) = self.upload(&mut progress) {
-            tracing::warn!(%error, "the last entries are not in the archive");
+            tracing::warn!(
+                target: "kvserver::admin::archiver",
+                %error,
+                "the last entries are not in the archive"
+            );
         }
         self.closed.begin();
     }
@@ -280,7 +284,11 @@ impl Archiver {
             Err(error) => {
                 let lacks_leader = error.kind() == NO_LEADER;
                 if progress.status.problem.is_empty() && !lacks_leader {
-                    tracing::warn!(%error, "the archive cannot be written");
+                    tracing::warn!(
+                        target: "kvserver::admin::archiver",
+                        %error,
+                        "the archive cannot be written"
+                    );
                 }
                 progress.status.problem = error.to_string();
                 progress.rests_until = Some(time::now() + if lacks_leader { UPLOAD_PERIOD } else { REST });
@@ -407,7 +415,7 @@ impl Archiver {
                 progress.take_survey(*survey);
             }
             Some(Ok(Outcome::Surveyed(Err(error)))) => {
-                tracing::warn!(%error, "the archive gets no new base");
+                tracing::warn!(target: "kvserver::admin::archiver", %error, "the archive gets no new base");
                 let is_lasting = error.kind() != NO_LEADER;
                 let outcome = if is_lasting { Order::Failed(error.to_string()) } else { Order::Redirect };
                 self.orders.lock(|orders| orders.end(outcome));

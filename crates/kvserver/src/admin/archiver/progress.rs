@@ -174,11 +174,18 @@ impl Progress {
             Ok(Finding::Changed) => self.next_upkeep = None,
             Ok(Finding::Forked) => return self.leave_timeline(),
             Ok(Finding::Missing(problem)) => {
-                tracing::error!("{problem}; was the archive emptied or unmounted?");
+                tracing::error!(
+                    target: "kvserver::admin::archiver::progress",
+                    "{problem}; was the archive emptied or unmounted?"
+                );
                 self.lose_base(problem.to_owned());
             }
             Ok(Finding::Damaged(name, error)) => {
-                tracing::error!(%error, "the archive has a damaged object");
+                tracing::error!(
+                    target: "kvserver::admin::archiver::progress",
+                    %error,
+                    "the archive has a damaged object"
+                );
                 if self.damaged.len() == MAX_DAMAGED {
                     self.damaged.remove(0);
                 }
@@ -197,7 +204,10 @@ impl Progress {
     }
 
     fn leave_timeline(&mut self) {
-        tracing::error!("a copy of this node has written into its timeline of the archive");
+        tracing::error!(
+            target: "kvserver::admin::archiver::progress",
+            "a copy of this node has written into its timeline of the archive"
+        );
         self.must_branch = true;
         self.audit = None;
         self.status.until_ms = 0;

@@ -202,7 +202,12 @@ impl Archiver {
                 copy.finish()?;
                 self.read_back(&Stored { name, bytes })
             })?;
-            tracing::info!(%name, bytes, "the archive has a new base");
+            tracing::info!(
+                target: "kvserver::admin::archiver::upkeep",
+                %name,
+                bytes,
+                "the archive has a new base"
+            );
             Ok(name.last)
         });
         if result.as_ref().is_err_and(|error| error.kind() == io::ErrorKind::InvalidData) {
@@ -223,8 +228,16 @@ impl Archiver {
         });
         match &result {
             Ok(0) => {}
-            Ok(objects) => tracing::info!(objects, "old objects of the archive are removed"),
-            Err(error) => tracing::warn!(%error, "old objects of the archive are not removed"),
+            Ok(objects) => tracing::info!(
+                target: "kvserver::admin::archiver::upkeep",
+                objects,
+                "old objects of the archive are removed"
+            ),
+            Err(error) => tracing::warn!(
+                target: "kvserver::admin::archiver::upkeep",
+                %error,
+                "old objects of the archive are not removed"
+            ),
         }
         self.group.failures.note(Job::ArchivePrune, &result);
         result.is_ok_and(|objects| objects > 0)

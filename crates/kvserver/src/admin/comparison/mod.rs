@@ -128,7 +128,10 @@ impl ConsistencyCheck {
                     disputes = 0;
                     let dispute = self.check_result.note_agreement(comparison.index);
                     if dispute.is_some() {
-                        tracing::info!("a majority has the state of this node again");
+                        tracing::info!(
+                            target: "kvserver::admin::comparison",
+                            "a majority has the state of this node again"
+                        );
                     }
                 }
                 Some((Verdict::Differs { majority }, Comparison { index, own, .. }))
@@ -144,7 +147,10 @@ impl ConsistencyCheck {
                     disputes += 1;
                     let dispute = comparison.describe_dispute();
                     if disputes == DISPUTES {
-                        tracing::error!("{dispute}. Nothing is changed");
+                        tracing::error!(
+                            target: "kvserver::admin::comparison",
+                            "{dispute}. Nothing is changed"
+                        );
                     }
                     self.check_result.set_dispute((disputes >= DISPUTES).then_some(dispute));
                 }
@@ -195,7 +201,7 @@ impl ConsistencyCheck {
     /// Refuses all requests from now on, transfers the leadership, and closes the log. Returns when
     /// the node may be repaired.
     fn leave_service(&self, replica: &Replica<KvMachine>, report: &str) {
-        tracing::error!("this node stops serving: {report}");
+        tracing::error!(target: "kvserver::admin::comparison", "this node stops serving: {report}");
         self.check_result.set_difference(report.to_owned());
         self.group.close();
         self.roster.stop();
@@ -208,7 +214,10 @@ impl ConsistencyCheck {
         if self.note_kept() >= MAX_KEPT {
             let advice =
                 format!("it was repaired {MAX_KEPT} times, and waits until a kept directory is removed");
-            tracing::error!("this node stays out of service: {advice}");
+            tracing::error!(
+                target: "kvserver::admin::comparison",
+                "this node stays out of service: {advice}"
+            );
             self.check_result.set_difference(format!("{report}; {advice}"));
             while self.note_kept() >= MAX_KEPT {
                 time::sleep(PAUSE);

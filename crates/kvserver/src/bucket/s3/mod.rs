@@ -245,6 +245,7 @@ impl Drop for Parts {
             Request { query: vec![("uploadId", id)], ..Request::new(Method::Delete, Some(&self.name)) };
         if !self.s3.0.clean_up(&abort) {
             tracing::warn!(
+                target: "kvserver::bucket::s3",
                 object = self.name,
                 "an incomplete multipart upload may stay in the bucket until a lifecycle rule removes it"
             );

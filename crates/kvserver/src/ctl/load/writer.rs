@@ -264,7 +264,10 @@ impl<'a> Writer<'a> {
                 false => self.stage(&item, stage),
             };
             match fate? {
-                Fate::Lost => tracing::debug!("a staged collection is lost"),
+                Fate::Lost => tracing::debug!(
+                    target: "kvserver::ctl::load::writer",
+                    "a staged collection is lost"
+                ),
                 fate => return Ok(fate),
             }
             // A hash is also lost if all of its fields so far expire. The time of the log stands
@@ -344,7 +347,7 @@ impl<'a> Writer<'a> {
                 }
                 rank = part.next;
             }
-            tracing::debug!("a staged collection is published");
+            tracing::debug!(target: "kvserver::ctl::load::writer", "a staged collection is published");
             publish()
         };
         // If this fails, too, the parts expire.

@@ -152,7 +152,11 @@ impl Group {
         let was = before.map(|before| before.time(facts.now));
         self.clock.leading.set(&Some((term, setting)));
         if let Some(was) = was.filter(|was| was.abs_diff(time) > TOLERANCE_MS) {
-            tracing::warn!(by_ms = time as i64 - was as i64, "the clock of the cluster jumps");
+            tracing::warn!(
+                target: "kvserver::group::clock",
+                by_ms = time as i64 - was as i64,
+                "the clock of the cluster jumps"
+            );
         }
         if facts.may_set_back {
             self.set_log_back(term, deadline);
@@ -224,6 +228,7 @@ impl Group {
             }
         }
         tracing::warn!(
+            target: "kvserver::group::clock",
             by_ms,
             "the clock of the cluster was ahead and is set back. Keys keep their expiry times, so TTLs are longer by that"
         );
@@ -258,10 +263,17 @@ pub(super) fn keep_time(group: &Group) {
         let is_off = offset_ms.unsigned_abs() > 2 * TOLERANCE_MS;
         match (std::mem::replace(&mut was_off, is_off), is_off) {
             (false, true) => {
-                tracing::warn!(offset_ms, "the clock of the cluster differs from the date of this node")
+                tracing::warn!(
+                    target: "kvserver::group::clock",
+                    offset_ms,
+                    "the clock of the cluster differs from the date of this node"
+                )
             }
             (true, false) => {
-                tracing::info!("the clock of the cluster agrees with the date of this node again")
+                tracing::info!(
+                    target: "kvserver::group::clock",
+                    "the clock of the cluster agrees with the date of this node again"
+                )
             }
             _ => {}
         }

@@ -157,7 +157,7 @@ impl BlockedClients {
     ) -> redis::Result {
         let request_id = number(words, 2)?;
         if let Some(answer) = kept_answer(write_batch, request_id) {
-            tracing::debug!("a kept reply is returned again");
+            tracing::debug!(target: "kvserver::group::presence", "a kept reply is returned again");
             return Ok(answer);
         }
         if words.get(0) == AWAIT.as_bytes() {
@@ -257,13 +257,13 @@ impl BlockedClients {
     /// expired.
     pub(super) fn tick(&mut self, write_batch: &mut WriteBatch<'_>, round_trip: Duration, lost: &[NodeId]) {
         for registration in self.registrations.tick(round_trip, lost) {
-            tracing::debug!("the lease of a node has expired");
+            tracing::debug!(target: "kvserver::group::presence", "the lease of a node has expired");
             self.end_registration(write_batch, registration);
         }
         while let Some((tick, request_id)) = self.queues.oldest_offer()
             && self.registrations.has_offer_expired(tick)
         {
-            tracing::debug!("an offer to a blocked client has expired");
+            tracing::debug!(target: "kvserver::group::presence", "an offer to a blocked client has expired");
             // The offer makes its node send the command again.
             let waiter = self.queues.remove(request_id).expect("an offer has its waiter");
             self.registrations.note_missed_offer(waiter.registration, tick);
@@ -294,7 +294,7 @@ fn kept_answer(write_batch: &WriteBatch<'_>, request_id: u64) -> Option<Reply> {
 fn attempt(write_batch: &mut WriteBatch<'_>, database: u8, words: &[&[u8]]) -> Option<Reply> {
     let reply = write_batch.within(database, |write_batch| redis::execute(write_batch, words));
     if matches!(reply, Reply::Null | Reply::NullArray) && write_batch.stopped().is_none() {
-        tracing::debug!("a blocking command finds nothing");
+        tracing::debug!(target: "kvserver::group::presence", "a blocking command finds nothing");
         return None;
     }
     Some(reply)

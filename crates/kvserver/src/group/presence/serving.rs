@@ -80,7 +80,10 @@ impl BlockedClients {
             return false;
         }
         for (request_id, queue) in &claims {
-            tracing::debug!("an element on offer is served before it is discarded");
+            tracing::debug!(
+                target: "kvserver::group::presence::serving",
+                "an element on offer is served before it is discarded"
+            );
             self.queues.set_state(
                 *request_id,
                 State::Claimed { queue: queue.clone(), tick: self.registrations.now() },
@@ -201,7 +204,10 @@ impl BlockedClients {
     }
 
     fn dismiss(&mut self, write_batch: &mut WriteBatch<'_>, request_id: u64) {
-        tracing::debug!("a blocked client has to register again");
+        tracing::debug!(
+            target: "kvserver::group::presence::serving",
+            "a blocked client has to register again"
+        );
         self.notify(write_batch, request_id, Bytes::new());
         self.remove_waiter(request_id);
     }

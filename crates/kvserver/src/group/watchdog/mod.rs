@@ -127,8 +127,15 @@ impl Group {
         let text = failure.map(|(job, reason)| format!("{}: {reason}", job.symptom()));
         let before = self.liveness.stall.lock(|stall| std::mem::replace(stall, text.clone()));
         match (before, text) {
-            (None, Some(reason)) => tracing::warn!(reason, "this node is stalled"),
-            (Some(_), None) => tracing::info!("this node is no longer stalled"),
+            (None, Some(reason)) => tracing::warn!(
+                target: "kvserver::group::watchdog",
+                reason,
+                "this node is stalled"
+            ),
+            (Some(_), None) => tracing::info!(
+                target: "kvserver::group::watchdog",
+                "this node is no longer stalled"
+            ),
             _ => {}
         }
     }
@@ -183,7 +190,7 @@ pub(super) fn watch(group: &Group) {
             && facts.executor == Executor::Executes
             && (group.scripts.has_running() || waited < group.config.write_time.saturating_mul(2));
         if stalled.is_some() && facts.leads && !has_time_left && time::now() >= next_transfer {
-            tracing::warn!("a stalled leader steps aside");
+            tracing::warn!(target: "kvserver::group::watchdog", "a stalled leader steps aside");
             group.transfer_leadership(&[]);
             next_transfer = time::now() + group.leader_timeout();
         }

@@ -205,7 +205,10 @@ impl MemberView {
             }
             let outside = self.outside();
             if let Some(reason) = outside.as_ref().filter(|_| !was_outside) {
-                tracing::info!("{reason}. It sends requests on to their leader");
+                tracing::info!(
+                    target: "kvserver::peers::view::outside",
+                    "{reason}. It sends requests on to their leader"
+                );
             }
             was_outside = outside.is_some();
             if needs_report { self.group.stop.sleep(PAUSE) } else { self.group.stop.tick(IDLE_PAUSE) }

@@ -177,7 +177,11 @@ impl ClientConnection<'_> {
             outage.since = since;
         }
         if time::now() > since + self.server.timeouts.request() {
-            tracing::warn!(peer = %self.connection.peer, "client disconnected: its refused pipeline does not end");
+            tracing::warn!(
+                target: "kvserver::resp::connection::failure",
+                peer = %self.connection.peer,
+                "client disconnected: its refused pipeline does not end"
+            );
             self.session.quit = true;
         }
     }

@@ -58,7 +58,11 @@ impl ClientConnection<'_> {
     pub(super) fn report_eviction(&self) {
         let limit = self.server.budget.limit();
         let reason = format!("memory_budget ({limit} bytes) is used up, and this client holds the most");
-        tracing::warn!(peer = %self.connection.peer, "client disconnected: {reason}");
+        tracing::warn!(
+            target: "kvserver::resp::connection::memory",
+            peer = %self.connection.peer,
+            "client disconnected: {reason}"
+        );
         if !self.memory.owes_replies && self.backlog.is_none() && self.push_handle.is_none() {
             let error = format!("-ERR {reason}: send less at a time, or raise memory_budget\r\n");
             // This fiber is cancelled, and must free its memory at once.

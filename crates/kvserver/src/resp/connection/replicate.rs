@@ -33,9 +33,19 @@ impl ClientConnection<'_> {
         self.connection.end();
         self.connection.data.shown.lock(|shown| shown.is_replica = true);
         let peer = self.connection.peer;
-        tracing::info!(%peer, user = %master.login.name.escape_ascii(), "a Redis replica or backup reads all keys");
+        tracing::info!(
+            target: "kvserver::resp::connection::replicate",
+            %peer,
+            user = %master.login.name.escape_ascii(),
+            "a Redis replica or backup reads all keys"
+        );
         if let Err(reason) = master.serve(start) {
-            tracing::warn!(%peer, reason, "Redis replica disconnected");
+            tracing::warn!(
+                target: "kvserver::resp::connection::replicate",
+                %peer,
+                reason,
+                "Redis replica disconnected"
+            );
         }
         Err(Disconnected)
     }

@@ -155,7 +155,12 @@ impl ClientConnection<'_> {
     /// Ends a connection whose backlog cannot go on. The replies so far are sent, then the reason.
     pub(super) fn give_up(&mut self, end: End) -> Result<(), Disconnected> {
         if let End::TooMuch(message) = end {
-            tracing::warn!(peer = %self.connection.peer, message, "client disconnected");
+            tracing::warn!(
+                target: "kvserver::resp::connection::send",
+                peer = %self.connection.peer,
+                message,
+                "client disconnected"
+            );
             self.output.error(&message);
             self.send()?;
             self.end_after_replies()?;

@@ -238,7 +238,7 @@ impl ClientConnection<'_> {
             self.read_up_to_close(0, PILED_UP_BYTES);
             let has_begun = self.begin();
             if !has_begun || self.stream.is_peer_closed() {
-                tracing::debug!("a held write is dropped");
+                tracing::debug!(target: "kvserver::resp::connection::wait", "a held write is dropped");
                 return Err(Disconnected);
             }
         }

@@ -103,7 +103,12 @@ fn set_user(context: &mut Context<'_>, words: Arguments<'_>) {
         server.access.change_users(deadline, |users| Ok((Some(users.change(name, &rules, unix_time())?), ())))
     }) {
         Ok((users, ())) => {
-            tracing::info!(user = %String::from_utf8_lossy(name), by = %by(context), "user changed");
+            tracing::info!(
+                target: "kvserver::resp::local::acl",
+                user = %String::from_utf8_lossy(name),
+                by = %by(context),
+                "user changed"
+            );
             context.server.end_gone(&users, Some(context.connection.id));
             // Its own next command finds the new rules.
             context.session.login.follow(&users, true);
@@ -125,7 +130,12 @@ fn delete_users(context: &mut Context<'_>, words: Arguments<'_>) {
     match removed {
         Ok((users, count)) => {
             if count > 0 {
-                tracing::info!(count, by = %by(context), "users deleted");
+                tracing::info!(
+                    target: "kvserver::resp::local::acl",
+                    count,
+                    by = %by(context),
+                    "users deleted"
+                );
             }
             context.server.end_gone(&users, Some(context.connection.id));
             // Its reply comes first.

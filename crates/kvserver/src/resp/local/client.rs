@@ -51,7 +51,11 @@ fn log_in(context: &mut Context<'_>, name: &[u8], password: &[u8]) -> bool {
         None => {
             context.server.metrics.wrong_passwords.increment();
             context.note_denial("auth", b"AUTH", name);
-            tracing::info!(peer = %context.connection.peer, "wrong password");
+            tracing::info!(
+                target: "kvserver::resp::local::client",
+                peer = %context.connection.peer,
+                "wrong password"
+            );
             false
         }
     }

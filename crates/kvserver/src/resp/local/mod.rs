@@ -297,7 +297,11 @@ fn answer(context: &mut Context<'_>, spec: &Spec, words: Arguments<'_>) {
 /// Somebody's browser was made to post to this port, with commands in the body. Redis ends such
 /// connections, too.
 fn not_http(context: &mut Context<'_>) {
-    tracing::warn!(peer = %context.connection.peer, "HTTP request at the Redis port, connection closed");
+    tracing::warn!(
+        target: "kvserver::resp::local",
+        peer = %context.connection.peer,
+        "HTTP request at the Redis port, connection closed"
+    );
     context.session.quit = true;
 }
 

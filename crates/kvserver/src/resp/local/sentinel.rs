@@ -107,7 +107,10 @@ fn fail_over(server: &ServerState, master: &Master<'_>) -> Result<(), String> {
     let voters = master.health.up_except(leader).filter(|member| member.votes && serves(member.id));
     let transferee = voters.max_by_key(|member| member.match_index);
     let to = transferee.ok_or("NOGOODSLAVE No suitable replica to promote")?.id;
-    tracing::info!("SENTINEL FAILOVER transfers the leadership to node {to}");
+    tracing::info!(
+        target: "kvserver::resp::local::sentinel",
+        "SENTINEL FAILOVER transfers the leadership to node {to}"
+    );
     let cluster = server.node.require_cluster().map_err(|error| error_text(&error))?;
     let moved = cluster.move_leadership(to, time::now() + server.timeouts.request());
     moved.map_err(|reason| format!("ERR cannot transfer the leadership to node {to}: {reason}"))

@@ -159,9 +159,19 @@ impl Orphans {
         let problem = match request.give_back(&reply) {
             Ok(Reply::Error(error)) => error.into_owned(),
             Err(error) => error.to_string(),
-            Ok(_) => return tracing::debug!("an undelivered reply was given back"),
+            Ok(_) => {
+                return tracing::debug!(
+                    target: "kvserver::resp::push::orphans",
+                    "an undelivered reply was given back"
+                );
+            }
         };
         self.metrics.not_given_back.increment();
-        tracing::warn!(key = request.first_key(), problem, "an undelivered reply was not given back");
+        tracing::warn!(
+            target: "kvserver::resp::push::orphans",
+            key = request.first_key(),
+            problem,
+            "an undelivered reply was not given back"
+        );
     }
 }

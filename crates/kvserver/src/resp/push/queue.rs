@@ -306,7 +306,11 @@ impl PushQueue {
     pub(in crate::resp) fn cut_off(&self, reason: &str) {
         let was_intact = self.give_up();
         if was_intact {
-            tracing::warn!(connection = self.connection, "client disconnected: {reason}");
+            tracing::warn!(
+                target: "kvserver::resp::push::queue",
+                connection = self.connection,
+                "client disconnected: {reason}"
+            );
             self.fiber.cancel();
         }
     }

@@ -305,7 +305,10 @@ impl Registrar {
         if let Some([last, _]) = news.last()
             && self.relay.await_delivery(registration, *last, time::now() + LOG_TIME).is_err()
         {
-            tracing::debug!("blocked clients are woken without the log");
+            tracing::debug!(
+                target: "kvserver::resp::push::registrar",
+                "blocked clients are woken without the log"
+            );
             for [index, request_id] in news {
                 self.blocked.deliver(*request_id, *index, Bytes::new());
             }

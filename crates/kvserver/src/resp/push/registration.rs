@@ -123,7 +123,7 @@ impl Registration {
     pub(in crate::resp) fn end(&self, grant: Option<Grant>) {
         let has_ended = self.state.lock(|state| state.end(grant));
         if has_ended {
-            tracing::debug!("the lease of this node has ended");
+            tracing::debug!(target: "kvserver::resp::push::registration", "the lease of this node has ended");
             self.blocked.wake_all();
             self.wake();
         }

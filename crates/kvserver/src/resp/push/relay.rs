@@ -125,7 +125,10 @@ impl Relay {
             }
             let since = *failing_since.get_or_insert(start);
             if time::now() > since + 2 * cluster.max_lag() {
-                tracing::debug!("the notices of another shard are overdue");
+                tracing::debug!(
+                    target: "kvserver::resp::push::relay",
+                    "the notices of another shard are overdue"
+                );
                 self.tracking_table.invalidate_all();
                 if !has_sent_away {
                     self.subscriptions.disconnect("this node does not get the messages of another shard");

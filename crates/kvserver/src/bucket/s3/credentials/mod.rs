@@ -103,7 +103,11 @@ impl Session {
                 Session { source, keys: Ok(issued.keys), renewal, expiry: now + lifetime }
             }
             (Err(error), Some(former)) => {
-                tracing::warn!(%error, "the credentials for S3 are not renewed");
+                tracing::warn!(
+                    target: "kvserver::bucket::s3::credentials",
+                    %error,
+                    "the credentials for S3 are not renewed"
+                );
                 Session { renewal: former.expiry.min(now + RETRY_PAUSE), ..former }
             }
             // The requests that have waited for this renewal share its error.

@@ -68,6 +68,7 @@ pub(in crate::resp) fn act_as_sentinel(server: &ServerState) {
             && node.health().is_cut_off
         {
             tracing::warn!(
+                target: "kvserver::resp::local::sentinel::watch",
                 "this node is cut off, and closes its connections so that Sentinel clients ask again"
             );
             server.listener.list().iter().for_each(|connection| connection.kill());
