@@ -14,7 +14,7 @@ use super::credentials::LoginArguments;
 use super::endpoints::{self, NodeAddress, address, node_address};
 use super::operations::{self, duration};
 use super::pages::Pages;
-use super::restore::{self, Restore};
+use super::restore_command::{self, Restore};
 use super::shards::ShardCommand;
 use super::tls::TlsArguments;
 use super::{CtlError, help};
@@ -269,7 +269,7 @@ pub(super) enum Command {
     /// differs, the key is named, and the exit status is 4.
     ///
     /// With --database, the keys go into that database, beside the keys that the cluster has.
-    #[command(after_help = restore::EXAMPLES)]
+    #[command(after_help = restore_command::EXAMPLES)]
     Restore(Restore),
     /// List, verify or prune an archive, or order a new base
     Archive {

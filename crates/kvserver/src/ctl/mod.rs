@@ -34,6 +34,7 @@ mod progress;
 mod prompt;
 mod redis;
 mod restore;
+mod restore_command;
 mod servers;
 mod shards;
 mod states;
@@ -63,7 +64,7 @@ use std::time::Duration;
 use bytes::Bytes;
 use clap::CommandFactory as _;
 use kv_client::{BlockingClerk, Clerk, ClerkConfig, ClerkError, Lifetime, Operation, Transaction, Watch};
-use kv_protocol::command::{Error, Limits, Program, Reply};
+use kv_protocol::command::Limits;
 use kv_protocol::slots::Slots;
 use kv_protocol::wire::Extent;
 use kv_store::acl::record;
@@ -412,7 +413,7 @@ impl Session {
             Command::Unlock { delete_unreadable } => {
                 let deletes_unreadable = *delete_unreadable;
                 let unlock = move |clerk: &Clerk| {
-                    record::unlock(|program| run_one(clerk, program), deletes_unreadable, unix_time())
+                    record::unlock(|program| restore::run_one(clerk, program), deletes_unreadable, unix_time())
                 };
                 clerk.run(unlock).map_err(|error| CtlError::Start(error.to_string()))?;
                 output.is_done("user", "default");
@@ -463,13 +464,6 @@ fn may_fill(clerk: &BlockingClerk, slots: Option<&Slots>, force: bool) -> Result
 
 fn extent(is_partial: bool) -> Extent {
     if is_partial { Extent::Partial } else { Extent::Whole }
-}
-
-/// Executes a program that reads or changes the users.
-fn run_one(clerk: &Clerk, program: Program) -> Result<Reply, Error> {
-    let replies = clerk.replies(&[program]);
-    let mut replies = replies.map_err(|error| Error::Rejected { message: error.to_string() })?;
-    Ok(replies.pop().expect("each program has a reply"))
 }
 
 /// Everything in a file; `-` is standard input.

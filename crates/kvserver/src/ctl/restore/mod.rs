@@ -12,12 +12,12 @@ use std::collections::HashSet;
 use std::fs::File;
 use std::hash::{BuildHasher as _, RandomState};
 use std::io::{self, Read as _, Seek as _};
-use std::path::{Path, PathBuf};
+use std::path::Path;
 
 use bytes::Bytes;
 use clap::Args;
 use kv_client::Clerk;
-use kv_protocol::command::{Call, Limits, Program, Reply};
+use kv_protocol::command::{Call, Error, Limits, Program, Reply};
 use kv_protocol::slots::{Slots, slot};
 use kv_protocol::wire::Extent;
 use kv_store::acl::record;
@@ -25,12 +25,10 @@ use kv_store::keyspace::reserved::{self, FUNCTION, SETTING};
 use kv_store::keyspace::{RESERVED_DATABASE, Totals, USERS};
 use kv_store::value::Value;
 
-use super::archive::Choice;
 use super::backup::{self, Record, Records};
+use super::files;
 use super::load::{Expiry, LoadFlags, Loaded, Policy, Preflight, Size, Skip};
 use super::progress::Progress;
-use super::{CtlError, Session, files, may_fill, moment, run_one};
-use crate::archive::restore::Time;
 use crate::bucket::BucketError;
 use crate::date::unix_time;
 use selection::{Found, Selection};
@@ -39,50 +37,23 @@ use settings::Settings;
 /// Bytes that are read from a file at a time.
 const READ_BYTES: usize = 1 << 20;
 
-/// How far the time of a backup may be ahead of this machine's clock.
-const MAX_SKEW_MS: u64 = 60_000;
-
-pub(super) const EXAMPLES: &str = "Examples:\n  \
-    kvctl restore monday.backup\n  \
-    kvctl restore s3://bucket/moon --at latest --users\n  \
-    kvctl restore s3://bucket/moon --at '2026-12-29 14:30 UTC'\n  \
-    kvctl restore /var/lib/kvserver/archive --at '10 minutes ago' --match 'user:*'\n  \
-    kvctl restore /var/lib/kvserver/archive --at '10 minutes ago' --match queue --prefix old:";
-
 const DIFFERENT_KEYS: &str = "--prefix or --database restores such keys beside the new ones, --force replaces \
     the new ones, and --keep-existing accepts them";
 
 const EXPIRED_KEYS: &str = "--resume-ttls restores keys and fields that have expired since";
 
-#[derive(Args, Clone)]
-pub(super) struct Restore {
-    /// A file of `kvctl backup`, also as s3://BUCKET/NAME, or - for standard input. With --at: an
-    /// archive, as s3://BUCKET/PREFIX or a directory
-    #[arg(value_name = "FILE|URL")]
-    file: PathBuf,
-    #[command(flatten)]
-    choice: Choice,
-    /// Give keys and fields the TTLs that they had left at the moment, also those that have
-    /// expired since. A backup file needs the time at which it was made
-    #[arg(long, value_name = "TIME", value_parser = moment::parse, require_equals = true)]
-    #[allow(clippy::option_option, reason = "clap reads a flag with an optional value so")]
-    resume_ttls: Option<Option<Time>>,
-    #[command(flatten)]
-    job: Job,
-}
-
 /// What is done with the sources.
 #[derive(Args, Clone, Default)]
-struct Job {
+pub(super) struct Job {
     #[command(flatten)]
-    selection: Selection,
+    pub(super) selection: Selection,
     /// Also into a cluster that has keys. Those of the same name are replaced, and settings that
     /// could harm the cluster are left out
     #[arg(long)]
-    force: bool,
+    pub(super) force: bool,
     /// Restore the ACL users as well, in place of those of the cluster
     #[arg(long)]
-    users: bool,
+    pub(super) users: bool,
     /// Leave out the settings of CONFIG SET. A cluster without keys gets them otherwise
     #[arg(long)]
     no_settings: bool,
@@ -91,18 +62,18 @@ struct Job {
     skip_others: bool,
     /// Change nothing, and show what would be restored, left out and replaced
     #[arg(long)]
-    dry_run: bool,
+    pub(super) dry_run: bool,
     #[command(flatten)]
-    flags: LoadFlags,
+    pub(super) flags: LoadFlags,
 }
 
 /// A backup whose checksum is right.
-struct Source {
-    file: File,
+pub(super) struct Source {
+    pub(super) file: File,
     /// The slots whose keys count.
-    slots: Slots,
+    pub(super) slots: Slots,
     /// With `--resume-ttls`: the time of its state, in milliseconds since 1970.
-    paused_ms: Option<u64>,
+    pub(super) paused_ms: Option<u64>,
 }
 
 /// What a source has beside its keys, functions and scripts.
@@ -112,62 +83,9 @@ struct Rest {
     settings: Settings,
 }
 
-impl Restore {
-    /// Nothing is written if the source is damaged, or has keys that are not to be left out.
-    pub(super) fn run(&self, session: &Session) -> Result<u8, CtlError> {
-        let Session { clerk, limits, .. } = session;
-        let mut job = self.job.clone();
-        // The database of a prompt is that of its commands on single keys.
-        job.selection.database = session.database.filter(|_| !session.is_prompt);
-        if job.users && !job.selection.is_whole() {
-            return Err(CtlError::Usage("--database cannot be used with --users".to_owned()));
-        }
-        let file_time_ms = self.file_time_ms().map_err(|message| CtlError::Usage(message.to_owned()))?;
-        let accepts_keys = job.force || job.flags.keep_existing;
-        if !job.selection.is_beside_keys() {
-            may_fill(clerk, job.selection.slots.as_ref(), accepts_keys)?;
-        }
-        let sources = self.open(file_time_ms).map_err(CtlError::Start)?;
-        let has_keys =
-            accepts_keys && job.selection.is_whole() && !backup::is_empty(clerk, None).unwrap_or(false);
-        let limits = *limits;
-        let loaded = clerk.run(move |clerk| job.run(clerk, &sources, limits, has_keys));
-        let verb = if self.job.dry_run { "Would restore" } else { "Restored" };
-        Ok(session.output.loaded(verb, &loaded.map_err(CtlError::Start)?))
-    }
-
-    /// The time of `--resume-ttls`. Only a backup file has one, and it must.
-    fn file_time_ms(&self) -> Result<Option<u64>, &'static str> {
-        let latest_ms = unix_time().as_millis() as u64 + MAX_SKEW_MS;
-        match (self.resume_ttls, self.choice.has_moment()) {
-            (None, _) | (Some(None), true) => Ok(None),
-            (Some(Some(Time::At(time_ms))), false) if time_ms > latest_ms => {
-                Err("the time of --resume-ttls is in the future: name the time at which the backup was made")
-            }
-            (Some(Some(Time::At(time_ms))), false) => Ok(Some(time_ms)),
-            (Some(_), false) => Err("a backup file does not have its time: name it with --resume-ttls=TIME"),
-            (Some(_), true) => Err("an archive has the time of its moment: give --resume-ttls without one"),
-        }
-    }
-
-    fn open(&self, file_time_ms: Option<u64>) -> Result<Vec<Source>, String> {
-        if !self.choice.has_moment() {
-            let file = open_backup(&self.file)?;
-            return Ok(vec![Source { file, slots: Slots::all(), paused_ms: file_time_ms }]);
-        }
-        let slots = self.job.selection.slots.clone().unwrap_or_else(Slots::all);
-        let sources = self.choice.backups(&self.file, slots)?.into_iter().map(|piece| Source {
-            paused_ms: self.resume_ttls.map(|_| piece.time_ms),
-            file: piece.backup,
-            slots: piece.slots,
-        });
-        Ok(sources.collect())
-    }
-}
-
 impl Job {
     /// `has_keys` says that a whole source goes into a cluster that has keys.
-    fn run(
+    pub(super) fn run(
         &self,
         clerk: &Clerk,
         sources: &[Source],
@@ -388,7 +306,7 @@ pub fn restore_file(
     Ok((loaded.keys, loaded.names.into_values().flatten().map(|(_, key)| key).collect()))
 }
 
-fn open_backup(path: &Path) -> Result<File, String> {
+pub(super) fn open_backup(path: &Path) -> Result<File, String> {
     let name = files::name(path)?;
     let unreadable = |error: io::Error| {
         let may_be_archive = error.kind() == io::ErrorKind::IsADirectory
@@ -406,4 +324,11 @@ fn open_backup(path: &Path) -> Result<File, String> {
         return Err(format!("{name} is no complete backup: {advice}"));
     }
     Ok(file)
+}
+
+/// Executes a program that reads or changes the users.
+pub(super) fn run_one(clerk: &Clerk, program: Program) -> Result<Reply, Error> {
+    let replies = clerk.replies(&[program]);
+    let mut replies = replies.map_err(|error| Error::Rejected { message: error.to_string() })?;
+    Ok(replies.pop().expect("each program has a reply"))
 }

@@ -10,7 +10,7 @@ use kv_protocol::command::program::DATABASES;
 use kv_protocol::slots::{Slots, slot};
 
 #[derive(Args, Clone, Default)]
-pub(super) struct Selection {
+pub(in crate::ctl) struct Selection {
     /// Restore only the keys whose names match this glob pattern, into a cluster that may have
     /// keys. Keys that exist stay as they are, unless you give --force. May be repeated
     #[arg(long = "match", value_name = "PATTERN", conflicts_with = "users")]
@@ -18,7 +18,7 @@ pub(super) struct Selection {
     /// Restore only the keys of these slots, such as 0-100,200. Only these must be empty.
     /// Functions and scripts stay as they are
     #[arg(long, value_parser = crate::ctl::shards::slots, conflicts_with = "users")]
-    pub(super) slots: Option<Slots>,
+    pub(in crate::ctl) slots: Option<Slots>,
     /// Restore only the keys of this database, into a cluster that may have keys
     #[arg(long, value_name = "NUMBER", conflicts_with = "users",
           value_parser = clap::value_parser!(u8).range(..i64::from(DATABASES)))]
@@ -28,7 +28,7 @@ pub(super) struct Selection {
     prefix: Option<String>,
     /// The value of `--database`.
     #[arg(skip)]
-    pub(super) database: Option<u8>,
+    pub(in crate::ctl) database: Option<u8>,
 }
 
 /// What the selection has met in a source.
@@ -41,12 +41,12 @@ pub(super) struct Found {
 
 impl Selection {
     /// Whether all keys are restored as they were, and what belongs to the whole store.
-    pub(super) fn is_whole(&self) -> bool {
+    pub(in crate::ctl) fn is_whole(&self) -> bool {
         self.slots.is_none() && !self.is_beside_keys()
     }
 
     /// Whether the cluster may have keys where these go.
-    pub(super) fn is_beside_keys(&self) -> bool {
+    pub(in crate::ctl) fn is_beside_keys(&self) -> bool {
         !self.patterns.is_empty() || self.prefix.is_some() || self.from_database.or(self.target()).is_some()
     }
 

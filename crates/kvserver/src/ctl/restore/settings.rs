@@ -9,9 +9,9 @@ use kv_protocol::command::{Call, Program, Reply};
 use kv_store::keyspace::RESERVED_DATABASE;
 use kv_store::keyspace::reserved::{self, SETTING};
 
+use super::run_one;
 use crate::conf::stored::{MEMORY_SETTING, Stored};
 use crate::ctl::load::Loaded;
-use crate::ctl::run_one;
 
 /// The settings of a source.
 #[derive(Default)]
