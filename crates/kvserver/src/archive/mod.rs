@@ -48,4 +48,6 @@ pub(crate) mod sharing;
 pub(crate) mod verify;
 
 #[cfg(test)]
-pub(crate) mod tests;
+pub(crate) mod testing;
+#[cfg(test)]
+mod tests;

@@ -267,7 +267,7 @@ fn node_directory(data: &Path, id: Option<u64>) -> Result<PathBuf, String> {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::archive::tests::entries;
+    use crate::archive::testing::entries;
 
     /// Takes entries as [`entries`] does, and seconds.
     fn before(log: &str, seconds: u64) -> Result<Index, String> {

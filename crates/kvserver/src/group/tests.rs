@@ -164,3 +164,26 @@ fn a_reply_before_its_commit_is_found() {
     REPLIES_EARLY.set(true);
     assert!((0..40).any(|seed| run(seed).is_err()));
 }
+
+#[test]
+fn no_panic_is_hidden_in_a_simulation() {
+    fn fail() {
+        panic!("a broken invariant");
+    }
+    let faults: [fn(); 3] = [
+        || drop(spawn(fail).join()),
+        || drop(std::panic::catch_unwind(fail)),
+        || drop(spawn(|| kv_store::contain::contain(fail)).join()),
+    ];
+    for fault in faults {
+        let run = || {
+            let network = Network::start(0, APPLICATION_VERSION, 0);
+            fault();
+            time::sleep(Duration::from_millis(1));
+            network.stop();
+        };
+        let failure = std::panic::catch_unwind(|| Sim::new(0).run(run)).unwrap_err();
+        let text = failure.downcast_ref::<String>().unwrap();
+        assert!(text.contains("a broken invariant"), "{text}");
+    }
+}

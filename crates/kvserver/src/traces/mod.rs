@@ -21,7 +21,9 @@ pub(crate) mod names;
 pub mod otlp;
 mod post;
 #[cfg(test)]
-pub(crate) mod tests;
+pub(crate) mod testing;
+#[cfg(test)]
+mod tests;
 
 pub use crate::conf::endpoint::Endpoint;
 pub use crate::conf::share::Share;

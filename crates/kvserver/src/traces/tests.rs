@@ -1,10 +1,6 @@
 //! The exporter against a small collector.
 
-use std::io::{self, BufRead as _, BufReader, Read, Write};
-use std::net::{SocketAddr, TcpListener, TcpStream};
-use std::sync::atomic::{AtomicBool, Ordering};
-use std::sync::{Arc, Mutex};
-use std::thread;
+use std::sync::Arc;
 use std::time::Duration;
 
 use fiber_runtime::{Runtime, time};
@@ -14,130 +10,10 @@ use rustls::pki_types::PrivateKeyDer;
 use rustls::{ServerConfig, ServerConnection, StreamOwned};
 
 use super::exporter::Exporter;
-use super::otlp::{ExportRequest, ExportResponse, KeyValue, PartialSuccess, Span, Value};
+use super::otlp::{ExportResponse, PartialSuccess};
+use super::testing::Collector;
 use super::*;
 use crate::metrics::Counter;
-
-/// A collector on a thread of this process. It keeps the bodies of the requests that it has
-/// answered with success.
-pub(crate) struct Collector {
-    address: SocketAddr,
-    bodies: Arc<Mutex<Vec<Vec<u8>>>>,
-    is_over: Arc<AtomicBool>,
-}
-
-impl Collector {
-    /// Takes everything.
-    pub(crate) fn start() -> Collector {
-        Collector::answering(&[])
-    }
-
-    /// Gives these answers first, and then takes everything.
-    fn answering(answers: &[&str]) -> Collector {
-        Collector::with(answers, None)
-    }
-
-    /// As above. With `tls`, connections are encrypted.
-    fn with(answers: &[&str], tls: Option<Arc<ServerConfig>>) -> Collector {
-        let listener = TcpListener::bind("127.0.0.1:0").unwrap();
-        let collector = Collector {
-            address: listener.local_addr().unwrap(),
-            bodies: Arc::default(),
-            is_over: Arc::default(),
-        };
-        let bodies = Arc::clone(&collector.bodies);
-        let is_over = Arc::clone(&collector.is_over);
-        let mut answers: Vec<String> = answers.iter().rev().map(|answer| (*answer).to_owned()).collect();
-        thread::spawn(move || {
-            for stream in listener.incoming().take_while(|_| !is_over.load(Ordering::Relaxed)) {
-                let mut stream: Box<dyn Stream> = match &tls {
-                    None => Box::new(stream.unwrap()),
-                    Some(tls) => {
-                        let session = ServerConnection::new(Arc::clone(tls)).unwrap();
-                        Box::new(StreamOwned::new(session, stream.unwrap()))
-                    }
-                };
-                let Ok(body) = read_request(&mut stream) else { continue };
-                let answer =
-                    answers.pop().unwrap_or_else(|| "200 OK\r\nContent-Length: 0\r\n\r\n".to_owned());
-                if answer.starts_with("200") {
-                    bodies.lock().unwrap().push(body);
-                }
-                // An exporter that has given up is gone.
-                let _ = write!(stream, "HTTP/1.1 {answer}");
-            }
-        });
-        collector
-    }
-
-    pub(crate) fn url(&self) -> String {
-        format!("http://{}", self.address)
-    }
-
-    pub(crate) fn bodies(&self) -> Vec<Vec<u8>> {
-        self.bodies.lock().unwrap().clone()
-    }
-
-    /// All spans, each with the id of its node.
-    pub(crate) fn spans(&self) -> Vec<(String, Span)> {
-        let requests = self.bodies().into_iter().map(|body| ExportRequest::decode(&*body).unwrap());
-        let of_node = |spans: super::otlp::ResourceSpans| {
-            let node = text(&spans.resource.unwrap().attributes, "service.instance.id").unwrap();
-            let spans = spans.scope_spans.into_iter().flat_map(|spans| spans.spans);
-            spans.map(|span| (node.clone(), span)).collect::<Vec<_>>()
-        };
-        requests.flat_map(|request| request.resource_spans).flat_map(of_node).collect()
-    }
-}
-
-impl Drop for Collector {
-    fn drop(&mut self) {
-        self.is_over.store(true, Ordering::Relaxed);
-        let _ = TcpStream::connect(self.address);
-    }
-}
-
-/// The text of an attribute.
-pub(crate) fn text(attributes: &[KeyValue], name: &str) -> Option<String> {
-    let value = attributes.iter().find(|attribute| attribute.key == name)?.value.clone()?.value?;
-    match value {
-        Value::Text(text) => Some(text),
-        Value::Number(number) => Some(number.to_string()),
-    }
-}
-
-trait Stream: Read + Write {}
-
-impl<S: Read + Write> Stream for S {}
-
-fn read_request(stream: &mut dyn Stream) -> io::Result<Vec<u8>> {
-    let mut stream = BufReader::new(stream);
-    let mut line = String::new();
-    let mut length = 0;
-    let mut is_first = true;
-    loop {
-        line.clear();
-        if stream.read_line(&mut line)? == 0 {
-            return Err(io::ErrorKind::UnexpectedEof.into());
-        }
-        if std::mem::take(&mut is_first) {
-            assert_eq!(line, "POST /v1/traces HTTP/1.1\r\n");
-        }
-        let lower = line.to_ascii_lowercase();
-        if let Some(value) = lower.strip_prefix("content-length:") {
-            length = value.trim().parse().unwrap();
-        }
-        if lower.starts_with("content-type:") {
-            assert!(lower.contains("application/x-protobuf"), "{line}");
-        }
-        if line == "\r\n" {
-            break;
-        }
-    }
-    let mut body = vec![0; length];
-    stream.read_exact(&mut body)?;
-    Ok(body)
-}
 
 /// An exporter that waits for no other spans.
 struct Bench {
@@ -274,7 +150,9 @@ fn an_encrypted_collector_must_have_a_certificate_of_a_known_authority() {
         let mut tls = tls.unwrap();
         // As collectors do.
         tls.alpn_protocols = vec![b"h2".to_vec(), b"http/1.1".to_vec()];
-        let collector = Collector::with(&[], Some(Arc::new(tls)));
+        let tls = Arc::new(tls);
+        let encrypt = move |plain| StreamOwned::new(ServerConnection::new(Arc::clone(&tls)).unwrap(), plain);
+        let collector = Collector::with(&[], encrypt);
         let url = collector.url().replace("http:", "https:");
         let settings = Settings { traces_ca: Some(path.clone()), ..Settings::default() };
         let bench = Bench::with(&url, &settings);

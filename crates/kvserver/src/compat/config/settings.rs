@@ -183,4 +183,27 @@ mod tests {
         released.set_password(&inner.password);
         assert_eq!(released.inner(), inner);
     }
+
+    #[test]
+    #[rustfmt::skip]
+    fn settings_have_the_fields_of_their_release_and_a_new_password_keeps_the_later_keys() {
+        let text = "node0ip=127.0.0.1\nnode0port=1000\npassword=old\ncluster_secret=secret\n";
+        let mut settings = crate::config::Config::parse("test.conf".as_ref(), text, [], []).unwrap().0.settings;
+        // A new field breaks programs with such a pattern: give its row the mark `+`.
+        let Settings {
+            data: _, cluster: _, sync: _, unsafe_no_sync: _, rpc_plaintext: _, tls_cert: _, tls_key: _,
+            tls_ca: _, tls_client_ca: _, tls_name: _, tls_clients: _, password: _, password_file: _,
+            protected_mode: _, tick_ms: _, heartbeat_ms: _, election_ms: _, read_mode: _, forward: _,
+            request_timeout_ms: _, idle_timeout_ms: _, keepalive_ms: _, stop_timeout_ms: _,
+            snapshot_log_bytes: _, trailing_entries: _, trailing_bytes: _, watch_history_bytes: _,
+            backup_dir: _, backup_interval_ms: _, backup_keep: _, workers: _, stack_bytes: _,
+            max_connections: _, max_pipeline: _, max_client_backlog_bytes: _, max_backlog_bytes: _,
+            max_memory: _, max_inflight_bytes: _, max_frame_bytes: _, max_key_bytes: _,
+            max_value_bytes: _, max_command_keys: _, max_command_bytes: _, log_level: _, log_file: _,
+            log_format: _, traces_endpoint: _, traces_share: _, traces_ca: _, advertised: _
+        } = settings;
+        settings.set_password(&Password::new("new"));
+        assert_eq!(settings.client_password().unwrap(), Password::new("new"));
+        assert_eq!(settings.read_cluster_secret().unwrap().reveal(), ["secret"]);
+    }
 }

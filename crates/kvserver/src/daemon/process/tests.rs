@@ -8,9 +8,7 @@ use std::process::{self, Child, Command, Stdio};
 use std::time::Instant;
 use std::{env, fs, panic, thread};
 
-use fiber_runtime::sim::Sim;
 use fiber_runtime::{spawn, time};
-use kv_protocol::command::APPLICATION_VERSION;
 use kv_store::contain::{FATAL_WORD, contain};
 use moon_testkit::turn::take_turn;
 use rustix::process::{Pid, Signal, kill_process};
@@ -18,7 +16,6 @@ use tempfile::TempDir;
 
 use super::*;
 use crate::daemon::tests::free_address;
-use crate::group::testing::Network;
 use crate::panics::{EXIT_STATUS, is_thread_of_node};
 
 /// The variable that gives the child process its configuration.
@@ -208,24 +205,4 @@ fn a_command_of_the_connection_that_panics_gets_an_error_and_closes_it() {
     assert!(reply.starts_with("-ERR internal error"), "{reply}");
     assert_eq!(node.client.read_line(&mut String::new()).unwrap(), 0);
     assert_eq!(node.run_fault(), Some(0));
-}
-
-#[test]
-fn no_panic_is_hidden_in_a_simulation() {
-    let faults: [fn(); 3] = [
-        || drop(spawn(fail).join()),
-        || drop(panic::catch_unwind(fail)),
-        || drop(spawn(|| contain(fail)).join()),
-    ];
-    for fault in faults {
-        let run = || {
-            let network = Network::start(0, APPLICATION_VERSION, 0);
-            fault();
-            time::sleep(Duration::from_millis(1));
-            network.stop();
-        };
-        let failure = panic::catch_unwind(|| Sim::new(0).run(run)).unwrap_err();
-        let text = failure.downcast_ref::<String>().unwrap();
-        assert!(text.contains("a broken invariant"), "{text}");
-    }
 }

@@ -7,7 +7,7 @@ use fiber_rpc::trace::TraceContext;
 
 use super::*;
 use crate::traces::otlp::Span;
-use crate::traces::tests::{Collector, text};
+use crate::traces::testing::{Collector, text};
 
 fn free_ports<const COUNT: usize>() -> [u16; COUNT] {
     [(); COUNT].map(|()| free_address().port())
