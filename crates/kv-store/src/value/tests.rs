@@ -4,18 +4,15 @@ use std::collections::BTreeMap;
 
 use kv_protocol::command::edit::Edit;
 
+use moon_testkit::random::Random;
+
 use super::record::{self, Records};
 use super::tree::Tree;
 use super::{Builder, Collection, Editor, Kind, Outline, Pace, Value};
-use crate::machine::tests::Random;
-
-fn below(random: &mut Random, bound: usize) -> usize {
-    random.below(bound as u64) as usize
-}
 
 /// Mostly short, sometimes longer than a leaf. Many share their first 16 bytes.
 fn word(random: &mut Random, different: usize) -> Vec<u8> {
-    let number = below(random, different);
+    let number = random.below(different);
     let padding = [0, 0, 0, 20, 20, 60, 1500][number % if different > 500 { 7 } else { 5 }];
     [vec![b'x'; padding], number.to_string().into_bytes()].concat()
 }
@@ -47,13 +44,13 @@ fn assert_rebuilds(collection: &Collection) {
 #[test]
 fn a_list_agrees_with_a_vector_and_old_versions_stay() {
     for (seed, different, steps) in [(1, 100, 300), (2, 5000, 6000)] {
-        let mut random = Random(seed);
+        let mut random = Random::new(seed);
         let mut list = Collection::new(Kind::List);
         let mut model = Vec::new();
         let mut old = Vec::new();
         for step in 0..steps {
-            let rank = [0, model.len(), below(&mut random, model.len() + 1)][below(&mut random, 3)];
-            if below(&mut random, 4) > 0 {
+            let rank = [0, model.len(), random.below(model.len() + 1)][random.below(3)];
+            if random.below(4) > 0 {
                 let element = word(&mut random, different);
                 list.apply(&Edit::Insert { rank, element: &element });
                 model.insert(rank, (element, Vec::new()));
@@ -77,18 +74,20 @@ fn a_list_agrees_with_a_vector_and_old_versions_stay() {
 fn fields_agree_with_a_map_in_both_forms() {
     for kind in [Kind::Hash, Kind::Set, Kind::SortedSet, Kind::Stream] {
         for (different, steps) in [(60, 300), (3000, 4000)] {
-            let mut random = Random(7);
+            let mut random = Random::new(7);
             let mut model = BTreeMap::new();
             let mut editor = Editor::new(Collection::new(kind));
             for _ in 0..steps {
                 let field = word(&mut random, different);
                 let value = match kind {
-                    Kind::Hash => record::with_deadline(random.below(3) * random.below(100), b"v").into_vec(),
+                    Kind::Hash => {
+                        record::with_deadline((random.below(3) * random.below(100)) as u64, b"v").into_vec()
+                    }
                     Kind::SortedSet => record::from_score(random.below(50) as f64 / 4.0 - 5.0).to_vec(),
                     Kind::Set => Vec::new(),
                     _ => word(&mut random, different),
                 };
-                if below(&mut random, 3) == 0 {
+                if random.below(3) == 0 {
                     assert_eq!(editor.delete(&field), model.remove(&field).is_some());
                 } else {
                     let found = editor.field(&field);
@@ -152,13 +151,13 @@ fn a_scan_returns_every_field_that_stays() {
 #[test]
 fn a_tree_stays_flat_when_it_grows_and_shrinks() {
     let mut tree = Tree::default();
-    let mut random = Random(3);
+    let mut random = Random::new(3);
     for rank in 0..20_000 {
         tree.splice(rank..rank, Some((&[7; 200], &[])));
     }
     assert_eq!(tree.depth(), 4);
     while tree.len() > 10 {
-        let rank = below(&mut random, tree.len());
+        let rank = random.below(tree.len());
         tree.splice(rank..rank + 1, None);
     }
     assert_eq!(tree.depth(), 1);
@@ -166,18 +165,17 @@ fn a_tree_stays_flat_when_it_grows_and_shrinks() {
 
 #[test]
 fn patches_of_a_long_string_agree_with_a_vector() {
-    let mut random = Random(5);
+    let mut random = Random::new(5);
     let mut model = Vec::new();
     let mut value = Value::String("".into());
     for step in 0..300_usize {
-        let offset =
-            [model.len(), below(&mut random, model.len() + 9000), 4096 * below(&mut random, 20)][step % 3];
-        let bytes = vec![step as u8 | 1; [1, 4096, below(&mut random, 10_000)][below(&mut random, 3)]];
+        let offset = [model.len(), random.below(model.len() + 9000), 4096 * random.below(20)][step % 3];
+        let bytes = vec![step as u8 | 1; [1, 4096, random.below(10_000)][random.below(3)]];
         model.resize(model.len().max(offset + bytes.len()), 0);
         model[offset..offset + bytes.len()].copy_from_slice(&bytes);
         value = value.patched(offset, &bytes, false);
         assert_eq!(value.string_len(), Some(model.len()));
-        let start = below(&mut random, model.len());
+        let start = random.below(model.len());
         assert_eq!(value.part(start..start + 5000), model[start..model.len().min(start + 5000)]);
     }
     assert!(matches!(value, Value::Collection(_)) && value.string().unwrap() == model);
@@ -205,13 +203,13 @@ fn add_as_released(set: &mut Vec<String>, member: String) {
 #[test]
 fn a_packed_set_has_the_order_of_the_last_release() {
     const ODD: [&str; 7] = ["", "x", "-0", "07", "-", "9223372036854775808", "-9223372036854775808"];
-    let mut random = Random(9);
+    let mut random = Random::new(9);
     for _ in 0..50 {
         let mut set = Editor::new(Collection::new(Kind::Set));
         let mut model: Vec<String> = Vec::new();
         for _ in 0..100 {
             let member = match random.below(40) {
-                0 => ODD[below(&mut random, ODD.len())].to_owned(),
+                0 => ODD[random.below(ODD.len())].to_owned(),
                 _ => (random.next() as i64 >> random.below(64)).to_string(),
             };
             assert_eq!(
@@ -222,7 +220,7 @@ fn a_packed_set_has_the_order_of_the_last_release() {
             set.put(member.as_bytes(), &[]);
             add_as_released(&mut model, member);
             if random.below(3) > 0 {
-                let member = model.remove(below(&mut random, model.len()));
+                let member = model.remove(random.below(model.len()));
                 assert!(set.delete(member.as_bytes()));
             }
             assert!(set.iter().map(|(member, _)| member).eq(model.iter().map(String::as_bytes)), "{model:?}");
@@ -233,15 +231,15 @@ fn a_packed_set_has_the_order_of_the_last_release() {
 
 #[test]
 fn a_packed_hash_knows_its_count_and_its_first_deadline() {
-    let mut random = Random(4);
+    let mut random = Random::new(4);
     let mut hash = Editor::new(Collection::new(Kind::Hash));
     for _ in 0..2000 {
         // The longest field needs two bytes for its length.
-        let field = vec![b'a' + random.below(2) as u8; [0, 1, 63, 64][below(&mut random, 4)]];
+        let field = vec![b'a' + random.below(2) as u8; [0, 1, 63, 64][random.below(4)]];
         match random.below(8) {
-            0 => hash.collection.expire(random.below(5)),
+            0 => hash.collection.expire(random.below(5) as u64),
             1 | 2 => hash.apply(&Edit::Delete { field: &field }),
-            _ => hash.put(&field, &record::with_deadline(random.below(9), b"v")),
+            _ => hash.put(&field, &record::with_deadline(random.below(9) as u64, b"v")),
         }
         let deadlines = hash.iter().map(|(_, value)| record::split_deadline(value).0);
         assert_eq!(hash.next_expiry(), deadlines.filter(|it| *it > 0).min().unwrap_or(0));
@@ -254,7 +252,7 @@ fn a_packed_hash_knows_its_count_and_its_first_deadline() {
 fn bulk_loading_equals_one_edit_at_a_time() {
     for kind in [Kind::Hash, Kind::List, Kind::Set, Kind::SortedSet, Kind::Stream] {
         for (different, records) in [(50, 128), (400, 200), (3000, 4500)] {
-            let mut random = Random(2);
+            let mut random = Random::new(2);
             let mut builder = Builder::new(kind);
             let mut expected = Collection::new(kind);
             for _ in 0..records {
@@ -302,20 +300,20 @@ fn a_removed_tree_goes_to_the_reclaimer_and_replaced_paths_do_not() {
 #[test]
 fn packed_collections_agree_with_a_vector_while_their_index_comes_and_goes() {
     for kind in [Kind::Hash, Kind::List, Kind::Set, Kind::SortedSet] {
-        let mut random = Random(6);
+        let mut random = Random::new(6);
         let mut collection = Collection::new(kind);
         let mut model: Vec<(Vec<u8>, Vec<u8>)> = Vec::new();
         let mut indexed = 0;
         for step in 0..1200 {
             let old = (step % 3 == 0).then(|| (collection.clone(), model.clone()));
-            let number = below(&mut random, 120);
+            let number = random.below(120);
             let field = format!("{number:x>0$}", 4 + number % 61).into_bytes();
             let value = match kind {
-                Kind::Hash => record::with_deadline(0, &field[..below(&mut random, field.len())]).into_vec(),
+                Kind::Hash => record::with_deadline(0, &field[..random.below(field.len())]).into_vec(),
                 Kind::SortedSet => record::from_score(random.below(40) as f64 / 3.0).to_vec(),
                 _ => Vec::new(),
             };
-            let rank = below(&mut random, model.len() + 1);
+            let rank = random.below(model.len() + 1);
             let found = model.iter().position(|(own, _)| *own == field);
             assert_eq!(collection.get(&field), found.map(|rank| &model[rank].1[..]));
             if step % 40 == 0 || model.len() == 128 {
@@ -376,18 +374,18 @@ fn a_short_ordinal_is_filled_with_zeros() {
 /// Clocks that go back bring deadlines that are before those of masked fields.
 #[test]
 fn a_hash_that_masks_expired_fields_equals_one_from_which_they_were_deleted() {
-    let mut random = Random(11);
+    let mut random = Random::new(11);
     let mut masking = Collection::large(Kind::Hash);
     let mut deleting = Collection::large(Kind::Hash);
     let mut time = 100;
     let mut masked_steps = 0;
     for step in 0..6000 {
         let field = word(&mut random, 400);
-        let deadline = if below(&mut random, 5) == 0 { 0 } else { time + 1 + random.below(6) };
+        let deadline = if random.below(5) == 0 { 0 } else { time + 1 + random.below(6) as u64 };
         let value = record::with_deadline(deadline, &word(&mut random, 9));
-        match below(&mut random, 200) {
+        match random.below(200) {
             0..3 => {
-                time += random.below(6);
+                time += random.below(6) as u64;
                 let expired: Vec<_> = deleting.expired(time).map(<[u8]>::to_vec).collect();
                 assert_eq!(masking.count_expired(time), expired.len(), "step {step}");
                 expired.iter().for_each(|field| deleting.apply(&Edit::Delete { field }));
@@ -430,7 +428,7 @@ fn a_hash_that_masks_expired_fields_equals_one_from_which_they_were_deleted() {
 
 #[test]
 fn a_long_range_is_removed_as_if_record_by_record() {
-    let mut random = Random(13);
+    let mut random = Random::new(13);
     for (kind, len) in [(Kind::SortedSet, 3000), (Kind::List, 10_000), (Kind::Stream, 10_000)] {
         let mut builder = Builder::new(kind);
         for number in 0..len {

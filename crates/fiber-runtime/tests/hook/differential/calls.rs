@@ -9,6 +9,8 @@ use std::os::unix::net::{UnixDatagram, UnixStream};
 use std::ptr;
 use std::time::{Duration, Instant};
 
+use fiber_runtime::sim::SplitMix64;
+
 /// Found beneath every successful call: the hooks must leave it.
 const UNTOUCHED: i32 = 4095;
 /// A number that is not open.
@@ -157,14 +159,11 @@ pub(crate) struct Step {
     pub(crate) large: bool,
 }
 
-struct Random(u64);
+struct Random(SplitMix64);
 
 impl Random {
     fn next(&mut self) -> u64 {
-        self.0 = self.0.wrapping_add(0x9E37_79B9_7F4A_7C15);
-        let mixed = (self.0 ^ (self.0 >> 30)).wrapping_mul(0xBF58_476D_1CE4_E5B9);
-        let mixed = (mixed ^ (mixed >> 27)).wrapping_mul(0x94D0_49BB_1331_11EB);
-        mixed ^ (mixed >> 31)
+        self.0.next()
     }
 
     fn below(&mut self, limit: usize) -> usize {
@@ -196,7 +195,7 @@ impl Random {
 
 /// The calls of a seed.
 pub(crate) fn generate(seed: u64) -> (Family, Vec<Step>) {
-    let mut random = Random(seed);
+    let mut random = Random(SplitMix64::new(seed));
     let family = Family::ALL[seed as usize % Family::ALL.len()];
     let mut nonblocking = [false; 2];
     let mut limits = [[0_i64; 2]; 2];

@@ -2,8 +2,9 @@
 
 use std::sync::atomic::{AtomicBool, Ordering};
 
+use moon_testkit::random::Random;
+
 use super::*;
-use crate::machine::tests::Random;
 use crate::tunable::CHOICE;
 use crate::value::record::{from_score, with_deadline};
 use crate::value::{Collection, Kind};
@@ -29,8 +30,8 @@ fn value(kind: Kind, number: u64) -> Vec<u8> {
 /// Makes one edit, at random, in both.
 fn edit(both: [&mut Collection; 2], random: &mut Random) {
     let field = random.below(300).to_be_bytes();
-    let value = value(both[0].kind(), random.below(1000));
-    let rank = random.below(200) as usize;
+    let value = value(both[0].kind(), random.below(1000) as u64);
+    let rank = random.below(200);
     let edit = match random.below(10) {
         0 => Edit::Remove { ranks: rank..rank + 3 },
         1 | 2 => Edit::Delete { field: &field },
@@ -48,10 +49,10 @@ fn totals(it: &Collection) -> impl PartialEq + std::fmt::Debug + use<> {
 fn every_version_keeps_its_contents_whichever_is_edited_read_or_dropped() {
     for (seed, kind) in (0..30).zip([Kind::Hash, Kind::Set, Kind::SortedSet].into_iter().cycle()) {
         CHOICE.set(Some(seed));
-        let mut random = Random(seed + 1);
+        let mut random = Random::new(seed + 1);
         let mut versions = vec![(filled(kind, 200), filled(kind, 200))];
         for _ in 0..300 {
-            let any = random.below(versions.len() as u64) as usize;
+            let any = random.below(versions.len());
             match random.below(12) {
                 0 => assert_eq!(versions[any].0, versions[any].1, "seed {seed}"),
                 1 => assert_eq!(versions[any].0.clone().for_reading(), versions[any].1, "seed {seed}"),
@@ -146,7 +147,7 @@ fn readers_on_other_threads_see_whole_versions() {
                 assert_eq!(own.for_reading(), model);
             }
         });
-        let mut random = Random(7);
+        let mut random = Random::new(7);
         for _ in 0..2000 {
             let (own, mut model) = published.lock(|it| it.clone());
             let mut own = own.for_editing();

@@ -1,8 +1,9 @@
 //! The shape of a tree and its counts, against a sorted vector.
 
+use moon_testkit::random::Random;
+
 use super::leaf::LEAF_BYTES;
 use super::*;
-use crate::machine::tests::Random;
 use crate::value::reclaimer::Dropped;
 
 /// Checks the counts, the heads and the sizes below a node, and returns its depth. The node may be
@@ -31,14 +32,14 @@ fn checked_depth(node: &Node, is_first: bool, is_last: bool) -> usize {
 #[test]
 fn edits_by_field_and_by_rank_agree_with_a_vector_and_old_versions_stay() {
     for (seed, longest) in [(1, 1), (2, 200), (3, 1500)] {
-        let mut random = Random(seed);
+        let mut random = Random::new(seed);
         let mut tree = Tree::default();
         let mut model: Vec<(Vec<u8>, Vec<u8>)> = Vec::new();
         let mut versions = Vec::new();
         for step in 1..=6000 {
-            let number = random.below(3000) as usize;
+            let number = random.below(3000);
             let field = format!("{number:0>0$}", number % 3 * 12).into_bytes();
-            let value = vec![step as u8; random.below(longest) as usize];
+            let value = vec![step as u8; random.below(longest)];
             let found = model.binary_search_by(|(own, _)| own.cmp(&field));
             let (Ok(rank) | Err(rank)) = found;
             let position = tree.find(&field);
@@ -75,11 +76,11 @@ fn edits_by_field_and_by_rank_agree_with_a_vector_and_old_versions_stay() {
 
 #[test]
 fn pushes_and_pops_leave_spare_room_only_in_the_leaves_at_the_ends() {
-    let mut random = Random(5);
+    let mut random = Random::new(5);
     let mut tree = Tree::default();
     let mut model = std::collections::VecDeque::new();
     for step in 0..4000 {
-        let element = vec![step as u8; [3, 70, 70, 1000][random.below(4) as usize]];
+        let element = vec![step as u8; [3, 70, 70, 1000][random.below(4)]];
         let removed = if random.below(4) == 0 { model.len().min(2) } else { 0 };
         let rank = if random.below(2) == 0 { 0 } else { model.len() - removed };
         tree.splice(rank..rank + removed, (removed == 0).then_some((&element, &[])));
