@@ -14,21 +14,11 @@
 )]
 
 pub mod acl;
-pub mod budget;
-mod checksum;
-pub mod clock;
-pub mod contain;
-mod double;
-pub mod gauge;
 pub mod hash;
 pub mod keyspace;
 pub mod legacy;
 pub mod machine;
 pub mod pace;
 pub mod per_thread;
-pub mod rdb;
 pub mod redis;
 pub mod replication;
-pub mod script;
-pub mod tunable;
-pub mod value;

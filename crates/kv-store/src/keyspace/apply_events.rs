@@ -11,8 +11,9 @@ use std::sync::atomic::{AtomicBool, AtomicU64, AtomicUsize, Ordering};
 use fiber_runtime::sync::{Notify, Spin};
 
 pub use super::apply_event::ApplyEvent;
+use kv_values::budget::{Budget, Charge, Part};
+
 use super::relay::Relay;
-use crate::budget::{Budget, Charge, Part};
 
 /// A queue with one writer and one reader. All atomics are SeqCst: a client announces its interest
 /// before it asks the leader, and must not miss what is applied after the answer.

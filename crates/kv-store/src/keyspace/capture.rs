@@ -12,10 +12,10 @@ use bytes::Bytes;
 use fiber_runtime::sync::{Notify, Spin};
 use kv_protocol::command::effect::Effect;
 use kv_protocol::slots::{Slots, slot};
+use kv_values::budget::{Budget, Charge, Part};
 
 use super::pin::Pin;
 use super::reserved::{self, LIBRARY, is_hidden};
-use crate::budget::{Budget, Charge, Part};
 use crate::hash::HashMap;
 
 /// Most bytes of edits that wait for a listener. Beyond it, changed values are sent whole.

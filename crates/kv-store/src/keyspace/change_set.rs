@@ -18,6 +18,7 @@ use bytes::Bytes;
 use kv_protocol::command::events::Message;
 use kv_protocol::command::span::Span;
 use kv_protocol::command::{Outcome, Session};
+use kv_values::value::Kind;
 
 use super::edit_run::EditRun;
 use super::footprint::Footprint;
@@ -25,7 +26,6 @@ use super::item::{Datum, Item};
 use super::key::HashedKey;
 use super::page::HeldValue;
 use super::patched::Patched;
-use crate::value::Kind;
 
 /// Most changes and bytes for which a set takes memory in advance, or keeps it.
 const RESERVED_CHANGES: usize = 2048;

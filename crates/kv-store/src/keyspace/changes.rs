@@ -24,11 +24,11 @@ use bytes::Bytes;
 use fiber_runtime::sync::{Notified, Notify, Semaphore, Spin};
 use kv_protocol::command::change::{Change, Event, Scope};
 use kv_protocol::slots::SlotEpoch;
+use kv_values::budget::{Budget, Charge, Part};
 
 use super::change_set::{Changed, make_room};
 use super::page::HeldValue;
 use super::patched::{Patched, Replay};
-use crate::budget::{Budget, Charge, Part};
 
 /// Bytes of changes that are kept unless the node says otherwise.
 const DEFAULT_LIMIT: usize = 32 << 20;

@@ -43,7 +43,7 @@ use super::usage::Tick;
 use super::versions::Versions;
 use crate::per_thread::PerThread;
 
-pub use crate::value::Value;
+pub use kv_values::value::Value;
 
 /// One state: everything since the last restore.
 ///

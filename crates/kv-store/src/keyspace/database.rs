@@ -23,6 +23,7 @@ use kv_protocol::command::KeyPage;
 use kv_protocol::command::position::{POSITION_BITS, hash};
 use kv_protocol::command::read::KeyPageBuilder;
 use kv_protocol::command::reserved::RESERVED_DATABASE;
+use kv_values::value::Mover;
 
 use super::due::{self, Due};
 use super::footprint::Footprint;
@@ -37,7 +38,6 @@ use super::preserved::Preserved;
 use super::recent::{Moved, Recent};
 use super::table::{PREFETCH_KEYS, Pages, Table, TableCursor};
 use super::usage::{Profile, Usage};
-use crate::value::Mover;
 
 /// The keys that a walk passes between two yields. Many flushed keys that are still in memory may
 /// lie between two live ones.

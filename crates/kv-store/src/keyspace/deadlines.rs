@@ -13,11 +13,12 @@
 
 use std::sync::Arc;
 
+use kv_values::tunable::Tunable;
+
 use super::database::Database;
 use super::due::{Due, Entry, entry, parts};
 use super::key::HashedKey;
 use super::keyset::{KeySet, Sorter};
-use crate::tunable::Tunable;
 
 /// The number of buckets, of [`WAYS`] slots each, in the table of the keys whose entry is before
 /// their deadline. In a full bucket, a further key displaces one of them.

@@ -11,10 +11,10 @@
 //! A reader that holds the former block keeps it until it is done.
 
 use kv_protocol::command::program::DATABASES;
+use kv_values::value::{Mover, Moves};
 
 use super::database::MoveCursor;
 use super::view::View;
-use crate::value::{Mover, Moves};
 
 /// See the module's documentation.
 #[derive(Default)]

@@ -15,10 +15,10 @@
 
 use fiber_runtime::cache::prefetch;
 use fiber_runtime::sync::Spin;
+use kv_values::tunable::Tunable;
 use xxhash_rust::xxh3::xxh3_128_with_seed;
 
 use super::removals::Removals;
-use crate::tunable::Tunable;
 
 /// The number of buckets, of [`WAYS`] records each. They take 8 MiB, from the first removal on. A
 /// full bucket drops its oldest write.

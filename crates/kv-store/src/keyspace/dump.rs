@@ -19,11 +19,11 @@ use bytes::Bytes;
 use kv_protocol::command::program::DATABASES;
 use kv_protocol::command::reserved::RESERVED_DATABASE;
 use kv_protocol::slots::{FIRST_SHARD, Ownership, Slots, slot};
+use kv_values::value::Value;
 
 use super::item::Item;
 use super::pin::Pin;
 use super::reserved::{is_data, is_hidden};
-use crate::value::Value;
 
 /// Bytes of keys and values that are gathered at a time.
 const PART_BYTES: usize = 256 << 10;

@@ -19,11 +19,11 @@ use std::sync::OnceLock;
 use bytes::Bytes;
 use fiber_runtime::sync::Spin;
 use kv_protocol::command::edit::Edit;
+use kv_values::value::{Collection, Kind, Value, patches};
 
 use super::footprint::Footprint;
 use super::item::Item;
 use super::patched::Patched;
-use crate::value::{Collection, Kind, Value, patches};
 
 /// The bytes of edits at which the run of a collection ends.
 const MAX_EDIT_BYTES: usize = 1 << 20;

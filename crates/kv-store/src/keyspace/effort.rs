@@ -9,15 +9,16 @@
 //! A replay is compared with the CPU time of a load. Against its wall time, more cores would mean
 //! more snapshots.
 
-use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
+use std::sync::atomic::AtomicU64;
+use std::sync::atomic::Ordering::Relaxed;
 use std::time::Duration;
 
 use fiber_runtime::sync::Spin;
 use kv_protocol::command::DatabaseCounts;
 use kv_protocol::command::edit::Edit;
+use kv_values::value::Kind;
 
 use super::summary::Summary;
-use crate::value::Kind;
 
 /// To load a key, its TTL, and a KiB of memory.
 const LOAD_KEY_NS: u64 = 80;

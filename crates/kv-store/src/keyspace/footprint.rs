@@ -10,10 +10,11 @@
 //! The shapes of trees and blocks depend on a node's history, so the sums differ a little between
 //! nodes. Only the leader decides by them, and applying an entry never does.
 
+use kv_values::value::{Value, allocation_bytes};
+
 use super::item::Item;
 use super::page::{HeldValue, Large, MAX_PACKED_BYTES};
 use super::reserved::counted_bytes;
-use crate::value::{Value, allocation_bytes};
 
 /// The head of a record, its kind, length and revision, and its share of the page itself.
 const RECORD_BYTES: usize = 19;
@@ -28,7 +29,7 @@ const OWNER_BYTES: usize = 32;
 const INDEX_BYTES: usize = 12;
 
 // A page would lose the index, and with it a part of what was counted for the value.
-const _: () = assert!(MAX_PACKED_BYTES <= crate::value::MAX_UNINDEXED_BYTES);
+const _: () = assert!(MAX_PACKED_BYTES <= kv_values::value::MAX_UNINDEXED_BYTES);
 
 /// The sizes that decide what a value takes.
 #[derive(Clone, Copy, Debug)]
@@ -37,7 +38,7 @@ pub struct Footprint {
     pub value_bytes: usize,
     /// See [`Value::memory_bytes`].
     pub tree_bytes: Option<usize>,
-    /// The bytes of memory that the value saves by being [dense](crate::value::dense).
+    /// The bytes of memory that the value saves by being [dense](kv_values::value::dense).
     pub saved_bytes: u16,
     pub has_ttl: bool,
 }

@@ -10,8 +10,7 @@ use bytes::Bytes;
 use kv_protocol::command::codec::{Reader, put_bytes, put_varint};
 use kv_protocol::command::events::{Message, Topic};
 use kv_protocol::command::glob::Matcher;
-
-use crate::tunable::Tunable;
+use kv_values::tunable::Tunable;
 
 /// A node with more bytes of names sends no update, and gets all messages. They fit any frame.
 const NAME_BYTES: Tunable = Tunable::new(1_000_000, &[1_000_000, 1_000_000, 32]);

@@ -1,8 +1,7 @@
 //! `Item`: what a key holds, and what is left of it at a time.
 
 use bytes::Bytes;
-
-use crate::value::{Collection, Value};
+use kv_values::value::{Collection, Value};
 
 /// What a key holds, and until when.
 #[derive(Clone, Debug, PartialEq, Eq)]

@@ -21,9 +21,9 @@ use std::ops::Bound;
 use fiber_runtime::sync::Spin;
 use kv_protocol::command::codec::put_varint;
 use kv_protocol::command::random;
+use kv_values::value::Mover;
 use smallvec::SmallVec;
 
-use crate::value::Mover;
 use blocks::Blocks;
 pub(crate) use sorter::Sorter;
 
@@ -493,7 +493,8 @@ impl Builder {
 #[cfg(test)]
 mod tests {
     use std::collections::BTreeSet;
-    use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
+    use std::sync::atomic::AtomicBool;
+    use std::sync::atomic::Ordering::Relaxed;
 
     use moon_testkit::effort::few_or_all;
 
@@ -545,7 +546,7 @@ mod tests {
 
     #[test]
     fn a_set_agrees_with_a_model() {
-        crate::tunable::use_small_limits();
+        kv_values::tunable::use_small_limits();
         for seed in 1..=few_or_all(2, 10) {
             let mut random = Random(seed);
             let set = KeySet::new();

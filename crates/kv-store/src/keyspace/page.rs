@@ -21,10 +21,10 @@ use std::ops::Range;
 
 use bytes::Bytes;
 use fiber_runtime::cache::prefetch;
+use kv_values::value::{Collection, Kind, Mover, Outline, Progress, Value, dense};
 
 use super::item::{Datum, Item};
 use super::usage::Usage;
-use crate::value::{Collection, Kind, Mover, Outline, Progress, Value, dense};
 
 /// A page with more records is divided.
 const MAX_RECORDS: usize = 48;

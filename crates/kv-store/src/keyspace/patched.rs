@@ -4,8 +4,7 @@
 use std::collections::BTreeMap;
 
 use bytes::Bytes;
-
-use crate::value::{Value, with_patches};
+use kv_values::value::{Value, with_patches};
 
 #[derive(Debug)]
 pub(super) struct Patched {
@@ -61,8 +60,9 @@ impl Replay {
 
 #[cfg(test)]
 mod tests {
+    use kv_values::value::put_patch;
+
     use super::*;
-    use crate::value::put_patch;
 
     #[test]
     fn the_versions_of_two_runs_in_turns_apply_each_patch_once() {

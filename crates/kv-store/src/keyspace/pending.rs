@@ -13,6 +13,7 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use kv_protocol::command::program::DATABASES;
+use kv_values::value::Value;
 
 use super::chains::Chains;
 use super::change_set::{Change, ChangeSet, Changed, Content, EntryChanges, Note};
@@ -22,7 +23,6 @@ use super::key::HashedKey;
 use super::sessions::SessionRecord;
 use super::stamp::Stamping;
 use crate::hash::HashMap;
-use crate::value::Value;
 
 pub(crate) use edits::Origin;
 

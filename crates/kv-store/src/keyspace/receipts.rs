@@ -14,10 +14,10 @@ use std::time::Instant;
 use bytes::Bytes;
 use fiber_runtime::sync::Spin;
 use kv_protocol::command::random;
+use kv_values::clock::Clock;
+use kv_values::tunable::Tunable;
 
-use crate::clock::Clock;
 use crate::hash::HashMap;
-use crate::tunable::Tunable;
 
 /// Marks the request ID of a node in another shard.
 const REMOTE: u64 = 1 << 63;

@@ -193,12 +193,12 @@ impl Recent {
 #[cfg(test)]
 mod tests {
     use bytes::Bytes;
+    use kv_values::value::Value;
 
     use super::*;
     use crate::keyspace::item::{Datum, Item};
     use crate::keyspace::page::{Held, HeldValue, Page};
     use crate::machine::tests::Random;
-    use crate::value::Value;
 
     fn push(recent: &Recent, hash: u64, key: &[u8], held: Held<'_>, replaced_at: u64) -> bool {
         let mut page = Page::default();

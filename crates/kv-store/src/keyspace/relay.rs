@@ -11,13 +11,13 @@ use bytes::Bytes;
 use fiber_runtime::sync::{Mutex, Notify, Spin};
 use kv_protocol::command::codec::{DecodeError, Reader, put_bytes, put_varint};
 use kv_protocol::command::events::{Events, Message};
+use kv_values::budget::{Budget, Charge, Part};
+use kv_values::clock::Clock;
+use kv_values::tunable::Tunable;
 
 use super::apply_event::ApplyEvent;
 use super::interest::Filter;
 use super::receipts::Receipts;
-use crate::budget::{Budget, Charge, Part};
-use crate::clock::Clock;
-use crate::tunable::Tunable;
 
 /// Most bytes that are kept, unless a share of the budget is less. A reader that lags more gets
 /// [`ApplyEvent::Gap`].

@@ -5,6 +5,8 @@ use std::sync::{Arc, OnceLock};
 
 use kv_protocol::command::{Read, ReadOutcome};
 use kv_protocol::slots::Routes;
+use kv_values::budget::Budget;
+use kv_values::clock::Clock;
 
 use super::apply_events::ApplyEvents;
 use super::capture::ChangeCapture;
@@ -15,8 +17,6 @@ use super::pin::Pin;
 use super::receipts::Receipts;
 use super::summary::Summary;
 use super::view::View;
-use crate::budget::Budget;
-use crate::clock::Clock;
 use crate::per_thread::PerThread;
 
 /// Lets a node slow its state machine down, which has no clock.

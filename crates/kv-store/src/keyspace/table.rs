@@ -24,11 +24,11 @@ use std::sync::atomic::{AtomicUsize, Ordering};
 use fiber_runtime::cache::prefetch;
 use fiber_runtime::sync::Spin;
 use kv_protocol::command::random;
+use kv_values::tunable::Tunable;
+use kv_values::value::{Mover, Shared};
 
 use super::page::{Held, Near, Page, PageCursor, Record, insert_tightly};
 use super::usage::Usage;
-use crate::tunable::Tunable;
-use crate::value::{Mover, Shared};
 
 const SHARD_BITS: u32 = 8;
 const SORT_KEY_BITS: u32 = 48;
@@ -435,12 +435,12 @@ mod tests {
     use std::sync::atomic::AtomicBool;
 
     use bytes::Bytes;
+    use kv_values::value::Value;
 
     use super::*;
     use crate::keyspace::item::{Datum, Item};
     use crate::keyspace::page::Version;
     use crate::machine::tests::Random;
-    use crate::value::Value;
 
     impl Table {
         fn set<T>(&self, hash: u64, key: &[u8], new: Version, keep: impl FnOnce(Held<'_>) -> T) -> Option<T> {
@@ -572,7 +572,7 @@ mod tests {
         let stop = AtomicBool::new(false);
         std::thread::scope(|scope| {
             let reader = scope.spawn(|| {
-                crate::tunable::use_small_limits();
+                kv_values::tunable::use_small_limits();
                 let mut rounds = 0;
                 while !stop.load(Ordering::Relaxed) || rounds == 0 {
                     let mut lasting = 0;

@@ -10,6 +10,7 @@ use kv_protocol::command::program::DATABASES;
 use kv_protocol::command::{KeyPage, Read, ReadOutcome};
 use kv_protocol::slots;
 use kv_protocol::source::{Source, WayBack};
+use kv_values::value::Value;
 
 use super::census::Keys;
 use super::contents::Contents;
@@ -20,7 +21,6 @@ use super::pin::Pin;
 use super::reserved::{self, RESERVED, RESERVED_DATABASE, SOURCE, USERS, WAY_BACK};
 use super::summary::Summary;
 use crate::per_thread;
-use crate::value::Value;
 
 /// How often a point read is tried without a pin.
 const OPTIMISTIC_READS: usize = 4;

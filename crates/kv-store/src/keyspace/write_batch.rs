@@ -31,6 +31,7 @@ use kv_protocol::command::program::Rules;
 use kv_protocol::command::write::{MAX_KEY_BYTES, MAX_VALUE_BYTES};
 use kv_protocol::command::{CommandError, DatabaseCounts};
 use kv_protocol::slots::{Ownership, Permit};
+use kv_values::contain::Container;
 
 use super::change_set::ChangeSet;
 use super::contents::Contents;
@@ -41,7 +42,6 @@ use super::stamp::{ScriptStamp, Stamping};
 use super::subscriber_counts::SubscriberCounts;
 use super::summary::{Counts, Summary};
 use super::usage::Tick;
-use crate::contain::Container;
 
 pub(crate) use meter::{CHANGE_WORK, ELEMENT_WORK, KEY_WORK};
 pub use meter::{MAX_REPLY_BYTES, MAX_WORK};

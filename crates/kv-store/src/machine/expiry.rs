@@ -9,6 +9,7 @@
 
 use bytes::Bytes;
 use kv_protocol::command::program::DATABASES;
+use kv_values::value::Value;
 
 use super::KvMachine;
 use super::garbage::Version;
@@ -17,7 +18,6 @@ use crate::keyspace::key::HashedKey;
 use crate::keyspace::page::HeldValue;
 use crate::keyspace::table::PREFETCH_KEYS;
 use crate::keyspace::{Item, due, is_hidden};
-use crate::value::Value;
 
 /// Keys that one entry removes because they have expired. Part of the state machine: equal on every
 /// node.

@@ -1,14 +1,15 @@
 //! `HotKeys`: the small collections of integers that were written last.
 //!
-//! A write to a [dense](crate::value::dense) collection decodes and encodes all of it. So a key
+//! A write to a [dense](kv_values::value::dense) collection decodes and encodes all of it. So a key
 //! that is written again soon stays packed, and becomes dense when another key takes its slot. The
 //! form is no part of the state, so each node has its own table.
+
+use kv_values::tunable::Tunable;
 
 use super::KvMachine;
 use super::share::{condense, share};
 use crate::keyspace::key::HashedKey;
 use crate::keyspace::page::HeldValue;
-use crate::tunable::Tunable;
 
 /// The packed forms of this number of keys take a few megabytes at most.
 const SLOTS: Tunable = Tunable::new(1024, &[2, 1024]);

@@ -44,12 +44,13 @@ use bytes::Bytes;
 use kv_protocol::command::codec::DecodeError;
 use kv_protocol::command::program::DATABASES;
 use kv_protocol::command::{DatabaseCounts, Outcome};
+use kv_values::budget::{Charge, Part};
+use kv_values::clock::Clock;
+use kv_values::tunable::Tunable;
 use raft_core::core::{EntryId, Index, Run};
 use raft_core::replica::{FrozenState, StateMachine};
 use smallvec::SmallVec;
 
-use crate::budget::{Charge, Part};
-use crate::clock::Clock;
 use crate::keyspace::apply_events::ApplyEvent;
 use crate::keyspace::capture::Captured;
 use crate::keyspace::changes::Fresh;
@@ -59,7 +60,6 @@ use crate::keyspace::deadlines::Deadlines;
 use crate::keyspace::sessions::SessionTable;
 use crate::keyspace::{Pin, Store};
 use crate::pace::{self, Work};
-use crate::tunable::Tunable;
 use entries::Unstored;
 use garbage::Garbage;
 use shard::Shard;
@@ -123,7 +123,7 @@ struct Totals {
     hash: u64,
     /// Each key under its first deadline.
     deadlines: Deadlines,
-    /// The hashes that may have [masked fields](crate::value::Collection::masked_fields).
+    /// The hashes that may have [masked fields](kv_values::value::Collection::masked_fields).
     unpurged: BTreeSet<Bytes>,
 }
 

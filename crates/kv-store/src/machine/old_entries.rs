@@ -11,6 +11,7 @@ use bytes::{Bytes, BytesMut};
 use kv_protocol::command::program::{Batch, Program, Rules, encode_replies};
 use kv_protocol::command::write::{MAX_KEY_BYTES, MAX_KEYS_PER_COMMAND, MAX_VALUE_BYTES};
 use kv_protocol::command::{Command, CommandError, Condition, Limits, Outcome, Write};
+use kv_values::value::Value;
 
 use super::KvMachine;
 use super::change_sets::Storing;
@@ -20,7 +21,6 @@ use crate::keyspace::page::own;
 use crate::keyspace::sessions::{self, Admission};
 use crate::keyspace::write_batch::WriteBatch;
 use crate::redis::parse_integer;
-use crate::value::Value;
 
 /// The bounds every replica shares, see [`MAX_KEY_BYTES`].
 const BOUNDS: Limits = Limits {

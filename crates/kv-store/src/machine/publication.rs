@@ -6,6 +6,7 @@ use std::time::Duration;
 
 use kv_protocol::command::DatabaseCounts;
 use kv_protocol::command::program::DATABASES;
+use kv_values::tunable::Tunable;
 use xxhash_rust::xxh3::xxh3_64_with_seed;
 
 use super::garbage::Version;
@@ -14,7 +15,6 @@ use crate::keyspace::Summary;
 use crate::keyspace::horizon::Horizon;
 use crate::keyspace::reserved::{RESERVED_DATABASE, SOURCE};
 use crate::keyspace::usage::USAGE_BYTES;
-use crate::tunable::Tunable;
 
 /// Replaced values and marks of removed keys with less memory wait for the next entries.
 const MAX_LEFTOVER_BYTES: Tunable = Tunable::new(1 << 20, &[4 << 10, 1 << 20]);

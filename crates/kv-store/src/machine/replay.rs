@@ -10,13 +10,13 @@ use std::io::{self, BufRead, Seek, SeekFrom, Write};
 use bytes::Bytes;
 use kv_protocol::command::Outcome;
 use kv_protocol::source::{Link, Phase, Source};
+use kv_values::clock::Clock;
+use kv_values::rdb::{RdbError, Reader, Target};
 use raft_core::core::EntryId;
 
 use super::KvMachine;
 use super::entries::alone;
-use crate::clock::Clock;
 use crate::keyspace::{Bounds, Pending, SubscriberCounts, WriteBatch};
-use crate::rdb::{RdbError, Reader, Target};
 use crate::redis::renames::Renames;
 use crate::redis::replay::Applier;
 use crate::replication::append_only::{AofError, CommandReader};

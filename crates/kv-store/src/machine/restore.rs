@@ -8,13 +8,13 @@
 use std::io;
 
 use kv_protocol::command::program::DATABASES;
+use kv_values::value::Collection;
 use raft_core::snapshot::with_crew;
 
 use super::KvMachine;
 use super::snapshot::parcel::{Header, PARCEL_BYTES, Parcel, Unpacked};
 use super::snapshot::{self, SnapshotError};
 use crate::keyspace::deadlines::Expiring;
-use crate::value::Collection;
 
 /// The thread that reads cannot feed more.
 const MAX_THREADS: usize = 16;

@@ -1,14 +1,14 @@
 //! What one version of a key adds to the counts and to the state hash. The hash is the same in all
 //! releases.
 
+use kv_values::checksum::checksum;
+use kv_values::value::dense;
 use xxhash_rust::xxh3::xxh3_64_with_seed;
 
-use crate::checksum::checksum;
 use crate::keyspace::database::Share;
 use crate::keyspace::due::Due;
 use crate::keyspace::page::HeldValue;
 use crate::keyspace::reserved::counted_bytes;
-use crate::value::dense;
 
 /// What a version of a key adds to the counts and the hash.
 #[inline(always)]

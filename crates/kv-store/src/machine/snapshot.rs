@@ -34,11 +34,11 @@ use std::io;
 use kv_protocol::command::codec::{put_bytes, put_varint};
 use kv_protocol::command::program::DATABASES;
 use kv_protocol::command::write::MAX_VALUE_BYTES;
+use kv_values::value::Collection;
 
 use crate::keyspace::page::HeldValue;
 use crate::keyspace::pin::Pin;
 use crate::keyspace::summary::Summary;
-use crate::value::Collection;
 
 /// First bytes of a snapshot, with the version of the format.
 const MAGIC: [u8; 8] = *b"MOONKV\x01\0";
@@ -52,7 +52,7 @@ const MAGIC_3: [u8; 8] = *b"MOONKV\x03\0";
 /// First bytes of a snapshot in format 4: the keys are not sorted.
 const MAGIC_4: [u8; 8] = *b"MOONKV\x04\0";
 
-/// Type of a value that is no [`Kind`](crate::value::Kind).
+/// Type of a value that is no [`Kind`](kv_values::value::Kind).
 const TYPE_STRING: u8 = 1;
 
 /// The approximate size of a block.

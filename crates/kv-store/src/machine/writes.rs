@@ -8,6 +8,7 @@
 //! The value is borrowed all the way, and the page copies it from the change set.
 
 use bytes::Bytes;
+use kv_values::value::dense;
 
 use super::share::share;
 use super::{KvMachine, Totals};
@@ -20,7 +21,6 @@ use crate::keyspace::key::HashedKey;
 use crate::keyspace::page::{Held, HeldValue};
 use crate::keyspace::usage::Usage;
 use crate::keyspace::{Item, USERS, is_hidden};
-use crate::value::dense;
 
 impl KvMachine {
     /// Sets a key for an old entry or for expiry, which report nothing about its former value.

@@ -10,13 +10,14 @@
 
 use std::iter::Peekable;
 
+use kv_values::value::Collection;
+use kv_values::value::record::Record;
+
 use super::WriteBatch;
 use super::collections::{change, metered};
 use super::extent::{Extent, Output};
 use crate::hash::SplitMap;
 use crate::keyspace::write_batch::{CHANGE_WORK, ELEMENT_WORK};
-use crate::value::Collection;
-use crate::value::record::Record;
 
 /// The work of looking for a member in a hash table.
 const MEMBER_WORK: usize = CHANGE_WORK;

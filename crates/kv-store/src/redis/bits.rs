@@ -2,6 +2,7 @@
 
 use fiber_runtime::cpu::with_wide_vectors;
 use kv_protocol::command::CommandError;
+use kv_values::value::Value;
 
 use super::spec::*;
 use super::strings::{patch, window};
@@ -10,7 +11,6 @@ use super::{
     wrong_type,
 };
 use crate::keyspace::contents::Item;
-use crate::value::Value;
 
 #[rustfmt::skip]
 pub(super) fn rows() -> Vec<Spec> {

@@ -16,10 +16,11 @@ use super::number::parse_double;
 use super::spec::*;
 use super::wanted::Needed;
 pub use super::wanted::Wanted;
+use kv_values::value::stream::{Id, Stream};
+use kv_values::value::{Collection, Kind, Value};
+
 use super::{Result, Words, WriteBatch, streams};
 use crate::keyspace::contents::Item;
-use crate::value::stream::{Id, Stream};
-use crate::value::{Collection, Kind, Value};
 
 /// The commands with which nodes register their clients at the leader.
 pub const AWAIT: &str = "await";

@@ -6,14 +6,14 @@ use std::ops::{Deref, DerefMut, Range};
 
 use kv_protocol::command::random;
 use kv_protocol::command::stop::Stop;
+use kv_values::value::record::{RECORD_BYTES, Record};
+use kv_values::value::{Builder, Collection, Editor, Kind, Pace, Value};
 
 use super::keys::matches;
 use super::{Options, Reply, Result, SYNTAX, Words, WriteBatch, parse_integer, remove, wrong_type};
 use crate::keyspace::key::HashedKey;
 use crate::keyspace::pending::Origin;
 use crate::keyspace::write_batch::{CHANGE_WORK, ELEMENT_WORK, KEY_WORK};
-use crate::value::record::{RECORD_BYTES, Record};
-use crate::value::{Builder, Collection, Editor, Kind, Pace, Value};
 
 /// Returns the collection of a key; an empty one if the key does not exist.
 ///

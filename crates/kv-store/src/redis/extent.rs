@@ -7,11 +7,11 @@
 use std::ops::Range;
 
 use kv_protocol::command::stop::Stop;
+use kv_values::budget::SMALL_BYTES;
+use kv_values::value::{Builder, Collection, Kind};
 
 use super::{Reply, WriteBatch};
-use crate::budget::SMALL_BYTES;
 use crate::keyspace::write_batch::ELEMENT_WORK;
-use crate::value::{Builder, Collection, Kind};
 
 /// The fewest bytes that the tag and the two numbers of an edit take.
 const EDIT_BYTES: usize = 3;

@@ -6,6 +6,8 @@ use std::rc::Rc;
 
 use bytes::Bytes;
 use kv_protocol::command::inline::split_line;
+use kv_script::{self, Function};
+use kv_values::rdb;
 
 use super::reserved_keys::{keep, kept, names};
 use super::routines::{FUNCTIONS, Rights, Routine};
@@ -14,8 +16,6 @@ use super::session::{Session, session};
 use super::spec::*;
 use super::{Reply, Result, Words, WriteBatch, count, too_many_arguments};
 use crate::keyspace::reserved::{self, FUNCTION, LIBRARY};
-use crate::rdb;
-use crate::script::{self, Function};
 
 #[rustfmt::skip]
 pub(super) fn rows() -> Vec<Spec> {
@@ -62,8 +62,8 @@ struct Library {
 impl Library {
     fn load(session: &Session, code: &[u8]) -> Result<Library> {
         let name = library_name(code)?;
-        let digest = script::digest(code);
-        let functions = script::load(&session.limits, &digest, code)?;
+        let digest = kv_script::digest(code);
+        let functions = kv_script::load(&session.limits, &digest, code)?;
         Ok(Library { name, code: Bytes::copy_from_slice(code), digest, functions })
     }
 
@@ -129,7 +129,7 @@ fn library_name(code: &[u8]) -> Result<String> {
         }
     }
     let name = name.ok_or("ERR Library name was not given")?;
-    script::check_name(name.as_bytes())?;
+    kv_script::check_name(name.as_bytes())?;
     Ok(name.to_owned())
 }
 

@@ -5,6 +5,7 @@ mod shape;
 
 use kv_protocol::command::since::TYPES_SINCE;
 use kv_protocol::decimal::fixed_point;
+use kv_values::value::{Collection, Kind, record};
 
 use super::collections::{metered, replies, sorted, store};
 use super::float::Float;
@@ -13,7 +14,6 @@ use super::quicksort::sorted_as_source;
 use super::sorted_sets::{Addition, set};
 use super::spec::*;
 use super::{Options, Reply, Result, SYNTAX, Words, WriteBatch, count};
-use crate::value::{Collection, Kind, record};
 use shape::Shape;
 
 #[rustfmt::skip]

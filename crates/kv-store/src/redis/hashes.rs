@@ -2,6 +2,8 @@
 
 use kv_protocol::command::CommandError;
 use kv_protocol::command::since::{REDIS_8_SINCE, TYPES_SINCE};
+use kv_values::value::record::{Record, split_deadline, with_deadline};
+use kv_values::value::{Collection, Kind};
 
 use super::collections::{self, at_least, change, find, open, replies, within};
 use super::extent::Extent;
@@ -10,8 +12,6 @@ use super::spec::*;
 use super::{
     Options, Reply, Result, Shape, Words, WriteBatch, count, flag, number, parse_integer, wrong_arguments,
 };
-use crate::value::record::{Record, split_deadline, with_deadline};
-use crate::value::{Collection, Kind};
 
 #[rustfmt::skip]
 pub(super) fn rows() -> Vec<Spec> {

@@ -11,13 +11,13 @@ use std::cell::RefCell;
 
 use bytes::Bytes;
 use kv_protocol::command::since::TYPES_SINCE;
+use kv_values::gauge::{Amount, SKETCHES};
+use kv_values::value::Value;
 use smallvec::SmallVec;
 
 use super::spec::*;
 use super::strings::patch;
 use super::{Reply, Result, Words, WriteBatch, flag, long_string, put, string};
-use crate::gauge::{Amount, SKETCHES};
-use crate::value::Value;
 use sketch::{DENSE_BYTES, HEADER_BYTES, Histogram, INDEX_BITS, REGISTERS, Register};
 
 #[rustfmt::skip]

@@ -7,6 +7,7 @@ use kv_protocol::command::program::DATABASES;
 use kv_protocol::command::read::MAX_SCAN_KEYS;
 use kv_protocol::command::since::{EFFECTS_SINCE, TYPES_SINCE};
 use kv_protocol::command::{cursor, glob, random};
+use kv_values::value::{Kind, Value};
 
 use super::shards::prepare_flush;
 use super::spec::*;
@@ -18,7 +19,6 @@ use crate::keyspace::is_hidden;
 use crate::keyspace::item::Item;
 use crate::keyspace::page::MAX_PACKED_BYTES;
 use crate::keyspace::write_batch::KEY_WORK;
-use crate::value::{Kind, Value};
 
 #[rustfmt::skip]
 pub(super) fn rows() -> Vec<Spec> {

@@ -7,12 +7,12 @@
 //! because its allocation is a small part of its command.
 
 use kv_protocol::command::strings::{Shape, Strings};
+use kv_values::tunable::Tunable;
+use kv_values::value::record::{self, Record};
 
 use super::collections::{fields, pairs};
 use super::{Reply, WriteBatch, number};
 use crate::keyspace::write_batch::CHANGE_WORK;
-use crate::tunable::Tunable;
-use crate::value::record::{self, Record};
 
 /// Most bytes that are written as RESP. Other fibers wait meanwhile, for less than a millisecond.
 const MAX_WRITTEN_BYTES: Tunable = Tunable::new(256 << 10, &[40, 256 << 10]);

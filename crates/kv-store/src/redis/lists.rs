@@ -4,6 +4,7 @@ use std::ops::Range;
 
 use bytes::Bytes;
 use kv_protocol::command::since::TYPES_SINCE;
+use kv_values::value::{Collection, Kind};
 
 use super::blocking::timeout;
 use super::collections::{
@@ -14,7 +15,6 @@ use super::extent::admitted;
 use super::listed::listed;
 use super::spec::*;
 use super::{Options, Reply, Result, SYNTAX, Shape, Words, WriteBatch, count};
-use crate::value::{Collection, Kind};
 
 #[rustfmt::skip]
 pub(super) fn rows() -> Vec<Spec> {

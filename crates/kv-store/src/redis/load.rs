@@ -13,14 +13,14 @@ use kv_protocol::command::load::{
 };
 use kv_protocol::command::since::LOADS_SINCE;
 use kv_protocol::slots::slot;
+use kv_values::value::record::Records;
+use kv_values::value::{Kind, Value};
 
 use super::collections::{change, open, store};
 use super::reserved_keys::names;
 use super::spec::*;
 use super::{Reply, Result, SYNTAX, Words, WriteBatch, flag, note_new, put_as, remove, set_deadline};
 use crate::keyspace::reserved::{self, RESERVED_DATABASE, STAGED, is_hidden};
-use crate::value::record::Records;
-use crate::value::{Kind, Value};
 
 #[rustfmt::skip]
 pub(super) fn rows() -> Vec<Spec> {

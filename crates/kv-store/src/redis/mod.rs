@@ -77,12 +77,12 @@ use kv_protocol::command::effect::Effect;
 use kv_protocol::command::program::Reply;
 use kv_protocol::command::stop::Stop;
 use kv_protocol::command::strings::Shape;
+use kv_values::contain::contain_with;
+use kv_values::value::Value;
 use smallvec::SmallVec;
 
-use crate::contain::contain_with;
 use crate::keyspace::contents::Item;
 use crate::keyspace::{WriteBatch, is_hidden};
-use crate::value::Value;
 
 pub use catalog::{command, commands, find, rows};
 pub use evaluated::keep_scripts;
@@ -215,7 +215,7 @@ impl Spec {
             Run::Local(_) | Run::Exec | Run::Nothing => unreachable!("{} has no function", self.name),
         };
         #[cfg(feature = "sim")]
-        crate::contain::provoke(words);
+        kv_values::contain::provoke(words);
         result
     }
 

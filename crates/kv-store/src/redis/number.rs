@@ -4,8 +4,8 @@ use std::borrow::Cow;
 
 use super::float::{Float, Parsed};
 use super::{ErrorReply, Reply};
-pub(super) use crate::double::with_text;
-pub use crate::value::parse_integer;
+pub(super) use kv_values::double::with_text;
+pub use kv_values::value::parse_integer;
 
 pub(crate) const NOT_A_FLOAT: &str = "ERR value is not a valid float";
 

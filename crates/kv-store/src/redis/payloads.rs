@@ -5,13 +5,13 @@ use std::cell::Cell;
 use kv_protocol::command::since::TYPES_SINCE;
 use kv_protocol::command::stop::Stop;
 use kv_protocol::command::write::MAX_VALUE_BYTES;
+use kv_values::rdb;
+use kv_values::value::record::{RECORD_BYTES, Records};
+use kv_values::value::{Kind, Value};
 
 use super::collections::{change, open, store, within};
 use super::spec::*;
 use super::{Options, Reply, Result, SYNTAX, Words, WriteBatch, delete, put, set_deadline};
-use crate::rdb;
-use crate::value::record::{RECORD_BYTES, Records};
-use crate::value::{Kind, Value};
 
 #[rustfmt::skip]
 pub(super) fn rows() -> Vec<Spec> {
@@ -93,8 +93,8 @@ fn restore(batch: &mut WriteBatch<'_>, words: Words<'_>) -> Result {
     Ok(Reply::OK)
 }
 
-/// Adds a [part](crate::value::Collection::part) of a collection. The part with the rank 0 replaces
-/// what the key held. Parts may be sent again, in their order.
+/// Adds a [part](kv_values::value::Collection::part) of a collection. The part with the rank 0
+/// replaces what the key held. Parts may be sent again, in their order.
 fn records(batch: &mut WriteBatch<'_>, words: Words<'_>) -> Result {
     let kind = u8::try_from(words.integer(2)?).ok().and_then(|tag| Kind::of(tag).ok());
     let kind = kind.filter(|kind| *kind != Kind::Pieces).ok_or(SYNTAX)?;

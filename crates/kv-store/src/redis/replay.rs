@@ -7,6 +7,11 @@ use std::time::Duration;
 
 use kv_protocol::command::program::DATABASES;
 use kv_protocol::source::Link;
+use kv_script::{self, ScriptLimits};
+use kv_values::clock::Clock;
+use kv_values::rdb::Part;
+use kv_values::rdb::payload::foreign_type;
+use kv_values::value::{Collection, Value};
 
 use super::follow::{ENTRY_BYTES, ENTRY_WORK, apply_command, is_idle, shown};
 use super::missing::needed_type;
@@ -14,12 +19,7 @@ use super::renames::{Meaning, Renames};
 use super::scripts::UNKNOWN_COMMAND;
 use super::session::{Environment, Session};
 use super::{Reply, Words, WriteBatch, execute, find, put, set_deadline};
-use crate::clock::Clock;
 use crate::keyspace::is_hidden;
-use crate::rdb::Part;
-use crate::rdb::payload::foreign_type;
-use crate::script::{self, ScriptLimits};
-use crate::value::{Collection, Value};
 
 /// A script that runs for longer ends the replay.
 const SCRIPT_TIME: Duration = Duration::from_secs(60);
@@ -198,7 +198,7 @@ impl Applier {
     }
 
     fn keep_script(&mut self, text: &[u8]) {
-        self.scripts.entry(script::digest(text).into()).or_insert_with(|| text.to_vec());
+        self.scripts.entry(kv_script::digest(text).into()).or_insert_with(|| text.to_vec());
     }
 
     /// Redis also logs a script that has failed after a write. One that fails here without a write,

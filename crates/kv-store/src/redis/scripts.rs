@@ -8,6 +8,7 @@ use kv_protocol::command::inline::split_line;
 use kv_protocol::command::stop::{OUT_OF_MEMORY, Stop};
 use kv_protocol::slots::FIRST_SHARD;
 use kv_protocol::table::keys::{KeySpec, Positions};
+use kv_script::{self, Code, Commands, Invocation};
 
 use super::renames::Meaning;
 use super::reserved_keys::{keep, kept, names};
@@ -19,7 +20,6 @@ use super::{
     evaluated, find, flag,
 };
 use crate::keyspace::reserved::{self, EVALUATED, SCRIPT};
-use crate::script::{self, Code, Commands, Invocation};
 
 #[rustfmt::skip]
 pub(super) fn rows() -> Vec<Spec> {
@@ -64,12 +64,12 @@ fn eval(batch: &mut WriteBatch<'_>, words: Words<'_>, only_reads: bool) -> Resul
     let session = session()?;
     let key_count = key_count(words)?;
     let text = words.get(1);
-    let digest = script::cached_digest(text);
+    let digest = kv_script::cached_digest(text);
     let routine = match find_script(batch, &session, digest.as_bytes())? {
         Some(routine) => routine,
         None => {
             let routine = new_script(&digest, Bytes::copy_from_slice(text))?;
-            script::check(&session.limits, &digest, text)?;
+            kv_script::check(&session.limits, &digest, text)?;
             session.note(&digest, text);
             Rc::new(routine)
         }
@@ -111,9 +111,9 @@ fn new_script(digest: &str, text: Bytes) -> Result<Routine> {
 fn load(batch: &mut WriteBatch<'_>, words: Words<'_>) -> Result {
     let session = session()?;
     let text = words.get(2);
-    let digest = script::digest(text);
+    let digest = kv_script::digest(text);
     header(text)?;
-    script::check(&session.limits, &digest, text)?;
+    kv_script::check(&session.limits, &digest, text)?;
     let key = reserved::key(SCRIPT, digest.as_bytes());
     if batch.ownership().is_some_and(|own| own.shard != FIRST_SHARD) {
         // The next copy from shard 0 would remove the key, so the text is kept as by `EVAL`.
@@ -247,11 +247,11 @@ pub(super) fn run(
         has_written: false,
         error: None,
     };
-    let reply = script::run(&session.limits, invocation, &mut calls);
+    let reply = kv_script::run(&session.limits, invocation, &mut calls);
     if !matches!(reply, Reply::Error(_)) {
         calls.note_caught_error();
     }
-    script::stopped().into_iter().for_each(|stop| batch.stop(stop));
+    kv_script::stopped().into_iter().for_each(|stop| batch.stop(stop));
     batch.allow_memory(false);
     Ok(reply)
 }
@@ -341,7 +341,7 @@ impl Calls<'_, '_> {
             return Err("ERR Write commands are not allowed from read-only scripts.".into());
         }
         let clock = self.session.limits.clock;
-        let start = script::now(clock);
+        let start = kv_script::now(clock);
         if start >= self.session.limits.until {
             self.batch.stop(Stop::Late);
             return Ok(Reply::Null);

@@ -10,11 +10,11 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use kv_protocol::command::stop::Stop;
+use kv_script::{self, ScriptLimits};
 
 use super::monitor::Monitors;
 use super::renames::Renames;
 use super::{Hazard, Reach, Result, Spec, WriteBatch};
-use crate::script::{self, ScriptLimits};
 
 /// Checks whether a user may execute a command. The error is the one that a script gets.
 pub(crate) type Permit = Box<dyn Fn(&[&[u8]]) -> std::result::Result<(), String>>;
@@ -88,12 +88,12 @@ impl Session {
         let session = Rc::new(self);
         let _end = End;
         SESSION.set(Some(Rc::clone(&session)));
-        script::begin_program();
+        kv_script::begin_program();
         let result = body();
         (
             result,
             Notes {
-                stop: script::stopped(),
+                stop: kv_script::stopped(),
                 hazard: session.reach.get().and_then(Reach::hazard),
                 ..session.notes.take()
             },

@@ -1,6 +1,7 @@
 //! Commands on sets.
 
 use kv_protocol::command::since::TYPES_SINCE;
+use kv_values::value::{Collection, Kind, parse_integer};
 
 use super::algebra::{Operation, intersection};
 use super::collections::{
@@ -10,7 +11,6 @@ use super::extent::{Output, admitted};
 use super::listed::listed;
 use super::spec::*;
 use super::{Reply, Result, SYNTAX, Shape, Words, WriteBatch, count, flag, look_up_all};
-use crate::value::{Collection, Kind, parse_integer};
 
 #[rustfmt::skip]
 pub(super) fn rows() -> Vec<Spec> {

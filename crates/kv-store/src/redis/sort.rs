@@ -3,6 +3,8 @@
 use bytes::Bytes;
 use kv_protocol::command::since::TYPES_SINCE;
 use kv_protocol::table::keys::sort_values;
+use kv_values::value::record::{ordinal, split_deadline};
+use kv_values::value::{Collection, Kind, Value};
 
 use super::collections::{change, metered, replies, sorted, store};
 use super::extent::{Extent, Output};
@@ -15,8 +17,6 @@ use super::{
 };
 use crate::keyspace::is_hidden;
 use crate::keyspace::write_batch::CHANGE_WORK;
-use crate::value::record::{ordinal, split_deadline};
-use crate::value::{Collection, Kind, Value};
 
 #[rustfmt::skip]
 pub(super) fn rows() -> Vec<Spec> {

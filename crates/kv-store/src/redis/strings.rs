@@ -5,6 +5,7 @@ use kv_protocol::command::CommandError;
 use kv_protocol::command::effect::Effect;
 use kv_protocol::command::since::{DIGESTS_SINCE, REDIS_8_SINCE};
 use kv_protocol::decimal::digits;
+use kv_values::value::Value;
 use smallvec::SmallVec;
 use xxhash_rust::xxh3::xxh3_64;
 
@@ -17,7 +18,6 @@ use super::{
     wrong_type,
 };
 use crate::keyspace::item::Item;
-use crate::value::Value;
 
 #[rustfmt::skip]
 pub(super) fn rows() -> Vec<Spec> {

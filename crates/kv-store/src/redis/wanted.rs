@@ -3,8 +3,7 @@
 use std::collections::BTreeMap;
 
 use bytes::Bytes;
-
-use crate::value::stream::Id;
+use kv_values::value::stream::Id;
 
 /// What a blocked client needs of a key. The variants for streams are last.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]

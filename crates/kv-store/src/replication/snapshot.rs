@@ -5,12 +5,12 @@ use std::io::{self, Write};
 use bytes::Bytes;
 use kv_protocol::command::program::DATABASES;
 use kv_protocol::slots::slot;
+use kv_values::rdb::{self, Report, Target, Writer};
 
 use super::commands::Commands;
 use super::values::{self, Key, Postponed};
 use crate::keyspace::reserved::{self, LIBRARY};
 use crate::keyspace::{Item, Pin, is_hidden};
-use crate::rdb::{self, Report, Target, Writer};
 
 /// Bytes of keys and values that are gathered at a time.
 const PART_BYTES: usize = 256 << 10;

@@ -6,9 +6,10 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::io::{self, Write};
 
+use kv_values::value::stream::{Id, Pending, Stream, Subject};
+use kv_values::value::{Collection, Kind};
+
 use super::commands::{Commands, text};
-use crate::value::stream::{Id, Pending, Stream, Subject};
-use crate::value::{Collection, Kind};
 
 /// Releases entries that a replica has got for the consumer with the empty name, and removes that
 /// consumer if it only stood in. A replica does not report whether it has `XNACK`, and one without

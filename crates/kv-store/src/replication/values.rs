@@ -8,13 +8,13 @@ use std::io::{self, Write};
 use bytes::Bytes;
 use kv_protocol::command::edit::Edit;
 use kv_protocol::command::effect::Effect;
+use kv_values::value::record::{Record, score, split_deadline};
+use kv_values::value::stream::Stream;
+use kv_values::value::{Collection, Kind, Value};
 
 use super::commands::{Commands, text};
 use super::streams;
 use crate::keyspace::Item;
-use crate::value::record::{Record, score, split_deadline};
-use crate::value::stream::Stream;
-use crate::value::{Collection, Kind, Value};
 
 /// The length up to which a string is always sent whole.
 const SHORT_BYTES: usize = 256;

@@ -44,8 +44,8 @@ pub mod backend {
     };
     pub use kv_protocol::command::{Refusal, decode_requests, encode_requests};
 
-    pub use crate::compat::backend::Backend;
-    pub use crate::compat::error::{KvError, decode_answers, encode_answers};
+    pub use kv_listeners::backend::Backend;
+    pub use kv_listeners::backend::error::{KvError, decode_answers, encode_answers};
 }
 
 /// Which members are up.

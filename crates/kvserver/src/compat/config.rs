@@ -14,11 +14,9 @@ use std::path::Path;
 use fiber_rpc::tls::{ClientTls, TlsError};
 use kv_protocol::command::Member;
 
-use crate::conf;
-
 #[doc(hidden)]
-pub use crate::conf::redis;
-pub use crate::conf::{
+pub use kv_config::redis;
+pub use kv_config::{
     Advertised, ClusterSecret, ConfigError, ENVIRONMENT_PREFIX, LeaseUse, LogFormat, MAX_NODE_ID,
     NodeAddresses, NodeTls, Origin, Password, SyncMode, TlsClients, is_key, is_secret, local_cluster,
     look_up, node_lines, quote, reference, reference_for,
@@ -46,7 +44,7 @@ impl Config {
         environment: impl IntoIterator<Item = (String, String)>,
         flags: impl IntoIterator<Item = (String, String)>,
     ) -> Result<(Config, Vec<String>), ConfigError> {
-        conf::Config::load(file, environment, flags).map(released)
+        kv_config::Config::load(file, environment, flags).map(released)
     }
 
     /// As [`Config::load`], but returns remarks for the user: on variables that name no key, on a
@@ -60,7 +58,7 @@ impl Config {
         environment: impl IntoIterator<Item = (String, String)>,
         flags: impl IntoIterator<Item = (String, String)>,
     ) -> Result<(Config, Vec<String>), ConfigError> {
-        conf::Config::load_with_remarks(file, environment, flags).map(released)
+        kv_config::Config::load_with_remarks(file, environment, flags).map(released)
     }
 
     /// As [`Config::load`], with the text of the file.
@@ -73,7 +71,7 @@ impl Config {
         environment: impl IntoIterator<Item = (String, String)>,
         flags: impl IntoIterator<Item = (String, String)>,
     ) -> Result<(Config, Vec<String>), ConfigError> {
-        conf::Config::parse(file, text, environment, flags).map(released)
+        kv_config::Config::parse(file, text, environment, flags).map(released)
     }
 
     /// As [`Config::load_with_remarks`], with the text of the file.
@@ -86,7 +84,7 @@ impl Config {
         environment: impl IntoIterator<Item = (String, String)>,
         flags: impl IntoIterator<Item = (String, String)>,
     ) -> Result<(Config, Vec<String>), ConfigError> {
-        conf::Config::parse_with_remarks(file, text, environment, flags).map(released)
+        kv_config::Config::parse_with_remarks(file, text, environment, flags).map(released)
     }
 
     /// How others reach a node: `host:port` for each listener. Nothing if the file has no such
@@ -103,11 +101,11 @@ impl Config {
         self.inner().client_tls()
     }
 
-    pub(super) fn inner(&self) -> conf::Config {
-        conf::Config { nodes: self.nodes.clone(), settings: self.settings.inner() }
+    pub(super) fn inner(&self) -> kv_config::Config {
+        kv_config::Config { nodes: self.nodes.clone(), settings: self.settings.inner() }
     }
 }
 
-fn released((config, remarks): (conf::Config, Vec<String>)) -> (Config, Vec<String>) {
+fn released((config, remarks): (kv_config::Config, Vec<String>)) -> (Config, Vec<String>) {
     (Config { nodes: config.nodes, settings: Settings::of(config.settings) }, remarks)
 }

@@ -4,11 +4,6 @@
 //! new keys inside its `password` field: `Settings::later` reads them, and assigning to `password`
 //! resets them. Errors that older releases know only as text travel between nodes as that text.
 
-mod backend;
-mod error;
-
-mod servers;
-
 pub mod command;
 pub mod config;
 pub mod node;

@@ -1,26 +1,26 @@
 //! Runs one node of a cluster.
 
 pub use crate::daemon::{Node, Options, stop_signals};
-pub use crate::error::NodeError;
-pub use crate::members::{Occasion, RecoverError, Survivor, VOTE_FLAG};
+pub use kv_node::error::NodeError;
+pub use kv_node::members::{Occasion, RecoverError, Survivor, VOTE_FLAG};
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Instant;
 
 use bytes::Bytes;
+use kv_listeners::backend::Backend;
+use kv_listeners::backend::error::{KvError, convert};
+use kv_node::auth::certificates;
+use kv_node::shards::Port;
 use kv_protocol::command::{
     DatabaseCounts, Health, KeyPage, NodeStatus, Program, ReadMode, Reply, Request, Response,
 };
 use kv_protocol::wire::proto;
 
-use super::backend::Backend;
 use super::config::Config;
-use super::error::{KvError, convert};
-use crate::auth::certificates;
 use crate::daemon;
 use crate::service::KvService;
-use crate::shards::Port;
 
 /// Runs node `id` of a configuration until a signal says to stop; with `stop_with_stdin`, also
 /// until standard input is closed. Called by the main thread.

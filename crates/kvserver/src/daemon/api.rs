@@ -6,6 +6,31 @@ use std::time::{Duration, Instant};
 
 use bytes::Bytes;
 use fiber_runtime::time;
+use kv_admin::dashboard::Dashboard;
+use kv_admin::members::MemberChanges;
+use kv_admin::resharding::Resharder;
+use kv_admin::settings::StoredSettings;
+use kv_config::{Config, Settings};
+use kv_listeners::api::{Cluster, Execute, Serve, Status};
+use kv_node::auth::users::{Admission, Auth};
+use kv_node::forward::barrier::ReadBarrier;
+use kv_node::forward::clients::Clients;
+use kv_node::forward::dispatcher::Dispatcher;
+use kv_node::forward::forwarder::Forwarder;
+use kv_node::forward::leaders::LeaderCache;
+use kv_node::forward::reads::{FollowerReads, LocalReads};
+use kv_node::forward::scan::Scanner;
+use kv_node::group::hazards::HazardCounters;
+use kv_node::group::{Answer, Group, MemoryLimit, RedisReplicas, RequestOptions, Sockets};
+use kv_node::peers::broadcast::Heard;
+use kv_node::peers::connections::Peers;
+use kv_node::peers::health::FailureDetector;
+use kv_node::peers::view::MemberView;
+use kv_node::shards::clerks::ClerkRouter;
+use kv_node::shards::{Port, Shards};
+use kv_node::status::StatusReporter;
+use kv_node::topology::lineups::Topology;
+use kv_process::net::stream::Stream;
 use kv_protocol::command::since::USERS_SINCE;
 use kv_protocol::command::stop::OUT_OF_MEMORY;
 use kv_protocol::command::{DatabaseCounts, Error, Health, KeyPage, NodeStatus, Program, Refusal, Request};
@@ -15,37 +40,11 @@ use kv_protocol::wire::proto::{
     ClientsRequest, ClientsResponse, KvClientsClient, RelayRequest, RelayResponse, TransferRequest,
 };
 use kv_protocol::wire::shards::Description;
-use kv_store::budget::Budget;
 use kv_store::keyspace::apply_events::ApplyEvent;
 use kv_store::keyspace::{Pin, Store};
+use kv_values::budget::Budget;
 use raft_core::core::NodeId;
 use raft_core::replica::Loading;
-
-use crate::admin::members::MemberChanges;
-use crate::admin::settings::StoredSettings;
-use crate::api::{Cluster, Execute, Serve, Status};
-use crate::auth::users::{Admission, Auth};
-use crate::conf::{Config, Settings};
-use crate::forward::barrier::ReadBarrier;
-use crate::forward::clients::Clients;
-use crate::forward::dispatcher::Dispatcher;
-use crate::forward::forwarder::Forwarder;
-use crate::forward::leaders::LeaderCache;
-use crate::forward::reads::{FollowerReads, LocalReads};
-use crate::forward::scan::Scanner;
-use crate::group::{Answer, Group, MemoryLimit, RedisReplicas, RequestOptions, Sockets};
-use crate::hazards::HazardCounters;
-use crate::peers::broadcast::Heard;
-use crate::peers::connections::Peers;
-use crate::peers::health::FailureDetector;
-use crate::peers::view::MemberView;
-use crate::shards::clerks::ClerkRouter;
-use crate::shards::{Port, Shards};
-use crate::stream::Stream;
-use crate::telemetry::dashboard::Dashboard;
-use crate::telemetry::status::StatusReporter;
-use crate::topology::lineups::Topology;
-use crate::topology::requests::Resharder;
 
 pub(crate) struct Api {
     pub(super) config: Arc<Config>,

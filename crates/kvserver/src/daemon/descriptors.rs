@@ -10,10 +10,9 @@
 //!
 //! The shares are fixed. They need no common counter, but one listener cannot borrow from another.
 
+use kv_config::Settings;
+use kv_listeners::http;
 use rustix::process::{Resource, Rlimit, getrlimit, setrlimit};
-
-use crate::conf::Settings;
-use crate::http;
 
 /// Files that the node opens besides connections: the log and its next segment, snapshots that are
 /// written, read and received, files that are being removed, directories while they are synced,

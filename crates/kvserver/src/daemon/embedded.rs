@@ -8,15 +8,15 @@ use std::net::SocketAddr;
 use std::sync::Arc;
 use std::time::Duration;
 
+use kv_config::Config;
+use kv_listeners::resp;
+use kv_node::error::NodeError;
+use kv_node::storage::volume::Volume;
 use raft_core::core::NodeId;
 
 use super::running::Running;
 use super::startup::start_on;
 use super::{Node, Options};
-use crate::conf::Config;
-use crate::error::NodeError;
-use crate::resp;
-use crate::storage::volume::Volume;
 
 /// A running node. Its methods are called in a fiber, except [`Embedded::node`].
 pub struct Embedded(Running);

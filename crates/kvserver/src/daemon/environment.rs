@@ -1,26 +1,26 @@
-//! What the node gives its [`Group`](crate::group::Group): settings, dates, and the disk's room.
+//! What the node gives its [`Group`](kv_node::group::Group): settings, dates, and the disk's room.
 
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use fiber_rpc::{CallContext, ChannelState, Status};
+use kv_config::{self, LeaseUse};
+use kv_node::group::{Config, Dates, Group, Host};
+use kv_node::peers::broadcast::{Heard, broadcast};
+use kv_node::storage::space::Space;
+use kv_process::background::Failures;
+use kv_process::runtime::date::unix_time;
 use kv_protocol::wire::proto::{DateRequest, DateResponse, KvClock, KvClockClient};
 use kv_store::keyspace::Bounds;
 use raft_core::core::{Membership, NodeId};
 use raft_core::replica::RpcTransport;
 
 use super::options::Options;
-use crate::background::Failures;
-use crate::conf::{self, LeaseUse};
-use crate::date::unix_time;
-use crate::group::{Config, Dates, Group, Host};
-use crate::peers::broadcast::{Heard, broadcast};
-use crate::storage::space::Space;
 
 /// What the effects of the smallest `max_command_bytes` may take beside it.
 const EFFECT_OVERHEAD: usize = 64 << 10;
 
-pub(super) fn group_config(config: &conf::Config, id: NodeId, options: Options) -> Config {
+pub(super) fn group_config(config: &kv_config::Config, id: NodeId, options: Options) -> Config {
     let settings = &config.settings;
     Config {
         id,
@@ -39,7 +39,7 @@ pub(super) fn group_config(config: &conf::Config, id: NodeId, options: Options) 
         // Applying a write takes about as long again, so a slower one would time out.
         write_time: (settings.request_timeout_ms / 2).max(Duration::from_secs(1)),
         declared: settings.declared(),
-        worker: crate::runtime::store_worker(config.nodes.len() > 1),
+        worker: kv_process::runtime::store_worker(config.nodes.len() > 1),
     }
 }
 

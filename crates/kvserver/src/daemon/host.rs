@@ -6,27 +6,27 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use fiber_runtime::time;
+use kv_admin::space::SpaceWatch;
+use kv_config::{Config, LeaseUse, Settings};
+use kv_node::error::NodeError;
+use kv_node::group::Group;
+use kv_node::members::{Conf, Host, Question, Reply, Roster, Start, StartError, Zone};
+use kv_node::peers::connections::{Peers, target_at};
+use kv_node::peers::view::MemberView;
+use kv_node::storage::directory;
+use kv_node::storage::disk::NodeDisk;
+use kv_node::storage::space::Space;
+use kv_process::metrics::Registry;
 use kv_protocol::wire::proto::{EndTermRequest, KvPeerClient, ReplaceRequest};
 use kv_store::machine::KvMachine;
-use kv_store::tunable::Tunable;
+use kv_values::tunable::Tunable;
 use raft_core::core::{NodeId, Term};
 use raft_core::replica::{Origin, Prepared, RaftService, Replica, ReplicaConfig, ReplicaError, Transport};
 use xxhash_rust::xxh3::xxh3_64;
 
 use super::options::Options;
 use super::sizing::budget_bytes;
-use crate::admin::space::SpaceWatch;
-use crate::conf::{Config, LeaseUse, Settings};
-use crate::error::NodeError;
-use crate::group::Group;
-use crate::members::{Conf, Host, Question, Reply, Roster, Start, StartError, Zone};
-use crate::metrics::Registry;
-use crate::peers::connections::{Peers, target_at};
-use crate::peers::view::MemberView;
 use crate::service::peers::{LateRaftService, START_METADATA};
-use crate::storage::directory;
-use crate::storage::disk::NodeDisk;
-use crate::storage::space::Space;
 
 /// A load that stands still for this time counts as a hang. A shorter pause is the end of a large
 /// snapshot, or a busy machine. While a node serves, the watchdog of its group acts sooner.

@@ -7,12 +7,12 @@ use std::time::Duration;
 
 use fiber_runtime::sync::channel::Sender;
 use fiber_runtime::{FiberBuilder, time};
+use kv_listeners::api::NodeApi;
+use kv_listeners::resp::lifecycle::Lifecycle;
+use kv_node::error::NodeError;
 
 use super::supervisor::{Event, Stop};
 use super::{Node, manager};
-use crate::api::NodeApi;
-use crate::error::NodeError;
-use crate::lifecycle::Lifecycle;
 
 /// Pause between two looks at a node that recovers.
 const POLL: Duration = Duration::from_millis(2);

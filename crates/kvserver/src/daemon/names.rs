@@ -4,9 +4,8 @@ use std::io;
 use std::time::Duration;
 
 use fiber_runtime::{time, with_deadline};
-
-use crate::conf::{Config, NodeAddresses, look_up};
-use crate::error::NodeError;
+use kv_config::{Config, NodeAddresses, look_up};
+use kv_node::error::NodeError;
 
 /// How long a node tries to look up its own name before it gives up.
 const OWN_NAME_TIMEOUT: Duration = Duration::from_secs(10);

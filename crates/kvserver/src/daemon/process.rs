@@ -7,6 +7,16 @@ use std::time::Duration;
 use fiber_runtime::sync::Mutex;
 use fiber_runtime::sync::channel::Sender;
 use fiber_runtime::{FiberBuilder, Runtime};
+use kv_config::{Config, LogFormat, Settings};
+use kv_node::auth::certificates::check_certificates;
+use kv_node::auth::users::{load_password, load_secret};
+use kv_node::error::{NodeError, no_traces};
+use kv_node::storage::directory;
+use kv_node::storage::volume::Volume;
+use kv_node::traces::Traces;
+use kv_process::logging;
+use kv_process::metrics::process::container_memory_bytes;
+use kv_process::runtime::panics::ExitOnPanic;
 use raft_core::core::NodeId;
 use rustix::fs::Mode;
 use signal_hook::consts::{SIGHUP, SIGUSR1};
@@ -19,17 +29,7 @@ use super::signals::{Terminal, stop_signals};
 use super::startup::start_on;
 use super::supervisor::{Event, MAX_EVENTS, Stop, supervise};
 use super::{manager, sizing};
-use crate::admin::buckets::open_buckets;
-use crate::auth::certificates::check_certificates;
-use crate::auth::users::{load_password, load_secret};
-use crate::conf::{Config, LogFormat, Settings};
-use crate::error::{NodeError, no_traces};
-use crate::logging;
-use crate::metrics::process::container_memory_bytes;
-use crate::panics::ExitOnPanic;
-use crate::storage::directory;
-use crate::storage::volume::Volume;
-use crate::traces::Traces;
+use crate::uploads::buckets::open_buckets;
 
 /// Exit status after a second signal, as shells show an interrupted program.
 const INTERRUPTED: i32 = 130;
@@ -166,7 +166,8 @@ fn runtime(settings: &Settings) -> Result<Runtime, NodeError> {
     const HOG_LIMIT: Duration = Duration::from_millis(50);
     let builder = Runtime::builder().name("kv").stack_size(settings.stack_bytes).hog_limit(HOG_LIMIT);
     let builder = if settings.workers == 0 { builder } else { builder.workers(settings.workers) };
-    crate::runtime::start(builder).map_err(|source| NodeError::System { action: "start the runtime", source })
+    kv_process::runtime::start(builder)
+        .map_err(|source| NodeError::System { action: "start the runtime", source })
 }
 
 /// Turns signals, and if asked for the end of standard input, into a reason to stop. SIGHUP is sent

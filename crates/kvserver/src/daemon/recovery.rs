@@ -6,21 +6,21 @@ use std::time::Duration;
 use fiber_rpc::{ChannelConfig, Pool, PoolConfig};
 use fiber_runtime::{Runtime, time};
 use kv_client::Credentials;
+use kv_config::Config;
+use kv_node::auth::certificates;
+use kv_node::auth::users::load_secret;
+use kv_node::error::NodeError;
+use kv_node::members::{self, Ask, Conf, Question, RecoverError, Recoverable, Survivor, Undone};
+use kv_node::peers::connections::{channel_config, target_at};
+use kv_node::peers::introduction::ask_over;
+use kv_node::storage::directory;
+use kv_node::storage::volume::Volume;
 use kv_protocol::command::random;
 use kv_store::machine::KvMachine;
 use raft_core::core::NodeId;
 
 use super::host::{self, replica_config};
 use super::options::Options;
-use crate::auth::certificates;
-use crate::auth::users::load_secret;
-use crate::conf::Config;
-use crate::error::NodeError;
-use crate::members::{self, Ask, Conf, Question, RecoverError, Recoverable, Survivor, Undone};
-use crate::peers::connections::{channel_config, target_at};
-use crate::peers::introduction::ask_over;
-use crate::storage::directory;
-use crate::storage::volume::Volume;
 
 /// How long another member may take to answer. It may be far away, or busy.
 const ANSWER_TIMEOUT: Duration = Duration::from_secs(3);
@@ -102,7 +102,7 @@ impl Recovery {
         let objection = match fiber_runtime::try_current() {
             Some(_) => inquire(),
             None => {
-                let runtime = crate::runtime::start(Runtime::builder().workers(1))?;
+                let runtime = kv_process::runtime::start(Runtime::builder().workers(1))?;
                 let objection = runtime.block_on(inquire);
                 runtime.stop(Duration::ZERO);
                 objection

@@ -4,13 +4,14 @@ use std::fmt::Display;
 use std::sync::Arc;
 
 use fiber_runtime::offload;
+use kv_config::{Config, Settings};
+use kv_listeners::resp;
+use kv_node::auth::certificates::Certificates;
+use kv_node::auth::users::Auth;
+use kv_process::background::{Failures, Job};
+use kv_process::logging;
 
 use super::running::Running;
-use crate::auth::certificates::Certificates;
-use crate::auth::users::Auth;
-use crate::background::{Failures, Job};
-use crate::conf::{Config, Settings};
-use crate::{logging, resp};
 
 /// Reads the configuration again.
 pub(crate) type Read = Box<dyn FnMut() -> Result<Config, String> + Send>;

@@ -6,6 +6,10 @@
 use std::time::Duration;
 
 use fiber_runtime::offload;
+use kv_admin::comparison::REPORT;
+use kv_config::Config;
+use kv_node::error::NodeError;
+use kv_node::storage::directory;
 use kv_store::machine::KvMachine;
 use raft_core::replica::set_aside;
 use raft_core::wal::{Disk as _, DiskFile as _};
@@ -13,10 +17,6 @@ use raft_core::wal::{Disk as _, DiskFile as _};
 use super::options::Options;
 use super::running::Running;
 use super::startup::start_on;
-use crate::admin::comparison::REPORT;
-use crate::conf::Config;
-use crate::error::NodeError;
-use crate::storage::directory;
 
 /// How long the listeners wait for their clients. All requests are refused already.
 const GRACE: Duration = Duration::from_millis(200);

@@ -7,11 +7,11 @@ use std::time::Duration;
 use fiber_rpc::ServerHandle;
 use fiber_runtime::sync::WaitGroup;
 use fiber_runtime::{FiberBuilder, JoinHandle, time};
+use kv_listeners::resp::rdb_file::Saving;
+use kv_listeners::{http, resp};
+use kv_node::error::NodeError;
 
 use super::Node;
-use crate::error::NodeError;
-use crate::rdb_file::Saving;
-use crate::{http, resp};
 
 /// Time limit for the calls of other nodes that are in flight.
 const LAST_CALLS: Duration = Duration::from_millis(500);

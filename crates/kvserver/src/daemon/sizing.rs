@@ -4,10 +4,9 @@
 //!   memory = 1.5 × max_memory + memory_budget + 72 MiB
 //! ```
 
-use kv_store::budget::default_limit;
-
-use crate::conf::Settings;
-use crate::metrics::process::container_memory_bytes;
+use kv_config::Settings;
+use kv_process::metrics::process::container_memory_bytes;
+use kv_values::budget::default_limit;
 
 /// What the program, its tables of fixed size and the allocator take.
 const BASE_BYTES: usize = 72 << 20;
@@ -84,8 +83,9 @@ fn most_data(settings: &Settings, memory: usize) -> usize {
 mod tests {
     use std::path::Path;
 
+    use kv_config::Config;
+
     use super::*;
-    use crate::conf::Config;
 
     /// Returns `max_memory` and the budget, all in MiB.
     fn limits(container: u64, lines: &str) -> (usize, usize) {

@@ -10,10 +10,9 @@ use std::time::Duration;
 use fiber_rpc::tls::ServerTls;
 use fiber_runtime::net::{TcpListener, TcpSocket, UnixListener, UnixStream};
 use fiber_runtime::time;
-
-use crate::conf::Settings;
-use crate::error::NodeError;
-use crate::listener::Socket;
+use kv_config::Settings;
+use kv_listeners::listener::Socket;
+use kv_node::error::NodeError;
 
 /// Connections that wait to be accepted.
 const BACKLOG: u32 = 1024;

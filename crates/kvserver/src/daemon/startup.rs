@@ -7,33 +7,32 @@ use std::time::Duration;
 use fiber_rpc::{Server, ServerLimits};
 use fiber_runtime::sync::WaitGroup;
 use fiber_runtime::{FiberBuilder, JoinHandle};
+use kv_admin::comparison::StateService;
+use kv_admin::dashboard::HistoryService;
+use kv_config::{Config, NodeTls, Settings, SyncMode};
+use kv_listeners::listener::Socket;
+use kv_listeners::{http, resp};
+use kv_node::auth::certificates;
+use kv_node::auth::users::load_password;
+use kv_node::error::NodeError;
+use kv_node::members::Agent;
+use kv_node::storage::directory;
+use kv_node::storage::ledger::Ledger;
+use kv_node::storage::volume::Volume;
 use kv_protocol::wire::proto;
 use raft_core::core::NodeId;
 
-use super::Node;
 use super::descriptors::{ConnectionLimits, MEMBER_CONNECTIONS, limit_connections};
 use super::environment::ClockService;
 use super::host::start_failure;
 use super::names::listen_addresses;
 use super::options::Options;
 use super::running::Running;
-use super::sockets;
-use crate::admin::comparison::StateService;
-use crate::auth::certificates;
-use crate::auth::users::load_password;
-use crate::conf::{Config, NodeTls, Settings, SyncMode};
-use crate::error::NodeError;
-use crate::listener::Socket;
-use crate::members::Agent;
+use super::{Node, sockets};
 use crate::service::archive::ArchiveService;
 use crate::service::clients::ClientsService;
 use crate::service::gate::Gate;
 use crate::service::login::LoginService;
-use crate::storage::directory;
-use crate::storage::ledger::Ledger;
-use crate::storage::volume::Volume;
-use crate::telemetry::dashboard::HistoryService;
-use crate::{http, resp};
 
 /// Starts everything, in order. Called in a fiber.
 #[cfg(test)]
@@ -116,16 +115,17 @@ pub(super) fn start_on(
         let _token = token;
         agent.run().map_err(|error| start_failure(&config, id, error))
     };
-    let agent = begun.is_ok().then(|| crate::runtime::in_background("members").spawn(run));
+    let agent = begun.is_ok().then(|| kv_process::runtime::in_background("members").spawn(run));
     node.start();
     let dashboard = Arc::clone(&node.dashboard);
     let listener = resp.as_ref().map(|(handle, _)| handle.statistics());
-    crate::runtime::in_background("record-history")
+    kv_process::runtime::in_background("record-history")
         .spawn(move || dashboard.record_history(listener))
         .detach();
     let consistency = Arc::clone(&node.consistency);
-    let comparing =
-        Some(crate::runtime::in_background("compare-states").spawn(move || consistency.compare_states()));
+    let comparing = Some(
+        kv_process::runtime::in_background("compare-states").spawn(move || consistency.compare_states()),
+    );
     let running = Running { node, agent, comparing, in_flight, resp, http, rpc };
     if let Err(error) = begun {
         let error = start_failure(&running.node.config, id, error);
@@ -169,7 +169,7 @@ fn open_rpc(
         .service(proto::KvOwnersServer::new(node.shards_service.clone()))
         .service(proto::KvRelayServer::new(node.shards_service.clone()))
         .service(proto::KvShardsServer::new(node.shards_service.clone()))
-        .workers(crate::runtime::client_workers())
+        .workers(kv_process::runtime::client_workers())
         .limits(server_limits(settings, limits))
         .overflow(MEMBER_CONNECTIONS, move |address| members.has_peer_at(address))
         .plaintext(settings.rpc_plaintext);

@@ -7,6 +7,8 @@ use std::time::Duration;
 use fiber_runtime::sync::Mutex;
 use fiber_runtime::sync::channel::{Receiver, Sender};
 use fiber_runtime::{FiberBuilder, JoinHandle, time};
+use kv_config::Config;
+use kv_node::error::NodeError;
 use raft_core::replica::ReplicaError;
 
 use super::options::Options;
@@ -14,8 +16,6 @@ use super::reload::Reload;
 use super::repair::repair;
 use super::running::Running;
 use super::{Node, manager};
-use crate::conf::Config;
-use crate::error::NodeError;
 
 /// Events that wait for the supervisor. Further ones are dropped: the node is stopping already.
 pub(super) const MAX_EVENTS: usize = 4;

@@ -35,6 +35,8 @@ use bytes::Bytes;
 use fiber_runtime::sim::{self, Host, Sim};
 use fiber_runtime::{Runtime, time};
 use kv_client::{Clerk, ClerkConfig};
+use kv_config::{Config, NodeAddresses, Settings};
+use kv_node::error::NodeError;
 use kv_protocol::command::{
     Call, Command, CommandError, NodeStatus, Outcome, Program, Read, ReadMode, ReadOutcome, Refusal, Request,
     Response, Role, Session, Write, encode_requests,
@@ -48,8 +50,6 @@ use super::options::Options;
 use super::running::Running;
 use super::startup::{start, start_with};
 use crate::command::{Backend, KvError, decode_answers};
-use crate::conf::{Config, NodeAddresses, Settings};
-use crate::error::NodeError;
 
 const TIMEOUT: Duration = Duration::from_secs(20);
 
@@ -207,7 +207,7 @@ fn simulate(seed: u64, test: impl FnOnce() + Send + 'static) -> u64 {
 /// Runs `test` with real time, sockets and threads.
 fn in_runtime(test: impl FnOnce() + Send + 'static) {
     moon_testkit::turn::take_turn();
-    let runtime = crate::runtime::start(Runtime::builder().workers(2)).unwrap();
+    let runtime = kv_process::runtime::start(Runtime::builder().workers(2)).unwrap();
     runtime.block_on(test);
     runtime.stop(Duration::from_secs(5));
 }
@@ -297,7 +297,7 @@ fn change(change: MemberChange, id: u64, config: &Config) -> ChangeMemberRequest
 /// The leadership may move to a preferred node while the leader checks a change.
 #[test]
 fn a_node_that_no_longer_leads_lets_a_member_change_be_retried() {
-    use crate::members::{self, Change, ChangeFailure};
+    use kv_node::members::{self, Change, ChangeFailure};
     in_simulation(|| {
         let cluster = Cluster::start(3, &[]);
         let leader = NodeId(cluster.leader() as u64);

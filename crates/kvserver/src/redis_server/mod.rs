@@ -7,26 +7,8 @@
 //!                               users         directory      the instance  Redis' files
 //! ```
 //!
-//! `conf/redis.rs` says what becomes of each setting. `cli` is the program under the name
+//! `kv_config::redis` says what becomes of each setting. `cli` is the program under the name
 //! `redis-cli`.
-
-pub mod syntax;
-
-mod instance;
-
-mod tls;
-
-mod plan;
-
-mod process;
-
-mod home;
-
-mod found;
-
-mod load;
-
-pub mod cli;
 
 use std::ffi::OsString;
 use std::io;
@@ -35,18 +17,20 @@ use std::path::{Path, PathBuf};
 use std::process::ExitCode;
 use std::sync::Arc;
 
+use kv_config::Config;
+use kv_drop_in::found::Found;
+use kv_drop_in::home::Home;
+use kv_drop_in::load::Start;
+use kv_drop_in::plan::{self, Defaults, Plan};
+use kv_drop_in::process::{self, PidFile};
+use kv_drop_in::syntax::{Directive, Reader};
+use kv_node::storage::ledger::Ledger;
 use kv_protocol::command::since::COMPATIBLE_REDIS;
+use kv_transfer::terminal::say;
 
-use crate::conf::Config;
-use crate::ctl::say;
 use crate::daemon::{Loading, Options, Starting, run_process};
-use crate::storage::ledger::Ledger;
-use found::Found;
-use home::Home;
-use load::Start;
-use plan::{Defaults, Plan};
-use process::PidFile;
-use syntax::{Directive, Reader};
+
+pub use kv_drop_in::{cli, syntax};
 
 const HELP: &str = "\
 One durable node of Moon, with the flags and the configuration file of Redis.
@@ -106,9 +90,9 @@ pub fn check(directives: &[Directive]) -> Result<String, String> {
 }
 
 fn show(text: &str) -> ExitCode {
-    let _ = crate::ctl::print(text.as_bytes());
-    crate::ctl::output_failure()
-        .inspect(|failure| crate::ctl::say(failure))
+    let _ = kv_transfer::terminal::print(text.as_bytes());
+    kv_transfer::terminal::output_failure()
+        .inspect(|failure| kv_transfer::terminal::say(failure))
         .map_or(ExitCode::SUCCESS, |_| ExitCode::FAILURE)
 }
 

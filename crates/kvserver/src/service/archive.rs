@@ -1,16 +1,16 @@
-//! The serving side of [`KvArchive`](crate::archive::calls).
+//! The serving side of [`KvArchive`](kv_archive::calls).
 
 use std::sync::Arc;
 
 use bytes::Bytes;
 use fiber_rpc::{CallContext, Code, Service, Status};
+use kv_admin::sharing::Sharing;
+use kv_archive::calls::{BASE, FIND, Order, SERVICE};
+use kv_archive::format::Name;
 use kv_protocol::slots::{decode, encode};
 
 use super::gate;
-use crate::admin::archiver::Archiver;
-use crate::archive::calls::{BASE, FIND, Order, SERVICE};
-use crate::archive::format::Name;
-use crate::archive::sharing::Sharing;
+use crate::uploads::archiver::Archiver;
 
 pub(crate) struct ArchiveService {
     pub(crate) sharing: Arc<Sharing>,

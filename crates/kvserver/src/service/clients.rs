@@ -1,9 +1,8 @@
 //! `ClientsService`: answers what other nodes ask about the Redis clients of this node.
 
 use fiber_rpc::{CallContext, Dispatch, Status};
+use kv_listeners::resp::ServerHandle;
 use kv_protocol::wire::proto::{ClientsRequest, ClientsResponse, KvClients};
-
-use crate::resp::ServerHandle;
 
 /// A node without a Redis listener has no handle, and no clients.
 pub(crate) struct ClientsService(pub(crate) Option<ServerHandle>);

@@ -15,6 +15,9 @@ use bytes::Bytes;
 use fiber_rpc::intercept::{IncomingCall, Interceptor, Next};
 use fiber_rpc::{CallContext, Code, Status};
 use fiber_runtime::time;
+use kv_archive::calls;
+use kv_node::auth::users::Auth;
+use kv_process::metrics::{Counter, Registry};
 use kv_protocol::command::Call;
 use kv_protocol::throttle::Throttle;
 use kv_protocol::wire::{is_refusal, login};
@@ -25,9 +28,6 @@ use kv_store::redis;
 
 use super::DEFAULT_DEADLINE;
 use super::login::{Caller, Claim, Identity, identity};
-use crate::archive::calls;
-use crate::auth::users::Auth;
-use crate::metrics::{Counter, Registry};
 
 /// What a user needs for a method.
 enum Needs {

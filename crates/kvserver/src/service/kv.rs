@@ -4,32 +4,31 @@ use std::fmt;
 use std::sync::Arc;
 
 use fiber_runtime::time;
+use kv_admin::dashboard::journal::Journal;
+use kv_admin::members::MemberChanges;
+use kv_config::Config;
+use kv_node::auth::users::Auth;
+use kv_node::forward::barrier::ReadBarrier;
+use kv_node::forward::batch::Routed;
+use kv_node::forward::dispatcher::Dispatcher;
+use kv_node::forward::forwarder::Forwarder;
+use kv_node::forward::leaders::{LeaderCache, identity};
+use kv_node::forward::scan::Scanner;
+use kv_node::group::hazards::HazardCounters;
+use kv_node::group::{Answer, Forwarding, Group, RequestOptions};
+use kv_node::peers::connections::{Peers, peer};
+use kv_node::peers::health::FailureDetector;
+use kv_node::peers::ticks::TickClock;
+use kv_node::peers::view::MemberView;
+use kv_node::shards::clerks::ClerkRouter;
+use kv_node::shards::{Port, Shards};
+use kv_node::status::StatusReporter;
+use kv_node::topology::backup::Dumper;
+use kv_process::metrics::clerks::ClerkMetrics;
 use kv_protocol::command::backend::Capacity;
 use kv_protocol::command::{Error, Program, Refusal, Request};
 use kv_protocol::slots::{Ownership, ShardId};
 use kv_store::redis::Route;
-
-use crate::admin::members::MemberChanges;
-use crate::auth::users::Auth;
-use crate::conf::Config;
-use crate::forward::barrier::ReadBarrier;
-use crate::forward::batch::Routed;
-use crate::forward::dispatcher::Dispatcher;
-use crate::forward::forwarder::Forwarder;
-use crate::forward::leaders::{LeaderCache, identity};
-use crate::forward::scan::Scanner;
-use crate::group::{Answer, Forwarding, Group, RequestOptions};
-use crate::hazards::HazardCounters;
-use crate::metrics::clerks::ClerkMetrics;
-use crate::peers::connections::{Peers, peer};
-use crate::peers::health::FailureDetector;
-use crate::peers::ticks::TickClock;
-use crate::peers::view::MemberView;
-use crate::shards::clerks::ClerkRouter;
-use crate::shards::{Port, Shards};
-use crate::telemetry::dashboard::journal::Journal;
-use crate::telemetry::status::StatusReporter;
-use crate::topology::backup::Dumper;
 
 /// Serves the services of `kv.proto` for a node.
 #[derive(Clone)]

@@ -8,15 +8,14 @@ use std::time::Duration;
 use bytes::Bytes;
 use fiber_rpc::{CallContext, Code, Status};
 use fiber_runtime::sync::Spin;
+use kv_node::auth::users::Auth;
+use kv_node::group::Group;
 use kv_protocol::secret::{MAX_SECRETS, random_bytes};
 use kv_protocol::wire::login::{Side, Transcript, nonce};
 use kv_protocol::wire::proto::{
     KvLogin, KvLoginServer, LogInRequest, LogInResponse, Nonce, ProveRequest, ProveResponse,
 };
 use kv_store::acl::{Directory, hash};
-
-use crate::auth::users::Auth;
-use crate::group::Group;
 
 /// Most bytes of a user's name, which a connection keeps.
 const MAX_NAME_BYTES: usize = 16 << 10;

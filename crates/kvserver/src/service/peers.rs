@@ -4,6 +4,10 @@ use std::sync::{Arc, OnceLock};
 
 use bytes::Bytes;
 use fiber_rpc::{CallContext, Code, Dispatch, Service, Status};
+use kv_node::group::Group;
+use kv_node::members::{Holds, Question, Roster, Start};
+use kv_node::peers::introduction;
+use kv_node::peers::view::MemberView;
 use kv_protocol::wire::proto::{
     Acquaintance, AncestorsRequest, AncestorsResponse, EndTermRequest, EndTermResponse, IntroduceRequest,
     IntroduceResponse, KvLineage, KvMeeting, KvPeer, MeetRequest, ReplaceRequest, ReplaceResponse,
@@ -11,11 +15,6 @@ use kv_protocol::wire::proto::{
 use kv_store::machine::KvMachine;
 use raft_core::core::NodeId;
 use raft_core::replica::RaftService;
-
-use crate::group::Group;
-use crate::members::{Holds, Question, Roster, Start};
-use crate::peers::introduction;
-use crate::peers::view::MemberView;
 
 /// Name of the metadata of Raft messages that says from which start they come.
 pub(crate) const START_METADATA: &str = "moon-start";

@@ -2,19 +2,19 @@
 
 use fiber_rpc::typed::TypedOutgoing;
 use fiber_rpc::{CallContext, Status};
+use kv_node::group::RequestOptions;
 use kv_protocol::command::program::{decode_programs, encode_answers};
 use kv_protocol::command::reply::Types;
 use kv_protocol::command::{Error, Origin, Refusal};
 use kv_protocol::wire::programs::{START_BY, TYPED};
 use kv_protocol::wire::proto::{ExecuteRequest, ExecuteResponse};
 use kv_protocol::wire::tag;
-use kv_store::budget::Part;
 use kv_store::redis;
+use kv_values::budget::Part;
 
 use super::kv::KvService;
 use super::server::{options, origin};
 use super::{gate, proto};
-use crate::group::RequestOptions;
 
 /// Bytes of replies in one message.
 const PART_BYTES: usize = 512 << 10;

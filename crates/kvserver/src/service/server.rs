@@ -8,6 +8,9 @@ use std::time::Duration;
 use fiber_rpc::typed::TypedOutgoing;
 use fiber_rpc::{CallContext, Code, Dispatch, Status};
 use fiber_runtime::time;
+use kv_config::Settings;
+use kv_node::group::{Forwarding, RequestOptions};
+use kv_node::traces::{Traces, names};
 use kv_protocol::command::backend::answer_bytes;
 use kv_protocol::command::{
     Command, Error, Origin, ReadMode, Request, Response, Write, decode_requests, encode_answers,
@@ -19,13 +22,10 @@ use kv_protocol::wire::proto::{ExecuteRequest, ExecuteResponse};
 use kv_protocol::wire::requests::Answer;
 use kv_protocol::wire::shards::SHARD;
 use kv_protocol::wire::tag;
-use kv_store::budget::Part;
+use kv_values::budget::Part;
 
 use super::kv::KvService;
 use super::{DEFAULT_DEADLINE, gate, proto};
-use crate::conf::Settings;
-use crate::group::{Forwarding, RequestOptions};
-use crate::traces::{Traces, names};
 
 /// Bytes of answers in one message of a stream.
 const PART_BYTES: usize = 512 << 10;

@@ -5,6 +5,15 @@ use std::time::{Duration, Instant};
 
 use fiber_rpc::{CallContext, Code, Status};
 use fiber_runtime::time;
+use kv_admin::resharding::Resharder;
+use kv_config::Config;
+use kv_node::forward::receipts::ReplyRecovery;
+use kv_node::group::Group;
+use kv_node::shards::Shards;
+use kv_node::shards::clerks::ClerkRouter;
+use kv_node::topology::inquiries::Inquiries;
+use kv_node::topology::lineups::Topology;
+use kv_process::runtime::date::CLOCK;
 use kv_protocol::command::program::encode_answers;
 use kv_protocol::command::reply::Types;
 use kv_protocol::command::{self, ReadOutcome, Request, Response, decode_requests};
@@ -18,15 +27,6 @@ use serde::Serialize;
 
 use super::gate::audit;
 use super::options;
-use crate::conf::Config;
-use crate::date::CLOCK;
-use crate::forward::receipts::ReplyRecovery;
-use crate::group::Group;
-use crate::shards::Shards;
-use crate::shards::clerks::ClerkRouter;
-use crate::topology::inquiries::Inquiries;
-use crate::topology::lineups::Topology;
-use crate::topology::requests::Resharder;
 
 /// The longest wait of a call.
 const MAX_WAIT: Duration = Duration::from_secs(30);

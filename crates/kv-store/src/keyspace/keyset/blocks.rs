@@ -5,10 +5,10 @@ use std::ops::Bound;
 
 use fiber_runtime::cache::prefetch;
 use kv_protocol::command::random;
+use kv_values::value::record::ordinal_of;
+use kv_values::value::{Mover, allocation_bytes};
 
 use super::{Block, Lower, MAX_BYTES};
-use crate::value::record::ordinal_of;
-use crate::value::{Mover, allocation_bytes};
 
 /// What a block takes in the tree, whose nodes are about half full, and in the list of bounds.
 const POSITION_BYTES: usize = 2 * size_of::<(Ordered, Block, usize)>() + size_of::<Lower>();

@@ -7,8 +7,9 @@ use std::collections::BinaryHeap;
 use std::collections::binary_heap::PeekMut;
 use std::ops::Range;
 
+use kv_values::tunable::Tunable;
+
 use super::{Block, Keys, entry};
-use crate::tunable::Tunable;
 
 /// The bytes of keys and their positions at which a run ends. The sort of a run does not yield.
 const RUN_BYTES: Tunable = Tunable::new(512 << 10, &[4 << 10, 64]);

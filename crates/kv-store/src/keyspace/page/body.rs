@@ -10,8 +10,9 @@
 //!
 //! The fixed widths cost about one byte for each key, and three more with a TTL.
 
+use kv_values::value::{Kind, Outline};
+
 use super::{Held, HeldValue, MAX_PACKED_BYTES};
-use crate::value::{Kind, Outline};
 
 /// A longer value is stored with its hash: XXH3 has a slower method for these lengths. So is a
 /// dense one, which would have to be decoded.

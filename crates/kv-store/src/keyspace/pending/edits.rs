@@ -2,13 +2,14 @@
 //! further ones extend it. So a run copies a string or a packed collection once, and the store gets
 //! only the last version of a set.
 
+use kv_values::value::{Kind, Value};
+
 use super::Pending;
 use crate::keyspace::change_set::{Change, Content, Step};
 use crate::keyspace::edit_run::EditRun;
 use crate::keyspace::hashes;
 use crate::keyspace::item::Item;
 use crate::keyspace::key::HashedKey;
-use crate::value::{Kind, Value};
 
 /// Where a command has found the value that it edits. Valid until it changes the key.
 #[derive(Clone, Copy)]

@@ -5,9 +5,10 @@
 
 use std::sync::atomic::Ordering;
 
+use kv_values::value::Shared;
+
 use super::{Shard, Table, shard_index, sort_key};
 use crate::keyspace::page::{Held, Page, insert_tightly};
-use crate::value::Shared;
 
 /// See the module's documentation.
 #[derive(Default)]

@@ -5,13 +5,13 @@ use bytes::Bytes;
 use kv_protocol::command::effect::{Effect, Remembered};
 use kv_protocol::command::reserved::{MAP, OWNERSHIP, RESERVED_DATABASE, reply_key};
 use kv_protocol::command::stop::Stop;
+use kv_values::value::{Collection, Value};
 
 use super::{CHANGE_WORK, WriteBatch};
 use crate::keyspace::change_set::Note;
 use crate::keyspace::item::Item;
 use crate::keyspace::key::HashedKey;
 use crate::keyspace::page::{HeldValue, MAX_PACKED_BYTES};
-use crate::value::{Collection, Value};
 
 /// The changes of an entry at one moment. Only an old entry undoes a part of its changes.
 pub(crate) struct Savepoint {

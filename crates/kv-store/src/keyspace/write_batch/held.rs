@@ -1,13 +1,13 @@
 //! The memory that a command holds while it runs: its reply, and copies. It counts against the
-//! node's [budget](crate::budget), and a command that does not fit is stopped.
+//! node's [budget](kv_values::budget), and a command that does not fit is stopped.
 
 use std::cell::{Cell, RefCell};
 use std::sync::Arc;
 
 use kv_protocol::command::stop::Stop;
+use kv_values::budget::{Budget, Part, SMALL_BYTES, Scratch};
 
 use super::{MAX_REPLY_BYTES, WriteBatch};
-use crate::budget::{Budget, Part, SMALL_BYTES, Scratch};
 
 #[derive(Default)]
 pub(super) struct Held<'a> {

@@ -8,13 +8,13 @@ use kv_protocol::command::position::position;
 use kv_protocol::command::program::{DATABASES, Rules};
 use kv_protocol::command::read::{KeyPageBuilder, MAX_SCAN_KEYS};
 use kv_protocol::command::{KeyPage, Reply};
+use kv_values::value::Pace;
 
 use super::{CHANGE_WORK, KEY_WORK, MAX_REPLY_BYTES, Role, WriteBatch};
 use crate::keyspace::change_set::Changed;
 use crate::keyspace::item::Item;
 use crate::keyspace::pending::Pending;
 use crate::keyspace::reserved::{RESERVED, RESERVED_DATABASE, is_hidden};
-use crate::value::Pace;
 
 /// Changed keys by their databases and positions. Without it, a script that scans and writes in
 /// turns would look at all its changes for each page.

@@ -7,6 +7,7 @@ use kv_protocol::command::effect::Effect;
 use kv_protocol::command::program::DATABASES;
 use kv_protocol::command::received::Checked;
 use kv_protocol::command::{Program, position};
+use kv_values::value::parse_integer;
 
 use super::WriteBatch;
 use crate::keyspace::change_set::{Changed, Note};
@@ -15,7 +16,6 @@ use crate::keyspace::key::HashedKey;
 use crate::keyspace::page::HeldValue;
 use crate::keyspace::pending::Pending;
 use crate::keyspace::sessions::SessionRecord;
-use crate::value::parse_integer;
 
 /// The first argument of the command that runs, so that it is hashed once. The command borrows that
 /// word, so a slice with the same address and length has the same bytes.

@@ -5,9 +5,9 @@ use std::cell::Cell;
 use std::time::{Duration, Instant};
 
 use kv_protocol::command::stop::Stop;
+use kv_values::clock::Clock;
 
 use super::WriteBatch;
-use crate::clock::Clock;
 
 /// Most work, in bytes that are copied or looked at. Old entries depend on this number and the next
 /// three.

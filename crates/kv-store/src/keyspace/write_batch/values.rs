@@ -4,6 +4,7 @@
 use bytes::{Bytes, BytesMut};
 use kv_protocol::command::edit::Edit;
 use kv_protocol::command::effect::Effect;
+use kv_values::value::{Collection, Editor, Kind, Pace, Value, put_patch};
 
 use super::lookup::Source;
 use super::{CHANGE_WORK, KEY_WORK, WriteBatch};
@@ -14,7 +15,6 @@ use crate::keyspace::footprint::Footprint;
 use crate::keyspace::key::HashedKey;
 use crate::keyspace::pending::Origin;
 use crate::keyspace::reserved::{RESERVED_DATABASE, is_hidden};
-use crate::value::{Collection, Editor, Kind, Pace, Value, put_patch};
 
 impl WriteBatch<'_> {
     /// Returns the collection of a key and its deadline, for a command that edits it as a `kind`.

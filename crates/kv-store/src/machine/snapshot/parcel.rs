@@ -5,12 +5,14 @@ use std::io::{self, Read};
 use std::ops::Range;
 
 use bytes::Bytes;
-use kv_protocol::command::Outcome;
 use kv_protocol::command::codec::{DecodeError, Reader, take_byte, take_bytes, take_varint};
 use kv_protocol::command::edit::Edit;
-use kv_protocol::command::position;
 use kv_protocol::command::program::DATABASES;
 use kv_protocol::command::write::{MAX_KEY_BYTES, MAX_VALUE_BYTES};
+use kv_protocol::command::{Outcome, position};
+use kv_values::tunable::Tunable;
+use kv_values::value::record::Records;
+use kv_values::value::{Collection, Kind, Value};
 
 use super::{
     KIND_DATA, KIND_HEADER, KIND_KEYS, KIND_PART, KIND_REMOVALS, KIND_SESSIONS, KIND_TRAILER, MAGIC, MAGIC_2,
@@ -23,9 +25,6 @@ use crate::keyspace::removals::CELLS;
 use crate::keyspace::sessions::SessionRecord;
 use crate::keyspace::table::Pages;
 use crate::machine::share::{condense, share};
-use crate::tunable::Tunable;
-use crate::value::record::Records;
-use crate::value::{Collection, Kind, Value};
 
 /// The size at which a parcel ends, unless that is within a large collection.
 pub(in crate::machine) const PARCEL_BYTES: Tunable = Tunable::new(256 << 10, &[1 << 10, 1, 256 << 10]);

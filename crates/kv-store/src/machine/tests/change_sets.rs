@@ -165,7 +165,7 @@ fn every_row_leaves_one_state_whatever_is_undone_adopted_or_lost() {
 
 #[test]
 fn every_row_leaves_one_state_of_collections_that_have_a_journal() {
-    crate::tunable::use_small_limits();
+    kv_values::tunable::use_small_limits();
     execute_every_row(true);
 }
 

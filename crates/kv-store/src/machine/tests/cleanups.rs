@@ -6,15 +6,15 @@ use bytes::Bytes;
 use kv_protocol::command::effect::Effect;
 use kv_protocol::command::stop::Stop;
 use kv_protocol::command::{Program, Reply};
+use kv_values::clock::Clock;
+use kv_values::value::stream::{self, Facts, Group, Id, StreamEditor};
+use kv_values::value::{Builder, Collection, Editor, Kind, Pace, record};
 
 use super::Driver;
 use super::programs::{START, call, single};
 use super::work::commit;
-use crate::clock::Clock;
 use crate::keyspace::{Bounds, Pending, WriteBatch};
 use crate::redis;
-use crate::value::stream::{self, Facts, Group, Id, StreamEditor};
-use crate::value::{Builder, Collection, Editor, Kind, Pace, record};
 
 /// A number of records whose removal is more than one turn of work.
 const MANY: usize = 70_000;

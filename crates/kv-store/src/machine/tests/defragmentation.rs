@@ -41,7 +41,7 @@ fn blocks(driver: &Driver) -> BTreeMap<usize, usize> {
 
 #[test]
 fn moved_blocks_change_no_state_and_no_snapshot() {
-    crate::tunable::use_small_limits();
+    kv_values::tunable::use_small_limits();
     let mut random = Random(1);
     let mut moved = Driver::new();
     let mut model = Driver::new();

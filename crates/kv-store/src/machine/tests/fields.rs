@@ -1,13 +1,13 @@
 //! Many fields of a hash that expire together: they vanish at once, and are freed in steps.
 
 use kv_protocol::command::Reply;
+use kv_values::value::Value;
 
 use super::Driver;
 use super::effects::read;
 use super::programs::{START, single};
 use super::work::{commit, each};
 use crate::machine::expiry::MAX_PURGED;
-use crate::value::Value;
 
 const FIELDS: usize = 3000;
 const DEADLINE: u64 = START + 1000;

@@ -120,7 +120,7 @@ fn assert_walk(driver: &Driver, model: &Model, context: &str) {
 
 #[test]
 fn every_revision_that_is_kept_agrees_with_a_model() {
-    crate::tunable::use_small_limits();
+    kv_values::tunable::use_small_limits();
     for seed in 1..=few_or_all(1, 3) {
         let mut random = Random(seed);
         let mut driver = Driver::new();

@@ -2,10 +2,10 @@
 
 use bytes::Bytes;
 use kv_protocol::command::edit::Edit;
+use kv_values::value::{Collection, Kind, Value, dense, record};
 
 use super::programs::START;
 use super::{Driver, Random};
-use crate::value::{Collection, Kind, Value, dense, record};
 
 /// An integer of any width, or one time in `odds` a text that looks like one.
 fn word(random: &mut Random, odds: u64) -> Vec<u8> {
@@ -87,7 +87,7 @@ fn a_large_list_of_integers_and_texts_agrees_with_a_vector() {
                 .enumerate()
                 .for_each(|(rank, element)| Edit::Insert { rank, element }.put(&mut edits));
             let loaded =
-                Collection::of_edits(Kind::List, &edits, &crate::value::Pace::new(&|| true)).unwrap();
+                Collection::of_edits(Kind::List, &edits, &kv_values::value::Pace::new(&|| true)).unwrap();
             assert_eq!((&loaded, loaded.sum(), loaded.bytes()), (&list, list.sum(), list.bytes()));
         }
     }
@@ -130,7 +130,7 @@ fn a_search_finds_elements_in_each_of_its_steps() {
 
 #[test]
 fn a_hot_key_stays_packed_until_others_take_its_slot() {
-    crate::tunable::use_small_limits();
+    kv_values::tunable::use_small_limits();
     for count in [100, 500] {
         let members: String = (0..count).map(|member| format!(" {member}")).collect();
         let mut driver = Driver::new();

@@ -97,7 +97,7 @@ fn contents(driver: &Driver) -> BTreeMap<Bytes, Bytes> {
 
 #[test]
 fn the_store_agrees_with_a_model_across_snapshots() {
-    crate::tunable::use_small_limits();
+    kv_values::tunable::use_small_limits();
     for seed in 1..=few_or_all(4, 20) {
         let mut random = Random(seed);
         let mut driver = Driver::new();

@@ -4,6 +4,7 @@ use kv_protocol::command::Write;
 use kv_protocol::command::program::{Batch, Program, Reply, Rules, encode_replies_with};
 use kv_protocol::command::reply::Types;
 use kv_protocol::command::write::MAX_KEY_BYTES;
+use kv_values::value::Value;
 
 use super::programs::{START, call, single};
 use super::scripts::session;
@@ -11,7 +12,6 @@ use super::{Driver, bytes};
 use crate::keyspace::{Pending, WriteBatch};
 use crate::legacy::execute;
 use crate::redis::WRONG_TYPE;
-use crate::value::Value;
 
 const SYNTAX: &str = "ERR syntax error";
 const NO_INTEGER: &str = "ERR value is not an integer or out of range";

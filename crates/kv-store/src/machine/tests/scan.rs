@@ -16,7 +16,7 @@ fn delete(key: &Bytes) -> Write {
 
 #[test]
 fn a_walk_gives_every_lasting_key_whichever_replica_gives_the_page() {
-    crate::tunable::use_small_limits();
+    kv_values::tunable::use_small_limits();
     for seed in 1..=few_or_all(3, 10) {
         let mut random = Random(seed);
         let lasting: BTreeSet<Bytes> = (0..300).map(|number| bytes(&format!("lasting:{number}"))).collect();

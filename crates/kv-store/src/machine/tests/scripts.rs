@@ -4,14 +4,14 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use kv_protocol::command::Reply;
+use kv_script::{ScriptLimits, digest};
+use kv_values::clock::Clock;
 
 use super::programs::START;
 use super::{Driver, bytes};
-use crate::clock::Clock;
 use crate::keyspace::{Bounds, Pending, WriteBatch};
 use crate::redis::session::{Environment, Notes, Session};
 use crate::redis::{self, Hazard, keep_scripts};
-use crate::script::{ScriptLimits, digest};
 
 const SCRIPT: &str = "return 1";
 const ONE: Reply = Reply::Integer(1);

@@ -105,7 +105,7 @@ fn readers_see_the_old_state_or_the_new_one() {
 /// Both take the same changes from then on.
 #[test]
 fn a_restored_state_goes_on_like_its_original() {
-    crate::tunable::use_small_limits();
+    kv_values::tunable::use_small_limits();
     let mut random = Random(7);
     let mut original = Driver::new();
     let mut change = |drivers: &mut [&mut Driver]| {
@@ -166,7 +166,7 @@ fn a_snapshot_that_is_written_keeps_one_old_version_of_a_key() {
 /// Keys are read in groups, and a block may end inside a group, at its end, or with the last key.
 #[test]
 fn a_snapshot_has_every_key_once_wherever_its_blocks_end() {
-    crate::tunable::use_small_limits();
+    kv_values::tunable::use_small_limits();
     for length in [250, 500, 520, 4000, 17_000] {
         let mut driver = Driver::new();
         for keys in 1..=70 {
@@ -179,7 +179,7 @@ fn a_snapshot_has_every_key_once_wherever_its_blocks_end() {
 
 #[test]
 fn a_repeated_block_is_refused() {
-    crate::tunable::use_small_limits();
+    kv_values::tunable::use_small_limits();
     let mut driver = Driver::new();
     driver.put("a", "1");
     let file = driver.snapshot();
@@ -208,7 +208,7 @@ fn of_all_types() -> Driver {
 
 #[test]
 fn any_number_of_threads_restores_the_same_state() {
-    crate::tunable::use_small_limits();
+    kv_values::tunable::use_small_limits();
     for file in [filled().snapshot(), of_all_types().snapshot()] {
         for threads in [0, 1, 5] {
             let mut restored = Driver::new();
@@ -227,7 +227,7 @@ fn any_number_of_threads_restores_the_same_state() {
 
 #[test]
 fn damage_that_another_thread_finds_changes_nothing() {
-    crate::tunable::use_small_limits();
+    kv_values::tunable::use_small_limits();
     let file = of_all_types().snapshot();
     for offset in (100..file.len()).step_by(file.len() / 7) {
         let mut damaged = file.clone();

@@ -6,11 +6,11 @@ use std::time::{Duration, Instant};
 use kv_protocol::command::stop::Stop;
 use kv_protocol::command::write::MAX_VALUE_BYTES;
 use kv_protocol::command::{CommandError, Limits, Program, Reply};
+use kv_values::budget::{Budget, SMALL_BYTES};
+use kv_values::clock::Clock;
 
 use super::programs::{START, call, single};
 use super::{Driver, bytes};
-use crate::budget::{Budget, SMALL_BYTES};
-use crate::clock::Clock;
 use crate::keyspace::{Bounds, Pending, WriteBatch};
 use crate::redis;
 

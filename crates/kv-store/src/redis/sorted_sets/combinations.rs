@@ -1,12 +1,12 @@
 //! Unions, intersections and differences of sorted sets. A member of a plain set has the score 1.
 
+use kv_values::value::{Collection, Kind, record};
+
 use crate::redis::algebra::{Operation, Scoring, intersection};
 use crate::redis::collections::{find, pairs, replies, sorted, store};
 use crate::redis::extent::Output;
 use crate::redis::number::{self, parse_double};
-use crate::redis::sets;
-use crate::redis::{Options, Reply, Result, SYNTAX, Words, WriteBatch, count, look_up_all};
-use crate::value::{Collection, Kind, record};
+use crate::redis::{Options, Reply, Result, SYNTAX, Words, WriteBatch, count, look_up_all, sets};
 
 /// Reads `numkeys key...` from `index` on.
 fn sources(batch: &WriteBatch<'_>, words: Words<'_>, index: usize) -> Result<Vec<Collection>> {

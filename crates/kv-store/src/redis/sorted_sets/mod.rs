@@ -5,6 +5,7 @@ mod combinations;
 mod ranges;
 
 use kv_protocol::command::since::TYPES_SINCE;
+use kv_values::value::{Collection, Kind, record};
 use smallvec::SmallVec;
 
 use super::algebra::Operation::{Difference, Intersection, Union};
@@ -15,7 +16,6 @@ use super::listed::scored;
 use super::number::{self, parse_double};
 use super::spec::*;
 use super::{Reply, Result, SYNTAX, Words, WriteBatch, count};
-use crate::value::{Collection, Kind, record};
 use ranges::By;
 
 #[rustfmt::skip]

@@ -2,6 +2,8 @@
 
 use std::ops::Range;
 
+use kv_values::value::{Collection, Kind, record};
+
 use super::set;
 use crate::redis::collections::{self, open, store};
 use crate::redis::extent::{Extent, Output, admitted};
@@ -10,7 +12,6 @@ use crate::redis::number::parse_bound;
 use crate::redis::{
     NOT_AN_INTEGER, Options, Reply, Result, SYNTAX, Shape, Words, WriteBatch, count, parse_integer,
 };
-use crate::value::{Collection, Kind, record};
 
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub(super) enum By {

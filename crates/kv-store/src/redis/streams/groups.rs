@@ -1,12 +1,13 @@
 //! Consumer groups: `XGROUP`, and the commands on pending entries.
 
+use kv_values::value::stream::{Consumer, Facts, Group, Id, Pending, Stream, StreamEditor};
+use kv_values::value::{Collection, Kind};
+
 use super::{at_least_zero, bound, edit, entry, id, stream, text};
 use crate::redis::collections::{Opened, at_least, change, open, remove_ranks, replies, within};
 use crate::redis::{
     ErrorReply, Options, Reply, Result, SYNTAX, Words, WriteBatch, count, flag, too_many_arguments,
 };
-use crate::value::stream::{Consumer, Facts, Group, Id, Pending, Stream, StreamEditor};
-use crate::value::{Collection, Kind};
 
 const NO_STREAM: &str = "ERR The XGROUP subcommand requires the key to exist. Note that for CREATE you may want to use the MKSTREAM option to create an empty stream automatically.";
 

@@ -1,11 +1,12 @@
 //! `XINFO`.
 
+use kv_values::value::Collection;
+use kv_values::value::stream::{Group, Id, Stream};
+
 use super::groups::no_group;
 use super::{NODE_ENTRIES, entry, text};
 use crate::redis::collections::replies;
 use crate::redis::{Reply, Result, Words, WriteBatch, count, too_many_arguments};
-use crate::value::Collection;
-use crate::value::stream::{Group, Id, Stream};
 
 fn existing(batch: &WriteBatch<'_>, words: Words<'_>) -> Result<Collection> {
     Some(super::stream(batch, words.get(2))?)

@@ -9,13 +9,13 @@ mod references;
 
 use kv_protocol::command::since::{DIGESTS_SINCE, REDIS_8_SINCE, TYPES_SINCE};
 use kv_protocol::decimal::put_before;
+use kv_values::value::record::Records;
+use kv_values::value::stream::{Facts, Id, Stream, StreamEditor};
+use kv_values::value::{Collection, Kind};
 
 use super::collections::{Opened, at_least, change, find, open, remove_ranks, replies};
 use super::spec::*;
 use super::{Options, Reply, Result, SYNTAX, Words, WriteBatch, count, wrong_arguments};
-use crate::value::record::Records;
-use crate::value::stream::{Facts, Id, Stream, StreamEditor};
-use crate::value::{Collection, Kind};
 use producers::Message;
 pub(super) use reads::{Request, pinned, unread};
 use references::References;

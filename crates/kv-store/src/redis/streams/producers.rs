@@ -1,12 +1,12 @@
 //! Idempotent producers: `XADD` with `IDMP` adds a message only once, however often it is sent.
 
+use kv_values::value::Kind;
+use kv_values::value::stream::{Id, Stream, StreamEditor};
 use xxhash_rust::xxh3::{xxh3_64, xxh3_128_with_seed};
 
 use super::{edit, id};
 use crate::redis::collections::open;
 use crate::redis::{Options, Reply, Result, SYNTAX, Words, WriteBatch};
-use crate::value::Kind;
-use crate::value::stream::{Id, Stream, StreamEditor};
 
 /// For how long a message is remembered, unless `XCFGSET` says otherwise. As in Redis.
 const DEFAULT_SECONDS: u64 = 100;

@@ -1,6 +1,8 @@
 //! `XREAD` and `XREADGROUP`. Their functions do not wait, see [`blocking`](crate::redis::blocking).
 
 use bytes::Bytes;
+use kv_values::value::Kind;
+use kv_values::value::stream::{Group, Id, Pending, Stream};
 
 use super::groups::meet;
 use super::{edit, entry, id, stream, text};
@@ -8,8 +10,6 @@ use crate::hash::HashSet;
 use crate::redis::collections::{change, open, replies};
 use crate::redis::wanted::{Needed, Wanted};
 use crate::redis::{Options, Reply, Result, SYNTAX, Words, WriteBatch, count, parse_integer};
-use crate::value::Kind;
-use crate::value::stream::{Group, Id, Pending, Stream};
 
 /// The words of either command.
 pub(in crate::redis) struct Request<'a> {

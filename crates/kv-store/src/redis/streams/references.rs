@@ -4,13 +4,14 @@
 use std::cmp::Reverse;
 use std::collections::{BTreeSet, BinaryHeap};
 
+use kv_values::value::Kind;
+use kv_values::value::stream::{Id, Pending, Stream};
+
 use super::groups::group;
 use super::{edit, id, save_deletion};
 use crate::keyspace::write_batch::CHANGE_WORK;
 use crate::redis::collections::{Opened, at_least, change, open, remove_ranks, within};
 use crate::redis::{Options, Reply, Result, SYNTAX, Words, WriteBatch, count};
-use crate::value::Kind;
-use crate::value::stream::{Id, Pending, Stream};
 
 /// The replies for one entry.
 const NOT_FOUND: Reply = Reply::Integer(-1);

@@ -1,10 +1,10 @@
 //! Random requests for any row, made from the line of its arguments. They use few keys and fields.
 
 use kv_protocol::command::Call;
+use kv_values::rdb::payload;
+use kv_values::value::Value;
 
 use super::{Argument, Kind, parse};
-use crate::rdb::payload;
-use crate::value::Value;
 
 /// Returns a number below its argument.
 pub(crate) type Dice<'a> = &'a mut dyn FnMut(usize) -> usize;

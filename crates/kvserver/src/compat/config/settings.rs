@@ -1,7 +1,7 @@
 //! The keys of a configuration file.
 
-pub use crate::conf::settings::{KEYS, Key, local_cluster, node_lines, reference, reference_for};
-pub use crate::conf::{LeaseUse, LogFormat, SyncMode};
+pub use kv_config::settings::{KEYS, Key, local_cluster, node_lines, reference, reference_for};
+pub use kv_config::{LeaseUse, LogFormat, SyncMode};
 
 use std::any::Any;
 use std::collections::BTreeMap;
@@ -11,17 +11,16 @@ use std::sync::LazyLock;
 use std::time::Duration;
 
 use fiber_rpc::tls::{ClientAuth, Plaintext, TlsError};
+use kv_config::endpoint::Endpoint;
+use kv_config::redis_values::{BindAddresses, FileMode, SavePoints};
+use kv_config::share::Share;
+use kv_config::stored::Stored;
+use kv_config::with_keys;
+use kv_config::{self, Advertised, ClusterSecret, NodeTls, TlsClients};
 use kv_protocol::command::Limits;
 use kv_protocol::password::{Attachment, Password};
-use kv_store::rdb::Target;
 use kv_store::redis::renames::Renames;
-
-use crate::conf::endpoint::Endpoint;
-use crate::conf::redis_values::{BindAddresses, FileMode, SavePoints};
-use crate::conf::settings::with_keys;
-use crate::conf::share::Share;
-use crate::conf::stored::Stored;
-use crate::conf::{self, Advertised, ClusterSecret, NodeTls, TlsClients};
+use kv_values::rdb::Target;
 
 /// Makes the two released halves of the settings, and their conversions.
 macro_rules! released {
@@ -50,11 +49,11 @@ macro_rules! released {
         }
 
         impl Settings {
-            pub(super) fn inner(&self) -> conf::Settings {
+            pub(super) fn inner(&self) -> kv_config::Settings {
                 let later = self.later().clone();
                 let mut own = self.clone();
                 own.password.attach(None::<LaterSettings>);
-                conf::Settings {
+                kv_config::Settings {
                     $( $field: own.$field, )*
                     $($( $later: later.$later, )*)*
                     advertised: own.advertised,
@@ -63,7 +62,7 @@ macro_rules! released {
             }
         }
 
-        fn split(inner: conf::Settings) -> (Settings, LaterSettings) {
+        fn split(inner: kv_config::Settings) -> (Settings, LaterSettings) {
             (
                 Settings { $( $field: inner.$field, )* advertised: inner.advertised },
                 LaterSettings { $($( $later: inner.$later, )*)* zones: inner.zones },
@@ -76,13 +75,13 @@ with_keys!(released);
 
 impl Default for Settings {
     fn default() -> Settings {
-        split(conf::Settings::default()).0
+        split(kv_config::Settings::default()).0
     }
 }
 
 impl Default for LaterSettings {
     fn default() -> LaterSettings {
-        split(conf::Settings::default()).1
+        split(kv_config::Settings::default()).1
     }
 }
 
@@ -95,7 +94,7 @@ impl Attachment for LaterSettings {
 }
 
 impl Settings {
-    pub(super) fn of(inner: conf::Settings) -> Settings {
+    pub(super) fn of(inner: kv_config::Settings) -> Settings {
         let (mut settings, later) = split(inner);
         settings.set_later(later);
         settings
@@ -175,7 +174,8 @@ mod tests {
 
     #[test]
     fn later_keys_survive_both_conversions_and_a_new_password() {
-        let mut inner = conf::Settings { memory_budget: 9 << 20, workers: 3, ..conf::Settings::default() };
+        let mut inner =
+            kv_config::Settings { memory_budget: 9 << 20, workers: 3, ..kv_config::Settings::default() };
         inner.zones.insert(1, "west".to_owned());
         let mut released = Settings::of(inner.clone());
         assert_eq!((released.later().memory_budget, released.workers), (9 << 20, 3));

@@ -9,14 +9,14 @@ use std::time::Instant;
 use std::{env, fs, panic, thread};
 
 use fiber_runtime::{spawn, time};
-use kv_store::contain::{FATAL_WORD, contain};
+use kv_process::runtime::panics::{EXIT_STATUS, is_thread_of_node};
+use kv_values::contain::{FATAL_WORD, contain};
 use moon_testkit::turn::take_turn;
 use rustix::process::{Pid, Signal, kill_process};
 use tempfile::TempDir;
 
 use super::*;
 use crate::daemon::tests::free_address;
-use crate::panics::{EXIT_STATUS, is_thread_of_node};
 
 /// The variable that gives the child process its configuration.
 const CONFIGURATION: &str = "MOON_TEST_CONFIGURATION";

@@ -18,11 +18,11 @@ use std::time::{Duration, Instant};
 use fiber_runtime::sim::SplitMix64;
 use fiber_runtime::{offload, time};
 use kv_alloc::{Area, Heap, Plan};
+use kv_node::group::Group;
 use kv_store::keyspace::Defragmentation;
 use rustix::time::{ClockId, clock_gettime};
 
 use super::{PERIOD, on_each_worker, resident_bytes};
-use crate::group::Group;
 
 /// Passes begin at this size, which leaves time until the manual's 1.25 and 64 MiB.
 const BEGIN: Line = Line { percent: 115, bytes: 40 << 20 };

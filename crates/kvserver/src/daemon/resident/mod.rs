@@ -15,13 +15,13 @@ use std::time::Duration;
 
 use fiber_runtime::sim::is_simulated;
 use fiber_runtime::{FiberBuilder, Handle, time};
-use kv_store::budget::Part;
+use kv_config::Settings;
+use kv_node::group::Group;
+use kv_node::group::memory_throttle::Throttled;
+use kv_process::metrics::process::kernel_bytes;
+use kv_process::runtime::in_background;
+use kv_values::budget::Part;
 
-use crate::conf::Settings;
-use crate::group::Group;
-use crate::group::memory_throttle::Throttled;
-use crate::metrics::process::kernel_bytes;
-use crate::runtime::in_background;
 use pressure::{Pressure, Sample};
 
 const PERIOD: Duration = Duration::from_millis(200);

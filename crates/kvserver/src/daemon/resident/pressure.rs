@@ -1,4 +1,4 @@
-//! `Pressure`: the rule for the [throttle](crate::group::memory_throttle), as a pure function of
+//! `Pressure`: the rule for the [throttle](kv_node::group::memory_throttle), as a pure function of
 //! samples.
 //!
 //! A snapshot keeps replaced values until it has written them, and defragmentation needs time. Both
@@ -10,7 +10,7 @@
 
 use std::time::Duration;
 
-use kv_store::tunable::Tunable;
+use kv_values::tunable::Tunable;
 
 /// The line is this share of the data, the used budget and [`BASE_BYTES`]. The rest of the formula
 /// in `docs/operate/sizing.md` is room for the growth above it.

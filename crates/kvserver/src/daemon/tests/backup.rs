@@ -2,12 +2,12 @@
 
 use std::io::Write as _;
 
+use kv_listeners::resp::decode::{Batch, Decoder, Limits};
 use kv_protocol::command::Program;
 use kv_protocol::command::program::Call;
 use kv_store::keyspace::Totals;
 
 use super::*;
-use crate::resp::decode::{Batch, Decoder, Limits};
 
 #[test]
 fn a_backup_has_the_keys_of_one_moment_and_makes_them_again() {

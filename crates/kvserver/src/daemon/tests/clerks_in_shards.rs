@@ -7,6 +7,7 @@ use fiber_rpc::{Channel, ChannelConfig};
 use fiber_runtime::JoinHandle;
 use fiber_runtime::sync::Spin;
 use kv_client::{ClerkError, Operation, Transaction, Watch, WatchError};
+use kv_listeners::resp::decode::{Batch, Decoder, Limits};
 use kv_protocol::command::{Change, Condition, Event};
 use kv_protocol::slots::{Redirect, ReshardRequest, SHARD_BIT, ShardId, slot};
 use kv_protocol::wire::proto::{KvWatchClient, WatchRequest};
@@ -15,7 +16,6 @@ use kv_store::keyspace::Totals;
 use kv_store::redis::CROSS_SLOT;
 
 use super::*;
-use crate::resp::decode::{Batch, Decoder, Limits};
 
 /// Shard 0 has all slots. The others are added.
 struct Sharded(Vec<Cluster>);

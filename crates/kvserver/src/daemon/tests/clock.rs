@@ -14,7 +14,7 @@ fn shift(node: &Node, by_ms: i64) {
 }
 
 fn real_ms() -> i64 {
-    crate::date::unix_time().as_millis() as i64
+    kv_process::runtime::date::unix_time().as_millis() as i64
 }
 
 /// By how many days the time that commands get is ahead.

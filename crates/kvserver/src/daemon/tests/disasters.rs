@@ -1,8 +1,9 @@
 //! Repairs whose precondition is false, and files that vanish while a node runs.
 
+use kv_node::members::Undone;
+
 use super::*;
 use crate::daemon::{Node, Recovery};
-use crate::members::Undone;
 
 /// Node 2 is stopped, and lacks the keys `second` that the two others have.
 fn with_stale_node() -> Cluster {

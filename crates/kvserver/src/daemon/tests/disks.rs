@@ -3,10 +3,10 @@
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
 
+use kv_node::storage::volume::Volume;
 use raft_core::wal::{Wal, WalConfig};
 
 use super::*;
-use crate::storage::volume::Volume;
 
 impl Cluster {
     pub(super) fn directory(&self, id: usize) -> PathBuf {
@@ -188,7 +188,7 @@ fn a_new_cluster_waits_for_a_missing_node_and_names_it() {
         cluster.restart(1);
         let waits = |reason: &String| reason.contains("waits for node 2 (");
         let reason = wait("the reason", || cluster.node(0).ready().err().filter(waits));
-        assert!(reason.contains(crate::members::VOTE_FLAG), "{reason}");
+        assert!(reason.contains(kv_node::members::VOTE_FLAG), "{reason}");
         cluster.restart(2);
         cluster.leader();
         let members = |id: usize| cluster.node(id).group.replica().identity().members.clone();

@@ -1,7 +1,8 @@
 //! Nodes that have names instead of addresses, and numbers with gaps.
 
+use kv_config::look_up;
+
 use super::*;
-use crate::conf::look_up;
 
 /// The configuration with some of the nodes only.
 fn only(config: &Config, ids: &[u64]) -> Config {

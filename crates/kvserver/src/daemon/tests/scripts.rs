@@ -326,7 +326,7 @@ fn a_script_of_eval_is_known_to_the_next_leader_until_many_others_have_come() {
     in_simulation(|| {
         let mut cluster = Cluster::start(3, &[]);
         let first = cluster.leader();
-        let digest = |text: &str| kv_store::script::digest(text.as_bytes());
+        let digest = |text: &str| kv_script::digest(text.as_bytes());
         for (command, text) in [("EVAL_RO", "return 1"), ("EVAL", "return 2")] {
             eval(cluster.node(first), &[command, text, "0"]);
         }

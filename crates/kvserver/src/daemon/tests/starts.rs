@@ -1,10 +1,10 @@
 //! Starts, restarts and stops of nodes, and full or hanging disks.
 
+use kv_node::storage::volume::Volume;
 use raft_core::sim::SimDisk;
 
 use super::*;
 use crate::daemon::startup::start_on;
-use crate::storage::volume::Volume;
 
 #[test]
 fn a_node_whose_disk_hangs_stops_in_time() {

@@ -4,10 +4,10 @@ use std::io::{Read as _, Write as _};
 use std::net::TcpStream;
 
 use fiber_rpc::trace::TraceContext;
+use kv_node::traces::otlp::Span;
+use kv_node::traces::testing::{Collector, text};
 
 use super::*;
-use crate::traces::otlp::Span;
-use crate::traces::testing::{Collector, text};
 
 fn free_ports<const COUNT: usize>() -> [u16; COUNT] {
     [(); COUNT].map(|()| free_address().port())

@@ -136,7 +136,7 @@ fn a_restore_beside_an_older_member_writes_whole_keys_and_keeps_those_of_clients
 
         let clerk = kv_client::Clerk::new(cluster.endpoints(), kv_client::ClerkConfig::default()).unwrap();
         clerk.put("kept", "new").unwrap();
-        assert_eq!(crate::ctl::restore_file(&clerk, file.path(), "*", false), Ok((3, vec!["kept".into()])));
+        assert_eq!(kv_ctl::restore_file(&clerk, file.path(), "*", false), Ok((3, vec!["kept".into()])));
         let reads = ["LLEN large", "TTL large", "LLEN small", "DBSIZE"]
             .map(|line| kv_client::Program::Single(kv_client::Call { database: 0, words: words(line) }));
         assert_eq!(clerk.replies(&reads).unwrap(), [20_000, -1, 1, 4].map(kv_client::Reply::Integer));

@@ -1,0 +1,77 @@
+//! The settings that `CONFIG SET` changes on all nodes.
+
+use std::sync::Arc;
+use std::time::Instant;
+
+use bytes::Bytes;
+use kv_config::Config;
+use kv_config::stored::{MEMORY_SETTING, POLICY_SETTING};
+use kv_node::forward::barrier::ReadBarrier;
+use kv_node::group::{Answer, Forwarding, Group, RequestOptions};
+use kv_node::shards::{Port, Shards};
+use kv_protocol::command::since::RESERVED_SINCE;
+use kv_protocol::command::{Call, Error, Program};
+use kv_store::keyspace::{RESERVED_DATABASE, reserved};
+
+pub struct StoredSettings {
+    config: Arc<Config>,
+    group: Arc<Group>,
+    shards: Arc<Shards>,
+    barrier: Arc<ReadBarrier>,
+}
+
+impl StoredSettings {
+    pub fn new(
+        config: &Arc<Config>,
+        group: &Arc<Group>,
+        shards: &Arc<Shards>,
+        barrier: &Arc<ReadBarrier>,
+    ) -> Arc<StoredSettings> {
+        Arc::new(StoredSettings {
+            config: Arc::clone(config),
+            group: Arc::clone(group),
+            shards: Arc::clone(shards),
+            barrier: Arc::clone(barrier),
+        })
+    }
+
+    /// See [`Execute::keep_settings`](kv_listeners::api::Execute::keep_settings).
+    pub fn store_settings(&self, settings: &[(&str, i64)], deadline: Instant) -> Result<bool, Error> {
+        if self.group.versions.common() < RESERVED_SINCE {
+            return Ok(false);
+        }
+        let call = |&(name, value): &(&str, i64)| {
+            let key = reserved::key(reserved::SETTING, name.as_bytes());
+            // With the value of the conf file, the conf files decide again. Those of shards may
+            // differ.
+            let is_own = match name {
+                MEMORY_SETTING => value.cast_unsigned() == self.group.memory.own_limit(),
+                _ => self.group.config.declared.get(name) == Some(value),
+            };
+            let words = match is_own && self.group.store.routes().is_none() {
+                true => vec![Bytes::from("DEL"), key],
+                false => vec![Bytes::from("SET"), key, value.to_string().into()],
+            };
+            Call { database: RESERVED_DATABASE, words }
+        };
+        let transaction =
+            Program::Transaction { watched: Vec::new(), calls: settings.iter().map(call).collect() };
+        self.run_program(transaction, deadline)?;
+        if settings.iter().any(|(name, _)| [MEMORY_SETTING, POLICY_SETTING].contains(name)) {
+            // The leader follows them from its next write on. This one changes nothing. If it
+            // fails, the executor notices them when it is idle.
+            let words = vec![Bytes::from("DEL"), reserved::key(reserved::SETTING, b"")];
+            let nothing = Program::Single(Call { database: RESERVED_DATABASE, words });
+            let _ = self.run_program(nothing, deadline);
+        }
+        self.barrier.await_own_state(deadline);
+        Ok(true)
+    }
+
+    fn run_program(&self, program: Program, deadline: Instant) -> Answer<Program> {
+        let forwarding =
+            if self.config.settings.forward { Forwarding::ThroughOthers } else { Forwarding::Off };
+        let options = RequestOptions { forwarding, ..RequestOptions::until(deadline) };
+        self.shards.run(&[program], options, Port::Plain).remove(0)
+    }
+}

@@ -1,0 +1,333 @@
+//! `Start`: brings the declared users, the settings and the [files of Redis](crate::found) into the
+//! node before clients use it.
+
+use std::collections::BTreeSet;
+use std::fs::File;
+use std::io;
+use std::path::PathBuf;
+use std::sync::Arc;
+use std::sync::atomic::Ordering;
+use std::time::{Duration, Instant};
+
+use bytes::Bytes;
+use fiber_runtime::sync::channel;
+use fiber_runtime::{offload, time};
+use kv_client::{BlockingClerk, ClerkConfig, Credentials};
+use kv_config::stored::{MEMORY_SETTING, POLICY_SETTING, stored_setting};
+use kv_config::{Config, Password, look_up};
+use kv_listeners::api::NodeApi;
+use kv_listeners::resp::lifecycle::Lifecycle;
+use kv_node::storage::append_only::AppendOnly;
+use kv_node::storage::ledger::Ledger;
+use kv_process::runtime::date::unix_time;
+use kv_protocol::command::{Call, Error, Program, Reply};
+use kv_store::acl::{DEFAULT, record};
+use kv_transfer::append_only::{self, Rules};
+use kv_transfer::import::import_rdb;
+use kv_transfer::load::{Loaded, Policy};
+
+use crate::found::{Found, Source, Step};
+use crate::plan::{CONF_NAME, HEADER, Plan};
+use crate::process::{self, PidFile};
+
+/// The time for one change of users or settings, and for removing the keys of an import.
+const TIMEOUT: Duration = Duration::from_secs(60);
+
+/// The stack of the threads of an import. Scripts run on one of them.
+const STACK_BYTES: usize = 16 << 20;
+
+/// `maxmemory` while a cache is imported. With 0, the limit of a container would not apply either.
+const LOADING_LIMIT_BYTES: i64 = 1 << 44;
+
+pub struct Start {
+    pub plan: Plan,
+    pub config: Config,
+    pub found: Found,
+    /// The path of the append-only files, unless they belong to another instance.
+    pub append_only: Option<PathBuf>,
+    pub pid_file: Arc<PidFile>,
+}
+
+impl Start {
+    /// Called in a fiber, when the node holds the lock of its directory.
+    ///
+    /// # Errors
+    /// Why the node must not serve.
+    pub fn load(self, node: &NodeApi, lifecycle: &Lifecycle) -> Result<(), String> {
+        offload(|| self.pid_file.write());
+        let ledger =
+            offload(|| Ledger::read(&self.plan.node_directory())).map_err(|error| error.to_string())?;
+        let mut ledger = ledger.unwrap_or_default();
+        let has_keys = node.databases().iter().any(|counts| counts.keys > 0);
+        let source = self.source_of(self.found.next_step(&ledger, has_keys))?;
+        self.declare(node, &mut ledger)?;
+        lifecycle.declares_users.store(!self.plan.users.is_empty(), Ordering::Relaxed);
+        lifecycle.databases.store(self.plan.databases, Ordering::Relaxed);
+        if let Some(source) = source {
+            // The keys of the node stay valid until the files are known to be readable.
+            ledger.is_importing |= !has_keys;
+            self.record(&ledger)?;
+            lifecycle.admit();
+            tracing::info!(target: "kvserver::redis_server::load", file = %self.name(source), "importing");
+            let keys = self.open(source).map_err(explain)?;
+            ledger.is_importing = true;
+            self.record(&ledger)?;
+            self.import(node, keys)
+                .map_err(|problem| format!("{}: {}", self.name(source), explain(problem)))?;
+        }
+        self.adopt_files(ledger)?;
+        if let Err(error) = offload(|| self.write_conf()) {
+            tracing::warn!(target: "kvserver::redis_server::load", %error, "cannot write {CONF_NAME}");
+        }
+        lifecycle.demands_save.fetch_or(self.plan.saves_at_signal(), Ordering::SeqCst);
+        lifecycle.serve();
+        tracing::info!(target: "kvserver::redis_server::load", "Ready to accept connections");
+        process::report_ready();
+        Ok(())
+    }
+
+    /// Returns the files that a step imports, or the message of its refusal.
+    fn source_of(&self, step: Step) -> Result<Option<Source>, String> {
+        let directory = self.plan.node_directory();
+        let directory = directory.display();
+        match step {
+            Step::Serve => Ok(None),
+            Step::Import(source) => Ok(Some(source)),
+            Step::RefuseTwoTruths(source) => Err(format!(
+                "another program has written {file}, and {directory} has keys, too. Remove one of them: without \
+                 {file} the node keeps its keys, and without {directory} it imports those of Redis",
+                file = self.name(source)
+            )),
+            Step::RefusePart => Err(format!(
+                "the import of {} was interrupted, and the file is gone. Put it back, or remove {directory} to \
+                 start without keys",
+                self.name(if self.plan.is_append_only { Source::AppendOnly } else { Source::Rdb })
+            )),
+            Step::RefuseStaleLog => Err(format!(
+                "{} differs from {}, which Redis has never loaded. Move the one that you do not want away",
+                self.name(Source::Rdb),
+                self.name(Source::AppendOnly)
+            )),
+        }
+    }
+
+    fn files(&self) -> Option<AppendOnly> {
+        self.append_only.as_deref().map(AppendOnly::at)
+    }
+
+    fn name(&self, source: Source) -> String {
+        match self.files().filter(|_| source == Source::AppendOnly) {
+            Some(files) if files.single_file().is_file() => files.single_file().display().to_string(),
+            Some(files) => files.to_string(),
+            None => self.plan.rdb_file().display().to_string(),
+        }
+    }
+
+    /// Records that the node has the keys of all files, and guards the append-only files. With
+    /// `appendonly no` it removes those of an earlier start: nothing would keep them up to date.
+    fn adopt_files(&self, mut ledger: Ledger) -> Result<(), String> {
+        let failed = |error: io::Error| format!("cannot change the append-only files: {error}");
+        let had_files = ledger.append_only.is_some() || !ledger.bases.is_empty();
+        if let Some(files) = self.files().filter(|_| had_files && !self.plan.is_append_only) {
+            offload(|| files.remove()).map_err(failed)?;
+        }
+        ledger.is_importing = false;
+        ledger.is_stopped = false;
+        ledger.dumps = BTreeSet::from_iter(self.found.dump);
+        ledger.append_only = self.append_only.clone().filter(|_| self.plan.is_append_only);
+        ledger.bases.clone_from(&self.found.checksums);
+        ledger.format = self.found.format;
+        self.record(&ledger)?;
+        let Some(files) = self.files().filter(|_| self.plan.is_append_only) else { return Ok(()) };
+        offload(|| files.guard(self.config.settings.rdb_format)).map_err(failed)
+    }
+
+    /// Applies the users and the settings. Those that only an earlier start has declared are
+    /// removed, as a restart of Redis removes them.
+    fn declare(&self, node: &NodeApi, ledger: &mut Ledger) -> Result<(), String> {
+        let users = BTreeSet::from_iter(self.plan.users.keys().cloned());
+        let settings = BTreeSet::from_iter(self.plan.settings.keys().map(|name| (*name).to_owned()));
+        if !users.is_subset(&ledger.users) || !settings.is_subset(&ledger.settings) {
+            // After a crash, the next start must know what to remove.
+            ledger.users.extend(users.iter().cloned());
+            ledger.settings.extend(settings.iter().cloned());
+            self.record(ledger)?;
+        }
+        let gone = Vec::from_iter(ledger.users.difference(&users).cloned());
+        self.apply_users(node, gone).map_err(|error| format!("cannot apply the users: {error}"))?;
+
+        // The default of `maxmemory` is the limit of the conf file.
+        let own_limit = ("maxmemory", node.cluster().map_or(0, |it| it.memory().own_limit().cast_signed()));
+        let defaults =
+            ledger.settings.difference(&settings).map(|name| stored_setting(name, None).unwrap_or(own_limit));
+        let changes = Vec::from_iter(defaults.chain(self.plan.settings.clone()));
+        if !changes.is_empty() {
+            node.keep_settings(&changes, deadline())
+                .map_err(|error| format!("cannot apply the settings: {error}"))?;
+        }
+        ledger.users = users;
+        ledger.settings = settings;
+        Ok(())
+    }
+
+    fn apply_users(&self, node: &NodeApi, mut gone: Vec<Vec<u8>>) -> Result<(), Error> {
+        let run = |program| node.run_one(program, deadline());
+        let was_default_declared = gone.iter().any(|name| name == DEFAULT);
+        gone.retain(|name| name != DEFAULT);
+        // `requirepass` must count, also if `ACL SETUSER` has given `default` another password.
+        let follows_conf = was_default_declared || self.plan.has_password();
+        if follows_conf && !self.plan.users.contains_key(DEFAULT) && node.users().is_some() {
+            record::unlock(run, false, unix_time())?;
+        }
+        if gone.is_empty() && self.plan.users.is_empty() {
+            return Ok(());
+        }
+        let edit = |users: &_| {
+            let (users, _) = self.plan.with_users(users, unix_time())?.remove(&gone, unix_time())?;
+            Ok((Some(users), ()))
+        };
+        record::change(run, &Password::default(), edit).map(drop)
+    }
+
+    /// Returns an RDB file with the keys of `source`.
+    fn open(&self, source: Source) -> Result<File, String> {
+        let rdb = self.plan.rdb_file();
+        let Some(files) = self.files().filter(|_| source == Source::AppendOnly) else {
+            return offload(|| File::open(&rdb)).map_err(|error| format!("{}: {error}", rdb.display()));
+        };
+        if self.found.is_dump_newer {
+            tracing::warn!(
+                target: "kvserver::redis_server::load",
+                "{} is newer, but with appendonly yes it is not loaded, as in Redis",
+                rdb.display()
+            );
+        }
+        let renames = self.config.settings.rename_commands.clone();
+        let rules = Rules { renames, refuses_torn_tail: self.plan.refuses_torn_tail, skips_others: false };
+        let directory = self.plan.node_directory();
+        on_thread(move || {
+            let keys = tempfile::tempfile_in(&directory);
+            let keys = keys.map_err(|error| format!("cannot write in {}: {error}", directory.display()))?;
+            let warnings = append_only::replay(append_only::open(&files)?, rules, &keys)?;
+            warnings
+                .iter()
+                .for_each(|warning| tracing::warn!(target: "kvserver::redis_server::load", "{warning}"));
+            Ok(keys)
+        })
+    }
+
+    /// Replaces the keys and the functions of the node by those of an RDB file.
+    fn import(&self, node: &NodeApi, keys: File) -> Result<(), String> {
+        for words in [&["FLUSHALL"][..], &["FUNCTION", "FLUSH"]] {
+            let call = Call { database: 0, words: words.iter().map(|word| Bytes::from(*word)).collect() };
+            match node.run_one(Program::Single(call), deadline()) {
+                Ok(Reply::Error(error)) => return Err(format!("{} has failed: {error:?}", words[0])),
+                result => result.map_err(|error| format!("{} has failed: {error}", words[0]))?,
+            };
+        }
+        // A cache is always full. As Redis does, the node loads all keys and evicts afterwards.
+        let setting = |name| self.plan.settings.get(name).copied().filter(|value| *value > 0);
+        let cache_bytes = setting(POLICY_SETTING).and(setting(MEMORY_SETTING));
+        let set_limit = |bytes| {
+            let result = node.keep_settings(&[(MEMORY_SETTING, bytes)], deadline());
+            result.map(drop).map_err(|error| format!("cannot apply maxmemory: {error}"))
+        };
+        cache_bytes.map_or(Ok(()), |bytes| set_limit(bytes.max(LOADING_LIMIT_BYTES)))?;
+        let config = self.config.clone();
+        let loaded = on_thread(move || import_through_peer_port(&config, &keys))?;
+        if let Some(limit) = cache_bytes {
+            let needed: u64 = node.databases().iter().map(|counts| counts.memory_bytes()).sum();
+            if needed > limit.cast_unsigned() {
+                tracing::warn!(
+                    target: "kvserver::redis_server::load",
+                    "the keys need {needed} bytes, and maxmemory is {limit}: maxmemory-policy applies"
+                );
+            }
+            set_limit(limit)?;
+        }
+        loaded
+            .warnings
+            .iter()
+            .for_each(|warning| tracing::warn!(target: "kvserver::redis_server::load", "{warning}"));
+        let expired: u64 = loaded.left_out.values().sum();
+        tracing::info!(
+            target: "kvserver::redis_server::load",
+            keys = loaded.keys,
+            expired,
+            "DB loaded from disk"
+        );
+        Ok(())
+    }
+
+    fn record(&self, ledger: &Ledger) -> Result<(), String> {
+        let directory = self.plan.node_directory();
+        offload(|| ledger.write(&directory))
+            .map_err(|error| format!("cannot write in {}: {error}", directory.display()))
+    }
+
+    /// Writes the equal conf file, unless a person has put another one there.
+    fn write_conf(&self) -> io::Result<()> {
+        let path = self.plan.home.join(CONF_NAME);
+        let text = self.plan.conf();
+        match std::fs::read(&path) {
+            Ok(old) if old == text.as_bytes() => return Ok(()),
+            Ok(old) if !old.starts_with(HEADER.as_bytes()) => {
+                return Err(io::Error::other("redis-server has not written the file of this name"));
+            }
+            _ => {}
+        }
+        kv_process::durable::replace(&path, &text)
+    }
+}
+
+/// Runs `work` on a new thread. One of the blocking pool would hold up a node that stops meanwhile.
+fn on_thread<T: Send + 'static>(
+    work: impl FnOnce() -> Result<T, String> + Send + 'static,
+) -> Result<T, String> {
+    let (sender, result) = channel::bounded(1);
+    let thread = std::thread::Builder::new().name("kv-import".to_owned()).stack_size(STACK_BYTES);
+    thread
+        .spawn(move || drop(sender.try_send(work())))
+        .map_err(|error| format!("cannot start the import: {error}"))?;
+    result.recv().map_err(|_| "the import has ended without a result")?
+}
+
+/// Called on a plain thread.
+fn import_through_peer_port(config: &Config, file: &File) -> Result<Loaded, String> {
+    let connect = || {
+        let own = config.member(0).expect("the plan has node 0");
+        let tls = config.client_tls().map_err(io::Error::other)?;
+        let secret = Credentials::Secret(config.settings.read_cluster_secret()?);
+        BlockingClerk::with_credentials(look_up(&own.rpc)?, ClerkConfig::default(), tls, secret)
+    };
+    let clerk = connect().map_err(|error| format!("cannot start the import: {error}"))?;
+    import_rdb(&clerk, file, config.settings.limits(), Policy::at_start())?
+        .ok_or_else(|| "it has commands: name it in appendfilename, and set appendonly yes".to_owned())
+}
+
+/// Replaces the advice for `kvctl` in an error by that for `redis-server`.
+fn explain(problem: String) -> String {
+    let problem = problem.split(". The cluster has a part").next().unwrap_or_default();
+    match problem.split_once("; --skip-others") {
+        Some((reason, _)) => {
+            let is_too_long = reason.contains("a value longer") || reason.contains("too large");
+            let limit = if is_too_long {
+                " proto-max-bulk-len raises the limit of values to at most 31mb."
+            } else {
+                ""
+            };
+            format!(
+                "{reason}.{limit} To leave such keys out, move the RDB file and any append-only files away, \
+                 start again, and run `kvctl -f {CONF_NAME} import --skip-others PATH`"
+            )
+        }
+        None if problem.contains("max_memory") || problem.contains("OOM") => format!(
+            "{problem}. Raise maxmemory above what the keys need, or set a maxmemory-policy that evicts keys"
+        ),
+        None => problem.to_owned(),
+    }
+}
+
+fn deadline() -> Instant {
+    time::now() + TIMEOUT
+}

@@ -1,0 +1,336 @@
+//! `NodeApi`: the one interface between the listeners for Redis and HTTP and their node.
+//!
+//! Programs may put a `Backend` of their own behind these listeners. Such a backend provides
+//! [`Execute`] and [`Status`], but no [`Cluster`]. No method waits unless it says so or has a
+//! deadline.
+
+use std::collections::BTreeMap;
+use std::ops::Deref;
+use std::sync::Arc;
+use std::time::{Duration, Instant};
+
+use bytes::Bytes;
+use kv_config::Settings;
+use kv_node::auth::users::Admission;
+use kv_node::forward::reads::LocalReads;
+use kv_node::group::hazards::HazardCounters;
+use kv_node::group::{Answer, Forwarding, MemoryLimit, RedisReplicas, RequestOptions, Sockets};
+use kv_node::peers::broadcast::Heard;
+use kv_node::shards::Port;
+use kv_process::net::stream::Stream;
+use kv_protocol::command::since::TYPES_SINCE;
+use kv_protocol::command::{DatabaseCounts, Error, Health, KeyPage, NodeStatus, Program, ReadMode, Request};
+use kv_protocol::slots::{Lineup, Routes, ShardId, Slots};
+use kv_protocol::wire::proto::{ClientsResponse, RelayRequest, RelayResponse};
+use kv_protocol::wire::shards::Description;
+use kv_store::keyspace::apply_events::ApplyEvent;
+use kv_store::keyspace::{Pin, Store};
+use kv_values::budget::Budget;
+use raft_core::core::NodeId;
+use raft_core::replica::Loading;
+
+/// A node as its listeners see it. It dereferences to the calls that every node answers.
+pub struct NodeApi {
+    serve: Arc<dyn Serve>,
+    cluster: Option<Arc<dyn Cluster>>,
+}
+
+/// The calls that every node answers.
+pub trait Serve: Execute + Status + Send + Sync {}
+
+/// Executes the commands of clients, and keeps their users and settings.
+pub trait Execute {
+    /// Executes the first programs of a batch in order, at least one. The others are not started.
+    /// After a [transient](Error::is_transient) error, all that follow are answered as skipped.
+    fn run(&self, programs: &[Program], options: RequestOptions, port: Port) -> Vec<Answer<Program>>;
+
+    /// As [`Execute::run`], for the requests that 0.1.0 understands.
+    fn execute(&self, batch: &[Request], options: RequestOptions) -> Vec<Answer<Request>>;
+
+    /// Returns about `limit` keys in the order of `SCAN`, from position `from` on.
+    fn scan(&self, from: u64, limit: u32, options: RequestOptions) -> Result<KeyPage, Error>;
+
+    /// Whether [`Execute::run`] works now. It does once every node of the cluster knows programs.
+    fn takes_programs(&self) -> bool;
+
+    /// The users that clients have made, as `View::users` gives
+    /// them. `None` if they have made none.
+    fn users(&self) -> Option<Bytes>;
+
+    /// Whether [`Execute::users`] has every change that was acknowledged before the node started.
+    fn knows_users(&self) -> bool;
+
+    /// Whether users can be changed now. They can once every node of the cluster checks their
+    /// rights.
+    ///
+    /// # Errors
+    /// The nodes that do not.
+    fn keeps_users(&self) -> Result<(), Error>;
+
+    /// Whether requests are sent on to the leader. If not, clients are sent there.
+    fn forwards(&self) -> bool;
+
+    /// The most bytes that keys and values may take; 0 is no limit. `None` if the limit cannot be
+    /// changed while the node runs.
+    fn max_memory(&self) -> Option<u64>;
+
+    /// Changes that limit of this node until its next start. One of
+    /// [`Execute::keep_settings`] takes precedence.
+    fn set_max_memory(&self, bytes: u64);
+
+    /// The value that `CONFIG SET` has given a setting on all nodes, or else that of the
+    /// configuration file.
+    fn setting(&self, name: &str) -> Option<i64>;
+
+    /// Changes settings on all nodes, all of them or none. Returns false if they cannot be kept
+    /// with the data: the caller then changes its own.
+    ///
+    /// # Errors
+    /// As a write.
+    fn keep_settings(&self, settings: &[(&str, i64)], deadline: Instant) -> Result<bool, Error>;
+
+    /// Why no command can be queued for a transaction now. Others may take another way.
+    fn refusal_to_queue(&self) -> Option<&'static str>;
+}
+
+/// Reports on the node, for `INFO` and the HTTP pages.
+pub trait Status {
+    /// Where the node stands, without waiting for anything.
+    fn status(&self) -> NodeStatus;
+
+    /// What is unsafe about the configuration, for people.
+    fn warnings(&self) -> Vec<String>;
+
+    /// The names of the background jobs that keep failing, each with its last error.
+    fn failing_jobs(&self) -> BTreeMap<&'static str, String>;
+
+    /// Which members are up, without waiting for anything.
+    fn health(&self) -> Health;
+
+    /// The states of all members, this node first.
+    fn member_states(&self) -> Vec<NodeStatus>;
+
+    /// The counts of each database, the first one first, without waiting for anything.
+    fn databases(&self) -> Vec<DatabaseCounts>;
+
+    /// All shards, as `kvctl shard list --json` prints them. `None` if the cluster has none.
+    fn shards(&self) -> Option<serde_json::Value>;
+
+    /// Scripts that `EVALSHA` finds.
+    fn remembered_scripts(&self) -> usize;
+
+    /// Keys that were removed because they had expired, since the start.
+    fn ended_keys(&self) -> u64;
+
+    /// Appends metrics in the Prometheus text format.
+    fn metrics(&self, out: &mut String);
+
+    /// Whether the node can serve clients now; if not, why.
+    ///
+    /// # Errors
+    /// The reason, for people.
+    fn ready(&self) -> Result<(), String>;
+}
+
+/// The calls that need a Raft group.
+pub trait Cluster: Send + Sync {
+    fn id(&self) -> NodeId;
+
+    /// The ID of the cluster, or 0 until the node has recovered.
+    fn cluster_id(&self) -> u64;
+
+    /// The state that this node has applied, and its events.
+    fn store(&self) -> &Store;
+
+    fn current_budget(&self) -> &Arc<Budget>;
+
+    fn memory(&self) -> &MemoryLimit;
+
+    /// Whether every member understands a version of the application.
+    fn all_understand(&self, version: u16) -> bool;
+
+    fn leads(&self) -> bool;
+
+    /// Whether the node sends its clients away, before it stops.
+    fn is_draining(&self) -> bool;
+
+    /// If this node leads, transfers the leadership to any voter, and waits for that.
+    fn step_aside(&self);
+
+    /// The longest round trip to a member.
+    fn round_trip(&self) -> Duration;
+
+    /// How far a current log may be behind the log of the leader.
+    fn max_lag(&self) -> Duration;
+
+    fn loading(&self) -> Option<Loading>;
+
+    /// Whether the process has just resumed after a freeze.
+    fn was_frozen(&self) -> bool;
+
+    /// If a script has run for `least` or longer: whether it is a function.
+    fn slow_script(&self, least: Duration) -> Option<bool>;
+
+    fn blocked_sockets(&self) -> Arc<Sockets>;
+
+    fn redis_replicas(&self) -> &RedisReplicas;
+
+    fn settings(&self) -> &Settings;
+
+    fn hazards(&self) -> &HazardCounters;
+
+    /// Whether a browser with this name and password may see the dashboard. It may wait for the
+    /// leader.
+    fn admit_browser(&self, login: Option<(&[u8], &[u8])>) -> Admission;
+
+    /// The [verdict](kv_node::verdict) on the whole store. Waits for the members of all shards.
+    fn verdict(&self) -> serde_json::Value;
+
+    /// For the dashboard: the members with their health and resources. Waits for the members.
+    fn dashboard_overview(&self) -> serde_json::Value;
+
+    /// For the dashboard: requests, errors and latencies of all members in the last hour.
+    fn dashboard_history(&self) -> serde_json::Value;
+
+    fn leader(&self) -> Option<u64>;
+
+    /// Whether it knows a leader, or a node that forwards to one.
+    fn reaches_leader(&self) -> bool;
+
+    /// Whether its log has all that the leader had [`Cluster::max_lag`] ago.
+    fn has_current_log(&self) -> bool;
+
+    /// Refuses a client whose replies come from the entries that this node applies.
+    ///
+    /// # Errors
+    /// The node [loads for long](kv_node::group::Group::loads_for_long).
+    fn check_loaded(&self) -> Result<(), Error>;
+
+    /// Returns a state with every write that was acknowledged before the call.
+    fn state_now(&self, deadline: Instant) -> Result<Pin, Error>;
+
+    /// Waits until clients may learn of the entries up to this one.
+    fn announce(&self, index: u64);
+
+    /// An index that no answer of this node has gone beyond so far.
+    fn shown_index(&self) -> u64;
+
+    /// How many members are known to have an entry on disk. A follower waits for the leader.
+    fn members_with(&self, index: u64) -> usize;
+
+    /// Says so if the node is no member of its cluster.
+    fn outside(&self) -> Option<String>;
+
+    /// Lets the node see whether a client is still there, until [`Cluster::remove_client`].
+    fn add_client(&self, client: u64, stream: Stream);
+
+    fn remove_client(&self, client: u64);
+
+    /// Whether a client has closed its connection during a wait that began at `since`.
+    fn has_client_left(&self, client: u64, since: Instant) -> bool;
+
+    /// Asks the node with a peer port at `address` about its Redis clients.
+    fn ask_about_clients(
+        &self,
+        address: &str,
+        words: Vec<Bytes>,
+        deadline: Instant,
+    ) -> Heard<ClientsResponse>;
+
+    /// Makes another member the leader.
+    ///
+    /// # Errors
+    /// The reason, for people.
+    fn move_leadership(&self, to: u64, deadline: Instant) -> Result<(), String>;
+
+    /// What a shard has just said about itself. It may wait for that, unless the shard is down.
+    fn describe(&self, shard: ShardId) -> Option<Arc<Description>>;
+
+    /// The nodes of a shard, from the map. Only if the map names no leader, or cannot be current,
+    /// it asks as [`Cluster::describe`] does.
+    fn lineup(&self, routes: &Routes, shard: ShardId) -> Lineup;
+
+    /// The slots of the other shards whose leaders do not answer.
+    fn unreached_slots(&self) -> Slots;
+
+    /// Has one shard execute a program, whatever its keys are. `None` is the node's own.
+    /// It forwards also with `forward=off`: a client that waits here needs the next leader.
+    fn run_in(&self, shard: Option<ShardId>, program: Program, deadline: Instant) -> Answer<Program>;
+
+    /// Returns events of another shard, and the response that has brought them.
+    fn relayed(
+        &self,
+        shard: ShardId,
+        request: &RelayRequest,
+        deadline: Instant,
+    ) -> Result<(Vec<(u64, ApplyEvent)>, RelayResponse), Error>;
+
+    /// Answers the first programs from this node's state, if they only read and it is recent
+    /// enough.
+    fn read_local(
+        &self,
+        programs: &[Program],
+        local: &mut LocalReads,
+        options: RequestOptions,
+    ) -> Option<Vec<Answer<Program>>>;
+}
+
+impl Deref for NodeApi {
+    type Target = dyn Serve;
+
+    fn deref(&self) -> &Self::Target {
+        &*self.serve
+    }
+}
+
+impl NodeApi {
+    pub fn new(serve: Arc<dyn Serve>, cluster: Option<Arc<dyn Cluster>>) -> Arc<NodeApi> {
+        Arc::new(NodeApi { serve, cluster })
+    }
+
+    /// `None` for a program's own backend.
+    pub fn cluster(&self) -> Option<&dyn Cluster> {
+        self.cluster.as_deref()
+    }
+
+    /// Returns the cluster, or the error for a command that needs one.
+    pub(crate) fn require_cluster(&self) -> Result<&dyn Cluster, Error> {
+        self.cluster().ok_or_else(not_replicated)
+    }
+
+    pub(crate) fn settings(&self) -> Option<&Settings> {
+        self.cluster().map(Cluster::settings)
+    }
+
+    /// The options for the requests of this node's own clients.
+    pub fn options(&self, deadline: Instant, reply_bytes: usize, mode: ReadMode) -> RequestOptions {
+        let forwarding = if self.forwards() { Forwarding::ThroughOthers } else { Forwarding::Off };
+        RequestOptions::new(deadline, reply_bytes, mode, forwarding)
+    }
+
+    pub fn run_one(&self, program: Program, deadline: Instant) -> Answer<Program> {
+        let options = self.options(deadline, usize::MAX, ReadMode::Configured);
+        self.run(&[program], options, Port::Plain).pop().expect("each program has an answer")
+    }
+
+    /// `None` in a cluster without shards.
+    pub(crate) fn routes(&self) -> Option<Arc<Routes>> {
+        self.cluster()?.store().routes()
+    }
+
+    /// The longest round trip to a member.
+    pub(crate) fn round_trip(&self) -> Duration {
+        self.cluster().map_or(Duration::ZERO, |it| it.round_trip())
+    }
+
+    /// Whether all members have collections, blocking commands and pub/sub.
+    pub fn has_types(&self) -> bool {
+        self.cluster().is_some_and(|it| it.all_understand(TYPES_SINCE))
+    }
+}
+
+/// The error for what needs a Raft group.
+pub(crate) fn not_replicated() -> Error {
+    let message = "this server has no blocking commands, no pub/sub and no client-side caching";
+    Error::Rejected { message: message.to_owned() }
+}

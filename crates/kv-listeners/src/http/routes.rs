@@ -1,0 +1,125 @@
+//! Which page is where.
+
+use std::collections::BTreeMap;
+use std::net::SocketAddr;
+use std::sync::Arc;
+
+use kv_node::auth::users::Admission;
+use kv_process::metrics::{fibers, process};
+use kv_protocol::command::NodeStatus;
+use serde_json::Value;
+
+use super::login::{Guard, challenge};
+use super::request::{Method, Request};
+use super::response::Response;
+use crate::api::{Cluster, NodeApi};
+
+/// The data from which the pages are made.
+pub(super) struct Pages {
+    pub(super) node: Arc<NodeApi>,
+    pub(super) guard: Guard,
+}
+
+type Page = fn(&Pages) -> Response;
+
+const PAGES: &[(&str, Page)] = &[
+    ("/", |_| Response::file("text/html; charset=utf-8", include_str!("dashboard/index.html"))),
+    ("/overview", |pages| of_dashboard(pages.node.cluster().map(Cluster::dashboard_overview))),
+    ("/history", |pages| of_dashboard(pages.node.cluster().map(Cluster::dashboard_history))),
+    ("/verdict", |pages| of_dashboard(pages.node.cluster().map(Cluster::verdict))),
+    ("/cluster", |pages| Response::json(&pages.node.member_states())),
+    ("/shards", |pages| Response::json(&pages.node.shards())),
+    ("/metrics", Pages::metrics),
+    ("/livez", |_| Response::text(200, "ok")),
+    ("/readyz", Pages::ready),
+    ("/status", Pages::status),
+    ("/version", |_| {
+        Response::json(&serde_json::json!({ "name": "kvserver", "version": env!("CARGO_PKG_VERSION") }))
+    }),
+];
+
+/// The pages that need a login if the store has a password. Scripts and probes read the others.
+const GUARDED: &[&str] = &["/", "/overview", "/history"];
+
+const SCRIPT: &str = "text/javascript; charset=utf-8";
+
+/// What the dashboard loads: path, content type and text.
+const FILES: &[(&str, &str, &str)] = &[
+    ("/dashboard/icon.svg", "image/svg+xml", include_str!("dashboard/icon.svg")),
+    ("/dashboard/style.css", "text/css; charset=utf-8", include_str!("dashboard/style.css")),
+    ("/dashboard/main.js", SCRIPT, include_str!("dashboard/main.js")),
+    ("/dashboard/summary.js", SCRIPT, include_str!("dashboard/summary.js")),
+    ("/dashboard/tables.js", SCRIPT, include_str!("dashboard/tables.js")),
+    ("/dashboard/plot.js", SCRIPT, include_str!("dashboard/plot.js")),
+    ("/dashboard/text.js", SCRIPT, include_str!("dashboard/text.js")),
+];
+
+impl Pages {
+    /// The answer to a request.
+    pub(super) fn answer(&self, request: &Request, peer: SocketAddr) -> Response {
+        let path = &*request.path;
+        if GUARDED.contains(&path) {
+            match self.guard.check(&self.node, request.login.as_ref(), peer) {
+                Admission::Refused => return challenge(),
+                // The page itself has no figures, and shows `/verdict` meanwhile.
+                Admission::Undecided if path != "/" => {
+                    return Response::text(503, "this node does not know the users yet");
+                }
+                Admission::Undecided | Admission::Admitted => {}
+            }
+        }
+        let page = PAGES.iter().find(|(known, _)| *known == path);
+        let file = FILES.iter().find(|(known, ..)| *known == path);
+        match (request.method, page, file) {
+            (_, None, None) => {
+                let known: Vec<&str> = PAGES.iter().map(|(path, _)| *path).collect();
+                Response::text(404, format!("not found; there are {}", known.join(" ")))
+            }
+            (Method::Get | Method::Head, Some((_, page)), _) => page(self),
+            (Method::Get | Method::Head, _, Some((_, content_type, text))) => {
+                Response::file(content_type, text)
+            }
+            (Method::Other, ..) => Response {
+                header: Some("Allow: GET, HEAD"),
+                ..Response::text(405, "only GET and HEAD are answered here")
+            },
+        }
+    }
+
+    fn status(&self) -> Response {
+        #[derive(serde::Serialize)]
+        struct Page {
+            #[serde(flatten)]
+            status: NodeStatus,
+            warnings: Vec<String>,
+            failing_jobs: BTreeMap<&'static str, String>,
+        }
+        Response::json(&Page {
+            status: self.node.status(),
+            warnings: self.node.warnings(),
+            failing_jobs: self.node.failing_jobs(),
+        })
+    }
+
+    fn metrics(&self) -> Response {
+        let mut body = String::with_capacity(16 * 1024);
+        self.node.metrics(&mut body);
+        fibers::encode(&mut body);
+        process::encode(&mut body);
+        Response { status: 200, content_type: "text/plain; version=0.0.4; charset=utf-8", body, header: None }
+    }
+
+    fn ready(&self) -> Response {
+        match self.node.ready() {
+            Ok(()) => Response::text(200, "ok"),
+            Err(reason) => Response::text(503, format!("not ready: {reason}")),
+        }
+    }
+}
+
+fn of_dashboard(json: Option<Value>) -> Response {
+    match json {
+        Some(json) => Response::json(&json),
+        None => Response::text(404, "this server is no node of a cluster"),
+    }
+}

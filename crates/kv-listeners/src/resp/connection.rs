@@ -1,0 +1,369 @@
+//! One client: read, decode, execute as one batch, send.
+//!
+//! This file has the loop and the reads. `permit` checks what a client may do, `execute` turns the
+//! requests of a read into replies, and `send` brings these to the client.
+//!
+//! The fiber does one thing at a time. Only when the client does not take its replies, a
+//! [`Backlog`] sends them and reads on meanwhile.
+
+mod identity;
+mod permit;
+
+mod execute;
+
+mod failure;
+
+mod memory;
+
+mod plan;
+mod replicate;
+mod replies;
+mod resend;
+mod send;
+
+mod subscribe;
+
+mod wait;
+
+use std::sync::Arc;
+use std::time::Instant;
+
+use bytes::{Bytes, BytesMut};
+use fiber_runtime::time;
+use kv_process::net::stream::Stream;
+use kv_store::redis::Spec;
+
+use super::access::{self, Login};
+use super::backlog::{self, Backlog};
+use super::client::Client;
+use super::decode::{Batch, Decoder};
+use super::encode::Output;
+use super::local::{Replies, Session};
+use super::ports::PortKind;
+use super::push::queue::PushHandle;
+use super::state::ServerState;
+use crate::listener::Connection;
+
+/// Bytes of the first read, and of reads from a client that sends little.
+const MIN_READ: usize = 4 * 1024;
+
+/// The largest read that is copied, into a buffer of at least [`MIN_BUFFER`] bytes. Such reads then
+/// seldom have to reclaim the buffer.
+const COPIED_BYTES: usize = 1024;
+const MIN_BUFFER: usize = 512;
+
+/// Bytes of the first read of a batch from a client that sends much.
+const MAX_READ: usize = 256 * 1024;
+
+/// The most bytes that a batch takes from the socket. The rest waits for the next batch.
+const BATCH_BYTES: usize = 2 * 1024 * 1024;
+
+/// Bytes that are reserved for an argument before they come. Memory that is not written to takes no
+/// room.
+const RESERVED: usize = 1024 * 1024;
+
+/// A batch that took more input than this gives the buffer back instead of keeping it for the next.
+const KEPT_INPUT: usize = 64 * 1024;
+
+/// The amount of input that may have filled the receive window, so that more waits in the client's
+/// kernel.
+const FULL_WINDOW_BYTES: usize = 32 * 1024;
+
+/// Why a connection ends before the client wants it to. The client gets no error: the socket is
+/// gone or the time is over.
+struct Disconnected;
+
+/// Serves a client until it leaves, breaks the protocol or is cut off.
+pub(super) fn serve(server: &Arc<ServerState>, stream: &Stream, connection: &Connection<Client>) {
+    // Before the login: without its declared password, `default` would admit any client.
+    let has_users = server.lifecycle.await_users();
+    let login = Login::new(&server.access);
+    connection.data.note_login(&login);
+    let mut client = ClientConnection {
+        server,
+        stream,
+        connection,
+        identity: server.ports.identity(connection.local.port()),
+        decoder: if login.is_stranger() {
+            Decoder::new(access::STRANGER)
+        } else {
+            Decoder::keeping(server.config.limits)
+        },
+        buffer: BytesMut::new(),
+        read_bytes: MIN_READ,
+        was_short: true,
+        short_read: Vec::new(),
+        spare: None,
+        last_row: None,
+        partial: None,
+        output: Output::new(),
+        first_error: None,
+        replies: Replies::Sent,
+        session: Session::new(login),
+        has_newest_users: false,
+        user_changes: None,
+        backlog: None,
+        push_handle: None,
+        barrier: None,
+        outage: None,
+        resend: resend::Resend::default(),
+        is_monitoring: false,
+        memory: memory::Memory::new(server.budget.client()),
+    };
+    if let Some(cluster) = server.node.cluster() {
+        cluster.add_client(connection.id, stream.share());
+    }
+    let admitted = if has_users { server.access.admit(connection.peer.ip()) } else { Err(access::LOADING) };
+    if let Err(refusal) = admitted {
+        client.output.error(refusal);
+        client.session.quit = true;
+    }
+    // Disconnected is the silent end; everything that wants a reply had one.
+    let _ = client.run();
+}
+
+struct ClientConnection<'a> {
+    server: &'a Arc<ServerState>,
+    stream: &'a Stream,
+    connection: &'a Connection<Client>,
+    /// See [`Ports::identity`](super::ports::Ports::identity).
+    identity: Option<PortKind>,
+    session: Session,
+    decoder: Decoder,
+    buffer: BytesMut,
+    read_bytes: usize,
+    /// The last read has brought at most [`COPIED_BYTES`].
+    was_short: bool,
+    /// The memory of a read of [`MIN_READ`] bytes, and that of the last plan.
+    short_read: Vec<u8>,
+    spare: Option<Box<plan::Planned>>,
+    /// The row of the last request, if that has gone to the node as a command of its own.
+    last_row: Option<&'static Spec>,
+    /// When the request that is not complete began, and how many bytes of it have arrived.
+    partial: Option<(Instant, usize)>,
+    output: Output,
+    /// The code of the first error that was sent, for traces.
+    first_error: Option<&'static str>,
+    /// What becomes of `output`.
+    replies: Replies,
+    /// Set for the rest of a batch when the users are known that the cluster has.
+    has_newest_users: bool,
+    /// `Access::user_changes` when the connection has last followed the newest users.
+    user_changes: Option<u64>,
+    /// There while the client does not take its replies. The connection counts as busy then.
+    backlog: Option<Backlog>,
+    /// There since the client has first asked for more than replies.
+    push_handle: Option<PushHandle>,
+    /// There within a series of requests that subscribe and unsubscribe.
+    barrier: Option<subscribe::Barrier>,
+    /// There while the pipeline has failed for some slots only.
+    outage: Option<failure::Outage>,
+    resend: resend::Resend,
+    /// Whether its push queue gets the commands of others.
+    is_monitoring: bool,
+    memory: memory::Memory,
+}
+
+impl Drop for ClientConnection<'_> {
+    fn drop(&mut self) {
+        if self.memory.account.is_evicted() {
+            self.report_eviction();
+        }
+        self.session.end_pushes(self.server, self.connection);
+        if let Some(cluster) = self.server.node.cluster() {
+            cluster.remove_client(self.connection.id);
+        }
+    }
+}
+
+impl ClientConnection<'_> {
+    fn run(&mut self) -> Result<(), Disconnected> {
+        if self.session.quit {
+            self.send()?;
+            return self.end_after_replies();
+        }
+        let mut batch = Batch::default();
+        loop {
+            let outcome = self.decoder.decode(&mut self.buffer, &mut batch);
+            if !self.server.renames.is_empty() {
+                batch.undo_renames(&self.server.renames);
+            }
+            self.charge_requests(&batch);
+            if self.memory.account.is_evicted() {
+                return Err(Disconnected);
+            }
+            if !batch.is_empty() {
+                if !self.begin() {
+                    return if self.backlog.is_some() { self.end_after_replies() } else { Ok(()) };
+                }
+                if self.server.hold.is_on() && !self.connection.data.is_in_pipeline() {
+                    self.wait_for_hold(&batch)?;
+                }
+                let was_stranger = self.is_stranger();
+                self.memory.owes_replies = true;
+                match &self.server.traces {
+                    None => self.execute(&batch)?,
+                    Some(traces) => self.execute_traced(&batch, traces)?,
+                }
+                self.memory.owes_replies = false;
+                match (was_stranger, self.is_stranger()) {
+                    (true, false) => self.decoder.keep(self.server.config.limits),
+                    (false, true) => self.decoder.limit(access::STRANGER),
+                    // Each of its requests is a batch of its own.
+                    (true, true) => fiber_runtime::yield_now(),
+                    (false, false) => {}
+                }
+                let is_in_pipeline = !self.buffer.is_empty() || self.decoder.is_in_request();
+                self.connection.data.note_pipeline(is_in_pipeline);
+                let is_last = self.server.last_replies.has_begun() && !is_in_pipeline;
+                if self.session.quit || (is_last && self.session.transaction_bytes() == 0) {
+                    return self.end_after_replies();
+                }
+                self.pause();
+            }
+            if let Err(error) = outcome {
+                self.server.metrics.protocol_errors.increment();
+                tracing::debug!(
+                    target: "kvserver::resp::connection",
+                    peer = %self.connection.peer,
+                    %error,
+                    "client broke the protocol"
+                );
+                let mut text = format!("ERR {error}");
+                if self.is_stranger() {
+                    // Redis' words, which say that the password is missing.
+                    text = text.replace("invalid multibulk", "unauthenticated multibulk");
+                    text = text.replace("invalid bulk", "unauthenticated bulk");
+                }
+                self.output.error(&text);
+                self.send()?;
+                return self.end_after_replies();
+            }
+            let is_waiting = batch.is_empty() || self.buffer.is_empty();
+            if !batch.is_empty() {
+                self.forget(&mut batch);
+            }
+            if is_waiting && !self.memory.account.is_evicted() {
+                self.read()?;
+            } else {
+                // Reads of a single node wait for nothing.
+                fiber_runtime::yield_now();
+            }
+        }
+    }
+
+    /// Whether the client still has to give the password.
+    fn is_stranger(&self) -> bool {
+        self.session.login.is_stranger()
+    }
+
+    /// Marks that requests are executed. False when the server is stopping: then they must not be.
+    fn begin(&self) -> bool {
+        if self.backlog.is_some() { !self.server.listener.is_stopping() } else { self.connection.begin() }
+    }
+
+    /// Marks that every request has its reply, unless some of them still wait for the client.
+    fn pause(&self) {
+        if self.backlog.is_none() {
+            self.connection.end();
+        }
+    }
+
+    /// Waits for input, and takes all that has arrived: each batch costs a commit. A request that
+    /// has begun must go on, an idle client may take the configured time.
+    fn read(&mut self) -> Result<(), Disconnected> {
+        self.session.pipeline.renew();
+        let before = self.buffer.len();
+        if let Some(backlog) = &self.backlog {
+            match backlog.next(&mut self.buffer, self.server.budget.batch_bytes(BATCH_BYTES)) {
+                Ok(backlog::Next::Input) => return Ok(()),
+                Ok(backlog::Next::Drained) => {}
+                Err(end) => return self.give_up(end),
+            }
+            self.backlog.take().expect("it is there").finish(&mut self.buffer);
+            self.pause();
+        }
+        self.end_failure();
+        if self.buffer.len() > before {
+            return Ok(());
+        }
+        let config = &self.server.config;
+        let deadline = if self.buffer.is_empty() && !self.decoder.is_in_request() {
+            self.partial = None;
+            let only_listens = self.is_monitoring || self.session.is_subscribed;
+            let timeout = if only_listens { None } else { config.idle_timeout };
+            timeout.map(|timeout| time::now() + timeout)
+        } else {
+            let arrived = self.buffer.len();
+            let (since, bytes) = *self.partial.get_or_insert_with(|| (time::now(), arrived));
+            Some(since + config.partial_timeout + config.at_lowest_rate(bytes))
+        };
+        self.stream.set_read_deadline(deadline);
+        // A read into a `Vec` needs no zeros there first. An unshared buffer keeps its memory when
+        // it becomes one, but for a short read that costs more than a copy.
+        let is_short = self.was_short
+            && self.buffer.is_empty()
+            && self.read_bytes == MIN_READ
+            && self.buffer.capacity() <= MIN_READ;
+        let mut buffer = if is_short {
+            std::mem::take(&mut self.short_read)
+        } else {
+            Vec::from(std::mem::take(&mut self.buffer))
+        };
+        let before = buffer.len();
+        let mut room = self.read_bytes;
+        let announced = self.decoder.announced(before);
+        if announced > 0 {
+            // A buffer that grows in steps would copy a large argument several times. The next
+            // request may begin in the same read.
+            room = room.min(announced + MIN_READ);
+            if buffer.capacity() < before + room {
+                buffer.reserve((announced.min(RESERVED.max(before)) + MIN_READ).max(room));
+            }
+        }
+        let read = self.stream.read_append(&mut buffer, room);
+        let Ok(read @ 1..) = read else { return Err(Disconnected) };
+        if read == room {
+            self.read_bytes = (self.read_bytes * 2).min(MAX_READ);
+            if !self.is_stranger() {
+                let rest = self.server.budget.batch_bytes(BATCH_BYTES).saturating_sub(buffer.len());
+                self.stream.append_arrived(&mut buffer, rest);
+            }
+        } else if read < self.read_bytes / 4 {
+            self.read_bytes = (self.read_bytes / 2).max(MIN_READ);
+        }
+        if let Some((_, bytes)) = &mut self.partial {
+            *bytes += buffer.len() - before;
+        }
+        self.was_short = read <= COPIED_BYTES;
+        if is_short && self.was_short && buffer.capacity() <= MIN_READ {
+            if self.buffer.capacity() < buffer.len() {
+                self.buffer.reserve(buffer.len().max(MIN_BUFFER));
+            }
+            self.buffer.extend_from_slice(&buffer);
+            buffer.clear();
+            self.short_read = buffer;
+        } else {
+            self.buffer = Bytes::from(buffer).into();
+            if self.buffer.len() >= FULL_WINDOW_BYTES {
+                self.read_on_after_freeze();
+            }
+        }
+        Ok(())
+    }
+
+    /// Lets go of a batch, and of the buffer if it was a large one.
+    fn forget(&mut self, batch: &mut Batch) {
+        let large = batch.input_bytes() > KEPT_INPUT || self.buffer.capacity() > MAX_READ;
+        // The beginning of the next request would keep all of that buffer.
+        let keeps_less = large && self.buffer.len() <= batch.input_bytes() / 2;
+        self.connection.data.note_input(0);
+        batch.clear();
+        self.partial = None;
+        if keeps_less {
+            self.buffer = BytesMut::from(&self.buffer[..]);
+        }
+        self.charge_requests(batch);
+        self.charge_session();
+    }
+}

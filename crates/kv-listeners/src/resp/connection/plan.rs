@@ -1,0 +1,60 @@
+//! `Planned`: the requests of a read in their order, until they have their replies.
+
+use std::collections::VecDeque;
+use std::ops::Range;
+
+use kv_protocol::command::Program;
+use kv_store::redis::Spec;
+use kv_values::budget::Charge;
+
+use crate::resp::encode::{Output, Version};
+use crate::resp::reply::Transaction;
+
+/// What the next replies will be made of.
+pub(super) enum Step {
+    /// It is there: encoded behind requests that still have to be executed.
+    Local(Box<Output>),
+    /// The node's next answers.
+    Node(Series),
+}
+
+/// Consecutive requests of one row, or one `EXEC`.
+pub(super) struct Series {
+    pub(super) transaction: Option<Box<Transaction>>,
+    pub(super) version: Version,
+    /// The indices in the batch of those without a reply.
+    pub(super) requests: Range<usize>,
+    pub(super) spec: &'static Spec,
+}
+
+/// Requests of a batch that the node executes together.
+#[derive(Default)]
+pub(super) struct Planned {
+    pub(super) steps: VecDeque<Step>,
+    pub(super) programs: Vec<Program>,
+    /// The bytes of the replies that are there already.
+    pub(super) local_bytes: usize,
+    /// For those within transactions.
+    pub(super) charges: Vec<Charge>,
+}
+
+impl Planned {
+    /// The number of requests for the node.
+    pub(super) fn len(&self) -> usize {
+        self.programs.len()
+    }
+
+    /// Writes the reply to a request that needs no answer of the node. Before the first request for
+    /// the node, it can go where it belongs at once.
+    pub(super) fn reply(&mut self, output: &mut Output, write: impl FnOnce(&mut Output)) {
+        if self.steps.is_empty() {
+            return write(output);
+        }
+        let mut aside = Output::new();
+        write(&mut aside);
+        if !aside.is_empty() {
+            self.local_bytes += aside.len();
+            self.steps.push_back(Step::Local(Box::new(aside)));
+        }
+    }
+}

@@ -1,0 +1,146 @@
+//! From the answers of the node to the replies of a [plan](super::plan), and their statistics.
+
+use std::collections::VecDeque;
+use std::time::Instant;
+
+use kv_process::metrics::Sample;
+use kv_protocol::command::Reply;
+use kv_store::redis::Spec;
+use kv_store::redis::spec::{FAST, LOOKUP};
+
+use super::plan::{Series, Step};
+use super::{ClientConnection, Disconnected};
+use crate::resp::decode::Batch;
+use crate::resp::encode::Version;
+use crate::resp::reply::{self, Answer, Part, Transaction};
+
+/// The size at which waiting replies are sent, though the batch goes on.
+const SEND_BYTES: usize = 1024 * 1024;
+
+impl ClientConnection<'_> {
+    /// Keeps the next request in the slow log if its answer has taken long.
+    #[inline]
+    pub(super) fn note_slow(&self, batch: &Batch, steps: &VecDeque<Step>, start: Instant, took: Sample) {
+        let Some(Step::Node(first)) = steps.front() else { return };
+        // Many fast commands that have only waited would push the cause out of the log.
+        if first.spec.has(FAST) && self.server.statistics.repeats_wait(start, took.nanos) {
+            return;
+        }
+        let words = || batch.request(first.requests.start);
+        self.server.statistics.note_if_slow(self.connection, first.spec, words, took.nanos);
+    }
+
+    /// Encodes the replies that `answers` complete, in the order of the requests, sending whenever
+    /// enough of them wait.
+    pub(super) fn encode(
+        &mut self,
+        batch: &Batch,
+        steps: &mut VecDeque<Step>,
+        mut answers: &[Answer],
+        took: Sample,
+    ) -> Result<(), Disconnected> {
+        while let Some(step) = steps.front_mut() {
+            match step {
+                Step::Local(reply) => {
+                    self.output.append(std::mem::take(reply));
+                    self.send_if_long()?;
+                }
+                Step::Node(series) => {
+                    let own;
+                    (own, answers) = answers.split_at(series.requests.len().min(answers.len()));
+                    self.count_answers(series.spec, own, took);
+                    for answer in own {
+                        self.encode_answer(batch, series, answer, took);
+                        self.send_if_long()?;
+                    }
+                    if !series.requests.is_empty() {
+                        break;
+                    }
+                }
+            }
+            steps.pop_front();
+        }
+        Ok(())
+    }
+
+    #[inline]
+    fn send_if_long(&mut self) -> Result<(), Disconnected> {
+        if self.output.len() >= SEND_BYTES { self.send() } else { Ok(()) }
+    }
+
+    /// All workers share the counters, so a series changes each of them once.
+    fn count_answers(&mut self, spec: &Spec, answers: &[Answer], took: Sample) {
+        let metrics = &self.server.metrics;
+        let latencies = &self.server.statistics.latencies;
+        let mut calls = answers.len() as u64;
+        metrics.times[spec.command_id].add(took.nanos * calls);
+        for answer in answers.iter().filter(|answer| matches!(answer, Ok(Reply::Error(_)) | Err(_))) {
+            if reply::is_refusal(answer) {
+                calls -= 1;
+                latencies.count_rejected(spec);
+            } else {
+                latencies.count_failed(spec);
+            }
+        }
+        if calls > 0 {
+            latencies.count(spec, took, calls);
+            if spec.writes() {
+                self.resend.forbid();
+            }
+        }
+        if spec.has(LOOKUP) {
+            let (found, asked) =
+                answers.iter().map(reply::lookups).fold((0, 0), |sum, one| (sum.0 + one.0, sum.1 + one.1));
+            for (counter, count) in [(&metrics.hits, found), (&metrics.misses, asked - found)] {
+                if count > 0 {
+                    counter.add(count);
+                }
+            }
+        }
+    }
+
+    /// Encodes the reply to the next request of a series.
+    #[inline]
+    fn encode_answer(&mut self, batch: &Batch, series: &mut Series, answer: &Answer, took: Sample) {
+        let request = series.requests.next().expect("an answer has its request");
+        if let Err(error) = answer {
+            self.server.metrics.note_error(error);
+            if let Some(moved) = self.moved(batch.request(request), error) {
+                return self.output.error(&moved);
+            }
+        }
+        match series.transaction.take() {
+            None => reply::encode(&mut self.output, series.version, answer),
+            Some(transaction) => self.encode_transaction(*transaction, series.version, answer, took),
+        }
+    }
+
+    #[inline(never)]
+    fn encode_transaction(
+        &mut self,
+        Transaction { parts, database, mut shown }: Transaction,
+        version: Version,
+        answer: &Answer,
+        took: Sample,
+    ) {
+        if let Ok(Reply::Array(replies)) = answer {
+            for (spec, reply) in parts.iter().filter_map(Part::command).zip(replies) {
+                if spec.writes() {
+                    self.resend.forbid();
+                }
+                self.server.statistics.latencies.count_call(
+                    spec,
+                    took.duration(),
+                    matches!(reply, Reply::Error(_)),
+                );
+            }
+        }
+        let is_executed = reply::encode_transaction(&mut self.output, version, answer, parts);
+        if !is_executed {
+            self.session.database = database;
+            // Only EXEC itself was executed.
+            shown.drain(..shown.len().saturating_sub(1));
+        }
+        shown.into_iter().for_each(|line| self.show(Some(line)));
+    }
+}

@@ -1,0 +1,108 @@
+//! The drain: a node that is going to stop sends its clients to other nodes.
+//!
+//! ```text
+//!   not ready, steps aside ──► serves for drain_ms ──► closes silent connections ──► the rest
+//! ```
+//!
+//! Load balancers learn of it from `/readyz`, cluster clients from `MOVED`, and Sentinel clients
+//! from the new master. The other clients learn of it only from the end of their connection.
+
+use std::time::Duration;
+
+use fiber_runtime::time;
+use kv_node::peers::broadcast::Heard;
+use kv_process::runtime::at_once;
+
+use super::hold::interrupt_pipelines;
+use super::local::sentinel;
+use super::ports::PortKind;
+use super::push::blocked::End;
+use super::state::ServerState;
+use crate::api::Cluster;
+
+/// The question whether another node drains, too.
+pub(super) const DRAINS: &str = "drains";
+
+/// Pause between two looks at the other voters, and the time for their answers.
+const PERIOD: Duration = Duration::from_millis(200);
+
+/// After this silence a client has read its last reply, and has not sent a request that follows it.
+const SILENCE: Duration = Duration::from_millis(20);
+
+/// How long the node waits for a connection to be silent.
+const SILENCE_WAIT: Duration = Duration::from_secs(1);
+
+pub(super) fn is_draining(server: &ServerState) -> bool {
+    server.node.cluster().is_some_and(|it| it.is_draining())
+}
+
+/// Returns when only clients are left that wait for others, or at once if none could be sent away.
+pub(super) fn drain(server: &ServerState, length: Duration) {
+    let listener = &server.listener;
+    let Some(cluster) = server.node.cluster() else { return };
+    let is_wanted = !length.is_zero() && (server.ports.is_strict || sentinel::watch::is_in_use(server));
+    if !is_wanted || listener.accepted.get() == 0 || !has_staying_majority(server, cluster) {
+        return;
+    }
+    tracing::info!(
+        target: "kvserver::resp::drain",
+        drain_ms = length.as_millis(),
+        "sending the clients to other nodes"
+    );
+    let began = time::now();
+    let mut used_at = began;
+    while time::now() < (began + length).min(used_at + length / 3) && has_staying_majority(server, cluster) {
+        let accepted = listener.accepted.get();
+        cluster.step_aside();
+        time::sleep(PERIOD);
+        if cluster.leader().is_some() && !cluster.leads() {
+            redirect_blocked_clients(server);
+        }
+        if listener.len() > 0 || listener.accepted.get() > accepted {
+            used_at = time::now();
+        }
+    }
+    listener.stop_accepting();
+    close_silent_connections(server, SILENCE_WAIT);
+    server.last_replies.begin();
+    close_silent_connections(server, server.timeouts.request());
+}
+
+/// Ends the blocking commands at the cluster port, whose clients would otherwise get no `MOVED`.
+fn redirect_blocked_clients(server: &ServerState) {
+    let mut connections = server.listener.list();
+    connections.retain(|it| server.ports.identity(it.local.port()) == Some(PortKind::Cluster));
+    server.blocked.unblock_each(|id| connections.binary_search_by_key(&id, |it| it.id).is_ok(), End::Moved);
+}
+
+/// Whether the other voters that are up and do not drain are a majority.
+fn has_staying_majority(server: &ServerState, cluster: &dyn Cluster) -> bool {
+    let status = server.node.status();
+    let health = server.node.health();
+    let is_up_voter = |id| health.up_except(status.id).any(|member| member.id == id && member.votes);
+    let others = status.members.iter().filter(|member| is_up_voter(member.id));
+    let deadline = time::now() + PERIOD + server.node.round_trip() * 2;
+    let answers = at_once(others, |it| cluster.ask_about_clients(&it.rpc, vec![DRAINS.into()], deadline));
+    let staying = answers.iter().filter(|heard| !matches!(heard, Heard::Answer(drains) if drains.count > 0));
+    2 * staying.count() > health.members.iter().filter(|member| member.votes).count()
+}
+
+/// Closes each connection when it has been silent, until none is left or `limit` has passed.
+fn close_silent_connections(server: &ServerState, limit: Duration) {
+    let deadline = time::now() + limit;
+    while time::now() < deadline {
+        let mut open = server.listener.list();
+        open.retain(|connection| !connection.data.is_waiting());
+        if open.is_empty() {
+            return;
+        }
+        interrupt_pipelines(&server.blocked, &open);
+        let began = time::now();
+        open.retain(|connection| !connection.is_busy_since(began) && !connection.data.is_in_pipeline());
+        time::sleep(SILENCE);
+        let slept = time::now().saturating_duration_since(began);
+        for connection in open.iter().filter(|connection| connection.idle_for() >= slept) {
+            connection.close();
+        }
+    }
+}

@@ -1,0 +1,299 @@
+//! `CONFIG`: the settings that Redis tools ask for.
+//!
+//! The node's own settings are in its conf file. `CONFIG SET` changes some on all nodes: they are
+//! kept with the data. The save points, `activedefrag` and latency tracking are the node's own.
+
+use std::sync::atomic::Ordering;
+
+use kv_config::stored::{self, POLICY_NAMES, POLICY_SETTING};
+use kv_node::shards::Port;
+use kv_protocol::command::events::{EVENTS_SETTING, Events};
+use kv_protocol::command::glob::Matcher;
+use kv_protocol::command::program::DATABASES;
+use kv_store::redis::{Config, wrong_arguments};
+
+use super::{Context, integer, lower};
+use crate::resp::decode::Arguments;
+use crate::resp::reply;
+use crate::resp::state::ServerState;
+
+const MEMORY: &str = "maxmemory";
+const DEFRAGMENTATION: &str = "activedefrag";
+const SAVE: &str = "save";
+const TRACKING: &str = "latency-tracking";
+const PERCENTILES: &str = "latency-tracking-info-percentiles";
+
+/// `INFO` computes each percentile for each command.
+const MAX_PERCENTILES: usize = 100;
+
+/// The limits of Redis' encodings and defragmentation, with those that apply here. Programs may set
+/// them, without effect.
+#[rustfmt::skip]
+const FIXED: &[(&str, i64)] = &[
+    ("hash-max-listpack-entries", 512), ("hash-max-listpack-value", 64), ("hash-max-ziplist-entries", 512), ("hash-max-ziplist-value", 64),
+    ("zset-max-listpack-entries", 128), ("zset-max-listpack-value", 64), ("zset-max-ziplist-entries", 128), ("zset-max-ziplist-value", 64),
+    ("set-max-listpack-entries", 128), ("set-max-listpack-value", 64), ("set-max-intset-entries", 512),
+    ("list-max-listpack-size", 128), ("list-max-ziplist-size", 128), ("list-compress-depth", 0),
+    ("stream-node-max-entries", 100), ("stream-node-max-bytes", 0), ("hll-sparse-max-bytes", 3000),
+    ("active-defrag-ignore-bytes", 40 << 20), ("active-defrag-threshold-lower", 15), ("active-defrag-threshold-upper", 15),
+    ("active-defrag-cycle-min", 8), ("active-defrag-cycle-max", 67), ("active-defrag-max-scan-fields", 1000),
+];
+
+pub(super) fn config(context: &mut Context<'_>, subcommand: Config, words: Arguments<'_>) {
+    match subcommand {
+        Config::Get => get(context, words),
+        Config::Set if !words.len().is_multiple_of(2) => context.fail(wrong_arguments("config|set")),
+        Config::Set => match set(context, words) {
+            Ok(()) => context.out.ok(),
+            Err(error) => context.out.error(&error),
+        },
+        Config::ResetStat => {
+            context.server.statistics.reset_totals();
+            context.out.ok();
+        }
+    }
+}
+
+/// All settings with their values.
+fn all(context: &Context<'_>) -> Vec<(&'static str, String)> {
+    context.server.follow_settings();
+    let ServerState { config, settings, statistics, rdb_file, .. } = &**context.server;
+    let latencies = &statistics.latencies;
+    let percentiles: Vec<String> = latencies.percentiles.lock(|all| all.iter().map(f64::to_string).collect());
+    let save_points = rdb_file.as_ref().map(|file| file.save_points.lock(|points| points.to_string()));
+    let defragments = context.server.node.cluster().is_some_and(|it| it.memory().defragmenter.is_enabled());
+    let own = vec![
+        (DEFRAGMENTATION, if defragments { "yes" } else { "no" }.into()),
+        (TRACKING, if latencies.is_tracking.load(Ordering::Relaxed) { "yes" } else { "no" }.into()),
+        (PERCENTILES, percentiles.join(" ")),
+        (SAVE, save_points.unwrap_or_default()),
+        ("appendonly", "yes".into()),
+        ("appendfsync", "always".into()),
+        (MEMORY, context.server.max_memory().to_string()),
+        (POLICY_SETTING, context.server.policy().into()),
+        ("maxmemory-samples", "5".into()),
+        // Connections have limits of their own.
+        ("maxmemory-clients", "0".into()),
+        ("databases", DATABASES.to_string()),
+        ("maxclients", config.max_clients.to_string()),
+        ("tcp-keepalive", config.keepalive.map_or(0, |time| time.as_secs()).to_string()),
+        ("timeout", config.idle_timeout.map_or(0, |timeout| timeout.as_secs()).to_string()),
+        (EVENTS_SETTING, Events(context.server.node.setting(EVENTS_SETTING).unwrap_or(0) as u16).letters()),
+        ("proto-max-bulk-len", config.limits.bulk_bytes.to_string()),
+        (
+            "cluster-enabled",
+            if context.server.port_of(context.connection.local.port()) == Port::Cluster {
+                "yes"
+            } else {
+                "no"
+            }
+            .into(),
+        ),
+        ("daemonize", "no".into()),
+        ("bind", context.connection.local.ip().to_string()),
+        ("port", context.connection.local.port().to_string()),
+        // To its clients, every node is a master.
+        ("replicaof", String::new()),
+        ("slaveof", String::new()),
+    ];
+    let numbers = settings.all().chain(FIXED.iter().copied());
+    own.into_iter()
+        .chain(files(context.server))
+        .chain(numbers.map(|(name, value)| (name, value.to_string())))
+        .collect()
+}
+
+/// The settings by which backup scripts find the RDB file, and clients the Unix socket.
+fn files(server: &ServerState) -> Vec<(&'static str, String)> {
+    let mut files = Vec::new();
+    let path = server.rdb_file.as_ref().and_then(|file| std::path::absolute(file.path()).ok());
+    if let Some((directory, name)) = path.as_ref().and_then(|path| path.parent().zip(path.file_name())) {
+        files.extend([("dir", directory.display().to_string()), ("dbfilename", name.display().to_string())]);
+    }
+    let socket = server.node.settings().and_then(|settings| settings.unix_socket.as_ref());
+    files.extend(socket.map(|path| ("unixsocket", path.display().to_string())));
+    files
+}
+
+fn get(context: &mut Context<'_>, words: Arguments<'_>) {
+    let patterns: Vec<Vec<u8>> = words.tail(2).map(<[u8]>::to_ascii_lowercase).collect();
+    let mut chosen = all(context);
+    let mut matcher = Matcher::default();
+    chosen.retain(|(name, _)| patterns.iter().any(|pattern| matcher.matches(pattern, name.as_bytes())));
+    context.out.map(chosen.len(), context.session.version);
+    for (name, value) in chosen {
+        context.out.bulk(name.as_bytes());
+        context.out.bulk(value.as_bytes());
+    }
+}
+
+/// Changes all settings of a command, or none.
+fn set(context: &mut Context<'_>, words: Arguments<'_>) -> Result<(), String> {
+    let known = all(context);
+    let mut names: Vec<&str> = Vec::new();
+    let mut changes = Vec::new();
+    let mut is_tracking = None;
+    let mut defragments = None;
+    let mut percentiles = None;
+    let mut save_points = None;
+    for index in (2..words.len()).step_by(2) {
+        let name = lower(words, index);
+        // The value may be a password: errors do not repeat it.
+        let Some((name, present)) = known.iter().find(|(own, _)| *own == name) else {
+            let shown: String = name.chars().take(128).collect();
+            return Err(format!("ERR Unknown option or number of arguments for CONFIG SET - '{shown}'"));
+        };
+        let failed = |reason: &str| {
+            format!("ERR CONFIG SET failed (possibly related to argument '{name}') - {reason}")
+        };
+        let row = stored::find(name).map(|(_, row)| row);
+        let value = words.get(index + 1);
+        let kept_as = row.map_or(*name, |row| row.names[0]);
+        if names.contains(&kept_as) {
+            return Err(failed("duplicate parameter"));
+        }
+        names.push(kept_as);
+        let value = match row.map(|row| &row.range) {
+            None if *name == TRACKING => {
+                is_tracking = Some(yes_or_no(value).map_err(failed)?);
+                None
+            }
+            None if *name == DEFRAGMENTATION && context.server.node.cluster().is_some() => {
+                defragments = Some(yes_or_no(value).map_err(failed)?);
+                None
+            }
+            None if *name == SAVE && context.server.rdb_file.is_some() => {
+                let points = String::from_utf8_lossy(value).parse();
+                save_points = Some(points.map_err(|_| failed("Invalid save parameters"))?);
+                None
+            }
+            None if *name == PERCENTILES => {
+                percentiles = Some(percents(value).map_err(failed)?);
+                None
+            }
+            None => read(context.server, name, present, value).map_err(failed)?,
+            Some(range) => Some(integer(value).ok().filter(|it| range.contains(it)).ok_or_else(|| {
+                failed(&format!("argument must be between {} and {} inclusive", range.start(), range.end()))
+            })?),
+        };
+        changes.extend(value.map(|value| (kept_as, value)));
+    }
+    keep(context, changes)?;
+    if let (Some(file), Some(new)) = (&context.server.rdb_file, save_points) {
+        file.save_points.lock(|own| *own = new);
+    }
+    if let (Some(cluster), Some(is_enabled)) = (context.server.node.cluster(), defragments) {
+        cluster.memory().defragmenter.set_enabled(is_enabled);
+    }
+    let latencies = &context.server.statistics.latencies;
+    is_tracking.into_iter().for_each(|is_on| latencies.is_tracking.store(is_on, Ordering::Relaxed));
+    percentiles.into_iter().for_each(|new| latencies.percentiles.lock(|own| *own = new));
+    Ok(())
+}
+
+/// Changes settings on all nodes if they can be kept with the data, and else on this one.
+fn keep(context: &mut Context<'_>, changes: Vec<(&str, i64)>) -> Result<(), String> {
+    if changes.is_empty() {
+        return Ok(());
+    }
+    let server = context.server;
+    let is_kept = context
+        .ask_cluster(|server, deadline| server.node.keep_settings(&changes, deadline))
+        .map_err(|error| reply::error_text(&error))?;
+    if is_kept {
+        server.follow_settings();
+    } else {
+        for (name, value) in changes {
+            match stored::find(name) {
+                Some((index, _)) => server.change_setting(index, value),
+                None if name == MEMORY => server.node.set_max_memory(value.cast_unsigned()),
+                None => {}
+            }
+        }
+    }
+    Ok(())
+}
+
+/// Reads the new value of a setting. `None` if it cannot be changed, and has this value already.
+fn read(server: &ServerState, name: &str, present: &str, value: &[u8]) -> Result<Option<i64>, &'static str> {
+    match name {
+        MEMORY if server.node.max_memory().is_some() => {
+            memory(value).map(|bytes| Some(bytes.cast_signed())).ok_or("argument must be a memory value")
+        }
+        _ if value.eq_ignore_ascii_case(present.as_bytes())
+            && (name != EVENTS_SETTING || value.is_empty()) =>
+        {
+            Ok(None)
+        }
+        POLICY_SETTING | EVENTS_SETTING if !server.node.has_types() => {
+            Err("it needs a newer release on all nodes")
+        }
+        POLICY_SETTING => {
+            let index = POLICY_NAMES.iter().position(|name| value.eq_ignore_ascii_case(name.as_bytes()));
+            index.map(|index| Some(index as i64)).ok_or("argument(s) must be one of the following: volatile-lru, volatile-lfu, volatile-random, volatile-ttl, allkeys-lru, allkeys-lfu, allkeys-random, noeviction")
+        }
+        EVENTS_SETTING => Events::parse(value)
+            .map(|events| Some(events.0.into()))
+            .ok_or("Invalid event class character. Use 'Ag$lshzxeKEtmdn'."),
+        _ if FIXED.iter().any(|(own, _)| *own == name) => memory(value.strip_prefix(b"-").unwrap_or(value))
+            .map(|_| None)
+            .ok_or("argument couldn't be parsed into an integer"),
+        _ => Err("can't set immutable config: it is set in the node's configuration file"),
+    }
+}
+
+fn yes_or_no(value: &[u8]) -> Result<bool, &'static str> {
+    match &value.to_ascii_lowercase()[..] {
+        b"yes" => Ok(true),
+        b"no" => Ok(false),
+        _ => Err("argument must be 'yes' or 'no'"),
+    }
+}
+
+/// Reads percentiles with blanks between them.
+fn percents(value: &[u8]) -> Result<Vec<f64>, &'static str> {
+    let percent = |word: &str| word.parse().ok().filter(|number| (0.0..=100.0).contains(number));
+    let text = String::from_utf8_lossy(value);
+    let all: Option<Vec<f64>> = text.split_whitespace().take(MAX_PERCENTILES + 1).map(percent).collect();
+    all.filter(|all| all.len() <= MAX_PERCENTILES).ok_or("argument must be at most 100 numbers from 0 to 100")
+}
+
+/// A number of bytes as Redis reads it: `k` is 1000, and `kb` is 1024.
+pub fn memory(value: &[u8]) -> Option<u64> {
+    let text = std::str::from_utf8(value).ok()?.to_ascii_lowercase();
+    let digits = text.trim_end_matches(|c: char| c.is_ascii_alphabetic());
+    let factor = match &text[digits.len()..] {
+        "" | "b" => 1,
+        "k" => 1000,
+        "kb" => 1 << 10,
+        "m" => 1_000_000,
+        "mb" => 1 << 20,
+        "g" => 1_000_000_000,
+        "gb" => 1 << 30,
+        _ => return None,
+    };
+    digits.parse::<u64>().ok()?.checked_mul(factor)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::memory;
+
+    #[test]
+    fn memory_has_the_units_of_redis() {
+        for (text, bytes) in [
+            ("0", 0),
+            ("100", 100),
+            ("7B", 7),
+            ("1k", 1000),
+            ("1kb", 1024),
+            ("2MB", 2 << 20),
+            ("1g", 1_000_000_000),
+        ] {
+            assert_eq!(memory(text.as_bytes()), Some(bytes), "{text}");
+        }
+        for text in ["", "mb", "-1", "1.5gb", "1 mb", "1tb", "99999999999gb"] {
+            assert_eq!(memory(text.as_bytes()), None, "{text}");
+        }
+    }
+}

@@ -1,0 +1,76 @@
+//! `SAVE`, `BGSAVE`, `LASTSAVE` and `SHUTDOWN`. Without `rdb_file` a save writes nothing: the log
+//! has every acknowledged write on disk.
+
+use std::sync::atomic::Ordering;
+
+use kv_process::runtime::date::unix_time;
+
+use super::{Context, lower};
+use crate::resp::decode::Arguments;
+use crate::resp::rdb_file::Saving;
+
+const IN_PROGRESS: &str = "ERR Background save already in progress";
+
+pub(super) fn save(context: &mut Context<'_>) {
+    let Some(file) = &context.server.rdb_file else { return context.out.ok() };
+    match file.try_begin().map(|save| save.run()) {
+        None => context.out.error(IN_PROGRESS),
+        Some(Ok(())) => context.out.ok(),
+        Some(Err(problem)) => context.out.error(&format!("ERR cannot write the RDB file: {problem}")),
+    }
+    // The requests after it get their full time.
+    context.session.pipeline.renew();
+}
+
+/// `BGSAVE [SCHEDULE]`
+pub(super) fn bgsave(context: &mut Context<'_>, words: Arguments<'_>) {
+    if words.len() > 2 || (words.len() == 2 && lower(words, 1) != "schedule") {
+        return context.out.error("ERR syntax error");
+    }
+    if let Some(file) = &context.server.rdb_file {
+        let Some(save) = file.try_begin() else { return context.out.error(IN_PROGRESS) };
+        save.spawn();
+    }
+    context.out.simple("Background saving started");
+}
+
+pub(super) fn lastsave(context: &mut Context<'_>) {
+    let file = context.server.rdb_file.as_ref();
+    context.out.count(file.map_or_else(|| unix_time().as_secs(), |file| file.status().saved_at));
+}
+
+/// `SHUTDOWN [NOSAVE|SAVE] [NOW] [FORCE] [ABORT]`. As in Redis, success has no reply, and the file
+/// is complete when the connection ends.
+pub(super) fn shutdown(context: &mut Context<'_>, words: Arguments<'_>) {
+    let lifecycle = &context.server.lifecycle;
+    if !lifecycle.is_redis_server {
+        return context
+            .out
+            .error("ERR SHUTDOWN is not supported: stop the node with its service manager or with SIGTERM");
+    }
+    let options: Vec<String> = (1..words.len()).map(|index| lower(words, index)).collect();
+    let has = |name: &str| options.iter().any(|option| option == name);
+    let is_known = |option: &String| ["nosave", "save", "now", "force", "abort"].contains(&option.as_str());
+    if !options.iter().all(is_known) || (has("save") && has("nosave")) || (has("abort") && options.len() > 1)
+    {
+        return context.out.error("ERR syntax error");
+    }
+    if has("abort") {
+        return context.out.error("ERR No shutdown in progress.");
+    }
+    let saving = match (has("save"), has("nosave")) {
+        (true, _) => Saving::Always,
+        (_, true) => Saving::Never,
+        _ => Saving::IfUsed,
+    };
+    let saved = context.server.rdb_file.as_ref().map_or(Ok(false), |file| file.save_for_stop(saving));
+    if saved.is_err() && !has("force") {
+        context.server.rdb_file.iter().for_each(|file| file.cancel_stop());
+        return context.out.error("ERR Errors trying to SHUTDOWN. Check logs.");
+    }
+    // The stop saves again what has changed or has failed, and its exit status has the result.
+    lifecycle.demands_save.store(has("save"), Ordering::SeqCst);
+    lifecycle.skips_save.store(has("nosave"), Ordering::SeqCst);
+    lifecycle.shutdown.begin();
+    context.session.quit = true;
+}

@@ -1,0 +1,148 @@
+//! The master that this node names as a Sentinel. It follows the leader, but only when the former
+//! master [holds](crate::resp::hold) the writes of its clients.
+
+use std::sync::atomic::Ordering;
+use std::time::Duration;
+
+use fiber_runtime::time;
+use kv_node::peers::broadcast::Heard;
+use kv_protocol::command::events::Message;
+
+use crate::api::Cluster;
+use crate::resp::hold::{BEGIN_TIME, HOLD};
+use crate::resp::local::layout::Endpoint;
+use crate::resp::push::queue::Burst;
+use crate::resp::push::subscriptions::OF_SENTINEL;
+use crate::resp::state::ServerState;
+
+/// The setting which records that a client has asked any node for the master.
+const IN_USE: &str = "sentinel";
+
+const SWITCH_CHANNEL: &str = "+switch-master";
+
+/// Pause between two looks at the leader, with clients and without.
+const PERIOD: Duration = Duration::from_millis(100);
+const IDLE_PERIOD: Duration = Duration::from_secs(1);
+
+/// How long a node without a leader keeps its connections: it may be a slow election.
+const GRACE: Duration = Duration::from_secs(3);
+
+/// How long a question waits for a leader. There is none for a moment during each transfer.
+const TRANSFER_TIME: Duration = Duration::from_millis(200);
+
+/// Whether the cluster has Sentinel clients.
+pub(in crate::resp) fn is_in_use(server: &ServerState) -> bool {
+    // A node can be cut off before it has applied the setting.
+    server.is_sentinel.load(Ordering::Relaxed) || server.node.setting(IN_USE).is_some()
+}
+
+/// Returns the master for a client that asks: the leader, or else the last one that was known.
+pub(super) fn master(server: &ServerState) -> Option<u64> {
+    let cluster = server.node.cluster()?;
+    let deadline = time::now() + TRANSFER_TIME;
+    while cluster.leader().is_none() && time::now() < deadline && !server.node.health().is_cut_off {
+        time::sleep(TRANSFER_TIME / 20);
+    }
+    follow_leader(server, cluster)
+}
+
+/// Follows the leader until the server stops. If the cluster has Sentinel clients, a node that is
+/// cut off closes its connections once, because only that makes them ask again.
+pub(in crate::resp) fn act_as_sentinel(server: &ServerState) {
+    let node = &server.node;
+    let Some(cluster) = node.cluster() else { return };
+    let mut has_closed = false;
+    let mut led_at = time::now();
+    while !server.listener.is_stopping() {
+        if cluster.leader().is_some() {
+            follow_leader(server, cluster);
+            if is_in_use(server) && node.has_types() && node.setting(IN_USE).is_none() {
+                // After an error the next round tries again.
+                let _ = node.keep_settings(&[(IN_USE, 1)], time::now() + server.timeouts.request());
+            }
+            has_closed = false;
+            led_at = time::now();
+        } else if !has_closed
+            && time::now() >= led_at + GRACE + node.round_trip() * 12
+            && is_in_use(server)
+            && node.health().is_cut_off
+        {
+            tracing::warn!(
+                target: "kvserver::resp::local::sentinel::watch",
+                "this node is cut off, and closes its connections so that Sentinel clients ask again"
+            );
+            server.listener.list().iter().for_each(|connection| connection.kill());
+            has_closed = true;
+        }
+        // A node that notices a new leader late would cause a second hold. One that misses its
+        // first leader would not announce the next one.
+        let has_master = server.master.lock().is_some();
+        let is_idle = has_master && server.listener.len() == 0 && !is_in_use(server);
+        server.listener.pause(if is_idle { IDLE_PERIOD } else { PERIOD });
+    }
+}
+
+/// Makes the leader the master, if there is one. Returns the master.
+fn follow_leader(server: &ServerState, cluster: &dyn Cluster) -> Option<u64> {
+    let mut master = server.master.lock();
+    let Some(mut leader) = cluster.leader() else { return *master };
+    if let Some(former) = master.filter(|former| *former != leader) {
+        leader = hold_former_masters(server, cluster, former, leader);
+        if leader != former {
+            announce(server, [former, leader]);
+        }
+    }
+    *master = Some(leader);
+    *master
+}
+
+/// Begins the hold at `former`, and at each leader that is replaced meanwhile. Returns the newest
+/// leader: the name of an earlier one would make clients leave a node that holds nothing.
+fn hold_former_masters(server: &ServerState, cluster: &dyn Cluster, former: u64, mut leader: u64) -> u64 {
+    let deadline = time::now() + server.timeouts.request();
+    // The first client may have asked another node, which has not stored the setting yet.
+    let has_subscriber = server.subscriptions.has_channel(SWITCH_CHANNEL.as_bytes());
+    let mut replaced = vec![former];
+    loop {
+        for id in replaced.iter().rev().filter(|id| **id != leader) {
+            while (has_subscriber || is_in_use(server)) && time::now() < deadline {
+                let Some(1..) = hold_writes_at(server, *id) else { break };
+            }
+        }
+        let Some(newest) = cluster.leader().filter(|newest| *newest != leader) else { return leader };
+        replaced.push(leader);
+        leader = newest;
+    }
+}
+
+/// Begins the hold of this node. Returns how many of its clients still wait for a reply.
+pub(in crate::resp) fn hold_writes(server: &ServerState) -> u64 {
+    server.hold.begin(&server.listener, &server.ports, &server.blocked, server.node.round_trip())
+}
+
+/// Has a node of this shard [`hold_writes`]. `None` if it is down, silent or of 0.4.0.
+fn hold_writes_at(server: &ServerState, id: u64) -> Option<u64> {
+    let status = server.node.status();
+    if id == status.id {
+        return Some(hold_writes(server));
+    }
+    let member = status.members.iter().find(|member| member.id == id && !server.node.health().is_down(id))?;
+    let deadline = time::now() + BEGIN_TIME + server.node.round_trip() * 8;
+    match server.node.cluster()?.ask_about_clients(&member.rpc, vec![HOLD.into()], deadline) {
+        Heard::Answer(response) => Some(response.count),
+        Heard::Older | Heard::Nothing => None,
+    }
+}
+
+/// Publishes `+switch-master` to the subscribers of this node.
+fn announce(server: &ServerState, old_and_new: [u64; 2]) {
+    let subscriber = server.listener.list().into_iter().find(|it| it.data.is_subscriber());
+    let Some((subscriber, settings)) = subscriber.zip(server.node.settings()) else { return };
+    let nodes = Endpoint::list(&subscriber, &server.node.status());
+    let address = |id| nodes.iter().find(|node| node.id == id).map(|it| format!("{} {}", it.host, it.port));
+    let [old, Some(new)] = old_and_new.map(address) else { return };
+    // The former leader may have been removed.
+    let payload = format!("{} {} {new}", settings.cluster, old.as_ref().unwrap_or(&new)).into();
+    let message = Message { is_sharded: false, channel: SWITCH_CHANNEL.into(), payload };
+    server.subscriptions.deliver(OF_SENTINEL, &message, &mut Burst::default());
+}

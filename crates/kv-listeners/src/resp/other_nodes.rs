@@ -1,0 +1,115 @@
+//! `OtherNodes`: asks the other nodes of all shards about their clients. Behind a load balancer,
+//! the connections of one application are at several nodes.
+//!
+//! ```text
+//!   CLIENT LIST, KILL, UNBLOCK ──┐
+//!                                ├──► OtherNodes ──► KvClients.Ask ──► ServerHandle::answer_node
+//!   push::redirects ─────────────┘
+//! ```
+
+use std::fmt;
+use std::sync::Arc;
+
+use bytes::Bytes;
+use fiber_runtime::time;
+use kv_node::peers::broadcast::Heard;
+use kv_process::runtime::at_once;
+use kv_protocol::slots::{Lineup, ShardId};
+use kv_protocol::wire::proto::ClientsResponse;
+use kv_protocol::wire::shards::Description;
+
+use super::config::Timeouts;
+use crate::api::NodeApi;
+
+/// A node with a Redis listener.
+#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub(super) struct OtherNode {
+    /// `None` in a cluster without shards.
+    shard: Option<ShardId>,
+    pub(super) id: u64,
+    /// Its peer port.
+    address: String,
+}
+
+/// Why a node has not answered.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Silence {
+    /// It runs a release before 0.4.0.
+    Older,
+    /// Its leader reports it as down, so it is not asked.
+    Down,
+    /// It has not answered in time.
+    Unreachable,
+}
+
+pub(super) struct OtherNodes {
+    node: Arc<NodeApi>,
+    timeouts: Arc<Timeouts>,
+}
+
+impl OtherNodes {
+    pub(super) fn new(node: &Arc<NodeApi>, timeouts: &Arc<Timeouts>) -> Arc<OtherNodes> {
+        Arc::new(OtherNodes { node: Arc::clone(node), timeouts: Arc::clone(timeouts) })
+    }
+
+    /// Asks the nodes whose ID `is_meant`, all at the same time.
+    pub(super) fn ask_all(
+        &self,
+        is_meant: impl Fn(u64) -> bool,
+        words: &[Bytes],
+    ) -> Vec<(OtherNode, Result<ClientsResponse, Silence>)> {
+        let nodes = self.list().into_iter().filter(|(node, _)| is_meant(node.id));
+        at_once(nodes, |(node, is_up)| {
+            let answer = if is_up { self.ask(&node, words.to_vec()) } else { Err(Silence::Down) };
+            (node, answer)
+        })
+    }
+
+    pub(super) fn ask(&self, node: &OtherNode, words: Vec<Bytes>) -> Result<ClientsResponse, Silence> {
+        let cluster = self.node.cluster().ok_or(Silence::Unreachable)?;
+        match cluster.ask_about_clients(&node.address, words, time::now() + self.timeouts.request()) {
+            Heard::Answer(response) => Ok(response),
+            Heard::Older => Err(Silence::Older),
+            Heard::Nothing => Err(Silence::Unreachable),
+        }
+    }
+
+    /// Returns the nodes, each with whether it is up.
+    fn list(&self) -> Vec<(OtherNode, bool)> {
+        let Some(cluster) = self.node.cluster() else { return Vec::new() };
+        let routes = self.node.routes();
+        let own = (routes.as_ref().map(|routes| routes.own.shard), cluster.id().0);
+        let lineups = match &routes {
+            None => vec![(None, Description::of(self.node.status(), &self.node.health()).lineup())],
+            Some(routes) => at_once(routes.map.shards.keys(), |id| (Some(*id), cluster.lineup(routes, *id))),
+        };
+        let mut nodes = Vec::new();
+        for (shard, Lineup { members, down, .. }) in lineups {
+            for member in members.into_iter().filter(|it| !it.resp.is_empty() && (shard, it.id) != own) {
+                nodes.push((
+                    OtherNode { shard, id: member.id, address: member.rpc },
+                    !down.contains(&member.id),
+                ));
+            }
+        }
+        nodes
+    }
+}
+
+impl OtherNode {
+    /// The error for a client whose command has needed an answer of this node.
+    pub(super) fn error(&self, silence: Silence) -> String {
+        match silence {
+            Silence::Older => format!("ERR {self} runs a release that does not share its clients"),
+            Silence::Down => format!("ERR {self} is down"),
+            Silence::Unreachable => format!("ERR {self} does not answer"),
+        }
+    }
+}
+
+impl fmt::Display for OtherNode {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(f, "node {}", self.id)?;
+        self.shard.map_or(Ok(()), |shard| write!(f, " of shard {shard}"))
+    }
+}

@@ -1,0 +1,260 @@
+//! `Redirects`: brings an invalidation to its receiver, which `REDIRECT` may have put at another
+//! node.
+//!
+//! ```text
+//!   tracking ──► push queue of the receiver
+//!           └──► outbox of its node ──► fiber "redirect" ──► KvClients.Ask ──► push queue there
+//! ```
+//!
+//! A cache that misses an invalidation stays stale. So if an outbox is full or a call fails, the
+//! connections that have read the keys are closed, and their clients empty their caches.
+
+use std::collections::{BTreeMap, BTreeSet, VecDeque};
+use std::fmt::Write as _;
+use std::sync::Arc;
+
+use bytes::Bytes;
+use fiber_runtime::FiberBuilder;
+use fiber_runtime::sync::{Notify, Spin};
+use kv_node::shards::word;
+use kv_process::runtime::spawn_for;
+use kv_process::runtime::stop::Stop;
+use kv_protocol::wire::proto::ClientsResponse;
+use kv_values::budget::{Budget, Charge, Part};
+
+use super::queue::PushQueues;
+use crate::listener::Listener;
+use crate::resp::client::Client;
+use crate::resp::encode::{Output, Version};
+use crate::resp::other_nodes::{OtherNode, OtherNodes};
+
+/// The first word of the question. Each invalidation follows as its receiver, the number of its
+/// keys, and the keys. No keys stand for all keys.
+pub(in crate::resp) const INVALIDATE: &str = "invalidate";
+
+/// Most bytes that wait for one node. The client whose invalidation does not fit is disconnected.
+const OUTBOX_BYTES: usize = 8 << 20;
+
+/// The size at which a call takes no more invalidations.
+const CALL_BYTES: usize = 256 << 10;
+
+/// About the memory of an invalidation, and of a key beside its bytes.
+const OVERHEAD_BYTES: usize = 64;
+
+/// The connection that `REDIRECT` names.
+#[derive(Clone, Debug)]
+pub(in crate::resp) struct Receiver {
+    pub(in crate::resp) id: u64,
+    /// `None` for this node.
+    pub(in crate::resp) node: Option<OtherNode>,
+}
+
+struct Invalidation {
+    /// The connection that has read the keys.
+    reader: u64,
+    receiver: u64,
+    keys: Vec<Bytes>,
+    bytes: usize,
+    _charge: Charge,
+}
+
+/// What waits for one node.
+#[derive(Default)]
+struct Outbox {
+    waiting: VecDeque<Invalidation>,
+    bytes: usize,
+    has_fiber: bool,
+}
+
+pub(in crate::resp) struct Redirects {
+    budget: Arc<Budget>,
+    listener: Arc<Listener<Client>>,
+    stop: Arc<Stop>,
+    push_queues: Arc<PushQueues>,
+    other_nodes: Arc<OtherNodes>,
+    /// The fiber of an outbox removes it when it is empty.
+    outboxes: Spin<BTreeMap<OtherNode, Outbox>>,
+    needs_fiber: Notify,
+}
+
+impl Redirects {
+    pub(in crate::resp) fn new(
+        budget: &Arc<Budget>,
+        listener: &Arc<Listener<Client>>,
+        stop: &Arc<Stop>,
+        push_queues: &Arc<PushQueues>,
+        other_nodes: &Arc<OtherNodes>,
+    ) -> Arc<Redirects> {
+        Arc::new(Redirects {
+            budget: Arc::clone(budget),
+            listener: Arc::clone(listener),
+            stop: Arc::clone(stop),
+            push_queues: Arc::clone(push_queues),
+            other_nodes: Arc::clone(other_nodes),
+            outboxes: Spin::default(),
+            needs_fiber: Notify::default(),
+        })
+    }
+
+    pub(in crate::resp) fn start(self: &Arc<Self>) {
+        spawn_for(self, "redirects", Self::start_senders);
+    }
+
+    /// Ends the fiber, once the server has stopped.
+    pub(in crate::resp) fn wake(&self) {
+        self.needs_fiber.notify_one();
+    }
+
+    /// Invalidates keys that `reader` has read, or all keys if there are none. It does not wait.
+    pub(in crate::resp) fn send(&self, reader: u64, receiver: Option<&Receiver>, keys: &[&Bytes]) {
+        match receiver {
+            None => self.push(reader, false, keys),
+            Some(Receiver { id, node: Some(node) }) => self.queue(node, reader, *id, keys),
+            Some(Receiver { id, node: None }) if self.listener.has(*id) => self.push(*id, true, keys),
+            Some(Receiver { id, node: None }) => self.report_broken(reader, *id),
+        }
+    }
+
+    /// Delivers the invalidations of another node. The lines of the response are the receivers that
+    /// do not exist.
+    ///
+    /// # Errors
+    /// The words are malformed.
+    pub(in crate::resp) fn receive(&self, mut words: &[Bytes]) -> Result<ClientsResponse, String> {
+        const MALFORMED: &str = "a malformed invalidation";
+        let number = |word: &Bytes| str::from_utf8(word).ok()?.parse::<u64>().ok();
+        let mut response = ClientsResponse::default();
+        while let Some((start, rest)) = words.split_first_chunk() {
+            let [Some(receiver), Some(count)] = start.each_ref().map(number) else { break };
+            let (keys, rest) = rest.split_at_checked(count as usize).ok_or(MALFORMED)?;
+            words = rest;
+            if self.listener.has(receiver) {
+                self.push(receiver, true, &Vec::from_iter(keys));
+                response.count += 1;
+            } else {
+                writeln!(response.lines, "{receiver}").expect("writing to a String does not fail");
+            }
+        }
+        if words.is_empty() { Ok(response) } else { Err(MALFORMED.into()) }
+    }
+
+    /// Adds an invalidation to the push queue of a connection of this node.
+    fn push(&self, receiver: u64, is_redirected: bool, keys: &[&Bytes]) {
+        let Some(push_queue) = self.push_queues.push_queue(receiver) else { return };
+        let version = push_queue.version();
+        let start: &[&[u8]] = match version {
+            Version::Three => &[b"invalidate"],
+            Version::Two if is_redirected && push_queue.is_subscribed() => {
+                &[b"message", b"__redis__:invalidate"]
+            }
+            Version::Two => return,
+        };
+        let mut out = Output::new();
+        out.push(start.len() + 1, version);
+        start.iter().for_each(|part| out.bulk(part));
+        match keys.len() {
+            0 => out.null(version),
+            count => out.array(count),
+        }
+        keys.iter().for_each(|key| out.bulk(key));
+        push_queue.push(out.take());
+    }
+
+    /// Reports to a reader that its receiver has left. As in Redis, RESP2 has no such message.
+    fn report_broken(&self, reader: u64, receiver: u64) {
+        let Some(own) = self.push_queues.push_queue(reader).filter(|own| own.version() == Version::Three)
+        else {
+            return;
+        };
+        let mut out = Output::new();
+        out.push(2, Version::Three);
+        out.bulk(b"tracking-redir-broken");
+        out.count(receiver);
+        own.push(out.take());
+    }
+
+    fn queue(&self, node: &OtherNode, reader: u64, receiver: u64, keys: &[&Bytes]) {
+        let bytes = OVERHEAD_BYTES + keys.iter().map(|key| OVERHEAD_BYTES + key.len()).sum::<usize>();
+        // A key may be part of a large entry, which it must not keep in memory.
+        let keys = keys.iter().map(|key| Bytes::copy_from_slice(key)).collect();
+        let charge = self.budget.charge(Part::Tracking).of(bytes);
+        let invalidation = Invalidation { reader, receiver, keys, bytes, _charge: charge };
+        let queued = self.outboxes.lock(|outboxes| {
+            let outbox = outboxes.entry(node.clone()).or_default();
+            if outbox.bytes > 0 && outbox.bytes + bytes > OUTBOX_BYTES {
+                return Err(invalidation);
+            }
+            outbox.bytes += bytes;
+            outbox.waiting.push_back(invalidation);
+            Ok(outbox.has_fiber)
+        });
+        match queued {
+            Ok(true) => {}
+            Ok(false) => self.needs_fiber.notify_one(),
+            Err(_) => self.cut_off(reader, &format!("{node} takes its invalidations too slowly")),
+        }
+    }
+
+    /// Gives each outbox a fiber, until the server stops. A connection whose fiber is cancelled
+    /// could start none.
+    fn start_senders(self: &Arc<Self>) {
+        while !self.stop.has_begun() {
+            self.needs_fiber.wait();
+            let mut nodes = Vec::new();
+            self.outboxes.lock(|outboxes| {
+                for (node, outbox) in outboxes.iter_mut().filter(|(_, outbox)| !outbox.has_fiber) {
+                    outbox.has_fiber = true;
+                    nodes.push(node.clone());
+                }
+            });
+            for node in nodes {
+                let this = Arc::clone(self);
+                FiberBuilder::new().name("redirect").spawn(move || this.empty_outbox(&node)).detach();
+            }
+        }
+    }
+
+    fn empty_outbox(&self, node: &OtherNode) {
+        while let Some(sent) = self.take(node, CALL_BYTES) {
+            let mut words = vec![Bytes::from(INVALIDATE)];
+            for Invalidation { receiver, keys, .. } in &sent {
+                words.extend([word(*receiver), word(keys.len() as u64)]);
+                words.extend(keys.iter().cloned());
+            }
+            let Ok(response) = self.other_nodes.ask(node, words) else {
+                // The rest would be as late.
+                let rest = self.outboxes.lock(|outboxes| outboxes.remove(node)).unwrap_or_default();
+                let reason = format!("{node} does not take its invalidations");
+                return sent.iter().chain(&rest.waiting).for_each(|it| self.cut_off(it.reader, &reason));
+            };
+            let gone: BTreeSet<u64> = response.lines.lines().filter_map(|id| id.parse().ok()).collect();
+            for invalidation in sent.iter().filter(|it| gone.contains(&it.receiver)) {
+                self.report_broken(invalidation.reader, invalidation.receiver);
+            }
+        }
+    }
+
+    /// Takes invalidations of about `bytes` in total from the outbox for `node`. If that is empty,
+    /// removes it instead.
+    fn take(&self, node: &OtherNode, bytes: usize) -> Option<Vec<Invalidation>> {
+        self.outboxes.lock(|outboxes| {
+            let outbox = outboxes.get_mut(node).expect("only its fiber removes an outbox");
+            if outbox.waiting.is_empty() {
+                outboxes.remove(node);
+                return None;
+            }
+            let left = outbox.bytes.saturating_sub(bytes);
+            let mut taken = Vec::new();
+            while outbox.bytes > left {
+                let next = outbox.waiting.pop_front().expect("the bytes are those of the invalidations");
+                outbox.bytes -= next.bytes;
+                taken.push(next);
+            }
+            Some(taken)
+        })
+    }
+
+    fn cut_off(&self, reader: u64, reason: &str) {
+        self.push_queues.push_queue(reader).inspect(|push_queue| push_queue.cut_off(reason));
+    }
+}

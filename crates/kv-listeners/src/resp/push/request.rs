@@ -1,0 +1,467 @@
+//! `BlockingRequest`: the node's side of one blocking command. `group/presence/` has the protocol.
+//!
+//! ```text
+//!   Free ── AWAIT ──► InDoubt ── "blocked" ──► Blocked ── reply in the log, or CANCEL ──► Free
+//!                      │   ▲                      │
+//!                      │   └── AWAIT, after an offer or under a new registration
+//!                      └── reply ──► Free
+//! ```
+
+use std::sync::Arc;
+use std::sync::atomic::Ordering;
+use std::time::{Duration, Instant};
+
+use bytes::Bytes;
+use fiber_runtime::time;
+use kv_node::shards::Port;
+use kv_protocol::command::{Call, Error, Program, Refusal, Reply};
+use kv_protocol::slots::{Redirect, ShardId};
+use kv_store::redis::blocking::{self, AWAIT, GIVE_BACK, decode_reply, encode_reply};
+use kv_store::redis::{Needs, borrow, give_back};
+
+use super::blocked::{End, Mailbox};
+use super::registrar::{Registrar, unexpected};
+use super::registration::{Grant, Registration, number};
+use crate::resp::reply::Answer;
+
+/// The first and the longest pause after a request that has found a frozen slot, or no leader.
+pub(in crate::resp) const FROZEN_PAUSE: Duration = Duration::from_millis(4);
+const MAX_PAUSE: Duration = Duration::from_millis(64);
+
+/// Pause between two attempts to give something back to a leader whose disk is full.
+const FULL_PAUSE: Duration = Duration::from_millis(500);
+
+/// What the leader knows of a request.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+enum State {
+    /// Nothing, and it takes nothing.
+    Free,
+    /// A call has no answer, so the command may wait, or be served.
+    InDoubt(Grant),
+    /// It has waited after the entry with this index.
+    Blocked(Grant, u64),
+    /// A leader that keeps no replies has served it, so the log will have an event.
+    Served(Grant),
+}
+
+/// What the node wants of the leader.
+#[derive(Clone, Debug, PartialEq, Eq)]
+enum Purpose {
+    Wait,
+    /// The client has left.
+    Cancel,
+    /// The client has left, and this encoded reply was for it.
+    GiveBack(Bytes),
+}
+
+pub(in crate::resp) struct BlockingRequest {
+    registrar: Arc<Registrar>,
+    mailbox: Arc<Mailbox>,
+    port: Port,
+    slot: Option<u16>,
+    /// The registration in the shard of the request's keys.
+    registration: Arc<Registration>,
+    number: u64,
+    call: Call,
+    purpose: Purpose,
+    state: State,
+    /// Its place in the order of all clients, while it counts as blocked.
+    since: Option<u64>,
+    /// The command is to be executed once more, even after its timeout.
+    must_ask: bool,
+    /// The command is executed again after this time, also if no key has changed.
+    pub(in crate::resp) period: Option<Duration>,
+    /// A request was not refused, so the client waits for its outcome beyond the timeout.
+    is_accepted: bool,
+    /// A reply that has taken something, until the client has it.
+    pub(in crate::resp) taken: Option<Reply>,
+}
+
+impl State {
+    fn grant(self) -> Option<Grant> {
+        match self {
+            State::Free => None,
+            State::InDoubt(grant) | State::Blocked(grant, _) | State::Served(grant) => Some(grant),
+        }
+    }
+}
+
+impl BlockingRequest {
+    pub(in crate::resp) fn new(
+        registrar: &Arc<Registrar>,
+        mailbox: Arc<Mailbox>,
+        port: Port,
+        slot: Option<u16>,
+        call: Call,
+    ) -> BlockingRequest {
+        let registration =
+            registrar.registration_in(slot.and_then(|slot| registrar.node.routes()?.owner(slot)));
+        registration.add_waiter();
+        registrar.metrics.blocking_requests.add(1);
+        BlockingRequest {
+            registrar: Arc::clone(registrar),
+            number: registrar.blocked.register(&mailbox),
+            mailbox,
+            port,
+            slot,
+            registration,
+            call,
+            purpose: Purpose::Wait,
+            state: State::Free,
+            since: None,
+            must_ask: true,
+            period: None,
+            is_accepted: false,
+            taken: None,
+        }
+    }
+
+    /// Whether it may be dropped.
+    pub(in crate::resp) fn is_finished(&self) -> bool {
+        self.state == State::Free && self.taken.is_none()
+    }
+
+    fn writes(&self) -> bool {
+        Needs::of(&self.call.words).writes
+    }
+
+    /// For logs.
+    pub(in crate::resp) fn first_key(&self) -> Option<String> {
+        let (key, _) = blocking::needs(&borrow(&self.call.words))?.into_keys().next()?;
+        Some(key.escape_ascii().to_string())
+    }
+
+    /// Waits for the reply.
+    ///
+    /// # Errors
+    /// It has ended without one.
+    pub(in crate::resp) fn run(
+        &mut self,
+        until: Option<Instant>,
+        idle: &mut dyn FnMut(),
+    ) -> Result<Answer, End> {
+        if self.purpose == Purpose::Wait
+            && self.registration.shard.is_none()
+            && let Err(error) = self.registrar.check_forwarding()
+        {
+            return Ok(Err(error));
+        }
+        let mut give_up = None;
+        let mut pause = FROZEN_PAUSE;
+        let mut refusal = Error::refused(Refusal::NoLeader);
+        loop {
+            if let Some(reply) = self.read_event() {
+                return Ok(Ok(reply));
+            }
+            if self.registrar.stop.has_begun() {
+                return Err(End::Disconnected);
+            }
+            let end = self.end(until);
+            let mut deadline = time::now() + self.registrar.timeouts.request();
+            match end {
+                None => {}
+                Some(End::Disconnected) => return Err(End::Disconnected),
+                Some(end) if self.state == State::Free && !(self.must_ask && end == End::Timeout) => {
+                    return Err(end);
+                }
+                Some(end) if end != End::Stopping && self.needs_outcome() => {}
+                Some(end) => {
+                    deadline = *give_up.get_or_insert(deadline);
+                    if time::now() >= deadline {
+                        return if self.is_accepted { Err(end) } else { Ok(Err(refusal)) };
+                    }
+                }
+            }
+            let wake_at = if end.is_some() { Some(deadline) } else { until };
+            match self.step(end, deadline, wake_at, idle) {
+                Ok(Some(reply)) => return Ok(Ok(reply)),
+                Ok(None) => {}
+                Err(error) => {
+                    if let Err(error) = self.prepare_retry(&error) {
+                        return Ok(Err(error));
+                    }
+                    if let Error::NotExecuted { .. } = error {
+                        refusal = error;
+                    }
+                    idle();
+                    time::sleep(pause);
+                    pause = (pause * 2).min(MAX_PAUSE);
+                }
+            }
+        }
+    }
+
+    /// Cancels it at the leader, however long that takes. It may have taken something by then.
+    pub(in crate::resp) fn abandon(&mut self) {
+        self.purpose = Purpose::Cancel;
+        // No client waits for the outcome, and `taken` has what matters of it.
+        let _ = self.run(None, &mut || {});
+    }
+
+    /// Gives back what it has taken, in the shard that has its slot by now.
+    pub(in crate::resp) fn give_back(&mut self, reply: &Reply) -> Answer {
+        self.purpose = Purpose::GiveBack(encode_reply(reply));
+        self.port = Port::Plain;
+        self.turn_to(self.registration.shard);
+        loop {
+            let stopped = Err(Error::refused(Refusal::Stopping));
+            let answer = match self.run(None, &mut || {}).unwrap_or(stopped) {
+                Ok(Reply::Error(error)) if error.starts_with("ERR unknown command") => self.push_back(reply),
+                answer => answer,
+            };
+            if self.registrar.stop.has_begun() || matches!(answer, Ok(_) | Err(Error::OutcomeUnknown { .. }))
+            {
+                return answer;
+            }
+            self.registrar.stop.sleep(FULL_PAUSE);
+        }
+    }
+
+    /// Gives back what the request has taken, through a leader of 0.3.0. It is not safe to retry
+    /// after an unknown outcome.
+    fn push_back(&self, reply: &Reply) -> Answer {
+        let Some(words) = give_back::push_command(&borrow(&self.call.words), reply) else {
+            return Ok(Reply::Error("ERR the leader runs an older release".into()));
+        };
+        let push = Program::Single(Call { database: self.call.database, words });
+        let deadline = time::now() + self.registrar.timeouts.request();
+        self.registrar.node.run_one(push, deadline)
+    }
+
+    fn end(&self, until: Option<Instant>) -> Option<End> {
+        match self.purpose {
+            Purpose::Wait if self.writes() && self.registrar.blocked.sockets.has_left(self.number) => {
+                Some(End::Disconnected)
+            }
+            Purpose::Wait => {
+                let has_timed_out = until.is_some_and(|until| time::now() >= until);
+                self.mailbox.mail.lock(|mail| mail.end).or(has_timed_out.then_some(End::Timeout))
+            }
+            Purpose::Cancel => Some(End::Error),
+            Purpose::GiveBack(_) => None,
+        }
+    }
+
+    /// Whether only the leader can say how it ends.
+    fn needs_outcome(&self) -> bool {
+        let may_have_taken = self.state != State::Free && self.is_accepted && self.writes();
+        may_have_taken || self.purpose == Purpose::Cancel
+    }
+
+    /// Returns the reply, if the log has brought it.
+    fn read_event(&mut self) -> Option<Reply> {
+        let (index, event) = self.mailbox.mail.lock(|mail| mail.event.take())?;
+        let grant = self.state.grant()?;
+        match self.state {
+            State::Blocked(_, after) if index <= after => return None,
+            // The event may be older than the request. The leader knows the outcome.
+            State::InDoubt(_) if grant.keeps_replies => return None,
+            _ => {}
+        }
+        if let Some(reply) = decode_reply(event) {
+            return Some(self.finish(grant, reply));
+        }
+        self.must_ask = true;
+        if !grant.keeps_replies {
+            self.state = State::Free;
+        }
+        None
+    }
+
+    fn finish(&mut self, grant: Grant, reply: Reply) -> Reply {
+        assert!(self.taken.is_none(), "ticket {} is served twice", self.number);
+        self.state = State::Free;
+        self.set_since(None);
+        if self.writes() {
+            if grant.keeps_replies {
+                self.registration.confirm(self.number);
+            }
+            if !matches!(reply, Reply::Error(_)) {
+                self.taken = Some(reply.clone());
+            }
+        }
+        reply
+    }
+
+    fn set_since(&mut self, since: Option<u64>) {
+        let count = &self.registrar.blocked.count;
+        match (self.since, since) {
+            (None, Some(_)) => drop(count.fetch_add(1, Ordering::Relaxed)),
+            (Some(_), None) => drop(count.fetch_sub(1, Ordering::Relaxed)),
+            _ => {}
+        }
+        self.since = since;
+    }
+
+    /// Sends one request, or sleeps until there are news.
+    fn step(
+        &mut self,
+        end: Option<End>,
+        deadline: Instant,
+        wake_at: Option<Instant>,
+        idle: &mut dyn FnMut(),
+    ) -> Result<Option<Reply>, Error> {
+        let Some(grant) = self.registration.grant() else {
+            // That may take long, so the caller looks at the client again.
+            return self.registrar.open(&self.registration, deadline).map(|_| None);
+        };
+        let Some(former) = self.state.grant() else { return self.ask(grant, deadline) };
+        if former != grant && !former.keeps_replies {
+            return self.search_log(grant, deadline).map(|()| None);
+        }
+        let must_ask = self.must_ask || former != grant || matches!(self.state, State::InDoubt(_));
+        if must_ask && former.keeps_replies && end <= Some(End::Timeout) {
+            return self.ask(grant, deadline);
+        }
+        if end.is_some() && self.state != State::Served(grant) {
+            return self.cancel(grant, deadline);
+        }
+        idle();
+        // A leader that keeps no replies would take a second request for another client.
+        let period = self.period.filter(|_| end.is_none() && grant.keeps_replies);
+        let ask_at = period.map(|period| time::now() + period);
+        match wake_at.into_iter().chain(ask_at).min() {
+            Some(wake_at) => drop(self.mailbox.news.wait_until(wake_at)),
+            None => self.mailbox.news.wait(),
+        }
+        self.must_ask |= ask_at.is_some_and(|ask_at| time::now() >= ask_at);
+        Ok(None)
+    }
+
+    /// Has the leader execute the command, and keep it if it finds nothing.
+    fn ask(&mut self, grant: Grant, deadline: Instant) -> Result<Option<Reply>, Error> {
+        self.mailbox.mail.lock(|mail| mail.has_gap = false);
+        self.state = State::InDoubt(grant);
+        let (name, argument) = match &self.purpose {
+            Purpose::GiveBack(reply) => (GIVE_BACK, reply.clone()),
+            _ => (AWAIT, number(self.since.unwrap_or(0))),
+        };
+        let start = [name.into(), number(grant.id), number(self.number), argument];
+        let words = start.into_iter().chain(self.call.words.iter().cloned()).collect();
+        let answer = self.registrar.ask_under(
+            &self.registration,
+            grant,
+            Call { database: self.call.database, words },
+            deadline,
+        );
+        let mut parts = match answer {
+            Ok(Reply::Array(parts)) => parts,
+            Ok(Reply::Null) => return Ok(None),
+            Err(Error::OutcomeUnknown { .. }) => {
+                self.is_accepted = true;
+                return Ok(None);
+            }
+            Err(error @ Error::NotExecuted { .. }) => return Err(error),
+            refused => {
+                // Otherwise the entry may have been refused after the request was registered.
+                if name == GIVE_BACK || Redirect::of(&refused).is_some() {
+                    self.state = State::Free;
+                    self.must_ask = true;
+                }
+                return refused.map(Some);
+            }
+        };
+        match (parts.pop(), parts.pop()) {
+            (Some(reply), None) => Ok(Some(self.finish(grant, reply))),
+            (Some(Reply::Array(words)), Some(Reply::Integer(since))) => {
+                // A leader of 0.3.0 sends no index.
+                let index = if let [Reply::Integer(index)] = parts[..] { index as u64 } else { 0 };
+                let word = |word| if let Reply::Bulk(word) = word { Some(word) } else { None };
+                self.call.words = words.into_iter().filter_map(word).collect();
+                self.state = State::Blocked(grant, index);
+                self.set_since(Some(since as u64));
+                self.must_ask = false;
+                self.is_accepted = true;
+                self.registration.need();
+                Ok(None)
+            }
+            _ => Err(unexpected(&Reply::Array(parts))),
+        }
+    }
+
+    fn cancel(&mut self, grant: Grant, deadline: Instant) -> Result<Option<Reply>, Error> {
+        self.state = State::InDoubt(grant);
+        self.must_ask = false;
+        let call = blocking::presence("cancel", [grant.id, self.number].map(number));
+        match self.registrar.ask_under(&self.registration, grant, call, deadline) {
+            Ok(Reply::Array(mut kept)) => return Ok(kept.pop().map(|reply| self.finish(grant, reply))),
+            Ok(Reply::Integer(0)) if !grant.keeps_replies && self.is_accepted => {
+                self.state = State::Served(grant)
+            }
+            Ok(Reply::Integer(was_blocked)) if was_blocked == 1 || grant.keeps_replies => {
+                self.state = State::Free
+            }
+            Err(error @ Error::NotExecuted { .. }) => return Err(error),
+            _ => self.registration.end(Some(grant)),
+        }
+        Ok(None)
+    }
+
+    /// Finds out what a leader that keeps no replies has done under an earlier registration.
+    fn search_log(&mut self, grant: Grant, deadline: Instant) -> Result<(), Error> {
+        self.registrar.relay.await_delivery(&self.registration, grant.index, deadline)?;
+        let (has_event, has_gap) = self.mailbox.mail.lock(|mail| (mail.event.is_some(), mail.has_gap));
+        if has_event {
+            return Ok(());
+        }
+        self.state = State::Free;
+        self.must_ask = true;
+        if has_gap && self.writes() { Err(unknown("this node has fallen behind the log")) } else { Ok(()) }
+    }
+
+    /// Chooses the shard for the next request.
+    ///
+    /// # Errors
+    /// The client gets this instead.
+    fn prepare_retry(&mut self, error: &Error) -> Result<(), Error> {
+        match error {
+            Error::Migrating { .. } => {}
+            Error::Moved { slot, shard } if self.port == Port::Plain => {
+                self.slot = Some(*slot);
+                self.turn_to(Some(*shard));
+            }
+            Error::NotExecuted { reason, .. } => {
+                let Some((routes, shard)) = self.registrar.node.routes().zip(self.registration.shard) else {
+                    return Ok(());
+                };
+                if shard <= routes.map.last_id && !routes.map.shards.contains_key(&shard) {
+                    if self.state != State::Free && self.writes() {
+                        return Err(unknown("its shard has left the cluster"));
+                    }
+                    self.state = State::Free;
+                    self.turn_to(self.slot.and_then(|slot| routes.owner(slot)));
+                } else if self.purpose == Purpose::Wait && !self.is_accepted && *reason == Refusal::NoLeader {
+                    // That shard has been silent for a whole timeout.
+                    return Err(error.clone());
+                }
+            }
+            _ => return Err(error.clone()),
+        }
+        Ok(())
+    }
+
+    /// Goes on in a shard, with a new number: events for the former one may still arrive.
+    fn turn_to(&mut self, shard: Option<ShardId>) {
+        assert_eq!(self.state, State::Free, "ticket {} leaves a leader that may serve it", self.number);
+        let former = std::mem::replace(&mut self.registration, self.registrar.registration_in(shard));
+        self.registration.add_waiter();
+        former.remove_waiter();
+        let former = std::mem::replace(&mut self.number, self.registrar.blocked.register(&self.mailbox));
+        self.registrar.blocked.unregister(former);
+        self.mailbox.mail.lock(|mail| mail.event = None);
+        self.must_ask = true;
+    }
+}
+
+impl Drop for BlockingRequest {
+    fn drop(&mut self) {
+        self.set_since(None);
+        self.registration.remove_waiter();
+        self.registrar.blocked.unregister(self.number);
+        self.registrar.metrics.blocking_requests.add(-1);
+    }
+}
+
+fn unknown(reason: &str) -> Error {
+    Error::OutcomeUnknown { reason: reason.to_owned() }
+}

@@ -1,0 +1,218 @@
+//! Client-side caching: which clients of this node have read which keys, and their invalidation.
+//!
+//! A key is noted before its read is sent to the leader, and invalidated when this node applies a
+//! change of it. An invalidation waits in the [push queue](super::queue) for the replies of its
+//! client's batch, so it never overtakes the value that it is about.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
+use std::sync::atomic::Ordering;
+
+use bytes::Bytes;
+use fiber_runtime::sync::Spin;
+use kv_values::budget::{Budget, Charge, Part};
+use smallvec::SmallVec;
+
+use super::queue::PushQueues;
+use super::redirects::{Receiver, Redirects};
+use crate::api::NodeApi;
+use crate::resp::settings::{Setting, Settings};
+
+/// About the memory of a key beside its bytes, and of one of its readers.
+const KEY_BYTES: usize = 128;
+const READER_BYTES: usize = 16;
+
+/// The options of `CLIENT TRACKING ON`.
+#[derive(Clone, Debug, Default)]
+pub(in crate::resp) struct Tracking {
+    /// The connection that gets the invalidations in place of this one.
+    pub(in crate::resp) redirect: Option<Receiver>,
+    /// With `BCAST`: all changes of keys with these prefixes are reported, read or not.
+    pub(in crate::resp) prefixes: Option<BTreeSet<Bytes>>,
+    /// The length of the prefixes together.
+    pub(in crate::resp) prefix_bytes: usize,
+    /// `Some(true)` for `OPTIN`, `Some(false)` for `OPTOUT`.
+    pub(in crate::resp) opts_in: Option<bool>,
+    pub(in crate::resp) no_loop: bool,
+}
+
+#[derive(Default)]
+struct Table {
+    clients: BTreeMap<u64, Arc<Tracking>>,
+    broadcasts: BTreeMap<u64, Arc<Tracking>>,
+    /// The connections that have read each key. Some may have ended.
+    keys: BTreeMap<Bytes, SmallVec<[u64; 2]>>,
+    /// How many connections that are, for all keys together.
+    items: usize,
+    key_bytes: usize,
+    charge: Option<Charge>,
+}
+
+pub(in crate::resp) struct TrackingTable {
+    node: Arc<NodeApi>,
+    settings: Arc<Settings>,
+    budget: Arc<Budget>,
+    push_queues: Arc<PushQueues>,
+    redirects: Arc<Redirects>,
+    table: Spin<Table>,
+}
+
+impl TrackingTable {
+    pub(in crate::resp) fn new(
+        node: &Arc<NodeApi>,
+        settings: &Arc<Settings>,
+        budget: &Arc<Budget>,
+        push_queues: &Arc<PushQueues>,
+        redirects: &Arc<Redirects>,
+    ) -> Arc<TrackingTable> {
+        Arc::new(TrackingTable {
+            node: Arc::clone(node),
+            settings: Arc::clone(settings),
+            budget: Arc::clone(budget),
+            push_queues: Arc::clone(push_queues),
+            redirects: Arc::clone(redirects),
+            table: Spin::default(),
+        })
+    }
+
+    pub(in crate::resp) fn clients(&self) -> usize {
+        self.table.lock(|table| table.clients.len())
+    }
+
+    /// The tracked keys, their readers, and the prefixes of `BCAST`.
+    pub(in crate::resp) fn counts(&self) -> [usize; 3] {
+        let (keys, items, broadcasts) =
+            self.table.lock(|table| (table.keys.len(), table.items, table.broadcasts.clone()));
+        let prefixes: BTreeSet<_> = broadcasts.values().flat_map(|it| it.prefixes.iter().flatten()).collect();
+        [keys, items, prefixes.len()]
+    }
+
+    /// Turns the tracking of a connection on or off.
+    pub(in crate::resp) fn track(&self, connection: u64, tracking: Option<&Arc<Tracking>>) {
+        let Some(cluster) = self.node.cluster() else { return };
+        cluster.store().apply_events.want();
+        let forgotten = self.table.lock(|table| {
+            table.clients.remove(&connection);
+            table.broadcasts.remove(&connection);
+            let own = tracking.map(|tracking| (connection, Arc::clone(tracking)));
+            table.broadcasts.extend(own.clone().filter(|(_, tracking)| tracking.prefixes.is_some()));
+            table.clients.extend(own);
+            cluster.store().apply_events.caches.store(table.clients.len(), Ordering::SeqCst);
+            table.clients.is_empty().then(|| table.take_keys())
+        });
+        drop(forgotten);
+    }
+
+    /// Notes that a connection is about to read a key.
+    pub(in crate::resp) fn note_read(&self, connection: u64, key: &[u8]) {
+        let key = Bytes::copy_from_slice(key);
+        self.table.lock(|table| table.add_reader(key, connection, &self.budget));
+        self.trim();
+    }
+
+    /// Invalidates the keys beyond `tracking-table-max-keys`, or beyond a share of the budget.
+    pub(in crate::resp) fn trim(&self) {
+        let most = self.settings.get(Setting::TrackedKeys) as usize;
+        let surplus = |table: &mut Table| {
+            let is_full = (most > 0 && table.keys.len() > most) || table.bytes() > self.budget.share();
+            if !is_full {
+                return None;
+            }
+            let key = table.keys.keys().next()?.clone();
+            Some((table.take_readers(&key, 0), key))
+        };
+        while let Some((readers, key)) = self.table.lock(surplus) {
+            readers.into_iter().for_each(|reader| self.send_invalidation(reader, &[&key]));
+        }
+    }
+
+    /// Reports keys that have changed, each to all but its author.
+    pub(in crate::resp) fn invalidate(&self, keys: &BTreeMap<Bytes, u64>) {
+        if keys.is_empty() {
+            return;
+        }
+        for (key, author) in keys {
+            let readers = self.table.lock(|table| table.take_readers(key, *author));
+            // One that has changed to `BCAST` since its read hears of the key below, or not at all.
+            let reads = |reader: &u64| !self.table.lock(|table| table.broadcasts.contains_key(reader));
+            readers.into_iter().filter(reads).for_each(|reader| self.send_invalidation(reader, &[key]));
+        }
+        for (connection, tracking) in self.table.lock(|table| table.broadcasts.clone()) {
+            for prefix in tracking.prefixes.iter().flatten() {
+                let all = keys.range(prefix.clone()..).take_while(|(key, _)| key.starts_with(prefix));
+                let own: Vec<&Bytes> =
+                    all.filter(|(_, author)| **author != connection).map(|(key, _)| key).collect();
+                if !own.is_empty() {
+                    self.send_invalidation(connection, &own);
+                }
+            }
+        }
+    }
+
+    /// Has all clients empty their caches.
+    pub(in crate::resp) fn invalidate_all(&self) {
+        let (clients, keys) = self.table.lock(|table| (table.clients.clone(), table.take_keys()));
+        drop(keys);
+        clients.into_keys().for_each(|connection| self.send_invalidation(connection, &[]));
+    }
+
+    /// Ends the connections of all clients that cache.
+    pub(in crate::resp) fn disconnect(&self, reason: &str) {
+        let clients = self.table.lock(|table| table.clients.clone());
+        clients
+            .into_keys()
+            .filter_map(|connection| self.push_queues.push_queue(connection))
+            .for_each(|push_queue| push_queue.cut_off(reason));
+    }
+
+    /// No keys stand for all keys.
+    fn send_invalidation(&self, connection: u64, keys: &[&Bytes]) {
+        if let Some(tracking) = self.table.lock(|table| table.clients.get(&connection).cloned()) {
+            self.redirects.send(connection, tracking.redirect.as_ref(), keys);
+        }
+    }
+}
+
+impl Table {
+    fn bytes(&self) -> usize {
+        self.key_bytes + self.keys.len() * KEY_BYTES + self.items * READER_BYTES
+    }
+
+    fn add_reader(&mut self, key: Bytes, connection: u64, budget: &Arc<Budget>) {
+        let length = key.len();
+        let readers = self.keys.entry(key).or_default();
+        if readers.is_empty() {
+            self.key_bytes += length;
+        }
+        if let Err(index) = readers.binary_search(&connection) {
+            readers.insert(index, connection);
+            self.items += 1;
+        }
+        let bytes = self.bytes();
+        self.charge.get_or_insert_with(|| budget.charge(Part::Tracking)).set(bytes);
+    }
+
+    fn take_keys(&mut self) -> impl Sized + use<> {
+        self.items = 0;
+        self.key_bytes = 0;
+        self.charge = None;
+        std::mem::take(&mut self.keys)
+    }
+
+    /// Removes the readers of a key and returns them. `author` stays: it may have read the key
+    /// again by now.
+    fn take_readers(&mut self, key: &Bytes, author: u64) -> SmallVec<[u64; 2]> {
+        let Some((key, mut readers)) = self.keys.remove_entry(key) else { return SmallVec::new() };
+        if let Ok(index) = readers.binary_search(&author) {
+            self.keys.insert(key, SmallVec::from_slice(&[readers.remove(index)]));
+        } else {
+            self.key_bytes -= key.len();
+        }
+        assert!(readers.len() <= self.items, "a key has {} of {} readers", readers.len(), self.items);
+        self.items -= readers.len();
+        assert!(self.keys.len() <= self.items, "{} keys have {} readers", self.keys.len(), self.items);
+        let bytes = self.bytes();
+        self.charge.iter_mut().for_each(|charge| charge.set(bytes));
+        readers
+    }
+}

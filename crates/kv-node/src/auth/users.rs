@@ -1,0 +1,214 @@
+//! What the listeners ask their clients for: the cluster secret, and the users. `/status` and the
+//! dashboard name the listeners that accept any client.
+
+use std::net::SocketAddr;
+use std::sync::Arc;
+use std::time::{Duration, Instant};
+
+use fiber_runtime::sync::{Mutex, Spin};
+use kv_config::{ClusterSecret, Password, Settings, TlsClients};
+use kv_protocol::command::{Error, Program};
+use kv_store::acl::{Cache, Directory, record};
+use raft_core::core::Role;
+
+use crate::error::NodeError;
+use crate::forward::dispatcher::Dispatcher;
+use crate::group::{Group, RequestOptions};
+
+/// How long the login of a browser waits for the users that the leader knows.
+const LEADER_TIMEOUT: Duration = Duration::from_secs(1);
+
+/// Whether a browser may see the dashboard.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Admission {
+    Admitted,
+    Refused,
+    /// The node knows of no password, but has not caught up with the others since its start.
+    Undecided,
+}
+
+/// What a node knows about its listeners from its start on.
+#[derive(Debug)]
+pub struct Exposure {
+    /// The listener for other nodes, if it needs neither a certificate nor a login.
+    rpc: Option<SocketAddr>,
+    /// The listener for Redis clients, if it needs at most the password of the user `default`.
+    resp: Option<SocketAddr>,
+    password: Spin<Password>,
+    secret: ClusterSecret,
+    users: Cache,
+}
+
+impl Exposure {
+    /// Returns the exposure of a node that listens on these addresses.
+    pub fn new(
+        settings: &Settings,
+        password: Password,
+        secret: ClusterSecret,
+        rpc: SocketAddr,
+        resp: Option<SocketAddr>,
+    ) -> Exposure {
+        let has_tls = settings.has_tls();
+        let clients = settings.tls_clients;
+        let is_open = !secret.is_required() && (!has_tls || clients == TlsClients::None);
+        let asks_for_certificate = resp.is_some_and(|address| settings.demands_certificates(address.port()));
+        let asks_for_password = !settings.protected_mode && !asks_for_certificate;
+        Exposure {
+            rpc: is_open.then_some(rpc),
+            resp: resp.filter(|address| asks_for_password && is_elsewhere(address)),
+            password: Spin::new(password),
+            secret,
+            users: Cache::default(),
+        }
+    }
+}
+
+fn is_elsewhere(address: &SocketAddr) -> bool {
+    !address.ip().to_canonical().is_loopback()
+}
+
+/// The cluster secret and the users.
+pub struct Auth {
+    group: Arc<Group>,
+    dispatcher: Arc<Dispatcher>,
+    exposure: Exposure,
+    /// Held while a wrong password of a browser is checked with the leader.
+    asking: Mutex<()>,
+}
+
+impl Auth {
+    pub fn new(group: &Arc<Group>, dispatcher: &Arc<Dispatcher>, exposure: Exposure) -> Arc<Auth> {
+        Arc::new(Auth {
+            group: Arc::clone(group),
+            dispatcher: Arc::clone(dispatcher),
+            exposure,
+            asking: Mutex::new(()),
+        })
+    }
+
+    pub fn has_conf_password(&self) -> bool {
+        self.exposure.password.lock(|password| password.reveal().is_some())
+    }
+
+    /// Equal for nodes whose configuration files have the same password.
+    pub fn password_proof(&self, nonce: &[u8; 32]) -> Vec<u8> {
+        let password = self.exposure.password.lock(|password| password.clone());
+        let key =
+            ring::hmac::Key::new(ring::hmac::HMAC_SHA256, password.reveal().unwrap_or_default().as_bytes());
+        ring::hmac::sign(&key, nonce).as_ref().to_vec()
+    }
+
+    /// Notes another password of the conf file.
+    pub fn note_password(&self, password: &Password) {
+        let old = self.exposure.password.lock(|own| std::mem::replace(own, password.clone()));
+        drop(old);
+    }
+
+    /// The secrets that the node has started with.
+    pub fn cluster_secret(&self) -> &ClusterSecret {
+        &self.exposure.secret
+    }
+
+    /// The users as this node has applied them.
+    pub fn known_users(&self) -> Arc<Directory> {
+        let Exposure { password, users, .. } = &self.exposure;
+        users.directory(self.group.store.view().users(), &password.lock(|password| password.clone()))
+    }
+
+    /// The users after all acknowledged changes. A node that does not lead asks the leader.
+    pub fn current_users(&self, deadline: Instant) -> Result<Arc<Directory>, Error> {
+        let leads =
+            self.group.replica.get().is_some_and(|it| it.standing().0 == Role::Leader && it.caught_up());
+        if leads || !self.group.versions.all_understand(Program::SINCE) {
+            return Ok(self.known_users());
+        }
+        let options = RequestOptions::until(deadline);
+        let record = record::read(|program| self.dispatcher.execute_first(&[program], options).remove(0))?;
+        record::parse(record.as_ref(), &self.exposure.password.lock(|password| password.clone()))
+            .map(Arc::new)
+    }
+
+    /// Checks the name and the password of a browser, if the user `default` needs a password.
+    pub fn admit_browser(&self, login: Option<(&[u8], &[u8])>) -> Admission {
+        let is_current = self.group.has_caught_up_once();
+        let known = self.known_users();
+        if known.default_user().is_open() {
+            return if is_current { Admission::Admitted } else { Admission::Undecided };
+        }
+        let Some((name, password)) = login else { return Admission::Refused };
+        let admits = |users: &Directory| users.log_in(name, password).is_some();
+        if is_current && admits(&known) {
+            return Admission::Admitted;
+        }
+        // The user may be new, and this node may be behind. As on the Redis port, wrong passwords
+        // cost the leader one question at a time.
+        let deadline = self.group.call_deadline(LEADER_TIMEOUT);
+        let _turn = self.asking.lock();
+        let users = self.current_users(deadline).unwrap_or(known);
+        if admits(&users) { Admission::Admitted } else { Admission::Refused }
+    }
+
+    /// Returns what is unsafe about the peer port.
+    pub fn peer_port_warning(&self) -> Option<&'static str> {
+        self.exposure.secret.warning(!self.known_users().default_user().is_open())
+    }
+
+    /// Returns the listeners through which any client that reaches them can read and write. One on
+    /// a loopback address counts only if it gets around a password.
+    pub fn open_listeners(&self) -> Vec<String> {
+        let Exposure { rpc, resp, .. } = &self.exposure;
+        let has_password = !self.known_users().default_user().is_open();
+        let rpc = rpc.filter(|address| has_password || is_elsewhere(address));
+        let rpc = rpc.map(|address| format!("rpc {address}"));
+        let resp = resp.filter(|_| !has_password).map(|address| format!("resp {address}"));
+        rpc.into_iter().chain(resp).collect()
+    }
+}
+
+pub fn load_password(settings: &Settings) -> Result<Password, NodeError> {
+    settings.client_password().map_err(|source| NodeError::System { action: "read the password", source })
+}
+
+pub fn load_secret(settings: &Settings) -> Result<ClusterSecret, NodeError> {
+    settings
+        .read_cluster_secret()
+        .map_err(|source| NodeError::System { action: "read the cluster secret", source })
+}
+
+#[cfg(test)]
+mod tests {
+    use kv_config::Config;
+
+    use super::*;
+
+    #[test]
+    fn only_listeners_that_other_machines_reach_and_that_ask_for_nothing_are_open() {
+        let exposure = |lines: &str| {
+            let text = format!("node0ip=127.0.0.1\nnode0port=1\n{lines}");
+            let (config, _) = Config::parse("test.conf".as_ref(), &text, [], []).unwrap();
+            let own: SocketAddr = "127.0.0.1:1".parse().unwrap();
+            let other: SocketAddr = "10.0.0.1:1".parse().unwrap();
+            assert!(
+                Exposure::new(
+                    &config.settings,
+                    Password::default(),
+                    ClusterSecret::default(),
+                    own,
+                    Some(own)
+                )
+                .resp
+                .is_none()
+            );
+            let exposure = Exposure::new(
+                &config.settings,
+                Password::default(),
+                ClusterSecret::default(),
+                other,
+                Some(other),
+            );
+            (exposure.rpc.is_some(), exposure.resp.is_some())
+        };
+        assert_eq!(exposure(""), (true, true));
+        assert_eq!(exposure("protected_mode=on"), (true, false));
+    }
+}

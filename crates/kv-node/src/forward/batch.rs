@@ -1,0 +1,322 @@
+//! `Batch`: programs or the requests of clerks as a [`LeaderRequest`].
+
+use std::sync::Arc;
+
+use bytes::Bytes;
+use fiber_rpc::{CallError, Caller, Code};
+use kv_protocol::command::backend::MAX_BATCH_REQUESTS;
+use kv_protocol::command::program::MAX_PROGRAMS;
+use kv_protocol::command::{
+    Choice, Command, CommandError, Error, Limits, Origin, Program, Refusal, Request, Write,
+};
+use kv_protocol::table;
+use kv_protocol::wire::Tagged;
+use kv_protocol::wire::programs::{ORIGIN, RunError};
+use kv_protocol::wire::requests::{self, Options};
+use kv_store::redis::blocking::{GIVE_BACK, PRESENCE};
+use kv_store::redis::{self, Hazard, Needs};
+use kv_values::budget::Budget;
+
+use super::decision::{Retry, errors_after_loss, needs_other_leader};
+use super::forwarder::{LeaderCall, LeaderRequest};
+use super::in_flight::Callee;
+use super::programs::{Writing, forward};
+use crate::group::hazards::HazardCounters;
+use crate::group::{Answer, Group, Operation, Operations, RequestOptions};
+use crate::peers::connections::Peers;
+
+type FromReceipts<T> = fn(Vec<Answer<Program>>) -> Vec<Answer<T>>;
+
+/// An operation that clients send to any node.
+pub trait Routed: Operation {
+    /// Most of them in one call.
+    const MAX_BATCH: usize;
+
+    /// Converts the answers in receipts; `None` for operations that have sessions instead.
+    const FROM_RECEIPTS: Option<FromReceipts<Self>> = None;
+
+    /// # Errors
+    /// It is wrong in every state.
+    fn check(&self, limits: &Limits) -> Result<(), Error>;
+
+    /// Whether its size alone shows that it passes [`Routed::check`].
+    fn is_short(&self, _: &Limits) -> bool {
+        false
+    }
+
+    /// The first version of the application that understands it.
+    fn since(&self) -> u16;
+
+    /// Whether it is or has a script: see [`table::runs_lua`].
+    fn runs_lua(&self) -> bool {
+        false
+    }
+
+    /// Counts it if shards refuse it or execute it differently.
+    fn note_hazard(&self, hazards: &HazardCounters);
+
+    /// The first operations of a batch that go into one call.
+    fn one_call(batch: &[Self]) -> &[Self] {
+        batch
+    }
+
+    /// Has another node execute the first of them. See [`forward`] for the number.
+    fn send<C: Caller + Clone>(
+        caller: &C,
+        batch: &[Self],
+        options: Options,
+        budget: &Arc<Budget>,
+        origin: Origin,
+        writing: Option<&Writing<'_>>,
+    ) -> Result<(Vec<Answer<Self>>, u64), RunError>;
+}
+
+impl Routed for Request {
+    const MAX_BATCH: usize = MAX_BATCH_REQUESTS;
+
+    fn check(&self, limits: &Limits) -> Result<(), Error> {
+        match self {
+            Request::Read(read) => read.check(limits).map_err(invalid),
+            Request::Write(command) => {
+                if let Write::Choose(choice) = &command.write {
+                    check_choice(choice)?;
+                }
+                command.write.check(limits).map_err(invalid)
+            }
+        }
+    }
+
+    fn since(&self) -> u16 {
+        match self {
+            Request::Write(Command { write: Write::Choose(choice), .. }) => {
+                Program::Choice(choice.clone()).since()
+            }
+            _ => Request::since(self),
+        }
+    }
+
+    fn note_hazard(&self, hazards: &HazardCounters) {
+        if let Some(hazard) = Hazard::of_route(self.route()) {
+            hazards.count("rust_client", hazard);
+        }
+    }
+
+    fn one_call(batch: &[Request]) -> &[Request] {
+        requests::one_call(batch)
+    }
+
+    fn send<C: Caller + Clone>(
+        caller: &C,
+        batch: &[Request],
+        options: Options,
+        _: &Arc<Budget>,
+        origin: Origin,
+        _: Option<&Writing<'_>>,
+    ) -> Result<(Vec<Answer<Request>>, u64), RunError> {
+        match requests::execute(&Tagged::on(caller.clone(), ORIGIN, Some(origin)), batch, options) {
+            Ok(answers) => Ok((answers.answers, 0)),
+            Err(requests::ExecuteError::BadReply(reason)) => Err(RunError::Unknown(reason)),
+            Err(requests::ExecuteError::Call(CallError::Remote(status)))
+                if status.code() == Code::InvalidArgument =>
+            {
+                Ok((vec![Err(Error::Rejected { message: status.to_string() }); batch.len()], 0))
+            }
+            Err(requests::ExecuteError::Call(error)) => Err(error.into()),
+        }
+    }
+}
+
+impl Routed for Program {
+    const MAX_BATCH: usize = MAX_PROGRAMS;
+
+    const FROM_RECEIPTS: Option<FromReceipts<Program>> = Some(|answers| answers);
+
+    #[inline]
+    fn check(&self, limits: &Limits) -> Result<(), Error> {
+        if let Program::Choice(choice) = self {
+            check_choice(choice)?;
+        }
+        match Program::check(self, limits) {
+            Err(_) if matches!(self, Program::Single(call) if is_between_nodes(&call.words)) => Ok(()),
+            checked => checked.map_err(invalid),
+        }
+    }
+
+    #[inline(always)]
+    fn is_short(&self, limits: &Limits) -> bool {
+        matches!(self, Program::Received(received) if received.is_short(limits))
+    }
+
+    fn since(&self) -> u16 {
+        Program::since(self)
+    }
+
+    fn runs_lua(&self) -> bool {
+        table::runs_lua(self)
+    }
+
+    fn note_hazard(&self, hazards: &HazardCounters) {
+        hazards.note_program(self, true);
+    }
+
+    fn send<C: Caller + Clone>(
+        caller: &C,
+        batch: &[Program],
+        options: Options,
+        budget: &Arc<Budget>,
+        origin: Origin,
+        writing: Option<&Writing<'_>>,
+    ) -> Result<(Vec<Answer<Program>>, u64), RunError> {
+        forward(caller, batch, options, budget, origin, writing)
+    }
+}
+
+/// Whether nodes make this command, so that the limits for clients do not apply.
+#[cold]
+fn is_between_nodes(words: &[Bytes]) -> bool {
+    redis::is_between_shards(words)
+        || redis::is_from_source(words)
+        || words.first().is_some_and(|name| name == PRESENCE || name == GIVE_BACK)
+}
+
+#[cold]
+fn invalid(error: CommandError) -> Error {
+    Error::Rejected { message: error.to_string() }
+}
+
+#[inline(never)]
+fn check_choice(choice: &Choice) -> Result<(), Error> {
+    let message = || "scripts and functions cannot be part of such a transaction".to_owned();
+    if redis::needs(choice.calls()).lua { Err(Error::Rejected { message: message() }) } else { Ok(()) }
+}
+
+/// The refusal, if the whole batch was refused because the node it was sent to does not lead.
+fn common_refusal<T>(answers: &[Result<T, Error>]) -> Option<Error> {
+    let mut common = None;
+    for answer in answers {
+        match answer {
+            Err(Error::NotExecuted { reason: Refusal::Skipped, .. }) => {}
+            Err(Error::NotExecuted {
+                reason:
+                    reason @ (Refusal::NotLeader
+                    | Refusal::NoLeader
+                    | Refusal::Transferring
+                    | Refusal::Starting
+                    | Refusal::Stopping),
+                leader,
+            }) => common = Some(Error::NotExecuted { reason: *reason, leader: *leader }),
+            _ => return None,
+        }
+    }
+    common
+}
+
+/// Operations that fit into one call. The leader answers the first of them. There are no answers if
+/// it has died before any of them had an effect, another node leads, and none of them is a script.
+pub(crate) struct Batch<'a, T> {
+    pub(crate) operations: Operations<'a, T>,
+    pub(crate) group: &'a Group,
+    pub(crate) peers: &'a Peers,
+    pub(crate) frame_bytes: usize,
+    /// Returns before each attempt how many operations may start, or the error of the first one.
+    pub(crate) admit: &'a dyn Fn() -> Result<usize, Error>,
+}
+
+impl<T: Routed> LeaderRequest for Batch<'_, T> {
+    type Output = Vec<Answer<T>>;
+
+    fn retry(&self) -> Retry {
+        let writes = self.operations.iter().any(|operation| operation.needs().writes);
+        Retry::of_batch(writes, self.operations.iter().any(T::runs_lua), T::FROM_RECEIPTS.is_some())
+    }
+
+    fn local(&self, options: RequestOptions) -> Result<Vec<Answer<T>>, Error> {
+        let count = match (self.admit)() {
+            Ok(count) => count,
+            Err(error) => return Ok(vec![Err(error)]),
+        };
+        match self.group.execute(self.operations.prefix(count), options) {
+            Err(error) if !needs_other_leader(&error) => {
+                Ok(failed(&self.operations[..count], &error, Error::refused(Refusal::Skipped)))
+            }
+            result => result,
+        }
+    }
+
+    fn remote(&self, call: &LeaderCall<'_>) -> Result<Vec<Answer<T>>, Error> {
+        let batch = match (self.admit)() {
+            Ok(count) => T::one_call(&self.operations[..count]),
+            Err(error) => return Ok(vec![Err(error)]),
+        };
+        let needs = batch.iter().map(T::needs).fold(Needs::default(), Needs::with);
+        let RequestOptions { deadline, reply_bytes, read_mode, origin, .. } = call.options;
+        // A write must wait for its own answer. So must a script, which may take long.
+        let deadline = if needs.writes || needs.lua { deadline } else { call.read_deadline() };
+        let options = Options {
+            no_forward: call.must_lead,
+            read_mode,
+            reply_bytes,
+            frame_bytes: self.frame_bytes,
+            deadline,
+        };
+        // The operations without a receipt would be sent again. A script among them waits for the
+        // callee instead, whose refusal shows that it is alive.
+        let logged =
+            || call.logged_answers().filter(|answers| !batch.iter().skip(answers.len()).any(T::runs_lua));
+        // The reads after the last write leave no receipt.
+        let last_write = if needs.writes { batch.iter().rposition(|it| it.needs().writes) } else { None };
+        let writing = last_write.map(|last| call.writing(last + 1, &logged));
+        let caller = self.peers.commands_over(call.channel.clone());
+        let unreachable = call.refusal(Refusal::LeaderUnreachable);
+        call.count_batch();
+        match (T::send(&caller, batch, options, &self.group.store.budget, origin, writing.as_ref()), call.to)
+        {
+            (Ok((answers, index)), _) => {
+                call.note_shown(index);
+                common_refusal(&answers).map_or(Ok(answers), Err)
+            }
+            (Err(RunError::NotStarted(reason)), _) => Err(call.refusal(reason)),
+            (Err(RunError::Unknown(reason)), _) if needs.writes => {
+                call.unanswered.set(batch.len());
+                Ok(failed(batch, &Error::OutcomeUnknown { reason }, unreachable))
+            }
+            (Err(RunError::Unknown(_)), _) if batch.iter().any(T::runs_lua) => {
+                Ok(completed(batch, Vec::new(), &unreachable))
+            }
+            (Err(RunError::Refused(reason)), Callee::Shard { shard, .. }) => {
+                Err(Error::Rejected { message: format!("shard {shard}: {reason}") })
+            }
+            (Err(_), _) => Err(unreachable),
+        }
+    }
+
+    fn unknown_outcome(answers: &Vec<Answer<T>>) -> Option<&Error> {
+        answers
+            .iter()
+            .filter_map(|answer| answer.as_ref().err())
+            .find(|error| matches!(error, Error::OutcomeUnknown { .. }))
+    }
+
+    fn recovered(&self, call: &LeaderCall<'_>, answers: Vec<Answer<Program>>) -> Option<Vec<Answer<T>>> {
+        let unanswered = &self.operations[..call.unanswered.get()];
+        let unreachable = Error::refused(Refusal::LeaderUnreachable);
+        T::FROM_RECEIPTS.map(|convert| completed(unanswered, convert(answers), &unreachable))
+    }
+}
+
+/// Adds the [errors](errors_after_loss) of a lost call to the answers that its receipts have.
+#[cold]
+fn completed<T: Routed>(batch: &[T], mut answers: Vec<Answer<T>>, refusal: &Error) -> Vec<Answer<T>> {
+    let runs_lua: Vec<bool> = batch.iter().skip(answers.len()).map(T::runs_lua).collect();
+    answers.extend(errors_after_loss(&runs_lua, refusal).into_iter().map(Err));
+    answers
+}
+
+/// The answers to a batch that has failed as a whole. A read without a script is never in doubt: it
+/// gets `for_reads` in place of an unknown outcome.
+fn failed<T: Routed>(batch: &[T], error: &Error, for_reads: Error) -> Vec<Answer<T>> {
+    let is_unknown = matches!(error, Error::OutcomeUnknown { .. });
+    let is_plain_read = |operation: &T| !operation.needs().writes && !operation.runs_lua();
+    let error = |operation: &T| if is_unknown && is_plain_read(operation) { &for_reads } else { error };
+    batch.iter().map(|operation| Err(error(operation).clone())).collect()
+}

@@ -1,0 +1,155 @@
+//! Has another node execute the programs of this node's clients.
+
+use std::sync::Arc;
+use std::time::{Duration, Instant};
+
+use fiber_rpc::intercept::{ClientInterceptor, Intercepted};
+use fiber_rpc::{CallError, Caller, ClientStream, Request};
+use fiber_runtime::sync::Spin;
+use fiber_runtime::time;
+use kv_protocol::command::stop::OVER_BUDGET;
+use kv_protocol::command::{Error, Origin, Program, Refusal};
+use kv_protocol::wire::programs::{self, ORIGIN, ProgramAnswer, RunError, START_BY, TYPED};
+use kv_protocol::wire::requests::Options;
+use kv_values::budget::{Budget, Part, SMALL_BYTES, Scratch};
+
+use crate::peers::ticks::Reading;
+
+/// While the answers to a write do not come, the log is asked at this interval.
+const LOG_PERIOD: Duration = Duration::from_millis(20);
+
+/// How often a write is sent that the receiver refuses as late. Then that refusal is the answer.
+const MAX_SENDS: usize = 3;
+
+/// What a node needs to forward a batch with a write.
+pub struct Writing<'a> {
+    /// The newest reading of the receiver's clock.
+    pub(crate) clock: &'a Spin<Option<Reading>>,
+    /// If no answer has begun by then, the outcome is unknown.
+    pub(crate) give_up: Instant,
+    /// Returns the answers if a log has them. There may be none: then nothing was executed.
+    pub(crate) logged: &'a dyn Fn() -> Option<Vec<ProgramAnswer>>,
+}
+
+/// What a call returns.
+#[derive(Default)]
+struct Answered {
+    answers: Vec<ProgramAnswer>,
+    index: u64,
+    reading: Option<Reading>,
+}
+
+#[derive(Clone)]
+struct AsNode {
+    origin: Origin,
+    start_by: Option<u64>,
+}
+
+impl ClientInterceptor for AsNode {
+    fn open(&self, mut request: Request, next: &dyn Caller) -> Result<ClientStream, CallError> {
+        request.options.metadata.push(TYPED, "");
+        request.options.metadata.push(ORIGIN, self.origin.to_string());
+        if let Some(ticks) = self.start_by {
+            request.options.metadata.push(START_BY, ticks.to_string());
+        }
+        next.open(request)
+    }
+}
+
+/// As [`programs::run`], but it asks for the types of RESP3. Also returns an index
+/// that the answers do not go beyond; 0 from nodes before 0.3.0.
+pub(crate) fn forward<C: Caller + Clone>(
+    caller: &C,
+    programs: &[Program],
+    options: Options,
+    budget: &Arc<Budget>,
+    origin: Origin,
+    writing: Option<&Writing<'_>>,
+) -> Result<(Vec<ProgramAnswer>, u64), RunError> {
+    let send = |start_by| {
+        let caller = Intercepted::new(caller.clone(), AsNode { origin, start_by });
+        call(&caller, programs, options, budget, writing)
+    };
+    let Some(Writing { clock, .. }) = writing else { return send(None).map(|it| (it.answers, it.index)) };
+    let start_by = origin.start_by(options.deadline);
+    // The rest of the time is too short for another attempt.
+    let last_send = start_by - start_by.saturating_duration_since(time::now()) / 4;
+    let mut known = clock.lock(|known| *known);
+    for _ in 0..MAX_SENDS {
+        if time::now() >= last_send {
+            break;
+        }
+        let Answered { answers, index, reading } = send(Some(known.map_or(0, |it| it.ticks_at(start_by))))?;
+        if reading.is_some() {
+            known = reading;
+            clock.lock(|known| *known = reading);
+        }
+        if !is_late(&answers) {
+            return Ok((answers, index));
+        }
+    }
+    Ok((vec![Err(Error::refused(Refusal::DeadlineExceeded))], 0))
+}
+
+/// Whether nothing was executed, because the deadline had passed.
+fn is_late(answers: &[ProgramAnswer]) -> bool {
+    matches!(answers.first(), Some(Err(Error::NotExecuted { reason: Refusal::DeadlineExceeded, .. })))
+        && answers.iter().all(|answer| matches!(answer, Err(Error::NotExecuted { .. })))
+}
+
+fn call<C: Caller + Clone>(
+    caller: &C,
+    programs: &[Program],
+    options: Options,
+    budget: &Arc<Budget>,
+    writing: Option<&Writing<'_>>,
+) -> Result<Answered, RunError> {
+    let mut parts = programs::send(caller, programs, options)?;
+    let mut answers = Vec::new();
+    let mut scratch = Scratch::default();
+    let mut executed = None;
+    let mut trailer = String::new();
+    loop {
+        while let Some(writing) = writing
+            && !parts.wait_until(time::now() + LOG_PERIOD)
+        {
+            // A log lacks long replies, which may still come.
+            let is_unknown = |it: &ProgramAnswer| matches!(it, Err(Error::OutcomeUnknown { .. }));
+            if let Some(answers) = (writing.logged)().filter(|all| !all.iter().any(is_unknown)) {
+                tracing::debug!(
+                    target: "kvserver::forward::programs",
+                    "a forwarded write is answered from the log"
+                );
+                return Ok(Answered { answers, ..Answered::default() });
+            }
+            if answers.is_empty() && time::now() >= writing.give_up {
+                return Err(RunError::Unknown("the deadline passed".to_owned()));
+            }
+        }
+        let Some(part) = parts.recv()? else { break };
+        answers.extend_from_slice(&part.answers);
+        trailer = part.leader;
+        if answers.len() < SMALL_BYTES {
+            continue;
+        }
+        if writing.is_some() {
+            // A write is executed, so its reply cannot be refused any more.
+            executed.get_or_insert_with(|| budget.charge(Part::Replies)).set(answers.capacity());
+            continue;
+        }
+        let is_charged = scratch.set(budget, Part::Replies, answers.capacity());
+        if !is_charged {
+            drop((parts, answers, scratch));
+            if programs.len() > 1 {
+                // The large reply may be that of a later program.
+                return call(caller, &programs[..1], options, budget, None);
+            }
+            let refusal = Error::Rejected { message: format!("the command {OVER_BUDGET}") };
+            return Ok(Answered { answers: vec![Err(refusal)], ..Answered::default() });
+        }
+    }
+    let mut numbers = trailer.split(' ').map_while(|number| number.parse().ok());
+    let index = numbers.next().unwrap_or(0);
+    let reading = numbers.next().map(|ticks| Reading { ticks, at: time::now() });
+    Ok(Answered { answers: programs::decode(answers, programs)?, index, reading })
+}

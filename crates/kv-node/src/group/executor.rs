@@ -1,0 +1,656 @@
+//! The executor: the one fiber that executes writes, each on the changes of those before it.
+//!
+//! It takes all waiting jobs as one batch, makes one entry for each operation with an effect, and
+//! queues the entries for the log. It does not wait for them: the next batch builds on
+//! [`Pending`]. Batches that build on each other are a pipeline. The log takes a pipeline's entries
+//! only at the indices that the executor has assumed. If it refuses one, it refuses the rest, and a
+//! new pipeline begins on the applied state.
+//! Apply stores the changes that the executor has made, once their entries are committed.
+//! When the pending entries have allocated their share of the budget, the executor waits for apply.
+
+mod old_members;
+mod replies;
+mod room;
+pub(super) mod task;
+
+use std::collections::VecDeque;
+use std::sync::Arc;
+use std::time::{Duration, Instant};
+
+use fiber_runtime::sync::channel::RecvTimeoutError;
+use fiber_runtime::time;
+use kv_process::runtime;
+use kv_process::runtime::date::CLOCK;
+use kv_protocol::command::effect::Effect;
+use kv_protocol::command::events::{EVENTS_SETTING, Events};
+use kv_protocol::command::program::MAX_PROGRAMS;
+use kv_protocol::command::since::{EFFECTS_SINCE, KEPT_REPLIES_SINCE, TYPES_SINCE};
+use kv_protocol::command::stop::Stop;
+use kv_protocol::command::{Error, Origin, Program, Refusal};
+use kv_store::keyspace::{Bounds, ChangeSet, Pending, Store, SubscriberCounts, WriteBatch};
+use kv_store::machine::KvMachine;
+use kv_store::pace::{self, Work};
+use kv_store::redis;
+use kv_values::budget::{Budget, Charge, Part};
+use kv_values::tunable::Tunable;
+use raft_core::core::{EntryId, Packer, Term};
+use raft_core::replica::Appender;
+
+use super::eviction::Policy;
+use super::operation::{Answer, Operation};
+use super::presence::BlockedClients;
+use super::scripts::{Context, Texts};
+use super::{Group, from_read};
+use old_members::Speculation;
+use replies::{Executed, Replies};
+use room::Room;
+use task::{Head, JobError, Task};
+
+/// Most jobs of one batch.
+const BATCH_JOBS: Tunable = Tunable::new(1024, &[1024, 2]);
+
+/// The total size of entries at which a batch ends.
+const BATCH_BYTES: usize = 256 << 10;
+
+/// A batch also ends after this time: all its commands have the time of its beginning. The clock
+/// is read only after scripts or much work.
+const BATCH_TIME: Duration = Duration::from_millis(2);
+
+/// Pause between two looks whether entries are applied.
+const PAUSE: Duration = Duration::from_micros(500);
+
+/// An idle executor frees the applied changes after this time.
+const IDLE: Duration = Duration::from_millis(200);
+
+/// The room that the log must have before the next blocked client is served.
+const SERVING_BYTES: usize = 1 << 20;
+
+type Jobs = VecDeque<Box<dyn Task>>;
+
+/// Batches that build on each other, in one term.
+struct Pipeline {
+    number: u64,
+    appender: Appender<KvMachine>,
+    pending: Pending,
+    /// The time of the log after the last entry.
+    time: u64,
+    speculation: Speculation,
+}
+
+struct Executor<'a> {
+    group: &'a Group,
+    replies: Arc<Replies>,
+    pipeline: Option<Pipeline>,
+    pipelines: u64,
+    room: Room,
+    /// Memory for the entry that is being made.
+    entry: Vec<u8>,
+    /// Memory for [`Output::entries`].
+    entries: Packer,
+    /// The blocked clients of all nodes.
+    blocked_clients: BlockedClients,
+    subscriber_counts: SubscriberCounts,
+    /// The term and the version of the application for which both hold.
+    epoch: Option<(Term, u16)>,
+}
+
+/// Executes jobs until the queue is closed.
+pub(super) fn run(group: &Group) {
+    let queue = &group.queue;
+    let mut executor = Executor {
+        group,
+        replies: Replies::new(&group.liveness),
+        pipeline: None,
+        pipelines: 0,
+        room: Room::default(),
+        entry: Vec::new(),
+        entries: Packer::default(),
+        blocked_clients: BlockedClients::default(),
+        subscriber_counts: SubscriberCounts::default(),
+        epoch: None,
+    };
+    let mut taken = Vec::new();
+    loop {
+        let received = match &executor.pipeline {
+            Some(_) => queue.recv_many_until(&mut taken, BATCH_JOBS.get(), time::now() + IDLE),
+            None => queue.recv_many(&mut taken, BATCH_JOBS.get()).map_err(|_| RecvTimeoutError::Closed),
+        };
+        match received {
+            Ok(_) => {}
+            Err(RecvTimeoutError::Timeout) => executor.rest(),
+            Err(RecvTimeoutError::Closed) => return,
+        }
+        let is_idle = taken.is_empty();
+        group.liveness.set_has_jobs(!is_idle);
+        let mut jobs = Jobs::from_iter(taken.drain(..));
+        while let Some(deadline) = jobs.iter().map(|job| job.head().deadline).max() {
+            if let Err(error) = executor.batch(&mut jobs, deadline) {
+                group.liveness.note_refusal(&error);
+                jobs.drain(..).for_each(|job| job.finish(Err(JobError::Final(error.clone()))));
+            }
+        }
+        group.liveness.set_has_jobs(false);
+        executor.continue_eviction(is_idle);
+    }
+}
+
+impl Executor<'_> {
+    /// Ends the pipeline, and so frees its changes, if nothing builds on it any more.
+    fn rest(&mut self) {
+        let applied = self.group.store.summary().applied_index;
+        let term = self.group.leading_term().ok();
+        self.pipeline.take_if(|pipeline| {
+            pipeline.appender.next().index <= applied + 1 || Some(pipeline.appender.next().term) != term
+        });
+    }
+
+    /// Executes the first jobs.
+    ///
+    /// # Errors
+    /// No job can be executed until `deadline`.
+    fn batch(&mut self, jobs: &mut Jobs, deadline: Instant) -> Result<(), Error> {
+        let group = self.group;
+        group.await_load(deadline)?;
+        let version = self.group.versions.common();
+        if self.pipeline.is_none() && version >= Program::SINCE {
+            // A new leader asks for the dates while its first entry is committed.
+            group.now(deadline)?;
+        }
+        let mut pipeline = self.ready_pipeline(jobs[0].head(), version, deadline)?;
+        // The log of 0.1.0 has no time.
+        let now = if version >= Program::SINCE { group.now(deadline) } else { Ok(0) };
+        let (pin, summary) = group.keys()?.pin_with_summary();
+        if summary.applied_index >= pipeline.appender.next().index {
+            // Another entry has taken the next index.
+            return Ok(());
+        }
+        let epoch = Some((pipeline.appender.next().term, version));
+        let has_failed = self.replies.take_failure();
+        if has_failed || self.epoch != epoch {
+            self.blocked_clients =
+                BlockedClients::new(group.store.receipts.base(), version >= KEPT_REPLIES_SINCE);
+            self.subscriber_counts = SubscriberCounts::default();
+            self.epoch = epoch;
+        }
+        let result = now.map(|now| {
+            let blocked_clients = &mut self.blocked_clients;
+            let subscriber_counts = &mut self.subscriber_counts;
+            let events = if version >= TYPES_SINCE { group.setting(EVENTS_SETTING) } else { None };
+            subscriber_counts.events = Events(events.unwrap_or(0) as u16);
+            self.room.begin(group, version);
+            let bounds = Bounds { memory_bytes: self.room.limit, ..group.config.bounds };
+            let full_disk = group.host.full_disk();
+            let entry_bytes = group.replica().config().max_command_bytes;
+            let (mut needs_lua, mut operations, mut payload_bytes) = (false, 0, 0);
+            for head in jobs.iter().map(|job| job.head()) {
+                needs_lua |= head.needs_lua;
+                operations = MAX_PROGRAMS.min(operations + head.operations);
+                payload_bytes += head.payload_bytes;
+            }
+            let Pipeline { number, appender, pending, time, speculation } = &mut pipeline;
+            let mut execute = || {
+                let write_batch = WriteBatch::for_reads(&pin, &summary, now, bounds).for_writes(
+                    pending,
+                    &mut self.entry,
+                    *time,
+                );
+                let mut write_batch = write_batch.with_subscriber_counts(subscriber_counts);
+                if self.room.policy().is_some_and(Policy::needs_usage) {
+                    write_batch.begin_usage();
+                }
+                write_batch.note_usage();
+                write_batch.set_budget(&group.store.budget);
+                write_batch.obey(|| group.permits.present());
+                if !needs_lua {
+                    write_batch.reserve(operations, payload_bytes);
+                }
+                let output = Output {
+                    appender,
+                    replies: &self.replies,
+                    pipeline: *number,
+                    jobs: Vec::with_capacity(jobs.len()),
+                    entries: &mut self.entries,
+                    bytes: 0,
+                    store: &group.store,
+                    allocated: 0,
+                    deadline: None,
+                };
+                let full_disk = full_disk.as_deref();
+                JobBatch {
+                    write_batch,
+                    output,
+                    group,
+                    blocked_clients,
+                    room: &mut self.room,
+                    version,
+                    full_disk,
+                    entry_bytes,
+                    time,
+                    speculation,
+                }
+                .run(jobs);
+            };
+            group.liveness.set_executing(true);
+            pace::take_time(Work::Execute);
+            if needs_lua {
+                runtime::offload_scripts(Some(&group.script_thread), execute)
+            } else {
+                execute()
+            }
+            group.liveness.set_executing(false);
+        });
+        group.blocked_clients.lock(|counts| *counts = self.blocked_clients.counts());
+        self.entry.clear();
+        self.entry.shrink_to(BATCH_BYTES);
+        assert_eq!(pipeline.number, self.pipelines, "only the newest pipeline goes on");
+        self.pipeline = Some(pipeline);
+        result
+    }
+
+    /// Returns a pipeline on which the job with `head` can be executed.
+    fn ready_pipeline(&mut self, head: &Head, version: u16, deadline: Instant) -> Result<Pipeline, Error> {
+        let replica = self.group.replica();
+        let store = &self.group.store;
+        let most_pending = store.budget.share();
+        loop {
+            let term = self.group.leading_term()?;
+            self.pipeline
+                .take_if(|pipeline| pipeline.appender.is_broken() || pipeline.appender.next().term != term);
+            match &mut self.pipeline {
+                Some(pipeline) => {
+                    pipeline.speculation.advance(store, pipeline.appender.next().index);
+                    let serving_bytes = if self.blocked_clients.has_ready() { SERVING_BYTES } else { 0 };
+                    if pipeline.pending.allocated_bytes() >= most_pending {
+                        pipeline.pending.advance(store.view().published());
+                    }
+                    let has_room = pipeline.pending.allocated_bytes() < most_pending
+                        && !self.group.memory.defragmenter.holds_executor()
+                        && self.replies.has_room()
+                        && pipeline.appender.has_room(head.operations, head.payload_bytes + serving_bytes);
+                    if has_room && pipeline.speculation.admits(head.is_opaque, version) {
+                        return Ok(self.pipeline.take().expect("it is there"));
+                    }
+                }
+                // An entry of this term is applied only after all that earlier leaders have
+                // committed.
+                None if replica.last_entry().term != term => {}
+                None => {
+                    let last = replica.last_entry().index;
+                    let summary = store.summary();
+                    if summary.applied_index >= last {
+                        self.pipelines += 1;
+                        let replies = Arc::clone(&self.replies);
+                        let appender = replica
+                            .append_at(EntryId { term, index: summary.applied_index + 1 })
+                            .on_outcome(move || replies.answer_decided());
+                        self.pipeline = Some(Pipeline {
+                            number: self.pipelines,
+                            appender,
+                            pending: Pending::default(),
+                            time: summary.time,
+                            speculation: Speculation::default(),
+                        });
+                        continue;
+                    }
+                    // It also fails as soon as this node does not lead any more.
+                    replica.read_barrier(deadline).map_err(from_read)?;
+                    if store.summary().applied_index >= last {
+                        continue;
+                    }
+                }
+            }
+            if time::now() >= deadline {
+                return Err(Error::refused(Refusal::Overloaded));
+            }
+            time::sleep(PAUSE);
+        }
+    }
+}
+
+/// What an operation has added to the log.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Appended {
+    Nothing,
+    Entry,
+    /// The entry at this position of its batch. Its outcome is the answer.
+    Opaque(usize),
+}
+
+/// What must happen before an operation.
+enum Postponed {
+    /// Keys are evicted. The value is the room that is needed, in bytes.
+    ForMemory(u64),
+    /// Blocked clients get the elements that it discards.
+    ForClients,
+}
+
+/// Jobs that are executed at one time of the log, on one revision of the store.
+pub(super) struct JobBatch<'a> {
+    write_batch: WriteBatch<'a>,
+    output: Output<'a>,
+    group: &'a Group,
+    blocked_clients: &'a mut BlockedClients,
+    room: &'a mut Room,
+    version: u16,
+    full_disk: Option<&'a str>,
+    /// The longest entry.
+    entry_bytes: usize,
+    time: &'a mut u64,
+    speculation: &'a mut Speculation,
+}
+
+impl JobBatch<'_> {
+    /// Executes the first job, and those after it while there is room.
+    fn run(mut self, jobs: &mut Jobs) {
+        let end = time::now() + BATCH_TIME;
+        while let Some(mut job) = jobs.pop_front() {
+            let head = job.head();
+            let needs_lua = head.needs_lua;
+            let is_awaited = job.take();
+            if is_awaited {
+                // A script may take long, and the spans of a trace belong to one job.
+                let trace = head.trace.clone();
+                if head.needs_lua || trace.is_some() {
+                    self.flush();
+                    self.write_batch.reserve(head.operations, head.payload_bytes);
+                }
+                if self.blocked_clients.has_ready() {
+                    // The log has had no room for them.
+                    self.serve_clients(0);
+                }
+                let deadline = head.deadline;
+                let entries_before = self.output.entries.len();
+                job.run(&mut self);
+                if self.output.entries.len() > entries_before {
+                    self.output.note_deadline(deadline);
+                }
+                self.output.jobs.push(job);
+                if let Some(trace) = trace {
+                    trace.in_scope(|| self.flush());
+                }
+            }
+            let goes_on = |next: &Head| self.takes(next.is_opaque) && self.output.has_room(next);
+            if self.output.bytes >= BATCH_BYTES
+                || ((needs_lua || self.write_batch.has_taken_turn()) && time::now() >= end)
+                || !jobs.front().is_some_and(|next| goes_on(next.head()))
+            {
+                break;
+            }
+        }
+        self.flush();
+    }
+
+    /// Queues the entries and the jobs so far.
+    fn flush(&mut self) {
+        // With older members the log has commands, which this node executes as they do.
+        let changes = self.write_batch.close().filter(|_| self.version >= EFFECTS_SINCE);
+        self.output.flush(changes);
+    }
+
+    /// Whether an operation may see the pending changes, overtakes no blocked client, and need not
+    /// wait for apply or for eviction.
+    pub(super) fn takes(&self, is_opaque: bool) -> bool {
+        self.speculation.admits(is_opaque, self.version)
+            && !self.blocked_clients.has_ready()
+            && self.write_batch.pending_bytes() < self.budget().share()
+            && !self.room.is_behind
+    }
+
+    /// Prefetches the keys of the next `operations`, if the last operation has read the store: a
+    /// client mostly repeats one command.
+    pub(super) fn prefetch<T: Operation>(&self, operations: &[T]) {
+        if self.write_batch.has_looked_up() {
+            T::prefetch(&self.write_batch, operations);
+        }
+    }
+
+    /// Whether its entries have receipts that a node finds which looks up to the end of `term`.
+    pub(super) fn leaves_receipts(&self, term: Term) -> bool {
+        self.version >= EFFECTS_SINCE && self.output.appender.next().term <= term
+    }
+
+    pub(super) fn budget(&self) -> &Arc<Budget> {
+        &self.group.store.budget
+    }
+
+    /// Charges the answers of a job, in place of the reply of its last operation.
+    pub(super) fn charge_answers(&self, bytes: usize) -> Charge {
+        self.write_batch.set_held(0);
+        self.budget().charge(Part::Replies).of(bytes)
+    }
+
+    /// The work of the last operation.
+    pub(super) fn work(&self) -> usize {
+        self.write_batch.work() + self.write_batch.effect_bytes()
+    }
+
+    /// Executes one operation: all of it, or nothing if it passes a limit. Keys are evicted before
+    /// it, and blocked clients are served after it, in entries of their own. Its answer is added to
+    /// those of its job, of which the first `logged` end with the last one that has an entry.
+    #[inline(always)]
+    pub(super) fn execute<T: Operation>(
+        &mut self,
+        operation: &T,
+        head: &Head,
+        answers: &mut Vec<Answer<T>>,
+        logged: usize,
+    ) -> Appended {
+        let mut may_evict = self.room.policy().is_some();
+        if may_evict {
+            self.evict_excess();
+        }
+        let mut is_repeated = false;
+        let texts = loop {
+            let texts = self.attempt(operation, head, answers);
+            match self.postponement(operation, may_evict) {
+                None => break texts,
+                Some(Postponed::ForMemory(bytes)) => {
+                    may_evict = self.make_room(bytes, is_repeated);
+                    is_repeated = true;
+                }
+                Some(Postponed::ForClients) => self.serve_clients(head.origin.request_id),
+            }
+            answers.pop();
+        };
+        let appended = self.conclude(operation, head, &mut answers[logged..], texts);
+        if self.blocked_clients.has_ready() {
+            self.serve_clients(head.origin.request_id);
+        }
+        appended
+    }
+
+    /// Serves the blocked clients whose keys have changed, as far as the log has room.
+    #[inline(never)]
+    fn serve_clients(&mut self, forwarded: u64) {
+        while self.blocked_clients.has_ready() && self.output.has_room_for(1, SERVING_BYTES) {
+            self.write_batch.begin(self.output.next_index());
+            self.blocked_clients.serve_some(
+                &mut self.write_batch,
+                forwarded,
+                &self.group.sockets,
+                |write_batch| {
+                    let is_too_long = write_batch.entry().is_some_and(|entry| entry.len() > self.entry_bytes);
+                    !is_too_long && (self.full_disk.is_none() || !write_batch.adds_data())
+                },
+            );
+            if self.write_batch.entry().is_some() {
+                self.append(None, || true);
+            }
+        }
+    }
+
+    /// Ends the write batch's entry, and queues it or `old_entry`. Returns its position.
+    #[inline(always)]
+    fn append(&mut self, old_entry: Option<&[u8]>, only_consumes: impl FnOnce() -> bool) -> usize {
+        let position = self.output.push(old_entry.or(self.write_batch.entry()).expect("it has effects"));
+        if self.blocked_clients.has_waiters() {
+            self.blocked_clients.note_changes(&self.write_batch, only_consumes());
+        }
+        self.write_batch.last_slot().into_iter().for_each(|slot| self.group.load.note(slot));
+        self.output.allocated += self.write_batch.seal();
+        *self.time = self.write_batch.time();
+        position
+    }
+
+    /// Begins an entry, runs an operation in it, and adds its answer to `answers`. Returns the
+    /// texts of its scripts that are to be kept.
+    #[inline(always)]
+    fn attempt<T: Operation>(
+        &mut self,
+        operation: &T,
+        head: &Head,
+        answers: &mut Vec<Answer<T>>,
+    ) -> Option<Texts> {
+        self.write_batch.begin(self.output.next_index());
+        self.write_batch.limit_time(CLOCK, self.group.config.write_time, Stop::Time);
+        let mut context = Context {
+            scripts: &self.group.scripts,
+            blocked_clients: Some(self.blocked_clients),
+            arrived: head.arrived,
+            deadline: head.deadline,
+            version: self.version,
+            has_lua: head.needs_lua,
+            texts: None,
+            has_missed: false,
+        };
+        answers.push(operation.execute(&mut self.write_batch, &mut context));
+        context.texts
+    }
+
+    /// Returns what must happen first, if the attempt is to be dropped and made again.
+    #[inline(always)]
+    fn postponement<T: Operation>(&mut self, operation: &T, may_evict: bool) -> Option<Postponed> {
+        let write_batch = &mut self.write_batch;
+        if write_batch.stopped() == Some(Stop::Memory) {
+            if may_evict {
+                return Some(Postponed::ForMemory(write_batch.growth_bytes().max(1).cast_unsigned()));
+            }
+            // The refusal of a very large write says nothing about the others.
+            if write_batch.growth_bytes() <= (self.room.limit / 10).cast_signed() {
+                self.group.memory.note_refusal();
+            }
+        }
+        // If clients are ready, the log has had no room to serve them.
+        let may_discard = self.blocked_clients.has_waiters()
+            && self.blocked_clients.has_offers()
+            && !self.blocked_clients.has_ready()
+            && write_batch.stopped().is_none();
+        let has_claimed =
+            may_discard && self.blocked_clients.claim_discarded(write_batch, operation.commands());
+        has_claimed.then_some(Postponed::ForClients)
+    }
+
+    /// Queues the entry of an attempt, or replaces its answer by a refusal. `answers` are those of
+    /// its job since the last one with an entry, and end with its own.
+    #[inline(always)]
+    fn conclude<T: Operation>(
+        &mut self,
+        operation: &T,
+        head: &Head,
+        answers: &mut [Answer<T>],
+        texts: Option<Texts>,
+    ) -> Appended {
+        let (answer, unlogged) = answers.split_last_mut().expect("an attempt has an answer");
+        let write_batch = &mut self.write_batch;
+        let is_refused =
+            write_batch.stopped().is_some() || (self.full_disk.is_some() && write_batch.adds_data());
+        if is_refused {
+            *answer = match write_batch.take_stop() {
+                Some(stop) => operation.stopped(stop),
+                None => Err(Error::from_reply(self.full_disk.unwrap_or_default())),
+            };
+            write_batch.undo();
+        }
+        if let Some(texts) = texts
+            && self.full_disk.is_none()
+        {
+            // The client counts on them whatever has become of its script.
+            redis::keep_scripts(write_batch, &texts);
+        }
+        if write_batch.entry().is_none() {
+            return Appended::Nothing;
+        }
+        if self.version < EFFECTS_SINCE {
+            return self.append_old(operation, answer, is_refused);
+        }
+        let Origin { request_id, author, .. } = head.origin;
+        if request_id != 0 {
+            write_batch.annotate(Effect::Receipt { request_id, answers: &T::receipt(unlogged, answer) });
+        }
+        if author != 0 {
+            write_batch.annotate(Effect::Author(author));
+        }
+        if write_batch.entry().is_some_and(|entry| entry.len() > self.entry_bytes) {
+            *answer = operation.stopped(Stop::Effects);
+            return Appended::Nothing;
+        }
+        self.append(None, || operation.only_consumes());
+        Appended::Entry
+    }
+}
+
+/// The jobs and entries of a batch that are not queued yet.
+struct Output<'a> {
+    appender: &'a mut Appender<KvMachine>,
+    replies: &'a Replies,
+    pipeline: u64,
+    jobs: Vec<Box<dyn Task>>,
+    entries: &'a mut Packer,
+    bytes: usize,
+    store: &'a Store,
+    /// What the write batches of the entries have allocated.
+    allocated: usize,
+    /// The earliest deadline of the jobs that have made entries.
+    deadline: Option<Instant>,
+}
+
+impl Output<'_> {
+    fn next_index(&self) -> u64 {
+        self.appender.next().index + self.entries.len() as u64
+    }
+
+    fn has_room(&self, head: &Head) -> bool {
+        self.has_room_for(head.operations, head.payload_bytes)
+    }
+
+    fn has_room_for(&self, entries: usize, bytes: usize) -> bool {
+        self.appender.has_room(self.entries.len() + entries, self.bytes + bytes)
+    }
+
+    fn note_deadline(&mut self, deadline: Instant) {
+        self.deadline = Some(self.deadline.map_or(deadline, |earlier| earlier.min(deadline)));
+    }
+
+    /// Adds an entry, and returns its position.
+    #[inline(always)]
+    fn push(&mut self, entry: &[u8]) -> usize {
+        self.bytes += entry.len();
+        self.entries.push(entry);
+        self.entries.len() - 1
+    }
+
+    /// Queues the entries for the log, their changes for apply, and the jobs for their answers.
+    fn flush(&mut self, changes: Option<Arc<ChangeSet>>) {
+        // No write may enter the log after its deadline. If one is late, the log refuses the batch,
+        // and the other jobs are executed again.
+        let latest = || self.jobs.iter().map(|job| job.head().deadline).max();
+        let Some(deadline) = self.deadline.take().or_else(latest) else {
+            assert!(self.entries.is_empty(), "{} entries have no job", self.entries.len());
+            return;
+        };
+        let entries = self.entries.take(self.appender.next());
+        self.bytes = 0;
+        // Only the entries for older members have outcomes of their own.
+        let wants_outcomes = changes.is_none();
+        if let Some(changes) = changes {
+            self.store.offers.offer(changes, &entries);
+        }
+        let appending =
+            (!entries.is_empty()).then(|| self.appender.append_runs(entries, wants_outcomes, deadline));
+        let jobs = std::mem::take(&mut self.jobs);
+        let next = self.appender.next();
+        let write_batches =
+            self.store.budget.charge(Part::WriteBatches).of(std::mem::take(&mut self.allocated));
+        self.replies.add(Executed { jobs, appending, write_batches, pipeline: self.pipeline, next });
+    }
+}

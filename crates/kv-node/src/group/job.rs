@@ -1,0 +1,191 @@
+//! A job is a list of operations on its way through the executor. Its answers wait for the commit
+//! of its batch, errors too: they show a state that may never be committed.
+
+mod mailbox;
+
+use std::sync::Arc;
+use std::time::{Duration, Instant};
+
+use fiber_rpc::trace::TraceContext;
+use fiber_runtime::sync::channel::RecvTimeoutError;
+use fiber_runtime::time;
+use kv_protocol::command::{Error, Refusal};
+use kv_values::budget::{Charge, SMALL_BYTES};
+use raft_core::core::Term;
+use raft_core::replica::ProposeError;
+
+use super::executor::task::{End, Head, JobError, Task};
+use super::executor::{Appended, JobBatch};
+use super::operation::{Answer, Operation, Operations};
+use super::{RequestOptions, from_propose};
+
+/// The most work in one turn of a job, which also ends after [`TURN`]. The rest waits for another
+/// turn.
+const TURN_WORK: usize = 64 << 20;
+const TURN: Duration = Duration::from_millis(100);
+
+/// The work after which a job without scripts reads the clock.
+const TIMED_WORK: usize = 256 << 10;
+
+/// A receipt has the answers since the last entry of its job. A shared job ends when these have
+/// this number of bytes, or the write of one client would log what the others have read.
+const UNLOGGED_BYTES: usize = 8 << 10;
+
+/// The number of operations whose keys are loaded into the cache at a time.
+const PREFETCHED: usize = 32;
+
+/// The answers, and the term of [`End::Unconfirmed`].
+type Finished<T> = Result<(Vec<Answer<T>>, Option<Term>), JobError>;
+
+pub(super) struct Job<T: Operation> {
+    head: Head,
+    /// The job has the first [`Head::operations`] of them.
+    operations: Arc<Vec<T>>,
+    reply_bytes: usize,
+    answers: Vec<Answer<T>>,
+    /// For the answers, if they are not small.
+    charge: Option<Charge>,
+    has_entries: bool,
+    /// Answers that the log gives: their positions in `answers`, and those of their entries.
+    from_log: Vec<(usize, usize)>,
+    reply: mailbox::Sender<Finished<T>>,
+}
+
+/// The client's end of a job.
+pub(super) struct JobHandle<T: Operation>(mailbox::Receiver<Finished<T>>);
+
+impl<T: Operation> Job<T> {
+    #[inline(always)]
+    pub(super) fn new(
+        operations: &Operations<'_, T>,
+        needs_lua: bool,
+        RequestOptions { deadline, reply_bytes, origin, .. }: RequestOptions,
+    ) -> (Box<Job<T>>, JobHandle<T>) {
+        let (reply, client) = mailbox::new();
+        let answers = Vec::with_capacity(operations.len());
+        let arrived = origin.arrived(time::recent());
+        let payload_bytes = operations.iter().map(T::payload_bytes).sum();
+        let trace = TraceContext::current().map(Box::new);
+        // With the memory at hand, the job is not built on the stack and then copied.
+        let memory = Box::new_uninit();
+        let job = Job {
+            head: Head {
+                arrived,
+                deadline: origin.start_by(deadline),
+                needs_lua,
+                operations: operations.len(),
+                payload_bytes,
+                is_opaque: operations[0].is_opaque(),
+                origin,
+                trace,
+            },
+            operations: operations.to_owner(),
+            reply_bytes,
+            answers,
+            charge: None,
+            has_entries: false,
+            from_log: Vec::new(),
+            reply,
+        };
+        (Box::write(memory, job), JobHandle(client))
+    }
+}
+
+impl<T: Operation> Task for Job<T> {
+    fn head(&self) -> &Head {
+        &self.head
+    }
+
+    fn take(&self) -> bool {
+        self.reply.take()
+    }
+
+    fn run(&mut self, batch: &mut JobBatch<'_>) {
+        assert!(self.answers.is_empty(), "a job with {} answers runs again", self.answers.len());
+        if self.head.origin.request_id != 0 && !batch.leaves_receipts(self.head.origin.term) {
+            // Its node would conclude that it was not executed.
+            return self.answers.push(Err(Error::refused(Refusal::NotLeader)));
+        }
+        let began = time::recent();
+        let mut bytes = 0;
+        let mut work = 0;
+        let mut logged = 0;
+        let mut logged_bytes = 0;
+        let shares_receipts = self.head.origin.is_shared && self.head.origin.request_id != 0;
+        if began >= self.head.deadline {
+            tracing::debug!(
+                target: "kvserver::group::job",
+                "a batch reaches the executor after its deadline"
+            );
+            return self.answers.push(Err(Error::refused(Refusal::DeadlineExceeded)));
+        }
+        let reply_bytes = batch.budget().batch_bytes(self.reply_bytes);
+        let operations = &self.operations[..self.head.operations];
+        for (position, operation) in operations.iter().enumerate() {
+            if position % PREFETCHED == 1 {
+                batch.prefetch(&operations[position..operations.len().min(position + PREFETCHED)]);
+            }
+            let is_timed = self.head.needs_lua || work >= TIMED_WORK;
+            let is_long = work >= TURN_WORK || (is_timed && time::now() >= began + TURN);
+            if position > 0 && (bytes >= reply_bytes || is_long || !batch.takes(operation.is_opaque())) {
+                break;
+            }
+            let appended = batch.execute(operation, &self.head, &mut self.answers, logged);
+            if let Appended::Opaque(entry) = appended {
+                self.from_log.push((position, entry));
+            }
+            let answer = &self.answers[position];
+            bytes += T::answer_bytes(answer);
+            work += batch.work();
+            if appended != Appended::Nothing {
+                self.has_entries = true;
+                logged = position + 1;
+                logged_bytes = bytes;
+            } else if shares_receipts && bytes - logged_bytes >= UNLOGGED_BYTES {
+                break;
+            }
+            // The client retries it, so nothing may overtake it.
+            if matches!(answer, Err(error) if error.is_retried()) {
+                break;
+            }
+        }
+        assert!(!self.answers.is_empty(), "none of {} operations was executed", operations.len());
+        if bytes >= SMALL_BYTES {
+            self.charge = Some(batch.charge_answers(self.answers.iter().map(T::answer_memory).sum()));
+        }
+    }
+
+    fn finish(mut self: Box<Self>, end: Result<End<'_>, JobError>) {
+        let finished = match end {
+            Ok(End::Committed(outcomes)) => {
+                for (answer, entry) in self.from_log {
+                    self.answers[answer] = Ok(T::from_outcome(outcomes[entry].clone()));
+                }
+                Ok((self.answers, None))
+            }
+            Ok(End::Unconfirmed(term)) => {
+                assert!(!self.has_entries, "a write of term {term} is answered without a commit");
+                Ok((self.answers, Some(term)))
+            }
+            Err(JobError::Final(Error::OutcomeUnknown { .. })) if !self.has_entries => Err(JobError::Again),
+            Err(failure) => Err(failure),
+        };
+        // Its connection uses their memory again.
+        drop(self.operations);
+        self.reply.send(finished);
+    }
+}
+
+impl<T: Operation> JobHandle<T> {
+    pub(super) fn wait(self, deadline: Instant) -> Finished<T> {
+        let (refusal, reason) = match self.0.recv_until(deadline) {
+            Ok(finished) => return finished,
+            Err(RecvTimeoutError::Timeout) => (Refusal::DeadlineExceeded, "the deadline passed"),
+            Err(RecvTimeoutError::Closed) => (Refusal::Stopping, "the node stopped"),
+        };
+        Err(JobError::Final(match self.0.take_back() {
+            true => Error::refused(refusal),
+            false => from_propose(&ProposeError::OutcomeUnknown { reason }),
+        }))
+    }
+}

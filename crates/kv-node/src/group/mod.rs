@@ -1,0 +1,478 @@
+//! One Raft group at one node: its replica, store, executor and clock. The leader executes each
+//! write once, and answers reads.
+//!
+//! ```text
+//!   batch with a write ──► queue ──► executor ──► entries ──► log ──► apply ──► client
+//!                                        └────────── answers ───────────┘
+//!   batch of reads ──► read barrier ──► pinned revision ──► client
+//! ```
+//!
+//! - `executor`: one order for all writes, over the changes that are not applied yet.
+//! - `job`: a batch on its way through the executor.
+//! - `operation`: what programs and the requests of clerks have in common; `requests`: the latter
+//!   as commands.
+//! - `reads`: batches without a write. `scripts`: what runs Lua, and stops it.
+//! - `clock`: the time by which keys expire. `expiry`: their removal.
+//! - `versions`: what all members understand. `memory`: `max_memory`; `eviction`; `budget`.
+//! - `presence`: the blocked clients of all nodes. `load`: the slots that are written most.
+//! - `loading`, `watchdog`: whether this node can serve. `transfer`: a leader that cannot.
+//! - `throttle`: delays writes while a snapshot is late. `defragmenter`: its switch and figures.
+
+mod budget;
+
+mod clock;
+
+mod defragmenter;
+
+mod eviction;
+
+mod executor;
+
+mod expiry;
+
+mod job;
+
+mod load;
+
+mod loading;
+
+mod memory;
+pub mod memory_throttle;
+mod names;
+
+mod operation;
+mod options;
+
+mod permits;
+
+mod presence;
+
+mod reads;
+
+pub(crate) mod requests;
+
+mod redis_replicas;
+mod scripts;
+
+mod freezes;
+pub mod hazards;
+mod summary;
+mod throttle;
+mod ticks;
+mod transfer;
+mod versions;
+mod watchdog;
+mod watches;
+
+#[cfg(test)]
+pub(crate) mod testing;
+#[cfg(test)]
+mod tests;
+
+use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
+use std::sync::{Arc, OnceLock};
+use std::time::{Duration, Instant};
+
+use fiber_runtime::sync::{Spin, channel};
+use fiber_runtime::{FiberBuilder, OffloadThread, time};
+use kv_config::stored::Declared;
+use kv_process::background::Failures;
+use kv_process::runtime;
+use kv_process::runtime::date::CLOCK;
+use kv_process::runtime::stop::Stop;
+use kv_protocol::command::{Error, ReadMode, Refusal};
+use kv_store::keyspace::{Bounds, Store, View};
+use kv_store::machine::KvMachine;
+use kv_store::redis::{Needs, Route};
+use kv_values::budget::Charge;
+use raft_core::core::{Membership, NodeId, Role, Term};
+use raft_core::replica::{LoadProgress, ProposeError, ReadError, Replica};
+
+use clock::Clock;
+use executor::task::{JobError, Task};
+use job::Job;
+use load::Load;
+use operation::BackgroundTask;
+
+pub use expiry::PERIOD as EXPIRY_PERIOD;
+pub use memory::MemoryLimit;
+pub use operation::Answer;
+pub(crate) use operation::{Operation, Operations};
+pub use options::{Forwarding, RequestOptions};
+pub use presence::Sockets;
+pub use redis_replicas::RedisReplicas;
+pub use scripts::Scripts;
+
+/// Batches that wait for the executor. Beyond it clients wait for room.
+const MAX_WAITING: usize = 4096;
+
+/// The lag that is allowed beside the time for a failover.
+const ALLOWED_LAG: Duration = Duration::from_secs(4);
+
+/// What a group needs of its node.
+pub trait Host: Send + Sync + 'static {
+    /// The date of the system, in milliseconds since 1970.
+    fn date(&self) -> u64;
+
+    /// Sends the other `members` the leader's clock, or 0, and returns their dates as they come
+    /// until `deadline`. A member whose release does not know the question gives `None`.
+    fn dates(&self, members: &Membership, clock_ms: u64, deadline: Instant) -> Dates;
+
+    /// The error for writes that add data, if the disk is full.
+    fn full_disk(&self) -> Option<String>;
+
+    /// Whether the connection to another node is known to be broken.
+    fn has_lost(&self, node: NodeId) -> bool;
+
+    /// Where background jobs report their failures.
+    fn failures(&self) -> Failures {
+        Failures::default()
+    }
+}
+
+/// See [`Host::dates`].
+pub type Dates = Box<dyn Iterator<Item = (NodeId, Option<u64>)>>;
+
+/// The settings of a group.
+#[derive(Clone, Copy, Debug)]
+pub struct Config {
+    pub id: NodeId,
+    /// The version of the application that this node understands.
+    pub application: u16,
+    /// The limits of one operation, with the `max_memory` of the conf file.
+    pub bounds: Bounds,
+    /// Whether reads use the lease unless they ask for a quorum.
+    pub prefers_lease: bool,
+    pub election_timeout: Duration,
+    /// How long a command or a transaction without scripts may hold the executor.
+    pub write_time: Duration,
+    pub declared: Declared,
+    /// The worker of the executor.
+    pub worker: usize,
+}
+
+/// See the module's documentation.
+pub struct Group {
+    pub config: Config,
+    /// The state that this node has applied.
+    pub store: Store,
+    /// Set once the replica has recovered.
+    pub replica: Arc<OnceLock<Replica<KvMachine>>>,
+    /// What the replica loads, also before it is set.
+    pub loading: LoadProgress,
+    pub clock: Clock,
+    /// Begins when the node stops.
+    pub stop: Stop,
+    /// Begins when the node sends its clients away, before it stops.
+    drain: Stop,
+    pub freezes: freezes::Freezes,
+    /// The background jobs of the node that fail.
+    pub failures: Failures,
+    host: Box<dyn Host>,
+    jobs: channel::Sender<Box<dyn Task>>,
+    queue: channel::Receiver<Box<dyn Task>>,
+    scripts: Scripts,
+    /// Runs the executor's scripts. It has its own virtual machine, and its own heap.
+    pub script_thread: OffloadThread,
+    pub memory: MemoryLimit,
+    pub versions: versions::Versions,
+    measured: Spin<[Charge; 3]>,
+    has_caught_up: AtomicBool,
+    pub(crate) load: Load,
+    pub throttle: throttle::Throttle,
+    pub permits: permits::Permits,
+    pub sockets: Arc<Sockets>,
+    pub redis_replicas: RedisReplicas,
+    /// See [`Group::round_trip`], in microseconds.
+    round_trip_us: AtomicU64,
+    liveness: Arc<watchdog::Liveness>,
+    /// As of the last batch.
+    blocked_clients: Spin<presence::Counts>,
+}
+
+impl Group {
+    /// Starts a group on an empty store. It refuses all work until it has a replica, and its
+    /// fibers end after [`Group::close`].
+    pub fn start(config: Config, host: impl Host, scripts: Scripts) -> Arc<Group> {
+        let (jobs, queue) = channel::bounded(MAX_WAITING);
+        let store = KvMachine::with_clock(CLOCK).store();
+        let replica = Arc::default();
+        let group = Arc::new(Group {
+            config,
+            measured: Spin::new(budget::MEASURED.map(|part| store.budget.charge(part))),
+            memory: MemoryLimit::new(store.clone(), config.bounds.memory_bytes, &config.declared),
+            versions: versions::Versions::new(config.id, config.application, &replica),
+            store,
+            replica,
+            loading: LoadProgress::default(),
+            clock: Clock::new(),
+            stop: Stop::default(),
+            drain: Stop::default(),
+            freezes: freezes::Freezes::default(),
+            failures: host.failures(),
+            host: Box::new(host),
+            jobs,
+            queue,
+            scripts,
+            script_thread: OffloadThread::new("kv-scripts"),
+            has_caught_up: AtomicBool::new(false),
+            load: Load::new(),
+            redis_replicas: RedisReplicas::default(),
+            throttle: Default::default(),
+            permits: Default::default(),
+            sockets: Arc::default(),
+            round_trip_us: AtomicU64::new(0),
+            liveness: Arc::default(),
+            blocked_clients: Spin::default(),
+        });
+        kv_process::runtime::panics::fail_simulation_on_panic();
+        runtime::start_reclaimer();
+        let fibers: [(_, fn(&Group)); 8] = [
+            (FiberBuilder::new().name("executor").worker(config.worker), executor::run),
+            (runtime::in_background("keep-time"), clock::keep_time),
+            (runtime::in_background("budget"), budget::keep_current),
+            (runtime::in_background("expiry"), expiry::remove_keys),
+            (runtime::in_background("index-names"), names::index_names),
+            (runtime::in_background("lease-ticks"), ticks::count_ticks),
+            (runtime::in_background("tell-watches"), watches::notify_watches),
+            (runtime::in_background("watchdog"), watchdog::watch),
+        ];
+        for (builder, run) in fibers {
+            let group = Arc::clone(&group);
+            builder.spawn(move || run(&group)).detach();
+        }
+        group
+    }
+
+    /// Takes no further batch, and stops the scripts that run.
+    pub fn close(&self) {
+        self.stop.begin();
+        self.queue.close();
+        self.scripts.kill(Duration::ZERO);
+        self.store.changes().notify();
+    }
+
+    /// # Panics
+    /// Before recovery.
+    pub fn replica(&self) -> &Replica<KvMachine> {
+        self.replica.get().expect("a batch is routed here after recovery")
+    }
+
+    /// Returns the applied state, for a read of the keys of clients.
+    ///
+    /// # Errors
+    /// The node installs a snapshot.
+    pub(crate) fn keys(&self) -> Result<View, Error> {
+        self.store.keys().ok_or(Error::refused(Refusal::Starting))
+    }
+
+    pub fn id(&self) -> NodeId {
+        self.config.id
+    }
+
+    /// The value that `CONFIG SET` has given a setting, or else that of the configuration file.
+    pub fn setting(&self, name: &str) -> Option<i64> {
+        self.store.view().setting(name).or_else(|| self.config.declared.get(name))
+    }
+
+    pub fn is_stopping(&self) -> bool {
+        self.stop.has_begun()
+    }
+
+    /// Whether the replica has applied what the cluster had committed.
+    pub fn is_caught_up(&self) -> bool {
+        self.replica.get().is_some_and(Replica::caught_up)
+    }
+
+    /// Whether it has been caught up at some call since its start. It stays true without a leader.
+    pub(crate) fn has_caught_up_once(&self) -> bool {
+        let is_caught_up = self.is_caught_up();
+        // Relaxed: the store has its own synchronization.
+        self.has_caught_up.fetch_or(is_caught_up, Ordering::Relaxed) || is_caught_up
+    }
+
+    /// Whether this node leads.
+    pub fn leads(&self) -> bool {
+        self.leading_term().is_ok()
+    }
+
+    /// The registrations and the blocked clients that this node holds as the leader.
+    pub(crate) fn blocked_clients(&self) -> presence::Counts {
+        if self.leads() { self.blocked_clients.lock(|counts| *counts) } else { presence::Counts::default() }
+    }
+
+    fn leading_term(&self) -> Result<Term, Error> {
+        match self.replica.get().ok_or(Error::refused(Refusal::Starting))?.standing() {
+            (Role::Leader, term, _) => Ok(term),
+            (_, _, leader) => Err(Error::NotExecuted { reason: Refusal::NotLeader, leader }),
+        }
+    }
+
+    /// How long a request may wait for a leader to appear: time for two elections in a row, the
+    /// second after a split vote.
+    pub fn leader_timeout(&self) -> Duration {
+        self.config.election_timeout * 4 + self.round_trip() * 12
+    }
+
+    /// Returns how far a log may lag behind the leader's and still count as current.
+    pub fn max_lag(&self) -> Duration {
+        ALLOWED_LAG + self.leader_timeout()
+    }
+
+    /// The longest round trip from this node to a member.
+    pub fn round_trip(&self) -> Duration {
+        // Relaxed: no other data depends on it.
+        Duration::from_micros(self.round_trip_us.load(Ordering::Relaxed))
+    }
+
+    pub(crate) fn set_round_trip(&self, longest: Duration) {
+        self.round_trip_us.store(longest.as_micros() as u64, Ordering::Relaxed);
+    }
+
+    /// The deadline of a call to a member that needs at most `near` in one data centre. It may have
+    /// to connect and log in first.
+    pub fn call_deadline(&self, near: Duration) -> Instant {
+        time::now() + near + self.round_trip() * 6
+    }
+
+    /// Waits until the store has everything that was acknowledged before this call.
+    ///
+    /// # Errors
+    /// This node loads or does not lead, or no majority confirms it until `deadline`.
+    pub fn confirm(&self, deadline: Instant, mode: ReadMode) -> Result<(), Error> {
+        self.await_load(deadline)?;
+        let barrier = if self.may_use_lease(mode) { Replica::lease_barrier } else { Replica::read_barrier };
+        barrier(self.replica(), deadline).map(drop).map_err(from_read)
+    }
+
+    pub(crate) fn may_use_lease(&self, mode: ReadMode) -> bool {
+        #[deny(clippy::wildcard_enum_match_arm)]
+        match mode {
+            ReadMode::Configured => self.config.prefers_lease,
+            ReadMode::Quorum => false,
+            ReadMode::Lease => true,
+            _ => kv_protocol::unknown_variant(),
+        }
+    }
+
+    /// Executes the first operations of a batch, at least one, and returns their answers.
+    ///
+    /// # Errors
+    /// [`Error::OutcomeUnknown`] if any of the batch may take effect, otherwise why none does.
+    pub(crate) fn execute<'a, T: Operation>(
+        &self,
+        batch: impl Into<Operations<'a, T>>,
+        options: RequestOptions,
+    ) -> Result<Vec<Answer<T>>, Error> {
+        let needs_of = |batch: &[T]| batch.iter().map(T::needs).fold(Needs::default(), Needs::with);
+        let mut batch = batch.into();
+        let mut needs = needs_of(&batch);
+        if needs.lua
+            && let Some(answer) = batch[0].answer_at_once(&self.scripts)
+        {
+            return Ok(vec![Ok(answer)]);
+        }
+        let together = T::together(&batch, needs);
+        if together < batch.len() {
+            batch = batch.prefix(together);
+            needs = needs_of(&batch);
+        }
+        let Needs { writes, lua } = needs;
+        if !writes && let Some(answers) = T::read(self, &batch, lua, options)? {
+            return Ok(answers);
+        }
+        if let Some((slots, pause)) = self.store.capture.throttle()
+            && batch.iter().any(|it| matches!(it.route(), Route::Slot(slot) if slots.contains(slot)))
+        {
+            time::sleep(pause);
+        }
+        self.write(&batch, lua, options)
+    }
+
+    /// Gives the log the leader's time, in `entries` entries. Each removes some expired keys.
+    ///
+    /// # Errors
+    /// Never [`Error::OutcomeUnknown`]: it may be repeated.
+    fn log_time(&self, entries: usize, deadline: Instant) -> Result<(), Error> {
+        match self.execute(&vec![BackgroundTask::Time; entries], RequestOptions::until(deadline)) {
+            Err(Error::OutcomeUnknown { .. }) => Err(Error::refused(Refusal::DeadlineExceeded)),
+            result => result.map(drop),
+        }
+    }
+
+    /// Sends a batch through the executor.
+    fn write<T: Operation>(
+        &self,
+        batch: &Operations<'_, T>,
+        needs_lua: bool,
+        options: RequestOptions,
+    ) -> Result<Vec<Answer<T>>, Error> {
+        loop {
+            if let Some(answers) = self.write_once(batch, needs_lua, options)? {
+                return Ok(answers);
+            }
+            if time::now() >= options.deadline {
+                return Err(Error::refused(Refusal::Overloaded));
+            }
+        }
+    }
+
+    /// One attempt of [`Group::write`]. `None` if it has no effect, and may be made again.
+    #[inline(always)]
+    fn write_once<T: Operation>(
+        &self,
+        operations: &Operations<'_, T>,
+        needs_lua: bool,
+        options: RequestOptions,
+    ) -> Result<Option<Vec<Answer<T>>>, Error> {
+        if T::IS_THROTTLED {
+            self.throttle_write(&options);
+        }
+        let (job, handle) = Job::new(operations, needs_lua, options);
+        match self.jobs.send_until(job, options.deadline) {
+            Ok(()) => {}
+            Err(channel::SendTimeoutError::Timeout(_)) => return Err(Error::refused(Refusal::Overloaded)),
+            Err(channel::SendTimeoutError::Closed(_)) => return Err(Error::refused(Refusal::Stopping)),
+        }
+        match handle.wait(options.deadline) {
+            Ok((answers, None)) => Ok(Some(answers)),
+            // No entry shows that this node still led when it executed the batch.
+            Ok((answers, Some(term))) => {
+                self.confirm(options.deadline, options.read_mode)?;
+                Ok((self.leading_term()? == term).then_some(answers))
+            }
+            Err(JobError::Again) => Ok(None),
+            Err(JobError::Final(error)) => Err(error),
+        }
+    }
+
+    /// Queues a background task unless the queue is full, and does not wait for it.
+    fn try_queue(&self, task: BackgroundTask, options: RequestOptions) {
+        let (job, _) = Job::new(&Operations::from(&[task]), false, options);
+        let _ = self.jobs.try_send(job);
+    }
+}
+
+/// Converts the error of a proposal into that of the client.
+fn from_propose(error: &ProposeError) -> Error {
+    match *error {
+        ProposeError::NotLeader { leader } => Error::NotExecuted { reason: Refusal::NotLeader, leader },
+        ProposeError::Overloaded => Error::refused(Refusal::Overloaded),
+        ProposeError::Transferring { to } => {
+            Error::NotExecuted { reason: Refusal::Transferring, leader: Some(to) }
+        }
+        ProposeError::TooLarge { .. } => Error::Rejected { message: error.to_string() },
+        ProposeError::Stopped => Error::refused(Refusal::Stopping),
+        ProposeError::OutcomeUnknown { reason } => Error::OutcomeUnknown { reason: reason.to_owned() },
+    }
+}
+
+/// What a failed barrier means for the client. Reading has no effect: trying again is always safe.
+fn from_read(error: ReadError) -> Error {
+    match error {
+        ReadError::NotLeader { leader } => Error::NotExecuted { reason: Refusal::NotLeader, leader },
+        ReadError::Stopped => Error::refused(Refusal::Stopping),
+        ReadError::Overloaded => Error::refused(Refusal::Overloaded),
+        ReadError::TimedOut => Error::refused(Refusal::DeadlineExceeded),
+    }
+}

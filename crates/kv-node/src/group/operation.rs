@@ -1,0 +1,358 @@
+//! What the executor executes: programs, the requests of clerks (`requests.rs`), and background
+//! tasks.
+
+use std::ops::Deref;
+use std::sync::Arc;
+use std::time::Duration;
+
+use bytes::Bytes;
+use kv_protocol::command::program::encode_answers;
+use kv_protocol::command::reply::Types;
+use kv_protocol::command::stop::{OUT_OF_MEMORY, Stop};
+use kv_protocol::command::{Call, Command, Error, Outcome, Program, Refusal, Reply};
+use kv_store::keyspace::WriteBatch;
+use kv_store::redis::blocking::only_consumes;
+use kv_store::redis::{self, AsWords, Needs, Route};
+use kv_values::tunable::Tunable;
+use raft_core::core::NodeId;
+
+use super::scripts::{Context, Texts};
+use super::{Group, RequestOptions, Scripts, presence};
+
+/// Most bytes of replies in one receipt.
+const RECEIPT_BYTES: Tunable = Tunable::new(32 << 10, &[32 << 10, 32 << 10, 64]);
+
+/// The answer to one operation.
+pub type Answer<T> = Result<<T as Operation>::Output, Error>;
+
+/// What is executed as one, and becomes at most one entry.
+pub trait Operation: Clone + Send + Sync + 'static {
+    type Output: Clone + Send + 'static;
+
+    /// Whether it waits while a snapshot is late.
+    const IS_THROTTLED: bool = true;
+
+    fn needs(&self) -> Needs;
+
+    /// What it weighs in queues.
+    fn payload_bytes(&self) -> usize;
+
+    /// About how many bytes an answer takes when it is sent.
+    fn answer_bytes(answer: &Answer<Self>) -> usize;
+
+    /// About how much memory an answer takes until it is sent.
+    fn answer_memory(answer: &Answer<Self>) -> usize {
+        Self::answer_bytes(answer)
+    }
+
+    /// Executes it. If the write batch is stopped afterwards, the answer has no meaning. After an
+    /// error the write batch has changed no key.
+    fn execute(&self, write_batch: &mut WriteBatch<'_>, context: &mut Context<'_>) -> Answer<Self>;
+
+    /// The answer if it was stopped, and has changed nothing.
+    fn stopped(&self, stop: Stop) -> Answer<Self> {
+        if let Stop::Redirect(redirect) = stop {
+            return Err(redirect.error());
+        }
+        Err(Error::from_reply(&stop.error("command")))
+    }
+
+    /// Its Redis commands, if it consists of such.
+    fn commands(&self) -> &[Call] {
+        &[]
+    }
+
+    /// See [`only_consumes`].
+    fn only_consumes(&self) -> bool {
+        false
+    }
+
+    /// Where a sharded cluster executes it.
+    fn route(&self) -> Route {
+        Route::Any
+    }
+
+    /// Executes the first operations of a batch without writes. `None` if the executor must.
+    ///
+    /// # Errors
+    /// None was executed.
+    fn read(
+        _: &Group,
+        _: &[Self],
+        _needs_lua: bool,
+        _: RequestOptions,
+    ) -> Result<Option<Vec<Answer<Self>>>, Error> {
+        Ok(None)
+    }
+
+    /// Executes the first operations of a batch without writes and scripts on the applied state,
+    /// when the leader's clock shows `now`. `None` if they meet a key that has expired only by
+    /// that.
+    fn read_applied(_: &Group, _: &[Self], _now: u64, _: RequestOptions) -> Option<Vec<Answer<Self>>> {
+        None
+    }
+
+    /// Encodes answers for a [receipt](kv_store::keyspace::receipts).
+    fn receipt(_earlier: &[Answer<Self>], _last: &Answer<Self>) -> Bytes {
+        Bytes::new()
+    }
+
+    /// How many of the first operations of a batch with these needs may take one way together; at
+    /// least one.
+    fn together(batch: &[Self], _: Needs) -> usize {
+        batch.len()
+    }
+
+    /// The answer to one that is about scripts, and must not wait for the executor.
+    fn answer_at_once(&self, _: &Scripts) -> Option<Self::Output> {
+        None
+    }
+
+    /// Loads the keys that operations are likely to read into the cache.
+    fn prefetch(_: &WriteBatch<'_>, _: &[Self]) {}
+
+    /// What members before 0.3.0 get in place of its effects, if that is the operation itself.
+    fn old_command(&self, _: &Answer<Self>) -> Option<&Command> {
+        None
+    }
+
+    /// Whether those members may give that command another outcome than the executor: they evict
+    /// sessions, and have their own limits for a transaction. The client then gets theirs.
+    fn is_opaque(&self) -> bool {
+        false
+    }
+
+    /// The answer to such an operation.
+    fn from_outcome(outcome: Outcome) -> Self::Output {
+        unreachable!("only opaque operations are answered by {outcome:?}")
+    }
+}
+
+/// A list of operations. A job of the executor shares it if it has an owner, and else copies it.
+pub(crate) struct Operations<'a, T> {
+    list: &'a [T],
+    /// Begins with `list`.
+    owner: Option<&'a Arc<Vec<T>>>,
+}
+
+impl<'a, T: Clone> Operations<'a, T> {
+    pub(crate) fn shared(owner: &'a Arc<Vec<T>>) -> Operations<'a, T> {
+        Operations { list: owner, owner: Some(owner) }
+    }
+
+    /// Returns the first `count` operations.
+    pub(crate) fn prefix(&self, count: usize) -> Operations<'a, T> {
+        Operations { list: &self.list[..count], owner: self.owner }
+    }
+
+    /// Returns a list that begins with these operations.
+    pub(super) fn to_owner(&self) -> Arc<Vec<T>> {
+        self.owner.map_or_else(|| Arc::new(self.list.to_vec()), Arc::clone)
+    }
+}
+
+impl<'a, T, L: AsRef<[T]> + ?Sized> From<&'a L> for Operations<'a, T> {
+    fn from(list: &'a L) -> Operations<'a, T> {
+        Operations { list: list.as_ref(), owner: None }
+    }
+}
+
+impl<T> Deref for Operations<'_, T> {
+    type Target = [T];
+
+    fn deref(&self) -> &[T] {
+        self.list
+    }
+}
+
+impl Operation for Program {
+    type Output = Reply;
+
+    #[inline]
+    fn needs(&self) -> Needs {
+        Needs::of_program(self)
+    }
+
+    fn payload_bytes(&self) -> usize {
+        Program::payload_bytes(self)
+    }
+
+    #[inline(always)]
+    fn answer_bytes(answer: &Answer<Program>) -> usize {
+        if let Ok(reply) = answer { reply.bytes() } else { 128 }
+    }
+
+    fn answer_memory(answer: &Answer<Program>) -> usize {
+        answer.as_ref().map_or(128, Reply::memory_bytes)
+    }
+
+    #[inline(always)]
+    fn execute(&self, write_batch: &mut WriteBatch<'_>, context: &mut Context<'_>) -> Answer<Program> {
+        if context.has_lua && self.needs().lua {
+            context.scripts.run(write_batch, self, context)
+        } else if let (Program::Single(call), Some(blocked_clients)) = (self, &mut context.blocked_clients)
+            && presence::takes(call)
+        {
+            Ok(blocked_clients.execute(write_batch, call).unwrap_or_else(Reply::from))
+        } else {
+            Ok(redis::run(write_batch, self))
+        }
+    }
+
+    fn commands(&self) -> &[Call] {
+        self.calls()
+    }
+
+    fn only_consumes(&self) -> bool {
+        if let Program::Received(received) = self {
+            return only_consumes(&[received.word(0)]);
+        }
+        !self.calls().is_empty() && self.calls().iter().all(|call| only_consumes(&call.words))
+    }
+
+    fn route(&self) -> Route {
+        Route::of(self, true)
+    }
+
+    #[cold]
+    fn stopped(&self, stop: Stop) -> Answer<Program> {
+        if let Stop::Redirect(redirect) = stop {
+            return Err(redirect.error());
+        }
+        #[deny(clippy::wildcard_enum_match_arm)]
+        let error = match self {
+            Program::Limited { program, .. } => return program.stopped(stop),
+            _ if stop == Stop::Late && is_one_of(self, &["function|load"]) => {
+                "ERR FUNCTION LOAD timeout: it took longer than request_timeout_ms".to_owned()
+            }
+            Program::Single(_) | Program::Received(_) if self.needs().lua => stop.error("script"),
+            _ if stop == Stop::Memory => {
+                return Err(Error::OutOfMemory { message: OUT_OF_MEMORY.to_owned() });
+            }
+            Program::Single(_) | Program::Received(_) => stop.error("command"),
+            Program::Choice(_) => stop.error("transaction"),
+            Program::Transaction { .. } => stop.transaction_error(),
+            _ => kv_protocol::unknown_variant(),
+        };
+        Ok(Reply::Error(error.into()))
+    }
+
+    fn read(
+        group: &Group,
+        batch: &[Program],
+        needs_lua: bool,
+        options: RequestOptions,
+    ) -> Result<Option<Vec<Answer<Program>>>, Error> {
+        group.read_programs(batch, needs_lua, options)
+    }
+
+    fn read_applied(
+        group: &Group,
+        batch: &[Program],
+        now: u64,
+        options: RequestOptions,
+    ) -> Option<Vec<Answer<Program>>> {
+        group.read_once(batch, &mut group.read_context(false, options), now, options)
+    }
+
+    fn receipt(earlier: &[Answer<Program>], last: &Answer<Program>) -> Bytes {
+        if earlier.is_empty() && Program::answer_bytes(last) <= RECEIPT_BYTES.get() {
+            return encode_answers(std::slice::from_ref(last), Types::All);
+        }
+        let mut room = RECEIPT_BYTES.get();
+        let kept = |answer: &Answer<Program>| match room.checked_sub(Program::answer_bytes(answer)) {
+            Some(left) => {
+                room = left;
+                answer.clone()
+            }
+            None => Err(Error::OutcomeUnknown { reason: "its long reply was lost with the leader".into() }),
+        };
+        // The write first: it must not be repeated.
+        let mut answers: Vec<_> = earlier.iter().chain([last]).rev().map(kept).collect();
+        answers.reverse();
+        encode_answers(&answers, Types::All)
+    }
+
+    #[inline]
+    fn together(batch: &[Program], needs: Needs) -> usize {
+        let kill = if needs.lua { batch.iter().position(is_kill) } else { None };
+        kill.unwrap_or(batch.len())
+    }
+
+    fn answer_at_once(&self, scripts: &Scripts) -> Option<Reply> {
+        is_kill(self).then(|| scripts.kill_slow())
+    }
+
+    fn prefetch(write_batch: &WriteBatch<'_>, batch: &[Program]) {
+        write_batch.prefetch(batch);
+    }
+}
+
+#[inline]
+fn is_kill(program: &Program) -> bool {
+    program.needs().lua && is_one_of(program, &["script|kill", "function|kill"])
+}
+
+/// Whether a program is one valid request for one of these rows.
+#[inline(never)]
+fn is_one_of(program: &Program, names: &[&str]) -> bool {
+    match program {
+        Program::Received(received) => names.contains(&received.signature().name),
+        Program::Single(Call { words, .. }) => {
+            redis::find(&&words[..]).is_some_and(|row| names.contains(&row.name) && row.fits(words.len()))
+        }
+        _ => false,
+    }
+}
+
+/// What the leader writes for itself.
+#[derive(Clone)]
+pub(super) enum BackgroundTask {
+    /// Gives the log the time.
+    Time,
+    /// Does nothing itself: keys are evicted before each operation.
+    Evict,
+    /// Keeps the texts of scripts that have only read.
+    Keep(Texts),
+    /// See [`tick`](presence::BlockedClients::tick). The connections to the `lost` members are
+    /// broken.
+    Tick { round_trip: Duration, lost: Vec<NodeId> },
+}
+
+impl Operation for BackgroundTask {
+    type Output = ();
+
+    /// Reads may wait for it.
+    const IS_THROTTLED: bool = false;
+
+    fn needs(&self) -> Needs {
+        Needs { writes: true, lua: false }
+    }
+
+    fn payload_bytes(&self) -> usize {
+        0
+    }
+
+    fn answer_bytes(_: &Answer<BackgroundTask>) -> usize {
+        0
+    }
+
+    fn execute(&self, write_batch: &mut WriteBatch<'_>, context: &mut Context<'_>) -> Answer<BackgroundTask> {
+        match self {
+            BackgroundTask::Time if context.version < Program::SINCE => {
+                return Err(Error::refused(Refusal::Skipped));
+            }
+            BackgroundTask::Time => write_batch.log_time(),
+            BackgroundTask::Evict => {}
+            BackgroundTask::Keep(texts) => context.texts = Some(texts.clone()),
+            BackgroundTask::Tick { round_trip, lost } => {
+                context.blocked_clients.as_mut().expect("a chore writes").tick(
+                    write_batch,
+                    *round_trip,
+                    lost,
+                );
+            }
+        }
+        Ok(())
+    }
+}

@@ -1,0 +1,57 @@
+//! `RedisReplicas`: the Redis servers that have their copy and follow this node.
+
+use std::collections::BTreeMap;
+use std::time::{Duration, Instant};
+
+use fiber_runtime::sync::Spin;
+use fiber_runtime::{random, time};
+
+use super::Group;
+
+/// Time without an acknowledgement after which a replica does not count. A replica sends one each
+/// second.
+const SILENCE: Duration = Duration::from_secs(10);
+
+/// The name and the last acknowledgement of each connection. The change capture limits their
+/// number.
+#[derive(Default)]
+pub struct RedisReplicas(Spin<BTreeMap<u64, (String, Instant)>>);
+
+/// The entry of one connection. It is removed when this is dropped.
+pub struct RedisReplica<'a> {
+    all: &'a RedisReplicas,
+    id: u64,
+    name: String,
+}
+
+impl RedisReplicas {
+    pub fn entry(&self, name: String) -> RedisReplica<'_> {
+        RedisReplica { all: self, id: random(), name }
+    }
+}
+
+impl RedisReplica<'_> {
+    pub fn note_acknowledgement(&self) {
+        let entry = (self.name.clone(), time::now());
+        self.all.0.lock(|all| all.insert(self.id, entry));
+    }
+}
+
+impl Drop for RedisReplica<'_> {
+    fn drop(&mut self) {
+        self.all.0.lock(|all| all.remove(&self.id));
+    }
+}
+
+impl Group {
+    /// The address of the server that is the way back, and whether it follows this node.
+    pub(crate) fn way_back(&self) -> Option<(String, bool)> {
+        let way_back = self.store.view().way_back()?;
+        let now = time::now();
+        let is_it = |(name, heard): &(String, Instant)| {
+            Some(name) == way_back.replica.as_ref() && now < *heard + SILENCE
+        };
+        let is_linked = self.redis_replicas.0.lock(|all| all.values().any(is_it));
+        Some((way_back.address, is_linked))
+    }
+}

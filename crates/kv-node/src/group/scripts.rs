@@ -1,0 +1,205 @@
+//! Runs the scripts of a program, and stops them. One runs in the executor, a few beside it for
+//! reads.
+//!
+//! The executor's scripts stay on one thread, because each thread has its own virtual machine, and
+//! would compile every script again.
+
+use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::{Arc, OnceLock};
+use std::time::{Duration, Instant};
+
+use bytes::Bytes;
+use fiber_runtime::sync::{Semaphore, Spin};
+use fiber_runtime::{no_yield, time};
+use kv_config::Password;
+use kv_process::runtime::date::CLOCK;
+use kv_protocol::command::since::RESERVED_SINCE;
+use kv_protocol::command::stop::Stop;
+use kv_protocol::command::{Error, Program, Refusal, Reply};
+use kv_script::{self, ScriptLimits};
+use kv_store::acl::{Cache, User};
+use kv_store::keyspace::{RESERVED_DATABASE, USERS, WriteBatch};
+use kv_store::redis::monitor::Monitors;
+use kv_store::redis::renames::Renames;
+use kv_store::redis::session::{Environment, FindPermit, Listener, Session};
+use kv_store::redis::{self, Reach, Route};
+
+use super::Group;
+use super::presence::BlockedClients;
+use crate::group::hazards::HazardCounters;
+
+/// Batches whose scripts only read, at a time. Others wait.
+const MAX_READERS: usize = 4;
+
+/// `SCRIPT KILL` spares a script that has run for less: it is not the one that the client means.
+const SLOW: Duration = Duration::from_millis(20);
+
+thread_local! {
+    /// Stops the program of this thread.
+    static KILLED: Arc<AtomicBool> = Arc::default();
+}
+
+/// What the scripts of a node share.
+pub struct Scripts {
+    environment: Arc<Environment>,
+    hazards: Arc<HazardCounters>,
+    users: Arc<Cache>,
+    pub(super) readers: Semaphore,
+    running: Spin<Vec<Running>>,
+}
+
+/// A program with scripts that runs.
+struct Running {
+    began: Instant,
+    /// The end of its time limit.
+    until: Instant,
+    killed: Arc<AtomicBool>,
+    is_function: bool,
+}
+
+impl Group {
+    /// If a script has run for `least` or longer: whether it is a function.
+    pub fn slow_script(&self, least: Duration) -> Option<bool> {
+        self.scripts.running.lock(|running| {
+            running.iter().find(|it| time::now() >= it.began + least).map(|it| it.is_function)
+        })
+    }
+
+    /// Lets scripts call `INFO`, and counts their commands. Only the first call counts.
+    pub fn set_listener(&self, listener: Box<dyn Listener>) {
+        self.scripts.environment.listener.get_or_init(|| listener);
+    }
+}
+
+impl Scripts {
+    /// `monitors` are shown what scripts do.
+    pub fn new(monitors: Arc<Monitors>, hazards: Arc<HazardCounters>, renames: Renames) -> Scripts {
+        Scripts {
+            environment: Arc::new(Environment { monitors, listener: OnceLock::new(), renames }),
+            hazards,
+            users: Arc::default(),
+            readers: Semaphore::new(MAX_READERS),
+            running: Spin::default(),
+        }
+    }
+
+    /// Executes a program with scripts, on a thread that runs no fibers.
+    #[inline(never)]
+    pub(super) fn run(
+        &self,
+        write_batch: &mut WriteBatch<'_>,
+        program: &Program,
+        context: &mut Context<'_>,
+    ) -> Result<Reply, Error> {
+        let began = time::now();
+        let killed = KILLED.with(Arc::clone);
+        killed.store(false, Ordering::Relaxed);
+        // The last tenth of the time is for the reply.
+        let left = context.deadline.saturating_duration_since(began);
+        let limit = left - Duration::from_nanos(left.as_nanos() as u64 / 10);
+        write_batch.limit_time(CLOCK, limit, Stop::Late);
+        let name = redis::name_of_program(program);
+        let is_function = name.starts_with("fcall");
+        let is_one_script = is_function || name.starts_with("eval");
+        let session = Session {
+            limits: ScriptLimits {
+                clock: CLOCK,
+                until: began + limit,
+                killed: Arc::clone(&killed),
+                is_reader: context.blocked_clients.is_none(),
+                budget: write_batch.budget().cloned().unwrap_or_default(),
+            },
+            reach: (!is_one_script).then(|| Reach::Within(Route::of(program, false))).into(),
+            keeps: context.version >= RESERVED_SINCE,
+            environment: Arc::clone(&self.environment),
+            rights: if let Program::Limited { user, .. } = program { Some(self.rights(user)) } else { None },
+            notes: Default::default(),
+        };
+        let program_run = Running { began, until: began + limit, killed: Arc::clone(&killed), is_function };
+        self.running.lock(|running| running.push(program_run));
+        // The state of a script is in thread-locals, and all simulated nodes share one thread.
+        let (reply, notes) = no_yield(|| session.run(|| redis::run(write_batch, program)));
+        self.running.lock(|running| running.retain(|other| !Arc::ptr_eq(&other.killed, &killed)));
+        if context.version >= RESERVED_SINCE && !notes.texts.is_empty() {
+            context.texts.get_or_insert_default().extend(notes.texts);
+        }
+        if let Some(hazard) = notes.hazard {
+            self.hazards.note_scripts(program, hazard, write_batch.ownership().is_some());
+        }
+        context.has_missed |= notes.has_missed;
+        // It has waited for most of its time, so it may be retried.
+        if notes.stop == Some(Stop::Late)
+            && kv_script::now(CLOCK) - began < began.saturating_duration_since(context.arrived)
+        {
+            write_batch.take_stop();
+            write_batch.undo();
+            return Err(Error::refused(Refusal::DeadlineExceeded));
+        }
+        notes.stop.into_iter().for_each(|stop| write_batch.stop(stop));
+        Ok(reply)
+    }
+
+    /// The rights of a user. One that was removed has none.
+    fn rights(&self, name: &Bytes) -> FindPermit {
+        let users = Arc::clone(&self.users);
+        let name = name.clone();
+        Box::new(move |write_batch| {
+            let record = write_batch.get_from(RESERVED_DATABASE, &Bytes::from_static(USERS));
+            let users =
+                users.directory(record.and_then(|item| item.value.into_string()), &Password::default());
+            let user = users.user(&name).map_or_else(|| Arc::new(User::without_rights()), Arc::clone);
+            let name = name.clone();
+            Box::new(move |words| {
+                user.check(&words)
+                    .map_err(|denied| format!("ERR ACL failure in script: {}", denied.reason(&name)))
+            })
+        })
+    }
+
+    pub(super) fn has_running(&self) -> bool {
+        self.running.lock(|running| !running.is_empty())
+    }
+
+    /// Whether a script has run for `overtime` beyond its time limit.
+    pub(super) fn has_overdue(&self, overtime: Duration) -> bool {
+        self.running.lock(|running| running.iter().any(|it| time::now() >= it.until + overtime))
+    }
+
+    /// Stops the scripts that have run for `least` or longer. Returns whether there are any.
+    pub(super) fn kill(&self, least: Duration) -> bool {
+        self.running.lock(|running| {
+            let slow = running.iter().filter(|it| time::now() >= it.began + least);
+            // Relaxed: no other data depends on it.
+            slow.map(|it| it.killed.store(true, Ordering::Relaxed)).count() > 0
+        })
+    }
+
+    /// `SCRIPT KILL`
+    pub(super) fn kill_slow(&self) -> Reply {
+        if self.kill(SLOW) {
+            Reply::OK
+        } else {
+            Reply::Error("NOTBUSY No scripts in execution right now.".into())
+        }
+    }
+}
+
+/// Texts of scripts, with their digests.
+pub(super) type Texts = Vec<(String, Bytes)>;
+
+/// What an operation needs beside the write batch, and leaves beside its answer.
+pub struct Context<'a> {
+    pub(super) scripts: &'a Scripts,
+    /// Set at the executor.
+    pub(super) blocked_clients: Option<&'a mut BlockedClients>,
+    /// When its batch came to the group.
+    pub(super) arrived: Instant,
+    pub(super) deadline: Instant,
+    /// The version of the application that all members understand.
+    pub(super) version: u16,
+    /// Whether this thread may run scripts.
+    pub(super) has_lua: bool,
+    /// See [`Notes`](kv_store::redis::session::Notes). Most operations leave none.
+    pub(super) texts: Option<Texts>,
+    pub(super) has_missed: bool,
+}

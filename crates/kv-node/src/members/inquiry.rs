@@ -1,0 +1,73 @@
+//! Asks for the nodes of a cluster at every known place. A running node does so in each round, and
+//! `recover` once.
+
+use std::collections::BTreeMap;
+
+use fiber_runtime::FiberBuilder;
+use raft_core::core::NodeId;
+
+use super::facts::{Answer, Conf, NodeInfo, PeerAddress, Reply, recorded_address};
+
+/// Most addresses that one inquiry asks. Those that it begins with are always asked.
+const MAX_ADDRESSES: usize = 2048;
+
+/// Asks the process at an address, which should be this node. The error is text for operators.
+pub trait Ask: Fn(NodeId, &str) -> Result<Reply, String> + Clone + Send + 'static {}
+
+impl<F: Fn(NodeId, &str) -> Result<Reply, String> + Clone + Send + 'static> Ask for F {}
+
+/// Asks at the addresses of the own log and conf file and at `further` ones at the same time, and
+/// then at those that the answers name. Each further address comes with [`Answer::is_expected`].
+pub(super) fn inquire(
+    conf: &Conf,
+    own: &NodeInfo,
+    further: impl IntoIterator<Item = (PeerAddress, bool)>,
+    ask: &impl Ask,
+) -> Vec<Answer> {
+    let mut addresses: BTreeMap<PeerAddress, bool> = BTreeMap::new();
+    addresses.extend(further);
+    let members = own.data().map_or(&[][..], |data| data.members.members());
+    let recorded = members.iter().filter_map(|member| Some((member.id, recorded_address(member)?.clone())));
+    let configured = conf.nodes.keys().filter_map(|id| Some((*id, conf.address(*id)?.clone())));
+    addresses.extend(recorded.chain(configured).map(|address| (address, true)));
+
+    let cluster = own.data().map_or(0, |data| data.cluster);
+    let mut answers: Vec<Answer> = Vec::new();
+    loop {
+        addresses.retain(|(_, address), _| own.addresses.first() != Some(address));
+        if addresses.is_empty() {
+            return answers;
+        }
+        let spawn = |((id, address), is_expected): (PeerAddress, bool)| {
+            let ask = ask.clone();
+            let name = conf.name.clone();
+            FiberBuilder::new().name("introduce").spawn(move || {
+                let reply = ask(id, &address).and_then(|reply| check(reply, id, &name));
+                Answer { id, address, is_expected, reply }
+            })
+        };
+        let asked: Vec<_> = std::mem::take(&mut addresses).into_iter().map(spawn).collect();
+        answers.extend(asked.into_iter().filter_map(|asked| asked.join().ok()));
+        let peers =
+            answers.iter().filter_map(|answer| answer.node()?.data()).filter(|data| data.is_of(cluster));
+        let is_new = |(id, address): &&PeerAddress| {
+            !answers.iter().any(|answer| (answer.id, &answer.address) == (*id, address))
+        };
+        let named = peers
+            .flat_map(|data| &data.addresses)
+            .filter(is_new)
+            .take(MAX_ADDRESSES.saturating_sub(answers.len()));
+        addresses.extend(named.map(|address| (address.clone(), false)));
+    }
+}
+
+/// A node with another id, or of a cluster with another name, is no answer.
+fn check(reply: Reply, id: NodeId, name: &str) -> Result<Reply, String> {
+    match &reply.node {
+        node if node.name != name => {
+            Err(format!("it belongs to the cluster {:?}, not to {name:?}", node.name))
+        }
+        node if node.id != id => Err(format!("node {} answers at its address", node.id)),
+        _ => Ok(reply),
+    }
+}

@@ -1,0 +1,41 @@
+//! `Start`: the number by which peers recognise an older copy of a directory.
+
+use bytes::{Buf, BufMut, Bytes};
+use raft_core::core::NodeId;
+
+/// One start of a directory.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct Start {
+    pub(super) node: u64,
+    /// Drawn at the first start that the file records.
+    pub(super) directory: u64,
+    pub(super) number: u64,
+    pub(super) random: u64,
+}
+
+impl Start {
+    const BYTES: usize = 4 * 8;
+
+    pub fn encode(&self) -> Bytes {
+        let mut out = Vec::with_capacity(Start::BYTES);
+        [self.node, self.directory, self.number, self.random].iter().for_each(|field| out.put_u64_le(*field));
+        Bytes::from(out)
+    }
+
+    pub fn decode(mut bytes: &[u8]) -> Option<Start> {
+        (bytes.len() == Start::BYTES).then(|| Start {
+            node: bytes.get_u64_le(),
+            directory: bytes.get_u64_le(),
+            number: bytes.get_u64_le(),
+            random: bytes.get_u64_le(),
+        })
+    }
+
+    pub(super) fn node(&self) -> NodeId {
+        NodeId(self.node)
+    }
+
+    pub(super) fn is_of(&self, other: &Start) -> bool {
+        (self.node, self.directory) == (other.node, other.directory)
+    }
+}

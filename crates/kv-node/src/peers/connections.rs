@@ -1,0 +1,139 @@
+//! `Peers`: the connections to other nodes. Each begins with the proof of the cluster secret.
+
+use std::collections::BTreeMap;
+use std::net::SocketAddr;
+use std::sync::Arc;
+use std::time::Duration;
+
+use fiber_rpc::diagnostics::Diagnostics;
+use fiber_rpc::intercept::Intercepted;
+use fiber_rpc::metrics::CallMetrics;
+use fiber_rpc::{Caller, Channel, ChannelConfig, Pool, PoolConfig, Target};
+use kv_client::Credentials;
+use kv_config::{ClusterSecret, Config, NodeTls, Settings};
+use raft_core::core::NodeId;
+use raft_core::replica::RpcTransport;
+use xxhash_rust::xxh3::xxh3_64;
+
+use crate::traces::Traces;
+
+/// How long the nodes of a shard may take to describe it.
+pub(crate) const DESCRIBE_TIME: Duration = Duration::from_millis(500);
+
+/// A connection whose calls `/metrics` counts.
+pub type Counted = Intercepted<Channel, CallMetrics>;
+
+pub struct Peers {
+    id: NodeId,
+    channels: ChannelConfig,
+    secret: ClusterSecret,
+    /// The connections of Raft.
+    transport: Arc<RpcTransport>,
+    /// All other connections.
+    pool: Pool,
+    calls: CallMetrics,
+    diagnostics: Diagnostics,
+    traces: Option<Traces>,
+}
+
+impl Peers {
+    pub fn new(
+        id: NodeId,
+        config: &Config,
+        tls: Option<&NodeTls>,
+        secret: ClusterSecret,
+        traces: Option<Traces>,
+    ) -> Arc<Peers> {
+        let channels = channel_config(&config.settings, tls);
+        let login = Credentials::Secret(secret.clone()).into_login(Some(id.0));
+        let pool = Pool::new(PoolConfig { channel: channels.clone(), ..PoolConfig::default() })
+            .with_login(login.clone());
+        let cluster = xxh3_64(config.settings.cluster.as_bytes());
+        let transport = Arc::new(RpcTransport::with_login(cluster, &BTreeMap::new(), &channels, login));
+        let calls = CallMetrics::new();
+        let diagnostics = Diagnostics::new().pool("forward", &pool).calls(&calls);
+        Arc::new(Peers { id, channels, secret, transport, pool, calls, diagnostics, traces })
+    }
+
+    /// Gives Raft the addresses of the configuration file.
+    pub fn connect(&self, config: &Config) {
+        for peer in config.nodes.keys().copied().map(NodeId).filter(|peer| *peer != self.id) {
+            if let Some(target) = config.member(peer.0).and_then(|member| target_at(&member.rpc)) {
+                self.transport.set_target(peer, target);
+            }
+            if let Some(channel) = self.transport.channel(peer) {
+                self.diagnostics.clone().channel(format!("raft to node {peer}"), channel);
+            }
+        }
+    }
+
+    pub fn transport(&self) -> &Arc<RpcTransport> {
+        &self.transport
+    }
+
+    /// What `/metrics` and `rpcctl` show of the calls between the nodes.
+    pub fn diagnostics(&self) -> &Diagnostics {
+        &self.diagnostics
+    }
+
+    /// `None` without a collector.
+    pub fn traces(&self) -> Option<&Traces> {
+        self.traces.as_ref()
+    }
+
+    pub fn channel_to(&self, target: &Target) -> Channel {
+        self.pool.channel_to(target)
+    }
+
+    pub fn pooled_channel(&self, address: &str) -> Option<Channel> {
+        Some(self.pool.channel_to(&target_at(address)?))
+    }
+
+    pub fn counted(&self, channel: Channel) -> Counted {
+        Intercepted::new(channel, self.calls.clone())
+    }
+
+    pub(super) fn counted_to(&self, target: &Target) -> Counted {
+        self.counted(self.channel_to(target))
+    }
+
+    /// A connection for commands: counted, and traced if they are.
+    pub(crate) fn commands_over(&self, channel: Channel) -> impl Caller + Clone + use<> {
+        Intercepted::new(self.counted(channel), self.traces().map(Traces::client))
+    }
+
+    /// Has the next call to `target` connect anew.
+    pub(crate) fn forget(&self, target: &Target) {
+        self.pool.remove_target(target);
+    }
+
+    /// Returns a pool whose connections nothing else uses.
+    pub(crate) fn private_pool(&self) -> Pool {
+        Pool::new(PoolConfig { channel: self.channels.clone(), ..PoolConfig::default() })
+            .with_login(Credentials::Secret(self.secret.clone()).into_login(Some(self.id.0)))
+    }
+}
+
+pub fn channel_config(settings: &Settings, tls: Option<&NodeTls>) -> ChannelConfig {
+    let mut config = ChannelConfig::lan();
+    config.tls = tls.map(|tls| tls.peers.clone());
+    // A node that was started again is to be heard soon.
+    config.backoff.max = Duration::from_millis(200);
+    config.frame.max_payload = settings.max_frame_bytes;
+    // What follows the largest command fits beside it.
+    config.outbox_bytes = config.outbox_bytes.max(settings.max_frame_bytes);
+    config
+}
+
+/// While a node is connected, its name is looked up at this interval, as by the Raft transport.
+const REFRESH: Duration = Duration::from_secs(10);
+
+/// Returns the target for `host:port`; `None` if the text is no address.
+pub fn target_at(address: &str) -> Option<Target> {
+    address.parse().ok().map(|target: Target| target.refresh_every(REFRESH))
+}
+
+/// The address of a channel's peer, once its name has been looked up.
+pub fn peer(channel: &Channel) -> Option<SocketAddr> {
+    Some(channel.peer()).filter(|address| address.port() != 0)
+}

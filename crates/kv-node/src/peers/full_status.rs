@@ -1,0 +1,58 @@
+//! `FullStatus`: what a node reports to other nodes and to `kvctl`. Programs build a [`NodeStatus`]
+//! with all of its fields, so later fields stand beside it, in the same JSON object.
+
+use std::ops::Deref;
+
+use kv_protocol::command::NodeStatus;
+use serde::{Deserialize, Serialize};
+
+#[derive(Clone, Debug, Default, Serialize, Deserialize)]
+pub struct FullStatus {
+    #[serde(flatten)]
+    pub node: NodeStatus,
+    /// The continuous archive of its shard; nothing if this node has none.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub archive: Option<ArchiveStatus>,
+    /// The bytes a second by which its log may grow, if its disk sets a limit.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub max_log_rate: Option<u64>,
+}
+
+/// The continuous archive of a shard, as one of its members knows it.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(default)]
+pub struct ArchiveStatus {
+    /// Whether this node uploads.
+    pub is_writer: bool,
+    /// Whether it could: it serves clients, and no upload has failed lately or hangs.
+    pub is_able: bool,
+    /// The newest moment that can be restored, in milliseconds since 1970; 0 without one.
+    pub until_ms: u64,
+    /// How long ago the archive last had all writes. Without a moment to restore, how long
+    /// ago the node has started.
+    pub age_ms: u64,
+    /// The oldest moment that can be restored.
+    pub from_ms: u64,
+    /// The number of periods between these two that cannot be restored.
+    pub gaps: u64,
+    /// The last archived entry.
+    pub index: u64,
+    /// Where the next writer continues. Only nodes read it.
+    pub position: String,
+    /// Why the last attempt of this node has failed; empty if the archive has gone on since.
+    pub problem: String,
+}
+
+impl From<NodeStatus> for FullStatus {
+    fn from(node: NodeStatus) -> FullStatus {
+        FullStatus { node, ..FullStatus::default() }
+    }
+}
+
+impl Deref for FullStatus {
+    type Target = NodeStatus;
+
+    fn deref(&self) -> &NodeStatus {
+        &self.node
+    }
+}

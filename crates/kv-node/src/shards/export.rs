@@ -1,0 +1,196 @@
+//! The export: one node of a source copies the keys of a move while clients go on.
+//!
+//! ```text
+//!   all keys of the slots at one revision ──► the keys that have changed since, until they are few
+//!   ──► Freeze ──► the rest, and Own ──► End
+//! ```
+//!
+//! A client waits for the throttle, for the commits of `Freeze`, `Own` and `End`, and for the
+//! [rest](super::pace). If the rest would take too long, the move is aborted.
+//!
+//! The shards compare the count and the checksum of the parts, because a hash of all keys would
+//! need a pass during the freeze.
+
+use std::time::{Duration, Instant};
+
+use bytes::Bytes;
+use fiber_runtime::time;
+use kv_protocol::command::effect::Effect;
+use kv_protocol::command::program::DATABASES;
+use kv_protocol::slots::{Decision, Move, Ownership, Phase, Step, slot};
+use kv_store::keyspace::capture::{Changed, Listener};
+use kv_store::keyspace::{Pin, View, is_hidden};
+use kv_values::tunable::Tunable;
+
+use super::mirror::Mirror;
+use super::outbox::{Outbox, Purpose, TOO_BUSY, step_with};
+use super::{ShardTask, Shards, is_unknown};
+
+/// The number of rounds after which a move is aborted if many changes remain.
+const MAX_ROUNDS: usize = 32;
+
+/// The first and the longest pause for writers while the changes do not become fewer.
+const THROTTLE_PAUSES: [Duration; 2] = [Duration::from_millis(1), Duration::from_millis(32)];
+
+/// Keys that are looked at with one pin, when the foreign ones are removed.
+const CLEAN_KEYS: Tunable = Tunable::new(1024, &[3, 1024]);
+
+/// Pause between two looks at the applied state.
+const PAUSE: Duration = Duration::from_micros(500);
+
+impl Shards {
+    /// Does a task in this node's shard.
+    pub fn perform(&self, task: &ShardTask) -> Result<(), String> {
+        match task {
+            ShardTask::Clean(number) => self.clean(*number),
+            ShardTask::Export(open) => match self.export(open) {
+                Ok(target) => self.end(open, &target).map(drop),
+                Err(problem) if self.settle(open)? == Decision::Aborted => Err(problem),
+                Err(_) => Ok(()),
+            },
+        }
+    }
+
+    /// Returns the ownership of the target after `Own`.
+    fn export(&self, open: &Move) -> Result<Ownership, String> {
+        let capture = self.group.store.capture.open(&open.slots).ok_or("an earlier export has not ended")?;
+        self.step(open.from, &Step::Offer(open.clone()))?;
+        self.step(open.to, &Step::Begin(open.clone()))?;
+        let import = Purpose::Import { parts: 0, checksum: 0 };
+        let mut mirror = Mirror::new(Outbox::open(self, open.to, open.number, import)?);
+        let (pin, _) = self.take(&capture, self.deadline())?;
+        mirror.add_slots(&pin, &open.slots)?;
+        drop(pin);
+        self.catch_up(&capture, &mut mirror)?;
+        self.step(open.from, &Step::Freeze { number: open.number })?;
+        capture.set_throttle(Duration::ZERO);
+        mirror.outbox.begin_last_batch();
+        let deadline = self.deadline();
+        let pin = loop {
+            let (pin, changed) = self.take(&capture, deadline)?;
+            mirror.add_changes(&pin, changed)?;
+            if pin.routes().is_some_and(|routes| routes.own.moving(Phase::Frozen) == Some(open)) {
+                break pin;
+            }
+            self.wait(deadline)?;
+        };
+        mirror.add_deadlines(&pin)?;
+        mirror.outbox.close(pin.time())
+    }
+
+    /// Sends the changes in rounds, until those of one round are few. These stay in the outbox:
+    /// while they travelled, many more could come.
+    fn catch_up(&self, capture: &Listener<'_>, mirror: &mut Mirror<'_>) -> Result<(), String> {
+        let mut former = mirror.outbox.take_added();
+        let mut throttle = Duration::ZERO;
+        for _ in 0..MAX_ROUNDS {
+            mirror.outbox.flush()?;
+            let (pin, changed) = self.take(capture, self.deadline())?;
+            mirror.add_changes(&pin, changed)?;
+            let added = mirror.outbox.take_added();
+            if mirror.outbox.is_small(added) {
+                return Ok(());
+            }
+            if added.weight() > former.weight() / 2 {
+                throttle = (2 * throttle).clamp(THROTTLE_PAUSES[0], THROTTLE_PAUSES[1]);
+                capture.set_throttle(throttle);
+            }
+            former = added;
+        }
+        Err(TOO_BUSY.to_owned())
+    }
+
+    /// Reports to the source what `target` has decided, and at which time.
+    pub(super) fn end(&self, open: &Move, target: &Ownership) -> Result<Decision, String> {
+        let decision = target.decision().ok_or("the target has not decided")?;
+        let end = Step::End(open.clone(), decision.clone());
+        if decision != Decision::Aborted {
+            let handover = Step::Handover { number: open.number, time: target.handover };
+            let both = [&handover, &end].map(|step| step_with(step, Bytes::new()));
+            match self.call_all(open.from, &both, self.deadline()) {
+                Err(problem) if is_unknown(&problem) => {}
+                result => return result.map(|_| decision),
+            }
+        }
+        self.step(open.from, &end).map(|_| decision)
+    }
+
+    fn take(&self, capture: &Listener<'_>, deadline: Instant) -> Result<(Pin, Changed), String> {
+        loop {
+            match capture.take()? {
+                Some(taken) => return Ok(taken),
+                None => self.wait(deadline)?,
+            }
+        }
+    }
+
+    fn wait(&self, deadline: Instant) -> Result<(), String> {
+        if time::now() >= deadline || self.group.stop.has_begun() {
+            return Err("a node has not applied the steps of a move in time".to_owned());
+        }
+        time::sleep(PAUSE);
+        Ok(())
+    }
+
+    /// Removes the foreign keys that a move has left.
+    fn clean(&self, number: u64) -> Result<(), String> {
+        let deadline = self.deadline();
+        let (view, own) = loop {
+            let view = self.group.keys().map_err(|error| error.to_string())?;
+            let own = view.pin_long().routes().map(|routes| routes.own);
+            match own.filter(|own| own.number() >= number && !own.is_moving()) {
+                Some(own) => break (view, own),
+                None => self.wait(deadline)?,
+            }
+        };
+        if own.number() > number || own.foreign.is_none() {
+            return Ok(());
+        }
+        let mut outbox = Outbox::open(self, own.shard, number, Purpose::Clean)?;
+        for database in 0..DATABASES {
+            let mut next = Some(0);
+            while let Some(from) = next {
+                next = self.clean_some(&view, &own, (database, from), &mut outbox, deadline)?;
+                fiber_runtime::yield_now();
+            }
+        }
+        outbox.close(view.summary().time).map(drop)
+    }
+
+    /// Removes the foreign keys among those of a database from a hash on. Returns the hash to go on
+    /// from. No foreign key can appear meanwhile, so each call has its own pin. A pin that lasted
+    /// would preserve every value that is removed.
+    fn clean_some(
+        &self,
+        view: &View,
+        own: &Ownership,
+        (database, from): (u8, u64),
+        outbox: &mut Outbox<'_>,
+        deadline: Instant,
+    ) -> Result<Option<u64>, String> {
+        let pin = view.pin_long();
+        let time = pin.time();
+        let mut names = Vec::new();
+        let mut spans = Vec::new();
+        let mut has_expired = false;
+        let next = pin.visit_some(database, from, CLEAN_KEYS.get(), |key, _, held| {
+            if !own.slots.contains(slot(key)) && !is_hidden(database, key) {
+                has_expired |= (1..=own.handover).contains(&held.due())
+                    && held.datum().item.expires_within(time, own.handover);
+                spans.push(names.len()..names.len() + key.len());
+                names.extend_from_slice(key);
+            }
+        });
+        drop(pin);
+        // A key has expired by the target's clock, and only this shard reports that.
+        if has_expired {
+            self.await_clock(own.handover, deadline);
+        }
+        spans.into_iter().try_for_each(|span| outbox.add(&Effect::Remove { database, key: &names[span] }))?;
+        Ok(next)
+    }
+
+    fn await_clock(&self, time: u64, deadline: Instant) {
+        while self.group.stamp() < time && self.wait(deadline).is_ok() {}
+    }
+}

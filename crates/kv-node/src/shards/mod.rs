@@ -1,0 +1,233 @@
+//! Several Raft groups as one store. Each shard is a [`Group`] in processes of its own, and
+//! [`slots`](kv_protocol::slots) has the rules.
+//!
+//! ```text
+//!   client ──► router ──► the shard that the map names ──► reply
+//!                 ▲                 └── Elsewhere: another shard, or this one a moment later
+//!                 └─────────────────────────┘
+//!
+//!   kvctl ──► goal in the map ──► driver (leader of shard 0) ──► export (source) ──► target
+//! ```
+//!
+//! - `router`: sends each program to the owner of its slot. `spread`: commands that need several.
+//! - `shared`: users, functions, scripts, settings and the map, of which each shard has a copy.
+//! - `driver`: moves slots until the goal is reached. `admission`: whether a move may start.
+//! - `export`: the source's part of one move. Its `mirror` turns keys into effects, and its
+//!   `outbox` sends them at the target's `pace`.
+
+mod admission;
+pub mod clerks;
+mod driver;
+mod export;
+mod mirror;
+mod outbox;
+mod pace;
+mod router;
+mod shared;
+mod spread;
+
+#[cfg(test)]
+mod tests;
+
+pub(crate) use driver::record;
+pub(crate) use router::Backoff;
+pub use router::Port;
+
+use std::sync::Arc;
+use std::time::{Duration, Instant};
+
+use bytes::Bytes;
+use kv_process::net::attempts::Attempts;
+use kv_process::runtime::spawn_for;
+use kv_protocol::command::{Call, Error, Program, Reply};
+use kv_protocol::slots::{Move, Routes, ShardId};
+use kv_store::keyspace::RESERVED_DATABASE;
+use serde::{Deserialize, Serialize};
+
+use crate::forward::forwarder::Destination;
+use crate::forward::gatherer::Gatherer;
+use crate::group::{Answer, Group, RequestOptions};
+use shared::KnownScripts;
+
+pub(crate) use shared::copy_between;
+
+/// Time for one command between shards, with its retries. It covers an election.
+const CALL_TIME: Duration = Duration::from_secs(5);
+
+/// Pause before such a retry.
+const RETRY_PAUSE: Duration = Duration::from_millis(5);
+
+/// How long a request waits for a shard that it can do without.
+const OPTIONAL_TIME: Duration = Duration::from_millis(500);
+
+/// Most bytes of effects in one word.
+const WORD_BYTES: usize = 1 << 20;
+
+/// The way to the leaders of all shards. It is a trait so that tests can lose and repeat calls.
+pub trait Leaders: Send + Sync {
+    /// Has the node's own shard execute the first programs of a batch, at least one.
+    fn run_here(&self, batch: &[Program], options: RequestOptions) -> Vec<Answer<Program>>;
+
+    /// Has another shard execute the first programs of a batch, at least one.
+    fn run_there(&self, shard: ShardId, batch: &[Program], options: RequestOptions) -> Vec<Answer<Program>>;
+
+    /// Waits until the leader of another shard answers.
+    ///
+    /// # Errors
+    /// None has answered until `deadline`, or the shard has already been silent for that long.
+    fn await_leader(&self, _shard: ShardId, _deadline: Instant) -> Result<(), Error> {
+        Ok(())
+    }
+
+    /// Whether a client of this node has closed its connection during a wait that began at `since`.
+    fn has_client_left(&self, _client: u64, _since: Instant) -> bool {
+        false
+    }
+
+    /// Has the leader of another shard [perform](Shards::perform) a task, once.
+    fn perform_there(&self, shard: ShardId, task: &ShardTask) -> Result<(), String>;
+}
+
+/// Work that passes over all keys of a shard.
+#[derive(Clone, Debug, Serialize, Deserialize)]
+pub enum ShardTask {
+    /// Copies the keys of a move to its target, and ends the move.
+    Export(Move),
+    /// Removes the foreign keys that the move with this number has left.
+    Clean(u64),
+}
+
+/// All shards, as one node reaches them.
+pub struct Shards {
+    group: Arc<Group>,
+    leaders: Arc<dyn Leaders>,
+    known_scripts: KnownScripts,
+}
+
+impl Shards {
+    pub fn new(group: &Arc<Group>, leaders: Arc<dyn Leaders>) -> Arc<Shards> {
+        Arc::new(Shards { group: Arc::clone(group), leaders, known_scripts: KnownScripts::default() })
+    }
+
+    pub fn start(self: &Arc<Self>) {
+        spawn_for(self, "move-slots", |shards| shards.drive());
+        spawn_for(self, "keep-copies", |shards| shards.keep_copies());
+        spawn_for(self, "watch-freezes", |shards| shards.watch_freezes());
+    }
+
+    /// Has the node's own shard execute one program, whatever its keys are.
+    pub fn run_here(&self, program: Program, options: RequestOptions) -> Answer<Program> {
+        self.leaders.run_here(&[program], options).remove(0)
+    }
+
+    fn routes(&self) -> Option<Arc<Routes>> {
+        self.group.store.routes()
+    }
+
+    fn is_own(&self, shard: ShardId) -> bool {
+        self.routes().is_none_or(|routes| routes.own.shard == shard)
+    }
+
+    /// Has a shard execute the first programs of a batch, at least one.
+    pub fn run_in(&self, shard: ShardId, batch: &[Program], options: RequestOptions) -> Vec<Answer<Program>> {
+        if self.is_own(shard) {
+            self.leaders.run_here(batch, options)
+        } else {
+            self.leaders.run_there(shard, batch, options)
+        }
+    }
+
+    /// Has `shard` execute one program that can do without that shard: it does not wait for an
+    /// election.
+    fn try_in(&self, shard: ShardId, program: &Program, options: RequestOptions) -> Answer<Program> {
+        self.await_leader(shard, options.deadline.min(self.group.call_deadline(OPTIONAL_TIME)))?;
+        self.run_in(shard, std::slice::from_ref(program), options).remove(0)
+    }
+
+    fn await_leader(&self, shard: ShardId, deadline: Instant) -> Result<(), Error> {
+        if self.is_own(shard) { Ok(()) } else { self.leaders.await_leader(shard, deadline) }
+    }
+
+    /// Has a shard execute [commands that may be repeated](kv_store::redis::is_between_shards),
+    /// until all are answered. Returns the last reply.
+    ///
+    /// # Errors
+    /// One of them has failed, or there is no answer until `deadline`.
+    fn call_all(&self, shard: ShardId, mut batch: &[Program], deadline: Instant) -> Result<Reply, String> {
+        let mut attempts = Attempts::until(deadline, RETRY_PAUSE);
+        let explained = |error| format!("shard {shard}: {error}");
+        loop {
+            for answer in self.run_in(shard, batch, RequestOptions::until(deadline)) {
+                match answer {
+                    Ok(Reply::Error(error)) => return Err(error.trim_start_matches("ERR ").to_owned()),
+                    Ok(reply) if batch.len() == 1 => return Ok(reply),
+                    Ok(_) => batch = &batch[1..],
+                    Err(error) if !error.is_transient() || self.group.stop.has_begun() => {
+                        return Err(explained(error));
+                    }
+                    Err(error) => {
+                        attempts.pause(error).map_err(explained)?;
+                        break;
+                    }
+                }
+            }
+        }
+    }
+
+    /// Has `shard` execute one command, and returns its reply.
+    fn call(&self, shard: ShardId, command: Program, deadline: Instant) -> Result<Reply, String> {
+        self.call_all(shard, &[command], deadline)
+    }
+
+    fn deadline(&self) -> Instant {
+        self.group.call_deadline(CALL_TIME)
+    }
+}
+
+/// One of the commands of `redis/shards.rs`.
+pub fn command(name: &'static str, arguments: impl IntoIterator<Item = Bytes>) -> Program {
+    let words = [Bytes::from(name)].into_iter().chain(arguments).collect();
+    Program::Single(Call { database: RESERVED_DATABASE, words })
+}
+
+pub fn word(number: impl Into<u64>) -> Bytes {
+    number.into().cast_signed().to_string().into()
+}
+
+/// Encoded effects as words.
+fn words(effects: Bytes) -> impl Iterator<Item = Bytes> {
+    (0..effects.len())
+        .step_by(WORD_BYTES)
+        .map(move |at| effects.slice(at..effects.len().min(at + WORD_BYTES)))
+}
+
+/// Whether a node of 0.3.0 has refused a command or a step that it does not know.
+fn is_unknown(problem: &str) -> bool {
+    problem.contains("unknown command") || problem.contains("unknown variant")
+}
+
+fn unexpected(reply: &Reply) -> String {
+    format!("a shard has given an unexpected reply of {} bytes", reply.bytes())
+}
+
+impl Leaders for Gatherer {
+    fn run_here(&self, batch: &[Program], options: RequestOptions) -> Vec<Answer<Program>> {
+        self.run(Destination::Own, batch, options)
+    }
+
+    fn run_there(&self, shard: ShardId, batch: &[Program], options: RequestOptions) -> Vec<Answer<Program>> {
+        self.run(Destination::Shard(shard), batch, options)
+    }
+
+    fn await_leader(&self, shard: ShardId, deadline: Instant) -> Result<(), Error> {
+        self.dispatcher.await_leader_of(shard, deadline)
+    }
+
+    fn has_client_left(&self, client: u64, since: Instant) -> bool {
+        self.dispatcher.clients().has_left(client, since)
+    }
+
+    fn perform_there(&self, shard: ShardId, task: &ShardTask) -> Result<(), String> {
+        self.dispatcher.perform_in(shard, kv_protocol::slots::encode(task))
+    }
+}

@@ -1,0 +1,281 @@
+//! The router: sends each program of a batch to the owner of its slot, and answers in order.
+//!
+//! The programs for one shard keep their order, and so do those of one slot while it moves.
+//! Different shards work at the same time. A program is sent again only after [`Redirect`].
+
+use std::collections::BTreeMap;
+use std::time::{Duration, Instant};
+
+use fiber_runtime::time;
+use kv_process::runtime::at_once;
+use kv_protocol::command::program::MAX_PROGRAMS;
+use kv_protocol::command::stop::OVER_BUDGET;
+use kv_protocol::command::{Error, Program, Refusal, Reply};
+use kv_protocol::slots::{Redirect, Routes, ShardId};
+use kv_store::redis::{CROSS_SLOT, Route};
+use kv_values::budget::{Part, Scratch};
+
+use super::Shards;
+use crate::group::{Answer, Operation, RequestOptions};
+
+/// The first and the longest pause while a slot is frozen.
+const PAUSES: [Duration; 2] = [Duration::from_millis(1), Duration::from_millis(16)];
+
+const NOT_LOCAL: &str = "ERR Script attempted to access a non local key in a cluster node";
+
+/// The listener of a client.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Port {
+    /// The node answers for all shards.
+    Plain,
+    /// The node answers for its own shard, and with [`Redirect`] for the slots of others.
+    Cluster,
+}
+
+/// Pauses that grow, until a deadline.
+pub(crate) struct Backoff {
+    next: Duration,
+    options: RequestOptions,
+    first_pause: Option<Instant>,
+}
+
+impl Backoff {
+    pub(crate) fn new(options: RequestOptions) -> Backoff {
+        Backoff { next: PAUSES[0], options, first_pause: None }
+    }
+
+    /// # Errors
+    /// No time is left for another attempt.
+    pub(crate) fn pause(&mut self) -> Result<(), Error> {
+        if time::now() + 2 * self.next >= self.options.deadline {
+            return Err(Error::refused(Refusal::DeadlineExceeded));
+        }
+        time::sleep(self.next);
+        self.next = (self.next * 3 / 2).min(PAUSES[1]);
+        Ok(())
+    }
+
+    /// As [`Backoff::pause`]. It also fails if the client has left.
+    pub(super) fn pause_for_client(&mut self, shards: &Shards) -> Result<(), Error> {
+        let since = *self.first_pause.get_or_insert_with(time::now);
+        self.pause()?;
+        if shards.leaders.has_client_left(self.options.origin.client, since) {
+            return Err(Error::refused(Refusal::DeadlineExceeded));
+        }
+        Ok(())
+    }
+}
+
+impl Shards {
+    /// Executes the first programs of a batch, at least one: see
+    /// `Execute::run`.
+    pub fn run(&self, batch: &[Program], options: RequestOptions, port: Port) -> Vec<Answer<Program>> {
+        let mut backoff = None;
+        while self.routes().is_none() {
+            let mut answers = self.leaders.run_here(batch, options);
+            // The leader is in a shard already, and this node has yet to apply that entry.
+            let redirected = answers.pop_if(|last| Redirect::of(last).is_some());
+            if redirected.is_none() || !answers.is_empty() {
+                return answers;
+            }
+            if let Err(error) = backoff.get_or_insert_with(|| Backoff::new(options)).pause_for_client(self) {
+                return vec![Err(error)];
+            }
+        }
+        self.route(batch, options, port)
+    }
+
+    /// Routes and executes the first programs of a batch in a cluster with shards.
+    #[inline(never)]
+    fn route(&self, batch: &[Program], options: RequestOptions, port: Port) -> Vec<Answer<Program>> {
+        let mut routes =
+            batch.iter().take(MAX_PROGRAMS).map(|program| Route::of(program, port == Port::Plain));
+        let slots: Vec<Option<u16>> = match routes.next() {
+            None => return Vec::new(),
+            Some(Route::Refused) => return vec![Ok(Reply::Error(CROSS_SLOT.into()))],
+            Some(Route::MultiShard) => return vec![self.run_multi_shard(&batch[0], options)],
+            Some(Route::All) => return vec![self.everywhere(&batch[0], options)],
+            Some(Route::Shared) => return vec![self.change_shared(&batch[0], options, port)],
+            // A message that is published after a write must not overtake it.
+            Some(Route::Any) => vec![None; 1 + routes.take_while(|route| *route == Route::Any).count()],
+            Some(Route::Slot(first)) => {
+                let others =
+                    routes.map_while(|route| if let Route::Slot(slot) = route { Some(slot) } else { None });
+                [first].into_iter().chain(others).map(Some).collect()
+            }
+        };
+        self.scatter(&batch[..slots.len()], slots, options, port)
+    }
+
+    /// Executes programs at the owners of their slots. Returns all answers, or those up to an index
+    /// after which nothing has had an effect.
+    pub(super) fn scatter(
+        &self,
+        batch: &[Program],
+        slots: Vec<Option<u16>>,
+        options: RequestOptions,
+        port: Port,
+    ) -> Vec<Answer<Program>> {
+        let answers = vec![None; batch.len()];
+        let mut work = Scattered { batch, slots, answers, hints: BTreeMap::new(), bytes: 0, port };
+        let mut backoff = Backoff::new(options);
+        let mut redirections = 0;
+        let mut scratch = Scratch::default();
+        while let Some(routes) = self.routes() {
+            let groups = work.open_by_shard(&routes);
+            if groups.is_empty() {
+                break;
+            }
+            let run = |(shard, indices): (ShardId, Vec<usize>)| {
+                let first = indices[0];
+                let last = indices[indices.len() - 1];
+                self.bring_scripts(shard, &batch[..=last], &indices, options);
+                let answers = if last - first + 1 == indices.len() {
+                    self.run_in(shard, &batch[first..=last], options)
+                } else {
+                    self.run_in(
+                        shard,
+                        &indices.iter().map(|it| batch[*it].clone()).collect::<Vec<_>>(),
+                        options,
+                    )
+                };
+                (shard, indices, answers)
+            };
+            let mut must_wait = false;
+            for (shard, indices, answers) in at_once(groups, run) {
+                self.known_scripts.note_misses(shard, &answers);
+                if let Some(Redirect { owner, .. }) = work.note(&routes, shard, &indices, answers) {
+                    redirections += 1;
+                    must_wait |= owner.is_none()
+                        || (port == Port::Plain && redirections > 2 * routes.map.shards.len());
+                }
+            }
+            if work.bytes >= options.reply_bytes {
+                work.shorten();
+            }
+            let limit = self.group.config.bounds.reply_bytes;
+            if work.bytes > limit {
+                let message =
+                    format!("the replies exceed max_client_backlog_bytes ({limit}): ask for less at a time");
+                work.fail(&Error::Rejected { message });
+                continue;
+            }
+            let is_charged = scratch.set(&self.group.store.budget, Part::Replies, 2 * work.bytes);
+            if !is_charged {
+                work.fail(&Error::Rejected { message: format!("the command {OVER_BUDGET}") });
+            } else if must_wait && let Err(error) = backoff.pause_for_client(self) {
+                work.fail(&error);
+            }
+        }
+        let starting = || Err(Error::refused(Refusal::Starting));
+        work.answers.into_iter().map(|answer| answer.unwrap_or_else(starting)).collect()
+    }
+}
+
+/// Programs on their way.
+struct Scattered<'a> {
+    batch: &'a [Program],
+    /// A script without keys gets the slot that it turns out to need.
+    slots: Vec<Option<u16>>,
+    answers: Vec<Option<Answer<Program>>>,
+    /// The owners that shards have named.
+    hints: BTreeMap<u16, ShardId>,
+    /// Of the answers.
+    bytes: usize,
+    port: Port,
+}
+
+impl Scattered<'_> {
+    /// The indices of the programs without an answer, by the shard to ask.
+    fn open_by_shard(&self, routes: &Routes) -> BTreeMap<ShardId, Vec<usize>> {
+        let mut groups: BTreeMap<ShardId, Vec<usize>> = BTreeMap::new();
+        for index in (0..self.answers.len()).filter(|index| self.answers[*index].is_none()) {
+            let slot = if self.port == Port::Plain { self.slots[index] } else { None };
+            let owner = slot.and_then(|slot| {
+                let hint = self.hints.get(&slot).filter(|hint| routes.map.shards.contains_key(hint));
+                hint.copied().or_else(|| routes.owner(slot))
+            });
+            groups.entry(owner.unwrap_or(routes.own.shard)).or_default().push(index);
+        }
+        groups
+    }
+
+    /// Takes the answers of a shard. Returns the last one if its program is to be sent again.
+    fn note(
+        &mut self,
+        routes: &Routes,
+        shard: ShardId,
+        indices: &[usize],
+        answers: Vec<Answer<Program>>,
+    ) -> Option<Redirect> {
+        let mut has_failed = false;
+        let mut indices = indices.iter().copied();
+        for (answer, index) in answers.into_iter().zip(indices.by_ref()) {
+            if let Some(redirect) = Redirect::of(&answer) {
+                return self.redirect(routes, shard, index, redirect);
+            }
+            has_failed |= matches!(answer, Err(Error::NotExecuted { .. } | Error::OutcomeUnknown { .. }));
+            self.bytes += Program::answer_bytes(&answer);
+            self.set_answer(index, answer);
+        }
+        if has_failed {
+            for index in indices {
+                self.set_answer(index, Err(Error::refused(Refusal::Skipped)));
+            }
+        }
+        None
+    }
+
+    fn set_answer(&mut self, index: usize, answer: Answer<Program>) {
+        let former = self.answers[index].replace(answer);
+        assert!(former.is_none(), "program {index} of {} is answered twice", self.batch.len());
+    }
+
+    fn redirect(
+        &mut self,
+        routes: &Routes,
+        shard: ShardId,
+        index: usize,
+        redirect: Redirect,
+    ) -> Option<Redirect> {
+        let Redirect { slot, owner: Some(owner) } = redirect else { return Some(redirect) };
+        let own_slot = *self.slots[index].get_or_insert(slot);
+        if own_slot != slot {
+            // Its own slot is served by `shard`, or that would have been named.
+            self.set_answer(index, Ok(Reply::Error(NOT_LOCAL.into())));
+            return None;
+        }
+        if self.port == Port::Plain {
+            // Programs without keys that follow must not overtake this one.
+            if self.slots.get(index + 1) == Some(&None) {
+                self.answers.truncate(index + 1);
+            }
+            self.hints.insert(slot, owner);
+            return Some(redirect);
+        }
+        // The client's map is old, so many of its programs are for that owner.
+        for (answer, other) in self.answers.iter_mut().zip(&self.slots).skip(index) {
+            let is_there =
+                |other: &u16| *other == slot || (routes.owner(*other) == Some(owner) && owner != shard);
+            *answer =
+                other.filter(is_there).map(|slot| Err(Error::Moved { slot, shard: owner })).or(answer.take());
+        }
+        None
+    }
+
+    /// Gives up the programs from the first open one on, except those before a write that has an
+    /// answer.
+    fn shorten(&mut self) {
+        let first_open = self.answers.iter().position(Option::is_none).unwrap_or(self.answers.len());
+        let has_written = |index: &usize| self.answers[*index].is_some() && self.batch[*index].needs().writes;
+        let last_write = (first_open..self.answers.len()).rfind(has_written);
+        self.answers.truncate(last_write.map_or(first_open, |index| index + 1).max(1));
+    }
+
+    fn fail(&mut self, error: &Error) {
+        self.answers
+            .iter_mut()
+            .filter(|answer| answer.is_none())
+            .for_each(|it| *it = Some(Err(error.clone())));
+    }
+}

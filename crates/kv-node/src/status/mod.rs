@@ -1,0 +1,254 @@
+//! Where the node stands: `/status`, `/readyz` and `/metrics`.
+
+mod exposition;
+
+use std::sync::Arc;
+use std::time::Instant;
+
+use fiber_runtime::sync::Spin;
+use fiber_runtime::time;
+use kv_config::Config;
+use kv_process::metrics::{Registry, process};
+use kv_process::runtime::date::unix_time;
+use kv_protocol::command::{Activity, BackupStatus, NodeStatus, Role};
+use kv_protocol::slots::FIRST_SHARD;
+use kv_store::machine::KvMachine;
+use raft_core::core::Role as RaftRole;
+
+use crate::auth::certificates::Certificates;
+use crate::auth::users::Auth;
+use crate::group::Group;
+use crate::members::Roster;
+use crate::peers::connections::Peers;
+use crate::peers::full_status::{ArchiveStatus, FullStatus};
+use crate::peers::health::FailureDetector;
+use crate::peers::view::MemberView;
+use crate::storage::space::Space;
+use crate::topology::check_result::CheckResult;
+use crate::topology::inquiries::Inquiries;
+use crate::verdict::Vitals;
+
+pub struct StatusReporter {
+    pub config: Arc<Config>,
+    pub metrics: Arc<Registry>,
+    pub check_result: Arc<CheckResult>,
+    pub space: Arc<Space>,
+    pub roster: Arc<Roster<KvMachine>>,
+    pub peers: Arc<Peers>,
+    pub group: Arc<Group>,
+    pub members: Arc<MemberView>,
+    pub detector: Arc<FailureDetector>,
+    pub auth: Arc<Auth>,
+    pub certificates: Arc<Certificates>,
+    pub inquiries: Arc<Inquiries>,
+    pub started: Instant,
+    pub reported: Reported,
+}
+
+/// What other parts have reported to a [`StatusReporter`].
+#[derive(Default)]
+pub struct Reported {
+    /// What the node knows of the backups in its directory.
+    backup: Spin<BackupStatus>,
+    /// What it knows of the archive, up to when that lacks no write, and until when the node
+    /// counts as able to write it.
+    archive: Spin<(ArchiveStatus, u64, Option<Instant>)>,
+    /// The requests in the last sample of the dashboard, and those of them that have failed.
+    requests: Spin<(u64, u64)>,
+}
+
+impl StatusReporter {
+    pub fn status_now(&self) -> NodeStatus {
+        let summary = self.group.store.summary();
+        let mut status = NodeStatus {
+            id: self.group.id().0,
+            version: env!("CARGO_PKG_VERSION").to_owned(),
+            pid: process::id(),
+            uptime_ms: time::now().saturating_duration_since(self.started).as_millis() as u64,
+            applied_index: summary.applied_index,
+            revision: summary.revision,
+            keys: self.group.key_count(),
+            live_bytes: summary.live_bytes,
+            sessions: summary.sessions,
+            state_hash: format!("{:016x}", summary.state_hash),
+            members: self.members.members_now(),
+            disk_full: self.space.is_full(),
+            open_listeners: self.auth.open_listeners(),
+            backup: self.backup_status(),
+            activity: self.activity(),
+            ..NodeStatus::default()
+        };
+        status.note = self.roster.note();
+        if let Some(replica) = self.group.replica.get() {
+            if status.note.is_empty() && replica.identity().forgotten_term > 0 && self.roster.is_replacing() {
+                "its earlier data is lost; it gets it back from the others, and votes after that"
+                    .clone_into(&mut status.note);
+            }
+            if let Some(outside) = self.members.outside() {
+                status.note = outside;
+            }
+            let raft = replica.status();
+            status.role = match raft.role {
+                RaftRole::Follower => Role::Follower,
+                RaftRole::PreCandidate => Role::PreCandidate,
+                RaftRole::Candidate => Role::Candidate,
+                RaftRole::Leader => Role::Leader,
+            };
+            status.term = raft.term;
+            status.leader_id = self.members.leader_now(raft.leader).map(|leader| leader.0);
+            status.commit_index = raft.commit_index;
+            status.last_log_index = raft.last_log_index;
+            status.snapshot_index = raft.snapshot_index;
+            status.fsyncs = raft.fsyncs;
+            status.wal_bytes = raft.wal_bytes;
+        }
+        let note = Some(self.check_result.add_note(status.note)).filter(|note| !note.is_empty());
+        let note = note.into_iter().chain(self.group.loading_note());
+        let failures = self.group.failures.lasting().into_iter().map(|failure| failure.to_string());
+        let source = self.group.store.view().source().map(|source| source.to_string());
+        status.note = Vec::from_iter(note.chain(source).chain(failures)).join("; ");
+        if self.check_result.differs() {
+            status.role = Role::Follower;
+            status.leader_id = None;
+        }
+        status
+    }
+
+    pub fn vitals_now(&self) -> Vitals {
+        let (requests, failed) = self.reported.requests.lock(|counts| *counts);
+        let members = self.members.member_entries();
+        let failures = self.group.failures.lasting();
+        Vitals {
+            time_ms: (unix_time().as_millis() as u64).saturating_add_signed(self.group.clock_offset_ms()),
+            used_memory: self.group.store.view().memory_bytes(),
+            max_memory: self.group.memory.limit(),
+            evicts: self.group.memory.evicts(),
+            used_budget: self.group.store.budget.used() as u64,
+            usable_memory: process::usable_memory_bytes(),
+            disk_free: self.space.free_bytes(),
+            disk_total: self.space.total_bytes(),
+            certificate_expiry_ms: self.certificates.certificate_expiry().map(|it| it.as_millis() as u64),
+            backup: self.backup_status(),
+            backup_interval_ms: self.config.settings.backup_interval_ms.as_millis() as u64,
+            has_refused_write: self.group.memory.has_refused(),
+            requests,
+            failed,
+            learners: members.iter().filter(|member| !member.votes).map(|member| member.id).collect(),
+            failing_jobs: failures.iter().map(|it| (it.job.name().to_owned(), it.to_string())).collect(),
+            is_sharded: self.group.store.routes().is_some(),
+            is_loading: self.group.loading.is_loading(),
+            way_back: self.group.way_back(),
+        }
+    }
+
+    pub fn note_requests(&self, requests: u64, failed: u64) {
+        self.reported.requests.lock(|counts| *counts = (requests, failed));
+    }
+
+    fn activity(&self) -> Activity {
+        let (timed_requests, request_us) = self.metrics.durations("kv_request_duration_seconds");
+        let usage = process::usage();
+        let mut activity = Activity::default();
+        activity.requests = self.metrics.sum("kv_requests_total");
+        activity.timed_requests = timed_requests;
+        activity.request_us = request_us;
+        activity.clients = self.metrics.sum("kv_connections");
+        activity.processor_ms = (usage.cpu_seconds * 1000.0) as u64;
+        activity.memory_bytes = usage.resident_bytes;
+        activity
+    }
+
+    /// Whether clients can be served: the node has caught up once since its start, it leads or
+    /// follows a live leader, its log is current, and neither of the two loads or is stalled.
+    pub fn readiness(&self) -> Result<(), String> {
+        self.serves().map_err(|reason| self.check_result.add_note(reason))
+    }
+
+    pub(crate) fn serves(&self) -> Result<(), String> {
+        if self.check_result.differs() {
+            return Err("node does not serve".to_owned());
+        }
+        if self.group.is_stopping() {
+            return Err("node is stopping".to_owned());
+        }
+        if let Some(hindrance) = self.group.hindrance() {
+            return Err(hindrance);
+        }
+        let Some(replica) = self.group.replica.get() else {
+            let reason = Some(self.roster.note()).filter(|reason| !reason.is_empty());
+            return Err(reason.unwrap_or_else(|| "node is starting".to_owned()));
+        };
+        if let Some(outside) = self.members.outside() {
+            return Err(outside);
+        }
+        if let Some(leader) = self.detector.hindered_leader() {
+            return Err(format!("the leader, node {leader}, is loading or stalled"));
+        }
+        if replica.caught_up() {
+            if !self.detector.has_current_log() {
+                return Err("the log of this node is not current".to_owned());
+            }
+            let replacing = self.roster.is_replacing();
+            let waits = || "node has its data back and waits for its vote".to_owned();
+            return if replacing { Err(waits()) } else { Ok(()) };
+        }
+        let status = replica.status();
+        Err(match status.leader {
+            None => match self.roster.note() {
+                note if note.is_empty() => "no leader is known".to_owned(),
+                note => format!("no leader is known; {note}"),
+            },
+            Some(leader) => {
+                let applied = status.applied_index;
+                format!("node is catching up with node {leader}: it has applied {applied} entries so far")
+            }
+        })
+    }
+
+    pub fn full_status(&self) -> FullStatus {
+        FullStatus {
+            node: self.status_now(),
+            archive: self.archive_status(),
+            max_log_rate: self.space.asked_rate(),
+        }
+    }
+
+    /// The states of the members, this node first.
+    pub fn overview(&self) -> Vec<FullStatus> {
+        [self.full_status()].into_iter().chain(self.members.statuses_of_others()).collect()
+    }
+
+    /// The backups in the directory of this node. `None` if it writes none.
+    fn backup_status(&self) -> Option<BackupStatus> {
+        if self.config.settings.backup_dir.is_none() || self.is_later_shard() {
+            return None;
+        }
+        Some(self.reported.backup.lock(|status| status.clone()))
+    }
+
+    pub fn update_backup(&self, change: impl FnOnce(&mut BackupStatus)) {
+        self.reported.backup.lock(change);
+    }
+
+    pub fn archive_status(&self) -> Option<ArchiveStatus> {
+        self.config.settings.archive.as_ref()?;
+        let (mut status, complete_ms, able_until) = self.reported.archive.lock(|archive| archive.clone());
+        status.is_able = able_until.is_some_and(|until| time::now() < until);
+        if status.is_writer && able_until.is_some() && !status.is_able && status.problem.is_empty() {
+            "the bucket is slow, or does not answer".clone_into(&mut status.problem);
+        }
+        status.age_ms = match status.until_ms {
+            0 => time::now().saturating_duration_since(self.started).as_millis() as u64,
+            until_ms => self.group.clock_ms().saturating_sub(until_ms.max(complete_ms)),
+        };
+        Some(status)
+    }
+
+    pub fn set_archive(&self, status: ArchiveStatus, complete_ms: u64, able_until: Option<Instant>) {
+        self.reported.archive.lock(|archive| *archive = (status, complete_ms, able_until));
+    }
+
+    pub fn is_later_shard(&self) -> bool {
+        self.group.store.routes().is_some_and(|routes| routes.own.shard != FIRST_SHARD)
+    }
+}

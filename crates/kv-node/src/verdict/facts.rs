@@ -1,0 +1,165 @@
+//! `Facts`: what the members of all shards have answered at about one moment.
+
+use std::collections::BTreeMap;
+
+use kv_process::background::Job;
+use kv_protocol::command::{BackupStatus, Health, NodeStatus, Role};
+use kv_protocol::slots::{Breach, ShardId};
+use serde::{Deserialize, Serialize};
+
+use crate::members::NO_MAJORITY;
+use crate::peers::full_status::FullStatus;
+
+#[derive(Clone, Debug, Default)]
+pub struct Facts {
+    pub is_sharded: bool,
+    pub shards: Vec<ShardFacts>,
+    pub breaches: Vec<Breach>,
+    /// Why the last attempt to move slots has failed; usually empty.
+    pub move_problem: String,
+    /// The node that has asked, if it has not applied enough of its log to know the shards.
+    pub starting_node: Option<u64>,
+}
+
+#[derive(Clone, Debug, Default)]
+pub struct ShardFacts {
+    pub id: ShardId,
+    /// The key `cluster` of its configuration.
+    pub name: String,
+    /// Its members.
+    pub nodes: Vec<NodeFacts>,
+    /// What its leader reports. Empty without a leader.
+    pub health: Health,
+}
+
+#[derive(Clone, Debug, Default)]
+pub struct NodeFacts {
+    pub id: u64,
+    /// `None` if it does not answer.
+    pub status: Option<FullStatus>,
+    /// Of a node that does not answer, the last ones that are known.
+    pub vitals: Option<Vitals>,
+}
+
+/// What a node says about itself beside its status. Release 0.3.0 has the fields up to
+/// `backup_interval_ms` in the reports of its history.
+#[derive(Clone, Debug, Default, Serialize, Deserialize)]
+#[serde(default)]
+pub struct Vitals {
+    /// By the clock of the cluster.
+    pub(crate) time_ms: u64,
+    /// What counts against `max_memory`, and that limit; 0 is none.
+    pub(crate) used_memory: u64,
+    pub(crate) max_memory: u64,
+    /// Whether keys are evicted at that limit.
+    pub(crate) evicts: bool,
+    /// The memory of the machine or the container.
+    pub(crate) usable_memory: u64,
+    /// The used part of `memory_budget`.
+    pub(crate) used_budget: u64,
+    pub(crate) disk_free: u64,
+    pub(crate) disk_total: u64,
+    pub(crate) certificate_expiry_ms: Option<u64>,
+    pub(crate) backup: Option<BackupStatus>,
+    pub(crate) backup_interval_ms: u64,
+    /// Whether it has lately refused a write at `max_memory`.
+    pub(crate) has_refused_write: bool,
+    /// The requests of its clients in the last sample, and those of them that have failed.
+    pub(crate) requests: u64,
+    pub(crate) failed: u64,
+    /// The members that do not vote.
+    pub(crate) learners: Vec<u64>,
+    /// The parts of its note that are about background jobs, by the name of the job.
+    pub failing_jobs: BTreeMap<String, String>,
+    pub is_sharded: bool,
+    /// Whether it loads a snapshot or replays its log. Its note has the progress.
+    pub(crate) is_loading: bool,
+    /// The Redis server that is kept as a replica after a take-over, and whether it follows this
+    /// node.
+    pub(crate) way_back: Option<(String, bool)>,
+}
+
+impl Vitals {
+    /// Whether the node loads or is stalled.
+    pub fn is_hindered(&self) -> bool {
+        self.is_loading || Job::STAGES.iter().any(|job| self.failing_jobs.contains_key(job.name()))
+    }
+}
+
+impl Facts {
+    /// Whether some node says that the store has shards.
+    pub fn has_sharded_node(&self) -> bool {
+        self.nodes().any(|node| node.vitals.as_ref().is_some_and(|vitals| vitals.is_sharded))
+    }
+
+    pub(crate) fn nodes(&self) -> impl Iterator<Item = &NodeFacts> {
+        self.shards.iter().flat_map(|shard| &shard.nodes)
+    }
+}
+
+impl ShardFacts {
+    pub(crate) fn answering(&self) -> impl Iterator<Item = (&NodeFacts, &FullStatus)> {
+        self.nodes.iter().filter_map(|node| Some((node, node.status.as_ref()?)))
+    }
+
+    /// The node that knows the shard best: the newest leader, if that answers.
+    pub fn newest(&self) -> Option<&NodeFacts> {
+        self.answering().max_by_key(|(_, status)| ShardFacts::recency(status)).map(|(node, _)| node)
+    }
+
+    /// Orders the answers of the members of a shard by how much they know.
+    pub fn recency(status: &NodeStatus) -> impl Ord + use<> {
+        (status.leader_id.is_some(), status.term, status.role == Role::Leader, status.commit_index)
+    }
+
+    /// The leader, unless it reports that no majority answers it.
+    pub fn leader(&self) -> Option<u64> {
+        let newest = self.newest()?;
+        // A leader that cannot serve reports itself as down.
+        let has_majority =
+            self.health.members.is_empty() || self.health.spare_voters().is_some() || newest.is_hindered();
+        newest.status.as_ref()?.leader_id.filter(|_| has_majority)
+    }
+
+    pub fn votes(&self, id: u64) -> bool {
+        let vitals = self.newest().and_then(|node| node.vitals.as_ref());
+        let is_learner = vitals.is_some_and(|vitals| vitals.learners.contains(&id));
+        self.health.get(id).map_or(!is_learner, |member| member.votes)
+    }
+
+    /// Whether a member answers the leader. Without a leader: whether it answers at all.
+    pub fn is_up(&self, node: &NodeFacts) -> bool {
+        match (self.leader(), self.health.get(node.id)) {
+            (None, _) => node.status.is_some(),
+            (Some(leader), _) if leader == node.id && node.is_hindered() => true,
+            (Some(_), Some(member)) => member.is_up,
+            (Some(_), None) => node.status.as_ref().is_some_and(|status| status.leader_id.is_some()),
+        }
+    }
+
+    /// The entries that a member lacks. A leader does not know that of a member that has not
+    /// answered since its election.
+    pub fn lag(&self, id: u64) -> Option<u64> {
+        self.health.get(id).filter(|member| member.match_index > 0).map(|member| member.lag)
+    }
+}
+
+impl NodeFacts {
+    pub(crate) fn is_starting(&self) -> bool {
+        self.status.as_ref().is_some_and(|status| status.role == Role::Starting) || self.is_loading()
+    }
+
+    pub(super) fn is_loading(&self) -> bool {
+        self.status.is_some() && self.vitals.as_ref().is_some_and(|vitals| vitals.is_loading)
+    }
+
+    /// Whether it answers, and says that it loads or is stalled.
+    pub(crate) fn is_hindered(&self) -> bool {
+        self.status.is_some() && self.vitals.as_ref().is_some_and(Vitals::is_hindered)
+    }
+
+    /// Whether it says that the voters with data are no majority.
+    pub(super) fn lacks_majority(&self) -> bool {
+        self.status.as_ref().is_some_and(|status| status.note.starts_with(NO_MAJORITY))
+    }
+}

@@ -1,0 +1,207 @@
+//! The rules on the members of a shard and their resources. The thresholds are those of
+//! `monitoring/alerts.yaml`.
+
+use kv_process::background::Job;
+use kv_protocol::command::NodeStatus;
+
+use super::{Examination, Facts, Kind, NodeFacts, Problem, Vitals};
+
+/// From this percentage on, memory is nearly full.
+const NEARLY_FULL: u64 = 90;
+
+/// From this percentage of `max_memory` on, hardly any write fits.
+const FULL: u64 = 99;
+
+/// Beyond this percentage, failing requests are a problem.
+const FAILING: u64 = 1;
+
+const ARCHIVE_LATE_MS: u64 = 60_000;
+const CERTIFICATE_WARNING_MS: u64 = 14 * 86_400_000;
+
+/// Finds the problems of a shard of which some node answers. `lacks_voters` says that too few
+/// voters answer for a quorum.
+pub(super) fn examine(examination: &mut Examination<'_>, lacks_voters: bool) {
+    let shard = examination.shard;
+    for node in &shard.nodes {
+        presence(examination, node);
+        let Some(status) = &node.status else { continue };
+        // That note advises a recovery, which loses writes if the other voters are only off.
+        if !(lacks_voters && node.lacks_majority()) {
+            note(examination, status, node.vitals.as_ref());
+        }
+        disk(examination, status, node.vitals.as_ref());
+        if let Some(vitals) = &node.vitals {
+            process(examination, status, vitals);
+        }
+    }
+    memory(examination);
+    way_back(examination);
+    backup(examination);
+    archive(examination);
+}
+
+fn presence(examination: &mut Examination<'_>, node: &NodeFacts) {
+    let state = match (examination.shard.is_up(node), node.status.is_some()) {
+        (true, true) => return,
+        (true, false) => "does not answer, though the leader counts it as up",
+        (false, true) => "runs, but does not keep up with the leader",
+        (false, false) => "is down",
+    };
+    examination.warn(Kind::NodeDown, Some(node.id), &format!("node {} {state}", node.id));
+}
+
+/// Splits the note of a node into its failing jobs and the rest.
+fn note(examination: &mut Examination<'_>, status: &NodeStatus, vitals: Option<&Vitals>) {
+    let id = status.id;
+    let leads = examination.shard.leader() == Some(id);
+    let mut rest = status.note.clone();
+    for (job, text) in vitals.iter().flat_map(|vitals| &vitals.failing_jobs) {
+        let kind = match job.split('_').next() {
+            _ if Job::STAGES.iter().any(|stage| stage.name() == job) => Kind::Stalled,
+            Some("backup") => Kind::Backup,
+            Some("archive") => Kind::Archive,
+            Some("certificates") => Kind::Certificate,
+            Some("slot") => Kind::Move,
+            _ => Kind::Node,
+        };
+        examination.add(kind, kind == Kind::Stalled && leads, Some(id), &format!("node {id}: {text}"));
+        rest = rest.replace(text, "");
+    }
+    let rest = rest.trim_end_matches([';', ' ']);
+    if !rest.is_empty() {
+        let kind = if vitals.is_some_and(|vitals| vitals.is_loading) { Kind::Loading } else { Kind::Node };
+        examination.add(kind, kind == Kind::Loading && leads, Some(id), &format!("node {id}: {rest}"));
+    }
+    // Before 0.4.0 the note lacks it.
+    if let Some(backup) = status.backup.as_ref().filter(|backup| !status.note.contains(&backup.problem)) {
+        let text = format!("node {id}: the last backup has failed: {}", backup.problem);
+        examination.warn(Kind::Backup, Some(id), &text);
+    }
+}
+
+fn disk(examination: &mut Examination<'_>, status: &NodeStatus, vitals: Option<&Vitals>) {
+    let id = status.id;
+    // A node refuses writes when a snapshot of its data no longer fits. This is the stage before.
+    let is_low = |it: &&Vitals| {
+        it.disk_total > 0 && it.disk_free < 2 * status.live_bytes + (it.disk_total / 10).min(1 << 30)
+    };
+    if status.disk_full {
+        let leads = examination.shard.leader() == Some(id);
+        examination.add(Kind::DiskFull, leads, Some(id), &format!("the disk of node {id} is full"));
+    } else if let Some(vitals) = vitals.filter(is_low) {
+        let text = format!("the disk of node {id} is nearly full: {} MiB are free", vitals.disk_free >> 20);
+        examination.warn(Kind::Disk, Some(id), &text);
+    }
+}
+
+fn process(examination: &mut Examination<'_>, status: &NodeStatus, vitals: &Vitals) {
+    let id = status.id;
+    if let share @ NEARLY_FULL.. = percent(status.activity.memory_bytes, vitals.usable_memory) {
+        examination.warn(Kind::Memory, Some(id), &format!("node {id} takes {share} % of its RAM"));
+    }
+    let state = match vitals.certificate_expiry_ms.map(|expiry| expiry.saturating_sub(vitals.time_ms)) {
+        Some(0) => "has expired".to_owned(),
+        Some(left_ms @ ..CERTIFICATE_WARNING_MS) => format!("expires in {}", duration(left_ms)),
+        _ => return,
+    };
+    examination.warn(Kind::Certificate, Some(id), &format!("the certificate of node {id} {state}"));
+}
+
+/// Only the limit of the leader applies.
+fn memory(examination: &mut Examination<'_>) {
+    let Some(vitals) = examination.shard.newest().and_then(|node| node.vitals.as_ref()) else { return };
+    let share = percent(vitals.used_memory, vitals.max_memory);
+    let text = format!("the data takes {share} % of max_memory");
+    if (share >= FULL && !vitals.evicts) || (share >= NEARLY_FULL && vitals.has_refused_write) {
+        let text = format!("{text}, and writes get OOM. Raise max_memory, or delete keys");
+        examination.add(Kind::OutOfMemory, true, None, &text);
+    } else if share >= NEARLY_FULL && !vitals.evicts {
+        examination.warn(Kind::Memory, None, &text);
+    }
+}
+
+/// The old server may follow any node.
+fn way_back(examination: &mut Examination<'_>) {
+    fn of(node: &NodeFacts) -> Option<&(String, bool)> {
+        node.vitals.as_ref()?.way_back.as_ref()
+    }
+    let shard = examination.shard;
+    if let Some((address, _)) = shard.newest().and_then(of)
+        && !shard.answering().filter_map(|(node, _)| of(node)).any(|(_, is_linked)| *is_linked)
+    {
+        let text = format!(
+            "the way back is broken: Redis at {address} follows no node, and may take writes as a second \
+             master. Make it a replica again, or stop it and run `kvctl import --finish`"
+        );
+        examination.warn(Kind::WayBack, None, &text);
+    }
+}
+
+/// A member that is down still has its backups.
+fn backup(examination: &mut Examination<'_>) {
+    let vitals = || examination.shard.nodes.iter().filter_map(|node| node.vitals.as_ref());
+    let now_ms = vitals().map(|it| it.time_ms).max().unwrap_or(0);
+    let newest = vitals().filter_map(|it| Some((it.backup.as_ref()?.last_ms, it.backup_interval_ms))).max();
+    if let Some((last_ms @ 1.., interval_ms)) = newest
+        && now_ms.saturating_sub(last_ms) > 2 * interval_ms
+    {
+        let text =
+            format!("the scheduled backup is overdue: the last one is {} old", duration(now_ms - last_ms));
+        examination.warn(Kind::Backup, None, &text);
+    }
+}
+
+fn archive(examination: &mut Examination<'_>) {
+    let shard = examination.shard;
+    let is_archived = examination.is_archived;
+    let lacking = shard.answering().filter(|(_, status)| is_archived && status.archive.is_none());
+    match Vec::from_iter(lacking.map(|(node, _)| node.id)) {
+        all if all.len() == shard.answering().count() => {
+            examination.warn(
+                Kind::Archive,
+                None,
+                "no node has the setting `archive`, so its keys cannot be restored",
+            );
+        }
+        some => some.into_iter().for_each(|id| {
+            examination.warn(
+                Kind::Archive,
+                Some(id),
+                &format!("node {id} lacks the setting `archive` of the others"),
+            );
+        }),
+    }
+    let archives = examination.shard.answering().filter_map(|(_, status)| status.archive.as_ref());
+    if let Some(newest) = archives.max_by_key(|it| it.until_ms).filter(|it| it.age_ms > ARCHIVE_LATE_MS) {
+        examination.warn(Kind::Archive, None, &format!("the archive is {} behind", duration(newest.age_ms)));
+    }
+}
+
+/// A request counts on the node of its client, whichever shard has its key.
+pub(super) fn failing_requests(facts: &Facts) -> Option<Problem> {
+    let vitals =
+        || facts.nodes().filter(|node| node.status.is_some()).filter_map(|node| node.vitals.as_ref());
+    let requests: u64 = vitals().map(|it| it.requests).sum();
+    let failed: u64 = vitals().map(|it| it.failed).sum();
+    (requests > 0 && failed * 100 > FAILING * requests).then(|| Problem {
+        kind: Kind::Requests,
+        is_critical: false,
+        shard: None,
+        node: None,
+        message: format!("{} % of the requests fail.", percent(failed, requests).min(100)),
+    })
+}
+
+/// Rounds down. A `total` of 0 is no limit.
+fn percent(part: u64, total: u64) -> u64 {
+    part.saturating_mul(100).checked_div(total).unwrap_or(0)
+}
+
+fn duration(milliseconds: u64) -> String {
+    match milliseconds / 1000 {
+        seconds @ ..120 => format!("{seconds} s"),
+        seconds @ ..7200 => format!("{} min", seconds / 60),
+        seconds @ ..172_800 => format!("{} h", seconds / 3600),
+        seconds => format!("{} d", seconds / 86_400),
+    }
+}

@@ -1,0 +1,116 @@
+//! Starts the runtime of the node, and places fibers on the workers.
+//!
+//! All writes pass the executor, the Raft owner and apply, one fiber each. They share workers,
+//! because waking a thread costs more than a small batch:
+//!
+//! | workers | owner | executor and apply | connections and background fibers |
+//! |---|---|---|---|
+//! | 1 to 3 | 0 | 0 | all |
+//! | 4 or more | 0 | 1, or 0 in a node without peers | from 2 on |
+//!
+//! Sharing lowers the highest throughput on a large machine. With peers and enough workers, the
+//! owner has its own worker, because a command that fails to yield would cause an election.
+
+pub mod date;
+pub mod panics;
+pub mod stop;
+
+use std::cell::Cell;
+use std::io;
+use std::ops::Range;
+use std::sync::Arc;
+
+use fiber_runtime::{Builder, FiberBuilder, Handle, OffloadThread, Runtime};
+use kv_values::budget;
+use kv_values::value::Reclaimer;
+
+/// With fewer workers, none can be spared for the writes alone.
+const MANY_WORKERS: usize = 4;
+
+/// Starts a runtime, also in a stripped program: no fiber here waits in a way that needs symbols.
+#[allow(unsafe_code, reason = "the one place where this crate starts a runtime")]
+pub fn start(builder: Builder) -> io::Result<Runtime> {
+    let builder = builder.allow_stripped(true);
+    // SAFETY: no fiber of this crate waits while it uses a thread-local.
+    unsafe { builder.start() }
+}
+
+/// Starts the thread that frees large collections, once in a process. A simulation has none.
+pub fn start_reclaimer() {
+    if fiber_runtime::sim::is_simulated() {
+        return;
+    }
+    let Some(reclaimer) = Reclaimer::claim() else { return };
+    // Without the thread, the last owner of a collection frees it.
+    let _ = std::thread::Builder::new().name("kv-free-values".to_owned()).spawn(|| reclaimer.run());
+}
+
+/// The workers of the connections. Those before them are kept free.
+pub fn client_workers() -> Range<usize> {
+    let workers = Handle::current().workers();
+    if workers < MANY_WORKERS { 0..workers } else { 2..workers }
+}
+
+/// The worker of the executor and of apply. If a node has heartbeats to send and a worker to spare,
+/// no command can delay them.
+pub fn store_worker(has_peers: bool) -> usize {
+    usize::from(has_peers && Handle::current().workers() >= MANY_WORKERS)
+}
+
+/// Calls `work` for all items at the same time, on fibers of this worker.
+pub fn at_once<T, R>(items: impl IntoIterator<Item = T>, work: impl Fn(T) -> R) -> Vec<R> {
+    let mut items = items.into_iter().peekable();
+    let Some(first) = items.next() else { return Vec::new() };
+    if items.peek().is_none() {
+        return vec![work(first)];
+    }
+    let slot = |item| (Cell::new(Some(item)), Cell::new(None));
+    let slots: Vec<_> = [first].into_iter().chain(items).map(slot).collect();
+    each_at_once(slots.len(), &|index| {
+        let (item, result) = &slots[index];
+        result.set(item.take().map(&work));
+    });
+    slots.into_iter().map(|(_, result)| result.into_inner().expect("its fiber has ended")).collect()
+}
+
+/// The part of [`at_once`] that is compiled once. The calling fiber takes index 0.
+fn each_at_once(count: usize, work: &dyn Fn(usize)) {
+    fiber_runtime::scope(|scope| {
+        let others: Vec<_> = (1..count).map(|index| scope.spawn_local(move || work(index))).collect();
+        work(0);
+        others.into_iter().for_each(|fiber| fiber.join().expect("only its scope cancels it"));
+    });
+}
+
+/// Runs scripts on their own `thread`, or on one of the blocking pool. It keeps no memory of a
+/// large one.
+pub fn offload_scripts<T: Send>(thread: Option<&OffloadThread>, scripts: impl FnOnce() -> T + Send) -> T {
+    let run = || {
+        let result = scripts();
+        if budget::take_peak() >= budget::LARGE_BYTES {
+            kv_alloc::release();
+        }
+        result
+    };
+    match thread {
+        Some(thread) => thread.offload(run),
+        None => fiber_runtime::offload(run),
+    }
+}
+
+/// Spreads the fibers that live as long as the node over the workers of the connections. A new
+/// connection goes to the worker with the fewest fibers, and would avoid one that has all of these.
+pub fn in_background(name: &'static str) -> FiberBuilder {
+    FiberBuilder::new().name(name).balanced_among(client_workers())
+}
+
+/// Starts a background fiber of a part.
+pub fn spawn_for<T: Send + Sync + 'static>(part: &Arc<T>, name: &'static str, run: fn(&Arc<T>)) {
+    let part = Arc::clone(part);
+    spawn_boxed(name, Box::new(move || run(&part)));
+}
+
+/// The part of [`spawn_for`] that is compiled once.
+fn spawn_boxed(name: &'static str, run: Box<dyn FnOnce() + Send>) {
+    in_background(name).spawn(run).detach();
+}

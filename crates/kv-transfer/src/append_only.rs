@@ -1,0 +1,144 @@
+//! The import of append-only files, for `kvctl import` and for the start as `redis-server`.
+//!
+//! ```text
+//!   base, increments ──► Replay, in this process ──► a temporary RDB file ──► import_rdb
+//! ```
+//!
+//! The cluster gets no key before the last command is replayed, and the files are only read.
+//!
+//! The files renew TTLs that have long passed, and the time of a cluster's log is the present. So
+//! the replay has its own state machine, whose time stands still in 1970. The cost is that this
+//! process holds all keys in memory.
+
+use std::fs::File;
+use std::io::{BufReader, BufWriter};
+use std::path::{Path, PathBuf};
+
+use kv_node::storage::append_only::AppendOnly;
+use kv_process::runtime::date::CLOCK;
+use kv_store::machine::{Replay, ReplayError};
+use kv_store::redis::renames::Renames;
+use kv_store::replication::append_only::AofError;
+
+use crate::files;
+use crate::progress::Progress;
+use crate::servers::ONE_SHARD;
+
+/// Bytes that are read or written at a time.
+const BUFFER_BYTES: usize = 1 << 20;
+
+const REPAIR: &str = "Restore the file from a backup, or cut it off there with `redis-check-aof --fix` or \
+    `truncate`, which loses all later writes";
+
+const REWRITE: &str = "In Redis, remove what Moon cannot hold, run BGREWRITEAOF, and try again";
+
+/// Open files in their order, with their paths.
+pub type Files = Vec<(PathBuf, File)>;
+
+#[derive(Default)]
+pub struct Rules {
+    pub renames: Renames,
+    /// `aof-load-truncated no`
+    pub refuses_torn_tail: bool,
+    pub skips_others: bool,
+}
+
+/// Opens all files before the first is read, because a rewrite removes them.
+///
+/// # Errors
+/// They are not complete.
+pub fn open(files: &AppendOnly) -> Result<Files, String> {
+    let open = |path: PathBuf| match File::open(&path) {
+        Ok(file) => Ok((path, file)),
+        Err(error) => Err(format!("{}: {error}", path.display())),
+    };
+    files.complete_files().map_err(|error| error.to_string())?.into_iter().map(open).collect()
+}
+
+/// Returns the files that a manifest or a directory stands for. `None` for any other source.
+///
+/// # Errors
+/// The source is only one of several files, or a directory has not exactly one manifest.
+pub(crate) fn find(source: &Path) -> Result<Option<AppendOnly>, String> {
+    let is_manifest = |path: &Path| path.extension().is_some_and(|it| it == "manifest") && path.is_file();
+    let of_manifest = |path: &Path| {
+        // The single file is in the parent of the directory, which a relative path may not name.
+        let path = std::path::absolute(path).unwrap_or_else(|_| path.to_owned());
+        AppendOnly::at(&path.with_extension(""))
+    };
+    let name = source.to_string_lossy();
+    if !source.is_dir() {
+        let is_part = [".base.rdb", ".base.aof", ".incr.aof"].iter().any(|end| name.ends_with(end))
+            || is_manifest(format!("{name}.manifest").as_ref());
+        if is_part {
+            let name = files::name(source)?;
+            return Err(format!(
+                "{name} is one of several append-only files: name their directory or their manifest"
+            ));
+        }
+        return Ok(is_manifest(source).then(|| of_manifest(source)));
+    }
+    let inner = source.join("appendonlydir");
+    let entries = source.read_dir().map_err(|error| format!("{name}: {error}"))?;
+    let paths = entries.chain(inner.read_dir().into_iter().flatten()).flatten().map(|entry| entry.path());
+    let usual = AppendOnly::at(&inner.join("appendonly.aof"));
+    match &Vec::from_iter(paths.filter(|path| is_manifest(path)))[..] {
+        [manifest] => Ok(Some(of_manifest(manifest))),
+        [] if usual.single_file().is_file() => Ok(Some(usual)),
+        [] => {
+            Err(format!("{name} is a directory without a manifest: name an RDB file or an append-only file"))
+        }
+        _ => Err(format!("{name} has the append-only files of several servers: name one manifest")),
+    }
+}
+
+/// Writes the keys that Redis would load from `files` to `out`, and returns warnings. Called on a
+/// plain thread.
+///
+/// # Errors
+/// Names the file, the offset and the remedy.
+pub fn replay(files: Files, rules: Rules, out: &File) -> Result<Vec<String>, String> {
+    let mut replay = Replay::new(CLOCK, rules.renames);
+    let mut warnings = Vec::new();
+    for (index, (path, file)) in files.iter().enumerate() {
+        let name = files::name(path)?;
+        let length = file.metadata().map_err(|error| format!("{name}: {error}"))?.len();
+        let mut progress = Progress::new();
+        let input = BufReader::with_capacity(BUFFER_BYTES, file);
+        let end = replay.file(input, |offset| progress.bytes(offset, Some(length)));
+        let end = end.map_err(|error| format!("{name}: {error}. {}", remedy(&error)))?;
+        let torn = format!("{name} ends with an incomplete write at offset {end}");
+        if end >= length {
+            continue;
+        } else if index + 1 < files.len() {
+            return Err(format!("{torn}, and is not the last file. Restore it from a backup"));
+        } else if rules.refuses_torn_tail {
+            return Err(format!("{torn}. Set aof-load-truncated yes to leave that write out"));
+        }
+        warnings.push(format!("{torn}: its {} bytes are left out", length - end));
+    }
+    for (reason, count) in replay.left_out() {
+        let others = format!("keys or writes {reason} ({count} in the append-only files)");
+        if !rules.skips_others {
+            return Err(format!(
+                "the cluster cannot hold {others}. {REWRITE}; --skip-others leaves them out"
+            ));
+        }
+        warnings.push(format!("left out: {others}"));
+    }
+    warnings.extend(replay.has_slots().then(|| ONE_SHARD.to_owned()));
+    let written = replay.write(BufWriter::with_capacity(BUFFER_BYTES, out));
+    written.map_err(|error| format!("cannot write the keys to a temporary file: {error}"))?;
+    kv_alloc::release();
+    Ok(warnings)
+}
+
+fn remedy(error: &ReplayError) -> &'static str {
+    match error {
+        ReplayError::Commands(AofError::Malformed(_) | AofError::Overlong(_)) => REPAIR,
+        ReplayError::Commands(AofError::TooLarge(_)) | ReplayError::Refused(_) => REWRITE,
+        ReplayError::Commands(AofError::Unreadable(_)) | ReplayError::Preamble { .. } => {
+            "Restore the file from a backup"
+        }
+    }
+}

@@ -1,0 +1,458 @@
+//! `Writer`: gives keys their whole values, each in one step and exactly once.
+//!
+//! Each write is a transaction in a session of the clerk. So a retry after an unknown outcome gets
+//! the reply of the first attempt, and neither it nor a late copy undoes what a client has done
+//! since. The [commands](kv_protocol::command::load) depend on the members:
+//!
+//! | | all have `LOAD` | one is older |
+//! |---|---|---|
+//! | small keys | one `LOAD` for many keys of a shard | `SET` and `RECORDS` for keys of one slot |
+//! | a large collection | staged in a reserved key | staged in a visible key of its slot, renamed |
+//!
+//! `SET NX` alone is not safe to retry: it would bring back a key that a client has deleted since
+//! the first attempt. When a slot moves, a staged collection stays behind, and is staged again.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use bytes::Bytes;
+use kv_client::{Clerk, ClerkError, TransactionOutcome};
+use kv_process::runtime::at_once;
+use kv_protocol::command::backend::Capacity;
+use kv_protocol::command::load::{Content, EVICT, Entry, Expiry, Fate, Likeness, REPLACE, STAGE_TTL_MS};
+use kv_protocol::command::{Call, Choice, Compare, Program, Reply, Test};
+use kv_protocol::slots::{ShardId, slot};
+use kv_protocol::source::FOLLOW_LOAD;
+use kv_values::tunable::Tunable;
+use kv_values::value::{Collection, Value};
+
+use super::Policy;
+
+/// The most that one transaction weighs, unless it has a single string or record. Its bytes count,
+/// and the work for each key and record.
+const WEIGHT: Tunable = Tunable::new(512 << 10, &[1 << 10, 4 << 10, 512 << 10]);
+const KEY_WEIGHT: usize = 256;
+const RECORD_WEIGHT: usize = 32;
+
+/// Most transactions in flight.
+const TRANSACTIONS: usize = 128;
+
+/// How often a collection is staged. It is lost if its slot moves, or if no part comes for a while.
+const STAGINGS: usize = 8;
+
+/// A key of the source.
+pub(super) struct Item {
+    pub(super) database: u8,
+    pub(super) key: Bytes,
+    pub(super) value: Value,
+    pub(super) expiry: Expiry,
+}
+
+/// A string, or the records of a collection from `rank` to `next`.
+struct Part<'a> {
+    item: &'a Item,
+    bytes: Bytes,
+    rank: usize,
+    next: usize,
+}
+
+pub(super) struct Writer<'a> {
+    clerk: &'a Clerk,
+    capacity: Capacity,
+    has_shards: bool,
+    replaces: bool,
+    evicts: bool,
+    /// See [`Source::copy`](kv_protocol::source::Source::copy).
+    pub(super) copy: Option<u64>,
+    /// The shards that were asked whether they have `LOAD`.
+    asked: BTreeSet<Option<ShardId>>,
+    has_older_member: bool,
+}
+
+impl<'a> Writer<'a> {
+    pub(super) fn new(clerk: &'a Clerk, capacity: Capacity, has_shards: bool, policy: &Policy) -> Writer<'a> {
+        Writer {
+            clerk,
+            capacity,
+            has_shards,
+            replaces: policy.replaces,
+            evicts: policy.flags.evict,
+            copy: None,
+            asked: BTreeSet::new(),
+            has_older_member: false,
+        }
+    }
+
+    /// Returns for each key whether it is written, present or expired.
+    ///
+    /// # Errors
+    /// Some of the keys may be written.
+    pub(super) fn write(&mut self, items: &[Item]) -> Result<Vec<Fate>, String> {
+        let mut fates = vec![Fate::Redirected; items.len()];
+        let parts = items.iter().map(|item| self.part(item, 0)).enumerate();
+        let (mut small, large): (Vec<_>, Vec<_>) = parts.partition(|(_, part)| part.is_last());
+        while !small.is_empty() {
+            self.learn(small.iter().map(|(_, part)| part.item))?;
+            for batches in self.batches(&small).chunks(TRANSACTIONS) {
+                let results =
+                    at_once(batches, |batch| self.write_small(&Vec::from_iter(batch.iter().map(|it| &it.1))));
+                for (batch, result) in batches.iter().zip(results) {
+                    batch.iter().zip(result?).for_each(|((index, _), fate)| fates[*index] = fate);
+                }
+            }
+            // The first key of each batch has chosen its shard, so each round makes progress.
+            small.retain(|(index, _)| fates[*index] == Fate::Redirected);
+        }
+        for (index, part) in large {
+            self.learn([part.item].into_iter())?;
+            fates[index] = self.write_large(part.item)?;
+        }
+        Ok(fates)
+    }
+
+    /// Compares the keys of the cluster with those of the source. Beside an older member, and for a
+    /// user who may not read them, all keys that exist count as different.
+    ///
+    /// # Errors
+    /// The cluster does not answer.
+    pub(super) fn compare(&mut self, items: &[&Item]) -> Result<Vec<Likeness>, String> {
+        self.learn(items.iter().copied())?;
+        let compared = if self.has_older_member { None } else { Some(self.compare_values(items)) };
+        let result = match compared {
+            None | Some(Err(ClerkError::Invalid { .. })) => self.find(items),
+            Some(result) => result,
+        };
+        result.map_err(|error| error.to_string())
+    }
+
+    fn compare_values(&self, items: &[&Item]) -> Result<Vec<Likeness>, ClerkError> {
+        let mut found = vec![Likeness::Same; items.len()];
+        let mut open = Vec::from_iter(items.iter().map(|item| self.part(item, 0)).enumerate());
+        while !open.is_empty() {
+            let check = |(_, part): &(usize, Part<'_>)| {
+                let mut entry = Vec::new();
+                part.entry().put(&mut entry);
+                let arguments = [text(part.item.len()), text(part.rank), entry.into()];
+                Program::Single(part.item.call("LOADCHECK", arguments))
+            };
+            let replies = self.clerk.replies(&Vec::from_iter(open.iter().map(check)))?;
+            for ((index, _), reply) in open.iter().zip(replies) {
+                let is_reported = |it: &Likeness| reply == Reply::Integer(*it as i64);
+                found[*index] = [Likeness::Missing, Likeness::Same]
+                    .into_iter()
+                    .find(is_reported)
+                    .unwrap_or(Likeness::Different);
+            }
+            open.retain(|(index, part)| found[*index] == Likeness::Same && !part.is_last());
+            open.iter_mut().for_each(|(_, part)| *part = self.part(part.item, part.next));
+        }
+        Ok(found)
+    }
+
+    /// Finds out which keys exist.
+    fn find(&self, items: &[&Item]) -> Result<Vec<Likeness>, ClerkError> {
+        let programs = Vec::from_iter(items.iter().map(|item| Program::Single(item.call("EXISTS", []))));
+        let likeness =
+            |reply| if reply == Reply::Integer(0) { Likeness::Missing } else { Likeness::Different };
+        Ok(self.clerk.replies(&programs)?.into_iter().map(likeness).collect())
+    }
+
+    /// Learns which shards have these keys, and whether all their members have `LOAD`.
+    fn learn<'i>(&mut self, items: impl Iterator<Item = &'i Item>) -> Result<(), String> {
+        if self.has_shards {
+            self.clerk.refresh_map();
+        }
+        for item in items {
+            if self.has_older_member || !self.asked.insert(self.clerk.shard_of(&item.key)) {
+                continue;
+            }
+            // It has no entries. Only a write is refused because of another member.
+            let words = vec!["LOAD".into(), text(0), item.key.clone(), Bytes::new()];
+            match self.clerk.replies(&[Program::Single(self.permitted(Call { database: 0, words }))]) {
+                Ok(_) => {}
+                Err(ClerkError::Invalid { .. }) => self.has_older_member = true,
+                Err(error) => return Err(error.to_string()),
+            }
+        }
+        Ok(())
+    }
+
+    /// The most that one transaction may weigh in this cluster.
+    fn weight(&self) -> usize {
+        WEIGHT.get().min(self.capacity.command_bytes / 2)
+    }
+
+    /// Returns a string, or as many records from `rank` on as one transaction takes.
+    fn part<'i>(&self, item: &'i Item, rank: usize) -> Part<'i> {
+        let collection = match &item.value {
+            Value::String(value) => return Part { item, bytes: value.clone(), rank, next: 1 },
+            Value::Collection(collection) => collection,
+        };
+        let mut bytes = self.weight().min(self.capacity.value_bytes);
+        loop {
+            let (records, next) = collection.part(rank, bytes);
+            if next - rank <= (self.weight() / RECORD_WEIGHT).max(1) {
+                return Part { item, bytes: records.into(), rank, next };
+            }
+            bytes = records.len() / 2;
+        }
+    }
+
+    /// Divides keys into those that one transaction can write.
+    fn batches<'p, 'i>(&self, parts: &'p [(usize, Part<'i>)]) -> Vec<Vec<&'p (usize, Part<'i>)>> {
+        let mut full = Vec::new();
+        let mut open: BTreeMap<Option<u16>, (usize, Vec<_>)> = BTreeMap::new();
+        for indexed @ (_, part) in parts {
+            let group = match self.has_older_member && self.has_shards {
+                true => Some(slot(&part.item.key)),
+                false => self.clerk.shard_of(&part.item.key),
+            };
+            let (weight, batch) = open.entry(group).or_default();
+            if !batch.is_empty() && *weight + part.weight() > self.weight() {
+                full.push(std::mem::take(batch));
+                *weight = 0;
+            }
+            *weight += part.weight();
+            batch.push(indexed);
+        }
+        full.extend(open.into_values().map(|(_, batch)| batch));
+        full
+    }
+
+    /// Writes whole values in one transaction. Those that are [`Fate::Redirected`] are to be sent
+    /// again.
+    fn write_small(&self, parts: &[&Part<'_>]) -> Result<Vec<Fate>, String> {
+        let first = parts[0].item;
+        if !self.has_older_member {
+            return self.load(first, parts.iter().map(|part| part.entry()));
+        }
+        let kept = || parts.iter().map(|part| part.item).filter(|_| !self.replaces);
+        let absent = kept().map(|item| item.test(&item.key, Test::Missing)).collect();
+        let writes = parts.iter().flat_map(|part| part.older_calls()).collect();
+        let lookups = kept().map(|item| item.call("EXISTS", [])).collect();
+        let TransactionOutcome { holds, replies, .. } = self.choose(first, absent, writes, lookups)?;
+        let fate = |exists| if exists == Reply::Integer(0) { Fate::Redirected } else { Fate::Present };
+        Ok(if holds { vec![Fate::Written; parts.len()] } else { replies.into_iter().map(fate).collect() })
+    }
+
+    /// Executes a `LOAD` at the shard of its `first` key.
+    fn load<'e>(&self, first: &Item, entries: impl Iterator<Item = Entry<'e>>) -> Result<Vec<Fate>, String> {
+        let mut encoded = Vec::new();
+        let mut count = 0;
+        for entry in entries {
+            entry.put(&mut encoded);
+            count += 1;
+        }
+        let mode = if self.replaces { REPLACE } else { 0 } | if self.evicts { EVICT } else { 0 };
+        let words = vec!["LOAD".into(), text(mode), first.key.clone(), encoded.into()];
+        let fates = match self.execute(first, Call { database: 0, words })? {
+            Reply::Bulk(fates) if fates.len() == count => fates.iter().copied().map(Fate::of).collect(),
+            _ => None,
+        };
+        fates.ok_or_else(|| "the reply to LOAD has an unknown form".to_owned())
+    }
+
+    fn write_large(&self, item: &Item) -> Result<Fate, String> {
+        if !self.replaces && self.find(&[item]).map_err(|error| error.to_string())? != [Likeness::Missing] {
+            return Ok(Fate::Present);
+        }
+        let mut item = Item { key: item.key.clone(), value: item.value.clone(), ..*item };
+        for _ in 0..STAGINGS {
+            // The commands of the store take numbers of 63 bits.
+            let stage = fiber_runtime::random() >> 1;
+            let fate = match self.has_older_member {
+                true => self.stage_visibly(&item, stage),
+                false => self.stage(&item, stage),
+            };
+            match fate? {
+                Fate::Lost => tracing::debug!(
+                    target: "kvserver::ctl::load::writer",
+                    "a staged collection is lost"
+                ),
+                fate => return Ok(fate),
+            }
+            // A hash is also lost if all of its fields so far expire. The time of the log stands
+            // still for a copy.
+            let capacity = self.clerk.capacity().map_err(|error| error.to_string())?;
+            let time_ms = capacity.filter(|_| self.copy.is_none()).map_or(0, |it| it.time_ms);
+            if let Value::Collection(collection) = &mut item.value
+                && collection.has_expired_fields(time_ms)
+            {
+                collection.expire(time_ms);
+                if collection.is_empty() {
+                    return Ok(Fate::Expired);
+                }
+            }
+        }
+        let key = item.key.escape_ascii().to_string();
+        Err(format!(
+            "the parts of \"{key:.80}\" were lost {STAGINGS} times: wait until its slot does not move"
+        ))
+    }
+
+    /// Builds a collection in a reserved key, and publishes it.
+    fn stage(&self, item: &Item, stage: u64) -> Result<Fate, String> {
+        let add = |part: &Part<'_>| {
+            let options = [(part.rank == 0).then_some("NEW"), self.evicts.then_some("EVICT")];
+            let arguments = [text(stage), item.kind(), part.bytes.clone()];
+            let arguments = arguments.into_iter().chain(options.into_iter().flatten().map(Bytes::from));
+            Ok(self.execute(item, item.call("LOADPART", arguments))? == Reply::Integer(1))
+        };
+        let entry = item.entry(Content::Staged(stage));
+        let publish = || Ok(self.load(item, [entry].into_iter())?[0]);
+        self.build(item, add, publish, item.call("LOADDROP", [text(stage)]))
+    }
+
+    /// Builds a collection in an ordinary key with a TTL in the item's slot, and publishes it.
+    fn stage_visibly(&self, item: &Item, stage: u64) -> Result<Fate, String> {
+        let own = slot(&item.key);
+        let tag = (0_u32..).find(|number| slot(number.to_string().as_bytes()) == own);
+        let name = Bytes::from(format!("{{{}}}kvctl-load:{stage:x}", tag.expect("each slot has a number")));
+        let call = |command, arguments: &[Bytes]| call(item.database, command, &name, arguments.to_vec());
+        let is_staged = || item.test(&name, Test::Exists);
+        let add = |part: &Part<'_>| {
+            let records = call("RECORDS", &[item.kind(), text(part.rank), part.bytes.clone()]);
+            let writes = vec![records, call("PEXPIRE", &[text(STAGE_TTL_MS)])];
+            Ok(self.choose(item, Vec::from_iter((part.rank > 0).then(is_staged)), writes, Vec::new())?.holds)
+        };
+        let publish = || {
+            let absent = (!self.replaces).then(|| item.test(&item.key, Test::Missing));
+            let rename = call("RENAME", std::slice::from_ref(&item.key));
+            let writes = vec![rename, item.expiry_call().unwrap_or_else(|| item.call("PERSIST", []))];
+            let compares = absent.into_iter().chain([is_staged()]).collect();
+            Ok(match self.choose(item, compares, writes, vec![call("DEL", &[])])? {
+                TransactionOutcome { holds: true, .. } => Fate::Written,
+                outcome if outcome.replies == [Reply::Integer(0)] => Fate::Lost,
+                _ => Fate::Present,
+            })
+        };
+        self.build(item, add, publish, call("DEL", &[]))
+    }
+
+    /// Calls `add` for each part while that finds the earlier ones, and then `publish`. After an
+    /// error, `discard` frees the memory of the parts.
+    fn build(
+        &self,
+        item: &Item,
+        add: impl Fn(&Part<'_>) -> Result<bool, String>,
+        publish: impl FnOnce() -> Result<Fate, String>,
+        discard: Call,
+    ) -> Result<Fate, String> {
+        let attempt = || {
+            let mut rank = 0;
+            while rank < item.len() {
+                let part = self.part(item, rank);
+                let is_added = add(&part)?;
+                if !is_added {
+                    return Ok(Fate::Lost);
+                }
+                rank = part.next;
+            }
+            tracing::debug!(target: "kvserver::ctl::load::writer", "a staged collection is published");
+            publish()
+        };
+        // If this fails, too, the parts expire.
+        attempt().inspect_err(|_| drop(self.clerk.replies(&[Program::Single(self.permitted(discard))])))
+    }
+
+    /// Executes a command with the slot of `item`.
+    fn execute(&self, item: &Item, call: Call) -> Result<Reply, String> {
+        Ok(self.choose(item, Vec::new(), vec![call], Vec::new())?.replies.pop().unwrap_or(Reply::Null))
+    }
+
+    fn choose(
+        &self,
+        item: &Item,
+        compares: Vec<Compare>,
+        then: Vec<Call>,
+        otherwise: Vec<Call>,
+    ) -> Result<TransactionOutcome, String> {
+        let permitted = |calls: Vec<Call>| calls.into_iter().map(|call| self.permitted(call)).collect();
+        let choice = Choice::new(compares, permitted(then), permitted(otherwise));
+        self.clerk.choose_until_done(&item.key, choice).map_err(|error| error.to_string())
+    }
+
+    /// Returns a write in the form that a cluster takes while it follows a source.
+    fn permitted(&self, mut call: Call) -> Call {
+        if let Some(copy) = self.copy {
+            call.words.splice(..0, [FOLLOW_LOAD.into(), text(copy)]);
+        }
+        call
+    }
+}
+
+impl Item {
+    fn collection(&self) -> Option<&Collection> {
+        if let Value::Collection(collection) = &self.value { Some(collection) } else { None }
+    }
+
+    /// The number of its records; 1 for a string.
+    fn len(&self) -> usize {
+        self.collection().map_or(1, Collection::len)
+    }
+
+    /// The word for the type of a collection.
+    fn kind(&self) -> Bytes {
+        text(self.collection().expect("a string has no parts").kind() as u8)
+    }
+
+    fn entry<'a>(&'a self, content: Content<'a>) -> Entry<'a> {
+        Entry { database: self.database, key: &self.key, expiry: self.expiry, content }
+    }
+
+    fn call(&self, command: &'static str, arguments: impl IntoIterator<Item = Bytes>) -> Call {
+        call(self.database, command, &self.key, arguments)
+    }
+
+    fn test(&self, key: &Bytes, test: Test) -> Compare {
+        Compare { database: self.database, key: key.clone(), test }
+    }
+
+    fn expiry_call(&self) -> Option<Call> {
+        match self.expiry {
+            Expiry::Never => None,
+            Expiry::At(time) => Some(self.call("PEXPIREAT", [text(time)])),
+            Expiry::After(time) => Some(self.call("PEXPIRE", [text(time)])),
+        }
+    }
+}
+
+impl Part<'_> {
+    fn is_last(&self) -> bool {
+        self.next == self.item.len()
+    }
+
+    /// Older members get the name up to four times.
+    fn weight(&self) -> usize {
+        KEY_WEIGHT + 4 * self.item.key.len() + self.bytes.len() + RECORD_WEIGHT * (self.next - self.rank)
+    }
+
+    fn entry(&self) -> Entry<'_> {
+        self.item.entry(match self.item.collection() {
+            Some(collection) => Content::Records(collection.kind(), &self.bytes),
+            None => Content::String(&self.bytes),
+        })
+    }
+
+    /// The commands that write a whole value for an older member.
+    fn older_calls(&self) -> impl Iterator<Item = Call> {
+        let Part { item, bytes, .. } = self;
+        let write = match item.collection() {
+            Some(_) => item.call("RECORDS", [item.kind(), text(0), bytes.clone()]),
+            None => item.call("SET", [bytes.clone()]),
+        };
+        [write].into_iter().chain(item.expiry_call())
+    }
+}
+
+fn call(
+    database: u8,
+    command: &'static str,
+    key: &Bytes,
+    arguments: impl IntoIterator<Item = Bytes>,
+) -> Call {
+    Call { database, words: [command.into(), key.clone()].into_iter().chain(arguments).collect() }
+}
+
+fn text(number: impl ToString) -> Bytes {
+    number.to_string().into()
+}
