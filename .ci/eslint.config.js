@@ -10,7 +10,7 @@ module.exports = [
     rules: { "no-unused-vars": ["error", { argsIgnorePattern: "^next$" }] },
   },
   { files: ["bench/src/page/*.js"], languageOptions: { globals: globals.browser } },
-  { files: ["crates/kvserver/src/http/dashboard/*.js"], languageOptions: { sourceType: "module", globals: globals.browser } },
+  { files: ["crates/kv-listeners/src/http/dashboard/*.js"], languageOptions: { sourceType: "module", globals: globals.browser } },
   // It has functions that run in the page.
   { files: ["tests/dashboard/*.js"], languageOptions: { globals: globals.browser } },
 ];

@@ -19,8 +19,29 @@ use std::path::{Path, PathBuf};
 /// Longer files hold more than one mechanism.
 const MOST_LINES: usize = 900;
 
-/// The crates of the key-value store.
-const KV_CRATES: [&str; 6] = ["kv-protocol", "kv-client", "kv-alloc", "kv-lua", "kv-store", "kvserver"];
+/// The most lines in the folder `src` of a crate of the store.
+const MOST_CRATE_LINES: usize = 40_000;
+
+/// The crates of the key-value store, from the lowest to the highest.
+const KV_CRATES: [&str; 17] = [
+    "kv-protocol",
+    "kv-client",
+    "kv-alloc",
+    "kv-lua",
+    "kv-values",
+    "kv-script",
+    "kv-store",
+    "kv-process",
+    "kv-config",
+    "kv-archive",
+    "kv-node",
+    "kv-listeners",
+    "kv-admin",
+    "kv-transfer",
+    "kv-ctl",
+    "kv-drop-in",
+    "kvserver",
+];
 
 /// One source file or document of the workspace.
 struct Source {
@@ -148,7 +169,7 @@ fn no_file_is_unfinished() {
 
 /// The libraries that start a runtime, in their file `runtime.rs`. The others forbid unsafe code.
 const START_A_RUNTIME: [&str; 5] =
-    ["crates/kv-client", "crates/kvserver", "bench", "tests/libraries", "tests/heavy-libraries"];
+    ["crates/kv-client", "crates/kv-process", "bench", "tests/libraries", "tests/heavy-libraries"];
 
 #[test]
 fn unsafe_code_outside_its_three_crates_only_starts_a_runtime() {
@@ -212,8 +233,40 @@ fn raft_core_is_pure() {
     assert_none(&complaints);
 }
 
-const STORE_CRATES: [&str; 5] =
-    ["crates/kv-protocol", "crates/kv-client", "crates/kv-lua", "crates/kv-store", "crates/kvserver"];
+/// Returns the files in the folders `src` of some crates.
+fn sources_of(crates: &[&str]) -> Vec<Source> {
+    crates.iter().flat_map(|name| files(&format!("crates/{name}/src"), "rs")).collect()
+}
+
+#[test]
+fn no_crate_of_the_store_is_too_long() {
+    for name in KV_CRATES {
+        let lines: usize = sources_of(&[name]).iter().map(|source| source.text.lines().count()).sum();
+        assert!(lines <= MOST_CRATE_LINES, "{name} has {lines} lines");
+    }
+}
+
+/// One filter, such as `kvserver=debug`, covers all crates of a node.
+#[test]
+fn log_events_of_a_node_have_targets_in_kvserver() {
+    let internal =
+        Vec::from_iter(KV_CRATES.into_iter().filter(|name| !["kv-client", "kvserver"].contains(name)));
+    let mut complaints = Vec::new();
+    for source in sources_of(&internal).iter().filter(|source| !source.path.contains("tests")) {
+        for level in ["trace", "debug", "info", "warn", "error"] {
+            let opening = format!("tracing::{level}!(");
+            if source
+                .text
+                .split(&opening)
+                .skip(1)
+                .any(|rest| !rest.trim_start().starts_with("target: \"kvserver::"))
+            {
+                complaints.push(format!("{}: `{level}!` names no target in kvserver", source.path));
+            }
+        }
+    }
+    assert_none(&complaints);
+}
 
 #[test]
 fn the_store_has_no_socket_file_clock_or_thread() {
@@ -222,7 +275,7 @@ fn the_store_has_no_socket_file_clock_or_thread() {
     let threads = ["std::thread", "spawn(", "offload(", "sleep("];
     let forbidden = [&io[..], &clocks, &threads].concat();
     let mut complaints = Vec::new();
-    for source in files("crates/kv-store/src", "rs") {
+    for source in sources_of(&["kv-values", "kv-script", "kv-store"]) {
         if source.path.contains("tests") || source.path.ends_with("redis/manual.rs") {
             continue;
         }
@@ -240,9 +293,10 @@ fn the_store_has_no_socket_file_clock_or_thread() {
 #[test]
 fn a_node_reads_no_clock_and_no_seed_that_the_simulator_cannot_replace() {
     let forbidden = ["Instant::now", "SystemTime::now", ".elapsed()", "RandomState", "foldhash", "urandom"];
-    let not_simulated = ["bin/", "ctl/", "logging/", "traces/", "daemon/signals.rs", "hash.rs"];
+    let not_simulated = ["bin/", "logging/", "traces/", "daemon/signals.rs", "hash.rs"];
     let mut complaints = Vec::new();
-    for source in STORE_CRATES.iter().flat_map(|folder| files(&format!("{folder}/src"), "rs")) {
+    let of_a_node = KV_CRATES.into_iter().filter(|name| !["kv-ctl", "kv-transfer"].contains(name));
+    for source in sources_of(&Vec::from_iter(of_a_node)) {
         let (_, path) = source.path.split_once("/src/").unwrap();
         if path.contains("tests") || not_simulated.iter().any(|start| path.starts_with(start)) {
             continue;
@@ -259,21 +313,8 @@ fn a_node_reads_no_clock_and_no_seed_that_the_simulator_cannot_replace() {
 
 /// The workspace's crates that each manifest names, by section.
 fn edges(manifest: &str) -> BTreeMap<String, Vec<String>> {
-    let ours = [
-        "fiber-runtime",
-        "fiber-rpc",
-        "fiber-rpc-build",
-        "raft-core",
-        "kv-protocol",
-        "kv-client",
-        "kv-alloc",
-        "kv-lua",
-        "kv-store",
-        "kvserver",
-        "rpcctl",
-        "moon-bench",
-        "moon-tests",
-    ];
+    let ours =
+        ["fiber-runtime", "fiber-rpc", "fiber-rpc-build", "raft-core", "rpcctl", "moon-bench", "moon-tests"];
     let mut edges: BTreeMap<String, Vec<String>> = BTreeMap::new();
     let mut section = String::new();
     for line in manifest.lines().map(str::trim) {
@@ -281,7 +322,7 @@ fn edges(manifest: &str) -> BTreeMap<String, Vec<String>> {
             section = name.to_owned();
         }
         let name = line.split(['.', ' ', '=']).next().unwrap_or("");
-        if section.ends_with("dependencies") && ours.contains(&name) {
+        if section.ends_with("dependencies") && (ours.contains(&name) || KV_CRATES.contains(&name)) {
             edges.entry(section.clone()).or_default().push(name.to_owned());
         }
     }
@@ -290,7 +331,7 @@ fn edges(manifest: &str) -> BTreeMap<String, Vec<String>> {
 
 #[test]
 fn crates_know_only_those_below_them() {
-    let law: [(&str, &[&str]); 11] = [
+    let law: [(&str, &[&str]); 12] = [
         ("fiber-runtime", &[]),
         ("fiber-rpc-build", &[]),
         ("fiber-rpc", &["fiber-runtime"]),
@@ -299,20 +340,24 @@ fn crates_know_only_those_below_them() {
         ("kv-client", &["kv-protocol", "fiber-rpc", "fiber-runtime"]),
         ("kv-alloc", &[]),
         ("kv-lua", &["kv-protocol"]),
-        ("kv-store", &["kv-lua", "kv-protocol", "raft-core", "fiber-runtime"]),
-        (
-            "kvserver",
-            &["kv-alloc", "kv-client", "kv-store", "kv-protocol", "raft-core", "fiber-rpc", "fiber-runtime"],
-        ),
+        ("kv-values", &["kv-protocol", "fiber-runtime"]),
+        ("kv-script", &["kv-values", "kv-lua", "kv-protocol", "fiber-runtime"]),
+        ("kv-store", &["kv-script", "kv-values", "kv-protocol", "raft-core", "fiber-runtime"]),
         ("rpcctl", &["fiber-rpc", "fiber-runtime"]),
     ];
+    let mut law = BTreeMap::from(law.map(|(name, below)| (name, below.to_vec())));
+    // Each other crate of the store may know the libraries, and the crates before it.
+    for (at, name) in KV_CRATES.into_iter().enumerate() {
+        law.entry(name).or_insert([&["raft-core", "fiber-rpc", "fiber-runtime"], &KV_CRATES[..at]].concat());
+    }
     let mut complaints = Vec::new();
-    for (name, below) in law {
+    for (&name, below) in &law {
         let manifest = fs::read_to_string(workspace().join("crates").join(name).join("Cargo.toml")).unwrap();
         for (section, targets) in edges(&manifest) {
             let extra = match (name, section.as_str()) {
                 (_, "build-dependencies") | ("kv-protocol", "dev-dependencies") => "fiber-rpc-build",
                 ("kv-client", "dev-dependencies") => "kv-store",
+                ("kv-script", "dev-dependencies") => "raft-core",
                 _ => "",
             };
             for target in targets {
@@ -366,7 +411,9 @@ fn libraries_that_park_threads_stay_out() {
     let banned = ["parking_lot", "crossbeam-channel", "tokio", "async-std", "may"];
     // Dependencies of tests are ignored: the tests check how such libraries behave on fibers.
     let ours = ["crates/fiber-runtime", "crates/fiber-rpc", "crates/fiber-rpc-build", "crates/raft-core"];
-    let ours = ours.into_iter().chain(STORE_CRATES).chain(["crates/rpcctl", "bench", "tests"]);
+    let store = KV_CRATES.map(|name| format!("crates/{name}"));
+    let ours =
+        ours.into_iter().chain(store.iter().map(String::as_str)).chain(["crates/rpcctl", "bench", "tests"]);
     let mut complaints = Vec::new();
     for folder in ours {
         let mut left = needs(folder);

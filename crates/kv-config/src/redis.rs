@@ -154,7 +154,7 @@ mod tests {
 
     /// The start of the generated table, which ends the page.
     const TABLE_HEAD: &str = "\
-<!-- Made from the source. Run: MOON_WRITE_DOCS=1 cargo test -p kvserver --lib manual -->
+<!-- Made from the source. Run: MOON_WRITE_DOCS=1 cargo test -p kv-config --lib manual -->
 
 | in `redis.conf`, or as a flag | `redis-server` | with `kvserver` |
 |---|---|---|
@@ -181,7 +181,7 @@ mod tests {
         if std::env::var_os("MOON_WRITE_DOCS").is_some() {
             return std::fs::write(path, page).unwrap();
         }
-        assert!(written == page, "run: MOON_WRITE_DOCS=1 cargo test -p kvserver --lib manual");
+        assert!(written == page, "run: MOON_WRITE_DOCS=1 cargo test -p kv-config --lib manual");
     }
 
     #[test]

@@ -1,5 +1,5 @@
-//! The state of `kvserver`: values, the keyspace, the commands of Redis with Lua and users, and the
-//! state machine with its snapshots. It has no socket, file, clock or thread.
+//! The state of `kvserver`: the keyspace, the commands of Redis, users, and the state machine with
+//! its snapshots. It has no socket, file, clock or thread.
 //!
 //! Its log events have targets in `kvserver`, so that one filter covers a node.
 //!

@@ -1,8 +1,8 @@
-//! A replicated, linearizable key-value store: the state machine on `raft-core`, its client
-//! protocols, its programs.
+//! A replicated, linearizable key-value store: its programs, the wiring of a node, and its Rust
+//! API. The parts of a node are in the internal crates `kv-*`.
 //!
 //! [`node::run`] runs a node. `docs/internals/architecture.md` follows a request through the code.
-#![deny(unsafe_code)]
+#![forbid(unsafe_code)]
 
 #[doc(hidden)]
 pub mod redis_server;

@@ -8,7 +8,7 @@ use std::{fs, thread};
 use moon_testkit::resp::{Client, Reply};
 use moon_tests::cluster::{Cluster, Options};
 
-const SCRIPT: &str = include_str!("../../../crates/kv-store/src/script/tests/extremes.lua");
+const SCRIPT: &str = include_str!("../../../crates/kv-script/src/tests/extremes.lua");
 
 /// CPU time that a node may use after `SCRIPT KILL`. It is less than the time limit of a script.
 const OVERRUN: Duration = Duration::from_secs(4);

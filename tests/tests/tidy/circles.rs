@@ -1,7 +1,7 @@
 //! Circles: the files and folders inside one folder import in one direction.
 //!
 //! A file may use what its parent defines. What the parent only imports or re-exports counts as
-//! an import from the sibling that has it. `layers` checks the top of a crate.
+//! an import from the sibling that has it. The top of a crate counts as a folder.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -28,7 +28,7 @@ fn circles(folder: &str, sources: &[Source]) -> Vec<String> {
     for source in sources {
         let names = source.path[folder.len()..].trim_end_matches(".rs").trim_end_matches("/mod");
         if !names.split('/').any(|name| SKIPPED.contains(&name)) {
-            let module: Path = names.split('/').map(str::to_owned).collect();
+            let module: Path = names.split('/').filter(|_| names != "lib").map(str::to_owned).collect();
             modules.insert(module.clone(), imports(source, &module));
         }
     }

@@ -5,8 +5,9 @@ use std::collections::BTreeSet;
 use super::{Source, assert_none, files};
 
 /// For each crate its modules, from the lowest layer to the highest. A module imports only from
-/// lower layers, and names what it imports by the module that defines it.
-const LAYERS: [(&str, &[&[&str]]); 5] = [
+/// lower layers, and names what it imports by the module that defines it. A crate with a single
+/// part is checked by `circles` alone.
+const LAYERS: [(&str, &[&[&str]]); 9] = [
     (
         "fiber-runtime",
         &[
@@ -60,62 +61,35 @@ const LAYERS: [(&str, &[&[&str]]); 5] = [
         ],
     ),
     (
+        "kv-values",
+        &[&["budget", "checksum", "clock", "contain", "double", "tunable"], &["gauge"], &["value"], &["rdb"]],
+    ),
+    (
         "kv-store",
         &[
-            &[
-                "budget",
-                "checksum",
-                "clock",
-                "contain",
-                "double",
-                "gauge",
-                "hash",
-                "pace",
-                "per_thread",
-                "tunable",
-            ],
-            &["value"],
-            &["keyspace", "rdb", "script"],
+            &["hash", "pace", "per_thread"],
+            &["keyspace"],
             &["replication"],
             &["redis"],
             &["acl", "legacy"],
             &["machine"],
         ],
     ),
+    ("kv-process", &[&["background", "durable", "logging", "runtime", "sorting"], &["metrics"], &["net"]]),
     (
-        "kvserver",
+        "kv-node",
         &[
-            &[
-                "attempts",
-                "background",
-                "date",
-                "durable",
-                "full_status",
-                "logging",
-                "panics",
-                "runtime",
-                "sorting",
-                "stop",
-            ],
-            &["conf", "error", "lifecycle", "metrics"],
-            &["check_result", "hazards", "stream"],
-            &["http_client"],
-            &["bucket", "listener", "traces"],
-            &["archive", "group"],
+            &["error", "group", "traces"],
             &["members"],
-            &["peers", "storage", "verdict"],
-            &["forward"],
-            &["auth", "rdb_file", "shards"],
-            &["api", "topology"],
-            &["http", "resp"],
-            &["telemetry"],
-            &["admin"],
-            &["service"],
-            &["ctl", "daemon"],
-            &["redis_server"],
-            &["compat"],
+            &["peers", "storage"],
+            &["forward", "verdict"],
+            &["auth", "shards"],
+            &["topology"],
+            &["status"],
         ],
     ),
+    ("kv-listeners", &[&["api", "listener"], &["http", "resp"], &["backend"]]),
+    ("kvserver", &[&["uploads"], &["service"], &["daemon"], &["redis_server"], &["compat"]]),
 ];
 
 #[test]

@@ -36,7 +36,7 @@ const RELEASED: &[(&str, &str)] = &[
     (".rs", "Listen { door"),
     (".rs", "label `door`"),
     (".rs", "ticket: request_id"),
-    ("kvserver/src/error.rs", "door:"),
+    ("kv-node/src/error.rs", "door:"),
     ("peers/introduction.rs", "Place"),
     ("peers/introduction.rs", "places"),
     ("service/shards.rs", "notices"),

@@ -3,7 +3,7 @@
 use super::*;
 
 /// Written by Redis 7.0.15, with a value of each type.
-const OF_REDIS: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/../kv-store/src/rdb/tests/redis-7.0.rdb");
+const OF_REDIS: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/../kv-values/src/rdb/tests/redis-7.0.rdb");
 
 /// What a command prints that succeeds.
 #[track_caller]
