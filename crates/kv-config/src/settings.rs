@@ -276,6 +276,7 @@ with_keys!(settings);
 
 impl Settings {
     /// What clients may send.
+    #[inline]
     pub fn limits(&self) -> Limits {
         Limits {
             key_bytes: self.max_key_bytes,
@@ -313,6 +314,7 @@ impl Settings {
     }
 
     /// Bytes that the answers to one call may take.
+    #[inline]
     pub fn reply_bytes(&self) -> usize {
         /// The size of a frame without the answers, at most.
         const OVERHEAD: usize = 64 << 10;

@@ -122,6 +122,7 @@ pub(crate) fn declared(name: &'static str) -> impl Fn(&str) -> Result<Option<Sto
 pub struct Declared(pub(crate) [Option<Stored>; ROWS.len() + 2]);
 
 impl Declared {
+    #[inline]
     pub fn get(&self, name: &str) -> Option<i64> {
         self.0.iter().flatten().find(|setting| setting.name == name).map(|setting| setting.value)
     }

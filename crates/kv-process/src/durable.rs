@@ -96,6 +96,7 @@ impl NewFile {
 }
 
 impl Drop for NewFile {
+    #[inline]
     fn drop(&mut self) {
         if let Some(part) = &self.part {
             let _ = std::fs::remove_file(part); // the next attempt replaces it

@@ -76,6 +76,7 @@ pub struct Function {
 }
 
 impl Function {
+    #[inline]
     pub fn has_flag(&self, flag: &str) -> bool {
         self.flags.iter().any(|own| own == flag)
     }
@@ -135,6 +136,7 @@ pub fn check_name(name: &[u8]) -> Result<(), &'static str> {
 }
 
 /// The name of a script: 40 hexadecimal digits.
+#[inline]
 pub fn digest(text: &[u8]) -> String {
     // Each `EVAL` needs it, and `format!` for each byte would take longer than the hash.
     let digit = |half: u8| char::from(b"0123456789abcdef"[usize::from(half)]);
@@ -163,6 +165,7 @@ fn with_engine<T>(body: impl FnOnce(&mut Engine) -> Result<T, String>) -> Result
 ///
 /// # Errors
 /// What the compiler says.
+#[inline]
 pub fn check(limits: &ScriptLimits, digest: &str, text: &[u8]) -> Result<(), String> {
     with_engine(|engine| engine.compile(digest, text, limits).map(drop))
 }
@@ -171,11 +174,13 @@ pub fn check(limits: &ScriptLimits, digest: &str, text: &[u8]) -> Result<(), Str
 ///
 /// # Errors
 /// The text of the error, with its code.
+#[inline]
 pub fn load(limits: &ScriptLimits, digest: &str, code: &[u8]) -> Result<Vec<Function>, String> {
     with_engine(|engine| engine.load(digest, code, limits))
 }
 
 /// Runs a script. If it is [stopped], the reply has no meaning.
+#[inline]
 pub fn run(limits: &ScriptLimits, invocation: &Invocation<'_>, commands: &mut dyn Commands) -> Reply {
     let result = with_engine(|engine| engine.run(invocation, limits, commands));
     result.unwrap_or_else(|text| Reply::Error(text.into()))

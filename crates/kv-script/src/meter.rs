@@ -58,6 +58,7 @@ thread_local! {
 }
 
 /// Begins a program. If one of its scripts is stopped, no further one of them runs.
+#[inline]
 pub fn begin_program() {
     STOP.set(None);
     SIMULATED.take();
@@ -65,6 +66,7 @@ pub fn begin_program() {
 
 /// The time for a script. A simulated clock stands still while code runs, so there a script pays
 /// for its work, and an endless one times out.
+#[inline]
 pub fn now(clock: Clock) -> Instant {
     if cfg!(feature = "sim") && sim::is_simulated() {
         SIMULATED.set(SIMULATED.get() + SIMULATED_STEP);
@@ -157,6 +159,7 @@ pub(crate) fn stop(stop: Stop) -> mlua::Error {
 }
 
 /// Why the program in progress was stopped.
+#[inline]
 pub fn stopped() -> Option<Stop> {
     STOP.get()
 }

@@ -18,11 +18,13 @@ impl Clock {
     }
 
     /// The monotonic time.
+    #[inline]
     pub fn now(self) -> Instant {
         (self.monotonic)()
     }
 
     /// The time since 1970.
+    #[inline]
     pub fn unix_time(self) -> Duration {
         (self.unix)()
     }

@@ -30,6 +30,7 @@ fn whole(number: f64) -> Option<i64> {
 }
 
 /// The decimals of a normal number that is no integer: one for each binary digit after the point.
+#[inline]
 fn exact_decimals(number: f64) -> usize {
     let exponent = (number.to_bits() >> 52 & 0x7ff) as usize;
     1075 - exponent - (number.to_bits() | 1 << 52).trailing_zeros() as usize

@@ -16,10 +16,12 @@ const GRANULE_BYTES: usize = 4 << 10;
 pub struct Gauge(AtomicUsize);
 
 impl Gauge {
+    #[inline]
     pub fn bytes(&self) -> usize {
         self.0.load(Ordering::Relaxed)
     }
 
+    #[inline]
     pub const fn amount(&'static self) -> Amount {
         Amount { gauge: self, bytes: 0 }
     }
@@ -48,6 +50,7 @@ impl Amount {
 }
 
 impl Drop for Amount {
+    #[inline]
     fn drop(&mut self) {
         self.set(0);
     }

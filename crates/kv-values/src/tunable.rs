@@ -22,6 +22,7 @@ pub fn use_small_limits() {
 
 impl Tunable {
     /// Each run of the simulator uses one of `simulated`, the same on all nodes.
+    #[inline]
     pub const fn new(value: usize, simulated: &'static [usize]) -> Tunable {
         assert!(!simulated.is_empty());
         Tunable { value, simulated }

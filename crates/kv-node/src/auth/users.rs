@@ -105,11 +105,13 @@ impl Auth {
     }
 
     /// The secrets that the node has started with.
+    #[inline]
     pub fn cluster_secret(&self) -> &ClusterSecret {
         &self.exposure.secret
     }
 
     /// The users as this node has applied them.
+    #[inline]
     pub fn known_users(&self) -> Arc<Directory> {
         let Exposure { password, users, .. } = &self.exposure;
         users.directory(self.group.store.view().users(), &password.lock(|password| password.clone()))
@@ -149,6 +151,7 @@ impl Auth {
     }
 
     /// Returns what is unsafe about the peer port.
+    #[inline]
     pub fn peer_port_warning(&self) -> Option<&'static str> {
         self.exposure.secret.warning(!self.known_users().default_user().is_open())
     }

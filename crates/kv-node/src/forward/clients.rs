@@ -26,10 +26,12 @@ impl Clients {
         Arc::new(Clients { group: Arc::clone(group), sockets: Spin::default() })
     }
 
+    #[inline]
     pub fn add(&self, client: u64, stream: Stream) {
         drop(self.sockets.lock(|all| all.insert(client, stream)));
     }
 
+    #[inline]
     pub fn remove(&self, client: u64) {
         drop(self.sockets.lock(|all| all.remove(&client)));
     }

@@ -252,6 +252,7 @@ impl Forwarder {
     }
 
     /// An index that no answer of this node has gone beyond so far.
+    #[inline]
     pub fn newest_shown(&self) -> u64 {
         self.forwarded.shown_by_leader.load(Ordering::Relaxed).max(self.group.store.view().published())
     }

@@ -183,6 +183,7 @@ impl LeaderCache {
         best
     }
 
+    #[inline]
     pub(crate) fn remote(&self, shard: ShardId) -> Arc<Remote> {
         self.remotes.lock(|all| Arc::clone(all.entry(shard).or_default()))
     }
@@ -219,6 +220,7 @@ impl LeaderCache {
     }
 
     /// See `Cluster::unreached_slots`.
+    #[inline]
     pub fn slots_of_silent_shards(&self) -> Slots {
         let Some(routes) = self.group.store.routes() else { return Slots::default() };
         let is_silent = |shard| self.remote(shard).known.lock(|known| known.breaker != Breaker::Up);
@@ -227,6 +229,7 @@ impl LeaderCache {
     }
 
     /// The known leader of another shard.
+    #[inline]
     pub fn remote_leader(&self, shard: ShardId) -> Option<Target> {
         let remote = self.remotes.lock(|all| all.get(&shard).cloned())?;
         remote.known.lock(|known| known.leader.clone()).map(|(target, _)| target)
@@ -301,6 +304,7 @@ impl LeaderCache {
 }
 
 /// What a node of another shard names in its calls. It is not 0.
+#[inline]
 pub fn identity(cluster: u64, shard: ShardId) -> u64 {
     (cluster << 16 | u64::from(shard)) | 1 << 63
 }

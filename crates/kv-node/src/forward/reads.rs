@@ -151,6 +151,7 @@ impl FollowerReads {
     }
 
     /// Leaves time to ask the leader for the values before `deadline`.
+    #[inline]
     pub(crate) fn read_deadline(&self, deadline: Instant) -> Instant {
         let now = time::now();
         now + self.group.leader_timeout().min(deadline.saturating_duration_since(now) / 2)

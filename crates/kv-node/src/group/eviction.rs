@@ -85,6 +85,7 @@ enum Order {
 }
 
 impl Policy {
+    #[inline]
     pub(super) fn needs_usage(self) -> bool {
         matches!(self.order, Order::Idle | Order::Rare)
     }

@@ -42,6 +42,7 @@ impl HazardCounters {
         })
     }
 
+    #[inline]
     pub(crate) fn count(&self, command: &'static str, hazard: Hazard) {
         self.count_in(&self.counter(command, hazard), hazard);
     }
@@ -54,6 +55,7 @@ impl HazardCounters {
     }
 
     /// Counts a program of a client, if it has a hazard. See `Route::of` for `is_whole`.
+    #[inline]
     pub fn note_program(&self, program: &Program, is_whole: bool) {
         if let Some(hazard) = Hazard::of_program(program, is_whole) {
             self.count(name_of_program(program), hazard);

@@ -14,6 +14,7 @@ const PAUSE: Duration = Duration::from_millis(1);
 
 impl Group {
     /// Whether loading has taken too long for requests to wait for its end.
+    #[inline]
     pub fn loads_for_long(&self) -> bool {
         let is_long = |loading: Loading| time::now() >= loading.since + self.config.election_timeout;
         self.loading.is_loading() && self.loading.get().is_some_and(is_long)

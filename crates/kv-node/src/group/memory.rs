@@ -51,16 +51,19 @@ impl MemoryLimit {
 
     /// The most bytes that keys and values may take; 0 is no limit. It is `max_memory` of the conf
     /// file, unless `CONFIG SET` has given another one.
+    #[inline]
     pub fn limit(&self) -> u64 {
         self.store.view().setting(MEMORY_SETTING).map_or_else(|| self.own_limit(), i64::cast_unsigned)
     }
 
     /// `max_memory` of the conf file.
+    #[inline]
     pub fn own_limit(&self) -> u64 {
         // Relaxed: no other data depends on it.
         self.own_limit.load(Ordering::Relaxed)
     }
 
+    #[inline]
     pub fn set_own_limit(&self, bytes: u64) {
         self.own_limit.store(bytes, Ordering::Relaxed);
     }
@@ -72,11 +75,13 @@ impl MemoryLimit {
     }
 
     /// The limit at which the executor refuses or evicts; 0 is none.
+    #[inline]
     pub(super) fn enforced_limit(&self) -> u64 {
         self.limit().min(self.ceiling.load(Ordering::Relaxed))
     }
 
     /// `None` if nothing is evicted.
+    #[inline]
     pub(super) fn policy(&self) -> Option<Policy> {
         *POLICIES.get(self.store.view().setting(POLICY_SETTING).or(self.own_policy)? as usize)?
     }
@@ -92,6 +97,7 @@ impl MemoryLimit {
     }
 
     /// Whether the policy of eviction must see all reads.
+    #[inline]
     pub(crate) fn counts_reads(&self) -> bool {
         self.policy().is_some_and(Policy::needs_usage)
     }
@@ -117,6 +123,7 @@ impl MemoryLimit {
     }
 
     /// Whether there is no room for a further key, and none is made.
+    #[inline]
     pub fn is_full(&self) -> bool {
         let most = self.enforced_limit();
         most > 0

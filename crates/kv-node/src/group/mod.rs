@@ -266,20 +266,24 @@ impl Group {
         self.store.keys().ok_or(Error::refused(Refusal::Starting))
     }
 
+    #[inline]
     pub fn id(&self) -> NodeId {
         self.config.id
     }
 
     /// The value that `CONFIG SET` has given a setting, or else that of the configuration file.
+    #[inline]
     pub fn setting(&self, name: &str) -> Option<i64> {
         self.store.view().setting(name).or_else(|| self.config.declared.get(name))
     }
 
+    #[inline]
     pub fn is_stopping(&self) -> bool {
         self.stop.has_begun()
     }
 
     /// Whether the replica has applied what the cluster had committed.
+    #[inline]
     pub fn is_caught_up(&self) -> bool {
         self.replica.get().is_some_and(Replica::caught_up)
     }
@@ -292,6 +296,7 @@ impl Group {
     }
 
     /// Whether this node leads.
+    #[inline]
     pub fn leads(&self) -> bool {
         self.leading_term().is_ok()
     }
@@ -310,16 +315,19 @@ impl Group {
 
     /// How long a request may wait for a leader to appear: time for two elections in a row, the
     /// second after a split vote.
+    #[inline]
     pub fn leader_timeout(&self) -> Duration {
         self.config.election_timeout * 4 + self.round_trip() * 12
     }
 
     /// Returns how far a log may lag behind the leader's and still count as current.
+    #[inline]
     pub fn max_lag(&self) -> Duration {
         ALLOWED_LAG + self.leader_timeout()
     }
 
     /// The longest round trip from this node to a member.
+    #[inline]
     pub fn round_trip(&self) -> Duration {
         // Relaxed: no other data depends on it.
         Duration::from_micros(self.round_trip_us.load(Ordering::Relaxed))
@@ -331,6 +339,7 @@ impl Group {
 
     /// The deadline of a call to a member that needs at most `near` in one data centre. It may have
     /// to connect and log in first.
+    #[inline]
     pub fn call_deadline(&self, near: Duration) -> Instant {
         time::now() + near + self.round_trip() * 6
     }

@@ -47,6 +47,7 @@ impl RequestOptions {
     }
 
     /// The options of a node's own requests.
+    #[inline]
     pub fn until(deadline: Instant) -> RequestOptions {
         RequestOptions::new(deadline, usize::MAX, ReadMode::Configured, Forwarding::ThroughOthers)
     }

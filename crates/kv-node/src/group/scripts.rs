@@ -59,6 +59,7 @@ struct Running {
 
 impl Group {
     /// If a script has run for `least` or longer: whether it is a function.
+    #[inline]
     pub fn slow_script(&self, least: Duration) -> Option<bool> {
         self.scripts.running.lock(|running| {
             running.iter().find(|it| time::now() >= it.began + least).map(|it| it.is_function)

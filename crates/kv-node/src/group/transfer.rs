@@ -16,6 +16,7 @@ impl Group {
         self.replica.get().inspect(|replica| replica.decline_leadership(true));
     }
 
+    #[inline]
     pub fn is_draining(&self) -> bool {
         self.drain.has_begun()
     }

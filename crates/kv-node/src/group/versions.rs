@@ -29,6 +29,7 @@ impl Versions {
     }
 
     /// The version of the application that all members understand: the lowest one among them.
+    #[inline]
     pub fn common(&self) -> u16 {
         self.common_among(&self.replica.get().map(Replica::members).unwrap_or_default())
     }

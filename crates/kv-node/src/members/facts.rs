@@ -177,12 +177,14 @@ impl Conf {
     }
 
     /// The peer port of a node.
+    #[inline]
     pub(super) fn address(&self, id: NodeId) -> Option<&String> {
         self.nodes.get(&id)?.first()
     }
 }
 
 impl NodeInfo {
+    #[inline]
     pub(crate) fn data(&self) -> Option<&Data> {
         if let Holds::Data(data) = &self.holds { Some(data) } else { None }
     }
@@ -211,6 +213,7 @@ impl Data {
 
     /// Whether both may belong to one cluster. One that began with version 0.1 has no number at
     /// first.
+    #[inline]
     pub(super) fn is_of(&self, cluster: u64) -> bool {
         self.cluster == cluster || self.cluster == 0 || cluster == 0
     }
@@ -277,6 +280,7 @@ pub(super) fn voting_directory(members: &Membership, stand_ins: &[StandIn], id: 
 }
 
 /// Orders logs as elections do (Raft paper, section 5.4.1).
+#[inline]
 pub(super) fn recency(last: EntryId) -> (Term, Index) {
     (last.term, last.index)
 }

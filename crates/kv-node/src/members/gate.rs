@@ -20,6 +20,7 @@ pub(super) enum Votes {
 }
 
 /// Whether the message is no part of an election that the node stays out of. `last` ends its log.
+#[inline]
 pub(super) fn may_vote(votes: Votes, last: EntryId, message: &Message) -> bool {
     match (&message.body, votes) {
         (Body::RequestVote(_) | Body::VoteResponse(_) | Body::TimeoutNow, Votes::None) => false,
@@ -31,6 +32,7 @@ pub(super) fn may_vote(votes: Votes, last: EntryId, message: &Message) -> bool {
 
 /// Whether a message passes although the list has another directory for its sender. `last` ends the
 /// log of the receiver.
+#[inline]
 pub(super) fn passes_unlisted(last: EntryId, message: &Message) -> bool {
     match &message.body {
         // The core refuses a leader of an old term, and its answer must end that term.

@@ -81,14 +81,17 @@ impl Peers {
         self.traces.as_ref()
     }
 
+    #[inline]
     pub fn channel_to(&self, target: &Target) -> Channel {
         self.pool.channel_to(target)
     }
 
+    #[inline]
     pub fn pooled_channel(&self, address: &str) -> Option<Channel> {
         Some(self.pool.channel_to(&target_at(address)?))
     }
 
+    #[inline]
     pub fn counted(&self, channel: Channel) -> Counted {
         Intercepted::new(channel, self.calls.clone())
     }
@@ -129,11 +132,13 @@ pub fn channel_config(settings: &Settings, tls: Option<&NodeTls>) -> ChannelConf
 const REFRESH: Duration = Duration::from_secs(10);
 
 /// Returns the target for `host:port`; `None` if the text is no address.
+#[inline]
 pub fn target_at(address: &str) -> Option<Target> {
     address.parse().ok().map(|target: Target| target.refresh_every(REFRESH))
 }
 
 /// The address of a channel's peer, once its name has been looked up.
+#[inline]
 pub fn peer(channel: &Channel) -> Option<SocketAddr> {
     Some(channel.peer()).filter(|address| address.port() != 0)
 }

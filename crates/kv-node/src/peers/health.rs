@@ -130,6 +130,7 @@ impl FailureDetector {
     }
 
     /// Whether the log of this node is [current](super::lag).
+    #[inline]
     pub fn has_current_log(&self) -> bool {
         !self.observed.lock(|observed| observed.own_lag).exceeds(self.group.max_lag(), time::now())
     }

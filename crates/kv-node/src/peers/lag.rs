@@ -30,6 +30,7 @@ impl Lag {
         }
     }
 
+    #[inline]
     pub(super) fn exceeds(&self, limit: Duration, now: Instant) -> bool {
         now > self.current_at + limit
     }

@@ -43,11 +43,13 @@ impl TickClock {
         TickClock { base: random::any() >> 1, started: time::now() }
     }
 
+    #[inline]
     pub fn now(&self) -> u64 {
         self.base + time::now().saturating_duration_since(self.started).as_millis() as u64
     }
 
     /// Returns when the clock will show `ticks`; `None` if that has passed.
+    #[inline]
     pub fn future(&self, ticks: u64) -> Option<Instant> {
         let is_ahead = (1..MAX_AHEAD).contains(&ticks.saturating_sub(self.now()));
         is_ahead.then(|| self.started + Duration::from_millis(ticks - self.base))

@@ -155,10 +155,12 @@ impl MemberView {
     }
 
     /// Where the known leader listens for clerks.
+    #[inline]
     pub fn leader_address(&self) -> Option<SocketAddr> {
         self.address(self.known_leader()?)
     }
 
+    #[inline]
     pub fn known_leader(&self) -> Option<NodeId> {
         self.leader_now(self.group.replica.get()?.standing().2)
     }

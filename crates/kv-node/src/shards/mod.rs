@@ -116,6 +116,7 @@ impl Shards {
     }
 
     /// Has the node's own shard execute one program, whatever its keys are.
+    #[inline]
     pub fn run_here(&self, program: Program, options: RequestOptions) -> Answer<Program> {
         self.leaders.run_here(&[program], options).remove(0)
     }
@@ -129,6 +130,7 @@ impl Shards {
     }
 
     /// Has a shard execute the first programs of a batch, at least one.
+    #[inline]
     pub fn run_in(&self, shard: ShardId, batch: &[Program], options: RequestOptions) -> Vec<Answer<Program>> {
         if self.is_own(shard) {
             self.leaders.run_here(batch, options)

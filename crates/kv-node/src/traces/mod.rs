@@ -96,6 +96,7 @@ impl Traces {
 
     /// Begins the span of a client's command that belongs to no trace yet. Nothing if it is not
     /// among those that are traced.
+    #[inline]
     pub fn begin(&self) -> Option<OpenSpan> {
         let context = Some(TraceContext::sampled_root(self.share)).filter(TraceContext::is_sampled)?;
         Some(OpenSpan::new(&self.sink, context, None, "", SpanKind::Server))

@@ -16,16 +16,19 @@ pub struct Counter(AtomicU64);
 
 impl Counter {
     /// Adds one.
+    #[inline]
     pub fn increment(&self) {
         self.add(1);
     }
 
     /// Adds `amount`.
+    #[inline]
     pub fn add(&self, amount: u64) {
         self.0.fetch_add(amount, Relaxed);
     }
 
     /// The number.
+    #[inline]
     pub fn get(&self) -> u64 {
         self.0.load(Relaxed)
     }
@@ -42,11 +45,13 @@ impl Gauge {
     }
 
     /// Adds `amount`, which may be negative.
+    #[inline]
     pub fn add(&self, amount: i64) {
         self.0.fetch_add(amount, Relaxed);
     }
 
     /// The number.
+    #[inline]
     pub fn get(&self) -> i64 {
         self.0.load(Relaxed)
     }
@@ -70,6 +75,7 @@ impl Sample {
         Sample { nanos, bucket: BOUNDS_NS.partition_point(|&bound| bound < nanos) }
     }
 
+    #[inline]
     pub fn duration(self) -> Duration {
         Duration::from_nanos(self.nanos)
     }
@@ -91,6 +97,7 @@ impl Buckets {
         self.0[sample.bucket] += times;
     }
 
+    #[inline]
     pub fn distribution(&self) -> Distribution {
         Distribution::new(self.0)
     }
@@ -112,11 +119,13 @@ impl Default for Histogram {
 
 impl Histogram {
     /// Counts one duration.
+    #[inline]
     pub fn observe(&self, duration: Duration) {
         self.observe_many(duration, 1);
     }
 
     /// Counts the same duration `times` times, as for the requests of one batch.
+    #[inline]
     pub fn observe_many(&self, duration: Duration, times: u64) {
         self.add(Sample::of(duration), times);
     }

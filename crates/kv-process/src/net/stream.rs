@@ -45,6 +45,7 @@ impl Stream {
     ///
     /// # Errors
     /// The handshake failed.
+    #[inline]
     pub fn accept(stream: TcpStream, tls: Option<&ServerTls>, traffic: Arc<Traffic>) -> io::Result<Stream> {
         let socket = match tls {
             None => Socket::Plain(stream),
@@ -68,6 +69,7 @@ impl Stream {
     }
 
     /// Another handle to the same connection.
+    #[inline]
     pub fn share(&self) -> Stream {
         let socket = match &self.socket {
             Socket::Plain(stream) => {
@@ -83,18 +85,22 @@ impl Stream {
     }
 
     /// Whether the other side has closed the connection, or its sending half. Input may be left.
+    #[inline]
     pub fn is_peer_closed(&self) -> bool {
         self.tcp().is_peer_closed()
     }
 
+    #[inline]
     fn received(&self, result: io::Result<usize>) -> io::Result<usize> {
         result.inspect(|bytes| self.traffic.iter().for_each(|it| it.received.add(*bytes as u64)))
     }
 
+    #[inline]
     fn sent(&self, result: io::Result<usize>) -> io::Result<usize> {
         result.inspect(|bytes| self.traffic.iter().for_each(|it| it.sent.add(*bytes as u64)))
     }
 
+    #[inline]
     fn tcp(&self) -> &TcpStream {
         match &self.socket {
             Socket::Plain(stream) => stream,
@@ -103,15 +109,18 @@ impl Stream {
     }
 
     /// Reads fail once `deadline` has passed.
+    #[inline]
     pub fn set_read_deadline(&self, deadline: Option<Instant>) {
         self.tcp().set_read_deadline(deadline);
     }
 
     /// Writes fail once `deadline` has passed.
+    #[inline]
     pub fn set_write_deadline(&self, deadline: Option<Instant>) {
         self.tcp().set_write_deadline(deadline);
     }
 
+    #[inline]
     pub fn shutdown(&self, how: Shutdown) -> io::Result<()> {
         match &self.socket {
             Socket::Plain(stream) => stream.shutdown(how),
@@ -121,6 +130,7 @@ impl Stream {
 
     /// Waits for input, and reads at most `max` bytes to the end of `buffer`. Reads fewer only if
     /// no more have arrived.
+    #[inline]
     pub fn read_append(&self, buffer: &mut Vec<u8>, max: usize) -> io::Result<usize> {
         if let Socket::Plain(stream) = &self.socket {
             return self.received(stream.read_append(buffer, max));
@@ -135,6 +145,7 @@ impl Stream {
     }
 
     /// As [`Stream::read_append`], without waiting. The next read reports the end of the stream.
+    #[inline]
     pub fn append_arrived(&self, buffer: &mut Vec<u8>, max: usize) {
         let deadline = self.tcp().read_deadline();
         let end = buffer.len() + max;
@@ -147,6 +158,7 @@ impl Stream {
     }
 
     /// Reads once with TLS.
+    #[inline]
     fn decrypt(&self, buffer: &mut Vec<u8>, max: usize) -> io::Result<usize> {
         let before = buffer.len();
         buffer.resize(before + max.min(TLS_READ_BYTES), 0);
@@ -156,6 +168,7 @@ impl Stream {
     }
 
     /// Writes without waiting, and returns how much was taken.
+    #[inline]
     pub fn try_write_vectored(&self, slices: &[IoSlice<'_>]) -> io::Result<usize> {
         self.sent(match &self.socket {
             Socket::Plain(stream) => stream.try_write_vectored(slices),
@@ -164,6 +177,7 @@ impl Stream {
     }
 
     /// Whether bytes that `try_write_vectored` has taken have not left yet. A flush waits for them.
+    #[inline]
     pub fn has_unsent(&self) -> bool {
         match &self.socket {
             Socket::Plain(_) => false,
@@ -173,6 +187,7 @@ impl Stream {
 }
 
 impl Read for &Stream {
+    #[inline]
     fn read(&mut self, buffer: &mut [u8]) -> io::Result<usize> {
         self.received(match &self.socket {
             Socket::Plain(stream) => (&mut &*stream).read(buffer),
@@ -182,6 +197,7 @@ impl Read for &Stream {
 }
 
 impl Write for &Stream {
+    #[inline]
     fn write(&mut self, bytes: &[u8]) -> io::Result<usize> {
         self.write_vectored(&[IoSlice::new(bytes)])
     }

@@ -10,6 +10,7 @@ use kv_values::clock::Clock;
 pub const CLOCK: Clock = Clock::new(time::now, unix_time);
 
 /// The time since 1970.
+#[inline]
 pub fn unix_time() -> Duration {
     time::date().duration_since(UNIX_EPOCH).unwrap_or_default()
 }

@@ -22,16 +22,19 @@ impl Default for Stop {
 
 impl Stop {
     /// Ends all sleeps, those to come as well.
+    #[inline]
     pub fn begin(&self) {
         self.has_begun.store(true, Ordering::Release);
         self.begun.notify_all();
     }
 
+    #[inline]
     pub fn has_begun(&self) -> bool {
         self.has_begun.load(Ordering::Acquire)
     }
 
     /// Sleeps for `length`, or until the stop begins.
+    #[inline]
     pub fn sleep(&self, length: Duration) {
         let begun = self.begun.notified();
         if !self.has_begun() {
@@ -41,6 +44,7 @@ impl Stop {
 
     /// Sleeps until the next multiple of `period`, or until the stop begins. Fibers that poll in
     /// this way wake together, so an idle node wakes once for all of them.
+    #[inline]
     pub fn tick(&self, period: Duration) {
         let passed = time::now().saturating_duration_since(self.origin).as_nanos() % period.as_nanos();
         self.sleep(period - Duration::from_nanos(passed as u64));

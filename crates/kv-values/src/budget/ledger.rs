@@ -20,6 +20,7 @@ pub(super) struct Holder {
 }
 
 impl Holder {
+    #[inline]
     pub(super) fn new(id: u64, fiber: Option<Fiber>) -> Holder {
         Holder { id, fiber, is_evicted: AtomicBool::new(false) }
     }
@@ -102,17 +103,20 @@ impl Ledger {
     }
 
     /// Whether clients hold more than half of their room.
+    #[inline]
     pub(super) fn is_tight(&self, limit: usize) -> bool {
         self.held() > self.room(limit) / 2
     }
 
     /// What clients hold, without those that are evicted.
+    #[inline]
     fn held(&self) -> usize {
         self.parts[..Part::WriteBatches as usize].iter().sum::<usize>().saturating_sub(self.leaving)
     }
 
     /// What the node's own parts leave for clients. It is at least half of the limit: evicting
     /// clients does not shrink those parts.
+    #[inline]
     fn room(&self, limit: usize) -> usize {
         limit - self.parts[Part::WriteBatches as usize..].iter().sum::<usize>().min(limit / 2)
     }

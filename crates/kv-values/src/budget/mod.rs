@@ -36,6 +36,7 @@ pub const SMALL_BYTES: usize = 64 << 10;
 pub const LARGE_BYTES: usize = 2 << 20;
 
 /// The limit of a node whose conf file names none. `max_memory` is 0 if the data has no limit.
+#[inline]
 pub fn default_limit(max_memory: u64) -> usize {
     if max_memory == 0 { 2 << 30 } else { (max_memory as usize / 4).max(128 << 20) }
 }
@@ -107,22 +108,26 @@ impl Default for Budget {
 
 impl Budget {
     /// Keeps the limit within `range` from the next [`Budget::follow`] on.
+    #[inline]
     pub fn confine(&self, range: RangeInclusive<usize>) {
         self.range.lock(|own| *own = range);
     }
 
     /// Sets the limit for this `max_memory`.
+    #[inline]
     pub fn follow(&self, max_memory: u64) {
         let limit = self.range.lock(|range| default_limit(max_memory).clamp(*range.start(), *range.end()));
         self.limit.store(limit, Relaxed);
         self.change(|_| {});
     }
 
+    #[inline]
     pub fn limit(&self) -> usize {
         self.limit.load(Relaxed)
     }
 
     /// The most bytes for a part that belongs to no account.
+    #[inline]
     pub fn share(&self) -> usize {
         self.limit() / 8
     }
@@ -165,15 +170,18 @@ impl Budget {
     }
 
     /// Returns an empty charge that belongs to no account.
+    #[inline]
     pub fn charge(self: &Arc<Self>, part: Part) -> Charge {
         Charge { budget: Arc::clone(self), holder: None, part: Some(part), bytes: 0 }
     }
 
     /// Opens the account of the client that this fiber serves. Its eviction cancels the fiber.
+    #[inline]
     pub fn client(self: &Arc<Self>) -> Account {
         self.account(Some(fiber_runtime::current()))
     }
 
+    #[inline]
     fn account(self: &Arc<Self>, fiber: Option<Fiber>) -> Account {
         let id = self.next_account.fetch_add(1, Relaxed);
         Account { budget: Arc::clone(self), holder: Arc::new(Holder::new(id, fiber)) }
@@ -200,16 +208,19 @@ pub struct Account {
 
 impl Account {
     /// Returns an empty charge.
+    #[inline]
     pub fn charge(&self, part: Part) -> Charge {
         self.open(Some(part))
     }
 
     /// Returns an empty charge for memory that several accounts share, and that has a charge of its
     /// own. It only makes the account larger.
+    #[inline]
     pub fn stake(&self) -> Charge {
         self.open(None)
     }
 
+    #[inline]
     fn open(&self, part: Option<Part>) -> Charge {
         Charge { budget: Arc::clone(&self.budget), holder: Some(Arc::clone(&self.holder)), part, bytes: 0 }
     }
@@ -241,17 +252,20 @@ impl Charge {
         }
     }
 
+    #[inline]
     pub fn bytes(&self) -> usize {
         self.bytes
     }
 
     /// Returns the charge with `bytes` as its amount.
+    #[inline]
     pub fn of(mut self, bytes: usize) -> Charge {
         self.set(bytes);
         self
     }
 
     /// Counts it as another part from now on.
+    #[inline]
     pub fn move_to(&mut self, part: Part) {
         if self.part != Some(part) {
             let bytes = self.bytes;
@@ -261,6 +275,7 @@ impl Charge {
         }
     }
 
+    #[inline]
     fn book(&mut self, bytes: usize) {
         let before = std::mem::replace(&mut self.bytes, bytes);
         self.budget.change(|ledger| ledger.book(self.holder.as_ref(), self.part, before, bytes));
@@ -268,6 +283,7 @@ impl Charge {
 }
 
 impl Drop for Charge {
+    #[inline]
     fn drop(&mut self) {
         self.set(0);
     }
@@ -276,6 +292,7 @@ impl Drop for Charge {
 thread_local!(static PEAK: Cell<usize> = const { Cell::new(0) });
 
 /// Notes that a command or a script of this thread holds `bytes` for the time of its execution.
+#[inline]
 pub fn note_peak(bytes: usize) {
     PEAK.set(PEAK.get().max(bytes));
 }
@@ -291,6 +308,7 @@ pub struct Scratch(Option<Charge>);
 
 impl Scratch {
     /// Counts `bytes` in place of the former amount. Returns false if the command is refused.
+    #[inline]
     pub fn set(&mut self, budget: &Arc<Budget>, part: Part, bytes: usize) -> bool {
         if bytes < SMALL_BYTES {
             self.0 = None;

@@ -49,6 +49,7 @@ struct List {
 }
 
 impl Form {
+    #[inline]
     fn large(kind: Kind, large: Shared<Large>) -> Form {
         match kind {
             Kind::List => Form::List(Box::new(List { large, texts: Arena::default() })),
@@ -96,6 +97,7 @@ impl Found {
 /// Reading.
 impl Collection {
     /// An empty one.
+    #[inline]
     pub fn new(kind: Kind) -> Collection {
         match kind {
             Kind::Stream | Kind::Pieces => Collection::large(kind),
@@ -104,11 +106,13 @@ impl Collection {
     }
 
     /// An empty one that is large already.
+    #[inline]
     pub fn large(kind: Kind) -> Collection {
         Collection { kind, form: Form::large(kind, Shared::new(Large::new(kind))) }
     }
 
     /// Returns the collection whose [flat](Collection::flat) form is `packed`.
+    #[inline]
     pub fn from_packed(kind: Kind, packed: &[u8], outline: Outline) -> Collection {
         if outline.is_dense() {
             return Collection {
@@ -119,6 +123,7 @@ impl Collection {
         Collection { kind, form: Form::Packed(Shared::new(Packed::new(kind, packed.to_vec(), outline))) }
     }
 
+    #[inline]
     pub fn packed(&self) -> Option<&[u8]> {
         self.as_packed().map(Packed::bytes)
     }
@@ -144,6 +149,7 @@ impl Collection {
         if let Form::Dense(own) = &self.form { dense::saved_bytes(own.bytes()) } else { 0 }
     }
 
+    #[inline]
     fn as_packed(&self) -> Option<&Packed> {
         match &self.form {
             Form::Packed(packed) => Some(packed),
@@ -152,6 +158,7 @@ impl Collection {
         }
     }
 
+    #[inline]
     fn as_large(&self) -> Option<&Large> {
         if let Layout::Large(large) = self.layout() { Some(large) } else { None }
     }
@@ -187,6 +194,7 @@ impl Collection {
         }
     }
 
+    #[inline]
     pub fn kind(&self) -> Kind {
         self.kind
     }
@@ -228,6 +236,7 @@ impl Collection {
     }
 
     /// See [`Value::tree_bytes`](super::Value::tree_bytes).
+    #[inline]
     pub(crate) fn tree_bytes(&self) -> Option<usize> {
         self.memory_bytes().filter(|_| self.is_large())
     }
@@ -255,12 +264,14 @@ impl Collection {
     }
 
     /// The sum of the records of a large collection, for the state hash; 0 for a packed one.
+    #[inline]
     pub fn sum(&self) -> u64 {
         let sum = self.total(|_| None, |_| None, |it| Some(it.sum), |it| Some(it.sum));
         sum.map_or(0, |sum| xxh3_64_with_seed(&sum.to_le_bytes(), self.len() as u64))
     }
 
     /// The value of a field.
+    #[inline]
     pub fn get(&self, field: &[u8]) -> Option<&[u8]> {
         if let Form::Dense(dense) = &self.form { dense.get(field) } else { self.value(&self.find(field)) }
     }
@@ -284,6 +295,7 @@ impl Collection {
 
     /// How many records are before a field. A sorted set also needs the [ordinal](record::ordinal)
     /// of the score. Not for hashes, sets and lists.
+    #[inline]
     pub fn rank(&self, ordinal: u64, field: &[u8]) -> usize {
         match self.layout() {
             Layout::Packed(packed) => packed.rank(ordinal, field),
@@ -292,6 +304,7 @@ impl Collection {
     }
 
     /// The records with these ranks, as far as they exist.
+    #[inline]
     pub fn range(&self, ranks: Range<usize>) -> impl Iterator<Item = Record<'_>> {
         let packed = self.as_packed().map_or(Records(&[]), |packed| packed.records_from(ranks.start));
         let mut packed = packed.take(ranks.len());
@@ -323,16 +336,19 @@ impl Collection {
         })
     }
 
+    #[inline]
     pub fn iter(&self) -> impl Iterator<Item = Record<'_>> {
         self.range(0..usize::MAX)
     }
 
+    #[inline]
     pub fn at(&self, rank: usize) -> Option<Record<'_>> {
         self.range(rank..rank.saturating_add(1)).next()
     }
 
     /// Returns the members of a large set as [`Collection::iter`] does, each after its sort key.
     /// These pairs ascend, so two such sets can be merged.
+    #[inline]
     pub fn sorted_members(&self) -> Option<impl Iterator<Item = (u32, &[u8])>> {
         let large = self.as_large().filter(|_| self.kind == Kind::Set)?;
         Some(large.after(0).map(|(sort_key, (member, _))| (sort_key, member)))
@@ -340,6 +356,7 @@ impl Collection {
 
     /// Returns about `count` records from a cursor on, and the next cursor, which is 0 at the end.
     /// A packed collection is one page.
+    #[inline]
     pub fn page(&self, cursor: u32, count: usize) -> (Vec<Record<'_>>, u32) {
         let Some(large) = self.as_large() else { return (self.iter().collect(), 0) };
         let mut page = Vec::new();
@@ -356,6 +373,7 @@ impl Collection {
 
     /// Returns the records from a rank on, packed, and the next rank. They are at least one, and
     /// take about `bytes`. [`Collection::extend`] makes the collection of all parts again.
+    #[inline]
     pub fn part(&self, rank: usize, bytes: usize) -> (Vec<u8>, usize) {
         let mut part = Vec::new();
         let mut next = rank;
@@ -372,6 +390,7 @@ impl Collection {
     }
 
     /// Whether it is a packed set of integers.
+    #[inline]
     pub fn has_only_integers(&self) -> bool {
         self.as_packed().is_some_and(Packed::has_only_integers)
     }
@@ -383,6 +402,7 @@ impl Collection {
     }
 
     /// The first deadline of a field that is after `time`; 0 if there is none.
+    #[inline]
     pub fn expiry_after(&self, time: u64) -> u64 {
         match self.layout() {
             Layout::Packed(_) => self.packed_deadlines().filter(|it| *it > time).min().unwrap_or(0),
@@ -391,6 +411,7 @@ impl Collection {
     }
 
     /// Counts the fields whose deadline `time` has reached.
+    #[inline]
     pub fn count_expired(&self, time: u64) -> usize {
         match self.layout() {
             Layout::Packed(_) => self.packed_deadlines().filter(|it| (1..=time).contains(it)).count(),
@@ -398,11 +419,13 @@ impl Collection {
         }
     }
 
+    #[inline]
     fn packed_deadlines(&self) -> impl Iterator<Item = u64> {
         self.packed_fields().map(|(_, value)| record::split_deadline(value).0)
     }
 
     /// The records of a packed hash; none for another collection.
+    #[inline]
     fn packed_fields(&self) -> Records<'_> {
         Records(if self.kind == Kind::Hash { self.packed().unwrap_or_default() } else { &[] })
     }
@@ -417,6 +440,7 @@ impl Collection {
 /// Changes.
 impl Collection {
     /// Returns what `edits` make of an empty one; `None` if it is stopped.
+    #[inline]
     pub fn of_edits(kind: Kind, edits: &[u8], pace: &Pace<'_>) -> Option<Collection> {
         let mut collection = Collection::new(kind);
         let additions = Additions::of(kind, edits);
@@ -433,6 +457,7 @@ impl Collection {
     }
 
     /// Returns the large collection that `edits` make, each of which adds a record.
+    #[inline]
     pub fn large_of(kind: Kind, edits: &[u8]) -> Collection {
         let additions = Additions::of(kind, edits).expect("each edit adds a record");
         let large = additions.load(&Pace::new(&|| true)).expect("nothing stops it");
@@ -446,6 +471,7 @@ impl Collection {
 
     /// Makes a change. One that does not fit the type or the length does less, or nothing. The
     /// removal of many records yields.
+    #[inline]
     pub fn apply(&mut self, edit: &Edit<'_>) {
         match (edit, self.kind) {
             (Edit::Put { .. } | Edit::Delete { .. }, Kind::List) => {}
@@ -458,6 +484,7 @@ impl Collection {
     }
 
     /// The edit that adds a record of a [part](Collection::part).
+    #[inline]
     pub fn addition<'a>(&self, (field, value): Record<'a>) -> Edit<'a> {
         Edit::addition(self.kind, self.len(), field, value)
     }
@@ -481,6 +508,7 @@ impl Collection {
     }
 
     /// Removes them. A large hash keeps their memory until they are [purged](Collection::purge).
+    #[inline]
     pub fn expire(&mut self, time: u64) {
         if let (Kind::Hash, Form::Packed(packed)) = (self.kind, &mut self.form) {
             *packed = Shared::new(packed.unexpired(time));
@@ -504,6 +532,7 @@ impl Collection {
     }
 
     /// Frees up to `most` of the [masked fields](Collection::masked_fields). The contents stay.
+    #[inline]
     pub fn purge(&mut self, most: usize) {
         if self.masked_fields() > 0 {
             self.grown().purge(most);
@@ -528,6 +557,7 @@ impl Collection {
     }
 
     /// Removes a field. `found` is the result of a search for it. Not for lists.
+    #[inline]
     pub(super) fn delete(&mut self, found: &Found, field: &[u8]) {
         match (&mut self.form, found) {
             (Form::Packed(packed), Found::Packed(span)) => Packed::delete(packed, span.clone()),
@@ -658,6 +688,7 @@ impl Collection {
     }
 
     /// Drops a version whose entry is undone.
+    #[inline]
     pub(crate) fn discard(self) {
         if let Form::Bookmark(bookmark) = self.form {
             Bookmark::discard(bookmark);

@@ -39,10 +39,12 @@ pub(super) struct Dense {
 }
 
 impl Dense {
+    #[inline]
     pub(super) fn new(kind: Kind, bytes: Shared<[u8]>, outline: Outline) -> Dense {
         Dense { bytes, kind, outline, packed: OnceLock::new(), value: OnceLock::new() }
     }
 
+    #[inline]
     pub(super) fn bytes(&self) -> &[u8] {
         &self.bytes
     }
@@ -54,6 +56,7 @@ impl Dense {
         }
     }
 
+    #[inline]
     pub(super) fn outline(&self) -> Outline {
         self.outline
     }
@@ -78,6 +81,7 @@ impl Dense {
         self.packed().value(&self.packed().find(field))
     }
 
+    #[inline]
     fn search(&self, field: &[u8]) -> Option<Box<[u8]>> {
         let wanted = Item::of(field);
         let (_, value) = items(self.kind, &self.bytes, self.outline).find(|(own, _)| *own == wanted)?;
@@ -86,6 +90,7 @@ impl Dense {
 }
 
 impl Clone for Dense {
+    #[inline]
     fn clone(&self) -> Dense {
         Dense::new(self.kind, self.bytes.clone(), self.outline)
     }
@@ -137,6 +142,7 @@ fn encode_all(kind: Kind, packed: &[u8], outline: Option<Outline>) -> Option<(Ve
 }
 
 /// Returns the packed form of what [`encode`] has made.
+#[inline]
 pub fn decode(kind: Kind, dense: &[u8], outline: Outline) -> Vec<u8> {
     let mut packed = Vec::with_capacity(allocation_bytes(packed_bytes(dense)));
     packed.resize(packed_bytes(dense), 0);
@@ -154,15 +160,18 @@ pub fn decode(kind: Kind, dense: &[u8], outline: Outline) -> Vec<u8> {
 }
 
 /// Returns the length of the packed form.
+#[inline]
 pub(crate) fn packed_bytes(dense: &[u8]) -> usize {
     u16::from_le_bytes([dense[0], dense[1]]).into()
 }
 
 /// Returns by how many bytes the dense form is shorter.
+#[inline]
 pub fn saved_bytes(dense: &[u8]) -> u16 {
     (packed_bytes(dense) - dense.len()) as u16
 }
 
+#[inline]
 fn has_values(kind: Kind) -> bool {
     matches!(kind, Kind::Hash | Kind::SortedSet)
 }

@@ -31,6 +31,7 @@ pub struct Field<'a> {
 }
 
 impl Editor {
+    #[inline]
     pub fn new(collection: Collection) -> Editor {
         Editor::reusing(collection, Vec::new())
     }
@@ -41,6 +42,7 @@ impl Editor {
         Editor { collection, edits, longest: 0 }
     }
 
+    #[inline]
     pub fn has_changed(&self) -> bool {
         !self.edits.is_empty()
     }
@@ -71,11 +73,13 @@ impl Editor {
         Field { found: self.collection.find(name), editor: self, name }
     }
 
+    #[inline]
     pub fn put(&mut self, field: &[u8], value: &[u8]) {
         self.apply(&Edit::Put { field, value });
     }
 
     /// Adds a field unless it exists. Returns whether it was added.
+    #[inline]
     pub fn add(&mut self, field: &[u8], value: &[u8]) -> bool {
         assert_ne!(self.kind(), Kind::List, "a list has no fields");
         let found = self.collection.find(field);
@@ -88,6 +92,7 @@ impl Editor {
     }
 
     /// Returns whether the field was there.
+    #[inline]
     pub fn delete(&mut self, field: &[u8]) -> bool {
         assert_ne!(self.kind(), Kind::List, "a list has no fields");
         let found = self.collection.find(field);
@@ -99,6 +104,7 @@ impl Editor {
         exists
     }
 
+    #[inline]
     pub fn insert(&mut self, rank: usize, element: &[u8]) {
         self.apply(&Edit::Insert { rank, element });
     }
@@ -107,6 +113,7 @@ impl Editor {
     ///
     /// The log gets a long range in descending steps, because a node of 0.4.0 yields only between
     /// edits. [`Edit::joined`] makes one edit of them again.
+    #[inline]
     pub fn remove(&mut self, ranks: Range<usize>) {
         if ranks.is_empty() {
             return;
@@ -145,6 +152,7 @@ impl Field<'_> {
 impl Deref for Editor {
     type Target = Collection;
 
+    #[inline]
     fn deref(&self) -> &Collection {
         &self.collection
     }

@@ -126,6 +126,7 @@ impl Bookmark {
     }
 
     /// Returns a writer, if no edit has followed this version.
+    #[inline]
     pub(super) fn writer(&self) -> Option<Writer> {
         let is_newest = |journal: &Journal| journal.version == self.version;
         let large = self.journal.lock(|journal| is_newest(journal).then(|| journal.newest()))?;
@@ -134,6 +135,7 @@ impl Bookmark {
     }
 
     /// Drops a version whose entry is undone, and with it the edits that only it has needed.
+    #[inline]
     pub(super) fn discard(this: Shared<Bookmark>) {
         if let Some(mut writer) = this.writer() {
             drop(this);
@@ -158,6 +160,7 @@ impl Bookmark {
     }
 
     /// Returns the trees of this version, and keeps them for as long as the bookmark exists.
+    #[inline]
     pub(super) fn borrowed(&self) -> &Large {
         self.own.get().unwrap_or_else(|| {
             let large = self.large();
@@ -213,6 +216,7 @@ fn undone(newest: Shared<Large>, undo: &[u8]) -> Large {
 }
 
 impl Drop for Bookmark {
+    #[inline]
     fn drop(&mut self) {
         self.journal.lock(|journal| {
             let position = journal.position_of(self.version);
@@ -308,10 +312,12 @@ fn roll_back(journal: &Spin<Journal>, version: u64) {
 }
 
 impl Journal {
+    #[inline]
     fn newest(&self) -> Shared<Large> {
         self.newest.clone().expect("an edit holds the lock")
     }
 
+    #[inline]
     fn position_of(&self, version: u64) -> usize {
         self.segments.binary_search_by_key(&version, |it| it.version).expect("a bookmark has its segment")
     }
@@ -333,6 +339,7 @@ impl Journal {
         self.count();
     }
 
+    #[inline]
     fn count(&mut self) {
         self.counted.set(self.segments.front().map_or(0, |first| self.weight - first.first_weight));
     }

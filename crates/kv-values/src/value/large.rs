@@ -81,10 +81,12 @@ pub(super) struct Found {
 }
 
 impl Found {
+    #[inline]
     pub(super) fn exists(&self) -> bool {
         self.position.is_found && !self.is_masked
     }
 
+    #[inline]
     pub(super) fn is_at_long_record(&self) -> bool {
         self.position.is_at_long_record
     }
@@ -161,6 +163,7 @@ fn key(prefix: &[u8], field: &[u8]) -> Key {
 }
 
 /// Where a field stands in `by_hash`.
+#[inline]
 pub(super) fn sort_key(field: &[u8]) -> u32 {
     (position::hash(field) >> 32) as u32
 }
@@ -208,6 +211,7 @@ impl Large {
     }
 
     /// The memory of all its nodes, also of those that other versions share.
+    #[inline]
     pub(super) fn memory_bytes(&self) -> usize {
         allocation_bytes(SHARED_BYTES + size_of::<Large>())
             + self.by_hash.memory_bytes()
@@ -226,20 +230,24 @@ impl Large {
         }
     }
 
+    #[inline]
     pub(super) fn is_hashed(&self) -> bool {
         matches!(self.kind, Kind::Hash | Kind::Set | Kind::SortedSet)
     }
 
     /// The tree that gives the ranks, unless fields are masked.
+    #[inline]
     fn ranked(&self) -> &Tree {
         if matches!(self.kind, Kind::Hash | Kind::Set) { &self.by_hash } else { &self.ordered }
     }
 
+    #[inline]
     pub(super) fn len(&self) -> usize {
         self.ranked().len() - self.masked_fields()
     }
 
     /// The tree that finds fields.
+    #[inline]
     fn fields(&self) -> &Tree {
         if self.is_hashed() { &self.by_hash } else { &self.ordered }
     }
@@ -258,6 +266,7 @@ impl Large {
     }
 
     /// See [`Collection::rank`](super::Collection::rank).
+    #[inline]
     pub(super) fn rank(&self, ordinal: u64, field: &[u8]) -> usize {
         match self.kind {
             Kind::SortedSet => self.ordered.rank(&key(&ordinal.to_be_bytes(), field)),
@@ -266,6 +275,7 @@ impl Large {
     }
 
     /// A list needs `texts`, see [`Tree::elements`].
+    #[inline]
     pub(super) fn range<'a>(
         &'a self,
         ranks: Range<usize>,
@@ -280,6 +290,7 @@ impl Large {
     }
 
     /// Returns the records from a [`sort_key`] on, each with its own.
+    #[inline]
     pub(super) fn after(&self, sort_key: u32) -> impl Iterator<Item = (u32, Record<'_>)> {
         self.visible_from(self.by_hash.rank(&sort_key.to_be_bytes()))
             .map(|(key, value)| ((record::ordinal_of(key) >> 32) as u32, (&key[HASH_BYTES..], value)))

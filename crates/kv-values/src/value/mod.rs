@@ -72,6 +72,7 @@ impl Value {
     }
 
     /// The memory of a large collection; `None` for a value that is one string of bytes.
+    #[inline]
     pub fn tree_bytes(&self) -> Option<usize> {
         match self {
             Value::String(_) => None,
@@ -96,6 +97,7 @@ impl Value {
     }
 
     /// Returns about the bytes that were allocated or hashed to make this version of it.
+    #[inline]
     pub fn take_allocated(&mut self) -> usize {
         match self {
             Value::String(value) => value.len(),
@@ -113,6 +115,7 @@ impl Value {
     }
 
     /// What `TYPE` returns.
+    #[inline]
     pub fn type_name(&self) -> &'static str {
         self.kind().name()
     }
@@ -132,6 +135,7 @@ impl Value {
     }
 
     /// Moves the chosen blocks of the value, or of its next records.
+    #[inline]
     pub fn relocate(&mut self, progress: &mut Progress, mover: &mut Mover<'_>) {
         match self {
             Value::String(value) => {
@@ -144,6 +148,7 @@ impl Value {
     }
 
     /// See [`Collection::discard`].
+    #[inline]
     pub fn discard(self) {
         if let Value::Collection(collection) = self {
             collection.discard();

@@ -18,17 +18,20 @@ pub struct Pace<'a> {
 
 impl Pace<'_> {
     /// `pass` is called after about the work of one edit, and returns whether to go on.
+    #[inline]
     pub fn new(pass: &dyn Fn() -> bool) -> Pace<'_> {
         Pace { pass, steps: Cell::new(0), goes_on: Cell::new(true) }
     }
 
     /// Counts an edit. `None` if the computation is stopped.
+    #[inline]
     pub(super) fn edit(&self) -> Option<()> {
         self.goes_on.set((self.pass)() && self.goes_on.get());
         self.goes_on.get().then_some(())
     }
 
     /// Counts a comparison or a copy. `None` if the computation is stopped.
+    #[inline]
     pub(super) fn step(&self) -> Option<()> {
         self.steps.set(self.steps.get() + 1);
         if self.steps.get().is_multiple_of(STEPS) { self.edit() } else { self.goes_on.get().then_some(()) }

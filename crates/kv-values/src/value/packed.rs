@@ -47,26 +47,31 @@ impl Outline {
     const DENSE: u16 = 1 << 13;
     const LEN: u16 = Outline::DENSE - 1;
 
+    #[inline]
     fn new(len: usize, expires: bool, is_intset: bool) -> Outline {
         let flags = (u16::from(expires) * Outline::EXPIRES) | (u16::from(is_intset) * Outline::INTSET);
         Outline(flags | len.min(Outline::LEN.into()) as u16)
     }
 
     /// Decodes all records.
+    #[inline]
     pub fn of(kind: Kind, packed: &[u8]) -> Outline {
         let expires = kind == Kind::Hash && first_deadline(packed) != 0;
         Outline::new(Records(packed).count(), expires, kind == Kind::Set && is_intset(packed))
     }
 
     /// The first deadline of a field; 0 if none has one.
+    #[inline]
     pub fn next_expiry(self, packed: &[u8]) -> u64 {
         if self.expires() { first_deadline(packed) } else { 0 }
     }
 
+    #[inline]
     pub(super) fn len(self) -> usize {
         (self.0 & Outline::LEN).into()
     }
 
+    #[inline]
     pub(super) fn is_intset(self) -> bool {
         self.0 & Outline::INTSET != 0
     }
@@ -82,6 +87,7 @@ impl Outline {
     }
 
     /// Whether a field has a deadline.
+    #[inline]
     pub fn expires(self) -> bool {
         self.0 & Outline::EXPIRES != 0
     }
@@ -117,6 +123,7 @@ impl Packed {
     }
 
     /// `None` without an index: the memory then follows from the length of the string.
+    #[inline]
     pub(super) fn memory_bytes(&self) -> Option<usize> {
         let index = self.index.as_ref()?.memory_bytes();
         Some(
@@ -124,22 +131,27 @@ impl Packed {
         )
     }
 
+    #[inline]
     pub(super) fn outline(&self) -> Outline {
         Outline::new(self.len(), self.next_expiry != 0, self.is_intset)
     }
 
+    #[inline]
     pub(super) fn bytes(&self) -> &[u8] {
         &self.bytes
     }
 
+    #[inline]
     pub(super) fn len(&self) -> usize {
         self.len as usize
     }
 
+    #[inline]
     pub(super) fn next_expiry(&self) -> u64 {
         self.next_expiry
     }
 
+    #[inline]
     pub(super) fn has_only_integers(&self) -> bool {
         let is_integer = |(member, _)| parse_integer(member).is_some();
         self.is_intset || (self.kind == Kind::Set && Records(&self.bytes).all(is_integer))
@@ -197,15 +209,18 @@ impl Packed {
     }
 
     /// See [`Collection::rank`](super::Collection::rank).
+    #[inline]
     pub(super) fn rank(&self, ordinal: u64, field: &[u8]) -> usize {
         self.position(|record| order(record) >= (ordinal, field)).rank
     }
 
     /// The records from a rank on.
+    #[inline]
     pub(super) fn records_from(&self, rank: usize) -> Records<'_> {
         Records(&self.bytes[self.span(rank..rank).bytes.start..])
     }
 
+    #[inline]
     fn span(&self, ranks: Range<usize>) -> Span {
         match &self.index {
             _ if ranks.start >= self.len() => self.end(),
@@ -214,6 +229,7 @@ impl Packed {
         }
     }
 
+    #[inline]
     fn end(&self) -> Span {
         Span { rank: self.len(), bytes: self.bytes.len()..self.bytes.len() }
     }
@@ -280,6 +296,7 @@ impl Packed {
         Packed::insert(this, position, new, max_len)
     }
 
+    #[inline]
     fn insert(this: &mut Shared<Packed>, position: Span, new: Record<'_>, max_len: usize) -> bool {
         let fits = this.len() < max_len;
         if fits {
@@ -288,6 +305,7 @@ impl Packed {
         fits
     }
 
+    #[inline]
     pub(super) fn delete(this: &mut Shared<Packed>, found: Span) {
         if !found.bytes.is_empty() {
             Packed::replace(this, found, 1, None);
@@ -306,6 +324,7 @@ impl Packed {
     }
 
     /// Returns a hash without the fields whose deadline `time` has reached.
+    #[inline]
     pub(super) fn unexpired(&self, time: u64) -> Packed {
         let mut bytes = Vec::new();
         for kept in Records(&self.bytes).filter(|field| !(1..=time).contains(&deadline(*field))) {
@@ -354,14 +373,17 @@ impl Packed {
 }
 
 /// What orders the records of a sorted set.
+#[inline]
 fn order((member, score): Record<'_>) -> (u64, &[u8]) {
     (record::ordinal_of(score), member)
 }
 
+#[inline]
 fn deadline((_, value): Record<'_>) -> u64 {
     record::split_deadline(value).0
 }
 
+#[inline]
 fn first_deadline(hash: &[u8]) -> u64 {
     earliest(Records(hash).map(deadline))
 }

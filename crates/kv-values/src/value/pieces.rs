@@ -14,6 +14,7 @@ const WHOLE_BYTES: usize = 64 << 10;
 const PIECE_BYTES: usize = 4 << 10;
 
 impl Value {
+    #[inline]
     fn pieces(&self) -> Option<&Collection> {
         match self {
             Value::Collection(pieces) if pieces.kind() == Kind::Pieces => Some(pieces),
@@ -22,6 +23,7 @@ impl Value {
     }
 
     /// The length of a string; `None` for another type.
+    #[inline]
     pub fn string_len(&self) -> Option<usize> {
         if let Value::String(value) = self {
             return Some(value.len());
@@ -32,6 +34,7 @@ impl Value {
     }
 
     /// The string; `None` for another type.
+    #[inline]
     pub fn string(&self) -> Option<Bytes> {
         match self {
             Value::String(value) => Some(value.clone()),
@@ -46,6 +49,7 @@ impl Value {
     }
 
     /// The bytes of a string in a range, as far as they exist, piece by piece.
+    #[inline]
     pub fn slices(&self, range: Range<usize>) -> impl Iterator<Item = &[u8]> {
         let whole = if let Value::String(value) = self { Some((0, &value[..])) } else { None };
         let ranks = range.start / PIECE_BYTES..range.end.div_ceil(PIECE_BYTES);
@@ -55,6 +59,7 @@ impl Value {
     }
 
     /// The bytes of a string in a range, as far as they exist, in one piece.
+    #[inline]
     pub fn part(&self, range: Range<usize>) -> Bytes {
         let Value::String(value) = self else {
             let mut part = Vec::with_capacity(range.len());
@@ -67,6 +72,7 @@ impl Value {
     }
 
     /// The most bytes that a patch up to `end` copies beside its own, if the string has `length`.
+    #[inline]
     pub fn patch_cost(&self, length: usize, end: usize) -> usize {
         if self.pieces().is_some() { PIECE_BYTES + end.saturating_sub(length) } else { length.max(end) }
     }
@@ -108,6 +114,7 @@ pub fn put_patch(patches: &mut Vec<u8>, offset: usize, bytes: &[u8]) {
 }
 
 /// Returns the offset and the bytes of each patch in a list.
+#[inline]
 pub fn patches(mut list: &[u8]) -> impl Iterator<Item = (usize, &[u8])> {
     std::iter::from_fn(move || {
         let offset = take_varint(&mut list).ok()? as usize;
@@ -116,11 +123,13 @@ pub fn patches(mut list: &[u8]) -> impl Iterator<Item = (usize, &[u8])> {
 }
 
 /// Returns what a list of patches makes of a string, in one piece.
+#[inline]
 pub fn with_patches(string: Bytes, list: &[u8]) -> Bytes {
     patches(list).fold(string.into(), |string, (offset, bytes)| overwritten(string, offset, bytes)).into()
 }
 
 /// The bytes of `range` in a piece that begins at `start`, counted from there.
+#[inline]
 fn overlap(range: &Range<usize>, start: usize, length: usize) -> Range<usize> {
     range.start.saturating_sub(start).min(length)..range.end.saturating_sub(start).min(length)
 }
@@ -129,6 +138,7 @@ fn put(pieces: &mut Collection, rank: usize, piece: &[u8]) {
     pieces.apply(&Edit::Put { field: &(rank as u32).to_be_bytes(), value: piece });
 }
 
+#[inline]
 fn overwritten(mut value: Vec<u8>, offset: usize, bytes: &[u8]) -> Vec<u8> {
     let end = offset + bytes.len();
     value.reserve_exact(end.saturating_sub(value.len()));

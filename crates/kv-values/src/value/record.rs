@@ -25,6 +25,7 @@ pub(super) const INLINE_BYTES: usize = 128;
 /// A field and its value.
 pub type Record<'a> = (&'a [u8], &'a [u8]);
 
+#[inline]
 pub(crate) fn put(out: &mut Vec<u8>, (field, value): Record<'_>) {
     put_varint(out, (field.len() as u64) << 1 | u64::from(!value.is_empty()));
     if !value.is_empty() {
@@ -80,6 +81,7 @@ pub(super) fn spans(packed: &[u8]) -> impl Iterator<Item = (Range<usize>, Record
 }
 
 /// Returns the position of the bytes of the records with these ranks.
+#[inline]
 pub(super) fn span(packed: &[u8], ranks: Range<usize>) -> Range<usize> {
     let start = first_bytes(packed, ranks.start);
     start..start + first_bytes(&packed[start..], ranks.len())
@@ -200,6 +202,7 @@ pub(super) fn unzigzag(code: u64) -> i64 {
 }
 
 /// A score as a number that has the same order. Both zeros have the same one.
+#[inline]
 pub fn ordinal(score: f64) -> u64 {
     let bits = (score + 0.0).to_bits();
     if bits >> 63 == 0 { bits | 1 << 63 } else { !bits }
@@ -212,6 +215,7 @@ pub fn from_score(score: f64) -> SmallVec<[u8; 8]> {
     SmallVec::from_buf_and_len(ordinal.to_be_bytes(), 8 - ordinal.trailing_zeros() as usize / 8)
 }
 
+#[inline]
 pub(super) fn trimmed(score: &[u8]) -> &[u8] {
     let score = &score[..score.len().min(8)];
     &score[..score.iter().rposition(|byte| *byte != 0).map_or(0, |last| last + 1)]
@@ -234,6 +238,7 @@ pub fn ordinal_of(value: &[u8]) -> u64 {
 }
 
 /// Reads what [`from_score`] wrote.
+#[inline]
 pub fn score(value: &[u8]) -> f64 {
     let ordinal = ordinal_of(value);
     f64::from_bits(if ordinal >> 63 == 1 { ordinal ^ 1 << 63 } else { !ordinal })

@@ -32,23 +32,28 @@ impl Id {
     pub const ZERO: Id = Id(0);
     pub const MAX: Id = Id(u128::MAX);
 
+    #[inline]
     pub fn new(milliseconds: u64, sequence: u64) -> Id {
         Id(u128::from(milliseconds) << 64 | u128::from(sequence))
     }
 
+    #[inline]
     pub fn milliseconds(self) -> u64 {
         (self.0 >> 64) as u64
     }
 
+    #[inline]
     pub fn sequence(self) -> u64 {
         self.0 as u64
     }
 
+    #[inline]
     pub fn next(self) -> Option<Id> {
         self.0.checked_add(1).map(Id)
     }
 
     /// The ID at the end of a field.
+    #[inline]
     fn of(field: &[u8]) -> Id {
         Id(field.last_chunk().map_or(0, |bytes| u128::from_be_bytes(*bytes)))
     }
@@ -94,15 +99,18 @@ pub struct Pending {
 
 impl Pending {
     /// Returns the state of an entry without a consumer, which any claim takes.
+    #[inline]
     pub fn released(deliveries: u64) -> Pending {
         Pending { consumer: Vec::new(), delivered: 0, deliveries }
     }
 
+    #[inline]
     pub fn is_released(&self) -> bool {
         self.delivered == 0 && self.consumer.is_empty()
     }
 
     /// Whether a claim takes the entry if it demands `least` milliseconds since the delivery.
+    #[inline]
     pub fn is_idle(&self, now: u64, least: u64) -> bool {
         self.is_released() || now.saturating_sub(self.delivered) >= least
     }
@@ -135,6 +143,7 @@ impl<'a> Subject<'a> {
 }
 
 /// Returns the start of the fields of a section.
+#[inline]
 fn prefix(section: u8, names: &[&[u8]]) -> Vec<u8> {
     let mut prefix = Vec::with_capacity(64);
     prefix.push(section);
@@ -145,16 +154,19 @@ fn prefix(section: u8, names: &[&[u8]]) -> Vec<u8> {
     prefix
 }
 
+#[inline]
 fn field(section: u8, names: &[&[u8]], last: &[u8]) -> Vec<u8> {
     let mut field = prefix(section, names);
     field.extend_from_slice(last);
     field
 }
 
+#[inline]
 fn numbers<const COUNT: usize>(mut value: &[u8]) -> ([u64; COUNT], &[u8]) {
     (std::array::from_fn(|_| take_varint(&mut value).unwrap_or(0)), value)
 }
 
+#[inline]
 fn value(numbers: &[u64], rest: &[u8]) -> Vec<u8> {
     let mut value = Vec::with_capacity(32 + rest.len());
     numbers.iter().for_each(|number| put_varint(&mut value, *number));
@@ -162,16 +174,19 @@ fn value(numbers: &[u64], rest: &[u8]) -> Vec<u8> {
     value
 }
 
+#[inline]
 fn group(value: &[u8]) -> Group {
     let ([milliseconds, sequence, read], _) = numbers(value);
     Group { last_delivered: Id::new(milliseconds, sequence), read: read.checked_sub(1) }
 }
 
+#[inline]
 fn pending(value: &[u8]) -> Pending {
     let ([delivered, deliveries], consumer) = numbers(value);
     Pending { consumer: consumer.to_vec(), delivered, deliveries }
 }
 
+#[inline]
 fn consumer(value: &[u8]) -> Consumer {
     let ([seen, active], _) = numbers(value);
     Consumer { seen, active }
@@ -183,6 +198,7 @@ pub struct Stream<'a>(pub &'a Collection);
 
 impl<'a> Stream<'a> {
     /// The ranks of the fields that begin with `prefix`.
+    #[inline]
     fn section(self, mut prefix: Vec<u8>) -> Range<usize> {
         let start = self.0.rank(0, &prefix);
         while prefix.pop_if(|last| *last == u8::MAX).is_some() {}
@@ -191,6 +207,7 @@ impl<'a> Stream<'a> {
     }
 
     /// The ranks of the fields that consist of `prefix` and an ID from `first` to `last`.
+    #[inline]
     fn between(self, prefix: &[u8], first: Id, last: Id) -> Range<usize> {
         let mut field = SmallVec::<[u8; 64]>::from_slice(prefix);
         field.extend_from_slice(&first.0.to_be_bytes());
@@ -200,34 +217,41 @@ impl<'a> Stream<'a> {
         start..self.0.rank(0, &field).max(start)
     }
 
+    #[inline]
     pub fn facts(self) -> Facts {
         let ([a, b, c, d, added], _) = numbers(self.0.get(b"f").unwrap_or_default());
         Facts { last: Id::new(a, b), last_deleted: Id::new(c, d), added }
     }
 
     /// The ranks of the entries from `first` to `last`.
+    #[inline]
     pub fn ranks(self, first: Id, last: Id) -> Range<usize> {
         self.between(b"e", first, last)
     }
 
+    #[inline]
     pub fn len(self) -> usize {
         self.0.rank(0, b"f") - self.0.rank(0, b"e")
     }
 
+    #[inline]
     pub fn entries(self, first: Id, last: Id, descends: bool) -> impl Iterator<Item = (Id, Records<'a>)> {
         self.0.walk(self.ranks(first, last), descends).map(|(field, pairs)| (Id::of(field), Records(pairs)))
     }
 
+    #[inline]
     pub fn entry(self, id: Id) -> Option<Records<'a>> {
         self.0.get(&field(b'e', &[], &id.0.to_be_bytes())).map(Records)
     }
 
     /// The ID of the first entry; zero if there is none.
+    #[inline]
     pub fn first(self) -> Id {
         self.entries(Id::ZERO, Id::MAX, false).next().map_or(Id::ZERO, |(id, _)| id)
     }
 
     /// How many entries were added up to an ID, if that can be known.
+    #[inline]
     pub fn added_until(self, id: Id) -> Option<u64> {
         let Facts { last, last_deleted, added } = self.facts();
         let length = self.len() as u64;
@@ -240,57 +264,69 @@ impl<'a> Stream<'a> {
     }
 
     /// Whether an entry from `id` on may have been trimmed or deleted. The stream is not empty.
+    #[inline]
     pub fn has_gaps(self, facts: &Facts, id: Id) -> bool {
         id <= facts.last_deleted || id < self.first()
     }
 
+    #[inline]
     pub fn group(self, name: &[u8]) -> Option<Group> {
         self.0.get(&field(b'g', &[], name)).map(group)
     }
 
+    #[inline]
     pub fn group_count(self) -> usize {
         self.section(vec![b'g']).len()
     }
 
+    #[inline]
     pub fn groups(self) -> impl Iterator<Item = (&'a [u8], Group)> {
         self.0.range(self.section(vec![b'g'])).map(|(field, value)| (&field[1..], group(value)))
     }
 
+    #[inline]
     pub fn consumer(self, group: &[u8], name: &[u8]) -> Option<Consumer> {
         self.0.get(&field(b'c', &[group], name)).map(consumer)
     }
 
+    #[inline]
     pub fn consumer_count(self, group: &[u8]) -> usize {
         self.section(prefix(b'c', &[group])).len()
     }
 
+    #[inline]
     pub fn consumers(self, group: &[u8]) -> impl Iterator<Item = (&'a [u8], Consumer)> + use<'a> {
         let prefix = prefix(b'c', &[group]);
         let skipped = prefix.len();
         self.0.range(self.section(prefix)).map(move |(field, value)| (&field[skipped..], consumer(value)))
     }
 
+    #[inline]
     pub fn pending(self, group: &[u8], id: Id) -> Option<Pending> {
         self.0.get(&field(b'p', &[group], &id.0.to_be_bytes())).map(pending)
     }
 
     /// The pending entries of a group, in the order of their IDs.
+    #[inline]
     pub fn all_pending(self, group: &[u8]) -> impl Iterator<Item = (Id, Pending)> + use<'a> {
         let records = self.0.range(self.pending_ranks(group, None, Id::ZERO, Id::MAX));
         records.map(|(field, value)| (Id::of(field), pending(value)))
     }
 
     /// The entry that a producer has added for a message.
+    #[inline]
     pub fn produced(self, producer: &[u8], message: &[u8]) -> Option<Id> {
         self.0.get(&field(b'i', &[producer], message)).map(Id::of)
     }
 
     /// For how long the messages of producers are remembered, if that was set.
+    #[inline]
     pub fn memory_seconds(self) -> Option<u64> {
         self.0.get(b"k").map(|value| numbers::<1>(value).0[0])
     }
 
     /// The ranks of the pending entries of a group, or of one of its consumers.
+    #[inline]
     pub fn pending_ranks(self, group: &[u8], consumer: Option<&[u8]>, first: Id, last: Id) -> Range<usize> {
         let prefix =
             consumer.map_or_else(|| prefix(b'p', &[group]), |consumer| prefix(b'o', &[group, consumer]));
@@ -298,11 +334,13 @@ impl<'a> Stream<'a> {
     }
 
     /// Returns the consumers of the pending entries that have these ranks in a group.
+    #[inline]
     pub fn owners(self, ranks: Range<usize>) -> impl Iterator<Item = &'a [u8]> {
         self.0.range(ranks).map(|(_, value)| numbers::<2>(value).1)
     }
 
     /// The IDs at such ranks.
+    #[inline]
     pub fn ids(self, ranks: Range<usize>) -> impl Iterator<Item = Id> + use<'a> {
         self.0.range(ranks).map(|(field, _)| Id::of(field))
     }
@@ -312,10 +350,12 @@ impl<'a> Stream<'a> {
 pub struct StreamEditor<'a>(pub &'a mut Editor);
 
 impl StreamEditor<'_> {
+    #[inline]
     pub fn read(&self) -> Stream<'_> {
         Stream(self.0)
     }
 
+    #[inline]
     pub fn set_facts(&mut self, Facts { last, last_deleted, added }: Facts) {
         let numbers = [
             last.milliseconds(),
@@ -334,16 +374,19 @@ impl StreamEditor<'_> {
     }
 
     /// Returns whether the entry was there.
+    #[inline]
     pub fn delete(&mut self, id: Id) -> bool {
         self.0.delete(&field(b'e', &[], &id.0.to_be_bytes()))
     }
 
+    #[inline]
     pub fn set_group(&mut self, name: &[u8], Group { last_delivered: id, read }: Group) {
         let read = read.map_or(0, |read| read.saturating_add(1));
         self.0.put(&field(b'g', &[], name), &value(&[id.milliseconds(), id.sequence(), read], &[]));
     }
 
     /// Returns whether the group was there.
+    #[inline]
     pub fn delete_group(&mut self, name: &[u8]) -> bool {
         for section in *b"cop" {
             self.0.remove(self.read().section(prefix(section, &[name])));
@@ -351,16 +394,19 @@ impl StreamEditor<'_> {
         self.0.delete(&field(b'g', &[], name))
     }
 
+    #[inline]
     pub fn set_consumer(&mut self, group: &[u8], name: &[u8], Consumer { seen, active }: Consumer) {
         self.0.put(&field(b'c', &[group], name), &value(&[seen, active], &[]));
     }
 
     /// Removes a consumer whose entries are [released](StreamEditor::release).
+    #[inline]
     pub fn delete_consumer(&mut self, group: &[u8], name: &[u8]) -> bool {
         self.0.delete(&field(b'c', &[group], name))
     }
 
     /// Makes an entry pending for a consumer, in place of any other.
+    #[inline]
     pub fn assign(&mut self, group: &[u8], id: Id, Pending { consumer, delivered, deliveries }: &Pending) {
         self.release(group, id);
         let id = id.0.to_be_bytes();
@@ -369,6 +415,7 @@ impl StreamEditor<'_> {
     }
 
     /// Remembers the entry for a message of a producer.
+    #[inline]
     pub fn remember(&mut self, producer: &[u8], message: &[u8], id: Id) {
         let field = field(b'i', &[producer], message);
         let id = id.0.to_be_bytes();
@@ -377,6 +424,7 @@ impl StreamEditor<'_> {
     }
 
     /// Forgets the oldest message, if its entry is before `id`. Returns whether there was one.
+    #[inline]
     pub fn forget_before(&mut self, id: Id) -> bool {
         let oldest = self.0.at(self.0.rank(0, b"j")).map(|(field, _)| field.to_vec()).unwrap_or_default();
         let parts = oldest.strip_prefix(b"j").and_then(<[u8]>::split_first_chunk::<16>);
@@ -388,11 +436,13 @@ impl StreamEditor<'_> {
         self.0.delete(&oldest)
     }
 
+    #[inline]
     pub fn set_memory_seconds(&mut self, seconds: u64) {
         self.0.put(b"k", &value(&[seconds], &[]));
     }
 
     /// Returns whether the entry was pending.
+    #[inline]
     pub fn release(&mut self, group: &[u8], id: Id) -> bool {
         let Some(Pending { consumer, .. }) = self.read().pending(group, id) else { return false };
         self.0.delete(&field(b'o', &[group, &consumer], &id.0.to_be_bytes()));

@@ -62,15 +62,18 @@ pub(super) struct Position {
 
 /// Reading.
 impl Tree {
+    #[inline]
     pub(super) fn len(&self) -> usize {
         self.root.as_ref().map_or(0, |root| root.len)
     }
 
+    #[inline]
     pub(super) fn memory_bytes(&self) -> usize {
         self.root.as_ref().map_or(0, |root| root.memory_bytes)
     }
 
     /// Whether dropping this version is work for the reclaimer.
+    #[inline]
     pub(super) fn frees_much(&self) -> bool {
         let Some(root) = &self.root else { return false };
         root.memory_bytes > MAX_INLINE_BYTES && root.unshared_bytes(MAX_INLINE_BYTES) > MAX_INLINE_BYTES
@@ -112,6 +115,7 @@ impl Tree {
     }
 
     /// Returns how many fields are before `field`.
+    #[inline]
     pub(super) fn rank(&self, field: &[u8]) -> usize {
         let position = self.find(field);
         let mut rank = position.slot;
@@ -124,6 +128,7 @@ impl Tree {
     }
 
     /// Returns the records with these ranks, in ascending order.
+    #[inline]
     pub(super) fn range(&self, ranks: Range<usize>) -> impl Iterator<Item = Record<'_>> {
         self.elements(ranks, None)
     }
@@ -260,6 +265,7 @@ impl Tree {
 }
 
 impl Drop for Tree {
+    #[inline]
     fn drop(&mut self) {
         if self.frees_much() {
             reclaimer::free(self.root.take().expect("it has nodes"));

@@ -13,15 +13,18 @@ use kv_process::net::stream::Stream;
 pub struct Sockets(Spin<BTreeMap<u64, Weak<Stream>>>);
 
 impl Sockets {
+    #[inline]
     pub fn insert(&self, request_id: u64, socket: Weak<Stream>) {
         self.0.lock(|all| all.insert(request_id, socket));
     }
 
+    #[inline]
     pub fn remove(&self, request_id: u64) {
         self.0.lock(|all| all.remove(&request_id));
     }
 
     /// Whether the request ID is of this node, and its client has left.
+    #[inline]
     pub fn has_left(&self, request_id: u64) -> bool {
         let Some(socket) = self.0.lock(|all| all.get(&request_id).map(Weak::upgrade)) else { return false };
         socket.is_none_or(|socket| socket.is_peer_closed())

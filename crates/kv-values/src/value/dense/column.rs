@@ -36,6 +36,7 @@ pub(super) struct Column {
 }
 
 impl Column {
+    #[inline]
     pub(super) fn new(ascends: bool) -> Column {
         Column { width: 0, last: ascends.then_some(0) }
     }
@@ -135,6 +136,7 @@ pub(super) struct BitReader<'a> {
 }
 
 impl<'a> BitReader<'a> {
+    #[inline]
     pub(super) fn new(bytes: &'a [u8]) -> BitReader<'a> {
         BitReader { bytes, position: 0 }
     }

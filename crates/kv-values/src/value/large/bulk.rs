@@ -22,6 +22,7 @@ pub(in crate::value) struct Additions<'a> {
 
 impl<'a> Additions<'a> {
     /// `None` if one of the edits does something else to an empty collection.
+    #[inline]
     pub(in crate::value) fn of(kind: Kind, edits: &'a [u8]) -> Option<Additions<'a>> {
         let adds = |(length, (_, edit))| match edit {
             Edit::Put { .. } => kind != Kind::List,
@@ -32,6 +33,7 @@ impl<'a> Additions<'a> {
     }
 
     /// `None` if it is stopped.
+    #[inline]
     pub(in crate::value) fn load(self, pace: &Pace<'_>) -> Option<Large> {
         let large = if self.kind == Kind::List { self.load_list(pace)? } else { self.load_fields(pace)? };
         Some(Large { allocated: large.memory_bytes(), ..large })

@@ -70,11 +70,13 @@ impl Expiry {
         Some(Box::new(Expiry { shares, visible: self.visible.clone(), ..*self }))
     }
 
+    #[inline]
     pub(super) fn memory_bytes(&self) -> usize {
         allocation_bytes(size_of::<Expiry>()) + self.shares.memory_bytes()
     }
 
     /// Whether the field that has this value is masked.
+    #[inline]
     pub(super) fn masks(&self, value: &[u8]) -> bool {
         self.masked > 0 && (1..=self.until).contains(&record::split_deadline(value).0)
     }
@@ -110,12 +112,14 @@ impl Large {
 
     /// Returns the fields of a hash that expire, each after its deadline, in that order. It leaves
     /// out the first `skipped` of them.
+    #[inline]
     pub(in crate::value) fn expiring(&self, skipped: usize) -> impl Iterator<Item = (u64, &[u8])> {
         let ranks = self.expiry.as_ref().map_or(0..0, |it| it.masked + skipped..self.ordered.len());
         self.ordered.range(ranks).map(|(key, _)| (record::ordinal_of(key), &key[ORDER_BYTES..]))
     }
 
     /// Counts the fields whose deadline `time` has reached.
+    #[inline]
     pub(in crate::value) fn count_expired(&self, time: u64) -> usize {
         self.expiry.as_ref().map_or(0, |it| rank_after(&self.ordered, time).saturating_sub(it.masked))
     }
@@ -170,6 +174,7 @@ impl Large {
     }
 
     /// Removes up to `most` masked fields from the trees. It may yield.
+    #[inline]
     pub(in crate::value) fn purge(&mut self, most: usize) {
         for count in 1..=most.min(self.masked_fields()) {
             let (first, _) = self.ordered.range(0..1).next().expect("a masked field has a deadline");
@@ -259,6 +264,7 @@ fn with_order(share: Share, field: &[u8]) -> Share {
 }
 
 /// Counts the records of a tree that begin with a deadline up to `time`.
+#[inline]
 fn rank_after(tree: &Tree, time: u64) -> usize {
     time.checked_add(1).map_or(tree.len(), |next| tree.rank(&next.to_be_bytes()))
 }

@@ -39,6 +39,7 @@ pub(in crate::value) struct Span {
 }
 
 impl Span {
+    #[inline]
     pub(in crate::value) fn has_records(&self) -> bool {
         !self.bytes.is_empty()
     }
@@ -58,11 +59,13 @@ impl Index {
         mover.list(&mut self.0);
     }
 
+    #[inline]
     pub(super) fn memory_bytes(&self) -> usize {
         allocation_bytes(size_of_val(&self.0[..]))
     }
 
     /// Returns the position of the bytes of the records with these ranks.
+    #[inline]
     pub(super) fn span(&self, ranks: Range<usize>) -> Range<usize> {
         let start = bytes(&self.0[..ranks.start]);
         start..start + bytes(&self.0[ranks])
@@ -137,6 +140,7 @@ impl Slot {
         self.0 >> 8
     }
 
+    #[inline]
     fn bytes(self) -> usize {
         usize::from(self.0 & 0xff)
     }
@@ -147,6 +151,7 @@ fn tag(field: &[u8]) -> u16 {
     FxBuildHasher.hash_one(field) as u16 & 0xff
 }
 
+#[inline]
 fn bytes(slots: &[Slot]) -> usize {
     if let [only] = slots { only.bytes() } else { slots.chunks(256).map(short_sum).sum() }
 }
@@ -157,6 +162,7 @@ fn short_sum(slots: &[Slot]) -> usize {
     slots.iter().map(|slot| slot.bytes() as u16).sum::<u16>().into()
 }
 
+#[inline]
 fn first(packed: &[u8]) -> Record<'_> {
     Records(packed).next().expect("a slot has its record")
 }

@@ -22,6 +22,7 @@ pub(in crate::value) struct Leaves {
 }
 
 impl Leaves {
+    #[inline]
     pub(in crate::value) fn push(&mut self, record: Record<'_>) {
         let bytes = record::size(record) + START_BYTES;
         if self.used_bytes + bytes > LEAF_BYTES {
@@ -49,11 +50,13 @@ impl Leaves {
         self.push((element, &[]));
     }
 
+    #[inline]
     pub(in crate::value) fn into_tree(mut self) -> Tree {
         self.end_leaf();
         Tree { root: Node::root(self.full) }
     }
 
+    #[inline]
     fn end_leaf(&mut self) {
         self.full.extend(Leaf::new(&self.last).map(Node::leaf));
         self.full.extend(Leaf::of_integers(&self.varints).map(Node::leaf));

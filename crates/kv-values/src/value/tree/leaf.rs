@@ -95,10 +95,12 @@ impl Leaf {
         }
     }
 
+    #[inline]
     pub(super) fn len(&self) -> usize {
         usize::from(self.records + self.integers)
     }
 
+    #[inline]
     pub(super) fn has_integers(&self) -> bool {
         self.integers > 0
     }
@@ -108,6 +110,7 @@ impl Leaf {
     }
 
     /// The bytes of the starts.
+    #[inline]
     fn table_bytes(&self) -> usize {
         usize::from(self.records) * START_BYTES
     }
@@ -136,6 +139,7 @@ impl Leaf {
         if self.has_integers() { integers::records(self.packed()).into() } else { self.packed().into() }
     }
 
+    #[inline]
     pub(super) fn capacity(&self) -> usize {
         self.buffer.len()
     }
@@ -146,6 +150,7 @@ impl Leaf {
         self.capacity() > self.used_bytes() + self.used_bytes() / 4 + 32
     }
 
+    #[inline]
     pub(super) fn memory_bytes(&self) -> usize {
         allocation_bytes(SHARED_BYTES + self.buffer.len())
     }
@@ -155,6 +160,7 @@ impl Leaf {
         mover.takes(&self.buffer[..]).then(|| Leaf { buffer: self.buffer[..].into(), ..*self })
     }
 
+    #[inline]
     pub(super) fn is_shared(&self) -> bool {
         !self.buffer.is_unique()
     }
@@ -164,6 +170,7 @@ impl Leaf {
         prefetch(&self.buffer[..self.capacity().min(LEAF_BYTES)]);
     }
 
+    #[inline]
     fn packed(&self) -> &[u8] {
         &self.buffer[..self.record_bytes as usize]
     }
@@ -213,10 +220,12 @@ impl Leaf {
         }
     }
 
+    #[inline]
     fn starts(&self) -> &[[u8; START_BYTES]] {
         self.buffer[self.buffer.len() - self.table_bytes()..].as_chunks().0
     }
 
+    #[inline]
     fn start(&self, slot: usize) -> usize {
         self.starts().get(slot).map_or(self.record_bytes as usize, |start| u16::from_le_bytes(*start).into())
     }
@@ -290,6 +299,7 @@ impl Leaf {
     }
 
     /// The records and their starts.
+    #[inline]
     fn parts_mut(&mut self) -> (&mut [u8], &mut [[u8; START_BYTES]]) {
         let table = self.capacity() - self.table_bytes();
         let (records, starts) = make_mut(&mut self.buffer, |bytes| bytes.into()).split_at_mut(table);

@@ -47,6 +47,7 @@ pub(super) enum Edited {
 
 /// Building and reading.
 impl Node {
+    #[inline]
     pub(super) fn leaf(leaf: Leaf) -> Node {
         let head = head(first_field(&leaf));
         Node { len: leaf.len(), memory_bytes: leaf.memory_bytes(), head, body: Body::Leaf(leaf) }
@@ -64,6 +65,7 @@ impl Node {
     }
 
     /// Returns the root above nodes of one depth; `None` without nodes.
+    #[inline]
     pub(super) fn root(mut level: Vec<Node>) -> Option<Node> {
         while level.len() > 1 {
             level = parents(level);
@@ -92,6 +94,7 @@ impl Node {
         }
     }
 
+    #[inline]
     fn is_shared(&self) -> bool {
         match &self.body {
             Body::Leaf(leaf) => leaf.is_shared(),
@@ -310,6 +313,7 @@ fn relocated_children(
 }
 
 /// A leaf of integers has none: no search reads a list.
+#[inline]
 fn first_field(leaf: &Leaf) -> &[u8] {
     if leaf.has_integers() {
         return &[];
@@ -317,6 +321,7 @@ fn first_field(leaf: &Leaf) -> &[u8] {
     leaf.records_from(0).next().expect("no leaf is empty").0
 }
 
+#[inline]
 fn branch_bytes(children: &[Node]) -> usize {
     allocation_bytes(SHARED_BYTES + size_of_val(children))
 }

@@ -34,6 +34,7 @@ pub(in crate::value::tree) fn records(mut varints: &[u8]) -> Vec<u8> {
 
 impl Leaf {
     /// `None` without varints.
+    #[inline]
     pub(in crate::value::tree) fn of_integers(varints: &[u8]) -> Option<Leaf> {
         if varints.is_empty() {
             return None;
