@@ -14,6 +14,37 @@
 //! - `driver`: moves slots until the goal is reached. `admission`: whether a move may start.
 //! - `export`: the source's part of one move. Its `mirror` turns keys into effects, and its
 //!   `outbox` sends them at the target's `pace`.
+//!
+//! # A move of slots
+//! With shards, the router (`router.rs`) chooses a shard by the map. The map is only a hint: the
+//! write batch checks each key against the shard's own record
+//! (`kv-store/src/keyspace/write_batch/slots.rs`), and a command for another slot changes nothing.
+//! Each step of a slot migration (a *move* in the code) is a log entry that changes such a record,
+//! by the pure rules of `kv-protocol/src/slots/ownership.rs`.
+//!
+//! 1. The leader of shard 0 checks memory and clocks (`admission.rs`), and records the move and its
+//!    number in the map (`driver.rs`).
+//! 2. The source commits `Offer`, the target `Begin`. Clients cannot yet see the keys that the
+//!    target imports.
+//! 3. The source sends the keys of a pinned revision in numbered parts, and then those that have
+//!    changed (`export.rs`).
+//! 4. When few changes remain (`pace.rs`), the source commits `Freeze`. Commands for the slots are
+//!    not executed, and their routers retry.
+//! 5. The target gets the rest, compares the number and checksum of the parts, and commits `Own`.
+//!    **This entry transfers the ownership.**
+//! 6. The source commits `End`, and redirects to the target from then on. The driver updates the
+//!    map, and the source removes the keys.
+//!
+//! After any failure, the target is asked to commit `Abort`. Whichever of `Own` and `Abort` comes
+//! first in the target's log decides the outcome, and the source follows it. If the target does not
+//! answer, a source that is not frozen commits `Withdraw`. The time of `Own` also decides which
+//! shard reports the expiry of a key (`kv-store/src/machine/handover.rs`).
+//!
+//! These steps assume that no shard loses committed entries. The leader of shard 0 checks that
+//! every second, by the pure rules of `kv-protocol/src/slots/audit.rs`. After a disaster it decides
+//! the open move, revises the map, and aligns the records of the shards with the map. Before it
+//! aligns them, it waits until all permits have expired. A *permit* lets a node serve for four
+//! seconds after it has asked other shards for a newer map (`kv-protocol/src/slots/permit.rs`).
 
 mod admission;
 pub mod clerks;

@@ -9,6 +9,21 @@
 //!
 //! The `registrar` keeps a `registration` of such clients at each leader. A `request` follows one
 //! blocking command there, and becomes one of the `orphans` if its client leaves.
+//!
+//! # A blocked client: `BLPOP jobs 0`
+//! 1. The command is executed as a write. If the list is empty, the executor notes the client's
+//!    request ID (`kv-node/src/group/presence/mod.rs`), and the fiber of the connection waits
+//!    (`kv-listeners/src/resp/connection/wait.rs`).
+//! 2. After a write to the key, the executor offers the element to the first client, in an entry
+//!    (`kv-node/src/group/presence/serving.rs`).
+//! 3. Each node applies the entry, and hands its offers, replies, messages and changed keys to its
+//!    own clients (`delivery.rs`).
+//! 4. If the client is still there, its node sends the command again (`request.rs`). That entry
+//!    takes the element, and keeps the reply in a reserved key. If the client is connected to the
+//!    leader or to the producer's node, step 2 already takes the element.
+//! 5. The next renewal of the node's registration removes the reserved key (`registrar.rs`). If the
+//!    reply could not be written to the socket, the node returns the element to the list
+//!    (`orphans.rs`).
 
 pub(super) mod blocked;
 pub(super) mod delivery;
