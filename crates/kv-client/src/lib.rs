@@ -43,6 +43,7 @@ mod stream;
 mod transactions;
 
 mod watch;
+mod watch_error;
 
 mod writes;
 
@@ -73,7 +74,8 @@ pub use kv_protocol::wire::proto::{ChangeMemberRequest, MemberChange, MemberEntr
 pub use backup::DumpError;
 pub use blocking::BlockingClerk;
 pub use transactions::{Lifetime, Operation, Transaction, TransactionOutcome};
-pub use watch::{Watch, WatchError};
+pub use watch::Watch;
+pub use watch_error::WatchError;
 
 use endpoints::{Attempt, Endpoints};
 use sessions::Sessions;
