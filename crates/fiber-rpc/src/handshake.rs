@@ -73,7 +73,7 @@ pub struct Windows {
     /// In one stream. A message may begin while there is any credit, so one message may exceed the
     /// window. Default 256 KiB.
     pub stream: u64,
-    /// In all streams of a connection together, as above. Default 4 MiB.
+    /// The bytes in flight in all streams of a connection together. Default 4 MiB.
     pub connection: u64,
 }
 

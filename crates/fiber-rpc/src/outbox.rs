@@ -234,7 +234,7 @@ impl<T> Outbox<T> {
         self.wait_until(line, deadline, |state| !self.is_full_for(state, size))
     }
 
-    /// Waits in `line` until `ready` returns true, or as above.
+    /// Waits in `line` until `ready` returns true, the outbox is closed, or `deadline` passes.
     fn wait_until(
         &self,
         line: fn(&mut Room) -> &mut Line,

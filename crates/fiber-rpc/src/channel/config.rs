@@ -40,7 +40,8 @@ pub struct ChannelConfig {
     /// Frames that wait to be sent. At the limit a call waits for room, a one-way send fails.
     /// Default 16,384.
     pub outbox_frames: usize,
-    /// Bytes that wait to be sent, as above. Default 32 MiB.
+    /// Bytes that wait to be sent. At the limit a call waits for room, a one-way send fails.
+    /// Default 32 MiB.
     pub outbox_bytes: usize,
     /// How long the peer may take none of the bytes to send before the connection ends. Default 15
     /// s.

@@ -21,21 +21,21 @@ pub struct ServerLimits {
     /// Connections at once; one more is refused (a go-away frame with
     /// [`Code::Overloaded`](crate::Code::Overloaded)) and closed. Default 10,000.
     pub max_connections: usize,
-    /// Connections of one peer (an IPv4 address, or the first 64 bits of an IPv6 address) at once,
-    /// as above. Default 10,000, so that only its share of `max_connections` bounds it: see
-    /// [`ServerLimits`].
+    /// Connections of one peer (an IPv4 address, or the first 64 bits of an IPv6 address) at once;
+    /// one more is refused. Default 10,000, so that only its share of `max_connections` bounds it:
+    /// see [`ServerLimits`].
     pub max_connections_per_peer: usize,
     /// Calls of one connection that run in fibers at once; one more is answered with overloaded.
     /// Default 4,096.
     pub max_calls_per_connection: usize,
-    /// Calls of all connections that run in fibers at once, as above. Default 65,536.
+    /// Calls of all connections that run in fibers at once; one more is refused. Default 65,536.
     pub max_calls: usize,
-    /// Bytes held by the running calls of one connection, as above. They include arguments with
+    /// Bytes held by the running calls of one connection, at most. They include arguments with
     /// metadata, and decompressed messages of streams; one of these too many ends its stream. When
     /// more bytes of replies wait for a peer that does not read them, its calls wait for their
     /// start. Default 256 MiB.
     pub max_call_bytes_per_connection: usize,
-    /// Bytes held by the running calls of all connections, as above, replies that wait included.
+    /// Bytes held by the running calls of all connections, at most, replies that wait included.
     /// Default 1 GiB.
     pub max_call_bytes: usize,
     /// Frames that are accepted. Longer payloads are answered with invalid argument and skipped;
@@ -48,7 +48,8 @@ pub struct ServerLimits {
     /// Replies of one connection that wait to be sent: at the limit its requests are no longer
     /// read. Default 4,096.
     pub reply_queue_frames: usize,
-    /// Bytes of replies that wait to be sent, as above. Default 4 MiB.
+    /// Bytes of the replies of one connection that wait to be sent: at the limit its requests are
+    /// no longer read. Default 4 MiB.
     pub reply_queue_bytes: usize,
     /// The time from accepting a connection until its greeting must be complete. Default 10 s.
     pub handshake_timeout: Duration,

@@ -33,8 +33,8 @@ pub enum Dispatch {
     /// run at the same time and end in any order. For methods that mostly wait: the call stays on
     /// one worker.
     Local,
-    /// In a fiber of its own on any worker, as above. For methods that compute: an idle worker may
-    /// steal the call.
+    /// In a fiber of its own on any worker, where it may block. For methods that compute: an idle
+    /// worker may steal the call.
     Fiber,
 }
 
