@@ -45,12 +45,6 @@ const RELEASED: &[(&str, &str)] = &[
     ("replica/preference.rs", "heir = %"),
 ];
 
-/// Folders whose code may have some of the [`WORDS`] in private names. Their comments may not.
-const TOLERATED: &[(&str, &[&str])] = &[
-    ("crates/fiber-runtime/src/engine/", &["patience", "tell", "told"]),
-    ("crates/fiber-runtime/src/hook/", &["told"]),
-];
-
 /// Beginnings of a doc comment that refer to the comment of another item.
 const OPENINGS: [&str; 6] = ["the same", "that of", "those", "likewise", "ditto", "the reverse"];
 
@@ -99,16 +93,12 @@ fn private_words(source: &Source) -> Vec<String> {
     let is_store = is_in("crates/") && !LIBRARIES.into_iter().any(is_in);
     let words = if is_store { [WORDS, STORE_WORDS].concat() } else { WORDS.to_vec() };
     let whole_names = if is_store { NAMES } else { &[] };
-    let mut code_words = words.clone();
-    for (_, tolerated) in TOLERATED.iter().filter(|(folder, _)| is_in(folder)) {
-        code_words.retain(|(word, _)| !tolerated.contains(word));
-    }
     let mut complaints = Vec::new();
     for (number, line) in text.lines().enumerate() {
         let (code, comment) = line.split_once("//").unwrap_or((line, ""));
         let names = code.replace(|letter: char| !letter.is_alphanumeric() && letter != '_', " ");
         for (text, refused, plural) in [
-            (split_words(code), &code_words[..], "s"),
+            (split_words(code), &words[..], "s"),
             (split_words(comment), &words[..], "s"),
             (names, whole_names, ""),
         ] {

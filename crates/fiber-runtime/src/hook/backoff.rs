@@ -22,7 +22,7 @@ use crate::time;
 const SHORTEST: Duration = Duration::from_micros(50);
 const LONGEST: Duration = Duration::from_millis(10);
 /// The longest between two looks at what has a descriptor that signals it as well.
-const LONGEST_TOLD: Duration = Duration::from_millis(100);
+const LONGEST_NOTIFIED: Duration = Duration::from_millis(100);
 
 /// Whether the calling fiber may yield in the middle of a call. In a simulation it blocks instead,
 /// because files and processes do not follow virtual time.
@@ -37,32 +37,32 @@ pub(crate) fn may_yield() -> bool {
 /// # Errors
 /// `ECANCELED` if the fiber is cancelled, `ETIMEDOUT` past the deadline of a scope.
 pub(crate) fn until<T>(attempt: impl FnMut() -> Option<T>) -> Result<T, Stop> {
-    until_told(None, attempt)
+    until_notified(None, attempt)
 }
 
-/// As [`until`], looking sooner when `teller` becomes readable.
-pub(crate) fn until_told<T>(
-    teller: Option<RawFd>,
+/// As [`until`], looking sooner when `notifier` becomes readable.
+pub(crate) fn until_notified<T>(
+    notifier: Option<RawFd>,
     mut attempt: impl FnMut() -> Option<T>,
 ) -> Result<T, Stop> {
     if let Some(stop) = cancel::stop_of_call() {
         return Err(in_time(stop));
     }
     let began = time::now();
-    let mut teller = teller;
+    let mut notifier = notifier;
     loop {
         if let Some(outcome) = attempt() {
             return Ok(outcome);
         }
         let now = time::now();
-        let longest = if teller.is_some() { LONGEST_TOLD } else { LONGEST };
+        let longest = if notifier.is_some() { LONGEST_NOTIFIED } else { LONGEST };
         let until = now + (now.saturating_duration_since(began) / 8).clamp(SHORTEST, longest);
-        let waited = match teller {
+        let waited = match notifier {
             Some(fd) => match op::wait(fd, Interest::Read, Some(until)) {
                 Err(Stop::TimedOut) => cancel::stop_of_call().map_or(Ok(()), Err),
                 Err(Stop::Errno(errno)) if errno != libc::ECANCELED => {
                     // It cannot be waited for after all.
-                    teller = None;
+                    notifier = None;
                     Ok(())
                 }
                 waited => waited,

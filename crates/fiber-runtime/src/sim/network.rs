@@ -55,7 +55,7 @@ pub fn set_buffer_bytes(bytes: usize) {
 }
 
 /// Sets whether one in eight reads, writes and packets is cut at a random byte. Without that, a
-/// write that fits into the buffer arrives in one piece. Default: true.
+/// write that fits into the peer's receive buffer arrives in one piece. Default: true.
 pub fn set_splits(splits: bool) {
     with_network(|network| network.splits = splits);
 }

@@ -96,9 +96,9 @@ fn lookups_leave_room_in_the_queue_to_other_calls() {
         let lookup = |release: Arc<AtomicBool>| spawn(move || offload_lookup(|| occupy(&release)));
         let lookups: Vec<_> = (0..4).map(|_| lookup(release.clone())).collect();
         // One runs, one is in the queue, the others wait for room.
-        let patience = time::now() + Duration::from_secs(10);
+        let deadline = time::now() + Duration::from_secs(10);
         while handle.metrics().blocking_full < 2 || handle.metrics().blocking_queued < 1 {
-            assert!(time::now() < patience, "{:?}", handle.metrics());
+            assert!(time::now() < deadline, "{:?}", handle.metrics());
             yield_now();
         }
         let call = spawn(|| offload(|| 1)).join_timeout(Duration::from_secs(10));
@@ -244,10 +244,10 @@ fn waiting_for_a_thread_and_for_room_is_measured() {
             .collect();
         // One runs, one is in the queue, two wait for room; one more may have waited before the
         // first was taken.
-        let patience = time::now() + Duration::from_secs(10);
+        let deadline = time::now() + Duration::from_secs(10);
         let settled = |metrics: &crate::Metrics| metrics.blocking_queued == 1 && metrics.blocking_full >= 2;
         while !runs.load(Ordering::SeqCst) || !settled(&handle.metrics()) {
-            assert!(time::now() < patience, "{:?}", handle.metrics());
+            assert!(time::now() < deadline, "{:?}", handle.metrics());
             yield_now();
         }
         let metrics = handle.metrics();
@@ -271,9 +271,9 @@ fn threads_without_work_leave_and_come_again() {
     runtime.block_on(move || {
         for _ in 0..2 {
             offload(|| ());
-            let patience = time::now() + Duration::from_secs(10);
+            let deadline = time::now() + Duration::from_secs(10);
             while handle.metrics().blocking_threads > 0 {
-                assert!(time::now() < patience, "the thread stays");
+                assert!(time::now() < deadline, "the thread stays");
                 time::sleep(Duration::from_millis(1));
             }
         }

@@ -302,9 +302,9 @@ fn stop_of_fiber(worker: &Worker, fiber: &Header) -> Option<Stop> {
 impl From<Stop> for io::Error {
     fn from(stop: Stop) -> io::Error {
         match stop {
-            Stop::TimedOut if deadline::is_over() => deadline::tell(),
+            Stop::TimedOut if deadline::is_over() => deadline::report_timeout(),
             Stop::TimedOut => io::ErrorKind::TimedOut.into(),
-            Stop::Errno(libc::ECANCELED) => tell(),
+            Stop::Errno(libc::ECANCELED) => report_cancel(),
             Stop::Errno(errno) => io::Error::from_raw_os_error(errno),
         }
     }
@@ -312,12 +312,12 @@ impl From<Stop> for io::Error {
 
 /// A call ended with `ECANCELED`: its fiber was cancelled, or its descriptor closed under it.
 #[cold]
-fn tell() -> io::Error {
-    let told = Worker::with_current_fiber(|_, fiber| {
-        fiber.must_end().then(|| fiber.extras().told_of_cancel.replace(true))
+fn report_cancel() -> io::Error {
+    let is_reported = Worker::with_current_fiber(|_, fiber| {
+        fiber.must_end().then(|| fiber.extras().is_cancel_reported.replace(true))
     })
     .flatten();
-    match told {
+    match is_reported {
         None => io::Error::from_raw_os_error(libc::ECANCELED),
         Some(false) => Cancelled.into(),
         Some(true) => unwind(),

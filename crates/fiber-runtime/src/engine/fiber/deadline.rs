@@ -121,7 +121,7 @@ pub(super) struct Limits {
     /// The scope that set the deadline.
     scope: Cell<u64>,
     /// An I/O call in that scope has failed because of it.
-    told: Cell<bool>,
+    is_reported: Cell<bool>,
 }
 
 impl Default for Limits {
@@ -132,7 +132,7 @@ impl Default for Limits {
 
 impl Limits {
     const fn new() -> Self {
-        Limits { until: Cell::new(u64::MAX), scope: Cell::new(0), told: Cell::new(false) }
+        Limits { until: Cell::new(u64::MAX), scope: Cell::new(0), is_reported: Cell::new(false) }
     }
 
     pub(super) fn get(&self) -> Option<u64> {
@@ -162,7 +162,7 @@ fn with_limits_in_use<R>(body: impl Fn(&Limits) -> Option<R>) -> Option<R> {
 pub(super) struct Saved {
     until: u64,
     scope: u64,
-    told: bool,
+    is_reported: bool,
     /// It is of the calling fiber, which does not change threads.
     not_send: PhantomData<*mut ()>,
 }
@@ -181,7 +181,7 @@ impl Saved {
         let saved = with_limits(|limits| Saved {
             until: limits.until.get(),
             scope: limits.scope.get(),
-            told: limits.told.get(),
+            is_reported: limits.is_reported.get(),
             not_send: PhantomData,
         });
         store(change(&saved));
@@ -189,23 +189,23 @@ impl Saved {
     }
 
     fn parts(&self) -> (u64, u64, bool) {
-        (self.until, self.scope, self.told)
+        (self.until, self.scope, self.is_reported)
     }
 }
 
 impl Drop for Saved {
     fn drop(&mut self) {
         // An error within a scope that shares this one's deadline was reported for this one, too.
-        let told = with_limits(|limits| limits.scope.get() == self.scope && limits.told.get());
-        store((self.until, self.scope, self.told || told));
+        let is_reported = with_limits(|limits| limits.scope.get() == self.scope && limits.is_reported.get());
+        store((self.until, self.scope, self.is_reported || is_reported));
     }
 }
 
-fn store((until, scope, told): (u64, u64, bool)) {
+fn store((until, scope, is_reported): (u64, u64, bool)) {
     with_limits(|limits| {
         limits.until.set(until);
         limits.scope.set(scope);
-        limits.told.set(told);
+        limits.is_reported.set(is_reported);
     });
     Worker::with_current_fiber(|_, fiber| fiber.flags.set_limited(until != u64::MAX));
 }
@@ -239,8 +239,8 @@ pub(super) fn elapsed() -> Option<Box<dyn Any + Send>> {
 
 /// The limit has passed: an error the first time, unwinding from then on.
 #[cold]
-pub(super) fn tell() -> io::Error {
-    if with_limits(|limits| limits.told.replace(true)) {
+pub(super) fn report_timeout() -> io::Error {
+    if with_limits(|limits| limits.is_reported.replace(true)) {
         super::cancel::unwind();
     }
     Elapsed.into()

@@ -21,7 +21,7 @@ use crate::engine::scheduler::balance::Arrival;
 #[derive(Default)]
 pub(crate) struct Extras {
     /// An I/O call has failed with `Cancelled`.
-    pub(super) told_of_cancel: Cell<bool>,
+    pub(super) is_cancel_reported: Cell<bool>,
     /// The cancellation has ended a hooked sleep.
     #[cfg(feature = "hook")]
     pub(super) cancel_cut_sleep: Cell<bool>,

@@ -62,13 +62,13 @@ impl Spans {
     /// Exits what is open, innermost first: the fiber is about to leave its worker.
     #[cold]
     pub(crate) fn leave(&self) {
-        self.tell(|open| open.iter().rev().for_each(|open| open.subscriber.exit(&open.span)));
+        self.notify(|open| open.iter().rev().for_each(|open| open.subscriber.exit(&open.span)));
     }
 
     /// Enters it again, outermost first: the fiber is back.
     #[cold]
     pub(crate) fn enter(&self) {
-        self.tell(|open| open.iter().for_each(|open| open.subscriber.enter(&open.span)));
+        self.notify(|open| open.iter().for_each(|open| open.subscriber.enter(&open.span)));
     }
 
     /// Exits all open spans permanently: the fiber has ended.
@@ -78,14 +78,14 @@ impl Spans {
         drop(self.open.take());
     }
 
-    fn tell(&self, tell: impl Fn(&[Open])) {
+    fn notify(&self, call: impl Fn(&[Open])) {
         if self.switching.get() || !self.are_open() {
             return;
         }
         self.switching.set(true);
         // A subscriber that panics has been heard of through the panic hook; a switch must not
         // unwind.
-        let _ = catch_unwind(AssertUnwindSafe(|| disabled(|| tell(&self.open.borrow()))));
+        let _ = catch_unwind(AssertUnwindSafe(|| disabled(|| call(&self.open.borrow()))));
         self.switching.set(false);
     }
 }

@@ -45,8 +45,8 @@ impl Trackers {
         self.each(|tracker| tracker.ended(id));
     }
 
-    fn each(&self, tell: impl Fn(&dyn Tracker)) {
-        [&self.token, &self.owner].into_iter().flatten().for_each(|tracker| tell(&**tracker));
+    fn each(&self, notify: impl Fn(&dyn Tracker)) {
+        [&self.token, &self.owner].into_iter().flatten().for_each(|tracker| notify(&**tracker));
     }
 }
 

@@ -279,7 +279,7 @@ impl Worker {
         }
         self.counters().ended.add(1);
         if self.shared().is_stopping() {
-            self.shared().tell_stopper();
+            self.shared().notify_stopper();
         }
         // SAFETY: the runtime's reference, given up once, here.
         unsafe { Header::release(fiber) };

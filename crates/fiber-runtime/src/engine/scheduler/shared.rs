@@ -272,7 +272,7 @@ impl Shared {
 
     /// Notifies the thread that stops the runtime that a fiber has ended.
     #[cold]
-    pub(crate) fn tell_stopper(&self) {
+    pub(crate) fn notify_stopper(&self) {
         if let Some(stopper) = self.stopper.lock(|slot| slot.clone()) {
             stopper.unpark();
             // The stopper may be driving the caller's worker.

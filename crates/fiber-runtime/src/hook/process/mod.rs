@@ -77,18 +77,18 @@ pub(crate) unsafe fn waitid(
         return op::check(unsafe { waitid_raw(kind, id, info, options) });
     }
     let mut own = MaybeUninit::<siginfo_t>::zeroed();
-    let told = if info.is_null() { own.as_mut_ptr() } else { info };
+    let status = if info.is_null() { own.as_mut_ptr() } else { info };
     let news = || {
         // SAFETY: the caller's promise, or our own.
-        match op::check(unsafe { waitid_raw(kind, id, told, options | libc::WNOHANG) }) {
+        match op::check(unsafe { waitid_raw(kind, id, status, options | libc::WNOHANG) }) {
             // SAFETY: the kernel has filled it in, with a process's number if there is news.
-            Ok(_) if unsafe { (*told).si_pid() } == 0 => None,
+            Ok(_) if unsafe { (*status).si_pid() } == 0 => None,
             outcome => Some(outcome),
         }
     };
     match kind {
         libc::P_PID => wait_for(Some(id), news),
-        libc::P_PIDFD => backoff::until_told(Some(id as RawFd), news)?,
+        libc::P_PIDFD => backoff::until_notified(Some(id as RawFd), news)?,
         _ => wait_for(None, news),
     }
 }
@@ -96,9 +96,9 @@ pub(crate) unsafe fn waitid(
 /// Waits for news of one child, or of any.
 fn wait_for(pid: Option<u32>, mut news: impl FnMut() -> Option<Result<usize, Stop>>) -> Result<usize, Stop> {
     /// Fibers that wait for it learn of its end.
-    struct Teller(OwnedFd);
+    struct Notifier(OwnedFd);
 
-    impl Drop for Teller {
+    impl Drop for Notifier {
         fn drop(&mut self) {
             reactor::closing(self.0.as_raw_fd());
         }
@@ -108,6 +108,6 @@ fn wait_for(pid: Option<u32>, mut news: impl FnMut() -> Option<Result<usize, Sto
     if let Some(outcome) = news() {
         return outcome;
     }
-    let teller = pid.filter(|&pid| pid != 0).and_then(|pid| sys::pidfd(pid).ok()).map(Teller);
-    backoff::until_told(teller.as_ref().map(|teller| teller.0.as_raw_fd()), news)?
+    let notifier = pid.filter(|&pid| pid != 0).and_then(|pid| sys::pidfd(pid).ok()).map(Notifier);
+    backoff::until_notified(notifier.as_ref().map(|notifier| notifier.0.as_raw_fd()), news)?
 }
