@@ -21,11 +21,22 @@ use crate::engine::fiber::wake::Signals;
 use crate::engine::scheduler::worker::Worker;
 
 /// The label of a wait for a lock of `std::sync`.
-#[cfg(feature = "hook")]
 pub(crate) const STD_LOCK: &str = "std::sync lock";
 
 /// The label of a wait for the end of a fiber.
 pub(crate) const JOIN: &str = "join";
+
+/// The label of a wait for the fibers of a scope.
+pub(crate) const SCOPE: &str = "scope";
+
+/// The label of a wait for a fiber of a `JoinSet`.
+pub(crate) const JOIN_SET: &str = "join set";
+
+/// The label of a simulated wait in `std::thread::park`.
+pub(crate) const STD_PARK: &str = "a channel of std, or thread::park";
+
+/// The label of `std::thread::park` inside a scope of simulated threads.
+pub(crate) const STD_SCOPE: &str = "thread::scope, or a channel of std in it";
 
 /// Something that can be woken from anywhere.
 #[derive(Clone, Debug)]

@@ -199,11 +199,12 @@ impl Run {
         // Unwind safety is the closure's: a failure ends the search, but for one more run of the
         // same seed.
         let outcome =
-            catch_unwind(AssertUnwindSafe(|| sim.run_with(&mut journal, body))).map_err(|payload| {
-                let text = payload.downcast_ref::<&'static str>().copied();
-                let text = text.or_else(|| payload.downcast_ref::<String>().map(String::as_str));
-                text.unwrap_or("a panic whose payload is not text").to_owned()
-            });
+            catch_unwind(AssertUnwindSafe(|| sim.run_with(&mut journal, size_of_val(body) > 0, body)))
+                .map_err(|payload| {
+                    let text = payload.downcast_ref::<&'static str>().copied();
+                    let text = text.or_else(|| payload.downcast_ref::<String>().map(String::as_str));
+                    text.unwrap_or("a panic whose payload is not text").to_owned()
+                });
         Run { outcome, trace: sim.trace_hash(), steps: sim.steps(), journal: journal.unwrap_or_default() }
     }
 

@@ -7,7 +7,8 @@ use std::time::{Duration, SystemTime};
 
 use super::Group;
 use crate::engine::fiber::group::{self, GroupCore};
-use crate::engine::fiber::{self, JoinHandle, park, shielded};
+use crate::engine::fiber::header::Phase;
+use crate::engine::fiber::{self, Fiber, JoinHandle, park, shielded};
 use crate::engine::host::{DEFAULT_HOST, HostId, MILLION};
 use crate::engine::network::{self, Network};
 use crate::engine::scheduler::simulated::{RunId, SimState};
@@ -123,7 +124,7 @@ impl Host {
     /// does not return, but unwinds. Panics of these fibers do not fail the run.
     ///
     /// A fiber that waits in `std` or libc cannot unwind. It never runs again, and what it owns is
-    /// leaked.
+    /// leaked. So is a fiber whose destructor or shielded section sleeps there.
     ///
     /// # Panics
     /// If a fiber has not ended after more than ten minutes of virtual time.
@@ -209,6 +210,12 @@ fn wait_for_end(sim: &SimState, process: &GroupCore) {
         sim.run_first(before.iter().copied());
         park::yield_uncancelled();
         if process.ids() == before && !sim.leak_if_stuck(process) {
+            if pause > LONGEST_PAUSE && process.has_leaked() {
+                // They may poll for the work of a leaked fiber.
+                let is_parked = |fiber: &Fiber| fiber.header().phase.get() == Phase::Parked;
+                process.fibers().into_iter().filter(is_parked).for_each(|fiber| sim.leak_soon(fiber));
+                continue;
+            }
             assert!(
                 pause <= LONGEST_PAUSE,
                 "fibers of host {} do not end: {:?}",

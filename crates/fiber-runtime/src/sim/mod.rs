@@ -35,6 +35,8 @@
 //! simulated.
 
 #[cfg(feature = "sim")]
+mod clearing;
+#[cfg(feature = "sim")]
 mod explore;
 #[cfg(feature = "sim")]
 mod group;

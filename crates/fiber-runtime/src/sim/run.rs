@@ -6,6 +6,7 @@ use std::time::Duration;
 
 use crossbeam_deque::Worker as Deque;
 
+use super::clearing;
 use crate::engine::config::{Config, DEFAULT_STACK};
 use crate::engine::fiber::{JoinError, Placement, SpawnOptions, Spawner, spawn_unchecked};
 use crate::engine::scheduler::port::Port;
@@ -118,15 +119,25 @@ impl Sim {
     /// other code would see it; when nothing can ever happen again (a deadlock) or a limit is
     /// reached, with a list of the fibers and what they wait for; after a call that cannot be
     /// simulated; when called in a fiber.
+    ///
+    /// # Aborts
+    /// If the run fails, `body` captures variables, and its fiber can neither return nor unwind. A
+    /// panic would end borrows that are still in use. The failure and the seed are printed first.
     pub fn run<F, T>(&self, body: F) -> T
     where
         F: FnOnce() -> T,
     {
-        self.run_with(&mut None, body)
+        self.run_with(&mut None, size_of::<F>() > 0, body)
     }
 
-    /// Runs `body`, and records its steps in `journal` if there is one.
-    pub(super) fn run_with<T>(&self, journal: &mut Option<Journal>, body: impl FnOnce() -> T) -> T {
+    /// Runs `body`, and records its steps in `journal` if there is one. `may_borrow` is false only
+    /// if the closure of the user captures nothing.
+    pub(super) fn run_with<T>(
+        &self,
+        journal: &mut Option<Journal>,
+        may_borrow: bool,
+        body: impl FnOnce() -> T,
+    ) -> T {
         overflow::install();
         crate::panic_hook::install();
         let config = Config { stack_class: self.stack_class, hooks: self.hooks, ..Config::for_simulation() };
@@ -150,7 +161,7 @@ impl Sim {
         crate::hook::simulated::begin_run();
         let options = SpawnOptions { name: Some("main".into()), ..SpawnOptions::default() };
         // SAFETY: the fiber stays on this thread, and this function returns only after it has
-        // ended: `finish` leaks it otherwise, and then it never uses its borrows again.
+        // ended: otherwise `finish` aborts, or leaks a fiber that borrows nothing.
         let main = unsafe { spawn_unchecked(&Spawner::Worker(&worker), options, Placement::Here, body) };
         worker.run_until(&|worker| {
             if main.is_finished() {
@@ -165,7 +176,7 @@ impl Sim {
         self.steps.set(sim.steps());
         *journal = sim.journal.take();
         let has_refused_descriptor = sim.has_refused_descriptor.get();
-        finish(&worker);
+        clearing::finish(&worker, may_borrow.then_some(main.fiber()), failure.as_deref());
         #[cfg(feature = "sim-std")]
         crate::hook::simulated::end_run();
         drop(entered);
@@ -206,7 +217,8 @@ fn advice(message: &str, std_level: StdLevel, has_refused_descriptor: bool) -> O
     if has_refused_descriptor {
         Some(
             "\nnote: a simulation cannot wait for a real socket, pipe or epoll instance. Use TCP of \
-             fiber_runtime::net, or of std::net with the feature `sim-std`",
+             fiber_runtime::net, or of std::net with the feature `sim-std`. Call Command::output and \
+             other code that waits for a pipe inside fiber_runtime::hook::disabled",
         )
     } else if std_level == StdLevel::Waits && message.to_lowercase().contains("deadline") {
         Some(
@@ -216,19 +228,4 @@ fn advice(message: &str, std_level: StdLevel, has_refused_descriptor: bool) -> O
     } else {
         None
     }
-}
-
-/// Resumes that the cancelled fibers may need to end. Those that are left then are leaked.
-const CLEARING_STEPS: u64 = 1_000_000;
-
-/// Ends every fiber that is left.
-fn finish(worker: &Worker) {
-    let sim = worker.sim().expect("the worker was made for a simulation");
-    worker.shared().begin_cancel();
-    let limit = sim.steps() + CLEARING_STEPS;
-    sim.begin_clearing(worker);
-    worker.cancel_all();
-    worker.run_until(&|worker| worker.shared().all_ended() || sim.steps() > limit || sim.has_failed());
-    worker.leak_all();
-    worker.shared().begin_shutdown();
 }

@@ -189,7 +189,7 @@ impl<T> JoinSet<T> {
             if timed_out {
                 return None;
             }
-            match waiter::wait("join set", deadline) {
+            match waiter::wait(waiter::JOIN_SET, deadline) {
                 Woken::Signal => {}
                 Woken::TimedOut => timed_out = true,
                 Woken::Cancelled => cancel::unwind(),

@@ -270,7 +270,7 @@ impl ScopeCore {
             })
         };
         while !all_ended() {
-            if waiter::wait("scope", None) == Woken::Cancelled {
+            if waiter::wait(waiter::SCOPE, None) == Woken::Cancelled {
                 self.cancel();
                 shield.get_or_insert_with(Shield::raise);
             }

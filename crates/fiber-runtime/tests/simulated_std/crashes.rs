@@ -124,3 +124,72 @@ fn a_second_panic_in_a_destructor_fails_the_run_and_not_the_process() {
         });
     }
 }
+
+#[test]
+fn a_destructor_does_not_sleep_past_a_crash() {
+    static WRITES: AtomicU64 = AtomicU64::new(0);
+    for is_dropping_before in [false, true] {
+        check(|| {
+            let host = Host::new("one");
+            host.spawn(move || {
+                let _flush = OnDrop(|| {
+                    thread::sleep(2 * SECOND);
+                    WRITES.fetch_add(1, SeqCst);
+                });
+                if is_dropping_before {
+                    std::panic::resume_unwind(Box::new(()));
+                }
+                park();
+            })
+            .detach();
+            time::sleep(SECOND);
+            host.crash();
+            time::sleep(10 * SECOND);
+            assert_eq!(WRITES.load(SeqCst), 0);
+        });
+    }
+}
+
+#[test]
+fn a_crash_ends_a_destructor_that_polls_for_a_leaked_fiber() {
+    for pause in [|| thread::sleep(SECOND), thread::yield_now, || time::sleep(SECOND)] {
+        check(|| {
+            let host = Host::new("one");
+            host.spawn(wait_for_a_channel).detach();
+            let fiber = host.spawn(move || {
+                let _polls = OnDrop(|| {
+                    loop {
+                        pause()
+                    }
+                });
+                park();
+            });
+            time::sleep(SECOND);
+            host.crash();
+            assert!(fiber.is_finished() && !thread::panicking());
+        });
+    }
+}
+
+#[test]
+fn no_wait_returns_because_the_run_ends() {
+    static RETURNS: AtomicU64 = AtomicU64::new(0);
+    const WAITS: &[fn()] = &[
+        || thread::sleep(3600 * SECOND),
+        || thread::park_timeout(3600 * SECOND),
+        || drop(Condvar::new().wait_timeout(Mutex::new(()).lock().unwrap(), 3600 * SECOND)),
+        #[cfg(feature = "sim-std")]
+        || drop(std::net::TcpListener::bind("0.0.0.0:0").unwrap().accept()),
+    ];
+    check(|| {
+        for wait in WAITS {
+            spawn(move || {
+                wait();
+                RETURNS.fetch_add(1, SeqCst);
+            })
+            .detach();
+        }
+        time::sleep(SECOND);
+    });
+    assert_eq!(RETURNS.load(SeqCst), 0);
+}

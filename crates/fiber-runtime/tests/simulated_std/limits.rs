@@ -49,9 +49,13 @@ fn a_step_limit_allows_a_longer_wait() {
 fn a_loop_that_only_yields_fails() {
     for give_way in [yield_now, thread::yield_now] {
         assert_fails(Sim::new(1).stall_limit(1000), &["not moved for 1000 steps", "'main'"], || {
-            loop {
-                give_way();
-            }
+            spawn(move || {
+                loop {
+                    give_way()
+                }
+            })
+            .join()
+            .unwrap();
         });
     }
 }
@@ -103,4 +107,30 @@ fn the_first_step_that_differs_is_named() {
     {
         assert!(message.contains(part), "{message}");
     }
+}
+
+#[test]
+fn a_scope_or_a_set_may_run_long() {
+    let work = || (0..51_000).for_each(|_| time::sleep(SECOND));
+    Sim::new(1).run(|| fiber_runtime::scope(|scope| drop(scope.spawn(work))));
+    Sim::new(1).run(|| {
+        let mut set = fiber_runtime::JoinSet::new();
+        set.spawn(work);
+        assert!(set.join_next().is_some());
+    });
+    #[cfg(feature = "sim-std")]
+    Sim::new(1).threads_as_fibers().run(|| thread::scope(|scope| drop(scope.spawn(work))));
+}
+
+#[test]
+fn a_wait_for_the_output_of_a_child_names_a_remedy_that_works() {
+    use std::process::Command;
+
+    // The child waits for its input until the run has failed.
+    let (input, _writer) = std::io::pipe().unwrap();
+    assert_fails(Sim::new(1), &["Command::output", "hook::disabled"], || {
+        Command::new("cat").stdin(input).output().unwrap();
+    });
+    let output = Sim::new(1).run(|| fiber_runtime::hook::disabled(|| Command::new("echo").output()));
+    assert_eq!(output.unwrap().stdout, b"\n");
 }

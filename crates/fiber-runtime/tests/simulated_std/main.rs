@@ -8,6 +8,7 @@
 mod common;
 
 mod crashes;
+mod leaks;
 mod limits;
 #[cfg(feature = "sim-std")]
 mod sockets;

@@ -192,3 +192,34 @@ fn a_socket_that_outlives_its_run_is_closed() {
     let (mut near, _far) = Sim::new(1).run(pair);
     assert_eq!(near.write(b"x").unwrap_err().raw_os_error(), Some(libc::EBADF));
 }
+
+#[test]
+fn a_socket_of_an_earlier_run_is_no_socket_of_a_later_one() {
+    let (mut old, _peer) = Sim::new(1).run(pair);
+    Sim::new(1).run(|| {
+        let (mut new, _peer) = pair();
+        assert_eq!(old.write(b"old").unwrap_err().raw_os_error(), Some(libc::EBADF));
+        drop(old);
+        new.write_all(b"new").unwrap();
+    });
+}
+
+#[test]
+fn a_read_of_nothing_does_not_wait() {
+    check(|| assert_eq!(pair().0.read(&mut []).unwrap(), 0));
+}
+
+#[test]
+fn an_ipv6_listener_maps_ipv4_addresses() {
+    check(|| {
+        let listener = TcpListener::bind("[::]:80").unwrap();
+        for address in ["127.0.0.1:80", "[::ffff:127.0.0.1]:80"] {
+            let near = TcpStream::connect(address).unwrap();
+            assert_eq!(near.peer_addr().unwrap().to_string(), address);
+            let (far, peer) = listener.accept().unwrap();
+            for address in [peer, far.peer_addr().unwrap(), far.local_addr().unwrap()] {
+                assert_eq!(address.ip().to_string(), "::ffff:127.0.0.1");
+            }
+        }
+    });
+}

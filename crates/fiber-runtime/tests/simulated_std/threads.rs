@@ -63,3 +63,11 @@ fn threads_end_with_their_host_or_with_the_run() {
         assert_eq!(ticks.load(SeqCst), 2);
     });
 }
+
+#[test]
+fn a_named_thread_does_not_rename_the_real_one() {
+    let name = || std::fs::read_to_string("/proc/thread-self/comm").unwrap();
+    let before = name();
+    check_threads(|| thread::Builder::new().name("named".into()).spawn(|| ()).unwrap().join().unwrap());
+    assert_eq!(name(), before);
+}

@@ -81,3 +81,19 @@ fn no_virtual_time_passes_in_a_scope_of_real_threads() {
         assert!(!sleeper.is_finished());
     });
 }
+
+#[cfg(not(feature = "sim-std"))]
+#[test]
+fn a_channel_waits_for_a_slow_real_thread() {
+    for beats in [0, u32::MAX] {
+        Sim::new(1).run(|| {
+            spawn(move || (0..beats).for_each(|_| time::sleep(SECOND))).detach();
+            let (sender, receiver) = mpsc::channel();
+            thread::spawn(move || {
+                thread::sleep(SECOND * 7 / 2);
+                sender.send(1)
+            });
+            assert_eq!(receiver.recv(), Ok(1));
+        });
+    }
+}

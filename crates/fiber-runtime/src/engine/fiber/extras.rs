@@ -104,6 +104,14 @@ impl Extras {
         self.trackers.take().leave(id);
     }
 
+    /// Whether the fiber belongs to a scope or a set.
+    pub(crate) fn has_owner(&self) -> bool {
+        let trackers = self.trackers.take();
+        let has_owner = trackers.owner.is_some();
+        self.trackers.set(trackers);
+        has_owner
+    }
+
     /// A simulation has leaked the fiber.
     pub(crate) fn leak(&self, id: u64) {
         let mut trackers = self.trackers.take();

@@ -1,7 +1,7 @@
 //! Waits of simulated fibers inside a libc call.
 //!
 //! Nothing may unwind through such a call, and its caller may ignore an error. So a cancellation
-//! cannot end the fiber. When its host crashes, the simulation leaks the fiber instead.
+//! cannot end the fiber. When its host crashes or the run ends, the fiber is leaked instead.
 #![cfg_attr(not(feature = "hook"), allow(dead_code, reason = "only hooks wait in libc calls"))]
 
 use std::cell::Cell;
@@ -11,16 +11,16 @@ use super::{park, unwinding};
 use crate::engine::scheduler::simulated::SimState;
 use crate::engine::scheduler::worker::Worker;
 
-/// The calls in which a fiber may wait after the end of the run, to return and free what it has.
-/// At the next call it is leaked.
-const LATE_WAITS: u8 = 16;
+/// The calls in which a fiber may wait after its crash. At the next call it is leaked, so that a
+/// destructor cannot poll for ever.
+const LATE_WAITS: u16 = 1000;
 
 /// The waits of one fiber.
 #[derive(Default)]
 pub(super) struct Waits {
     current: Cell<Option<Wait>>,
-    /// How many have begun after the end of the run.
-    late: Cell<u8>,
+    /// How many have begun after the crash.
+    late: Cell<u16>,
 }
 
 /// A wait inside a libc call.
@@ -28,9 +28,34 @@ pub(super) struct Waits {
 pub(crate) struct Wait {
     /// What the fiber waits for, in the list of a failed run.
     pub(crate) label: &'static str,
-    /// Whether the fiber unwinds or is shielded. A crash lets such code finish.
-    pub(crate) is_protected: bool,
+    kind: Kind,
+    /// Whether the fiber unwinds or is shielded.
+    is_protected: bool,
     pub(crate) queue: Option<Queue>,
+}
+
+/// What ends a wait.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(crate) enum Kind {
+    /// The release of a lock, or the signal of a condition variable.
+    Lock,
+    /// A deadline, at the latest.
+    Timer,
+    /// A message, a packet, or the end of a thread.
+    Event,
+}
+
+impl Wait {
+    /// Whether the wait may return after a crash. Destructors finish, unless they need time.
+    pub(crate) fn survives_crash(self) -> bool {
+        self.is_protected && self.kind != Kind::Timer
+    }
+
+    /// Whether the wait may return after the end of the run. Other waits would report a timeout or
+    /// an error that a real program never sees, and their callers might exit the process.
+    pub(crate) fn survives_run(self) -> bool {
+        self.is_protected || self.kind == Kind::Lock
+    }
 }
 
 /// A queue of futex waiters. All of them are woken when one is leaked: that removes the leaked one,
@@ -42,11 +67,11 @@ pub(crate) struct Queue {
 }
 
 /// Runs `body`, which may suspend and does not unwind. In a simulation this function does not
-/// return if the caller's host has crashed, or crashes meanwhile.
+/// return if a crash or the end of the run leaks the caller.
 #[inline(always)]
-pub(crate) fn wait<T>(label: &'static str, queue: Option<Queue>, body: impl FnOnce() -> T) -> T {
+pub(crate) fn wait<T>(label: &'static str, kind: Kind, queue: Option<Queue>, body: impl FnOnce() -> T) -> T {
     let is_noted = Worker::with_current_fiber(|worker, fiber| {
-        worker.sim().is_some_and(|sim| begin(sim, fiber, label, queue))
+        worker.sim().is_some_and(|sim| begin(sim, fiber, label, kind, queue))
     });
     let result = body();
     if is_noted == Some(true) {
@@ -57,19 +82,23 @@ pub(crate) fn wait<T>(label: &'static str, queue: Option<Queue>, body: impl FnOn
 
 /// Notes a wait. Returns false if it is a part of another one.
 #[cold]
-fn begin(sim: &SimState, fiber: &Header, label: &'static str, queue: Option<Queue>) -> bool {
+fn begin(sim: &SimState, fiber: &Header, label: &'static str, kind: Kind, queue: Option<Queue>) -> bool {
     let waits = waits_of(fiber);
     if waits.current.get().is_some() {
         return false;
     }
     let is_protected = fiber.flags.is_protected() || std::thread::panicking();
-    if sim.is_clearing() && !is_protected {
+    let wait = Wait { label, kind, is_protected, queue };
+    if fiber.has_crashed() {
         waits.late.update(|late| late + 1);
+        if !wait.survives_crash() || waits.late.get() > LATE_WAITS {
+            halt();
+        }
     }
-    if !is_protected && (fiber.has_crashed() || waits.late.get() > LATE_WAITS) {
+    if sim.is_clearing() && !sim.awaits_first_fiber.get() && !wait.survives_run() {
         halt();
     }
-    waits.current.set(Some(Wait { label, is_protected, queue }));
+    waits.current.set(Some(wait));
     true
 }
 

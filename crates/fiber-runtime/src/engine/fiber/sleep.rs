@@ -9,6 +9,7 @@ use std::time::Instant;
 
 use super::cancel::Shield;
 use super::deadline::{self, Saved};
+use super::foreign::{self, Kind};
 use crate::engine::reactor::block::{self, Stop};
 use crate::engine::scheduler::worker::Worker;
 
@@ -18,7 +19,7 @@ use crate::engine::scheduler::worker::Worker;
 /// # Errors
 /// The sleep has ended early: `ECANCELED` once for a fiber, `TimedOut` once for a scope.
 pub(crate) fn sleep_until(until: Instant, is_continued: bool) -> Result<(), Stop> {
-    super::foreign::wait("sleep (libc)", None, || sleep(until, is_continued))
+    foreign::wait("sleep (libc)", Kind::Timer, None, || sleep(until, is_continued))
 }
 
 #[inline]

@@ -4,8 +4,9 @@
 #[cfg(feature = "sim-std")]
 mod entropy;
 pub(crate) mod journal;
-mod leak;
+pub(crate) mod leak;
 pub(crate) mod limits;
+mod outside;
 
 use std::cell::{Cell, RefCell, RefMut};
 use std::collections::VecDeque;
@@ -23,12 +24,8 @@ use crate::engine::fiber::thread_locals;
 use crate::engine::fiber::{Fiber, foreign};
 use crate::engine::host::{DEFAULT_HOST, HostId, HostState};
 use crate::engine::network::Network;
+use crate::engine::waiter::STD_LOCK;
 use crate::random::Random;
-
-/// How long a simulation in which nothing else can happen waits for a thread outside that may hold
-/// a lock.
-#[cfg(feature = "hook")]
-const OUTSIDE_MILLIS: u32 = 2_000;
 
 /// Virtual time begins a while after the clock's base, so that code may subtract from it.
 const BEGIN_NANOS: u64 = 1_000_000_000_000;
@@ -54,9 +51,20 @@ pub(crate) enum StdLevel {
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub(crate) struct RunId(u64);
 
+static NEXT_RUN: AtomicU64 = AtomicU64::new(0);
+
+/// Whether the process has ever begun a simulation.
+#[cfg(feature = "hook")]
+#[inline]
+pub(crate) fn has_any_run_begun() -> bool {
+    // Relaxed: a hint for diagnostics.
+    NEXT_RUN.load(Ordering::Relaxed) > 0
+}
+
 /// See the module's documentation.
 pub(crate) struct SimState {
     run: RunId,
+    pub(crate) seed: u64,
     now: Cell<u64>,
     /// Chooses among ready fibers. Its own sequence, so that what user code draws does not change
     /// the schedule.
@@ -74,6 +82,9 @@ pub(crate) struct SimState {
     urgent: RefCell<Vec<u64>>,
     failure: RefCell<Option<String>>,
     clearing: Cell<bool>,
+    /// Whether a failed run goes on, because its first fiber must not be leaked.
+    pub(crate) awaits_first_fiber: Cell<bool>,
+    pub(crate) has_leaked_first_fiber: Cell<bool>,
     watchdog: Watchdog,
     /// Fibers that are leaked before the next step.
     to_leak: RefCell<VecDeque<Fiber>>,
@@ -91,12 +102,11 @@ pub(crate) struct SimState {
 
 impl SimState {
     pub(crate) fn new(seed: u64, limits: Limits, std_level: StdLevel) -> Self {
-        static NEXT_RUN: AtomicU64 = AtomicU64::new(0);
-
         let root = Random::new(seed);
         let sim = SimState {
             // Relaxed: each number is used once, and orders nothing else.
             run: RunId(NEXT_RUN.fetch_add(1, Ordering::Relaxed)),
+            seed,
             now: Cell::new(BEGIN_NANOS),
             schedule: Random::new(root.next()),
             random: Random::new(root.next()),
@@ -109,6 +119,8 @@ impl SimState {
             urgent: RefCell::new(Vec::new()),
             failure: RefCell::new(None),
             clearing: Cell::new(false),
+            awaits_first_fiber: Cell::new(false),
+            has_leaked_first_fiber: Cell::new(false),
             watchdog: Watchdog::new(limits),
             to_leak: RefCell::default(),
             last_slot: Cell::new(None),
@@ -306,7 +318,7 @@ impl SimState {
         self.last_slot.set(Some(fiber.slot.get()));
         if fiber.id == FIRST_FIBER {
             self.watchdog.first_fiber_ran.set(self.moment());
-        } else if fiber.join.has_waiter() {
+        } else if fiber.join.has_waiter() || fiber.extras.get().is_some_and(|extras| extras.has_owner()) {
             self.watchdog.joined_fiber_ran.set(self.moment());
         }
         if let Some(journal) = &mut *self.journal.borrow_mut() {
@@ -324,8 +336,14 @@ impl SimState {
 
     /// Fails the run if it has taken too many steps. `first` is its first fiber.
     pub(crate) fn check_steps(&self, worker: &Worker, first: &Header) {
-        if let Some(reason) = self.watchdog.check_steps(self.moment(), first) {
+        if let Some(reason) = self.watchdog.check_steps(self.moment()) {
             self.fail_with_waits(worker, &reason);
+        } else if let Some(reason) = self.watchdog.check_wait(self.moment(), first) {
+            if self.may_wait_for_a_thread(worker) && self.is_woken_from_outside(worker) {
+                self.watchdog.first_fiber_ran.set(self.moment());
+            } else {
+                self.fail_with_waits(worker, &reason);
+            }
         }
     }
 
@@ -334,7 +352,9 @@ impl SimState {
         let hosts = self.hosts.borrow();
         let frozen = hosts.iter().filter(|host| host.frozen.is_some());
         let frozen = frozen.map(|host| format!("host {} is frozen", host.process.name));
-        let lines: Vec<String> = frozen.chain(worker.leftovers()).collect();
+        let note = leak::LockNote::get().filter(|_| worker.has_foreign_wait(|wait| wait.label == STD_LOCK));
+        let lines: Vec<String> =
+            frozen.chain(worker.leftovers()).chain(note.map(|it| it.to_string())).collect();
         self.fail(format!("{reason}\n  {}", lines.join("\n  ")));
     }
 
@@ -441,27 +461,12 @@ impl Worker {
                     _ => sim.advance_to(self, next),
                 }
             }
-            #[cfg(feature = "hook")]
-            None if !sim.is_clearing() && self.is_woken_from_outside() => {}
+            None if !sim.is_clearing() && sim.is_woken_from_outside(self) => {}
             None => {
                 let fibers = self.alive.borrow().len();
                 let reason = format!("deadlock: {fibers} fibers wait for each other and no timer is armed");
                 sim.fail_with_waits(self, &reason);
             }
         }
-    }
-
-    /// Waits for threads outside the simulation if a fiber waits for a lock of `std`, which one of
-    /// them may hold.
-    #[cfg(feature = "hook")]
-    fn is_woken_from_outside(&self) -> bool {
-        if !self.has_waiting(crate::engine::waiter::STD_LOCK) {
-            return false;
-        }
-        (0..OUTSIDE_MILLIS).any(|_| {
-            std::thread::sleep(Duration::from_millis(1));
-            self.read_inbox();
-            !self.ready_is_empty()
-        })
     }
 }

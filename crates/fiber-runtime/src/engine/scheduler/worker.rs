@@ -438,16 +438,6 @@ impl Worker {
         };
         self.alive.borrow().iter().map(|(_, fiber)| describe(fiber)).collect()
     }
-
-    /// Whether a fiber of this worker waits for what `label` names.
-    #[cfg(feature = "hook")]
-    pub(crate) fn has_waiting(&self, label: &str) -> bool {
-        self.alive.borrow().iter().any(|(_, fiber)| {
-            // SAFETY: as in `leftovers`.
-            let fiber = unsafe { fiber.as_ref() };
-            fiber.phase.get() == Phase::Parked && fiber.label.get() == label
-        })
-    }
 }
 
 /// Makes what the deques make when they are first used, in the process and on the calling thread:

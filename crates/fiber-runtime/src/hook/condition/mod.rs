@@ -46,9 +46,12 @@ unsafe fn wait(
         released = unsafe { libc::pthread_mutex_unlock(mutex) };
         released == 0
     };
-    let ended = foreign::wait("pthread_cond_wait", Some(futex::queue_of(condition.addr())), || {
-        futex::wait_for_signal(condition.addr(), release, end)
-    });
+    let ended = foreign::wait(
+        "pthread_cond_wait",
+        foreign::Kind::Event,
+        Some(futex::queue_of(condition.addr())),
+        || futex::wait_for_signal(condition.addr(), release, end),
+    );
     if released != 0 {
         return released;
     }
@@ -119,5 +122,5 @@ unsafe fn take(semaphore: *mut sem_t, deadline: Option<Instant>) -> c_int {
 
 /// Repeats `attempt` behind a shield, until it gives an error number or zero.
 fn poll(label: &'static str, attempt: impl FnMut() -> Option<c_int>) -> Result<c_int, Stop> {
-    foreign::wait(label, None, || shielded(|| backoff::until(attempt)))
+    foreign::wait(label, foreign::Kind::Event, None, || shielded(|| backoff::until(attempt)))
 }

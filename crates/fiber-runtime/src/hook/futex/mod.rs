@@ -26,6 +26,7 @@
 //!   ready, and none is woken by system call.
 
 mod bucket;
+mod leaked;
 mod parker;
 pub(super) mod rayon;
 mod simulated;
@@ -182,7 +183,7 @@ unsafe fn wait(futex: Futex) -> isize {
     Probe::Futex.arrived();
     match Worker::with_current(|worker| worker.sim().is_some()) {
         // SAFETY: the caller's promise.
-        None => return plain(unsafe { futex.wait_until(futex.deadline) }),
+        None => return plain(unsafe { leaked::watch(&futex, |futex| futex.wait_until(futex.deadline)) }),
         // SAFETY: the caller's promise.
         Some(true) => return unsafe { simulated::wait(&futex) },
         Some(false) => {}

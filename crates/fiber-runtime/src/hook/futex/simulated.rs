@@ -14,14 +14,14 @@ use std::cell::Cell;
 
 use super::parker::{self, Reason};
 use super::slices::{Futex, after};
-use crate::engine::fiber::foreign::{self, Queue};
+use crate::engine::fiber::foreign::{self, Kind, Queue};
 use crate::engine::fiber::no_yield;
 use crate::engine::fiber::plain_calls::{disabled, is_cooperative};
 use crate::engine::fiber::thread_locals::{self, Parking};
 use crate::engine::reactor::block;
 use crate::engine::scheduler::simulated::{SimState, StdLevel};
 use crate::engine::stack::frames;
-use crate::engine::waiter::STD_LOCK;
+use crate::engine::waiter::{STD_LOCK, STD_PARK, STD_SCOPE};
 use crate::hook::outcome::plain;
 use crate::hook::report::{self, By};
 use crate::sys;
@@ -67,9 +67,19 @@ pub(super) unsafe fn wait(futex: &Futex) -> isize {
         {
             return plain(result);
         }
-        let label = if reason == Reason::Lock { STD_LOCK } else { "a channel of std, or thread::park" };
-        foreign::wait(label, Some(queue_of(futex.word)), || super::wait_in_bucket(futex))
+        let (label, kind) = match reason {
+            Reason::Lock => (STD_LOCK, Kind::Lock),
+            _ if is_in_simulated_scope() => (STD_SCOPE, Kind::Event),
+            _ => (STD_PARK, Kind::Event),
+        };
+        let kind = if futex.deadline.is_null() { kind } else { Kind::Timer };
+        foreign::wait(label, kind, Some(queue_of(futex.word)), || super::wait_in_bucket(futex))
     }
+}
+
+fn is_in_simulated_scope() -> bool {
+    SimState::with_current(|_, sim| sim.std_level) == Some(StdLevel::Threads)
+        && frames::is_inside(thread_locals::thread_scope_functions())
 }
 
 /// Whether other fibers may run during the wait. Reports a wait that blocks them unexpectedly.
@@ -101,7 +111,7 @@ unsafe fn block_thread(futex: &Futex) -> isize {
             -(libc::ETIMEDOUT as isize)
         }
         // SAFETY: the caller's promise.
-        _ => unsafe { futex.wait_in_slices() },
+        _ => unsafe { super::leaked::watch(futex, |futex| futex.wait_in_slices()) },
     }
 }
 
@@ -140,7 +150,7 @@ unsafe fn wait_for_outsiders(futex: &Futex) -> Option<isize> {
 /// Whether the value is one for which locks of `std` wait: a `Mutex` that others wait for, a `Once`
 /// that runs, an `RwLock` with its bits for waiters. Condition variables count from 0, and belong
 /// to their waiters.
-fn is_lock(expected: u32) -> bool {
+pub(super) fn is_lock(expected: u32) -> bool {
     const MUTEX: u32 = 2;
     const ONCE: u32 = 1 | 4;
     const RWLOCK: u32 = 1 << 30 | 1 << 31;

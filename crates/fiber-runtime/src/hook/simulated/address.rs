@@ -1,6 +1,6 @@
 //! Socket addresses in the form of libc, and the names of simulated hosts.
 
-use std::net::{Ipv4Addr, SocketAddr};
+use std::net::{Ipv4Addr, Ipv6Addr, SocketAddr};
 
 use libc::{c_int, c_void, sockaddr, sockaddr_in, sockaddr_in6, socklen_t};
 use socket2::SockAddr;
@@ -29,8 +29,9 @@ pub(super) unsafe fn read(address: *const sockaddr, length: socklen_t) -> Result
             libc::AF_INET => copy_in(address.cast(), length).map(|it: sockaddr_in| {
                 (Ipv4Addr::from_bits(u32::from_be(it.sin_addr.s_addr)), u16::from_be(it.sin_port)).into()
             }),
-            libc::AF_INET6 => copy_in(address.cast(), length)
-                .map(|it: sockaddr_in6| (it.sin6_addr.s6_addr, u16::from_be(it.sin6_port)).into()),
+            libc::AF_INET6 => copy_in(address.cast(), length).map(|it: sockaddr_in6| {
+                (Ipv6Addr::from(it.sin6_addr.s6_addr).to_canonical(), u16::from_be(it.sin6_port)).into()
+            }),
             _ => Err(libc::EAFNOSUPPORT),
         }
     }

@@ -40,7 +40,11 @@ extern "C" fn socket(domain: c_int, kind: c_int, protocol: c_int) -> c_int {
         }
         let id =
             with_active(|sim, fiber| sim.with_network(|it| it.open(fiber.host(), SocketAddr::new(any, 0))));
-        OpenSocket::register(id.ok_or(GONE)?, kind, Settings::default())
+        OpenSocket::register(
+            id.ok_or(GONE)?,
+            kind,
+            Settings { is_ipv6: any.is_ipv6(), ..Settings::default() },
+        )
     })
 }
 
@@ -81,7 +85,7 @@ pub(crate) unsafe fn accept(fd: c_int, peer: *mut sockaddr, length: *mut socklen
         let listener = OpenSocket::of(fd)?;
         let (id, remote) = listener.drive("simulated accept", Interest::Read, 0, Network::accept)?;
         // SAFETY: the caller's promise.
-        unsafe { address::write(remote, peer, length) };
+        unsafe { address::write(listener.in_own_family(remote), peer, length) };
         OpenSocket::register(id, flags, listener.settings.get())
     })
 }
@@ -131,7 +135,8 @@ unsafe extern "C" fn getsockname(fd: c_int, local: *mut sockaddr, length: *mut s
             return kernel(libc::SYS_getsockname, [fd as usize, local as usize, length as usize]) as c_int;
         }
         finish(|| {
-            address::write(OpenSocket::of(fd)?.with_socket(|socket| socket.local)?, local, length);
+            let open = OpenSocket::of(fd)?;
+            address::write(open.in_own_family(open.with_socket(|socket| socket.local)?), local, length);
             Ok(0)
         })
     }
@@ -147,7 +152,8 @@ unsafe extern "C" fn getpeername(fd: c_int, peer: *mut sockaddr, length: *mut so
             return kernel(libc::SYS_getpeername, [fd as usize, peer as usize, length as usize]) as c_int;
         }
         finish(|| {
-            address::write(OpenSocket::of(fd)?.call(Network::peer_addr)?, peer, length);
+            let open = OpenSocket::of(fd)?;
+            address::write(open.in_own_family(open.call(Network::peer_addr)?), peer, length);
             Ok(0)
         })
     }

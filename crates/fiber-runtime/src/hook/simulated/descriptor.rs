@@ -1,12 +1,14 @@
 //! The descriptors of simulated sockets, and how a call on one waits.
 //!
-//! Their numbers are far above those of the kernel. So they are the same in each run of a seed, a
-//! leaked fiber holds no real descriptor, and a call that bypasses the hooks fails with `EBADF`.
+//! Their numbers are far above those of the kernel. So a leaked fiber holds no real descriptor, and
+//! a call that bypasses the hooks fails with `EBADF`.
 
 use std::cell::{Cell, RefCell};
 use std::collections::BTreeMap;
+use std::net::SocketAddr;
 use std::ops::Range;
 use std::rc::Rc;
+use std::sync::atomic::{AtomicI64, Ordering};
 use std::time::{Duration, Instant};
 
 use libc::c_int;
@@ -23,7 +25,8 @@ use crate::time;
 
 pub(super) const SYMBOLS: &[*const ()] = &[dup as _];
 
-/// A run uses no number twice. After the last one, calls fail with `EMFILE`.
+/// A process uses no number twice, because a socket may outlive its run and change its thread.
+/// After the last one, calls fail with `EMFILE`.
 const NUMBERS: Range<c_int> = 1_100_000_000..2_000_000_000;
 
 /// After this many non-blocking calls in vain at one virtual time, a call takes [`BUSY_PAUSE`].
@@ -33,7 +36,6 @@ const BUSY_PAUSE: Duration = Duration::from_millis(1);
 
 thread_local! {
     static OPEN: RefCell<BTreeMap<c_int, Rc<OpenSocket>>> = const { RefCell::new(BTreeMap::new()) };
-    static NEXT: Cell<c_int> = const { Cell::new(NUMBERS.start) };
 }
 
 /// What the duplicates of a descriptor share. The socket is closed with the last of them.
@@ -53,13 +55,14 @@ pub(super) struct Settings {
     pub(super) write_timeout: Duration,
     /// The idle time and the interval that apply once keepalive is on.
     pub(super) keepalive: (Duration, Duration),
+    pub(super) is_ipv6: bool,
 }
 
 impl Default for Settings {
     /// Returns the defaults of Linux.
     fn default() -> Self {
         let keepalive = (Duration::from_secs(7200), Duration::from_secs(75));
-        Settings { read_timeout: Duration::ZERO, write_timeout: Duration::ZERO, keepalive }
+        Settings { read_timeout: Duration::ZERO, write_timeout: Duration::ZERO, keepalive, is_ipv6: false }
     }
 }
 
@@ -76,13 +79,21 @@ impl OpenSocket {
     }
 
     pub(super) fn add_descriptor(self: Rc<Self>) -> Result<usize, c_int> {
-        let fd = NEXT.get();
-        if !owns(fd) {
-            return Err(libc::EMFILE);
-        }
-        NEXT.set(fd + 1);
+        static NEXT: AtomicI64 = AtomicI64::new(NUMBERS.start as i64);
+
+        // Relaxed: each number is used once, and orders nothing else.
+        let number = NEXT.fetch_add(1, Ordering::Relaxed);
+        let fd = c_int::try_from(number).ok().filter(|&fd| owns(fd)).ok_or(libc::EMFILE)?;
         OPEN.with_borrow_mut(|open| open.insert(fd, self));
         Ok(fd as usize)
+    }
+
+    /// Returns `address` as this socket reports it: an IPv6 socket maps IPv4 to `::ffff:a.b.c.d`.
+    pub(super) fn in_own_family(&self, address: SocketAddr) -> SocketAddr {
+        match address {
+            SocketAddr::V4(it) if self.settings.get().is_ipv6 => (it.ip().to_ipv6_mapped(), it.port()).into(),
+            _ => address,
+        }
     }
 
     /// Makes a call that never waits.
@@ -111,7 +122,7 @@ impl OpenSocket {
         let Settings { read_timeout, write_timeout, .. } = self.settings.get();
         let timeout = if interest == Interest::Read { read_timeout } else { write_timeout };
         let deadline = time::now().checked_add(timeout).filter(|_| !timeout.is_zero());
-        foreign::wait(label, None, || {
+        foreign::wait(label, foreign::Kind::Event, None, || {
             // Before the call, so that a loop that ignores errors yields, too.
             park::operation_budget(|| true);
             loop {
@@ -189,7 +200,6 @@ pub(crate) fn close(fd: c_int) -> c_int {
 
 pub(super) fn forget_all() {
     drop(OPEN.take());
-    NEXT.set(NUMBERS.start);
 }
 
 #[unsafe(no_mangle)]

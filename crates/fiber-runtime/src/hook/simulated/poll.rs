@@ -31,7 +31,7 @@ pub(crate) unsafe fn poll(fds: *mut pollfd, count: usize, timeout: Option<&times
     let first = fds.iter().find(|entry| owns(entry.fd))?.fd;
     Some(finish(|| {
         let timeout = timeout.map(|time| duration(time).ok_or(libc::EINVAL)).transpose()?;
-        foreign::wait(LABEL, None, || {
+        foreign::wait(LABEL, foreign::Kind::Event, None, || {
             park::operation_budget(|| true);
             let ready = wait(fds, timeout)?;
             if ready == 0 {

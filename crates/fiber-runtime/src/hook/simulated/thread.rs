@@ -5,7 +5,7 @@ use std::cell::RefCell;
 use std::collections::BTreeMap;
 use std::sync::atomic::{AtomicUsize, Ordering};
 
-use libc::{c_int, c_void, pthread_attr_t, pthread_t};
+use libc::{c_char, c_int, c_void, pthread_attr_t, pthread_t};
 
 use super::{refuse, with_active};
 use crate::engine::fiber::{JoinHandle, foreign, shielded, thread_locals};
@@ -15,7 +15,7 @@ use crate::hook::libc_symbol::LibcSymbol;
 use crate::spawning::FiberBuilder;
 
 pub(super) const SYMBOLS: &[*const ()] =
-    &[pthread_create as _, pthread_detach as _, pthread_attr_getguardsize as _];
+    &[pthread_create as _, pthread_detach as _, pthread_setname_np as _, pthread_attr_getguardsize as _];
 
 /// The stack of a thread without attributes, in bytes.
 const DEFAULT_STACK: usize = 2 << 20;
@@ -94,7 +94,7 @@ pub(crate) unsafe fn join(thread: pthread_t, result: *mut *mut c_void) -> c_int 
     if Some(fiber.fiber()) == crate::engine::fiber::try_current().as_ref() {
         return libc::EDEADLK;
     }
-    match foreign::wait("the end of a thread", None, || shielded(|| fiber.join())) {
+    match foreign::wait("the end of a thread", foreign::Kind::Event, None, || shielded(|| fiber.join())) {
         // SAFETY: the caller's promise.
         Ok(value) if !result.is_null() => unsafe { result.write(value) },
         Ok(_) => {}
@@ -120,6 +120,23 @@ unsafe extern "C" fn pthread_detach(thread: pthread_t) -> c_int {
     let Some(detach) = DETACH.address() else { return libc::ENOSYS };
     // SAFETY: libc's function has this type, and the caller's promise is its condition.
     unsafe { std::mem::transmute::<*const c_void, unsafe extern "C" fn(pthread_t) -> c_int>(detach)(thread) }
+}
+
+/// Ignores the name of a simulated thread, for which `pthread_self` returns the real thread.
+///
+/// # Safety
+/// As for libc's `pthread_setname_np`.
+#[unsafe(no_mangle)]
+unsafe extern "C" fn pthread_setname_np(thread: pthread_t, name: *const c_char) -> c_int {
+    type Set = unsafe extern "C" fn(pthread_t, *const c_char) -> c_int;
+    static SET: LibcSymbol = LibcSymbol::new(c"pthread_setname_np");
+
+    if is_fiber(thread) || with_active(|sim, _| sim.std_level) == Some(StdLevel::Threads) {
+        return 0;
+    }
+    let Some(set) = SET.address() else { return libc::ENOSYS };
+    // SAFETY: libc's function has this type, and the caller's promise is its condition.
+    unsafe { std::mem::transmute::<*const c_void, Set>(set)(thread, name) }
 }
 
 /// Reports a guard to a simulated thread. glibc reports none for the main thread, which may run the

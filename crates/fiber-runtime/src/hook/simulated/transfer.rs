@@ -133,7 +133,10 @@ unsafe fn transfer(
                 if done > 0 && socket.error.is_some() {
                     return Ok(());
                 }
-                let moved = step(network, id, &rest)?;
+                let moved = match step(network, id, &rest) {
+                    Err(libc::EAGAIN) if rest.is_empty() => 0,
+                    outcome => outcome?,
+                };
                 done += moved;
                 advance(&mut rest, moved);
                 if moved == 0 || rest.is_empty() || !wants_all {

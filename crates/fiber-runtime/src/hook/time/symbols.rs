@@ -82,7 +82,7 @@ extern "C" fn sleep(seconds: c_uint) -> c_uint {
 extern "C" fn sched_yield() -> c_int {
     if in_fiber(Probe::Yield) && !rayon::yields(sched_yield as *const ()) && !waits_for_a_queue() {
         let errno = Errno::save();
-        fiber::foreign::wait("sched_yield", None, park::yield_uncancelled);
+        fiber::foreign::wait("sched_yield", fiber::foreign::Kind::Event, None, park::yield_uncancelled);
         return errno.finish(Ok(0), 0);
     }
     sys::sched_yield();

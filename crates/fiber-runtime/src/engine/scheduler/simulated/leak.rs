@@ -4,12 +4,61 @@
 //! Its destructors do not run. Its handle reports a cancellation. A scope that has lent to it never
 //! ends, and is leaked in turn. "Simulations" in [`soundness`](crate::soundness) has the argument.
 
-use super::SimState;
+use std::fmt;
+
+use super::{FIRST_FIBER, SimState};
 use crate::engine::fiber::group::GroupCore;
 use crate::engine::fiber::header::{Phase, handle};
 use crate::engine::fiber::{Completed, Fiber, content, foreign};
 use crate::engine::scheduler::worker::Worker;
 use crate::engine::stack;
+use crate::spin::Spin;
+use crate::sys;
+
+static LOCK_NOTE: Spin<Option<LockNote>> = Spin::new(None);
+
+/// Names leaked fibers as the possible cause of a wait for a lock.
+#[derive(Clone, Copy)]
+pub(crate) struct LockNote {
+    first_seed: u64,
+    last_seed: u64,
+}
+
+impl LockNote {
+    /// Returns the note if any simulation of the process has leaked a fiber.
+    pub(crate) fn get() -> Option<Self> {
+        LOCK_NOTE.lock(|note| *note)
+    }
+}
+
+impl fmt::Display for LockNote {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(
+            f,
+            "note: a leaked fiber may hold the lock. Simulations have leaked fibers that waited in std at a \
+             crash or at the end of a run, first with seed {} and last with seed {}. Do not hold a static \
+             or shared lock during such a wait",
+            self.first_seed, self.last_seed
+        )
+    }
+}
+
+/// Writes a line to standard error. Bypasses the stream's lock, which may be leaked, and the test
+/// harness, which loses captured output at an abort.
+pub(crate) fn print(line: fmt::Arguments<'_>) {
+    struct Unlocked;
+
+    impl fmt::Write for Unlocked {
+        fn write_str(&mut self, text: &str) -> fmt::Result {
+            // SAFETY: the text has this length.
+            let written = unsafe { sys::write_raw(libc::STDERR_FILENO, text.as_ptr().cast(), text.len()) };
+            if written < 0 { Err(fmt::Error) } else { Ok(()) }
+        }
+    }
+
+    // No other stream could report the error.
+    let _ = fmt::write(&mut Unlocked, format_args!("{line}\n"));
+}
 
 impl SimState {
     /// Leaks a started fiber before the next step.
@@ -22,7 +71,8 @@ impl SimState {
 
     /// Leaks the fibers of a cancelled group that are inside a libc call.
     pub(crate) fn leak_foreign_waiters(&self, group: &GroupCore) {
-        let is_lost = |fiber: &Fiber| foreign::wait_of(fiber.header()).is_some_and(|wait| !wait.is_protected);
+        let is_lost =
+            |fiber: &Fiber| foreign::wait_of(fiber.header()).is_some_and(|wait| !wait.survives_crash());
         group.fibers().into_iter().filter(is_lost).for_each(|fiber| self.leak_soon(fiber));
     }
 
@@ -50,11 +100,15 @@ impl SimState {
 }
 
 impl Worker {
-    /// Leaks all started fibers of a simulation. Called after its last step.
-    pub(crate) fn leak_all(&self) {
+    /// Returns the fibers that have started and not ended.
+    pub(crate) fn started_fibers(&self) -> Vec<Fiber> {
         // SAFETY: the runtime's reference keeps a fiber of the table alive.
-        let fibers: Vec<Fiber> = self.alive.borrow().iter().map(|(_, it)| unsafe { handle(*it) }).collect();
-        fibers.iter().for_each(|fiber| self.leak(fiber));
+        self.alive.borrow().iter().map(|(_, it)| unsafe { handle(*it) }).collect()
+    }
+
+    /// Leaks the started fibers of a simulation that `is_lost` selects. Called between two steps.
+    pub(crate) fn leak_where(&self, is_lost: impl Fn(&Fiber) -> bool) {
+        self.started_fibers().into_iter().filter(is_lost).for_each(|fiber| self.leak(&fiber));
     }
 
     /// The runtime's reference is never given up, so the fiber may remain in the ready queue.
@@ -65,6 +119,14 @@ impl Worker {
             Phase::Parked | Phase::Ready => {}
             phase => unreachable!("fiber {fiber} is leaked in the phase {phase:?}"),
         }
+        let sim = self.sim().expect("only a simulation leaks fibers");
+        if header.id == FIRST_FIBER {
+            sim.has_leaked_first_fiber.set(true);
+        }
+        LOCK_NOTE.lock(|note| {
+            let first_seed = note.map_or(sim.seed, |note| note.first_seed);
+            *note = Some(LockNote { first_seed, last_seed: sim.seed });
+        });
         self.disarm(header);
         self.alive.borrow_mut().remove(header.slot.get() as usize);
         self.counters().ended.add(1);

@@ -6,14 +6,16 @@
 use std::cell::Cell;
 use std::time::Duration;
 
+use crate::engine::fiber::foreign;
 use crate::engine::fiber::header::Header;
-use crate::engine::waiter::JOIN;
+use crate::engine::waiter::{JOIN, JOIN_SET, SCOPE, STD_SCOPE};
 
 const DEFAULT_STEPS: u64 = 10_000_000;
 const DEFAULT_STALLED_STEPS: u64 = 1_000_000;
 /// Without a limit on steps from the user, one wait of the first fiber may exceed only one of these
 /// two, unless it has a deadline. That finds most deadlocks long before [`DEFAULT_STEPS`].
-/// In a join, the wait counts from the last step of a fiber that is being joined.
+/// In a join or a scope, the wait counts from the last step of a fiber that is being joined, or
+/// that belongs to a scope or a set.
 const WAIT_STEPS: u64 = 50_000;
 const WAIT_TIME: Duration = Duration::from_secs(3600);
 /// A deadline that is further away counts as none. An unlimited RPC call has such a deadline.
@@ -56,9 +58,8 @@ impl Watchdog {
         Watchdog { limits, ..Watchdog::default() }
     }
 
-    /// Returns the message of a limit on steps that the run has exceeded. `first` is its first
-    /// fiber.
-    pub(super) fn check_steps(&self, now: Moment, first: &Header) -> Option<String> {
+    /// Returns the message of a limit on steps that the run has exceeded.
+    pub(super) fn check_steps(&self, now: Moment) -> Option<String> {
         if now.time != self.clock_moved.get().time {
             self.clock_moved.set(now);
         }
@@ -70,17 +71,24 @@ impl Watchdog {
             ));
         }
         let most = steps.unwrap_or(DEFAULT_STEPS);
-        if now.steps > most {
-            return Some(format!("the run has not ended after {most} steps (Sim::step_limit)"));
+        (now.steps > most).then(|| format!("the run has not ended after {most} steps (Sim::step_limit)"))
+    }
+
+    /// Returns a message if `first`, the first fiber of the run, has waited for too long.
+    pub(super) fn check_wait(&self, now: Moment, first: &Header) -> Option<String> {
+        // Only `std` knows which threads belong to its scope.
+        if self.limits.steps.is_some() || foreign::wait_of(first).is_some_and(|wait| wait.label == STD_SCOPE)
+        {
+            return None;
         }
         let mut ran = self.first_fiber_ran.get();
-        if first.label.get() == JOIN {
+        if matches!(first.label.get(), JOIN | JOIN_SET | SCOPE) {
             ran = ran.max(self.joined_fiber_ran.get());
         }
         let is_long = now.steps - ran.steps > WAIT_STEPS && now.time - ran.time > WAIT_TIME;
         let deadline = Duration::from_nanos(first.timer.deadline_nanos().saturating_sub(super::BEGIN_NANOS));
         let has_deadline = first.timer.is_armed() && deadline <= now.time + FAR;
-        (is_long && steps.is_none() && !has_deadline).then(|| {
+        (is_long && !has_deadline).then(|| {
             format!(
                 "probably a deadlock: the first fiber has waited for more than {WAIT_TIME:?} and {WAIT_STEPS} \
                  steps (Sim::step_limit allows more)"

@@ -1,4 +1,4 @@
-//! Finds `std::thread::scope`. A simulation must not leak a fiber that lends to real threads.
+//! Finds `std::thread::scope`. A simulation treats a wait inside it as a wait for its threads.
 
 use std::ops::Range;
 use std::ptr;
