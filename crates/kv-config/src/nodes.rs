@@ -27,7 +27,7 @@ pub struct NodeAddresses {
     /// For Redis clients: `nodeNresp`, a port on the same address or `ip:port`. Without it the node
     /// does not listen for them.
     pub resp: Option<SocketAddr>,
-    /// For status, health and metrics: `nodeNhttp`, as above.
+    /// For status, health and metrics: the key `nodeNhttp`.
     pub http: Option<SocketAddr>,
 }
 

@@ -211,7 +211,7 @@ impl Forwarder {
             if to == Destination::Own && now - attempt_began > LONG_ATTEMPT {
                 waits_since = now;
             }
-            // For so long the cache does not ask another shard again.
+            // During this pause the cache does not ask another shard again.
             let pause = if to == Destination::Own { PAUSE } else { leaders::PAUSE };
             // A node that must lead persists only while it does.
             let persists = R::IS_PERSISTENT && (options.forwarding != Forwarding::Off || self.group.leads());

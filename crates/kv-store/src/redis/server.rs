@@ -110,16 +110,16 @@ pub(super) fn rows() -> Vec<Spec> {
     ]);
     let routing = family("cluster", "connection", 2, [
         local("readonly [STALE milliseconds]", Local::ReadOnly).flags(ALWAYS | FAST)
-            .doc("With STALE, lets this node answer reads that may be so many milliseconds old. Without it, they are linearizable.")
+            .doc("With STALE, lets this node answer reads that are at most the given milliseconds old. Without it, they are linearizable.")
             .differs("`STALE` is not in Redis: see [Local reads](../develop/reads.md#local-reads)."),
         local("readwrite", Local::ReadOnly).flags(ALWAYS | FAST).doc("Makes reads linearizable again. Every node takes writes."),
         plain("asking", ok).flags(FAST).doc("Accepted: a slot is never in two shards, so there is no ASK."),
     ]);
     let wait = family("generic", "connection", 2, [
         local("wait replicas timeout", Local::Wait)
-            .doc("Waits until so many other nodes have the acknowledged writes, and counts them.")
+            .doc("Waits until the given number of other nodes have the acknowledged writes, and counts them.")
             .differs("Waits at most `request_timeout_ms`, and not for members that are down. With shards, the plain port counts only a majority of the node's shard."),
-        local("waitaof local replicas timeout", Local::WaitAof).doc("The same for copies on disk. The first copy counts as the local one.")
+        local("waitaof local replicas timeout", Local::WaitAof).doc("As WAIT, for copies on disk. The first copy counts as the local one.")
             .differs("Counts nodes of the cluster, and no Redis replicas. With `sync=none` there are no copies on disk."),
     ]);
     let subcommand = |line, variant| local(line, Local::Sentinel(variant)).flags(OWN | DIAGNOSTIC);

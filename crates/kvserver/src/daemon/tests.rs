@@ -76,7 +76,7 @@ impl Cluster {
         Cluster::prepare_on("127.0.0.1", count, settings)
     }
 
-    /// As above, with this host in the conf file.
+    /// Prepares a cluster whose conf file names `host`.
     fn prepare_on(host: &str, count: usize, settings: &[(&str, &str)]) -> Cluster {
         let data = tempfile::tempdir().unwrap();
         let mut text = format!("data={}\n", data.path().display());

@@ -107,7 +107,7 @@ impl Fixture {
         self.run_with(Command::new(server_path()), arguments)
     }
 
-    /// As above, under the limits that this shell command sets.
+    /// Returns a command that runs kvserver under the limits that the `shell` command sets.
     fn kvserver_after(&self, shell: &str, arguments: &[&str]) -> Command {
         let mut command = Command::new("sh");
         command.args(["-c", &format!("{shell}; exec \"$0\" \"$@\""), server_path()]);

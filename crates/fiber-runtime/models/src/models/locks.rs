@@ -1,4 +1,4 @@
-//! `sync/spin.rs` and `sync/wait.rs`: the lock under everything, and how a wait in a list ends.
+//! `spin.rs` and `sync/wait.rs`: the lock under everything, and how a wait in a list ends.
 
 use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::sync::Arc;
