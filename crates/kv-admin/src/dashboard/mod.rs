@@ -28,7 +28,7 @@ use std::time::{Duration, Instant};
 
 use fiber_rpc::{CallContext, Channel, Code, Status};
 use fiber_runtime::sync::Mutex;
-use fiber_runtime::time;
+use fiber_runtime::{offload, time};
 use kv_config::Config;
 use kv_node::group::Group;
 use kv_node::peers::connections::Peers;
@@ -119,7 +119,9 @@ impl Dashboard {
     }
 
     pub fn history_json(&self) -> Value {
-        json!(Timeline::new(&self.map_histories(&self.surveyor.recent(), History::complete)))
+        let histories = self.map_histories(&self.surveyor.recent(), History::complete);
+        // Each node has hundreds of samples, and this crate may be unoptimised.
+        offload(|| json!(Timeline::new(&histories)))
     }
 
     /// Reads the history of each shard of a survey. First it brings those of the other shards as
