@@ -46,7 +46,7 @@ const RELEASED: &[(&str, &str)] = &[
 ];
 
 /// Beginnings of a doc comment that refer to the comment of another item.
-const OPENINGS: [&str; 6] = ["the same", "that of", "those", "likewise", "ditto", "the reverse"];
+const OPENINGS: [&str; 7] = ["as above", "the same", "that of", "those", "likewise", "ditto", "the reverse"];
 
 /// Phrases of a doc comment that stand in for the name of a constant or a parameter.
 const PLACEHOLDERS: [&str; 3] = ["so many", "so much", "so long"];

@@ -83,7 +83,7 @@ use crate::spin::Spin;
 /// ```
 ///
 /// # Panics
-/// As above; outside a fiber (enter the runtime with
+/// With the panic of the body or of an unjoined child; outside a fiber (enter the runtime with
 /// [`Runtime::block_on`](crate::Runtime::block_on), whose closure may borrow as well); in a
 /// destructor while its fiber unwinds, where waiting for other fibers would be waiting for ever.
 #[track_caller]
