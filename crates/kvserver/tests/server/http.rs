@@ -39,7 +39,7 @@ fn status(text: &str) -> u16 {
 #[test]
 fn the_node_serves_all_files_of_the_dashboard() {
     let node = InMemory::start();
-    let folder = std::path::Path::new(env!("CARGO_MANIFEST_DIR")).join("src/http/dashboard");
+    let folder = std::path::Path::new(env!("CARGO_MANIFEST_DIR")).join("../kv-listeners/src/http/dashboard");
     for file in std::fs::read_dir(folder).unwrap().map(Result::unwrap) {
         let path = format!("/dashboard/{}", file.file_name().display()).replace("dashboard/index.html", "");
         assert_eq!(get(&node, &path), (200, std::fs::read_to_string(file.path()).unwrap()), "{path}");
