@@ -32,7 +32,7 @@
 //! | [`roster`] | the shared state: answers peers, applies the gate |
 //! | [`agent`] | the fiber that asks, decides and acts |
 //! | [`changes`] | the changes that operators ask for |
-//! | [`recover`] | makes a stopped survivor a cluster of its own |
+//! | [`recover()`] | makes a stopped survivor a cluster of its own |
 //! | [`precondition`] | the rules that refuse a needless recovery |
 //! | [`kept`] | the files from before a recovery |
 //! | [`undo`](mod@undo) | reverts a recovery |
