@@ -15,7 +15,7 @@ const PORT: u16 = 4318;
 
 /// A collector that takes traces over HTTP.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Endpoint(pub Uri);
+pub struct Endpoint(#[doc(hidden)] pub Uri);
 
 impl Endpoint {
     /// Reads the base URL of `OTEL_EXPORTER_OTLP_ENDPOINT`. The port is that of its scheme.
