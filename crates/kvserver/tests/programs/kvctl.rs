@@ -226,9 +226,9 @@ fn flags_of_kvctl_win_over_the_environment() {
     assert_eq!(kvctl(&[], "nonsense").0, Some(2));
 }
 
+/// It replays the scripts in old archives, as `kvserver ctl` does.
 #[test]
-fn kvctl_contains_no_lua() {
-    let has_lua = |program| Command::new("grep").args(["-q", "loop in gettable", program]).status().unwrap();
-    assert_eq!(has_lua(server_path()).code(), Some(0));
-    assert_eq!(has_lua(kvctl_path()).code(), Some(1));
+fn kvctl_contains_lua() {
+    let search = Command::new("grep").args(["-q", "loop in gettable", kvctl_path()]).status();
+    assert_eq!(search.unwrap().code(), Some(0));
 }
