@@ -6,7 +6,7 @@ use fiber_runtime::{park, scope};
 use super::*;
 use crate::common::child::alone;
 
-const ENDLESS: &[fn()] = &[
+const WAITS_FOR_EVER: &[fn()] = &[
     wait_for_a_channel,
     || loop {
         thread::park()
@@ -27,7 +27,7 @@ const ENDLESS: &[fn()] = &[
 
 #[test]
 fn a_crash_ends_every_kind_of_wait_at_once() {
-    for &wait in ENDLESS {
+    for &wait in WAITS_FOR_EVER {
         check(|| {
             let hosts = ["crashed", "killed"].map(Host::new);
             let group = Group::new("group");
@@ -46,7 +46,7 @@ fn a_crash_ends_every_kind_of_wait_at_once() {
 
 #[test]
 fn a_run_ends_beside_every_kind_of_wait() {
-    for &wait in ENDLESS {
+    for &wait in WAITS_FOR_EVER {
         let fiber = Sim::new(1).run(|| spawn(wait).join_timeout(SECOND).unwrap_err());
         assert!(fiber.join().unwrap_err().is_cancelled());
         assert!(!thread::panicking());
