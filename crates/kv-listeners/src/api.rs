@@ -13,14 +13,14 @@ use bytes::Bytes;
 use kv_config::Settings;
 use kv_node::auth::users::Admission;
 use kv_node::forward::reads::LocalReads;
-use kv_node::group::hazards::HazardCounters;
+use kv_node::group::cross_slot::CrossSlotCounters;
 use kv_node::group::{Answer, Forwarding, MemoryLimit, RedisReplicas, RequestOptions, Sockets};
 use kv_node::peers::broadcast::Heard;
 use kv_node::shards::Port;
 use kv_process::net::stream::Stream;
 use kv_protocol::command::since::TYPES_SINCE;
 use kv_protocol::command::{DatabaseCounts, Error, Health, KeyPage, NodeStatus, Program, ReadMode, Request};
-use kv_protocol::slots::{Lineup, Routes, ShardId, Slots};
+use kv_protocol::slots::{ReplicaSet, Routes, ShardId, Slots};
 use kv_protocol::wire::proto::{ClientsResponse, RelayRequest, RelayResponse};
 use kv_protocol::wire::shards::Description;
 use kv_store::keyspace::apply_events::ApplyEvent;
@@ -177,7 +177,7 @@ pub trait Cluster: Send + Sync {
 
     fn settings(&self) -> &Settings;
 
-    fn hazards(&self) -> &HazardCounters;
+    fn cross_slot(&self) -> &CrossSlotCounters;
 
     /// Whether a browser with this name and password may see the dashboard. It may wait for the
     /// leader.
@@ -248,7 +248,7 @@ pub trait Cluster: Send + Sync {
 
     /// The nodes of a shard, from the map. Only if the map names no leader, or cannot be current,
     /// it asks as [`Cluster::describe`] does.
-    fn lineup(&self, routes: &Routes, shard: ShardId) -> Lineup;
+    fn replica_set(&self, routes: &Routes, shard: ShardId) -> ReplicaSet;
 
     /// The slots of the other shards whose leaders do not answer.
     fn unreached_slots(&self) -> Slots;

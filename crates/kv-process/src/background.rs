@@ -77,7 +77,7 @@ jobs! {
     SlotMove: "slot_move", GRACE_PERIOD, "slots cannot be moved";
     SlotThaw: "slot_thaw", GRACE_PERIOD, "slots stay frozen";
     ShardCopy: "shard_copy", GRACE_PERIOD, "the map and the users cannot be copied";
-    ShardLineup: "shard_lineup", GRACE_PERIOD, "the members of a shard cannot be recorded in the map";
+    ReplicaSet: "shard_lineup", GRACE_PERIOD, "the members of a shard cannot be recorded in the map";
     Traces: "traces", GRACE_PERIOD, "traces cannot be sent";
     Logging: "logging", GRACE_PERIOD, "log lines cannot be written";
 }

@@ -13,11 +13,13 @@ const WORDS: &[(&str, &str)] = &[
     ("door", "listener"), ("draft", "write batch"), ("heir", "transferee"), ("patience", "timeout"),
     ("surroundings", "environment"), ("tap", "change capture"), ("tell", "send, report"),
     ("steward", "driver"), ("told", "sent, reported"), ("under way", "in flight"),
-    ("wish", "reshard request"),
+    ("wish", "reshard request"), ("habit", "variation"), ("lineup", "replica set"),
+    ("premise", "precondition"),
 ];
 
-/// Words that only the store avoids. In the libraries, a ticket is a position in a queue.
-const STORE_WORDS: &[(&str, &str)] = &[("ticket", "request ID")];
+/// Words that only the store avoids. In the libraries, a ticket is a position in a queue, and
+/// a hazard pointer is a term of the field.
+const STORE_WORDS: &[(&str, &str)] = &[("hazard", "cross-slot effect"), ("ticket", "request ID")];
 
 /// Whole names that the store's code does not have. As English words they have other meanings.
 #[rustfmt::skip]

@@ -19,7 +19,7 @@ use kv_node::topology::inquiries::Inquiries;
 use kv_node::verdict::{Facts, NodeFacts, ShardFacts, Verdict, Vitals, judge};
 use kv_process::runtime::at_once;
 use kv_protocol::command::{Health, Member};
-use kv_protocol::slots::{FIRST_SHARD, Lineup, Shard, ShardId};
+use kv_protocol::slots::{FIRST_SHARD, ReplicaSet, Shard, ShardId};
 use kv_protocol::wire::ask_health;
 use kv_protocol::wire::proto::{KvClient, StatusRequest};
 use raft_core::core::NodeId;
@@ -151,8 +151,8 @@ impl Surveyor {
         let statuses = answers.iter().flatten().map(|answer| &answer.status);
         let members = match statuses.max_by_key(|status| ShardFacts::recency(status)) {
             Some(newest) => newest.members.clone(),
-            None if listed.lineup.members.is_empty() => Lineup::of_peer_ports(&listed.nodes).members,
-            None => listed.lineup.members.clone(),
+            None if listed.replica_set.members.is_empty() => ReplicaSet::of_peer_ports(&listed.nodes).members,
+            None => listed.replica_set.members.clone(),
         };
         let nodes = at_once(&members, |member| {
             let known = answers.iter().flatten().find(|answer| answer.status.id == member.id).cloned();

@@ -18,7 +18,7 @@ use kv_node::peers::connections::Peers;
 use kv_node::shards::{Shards, command, word};
 use kv_node::topology::corrections::Corrector;
 use kv_node::topology::inquiries::Inquiries;
-use kv_node::topology::lineups::Topology;
+use kv_node::topology::replica_sets::Topology;
 use kv_process::runtime::at_once;
 use kv_protocol::command::since::SHARDS_SINCE;
 use kv_protocol::command::{Program, Reply, random};
@@ -71,7 +71,7 @@ impl Resharder {
     fn first_map(&self) -> Map {
         let own = self.topology.description();
         let mut map = Map::first(own.name.clone(), own.addresses());
-        map.shards.entry(FIRST_SHARD).and_modify(|first| first.lineup = own.lineup());
+        map.shards.entry(FIRST_SHARD).and_modify(|first| first.replica_set = own.replica_set());
         map
     }
 
@@ -140,7 +140,7 @@ impl Resharder {
                     Err(Status::invalid_argument(self.group.versions.refusal(SHARDS_SINCE).to_string()))
                 }
                 ReshardRequest::Enable => {
-                    let warnings = self.hazards_of_members();
+                    let warnings = self.cross_slot_warnings();
                     let report =
                         if dry_run { self.report_on(&self.first_map(), false) } else { self.enable()? };
                     Ok(Report { enabled: true, warnings, ..report })
@@ -261,11 +261,11 @@ impl Resharder {
         Ok(wanted.unwrap_or(map))
     }
 
-    /// What the members have [counted](kv_node::group::hazards) since their starts, as warnings.
-    fn hazards_of_members(&self) -> Vec<String> {
+    /// What the members have [counted](kv_node::group::cross_slot) since their starts, as warnings.
+    fn cross_slot_warnings(&self) -> Vec<String> {
         let addresses = self.topology.description().addresses();
         let ask =
-            |address| self.leaders.describe_nodes(std::slice::from_ref(address), |_| true).ok()?.hazards;
+            |address| self.leaders.describe_nodes(std::slice::from_ref(address), |_| true).ok()?.cross_slot;
         let mut totals = BTreeMap::<String, u64>::new();
         let mut missing = Vec::new();
         for (address, counts) in addresses.iter().zip(at_once(&addresses, ask)) {

@@ -14,7 +14,7 @@ use bytes::Bytes;
 use fiber_runtime::time;
 use kv_node::peers::broadcast::Heard;
 use kv_process::runtime::at_once;
-use kv_protocol::slots::{Lineup, ShardId};
+use kv_protocol::slots::{ReplicaSet, ShardId};
 use kv_protocol::wire::proto::ClientsResponse;
 use kv_protocol::wire::shards::Description;
 
@@ -79,12 +79,14 @@ impl OtherNodes {
         let Some(cluster) = self.node.cluster() else { return Vec::new() };
         let routes = self.node.routes();
         let own = (routes.as_ref().map(|routes| routes.own.shard), cluster.id().0);
-        let lineups = match &routes {
-            None => vec![(None, Description::of(self.node.status(), &self.node.health()).lineup())],
-            Some(routes) => at_once(routes.map.shards.keys(), |id| (Some(*id), cluster.lineup(routes, *id))),
+        let replica_sets = match &routes {
+            None => vec![(None, Description::of(self.node.status(), &self.node.health()).replica_set())],
+            Some(routes) => {
+                at_once(routes.map.shards.keys(), |id| (Some(*id), cluster.replica_set(routes, *id)))
+            }
         };
         let mut nodes = Vec::new();
-        for (shard, Lineup { members, down, .. }) in lineups {
+        for (shard, ReplicaSet { members, down, .. }) in replica_sets {
             for member in members.into_iter().filter(|it| !it.resp.is_empty() && (shard, it.id) != own) {
                 nodes.push((
                     OtherNode { shard, id: member.id, address: member.rpc },

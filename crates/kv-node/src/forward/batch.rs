@@ -14,14 +14,14 @@ use kv_protocol::wire::Tagged;
 use kv_protocol::wire::programs::{ORIGIN, RunError};
 use kv_protocol::wire::requests::{self, Options};
 use kv_store::redis::blocking::{GIVE_BACK, PRESENCE};
-use kv_store::redis::{self, Hazard, Needs};
+use kv_store::redis::{self, CrossSlotEffect, Needs};
 use kv_values::budget::Budget;
 
 use super::decision::{Retry, errors_after_loss, needs_other_leader};
 use super::forwarder::{LeaderCall, LeaderRequest};
 use super::in_flight::Callee;
 use super::programs::{Writing, forward};
-use crate::group::hazards::HazardCounters;
+use crate::group::cross_slot::CrossSlotCounters;
 use crate::group::{Answer, Group, Operation, Operations, RequestOptions};
 use crate::peers::connections::Peers;
 
@@ -53,7 +53,7 @@ pub trait Routed: Operation {
     }
 
     /// Counts it if shards refuse it or execute it differently.
-    fn note_hazard(&self, hazards: &HazardCounters);
+    fn note_cross_slot(&self, cross_slot: &CrossSlotCounters);
 
     /// The first operations of a batch that go into one call.
     fn one_call(batch: &[Self]) -> &[Self] {
@@ -95,9 +95,9 @@ impl Routed for Request {
         }
     }
 
-    fn note_hazard(&self, hazards: &HazardCounters) {
-        if let Some(hazard) = Hazard::of_route(self.route()) {
-            hazards.count("rust_client", hazard);
+    fn note_cross_slot(&self, cross_slot: &CrossSlotCounters) {
+        if let Some(effect) = CrossSlotEffect::of_route(self.route()) {
+            cross_slot.count("rust_client", effect);
         }
     }
 
@@ -155,8 +155,8 @@ impl Routed for Program {
         table::runs_lua(self)
     }
 
-    fn note_hazard(&self, hazards: &HazardCounters) {
-        hazards.note_program(self, true);
+    fn note_cross_slot(&self, cross_slot: &CrossSlotCounters) {
+        cross_slot.note_program(self, true);
     }
 
     fn send<C: Caller + Clone>(

@@ -54,8 +54,8 @@ pub(crate) mod requests;
 mod redis_replicas;
 mod scripts;
 
+pub mod cross_slot;
 mod freezes;
-pub mod hazards;
 mod summary;
 mod throttle;
 mod ticks;

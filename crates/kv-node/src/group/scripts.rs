@@ -26,7 +26,7 @@ use kv_store::redis::{self, Reach, Route};
 
 use super::Group;
 use super::presence::BlockedClients;
-use crate::group::hazards::HazardCounters;
+use crate::group::cross_slot::CrossSlotCounters;
 
 /// Batches whose scripts only read, at a time. Others wait.
 const MAX_READERS: usize = 4;
@@ -42,7 +42,7 @@ thread_local! {
 /// What the scripts of a node share.
 pub struct Scripts {
     environment: Arc<Environment>,
-    hazards: Arc<HazardCounters>,
+    cross_slot: Arc<CrossSlotCounters>,
     users: Arc<Cache>,
     pub(super) readers: Semaphore,
     running: Spin<Vec<Running>>,
@@ -74,10 +74,10 @@ impl Group {
 
 impl Scripts {
     /// `monitors` are shown what scripts do.
-    pub fn new(monitors: Arc<Monitors>, hazards: Arc<HazardCounters>, renames: Renames) -> Scripts {
+    pub fn new(monitors: Arc<Monitors>, cross_slot: Arc<CrossSlotCounters>, renames: Renames) -> Scripts {
         Scripts {
             environment: Arc::new(Environment { monitors, listener: OnceLock::new(), renames }),
-            hazards,
+            cross_slot,
             users: Arc::default(),
             readers: Semaphore::new(MAX_READERS),
             running: Spin::default(),
@@ -124,8 +124,8 @@ impl Scripts {
         if context.version >= RESERVED_SINCE && !notes.texts.is_empty() {
             context.texts.get_or_insert_default().extend(notes.texts);
         }
-        if let Some(hazard) = notes.hazard {
-            self.hazards.note_scripts(program, hazard, write_batch.ownership().is_some());
+        if let Some(effect) = notes.cross_slot_effect {
+            self.cross_slot.note_scripts(program, effect, write_batch.ownership().is_some());
         }
         context.has_missed |= notes.has_missed;
         // It has waited for most of its time, so it may be retried.

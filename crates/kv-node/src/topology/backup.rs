@@ -21,7 +21,7 @@ use kv_store::keyspace::Pin;
 use kv_store::keyspace::dump::{Dump, Joined, Parts};
 
 use super::inquiries::Inquiries;
-use super::lineups::Topology;
+use super::replica_sets::Topology;
 use crate::forward::barrier::ReadBarrier;
 use crate::forward::leaders::identity;
 use crate::group::Group;

@@ -1,6 +1,6 @@
 //! Which shards there are, and which of them owns each slot.
 //!
-//! - `lineups`: the members and leaders in the map.
+//! - `replica_sets`: the members and leaders in the map.
 //! - `corrections`: what the audit of slots changes. `inquiries`: how nodes learn its result.
 //! - `check_result`: the result of the comparisons of state hashes.
 //! - `backup`: one backup of all shards.
@@ -9,4 +9,4 @@ pub mod backup;
 pub mod check_result;
 pub mod corrections;
 pub mod inquiries;
-pub mod lineups;
+pub mod replica_sets;

@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 
 use serde::{Deserialize, Serialize};
 
-use super::{Decision, FIRST_SHARD, Lineup, Move, ShardId, Slots, is_default};
+use super::{Decision, FIRST_SHARD, Move, ReplicaSet, ShardId, Slots, is_default};
 
 /// Most shards at a time.
 const MAX_SHARDS: usize = 256;
@@ -44,8 +44,8 @@ pub struct Shard {
     pub name: String,
     /// The peer ports of its members, as `host:port`.
     pub nodes: Vec<String>,
-    #[serde(default, skip_serializing_if = "is_default")]
-    pub lineup: Lineup,
+    #[serde(rename = "lineup", default, skip_serializing_if = "is_default")]
+    pub replica_set: ReplicaSet,
     pub slots: Slots,
     pub goal: Slots,
     /// It leaves the map when it has no slot.

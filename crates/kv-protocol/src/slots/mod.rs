@@ -7,7 +7,7 @@
 //! - `epoch`: the slots of a shard at a place of its log, for watches.
 //! - `map`: all shards, and the goal of their slots. Shard 0 has the original. It is only a hint
 //!   until a log goes back or a shard is lost.
-//! - `lineup`: the nodes of a shard in the map, for cluster clients.
+//! - `replica_set`: the nodes of a shard in the map, for cluster clients.
 //! - `audit`: compares these records, and repairs them. `breach`: what it reports. `standing` and
 //!   `repair`: what it changes in them. `permit`: what stops a shard that has missed a repair.
 //! - `balance`: plans the goals. `limits`: whether a move is admitted, and how large it is.
@@ -20,11 +20,11 @@ mod balance;
 mod breach;
 mod epoch;
 pub mod limits;
-mod lineup;
 mod map;
 mod ownership;
 mod permit;
 mod repair;
+mod replica_set;
 mod set;
 mod standing;
 
@@ -41,10 +41,10 @@ pub use audit::{Action, Facts, Witness};
 pub use breach::{Breach, BreachKind, silence};
 pub use epoch::SlotEpoch;
 pub use limits::Sizes;
-pub use lineup::Lineup;
 pub use map::{Loss, Map, ReshardRequest, Shard, Task};
 pub use ownership::{Decision, Move, Ownership, Phase, Standing, Step};
 pub use permit::{PERMIT_TIME, Permit};
+pub use replica_set::ReplicaSet;
 
 pub use repair::Rank;
 pub use set::{SLOTS, Slots, slot};

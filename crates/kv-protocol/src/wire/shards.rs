@@ -11,7 +11,7 @@ use super::proto::{
 };
 use crate::command::{Health, Member, NodeStatus};
 use crate::slots::limits::Memory;
-use crate::slots::{self, Breach, Lineup, Loss, Map, Ownership, ReshardRequest, ShardId, Slots};
+use crate::slots::{self, Breach, Loss, Map, Ownership, ReplicaSet, ReshardRequest, ShardId, Slots};
 
 /// Name of the metadata with which a caller names a shard.
 ///
@@ -52,7 +52,8 @@ pub struct Description {
     pub used_memory: u64,
     pub max_memory: u64,
     /// Before it is a shard: what this node has counted of the requests that shards change.
-    pub hazards: Option<Vec<(String, u64)>>,
+    #[serde(rename = "hazards")]
+    pub cross_slot: Option<Vec<(String, u64)>>,
     /// The clock of its cluster, in milliseconds since 1970. `None` from 0.3.0.
     pub clock_ms: Option<u64>,
     /// `None` if it is no shard.
@@ -74,9 +75,9 @@ impl Description {
         }
     }
 
-    pub fn lineup(&self) -> Lineup {
+    pub fn replica_set(&self) -> ReplicaSet {
         let Description { leader, term, port_offset, .. } = *self;
-        Lineup { members: self.members.clone(), leader, term, down: self.down.clone(), port_offset }
+        ReplicaSet { members: self.members.clone(), leader, term, down: self.down.clone(), port_offset }
     }
 
     /// The peer port of the leader.

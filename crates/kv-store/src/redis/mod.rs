@@ -16,9 +16,9 @@ mod algebra;
 pub mod blocking;
 mod catalog;
 mod collections;
+mod cross_slot;
 mod extent;
 pub mod give_back;
-mod hazards;
 mod listed;
 mod local;
 #[cfg(test)]
@@ -85,10 +85,10 @@ use crate::keyspace::contents::Item;
 use crate::keyspace::{WriteBatch, is_hidden};
 
 pub use catalog::{command, commands, find, rows};
+pub use cross_slot::{CrossSlotEffect, Reach};
 pub use evaluated::keep_scripts;
 pub use follow::is_from_source;
 pub use functions::NOT_FOUND as NO_LIBRARY;
-pub use hazards::{Hazard, Reach};
 pub use keys::NO_SUCH_DATABASE;
 pub use local::{Acl, Client, Cluster, Config, Latency, Local, Sentinel, Slowlog};
 pub use number::parse_integer;

@@ -14,7 +14,7 @@ use kv_script::{self, ScriptLimits};
 
 use super::monitor::Monitors;
 use super::renames::Renames;
-use super::{Hazard, Reach, Result, Spec, WriteBatch};
+use super::{CrossSlotEffect, Reach, Result, Spec, WriteBatch};
 
 /// Checks whether a user may execute a command. The error is the one that a script gets.
 pub(crate) type Permit = Box<dyn Fn(&[&[u8]]) -> std::result::Result<(), String>>;
@@ -69,7 +69,7 @@ pub struct Notes {
     /// Why a script was stopped. The program then counts as not executed.
     pub stop: Option<Stop>,
     /// What shards would do to the scripts.
-    pub hazard: Option<Hazard>,
+    pub cross_slot_effect: Option<CrossSlotEffect>,
 }
 
 thread_local! {
@@ -94,7 +94,7 @@ impl Session {
             result,
             Notes {
                 stop: kv_script::stopped(),
-                hazard: session.reach.get().and_then(Reach::hazard),
+                cross_slot_effect: session.reach.get().and_then(Reach::effect),
                 ..session.notes.take()
             },
         )

@@ -7,8 +7,8 @@ use kv_values::value::record::{ordinal, split_deadline};
 use kv_values::value::{Collection, Kind, Value};
 
 use super::collections::{change, metered, replies, sorted, store};
+use super::cross_slot::has_foreign_pattern;
 use super::extent::{Extent, Output};
-use super::hazards::has_foreign_pattern;
 use super::number::parse_bound;
 use super::quicksort::sorted_as_source;
 use super::spec::*;

@@ -20,7 +20,7 @@ use kv_node::forward::forwarder::Forwarder;
 use kv_node::forward::leaders::LeaderCache;
 use kv_node::forward::reads::{FollowerReads, LocalReads};
 use kv_node::forward::scan::Scanner;
-use kv_node::group::hazards::HazardCounters;
+use kv_node::group::cross_slot::CrossSlotCounters;
 use kv_node::group::{Answer, Group, MemoryLimit, RedisReplicas, RequestOptions, Sockets};
 use kv_node::peers::broadcast::Heard;
 use kv_node::peers::connections::Peers;
@@ -29,12 +29,12 @@ use kv_node::peers::view::MemberView;
 use kv_node::shards::clerks::ClerkRouter;
 use kv_node::shards::{Port, Shards};
 use kv_node::status::StatusReporter;
-use kv_node::topology::lineups::Topology;
+use kv_node::topology::replica_sets::Topology;
 use kv_process::net::stream::Stream;
 use kv_protocol::command::since::USERS_SINCE;
 use kv_protocol::command::stop::OUT_OF_MEMORY;
 use kv_protocol::command::{DatabaseCounts, Error, Health, KeyPage, NodeStatus, Program, Refusal, Request};
-use kv_protocol::slots::{FIRST_SHARD, Lineup, Routes, ShardId, Slots};
+use kv_protocol::slots::{FIRST_SHARD, ReplicaSet, Routes, ShardId, Slots};
 use kv_protocol::wire::programs::ProgramAnswer;
 use kv_protocol::wire::proto::{
     ClientsRequest, ClientsResponse, KvClientsClient, RelayRequest, RelayResponse, TransferRequest,
@@ -48,7 +48,7 @@ use raft_core::replica::Loading;
 
 pub(crate) struct Api {
     pub(super) config: Arc<Config>,
-    pub(super) hazards: Arc<HazardCounters>,
+    pub(super) cross_slot: Arc<CrossSlotCounters>,
     pub(super) peers: Arc<Peers>,
     pub(super) group: Arc<Group>,
     pub(super) shards: Arc<Shards>,
@@ -266,8 +266,8 @@ impl Cluster for Api {
         &self.config.settings
     }
 
-    fn hazards(&self) -> &HazardCounters {
-        &self.hazards
+    fn cross_slot(&self) -> &CrossSlotCounters {
+        &self.cross_slot
     }
 
     fn admit_browser(&self, login: Option<(&[u8], &[u8])>) -> Admission {
@@ -357,8 +357,8 @@ impl Cluster for Api {
         self.topology.describe_for_client(shard)
     }
 
-    fn lineup(&self, routes: &Routes, shard: ShardId) -> Lineup {
-        self.topology.lineup_of(routes, shard)
+    fn replica_set(&self, routes: &Routes, shard: ShardId) -> ReplicaSet {
+        self.topology.replica_set_of(routes, shard)
     }
 
     fn unreached_slots(&self) -> Slots {

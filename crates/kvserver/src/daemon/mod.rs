@@ -77,7 +77,7 @@ use kv_node::forward::leaders::LeaderCache;
 use kv_node::forward::reads::FollowerReads;
 use kv_node::forward::receipts::ReplyRecovery;
 use kv_node::forward::scan::Scanner;
-use kv_node::group::hazards::HazardCounters;
+use kv_node::group::cross_slot::CrossSlotCounters;
 use kv_node::group::{Group, Scripts};
 use kv_node::members::Roster;
 use kv_node::peers::connections::Peers;
@@ -95,7 +95,7 @@ use kv_node::topology::backup::Dumper;
 use kv_node::topology::check_result::CheckResult;
 use kv_node::topology::corrections::Corrector;
 use kv_node::topology::inquiries::Inquiries;
-use kv_node::topology::lineups::Topology;
+use kv_node::topology::replica_sets::Topology;
 use kv_node::traces::Traces;
 use kv_process::metrics::Registry;
 use kv_process::metrics::clerks::ClerkMetrics;
@@ -182,7 +182,7 @@ impl Node {
         let metrics = Arc::new(Registry::new());
         let traces = Traces::start(settings, id.0, &metrics).map_err(no_traces)?;
         let clerk_metrics = Arc::new(ClerkMetrics::new(&metrics));
-        let hazards = Arc::new(HazardCounters::new(&metrics));
+        let cross_slot = Arc::new(CrossSlotCounters::new(&metrics));
         let monitors = Arc::<Monitors>::default();
         let check_result = Arc::<CheckResult>::default();
 
@@ -199,7 +199,7 @@ impl Node {
         };
         let scripts = Scripts::new(
             Arc::clone(&monitors),
-            Arc::clone(&hazards),
+            Arc::clone(&cross_slot),
             config.settings.rename_commands.clone(),
         );
         let group = Group::start(environment::group_config(&config, id, options), environment, scripts);
@@ -238,7 +238,7 @@ impl Node {
         // The owners of slots.
         let topology = Arc::new(Topology {
             config: Arc::clone(&config),
-            hazards: Arc::clone(&hazards),
+            cross_slot: Arc::clone(&cross_slot),
             check_result: Arc::clone(&check_result),
             group: Arc::clone(&group),
             shards: Arc::clone(&shards),
@@ -314,7 +314,7 @@ impl Node {
         let raft = LateRaftService::new(&roster);
         let api = Arc::new(Api {
             config: Arc::clone(&config),
-            hazards: Arc::clone(&hazards),
+            cross_slot: Arc::clone(&cross_slot),
             peers: Arc::clone(&peers),
             group: Arc::clone(&group),
             shards: Arc::clone(&shards),
@@ -339,7 +339,7 @@ impl Node {
         let service = KvService {
             config: Arc::clone(&config),
             clerk_metrics: Arc::clone(&clerk_metrics),
-            hazards: Arc::clone(&hazards),
+            cross_slot: Arc::clone(&cross_slot),
             peers: Arc::clone(&peers),
             group: Arc::clone(&group),
             shards: Arc::clone(&shards),

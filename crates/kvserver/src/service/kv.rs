@@ -14,7 +14,7 @@ use kv_node::forward::dispatcher::Dispatcher;
 use kv_node::forward::forwarder::Forwarder;
 use kv_node::forward::leaders::{LeaderCache, identity};
 use kv_node::forward::scan::Scanner;
-use kv_node::group::hazards::HazardCounters;
+use kv_node::group::cross_slot::CrossSlotCounters;
 use kv_node::group::{Answer, Forwarding, Group, RequestOptions};
 use kv_node::peers::connections::{Peers, peer};
 use kv_node::peers::health::FailureDetector;
@@ -35,7 +35,7 @@ use kv_store::redis::Route;
 pub struct KvService {
     pub(crate) config: Arc<Config>,
     pub(crate) clerk_metrics: Arc<ClerkMetrics>,
-    pub(crate) hazards: Arc<HazardCounters>,
+    pub(crate) cross_slot: Arc<CrossSlotCounters>,
     pub(crate) peers: Arc<Peers>,
     pub(crate) group: Arc<Group>,
     pub(crate) shards: Arc<Shards>,
@@ -142,7 +142,7 @@ impl KvService {
             |error: &Error| matches!(error, Error::Moved { .. } | Error::Migrating { .. } | Error::CrossSlot);
         let failures = answers.iter().filter_map(|it| it.as_ref().err()).filter(|error| !is_proxied(error));
         errors.add(failures.count() as u64);
-        batch.iter().take(answers.len()).for_each(|operation| operation.note_hazard(&self.hazards));
+        batch.iter().take(answers.len()).for_each(|operation| operation.note_cross_slot(&self.cross_slot));
         answers
     }
 

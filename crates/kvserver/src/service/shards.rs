@@ -12,7 +12,7 @@ use kv_node::group::Group;
 use kv_node::shards::Shards;
 use kv_node::shards::clerks::ClerkRouter;
 use kv_node::topology::inquiries::Inquiries;
-use kv_node::topology::lineups::Topology;
+use kv_node::topology::replica_sets::Topology;
 use kv_process::runtime::date::CLOCK;
 use kv_protocol::command::program::encode_answers;
 use kv_protocol::command::reply::Types;

@@ -360,7 +360,7 @@ impl ClientConnection<'_> {
             return Ok(());
         }
         let program = Program::Single(local::call(database, words));
-        self.note_hazard(&program);
+        self.note_cross_slot(&program);
         match self.run_one(program) {
             Ok(Reply::Array(revisions)) => {
                 for (key, revision) in words.tail(1).zip(revisions) {
@@ -477,8 +477,8 @@ impl ClientConnection<'_> {
     fn checked(&self, batch: &Batch, request: usize, Row { spec, flags, has_one_key }: Row) -> Checked {
         let database = self.session.database;
         let has_one_key = has_one_key || (spec.has(MULTI_SHARD) && batch.request(request).len() == 2);
-        if !has_one_key && let Some(hazards) = self.server.node.cluster().map(|it| it.hazards()) {
-            hazards.note_command(spec, database, batch.request(request), self.port() == Port::Plain);
+        if !has_one_key && let Some(cross_slot) = self.server.node.cluster().map(|it| it.cross_slot()) {
+            cross_slot.note_command(spec, database, batch.request(request), self.port() == Port::Plain);
         }
         batch.checked(request, spec.id, flags, database)
     }
@@ -582,7 +582,7 @@ impl ClientConnection<'_> {
                     Ok(Taken { program, parts, mut shown, charge }) => {
                         planned.charges.push(charge);
                         let is_watched = !program.watched().is_empty();
-                        self.note_hazard(&program);
+                        self.note_cross_slot(&program);
                         planned.programs.push(program);
                         // If it is not executed, the connection returns to the database before. A
                         // monitoring client is shown its own commands behind the reply.
@@ -605,9 +605,9 @@ impl ClientConnection<'_> {
         Next::Request
     }
 
-    fn note_hazard(&self, program: &Program) {
-        if let Some(hazards) = self.server.node.cluster().map(|it| it.hazards()) {
-            hazards.note_program(program, self.port() == Port::Plain);
+    fn note_cross_slot(&self, program: &Program) {
+        if let Some(cross_slot) = self.server.node.cluster().map(|it| it.cross_slot()) {
+            cross_slot.note_program(program, self.port() == Port::Plain);
         }
     }
 

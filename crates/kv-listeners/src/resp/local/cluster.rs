@@ -121,13 +121,14 @@ pub(super) fn cluster(context: &mut Context<'_>, subcommand: Cluster, words: Arg
 fn info(context: &mut Context<'_>) {
     let status = context.server.node.status();
     let all = Layout::all(context.server, context.connection);
-    let served: usize = all.iter().filter(|it| it.lineup.leader.is_some()).map(|it| it.slots.len()).sum();
+    let served: usize =
+        all.iter().filter(|it| it.replica_set.leader.is_some()).map(|it| it.slots.len()).sum();
     let mut text = format!("cluster_state:{}\r\n", if status.leader_id.is_some() { "ok" } else { "fail" });
     for (key, value) in [
         ("cluster_slots_assigned", usize::from(SLOTS)),
         ("cluster_slots_ok", served),
         ("cluster_slots_fail", usize::from(SLOTS) - served),
-        ("cluster_known_nodes", all.iter().map(|it| it.lineup.members.len()).sum()),
+        ("cluster_known_nodes", all.iter().map(|it| it.replica_set.members.len()).sum()),
         ("cluster_size", all.iter().filter(|it| !it.slots.is_empty()).count()),
         ("cluster_current_epoch", status.term as usize),
     ] {
@@ -146,7 +147,7 @@ fn lines(shard: &Layout) -> impl Iterator<Item = String> {
         };
         let (fail, link) = if shard.is_down(node) { (",fail", "disconnected") } else { ("", "connected") };
         let name = shard.name(node);
-        let term = shard.lineup.term;
+        let term = shard.replica_set.term;
         format!("{name} {host}:{port}@{port} {myself}{role}{fail} {of} 0 0 {term} {link} {slots}")
             .trim_end()
             .to_owned()
@@ -289,7 +290,8 @@ pub(in crate::resp) fn moved_to_master(
         return None;
     }
     let shard = Layout::own(server, connection)?;
-    let master = shard.nodes.first().filter(|it| Some(it.id) == shard.lineup.leader && !shard.is_down(it))?;
+    let master =
+        shard.nodes.first().filter(|it| Some(it.id) == shard.replica_set.leader && !shard.is_down(it))?;
     (Some(master.id) != shard.own).then(|| format!("MOVED {slot} {}:{}", master.host, master.port))
 }
 

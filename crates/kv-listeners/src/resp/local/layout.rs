@@ -7,7 +7,7 @@ use std::time::Duration;
 use fiber_runtime::time;
 use kv_process::runtime::at_once;
 use kv_protocol::command::{Member, NodeStatus};
-use kv_protocol::slots::{FIRST_SHARD, Lineup, Move, Ownership, Phase, Routes, ShardId, Slots};
+use kv_protocol::slots::{FIRST_SHARD, Move, Ownership, Phase, ReplicaSet, Routes, ShardId, Slots};
 use kv_protocol::wire::shards::Description;
 
 use crate::listener::Connection;
@@ -27,7 +27,7 @@ pub(super) struct Layout {
     pub(super) nodes: Vec<Endpoint>,
     /// The id of this node, if it is a member.
     pub(super) own: Option<u64>,
-    pub(super) lineup: Lineup,
+    pub(super) replica_set: ReplicaSet,
 }
 
 impl Layout {
@@ -63,7 +63,10 @@ impl Layout {
         let mut own = Description::of(server.node.status(), &server.node.health());
         own.port_offset =
             server.ports.offset(PortKind::Cluster).filter(|_| server.ports.is_strict).unwrap_or(0);
-        Layout { slots: Slots::all(), ..Layout::new(connection, FIRST_SHARD, own.lineup(), Some(own.node)) }
+        Layout {
+            slots: Slots::all(),
+            ..Layout::new(connection, FIRST_SHARD, own.replica_set(), Some(own.node))
+        }
     }
 
     /// One shard of a cluster with shards, without its slots.
@@ -71,17 +74,27 @@ impl Layout {
         let cluster = server.node.cluster()?;
         let routes = cluster.store().routes()?;
         let own = (routes.own.shard == id).then_some(cluster.id().0);
-        Some(Layout::new(connection, id, cluster.lineup(&routes, id), own))
+        Some(Layout::new(connection, id, cluster.replica_set(&routes, id), own))
     }
 
-    fn new(connection: &Connection<Client>, id: ShardId, lineup: Lineup, own: Option<u64>) -> Layout {
-        let first_up = lineup.members.iter().map(|member| member.id).find(|id| !lineup.down.contains(id));
-        let mut nodes =
-            Endpoint::of(connection.local.ip(), &lineup.members, own, lineup.leader.or(own).or(first_up));
+    fn new(
+        connection: &Connection<Client>,
+        id: ShardId,
+        replica_set: ReplicaSet,
+        own: Option<u64>,
+    ) -> Layout {
+        let first_up =
+            replica_set.members.iter().map(|member| member.id).find(|id| !replica_set.down.contains(id));
+        let mut nodes = Endpoint::of(
+            connection.local.ip(),
+            &replica_set.members,
+            own,
+            replica_set.leader.or(own).or(first_up),
+        );
         for node in &mut nodes {
-            node.port = node.port.checked_add(lineup.port_offset).unwrap_or(node.port);
+            node.port = node.port.checked_add(replica_set.port_offset).unwrap_or(node.port);
         }
-        Layout { id, slots: Slots::default(), nodes, own, lineup }
+        Layout { id, slots: Slots::default(), nodes, own, replica_set }
     }
 
     /// The index that the log of each member has reached. The map lacks it, so the shard is asked.
@@ -97,7 +110,7 @@ impl Layout {
     }
 
     pub(super) fn is_down(&self, node: &Endpoint) -> bool {
-        self.lineup.down.contains(&node.id)
+        self.replica_set.down.contains(&node.id)
     }
 
     pub(super) fn name(&self, node: &Endpoint) -> String {

@@ -11,7 +11,7 @@ use super::programs::START;
 use super::{Driver, bytes};
 use crate::keyspace::{Bounds, Pending, WriteBatch};
 use crate::redis::session::{Environment, Notes, Session};
-use crate::redis::{self, Hazard, keep_scripts};
+use crate::redis::{self, CrossSlotEffect, keep_scripts};
 
 const SCRIPT: &str = "return 1";
 const ONE: Reply = Reply::Integer(1);
@@ -177,11 +177,11 @@ fn a_cached_script_has_the_rights_of_each_command() {
 }
 
 #[test]
-fn only_a_key_of_another_slot_is_a_hazard() {
+fn only_a_key_of_another_slot_has_a_cross_slot_effect() {
     let script = "redis.call('get', KEYS[1]) redis.call('get', ARGV[1]) redis.call('get', KEYS[1])";
     commit(&mut Driver::new(), |batch| {
-        for (key, hazard) in [("a", None), ("{a}b", None), ("b", Some(Hazard::UndeclaredKey))] {
-            assert_eq!(execute(batch, &["EVAL", script, "1", "a", key]).1.hazard, hazard, "{key}");
+        for (key, effect) in [("a", None), ("{a}b", None), ("b", Some(CrossSlotEffect::UndeclaredKey))] {
+            assert_eq!(execute(batch, &["EVAL", script, "1", "a", key]).1.cross_slot_effect, effect, "{key}");
         }
     });
 }

@@ -1,4 +1,4 @@
-//! `Lineup`: the nodes of a shard, as cluster clients get them. The map has one for each
+//! `ReplicaSet`: the nodes of a shard, as cluster clients get them. The map has one for each
 //! shard, so `CLUSTER SLOTS` needs no other node.
 
 use serde::{Deserialize, Serialize};
@@ -7,7 +7,7 @@ use crate::command::Member;
 
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default)]
-pub struct Lineup {
+pub struct ReplicaSet {
     /// Empty in a map that a node of 0.3.0 has written.
     pub members: Vec<Member>,
     pub leader: Option<u64>,
@@ -18,21 +18,21 @@ pub struct Lineup {
     pub port_offset: u16,
 }
 
-impl Lineup {
+impl ReplicaSet {
     /// Returns this shard's members without a leader, and with all of them down.
-    pub fn silent(self) -> Lineup {
-        Lineup { leader: None, down: self.members.iter().map(|member| member.id).collect(), ..self }
+    pub fn silent(self) -> ReplicaSet {
+        ReplicaSet { leader: None, down: self.members.iter().map(|member| member.id).collect(), ..self }
     }
 
     /// Stands in for a silent shard whose client ports are not known. Some clients refuse a layout
     /// with a gap, and these ports are as dead as the right ones.
-    pub fn of_peer_ports(addresses: &[String]) -> Lineup {
+    pub fn of_peer_ports(addresses: &[String]) -> ReplicaSet {
         let member = |(id, address): (u64, &String)| Member {
             id,
             rpc: address.clone(),
             resp: address.clone(),
             http: String::new(),
         };
-        Lineup { members: (0..).zip(addresses).map(member).collect(), ..Lineup::default() }.silent()
+        ReplicaSet { members: (0..).zip(addresses).map(member).collect(), ..ReplicaSet::default() }.silent()
     }
 }

@@ -1,4 +1,4 @@
-//! `Hazard`: what shards refuse or execute differently.
+//! `CrossSlotEffect`: what shards refuse or execute differently.
 //!
 //! It follows from [`Route`] and from the checks of the commands, which also decide.
 
@@ -12,7 +12,7 @@ use super::{AsWords, Route, Spec, find, name_of_program};
 
 /// What shards do to a request.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub enum Hazard {
+pub enum CrossSlotEffect {
     Refused,
     /// A script uses a key of another slot than its own.
     UndeclaredKey,
@@ -21,73 +21,81 @@ pub enum Hazard {
     NotAtomic,
 }
 
-impl Hazard {
-    /// The bound of [`Hazard::index`].
+impl CrossSlotEffect {
+    /// The bound of [`CrossSlotEffect::index`].
     pub const COUNT: usize = 4;
 
     pub fn index(self) -> usize {
         match self {
-            Hazard::Refused => 0,
-            Hazard::UndeclaredKey => 1,
-            Hazard::OneShard => 2,
-            Hazard::NotAtomic => Hazard::COUNT - 1,
+            CrossSlotEffect::Refused => 0,
+            CrossSlotEffect::UndeclaredKey => 1,
+            CrossSlotEffect::OneShard => 2,
+            CrossSlotEffect::NotAtomic => CrossSlotEffect::COUNT - 1,
         }
     }
 
     /// The value of the label `effect`, and a description for people.
     pub fn texts(self) -> (&'static str, &'static str) {
         match self {
-            Hazard::Refused => ("refused", "shards refuse it"),
-            Hazard::UndeclaredKey => (
+            CrossSlotEffect::Refused => ("refused", "shards refuse it"),
+            CrossSlotEffect::UndeclaredKey => (
                 "undeclared_key",
                 "the script uses keys of several slots, and fails if they are in two shards",
             ),
-            Hazard::OneShard => {
+            CrossSlotEffect::OneShard => {
                 ("one_shard", "the script lists, counts or flushes all keys, and reaches only its own shard")
             }
-            Hazard::NotAtomic => ("not_atomic", "with shards it is not atomic"),
+            CrossSlotEffect::NotAtomic => ("not_atomic", "with shards it is not atomic"),
         }
     }
 
-    /// Returns the hazard of a program as its client has sent it. See [`Route::of`] for `is_whole`.
-    pub fn of_program(program: &Program, is_whole: bool) -> Option<Hazard> {
+    /// Returns the cross-slot effect of a program as its client has sent it.
+    /// See [`Route::of`] for `is_whole`.
+    pub fn of_program(program: &Program, is_whole: bool) -> Option<CrossSlotEffect> {
         if let Program::Received(received) = program {
-            return Hazard::of_command(row_of(received), received.database(), received, is_whole);
+            return CrossSlotEffect::of_command(row_of(received), received.database(), received, is_whole);
         }
         if program.calls().iter().any(|call| is_refused_in_shard(&&call.words[..])) {
-            return Some(Hazard::Refused);
+            return Some(CrossSlotEffect::Refused);
         }
-        Hazard::of_named_route(Route::of(program, is_whole), || name_of_program(program))
+        CrossSlotEffect::of_named_route(Route::of(program, is_whole), || name_of_program(program))
     }
 
-    /// Returns the hazard of one command that fits its row.
+    /// Returns the cross-slot effect of one command that fits its row.
     #[inline]
-    pub fn of_command(row: &Spec, database: u8, words: &impl AsWords, is_whole: bool) -> Option<Hazard> {
+    pub fn of_command(
+        row: &Spec,
+        database: u8,
+        words: &impl AsWords,
+        is_whole: bool,
+    ) -> Option<CrossSlotEffect> {
         // A script with one key at most has one slot, whichever it is.
         if row.runs_scripts() && matches!(words.word(2), b"0" | b"1") {
             return None;
         }
         if row_refuses(row, words) {
-            return Some(Hazard::Refused);
+            return Some(CrossSlotEffect::Refused);
         }
-        Hazard::of_named_route(Route::of_command(row, database, words, true, is_whole), || row.command().name)
+        CrossSlotEffect::of_named_route(Route::of_command(row, database, words, true, is_whole), || {
+            row.command().name
+        })
     }
 
     #[inline]
-    fn of_named_route(route: Route, name: impl FnOnce() -> &'static str) -> Option<Hazard> {
+    fn of_named_route(route: Route, name: impl FnOnce() -> &'static str) -> Option<CrossSlotEffect> {
         match route {
             Route::All if matches!(name(), "keys" | "dbsize" | "flushdb" | "flushall") => {
-                Some(Hazard::NotAtomic)
+                Some(CrossSlotEffect::NotAtomic)
             }
-            route => Hazard::of_route(route),
+            route => CrossSlotEffect::of_route(route),
         }
     }
 
     #[inline]
-    pub fn of_route(route: Route) -> Option<Hazard> {
+    pub fn of_route(route: Route) -> Option<CrossSlotEffect> {
         match route {
-            Route::Refused => Some(Hazard::Refused),
-            Route::MultiShard => Some(Hazard::NotAtomic),
+            Route::Refused => Some(CrossSlotEffect::Refused),
+            Route::MultiShard => Some(CrossSlotEffect::NotAtomic),
             Route::Any | Route::Slot(_) | Route::All | Route::Shared => None,
         }
     }
@@ -114,12 +122,12 @@ fn row_refuses(row: &Signature, words: &impl AsWords) -> bool {
 #[derive(Clone, Copy, Debug)]
 pub enum Reach {
     Within(Route),
-    Beyond(Hazard),
+    Beyond(CrossSlotEffect),
 }
 
 impl Reach {
-    pub(super) fn hazard(self) -> Option<Hazard> {
-        if let Reach::Beyond(hazard) = self { Some(hazard) } else { None }
+    pub(super) fn effect(self) -> Option<CrossSlotEffect> {
+        if let Reach::Beyond(effect) = self { Some(effect) } else { None }
     }
 
     /// Adds a command that a script calls.
@@ -127,15 +135,15 @@ impl Reach {
         // Other programs are counted already.
         let Reach::Within(own @ (Route::Any | Route::Slot(_))) = self else { return self };
         if !spec.has_one_key() && row_refuses(spec, &words) {
-            return Reach::Beyond(Hazard::Refused);
+            return Reach::Beyond(CrossSlotEffect::Refused);
         }
         match spec.route(database, &words) {
             Route::All if words.iter().any(|word| slot_of_pattern(word).map(Route::Slot) == Some(own)) => {
                 self
             }
-            Route::All => Reach::Beyond(Hazard::OneShard),
+            Route::All => Reach::Beyond(CrossSlotEffect::OneShard),
             route => match own.with(route) {
-                Route::MultiShard | Route::Refused => Reach::Beyond(Hazard::UndeclaredKey),
+                Route::MultiShard | Route::Refused => Reach::Beyond(CrossSlotEffect::UndeclaredKey),
                 both => Reach::Within(both),
             },
         }

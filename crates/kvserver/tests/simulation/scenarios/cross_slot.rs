@@ -49,7 +49,7 @@ fn has_error(reply: &Value) -> bool {
 }
 
 #[test]
-fn a_cluster_without_shards_counts_each_hazard_once() {
+fn a_cluster_without_shards_counts_each_cross_slot_request_once() {
     scenario(Layout { nodes: 1, ..Layout::default() }, |cluster| {
         let node = cluster.leader(0);
         let totals = || node.metrics(["kv_multi_slot_requests_total", "kv_cross_slot_commands_total"]);

@@ -1,4 +1,4 @@
-//! Keeps the [`Lineup`] of each shard in the map, and reads it for cluster clients.
+//! Keeps the [`ReplicaSet`] of each shard in the map, and reads it for cluster clients.
 //!
 //! A new leader records its own shard. The leader of shard 0 records all other changes, and the
 //! shards that fall silent. While shard 0 is down, nodes ask the shards themselves.
@@ -11,14 +11,14 @@ use kv_config::Config;
 use kv_process::background::Job;
 use kv_process::runtime::{at_once, spawn_for};
 use kv_protocol::command::NodeStatus;
-use kv_protocol::slots::{FIRST_SHARD, Lineup, Map, Ownership, Routes, ShardId};
+use kv_protocol::slots::{FIRST_SHARD, Map, Ownership, ReplicaSet, Routes, ShardId};
 use kv_protocol::wire::shards::Description;
 use raft_core::replica::Replica;
 
 use crate::auth::users::Auth;
 use crate::forward::leaders::LeaderCache;
 use crate::group::Group;
-use crate::group::hazards::HazardCounters;
+use crate::group::cross_slot::CrossSlotCounters;
 use crate::peers::health::FailureDetector;
 use crate::peers::view::MemberView;
 use crate::shards::Shards;
@@ -36,7 +36,7 @@ const AGE: Duration = Duration::from_millis(200);
 /// Describes the shards: their members, leaders and sizes.
 pub struct Topology {
     pub config: Arc<Config>,
-    pub hazards: Arc<HazardCounters>,
+    pub cross_slot: Arc<CrossSlotCounters>,
     pub check_result: Arc<CheckResult>,
     pub group: Arc<Group>,
     pub shards: Arc<Shards>,
@@ -73,7 +73,7 @@ impl Topology {
         Description {
             name: self.config.settings.cluster.clone(),
             port_offset: self.config.settings.cluster_port_offset,
-            hazards: self.group.store.routes().is_none().then(|| self.hazards.summary()),
+            cross_slot: self.group.store.routes().is_none().then(|| self.cross_slot.summary()),
             has_password: self.auth.has_conf_password(),
             used_memory: self.group.store.view().memory_bytes(),
             max_memory: self.group.memory.limit(),
@@ -109,27 +109,29 @@ impl Topology {
         if known.is_down() { known.into_description() } else { self.describe_shard(shard, AGE) }
     }
 
-    /// See `Cluster::lineup`.
-    pub fn lineup_of(&self, routes: &Routes, shard: ShardId) -> Lineup {
+    /// See `Cluster::replica_set`.
+    pub fn replica_set_of(&self, routes: &Routes, shard: ShardId) -> ReplicaSet {
         if shard == routes.own.shard {
-            return self.description().lineup();
+            return self.description().replica_set();
         }
         let listed = routes.map.shards.get(&shard);
         if let Some(listed) = listed.filter(|_| self.is_map_kept(routes) && self.names_leader(routes, shard))
         {
-            return listed.lineup.clone();
+            return listed.replica_set.clone();
         }
         match (self.describe_for_client(shard), listed) {
-            (Some(description), _) => description.lineup(),
-            (None, Some(listed)) if listed.lineup.members.is_empty() => Lineup::of_peer_ports(&listed.nodes),
-            (None, Some(listed)) => listed.lineup.clone().silent(),
-            (None, None) => Lineup::default(),
+            (Some(description), _) => description.replica_set(),
+            (None, Some(listed)) if listed.replica_set.members.is_empty() => {
+                ReplicaSet::of_peer_ports(&listed.nodes)
+            }
+            (None, Some(listed)) => listed.replica_set.clone().silent(),
+            (None, None) => ReplicaSet::default(),
         }
     }
 
     /// Whether the map names the present leader of a shard, as far as this node knows.
     fn names_leader(&self, routes: &Routes, shard: ShardId) -> bool {
-        let recorded = routes.map.shards.get(&shard).map(|it| &it.lineup);
+        let recorded = routes.map.shards.get(&shard).map(|it| &it.replica_set);
         let Some(recorded) = recorded.filter(|it| it.leader.is_some()) else { return false };
         if shard == routes.own.shard {
             let standing = self.group.replica.get().map(|replica| replica.standing());
@@ -139,8 +141,8 @@ impl Topology {
         !known.is_down() && known.former.is_none_or(|it| it.term <= recorded.term)
     }
 
-    /// Whether shard 0 has a leader that records lineups, which one of 0.3.0 does not. It does not
-    /// wait, so the answer may be right only at the next call.
+    /// Whether shard 0 has a leader that records replica sets, which one of 0.3.0 does not.
+    /// It does not wait, so the answer may be right only at the next call.
     fn is_map_kept(&self, routes: &Routes) -> bool {
         if routes.own.shard != FIRST_SHARD {
             self.leaders.remote(FIRST_SHARD).refresh(POLL_PERIOD);
@@ -148,8 +150,8 @@ impl Topology {
         self.names_leader(routes, FIRST_SHARD)
     }
 
-    /// As a leader, records the lineup of its shard, unless the map names this leader.
-    fn report_lineup(&self, routes: &Routes) -> Result<(), String> {
+    /// As a leader, records the replica set of its shard, unless the map names this leader.
+    fn report_replica_set(&self, routes: &Routes) -> Result<(), String> {
         let own = routes.own.shard;
         if self.names_leader(routes, own) || (own != FIRST_SHARD && !self.is_map_kept(routes)) {
             return Ok(());
@@ -158,42 +160,46 @@ impl Topology {
         let addresses = description.addresses();
         // The map may mean other nodes by now.
         match routes.map.shards.get(&own).filter(|it| it.nodes.iter().any(|node| addresses.contains(node))) {
-            Some(listed) => self.record(&routes.map, &[(own, listed.nodes.clone(), description.lineup())]),
+            Some(listed) => {
+                self.record(&routes.map, &[(own, listed.nodes.clone(), description.replica_set())])
+            }
             None => Ok(()),
         }
     }
 
-    /// As the leader of shard 0, records the members and lineups that have changed.
-    fn poll_lineups(&self, map: &Map) -> Result<(), String> {
+    /// As the leader of shard 0, records the members and replica sets that have changed.
+    fn poll_replica_sets(&self, map: &Map) -> Result<(), String> {
         let mut changes = Vec::new();
         for (id, description) in self.describe_all(map, AGE) {
             let listed = &map.shards[&id];
-            let (nodes, lineup) = match description {
+            let (nodes, replica_set) = match description {
                 Some(it) if it.leader == Some(it.node) && !it.addresses().is_empty() => {
-                    (it.addresses(), it.lineup())
+                    (it.addresses(), it.replica_set())
                 }
-                _ => (listed.nodes.clone(), listed.lineup.clone().silent()),
+                _ => (listed.nodes.clone(), listed.replica_set.clone().silent()),
             };
-            if nodes != listed.nodes || lineup != listed.lineup {
-                changes.push((id, nodes, lineup));
+            if nodes != listed.nodes || replica_set != listed.replica_set {
+                changes.push((id, nodes, replica_set));
             }
         }
         if changes.is_empty() { Ok(()) } else { self.record(map, &changes) }
     }
 
-    /// Sets the peer ports and lineups of shards, except where they have changed since `seen`.
+    /// Sets the peer ports and replica sets of shards, except where they have changed since `seen`.
     pub(crate) fn record(
         &self,
         seen: &Map,
-        changes: &[(ShardId, Vec<String>, Lineup)],
+        changes: &[(ShardId, Vec<String>, ReplicaSet)],
     ) -> Result<(), String> {
         let change = |map: &mut Map| {
-            for (id, nodes, lineup) in changes {
+            for (id, nodes, replica_set) in changes {
                 let seen = &seen.shards[id];
                 let shard = map.shards.get_mut(id);
-                if let Some(shard) = shard.filter(|it| it.nodes == seen.nodes && it.lineup == seen.lineup) {
+                if let Some(shard) =
+                    shard.filter(|it| it.nodes == seen.nodes && it.replica_set == seen.replica_set)
+                {
                     shard.nodes.clone_from(nodes);
-                    shard.lineup.clone_from(lineup);
+                    shard.replica_set.clone_from(replica_set);
                 }
             }
             Ok(())
@@ -212,13 +218,13 @@ impl Topology {
             };
             let leads =
                 self.group.leads() && routes.own.is_active() && self.group.permits.is_newest(&routes.map);
-            let reported = if leads { self.report_lineup(&routes) } else { Ok(()) };
-            self.group.failures.note(Job::ShardLineup, &reported);
+            let reported = if leads { self.report_replica_set(&routes) } else { Ok(()) };
+            self.group.failures.note(Job::ReplicaSet, &reported);
             if time::now() >= next_poll {
                 let polls = leads && routes.own.shard == FIRST_SHARD;
-                let polled = if polls { self.poll_lineups(&routes.map) } else { Ok(()) };
+                let polled = if polls { self.poll_replica_sets(&routes.map) } else { Ok(()) };
                 // The poll is a second instance of the job.
-                self.group.failures.set_for(Job::ShardLineup, 1, polled.err());
+                self.group.failures.set_for(Job::ReplicaSet, 1, polled.err());
                 next_poll = time::now() + if polls { POLL_PERIOD } else { Duration::ZERO };
             }
             self.group.stop.tick(REPORT_PERIOD);
