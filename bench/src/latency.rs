@@ -7,6 +7,7 @@ use hdrhistogram::Histogram;
 use serde::Serialize;
 
 /// Durations of operations, in nanoseconds inside.
+/// It uses `hdrhistogram`, because reports need three digits, also below a microsecond.
 #[derive(Clone, Debug)]
 pub struct Latencies {
     histogram: Histogram<u64>,

@@ -1,34 +1,4 @@
-//! Random numbers: a fast generator for choosing keys, and the one of the stress test of
-//! KVstorageBaseRaft-cpp.
-
-/// xorshift64*: a few instructions a number.
-#[derive(Clone, Debug)]
-pub struct Random(u64);
-
-impl Random {
-    /// Equal seeds give equal numbers.
-    pub fn new(seed: u64) -> Self {
-        Random(seed.wrapping_mul(0x9e37_79b9_7f4a_7c15) | 1)
-    }
-
-    /// The next number.
-    pub fn next_u64(&mut self) -> u64 {
-        self.0 ^= self.0 >> 12;
-        self.0 ^= self.0 << 25;
-        self.0 ^= self.0 >> 27;
-        self.0.wrapping_mul(0x2545_f491_4f6c_dd1d)
-    }
-
-    /// A number below `bound`, which is not 0.
-    pub fn below(&mut self, bound: u64) -> u64 {
-        ((u128::from(self.next_u64()) * u128::from(bound)) >> 64) as u64
-    }
-
-    /// True with this probability.
-    pub fn chance(&mut self, probability: f64) -> bool {
-        ((self.next_u64() >> 11) as f64 / (1_u64 << 53) as f64) < probability
-    }
-}
+//! `MersenneTwister`: the stress test of KVstorageBaseRaft-cpp measures work with this generator.
 
 const WORDS: usize = 624;
 const SHIFT: usize = 397;
@@ -99,15 +69,5 @@ mod tests {
         let last = (0..10_000).map(|_| twister.next_u32()).last();
         assert_eq!(last, Some(4_123_659_995));
         assert!((0..1000).all(|_| (1..=100).contains(&twister.from_one_to(100))));
-    }
-
-    #[test]
-    fn numbers_below_a_bound_are_below_it_and_reach_all_of_it() {
-        let mut random = Random::new(1);
-        let mut seen = [false; 10];
-        (0..1000).for_each(|_| seen[random.below(10) as usize] = true);
-        assert!(seen.iter().all(|seen| *seen));
-        let hits = (0..10_000).filter(|_| random.chance(0.7)).count();
-        assert!((6700..7300).contains(&hits), "{hits}");
     }
 }

@@ -77,6 +77,7 @@ fn drain(decoder: &mut Decoder, into: &mut Vec<Decoded>) -> Option<FrameError> {
 }
 
 /// Bytes that come in portions of changing size.
+/// It has its own generator, because the inputs of the corpus select their cuts by this sequence.
 struct Portions<'a> {
     bytes: &'a [u8],
     step: u32,

@@ -8,6 +8,7 @@ use std::sync::{Arc, Mutex};
 use std::thread::{self, JoinHandle};
 use std::time::{Duration, Instant};
 
+use fiber_runtime::sim::SplitMix64;
 use moon_testkit::resp::{Client, Failure, Reply};
 
 use crate::cluster::Cluster;
@@ -226,26 +227,20 @@ fn operate_until(
     seed: u64,
 ) {
     let mut connections: Vec<Client> = addresses.iter().map(|at| Client::new(*at, REPLY_TIMEOUT)).collect();
-    let mut random = seed.wrapping_add(client) | 1;
-    let mut draw = |below: u64| {
-        random ^= random << 13;
-        random ^= random >> 7;
-        random ^= random << 17;
-        (random >> 16) % below
-    };
+    let mut random = SplitMix64::new(seed.wrapping_add(client));
     let mut number = 0;
     while !stop.load(Ordering::Relaxed) {
         number += 1;
-        let key = format!("r{}", draw(keys));
+        let key = format!("r{}", random.below(keys));
         let value = format!("{client}.{number};");
-        let action = match draw(10) {
+        let action = match random.below(10) {
             0..4 => KvAction::Get,
             4..6 => KvAction::Put(value),
             6..8 => KvAction::Append(value),
             8 => KvAction::CompareAndSwap { expected: None, value },
             _ => KvAction::Delete,
         };
-        let connection = &mut connections[draw(addresses.len() as u64) as usize];
+        let connection = &mut connections[random.below(addresses.len() as u64) as usize];
         recorder.run(client, KvInput { key: key.clone(), action: action.clone() }, || {
             let reply = match &action {
                 KvAction::Get => connection.call(&["GET", &key]),

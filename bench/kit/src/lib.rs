@@ -19,7 +19,11 @@ use std::net::SocketAddr;
 use std::time::{Duration, Instant};
 use std::{env, fs, io, process};
 
+#[path = "../../../crates/fiber-runtime/src/histogram.rs"]
+pub mod histogram;
 pub mod load;
+#[path = "../../../crates/fiber-runtime/src/splitmix.rs"]
+pub mod splitmix;
 pub mod waits;
 
 /// A question and its parameters, as `name=value`.

@@ -26,6 +26,7 @@ use std::thread::{self, JoinHandle};
 use std::time::{Duration, Instant};
 use std::{fs, process};
 
+use crate::splitmix::SplitMix64;
 use crate::waits::Waits;
 use crate::{Arguments, fail, report};
 
@@ -327,8 +328,8 @@ impl Pacer {
 
 /// Returns at least `size` bytes that can hardly be compressed.
 fn noise(size: usize) -> Vec<u8> {
-    let mut random = random();
-    (0..size.div_ceil(8)).flat_map(|_| random().to_le_bytes()).collect()
+    let mut random = SplitMix64::new(0);
+    (0..size.div_ceil(8)).flat_map(|_| random.next().to_le_bytes()).collect()
 }
 
 /// Returns at least `size` bytes of words in random order, which compress to a half or a third.
@@ -337,10 +338,10 @@ fn text(size: usize) -> Vec<u8> {
         "fiber", "call", "frame", "peer", "deadline", "channel", "the", "of", "a", "is", "and", "to",
         "server", "answers", "before", "while",
     ];
-    let mut random = random();
+    let mut random = SplitMix64::new(0);
     let mut bytes = Vec::with_capacity(size + 32);
     while bytes.len() < size {
-        let number = random();
+        let number = random.next();
         bytes.extend_from_slice(WORDS[(number >> 60) as usize].as_bytes());
         match number % 8 {
             0 => bytes.extend_from_slice((number >> 32 & 0xffff).to_string().as_bytes()),
@@ -348,16 +349,6 @@ fn text(size: usize) -> Vec<u8> {
         }
     }
     bytes
-}
-
-fn random() -> impl FnMut() -> u64 {
-    let mut state = 0x9e37_79b9_7f4a_7c15_u64;
-    move || {
-        state ^= state << 13;
-        state ^= state >> 7;
-        state ^= state << 17;
-        state
-    }
 }
 
 /// Returns the processor time of all threads of a process so far.

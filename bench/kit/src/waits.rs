@@ -4,14 +4,15 @@
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
+use crate::histogram::Buckets;
 use crate::{fail, report};
 
-/// Buckets of one power of two; below twice as many, every nanosecond has its own.
-const PARTS: usize = 128;
-const BUCKETS: usize = PARTS * 58;
+/// One bucket below 128 ns, and 128 for each power of two up to 2^63 ns.
+const BUCKETS: usize = 1 + 128 * 56;
+const WAITS: Buckets = Buckets::new(7, 7, BUCKETS);
 
 /// Counts of waits by their length, in nanoseconds. Callers of any thread can add to it without a
-/// lock.
+/// lock. The counts are on the heap, because they are too large for the stack of a fiber.
 #[derive(Debug)]
 pub struct Waits {
     buckets: Box<[AtomicU64]>,
@@ -30,7 +31,7 @@ impl Waits {
     pub fn record(&self, wait: Duration) {
         let nanos = u64::try_from(wait.as_nanos()).unwrap_or(u64::MAX);
         // Relaxed: the counts are read after the writing threads have ended.
-        self.buckets[bucket(nanos)].fetch_add(1, Ordering::Relaxed);
+        self.buckets[WAITS.bucket_of(nanos)].fetch_add(1, Ordering::Relaxed);
         self.longest.fetch_max(nanos, Ordering::Relaxed);
     }
 
@@ -42,15 +43,9 @@ impl Waits {
     /// Returns the wait that this share of all waits does not exceed, in nanoseconds; 0 if there
     /// are none.
     pub fn quantile(&self, part: f64) -> f64 {
-        let wanted = (self.count() as f64 * part).ceil().max(1.0) as u64;
-        let mut seen = 0;
-        for (index, bucket) in self.buckets.iter().enumerate() {
-            seen += bucket.load(Ordering::Relaxed);
-            if seen >= wanted {
-                return middle(index).min(self.longest.load(Ordering::Relaxed) as f64);
-            }
-        }
-        0.0
+        let counts = self.buckets.iter().map(|bucket| bucket.load(Ordering::Relaxed));
+        let longest = self.longest.load(Ordering::Relaxed) as f64;
+        Buckets::quantile(counts, part).map_or(0.0, |bucket| middle(bucket).min(longest))
     }
 
     /// Prints the median, the 99th and 99.9th percentile and the maximum. Ends the process if there
@@ -66,17 +61,10 @@ impl Waits {
     }
 }
 
-fn bucket(nanos: u64) -> usize {
-    let shift = (u64::BITS - nanos.leading_zeros()).saturating_sub(PARTS.ilog2() + 1);
-    shift as usize * PARTS + (nanos >> shift) as usize
-}
-
 /// The value in the middle of a bucket.
-fn middle(index: usize) -> f64 {
-    let shift = (index / PARTS).saturating_sub(1);
-    let low = (index - shift * PARTS) as f64;
-    let width = 2_f64.powi(i32::try_from(shift).unwrap_or(i32::MAX));
-    low * width + (width - 1.0) / 2.0
+fn middle(bucket: usize) -> f64 {
+    let start = bucket.checked_sub(1).map_or(0, |previous| WAITS.end(previous));
+    (start + WAITS.end(bucket) - 1) as f64 / 2.0
 }
 
 #[cfg(test)]
@@ -84,16 +72,19 @@ mod tests {
     use super::*;
 
     #[test]
-    fn every_wait_has_a_bucket_less_than_a_percent_wide() {
-        for shift in 0..64 {
+    fn every_wait_from_128_ns_has_a_bucket_less_than_a_percent_wide() {
+        for shift in 7..63 {
             for more in [0, 1, 77] {
                 let nanos = (1_u64 << shift).saturating_add(more << shift >> 7);
-                let found = middle(bucket(nanos));
+                let found = middle(WAITS.bucket_of(nanos));
                 assert!((found - nanos as f64).abs() <= nanos as f64 / 200.0, "{nanos} became {found}");
             }
         }
-        assert!(bucket(u64::MAX) < BUCKETS);
-        assert!((0..10_000).map(bucket).is_sorted(), "larger waits are in later buckets");
+        assert!(WAITS.bucket_of(u64::MAX) < BUCKETS);
+        assert!(
+            (0..10_000).map(|nanos| WAITS.bucket_of(nanos)).is_sorted(),
+            "larger waits are in later buckets"
+        );
     }
 
     #[test]

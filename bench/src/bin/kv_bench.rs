@@ -14,6 +14,7 @@ use std::process::ExitCode;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
+use bench_kit::splitmix::SplitMix64;
 use clap::{Parser, ValueEnum};
 use fiber_runtime::net::TcpStream;
 use fiber_runtime::{Runtime, time};
@@ -21,7 +22,6 @@ use moon_bench::conditions::Conditions;
 use moon_bench::failure::exit_code;
 use moon_bench::latency::{Latencies, Summary};
 use moon_bench::nodes::{Sample, Work};
-use moon_bench::random::Random;
 use moon_bench::resp;
 use serde::Serialize;
 
@@ -317,7 +317,7 @@ fn drive(run: &Run, index: u64, clients: u64, tally: &mut Tally) -> Result<(), B
     let address = arguments.address[index as usize % arguments.address.len()];
     let stream = TcpStream::connect(address)?;
     stream.set_nodelay(true)?;
-    let mut random = Random::new(index + 1);
+    let mut random = SplitMix64::new(index + 1);
     let template = Template::new(arguments.operation, arguments.value_bytes);
     let mut sent: VecDeque<Instant> = VecDeque::with_capacity(clients as usize);
     let mut output = Vec::new();

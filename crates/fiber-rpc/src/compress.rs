@@ -130,6 +130,8 @@ fn unpack_zstd(packed: &[u8], expected: usize) -> Result<Vec<u8>, Cow<'static, s
 
 #[cfg(test)]
 mod tests {
+    use fiber_runtime::sim::SplitMix64;
+
     use super::*;
 
     fn text(len: usize) -> Vec<u8> {
@@ -150,13 +152,8 @@ mod tests {
 
     #[test]
     fn small_and_incompressible_payloads_travel_as_they_are() {
-        let mut noise = 1u64;
-        let random: Vec<u8> = std::iter::repeat_with(|| {
-            noise = noise.wrapping_mul(6_364_136_223_846_793_005).wrapping_add(1);
-            (noise >> 56) as u8
-        })
-        .take(10_000)
-        .collect();
+        let mut noise = SplitMix64::new(1);
+        let random: Vec<u8> = (0..10_000).map(|_| noise.next() as u8).collect();
         for way in Compression::ALL {
             assert_eq!(pack(way, &text(MIN_COMPRESSED - 1)), None, "{way:?}");
             assert_eq!(pack(way, &random), None, "{way:?}");

@@ -17,6 +17,7 @@ use std::thread;
 use std::time::{Duration, Instant};
 
 use common::{Flag, numbers};
+use fiber_runtime::sim::SplitMix64;
 use fiber_runtime::{FiberBuilder, Runtime, hook, time};
 
 /// The time without progress of any fiber that counts as a deadlock.
@@ -147,11 +148,10 @@ fn run([fibers, workers, threads, locks, seconds]: [u64; 5], hooks: bool) -> Res
 impl World {
     /// Turns at the locks until the end; how many.
     fn work(&self, seed: u64, done: &AtomicU64) -> u64 {
-        let mut random = seed;
+        let mut random = SplitMix64::new(seed);
         let mut turns = 0;
         while !self.stop.load(Ordering::Relaxed) {
-            random = random.wrapping_mul(6_364_136_223_846_793_005).wrapping_add(1_442_695_040_888_963_407);
-            let choice = random >> 33;
+            let choice = random.next() >> 33;
             let place = &self.places[choice as usize % self.places.len()];
             let waited = place.turn(choice / self.places.len() as u64, &self.stop);
             self.longest_nanos.fetch_max(waited.as_nanos() as u64, Ordering::Relaxed);

@@ -63,6 +63,7 @@ pub mod exposition;
 pub mod fd;
 mod forked;
 pub mod fs;
+mod histogram;
 pub mod hook;
 #[cfg(feature = "io_manager")]
 pub mod io_manager;
@@ -77,6 +78,7 @@ mod random;
 mod runtime;
 pub mod signal;
 pub mod sim;
+mod splitmix;
 #[doc = include_str!("../docs/soundness.md")]
 #[doc = ""]
 #[doc = include_str!("soundness_rules.md")]

@@ -7,6 +7,8 @@
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
+use crate::histogram::{Buckets, Histogram};
+
 /// A number with one writer and any number of readers.
 #[derive(Default, Debug)]
 pub(crate) struct Counter(AtomicU64);
@@ -39,76 +41,23 @@ impl Counter {
     }
 }
 
-/// Buckets of a histogram of durations: each power of two of nanoseconds has the same number of
-/// parts.
-///
-/// ```text
-///  two parts, from 2^7 ns on      bucket 0      1           2           3           4 ...
-///                                 < 128 ns      < 192 ns    < 256 ns    < 384 ns    < 512 ns
-/// ```
-///
-/// The first bucket has all shorter durations, and the last all longer ones.
-#[derive(Clone, Copy, Debug)]
-pub struct Buckets {
-    first_power: u32,
-    parts_power: u32,
-    count: usize,
-}
-
-impl Buckets {
-    /// `count` buckets, from 2^`first_power` nanoseconds on, with 2^`parts_power` for each power.
-    pub const fn new(first_power: u32, parts_power: u32, count: usize) -> Buckets {
-        assert!(parts_power <= first_power && count > 1, "a part has at least a nanosecond");
-        Buckets { first_power, parts_power, count }
-    }
-
-    /// Returns the bucket of a duration.
-    #[inline]
-    pub fn bucket_of(&self, nanos: u64) -> usize {
-        let Some(power) = (nanos >> self.first_power).checked_ilog2() else { return 0 };
-        // The highest bit of the shifted number is always set, and stands for one power.
-        let part = (nanos >> (power + self.first_power - self.parts_power)) as usize;
-        let at = ((power as usize) << self.parts_power) + part - (1 << self.parts_power) + 1;
-        at.min(self.count - 1)
-    }
-
-    /// Returns the end of a bucket in nanoseconds. The last bucket ends where it would end if it
-    /// were like the others.
-    pub fn end(&self, bucket: usize) -> u64 {
-        let (power, part) = (bucket >> self.parts_power, bucket & ((1 << self.parts_power) - 1));
-        let parts = (1 << self.parts_power) + part as u64;
-        parts << (power as u32 + self.first_power - self.parts_power)
-    }
-
-    /// Returns the bucket with the duration that `share` (0 to 1) of all do not exceed. `counts`
-    /// are those of the buckets, in order. None if all are zero.
-    pub fn quantile(counts: impl Iterator<Item = u64> + Clone, share: f64) -> Option<usize> {
-        let wanted = ((counts.clone().sum::<u64>() as f64 * share).ceil() as u64).max(1);
-        let mut seen = 0;
-        counts.into_iter().position(|count| {
-            seen += count;
-            seen >= wanted
-        })
-    }
-}
-
 const BUCKETS: usize = 32;
 /// The buckets of run times: powers of two. The last has everything longer than about two minutes.
 const RUN_TIMES: Buckets = Buckets::new(7, 0, BUCKETS);
 
 /// How often a run took how long.
 #[derive(Default, Debug)]
-pub(crate) struct Histogram([Counter; BUCKETS]);
+pub(crate) struct RunCounts(Histogram<BUCKETS>);
 
-impl Histogram {
+impl RunCounts {
     /// Counts a run of `nanos`; called by the writer only.
     #[inline]
     pub(crate) fn add(&self, nanos: u64) {
-        self.0[RUN_TIMES.bucket_of(nanos)].add(1);
+        self.0.count_as_only_writer(RUN_TIMES.bucket_of(nanos));
     }
 
     fn read(&self) -> RunTimes {
-        RunTimes { buckets: std::array::from_fn(|at| self.0[at].get()) }
+        RunTimes { buckets: self.0.counts() }
     }
 }
 
@@ -183,7 +132,7 @@ pub(crate) struct Counters {
     /// Written by the monitor.
     pub(crate) hogs: Counter,
     pub(crate) blocking_waits: Counter,
-    pub(crate) runs: Histogram,
+    pub(crate) runs: RunCounts,
 }
 
 impl Counters {
@@ -214,9 +163,10 @@ impl Counters {
         } = self;
         let counts = [spawned, started, ended, switches, ready, stolen, polls, events, sleeps, timers, posts];
         let more = [runnable, parked, wakes, signals, armed, pending_timers, stacks, hogs, blocking_waits];
-        for counter in counts.into_iter().chain(more).chain(&runs.0) {
+        for counter in counts.into_iter().chain(more) {
             counter.set(0);
         }
+        runs.0.reset();
     }
 }
 
@@ -373,31 +323,5 @@ impl Metrics {
         let ended: u64 = self.workers.iter().map(|worker| worker.ended).sum();
         let spawned: u64 = self.workers.iter().map(|worker| worker.spawned).sum();
         (spawned + self.spawned_outside).saturating_sub(ended)
-    }
-}
-
-#[cfg(all(test, not(fiber_model)))]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn each_duration_is_in_the_bucket_whose_end_is_next() {
-        for (first, parts, count) in [(7, 0, 32), (10, 2, 106), (10, 3, 264)] {
-            let buckets = Buckets::new(first, parts, count);
-            assert_eq!((buckets.bucket_of(0), buckets.end(0)), (0, 1 << first));
-            assert_eq!(buckets.bucket_of(u64::MAX), count - 1);
-            for bucket in 0..count - 1 {
-                let end = buckets.end(bucket);
-                assert_eq!(buckets.bucket_of(end - 1), bucket, "{buckets:?}, just before {end}");
-                assert_eq!(buckets.bucket_of(end), bucket + 1, "{buckets:?} at {end}");
-            }
-        }
-    }
-
-    #[test]
-    fn a_quantile_is_the_bucket_with_the_wanted_share() {
-        let quantile = |share| Buckets::quantile([0, 5, 0, 4, 1].into_iter(), share);
-        assert_eq!([0.0, 0.5, 0.51, 0.9, 1.0].map(quantile), [1, 1, 3, 3, 4].map(Some));
-        assert_eq!(Buckets::quantile([0, 0].into_iter(), 0.5), None);
     }
 }

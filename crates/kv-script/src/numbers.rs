@@ -93,7 +93,7 @@ pub(crate) fn truncated_unsigned(number: f64) -> u64 {
     }
 }
 
-/// The generator of `lrand48`, as Redis uses it.
+/// The generator of `lrand48`: `math.random` must return the same sequence as in Redis.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Random(u64);
 

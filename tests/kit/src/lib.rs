@@ -5,7 +5,7 @@
 //! - [`wait`]: waits for a state, with a deadline.
 //! - [`program`], [`process`]: finds the server under test; starts, pauses and kills a process.
 //! - [`resp`], [`http`]: minimal clients, which retry nothing.
-//! - [`random`]: random numbers from a seed.
+//! - [`splitmix`], [`random`]: random numbers and choices from a seed.
 //! - [`effort`]: how many seeds a simulation tries. [`twice`]: one result in two processes.
 #![forbid(unsafe_code)]
 
@@ -16,6 +16,8 @@ pub mod process;
 pub mod program;
 pub mod random;
 pub mod resp;
+#[path = "../../../crates/fiber-runtime/src/splitmix.rs"]
+pub mod splitmix;
 pub mod turn;
 pub mod twice;
 pub mod wait;

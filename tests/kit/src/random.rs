@@ -1,22 +1,21 @@
 //! Random numbers from a seed, so that a failed test can be repeated.
 
-/// SplitMix64 (Steele, Lea, Flood 2014). A seed gives the same sequence everywhere.
+use crate::splitmix::SplitMix64;
+
+/// Draws indices and choices. A seed gives the same sequence everywhere.
 #[derive(Clone, Debug)]
-pub struct Random(u64);
+pub struct Random(SplitMix64);
 
 impl Random {
     /// Returns a generator whose sequence follows from `seed`.
     pub fn new(seed: u64) -> Random {
-        Random(seed)
+        Random(SplitMix64::new(seed))
     }
 
     /// Returns the next number.
     #[allow(clippy::should_implement_trait, reason = "the sequence has no end")]
     pub fn next(&mut self) -> u64 {
-        self.0 = self.0.wrapping_add(0x9e37_79b9_7f4a_7c15);
-        let mixed = (self.0 ^ (self.0 >> 30)).wrapping_mul(0xbf58_476d_1ce4_e5b9);
-        let mixed = (mixed ^ (mixed >> 27)).wrapping_mul(0x94d0_49bb_1331_11eb);
-        mixed ^ (mixed >> 31)
+        self.0.next()
     }
 
     /// Returns a number below `bound`, which must not be 0.

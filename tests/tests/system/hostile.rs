@@ -6,22 +6,15 @@ use std::process::Command;
 use std::time::Duration;
 
 use moon_testkit::process::Process;
+use moon_testkit::random::Random;
 use moon_testkit::wait::wait_until;
 use moon_tests::cluster::{Cluster, Options, TIMEOUT};
 use moon_tests::workload::{Load, assert_all_present};
 
 /// Bytes that no client sends.
 fn garbage() -> Vec<Vec<u8>> {
-    let mut random = 0x9e37_79b9_7f4a_7c15u64;
-    let mut noise = |length: usize| -> Vec<u8> {
-        let mut byte = || {
-            random ^= random << 13;
-            random ^= random >> 7;
-            random ^= random << 17;
-            (random >> 24) as u8
-        };
-        (0..length).map(|_| byte()).collect()
-    };
+    let mut random = Random::new(0);
+    let mut noise = |length: usize| -> Vec<u8> { (0..length).map(|_| random.next() as u8).collect() };
     vec![
         Vec::new(),
         b"\0".to_vec(),

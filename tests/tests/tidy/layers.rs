@@ -11,6 +11,7 @@ const LAYERS: [(&str, &[&[&str]]); 9] = [
     (
         "fiber-runtime",
         &[
+            &["histogram", "splitmix"],
             &["cpu", "metrics", "primitive", "random", "sys"],
             &["spin"],
             &["engine", "exposition"],

@@ -10,6 +10,7 @@
 
 use std::time::{Duration, Instant};
 
+use bench_kit::splitmix::SplitMix64;
 use bench_kit::{Arguments, fail, report, report_waits, unknown};
 use bytes::Bytes;
 use tonic::transport::{Channel, Endpoint};
@@ -79,12 +80,9 @@ async fn drive(arguments: Arguments) {
             let value = value.clone();
             tokio::spawn(async move {
                 let mut waits = Vec::new();
-                // A generator with odd steps visits the keys evenly and in no order that caches
-                // could use.
-                let mut random = client.wrapping_mul(0x9e37_79b9_7f4a_7c15) | 1;
+                let mut random = SplitMix64::new(client);
                 for round in 0.. {
-                    random = random.wrapping_mul(6_364_136_223_846_793_005).wrapping_add(1);
-                    let index = (random >> 33) % keys;
+                    let index = random.below(keys);
                     let mut began = Instant::now();
                     if rate > 0 {
                         // The clients take turns, and a wait begins when its request is due.

@@ -3,11 +3,11 @@
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 
+use bench_kit::splitmix::SplitMix64;
 use bytes::Bytes;
 use fiber_runtime::time;
 use kvserver::clerk::{Clerk, ClerkError};
 use moon_bench::latency::Latencies;
-use moon_bench::random::Random;
 
 use super::{Arguments, Mode, Progress};
 
@@ -105,7 +105,7 @@ pub(crate) struct Client {
     number: u64,
     clerk: Clerk,
     arguments: Arc<Arguments>,
-    random: Random,
+    random: SplitMix64,
     keys: Vec<Known>,
     /// Number of the last write.
     last: u64,
@@ -118,7 +118,7 @@ impl Client {
         Client {
             number,
             clerk,
-            random: Random::new(number + 1),
+            random: SplitMix64::new(number + 1),
             keys: vec![Known::default(); keys],
             last: 0,
             tally: Tally::default(),

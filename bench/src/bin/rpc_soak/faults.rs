@@ -4,9 +4,9 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
+use bench_kit::splitmix::SplitMix64;
 use fiber_runtime::sync::Mutex;
 use fiber_runtime::{JoinHandle, spawn, time};
-use moon_bench::random::Random;
 
 use crate::Failure;
 use crate::proxy::Proxy;
@@ -30,7 +30,7 @@ impl Faults {
         let stopping = Arc::new(AtomicBool::new(false));
         let fiber = spawn({
             let stopping = Arc::clone(&stopping);
-            move || run(&process, &proxy, &stopping, Random::new(seed))
+            move || run(&process, &proxy, &stopping, SplitMix64::new(seed))
         });
         Faults { stopping, fiber }
     }
@@ -46,7 +46,7 @@ fn run(
     process: &Mutex<Process>,
     proxy: &Proxy,
     stopping: &AtomicBool,
-    mut random: Random,
+    mut random: SplitMix64,
 ) -> Result<Done, Failure> {
     let mut done = Done::default();
     while !stopping.load(Ordering::Relaxed) {

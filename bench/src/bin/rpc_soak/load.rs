@@ -4,11 +4,11 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::time::Duration;
 
+use bench_kit::splitmix::SplitMix64;
 use bytes::Bytes;
 use fiber_rpc::stream::ClientStream;
 use fiber_rpc::{CallError, CallOptions, Caller, Channel, Request};
 use fiber_runtime::{spawn, time};
-use moon_bench::random::Random;
 
 use crate::ledger::{Ended, Outcome};
 use crate::server::SERVICE;
@@ -37,7 +37,7 @@ impl Load {
     pub(crate) fn run(self: &Arc<Load>, callers: u64, seed: u64) -> std::io::Result<()> {
         let callers: Vec<_> = (0..callers)
             .map(|caller| {
-                let (load, random) = (Arc::clone(self), Random::new(seed ^ (caller + 1)));
+                let (load, random) = (Arc::clone(self), SplitMix64::new(seed ^ (caller + 1)));
                 spawn(move || load.call(random))
             })
             .collect();
@@ -56,7 +56,7 @@ impl Load {
     }
 
     /// Body of one caller.
-    fn call(&self, mut random: Random) -> std::io::Result<()> {
+    fn call(&self, mut random: SplitMix64) -> std::io::Result<()> {
         while !self.stopping.load(Ordering::Relaxed) {
             let number = self.issued.fetch_add(1, Ordering::Relaxed) + 1;
             let made = if random.chance(0.1) {
@@ -79,7 +79,7 @@ impl Load {
         Ok(())
     }
 
-    fn unary(&self, number: u64, random: &mut Random) -> Result<(), CallError> {
+    fn unary(&self, number: u64, random: &mut SplitMix64) -> Result<(), CallError> {
         let (method, size, timeout) = match random.below(100) {
             0..30 => ("inline", random.below(2_000), 5_000),
             30..50 => ("local", random.below(2_000), 5_000),
@@ -106,7 +106,7 @@ impl Load {
     }
 
     /// Sends a stream of messages that all come back; the first one contains the number.
-    fn stream(&self, number: u64, random: &mut Random) -> Result<(), CallError> {
+    fn stream(&self, number: u64, random: &mut SplitMix64) -> Result<(), CallError> {
         let channel = &self.channels[random.below(self.channels.len() as u64) as usize];
         let options = CallOptions::within(Duration::from_secs(10));
         let ClientStream { sender, mut receiver } =

@@ -6,10 +6,10 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
+use bench_kit::splitmix::SplitMix64;
 use fiber_runtime::net::{TcpListener, TcpStream};
 use fiber_runtime::spawn;
 use fiber_runtime::sync::Mutex;
-use moon_bench::random::Random;
 
 pub(crate) struct Proxy {
     listener: TcpListener,
@@ -57,7 +57,7 @@ impl Proxy {
     }
 
     /// Resets one connection; `false` if there is none.
-    pub(crate) fn reset_one(&self, random: &mut Random) -> bool {
+    pub(crate) fn reset_one(&self, random: &mut SplitMix64) -> bool {
         let pair = {
             let pairs = self.pairs.lock();
             if pairs.is_empty() {

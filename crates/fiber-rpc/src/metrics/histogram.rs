@@ -8,10 +8,9 @@
 //! (A microsecond here is 1,024 ns.) A bucket is found with a few instructions; a quantile is off
 //! by an eighth at most.
 
-use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
-use fiber_runtime::exposition::Buckets;
+use fiber_runtime::exposition::{self, Buckets};
 
 /// Powers of two with buckets of their own.
 const OCTAVES: usize = 26;
@@ -21,32 +20,21 @@ const PARTS: usize = 4;
 pub(super) const BUCKETS: usize = OCTAVES * PARTS + 2;
 const LATENCIES: Buckets = Buckets::new(10, PARTS.ilog2(), BUCKETS);
 
-#[derive(Debug)]
-pub(super) struct Histogram {
-    buckets: [AtomicU64; BUCKETS],
-    sum_ns: AtomicU64,
-}
-
-impl Default for Histogram {
-    fn default() -> Histogram {
-        Histogram { buckets: [const { AtomicU64::new(0) }; BUCKETS], sum_ns: AtomicU64::new(0) }
-    }
-}
+#[derive(Debug, Default)]
+pub(super) struct Histogram(exposition::Histogram<BUCKETS>);
 
 impl Histogram {
-    /// Counts one call. All orderings here are relaxed: statistics order nothing, and a reading may
-    /// be a moment behind.
+    /// Counts one call.
     pub(super) fn add(&self, took: Duration) {
         let nanos = u64::try_from(took.as_nanos()).unwrap_or(u64::MAX);
-        self.buckets[LATENCIES.bucket_of(nanos)].fetch_add(1, Ordering::Relaxed);
-        self.sum_ns.fetch_add(nanos, Ordering::Relaxed);
+        self.0.add(LATENCIES.bucket_of(nanos), nanos, 1);
     }
 
     pub(super) fn add_to(&self, sum: &mut Latencies) {
-        for (total, bucket) in sum.buckets.iter_mut().zip(&self.buckets) {
-            *total += bucket.load(Ordering::Relaxed);
+        for (total, count) in sum.buckets.iter_mut().zip(self.0.counts()) {
+            *total += count;
         }
-        sum.sum_ns = sum.sum_ns.wrapping_add(self.sum_ns.load(Ordering::Relaxed));
+        sum.sum_ns = sum.sum_ns.wrapping_add(self.0.sum_ns());
     }
 }
 

@@ -43,6 +43,8 @@ mod spawning {
     pub(crate) use crate::world::fiber::Handle;
 }
 
+#[path = "../../src/histogram.rs"]
+mod histogram;
 #[path = "../../src/metrics.rs"]
 mod metrics;
 #[path = "../../src/spin.rs"]

@@ -6,7 +6,7 @@ use std::fmt;
 use std::time::Duration;
 
 #[doc(hidden)]
-pub use crate::metrics::Buckets;
+pub use crate::histogram::{Buckets, Histogram};
 pub use text::{Text, labels};
 
 use crate::metrics::{Metrics, WorkerMetrics};

@@ -57,7 +57,7 @@ pub use host::Host;
 pub use run::Sim;
 
 #[doc(hidden)]
-pub use crate::random::SplitMix64;
+pub use crate::splitmix::SplitMix64;
 
 use crate::engine::fiber::park;
 use crate::engine::scheduler::simulated::SimState;

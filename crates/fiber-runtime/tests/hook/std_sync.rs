@@ -13,6 +13,7 @@ use std::thread;
 use std::time::{Duration, Instant};
 
 use crate::common::{exact, on_fibers, runtime, wait_for};
+use fiber_runtime::sim::SplitMix64;
 use fiber_runtime::{JoinHandle, hook, spawn, spawn_local, spawn_on, time, yield_now};
 
 const MILLI: Duration = Duration::from_millis(1);
@@ -295,12 +296,10 @@ fn storm(duration: Duration) {
         let served = served.clone();
         let (state, stop) = (state.clone(), stop.clone());
         move |me: usize, may_sleep: bool| {
-            let mut random = me as u64 * 2 + 1;
+            let mut random = SplitMix64::new(me as u64);
             let mut done = 0_u64;
             while !stop.load(Ordering::Relaxed) {
-                random =
-                    random.wrapping_mul(6_364_136_223_846_793_005).wrapping_add(1_442_695_040_888_963_407);
-                let choice = random >> 33;
+                let choice = random.next() >> 33;
                 let (lock, changed) = &state[choice as usize % LOCKS];
                 let mut guard = lock.lock().unwrap();
                 guard[0] += 1;

@@ -19,6 +19,7 @@ const DECADE_NS: [u64; 20] = [
 pub(super) const BUCKETS: usize = 8 * DECADE_NS.len() + 2;
 
 /// The upper bounds of the buckets, inclusive.
+/// They are decimal, unlike the runtime's, because metrics and other nodes depend on these bounds.
 pub(super) const BOUNDS_NS: [u64; BUCKETS - 1] = {
     let mut bounds = [0; BUCKETS - 1];
     let mut index = 0;

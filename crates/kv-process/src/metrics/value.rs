@@ -104,18 +104,8 @@ impl Buckets {
 }
 
 /// A distribution of durations.
-#[derive(Debug)]
-pub struct Histogram {
-    /// Observations per bucket, not cumulative.
-    buckets: [AtomicU64; BUCKETS],
-    sum_ns: AtomicU64,
-}
-
-impl Default for Histogram {
-    fn default() -> Histogram {
-        Histogram { buckets: [const { AtomicU64::new(0) }; BUCKETS], sum_ns: AtomicU64::new(0) }
-    }
-}
+#[derive(Debug, Default)]
+pub struct Histogram(fiber_runtime::exposition::Histogram<BUCKETS>);
 
 impl Histogram {
     /// Counts one duration.
@@ -134,30 +124,29 @@ impl Histogram {
     #[inline]
     #[doc(hidden)]
     pub fn add(&self, Sample { nanos, bucket }: Sample, times: u64) {
-        self.buckets[bucket].fetch_add(times, Relaxed);
-        self.sum_ns.fetch_add(nanos.saturating_mul(times), Relaxed);
+        self.0.add(bucket, nanos, times);
     }
 
     /// How many durations were counted.
     pub fn count(&self) -> u64 {
-        self.buckets.iter().map(|bucket| bucket.load(Relaxed)).sum()
+        self.0.count()
     }
 
     /// The sum of the durations.
     pub fn microseconds(&self) -> u64 {
-        self.sum_ns.load(Relaxed) / 1000
+        self.0.sum_ns() / 1000
     }
 
     /// The counts at this moment.
     #[doc(hidden)]
     pub fn distribution(&self) -> Distribution {
-        Distribution::new(self.buckets.each_ref().map(|bucket| bucket.load(Relaxed)))
+        Distribution::new(self.0.counts())
     }
 
     pub(super) fn encode(&self, text: &mut Text<'_>, name: &str, labels: &str) {
         let mut total = 0;
-        for (index, bucket) in self.buckets.iter().enumerate() {
-            total += bucket.load(Relaxed);
+        for (index, count) in self.0.counts().into_iter().enumerate() {
+            total += count;
             match BOUNDS_NS.get(index) {
                 Some(nanos) if index % 2 == 0 && EXPOSED_NS.contains(nanos) => {
                     text.bucket(name, labels, *nanos as f64 / 1e9, total);
@@ -166,6 +155,6 @@ impl Histogram {
                 None => text.bucket(name, labels, f64::INFINITY, total),
             }
         }
-        text.sum_and_count(name, labels, self.sum_ns.load(Relaxed) as f64 / 1e9, total);
+        text.sum_and_count(name, labels, self.0.sum_ns() as f64 / 1e9, total);
     }
 }

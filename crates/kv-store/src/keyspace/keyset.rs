@@ -496,10 +496,10 @@ mod tests {
     use std::sync::atomic::AtomicBool;
     use std::sync::atomic::Ordering::Relaxed;
 
+    use fiber_runtime::sim::SplitMix64;
     use moon_testkit::effort::few_or_all;
 
     use super::*;
-    use crate::machine::tests::Random;
 
     /// All keys, after checking the invariants.
     fn content(set: &KeySet) -> Vec<Vec<u8>> {
@@ -532,7 +532,7 @@ mod tests {
     }
 
     /// Keys that share beginnings, are beginnings of others, or are long.
-    fn random_key(random: &mut Random) -> Vec<u8> {
+    fn random_key(random: &mut SplitMix64) -> Vec<u8> {
         let length = match random.below(20) {
             0 => random.below(3000),
             1 => 0,
@@ -548,7 +548,7 @@ mod tests {
     fn a_set_agrees_with_a_model() {
         kv_values::tunable::use_small_limits();
         for seed in 1..=few_or_all(2, 10) {
-            let mut random = Random(seed);
+            let mut random = SplitMix64::new(seed);
             let set = KeySet::new();
             let mut model = BTreeSet::new();
             if seed % 2 == 0 {
@@ -651,7 +651,7 @@ mod tests {
                     walks += 1;
                 }
             });
-            let mut random = Random(5);
+            let mut random = SplitMix64::new(5);
             for _ in 0..100_000 {
                 let passing = key(random.below(1000) * 10 + 1 + random.below(9));
                 if random.below(2) == 0 {

@@ -161,10 +161,10 @@ mod tests {
     use std::collections::BTreeMap;
 
     use bytes::Bytes;
+    use fiber_runtime::sim::SplitMix64;
 
     use super::*;
     use crate::keyspace::item::Item;
-    use crate::machine::tests::Random;
 
     fn datum(revision: u64) -> Option<Datum> {
         let item = Item::lasting(Bytes::from(revision.to_string()));
@@ -184,7 +184,7 @@ mod tests {
     /// Three keys have each hash. Versions are removed in any order.
     #[test]
     fn it_agrees_with_a_model() {
-        let mut random = Random(7);
+        let mut random = SplitMix64::new(7);
         let past = Past::new();
         let mut model = BTreeMap::new();
         for revision in 1..6000 {

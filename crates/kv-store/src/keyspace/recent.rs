@@ -193,12 +193,12 @@ impl Recent {
 #[cfg(test)]
 mod tests {
     use bytes::Bytes;
+    use fiber_runtime::sim::SplitMix64;
     use kv_values::value::Value;
 
     use super::*;
     use crate::keyspace::item::{Datum, Item};
     use crate::keyspace::page::{Held, HeldValue, Page};
-    use crate::machine::tests::Random;
 
     fn push(recent: &Recent, hash: u64, key: &[u8], held: Held<'_>, replaced_at: u64) -> bool {
         let mut page = Page::default();
@@ -209,7 +209,7 @@ mod tests {
     /// Three keys have each hash, and some values have their own allocations.
     #[test]
     fn it_agrees_with_a_model() {
-        let mut random = Random(11);
+        let mut random = SplitMix64::new(11);
         let recent = Recent::new();
         let mut model = Vec::new();
         let mut stayed = 0;

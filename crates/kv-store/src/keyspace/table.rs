@@ -435,12 +435,12 @@ mod tests {
     use std::sync::atomic::AtomicBool;
 
     use bytes::Bytes;
+    use fiber_runtime::sim::SplitMix64;
     use kv_values::value::Value;
 
     use super::*;
     use crate::keyspace::item::{Datum, Item};
     use crate::keyspace::page::Version;
-    use crate::machine::tests::Random;
 
     impl Table {
         fn set<T>(&self, hash: u64, key: &[u8], new: Version, keep: impl FnOnce(Held<'_>) -> T) -> Option<T> {
@@ -507,7 +507,7 @@ mod tests {
     #[test]
     fn a_table_agrees_with_a_model() {
         for seed in 1..=6 {
-            let mut random = Random(seed);
+            let mut random = SplitMix64::new(seed);
             let table = Table::new();
             let mut model = Model::new();
             for revision in 2..=4000 {
@@ -590,7 +590,7 @@ mod tests {
                     rounds += 1;
                 }
             });
-            let mut random = Random(3);
+            let mut random = SplitMix64::new(3);
             for revision in 2..20_000 {
                 let number = random.below(1000);
                 let (hash, key) = key(number);

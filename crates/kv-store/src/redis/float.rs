@@ -281,8 +281,9 @@ impl Natural {
 
 #[cfg(test)]
 mod tests {
+    use fiber_runtime::sim::SplitMix64;
+
     use super::*;
-    use crate::machine::tests::Random;
 
     #[test]
     fn a_double_keeps_its_digits() {
@@ -294,7 +295,7 @@ mod tests {
 
     #[test]
     fn the_long_division_agrees_with_that_of_short_numbers() {
-        let mut random = Random(1);
+        let mut random = SplitMix64::new(1);
         for round in 0..1000 {
             let mut dividend = Natural::from(random.next());
             dividend.shift(40);

@@ -370,12 +370,13 @@ fn keep(batch: &mut WriteBatch<'_>, words: Words<'_>, form: Form) -> Result {
 
 #[cfg(test)]
 mod tests {
+    use fiber_runtime::sim::SplitMix64;
+
     use super::*;
-    use crate::machine::tests::Random;
 
     #[test]
     fn the_bits_of_both_coordinates_take_turns() {
-        let mut random = Random(1);
+        let mut random = SplitMix64::new(1);
         for _ in 0..1000 {
             let hash = random.next();
             let slowly = (0..32).fold(0, |cell, bit| cell | (hash >> (2 * bit) & 1) << bit);

@@ -119,12 +119,13 @@ fn partition<T>(items: &mut [T], order: &impl Fn(&T, &T) -> Ordering) -> (usize,
 
 #[cfg(test)]
 mod tests {
+    use fiber_runtime::sim::SplitMix64;
+
     use super::*;
-    use crate::machine::tests::Random;
 
     #[test]
     fn the_wanted_ranks_are_those_of_a_whole_sort() {
-        let mut random = Random(1);
+        let mut random = SplitMix64::new(1);
         for length in 1..200 {
             let mut items = Vec::from_iter((0..length).map(|_| random.next() % 20));
             let mut whole = items.clone();

@@ -2,6 +2,7 @@
 //! `docs/operate/sizing.md`.
 
 use ::redis::{Client, Connection, InfoDict, RedisResult, cmd, pipe};
+use moon_testkit::random::Random;
 
 use super::*;
 
@@ -47,14 +48,14 @@ const SLOW_SHAPES: &[(&str, &str, usize)] = &[
 struct Writer {
     connection: Connection,
     units: u64,
-    random: u64,
+    random: Random,
 }
 
 impl Writer {
     fn connect(port: u16) -> Writer {
         wait_until("the node listens", || TcpStream::connect(("127.0.0.1", port)).is_ok());
         let connection = Client::open(("127.0.0.1", port)).unwrap().get_connection().unwrap();
-        Writer { connection, units: 0, random: 1 }
+        Writer { connection, units: 0, random: Random::new(1) }
     }
 
     fn word(&mut self, pattern: &str) -> String {
@@ -65,9 +66,8 @@ impl Writer {
             ("N", rest) => format!("{}{rest}", self.units),
             ("=", length) => "v".repeat(length.parse().unwrap()),
             ("*", length) => {
-                self.random = self.random.wrapping_mul(6_364_136_223_846_793_005).wrapping_add(1);
                 let length: usize = length.parse().unwrap();
-                format!("{:016x}", self.random).repeat(length.div_ceil(16))[..length].to_owned()
+                format!("{:016x}", self.random.next()).repeat(length.div_ceil(16))[..length].to_owned()
             }
             _ => pattern.to_owned(),
         }

@@ -5,6 +5,7 @@ use std::ops::Range;
 
 /// SplitMix64 (Steele, Lea, Flood 2014): one 64-bit word of state, full period, good enough to
 /// spread timeouts.
+/// It repeats the runtime's generator, because the core builds without the runtime.
 #[derive(Clone, Debug)]
 pub(super) struct Random {
     state: u64,

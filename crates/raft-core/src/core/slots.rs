@@ -114,6 +114,7 @@ impl Slots {
 #[cfg(test)]
 mod tests {
     use bytes::Bytes;
+    use moon_testkit::random::Random;
 
     use super::*;
     use crate::core::types::{Entry, EntryId, EntryKind};
@@ -143,26 +144,23 @@ mod tests {
     #[test]
     fn it_agrees_with_a_simple_queue() {
         let (mut slots, mut model) = (Slots::default(), VecDeque::new());
-        let (mut random, mut next) = (1_u64, 0);
-        let mut below = |limit: usize| {
-            random = random.wrapping_mul(6_364_136_223_846_793_005).wrapping_add(1);
-            (random >> 33) as usize % limit
-        };
+        let mut random = Random::new(1);
+        let mut next = 0;
         for step in 0..3000 {
-            match below(8) {
+            match random.below(8) {
                 0 => {
-                    let count = below(model.len() + 1);
+                    let count = random.below(model.len() + 1);
                     slots.remove_first(count);
                     model.drain(..count);
                 }
                 1 => {
-                    let length = model.len().saturating_sub(below(BLOCK + 10));
+                    let length = model.len().saturating_sub(random.below(BLOCK + 10));
                     slots.truncate(length);
                     model.truncate(length);
                 }
                 _ => {
-                    for _ in 0..below([10, BLOCK, 3 * BLOCK][step % 3]) {
-                        next += 1 + below(3) as u64;
+                    for _ in 0..random.below([10, BLOCK, 3 * BLOCK][step % 3]) {
+                        next += 1 + random.below(3) as u64;
                         model.push_back(next);
                         slots.push(slot(next));
                     }
@@ -170,7 +168,7 @@ mod tests {
             }
             assert_eq!(slots.len(), model.len(), "step {step}");
             assert_eq!(slots.back().map(|slot| slot.end), model.back().copied(), "step {step}");
-            let place = below(model.len() + 3);
+            let place = random.below(model.len() + 3);
             assert_eq!(slots.get(place).map(|slot| slot.end), model.get(place).copied(), "step {step}");
             let some = model.get(place).copied().unwrap_or(next);
             for value in [0, some, some + 1, next + 1] {

@@ -97,6 +97,8 @@ impl TermRuns {
 
 #[cfg(test)]
 mod tests {
+    use fiber_runtime::sim::SplitMix64;
+
     use super::*;
 
     fn at(term: Term, index: Index) -> EntryId {
@@ -119,10 +121,9 @@ mod tests {
         let mut runs = TermRuns::after(0);
         let mut list: Vec<Term> = Vec::new();
         let mut gone = 0;
-        let mut state = 7u64;
+        let mut random = SplitMix64::new(7);
         for step in 0..5000u64 {
-            state = state.wrapping_mul(6364136223846793005).wrapping_add(1442695040888963407);
-            let roll = state >> 33;
+            let roll = random.next();
             let last = list.len() as u64;
             match roll % 10 {
                 0 if last > gone => {

@@ -2,6 +2,7 @@
 //! the protocol is broken.
 
 use crate::harness::{Node, at, entry, id, plain, snapshot, stored};
+use moon_testkit::random::Random;
 use raft_core::core::{
     AppendEntries, AppendRejection, AppendResponse, Body, Entry, EntryId, Event, Heartbeat,
     HeartbeatResponse, Message, NodeId, RequestVote, Role, VoteResponse,
@@ -9,12 +10,11 @@ use raft_core::core::{
 
 /// Draws mostly numbers that are close to what a small cluster uses, and some that are close to the
 /// end of the type.
-struct Dice(u64);
+struct Dice(Random);
 
 impl Dice {
     fn next(&mut self) -> u64 {
-        self.0 = self.0.wrapping_mul(6_364_136_223_846_793_005).wrapping_add(1_442_695_040_888_963_407);
-        self.0 >> 33
+        self.0.next()
     }
 
     fn number(&mut self) -> u64 {
@@ -110,7 +110,7 @@ const PRETENDED: [&str; 2] = ["has two leaders", "replaces a committed one"];
 fn no_message_of_a_peer_panics_in_any_role() {
     let mut fatal = 0;
     for seed in 0..3000 {
-        let mut dice = Dice(seed);
+        let mut dice = Dice(Random::new(seed));
         let mut config = plain(1, 3);
         config.pre_vote = dice.flag();
         config.check_quorum = dice.flag();

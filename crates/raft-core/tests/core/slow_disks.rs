@@ -1,6 +1,7 @@
 //! Disks whose syncs take as long as an election timeout, much longer, or for ever.
 
 use crate::harness::{Node, id, voters};
+use moon_testkit::random::Random;
 use raft_core::core::{Config, Event, Restored, Role, Ticket};
 
 /// As in `kvserver`: a tick is 10 ms, elections begin after 300 to 600 ms.
@@ -19,7 +20,7 @@ struct Disk {
 struct Cluster {
     nodes: Vec<(Node, Disk)>,
     now: u32,
-    random: u64,
+    random: Random,
 }
 
 impl Cluster {
@@ -33,7 +34,7 @@ impl Cluster {
             let disk = Disk { sync: Some(*sync), syncing: None, queued: None };
             (Node::new(config, Restored::default()), disk)
         };
-        Cluster { nodes: (1..).zip(syncs).map(node).collect(), now: 0, random: seed }
+        Cluster { nodes: (1..).zip(syncs).map(node).collect(), now: 0, random: Random::new(seed) }
     }
 
     fn tick(&mut self) {
@@ -62,8 +63,7 @@ impl Cluster {
                 && let Some(sync) = disk.sync
                 && let Some(ticket) = disk.queued.take()
             {
-                self.random = self.random.wrapping_mul(0x5851_f42d_4c95_7f2d).wrapping_add(1);
-                let late = (self.random >> 33) as u32 % (sync / 5 + 1);
+                let late = self.random.next() as u32 % (sync / 5 + 1);
                 disk.syncing = Some((self.now + sync - sync / 10 + late, ticket));
             }
             node.apply();

@@ -19,6 +19,7 @@ pub fn random() -> u64 {
 }
 
 /// A cheap random number of the calling thread, for choices that need no quality.
+/// It uses xorshift64, which takes fewer instructions than `SplitMix64`.
 pub(crate) fn thread_random() -> u64 {
     thread_local! {
         static STATE: Cell<u64> = const { Cell::new(0) };
@@ -29,7 +30,6 @@ pub(crate) fn thread_random() -> u64 {
             // The address differs from thread to thread.
             x = std::ptr::from_ref(state) as u64 | 1;
         }
-        // xorshift64
         x ^= x << 13;
         x ^= x >> 7;
         x ^= x << 17;

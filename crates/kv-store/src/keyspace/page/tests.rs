@@ -2,14 +2,14 @@
 
 use std::collections::BTreeMap;
 
+use fiber_runtime::sim::SplitMix64;
 use kv_protocol::command::edit::Edit;
 
 use super::*;
-use crate::machine::tests::Random;
 
 type Model = BTreeMap<(u64, Vec<u8>), Version>;
 
-fn random_version(random: &mut Random) -> Version {
+fn random_version(random: &mut SplitMix64) -> Version {
     let revision = [1, 300, (1 << 48) - 1, 1 << 48, u64::MAX][random.below(5) as usize];
     let deadline = [0, 1, u64::MAX][random.below(3) as usize];
     let length = [0, 8, 240, 241, 1022, 1023, 1024, 1025][random.below(8) as usize];
@@ -53,7 +53,7 @@ fn assert_equal(page: &Page, model: &Model) {
 
 #[test]
 fn a_page_agrees_with_a_model() {
-    let mut random = Random(9);
+    let mut random = SplitMix64::new(9);
     let mut page = Page::default();
     let mut model = Model::new();
     for _ in 0..3000 {

@@ -5,6 +5,7 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering;
 
 use bytes::Bytes;
+use fiber_runtime::sim::SplitMix64;
 use kv_protocol::command::change::Scope;
 use kv_protocol::command::edit::{Edit, Kind};
 use kv_protocol::command::effect::{self, Effect};
@@ -13,8 +14,8 @@ use moon_testkit::effort::few_or_all;
 use raft_core::core::EntryId;
 use raft_core::replica::StateMachine;
 
+use super::Driver;
 use super::programs::{START, single};
-use super::{Driver, Random};
 use crate::keyspace::apply_events::ApplyEvent;
 use crate::keyspace::{Bounds, ChangeSet, Dump, Pending, Pin, SubscriberCounts, WatchCursor, WriteBatch};
 use crate::machine::KvMachine;
@@ -175,7 +176,7 @@ fn execute_every_row(is_large: bool) {
     let rows: Vec<&Spec> =
         redis::rows().iter().filter(|it| it.writes() && it.has(WRITE) && !it.has(LUA | INTERNAL)).collect();
     let mut unused: BTreeSet<_> = rows.iter().map(|row| row.name).collect();
-    let mut random = Random(48);
+    let mut random = SplitMix64::new(48);
     let mut leader = Leader::default();
     let mut follower = KvMachine::new();
     let mut reference = Driver::new();
@@ -288,7 +289,7 @@ fn a_leader_patches_a_string_in_place() {
 /// Strings grow into pieces. Runs end at their limit, at a compared index, and with an undo.
 #[test]
 fn watches_and_readers_get_each_version_of_a_string_that_is_patched_in_place() {
-    let mut random = Random(7);
+    let mut random = SplitMix64::new(7);
     let mut leader = Leader::default();
     let mut follower = KvMachine::new();
     let mut reference = Driver::new();
@@ -299,7 +300,7 @@ fn watches_and_readers_get_each_version_of_a_string_that_is_patched_in_place() {
     // The rounds must pass one or two of the indices at which hashes are compared.
     let (rounds, least_entries) = few_or_all((50, 1024), (100, 2048));
     for time in (START..).take(rounds) {
-        let line = |random: &mut Random| {
+        let line = |random: &mut SplitMix64| {
             let key = random.below(2);
             let offset = [random.below(50), random.below(66_000)][usize::from(random.below(8) == 0)];
             let text = "abc".repeat([1, 1, 1, 1, 1, 1, 2000, 6000][random.below(8) as usize]);

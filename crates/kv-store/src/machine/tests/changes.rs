@@ -2,11 +2,12 @@
 
 use std::collections::BTreeMap;
 
+use fiber_runtime::sim::SplitMix64;
 use kv_protocol::command::change::{Change, Event, Scope};
 use kv_protocol::command::{Program, Write};
 
 use super::programs::{START, call, single};
-use super::{Driver, Random, bytes};
+use super::{Driver, bytes};
 use crate::keyspace::changes::{Compacted, WatchCursor};
 
 fn prefix(text: &str) -> Scope {
@@ -79,7 +80,7 @@ fn keys_that_expire_and_emptied_databases_are_reported_as_removals() {
 #[test]
 fn portions_of_any_size_have_the_same_changes() {
     let mut driver = Driver::new();
-    let mut random = Random(3);
+    let mut random = SplitMix64::new(3);
     let mut state = BTreeMap::new();
     for _ in 0..300 {
         let pairs = (0..random.below(5)).map(|_| {

@@ -3,12 +3,13 @@
 use std::collections::BTreeMap;
 
 use bytes::Bytes;
+use fiber_runtime::sim::SplitMix64;
 use kv_protocol::command::program::{bounded, decode_replies};
 use kv_protocol::command::{Call, Choice, Command, Compare, Outcome, Relation, Reply, Session, Test, Write};
 use moon_testkit::effort::few_or_all;
 
 use super::programs::{START, call};
-use super::{Driver, Random, bytes};
+use super::{Driver, bytes};
 
 fn compare(key: &str, test: Test) -> Compare {
     Compare { database: 0, key: bytes(key), test }
@@ -147,11 +148,11 @@ fn replies_that_are_too_large_change_nothing() {
 #[test]
 fn transactions_agree_with_a_model() {
     for seed in 1..=few_or_all(4, 20) {
-        let mut random = Random(seed);
+        let mut random = SplitMix64::new(seed);
         let mut driver = Driver::new();
         let mut model = BTreeMap::<String, i64>::new();
         for step in 0..300 {
-            let key = |random: &mut Random| format!("key{}", random.below(6));
+            let key = |random: &mut SplitMix64| format!("key{}", random.below(6));
             let one = key(&mut random);
             let two = key(&mut random);
             let number = random.below(5) as i64;

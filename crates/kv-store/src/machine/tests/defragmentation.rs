@@ -2,14 +2,15 @@
 
 use std::collections::BTreeMap;
 
+use fiber_runtime::sim::SplitMix64;
 use raft_core::replica::{FrozenState, StateMachine};
 
+use super::Driver;
 use super::programs::START;
-use super::{Driver, Random};
 use crate::keyspace::Defragmentation;
 
 /// A write to one of a few keys of any type and form.
-fn any_write(random: &mut Random) -> String {
+fn any_write(random: &mut SplitMix64) -> String {
     let key = random.below(3);
     let field = random.below(400);
     let text = "x".repeat([20, 60, 1500][key as usize]);
@@ -42,7 +43,7 @@ fn blocks(driver: &Driver) -> BTreeMap<usize, usize> {
 #[test]
 fn moved_blocks_change_no_state_and_no_snapshot() {
     kv_values::tunable::use_small_limits();
-    let mut random = Random(1);
+    let mut random = SplitMix64::new(1);
     let mut moved = Driver::new();
     let mut model = Driver::new();
     let view = moved.machine.store().view();
@@ -74,7 +75,7 @@ fn moved_blocks_change_no_state_and_no_snapshot() {
 
 #[test]
 fn a_pass_in_short_steps_reaches_nearly_all_counted_memory() {
-    let mut random = Random(2);
+    let mut random = SplitMix64::new(2);
     let mut driver = Driver::new();
     (0..2000).for_each(|_| drop(driver.effects(START, &any_write(&mut random))));
     let view = driver.machine.store().view();

@@ -3,11 +3,12 @@
 use std::collections::VecDeque;
 
 use bytes::Bytes;
+use fiber_runtime::sim::SplitMix64;
 use kv_protocol::command::{Program, Reply};
 use moon_testkit::effort::few_or_all;
 
+use super::Driver;
 use super::programs::{START, random_call, single};
-use super::{Driver, Random};
 use crate::keyspace::{Bounds, Pending, View, WriteBatch};
 use crate::{legacy, redis};
 
@@ -69,7 +70,7 @@ fn keys(driver: &Driver) -> Vec<(u8, Bytes, Reply)> {
 #[test]
 fn replies_and_effects_are_those_of_the_commands_however_many_entries_are_pending() {
     for seed in 1..=few_or_all(1, 4) {
-        let mut random = Random(seed);
+        let mut random = SplitMix64::new(seed);
         let mut reference = Driver::new();
         let mut leader = Driver::new();
         let mut older = Driver::new();

@@ -4,11 +4,12 @@
 use std::collections::BTreeMap;
 
 use bytes::Bytes;
+use fiber_runtime::sim::SplitMix64;
 use kv_protocol::command::program::set_back;
 use kv_protocol::command::{Call, Program};
 use moon_testkit::effort::few_or_all;
 
-use super::{Driver, Random, bytes};
+use super::{Driver, bytes};
 use crate::keyspace::Pin;
 use crate::machine::KvMachine;
 
@@ -60,13 +61,13 @@ impl Model {
     }
 }
 
-fn random_call(random: &mut Random) -> String {
+fn random_call(random: &mut SplitMix64) -> String {
     // Some keys and values are too large for a page.
-    let key = |random: &mut Random| {
+    let key = |random: &mut SplitMix64| {
         let number = random.below(60);
         format!("key{number}{}", "k".repeat(if number.is_multiple_of(29) { 1100 } else { 0 }))
     };
-    let value = |random: &mut Random| {
+    let value = |random: &mut SplitMix64| {
         let length = if random.below(20) == 0 { 2000 } else { random.below(40) };
         format!("v{}{}", random.below(1000), "x".repeat(length as usize))
     };
@@ -122,7 +123,7 @@ fn assert_walk(driver: &Driver, model: &Model, context: &str) {
 fn every_revision_that_is_kept_agrees_with_a_model() {
     kv_values::tunable::use_small_limits();
     for seed in 1..=few_or_all(1, 3) {
-        let mut random = Random(seed);
+        let mut random = SplitMix64::new(seed);
         let mut driver = Driver::new();
         let mut model = Model::default();
         // It gets the same log, in larger batches and without snapshots.

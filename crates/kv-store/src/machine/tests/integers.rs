@@ -1,14 +1,15 @@
 //! Collections of integers take little memory, and behave as any others.
 
 use bytes::Bytes;
+use fiber_runtime::sim::SplitMix64;
 use kv_protocol::command::edit::Edit;
 use kv_values::value::{Collection, Kind, Value, dense, record};
 
+use super::Driver;
 use super::programs::START;
-use super::{Driver, Random};
 
 /// An integer of any width, or one time in `odds` a text that looks like one.
-fn word(random: &mut Random, odds: u64) -> Vec<u8> {
+fn word(random: &mut SplitMix64, odds: u64) -> Vec<u8> {
     let texts = ["", "-0", "007", "+1", "1.5", "9223372036854775808", "x"];
     if random.below(odds) == 0 {
         return texts[random.below(7) as usize].into();
@@ -25,7 +26,7 @@ fn stored(driver: &Driver) -> Collection {
 
 #[test]
 fn a_dense_collection_reads_and_changes_as_the_packed_one() {
-    let mut random = Random(3);
+    let mut random = SplitMix64::new(3);
     for kind in [Kind::Set, Kind::List, Kind::Hash, Kind::SortedSet] {
         let mut packed = Collection::new(kind);
         let mut checked = 0;
@@ -61,7 +62,7 @@ fn a_dense_collection_reads_and_changes_as_the_packed_one() {
 #[test]
 fn a_large_list_of_integers_and_texts_agrees_with_a_vector() {
     for odds in [3, 300, u64::MAX] {
-        let mut random = Random(odds);
+        let mut random = SplitMix64::new(odds);
         let mut list = Collection::large(Kind::List);
         let mut model = Vec::new();
         let mut versions = Vec::new();

@@ -3,10 +3,11 @@
 use std::collections::BTreeMap;
 
 use bytes::Bytes;
+use fiber_runtime::sim::SplitMix64;
 use kv_protocol::command::{Condition, Outcome, Read, ReadOutcome, Write};
 use moon_testkit::effort::few_or_all;
 
-use super::{Driver, Random, bytes};
+use super::{Driver, bytes};
 
 /// What the store should hold. Written as plainly as possible.
 #[derive(Default)]
@@ -66,10 +67,10 @@ impl Model {
     }
 }
 
-fn random_write(random: &mut Random) -> Write {
-    let key = |random: &mut Random| bytes(&format!("key{}", random.below(40)));
+fn random_write(random: &mut SplitMix64) -> Write {
+    let key = |random: &mut SplitMix64| bytes(&format!("key{}", random.below(40)));
     // A page holds a value in one of three ways, which change at about these lengths.
-    let value = |random: &mut Random| match random.below(8) {
+    let value = |random: &mut SplitMix64| match random.below(8) {
         0 => bytes(&"v".repeat(238 + random.below(5) as usize)),
         1 => bytes(&"v".repeat(1017 + random.below(5) as usize)),
         _ => bytes(&format!("{}", random.below(100))),
@@ -99,7 +100,7 @@ fn contents(driver: &Driver) -> BTreeMap<Bytes, Bytes> {
 fn the_store_agrees_with_a_model_across_snapshots() {
     kv_values::tunable::use_small_limits();
     for seed in 1..=few_or_all(4, 20) {
-        let mut random = Random(seed);
+        let mut random = SplitMix64::new(seed);
         let mut driver = Driver::new();
         let mut model = Model::default();
         for step in 0..1_000 {
@@ -126,7 +127,7 @@ fn the_store_agrees_with_a_model_across_snapshots() {
 /// However a state was reached: entry by entry, in batches, or through a snapshot.
 #[test]
 fn equal_logs_give_equal_hashes() {
-    let mut random = Random(7);
+    let mut random = SplitMix64::new(7);
     let mut one = Driver::new();
     let mut batched = super::KvMachine::new();
     let mut restored = Driver::new();

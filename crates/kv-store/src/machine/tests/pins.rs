@@ -3,11 +3,12 @@
 use std::collections::BTreeMap;
 
 use bytes::Bytes;
+use fiber_runtime::sim::SplitMix64;
 use kv_protocol::command::Write;
 use moon_testkit::effort::few_or_all;
 
 use super::programs::{START, single};
-use super::{Driver, Random, bytes};
+use super::{Driver, bytes};
 use crate::keyspace::Pin;
 
 const KEYS: u64 = 40;
@@ -32,7 +33,7 @@ fn assert_sees(pin: &Pin, model: &Model, time: u64) {
 #[test]
 fn each_pin_sees_its_revision_whatever_others_do() {
     for seed in 1..=few_or_all(3, 12) {
-        let mut random = Random(seed);
+        let mut random = SplitMix64::new(seed);
         let mut driver = Driver::new();
         let view = driver.machine.store().view();
         let mut model = Model::new();

@@ -7,12 +7,13 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use fiber_runtime::Runtime;
+use fiber_runtime::sim::SplitMix64;
 use kv_protocol::command::program::{DATABASES, Reply, Rules, decode_replies, entry, entry_with, stamped};
 use kv_protocol::command::write::MAX_KEY_BYTES;
 use kv_protocol::command::{Call, Command, Outcome, Program, Read, Watched, Write};
 use moon_testkit::effort::few_or_all;
 
-use super::{Driver, Random, bytes};
+use super::{Driver, bytes};
 use crate::machine::KvMachine;
 
 /// A moment to begin at, in milliseconds since 1970.
@@ -429,7 +430,7 @@ const LINES: &[&str] = &[
     "FLUSHDB",
 ];
 
-pub(super) fn random_call(random: &mut Random) -> Call {
+pub(super) fn random_call(random: &mut SplitMix64) -> Call {
     // The last one is rare: it removes everything.
     let lines = LINES.len() - usize::from(random.below(10) > 0);
     let line = LINES[random.below(lines as u64) as usize];
@@ -448,7 +449,7 @@ pub(super) fn random_call(random: &mut Random) -> Call {
 #[test]
 fn equal_logs_of_programs_give_equal_states_and_replies() {
     for seed in 1..=few_or_all(1, 5) {
-        let mut random = Random(seed);
+        let mut random = SplitMix64::new(seed);
         let mut one = Driver::new();
         let mut restored = Driver::new();
         let mut batched = KvMachine::new();

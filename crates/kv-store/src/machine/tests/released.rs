@@ -19,6 +19,7 @@ const LINES: &str = "GET K,SET K N,SET K N NX PX N,SET K N XX GET KEEPTTL,SET K 
     EVAL_RO N 0,EVALSHA N 0,EVALSHA_RO N 0,SCRIPT FLUSH,FCALL N 0,FCALL_RO N 0,FUNCTION FLUSH,FLUSHDB,FLUSHALL";
 
 /// Returns the state hash after 3,000 entries, and a hash of all their replies.
+/// It has its own generator, because the released hashes were recorded with this sequence.
 fn hashes(rules: Rules, seed: u64) -> (u64, u64) {
     let lines: Vec<&str> = LINES.split(',').collect();
     let mut state = seed;

@@ -4,11 +4,12 @@
 use std::collections::BTreeSet;
 
 use bytes::Bytes;
+use fiber_runtime::sim::SplitMix64;
 use kv_protocol::command::Write;
 use kv_protocol::command::position::position;
 use moon_testkit::effort::few_or_all;
 
-use super::{Driver, Random, bytes};
+use super::{Driver, bytes};
 
 fn delete(key: &Bytes) -> Write {
     Write::Delete { keys: vec![key.clone()] }
@@ -18,7 +19,7 @@ fn delete(key: &Bytes) -> Write {
 fn a_walk_gives_every_lasting_key_whichever_replica_gives_the_page() {
     kv_values::tunable::use_small_limits();
     for seed in 1..=few_or_all(3, 10) {
-        let mut random = Random(seed);
+        let mut random = SplitMix64::new(seed);
         let lasting: BTreeSet<Bytes> = (0..300).map(|number| bytes(&format!("lasting:{number}"))).collect();
         let mut replicas = [Driver::new(), Driver::new()];
         let both = |replicas: &mut [Driver; 2], write: &Write| {

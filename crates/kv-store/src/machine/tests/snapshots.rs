@@ -1,12 +1,13 @@
 //! A snapshot holds one moment, and a damaged one changes nothing.
 
+use fiber_runtime::sim::SplitMix64;
 use kv_protocol::command::{Program, Write};
 use moon_testkit::effort::few_or_all;
 use raft_core::replica::StateMachine;
 
 use super::super::{KvMachine, SnapshotError};
 use super::programs::{START, call};
-use super::{Driver, Random, bytes};
+use super::{Driver, bytes};
 use crate::keyspace::Summary;
 
 fn filled() -> Driver {
@@ -106,7 +107,7 @@ fn readers_see_the_old_state_or_the_new_one() {
 #[test]
 fn a_restored_state_goes_on_like_its_original() {
     kv_values::tunable::use_small_limits();
-    let mut random = Random(7);
+    let mut random = SplitMix64::new(7);
     let mut original = Driver::new();
     let mut change = |drivers: &mut [&mut Driver]| {
         let number = random.below(5000);

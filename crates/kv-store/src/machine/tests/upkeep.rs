@@ -1,14 +1,15 @@
 //! The shortcuts of apply and of snapshots leave the state as it would be without them.
 
+use fiber_runtime::sim::SplitMix64;
 use kv_protocol::command::{Program, Reply};
 use moon_testkit::effort::few_or_all;
 use raft_core::core::EntryId;
 use raft_core::replica::StateMachine;
 
+use super::Driver;
 use super::effects::read;
 use super::programs::{START, call};
 use super::work::each;
-use super::{Driver, Random};
 use crate::machine::KvMachine;
 
 impl Driver {
@@ -28,7 +29,7 @@ fn ask(machine: &KvMachine, line: &str) -> Reply {
 
 #[test]
 fn a_batch_that_edits_in_place_equals_its_entries_one_by_one() {
-    let mut random = Random(5);
+    let mut random = SplitMix64::new(5);
     let mut single = Driver::new();
     let mut batched = KvMachine::new();
     let mut shown = Reply::Integer(0);
@@ -73,7 +74,7 @@ fn a_batch_that_edits_in_place_equals_its_entries_one_by_one() {
 
 #[test]
 fn keys_expire_in_the_order_of_their_deadlines_however_these_were_moved() {
-    let mut random = Random(9);
+    let mut random = SplitMix64::new(9);
     let mut moved = Driver::new();
     for _ in 0..3000 {
         moved.effects(START, &format!("SET {} v PX {}", random.below(700), 1 + random.below(1000)));

@@ -297,14 +297,15 @@ pub(super) fn histogram_of(registers: &[u8]) -> Histogram {
 
 #[cfg(test)]
 mod tests {
+    use fiber_runtime::sim::SplitMix64;
+
     use super::*;
-    use crate::machine::tests::Random;
 
     /// Registers close together make runs that are split and joined.
     #[test]
     fn a_sketch_that_is_raised_in_place_equals_the_one_of_its_registers() {
         for (seed, spread, highest) in [(1, 40, 3), (2, 300, 32), (3, REGISTERS, 3), (4, 600, 33)] {
-            let mut random = Random(seed);
+            let mut random = SplitMix64::new(seed);
             let mut registers = vec![0; REGISTERS];
             let mut sketch = EMPTY.to_vec();
             for _ in 0..100 {

@@ -3,7 +3,8 @@
 //! They follow from the seed and the number of the step, and not from earlier draws. A static that
 //! only the first run of a process initialises therefore changes no later step.
 
-use crate::random::{Random, SplitMix64};
+use crate::random::Random;
+use crate::splitmix::SplitMix64;
 use crate::sys::hash_keys::HashKeys;
 
 pub(crate) struct Entropy {

@@ -3,14 +3,9 @@
 use std::collections::BTreeMap;
 
 use super::*;
-use crate::random::SplitMix64;
+use crate::splitmix::SplitMix64;
 
 const TICK: u64 = 1 << TICK_SHIFT;
-
-fn random(state: &mut u64) -> u64 {
-    *state = state.wrapping_add(SplitMix64::STEP);
-    SplitMix64::mix(*state)
-}
 
 fn nodes(count: usize) -> Vec<TimerNode> {
     (0..count).map(|_| TimerNode::new()).collect()
@@ -35,18 +30,18 @@ fn disarm(wheel: &mut Wheel, node: &TimerNode) {
 fn it_fires_what_a_sorted_list_would_fire() {
     // Under miri, which takes a thousand times as long, a few.
     for seed in 0..if cfg!(miri) { 1 } else { 50 } {
-        let mut state = seed;
+        let mut random = SplitMix64::new(seed);
         let timers = nodes(64);
-        let mut now = random(&mut state) % (1 << 40);
+        let mut now = random.next() % (1 << 40);
         let mut wheel = Wheel::new(now);
         let mut model: BTreeMap<usize, u64> = BTreeMap::new();
         for _ in 0..if cfg!(miri) { 400 } else { 4000 } {
-            let at = random(&mut state) as usize % timers.len();
-            match random(&mut state) % 4 {
+            let at = random.next() as usize % timers.len();
+            match random.next() % 4 {
                 0 | 1 => {
                     if !timers[at].is_armed() {
-                        let span = 1u64 << (random(&mut state) % 45);
-                        let deadline = now + random(&mut state) % span;
+                        let span = 1u64 << (random.next() % 45);
+                        let deadline = now + random.next() % span;
                         let armed = arm(&mut wheel, &timers[at], deadline);
                         assert_eq!(armed, deadline.div_ceil(TICK) > now >> TICK_SHIFT);
                         if armed {
@@ -59,7 +54,7 @@ fn it_fires_what_a_sorted_list_would_fire() {
                     model.remove(&at);
                 }
                 _ => {
-                    now += random(&mut state) % (1u64 << (random(&mut state) % 42));
+                    now += random.next() % (1u64 << (random.next() % 42));
                     let mut fired = Vec::new();
                     wheel.advance(now, |node| {
                         fired.push(timers.iter().position(|timer| pointer(timer) == node).unwrap());
