@@ -7,7 +7,10 @@
 //! echo_load drive address=127.0.0.1:40123 connections=100 millis=1000     requests per second, waits
 //! echo_load count address=127.0.0.1:40123 connections=100 requests=5000   5000 requests, then ends
 //! echo_load hold address=127.0.0.1:40123 connections=10000                one message each, then nothing
+//! echo_load pair address=127.0.0.1:40123 server=4711 rival_address=127.0.0.1:40124 rival=4712
 //! ```
+//!
+//! With `protocol=rpc`, each message is a call of fiber-rpc, for the server of `rpc_ours`.
 
 use std::io::{self, ErrorKind, Read, Write};
 use std::net::{IpAddr, Ipv4Addr, SocketAddr, TcpStream};
@@ -16,6 +19,9 @@ use std::time::{Duration, Instant};
 
 use bench_kit::load::processor_time;
 use bench_kit::{Arguments, fail, report, serve_until_stopped, unknown};
+use bytes::BytesMut;
+use fiber_rpc::frame::{self, Decoder, FrameLimits, HeaderRef, Kind};
+use fiber_rpc::handshake::{self, Windows};
 use mio::unix::SourceFd;
 use mio::{Events, Interest, Poll, Token};
 use moon_bench::latency::Latencies;
@@ -23,12 +29,10 @@ use socket2::{Domain, Socket, Type};
 
 fn main() {
     let arguments = Arguments::from_env();
-    let address: SocketAddr = match arguments.text("address").map(str::parse) {
-        Some(Ok(address)) => address,
-        _ => fail("address= needs the server's address"),
-    };
+    let address = address_of(&arguments, "address");
     let done = match arguments.question() {
         "drive" => drive(address, &arguments),
+        "pair" => pair(address, &arguments),
         "count" => count(address, &arguments),
         "hold" => hold(address, &arguments),
         _ => unknown(&arguments),
@@ -38,10 +42,17 @@ fn main() {
     }
 }
 
+fn address_of(arguments: &Arguments, name: &str) -> SocketAddr {
+    match arguments.text(name).map(str::parse) {
+        Some(Ok(address)) => address,
+        _ => fail(&format!("{name}= needs the address of a server")),
+    }
+}
+
 /// Sends on all connections as fast as the answers arrive, for some time after a warm-up.
 /// With `server=PID`, also reports the CPU time of that process per request.
 fn drive(address: SocketAddr, arguments: &Arguments) -> io::Result<()> {
-    let mut load = Load::connect(address, arguments)?;
+    let mut load = Load::connect(address, Exchange::of(arguments), arguments)?;
     let length = Duration::from_millis(arguments.number("millis", 1000));
     load.run(Limit::Time(length / 5))?;
     load.latencies = Latencies::new();
@@ -65,9 +76,44 @@ fn drive(address: SocketAddr, arguments: &Arguments) -> io::Result<()> {
     Ok(())
 }
 
+/// Drives a server and an echoing rival in short turns, and reports the CPU time of each per
+/// request. A machine's speed changes from second to second, and so affects both alike.
+fn pair(address: SocketAddr, arguments: &Arguments) -> io::Result<()> {
+    const TURN_MILLIS: u64 = 100;
+    let side = |name, address, exchange| {
+        let load = Load::connect(address, exchange, arguments)?;
+        io::Result::Ok((name, load, Duration::ZERO, 0))
+    };
+    let mut sides = [
+        side("server", address, Exchange::of(arguments))?,
+        side("rival", address_of(arguments, "rival_address"), Exchange::echo(arguments))?,
+    ];
+    for _ in 0..arguments.number("millis", 1000).div_ceil(TURN_MILLIS) {
+        for (name, load, time, requests) in &mut sides {
+            let process = arguments.number(name, 0) as u32;
+            let connections = load.connections.len() as u64;
+            // The other server has filled the caches.
+            load.run(Limit::Requests(2 * connections))?;
+            let before = settled_processor_time(process);
+            *requests += load.run(Limit::Time(Duration::from_millis(TURN_MILLIS)))? + connections;
+            *time += settled_processor_time(process).saturating_sub(before);
+        }
+    }
+    for (name, _, time, requests) in sides {
+        report(name, time.as_secs_f64() * 1e6 / requests as f64, "us");
+    }
+    Ok(())
+}
+
+/// Lets a server fall asleep first: the kernel updates a running thread's time only at its ticks.
+fn settled_processor_time(process: u32) -> Duration {
+    std::thread::sleep(Duration::from_millis(1));
+    processor_time(process)
+}
+
 /// Sends this many messages on all connections together.
 fn count(address: SocketAddr, arguments: &Arguments) -> io::Result<()> {
-    let mut load = Load::connect(address, arguments)?;
+    let mut load = Load::connect(address, Exchange::of(arguments), arguments)?;
     let requests = load.run(Limit::Requests(arguments.number("requests", 1000)))?;
     report("requests", requests as f64, "");
     Ok(())
@@ -76,7 +122,7 @@ fn count(address: SocketAddr, arguments: &Arguments) -> io::Result<()> {
 /// Holds connections that have sent one message each and are silent from then on, until the
 /// standard input closes.
 fn hold(address: SocketAddr, arguments: &Arguments) -> io::Result<()> {
-    let mut load = Load::connect(address, arguments)?;
+    let mut load = Load::connect(address, Exchange::of(arguments), arguments)?;
     let all = load.connections.len() as u64;
     load.run(Limit::Requests(all))?;
     serve_until_stopped(address);
@@ -87,6 +133,63 @@ fn hold(address: SocketAddr, arguments: &Arguments) -> io::Result<()> {
 enum Limit {
     Time(Duration),
     Requests(u64),
+}
+
+/// The bytes that each connection sends and expects.
+struct Exchange {
+    /// The first frame of an RPC connection.
+    greeting: Option<Vec<u8>>,
+    message: Vec<u8>,
+    answer: Vec<u8>,
+}
+
+impl Exchange {
+    fn of(arguments: &Arguments) -> Exchange {
+        match arguments.text("protocol") {
+            Some("echo") | None => Exchange::echo(arguments),
+            Some("rpc") => Exchange::call(&Exchange::echo(arguments).message),
+            Some(other) => fail(&format!("protocol={other}: neither `echo` nor `rpc`")),
+        }
+    }
+
+    fn echo(arguments: &Arguments) -> Exchange {
+        let message: Vec<u8> = (0..arguments.number("bytes", 64)).map(|at| at as u8).collect();
+        Exchange { greeting: None, answer: message.clone(), message }
+    }
+
+    /// Returns a call with a deadline. Its ID is free again with each response.
+    fn call(payload: &[u8]) -> Exchange {
+        let encode = |header, payload: &[u8]| {
+            let mut bytes = BytesMut::new();
+            frame::encode(&HeaderRef { args_size: payload.len() as u64, ..header }, payload, &mut bytes);
+            bytes.to_vec()
+        };
+        let hello = handshake::greeting(FrameLimits::default(), Windows::default());
+        let request = HeaderRef {
+            service_name: b"bench.Echo",
+            method_name: b"Echo",
+            deadline_us: 60_000_000,
+            ..HeaderRef::new(Kind::Request, 1)
+        };
+        Exchange {
+            greeting: Some(encode(HeaderRef::new(Kind::Hello, 0), &hello)),
+            message: encode(request, payload),
+            answer: encode(HeaderRef::new(Kind::Response, 1), payload),
+        }
+    }
+
+    /// Sends the greeting, if there is one, and waits for the server's.
+    fn greet(&self, stream: &mut TcpStream) -> io::Result<()> {
+        let Some(greeting) = &self.greeting else { return Ok(()) };
+        stream.write_all(greeting)?;
+        let mut decoder = Decoder::new(FrameLimits::default());
+        while decoder.next_frame().map_err(io::Error::other)?.is_none() {
+            if decoder.read_from(stream)? == 0 {
+                return Err(ErrorKind::UnexpectedEof.into());
+            }
+        }
+        Ok(())
+    }
 }
 
 struct Connection {
@@ -100,39 +203,39 @@ struct Connection {
 struct Load {
     poll: Poll,
     connections: Vec<Connection>,
-    message: Vec<u8>,
+    exchange: Exchange,
     latencies: Latencies,
 }
 
 impl Load {
-    fn connect(address: SocketAddr, arguments: &Arguments) -> io::Result<Self> {
+    fn connect(address: SocketAddr, exchange: Exchange, arguments: &Arguments) -> io::Result<Self> {
         /// Fewer than the `accept` queue of any server holds: a connection that finds it full
         /// retries only after a second.
         const AHEAD: u64 = 64;
         let poll = Poll::new()?;
-        let message: Vec<u8> = (0..arguments.number("bytes", 64)).map(|at| at as u8).collect();
         let mut connections = Vec::new();
         for number in 0..arguments.number("connections", 1) {
             let mut stream = connect(address, number, arguments.number("group", 0))?;
+            exchange.greet(&mut stream)?;
             if number % AHEAD == AHEAD - 1 {
                 // When a server answers on this connection, it has accepted those before it.
-                stream.write_all(&message)?;
-                stream.read_exact(&mut vec![0; message.len()])?;
+                stream.write_all(&exchange.message)?;
+                stream.read_exact(&mut vec![0; exchange.answer.len()])?;
             }
             stream.set_nonblocking(true)?;
             let token = Token(connections.len());
             poll.registry().register(&mut SourceFd(&stream.as_raw_fd()), token, Interest::READABLE)?;
             connections.push(Connection { stream, sent: Instant::now(), back: 0 });
         }
-        Ok(Load { poll, connections, message, latencies: Latencies::new() })
+        Ok(Load { poll, connections, exchange, latencies: Latencies::new() })
     }
 
     /// Sends on every connection, and again on each whose answer has arrived, until the limit. Then
     /// waits for the remaining answers. Returns the number of answers before the limit.
     fn run(&mut self, limit: Limit) -> io::Result<u64> {
-        let Load { poll, connections, message, latencies } = self;
+        let Load { poll, connections, exchange: Exchange { message, answer, .. }, latencies } = self;
         let mut events = Events::with_capacity(1024);
-        let mut back = vec![0; message.len()];
+        let mut back = vec![0; answer.len()];
         let start = Instant::now();
         let (mut sent, mut received, mut counted) = (0_u64, 0_u64, 0_u64);
         let first_round = connections.len() as u64;
@@ -157,7 +260,7 @@ impl Load {
                 if !connection.receive(&mut back)? {
                     continue;
                 }
-                if back != *message {
+                if back != *answer {
                     return Err(io::Error::new(ErrorKind::InvalidData, "the echo is not what was sent"));
                 }
                 let now = Instant::now();

@@ -60,7 +60,7 @@ enum Question {
     Counts,
     /// A thousand calls over kept connections and with a new one each.
     Pool,
-    /// The server's CPU time beside an epoll loop that only echoes; only when asked for.
+    /// The CPU time of the RPC and echo servers beside a bare epoll loop; only when asked for.
     Epoll,
     /// How cost grows with the payload, calls at once and connections; only when asked for.
     Growth,
@@ -81,7 +81,7 @@ fn main() -> Result<(), Box<dyn Error>> {
     let conditions = Conditions::now();
     let rivals = arguments.only.is_empty() || arguments.only.iter().any(|one| *one != Contestant::Moon);
     let session = Session {
-        programs: Programs::find(rivals && !arguments.no_build, &["rpc_ours"])?,
+        programs: Programs::find(rivals && !arguments.no_build, &["rpc_ours", "fiber_ours", "echo_load"])?,
         rounds: if arguments.quick { 1 } else { arguments.rounds },
         millis: if arguments.quick { 100 } else { arguments.millis },
         quick: arguments.quick,
