@@ -185,7 +185,7 @@ macro_rules! with_keys { ($make:ident) => { $make! {
     + drain_ms: Duration = "6000", "milliseconds, 0 to 600000", milliseconds(0, 600_000),
         "How long a node sends its Redis clients to other nodes before a graceful shutdown begins. It is not ready meanwhile, and still serves. Make it longer than your load balancer needs to notice that. It applies with strict_ports, or if the cluster has Sentinel clients.";
     snapshot_log_bytes: usize = "64MiB", "bytes, 64KiB to 64GiB", bytes(64 << 10, 64 << 30),
-        "A snapshot is taken, and the log before it removed, when so many bytes of commands were written, but not before the log is as large as the last snapshot. While the data is small, that happens earlier: when they are eight times as many as the data has, but at least 8 MiB. Smaller saves disk space and makes restarts faster, larger writes fewer snapshots. A node needs a disk of about four times its data, four times this value, and 64 MiB. When less is free than the next snapshot needs, it refuses writes that add data.";
+        "A snapshot is taken, and the log before it removed, when commands of this size have been logged, but not before the log is as large as the last snapshot. While the data is small, that happens earlier: when they are eight times as many as the data has, but at least 8 MiB. Smaller saves disk space and makes restarts faster, larger writes fewer snapshots. A node needs a disk of about four times its data, four times this value, and 64 MiB. When less is free than the next snapshot needs, it refuses writes that add data.";
     + snapshot_replay_ms: Duration = "2000", "milliseconds, 1 to 86400000", milliseconds(1, 86_400_000),
         "The estimated time that a restart may always take to replay the log. Beyond it, a node keeps the replay shorter than the load of its snapshot: it takes snapshots earlier, and slows writers if a snapshot is late. Raise it if sustained small writes and few snapshots matter more than a fast restart.";
     trailing_entries: usize = "10000", "entries, 0 to 10000000", count(0, 10_000_000),
@@ -215,7 +215,7 @@ macro_rules! with_keys { ($make:ident) => { $make! {
     stack_bytes: usize = "256KiB", "bytes, 64KiB to 8MiB", bytes(64 << 10, 8 << 20),
         "Address space of a fiber's stack. Memory is used only for the part that was touched.";
     max_connections: usize = "10000", "connections, 1 to 1000000", count(1, 1_000_000),
-        "Most client connections of each listener; more are refused. The node raises its limit of open files for them; if the hard limit is too low, it says so and serves fewer.";
+        "Most connections of Redis or RPC clients; more are refused. The node raises its limit of open files for them; if the hard limit is too low, it says so and serves fewer.";
     max_pipeline: usize = "1024", "requests, 1 to 65536", count(1, 64 << 10),
         "Most requests of one connection that are executed as one batch.";
     max_client_backlog_bytes: usize = "512MiB", "bytes, 1MiB to 1TiB", bytes(1 << 20, 1 << 40),

@@ -90,7 +90,7 @@ impl Table {
             let free = (name.slot()..).map(|slot| slot % MAX_ROWS).find(|slot| index[*slot].is_none());
             index[free.expect("there are more slots than rows")] = Some(Slot { name, letters, row });
         }
-        Table { rows, index: index.leak().first_chunk().expect("it has so many slots") }
+        Table { rows, index: index.leak().first_chunk().expect("the index has all its slots") }
     }
 
     fn command(&self, name: &[u8]) -> Option<&'static Signature> {
