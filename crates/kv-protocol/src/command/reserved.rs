@@ -17,6 +17,7 @@
 //! ```
 
 use bytes::Bytes;
+use smallvec::SmallVec;
 
 use super::call::DATABASES;
 
@@ -51,12 +52,27 @@ pub const STAGED: &str = "staged";
 
 /// The key of a kind and a name.
 pub fn key(kind: &str, name: &[u8]) -> Bytes {
-    Bytes::from([RESERVED, kind.as_bytes(), b"\xff", name].concat())
+    Bytes::copy_from_slice(&lookup_key(kind, name))
+}
+
+/// A key that needs no allocation if its name is short.
+pub type LookupKey = SmallVec<[u8; 64]>;
+
+/// The key of a kind and a name, for a caller that does not keep it.
+#[inline]
+pub fn lookup_key(kind: &str, name: &[u8]) -> LookupKey {
+    let parts = [RESERVED, kind.as_bytes(), b"\xff", name];
+    let mut key = LookupKey::from_elem(0, parts.iter().map(|part| part.len()).sum());
+    let mut rest = &mut key[..];
+    for part in parts {
+        rest.split_off_mut(..part.len()).expect("the key has room for all parts").copy_from_slice(part);
+    }
+    key
 }
 
 /// The key that holds the reply to a blocked client.
-pub fn reply_key(request_id: u64) -> Bytes {
-    key(REPLY, &request_id.to_be_bytes())
+pub fn reply_key(request_id: u64) -> LookupKey {
+    lookup_key(REPLY, &request_id.to_be_bytes())
 }
 
 /// The bytes of a key and its value that count as data. The value of a reply does not: a blocking

@@ -153,6 +153,7 @@ impl Deadlines {
     }
 
     /// Whether the deadline of a key is not after `time`. The first entry then has that deadline.
+    #[inline(never)]
     pub(crate) fn is_reached(&mut self, time: u64) -> bool {
         while let Some(first) = self.entries_until(time, 1).pop() {
             let (_, key) = parts(&first);

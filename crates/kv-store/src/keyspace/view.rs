@@ -106,7 +106,7 @@ impl View {
         if self.contents.database(RESERVED_DATABASE).versions() == 0 {
             return None;
         }
-        let value = self.get_from(RESERVED_DATABASE, &reserved::key(reserved::SETTING, name.as_bytes()))?;
+        let value = self.get_from(RESERVED_DATABASE, &reserved::lookup_key(reserved::SETTING, name.as_bytes()))?;
         std::str::from_utf8(&value).ok()?.parse().ok()
     }
 
@@ -148,12 +148,12 @@ impl View {
         count
     }
 
-    pub(crate) fn get_from(&self, database: u8, key: &Bytes) -> Option<Bytes> {
+    pub(crate) fn get_from(&self, database: u8, key: &[u8]) -> Option<Bytes> {
         self.value(database, key)?.into_string()
     }
 
     /// The value of a key, of any type.
-    pub fn value(&self, database: u8, key: &Bytes) -> Option<Value> {
+    pub fn value(&self, database: u8, key: &[u8]) -> Option<Value> {
         for _ in 0..OPTIMISTIC_READS {
             let at = self.contents.published.load(Ordering::Acquire);
             let found = self.contents.item(database, key, at);
