@@ -115,7 +115,7 @@ fn digest(batch: &WriteBatch<'_>, value: &[u8]) -> String {
 }
 
 impl Condition {
-    #[inline]
+    #[inline(always)]
     fn holds(&self, batch: &WriteBatch<'_>, words: Words<'_>, current: Option<&[u8]>) -> Result<bool> {
         match self {
             Condition::Always => Ok(true),

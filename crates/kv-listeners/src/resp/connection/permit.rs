@@ -99,7 +99,7 @@ impl ClientConnection<'_> {
     }
 
     /// Whether nothing outside the session speaks against a row that was [permitted](Self::permit).
-    #[inline]
+    #[inline(always)]
     pub(super) fn is_still_permitted(&self) -> bool {
         self.has_newest_users
             && self.session.pipeline.failure().is_none()

@@ -125,10 +125,11 @@ impl ClientConnection<'_> {
     }
 
     /// Makes messages and invalidations wait for the replies that are being made, or ends that.
+    #[inline(always)]
     pub(super) fn hold_pushes(&self, holds: bool) {
-        self.push_handle
-            .iter()
-            .for_each(|it| it.update(self.session.version, self.session.is_subscribed, holds));
+        if let Some(push_handle) = &self.push_handle {
+            push_handle.update(self.session.version, self.session.is_subscribed, holds);
+        }
     }
 
     /// Waits until the client has taken the replies that wait for it.
@@ -143,6 +144,7 @@ impl ClientConnection<'_> {
     }
 
     /// Waits until the client has few enough replies to take.
+    #[inline(always)]
     pub(super) fn wait_for_turn(&mut self) -> Result<(), Disconnected> {
         if self.memory.account.is_evicted() {
             return Err(Disconnected);
