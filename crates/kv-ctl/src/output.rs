@@ -464,7 +464,7 @@ fn insert_bytes(object: &mut Map<String, Value>, name: &str, bytes: &Bytes) {
     match std::str::from_utf8(bytes) {
         Ok(text) => object.insert(name.to_owned(), text.into()),
         Err(_) => {
-            let hex: String = bytes.iter().map(|byte| format!("{byte:02x}")).collect();
+            let hex = format!("{bytes:x}");
             object.insert(format!("{name}_hex"), hex.into())
         }
     };
