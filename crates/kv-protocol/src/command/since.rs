@@ -14,7 +14,7 @@
 
 use super::{Read, Request, Write};
 
-/// The version of this program.
+/// The version of this program. 9 is that of 0.5.0: raise it for a request of a later release.
 pub const APPLICATION_VERSION: u16 = 9;
 
 /// The version of programs that do not report theirs.
