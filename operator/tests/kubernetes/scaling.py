@@ -7,8 +7,9 @@ from cluster import DELAYS, Moon, apply, get, kubectl, read, throughout, until
 from load import Redis, traffic
 from metrics import WINDOW_SECONDS, resource_metrics
 
-# A write that costs the leader of its shard far more CPU time than the followers.
-SCRIPT = "local sum = 0 for n = 1, 150000 do sum = sum + n % 7 end return redis.call('SET', KEYS[1], sum)"
+# A write that costs the leader of its shard far more CPU time than the followers. It must also outweigh the heartbeats
+# and the scrapes on a fast machine, because a second shard does not halve their cost.
+SCRIPT = "local sum = 0 for n = 1, 1000000 do sum = sum + n % 7 end return redis.call('SET', KEYS[1], sum)"
 
 
 def hpa() -> None:
