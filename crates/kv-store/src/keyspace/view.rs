@@ -106,7 +106,8 @@ impl View {
         if self.contents.database(RESERVED_DATABASE).versions() == 0 {
             return None;
         }
-        let value = self.get_from(RESERVED_DATABASE, &reserved::lookup_key(reserved::SETTING, name.as_bytes()))?;
+        let value =
+            self.get_from(RESERVED_DATABASE, &reserved::lookup_key(reserved::SETTING, name.as_bytes()))?;
         std::str::from_utf8(&value).ok()?.parse().ok()
     }
 
