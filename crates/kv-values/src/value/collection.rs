@@ -321,22 +321,19 @@ impl Collection {
         let mut step = Vec::new();
         // Many walks over a long range end early.
         let mut step_len = if ranks.len() > BACKWARD_STEP { 4 } else { BACKWARD_STEP };
-        std::iter::from_fn(
-            #[inline(always)]
-            move || {
-                if let Some(forward) = &mut forward {
-                    return forward.next();
-                }
-                if step.is_empty() {
-                    let start = ranks.end.saturating_sub(step_len).max(ranks.start);
-                    step_len = BACKWARD_STEP.min(4 * step_len);
-                    step.reserve(ranks.end.saturating_sub(start));
-                    step.extend(self.range(start..ranks.end));
-                    ranks.end = start;
-                }
-                step.pop()
-            },
-        )
+        std::iter::from_fn(move || {
+            if let Some(forward) = &mut forward {
+                return forward.next();
+            }
+            if step.is_empty() {
+                let start = ranks.end.saturating_sub(step_len).max(ranks.start);
+                step_len = BACKWARD_STEP.min(4 * step_len);
+                step.reserve(ranks.end.saturating_sub(start));
+                step.extend(self.range(start..ranks.end));
+                ranks.end = start;
+            }
+            step.pop()
+        })
     }
 
     #[inline]

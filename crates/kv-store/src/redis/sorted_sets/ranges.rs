@@ -152,7 +152,12 @@ pub(super) fn show(batch: &WriteBatch<'_>, words: Words<'_>, fixed: Option<(By, 
     let Chosen { set, ranks, descends, with_scores } = choose(batch, words, 1, fixed)?;
     let ranks = admitted(batch, &set, ranks);
     let shape = if with_scores { Shape::Scores } else { Shape::Array };
-    Ok(listed(batch, shape, || set.walk(ranks.clone(), descends)))
+    // A walk costs a further call for each record.
+    Ok(if descends {
+        listed(batch, shape, || set.walk(ranks.clone(), true))
+    } else {
+        listed(batch, shape, || set.range(ranks.clone()))
+    })
 }
 
 pub(super) fn keep(batch: &mut WriteBatch<'_>, words: Words<'_>) -> Result {
