@@ -157,7 +157,7 @@ impl CallMetrics {
         CallMetrics::default()
     }
 
-    /// Makes a table that counts up to `methods` methods separately, about 10 KB each once they are
+    /// Makes a table that counts up to `methods` methods separately, up to 10 KB each once they are
     /// called; the others share [`OTHER`].
     pub fn with_methods(methods: usize) -> CallMetrics {
         CallMetrics { table: Arc::new(Table::new(methods)) }

@@ -23,7 +23,8 @@ pub(super) const OUTCOMES: usize = 32;
 pub(super) struct Method {
     service: Box<str>,
     name: Box<str>,
-    shards: Box<[Shard]>,
+    /// Each is made by the first thread that writes to it.
+    shards: Box<[OnceLock<Box<Shard>>; SHARDS]>,
 }
 
 // Two cache lines, since the processor fetches them in pairs.
@@ -40,12 +41,11 @@ struct Shard {
 
 impl Method {
     fn new(service: &str, name: &str) -> Method {
-        let shards = (0..SHARDS).map(|_| Shard::default()).collect();
-        Method { service: service.into(), name: name.into(), shards }
+        Method { service: service.into(), name: name.into(), shards: Box::default() }
     }
 
     fn shard(&self) -> &Shard {
-        &self.shards[shard_of_thread()]
+        self.shards[shard_of_thread()].get_or_init(Box::default)
     }
 
     pub(super) fn begin(&self, request_bytes: usize) {
@@ -91,14 +91,13 @@ impl Method {
     }
 
     fn read(&self) -> MethodReport {
+        let shards = || self.shards.iter().filter_map(OnceLock::get);
         let sum = |figure: fn(&Shard) -> &AtomicU64| {
-            self.shards
-                .iter()
-                .fold(0u64, |sum, shard| sum.wrapping_add(figure(shard).load(Ordering::Relaxed)))
+            shards().fold(0u64, |sum, shard| sum.wrapping_add(figure(shard).load(Ordering::Relaxed)))
         };
         let mut latency = Latencies::default();
         let mut outcomes = [0; OUTCOMES];
-        for shard in &self.shards {
+        for shard in shards() {
             shard.latency.add_to(&mut latency);
             for (sum, count) in outcomes.iter_mut().zip(&shard.outcomes) {
                 *sum += count.load(Ordering::Relaxed);

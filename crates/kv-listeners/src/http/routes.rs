@@ -102,7 +102,7 @@ impl Pages {
     }
 
     fn metrics(&self) -> Response {
-        let mut body = String::with_capacity(16 * 1024);
+        let mut body = String::with_capacity(256 << 10);
         self.node.metrics(&mut body);
         fibers::encode(&mut body);
         process::encode(&mut body);

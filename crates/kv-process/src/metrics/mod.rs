@@ -38,7 +38,8 @@ use crate::background::Failures;
 /// The metrics of one server. Cheap to clone; all clones are the same registry.
 #[derive(Clone, Default)]
 pub struct Registry {
-    families: Arc<Spin<Vec<Family>>>,
+    /// A scrape shares the list, and a new series copies it meanwhile.
+    families: Arc<Spin<Arc<Vec<Family>>>>,
     /// Each part that has metrics reports the failures of its background jobs here.
     #[doc(hidden)]
     pub failures: Failures,
@@ -134,6 +135,7 @@ impl Registry {
         let labels = text::labels(labels);
         let made = make();
         self.families.lock(|families| {
+            let families = Arc::make_mut(families);
             let at = families.iter().position(|family| family.name == name).unwrap_or_else(|| {
                 families.push(Family { name, help, series: Vec::new() });
                 families.len() - 1
@@ -206,16 +208,16 @@ impl Registry {
     pub fn encode(&self, out: &mut String) {
         // The values are read outside the lock: a scrape must not hold up a connection that
         // registers.
-        let families = self.families.lock(|families| families.clone());
+        let families = self.families.lock(|families| Arc::clone(families));
         let mut text = Text::new(out);
-        for Family { name, help, series } in families {
+        for Family { name, help, series } in &*families {
             let kind = match series.first() {
                 Some((_, Series::Gauge(_))) => "gauge",
                 Some((_, Series::Histogram(_))) => "histogram",
                 _ => "counter",
             };
             text.family(name, help, kind);
-            for (labels, series) in &series {
+            for (labels, series) in series {
                 match series {
                     Series::Counter(counter) => text.sample(name, labels, counter.get()),
                     Series::Gauge(gauge) => text.sample(name, labels, gauge.get()),
