@@ -81,10 +81,13 @@ impl Limit {
     }
 
     /// The deadline of a call that begins now. A timeout too long for the clock is none.
+    #[inline]
     pub(crate) fn of_this_call(&self) -> Option<Instant> {
-        if !self.is_set.load(Ordering::Relaxed) {
-            return None;
-        }
+        if self.is_set.load(Ordering::Relaxed) { self.earliest() } else { None }
+    }
+
+    #[inline(never)]
+    fn earliest(&self) -> Option<Instant> {
         let (timeout, deadline) = self.times.lock(|limit| *limit);
         let timeout = timeout.and_then(|timeout| time::now().checked_add(timeout));
         match (timeout, deadline) {
@@ -189,6 +192,12 @@ impl Endpoint {
             reactor::blocking_mode::changed();
         }
         Ok(())
+    }
+
+    pub(crate) fn deregister(&self) {
+        if let Backing::Kernel(fd) = &self.socket {
+            reactor::closing(fd.as_raw_fd());
+        }
     }
 
     pub(crate) fn set_never_waits(&self, never: bool) {

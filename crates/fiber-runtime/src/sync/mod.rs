@@ -55,6 +55,7 @@ mod select_node;
 pub(crate) mod wait;
 
 mod barrier;
+mod bulk_arc;
 mod condvar;
 mod mutex;
 mod notify;
@@ -71,6 +72,8 @@ pub mod watch;
 
 pub use crate::spin::Spin;
 pub use barrier::{Barrier, BarrierWaitResult};
+#[doc(hidden)]
+pub use bulk_arc::{BulkArc, Stock};
 pub use condvar::Condvar;
 pub use mutex::{Mutex, MutexGuard};
 pub use notify::{Notified, Notify};

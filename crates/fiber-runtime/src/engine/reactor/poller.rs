@@ -327,7 +327,7 @@ impl Worker {
     }
 
     /// The source for `fd` in its current generation; `None` for numbers beyond the table.
-    #[inline]
+    #[inline(always)]
     fn current_source<'a>(&self, sources: &'a mut Sources, fd: RawFd) -> Option<&'a mut Source> {
         let entry = table::entry(fd)?;
         let source = sources.get_or_add(fd);

@@ -172,6 +172,13 @@ impl TcpStream {
         self.endpoint.is_peer_closed()
     }
 
+    /// Removes the socket from the epoll instances of all workers, until a fiber waits for it
+    /// again. Call it before another worker takes the connection over, or each input wakes both.
+    /// A call that waits for the socket at this moment fails with `ECANCELED`.
+    pub fn deregister(&self) {
+        self.endpoint.deregister();
+    }
+
     /// Sends small writes at once (true) or lets the kernel gather them (`TCP_NODELAY`).
     ///
     /// # Errors

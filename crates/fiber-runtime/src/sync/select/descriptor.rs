@@ -9,9 +9,9 @@ use super::arm::Caller;
 use super::{Operation, Selectable};
 use crate::engine::fiber;
 use crate::engine::network::socket::Socket;
-use crate::engine::reactor::Interest;
 use crate::engine::reactor::block::{self, Stop};
 use crate::engine::reactor::poller::{IoWaiter, Outcome};
+use crate::engine::reactor::{Interest, socket_buffer};
 use crate::engine::scheduler::simulated::SimState;
 use crate::engine::scheduler::worker::Worker;
 
@@ -24,6 +24,13 @@ pub fn readable(socket: &impl AsFd) -> impl Operation<Outcome = io::Result<()>> 
     Readiness::new(socket.as_fd(), Interest::Read)
 }
 
+/// As [`readable`], but without a system call if the last read of this worker has emptied the
+/// socket. Input then counts only once the worker has polled for events.
+#[doc(hidden)]
+pub fn new_input(socket: &impl AsFd) -> impl Operation<Outcome = io::Result<()>> {
+    Readiness { trusts_reactor: true, ..Readiness::new(socket.as_fd(), Interest::Read) }
+}
+
 /// Ready when writing to `socket` would not wait for room, or when there is an error to collect.
 /// See [`readable`].
 pub fn writable(socket: &impl AsFd) -> impl Operation<Outcome = io::Result<()>> {
@@ -33,6 +40,8 @@ pub fn writable(socket: &impl AsFd) -> impl Operation<Outcome = io::Result<()>> 
 pub(super) struct Readiness<'a> {
     fd: BorrowedFd<'a>,
     interest: Interest,
+    /// See [`new_input`].
+    trusts_reactor: bool,
     /// The place of the fiber in the reactor, between `enter` and `leave`.
     waiter: Cell<Option<IoWaiter>>,
     outcome: Cell<Option<io::Result<()>>>,
@@ -40,7 +49,7 @@ pub(super) struct Readiness<'a> {
 
 impl<'a> Readiness<'a> {
     pub(super) fn new(fd: BorrowedFd<'a>, interest: Interest) -> Self {
-        Self { fd, interest, waiter: Cell::new(None), outcome: Cell::new(None) }
+        Self { fd, interest, trusts_reactor: false, waiter: Cell::new(None), outcome: Cell::new(None) }
     }
 
     fn events(&self) -> libc::c_short {
@@ -73,6 +82,9 @@ impl<'a> Readiness<'a> {
             return self
                 .with_simulated(|socket| socket.is_ready(self.interest))
                 .ok_or(Stop::Errno(libc::EBADF));
+        }
+        if self.trusts_reactor && socket_buffer::is_drained(self.fd.as_raw_fd(), 0) {
+            return Ok(false);
         }
         block::is_ready(self.fd.as_raw_fd(), self.events())
     }

@@ -97,6 +97,8 @@ use std::time::Instant;
 pub(crate) use arm::Arm;
 pub(in crate::sync) use list::{ListArm, Look, Queued};
 
+#[doc(hidden)]
+pub use descriptor::new_input;
 pub use descriptor::{readable, writable};
 pub use timer::{after, at};
 

@@ -2,6 +2,8 @@
 
 use std::cell::RefCell;
 use std::io::{ErrorKind, Read, Write};
+use std::os::fd::AsRawFd;
+use std::os::unix::fs::MetadataExt;
 use std::os::unix::net::UnixStream as StdStream;
 use std::thread;
 use std::time::Duration;
@@ -239,4 +241,67 @@ fn an_arm_that_a_fiber_has_waited_with_wakes_a_plain_thread() {
         thread::park();
     });
     assert_eq!(select::first_until(Order::Fair, &mut [&mut *arm], in_millis(20_000)), Some(0));
+}
+
+fn connected() -> (TcpStream, std::net::TcpStream) {
+    let listener = TcpListener::bind("127.0.0.1:0").unwrap();
+    let theirs = std::net::TcpStream::connect(listener.local_addr().unwrap()).unwrap();
+    theirs.set_nodelay(true).unwrap();
+    (listener.accept().unwrap().0, theirs)
+}
+
+#[test]
+fn new_input_sees_what_has_arrived_before_and_during_the_wait() {
+    on_fibers(1, || {
+        let (mut mine, mut theirs) = connected();
+        let has_input = |socket: &TcpStream, millis| {
+            select! {
+                _ = on(select::new_input(socket)) => true,
+                at(in_millis(millis)) => false,
+            }
+        };
+        for is_polled in [false, true, false] {
+            assert!(!has_input(&mine, 1));
+            theirs.write_all(b"xy").unwrap();
+            if is_polled {
+                time::sleep(Duration::from_millis(1));
+            }
+            for room in [1, 8] {
+                assert!(has_input(&mine, 20_000));
+                assert_eq!(mine.read(&mut vec![0; room]).unwrap(), 1);
+            }
+        }
+        spawn_local(move || drop(theirs)).detach();
+        assert!(has_input(&mine, 20_000));
+    });
+}
+
+#[test]
+fn a_deregistered_socket_is_in_no_epoll_instance_and_loses_no_input() {
+    // The line of a registered file has its inode.
+    fn registrations(socket: &TcpStream) -> usize {
+        let inode = std::fs::metadata(format!("/proc/self/fd/{}", socket.as_raw_fd())).unwrap().ino();
+        let fields = [format!("tfd: {:8} ", socket.as_raw_fd()), format!(" ino:{inode:x} ")];
+        let files = std::fs::read_dir("/proc/self/fdinfo").unwrap();
+        let text: String = files.filter_map(|file| std::fs::read_to_string(file.ok()?.path()).ok()).collect();
+        text.lines().filter(|line| fields.iter().all(|field| line.contains(field))).count()
+    }
+    on_fibers(2, || {
+        let mut pair = connected();
+        for worker in [0, 1, 0, 1, 1] {
+            pair.1.write_all(b"x").unwrap();
+            let serve = move || {
+                let (mut mine, mut theirs) = pair;
+                let writer = spawn_local(move || theirs.write_all(b"y").map(|()| theirs));
+                let mut input = [0; 2];
+                mine.read_exact(&mut input).unwrap();
+                assert_eq!(input, *b"xy");
+                assert!(registrations(&mine) > 0);
+                mine.deregister();
+                assert_eq!(registrations(&mine), 0);
+                (mine, writer.join().unwrap().unwrap())
+            };
+            pair = fiber_runtime::spawn_on(worker, serve).join().unwrap();
+        }
+    });
 }
