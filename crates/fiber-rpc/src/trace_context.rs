@@ -158,9 +158,11 @@ impl TraceContext {
     /// Returns the context of the calling fiber (or thread, outside of fibers).
     #[inline]
     pub fn current() -> Option<TraceContext> {
-        if !HAS_SCOPES.load(Ordering::Relaxed) {
-            return None;
-        }
+        if HAS_SCOPES.load(Ordering::Relaxed) { TraceContext::of_scope() } else { None }
+    }
+
+    #[inline(never)]
+    fn of_scope() -> Option<TraceContext> {
         // A destructor that runs after those of the fiber's locals has no context.
         CURRENT.try_with(|current| current.borrow().clone()).unwrap_or(None)
     }

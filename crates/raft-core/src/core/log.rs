@@ -217,10 +217,12 @@ impl Log {
         if index <= self.edge() {
             return self.evicted.end_of(index);
         }
-        match self.slots.get(self.position_of(index)) {
-            Some(Slot { run, end }) if index == run.last().index => *end,
+        // Most calls ask for an end of the last run.
+        let last = self.slots.back().filter(|last| index.saturating_add(1) >= last.run.first().index);
+        match last.or_else(|| self.slots.get(self.position_of(index))) {
+            Some(Slot { run, end }) if index >= run.last().index => *end,
             Some(Slot { run, end }) => end - run.size_from((index + 1 - run.first().index) as usize),
-            None => self.slots.back().map_or_else(|| self.evicted.end_of(index), |last| last.end),
+            None => self.evicted.end_of(index),
         }
     }
 
