@@ -36,6 +36,12 @@ const MAX_BYTES: usize = 2048;
 /// A block with fewer keys is joined with a neighbour if the two leave room for more.
 const MIN_KEYS: usize = MAX_KEYS / 4;
 
+/// The two numbers before the rest of a key take at most this many bytes.
+const MAX_HEAD_BYTES: usize = 8;
+
+/// A block that grows gets at least this much spare room.
+const MIN_GROWTH_BYTES: usize = 32;
+
 /// The set.
 ///
 /// # Invariants
@@ -51,6 +57,35 @@ type Block = Vec<u8>;
 
 /// A lower bound. A short one lies in the tree itself, so a search follows no pointer to it.
 type Lower = SmallVec<[u8; 24]>;
+
+/// The end of a set. Deadlines mostly ascend, and are then added without a search.
+#[derive(Default)]
+struct Greatest {
+    /// No key is greater.
+    bound: Vec<u8>,
+    /// The bound is known to be the last key of the last block.
+    is_member: bool,
+}
+
+impl Greatest {
+    /// Notes a key that is added. If it follows the last key, returns the bytes that both share.
+    fn raise(&mut self, key: &[u8]) -> Option<usize> {
+        let shared = common(&self.bound, key);
+        if key.get(shared) <= self.bound.get(shared) {
+            return None;
+        }
+        self.bound.truncate(shared);
+        self.bound.extend_from_slice(&key[shared..]);
+        std::mem::replace(&mut self.is_member, true).then_some(shared)
+    }
+
+    fn note_removal(&mut self, key: &[u8], is_empty: bool) {
+        self.is_member &= key != self.bound;
+        if is_empty {
+            *self = Greatest::default();
+        }
+    }
+}
 
 impl std::fmt::Debug for KeySet {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
@@ -76,11 +111,17 @@ impl KeySet {
     pub(super) fn insert(&self, key: &[u8]) -> bool {
         self.blocks.lock(|blocks| {
             let mut divided = None;
-            let is_new = blocks.change(key, |_, block| {
-                let Err(position) = find(block, key) else { return false };
-                divided = add_or_divide(block, &position, key);
-                true
-            });
+            let is_new = match blocks.greatest.raise(key) {
+                Some(shared) => blocks.change_last(|block| {
+                    divided = add_or_divide(block, &Position { at: block.len(), shared, following: 0 }, key);
+                    true
+                }),
+                None => blocks.change(key, |_, block| {
+                    let Err(position) = find(block, key) else { return false };
+                    divided = add_or_divide(block, &position, key);
+                    true
+                }),
+            };
             if let Some((lower, block)) = divided {
                 blocks.insert(lower, block);
             }
@@ -91,7 +132,9 @@ impl KeySet {
     /// Sets the keys of a set that has none.
     pub(super) fn fill(&self, keys: Keys) {
         assert_eq!(self.len(), 0, "a set is filled once");
-        let filled = Blocks::from_iter(keys.finish());
+        let greatest = Greatest { bound: keys.last.last.clone(), is_member: false };
+        let mut filled = Blocks::from_iter(keys.finish());
+        filled.greatest = greatest;
         self.blocks.lock(|blocks| *blocks = filled);
     }
 
@@ -116,6 +159,7 @@ impl KeySet {
                 Some((lower, _)) => join_neighbour(blocks, &lower),
                 None => {}
             }
+            blocks.greatest.note_removal(key, blocks.keys() == 0);
             was_there
         })
     }
@@ -375,18 +419,21 @@ fn put(out: &mut Vec<u8>, shared: usize, rest: [&[u8]; 2]) {
 
 /// Adds `key` to a block, at its position.
 fn add(block: &mut Block, position: &Position, key: &[u8]) {
+    block[0] += 1;
+    if position.at == block.len() {
+        let rest = &key[position.shared..];
+        reserve(block, block.len() + rest.len() + MAX_HEAD_BYTES);
+        return put(block, position.shared, [rest, &[]]);
+    }
     let mut new = Vec::with_capacity(key.len() + 8);
     put(&mut new, position.shared, [&key[position.shared..], &[]]);
-    let mut end = position.at;
-    if let Some(next) = entry(block, position.at) {
-        // The rest of the next key stays, without the bytes that it shares with the new one.
-        let kept = next.rest.len() - (position.following - next.shared);
-        put_varint(&mut new, position.following as u64);
-        put_varint(&mut new, kept as u64);
-        end = next.end - kept;
-    }
+    let next = entry(block, position.at).expect("the key is not the last one");
+    // The rest of the next key stays, without the bytes that it shares with the new one.
+    let kept = next.rest.len() - (position.following - next.shared);
+    put_varint(&mut new, position.following as u64);
+    put_varint(&mut new, kept as u64);
+    let end = next.end - kept;
     replace(block, position.at..end, &new);
-    block[0] += 1;
 }
 
 /// Removes the key at `position` from a block.
@@ -404,13 +451,18 @@ fn take(block: &mut Block, position: &Position) {
     block[0] -= 1;
 }
 
+/// Lets a block grow to `bytes`.
+fn reserve(block: &mut Block, bytes: usize) {
+    if bytes > block.capacity() {
+        block.reserve_exact(bytes - block.len() + (bytes / 8).max(MIN_GROWTH_BYTES));
+    }
+}
+
 /// Replaces a part of a block. The block keeps little unused memory.
 fn replace(block: &mut Block, old: std::ops::Range<usize>, new: &[u8]) {
     let before = block.len();
     let after = block.len() - old.len() + new.len();
-    if after > block.capacity() {
-        block.reserve_exact(after - before + after / 8);
-    }
+    reserve(block, after);
     block.resize(before.max(after), 0);
     block.copy_within(old.end..before, old.start + new.len());
     block[old.start..][..new.len()].copy_from_slice(new);
@@ -542,6 +594,26 @@ mod tests {
         let mut key = if random.below(3) == 0 { b"user:".to_vec() } else { Vec::new() };
         key.extend((0..length).map(|_| [0, b'a', 0xfe][random.below(letters) as usize]));
         key
+    }
+
+    #[test]
+    fn keys_that_mostly_ascend_agree_with_a_model() {
+        kv_values::tunable::use_small_limits();
+        let mut random = SplitMix64::new(1);
+        let set = KeySet::new();
+        let mut model = BTreeSet::<Vec<u8>>::new();
+        for step in 0..6000_u64 {
+            // The set is empty again and again, and the keys then begin anew.
+            let additions = if step % 1000 < 400 { 8 } else { 2 };
+            let key = [&(step % 1000 / 2).to_be_bytes()[..], &random_key(&mut random)].concat();
+            if random.below(10) < additions {
+                assert_eq!(set.insert(&key), model.insert(key.clone()), "step {step}");
+                assert!(!set.insert(&key), "step {step}");
+            } else if let Some(key) = if step % 3 == 0 { model.pop_first() } else { model.pop_last() } {
+                assert!(set.remove(&key), "step {step}");
+            }
+            assert!(step % 20 != 0 || content(&set).iter().eq(&model), "step {step}");
+        }
     }
 
     #[test]

@@ -8,7 +8,7 @@ use kv_protocol::command::random;
 use kv_values::value::record::ordinal_of;
 use kv_values::value::{Mover, allocation_bytes};
 
-use super::{Block, Lower, MAX_BYTES};
+use super::{Block, Greatest, Lower, MAX_BYTES};
 
 /// What a block takes in the tree, whose nodes are about half full, and in the list of bounds.
 const POSITION_BYTES: usize = 2 * size_of::<(Ordered, Block, usize)>() + size_of::<Lower>();
@@ -26,6 +26,7 @@ pub(super) struct Blocks {
     bounds: Vec<Lower>,
     keys: usize,
     memory_bytes: usize,
+    pub(super) greatest: Greatest,
 }
 
 /// A key or a bound after its first 16 bytes as numbers, which are filled with zeros. These decide
@@ -64,15 +65,13 @@ impl Blocks {
         let (lower, (block, _)) =
             self.by_bound.range_mut(..=Ordered::new(key)).next_back().expect("every key has a block");
         prefetch(&block[..block.len().min(MAX_BYTES)]);
-        let capacity = block.capacity();
-        self.keys -= usize::from(block[0]);
-        let result = change(&lower.2, block);
-        self.keys += usize::from(block[0]);
-        if block.capacity() != capacity {
-            self.memory_bytes =
-                self.memory_bytes - allocation_bytes(capacity) + allocation_bytes(block.capacity());
-        }
-        result
+        counted(block, &mut self.keys, &mut self.memory_bytes, |block| change(&lower.2, block))
+    }
+
+    /// Calls `change` with the last block.
+    pub(super) fn change_last<T>(&mut self, change: impl FnOnce(&mut Block) -> T) -> T {
+        let (block, _) = self.by_bound.last_entry().expect("a set has a block").into_mut();
+        counted(block, &mut self.keys, &mut self.memory_bytes, change)
     }
 
     /// The first lower bound after a key.
@@ -163,6 +162,24 @@ impl FromIterator<(Lower, Block)> for Blocks {
         all.into_iter().for_each(|(lower, block)| blocks.insert(lower, block));
         blocks
     }
+}
+
+/// Changes a block, and with it the sums of all blocks.
+#[inline]
+fn counted<T>(
+    block: &mut Block,
+    keys: &mut usize,
+    bytes: &mut usize,
+    change: impl FnOnce(&mut Block) -> T,
+) -> T {
+    let capacity = block.capacity();
+    *keys -= usize::from(block[0]);
+    let result = change(block);
+    *keys += usize::from(block[0]);
+    if block.capacity() != capacity {
+        *bytes = *bytes - allocation_bytes(capacity) + allocation_bytes(block.capacity());
+    }
+    result
 }
 
 fn memory_bytes(lower: &Lower, block: &Block) -> usize {
